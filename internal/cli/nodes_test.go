@@ -71,9 +71,10 @@ func commandWith(env []string, args ...string) (code int, output string) {
 	return Run(args, &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out, Environ: env}), out.String()
 }
 
-// A write goes to a node that is ready, and to another one only if the first has surely not carried it out.
+// A write goes to a node that is ready, and to another one only if the first has surely not carried it out, or if
+// its disk has failed.
 func TestCommandsUseEveryNode(t *testing.T) {
-	for _, fault := range []string{"down", "frozen", "starting", "not_ready", "clock"} {
+	for _, fault := range []string{"down", "frozen", "starting", "not_ready", "clock", "disk"} {
 		bad, good := newStandInNode(t, fault), newStandInNode(t, "")
 		code, out := commandWith([]string{"REVOKD_URL=http://" + bad.addr + "," + good.addr}, "block", "--user", "1")
 		if code != cmdutil.ExitOK || good.writes.Load() != 1 {

@@ -124,7 +124,7 @@ type Method[Req, Res any] func(context.Context, *connect.Request[Req]) (*connect
 
 // Call calls m within --timeout, and retries with backoff while the node is unavailable. Retrying a write is safe
 // because it carries an idempotency key. Only the node that received the key knows it, so a write fails over to another
-// node only if no node can have started it.
+// node only if no node can have started it, or if the disk of that node has failed.
 func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Req) (*Res, error) {
 	if c.Timeout <= 0 {
 		return nil, Usagef("--timeout: out of range: more than 0")
@@ -146,7 +146,7 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 			return res.Msg, nil
 		}
 		stray := errors.Is(err, transport.ErrAlone)
-		begun = begun || !rejectedUnstarted(err) && !notDialed(err) && !stray
+		begun = begun || !sendsElsewhere(err) && !notDialed(err) && !stray
 		if ctx.Err() == nil || lastErr == nil {
 			lastErr = err
 		}

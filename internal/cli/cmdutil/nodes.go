@@ -309,10 +309,11 @@ func isReadOnly(req any) bool {
 	return false
 }
 
-// rejectedUnstarted reports whether err is a node's response that guarantees that the request was not executed.
-func rejectedUnstarted(err error) bool {
+// sendsElsewhere reports whether err is a node's response after which a write may go to another node: the request was
+// not executed, or the node's disk has failed, so that only another node can acknowledge it.
+func sendsElsewhere(err error) bool {
 	detail := wire.Detail[revokdv1.ErrorDetail](err)
-	kinds := []string{"not_ready", "clock", "keys_unavailable"}
+	kinds := []string{"not_ready", "clock", "keys_unavailable", "disk"}
 	return connect.IsWireError(err) && slices.Contains(kinds, detail.GetKind())
 }
 

@@ -3,15 +3,52 @@ package node
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/journal"
 )
+
+// paused returns the reason why this node may not begin an origin, and so takes no writes, or "".
+func (r *replica) paused() string {
+	const many = "this node has restarted too often for replication"
+	switch pause := time.Duration(r.pause.Load()); pause {
+	case 0:
+		return ""
+	case math.MaxInt64:
+		return many + ", and takes no writes until older revocations expire: keep it running, " + seeRestarts
+	default:
+		return fmt.Sprintf("%s, and takes writes after running for %s: keep it running, %s", many, pause, seeRestarts)
+	}
+}
+
+const seeRestarts = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
+
+// originWarnings warns long before [replication.Replica.WritePause] stops a node, be it this one or a peer, which may
+// not stay up to say so itself. The alert RevokdManyRestarts has the same thresholds.
+func (r *replica) originWarnings() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core == nil {
+		return nil
+	}
+	most, all := 0, 0
+	for _, n := range r.core.Nodes() {
+		most, all = max(most, n.Origins), all+n.Origins
+	}
+	if most <= replication.MaxOrigins/8 && all <= replication.MaxOrigins/2 {
+		return nil
+	}
+	return []string{"the live revocations come from many restarts, and a node that keeps restarting will stop taking " +
+		"writes: end any crash loop, " + seeRestarts}
+}
 
 // originQueue holds the changes to origins (the writers of sequence numbers) that the next journal batch must store.
 type originQueue struct {

@@ -31,6 +31,9 @@ func (n *Node) notReady() (waiting []notready.Reason) {
 	if why := n.members.heldBack(); why != "" {
 		waiting = append(waiting, notready.New(notready.NewNodeClaimNames, why))
 	}
+	if why := n.replica.paused(); why != "" {
+		waiting = append(waiting, notready.Plain(why))
+	}
 	if err := n.diskError(); err != nil {
 		waiting = append(waiting, notready.Plain("the disk refuses writes: "+err.Error()+
 			"; free space in --data-dir, or repair the disk and restart"))
@@ -39,6 +42,9 @@ func (n *Node) notReady() (waiting []notready.Reason) {
 	}
 	return waiting
 }
+
+// DiskFailed reports whether the journal's disk refuses writes or hangs. For revokd's own packages only.
+func (n *Node) DiskFailed() bool { return n.diskError() != nil }
 
 // available reports whether the node is caught up and fresh enough for default checks to answer Active.
 func (n *Node) available() bool {
@@ -207,9 +213,11 @@ type availabilityLog struct {
 	before bool // the node has been available at some time since the start
 	lost   bool // the current outage has been logged
 	since  time.Duration
+	paused string // the last result of replica.paused
 }
 
-// logAvailability logs when checks start to return Unknown, with the reason, and when they recover.
+// logAvailability logs when checks start to return Unknown, with the reason, and when they recover. It does the same
+// for a pause of writes.
 func (n *Node) logAvailability(a *availabilityLog) {
 	now, answers := n.cfg.Clock.Mono(), n.available()
 	switch {
@@ -222,11 +230,24 @@ func (n *Node) logAvailability(a *availabilityLog) {
 		a.lost, a.since = true, now
 	}
 	a.before = a.before || answers
+
+	paused := n.replica.paused()
+	switch paused {
+	case a.paused:
+	case "":
+		n.log.Info("writes are accepted again")
+	default:
+		n.log.Warn("writes are refused", "because", paused)
+	}
+	a.paused = paused
 }
 
-// Warnings describes risks that do not affect readiness: too few voters, and settings that differ from those of the
-// data or of a peer. The messages name no node and no value, because the readiness endpoint is unauthenticated.
-func (n *Node) Warnings() []string { return append(n.votersWarnings(), n.settingsWarnings()...) }
+// Warnings describes risks that do not affect readiness: too few voters, many restarts, and settings that differ from
+// those of the data or of a peer. The messages name no node and no value, because the readiness endpoint is
+// unauthenticated.
+func (n *Node) Warnings() []string {
+	return slices.Concat(n.votersWarnings(), n.replica.originWarnings(), n.settingsWarnings())
+}
 
 func (n *Node) votersWarnings() []string {
 	gossip := n.Gossip()

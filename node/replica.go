@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,6 +56,7 @@ type replica struct {
 	timer *time.Timer   // fires at armed; nil until run begins
 
 	origins originQueue
+	pause   atomic.Int64 // the latest result of replication.Replica.WritePause; read without mu
 }
 
 // maxReissues limits the queue of records that wait for a new sequence number. If merged records do not fit, the state
@@ -125,6 +127,7 @@ func (r *replica) stepLocked(e replication.Event) {
 	}
 	out := r.core.Step(r.now(), e)
 	r.held.Store(int64(r.core.Held()))
+	r.pause.Store(int64(r.core.WritePause()))
 	for _, id := range out.Wake {
 		if s := r.sessions[id]; s != nil {
 			s.signal()
@@ -328,6 +331,9 @@ func (r *replica) single() bool {
 
 // newOrigin registers a new source of sequence numbers for this node's writes, and returns its local index.
 func (r *replica) newOrigin(id replication.OriginID) (uint32, error) {
+	if why := r.paused(); why != "" { // reissues do not ask Node.writable
+		return 0, errors.New(why)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.NewOrigin(id)

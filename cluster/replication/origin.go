@@ -151,7 +151,7 @@ func at[T any](s []T, index uint32) (v T) {
 // NewOrigin starts a new origin of this node in the lane of id, and returns its index. The host must make it durable no
 // later than its first record. The lane's previous origin is sealed, or dropped if none of its records was written. A
 // dropped origin's index is not reused: a failed write may have reached the disk anyway, and the next start would
-// attribute its records to the wrong origin.
+// attribute its records to the wrong origin. The host must respect [Replica.WritePause].
 func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
 	if _, failed := r.failed[id]; failed || r.reg.byID[id] != nil || id < lanes {
 		return 0, errors.New("replication: the origin exists")
@@ -174,6 +174,7 @@ func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
 	o.own = true
 	if before != nil {
 		before.own, before.Sealed = false, before.applied
+		r.renewed, r.pausedAt = true, r.now.Mono
 	}
 	r.own[id.Lane()] = o
 	return o.Index, nil

@@ -13,6 +13,7 @@ type peer struct {
 	proved      bool // the transport has authenticated name
 	client      bool
 	hello       bool        // the peer's hello frame has arrived
+	protocol    uint64      // the version in that frame
 	incarnation Incarnation // of the peer's data directory
 	helloSent   bool        // our hello frame has been sent
 	vectorSent  bool        // our first version vector has been sent

@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -13,7 +14,7 @@ var ErrQuota = errors.New("replication: a node has written more than one node ma
 
 // Limits on the load that one node can cause on others, in addition to NodeRecords and NodeRate.
 const (
-	nodeOrigins = MaxOrigins / 4
+	nodeOrigins = MaxOrigins / 2
 	rateBurst   = 10 // a burst may hold this many seconds' worth of NodeRate
 	// Rate limit for the definitions (record schemas) that a node sends. Each new session resends them in a burst.
 	definitionBurst, definitionRate = 4096, 100
@@ -176,14 +177,8 @@ type NodeStats struct {
 
 // Nodes describes the nodes whose origins are known, in any order.
 func (r *Replica) Nodes() []NodeStats {
-	origins := make(map[string]int)
-	for _, o := range r.reg.list {
-		if o != nil {
-			origins[o.Node]++
-		}
-	}
-	list := make([]NodeStats, 0, len(origins))
-	for node, n := range origins {
+	list := make([]NodeStats, 0, len(r.reg.of))
+	for node, n := range r.reg.of {
 		s := NodeStats{Name: node, Origins: n}
 		if m := r.meters[node]; m != nil {
 			s.Records, s.Refused = max(0, m.held), m.refused
@@ -191,6 +186,47 @@ func (r *Replica) Nodes() []NodeStats {
 		list = append(list, s)
 	}
 	return list
+}
+
+// WritePause returns how long this node must run without writing before it may write, or 0 if it may write now. The
+// result is the largest Duration if its peers have no room for further origins, whose records would never reach them.
+//
+// Each run that writes adds an origin, and so does each failed write, until its records have expired. The pause keeps a
+// crash loop from using up the room. It starts at a minute when three quarters are used, and doubles with each further
+// 64th, so it soon outlasts the runs of any loop.
+func (r *Replica) WritePause() time.Duration {
+	const parts, first, full = 64, 48, 63 // the last part is spare, because peers forget origins at different times
+
+	limit := MaxOrigins
+	if len(r.voters.Names) > 1 {
+		limit = nodeOrigins
+	}
+	for _, p := range r.order {
+		if p.hello && !p.client {
+			limit = min(limit, p.nodeOrigins())
+		}
+	}
+	used := parts * r.reg.of[r.cfg.Name] / limit
+	writes := r.own != [lanes]*origin{}
+	if !writes { // the origins of other nodes must not stop a node that already has its own
+		used = max(used, parts*len(r.reg.byID)/MaxOrigins)
+	}
+
+	switch {
+	case used >= full:
+		return math.MaxInt64
+	case used < first, writes && !r.renewed, r.now.Mono-r.pausedAt >= time.Minute<<(used-first):
+		return 0
+	}
+	return time.Minute << (used - first)
+}
+
+// nodeOrigins returns how many origins of one node the peer accepts.
+func (p *peer) nodeOrigins() int {
+	if p.protocol < 2 {
+		return MaxOrigins / 4
+	}
+	return nodeOrigins
 }
 
 // Held returns an upper bound on the number of live records that this node has written.

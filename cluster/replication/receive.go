@@ -136,7 +136,7 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	case r.severalKeys && !h.keys && !r.without("one-key-peers"):
 		return errOneKey
 	}
-	p.knowsKeys = h.keys
+	p.knowsKeys, p.protocol = h.keys, h.version
 	p.hello, p.name, p.client, p.incarnation = true, h.name, h.client, h.incarnation
 	r.announceSigner(p)
 	r.wake(p)

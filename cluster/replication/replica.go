@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -103,6 +104,8 @@ type Replica struct {
 
 	cloned    bool // this step has found that another node writes under this node's name
 	originsAt time.Duration
+	renewed   bool              // this run has replaced one of its origins
+	pausedAt  time.Duration     // when it last did, or else when it began: see WritePause
 	meters    map[string]*meter // quota usage by node name
 	counting  *counting
 	countedAt time.Duration
@@ -159,7 +162,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 // Step handles an event and returns requests to the host, valid until the next step. now.Mono must not decrease.
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
-	r.now = now
+	r.now, r.pausedAt = now, cmp.Or(r.pausedAt, now.Mono)
 	r.dropSigners(func(s *signer) bool { return now.Mono >= s.heard+signerFor && r.peers[s.session] == nil })
 	switch e := e.(type) {
 	case Connected:

@@ -3,7 +3,8 @@
 package replication
 
 // protocolVersion is sent in the hello frame. Peers may differ in it: see wire.go and docs/operations/maintain.md.
-const protocolVersion = 1
+// Version 2 accepts twice as many origins of one node.
+const protocolVersion = 2
 
 // outgoing returns b unchanged. With the build tag nextversion, it rewrites the message as a later release would.
 func outgoing(b []byte, _ int) []byte { return b }

@@ -26,7 +26,7 @@ groups:
         expr: revokd_journal_failed == 1 or revokd_journal_latched == 1
         for: 30s
         labels: {severity: page}
-        annotations: {summary: "the disk of {{ $labels.instance }} refuses writes; checks continue"}
+        annotations: {summary: "the disk of {{ $labels.instance }} refuses writes or hangs; checks continue"}
       - alert: RevokdWritesFailing
         expr: sum by (instance) (rate(revokd_writes_total{outcome="failed"}[5m])) > 0
         for: 2m
@@ -89,6 +89,10 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.instance }} knows nearly as many combinations of claims as it may: then revocations with new ones are refused"}
+      - alert: RevokdManyRestarts
+        expr: max by (node) (revokd_replication_node_origins) > 1024 or max(revokd_replication_origins) > 4096
+        labels: {severity: ticket}
+        annotations: {summary: "the live revocations come from many restarts of {{ or $labels.node \"the nodes\" }}: end any crash loop, or writes will be refused"}
       - alert: RevokdVoterMissing
         expr: revokd_view_age_seconds{freshness="all"} > 300
         for: 1m

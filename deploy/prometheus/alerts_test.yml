@@ -76,6 +76,7 @@ tests:
       - {eval_time: 15m, alertname: RevokdTokensInvalid}
       - {eval_time: 15m, alertname: RevokdFillingUp}
       - {eval_time: 15m, alertname: RevokdShapes}
+      - {eval_time: 15m, alertname: RevokdManyRestarts}
       - {eval_time: 15m, alertname: RevokdVoterMissing}
       - {eval_time: 15m, alertname: RevokdOneVoter}
       - {eval_time: 15m, alertname: RevokdVotersDiffer}
@@ -92,6 +93,40 @@ tests:
       - {eval_time: 15m, alertname: RevokdPanic}
       - {eval_time: 15m, alertname: RevokdTokenReused}
       - {eval_time: 15m, alertname: RevokdBlocksEnding}
+  - name: a disk that hangs for two minutes pages, and one that hangs for a scrape does not
+    interval: 10s
+    input_series:
+      - {series: 'revokd_journal_failed{instance="n1"}', values: "0x5 1x11 0x10"}
+      - {series: 'revokd_journal_latched{instance="n1"}', values: "0x28"}
+      - {series: 'revokd_journal_failed{instance="n2"}', values: "0x8 1 0x18"}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: RevokdJournalFailed
+        exp_alerts:
+          - exp_labels: {severity: page, instance: n1}
+            exp_annotations: {summary: "the disk of n1 refuses writes or hangs; checks continue"}
+      - {eval_time: 190s, alertname: RevokdJournalFailed}
+  - name: a crash loop, which only the peers report
+    interval: 1m
+    input_series:
+      - {series: 'revokd_replication_node_origins{instance="n2",node="n1"}', values: "1020+1x20"}
+      - {series: 'revokd_replication_node_origins{instance="n3",node="n1"}', values: "1020+1x20"}
+      - {series: 'revokd_replication_node_origins{instance="n2",node="n2"}', values: "900x20"}
+      - {series: 'revokd_replication_origins{instance="n2"}', values: "4086+1x20"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RevokdManyRestarts}
+      - eval_time: 5m
+        alertname: RevokdManyRestarts
+        exp_alerts:
+          - exp_labels: {severity: ticket, node: n1}
+            exp_annotations: {summary: "the live revocations come from many restarts of n1: end any crash loop, or writes will be refused"}
+      - eval_time: 11m
+        alertname: RevokdManyRestarts
+        exp_alerts:
+          - exp_labels: {severity: ticket, node: n1}
+            exp_annotations: {summary: "the live revocations come from many restarts of n1: end any crash loop, or writes will be refused"}
+          - exp_labels: {severity: ticket}
+            exp_annotations: {summary: "the live revocations come from many restarts of the nodes: end any crash loop, or writes will be refused"}
   - name: one that is not
     interval: 10s
     input_series:
@@ -192,9 +227,9 @@ tests:
         alertname: RevokdJournalFailed
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "the disk of n1 refuses writes; checks continue"}
+            exp_annotations: {summary: "the disk of n1 refuses writes or hangs; checks continue"}
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "the disk of n2 refuses writes; checks continue"}
+            exp_annotations: {summary: "the disk of n2 refuses writes or hangs; checks continue"}
       - eval_time: 40m
         alertname: RevokdWritesFailing
         exp_alerts:

@@ -133,6 +133,7 @@ func (m out) replication(st *node.Status) {
 	gauge(m, "replication_log_bytes", "Memory for recent records that peers may still need.", r.LogBytes)
 	for _, n := range st.Nodes {
 		gauge(m, "replication_node_records", "Live records of a node, at most.", n.Records, "node", n.Name)
+		gauge(m, "replication_node_origins", "Entries of a node in the version vector.", n.Origins, "node", n.Name)
 		m.counter("replication_node_refused_total", "Runs of records beyond a node's quota.", n.Refused, "node", n.Name)
 	}
 }
@@ -196,7 +197,7 @@ func (m out) journal(j *journal.Stats) {
 	gauge(m, "journal_files", "Files of the journal that count.", j.Segments, "kind", "segment")
 	gauge(m, "journal_files", "Files of the journal that count.", j.ExpiryFiles, "kind", "expiry")
 	gauge(m, "journal_metadata_bytes", "Bytes of the journal's metadata.", j.MetaBytes)
-	gauge(m, "journal_failed", "1 if the disk refuses writes now.", truth(j.Failed != nil))
+	gauge(m, "journal_failed", "1 if the disk refuses writes or hangs now.", truth(j.Failed != nil))
 	gauge(m, "journal_latched", "1 if writes are refused until the next start.", truth(j.Latched))
 	m.counter("journal_failures_total", "Writes, fsyncs and new files of the journal that failed.", j.Failures)
 	m.counter("journal_batches_total", "Batches that are on disk; several share a commit.", j.Batches)

@@ -1,0 +1,89 @@
+package replication
+
+import (
+	"math"
+	"testing"
+	"time"
+)
+
+// restarted returns a replica a that knows this many origins of its own and of others. It has a session with a node of
+// the protocol version, unless that is 0.
+func restarted(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
+	origins := make([]Origin, own+others)
+	for i := range origins {
+		origins[i] = Origin{Index: uint32(i + 1), ID: OriginID(1000 + 2*i), Node: "a"}
+		if i >= own {
+			origins[i].Node = string(rune('c' + i%4))
+		}
+	}
+	r, err := New(testConfig("a"), newTable(), origins, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
+	r.Step(now, Tick{})
+	if protocol != 0 {
+		r.Step(now, Connected{Peer: 1, Name: "b"})
+		r.Step(now, Received{1, frames(func(w *writer) { w.hello(hello{protocol, 0, "b", Incarnation{}, 1, false, true}) })})
+	}
+	return r, now
+}
+
+func TestWritePause(t *testing.T) {
+	const forever = math.MaxInt64
+	for _, c := range []struct {
+		own, others int
+		protocol    uint64
+		want        time.Duration
+	}{
+		{3071, 0, 2, 0},
+		{3072, 0, 2, time.Minute},
+		{3072 + 3*64, 0, 2, 8 * time.Minute},
+		{4032, 0, 2, forever},
+		{1535, 0, 1, 0},
+		{1536, 0, 1, time.Minute},
+		{2016, 0, 1, forever},
+		{2100, 0, 1, forever},
+		{2100, 0, 2, 0}, // the peer was upgraded
+		{6143, 0, 0, 0},
+		{6144, 0, 0, time.Minute},
+		{1, 6143, 2, time.Minute},
+		{1, 8063, 2, forever},
+	} {
+		r, now := restarted(t, c.own, c.others, c.protocol)
+		if got := r.WritePause(); got != c.want {
+			t.Errorf("%+v: %s", c, got)
+		}
+		if c.want == 0 || c.want == forever {
+			continue
+		}
+		now.Mono += c.want - 1
+		r.Step(now, Tick{})
+		before := r.WritePause()
+		now.Mono++
+		r.Step(now, Tick{})
+		if after := r.WritePause(); before != c.want || after != 0 {
+			t.Errorf("%+v: %s just before the end of the pause, and then %s", c, before, after)
+		}
+	}
+}
+
+// A node that writes is not paused by its own origins, unless it keeps replacing them, as when its disk fails often.
+func TestWritePauseWhileWriting(t *testing.T) {
+	r, now := restarted(t, 3071, 5000, 2)
+	for i, c := range []struct {
+		lane Lane
+		want time.Duration
+	}{{Urgent, 0}, {Bulk, 0}, {Urgent, time.Minute}} {
+		index, err := r.NewOrigin(MakeOrigin(uint64(i+1)<<20, c.lane))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Step(now, Written{Index: index, First: 1, Records: []Record{testRecord(uint64(i), 1)}})
+		if got := r.WritePause(); got != c.want {
+			t.Errorf("origin %d: %s, want %s", i, got, c.want)
+		}
+		now.Mono += time.Hour
+		r.Step(now, Tick{})
+	}
+}

@@ -502,6 +502,9 @@ func (n *Node) writable() error {
 	if !n.complete.Load() {
 		return ErrNotReady
 	}
+	if why := n.replica.paused(); why != "" {
+		return fmt.Errorf("%w: %s", ErrNotReady, why)
+	}
 	if n.members == nil {
 		return nil
 	}

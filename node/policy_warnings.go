@@ -1,10 +1,7 @@
 package node
 
 import (
-	"fmt"
 	"strings"
-
-	"github.com/revokd/revokd/cluster/replication"
 )
 
 // LifetimeWarnings describes the effects of the token lifetimes that an operator may not expect. For revokd's own
@@ -13,21 +10,17 @@ func (n *Node) LifetimeWarnings() []string {
 	return append(n.seen.all.CutShort(n.Policy(), n.Now()), n.longWarnings()...)
 }
 
-// longWarnings returns the warnings that concern lifetimes above 400 days.
+// longWarnings returns the warnings that concern long-lived records: from many restarts, or with lifetimes above 400
+// days.
 func (n *Node) longWarnings() []string {
+	list := n.replica.originWarnings()
 	if !n.table.Long() {
-		return nil
+		return list
 	}
-	list := n.Policy().Revivals(n.Now())
+	list = append(list, n.Policy().Revivals(n.Now())...)
 	if nodes, replicas := n.earlierReleases(); len(nodes)+len(replicas) > 0 {
 		list = append(list, "lifetimes above 400 days need release 0.5, so revocations fail and older replicas "+
 			"stop answering: upgrade "+strings.Join(append(nodes, replicas...), ", "))
-	}
-	var status Status
-	n.replica.describe(&status)
-	if status.Replication.Origins > replication.MaxOrigins/8 {
-		list = append(list, fmt.Sprintf("the live revocations come from many starts of nodes, and replication stops "+
-			"at %d of one node: see Long lifetimes in docs/operations/sizing.md", replication.MaxOrigins/4))
 	}
 	return list
 }

@@ -24,8 +24,12 @@ func (w *Writer) Ready() error {
 	return refusal.ErrAudit
 }
 
-// auditPatience limits the wait for a write to the audit log.
-const auditPatience = 10 * time.Second
+// auditPatience limits the wait for a write to the audit log. diskPatience replaces it once the journal's disk has
+// failed: the audit log may hang on the same disk, and the caller needs its time for another node.
+const (
+	auditPatience = 10 * time.Second
+	diskPatience  = 250 * time.Millisecond
+)
 
 // append writes n lines to the audit log, even if ctx is canceled. After an error the caller must not acknowledge the
 // operation.
@@ -33,7 +37,11 @@ func (w *Writer) append(ctx context.Context, n int, line func(i int, e *audit.Ev
 	if w.cfg.Audit == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditPatience)
+	patience := auditPatience
+	if w.node.DiskFailed() {
+		patience = diskPatience
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
 	if err := w.cfg.Audit.AppendEach(ctx, n, line); err != nil && !w.cfg.AuditGoOn {
 		return refusal.ErrUnaudited

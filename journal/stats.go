@@ -100,7 +100,8 @@ func (j *Journal) Stats() Stats {
 	c := &j.stats
 	s := Stats{
 		Cut: j.cut, MetaBytes: j.meta.size, Commits: c.commits, Batches: c.batches, Records: c.records, Written: c.written, Busy: c.busy,
-		Failures: c.failures, LastError: c.lastError, Failed: failed, Latched: j.latched, QueueBatches: j.waiting, QueueBytes: j.queued, Commit: c.latency,
+		Failures: c.failures, LastError: c.lastError, Failed: failed, Latched: j.latched,
+		QueueBatches: j.waiting, QueueBytes: j.queued, Commit: c.latency,
 		Partitioned: c.partitioned, Kept: c.kept, Compacted: c.compacted, Released: c.released,
 		Segments: len(j.sealed), ExpiryFiles: len(j.files), Bytes: j.active.end,
 	}

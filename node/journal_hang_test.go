@@ -77,7 +77,8 @@ func diskHangs(t *testing.T, op, writer string, result error) {
 	}
 
 	fs.hangs.Store(op)
-	if err, want := put(writer, "waits"), map[string]error{"a": journal.ErrDisk, "b": ErrAck}[writer]; !errors.Is(err, want) {
+	want := map[string]error{"a": journal.ErrDisk, "b": ErrAck}[writer]
+	if err := put(writer, "waits"); !errors.Is(err, want) {
 		t.Fatalf("the write that waits: %v, want %v", err, want)
 	}
 	time.Sleep(time.Minute) // virtual time

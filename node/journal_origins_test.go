@@ -39,7 +39,8 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 				id := replication.MakeOrigin(random(), replication.Urgent)
 				b.Put(originKey(10+runs), appendOrigin(nil, replication.Origin{ID: id, Node: "a"}))
 				record.Fingerprint.Hi = random()
-				b.Records, _ = appendEntry(b.Records, stagedRecord{record: record, dot: uint64(replication.MakeDot(10+runs, 1))})
+				dot := uint64(replication.MakeDot(10+runs, 1))
+				b.Records, _ = appendEntry(b.Records, stagedRecord{record: record, dot: dot})
 			}
 			b.Put(metaNode, []byte("a"))
 			if err := m.nodes["a"].journal.Append(t.Context(), b); err != nil {

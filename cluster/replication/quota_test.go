@@ -24,7 +24,8 @@ func restarted(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
 	r.Step(now, Tick{})
 	if protocol != 0 {
 		r.Step(now, Connected{Peer: 1, Name: "b"})
-		r.Step(now, Received{1, frames(func(w *writer) { w.hello(hello{protocol, 0, "b", Incarnation{}, 1, false, true}) })})
+		h := hello{protocol, 0, "b", Incarnation{}, 1, false, true}
+		r.Step(now, Received{1, frames(func(w *writer) { w.hello(h) })})
 	}
 	return r, now
 }

@@ -67,7 +67,8 @@ func TestDiskHangs(t *testing.T) {
 	run("fsfreeze", "--freeze", n.Home)
 	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
 	defer cancel()
-	if _, err := api.Revoke(ctx, connect.NewRequest(h.NextEntry().Request(time.Now()))); harness.ErrorKind(err) != "disk" {
+	_, err := api.Revoke(ctx, connect.NewRequest(h.NextEntry().Request(time.Now())))
+	if harness.ErrorKind(err) != "disk" {
 		t.Errorf("the write that waits: %v", err)
 	}
 	refused(t, p, api, h, connect.CodeUnavailable, "hung")

@@ -6,7 +6,7 @@ export interface Response {
   readonly status: number;
   readonly body: string;
   readonly after: string;
-  readonly time: string | undefined;
+  readonly time?: string;
   readonly reusable: boolean;
 }
 
@@ -43,7 +43,8 @@ export function readResponse(bytes: Buffer, ended: boolean): Response | undefine
     [body, end] = [bytes.toString('utf8', start), -1];
   }
   const reusable = end === bytes.length && head[7] === '1' && !/close/i.test(header('\r\nconnection:') ?? '');
-  return { status, body, after: header('\r\nrevokd-after:') ?? '', time: header('\r\nrevokd-time:'), reusable };
+  const time = header('\r\nrevokd-time:');
+  return { status, body, after: header('\r\nrevokd-after:') ?? '', reusable, ...(time && { time }) };
 }
 
 /** Returns the body and where the response ends. */

@@ -13,7 +13,7 @@ import (
 // late delays a revocation until the library has succeeded at another node and the user has logged in again. The
 // abandoned request must not end that login.
 func (s *suite) late() (string, error) {
-	c, err := newCluster(oracle.NewHistory(2, 0))
+	c, err := startCluster(oracle.NewHistory(2, 0), nil)
 	defer c.close()
 	if err != nil {
 		return "", err

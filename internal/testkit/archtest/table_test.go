@@ -36,7 +36,8 @@ var imports = map[string]string{
 	"internal/shared/transport/bearer":   "internal/shared/textfile",
 	"internal/shared/transport/nodeurl":  "internal/shared/transport/bearer internal/shared/textfile",
 	"internal/shared/clientapi":          "internal/shared/clock proto/revokd/v1 revocation",
-	"internal/shared/transport":          "internal/shared/platform internal/shared/transport/rawsock",
+	"internal/shared/transport":          "internal/shared/platform internal/shared/transport/rawsock internal/shared/trust",
+	"internal/shared/trust":              "",
 	"internal/shared/transport/exchange": "cluster/replication proto/",
 
 	"internal/clustersecret": "internal/shared/transport/bearer internal/shared/pki internal/shared/textfile",

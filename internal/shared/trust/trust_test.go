@@ -1,0 +1,53 @@
+package trust
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestRecheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Set
+		valid := map[string]bool{"kept": true, "removed": true, "closed": true}
+		add := func(name string) (context.Context, func()) {
+			ctx, cancel := context.WithCancel(t.Context())
+			s.Add(ctx, func() bool { return valid[name] }, func() { time.AfterFunc(time.Second, cancel) })
+			return ctx, cancel
+		}
+		kept, _ := add("kept")
+		removed, _ := add("removed")
+		late, _ := add("removed before it was added")
+		_, closeIt := add("closed")
+		closeIt()
+		time.Sleep(time.Minute)
+		if late.Err() == nil {
+			t.Error("what was added after the removal is open")
+		}
+
+		valid["removed"], valid["closed"] = false, false
+		if n := s.Recheck(); n != 1 || removed.Err() == nil || kept.Err() != nil {
+			t.Errorf("%d ended; removed: %v, kept: %v", n, removed.Err(), kept.Err())
+		}
+	})
+}
+
+// A removal right after the verification, while the handshake is still in progress, ends the connection.
+func TestRemovalDuringHandshake(t *testing.T) {
+	var s Set
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cfg := s.Handshake(ctx, &tls.Config{VerifyConnection: func(state tls.ConnectionState) error {
+		if state.HandshakeComplete {
+			return errors.New("removed")
+		}
+		s.Recheck()
+		return nil
+	}}, cancel)
+	if err := cfg.VerifyConnection(tls.ConnectionState{}); err != nil || ctx.Err() == nil {
+		t.Errorf("verified: %v, ended: %v", err, ctx.Err())
+	}
+}

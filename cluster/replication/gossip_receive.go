@@ -17,8 +17,8 @@ const (
 type (
 	// Gossiped is the event that a datagram has arrived and passed [Datagram.Verify].
 	Gossiped struct{ Datagram *Datagram }
-	// ForgetSigners is the event that a node may have been locked out. Gossip with each node stops until a new session
-	// with it begins.
+	// ForgetSigners is the event that a node may have been locked out. Its session may still be ending, so for the next
+	// signerFor no node's key outlives its session.
 	ForgetSigners struct{}
 )
 
@@ -93,6 +93,11 @@ func (r *Replica) receiveSigner(p *peer, f *reader) {
 	r.dropSigners(func(s *signer) bool { return s.node == p.name })
 	p.signer = &signer{node: p.name, key: slices.Clone(key), session: p.id, heard: r.now.Mono, serial: serial}
 	r.signers, r.out.Signers = append(r.signers, p.signer), true
+}
+
+// signerEnded reports whether the datagrams of s are no longer accepted.
+func (r *Replica) signerEnded(s *signer) bool {
+	return r.peers[s.session] == nil && (r.now.Mono >= s.heard+signerFor || r.now.Mono < r.gossiping.strictUntil)
 }
 
 func (r *Replica) dropSigners(drop func(*signer) bool) {

@@ -25,6 +25,8 @@ type gossiping struct {
 	sent   uint64 // last record that was gossiped or need not be
 	serial uint64 // of the last datagram
 	rate   tokenBucket
+
+	strictUntil time.Duration // see [ForgetSigners]
 }
 
 // scheduleGossip is called after a write to o.

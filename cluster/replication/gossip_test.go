@@ -261,6 +261,18 @@ func TestSignerEnds(t *testing.T) {
 	}
 }
 
+// A lockout leaves the nodes with a session alone. But a session that ends just afterwards takes its key along.
+func TestSignerAfterLockout(t *testing.T) {
+	p := newGossipPair(t)
+	p.step(1, ForgetSigners{})
+	p.deliver(p.gossip(1)[0])
+	p.holds("with a session", 1)
+
+	p.step(1, Disconnected{1})
+	p.deliver(p.gossip(1)[0])
+	p.holds("without one", 1)
+}
+
 func TestWhatIsNotGossiped(t *testing.T) {
 	older := newGossipPair(t, func(side int, c *Config) {
 		if side == 1 {

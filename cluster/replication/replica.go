@@ -163,7 +163,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
 	r.now, r.pausedAt = now, cmp.Or(r.pausedAt, now.Mono)
-	r.dropSigners(func(s *signer) bool { return now.Mono >= s.heard+signerFor && r.peers[s.session] == nil })
+	r.dropSigners(r.signerEnded)
 	switch e := e.(type) {
 	case Connected:
 		r.connect(e)
@@ -181,7 +181,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	case Gossiped:
 		r.gossiped(e.Datagram)
 	case ForgetSigners:
-		r.dropSigners(func(*signer) bool { return true })
+		r.gossiping.strictUntil = now.Mono + signerFor
 	case Journaled:
 		r.journaled(e.Token)
 	case SetVoters:

@@ -68,8 +68,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
 	n := &Node{stop: stop, done: make(chan struct{})}
 	agent, replica := cfg.agent(), cfg.client()
-	connections, listening := newDialer(), make(chan string, 1)
-	replica.Dial, agent.SecretRemoved = connections.dial, connections.closeAll
+	listening := make(chan string, 1)
 	agent.ClientTLS = func(c *tls.Config) { replica.TLS = c }
 	agent.Assembled = func(e *edge.Edge) { n.api = e }
 	agent.Listening = func(addr string) { listening <- addr }

@@ -237,19 +237,9 @@ func (r *replica) closeSilent() {
 	}
 }
 
-// Reauthenticate ends the sessions with other nodes, and gossips no records with a node until it has a new session.
-// Call it when credentials that a node may have used are no longer trusted. For revokd's own packages only.
-func (n *Node) Reauthenticate() {
-	r := n.replica
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, s := range r.byName {
-		s.fail(fmt.Errorf("%w: a CA was removed", ErrSession))
-		r.forget(s)
-	}
-	r.room.Broadcast()
-	r.stepLocked(replication.ForgetSigners{})
-}
+// Reauthenticate stops gossiping records with the nodes that have no session or are about to lose it. Call it after
+// closing the connections whose credentials are no longer trusted. For revokd's own packages only.
+func (n *Node) Reauthenticate() { n.replica.step(replication.ForgetSigners{}) }
 
 // Follower is a client replica that has a session with this node.
 type Follower struct {

@@ -33,7 +33,8 @@ type Caller struct {
 	cluster string // from the certificate
 	without string // for a caller without a credential: "network" if Name is an address, or "issuer"
 	token   string // the first hex digits of the token's hash
-	derived string // for a credential of the cluster secret: the token's whole hash, or the id of the certificate's CA
+	hash    string // the whole hash
+	derived bool   // the token is from the cluster secret
 }
 
 func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
@@ -70,6 +71,9 @@ func (c *Caller) Unnamed() bool { return c != nil && c.without != "" }
 
 // ByToken reports whether c has authenticated with a bearer token.
 func (c *Caller) ByToken() bool { return c.token != "" }
+
+// SameCredential reports whether two callers on one connection have shown the same token, or none.
+func (c *Caller) SameCredential(o *Caller) bool { return c.hash == o.hash }
 
 // String returns the name of the caller for logs: the URI from the certificate, network:ADDRESS, issuer:NAME, or
 // token:NAME/ID. The id is the beginning of the token's hash.

@@ -43,7 +43,7 @@ var ErrFile = errors.New("malformed")
 type Credentials struct {
 	tokens       []token
 	certificates map[string]limits // by name
-	authorities  []string          // the ids of the cluster secret's CAs; see [Credentials.WithSecret]
+	hasSecret    bool              // see [Credentials.WithSecret]
 }
 
 type token struct {
@@ -208,20 +208,24 @@ func (s *Credentials) DropsLimits(before *Credentials) bool {
 	})
 }
 
+// Has reports whether s has the token with which a caller has authenticated, with whatever rights. It is true for a
+// caller without a token.
+func (s *Credentials) Has(c *Caller) bool {
+	return !c.ByToken() ||
+		s != nil && slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.SameCredential(c) })
+}
+
 // Still reports whether a caller that was authenticated earlier has the same rights under these credentials.
 func (s *Credentials) Still(c *Caller, now time.Time) bool {
 	if c.without == "network" {
 		return s == nil
-	}
-	if s.removed(c) {
-		return false
 	}
 	if !c.ByToken() {
 		again := s.Certificate(pki.Identity{Cluster: c.cluster, Role: c.Role, Name: c.Name})
 		return again.Equal(c)
 	}
 	return s != nil && !c.expired(now) &&
-		slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.Equal(c) })
+		slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.SameCredential(c) && t.caller.Equal(c) })
 }
 
 // decode reads one YAML document. It replaces the YAML library's errors, because they quote values, and a value may be
@@ -295,7 +299,7 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 	}
 	t.caller = Caller{
 		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Actions: e.actions, Rate: e.Rate, Records: e.Records},
-		Role:   role, Expires: expires, token: hex.EncodeToString(t.hash[:4]),
+		Role:   role, Expires: expires, token: hex.EncodeToString(t.hash[:4]), hash: string(t.hash[:]),
 	}.remote()
 	return t, nil
 }

@@ -72,7 +72,7 @@ func (g *Guard) Ending() map[pki.Identity]time.Time {
 	if known := g.Credentials(); known != nil {
 		for i := range known.tokens {
 			c := &known.tokens[i].caller
-			if other := last[c.Name]; !c.Derived() && (other == nil || c.Expires.After(other.Expires)) {
+			if other := last[c.Name]; !c.derived && (other == nil || c.Expires.After(other.Expires)) {
 				last[c.Name] = c
 			}
 		}

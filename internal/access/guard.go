@@ -6,6 +6,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -13,7 +14,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +21,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
+	"github.com/revokd/revokd/internal/shared/trust"
 )
 
 // The sets of roles that API routes can require. Package admission further limits what writers may write.
@@ -43,6 +44,7 @@ type Config struct {
 	// AppActions limits the applications that show no credential. 0: no limit.
 	AppActions admission.Actions
 	Now        func() time.Time // the wall clock, for the expiry of credentials; required
+	Trusted    *trust.Set       // see [Guard.Trusted]; nil: a new one
 }
 
 // Guard identifies callers.
@@ -52,14 +54,12 @@ type Guard struct {
 	failures    admission.Buckets[string] // by address
 	wrongTokens atomic.Uint64
 	endings     endings
-
-	mu      sync.Mutex
-	streams map[*stream]struct{}
 }
 
 // NewGuard returns a Guard. It starts no goroutine.
 func NewGuard(cfg Config) *Guard {
-	g := &Guard{cfg: cfg, streams: map[*stream]struct{}{}}
+	cfg.Trusted = cmp.Or(cfg.Trusted, new(trust.Set))
+	g := &Guard{cfg: cfg}
 	g.credentials.Store(cfg.Credentials)
 	return g
 }
@@ -168,14 +168,9 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", refusal.ErrNoCredential, err)
 	}
-	if known.isDerived(id) {
-		c := known.DerivedCertificate(s.TLS)
-		if known.removed(c) { // the handshake is older than the removal
-			return nil, refusal.ErrNoCredential
-		}
-		return c, nil
+	if !known.isDerived(id) { // those renew themselves
+		g.endings.saw(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
 	}
-	g.endings.saw(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
 	c := known.Certificate(id)
 	return &c, nil
 }
@@ -218,27 +213,26 @@ func (g *Guard) Ended(c *Caller) bool {
 	return c != nil && !c.Expires.IsZero() && c.expired(g.cfg.Now()) // reads the clock only if necessary
 }
 
-// stream is an open call of a caller with a credential.
-type stream struct {
-	caller *Caller
-	end    context.CancelCauseFunc
-}
+// Trusted returns the set that holds the connections and the long calls of authenticated callers.
+func (g *Guard) Trusted() *trust.Set { return g.cfg.Trusted }
 
-// SetCredentials replaces the credentials. A stream ends if the credential of its caller has changed.
+// SetCredentials replaces the credentials for new requests. [trust.Set.Recheck] applies them to what is open.
 func (g *Guard) SetCredentials(known *Credentials) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	g.credentials.Store(known)
 	g.endings.reset() // a token may have been renewed
-	for s := range g.streams {
-		if !known.Still(s.caller, g.cfg.Now()) {
-			s.end(refusal.ErrNoCredential)
-		}
-	}
 }
 
-// StreamContext returns a context that is canceled when the caller's token expires or its credential changes. The
-// stream must call done at its end.
+// CallContext returns a context that is canceled when the caller's token is removed. The call must call done at its
+// end. The caller may be nil.
+func (g *Guard) CallContext(ctx context.Context, caller *Caller) (_ context.Context, done func()) {
+	if caller == nil {
+		return ctx, func() {}
+	}
+	return g.while(ctx, func() bool { return g.Credentials().Has(caller) })
+}
+
+// StreamContext is like CallContext, but the context is also canceled when the token expires or the caller's rights
+// change, because a stream goes on using them.
 func (g *Guard) StreamContext(ctx context.Context, caller *Caller) (_ context.Context, done func()) {
 	stopTimer := func() {}
 	if caller == nil {
@@ -247,19 +241,15 @@ func (g *Guard) StreamContext(ctx context.Context, caller *Caller) (_ context.Co
 	if !caller.Expires.IsZero() {
 		ctx, stopTimer = context.WithTimeoutCause(ctx, caller.Expires.Sub(g.cfg.Now()), refusal.ErrNoCredential)
 	}
-	ctx, end := context.WithCancelCause(ctx)
-	s := &stream{caller, end}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.streams[s] = struct{}{}
-	if !g.Credentials().Still(caller, g.cfg.Now()) { // the credentials were replaced after the call was accepted
-		end(refusal.ErrNoCredential)
-	}
+	ctx, end := g.while(ctx, func() bool { return g.Credentials().Still(caller, g.cfg.Now()) })
 	return ctx, func() {
-		g.mu.Lock()
-		delete(g.streams, s)
-		g.mu.Unlock()
-		end(nil)
+		end()
 		stopTimer()
 	}
+}
+
+func (g *Guard) while(ctx context.Context, trusted func() bool) (_ context.Context, done func()) {
+	ctx, end := context.WithCancelCause(ctx)
+	g.Trusted().Add(ctx, trusted, func() { end(refusal.ErrNoCredential) })
+	return ctx, func() { end(nil) }
 }

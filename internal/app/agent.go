@@ -57,6 +57,7 @@ import (
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/trust"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -94,8 +95,6 @@ type AgentConfig struct {
 	// ClientTLS, unless nil, is called before Listening with the TLS configuration for a client in this process. It has
 	// a certificate that follows the secret, and that all nodes limit like an application. It needs ClusterSecretFile.
 	ClientTLS func(*tls.Config)
-	// SecretRemoved, unless nil, is called after a secret was removed from the file. That client should then reconnect.
-	SecretRemoved func()
 
 	TLS TLSConfig
 	// CredentialsFile lists the accepted bearer tokens and the limits of writers; see package access. Empty: none.
@@ -231,6 +230,7 @@ type agent struct {
 	callers          callers  // owned by files once the node runs
 	formerGossipKeys [][]byte // of a cluster that moves to a cluster secret
 
+	trusted   trust.Set   // the connections in both directions, and the long calls
 	tls       *pki.Source // nil without TLS
 	clientTLS *pki.Source // for AgentConfig.ClientTLS; may be nil
 	peersMu   sync.Mutex
@@ -399,7 +399,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 		a.cfg.Logger.Error(journalLost, "dir", a.dir)
 		c.Warning = journalLost
 	}
-	c.IssuerDir = filepath.Join(a.dir, issuerDir)
+	c.IssuerDir, c.Trusted = filepath.Join(a.dir, issuerDir), &a.trusted
 	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.tellIdentity, a.peer, sync.OnceFunc(func() { close(a.left) })
 	if a.tls != nil {
 		c.TLS, c.CertificateEnds = a.tls.ServerConfig(), a.tls.NotAfter

@@ -6,12 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/clustersecret"
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
@@ -70,47 +68,45 @@ func (a *agent) readCredentials(c *callers) error {
 	return nil
 }
 
-// setCallers puts new callers in force, and closes the connections that rest on a removed secret or line.
+// setCallers puts new callers in force.
 func (a *agent) setCallers(next callers) error {
-	before := a.callers.secret
-	changed := next.secret != before
-	if changed && a.node.Gossip() != nil {
-		if err := a.node.Gossip().SetKeys(a.gossipKeys(next.secret)); err != nil {
+	changed := next.secret != a.callers.secret
+	if changed {
+		if err := a.setSecret(next.secret); err != nil {
 			return fmt.Errorf("--cluster-secret-file: %w", err)
 		}
 	}
-	// The guard comes before TLS: it must know a new CA by the time a handshake accepts one of its certificates.
 	a.edge.Guard.SetCredentials(next.all())
-	if !changed {
-		a.callers = next
-		return nil
-	}
-	authorities := next.secret.Authorities()
-	err := a.tls.SetDerived(authorities)
-	if a.clientTLS != nil {
-		err = errors.Join(err, a.clientTLS.SetDerived(authorities))
-	}
-	closed := a.edge.CloseRemoved()
-	if err != nil {
-		return fmt.Errorf("--cluster-secret-file: %w", err)
-	}
-	if slices.ContainsFunc(before.Authorities(), func(old *pki.Authority) bool {
-		return !slices.ContainsFunc(authorities, func(kept *pki.Authority) bool { return kept.ID() == old.ID() })
-	}) {
-		a.distrustPeers()
-		if a.cfg.SecretRemoved != nil {
-			a.cfg.SecretRemoved()
-		}
-	}
 	a.callers = next
-	a.cfg.Logger.Info("a changed cluster secret file is in use",
-		"secrets", len(authorities), "connections_closed", closed)
+	a.lockOut()
+
+	if changed {
+		a.cfg.Logger.Info("a changed cluster secret file is in use", "secrets", len(next.secret.Authorities()))
+	}
 	return nil
 }
 
-// distrustPeers is called when a secret or a CA was removed, with which other nodes may have proved their identity.
-func (a *agent) distrustPeers() {
-	a.closePeers()
+// setSecret gives gossip and TLS the keys of a changed cluster secret.
+func (a *agent) setSecret(secret *clustersecret.File) error {
+	if g := a.node.Gossip(); g != nil {
+		if err := g.SetKeys(a.gossipKeys(secret)); err != nil {
+			return err
+		}
+	}
+	if a.clientTLS != nil {
+		if err := a.clientTLS.SetDerived(secret.Authorities()); err != nil {
+			return err
+		}
+	}
+	return a.tls.SetDerived(secret.Authorities())
+}
+
+// lockOut follows each change of the CAs, the cluster secret or the credentials. It ends all that depends on something
+// which has been removed.
+func (a *agent) lockOut() {
+	if n := a.trusted.Recheck(); n > 0 {
+		a.cfg.Logger.Info("ended the connections and calls whose CA or credential has changed", "count", n)
+	}
 	a.node.Reauthenticate()
 }
 

@@ -92,7 +92,7 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 	f.cfg.Client.Logger = cfg.Logger
 	f.files = newReloader(cfg.Logger,
 		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
-		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }))
+		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }, func() {})) // the client watches its connections
 	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, "", cfg.Logger); err != nil {
 		return nil, err
 	}

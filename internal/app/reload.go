@@ -33,7 +33,7 @@ func (a *agent) newReloader() *reloader {
 		&fileGroup{flag: "--config", paths: paths(c.ConfigFile), load: a.loadSettings},
 		&fileGroup{flag: "--cluster-secret-file", paths: paths(c.ClusterSecretFile), load: a.loadSecret},
 		&fileGroup{flag: "--credentials", paths: paths(c.CredentialsFile), load: a.loadCredentials},
-		tlsFiles(c.TLS, func() *pki.Source { return a.tls }),
+		tlsFiles(c.TLS, func() *pki.Source { return a.tls }, a.lockOut),
 	)
 }
 
@@ -53,8 +53,9 @@ func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (change, e
 	}}
 }
 
-// tlsFiles returns the group of the TLS files. source returns what was loaded from them.
-func tlsFiles(c TLSConfig, source func() *pki.Source) *fileGroup {
+// tlsFiles returns the group of the TLS files. source returns what was loaded from them, and reloaded is called
+// once that has been reloaded.
+func tlsFiles(c TLSConfig, source func() *pki.Source, reloaded func()) *fileGroup {
 	const flags = "--tls-cert, --tls-key, --tls-ca"
 	return &fileGroup{flag: flags, paths: paths(c.Cert, c.Key, c.CA), load: func(bool) (change, error) {
 		if !c.enabled() {
@@ -63,7 +64,10 @@ func tlsFiles(c TLSConfig, source func() *pki.Source) *fileGroup {
 		if err := source().Check(); err != nil {
 			return nil, fmt.Errorf("%s: %w", flags, err)
 		}
-		return func(context.Context) error { return source().Reload() }, nil
+		return func(context.Context) error {
+			defer reloaded()
+			return source().Reload()
+		}, nil
 	}}
 }
 

@@ -290,7 +290,7 @@ func TestRereadAndExpiry(t *testing.T) {
 		NodeName: "n1", CredentialsFile: path, TLS: certificates(t, "prod", "n1")["n1"],
 		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	}}
-	a.files = a.newReloader()
+	a.files, a.node = a.newReloader(), idleNode(t)
 	if err := errors.Join(a.loadTLS(), a.readCredentials(&a.callers)); err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,6 @@ func (a *agent) loadTLS() error {
 		return nil
 	}
 	cfg := pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: a.cfg.Logger.Named("tls")}
-	cfg.Removed = a.distrustPeers
 	if a.callers.secret != nil {
 		cfg.Derived, cfg.Self = a.callers.secret.Authorities(), a.selfRequest(pki.RoleNode)
 	}
@@ -113,7 +112,9 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 	if a.peers == nil {
 		a.peers = map[string]*http.Client{}
 	}
-	a.peers[name] = &http.Client{Transport: transport.New(cfg, transport.DialPeer)}
+	t := transport.New(cfg, transport.DialPeer)
+	t.Trusted = &a.trusted
+	a.peers[name] = &http.Client{Transport: t}
 	return a.peers[name], scheme
 }
 

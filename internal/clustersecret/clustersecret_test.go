@@ -2,6 +2,7 @@ package clustersecret
 
 import (
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/hex"
 	"encoding/pem"
 	"os"
@@ -38,14 +39,17 @@ func parse(t testing.TB, text string) *File {
 func TestVectors(t *testing.T) {
 	want := vectors(t)
 	f := parse(t, want["secret"]+"\napp shop salt1\nreader prometheus salt2\nadmin ann salt3\n")
-	key, authority := f.Key(), f.Authorities()[0].ID()
 	block, _ := pem.Decode(f.AuthoritiesPEM())
-	sum := sha256.Sum256(block.Bytes)
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, authority, sum := f.Key(), cert.RawSubjectPublicKeyInfo, sha256.Sum256(block.Bytes)
 	got := map[string]string{
 		"secret":          strings.TrimSpace(f.secrets[0].line()),
 		"fingerprint-key": hex.EncodeToString(key[:]),
 		"gossip-key":      hex.EncodeToString(f.GossipKeys()[0]),
-		"ca-public-key":   hex.EncodeToString([]byte(authority[len(authority)-65:])),
+		"ca-public-key":   hex.EncodeToString(authority[len(authority)-65:]),
 		"ca-sha256":       hex.EncodeToString(sum[:]),
 	}
 	for i, c := range f.callers {

@@ -224,6 +224,8 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 			limit += envelopeBytes
 		}
+	default: // a download has no deadline, and may share its connection with other callers
+		ctx, done = s.Guard.CallContext(ctx, req.Caller)
 	}
 	defer done()
 	r = r.WithContext(ctx)

@@ -51,7 +51,7 @@ func (s *Server) Open(ctx context.Context, c net.Conn) (context.Context, net.Con
 		}
 		return ctx, c, sender, nil
 	}
-	secure := tls.Server(c, s.TLS)
+	secure := tls.Server(c, s.secure)
 	handshake, cancel := context.WithTimeout(ctx, s.Limits.Headers)
 	defer cancel()
 	err := secure.HandshakeContext(handshake)
@@ -78,12 +78,14 @@ type conn struct {
 	net.Conn
 	listener *listener
 	from     netip.Prefix
-	shed     chan struct{} // see [Shed]
+	shed     chan struct{}   // see [Shed]
+	life     context.Context // ends when the connection is closed
+	end      context.CancelFunc
 
-	authenticated atomic.Bool                   // atomic, so that the client's requests need no lock
-	caller        atomic.Pointer[access.Caller] // the last one that [MarkCaller] has recorded
-	certified     sync.Once                     // runs [Server.markCertificate]
-	closed        bool                          // guarded by Server.identified.mu
+	authenticated atomic.Bool // atomic, so that the client's requests need no lock
+	retired       atomic.Bool // see [conn.retire]
+	// callers has what [MarkCaller] has recorded. Requests read it without a lock; listener.mu is held to replace it.
+	callers atomic.Pointer[[]*access.Caller]
 
 	// Only the goroutine that serves HTTP/1 changes these:
 	socket io.ReadWriter        // Conn, or a rawsock.Conn over it while the fast path has the connection
@@ -98,6 +100,8 @@ type conn struct {
 // admit registers a new connection, and evicts another one if necessary. It returns nil if there is no room.
 func (l *listener) admit(raw net.Conn) *conn {
 	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr()), shed: *l.server.shed.Load()}
+	c.life, c.end = context.WithCancel(context.Background())
+	c.callers.Store(new([]*access.Caller))
 	l.mu.Lock()
 	var evicted *conn
 	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Untrusted {
@@ -185,7 +189,7 @@ func (c *conn) Close() error {
 	c.listener.mu.Lock()
 	c.listener.leave(c)
 	c.listener.mu.Unlock()
-	c.listener.server.identified.forget(c)
+	defer c.end()
 	return c.Conn.Close()
 }
 

@@ -21,7 +21,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(s.TLS == nil)
 	srv := &http.Server{
-		Handler: http.HandlerFunc(s.counted), ConnContext: s.ConnContext, Protocols: protocols, TLSConfig: s.TLS,
+		Handler: http.HandlerFunc(s.counted), ConnContext: s.ConnContext, Protocols: protocols, TLSConfig: s.secure,
 		ReadHeaderTimeout: l.Headers, ReadTimeout: l.Read, WriteTimeout: l.Read + l.Deadline, IdleTimeout: l.Idle,
 		MaxHeaderBytes: MaxProxyHeaders,
 		HTTP2: &http.HTTP2Config{
@@ -97,7 +97,6 @@ func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
 	if own, ok := r.Context().Value(connKey{}).(*conn); ok && r.TLS == nil {
 		r.TLS = own.tls
 	}
-	s.markCertificate(r)
 	s.ServeHTTP(w, r)
 	s.takeOver(w, r)
 }

@@ -12,7 +12,7 @@
 //
 //   - server.go, serve.go: configuration, start and graceful shutdown.
 //   - listener.go: limits on connections, and eviction of unauthenticated ones.
-//   - removed.go: closing connections whose credentials were removed from the cluster secret.
+//   - removed.go: closing connections whose CA or credentials were removed.
 //   - shed.go, alone.go: sending callers to another node.
 //   - route.go, handle.go: the routing table, and the checks that every request passes.
 //   - body.go, deadline.go: limits on request bodies and on time.
@@ -62,7 +62,7 @@ type Config struct {
 	// Refused writes the audit entry for a request that is refused before its handler can read it. It may be nil.
 	Refused func(context.Context, access.Call, error)
 
-	TLS *tls.Config // nil: no TLS
+	TLS *tls.Config // nil: no TLS; it must have GetConfigForClient
 	// Hosts are the accepted Host names besides localhost, without ports. "*" means any name. Other names are refused,
 	// to prevent DNS rebinding.
 	Hosts  []string
@@ -137,7 +137,7 @@ type Server struct {
 	run         string                        // identifies this process
 	refuser     *connect.ErrorWriter
 	stats       stats
-	identified  identified
+	secure      *tls.Config  // see [Server.tlsConfig]
 	pending     atomic.Int64 // bytes of all requests in progress
 
 	detached Slots           // for the calls of routes with Revokes
@@ -161,7 +161,7 @@ func New(cfg Config) (*Server, error) {
 	s.detached = make(Slots, cfg.Limits.Connections)
 	s.halted, s.halt = context.WithCancel(context.Background())
 	s.stats.init()
-	s.identified.conns = map[*conn][]*access.Caller{}
+	s.secure = s.tlsConfig()
 	return s, s.Add(
 		Route{Path: "/healthz", Method: http.MethodGet, Open: Anybody, Handler: healthz},
 		Route{Path: "/readyz", Method: http.MethodGet, Open: Anybody, Handler: s.readyz},

@@ -133,6 +133,7 @@ func TestRotation(t *testing.T) {
 	}
 	old, fresh := open("writer"), open("reader")
 	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry("reader", late)+"]"))
+	s.Server.Guard.Trusted().Recheck()
 	if _, err := old.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("the stream of a token that was taken out: %v", err)
 	}

@@ -38,6 +38,7 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/trust"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -81,6 +82,7 @@ type Config struct {
 
 	TLS           *tls.Config
 	Credentials   *access.Credentials
+	Trusted       *trust.Set
 	Apps          func(local, remote netip.Addr) bool
 	Insecure      bool // serving beyond loopback without TLS; any Host header is accepted
 	Alone         func() bool
@@ -130,7 +132,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	cfg.Rates.Apply(cfg.Node)
 	e := &Edge{lagging: cfg.Node.Lagging}
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
-	rules.AppActions = cfg.AppActions
+	rules.AppActions, rules.Trusted = cfg.AppActions, cfg.Trusted
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),

@@ -90,12 +90,16 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 	defer f.waiting.Free()
 	over := time.NewTimer(q.wait)
 	defer over.Stop()
+	// Not derived from ctx, which the fast path reuses for the next request.
+	allowed, done := f.server.Guard.CallContext(context.Background(), server.RequestOf(ctx).Caller)
+	defer done()
 	select {
 	case <-next:
 		return f.pace.pause(time.Now())
 	case <-f.server.Stopping(): // the server still accepts requests for a while, so clients must pause or would spin
 		return stoppingPause
 	case <-server.Shed(ctx):
+	case <-allowed.Done():
 	case <-over.C:
 	case <-ctx.Done():
 	}

@@ -54,17 +54,6 @@ func Derive(key *ecdsa.PrivateKey) (*Authority, error) {
 // PEM returns the CA certificate.
 func (a *Authority) PEM() []byte { return slices.Clone(a.pem) }
 
-// ID identifies the CA by its public key. It is not printable.
-func (a *Authority) ID() string { return string(a.cert.RawSubjectPublicKeyInfo) }
-
-// PeerAuthority returns the [Authority.ID] of the CA by which a server has verified its client, or "".
-func PeerAuthority(cs *tls.ConnectionState) string {
-	if len(cs.VerifiedChains) == 0 {
-		return ""
-	}
-	return string(rootOf(cs.VerifiedChains).RawSubjectPublicKeyInfo)
-}
-
 func rootOf(chains [][]*x509.Certificate) *x509.Certificate { return chains[0][len(chains[0])-1] }
 
 // issueSelf returns a certificate with a new key, which exists only in memory.
@@ -85,7 +74,7 @@ func (a *Authority) issueSelf(r Request, now time.Time) (tls.Certificate, error)
 	return tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, nil
 }
 
-// SetDerived replaces [Config.Derived] for new connections. The list must not be empty.
+// SetDerived replaces [Config.Derived] as [Source.Reload] replaces the files. The list must not be empty.
 func (s *Source) SetDerived(list []*Authority) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

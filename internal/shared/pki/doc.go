@@ -20,6 +20,8 @@
 //   - A certificate is accepted only if a trusted CA has issued it, if it is valid now and allowed for its use, and if
 //     it has exactly one well-formed identity of this cluster. A server must be a node. A client can require a certain
 //     node.
+//   - VerifyConnection may be called again for an open connection, as package trust does. It then refuses a
+//     certificate whose CA has been removed.
 //   - Changed files are used together or not at all. If they are unusable, the former ones stay in use.
 //   - Issued files are durable, have mode 0600, and replace existing files only on request.
 //

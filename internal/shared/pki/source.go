@@ -31,8 +31,6 @@ type Config struct {
 	Derived []*Authority
 	// Self describes that certificate. It is required with Derived, and is called for each renewal.
 	Self func() Request
-	// Removed, unless nil, is called after a reload has removed a certificate from CA.
-	Removed func()
 
 	Clock  clock.Clock  // required: decides whether certificates are valid
 	Logger hclog.Logger // nil: no log
@@ -49,7 +47,7 @@ type Source struct {
 type material struct {
 	files   [3][]byte // CA, Cert and Key as read
 	derived []*Authority
-	listed  []*x509.Certificate // the certificates in CA
+	trusted []*x509.Certificate // the CAs of the file, and the derived ones
 	roots   *x509.CertPool
 	cert    *tls.Certificate // may be nil
 	id      Identity
@@ -85,8 +83,8 @@ func (s *Source) Identity() Identity { return s.current.Load().id }
 func (s *Source) NotAfter() time.Time { return s.renewed().end }
 
 // Reload reads the files again and uses all of them or none. The error says why they were refused. Our certificate must
-// match the key, be issued by a trusted CA, be valid now, and have the same identity as before. Existing connections do
-// not change.
+// match the key, be issued by a trusted CA, be valid now, and have the same identity as before. Existing connections
+// stay open until package trust checks them again.
 func (s *Source) Reload() error {
 	s.mu.Lock()
 	old := s.current.Load()
@@ -99,10 +97,6 @@ func (s *Source) Reload() error {
 		return err
 	}
 	s.cfg.Logger.Info("new TLS files are in use", "not_after", m.end.UTC().Format(time.RFC3339))
-	gone := func(c *x509.Certificate) bool { return !slices.ContainsFunc(m.listed, c.Equal) }
-	if s.cfg.Removed != nil && slices.ContainsFunc(old.listed, gone) {
-		s.cfg.Removed()
-	}
 	return nil
 }
 
@@ -152,7 +146,7 @@ func (m *material) sameFiles(files [3][]byte) bool {
 func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error) {
 	m := &material{files: files, derived: derived, roots: x509.NewCertPool()}
 	for _, a := range derived {
-		m.roots.AddCert(a.cert)
+		m.trust(a.cert)
 	}
 	var authorities, chain []*x509.Certificate
 	var pair tls.Certificate
@@ -167,9 +161,8 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 		if !c.BasicConstraintsValid || !c.IsCA {
 			return nil, fmt.Errorf("%s: %w: the file has a certificate that is not a CA certificate", s.cfg.CA, ErrFile)
 		}
-		m.roots.AddCert(c)
+		m.trust(c)
 	}
-	m.listed = authorities
 	name := s.cfg.Cert
 	switch {
 	case s.cfg.Cert != "":
@@ -215,8 +208,13 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 	m.server.Certificates = []tls.Certificate{pair}
 	m.server.ClientAuth = tls.VerifyClientCertIfGiven
 	m.server.ClientCAs = m.roots
-	m.server.VerifyConnection = m.acceptClient
+	m.server.VerifyConnection = func(cs tls.ConnectionState) error { return s.current.Load().acceptClient(cs) }
 	return m, nil
+}
+
+func (m *material) trust(root *x509.Certificate) {
+	m.trusted = append(m.trusted, root)
+	m.roots.AddCert(root)
 }
 
 func firstEnd(chain []*x509.Certificate) time.Time {
@@ -267,7 +265,7 @@ func (s *Source) ServerConfig() *tls.Config {
 	return c
 }
 
-// acceptClient checks the identity in a certificate whose chain has been verified.
+// acceptClient checks the identity in a certificate whose chain has been verified, perhaps with earlier material.
 func (m *material) acceptClient(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return nil
@@ -276,7 +274,16 @@ func (m *material) acceptClient(cs tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
-	return m.acceptCluster(id, rootOf(cs.VerifiedChains))
+	for _, chain := range cs.VerifiedChains {
+		// A CA is its key: its certificate may have been renewed.
+		key := chain[len(chain)-1].RawSubjectPublicKeyInfo
+		for _, root := range m.trusted {
+			if bytes.Equal(root.RawSubjectPublicKeyInfo, key) {
+				return m.acceptCluster(id, root)
+			}
+		}
+	}
+	return fmt.Errorf("%w: its CA has been removed", ErrUntrusted)
 }
 
 // acceptCluster checks that an identity which root vouches for is of our cluster.
@@ -328,6 +335,9 @@ func (s *Source) ClientConfig(node string) *tls.Config {
 func (m *material) acceptNode(cs tls.ConnectionState, node string, now time.Time) error {
 	if len(cs.PeerCertificates) == 0 {
 		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
+	}
+	if leaf := cs.PeerCertificates[0]; cs.HandshakeComplete { // an open connection outlives its certificate
+		now = time.Unix(min(max(now.Unix(), leaf.NotBefore.Unix()), leaf.NotAfter.Unix()), 0)
 	}
 	chains, err := m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now)
 	if err != nil {

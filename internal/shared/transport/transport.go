@@ -11,6 +11,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -23,10 +24,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/revokd/revokd/internal/shared/trust"
 )
 
 const (
-	dialTimeout = 3 * time.Second
+	dialTimeout      = 3 * time.Second
+	handshakeTimeout = 5 * time.Second
+	// recheckEvery is the interval of [Transport.Watch].
+	recheckEvery = time.Second
 	// idleTimeout is how long an unused connection is kept. It is shorter than the server's idle timeout, so that no
 	// call uses a connection that the server is closing.
 	idleTimeout = 90 * time.Second
@@ -35,10 +41,16 @@ const (
 	frameBytes = 256 << 10
 )
 
+// errHandshakeTimeout does not match [context.DeadlineExceeded], which would say that the request may have arrived.
+var errHandshakeTimeout = errors.New("TLS handshake timeout")
+
 // Transport is an [http.Transport] that sends each stream message in one write, and whose Close ends all connections.
 // CloseIdleConnections alone would miss those that are being dialed or have just lost their last stream.
 type Transport struct {
 	*http.Transport
+	// Trusted holds the TLS connections. It may be replaced by a shared set before the first request.
+	Trusted *trust.Set
+
 	pool   atomic.Pointer[http.Transport] // for new calls: the above, or a clone of it after [Transport.Reconnect]
 	config *tls.Config                    // nil without TLS; net/http sets TLSClientConfig even then
 	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -62,12 +74,12 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
 	dials, endDials := context.WithCancel(context.Background())
-	t := &Transport{config: cfg, dial: dial, open: map[*conn]struct{}{}, endDials: endDials}
+	t := &Transport{Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*conn]struct{}{}, endDials: endDials}
 	t.dialing = map[chan struct{}]struct{}{}
 	t.children, t.upgraded = map[*upgraded]struct{}{}, map[string]*upgraded{}
 	// cfg is cloned, because http.Transport adds to its NextProtos and callers may share it.
 	t.Transport = &http.Transport{
-		Protocols: new(http.Protocols), TLSClientConfig: cfg.Clone(), TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: idleTimeout,
+		Protocols: new(http.Protocols), TLSClientConfig: cfg.Clone(), IdleConnTimeout: idleTimeout,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			end, ok := t.beginDial()
 			if !ok {
@@ -88,11 +100,49 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 		},
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: frameBytes},
 	}
+	if cfg != nil {
+		t.DialTLSContext = t.dialTLS
+	}
 	t.Protocols.SetUnencryptedHTTP2(cfg == nil)
 	t.Protocols.SetHTTP2(cfg != nil)
 	t.Protocols.SetHTTP1(cfg != nil) // for gateways without HTTP/2: unary calls work, bidirectional streams do not
 	t.pool.Store(t.Transport)
 	return t
+}
+
+// dialTLS replaces the handshake of net/http, which does not tell VerifyConnection which connection it verifies.
+func (t *Transport) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
+	raw, err := t.DialContext(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	end := func() { _ = raw.Close() } // without the close_notify of TLS, which may block
+	cfg := t.Trusted.Handshake(raw.(*conn).life, t.TLSClientConfig, end)
+	if cfg.ServerName == "" {
+		cfg.ServerName, _, _ = net.SplitHostPort(addr)
+	}
+
+	ctx, cancel := context.WithTimeoutCause(ctx, handshakeTimeout, errHandshakeTimeout)
+	defer cancel()
+	c := tls.Client(raw, cfg)
+	if err := c.HandshakeContext(ctx); err != nil {
+		end()
+		return nil, cmp.Or(context.Cause(ctx), err)
+	}
+	return c, nil
+}
+
+// Watch checks the open connections again every second until ctx ends, and so closes those to servers whose CA has been
+// removed. It is for an owner who is not told when the TLS configuration changes.
+func (t *Transport) Watch(ctx context.Context) {
+	for t.config != nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(recheckEvery):
+			t.Trusted.Recheck()
+		}
+	}
 }
 
 // RoundTrip implements [http.RoundTripper].
@@ -135,20 +185,10 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	raw, err := t.DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil
-	}
-	defer raw.Close()
-	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	cfg := t.TLSClientConfig.Clone()
-	if cfg.ServerName == "" {
-		cfg.ServerName, _, _ = net.SplitHostPort(addr)
-	}
-	cfg.NextProtos = []string{"h2"}
-	c := tls.Client(raw, cfg)
-	err = c.HandshakeContext(ctx)
+	c, err := t.dialTLS(ctx, "tcp", addr)
 	if err == nil {
+		defer c.Close()
+		defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 		_, err = c.Read(make([]byte, 1)) // a server that accepts the certificate sends its HTTP/2 SETTINGS
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
@@ -209,7 +249,8 @@ func (t *Transport) add(c net.Conn) (net.Conn, error) {
 		_ = c.Close() // nothing has been sent
 		return nil, net.ErrClosed
 	}
-	held := &conn{c, t}
+	held := &conn{Conn: c, of: t}
+	held.life, held.end = context.WithCancel(context.Background())
 	t.open[held] = struct{}{}
 	return held, nil
 }
@@ -217,11 +258,14 @@ func (t *Transport) add(c net.Conn) (net.Conn, error) {
 // conn is a connection that its Transport tracks until it is closed.
 type conn struct {
 	net.Conn
-	of *Transport
+	of   *Transport
+	life context.Context // ends when the connection is closed
+	end  context.CancelFunc
 }
 
 func (c *conn) Close() error {
 	err := c.Conn.Close() // first, so that Transport.Close misses no connection that is still open
+	c.end()
 	c.of.mu.Lock()
 	delete(c.of.open, c)
 	c.of.mu.Unlock()

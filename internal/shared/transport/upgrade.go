@@ -96,7 +96,7 @@ func (t *Transport) newHTTP1() *Transport {
 		}
 		return c, nil
 	})
-	h.Protocols = new(http.Protocols)
+	h.Trusted, h.Protocols = t.Trusted, new(http.Protocols)
 	h.Protocols.SetHTTP1(true)
 	if h.TLSClientConfig != nil {
 		h.TLSClientConfig.NextProtos = []string{"http/1.1"}

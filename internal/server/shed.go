@@ -22,13 +22,17 @@ func Shed(ctx context.Context) <-chan struct{} {
 	return nil
 }
 
-// IsShed reports whether the channel of [Shed] is closed.
+// IsShed reports whether the channel of [Shed] is closed, or the connection's credential has been removed.
 func IsShed(ctx context.Context) bool {
+	c, ok := ctx.Value(connKey{}).(*conn)
+	if !ok {
+		return false
+	}
 	select {
-	case <-Shed(ctx):
+	case <-c.shed:
 		return true
 	default:
-		return false
+		return c.retired.Load()
 	}
 }
 

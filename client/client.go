@@ -146,6 +146,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
 	c.stop = stop
+	c.ended.Go(func() { c.conn.Watch(run) })
 	c.ended.Go(func() {
 		if !c.bootstrapLater(run) {
 			return

@@ -60,7 +60,8 @@ type Config struct {
 	// REVOKD_URL, or the file in REVOKD_URL_FILE, has the defaults of Addrs, TLS and TokenFile. With Addrs the URL is
 	// ignored if TLS has a certificate, and with a warning if it is malformed or cannot be meant for these addresses.
 	Addrs []string
-	// TLS is required for addresses other than loopback: see [LoadTLS]. Nil: no TLS.
+	// TLS is required for addresses other than loopback: see [LoadTLS]. Its VerifyConnection, if any, is called again
+	// every second for each open connection, with HandshakeComplete set. An error closes that connection. Nil: no TLS.
 	TLS *tls.Config
 	// TokenFile names a file with a bearer token that identifies this client in place of a certificate. A replaced file
 	// is read within seconds. Without TLS the token is sent to loopback addresses only. Empty: no token.
@@ -319,9 +320,9 @@ func (c *Config) withToken(base http.RoundTripper) http.RoundTripper {
 
 // LoadTLS makes a [Config.TLS] from files that "revokd ca issue client" has written. The client presents this
 // certificate, whose role says what it may do, and accepts only nodes of the same cluster, at any address. The files
-// are read again for each new connection, so a renewed certificate takes effect while the service runs. If the new
-// files are unusable, the former certificate stays in use. With empty certFile and keyFile the client presents no
-// certificate. Errors match [ErrConfig].
+// are read again for each new connection and every second. So a renewed certificate takes effect while the service
+// runs, and removing a CA closes the connections to its nodes. If the new files are unusable, the former ones stay in
+// use. With empty certFile and keyFile the client presents no certificate. Errors match [ErrConfig].
 func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	source, err := pki.Load(pki.Config{CA: caFile, Cert: certFile, Key: keyFile, Clock: clock.System()})
 	if err != nil {

@@ -132,6 +132,7 @@ package client
 //   - renewPolicy fetches the policy about once a minute, so that checks do not use outdated token lifetimes. Each
 //     session also begins with that.
 //   - runReports describes a sample of the checked tokens to the node: the names of their claims, never the values.
+//   - With TLS, the transport's Watch closes the connections to nodes whose CA has been removed.
 //   - In [Filter] mode, refreshFilter fetches the next filter.
 //   - runWatcher checks the tokens that were registered with [Client.OnRevoked]. It must not take Client.mu while it
 //     holds watch.mu. It starts up to 16 goroutines for the callbacks, and Close waits for running callbacks.

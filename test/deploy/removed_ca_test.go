@@ -1,6 +1,6 @@
-//go:build unix
+//go:build long && unix
 
-package e2e_test
+package deploy_test
 
 import (
 	"os"

@@ -120,7 +120,9 @@ func (v visitor) stream(upgraded bool) {
 
 // connectionKinds open one connection each, and leave it open.
 var connectionKinds = map[string]func(visitor){
-	"HTTP/1.1": func(v visitor) { must(io.ReadAll(v.post(v.plain(false), "/revokd.v1.RevocationService/Status", "{}"))) },
+	"HTTP/1.1": func(v visitor) {
+		must(io.ReadAll(v.post(v.plain(false), "/revokd.v1.RevocationService/Status", "{}")))
+	},
 	"fast path": func(v visitor) {
 		c := v.plain(false)
 		for range 3 {
@@ -203,7 +205,8 @@ func removals(t *testing.T) map[string]removal {
 
 	entry := func(token string) string {
 		now := time.Now()
-		return string(must(must(access.NewEntry(token, "ann", pki.RoleAdmin, nil, 0, 0, now.Add(time.Hour), now)).YAML()))
+		e := must(access.NewEntry(token, "ann", pki.RoleAdmin, nil, 0, 0, now.Add(time.Hour), now))
+		return string(must(e.YAML()))
 	}
 	a, b := strings.Repeat("a", 30), strings.Repeat("b", 30)
 	credentials, own := file("tokens:\n"+entry(a)+entry(b)), nextCA.issue(pki.RoleNode, "n1", trusted)
@@ -319,7 +322,8 @@ func TestRemovalClosesDialed(t *testing.T) {
 	// dial returns a call on a pooled connection, and a stream.
 	dial := func(ca testCA, name string) (call func() error, stream node.Stream) {
 		r := run(t, AgentConfig{
-			Dev: true, NodeName: name, APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: ca.issue(pki.RoleNode, name, both),
+			Dev: true, NodeName: name, APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
+			TLS: ca.issue(pki.RoleNode, name, both),
 		})
 		addr := strings.TrimPrefix(r.url, "https://")
 		call = func() error {
@@ -370,12 +374,14 @@ func TestRemovalClosesReplicas(t *testing.T) {
 			trusted := save(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
 			domain := DomainConfig{SecretFiles: []string{save(t, filepath.Join(t.TempDir(), "jwt"), oneSecret)}}
 			own := old.issue(pki.RoleNode, "n1", both)
-			r := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: own, Domain: domain})
+			r := run(t, AgentConfig{
+				NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: own, Domain: domain,
+			})
 			probe := r.client(own)
 			follows := func() bool {
 				res := must(probe.Get(r.url + "/metrics"))
 				defer res.Body.Close()
-				return regexp.MustCompile(`(?m)^revokd_replication_sessions.kind="client". 1$`).Match(must(io.ReadAll(res.Body)))
+				return strings.Contains(string(must(io.ReadAll(res.Body))), `replication_sessions{kind="client"} 1`)
 			}
 
 			signals, done := make(chan os.Signal, 1), make(chan error, 1)

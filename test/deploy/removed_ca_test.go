@@ -38,7 +38,8 @@ func TestRemovedCA(t *testing.T) {
 	}
 
 	issue := func(dir string, args ...string) {
-		s.Must(append(append([]string{"ca", "issue"}, args...), "--ca", s.Path("ca2"), "--out", s.Path(dir), "--force")...)
+		args = append(args, "--ca", s.Path("ca2"), "--out", s.Path(dir), "--force")
+		s.Must(append([]string{"ca", "issue"}, args...)...)
 	}
 	issue("admin", "client", "admin", "--role", "admin")
 	for _, n := range kept {

@@ -28,15 +28,16 @@ var imports = map[string]string{
 	"internal/cli/tokencmd": "internal/shared/ internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
 		"internal/server/connectapi internal/denylist internal/devissuer proto/ revocation",
 
-	"internal/denylist":                  "internal/shared/jwtpart revocation",
-	"internal/shared/transport/rawsock":  "",
-	"internal/shared/wire":               "proto/revokd/v1 revocation",
-	"internal/devissuer":                 "internal/shared/keyformat token revocation",
-	"internal/shared/pki":                "internal/shared/atomicfile internal/shared/clock internal/shared/textfile",
-	"internal/shared/transport/bearer":   "internal/shared/textfile",
-	"internal/shared/transport/nodeurl":  "internal/shared/transport/bearer internal/shared/textfile",
-	"internal/shared/clientapi":          "internal/shared/clock proto/revokd/v1 revocation",
-	"internal/shared/transport":          "internal/shared/platform internal/shared/transport/rawsock internal/shared/trust",
+	"internal/denylist":                 "internal/shared/jwtpart revocation",
+	"internal/shared/transport/rawsock": "",
+	"internal/shared/wire":              "proto/revokd/v1 revocation",
+	"internal/devissuer":                "internal/shared/keyformat token revocation",
+	"internal/shared/pki":               "internal/shared/atomicfile internal/shared/clock internal/shared/textfile",
+	"internal/shared/transport/bearer":  "internal/shared/textfile",
+	"internal/shared/transport/nodeurl": "internal/shared/transport/bearer internal/shared/textfile",
+	"internal/shared/clientapi":         "internal/shared/clock proto/revokd/v1 revocation",
+	"internal/shared/transport": "internal/shared/platform internal/shared/transport/rawsock " +
+		"internal/shared/trust",
 	"internal/shared/trust":              "",
 	"internal/shared/transport/exchange": "cluster/replication proto/",
 

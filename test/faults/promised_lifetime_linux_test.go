@@ -31,7 +31,7 @@ func TestPromisedLongLifetime(t *testing.T) {
 		}
 		return []string{"--issuers", filepath.Join(dir, lifetime)}
 	}
-	old, short, long := programOf(t, "6e5ca4b", ""), issuers("1d"), issuers("unlimited")
+	old, short, long := programOf(t, fourthRelease, ""), issuers("1d"), issuers("unlimited")
 	f, cli := harness.NewFleetOf(t, []string{old, "", ""}, short...), harness.NewNode(t, "")
 	a, b := f.Nodes[0], f.Nodes[1]
 	run := func(url, want string, args ...string) {
@@ -48,7 +48,7 @@ func TestPromisedLongLifetime(t *testing.T) {
 		m.Program, f.Args = "", long
 		f.Start(m)
 	}
-	service := serviceOf(t, "6e5ca4b", f.Nodes[2].Proc.URL)
+	service := serviceOf(t, fourthRelease, f.Nodes[2].Proc.URL)
 	in, err := service.StdinPipe()
 	out, other := service.StdoutPipe()
 	if err = cmp.Or(err, other, service.Start()); err != nil {

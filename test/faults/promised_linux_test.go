@@ -34,6 +34,7 @@ const (
 	firstRelease  = "06a678b439ba0fd04333d1ef9cc12eab89149efe" // 0.1
 	secondRelease = "68432e62f3032b302bc1153bb51e7543d07dc823" // 0.2 adds a node's own key, and redis-values.json
 	thirdRelease  = "cbd89d5ddc570e928e7f7c4e436ec1e2e1f4a9fe" // 0.3 adds parts, rotation marks and Redis values
+	fourthRelease = "6e5ca4b2274b5ed5107fe80bc2e972310c46c53f" // 0.4 adds the cluster secret and stored settings
 )
 
 // forEachRelease runs a subtest for each commit.
@@ -211,7 +212,7 @@ func TestPromisedCluster(t *testing.T) {
 // TestPromisedClient: a service built with the Go client of any release follows a node of today, sees what is revoked,
 // and revokes.
 func TestPromisedClient(t *testing.T) {
-	forEachRelease(t, servesClientOf, promisedCommit(t), thirdRelease, secondRelease, firstRelease)
+	forEachRelease(t, servesClientOf, promisedCommit(t), fourthRelease, thirdRelease, secondRelease, firstRelease)
 }
 
 // serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
@@ -290,7 +291,7 @@ func servesClientOf(t *testing.T, commit string) {
 
 // TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
-	forEachRelease(t, opensDataOf, promisedCommit(t), thirdRelease, secondRelease, firstRelease)
+	forEachRelease(t, opensDataOf, promisedCommit(t), fourthRelease, thirdRelease, secondRelease, firstRelease)
 }
 
 func opensDataOf(t *testing.T, commit string) {
@@ -346,7 +347,7 @@ func opensDataOf(t *testing.T, commit string) {
 // TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
 // Without the key a revoked token is active, and without the values an application that compares them accepts it.
 func TestPromisedFiles(t *testing.T) {
-	forEachRelease(t, opensFilesOf, promisedCommit(t), thirdRelease, secondRelease)
+	forEachRelease(t, opensFilesOf, promisedCommit(t), fourthRelease, thirdRelease, secondRelease)
 }
 
 func opensFilesOf(t *testing.T, commit string) {

@@ -14,7 +14,7 @@ import (
 // TestPromisedWithdrawal: release 0.4 has locked a user out by a session id that repeats. The withdrawal waits for the
 // upgrade and survives a restart. A downgraded node rejects the new login, and its own revocation counts.
 func TestPromisedWithdrawal(t *testing.T) {
-	old := programOf(t, "6e5ca4b", "")
+	old := programOf(t, fourthRelease, "")
 	f, cli := harness.NewFleetOf(t, []string{old, "", ""}), harness.NewNode(t, "")
 	a, b := f.Nodes[0], f.Nodes[1]
 	run := func(m *harness.Member, want string, args ...string) (out string) {
@@ -78,7 +78,7 @@ func TestPromisedShortSession(t *testing.T) {
 			return nil
 		})
 	}
-	service := serviceOf(t, "6e5ca4b", f.Nodes[0].Proc.URL)
+	service := serviceOf(t, fourthRelease, f.Nodes[0].Proc.URL)
 	in, err := service.StdinPipe()
 	if err = cmp.Or(err, service.Start()); err != nil {
 		t.Fatal(err)

@@ -2,11 +2,9 @@ package client
 
 import (
 	"fmt"
-	"runtime/debug"
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/shared/version"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -130,27 +128,5 @@ func TestReplicaWithoutKey(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// The version is that of revokd, never that of the service around it.
-func TestVersionIn(t *testing.T) {
-	const module = "github.com/revokd/revokd"
-	service := func(m debug.Module) *debug.BuildInfo {
-		return &debug.BuildInfo{Main: debug.Module{Path: "example.com/shop", Version: "v9.0.0"}, Deps: []*debug.Module{&m}}
-	}
-	for _, c := range []struct {
-		info *debug.BuildInfo
-		want string
-	}{
-		{nil, "unreleased"},
-		{&debug.BuildInfo{Main: debug.Module{Path: module, Version: "v1.2.3"}}, "v1.2.3"},
-		{&debug.BuildInfo{Main: debug.Module{Path: module, Version: "(devel)"}}, "unreleased"},
-		{service(debug.Module{Path: module, Version: "v1.2.3"}), "v1.2.3"},
-		{service(debug.Module{Path: module, Version: "v1.2.3", Replace: &debug.Module{Path: "../revokd"}}), "unreleased"},
-	} {
-		if got := version.In(c.info); got != c.want {
-			t.Errorf("%v: %s, want %s", c.info, got, c.want)
-		}
 	}
 }

@@ -13,8 +13,6 @@ TAGGED = $(sort $(dir $(shell grep -rlE --include '*.go' '^//go:build.*(faults|n
 SYSTEMS := windows/amd64 darwin/arm64 linux/arm64
 # The modules with Go code beside the main one.
 MODULES := examples bench test/interop/others
-# What `revokd version` says; without git the Go command's own notes.
-STAMP = -X main.version=$(shell git describe --tags --always --dirty 2>/dev/null)
 
 .PHONY: help
 help: ## what can be made
@@ -22,7 +20,7 @@ help: ## what can be made
 
 .PHONY: build
 build: ## bin/revokd, static
-	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/revokd ./cmd/revokd
+	CGO_ENABLED=0 go build -trimpath -ldflags "-X main.version=v$(VERSION)" -o bin/revokd ./cmd/revokd
 
 .PHONY: image
 image: export GOOS = linux

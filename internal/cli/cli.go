@@ -40,7 +40,7 @@ import (
 )
 
 // Main runs the command line of this process and returns its exit code. The arguments identify the build; empty ones
-// are filled in from the build information of the Go toolchain.
+// are filled in from the source and from the build information of the Go toolchain.
 func Main(version, commit, date string) int {
 	c := &cmdutil.Env{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ()}
 	info, _ := debug.ReadBuildInfo()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/version"
 )
 
 // TestTypedToken: a token that was typed in the wrong place is not in the message, which may end in a log.
@@ -48,8 +49,8 @@ func TestRoots(t *testing.T) {
 }
 
 func TestStamp(t *testing.T) {
-	built := func(version string, settings ...debug.BuildSetting) *debug.BuildInfo {
-		return &debug.BuildInfo{Main: debug.Module{Version: version}, Settings: settings}
+	built := func(module string, settings ...debug.BuildSetting) *debug.BuildInfo {
+		return &debug.BuildInfo{Main: debug.Module{Version: module}, Settings: settings}
 	}
 	revision, at := debug.BuildSetting{Key: "vcs.revision", Value: "abc"}, debug.BuildSetting{Key: "vcs.time", Value: "2026-01-02T03:04:05Z"}
 	for _, c := range []struct {
@@ -57,9 +58,9 @@ func TestStamp(t *testing.T) {
 		info   *debug.BuildInfo
 		want   [3]string
 	}{
-		{[3]string{}, nil, [3]string{"unreleased", "", ""}},
-		{[3]string{}, built("(devel)", revision, at), [3]string{"unreleased", "abc", "2026-01-02T03:04:05Z"}},
-		{[3]string{}, built("v1.2.3"), [3]string{"v1.2.3", "", ""}},
+		{[3]string{}, nil, [3]string{version.Module(), "", ""}},
+		{[3]string{}, built("(devel)", revision, at), [3]string{version.Module(), "abc", "2026-01-02T03:04:05Z"}},
+		{[3]string{}, built("v0.0.0-20260102030405-abcdef012345"), [3]string{version.Module(), "", ""}}, // a clone without tags
 		{[3]string{"v2", "def", "then"}, built("v1.2.3", revision, at), [3]string{"v2", "def", "then"}},
 	} {
 		v, commit, date := stamp(c.linked[0], c.linked[1], c.linked[2], c.info)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -9,14 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/version"
 )
 
-// stamp fills in the values that the linker has not set, from the module version and VCS data in info.
-func stamp(version, commit, date string, info *debug.BuildInfo) (v, c, d string) {
+// stamp fills in the values that the linker has not set, from the source's version and the VCS data in info.
+func stamp(linked, commit, date string, info *debug.BuildInfo) (v, c, d string) {
 	if info != nil {
-		if version == "" && info.Main.Version != "(devel)" {
-			version = info.Main.Version // from go install, or derived from the repository
-		}
 		for _, s := range info.Settings {
 			switch {
 			case s.Key == "vcs.revision" && commit == "":
@@ -26,10 +25,7 @@ func stamp(version, commit, date string, info *debug.BuildInfo) (v, c, d string)
 			}
 		}
 	}
-	if version == "" {
-		version = "unreleased" // not "dev", which would read as a node with --dev
-	}
-	return version, commit, date
+	return cmp.Or(linked, version.Module()), commit, date
 }
 
 // versionFlagToCommand turns "revokd --version" into "revokd version", so that both have the same flags and output.

@@ -1,37 +1,9 @@
-// Package version finds the version of revokd in a program that imports it.
+// Package version has the version of revokd.
 package version
 
-import (
-	"runtime/debug"
-	"sync"
-)
+// number is the release that this source is, or will be. It is written here because a source archive has no tags.
+// .ci/version reads this line, and TestVersions in test/docs holds the libraries to it.
+const number = "0.6.0"
 
-const module = "github.com/revokd/revokd"
-
-// Module returns the version of this module in the running program.
-var Module = sync.OnceValue(func() string {
-	info, _ := debug.ReadBuildInfo()
-	return In(info)
-})
-
-// unreleased is the version of a build that recorded none, as revokd version prints it. "dev" would suggest --dev.
-const unreleased = "unreleased"
-
-// In returns the version of this module in a program's build info.
-func In(info *debug.BuildInfo) string {
-	if info == nil {
-		return unreleased
-	}
-	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
-		if m.Path != module {
-			continue
-		}
-		if m.Replace != nil {
-			m = m.Replace
-		}
-		if m.Version != "" && m.Version != "(devel)" {
-			return m.Version
-		}
-	}
-	return unreleased
-}
+// Module returns the version of this module, as its tag is spelled.
+func Module() string { return "v" + number }

@@ -3,7 +3,7 @@
   <parent>
     <groupId>io.github.revokd</groupId>
     <artifactId>revokd-parent</artifactId>
-    <version>0.1.0</version>
+    <version>0.6.0</version>
   </parent>
   <artifactId>revokd-spring-boot-starter</artifactId>
   <description>revokd for Spring Security and Spring Boot. The application brings its own Spring.</description>

@@ -13,7 +13,7 @@ var testSupport = []string{"test/", "internal/testkit/apitest"}
 var imports = map[string]string{
 	// Commands, and what the edge shares with them
 	"cmd/revokd":              "internal/cli",
-	"internal/cli":            "internal/cli/",
+	"internal/cli":            "internal/cli/ internal/shared/version",
 	"internal/cli/agentcmd":   "internal/app internal/app/edge internal/process internal/cli/cmdutil node",
 	"internal/cli/bulk":       "internal/shared/ proto/ revocation",
 	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/ proto/",

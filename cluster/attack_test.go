@@ -204,8 +204,8 @@ func TestManyNodesThroughOneSeed(t *testing.T) {
 				t.Errorf("%s refused %d messages and %d packets of its peers", n.cfg.Name, st.RefusedKind, st.RefusedKey)
 			}
 		}
-		if n := s.net.largest.Load(); n > 1400 || n < 700 {
-			t.Errorf("largest packet %d bytes, want it to be well used and at most 1400", n)
+		if n := s.net.largest.Load(); n > 1280-48 || n < 700 {
+			t.Errorf("largest packet %d bytes, want it to be well used and to fit an MTU of 1280", n)
 		}
 	})
 }

@@ -9,10 +9,14 @@ import (
 )
 
 const (
-	maxMessage = 1024 // bytes; it fits a packet with the longest label
+	maxMessage = 1024 // bytes
 	fanout     = 8    // members that get a broadcast at once; the others get it in gossip rounds
 	copies     = 3    // of each message of a burst, because gossip rounds repeat only the last
 )
+
+// framedMessage is the room that memberlist needs to relay the largest message: the header of a compound message, and
+// a length and a type for its one part.
+const framedMessage = 2 + 2 + 1 + maxMessage
 
 // SetRecipients names the members to which messages are sent. At first there are none, because nodes without
 // [Config.OnMessage] count a message as a fault. It retains names.

@@ -42,6 +42,7 @@ type Config struct {
 	// KeyFile is not used, other changes fail with [ErrKeysUnchanged], and no key is passed to other members.
 	FixedKeys bool
 	// Label separates clusters on the same network. It has at most 255 bytes, and gives no protection without a key.
+	// With up to 156 bytes, all packets fit an MTU of 1280.
 	Label string
 	// PeersFile stores the names and addresses of members for the next start. Empty: they are not stored.
 	PeersFile string
@@ -282,8 +283,8 @@ func (m *Members) start() error {
 	c.Logger = lines
 	c.Delegate, c.Events, c.Alive, c.Conflict = m.table, m.table, m.table, m.table
 	c.EnableCompression = false
-	// Packets must fit an MTU even when encrypted. This also limits what rides on a ping (memberlist PR 239).
-	c.UDPBufferSize = 1400 - m.transport.overhead()
+	// This also limits what rides on a ping (memberlist PR 239).
+	c.UDPBufferSize = max(mtu-m.transport.overhead(), framedMessage)
 	c.TCPTimeout = streamTimeout
 	c.PushPullInterval = 15 * time.Second
 	// Let a node reuse a dead member's name from a new address at once. Zero would mean never.

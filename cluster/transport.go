@@ -20,6 +20,12 @@ import (
 // round. memberlist's own limit of 128 counts only streams that have already sent their message type.
 const maxStreams = 96
 
+// Sizes of a packet, in bytes.
+const (
+	mtu       = 1280   // the least that IPv6 allows, and common in tunnels, which may drop fragments
+	ipHeaders = 40 + 8 // IPv6 and UDP
+)
+
 var errClosed = errors.New("cluster: transport is closed")
 
 // transport wraps memberlist's transport with encryption and a message filter. It uses memberlist's encryption format,
@@ -68,13 +74,13 @@ func newTransport(below memberlist.Transport, cfg *Config, ring *ring, seen *tab
 	return w
 }
 
-// overhead returns the number of bytes that encryption adds to a packet.
+// overhead returns the number of bytes that a packet has on the network beyond memberlist's UDPBufferSize.
 func (w *transport) overhead() int {
 	n := 0
 	if w.label != "" {
 		n += 2 + len(w.label)
 	}
-	return n + saltSize + sealedOverhead
+	return ipHeaders + n + saltSize + sealedOverhead
 }
 
 func (w *transport) PacketCh() <-chan *memberlist.Packet { return w.packets }

@@ -30,13 +30,49 @@ const (
 	metaTime     = "time"             // the last Node.Now, 8 bytes: see clock.GuardConfig.HighWater
 	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; absent in old directories: the default
 	metaQuota    = admission.QuotaKey // + account and bucket: the number of records in it
-	metaPolicy   = "policy"           // the policy in force, JSON: see revocation.Policy.Succeed
+	metaPolicy   = "policy"           // the policy in force, JSON, by putLong: see revocation.Policy.Succeed
 	metaDigests  = "digests"          // Node.Digests, JSON; absent in the journals of earlier releases
 	metaNewcomer = "newcomer"         // present while a new node has other claim names than the voters
 	metaBlank    = "blank"            // present as long as the node has never held a record
-	metaSeen     = "seen"             // the claim names seen in tokens: see revocation.Seen
+	metaSeen     = "seen"             // the claim names seen in tokens, by putLong: see revocation.Seen
 	metaNode     = "node"             // the node's name, once the journal has records of peers or a former owner
 )
+
+// maxPolicy is the size of the largest stored policy. The rest of a batch is for the other metadata of a housekeeping.
+const maxPolicy = journal.MaxBatch - 512<<10
+
+// putLong adds a value that may exceed [journal.MaxMetaValue] to b, in pieces under key, key/1, key/2 and so on. Up to
+// release 0.5 only the first piece is read, and a policy that is cut short stops the start.
+func (n *Node) putLong(b *journal.Batch, key string, value []byte) {
+	for _, former := range n.journal.Keys(key + "/") {
+		b.Put(former, nil)
+	}
+
+	i := 0
+	for piece := range slices.Chunk(value, journal.MaxMetaValue) {
+		b.Put(pieceKey(key, i), piece)
+		i++
+	}
+	if len(value)%journal.MaxMetaValue == 0 { // Keys lacks the pieces of a batch that is not durable yet
+		b.Put(pieceKey(key, i), nil)
+	}
+}
+
+// getLong returns a value that putLong has stored. It ends with the first piece that is not full.
+func (n *Node) getLong(key string) (value []byte, ok bool) {
+	for i := 0; len(value) == i*journal.MaxMetaValue; i++ {
+		piece, _ := n.journal.Get(pieceKey(key, i))
+		value = append(value, piece...)
+	}
+	return value, len(value) > 0
+}
+
+func pieceKey(key string, i int) string {
+	if i == 0 {
+		return key
+	}
+	return key + "/" + strconv.Itoa(i)
+}
 
 func (n *Node) openJournal() error {
 	j, err := journal.Open(journal.Config{
@@ -177,6 +213,16 @@ func (n *Node) putShape(b *journal.Batch, id revocation.ShapeID, s revocation.Sh
 
 func shapeKey(id revocation.ShapeID) string { return metaShape + strconv.FormatUint(uint64(id), 16) }
 
+// encodePolicy returns p as the journal stores it. Even a valid policy can be too large, by its former issuers.
+func encodePolicy(p *revocation.Policy) ([]byte, error) {
+	b, err := json.Marshal(p)
+	if len(b) > maxPolicy {
+		return nil, fmt.Errorf("the settings of the issuers are too large: %d bytes, at most %d, including removed "+
+			"issuers whose tokens may still live: replace fewer issuers at a time", len(b), maxPolicy)
+	}
+	return b, err
+}
+
 // runJournal starts the goroutines of the journal, which end with ctx. It returns when the policy in force is on disk,
 // or when the disk has refused it. The node is not ready until the policy is stored, because the next start must know
 // how long records were kept.
@@ -184,9 +230,9 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	if n.journal == nil {
 		return nil
 	}
-	policy, err := json.Marshal(n.Policy())
+	policy, err := encodePolicy(n.Policy())
 	if err != nil {
-		return fmt.Errorf("encode the policy: %w", err)
+		return err
 	}
 	n.policyKept.Store(bytes.Equal(policy, n.onDisk.policy))
 	g.Go(func() error { return n.journal.Run(ctx) })

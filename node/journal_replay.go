@@ -168,7 +168,7 @@ func (n *Node) readMeta(disk *restored) error {
 		n.onDisk.time = int64(binary.BigEndian.Uint64(b))
 		n.setGuard(time.UnixMilli(n.onDisk.time))
 	}
-	if b, ok := n.journal.Get(metaPolicy); ok {
+	if b, ok := n.getLong(metaPolicy); ok {
 		earlier, err := revocation.ParsePolicy(b)
 		if err != nil {
 			return fmt.Errorf("the policy in the journal: %w", err)
@@ -183,7 +183,7 @@ func (n *Node) readMeta(disk *restored) error {
 			n.table.SetPolicy(&p)
 		}
 	}
-	if b, ok := n.journal.Get(metaSeen); ok {
+	if b, ok := n.getLong(metaSeen); ok {
 		n.seen.trusted.Unmarshal(b)
 		n.seen.all.Unmarshal(b)
 	}

@@ -178,6 +178,9 @@ func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
 		n.table.SetPolicy(&p)
 		return nil
 	}
+	if _, err := encodePolicy(&p); err != nil {
+		return err
+	}
 	return n.journal.Append(ctx, &journal.Batch{User: &housekeeping{next: &p, plain: &plain}})
 }
 

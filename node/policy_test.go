@@ -277,3 +277,83 @@ func TestFirstCorrection(t *testing.T) {
 	defer stop()
 	wantStatus(t, n, week, revocation.Unknown)
 }
+
+// issuersOf returns a policy of count issuers, whose names have 512 bytes, with a lifetime for their tokens.
+func issuersOf(prefix string, count int, lifetime time.Duration) revocation.Policy {
+	p := revocation.Policy{Issuers: map[string]revocation.Settings{}}
+	for i := range count {
+		p.Issuers[fmt.Sprintf("%s%0*d", prefix, 512-len(prefix), i)] = revocation.Settings{MaxTokenLifetime: lifetime}
+	}
+	return p
+}
+
+// A policy that takes many values of the journal comes back whole, also after it has grown and shrunk.
+func TestLargePolicy(t *testing.T) {
+	dir, clk := t.TempDir(), clocktest.New(start)
+	var stored *revocation.Policy
+	for _, p := range []revocation.Policy{
+		issuersOf("a", 1000, 24*time.Hour), issuersOf("a", 200, 24*time.Hour), issuersOf("a", 3, 24*time.Hour),
+		issuersOf("a", 1000, time.Hour), issuersOf("b", 1000, time.Hour), issuersOf("b", 1000, 2*time.Hour),
+	} {
+		n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: p})
+		write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
+		if stored != nil {
+			if err := p.Validate(); err != nil {
+				t.Fatal(err)
+			}
+			if !same(n.Policy(), succeeded(&p, stored, n.raisedAt())) {
+				t.Errorf("%d issuers: the former limits are not in force", len(p.Issuers))
+			}
+		}
+		stored = n.Policy()
+
+		// Release 0.5 reads only this value. It must find the whole policy or fail, and never take a part for it.
+		first, _ := n.journal.Get(metaPolicy)
+		if read, err := revocation.ParsePolicy(first); len(p.Issuers) == 3 != (err == nil && same(&read, stored)) {
+			t.Errorf("%d issuers, as 0.5 reads them: %v", len(p.Issuers), err)
+		}
+		if keys := n.journal.Keys(metaPolicy); len(keys) != len(n.onDisk.policy)/journal.MaxMetaValue+1 {
+			t.Errorf("%d bytes are in %q", len(n.onDisk.policy), keys)
+		}
+		stop()
+	}
+}
+
+// The commits of one group do not see each other's values, so a short value can follow a long one unawares.
+func TestLongValues(t *testing.T) {
+	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)})
+	defer stop()
+	const full = journal.MaxMetaValue
+	for _, size := range []int{1, full - 1, full, full + 1, 2 * full} {
+		b, want := new(journal.Batch), bytes.Repeat([]byte("s"), size)
+		n.putLong(b, "key", bytes.Repeat([]byte("l"), 4*full))
+		n.putLong(b, "key", want)
+		if err := n.journal.Append(t.Context(), b); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := n.getLong("key"); !bytes.Equal(got, want) {
+			t.Errorf("%d bytes came back as %d", size, len(got))
+		}
+	}
+}
+
+// A policy that the journal could never take is refused, so that no node waits for it for ever.
+func TestPolicyTooLarge(t *testing.T) {
+	huge := issuersOf("a", 6000, time.Hour)
+	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)})
+	defer stop()
+	if err := n.SetPolicy(t.Context(), huge); err == nil || len(n.Policy().Issuers) > 0 || len(n.Ready()) > 0 {
+		t.Errorf("a reload: %v; ready: %q", err, n.Ready())
+	}
+
+	n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Policy: huge})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := n.Run(ctx); err == nil || !strings.Contains(err.Error(), "too large") {
+		t.Errorf("a start: %v", err)
+	}
+}

@@ -108,6 +108,6 @@ func (n *Node) lockedOut(c *revocation.Claims, v *revocation.Verdict) {
 // putSeen adds the claim names seen in tokens to a batch, if they have changed.
 func (n *Node) putSeen(b *journal.Batch) {
 	if seen, changed := n.seen.trusted.Marshal(); changed {
-		b.Put(metaSeen, seen)
+		n.putLong(b, metaSeen, seen)
 	}
 }

@@ -81,7 +81,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 		inForce = w.next
 	}
 	if policy, err := json.Marshal(inForce); err == nil && !bytes.Equal(policy, n.onDisk.policy) {
-		b.Put(metaPolicy, policy)
+		n.putLong(b, metaPolicy, policy)
 		w.policy = policy
 	}
 }

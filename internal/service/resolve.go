@@ -109,6 +109,9 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 	for i, name := range names {
 		names[i] = strconv.Quote(name)
 	}
+	if more := len(names) - maxIssuers; more > 0 { // clients limit the size of an error
+		names = append(names[:maxIssuers], "and "+strconv.Itoa(more)+" more")
+	}
 	return revocation.Value{}, refusal.Because(refusal.ErrAnyIssuer, "one of "+strings.Join(names, ", "))
 }
 

@@ -122,6 +122,8 @@ func secretsOf(keys [][]byte, known []*secret) (secrets []*secret, err error) {
 	return secrets, nil
 }
 
+const maxKeyFile = 4096 // bytes
+
 // readKeys reads a file with one key per line, in base64, the primary key first. It returns nil if there is no file.
 func readKeys(path string) ([][]byte, error) {
 	f, err := os.Open(path)
@@ -139,9 +141,12 @@ func readKeys(path string) ([][]byte, error) {
 	if platform.OpenToOthers(info.Mode()) {
 		return nil, fmt.Errorf("%w: others can read %s, which has mode %04o: set 0600 and change the keys", ErrKeyFile, path, info.Mode().Perm())
 	}
-	content, err := io.ReadAll(io.LimitReader(f, 4096))
+	content, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {
 		return nil, err
+	}
+	if len(content) > maxKeyFile {
+		return nil, fmt.Errorf("%w: %s: too large: at most %d bytes", ErrKeyFile, path, maxKeyFile)
 	}
 	var keys [][]byte
 	for line := range bytes.Lines(content) {

@@ -182,6 +182,7 @@ func TestKeyFileThatIsRefused(t *testing.T) {
 		"empty":    {"", 0o600, ErrKeyFile},
 		"garbage":  {"AQEBAQEBAQEBAQEBAQEBAQ==\n!\n", 0o600, ErrKeyFile},
 		"short":    {"AQEB\n", 0o600, ErrKeySize},
+		"large":    {"AQEBAQEBAQEBAQEBAQEBAQ==" + strings.Repeat(" ", maxKeyFile), 0o600, ErrKeyFile},
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(test.content), 0o600); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
@@ -69,7 +70,7 @@ func LoadRing(path string, first revocation.Key) (revocation.Ring, error) {
 	if path == "" {
 		return ring, nil
 	}
-	b, err := readRingFile(path)
+	b, err := textfile.ReadBytes(path, maxRingFile)
 	if errors.Is(err, os.ErrNotExist) {
 		return ring, nil
 	}
@@ -96,17 +97,6 @@ func (n *Node) loadRing() error {
 		return nil
 	}
 	return n.table.SetRing(ring, 0) // the time is irrelevant: the table is still empty
-}
-
-func readRingFile(path string) ([]byte, error) {
-	info, err := os.Stat(path)
-	if err == nil && info.Size() > maxRingFile {
-		err = fmt.Errorf("%s: too large: at most %d bytes", path, maxRingFile)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return os.ReadFile(path)
 }
 
 // adopt puts a ring in force if it is newer than the current one. The error matches [revocation.ErrKey], or comes from

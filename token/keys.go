@@ -238,11 +238,11 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 
 func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 	files, parse, what := i.SecretFiles, parseSecret, "secret file"
-	read := os.ReadFile // a secret may contain any bytes
+	read := textfile.ReadBytes // a secret may contain any bytes
 	if i.KeysFile != "" {
 		files, parse, what = []string{i.KeysFile}, parseKeySet, "keys file"
-		read = func(path string) ([]byte, error) {
-			b, err := textfile.Read(path, maxKeySet)
+		read = func(path string, limit int64) ([]byte, error) {
+			b, err := textfile.Read(path, limit)
 			return textfile.JSON(b), err
 		}
 	}
@@ -251,9 +251,6 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		if infos[n], err = os.Stat(path); err != nil {
 			return set, false, fmt.Errorf("%s: %w", what, err)
 		}
-		if infos[n].Size() > maxKeySet {
-			return set, false, fmt.Errorf("%s: %s: %w", what, path, invalid("keys_file", "too_large", "at most 1 MiB"))
-		}
 	}
 	if i.keys.Load() != nil && slices.EqualFunc(infos, i.seen, func(a, b os.FileInfo) bool {
 		return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
@@ -261,7 +258,10 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		return set, false, nil
 	}
 	for _, path := range files {
-		b, err := read(path)
+		b, err := read(path, maxKeySet)
+		if errors.Is(err, textfile.ErrTooLarge) {
+			err = fmt.Errorf("%s: %w", path, invalid("keys_file", "too_large", "at most 1 MiB"))
+		}
 		if err != nil {
 			return set, false, fmt.Errorf("%s: %w", what, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 const (
@@ -85,7 +86,7 @@ func (i *issuer) store(keys []key) error {
 // restore takes the saved keys into use. A file that is missing, damaged, too old or of another version is ignored.
 func (i *issuer) restore() {
 	var set storedSet
-	b, err := os.ReadFile(i.storedPath())
+	b, err := textfile.ReadBytes(i.storedPath(), maxKeySet)
 	if err != nil || json.Unmarshal(b, &set) != nil || set.Version != storedVersion ||
 		time.Since(set.Fetched).Abs() > maxStoredAge || i.Discovery && set.Issuer == nil {
 		return

@@ -1,17 +1,19 @@
 package redisimport
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 
 	"github.com/gomodule/redigo/redis"
+
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // address holds the connection parameters of a Redis server.
@@ -88,7 +90,7 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 		cfg.InsecureSkipVerify = true // requested by the user; hosted Redis with self-signed certificates needs it
 	}
 	if path := query.Get("ssl_ca_certs"); path != "" {
-		pem, err := os.ReadFile(path)
+		pem, err := textfile.ReadBytes(path, maxPEMFile)
 		if err != nil {
 			return nil, fmt.Errorf("ssl_ca_certs: %w", err)
 		}
@@ -102,13 +104,25 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 		if key == "" {
 			key = path
 		}
-		cert, err := tls.LoadX509KeyPair(path, key)
+		cert, err := loadKeyPair(path, key)
 		if err != nil {
 			return nil, fmt.Errorf("ssl_certfile, ssl_keyfile: %w", err)
 		}
 		cfg.Certificates = []tls.Certificate{cert}
 	}
 	return cfg, nil
+}
+
+const maxPEMFile = 1 << 20 // bytes
+
+// loadKeyPair is [tls.LoadX509KeyPair] with a limit.
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, certErr := textfile.ReadBytes(certFile, maxPEMFile)
+	key, keyErr := textfile.ReadBytes(keyFile, maxPEMFile)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }
 
 // String returns the address to dial: host:port or a socket path.

@@ -2,9 +2,30 @@ package redisimport
 
 import (
 	"errors"
+	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
+
+func TestLargeTLSFiles(t *testing.T) {
+	dir := t.TempDir()
+	small, large := filepath.Join(dir, "small"), filepath.Join(dir, "large")
+	err := errors.Join(os.WriteFile(small, nil, 0o600), os.WriteFile(large, make([]byte, maxPEMFile+1), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, query := range []url.Values{
+		{"ssl_ca_certs": {large}}, {"ssl_certfile": {large}}, {"ssl_certfile": {small}, "ssl_keyfile": {large}},
+	} {
+		if _, err := parseAddress("rediss://h?" + query.Encode()); !errors.Is(err, textfile.ErrTooLarge) {
+			t.Errorf("%v: %v", query, err)
+		}
+	}
+}
 
 func TestAddress(t *testing.T) {
 	for text, want := range map[string]address{

@@ -154,7 +154,7 @@ func (s tokenSettings) validate() (keys string, err error) {
 		return "", err
 	}
 	keys = strings.Join(verifier.KeyKinds(), ", ")
-	key, err := os.ReadFile(s.Signer.KeyFile)
+	key, err := readCopied(s.Signer.KeyFile)
 	if bytes.HasPrefix(key, []byte(trialPrefix)) {
 		keys += ", generated for trials: set JWT_KEY for your own tokens"
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -383,7 +384,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		if _, err := app.Validate("", n.keyFile); err != nil {
 			return nil, nil, err
 		}
-		if files[setupFingerprintKey], err = os.ReadFile(n.keyFile); err != nil {
+		if files[setupFingerprintKey], err = readCopied(n.keyFile); err != nil {
 			return nil, nil, fmt.Errorf("--key-file: %w", err)
 		}
 		if err := n.keepsName(); err != nil {
@@ -406,7 +407,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		if files[as] != nil || as == setupConfig || as == setupCredentials {
 			return fmt.Errorf("--%s: %s: conflict: another file of the node has that name: rename it", flag, as)
 		}
-		if files[as], err = os.ReadFile(from); err != nil {
+		if files[as], err = readCopied(from); err != nil {
 			return fmt.Errorf("--%s: %w", flag, err)
 		}
 		return nil
@@ -481,6 +482,9 @@ func (n *newCluster) keepsName() error {
 	return fmt.Errorf("--key-file: conflict: the revocations of node %s are beside it. Use the same name in the cluster: --node %s=HOST", former, former)
 }
 
+// readCopied reads a file of keys or issuers that nodes get a copy of. None of them may have more than this limit.
+func readCopied(path string) ([]byte, error) { return textfile.ReadBytes(path, 4<<20) }
+
 // sharedWith reads the files in a node's directory that a new node needs too: all but its TLS files and config.yaml.
 func sharedWith(dir, name string) (map[string][]byte, error) {
 	files := map[string][]byte{}
@@ -488,7 +492,7 @@ func sharedWith(dir, name string) (map[string][]byte, error) {
 		if err != nil || e.IsDir() || slices.Contains([]string{name + ".crt", name + ".key", pki.AuthorityCert, setupConfig}, path) {
 			return err
 		}
-		files[path], err = os.ReadFile(filepath.Join(dir, filepath.FromSlash(path)))
+		files[path], err = readCopied(filepath.Join(dir, filepath.FromSlash(path)))
 		return err
 	})
 	return files, err

@@ -29,13 +29,26 @@ var (
 // Read returns the content of a file of at most limit bytes as UTF-8. Errors match [ErrNotText] or [ErrTooLarge], or
 // come from the file system; all of them name the file.
 func Read(path string, limit int64) ([]byte, error) {
+	b, err := ReadBytes(path, limit)
+	if err != nil {
+		return nil, err
+	}
+	if b, err = toUTF8(b); err != nil {
+		err = fmt.Errorf("%s: %w", path, err)
+	}
+	return b, err
+}
+
+// ReadBytes is like [Read], but for a file that may contain any bytes, such as a key. It does not rely on the size of
+// the file, which pipes and devices lack.
+func ReadBytes(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	b, err := ReadAll(f, limit)
-	if errors.Is(err, ErrNotText) || errors.Is(err, ErrTooLarge) {
+	b, err := readLimited(f, limit)
+	if errors.Is(err, ErrTooLarge) {
 		err = fmt.Errorf("%s: %w", path, err)
 	}
 	return b, err
@@ -44,14 +57,24 @@ func Read(path string, limit int64) ([]byte, error) {
 // ReadAll returns the text that r holds, which has at most limit bytes. Errors match [ErrNotText]
 // or [ErrTooLarge], or are those of r.
 func ReadAll(r io.Reader, limit int64) ([]byte, error) {
-	b, err := io.ReadAll(io.LimitReader(r, limit+1))
-	switch {
-	case err != nil:
+	b, err := readLimited(r, limit)
+	if err != nil {
 		return nil, err
-	case int64(len(b)) > limit:
+	}
+	return toUTF8(b)
+}
+
+func readLimited(r io.Reader, limit int64) ([]byte, error) {
+	b, err := io.ReadAll(io.LimitReader(r, limit+1))
+	if int64(len(b)) > limit {
 		return nil, fmt.Errorf("%w: at most %d bytes", ErrTooLarge, limit)
 	}
-	if b, err = io.ReadAll(NewReader(bytes.NewReader(b))); err != nil {
+	return b, err
+}
+
+func toUTF8(b []byte) ([]byte, error) {
+	b, err := io.ReadAll(NewReader(bytes.NewReader(b)))
+	if err != nil {
 		return nil, err
 	}
 	return b, Check(b)

@@ -22,7 +22,7 @@ var imports = map[string]string{
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
 		"internal/shared/ proto/ revocation token",
 	"internal/cli/doctorcmd":   "internal/cli/cmdutil proto/ revocation",
-	"internal/cli/redisimport": "internal/server/connectapi internal/denylist proto/ revocation",
+	"internal/cli/redisimport": "internal/server/connectapi internal/denylist internal/shared/textfile proto/ revocation",
 	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/shared/ " +
 		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/clustersecret node revocation",
 	"internal/cli/tokencmd": "internal/shared/ internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
@@ -68,7 +68,7 @@ var imports = map[string]string{
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
 		"internal/shared/clock internal/settings internal/shared/view journal revocation " +
-		"internal/notready ttlstore",
+		"internal/notready internal/shared/textfile ttlstore",
 
 	"internal/admission": "revocation",
 

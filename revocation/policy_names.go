@@ -16,6 +16,9 @@ var providerNames = [][]string{
 	{"https://securetoken.google.com/*", "https://session.firebase.google.com/*"}, // ID tokens and session cookies
 }
 
+// maxPool limits the names in a user pool, because each multiplies the records of a write.
+const maxPool = 256
+
 // groupNames sets p.groups from the user pools of the issuers.
 func (p *Policy) groupNames() error {
 	pools := map[string][]string{}
@@ -25,6 +28,9 @@ func (p *Policy) groupNames() error {
 			continue
 		}
 		pools[s.UserPool] = append(pools[s.UserPool], name)
+		if len(pools[s.UserPool]) > maxPool {
+			return &FieldError{Field: "user_pool", Kind: "too_large", Limit: "at most 256 names of one issuer"}
+		}
 		first, stars := pools[s.UserPool][0], strings.Count(name, "*")
 		if name != first &&
 			(stars > 1 || stars != strings.Count(first, "*") || s.ActorClaim != p.Issuers[first].ActorClaim) {
@@ -57,6 +63,7 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 		return nil
 	}
 	all, pool := []string{issuer}, p.settings(issuer).UserPool
+	found := map[string]bool{issuer: true} // a write calls this for each name, so a search of all would be cubic
 	for _, group := range p.groups {
 		if len(group) == 1 { // its pattern may have several *
 			continue
@@ -67,8 +74,8 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 				name := strings.Replace(group[i], "*", tenant, 1)
 				_, listed := p.listed(name)
 				its := p.settings(name).UserPool
-				if listed && (its == pool || its == "" || pool == "") && !slices.Contains(all, name) {
-					all, others = append(all, name), append(others, name)
+				if listed && (its == pool || its == "" || pool == "") && !found[name] {
+					all, others, found[name] = append(all, name), append(others, name), true
 				}
 			}
 		}

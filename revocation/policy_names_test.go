@@ -3,6 +3,7 @@ package revocation
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -43,7 +44,12 @@ func TestOtherNames(t *testing.T) {
 
 func TestUserPoolRefused(t *testing.T) {
 	pool := Settings{UserPool: "shop"}
+	large := map[string]Settings{}
+	for i := range maxPool + 1 {
+		large[strconv.Itoa(i)] = pool
+	}
 	for _, issuers := range []map[string]Settings{
+		large,
 		{"a": pool, "b/*": pool},
 		{"a/*/*": pool, "b/*/*": pool},
 		{"a": pool, "b": {UserPool: "shop", ActorClaim: "agents"}},

@@ -1,6 +1,7 @@
 package token
 
 import (
+	"encoding/json"
 	"fmt"
 	"hash/maphash"
 	"net/http"
@@ -97,7 +98,10 @@ type Issuer struct {
 // Limits of the configuration.
 const (
 	MaxIssuers = 1000
-	maxLeeway  = 5 * time.Minute
+	// maxPolicy limits [Verifier.Policy] as JSON, which nodes store and send. It has room for MaxIssuers with the longest
+	// names of issuers and claims.
+	maxPolicy = 2 << 20
+	maxLeeway = 5 * time.Minute
 	// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead.
 	MaxEarly = time.Minute
 )
@@ -186,6 +190,9 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	p := v.Policy()
 	if err := p.Validate(); err != nil {
 		return nil, err
+	}
+	if encoded, _ := json.Marshal(p); len(encoded) > maxPolicy { // cannot fail for strings and numbers
+		return nil, invalid("issuers", "too_large", "at most 2 MiB of names, claims and pools in all, as JSON")
 	}
 	for _, i := range list {
 		i.namesKnown = p.NamesKnown(i.Name)

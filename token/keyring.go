@@ -47,16 +47,15 @@ func (k key) signed(p *parsed) bool {
 }
 
 // same reports whether two keys accept the same tokens.
-func (k key) same(o key) bool {
-	if k.kid != o.kid || k.alg != o.alg {
-		return false
-	}
-	if secret, ok := k.key.([]byte); ok {
-		other, ok := o.key.([]byte)
+func (k key) same(o key) bool { return k.kid == o.kid && k.alg == o.alg && sameMaterial(k.key, o.key) }
+
+func sameMaterial(a, b any) bool {
+	if secret, ok := a.([]byte); ok {
+		other, ok := b.([]byte)
 		return ok && bytes.Equal(secret, other)
 	}
-	public, ok := k.key.(interface{ Equal(crypto.PublicKey) bool })
-	return ok && public.Equal(o.key)
+	public, ok := a.(interface{ Equal(crypto.PublicKey) bool })
+	return ok && public.Equal(b)
 }
 
 var curveBits = map[string]int{"ES256": 256, "ES384": 384, "ES512": 521}

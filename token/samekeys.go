@@ -15,9 +15,11 @@ func (v *Verifier) SameKeys(name string) (others []string) {
 		return nil
 	}
 	for _, o := range s.byName {
+		if i.namesKnown && o.namesKnown || !shareKey(i.keys.Load(), o.keys.Load()) {
+			continue
+		}
 		// An entry within a pattern only gives one of its issuers other settings.
-		nested := revocation.MatchIssuer(o.Name, i.Name) || revocation.MatchIssuer(i.Name, o.Name)
-		if !nested && (!i.namesKnown || !o.namesKnown) && shareKey(i.keys.Load(), o.keys.Load()) {
+		if !revocation.MatchIssuer(o.Name, i.Name) && !revocation.MatchIssuer(i.Name, o.Name) {
 			others = append(others, o.Name)
 		}
 	}
@@ -25,14 +27,22 @@ func (v *Verifier) SameKeys(name string) (others []string) {
 	return others
 }
 
-// shareKey reports whether two sets, which may be nil, have a key in common.
+// shareKey reports whether two sets, which may be nil, have a key in common. It copies no key, because a start calls it
+// for each pair of issuers.
 func shareKey(a, b *[]key) bool {
-	return a != nil && b != nil && slices.ContainsFunc(*a, func(k key) bool {
-		return slices.ContainsFunc(*b, func(o key) bool {
+	if a == nil || b == nil {
+		return false
+	}
+	for n := range *a {
+		for m := range *b {
+			k, o := &(*a)[n], &(*b)[m]
 			// A copy in PEM has neither id nor algorithm.
-			return (k.kid == o.kid || k.kid == "" || o.kid == "") && key{key: k.key}.same(key{key: o.key})
-		})
-	})
+			if (k.kid == o.kid || k.kid == "" || o.kid == "") && sameMaterial(k.key, o.key) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // warnSameKeys logs the result of [Verifier.SameKeys], once for each key set. The caller holds i.reading.

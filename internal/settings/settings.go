@@ -158,7 +158,10 @@ func common(a, b *revocation.Policy) []string {
 		return a.IssuerNames()
 	}
 	theirs := b.IssuerNames()
-	return slices.DeleteFunc(a.IssuerNames(), func(name string) bool { return !slices.Contains(theirs, name) })
+	return slices.DeleteFunc(a.IssuerNames(), func(name string) bool {
+		_, both := slices.BinarySearch(theirs, name)
+		return !both
+	})
 }
 
 // Names returns the settings in list, each once and with commas between them. It has no values, so that anybody may

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +20,14 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-const maxIssuersFile = 1 << 20
+// maxIssuersFile has room for token.MaxIssuers entries with the longest names.
+const maxIssuersFile = 4 << 20
+
+// tokenCacheBytes returns the size to which the cache of verified tokens may grow: enough for about 800 000 tokens, but
+// at most a third of the heap's limit. A heap that is nearly all live data would be collected without pause.
+func tokenCacheBytes() int64 {
+	return min(64<<20, debug.SetMemoryLimit(-1)/3) // a negative argument changes nothing
+}
 
 // issuersFile is the JSON schema of the --issuers file.
 type issuersFile struct {

@@ -54,12 +54,25 @@ func memoryLimit(root fs.FS) int64 {
 const (
 	defaultMaxMemory = 8 << 30  // default of ttlstore
 	leastMaxMemory   = 16 << 20 // minimum of ttlstore
+	leastHeap        = 32 << 20
 	mib              = 1 << 20
 )
 
-// FitMemory returns the memory budget for records, given --max-memory, and fits the process into its cgroup.
+// FitMemory returns the memory budget for records, given --max-memory, and fits the process into its cgroup. Call it
+// before the cache of verified tokens is made, which is a share of the heap's limit.
 func FitMemory(records int64, log hclog.Logger) int64 {
 	return fitMemory(records, memoryLimit(os.DirFS("/")), log)
+}
+
+// FitReplica is [FitMemory] for a sidecar or gateway. Its replica must hold all records, so they get no budget. The
+// heap gets half of the limit, because it also has the connections of all applications.
+func FitReplica() { limitHeap(memoryLimit(os.DirFS("/")) / 2) }
+
+// limitHeap sets the Go runtime's soft memory limit, unless share is 0 or the operator has set one.
+func limitHeap(share int64) {
+	if share > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(max(share, leastHeap))
+	}
 }
 
 // fitMemory returns the memory budget for records, given the cgroup's limit (0: none), both in bytes. Without
@@ -79,9 +92,7 @@ func fitMemory(records, limit int64, log hclog.Logger) int64 {
 			"the kernel may kill the node before it refuses writes",
 			"limit", mibs(limit), "max_memory", mibs(records))
 	}
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(max(limit/5, 32*mib)) // a fifth is enough: records live outside the Go heap
-	}
+	limitHeap(limit / 5) // a fifth is enough: records live outside the Go heap
 	return records
 }
 

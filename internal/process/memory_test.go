@@ -1,6 +1,8 @@
 package process
 
 import (
+	"math"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -52,6 +54,26 @@ func TestFitMemory(t *testing.T) {
 		got := fitMemory(c.given, c.limit, log)
 		if got != c.want || !strings.Contains(logged.String(), c.says) || c.says == "" && logged.String() != "" {
 			t.Errorf("%d of %d: %d, want %d; %s", c.given, c.limit, got, c.want, logged)
+		}
+	}
+}
+
+func TestLimitHeap(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, c := range []struct {
+		share, want int64
+		set         string
+	}{
+		{0, math.MaxInt64, ""},
+		{128 * mib, 128 * mib, ""},
+		{mib, leastHeap, ""},
+		{128 * mib, math.MaxInt64, "off"},
+	} {
+		t.Setenv("GOMEMLIMIT", c.set)
+		debug.SetMemoryLimit(math.MaxInt64)
+		limitHeap(c.share)
+		if got := debug.SetMemoryLimit(-1); got != c.want {
+			t.Errorf("a share of %d with GOMEMLIMIT=%s: %d, want %d", c.share, c.set, got, c.want)
 		}
 	}
 }

@@ -70,6 +70,7 @@ func replicaCommand(
 		for _, name := range all.Unknown {
 			cfg.Logger.Warn("unknown environment variable", "name", name)
 		}
+		process.FitReplica()
 		cfg.Process = process.Metrics()
 		var err error
 		if cfg.Supervisor, err = app.SupervisorFromEnv(c.Getenv, os.Getpid()); err != nil {

@@ -1,0 +1,51 @@
+package app
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"strings"
+	"testing"
+)
+
+func TestTokenCacheFollowsTheHeap(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for heap, want := range map[int64]int64{math.MaxInt64: 64 << 20, 192 << 20: 64 << 20, 48 << 20: 16 << 20} {
+		debug.SetMemoryLimit(heap)
+		if got := tokenCacheBytes(); got != want || debug.SetMemoryLimit(-1) != heap {
+			t.Errorf("a heap of %d: a cache of %d, want %d", heap, got, want)
+		}
+	}
+}
+
+// What the nodes could not store or write for does not pass the validation.
+func TestValidateManyIssuers(t *testing.T) {
+	for _, c := range []struct {
+		count            int
+		name, pool, want string
+	}{
+		{1000, strings.Repeat("n", 508), "", ""},
+		{1001, "n", "", "at most 1000"},
+		{1000, strings.Repeat("&", 508), "", "at most 2 MiB"}, // each takes six bytes in JSON
+		{1, "n", strings.Repeat("p", 2<<20), "at most 2 MiB"},
+		{256, "n", "p", ""},
+		{257, "n", "p", "at most 256"},
+	} {
+		entries := make([]string, c.count)
+		for i := range entries {
+			const entry = `{"issuer":"%s%04d","user_pool":%q,"jwks_url":"https://127.0.0.1/%[1]s"}` // never fetched
+			entries[i] = fmt.Sprintf(entry, c.name, i, c.pool)
+		}
+		file := filepath.Join(t.TempDir(), "issuers.json")
+		if err := os.WriteFile(file, []byte(`{"issuers":[`+strings.Join(entries, ",")+`]}`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		_, err := Validate(file, "")
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%d issuers: %v, want %q", c.count, err, c.want)
+		}
+	}
+}

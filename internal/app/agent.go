@@ -340,9 +340,6 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	if members != nil {
 		members.Digests = a.digestsOf
 	}
-	if a.cfg.FitMemory != nil {
-		c.Store.MaxBytes = a.cfg.FitMemory(c.Store.MaxBytes, a.cfg.Logger)
-	}
 	return c
 }
 
@@ -358,6 +355,9 @@ func (a *agent) warnings() []string {
 func (a *agent) beyond() bool { return a.tls != nil || a.cfg.Edge.Insecure || len(a.cfg.Apps) > 0 }
 
 func (a *agent) assemble(ctx context.Context) (err error) {
+	if a.cfg.FitMemory != nil { // first, because the verifier's cache depends on it
+		a.cfg.Node.Store.MaxBytes = a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
+	}
 	if a.verifier, err = a.issuers(); err != nil { // fail on bad issuers before anything is written
 		return err
 	}

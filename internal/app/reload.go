@@ -20,10 +20,6 @@ import (
 // policyTimeout limits the wait for the disk when changed issuer settings are journaled.
 const policyTimeout = 30 * time.Second
 
-// verifiedTokens is the size in bytes of the cache of tokens with a verified signature, enough for about 800 000
-// tokens in use. It grows on demand.
-const verifiedTokens = 64 << 20
-
 // newReloader returns the reloader of all files that may change while the node runs. The issuers come first, because
 // the node may still refuse them when they are applied.
 func (a *agent) newReloader() *reloader {
@@ -123,7 +119,7 @@ const issuerDir = "issuers"
 func newVerifier(
 	d *DomainConfig, issuersFile, keyDir string, log hclog.Logger, more ...token.Issuer,
 ) (*token.Verifier, error) {
-	cfg := token.Config{Logger: log, Remember: verifiedTokens, KeyDir: keyDir}
+	cfg := token.Config{Logger: log, Remember: tokenCacheBytes(), KeyDir: keyDir}
 	flag := "--issuers"
 	if domain, ok := d.issuer(); ok {
 		cfg.Issuers, cfg.Together, flag = []token.Issuer{domain}, true, d.given()[0]

@@ -54,7 +54,18 @@ func TestManyIssuers(t *testing.T) {
 		const claims = `{"iss":%q,%q:%q,"iat":%d,"exp":%d}`
 		return harness.SignHS256(secret(i), fmt.Sprintf(claims, name(i), claim("user"), user, login, login+3600))
 	}
-	cli.Must(t, "validate", issuers)
+	single, err := agentproc.Start(t.Context(), agentproc.Config{Env: cli.Env, Args: []string{
+		cli.Program, "agent", issuers, "--api-addr=127.0.0.1:0",
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, refusal := cli.Try(t, "revoke", "--user=ann", "--addr", single.URL)
+	single.Kill()
+	if !strings.Contains(refusal, "say whose tokens are meant") {
+		t.Errorf("a write without an issuer: %.200s", refusal)
+	}
+
 	f := harness.NewFleet(t, 3, issuers)
 	a, b := f.Nodes[0], f.Nodes[1]
 	sidecar, err := agentproc.Start(t.Context(), agentproc.Config{Env: cli.Env, Args: []string{

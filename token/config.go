@@ -98,8 +98,8 @@ type Issuer struct {
 // Limits of the configuration.
 const (
 	MaxIssuers = 1000
-	// maxPolicy limits [Verifier.Policy] as JSON, which nodes store and send. It has room for MaxIssuers with the longest
-	// names of issuers and claims.
+	// maxPolicy limits [Verifier.Policy] as JSON, which nodes store and send. It has room for MaxIssuers with the
+	// longest names of issuers and claims.
 	maxPolicy = 2 << 20
 	maxLeeway = 5 * time.Minute
 	// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
-	"runtime/debug"
+	"runtime/metrics"
 	"slices"
 	"strings"
 	"time"
@@ -26,7 +26,9 @@ const maxIssuersFile = 4 << 20
 // tokenCacheBytes returns the size to which the cache of verified tokens may grow: enough for about 800 000 tokens, but
 // at most a third of the heap's limit. A heap that is nearly all live data would be collected without pause.
 func tokenCacheBytes() int64 {
-	return min(64<<20, debug.SetMemoryLimit(-1)/3) // a negative argument changes nothing
+	heap := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(heap)
+	return int64(min(64<<20, heap[0].Value.Uint64()/3))
 }
 
 // issuersFile is the JSON schema of the --issuers file.

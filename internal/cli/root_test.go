@@ -60,7 +60,7 @@ func TestStamp(t *testing.T) {
 	}{
 		{[3]string{}, nil, [3]string{version.Module(), "", ""}},
 		{[3]string{}, built("(devel)", revision, at), [3]string{version.Module(), "abc", "2026-01-02T03:04:05Z"}},
-		{[3]string{}, built("v0.0.0-20260102030405-abcdef012345"), [3]string{version.Module(), "", ""}}, // a clone without tags
+		{[3]string{}, built("v0.0.0-20260102030405-abcdef012345"), [3]string{version.Module(), "", ""}},
 		{[3]string{"v2", "def", "then"}, built("v1.2.3", revision, at), [3]string{"v2", "def", "then"}},
 	} {
 		v, commit, date := stamp(c.linked[0], c.linked[1], c.linked[2], c.info)

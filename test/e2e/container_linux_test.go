@@ -65,7 +65,8 @@ func TestSmallContainer(t *testing.T) {
 		check := func(first, count int) {
 			batch := new(pb.CheckBatchRequest)
 			for i := range count {
-				token := harness.SignHS256(secret, fmt.Sprintf(`{"sub":"u%d","iat":%d,"exp":%d}`, first+i, now, now+3600))
+				claims := fmt.Sprintf(`{"sub":"u%d","iat":%d,"exp":%d}`, first+i, now, now+3600)
+				token := harness.SignHS256(secret, claims)
 				batch.Items = append(batch.Items, &pb.CheckRequest{Subject: &pb.CheckRequest_Token{Token: token}})
 			}
 			res, err := api.CheckBatch(t.Context(), connect.NewRequest(batch))

@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// TestManyIssuers runs a cluster, a sidecar and a restore with the most issuers, whose names and claims are the longest.
+// TestManyIssuers runs a cluster, a sidecar and a restore with the most issuers and the longest names.
 // The policy then takes many values of the journal, and is too large for the first message of a session.
 func TestManyIssuers(t *testing.T) {
 	const count = token.MaxIssuers - 1 // --dev adds one

@@ -21,8 +21,9 @@ var imports = map[string]string{
 	"internal/cli/datacmd":    "internal/app internal/shared/ internal/audit internal/cli/cmdutil node",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
 		"internal/shared/ proto/ revocation token",
-	"internal/cli/doctorcmd":   "internal/cli/cmdutil proto/ revocation",
-	"internal/cli/redisimport": "internal/server/connectapi internal/denylist internal/shared/textfile proto/ revocation",
+	"internal/cli/doctorcmd": "internal/cli/cmdutil proto/ revocation",
+	"internal/cli/redisimport": "internal/server/connectapi internal/denylist internal/shared/textfile " +
+		"proto/ revocation",
 	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/shared/ " +
 		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/clustersecret node revocation",
 	"internal/cli/tokencmd": "internal/shared/ internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +

@@ -48,6 +48,11 @@ func forEachRelease(t *testing.T, test func(t *testing.T, commit string), commit
 // in its records.
 func hasParts(commit string) bool { return commit != firstRelease && commit != secondRelease }
 
+// upToFourth reports whether a release is 0.4 or earlier.
+func upToFourth(commit string) bool {
+	return !hasParts(commit) || commit == thirdRelease || commit == fourthRelease
+}
+
 func promisedCommit(t *testing.T) string {
 	t.Helper()
 	return strings.TrimSpace(harness.ReadFile(t, filepath.Join("..", "..", ".ci", "promised")))
@@ -279,9 +284,13 @@ func servesClientOf(t *testing.T, commit string) {
 		agrees(t, api, []outcome{{o.name + " and by the service", o.spared, strings.TrimSpace(n.Must(t, "dev", "token", "--addr", p.URL))}})
 	}
 	// Up to release 0.4, a client finds the session's tokens without a user only by a deny of the id alone.
+	rule := "deny {iss, sid, sub}"
+	if upToFourth(commit) {
+		rule = "deny {iss, sid}"
+	}
 	short := strings.TrimSpace(n.Must(t, "dev", "token", "--sub", "ann", "--sid", "77", "--addr", p.URL))
 	n.Must(t, "logout", short, "--addr", p.URL)
-	if _, out := n.Try(t, "check", short, "--addr", p.URL); !strings.Contains(out, "deny {iss, sid}") {
+	if _, out := n.Try(t, "check", short, "--addr", p.URL); !strings.Contains(out, rule) {
 		t.Errorf("the logout of a short session id: %s", out)
 	}
 	if err := errors.Join(in.Close(), service.Wait()); err != nil {

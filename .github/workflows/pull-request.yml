@@ -35,7 +35,7 @@ jobs:
           - library-java libraries-full jjwt http-clients
           - gateways oauth redis console
           - rotation oracle troubleshooting resize-and-rotate
-          - network-faults client-failover crash-loop
+          - network-faults client-failover many-issuers small-container crash-loop
           - hostile-input cluster-faults applications
           - balancers
           - bench

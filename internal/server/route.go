@@ -130,19 +130,12 @@ func healthz(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// readyz answers health checks. With exclude=lag a node that lags passes while it gives verdicts, so that a load
-// balancer can fall back to it when no node is fresh.
-func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
-	reasons := s.Unhealthy
-	if r.URL.Query().Get("exclude") == "lag" {
-		reasons = s.WaitingFor
-	}
-
+func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	answer := struct {
 		Ready      bool     `json:"ready"`
 		WaitingFor []string `json:"waitingFor,omitempty"`
 		Warnings   []string `json:"warnings,omitempty"`
-	}{WaitingFor: reasons()}
+	}{WaitingFor: s.Unhealthy()}
 	if s.Warnings != nil {
 		answer.Warnings = s.Warnings()
 	}

@@ -50,9 +50,6 @@ func TestLaggingNodeDrains(t *testing.T) {
 			if ready := n.Proc.Ready(t.Context()); ready == test.drains {
 				t.Errorf("/readyz says %v:\n%s", ready, n.Proc.Stderr())
 			}
-			if !n.Proc.Passes(t.Context(), "/readyz?exclude=lag") {
-				t.Error("a balancer cannot fall back to the node")
-			}
 		})
 	}
 }

@@ -170,9 +170,7 @@ func (s *librarySite) loseQuorum() {
 		}
 		return plain()
 	})
-	if !s.byToken() { // an HTTP proxy forwards no request once all nodes are unready
-		repeat("a caller with FRESHNESS_ANY", anyAge)
-	}
+	repeat("a caller with FRESHNESS_ANY", anyAge)
 	checking.Wait()
 	if v := lenient.Check(appClaims("good")); v.Status != revocation.Unknown {
 		t.Errorf("%s has not needed its policy: %s", cfg.Name, v.Status)

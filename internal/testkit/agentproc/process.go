@@ -124,11 +124,8 @@ func (p *Process) await(ctx context.Context, grew <-chan struct{}, unready bool)
 }
 
 // Ready reports whether /readyz answers 200.
-func (p *Process) Ready(ctx context.Context) bool { return p.Passes(ctx, "/readyz") }
-
-// Passes reports whether a health check of this path gets status 200.
-func (p *Process) Passes(ctx context.Context, path string) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.URL+path, nil)
+func (p *Process) Ready(ctx context.Context) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.URL+"/readyz", nil)
 	if err != nil {
 		return false
 	}

@@ -126,12 +126,11 @@ func (s *librarySite) loseQuorum() {
 	t.Helper()
 	cfg := s.clientConfig(s.near, "fails-open", replica.Full)
 	cfg.OnUnknown = replica.Allow()
-	if s.balancer == nil {
-		// A replica that goes from node to node reaches a quorum by itself, and needs no policy.
-		cfg.Addrs = []string{s.hosts[s.Nodes[0]].At(7950)}
-	}
-	lenient, anyAge := harness.OpenReplica(t, cfg), s.plainCaller(cfg, revokdv1.Freshness_FRESHNESS_ANY)
+	anyAge := s.plainCaller(cfg, revokdv1.Freshness_FRESHNESS_ANY)
 	plain := s.plainCaller(cfg, revokdv1.Freshness_FRESHNESS_UNSPECIFIED)
+	// A replica that goes from node to node, also behind a balancer, reaches a quorum by itself and needs no policy.
+	cfg.Addrs = []string{s.hosts[s.Nodes[0]].At(7950)}
+	lenient := harness.OpenReplica(t, cfg)
 	s.must(errors.Join(anyAge(), plain()))
 
 	rules := map[*netlab.Host][]string{}
@@ -192,7 +191,11 @@ func (s *site) plainCaller(cfg replica.Config, freshness revokdv1.Freshness) fun
 	pool := &http.Transport{DialContext: cfg.Dial, TLSClientConfig: cfg.TLS}
 	web := &http.Client{Transport: pool, Timeout: callDeadline}
 	s.T.Cleanup(web.CloseIdleConnections)
-	api := revokdv1connect.NewRevocationServiceClient(web, "https://"+cfg.Addrs[0], connect.WithProtoJSON())
+	addr := cfg.Addrs[0]
+	if s.balancer == nil {
+		addr = s.hosts[s.Nodes[0]].At(7950) // not the spare machine
+	}
+	api := revokdv1connect.NewRevocationServiceClient(web, "https://"+addr, connect.WithProtoJSON())
 	return func() error {
 		req := connect.NewRequest(harness.CheckRequest("good"))
 		req.Msg.Freshness = freshness

@@ -8,9 +8,9 @@ import (
 // A load balancer picks a node for each connection, and leaves open connections alone when the node fails its health
 // check. So only the node can move the callers that it should no longer serve, by making them connect again.
 
-// Shed asks the callers on all open connections to reconnect, and fails no request. A connection ends after its next
-// response, or with GOAWAY in HTTP/2. An idle one stays open, because its next request may be on the way, and few HTTP
-// clients repeat a POST. Shed must not be called concurrently.
+// Shed asks the callers on all open connections to reconnect. A connection ends after its next response, in HTTP/2 with
+// GOAWAY. An idle one stays open, because its next request may be on the way, and few HTTP clients repeat a POST. Shed
+// must not be called concurrently.
 func (s *Server) Shed() { close(*s.shed.Swap(new(make(chan struct{})))) }
 
 // Shed returns a channel that [Server.Shed] closes if the connection of ctx was open then. A caller's stream or long

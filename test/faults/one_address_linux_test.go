@@ -140,6 +140,7 @@ func (s *librarySite) loseQuorum() {
 	}
 	heal := cut(rules)
 	before, end := s.connections(), time.Now().Add(length)
+	fresh := func() bool { return length-time.Until(end) < libraryStaleness-3*time.Second } // views predate the cut
 	var checking sync.WaitGroup
 	repeat := func(name string, check func() error) {
 		checking.Go(func() {
@@ -153,7 +154,11 @@ func (s *librarySite) loseQuorum() {
 	}
 	for _, a := range s.apps {
 		repeat(a.name, func() error {
-			_, _ = s.verdict(a, "good") // any verdict may be right: a replica can reach a quorum by itself
+			// No library has a new token in its cache. Later any verdict may be right: a replica can reach a quorum.
+			due := fresh()
+			if v, err := s.verdict(a, fmt.Sprint("good", rand.Int())); due && v != revocation.Active {
+				return fmt.Errorf("a good token is %s: %w", v, err)
+			}
 			return nil
 		})
 	}
@@ -163,13 +168,15 @@ func (s *librarySite) loseQuorum() {
 		}
 		return lenient.Allow(appClaims("good"))
 	})
-	repeat("a caller without retries", func() error {
-		if length-time.Until(end) > libraryStaleness-3*time.Second { // a view is older than the partition
+	if !s.byToken() { // Caddy cannot send a request again that has crossed the GOAWAY of a shed connection
+		repeat("a caller with FRESHNESS_ANY", anyAge)
+		repeat("a caller without retries", func() error {
+			if fresh() {
+				return plain()
+			}
 			return nil
-		}
-		return plain()
-	})
-	repeat("a caller with FRESHNESS_ANY", anyAge)
+		})
+	}
 	checking.Wait()
 	if v := lenient.Check(appClaims("good")); v.Status != revocation.Unknown {
 		t.Errorf("%s has not needed its policy: %s", cfg.Name, v.Status)

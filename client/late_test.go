@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// delayed is a network that holds back a connection's data from a certain request on, and delivers it later, also if the
-// connection has been closed meanwhile. A kernel does that after packet loss, and for a frozen node.
+// delayed is a network that holds back a connection's data from a certain request on, and delivers it later, also if
+// the connection has been closed meanwhile. A kernel does that after packet loss, and for a frozen node.
 type delayed struct {
 	to, marker string // the request contains the marker
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/settings"
+	"github.com/revokd/revokd/internal/stall"
 )
 
 // Ready returns the reasons why the node is not ready, or nothing if it is. On a ready node, checks with default
@@ -34,7 +36,10 @@ func (n *Node) notReady() (waiting []notready.Reason) {
 	if why := n.replica.paused(); why != "" {
 		waiting = append(waiting, notready.Plain(why))
 	}
-	if err := n.diskError(); err != nil {
+	if err := n.diskError(); errors.Is(err, stall.ErrOverdue) {
+		waiting = append(waiting, notready.Plain("the disk hangs: "+stall.ErrOverdue.Error()+
+			"; the node recovers when the disk of --data-dir answers"))
+	} else if err != nil {
 		waiting = append(waiting, notready.Plain("the disk refuses writes: "+err.Error()+
 			"; free space in --data-dir, or repair the disk and restart"))
 	} else if n.journal != nil && n.replayed.Load() && !n.policyKept.Load() {

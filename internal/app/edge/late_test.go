@@ -68,8 +68,11 @@ func TestLateBody(t *testing.T) {
 	fmt.Fprint(c, lateUser)
 
 	res, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil || res.StatusCode != http.StatusConflict || res.Header[transport.HeaderTime] == nil || records(f) != 0 {
-		t.Errorf("%+v, %v, %d records", res, err, records(f))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if res.StatusCode != http.StatusConflict || res.Header[transport.HeaderTime] == nil || records(f) != 0 {
+		t.Errorf("%+v, %d records", res, records(f))
 	}
 }
 

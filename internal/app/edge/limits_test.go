@@ -27,6 +27,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
 )
 
 // published has a row for each limit in docs/operations/sizing.md: its text there, the value that the code has, the value that the text means, and the test that
@@ -80,6 +81,7 @@ func published(l server.Limits) []struct {
 		{"bearer token length", []int{bearer.MinBytes, bearer.MaxBytes}, []int{22, 256}, "internal/shared/transport/bearer TestFormat"},
 		{"credentials of each kind", access.MaxEntries, 1000, "internal/access TestRefused"},
 		{"bearer token lifetime", access.MaxLifetime, 400 * 24 * time.Hour, "internal/access TestRefused"},
+		{"issuers", token.MaxIssuers, 1000, "internal/app TestValidateManyIssuers"},
 	}
 }
 

@@ -99,8 +99,8 @@ type alertRule struct {
 var alertRules = []alertRule{
 	{
 		"RevokdNotReady",
-		"`/readyz` is 503: the node is replaying its journal, waiting for a peer, or cannot write its " +
-			"journal or audit log",
+		"`/readyz` is 503: the node is replaying its journal, waiting for a peer, pausing after a crash loop, " +
+			"or cannot write its journal or audit log",
 		"`revokd status` says which. Journal: wait. Peers: check the network, `--join`, certificates and " +
 			"gossip keys",
 		true,
@@ -136,7 +136,7 @@ var alertRules = []alertRule{
 	},
 	{
 		"RevokdJournalFailed",
-		"Disk writes fail. Checks continue",
+		"Disk writes fail or hang. Checks continue",
 		"If the disk is full, free space and the node recovers. If the failure is latched, replace the " +
 			"disk or restart. The log has the error",
 		true,

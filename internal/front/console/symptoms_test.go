@@ -23,6 +23,7 @@ var unseen = map[string]string{
 	"RevokdTokensInvalid": "a share over time", "RevokdTokenReused": "an increase",
 	"RevokdLogoutsFailing": "a note of the node says so", "RevokdLogoutsLost": "only a sidecar sees it",
 	"RevokdRedisRefused": "a note of the node says so", "RevokdProviderEventsMissed": "a note of the node says so",
+	"RevokdManyRestarts": "a note of the node says so",
 }
 
 // handbook returns the rows of a table in docs/operations, with the first column as it is between its backquotes.

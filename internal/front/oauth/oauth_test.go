@@ -118,7 +118,9 @@ func TestIntrospect(t *testing.T) {
 	active := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "j", "aud": []string{"api"}, "scp": []string{"read", "write"}, "azp": "web", "email": "canary@example.com"}})
 	bound := f.Mint(devissuer.Params{Sub: "7", Claims: map[string]any{"jti": "j", "scope": "read", "cnf": map[string]string{"jkt": "x"}}})
 	refresh := f.Mint(devissuer.Params{Sub: "7", Claims: map[string]any{"jti": "j", "typ": "Refresh"}})
-	boundRefresh := f.Mint(devissuer.Params{Sub: "7", Claims: map[string]any{"jti": "j", "type": "refresh", "cnf": map[string]string{"jkt": "x"}}})
+	boundRefresh := f.Mint(devissuer.Params{
+		Sub: "7", Claims: map[string]any{"jti": "j", "type": "refresh", "cnf": map[string]string{"jkt": "x"}},
+	})
 	revoked := f.Mint(devissuer.Params{Sub: "canary-ann"})
 	if w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+revoked, "Content-Type", apitest.FormType); w.Code != 200 {
 		t.Fatal(w.Code, w.Body)
@@ -131,8 +133,14 @@ func TestIntrospect(t *testing.T) {
 	}{
 		{"active", "token=" + active, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":true,"aud":["api"],"client_id":"web",` + times + `,"scope":"read write","sub":"canary-ann","token_type":"Bearer"}`},
 		{"bound to a key", "token_type_hint=access_token&token=" + bound, "Bearer " + apitest.TokenOf("reader"), 200, `{"active":true,"cnf":{"jkt":"x"},` + times + `,"scope":"read","sub":"7","token_type":"DPoP"}`},
-		{"a refresh token", "token=" + refresh, "Bearer " + apitest.TokenOf("reader"), 200, `{"active":true,` + times + `,"sub":"7"}`},
-		{"a bound refresh token", "token=" + boundRefresh, "Bearer " + apitest.TokenOf("reader"), 200, `{"active":true,"cnf":{"jkt":"x"},` + times + `,"sub":"7"}`},
+		{
+			"a refresh token", "token=" + refresh, "Bearer " + apitest.TokenOf("reader"), 200,
+			`{"active":true,` + times + `,"sub":"7"}`,
+		},
+		{
+			"a bound refresh token", "token=" + boundRefresh, "Bearer " + apitest.TokenOf("reader"), 200,
+			`{"active":true,"cnf":{"jkt":"x"},` + times + `,"sub":"7"}`,
+		},
 		{"revoked", "token=" + revoked, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
 		{"expired", "token=" + f.Mint(devissuer.Params{IssuedAt: apitest.Noon.Add(-3 * time.Hour)}), apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
 		{"opaque", "token=abc", apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},

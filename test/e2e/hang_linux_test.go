@@ -4,10 +4,13 @@ package e2e_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -50,8 +53,15 @@ func TestDiskHangs(t *testing.T) {
 	written := make(chan error, 1)
 	go func() { written <- revoke(t, api, h) }()
 	time.Sleep(500 * time.Millisecond) // the commit has begun
-	if err := syscall.Kill(p.Pid(), syscall.SIGSTOP); err != nil {
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.Pid()))
+	if err != nil {
 		t.Fatal(err)
+	}
+	for _, thread := range threads { // kill could choose the one that waits for the disk, and so stop none
+		id, _ := strconv.Atoi(thread.Name())
+		if err := syscall.Tgkill(p.Pid(), id, syscall.SIGSTOP); err != nil {
+			t.Fatal(err)
+		}
 	}
 	time.Sleep(6 * time.Second) // longer than the limit
 	if err := syscall.Kill(p.Pid(), syscall.SIGCONT); err != nil {
@@ -67,7 +77,7 @@ func TestDiskHangs(t *testing.T) {
 	run("fsfreeze", "--freeze", n.Home)
 	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
 	defer cancel()
-	_, err := api.Revoke(ctx, connect.NewRequest(h.NextEntry().Request(time.Now())))
+	_, err = api.Revoke(ctx, connect.NewRequest(h.NextEntry().Request(time.Now())))
 	if harness.ErrorKind(err) != "disk" {
 		t.Errorf("the write that waits: %v", err)
 	}

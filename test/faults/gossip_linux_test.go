@@ -146,7 +146,8 @@ func withoutStreams(t *testing.T, libraries []string) {
 	}
 }
 
-// A node that removes a CA or a secret takes no gossip from nodes that have not authenticated again.
+// A node that removes a CA or a secret takes no gossip from nodes whose certificates it cannot check again, because
+// their connections are gone. Open connections that are still trusted keep their gossip.
 func TestPartitionOfStreamsAndLockout(t *testing.T) {
 	for file, next := range map[string]func(*network) string{
 		"tls/ca.crt": func(w *network) string {
@@ -190,6 +191,23 @@ func TestPartitionOfStreamsAndLockout(t *testing.T) {
 			reload(original + next(w))
 			revoke("added", pb.AckLevel_ACK_LEVEL_QUORUM)
 			w.AwaitRevoked([]string{"added"})
+
+			w.hosts[third].Heal()
+			time.Sleep(30 * time.Second) // for so long after any reload, gossip needs a session
+			block("connected once more")
+			w.Until("the sessions have ended", func() error {
+				res, err := third.HTTP.Get(third.Proc.URL + "/metrics")
+				if err != nil {
+					return err
+				}
+				text, err := readAll(res)
+				if strings.Contains(text, "\nrevokd_peer_view_age_seconds{") {
+					return fmt.Errorf("%s has a session", third.Name)
+				}
+				return err
+			})
+			revoke("without a session", pb.AckLevel_ACK_LEVEL_QUORUM)
+			w.AwaitRevoked([]string{"without a session"})
 
 			reload(original)
 			revoke("removed", pb.AckLevel_ACK_LEVEL_QUORUM)

@@ -54,11 +54,13 @@ var functions = map[string]any{
 	"revokdauth.LogoutEverywhere": revokdauth.LogoutEverywhere, "revokdauth.New": revokdauth.New,
 	"revokdauth.LogoutOtherDevices": revokdauth.LogoutOtherDevices, "revokdauth.User": revokdauth.User,
 
+	//lint:ignore SA1019 programs still call it
 	"revokdgrpc.Bearer": revokdgrpc.Bearer, "revokdgrpc.FromContext": revokdgrpc.FromContext,
 	"revokdgrpc.New": revokdgrpc.New, "revokdgrpc.NewContext": revokdgrpc.NewContext,
 	"revokdgrpc.PassOnStream": revokdgrpc.PassOnStream, "revokdgrpc.PassOnUnary": revokdgrpc.PassOnUnary,
 	"revokdgrpc.Protect": revokdgrpc.Protect,
 
+	//lint:ignore SA1019 programs still call it
 	"revokdhttp.Bearer": revokdhttp.Bearer, "revokdhttp.Check": revokdhttp.Check,
 	"revokdhttp.Cookie": revokdhttp.Cookie, "revokdhttp.FromContext": revokdhttp.FromContext,
 	"revokdhttp.New": revokdhttp.New, "revokdhttp.NewContext": revokdhttp.NewContext,

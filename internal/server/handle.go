@@ -204,13 +204,14 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		return
 	}
 
-	route, done := req.route, func() {}
+	route := req.route
 	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detached.Take()
 	if detach {
 		defer s.detached.Free()
 		req.gone, ctx = ctx.Done(), detached{s.halted, ctx}
 	}
 	limit := int64(route.MaxBody)
+	var done func()
 	switch {
 	case route.Stream:
 		limit = math.MaxInt64 - 1 // no limit for the stream as a whole; each message has its own

@@ -37,7 +37,7 @@ func (s *Server) withDeadline(ctx context.Context, w http.ResponseWriter, r *htt
 		return admission.WithLate(ctx, late), true
 	}
 
-	// This is how callers learn the time, so it is neither counted nor audited. An unread body would end the connection.
+	// This is how callers learn the time, so it is neither counted nor audited. An unread body can end a connection.
 	_, _ = io.CopyN(io.Discard, r.Body, int64(s.Limits.Batch)) // it ends with io.EOF, or the caller has gone
 	s.refuse(w, r, connectError(refusal.Of(admission.ErrLate), admission.ErrLate))
 	return nil, false

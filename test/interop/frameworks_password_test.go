@@ -33,7 +33,8 @@ func (a *application) passwordFailures(file string) {
 	proxy := httputil.NewSingleHostReverseProxy(agent)
 	between := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		i := current.Load()
-		if i == nil || !strings.HasSuffix(r.URL.Path, "/Logout") {
+		asksTime := r.Header.Get("Revokd-Deadline") == "0" // it is refused, and the logout follows
+		if i == nil || asksTime || !strings.HasSuffix(r.URL.Path, "/Logout") {
 			proxy.ServeHTTP(w, r)
 			return
 		}

@@ -152,7 +152,7 @@ func (j *Journal) Run(ctx context.Context) error {
 		}
 		for group := j.take(); len(group) > 0; group = j.take() {
 			for len(group) > 0 {
-				j.stall.Do(func() { group = group[j.committer.commit(group):] })
+				group = group[j.committer.commit(group):]
 			}
 		}
 	}
@@ -160,10 +160,13 @@ func (j *Journal) Run(ctx context.Context) error {
 	return nil
 }
 
-// commit writes a prefix of group as one frame, and returns the number of batches that now have a result.
+// commit writes a prefix of group as one frame, and returns the number of batches that now have a result. Only its
+// work on the disk is watched for a hang, because the callbacks for a large batch may compute for long.
 func (c *committer) commit(group []*Batch) int {
 	j := c.j
-	if err := c.ready(slices.ContainsFunc(group, func(b *Batch) bool { return b.control != nil })); err != nil {
+	var err error
+	j.stall.Do(func() { err = c.ready(slices.ContainsFunc(group, func(b *Batch) bool { return b.control != nil })) })
+	if err != nil {
 		for _, b := range group {
 			j.finish(b, err)
 		}
@@ -171,7 +174,7 @@ func (c *committer) commit(group []*Batch) int {
 	}
 	n, refused := c.assign(group)
 	if n > 0 {
-		err := c.write(group[:n])
+		j.stall.Do(func() { err = c.write(group[:n]) })
 		finishAll(j, group[:n], err)
 	}
 	if refused != nil {
@@ -179,7 +182,7 @@ func (c *committer) commit(group []*Batch) int {
 		n++
 	}
 	if c.roll {
-		_ = c.ready(false) // Journal.Err reports a failure
+		j.stall.Do(func() { _ = c.ready(false) }) // Journal.Err reports a failure
 	}
 	return n
 }

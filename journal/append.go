@@ -17,8 +17,6 @@ type Batch struct {
 	Records []byte // a whole number of records
 	Meta    []Meta
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
-	// FailFast lets Append return [ErrDisk] as soon as the disk hangs. The batch may still be written afterwards.
-	FailFast bool
 
 	size    int
 	taken   bool
@@ -31,7 +29,7 @@ type Batch struct {
 func (b *Batch) Put(key string, value []byte) { b.Meta = append(b.Meta, Meta{key, value}) }
 
 // Taken reports whether Append has queued the batch. Only then is Config.Committed called for it, possibly after Append
-// has returned because its context ended or the disk hung.
+// has returned because its context ended.
 func (b *Batch) Taken() bool { return b.taken }
 
 // control is the content of a batch that the journal submits itself, to change its files.
@@ -79,10 +77,6 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	if j.stall.Stalled() {
 		return errOverdue
 	}
-	var overdue <-chan struct{}
-	if b.FailFast {
-		overdue = j.stall.Overdue()
-	}
 
 	done := make(chan error, 1)
 	if err := j.AppendAsync(b, func(err error) { done <- err }); err != nil {
@@ -91,12 +85,13 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	select {
 	case err := <-done:
 		return err
-	case <-overdue:
-		return errOverdue
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
+
+// Overdue returns a channel that is closed as soon as the disk hangs, so that a caller can stop waiting.
+func (j *Journal) Overdue() <-chan struct{} { return j.stall.Overdue() }
 
 // AppendAsync queues a batch and returns. If it returns nil, it later calls done once, with the result that Append
 // would have returned. That happens in commit order, after Committed. done must not block.

@@ -26,7 +26,7 @@ func TestSlowCallbacksAreNoHang(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- j.Run(ctx) }()
 
-		if err := j.Append(ctx, &Batch{Records: []byte("data"), FailFast: true}); err != nil {
+		if err := j.Append(ctx, &Batch{Records: []byte("data")}); err != nil {
 			t.Error(err)
 		}
 		cancel()

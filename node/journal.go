@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -26,7 +27,7 @@ const (
 	// metaRepaired exists from a repair until the node has caught up with a peer. Until then the version vector on disk
 	// may cover records that were lost.
 	metaRepaired = "repaired"
-	metaVector   = "vector/"          // + origin index: its version vector entry, 8 bytes; not for this run
+	metaVector   = "vector/"          // + origin index: its version vector entry, 8 bytes
 	metaTime     = "time"             // the last Node.Now, 8 bytes: see clock.GuardConfig.HighWater
 	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; absent in old directories: the default
 	metaQuota    = admission.QuotaKey // + account and bucket: the number of records in it
@@ -35,8 +36,19 @@ const (
 	metaNewcomer = "newcomer"         // present while a new node has other claim names than the voters
 	metaBlank    = "blank"            // present as long as the node has never held a record
 	metaSeen     = "seen"             // the claim names seen in tokens, by putLong: see revocation.Seen
-	metaNode     = "node"             // the node's name, once the journal has records of peers or a former owner
+	metaNode     = "node"             // the node's name, once the journal has records or a former owner
 )
+
+// entrySize is the size of a journal entry: a record followed by its dot (origin and sequence number).
+const entrySize = revocation.RecordSize + 8
+
+func parseEntry(b []byte) (revocation.Record, uint64, error) {
+	if len(b) != entrySize {
+		return revocation.Record{}, 0, errors.New("entry has the wrong length")
+	}
+	r, err := revocation.ParseRecord(b[:revocation.RecordSize])
+	return r, binary.BigEndian.Uint64(b[revocation.RecordSize:]), err
+}
 
 // maxPolicy is the size of the largest stored policy. The rest of a batch is for the other metadata of a housekeeping.
 const maxPolicy = journal.MaxBatch - 512<<10
@@ -84,7 +96,6 @@ func (n *Node) openJournal() error {
 	}
 	n.journal = j
 	n.onDisk = onDisk{shapes: make(map[revocation.ShapeID]*definition), keyIDs: make(map[string]bool)}
-	n.commits = (*disk)(n)
 	return nil
 }
 
@@ -99,8 +110,8 @@ func (n *Node) deadline(b []byte) int64 {
 }
 
 // live reports whether the journal still needs the record b. It does not if a later, durable record from the same
-// origin (writer of sequence numbers) replaces it. If the replacement has another origin, b stays until its deadline,
-// because a restart recovers each origin's last sequence number from its records. The records of refresh token
+// origin replaces it, or from any origin if b has none. Otherwise b stays until its deadline, because a restart
+// recovers the last sequence number of an earlier release's origin from its records. The records of refresh token
 // rotations are too numerous to keep that long: see markReplaced.
 func (n *Node) live(b []byte) bool {
 	r, d, err := parseEntry(b)
@@ -112,10 +123,8 @@ func (n *Node) live(b []byte) bool {
 	if ok && r.IsMark() {
 		return !n.replica.markReplaced(r, held, dot, holds)
 	}
-	if !ok || dot.Index() != holds.Index() || dot.Number() >= holds.Number() {
-		return true
-	}
-	return !n.replica.superseded(r, held, holds)
+	later := dot.Index() == holds.Index() && dot < holds || dot == 0 && ok && revocation.Covers(held, r)
+	return !ok || !later || !n.replica.superseded(r, held, holds)
 }
 
 // deadlineOf adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
@@ -250,6 +259,8 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 			if !n.policyKept.Load() || n.replica.origins.waits() || n.seen.trusted.Urgent() {
 				_ = n.runHousekeeping(ctx) // Ready reports a failure, and the next tick retries
 			}
+			n.replica.mu.Lock()
+			defer n.replica.mu.Unlock()
 			n.replica.startBackfill()
 		})
 	})

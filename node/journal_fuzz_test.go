@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"encoding/binary"
 	"testing"
 
 	"github.com/revokd/revokd/cluster/replication"
@@ -9,10 +10,15 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+func appendEntry(b []byte, r revocation.Record, dot uint64) ([]byte, error) {
+	b, err := r.AppendBinary(b)
+	return binary.BigEndian.AppendUint64(b, dot), err
+}
+
 // FuzzDisk: an entry or an origin in the journal is accepted only as it is written.
 func FuzzDisk(f *testing.F) {
 	r := revocation.Record{Fingerprint: revocation.Fingerprint{Hi: 1, Lo: 2}, Value: start.UnixMilli(), Shape: 3, ExpiresAt: 4, Class: revocation.ClassDeny}
-	b, err := appendEntry(nil, stagedRecord{record: r, dot: 5})
+	b, err := appendEntry(nil, r, 5)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -22,19 +28,20 @@ func FuzzDisk(f *testing.F) {
 	f.Add(appendOrigin(nil, replication.Origin{ID: 1, Sealed: 2, Expires: 3, Node: "n1", Partial: true, Fenced: true}))
 	f.Add(appendOrigin(nil, replication.Origin{ID: 1}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var e stagedRecord
+		var r revocation.Record
+		var dot uint64
 		var o replication.Origin
 		var err, errOrigin error
 		alloctest.AtMost(t, 4*len(b)+64<<10, func() {
-			e.record, e.dot, err = parseEntry(b)
+			r, dot, err = parseEntry(b)
 			o, errOrigin = parseOrigin(b)
 		})
 		if err == nil {
-			if again, err := appendEntry(nil, e); err != nil || !bytes.Equal(again, b) {
+			if again, err := appendEntry(nil, r, dot); err != nil || !bytes.Equal(again, b) {
 				t.Fatalf("an entry %x becomes %x, %v", b, again, err)
 			}
-		} else if e.record != (revocation.Record{}) {
-			t.Fatalf("%+v, %v", e, err)
+		} else if r != (revocation.Record{}) {
+			t.Fatalf("%+v, %v", r, err)
 		}
 		if errOrigin == nil {
 			if again := appendOrigin(nil, o); !bytes.Equal(again, b) {

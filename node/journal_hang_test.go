@@ -104,7 +104,7 @@ func diskHangs(t *testing.T, op, writer string, result error) {
 	m.stops["a"]()
 	m.start("a", cfg)
 	for jti, want := range map[string]bool{
-		"waits": writer == "b" || result == nil, "refused": false, "meanwhile": true, "after": true, "last": true,
+		"waits": true, "refused": false, "meanwhile": true, "after": true, "last": true,
 	} {
 		for name, n := range m.nodes {
 			if got := n.Check(claimsAt(t, start, jti)).Status; (got == revocation.Revoked) != want {

@@ -135,7 +135,7 @@ func (s *compactor) run(ctx context.Context) {
 
 // markReplaced reports whether the journal can drop mark, a refresh token rotation record, because the table's record
 // held has a later generation and is on disk. dot and holds are their sequence positions. The last record of each
-// writer stays, because a restart recovers the writer's last sequence number from it.
+// writer stays: see [Node.live].
 func (r *replica) markReplaced(mark, held revocation.Record, dot, holds replication.Dot) bool {
 	if held.Value <= mark.Value || dot.Number() == replication.MaxNumber {
 		return false

@@ -40,7 +40,7 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 				b.Put(originKey(10+runs), appendOrigin(nil, replication.Origin{ID: id, Node: "a"}))
 				record.Fingerprint.Hi = random()
 				dot := uint64(replication.MakeDot(10+runs, 1))
-				b.Records, _ = appendEntry(b.Records, stagedRecord{record: record, dot: dot})
+				b.Records, _ = appendEntry(b.Records, record, dot)
 			}
 			b.Put(metaNode, []byte("a"))
 			if err := m.nodes["a"].journal.Append(t.Context(), b); err != nil {
@@ -82,8 +82,9 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 			if why := fmt.Sprint(a.Ready()); !errors.Is(err, ErrNotReady) || !strings.Contains(why, "running for 1m") {
 				t.Fatalf("write: %v; waits for %s", err, why)
 			}
-			if _, err := a.replica.newOrigin(replication.MakeOrigin(random(), replication.Bulk)); err == nil {
-				t.Error("a reissue may begin an origin")
+			reissue := &pendingWrite{node: a, lane: replication.Bulk, staged: []stagedRecord{{record: record}}}
+			if err := a.replica.commit(t.Context(), reissue); !errors.Is(err, ErrBusy) {
+				t.Errorf("a reissue may begin an origin: %v", err)
 			}
 		}
 		must(put(m.nodes["b"], "elsewhere")) // needs the acknowledgement of a

@@ -282,8 +282,8 @@ func (n *Node) readOrigins(disk *restored) error {
 			disk.owner = o.Node // without a version vector, the journal was a single node's
 		}
 	}
-	// A backup can be restored under another node name. The owner matters because the version vector omits its origins,
-	// whose records are all on disk.
+	// A backup can be restored under another node name. The owner matters because up to release 0.5 the version
+	// vector omits its origins.
 	if state, ok := n.journal.Get(metaVoters); ok {
 		if name, err := voters.Owner(state); err == nil {
 			disk.owner = name
@@ -317,15 +317,20 @@ func (d *restored) distrust() (origins []replication.Origin) {
 	return origins
 }
 
-// state returns the arguments of replica.begin. For origins (writers of sequence numbers) of the journal's owner, all
-// records count as present, because a node's own records are on disk before anyone sees them. For peers' origins, and
-// for those marked Partial or Fenced, only the records that the stored version vector covers count.
+// state returns the arguments of replica.begin. Only the records that the stored version vector covers count as
+// present. The exception are the origins that the journal's owner wrote up to release 0.5, which are not marked Partial
+// and have no entry there: each of their records was on disk before the next one.
 func (d *restored) state(name string, deadline func(uint32) uint32) (origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32) {
 	latest = make(map[uint32]uint32)
 	for _, o := range d.origins {
 		own := (o.Node == name || o.Node == d.owner) && !o.Partial && !o.Fenced
 		if own {
 			o.held = max(o.held, o.last, o.Sealed)
+		}
+		if o.Fenced { // the entry may count this node's records, where peers have those of its clone
+			o.held = 0
+		} else if o.Node == name || o.Node == d.owner { // the run that wrote it has ended
+			o.Sealed = max(o.Sealed, o.held)
 		}
 		if o.last == 0 && (own || o.Sealed > 0 && o.held >= o.Sealed) { // all its records have expired
 			o.held = max(1, o.held)

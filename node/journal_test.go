@@ -445,7 +445,7 @@ func TestEndedBlockOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantStatus(t, n, c, revocation.Active)
-	if until := n.deadline(must(appendEntry(nil, stagedRecord{record: old}))); until != int64(old.RetainUntil())+600 {
+	if until := n.deadline(must(appendEntry(nil, old, 0))); until != int64(old.RetainUntil())+600 {
 		t.Errorf("on disk until %d", until)
 	}
 }

@@ -84,7 +84,7 @@ func RestoreJournal(ctx context.Context, dir string, ring revocation.Ring, r io.
 type Damage = journal.Damage
 
 // JournalReport describes the journal in a directory. It counts the records in the files, so a revocation that was
-// repeated counts twice until the older record is removed.
+// repeated, or a block, unblock or withdrawal, counts twice until the older record is removed.
 type JournalReport struct {
 	Dir         string
 	KeyID       revocation.KeyID

@@ -32,10 +32,10 @@ func TestBackupRestore(t *testing.T) {
 	for i := range 10 {
 		write(t, n, deny(t, fmt.Sprint("j", i)))
 	}
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")}) // with a part
+	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")}) // with a part, both twice
 	var image bytes.Buffer
 	info, err := n.Backup(t.Context(), &image)
-	if err != nil || info.Records != 12 || info.Shapes != 3 || info.KeyID != testKey.ID() || info.Bytes != int64(image.Len()) {
+	if err != nil || info.Records != 14 || info.Shapes != 3 || info.KeyID != testKey.ID() || info.Bytes != int64(image.Len()) {
 		t.Fatalf("%+v, %v", info, err)
 	}
 	before, incarnation := dots(t, n), n.journal.Incarnation()
@@ -173,7 +173,7 @@ func TestRepairJournal(t *testing.T) {
 		t.Errorf("%+v, %v", report, err)
 	}
 	repaired, err := RepairJournal(t.Context(), dir, start)
-	if err != nil || !repaired.Repaired || len(repaired.Damage) != 1 || repaired.Kept != 2 || repaired.Unusable != 1 || len(repaired.Quarantined) != 1 || repaired.Incarnation == report.Incarnation {
+	if err != nil || !repaired.Repaired || len(repaired.Damage) != 1 || repaired.Kept != 4 || repaired.Unusable != 1 || len(repaired.Quarantined) != 1 || repaired.Incarnation == report.Incarnation {
 		t.Fatalf("%+v, %v", repaired, err)
 	}
 	if report, err := DescribeJournal(t.Context(), dir, start, nil); err != nil || !report.Whole() {
@@ -196,7 +196,7 @@ func TestRepairUnusable(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	write(t, n, deny(t, "kept"))
 	record := revocation.Record{Shape: 1, Value: start.UnixMilli(), ExpiresAt: uint32(start.Add(time.Hour).Unix()), Class: revocation.ClassDeny}
-	bytes, err := appendEntry(nil, stagedRecord{record: record})
+	bytes, err := appendEntry(nil, record, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,8 +54,7 @@ type Node struct {
 	cfg         Config
 	log         hclog.Logger
 	table       *revocation.Table
-	limit       int // the number of records at which the node is full
-	commits     commits
+	limit       int              // the number of records at which the node is full
 	journal     *journal.Journal // nil with DurabilityMemory
 	idempotency *idempotencyCache
 	ring        ringState
@@ -66,7 +65,6 @@ type Node struct {
 	complete   atomic.Bool  // the journal was read and, in a cluster, the node has caught up once
 	clockOK    atomic.Bool  // the wall clock is trusted to validate the times in peers' records
 	policyKept atomic.Bool  // the policy in force is on disk
-	fenced     atomic.Bool  // another process numbers records under the ids in own; make new ones
 	counts     writeCounts
 	gate       *admission.Gate
 	census     census
@@ -87,9 +85,7 @@ type Node struct {
 	elapsed *clock.Elapsed // clock for staleness and for the timers of replication
 	after   *view.After
 
-	// The committer, the goroutine that commits writes, owns these fields. Run fills onDisk before it starts.
-	own    [2]origin // this run's sources of sequence numbers, by lane: urgent and bulk
-	onDisk onDisk
+	onDisk onDisk // owned by the committer of the journal; Run fills it before that starts
 
 	mu      sync.Mutex // guards the fields below
 	guard   *clock.Guard
@@ -130,7 +126,6 @@ func New(cfg Config) (*Node, error) {
 	n.replica = newReplica(n)
 	n.setGuard(time.Time{})
 	if cfg.Durability == DurabilityMemory {
-		n.commits = &memory{node: n}
 		n.blank.Store(true)
 		rand.Read(n.replica.incarnation[:])
 	} else {

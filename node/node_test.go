@@ -482,38 +482,48 @@ func TestCheckAllocatesNothing(t *testing.T) {
 	}
 }
 
-// contender lifts, after each write, what it has blocked, with a later stamp, as a node does whose clock is ahead.
+// contender lifts a block with a later stamp, so many times, as a node does whose clock is ahead. It is a clock,
+// because a write reads that after its merge.
 type contender struct {
-	commits
+	clock.Clock
+	mu    sync.Mutex
 	node  *Node
+	block revocation.Record
 	times int
 }
 
-func (c *contender) commit(ctx context.Context, w *pendingWrite) error {
-	err := c.commits.commit(ctx, w)
-	for _, b := range w.done.blocks {
-		if b.plan.Main().Class == revocation.ClassBlock && c.times > 0 {
+func (c *contender) Mono() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.times > 0 {
+		if lift, _, ok := c.node.table.Held(c.block, c.node.Now()); ok && lift.Class == revocation.ClassBlock {
 			c.times--
-			lift := c.node.table.Record(b.plan.Main())
-			lift.Class, lift.Value = revocation.ClassUnblock, b.stamp+1
+			lift.Class, lift.Value = revocation.ClassUnblock, lift.Value+1
 			_, _ = c.node.table.Merge(lift, 1, c.node.Now(), false)
 		}
 	}
-	return err
+	return c.Clock.Mono()
 }
 
 // What keeps losing is never acknowledged as in force, and what goes with it in a call stays what it was.
 func TestSuperseded(t *testing.T) {
 	for times := range maxRestamps + 3 {
-		clk := clocktest.New(start)
+		clk := &contender{Clock: clocktest.New(start)}
 		n := testNode(t, Config{Clock: clk})
-		n.commits = &contender{n.commits, n, times}
 		requests := []revocation.Request{
 			{Match: match(t, "iss=i,sub=bob")},
 			{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")},
 			{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")},
 			{Action: revocation.Unblock, Match: match(t, "iss=i,sub=carol")},
 		}
+		plan, err := n.plan(requests[1], nil, n.tick())
+		if err != nil {
+			t.Fatal(err)
+		}
+		clk.mu.Lock()
+		clk.node, clk.block, clk.times = n, n.table.Record(plan.Main()), times
+		clk.mu.Unlock()
+
 		o := WriteOptions{IdempotencyKey: "k"}
 		results, receipt, err := n.Write(t.Context(), requests, o)
 		if err != nil || len(receipt.Positions) != 1 {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -37,8 +36,9 @@ type replica struct {
 	voters       replication.Voters
 	votes        bool
 	caughtUp     []replication.CaughtUp // peers that this node has durably caught up with; see takeCaughtUp
+	own          [2]replication.Dot     // the last dot that this run has given, by lane; 0: it has no origin there
 
-	// Records from peers on their way to the disk, in the order of their write tokens: see journal_peers.go.
+	// Records on their way to the disk, in the order of their write tokens: see journal_records.go.
 	backlog        []*journal.Batch // batches for which the journal's queue had no room
 	bytes          int              // size of the backlog and of unfinished batches in the journal
 	room           *sync.Cond       // signalled when bytes falls or the replica ends
@@ -48,6 +48,8 @@ type replica struct {
 	backfill       *backfill         // set while the missing records are written
 	deferredVector map[uint32]uint64 // version vector entries to store when the backfill is complete
 	lastSent       uint64            // replication.JournalWrite.Token of the latest write
+	lastDurable    uint64            // the token up to which all writes are durable
+	diskWaiters    []diskWaiter      // in the order of their tokens
 
 	toReissue    []replication.Record // records that need a new sequence number: see reissues
 	reissueReady chan struct{}
@@ -118,7 +120,7 @@ func (r *replica) step(e replication.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stepLocked(e)
-	r.flush() // local writes may have filled the journal's queue and left a backlog
+	r.flush() // metadata may have filled the journal's queue and left a backlog
 }
 
 func (r *replica) stepLocked(e replication.Event) {
@@ -175,7 +177,7 @@ func (r *replica) stepLocked(e replication.Event) {
 		r.n.journal.Flush()
 	}
 	if fence {
-		r.n.fenced.Store(true)
+		r.own = [2]replication.Dot{}
 		r.origins.markUrgent()
 	}
 	if views {
@@ -329,16 +331,6 @@ func (r *replica) single() bool {
 	return r.alone()
 }
 
-// newOrigin registers a new source of sequence numbers for this node's writes, and returns its local index.
-func (r *replica) newOrigin(id replication.OriginID) (uint32, error) {
-	if why := r.paused(); why != "" { // reissues do not ask Node.writable
-		return 0, errors.New(why)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.core.NewOrigin(id)
-}
-
 // reissues rewrites records that have no valid dot (origin and sequence number) as writes of this node, so that they
 // can be replicated. It runs until ctx ends. If the write of a merged record fails, the state machine asks again.
 func (r *replica) reissues(ctx context.Context) error {
@@ -362,7 +354,7 @@ func (r *replica) reissues(ctx context.Context) error {
 				}
 			}
 			if len(w.staged) > 0 {
-				_ = r.n.commits.commit(ctx, w) // journal.Err reports a failure
+				_ = r.commit(ctx, w) // journal.Err reports a failure
 			}
 		}
 	}

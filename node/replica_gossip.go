@@ -66,7 +66,7 @@ func (r *replica) receiveDatagram(message []byte) {
 	}
 	var key ed25519.PublicKey
 	r.mu.Lock()
-	if r.core != nil && r.bytes <= maxPeerBytes { // sessions pause too while the disk is that far behind
+	if r.core != nil && r.bytes <= maxUnwritten { // sessions pause too while the disk is that far behind
 		key = r.core.Signer(d)
 	}
 	r.mu.Unlock()

@@ -202,7 +202,7 @@ func (r *replica) write(s *session) {
 	}
 }
 
-// read handles messages until the session ends. It pauses while more than maxPeerBytes wait for the disk.
+// read handles messages until the session ends. It pauses while more than maxUnwritten wait for the disk.
 func (r *replica) read(s *session) {
 	for {
 		message, err := s.stream.Receive()
@@ -211,7 +211,7 @@ func (r *replica) read(s *session) {
 			return
 		}
 		r.mu.Lock()
-		for r.bytes > maxPeerBytes && !r.ended && !s.over() {
+		for r.bytes > maxUnwritten && !r.ended && !s.over() {
 			r.room.Wait()
 		}
 		s.heard = r.n.cfg.Clock.Mono()
@@ -228,7 +228,7 @@ func (r *replica) closeSilent() {
 	defer r.mu.Unlock()
 	now := r.n.cfg.Clock.Mono()
 	for _, s := range r.sessions {
-		if now-s.heard > sessionTimeout && r.bytes <= maxPeerBytes {
+		if now-s.heard > sessionTimeout && r.bytes <= maxUnwritten {
 			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
 			// Unregister now: the stream may block much longer, and other nodes' reports about the peer count towards
 			// freshness only while there is no session with it.

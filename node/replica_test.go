@@ -362,11 +362,12 @@ func TestCoveredByMemory(t *testing.T) {
 		}
 		c := claimsAt(t, time.Now(), "x")
 		m.until("b has it in memory", func() bool { return m.nodes["b"].Check(c).Status == revocation.Revoked })
-		results, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
+		_, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
 		close(fs.gate)
-		if !errors.Is(err, ErrAck) || results[0].Outcome != OutcomeCovered {
-			t.Fatalf("%+v %v", results, err)
+		if !errors.Is(err, journal.ErrDisk) { // ErrAck would say that it is durable here
+			t.Fatal(err)
 		}
+		m.until("the disk answers", func() bool { return m.nodes["b"].diskError() == nil })
 		if _, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil { // the disk has been brought up to memory
 			t.Fatal(err)
 		}

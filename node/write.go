@@ -88,8 +88,8 @@ func (n *Node) writeOnce(
 	})
 }
 
-// write carries out the requests that have no result in done yet: it prepares their records, makes them durable and
-// merges them into the table. Waiting for other nodes is left to Write.
+// write carries out the requests that have no result in done yet: it prepares their records, merges them into the
+// table and makes them durable here. Waiting for other nodes is left to Write.
 func (n *Node) write(
 	ctx context.Context, requests []revocation.Request, done writeProgress, o WriteOptions,
 ) (writeProgress, error) {
@@ -156,29 +156,13 @@ func (w *pendingWrite) begin() error {
 	return nil
 }
 
-// commit makes the staged records durable and then merges them: see [Node.merged].
+// commit is [replica.commit] for a write that has a caller.
 func (w *pendingWrite) commit(ctx context.Context) error {
-	if len(w.staged) == 0 {
-		return nil
-	}
 	// Only now, because the process may have been frozen at any point before it read the clock for the cutoffs.
-	if !w.done.again && admission.Late(ctx) {
+	if len(w.staged) > 0 && !w.done.again && admission.Late(ctx) {
 		return admission.ErrLate
 	}
-
-	w.sent = true
-	if err := w.node.commits.commit(ctx, w); err != nil && w.failed.Load() {
-		return err
-	} else if err != nil {
-		return fmt.Errorf("%w: %w", err, admission.ErrPending)
-	}
-	for i := range w.staged {
-		if err := w.staged[i].err; err != nil {
-			return fmt.Errorf("%w: %w", err, admission.ErrPending) // on disk but not in the table
-		}
-	}
-	w.done.needs = append(w.done.needs, replication.Dot(w.staged[len(w.staged)-1].dot)) // acks are cumulative
-	return nil
+	return w.node.replica.commit(ctx, w)
 }
 
 // maxStaged is the largest number of records in a write. They must fit into one batch of the journal.
@@ -260,7 +244,7 @@ func (n *Node) superseded(done writeProgress) (lost []planned) {
 	return lost
 }
 
-// pendingWrite is the state of a call of [Node.Write] until its records are in the table.
+// pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
 type pendingWrite struct {
 	node    *Node
 	reading clock.Reading
@@ -269,24 +253,25 @@ type pendingWrite struct {
 	code    string  // see [WriteOptions.Confirmation]
 	done    writeProgress
 	plans   []planned
-	records []revocation.Record // records of all plans
-	staged  []stagedRecord      // records to write
+	records []revocation.Record  // records of all plans
+	staged  []stagedRecord       // records to write
+	encoded []replication.Record // the same, for the journal and the peers
 	lane    replication.Lane
-	ack     Ack          // the acknowledgement level that the caller will wait for
-	origins batchOrigins // changes of origins in the same batch
-	renames bool         // the records are in the table already, and only get new sequence numbers
+	ack     Ack             // the acknowledgement level that the caller will wait for
+	renames bool            // the records are in the table already, and only get new sequence numbers
+	relaxes bool            // a record can make a check accept a token that it rejects now
+	first   replication.Dot // of the first staged record
+	durable chan error      // gets the result: see [replica.commit]
 
-	holdsRing bool        // holds the read lock ringState.writes
-	sent      bool        // handed to the committing goroutine, which will call release
-	failed    atomic.Bool // released without being merged
+	holdsRing bool // holds the read lock ringState.writes
+	sent      bool // handed to the replica, which calls release
 
 	// one is inline storage for the common call with one request and one record, which saves allocations.
 	one struct {
 		plan   [1]planned
 		record [1]revocation.Record
-		bytes  [entrySize]byte
 	}
-	batch journal.Batch
+	quotas journal.Batch // the counters that the write has changed
 }
 
 // planBuffer holds the plans of a run of requests while they are prepared. Buffers are pooled, because reused memory is
@@ -318,8 +303,6 @@ func (p *planned) main() *revocation.Record { return &p.records[len(p.records)-1
 type stagedRecord struct {
 	record revocation.Record
 	shape  revocation.Shape
-	dot    uint64
-	err    error // set if the merge into the table has failed
 }
 
 func (w *pendingWrite) now() int64 { return w.reading.Guarded.UnixMilli() }
@@ -331,7 +314,6 @@ func (w *pendingWrite) holdRing() {
 
 // release ends a write's reservations and unlocks the key ring, once its records are in the table or have failed.
 func (w *pendingWrite) release(failed bool) {
-	w.failed.Store(failed)
 	w.ticket.Close(failed)
 	if failed {
 		for i := range w.staged {
@@ -472,6 +454,7 @@ func (w *pendingWrite) accept(p *planned, inForce *revocation.Record, outcome Ou
 			w.staged = append(w.staged, stagedRecord{record: r, shape: p.plan.Revocations[i].Shape})
 		}
 		result.Rule.Shape = &w.staged[len(w.staged)-1].shape
+		w.relaxes = w.relaxes || main.Stamped() || p.plan.Effect != "" // a block, too, can replace a longer one
 		if main.Class == revocation.ClassUnblock {
 			result.Outcome = OutcomeUnblocked
 		} else if p.plan.Effect != "" {

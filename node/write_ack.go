@@ -39,16 +39,6 @@ func (r *replica) wait(asked Ack) replication.Wait {
 	return replication.WaitSelf
 }
 
-// written tells the state machine about records that this node has committed, and about the acknowledgement level that
-// their write will wait for.
-func (r *replica) written(e replication.Written, asked Ack) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	e.Wait = r.wait(asked)
-	r.stepLocked(e)
-	r.flush() // local writes may have filled the journal's queue and left a backlog
-}
-
 // ackWaiter is a write that waits for acknowledgements from other nodes. replica.mu guards its fields until done is
 // closed.
 type ackWaiter struct {

@@ -1,188 +1,212 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/shared/view"
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
 
-// disk implements commits with the journal.
-type disk Node
-
-func (d *disk) commit(ctx context.Context, w *pendingWrite) error {
-	b := &w.batch
-	b.User, b.FailFast = w, true // the caller is better off at another node
-	b.Records = w.one.bytes[:0]
-	if len(w.staged) > 1 {
-		b.Records = make([]byte, 0, len(w.staged)*entrySize)
-	}
-	for _, e := range w.staged {
-		var err error
-		if b.Records, err = appendEntry(b.Records, e); err != nil {
-			(*Node)(d).merged(w, err)
+// commit enforces and replicates the staged records of w while the journal writes them. It returns when they, and the
+// records that cover the other requests, are durable on this node. After an error that matches [admission.ErrPending]
+// they may be in force. After any other, nothing has happened.
+func (r *replica) commit(ctx context.Context, w *pendingWrite) error {
+	w.encoded, w.durable = make([]replication.Record, len(w.staged)), make(chan error, 1)
+	for i := range w.staged {
+		if _, err := w.staged[i].record.AppendBinary(w.encoded[i][:0]); err != nil {
 			return err
 		}
 	}
-	err := d.journal.Append(ctx, b)
-	if err != nil && !b.Taken() {
-		(*Node)(d).merged(w, err)
+	var overdue <-chan struct{}
+	if j := r.n.journal; j != nil {
+		overdue = j.Overdue() // the caller is better off at another node
 	}
-	switch {
-	case errors.Is(err, journal.ErrBusy):
-		return fmt.Errorf("%w: %w", ErrBusy, err)
-	case errors.Is(err, journal.ErrClosed):
-		return fmt.Errorf("%w: %w", ErrNotReady, err)
-	}
-	return err
-}
-
-// assign gives the records their sequence numbers and adds the metadata that they need. Numbering in commit order keeps
-// the numbers consecutive on disk.
-func (w *pendingWrite) assign(n *Node, b *journal.Batch) {
-	n.clearBlank(b)
-	made, err := n.number(w)
-	if err != nil { // assign cannot return an error, so a truncated record makes the journal refuse the batch
-		b.Records = b.Records[:len(b.Records)-1]
-		return
-	}
-	w.origins = n.putOrigins(b)
-	if made != nil {
-		w.origins.origins = append(w.origins.origins, *made)
-		b.Put(originKey(made.Index), appendOrigin(nil, *made))
-	}
-	n.putKeyIDs(b)
-	for i, e := range w.staged {
-		binary.BigEndian.PutUint64(b.Records[i*entrySize+revocation.RecordSize:], e.dot)
-		n.putShape(b, e.record.Shape, e.shape)
-	}
-	w.ticket.Save(b.Put)
-}
-
-func (w *pendingWrite) committed(n *Node, _ *journal.Batch, err error) {
-	if err != nil {
-		n.own[w.lane] = origin{} // never reuse the failed sequence numbers: they may have reached the disk
-		n.replica.origins.requeue(w.origins)
-	} else {
-		for _, e := range w.staged {
-			n.onDisk.holds(e.record.Shape)
-		}
-	}
-	n.merged(w, err)
-}
-
-// merged finishes a commit. If err is nil, it merges the staged records of w, which are durable now, into the table and
-// hands them to replication. In any case it releases the write's reservations. Calls come in commit order.
-func (n *Node) merged(w *pendingWrite, err error) {
-	defer w.release(err != nil)
-	if err != nil {
-		return
-	}
-	now := n.Now()
-	e := replication.Written{Index: replication.Dot(w.staged[0].dot).Index(), First: replication.Dot(w.staged[0].dot).Number()}
-	e.Records = make([]replication.Record, len(w.staged))
-	var run [revocation.MaxRun]revocation.Fingerprint
-	for i := range w.staged {
-		if next := w.staged[i:]; i%len(run) == 0 && len(next) > 1 {
-			next = next[:min(len(next), len(run))]
-			for j := range next {
-				run[j] = next[j].record.Fingerprint
-			}
-			n.table.Ahead(run[:len(next)])
-		}
-		staged := &w.staged[i]
-		e.Records[i] = view.Encode(staged.record)
-		if _, err := n.table.Define(staged.shape, staged.record.RetainUntil(), now, revocation.Unbound); err != nil {
-			staged.err = err
-			continue
-		}
-		// Merge without the writers' limits: they were checked earlier, and a record on disk must also be in memory.
-		var delta revocation.Delta
-		delta, staged.err = n.table.Merge(staged.record, staged.dot, now, false)
-		if delta.Joined {
-			e.Unnamed = append(e.Unnamed, e.Records[i])
-		}
-		if w.renames && !delta.Changed && delta.Dot != staged.dot {
-			n.table.Rename(staged.record, staged.dot, now)
-		}
-	}
-	n.replica.written(e, w.ack)
-}
-
-// commits makes writes durable and merges them into the table, in the order of their sequence numbers.
-type commits interface {
-	commit(ctx context.Context, w *pendingWrite) error
-}
-
-// memory implements commits for a node without a journal.
-type memory struct {
-	node *Node
-	mu   sync.Mutex
-}
-
-func (m *memory) commit(_ context.Context, w *pendingWrite) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, err := m.node.number(w); err != nil {
-		m.node.merged(w, err)
+	if err := r.submit(ctx, w); err != nil {
 		return err
 	}
-	m.node.merged(w, nil)
+
+	var err error
+	select {
+	case err = <-w.durable:
+	case <-overdue:
+		err = cmp.Or(r.n.journal.Err(), journal.ErrDisk) // the hang may just have ended
+	case <-ctx.Done():
+		err = ctx.Err()
+		if len(w.durable) > 0 { // both are ready, as always without a journal
+			err = <-w.durable
+		}
+	}
+	if errors.Is(err, journal.ErrClosed) {
+		err = fmt.Errorf("%w: %w", ErrNotReady, err)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", err, admission.ErrPending)
+	}
 	return nil
 }
 
-// origin is the source of sequence numbers for the records that one run of this node writes in one lane (urgent or
-// bulk). An origin and a number form a dot, which identifies a record in the cluster: see [replication.Dot].
-type origin struct {
-	index uint32
-	id    replication.OriginID // random and never reused; 0: the next write creates a new origin
-	next  uint64
+// submit refuses w, or starts it. Then the replica releases w, and sends the result to w.durable.
+func (r *replica) submit(ctx context.Context, w *pendingWrite) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(w.staged) == 0 {
+		r.awaitDisk(w)
+		return nil
+	}
+
+	j := r.n.journal
+	switch {
+	case j == nil:
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case j.Err() != nil:
+		return j.Err()
+	case len(r.backlog) > 0:
+		return fmt.Errorf("%w: %w", ErrBusy, journal.ErrBusy)
+	case w.relaxes:
+		w.sent = true
+		r.writeAhead(w)
+		return nil
+	}
+	if err := r.number(w); err != nil {
+		return err
+	}
+	w.sent = true
+	r.apply(w)
+	return nil
 }
 
-// number assigns sequence numbers to the records of w. If it has to start a new [origin] for that, it returns the
-// origin. Only the goroutine that commits writes calls it.
-func (n *Node) number(w *pendingWrite) (made *replication.Origin, err error) {
-	if n.fenced.Swap(false) {
-		n.own = [2]origin{}
-	}
-	o := &n.own[w.lane]
-	if o.id == 0 || o.next+uint64(len(w.staged)) > replication.MaxNumber {
-		id := replication.MakeOrigin(random(), w.lane)
-		index, err := n.replica.newOrigin(id)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrBusy, err)
+// writeAhead journals the records of w without dots, and applies them only then. If a crash lost a write that relaxes a
+// rule, a client that has it would go on accepting tokens that all nodes reject. r.mu must be held.
+func (r *replica) writeAhead(w *pendingWrite) {
+	b := newRecordBatch(&replication.JournalWrite{Records: w.encoded, Dots: make([]replication.Dot, len(w.staged))})
+	b.User.(*recordWrite).then = func(err error) {
+		if err == nil {
+			err = r.number(w)
 		}
-		*o = origin{index: index, id: id}
-		made = &replication.Origin{Index: index, ID: id, Node: n.cfg.Name}
+		if err != nil {
+			w.release(true)
+			w.durable <- err
+			return
+		}
+		r.apply(w)
 	}
+	r.enqueue(b)
+	r.n.journal.Flush()
+}
+
+// apply merges the numbered records of w into the table, and hands them to replication, which sends and journals them.
+//
+// r.mu must be held throughout. A peer's record that one of these covers is not journaled, so its version vector must
+// not get ahead of them in the journal.
+func (r *replica) apply(w *pendingWrite) {
+	n, now := r.n, r.n.Now()
+	e := replication.Written{Index: w.first.Index(), First: w.first.Number(), Records: w.encoded, Wait: r.wait(w.ack)}
+	var failed error
 	for i := range w.staged {
-		o.next++
-		w.staged[i].dot = uint64(replication.MakeDot(o.index, o.next))
+		if i%revocation.MaxRun == 0 && len(w.staged) > 1 {
+			n.prefetchStaged(w.staged[i:])
+		}
+		staged, dot := &w.staged[i], uint64(w.first)+uint64(i)
+		if _, err := n.table.Define(staged.shape, staged.record.RetainUntil(), now, revocation.Unbound); err != nil {
+			failed = err
+			continue
+		}
+		delta, err := n.table.Merge(staged.record, dot, now, false) // admission has checked the limits
+		if err != nil {
+			failed = err
+		}
+		if delta.Joined {
+			e.Unnamed = append(e.Unnamed, e.Records[i])
+		}
+		if w.renames && !delta.Changed && delta.Dot != dot {
+			n.table.Rename(staged.record, dot, now)
+		}
 	}
-	return made, nil
+
+	if n.journal != nil {
+		w.ticket.Save(w.quotas.Put)
+	}
+	if len(w.quotas.Meta) > 0 {
+		_ = n.journal.AppendLater(&w.quotas, func(error) {}) // the next write stores these counters again
+	}
+	r.stepLocked(e)
+	w.release(false)
+
+	if failed != nil { // journaled, but not in the table
+		w.durable <- failed
+		return
+	}
+	w.done.needs = append(w.done.needs, w.first+replication.Dot(len(w.staged)-1)) // acks are cumulative
+	r.awaitDisk(w)
 }
 
-// entrySize is the size of a journal entry: a record followed by its dot (origin and sequence number).
-const entrySize = revocation.RecordSize + 8
-
-func appendEntry(b []byte, e stagedRecord) ([]byte, error) {
-	b, err := e.record.AppendBinary(b)
-	if err != nil {
-		return b, err
+// prefetchStaged prefetches the table's cache lines for the next records, so that their cache misses overlap.
+func (n *Node) prefetchStaged(next []stagedRecord) {
+	var room [revocation.MaxRun]revocation.Fingerprint
+	run := room[:min(len(room), len(next))]
+	for i := range run {
+		run[i] = next[i].record.Fingerprint
 	}
-	return binary.BigEndian.AppendUint64(b, e.dot), nil
+	n.table.Ahead(run)
 }
 
-func parseEntry(b []byte) (revocation.Record, uint64, error) {
-	if len(b) != entrySize {
-		return revocation.Record{}, 0, errors.New("entry has the wrong length")
+// diskWaiter is a write that waits until the journal writes up to token are durable.
+type diskWaiter struct {
+	token  uint64
+	result chan<- error
+}
+
+// awaitDisk arranges that w.durable gets nil when all that w needs is durable here, or else the error of the disk. r.mu
+// must be held.
+func (r *replica) awaitDisk(w *pendingWrite) {
+	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
+	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.done.needs, pending) {
+		w.durable <- nil
+		return
 	}
-	r, err := revocation.ParseRecord(b[:revocation.RecordSize])
-	return r, binary.BigEndian.Uint64(b[revocation.RecordSize:]), err
+	if err := r.n.journal.Err(); err != nil {
+		w.durable <- err
+		return
+	}
+
+	r.diskWaiters = append(r.diskWaiters, diskWaiter{r.lastSent, w.durable})
+	r.startBackfill()
+	r.n.journal.Flush()
+}
+
+// wakeWriters gives err to the writes that wait for journal writes up to token. r.mu must be held.
+func (r *replica) wakeWriters(token uint64, err error) {
+	for len(r.diskWaiters) > 0 && r.diskWaiters[0].token <= token {
+		r.diskWaiters[0].result <- err
+		r.diskWaiters = r.diskWaiters[1:]
+	}
+}
+
+// number gives the records of w consecutive dots. It starts an origin if this run has none in the lane of w. r.mu must
+// be held.
+func (r *replica) number(w *pendingWrite) error {
+	last := &r.own[w.lane]
+	if r.ended {
+		return ErrNotReady
+	}
+	if *last == 0 || last.Number()+uint64(len(w.staged)) > replication.MaxNumber {
+		if why := r.paused(); why != "" { // reissues do not ask Node.writable
+			return fmt.Errorf("%w: %s", ErrBusy, why)
+		}
+		index, err := r.core.NewOrigin(replication.MakeOrigin(random(), w.lane))
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrBusy, err)
+		}
+		*last = replication.MakeDot(index, 0)
+	}
+	w.first = *last + 1
+	*last += replication.Dot(len(w.staged))
+	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
@@ -193,24 +194,23 @@ func TestQuotaBehindShapes(t *testing.T) {
 	wantQuota(t, "beyond the quota", as(t, n, w, of(0, "z")), "iss", revocation.WriterShapes+1)
 }
 
-// refusing is a disk that takes nothing.
-type refusing struct{ *Node }
-
-func (r refusing) commit(_ context.Context, w *pendingWrite) error {
-	r.merged(w, journal.ErrDisk)
-	return journal.ErrDisk
-}
-
 // A write that fails returns the places of its shapes, also if the shape of its last record had none. Else a disk that refuses writes for a while would use up all of them.
 func TestShapesOfFailedWrites(t *testing.T) {
-	n := testNode(t, Config{})
+	inVirtualTime(t, shapesOfFailedWrites)
+}
+
+func shapesOfFailedWrites(t *testing.T) {
+	fs := &hangingFS{FS: journal.OS(), thaw: make(chan error)}
+	n, stop := runNode(t, Config{Dir: t.TempDir(), FS: fs, Clock: clocktest.New(start)})
+	defer stop()
 	w := &Writer{Name: "w"}
 	of := func(i int) revocation.Request {
 		return revocation.Request{Match: match(t, fmt.Sprintf("iss=i,c%d=x", i)), Cutoff: true}
 	}
 	wantDone(t, "a shape with a record", as(t, n, w, of(0)), OutcomeRevoked)
-	works := n.commits
-	n.commits = refusing{n}
+	fs.hangs.Store("write")
+	go func() { _ = n.runHousekeeping(t.Context()) }()
+	<-n.journal.Overdue()
 	for i := range 2 * revocation.WriterShapes {
 		if _, _, err := n.Write(t.Context(), []revocation.Request{of(i + 1)}, WriteOptions{Writer: w}); !errors.Is(err, journal.ErrDisk) {
 			t.Fatal(err)
@@ -219,7 +219,8 @@ func TestShapesOfFailedWrites(t *testing.T) {
 	if live := n.table.Stats(n.Now()).LiveShapes; live != 1 {
 		t.Errorf("%d shapes are live, want that of the record", live)
 	}
-	n.commits = works
+	fs.thaw <- nil
+	synctest.Wait()
 	for i := range revocation.WriterShapes - 1 {
 		wantDone(t, "his share", as(t, n, w, of(i)), map[bool]Outcome{true: OutcomeCovered, false: OutcomeRevoked}[i == 0])
 	}
@@ -350,8 +351,8 @@ func TestQuotaOfWhatFailed(t *testing.T) {
 	if _, _, err := n.Write(t.Context(), []revocation.Request{deny(t, "b"), deny(t, "c")}, WriteOptions{Writer: w}); !errors.Is(err, journal.ErrDisk) {
 		t.Fatalf("the disk has refused nothing: %v", err)
 	}
-	wantDone(t, "the second", as(t, n, w, deny(t, "d")), OutcomeRevoked)
-	wantQuota(t, "the third", as(t, n, w, deny(t, "e")), "iss", 2)
+	wantQuota(t, "the failed one is in force, and so keeps its place", as(t, n, w, deny(t, "d")), "iss", 2)
+	wantDone(t, "its retry", as(t, n, w, deny(t, "b")), OutcomeCovered)
 }
 
 // A writer who gives up does not take back what the journal carries out.

@@ -23,15 +23,24 @@ func (r *Replica) written(e Written) {
 	if o == nil || o.Node != r.cfg.Name || e.First != o.applied+1 {
 		panic("replication: Written does not continue an origin of this node") // a bug in the host
 	}
+
+	if e.First == 1 {
+		r.out.Origins = append(r.out.Origins, o.Origin)
+	}
+	dots := make([]Dot, len(e.Records))
 	for i := range e.Records {
-		r.log.append(o, e.First+uint64(i), e.Records[i][:])
+		dots[i] = MakeDot(o.Index, e.First+uint64(i))
+		r.log.append(o, dots[i].Number(), e.Records[i][:])
 		o.latest = max(o.latest, r.cfg.Deadline(&e.Records[i]))
 	}
 	o.applied += uint64(len(e.Records))
-	o.durable = o.applied
+	if r.without("durable-when-sent") {
+		o.durable = o.applied
+	}
 	r.meter(o.Node).held += len(e.Records)
 	r.advance(o)
-	r.out.Acks = true
+	r.journal(slices.Clip(e.Records), dots, VectorEntry{o.Index, o.applied})
+
 	for i := range e.Unnamed {
 		r.addUnnamed(&e.Unnamed[i])
 	}
@@ -53,6 +62,13 @@ func (r *Replica) journaled(token uint64) {
 	r.raises = append(r.raises[:0], r.raises[n:]...)
 	if len(r.raises) == 0 {
 		r.unsynced = 0
+	}
+}
+
+// dropRaises keeps the pending journal writes from advancing the durable version vector for o.
+func (r *Replica) dropRaises(o *origin) {
+	for i := range r.raises {
+		r.raises[i].vector = slices.DeleteFunc(r.raises[i].vector, func(v VectorEntry) bool { return v.Index == o.Index })
 	}
 }
 

@@ -16,9 +16,10 @@ type Origin struct {
 	Sealed uint64
 	// Expires is when its last record expires, in Unix seconds. It is 0 until it is sealed and all records are held.
 	Expires uint32
-	// Partial is true if this node may lack records of the origin because a disk was lost. Even if this node wrote
-	// them, holding record n then does not imply holding those below n; only the version vector says so. A record above
-	// the vector that no other node has must be rewritten under a new origin, or no peer would ever pull it.
+	// Partial is true if this node wrote the origin but may lack records of it, because it sent them before they were
+	// durable, or a disk was lost. Holding record n then does not imply holding those below n; only the version vector
+	// says so. A record above the vector that no other node has must be rewritten under a new origin, or no peer would
+	// ever pull it. Up to release 0.5, an origin became Partial only by the loss of a disk.
 	Partial bool
 	// Fenced is true if the origin is this node's, but a clone (a copy of this node) has used its sequence numbers too.
 	// A number may then stand for two different records, so this replica does not trust them.
@@ -148,35 +149,21 @@ func at[T any](s []T, index uint32) (v T) {
 	return v
 }
 
-// NewOrigin starts a new origin of this node in the lane of id, and returns its index. The host must make it durable no
-// later than its first record. The lane's previous origin is sealed, or dropped if none of its records was written. A
-// dropped origin's index is not reused: a failed write may have reached the disk anyway, and the next start would
-// attribute its records to the wrong origin. The host must respect [Replica.WritePause].
+// NewOrigin starts a new origin of this node in the lane of id, seals the lane's previous one, and returns its index.
+// [Outputs.Origins] lists the origin with its first record. The host must respect [Replica.WritePause].
 func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
-	if _, failed := r.failed[id]; failed || r.reg.byID[id] != nil || id < lanes {
+	if r.reg.byID[id] != nil || id < lanes {
 		return 0, errors.New("replication: the origin exists")
 	}
-	before := r.own[id.Lane()]
-	if before != nil && before.applied == 0 {
-		r.reg.drop(before)
-		if !r.without("reuse-index") {
-			r.reg.free = r.reg.free[:len(r.reg.free)-1]
-		}
-		if len(r.failed) < MaxOrigins { // further failures are not remembered
-			r.failed[before.ID] = before.Index
-		}
-		before = nil
-	}
-	o := r.reg.add(Origin{ID: id, Node: r.cfg.Name})
+	o := r.reg.add(Origin{ID: id, Node: r.cfg.Name, Partial: !r.without("own-origin-whole")})
 	if o == nil {
 		return 0, fmt.Errorf("replication: more than %d origins", MaxOrigins)
 	}
-	o.own = true
-	if before != nil {
+
+	if before := r.own[id.Lane()]; before != nil {
 		before.own, before.Sealed = false, before.applied
-		r.renewed, r.pausedAt = true, r.now.Mono
 	}
-	r.own[id.Lane()] = o
+	o.own, r.own[id.Lane()] = true, o
 	return o.Index, nil
 }
 
@@ -251,19 +238,11 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 
 // admitOrigin registers an origin that a peer has named. It returns nil and no error if its node has too many.
 func (r *Replica) admitOrigin(in Origin) (*origin, error) {
-	// If this node wrote the origin but has no trace of it, an earlier disk was lost. The records come back from
-	// peers in any order, so holding one does not imply holding those with lower numbers.
+	// If this node wrote the origin but has no trace of it, a crash or a lost disk took it. The records come back
+	// from peers in any order, so holding one does not imply holding those with lower numbers.
 	in.Partial = in.Node == r.cfg.Name && !r.cfg.Client && !r.without("lost-origin-whole")
-	if index, failed := r.failed[in.ID]; failed {
-		if in.Node != r.cfg.Name {
-			return nil, fmt.Errorf("%w: an origin of two nodes", ErrProtocol)
-		}
-		// This node's write to the origin failed, yet a peer knows the origin, so a clone has used it. The local
-		// disk may have different records under the same numbers.
-		in.Index, in.Fenced = index, true
-	}
 	if in.Node == r.cfg.Name && r.caughtUp {
-		r.stats.Impostors++ // this node would know the origin if it had written it
+		r.stats.Impostors++ // if this node had written it, the first peer would most likely have known it
 	}
 	if r.reg.of[in.Node] >= nodeOrigins && r.metered() {
 		r.meter(in.Node).refused++
@@ -273,7 +252,6 @@ func (r *Replica) admitOrigin(in Origin) (*origin, error) {
 	if o == nil {
 		return nil, fmt.Errorf("%w: more than %d origins", ErrRefused, MaxOrigins)
 	}
-	delete(r.failed, in.ID)
 	r.out.Origins = append(r.out.Origins, o.Origin)
 	return o, nil
 }
@@ -308,8 +286,8 @@ func (r *Replica) dropOrigins() {
 			continue
 		}
 		whole := o.Sealed > 0 && o.applied >= o.Sealed
-		// An origin with missing records is kept, unless they were lost with this node's disk and will never come.
-		if !whole && (o.Node != r.cfg.Name || !o.doubtful() || !r.caughtUp || o.behind) {
+		// An origin with missing records is kept, unless this node has lost them and they will never come.
+		if !whole && (o.Node != r.cfg.Name || !o.doubtful() || !r.caughtUp && len(r.voters.Names) != 1 || o.behind) {
 			continue
 		}
 		if o.Expires == 0 && o.latest == 0 {
@@ -329,9 +307,7 @@ func (r *Replica) dropOrigins() {
 // drop forgets an origin. Another origin may get its index, so the index is removed wherever it is stored.
 func (r *Replica) drop(o *origin) {
 	is := func(v VectorEntry) bool { return v.Index == o.Index }
-	for i := range r.raises {
-		r.raises[i].vector = slices.DeleteFunc(r.raises[i].vector, is)
-	}
+	r.dropRaises(o)
 	if r.scan != nil {
 		for _, s := range r.scan.parts {
 			s.vector = slices.DeleteFunc(s.vector, is)

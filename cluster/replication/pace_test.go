@@ -185,7 +185,7 @@ func TestNobodyWaits(t *testing.T) {
 		}
 		f.run(time.Millisecond)
 	}
-	if !slices.Equal(f.syncs, []int{0, 1, 1, 1, 1}) {
+	if !slices.Equal(f.syncs, []int{int(slowSync / time.Millisecond), 1, 1, 1, 1}) { // the writer syncs each write
 		t.Errorf("syncs after %s: %v", slowSync, f.syncs)
 	}
 	f.run(slowVector - slowSync)

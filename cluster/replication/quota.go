@@ -191,9 +191,9 @@ func (r *Replica) Nodes() []NodeStats {
 // WritePause returns how long this node must run without writing before it may write, or 0 if it may write now. The
 // result is the largest Duration if its peers have no room for further origins, whose records would never reach them.
 //
-// Each run that writes adds an origin, and so does each failed write, until its records have expired. The pause keeps a
-// crash loop from using up the room. It starts at a minute when three quarters are used, and doubles with each further
-// 64th, so it soon outlasts the runs of any loop.
+// Each run that writes adds an origin, until its records have expired. The pause keeps a crash loop from using up the
+// room. It starts at a minute when three quarters are used, and doubles with each further 64th, so it soon outlasts the
+// runs of any loop.
 func (r *Replica) WritePause() time.Duration {
 	const parts, first, full = 64, 48, 63 // the last part is spare, because peers forget origins at different times
 
@@ -215,7 +215,7 @@ func (r *Replica) WritePause() time.Duration {
 	switch {
 	case used >= full:
 		return math.MaxInt64
-	case used < first, writes && !r.renewed, r.now.Mono-r.pausedAt >= time.Minute<<(used-first):
+	case used < first, writes, r.now.Mono-r.began >= time.Minute<<(used-first):
 		return 0
 	}
 	return time.Minute << (used - first)

@@ -69,22 +69,17 @@ func TestWritePause(t *testing.T) {
 	}
 }
 
-// A node that writes is not paused by its own origins, unless it keeps replacing them, as when its disk fails often.
+// A node that writes is not paused by its own origins.
 func TestWritePauseWhileWriting(t *testing.T) {
 	r, now := restarted(t, 3071, 5000, 2)
-	for i, c := range []struct {
-		lane Lane
-		want time.Duration
-	}{{Urgent, 0}, {Bulk, 0}, {Urgent, time.Minute}} {
-		index, err := r.NewOrigin(MakeOrigin(uint64(i+1)<<20, c.lane))
+	for lane := range Lane(lanes) {
+		index, err := r.NewOrigin(MakeOrigin(uint64(lane+1)<<20, lane))
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Step(now, Written{Index: index, First: 1, Records: []Record{testRecord(uint64(i), 1)}})
-		if got := r.WritePause(); got != c.want {
-			t.Errorf("origin %d: %s, want %s", i, got, c.want)
+		r.Step(now, Written{Index: index, First: 1, Records: []Record{testRecord(uint64(lane), 1)}})
+		if got := r.WritePause(); got != 0 {
+			t.Errorf("lane %d: %s", lane, got)
 		}
-		now.Mono += time.Hour
-		r.Step(now, Tick{})
 	}
 }

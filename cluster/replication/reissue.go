@@ -95,6 +95,7 @@ func (r *Replica) fence(p *peer) error {
 	for lane, o := range r.own {
 		if o != nil {
 			o.Fenced, o.own, o.Sealed, o.applied, o.durable = true, false, max(1, o.applied), 0, 0
+			r.dropRaises(o)
 			r.log.forget(o)
 			r.own[lane] = nil
 			r.out.Origins = append(r.out.Origins, o.Origin)

@@ -46,8 +46,7 @@ type Replica struct {
 	out   Outputs
 
 	reg     registry
-	own     [lanes]*origin      // origins of this run, by lane; nil before the first record
-	failed  map[OriginID]uint32 // indices of own origins whose first write failed, but may be on disk anyway
+	own     [lanes]*origin // origins of this run, by lane; nil before the first record
 	log     hotLog
 	version uint64 // counts the changes of the version vector
 	changed []uint64
@@ -104,8 +103,7 @@ type Replica struct {
 
 	cloned    bool // this step has found that another node writes under this node's name
 	originsAt time.Duration
-	renewed   bool              // this run has replaced one of its origins
-	pausedAt  time.Duration     // when it last did, or else when it began: see WritePause
+	began     time.Duration     // time of the first step: see WritePause
 	meters    map[string]*meter // quota usage by node name
 	counting  *counting
 	countedAt time.Duration
@@ -121,7 +119,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	}
 	r := &Replica{
 		cfg: cfg, store: store, reg: newRegistry(), peers: make(map[PeerID]*peer), views: make(map[string]time.Duration),
-		failed: make(map[OriginID]uint32), equalAt: make(map[string]time.Duration), meters: make(map[string]*meter),
+		equalAt: make(map[string]time.Duration), meters: make(map[string]*meter),
 		log: hotLog{limit: cfg.LogBytes}, searching: !cfg.Client,
 		carried: carried{never, never}, reads: reads{answered: make(map[string]uint64)},
 	}
@@ -162,7 +160,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 // Step handles an event and returns requests to the host, valid until the next step. now.Mono must not decrease.
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
-	r.now, r.pausedAt = now, cmp.Or(r.pausedAt, now.Mono)
+	r.now, r.began = now, cmp.Or(r.began, now.Mono)
 	r.dropSigners(r.signerEnded)
 	switch e := e.(type) {
 	case Connected:

@@ -402,11 +402,16 @@ func TestFencedContentIsAskedForAgain(t *testing.T) {
 	rec := testRecord(1, 1)
 	_, _ = store.Merge(&rec, MakeDot(index, 1), now, true)
 	r.Step(now, Written{Index: index, First: 1, Records: []Record{rec}})
+	r.out.reset()
 	if err := r.fence(&peer{name: "b"}); err != nil {
 		t.Fatal(err)
 	}
 	if len(r.out.Origins) != 1 || !r.out.Origins[0].Fenced {
 		t.Errorf("the host is told %+v", r.out.Origins)
+	}
+	r.Step(now, Journaled{r.token})
+	if r.Durable(MakeDot(index, 1)) {
+		t.Error("an fsync from before the fence makes the clone's record durable")
 	}
 	asked := 0
 	for range 50 {

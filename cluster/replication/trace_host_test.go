@@ -31,6 +31,7 @@ type traceNode struct {
 	tickAt  time.Duration
 	last    Dot    // of this run's last write
 	dirty   uint64 // the last journal write, until its fsync
+	syncing bool   // an fsync has begun and does not end yet
 
 	// The disk.
 	store   *table
@@ -107,8 +108,11 @@ func (c *traceCluster) write(n *traceNode, r Record) {
 	n.last++
 	_, err := n.store.Merge(&r, n.last, c.now, true)
 	c.must(err)
-	c.step(n, Written{Index: n.last.Index(), First: n.last.Number(), Records: []Record{r}})
-	c.step(n, Await{n.last, WaitMajority})
+	n.syncing = true // the messages leave while the disk works
+	c.step(n, Written{Index: n.last.Index(), First: n.last.Number(), Records: []Record{r}, Wait: WaitMajority})
+	c.deliver()
+	n.syncing = false
+	c.step(n, Await{n.last, WaitSelf})
 	c.deliver()
 	c.printf("%s: confirmed by %v", n.name, n.replica.Confirmed(n.last.Index(), n.last.Number()))
 }
@@ -138,7 +142,7 @@ func (c *traceCluster) step(n *traceNode, e Event) {
 	for _, d := range out.Gossip {
 		c.broadcast(n, d)
 	}
-	if token := n.dirty; out.Sync && token > 0 {
+	if token := n.dirty; out.Sync && token > 0 && !n.syncing {
 		n.dirty = 0
 		c.printf("%s: fsync", n.name)
 		c.step(n, Journaled{token})

@@ -257,12 +257,13 @@ type (
 		Peer    PeerID
 		Message []byte // not retained
 	}
-	// Written: records that this node wrote are durable and in the store. They belong to the origin at Index, and are
-	// numbered from First. Unnamed lists those for which [Merged.Unnamed] was true.
+	// Written: records that this node wrote are in the store. They belong to the origin at Index, and are numbered from
+	// First. The replica sends them at once, and lists them in [Outputs.Journal] like those of peers. Unnamed has those
+	// for which [Merged.Unnamed] was true.
 	Written struct {
 		Index   uint32
 		First   uint64
-		Records []Record // not retained
+		Records []Record // retained until the next step
 		Unnamed []Record
 		Wait    Wait // as in [Await], for the last record; the fsync request is sent with the records
 	}

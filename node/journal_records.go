@@ -11,20 +11,21 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// maxPeerBytes limits the data from peers that waits for the disk. Beyond it the node applies backpressure: it stops
+// maxUnwritten limits the data that waits for the disk. Beyond it the node applies backpressure: it stops
 // reading from its sessions.
-const maxPeerBytes = 64 << 20
+const maxUnwritten = 64 << 20
 
-// peerWrite is the state of a journal batch with records from peers.
-type peerWrite struct {
+// recordWrite is the state of a journal batch with records.
+type recordWrite struct {
 	token    uint64
 	vector   []replication.VectorEntry
 	shapes   []revocation.ShapeID
 	origins  batchOrigins // the changes to origins that the batch stores
 	backfill *backfill    // set if the batch rewrites records that the disk had refused
+	then     func(error)  // called with the result, and with replica.mu held; may be nil
 }
 
-func (w *peerWrite) assign(n *Node, b *journal.Batch) {
+func (w *recordWrite) assign(n *Node, b *journal.Batch) {
 	n.clearBlank(b)
 	// Store this node's name as the journal's owner. With neither a name nor a version vector on disk, the next start
 	// would take a peer for the owner, and assume that all of that peer's records are here.
@@ -43,33 +44,33 @@ func (w *peerWrite) assign(n *Node, b *journal.Batch) {
 	}
 }
 
-func (w *peerWrite) committed(n *Node, b *journal.Batch, err error) {
+func (w *recordWrite) committed(n *Node, b *journal.Batch, err error) {
 	if err == nil {
 		for _, id := range w.shapes {
 			n.onDisk.holds(id)
 		}
 	}
-	n.replica.peerCommitted(b, err)
+	n.replica.committed(b, err)
 }
 
-// persist writes records from peers to the journal. r.mu must be held.
+// persist writes records to the journal. r.mu must be held.
 func (r *replica) persist(w *replication.JournalWrite) {
 	r.lastSent = w.Token
 	if r.n.journal == nil {
-		r.stepLocked(replication.Journaled{Token: w.Token})
+		r.journaled(w.Token)
 		return
 	}
 	if r.missed && r.backfill == nil {
 		return // the backfill will write these records
 	}
-	b := newPeerBatch(w)
+	b := newRecordBatch(w)
 	if r.missed {
 		// A backfill is running and may have passed these records, so they are written now. But their version vector is
 		// stored, and they count as durable, only when the backfill is complete.
 		for _, v := range w.Vector {
 			r.deferredVector[v.Index] = max(r.deferredVector[v.Index], v.Number)
 		}
-		p := b.User.(*peerWrite)
+		p := b.User.(*recordWrite)
 		p.token, p.vector = 0, nil
 	}
 	r.enqueue(b)
@@ -77,7 +78,7 @@ func (r *replica) persist(w *replication.JournalWrite) {
 
 // storableVector returns the version vector entries that a batch may store. After the disk has refused a batch, only
 // the backfill may store any, because the next start would assume that the refused records are on disk.
-func (r *replica) storableVector(w *peerWrite) []replication.VectorEntry {
+func (r *replica) storableVector(w *recordWrite) []replication.VectorEntry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.missed && w.backfill == nil {
@@ -86,8 +87,8 @@ func (r *replica) storableVector(w *peerWrite) []replication.VectorEntry {
 	return w.vector
 }
 
-func newPeerBatch(w *replication.JournalWrite) *journal.Batch {
-	p := &peerWrite{token: w.Token, vector: w.Vector}
+func newRecordBatch(w *replication.JournalWrite) *journal.Batch {
+	p := &recordWrite{token: w.Token, vector: w.Vector}
 	b := &journal.Batch{Records: make([]byte, 0, len(w.Records)*entrySize), User: p}
 	last := revocation.ShapeID(0)
 	for i := range w.Records {
@@ -129,7 +130,7 @@ func (r *replica) drainBacklog() {
 		b := r.backlog[0]
 		err := r.n.journal.AppendLater(b, func(error) {})
 		if errors.Is(err, journal.ErrBusy) {
-			return // peerCommitted tries again
+			return // committed tries again
 		}
 		r.backlog = r.backlog[1:]
 		if err != nil {
@@ -139,30 +140,34 @@ func (r *replica) drainBacklog() {
 	r.backlog = nil
 }
 
-// peerCommitted is called in commit order when a batch of peers' records is durable or has failed.
-func (r *replica) peerCommitted(b *journal.Batch, err error) {
+// committed is called in commit order when a batch of records is durable or has failed.
+func (r *replica) committed(b *journal.Batch, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.done(b, err)
 	r.flush()
 }
 
-// done handles the result of a batch of peers' records. r.mu must be held.
+// done handles the result of a batch of records. r.mu must be held.
 func (r *replica) done(b *journal.Batch, err error) {
-	w := b.User.(*peerWrite)
-	full := r.bytes > maxPeerBytes
+	w := b.User.(*recordWrite)
+	full := r.bytes > maxUnwritten
 	r.bytes -= len(b.Records) + 64
-	if full && r.bytes <= maxPeerBytes {
+	if full && r.bytes <= maxUnwritten {
 		now := r.n.cfg.Clock.Mono()
 		for _, s := range r.sessions {
 			s.heard = now // this node was not reading, so the peer's silence is no timeout
 		}
 	}
 	r.room.Broadcast()
+	if w.then != nil {
+		defer w.then(err)
+	}
 	if err != nil {
+		r.wakeWriters(r.lastSent, err)
 		r.origins.requeue(w.origins)
 		if !r.missed && !errors.Is(err, journal.ErrClosed) {
-			r.n.log.Warn("the disk refuses records from other nodes; they are in memory", "error", err)
+			r.n.log.Warn("the disk refuses records; they are in memory", "error", err)
 		}
 		r.missed, r.backfill = true, nil // a running backfill must start over
 		return
@@ -174,11 +179,20 @@ func (r *replica) done(b *journal.Batch, err error) {
 		return
 	}
 	if !r.missed {
-		r.stepLocked(replication.Journaled{Token: w.token})
+		r.journaled(w.token)
 	}
 }
 
-// backfill is the state of the recovery after the disk has refused a batch of peers' records. It scans the table and
+// journaled handles that all journal writes up to token are durable. r.mu must be held.
+func (r *replica) journaled(token uint64) {
+	if token > r.lastDurable {
+		r.lastDurable = token
+		r.stepLocked(replication.Journaled{Token: token})
+		r.wakeWriters(token, nil)
+	}
+}
+
+// backfill is the state of the recovery after the disk has refused a batch of records. It scans the table and
 // writes every record that is not known to be durable, and then the version vector as of its start.
 type backfill struct {
 	token  uint64
@@ -190,8 +204,8 @@ type backfill struct {
 // superseded reports whether the journal can drop the record older, because held, its replacement in the table, is on
 // disk. dot is the origin and sequence number of held.
 //
-// A local record is on disk before it is merged. A peer's record in the table may be the merge of two records, and the
-// disk may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
+// A record of this run is journaled whole. A peer's record in the table may be the merge of two records, and the disk
+// may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
 func (r *replica) superseded(older, held revocation.Record, dot replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -204,10 +218,8 @@ func (r *replica) superseded(older, held revocation.Record, dot replication.Dot)
 	return (held.Class == revocation.ClassBlock || held.Class == revocation.ClassUnblock) && held.Value > older.Value
 }
 
-// startBackfill starts a backfill if the disk lacks records of peers and accepts writes again.
+// startBackfill starts a backfill if the disk lacks records and accepts writes again. r.mu must be held.
 func (r *replica) startBackfill() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	if !r.missed || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
 		return
 	}
@@ -231,8 +243,8 @@ func (r *replica) backfillChunk(m *backfill) {
 	if m.last {
 		w.Vector = m.vector
 	}
-	b := newPeerBatch(&w)
-	b.User.(*peerWrite).backfill = m
+	b := newRecordBatch(&w)
+	b.User.(*recordWrite).backfill = m
 	r.enqueue(b)
 	r.n.journal.Flush()
 }
@@ -251,10 +263,8 @@ func (r *replica) continueBackfill(m *backfill) {
 		w.Vector = append(w.Vector, replication.VectorEntry{Index: index, Number: number})
 	}
 	r.missed, r.backfill, r.deferredVector = false, nil, nil
-	r.n.log.Info("the disk has all records from other nodes again")
-	if len(w.Vector) > 0 {
-		r.enqueue(newPeerBatch(&w))
-		r.n.journal.Flush()
-	}
-	r.stepLocked(replication.Journaled{Token: m.token})
+	r.n.log.Info("the disk has all records again")
+	r.enqueue(newRecordBatch(&w))
+	r.n.journal.Flush()
+	r.journaled(m.token)
 }

@@ -111,7 +111,7 @@ func TestBacklogMovesByItself(t *testing.T) {
 		defer stop()
 		r := n.replica
 		r.mu.Lock()
-		b := newPeerBatch(&replication.JournalWrite{Token: 1, Vector: []replication.VectorEntry{{Index: 9, Number: 1}}})
+		b := newRecordBatch(&replication.JournalWrite{Token: 1, Vector: []replication.VectorEntry{{Index: 9, Number: 1}}})
 		r.backlog, r.bytes = append(r.backlog, b), r.bytes+64
 		r.mu.Unlock()
 		deadline := time.Now().Add(20 * time.Second)
@@ -147,7 +147,7 @@ func TestFarBehind(t *testing.T) {
 		return cancel, ended
 	}
 	r.mu.Lock()
-	r.bytes = maxPeerBytes + 100
+	r.bytes = maxUnwritten + 100
 	r.mu.Unlock()
 	end, ended := begin("x")
 	endOther, otherEnded := begin("y")
@@ -160,7 +160,7 @@ func TestFarBehind(t *testing.T) {
 	<-ended
 	clk.Advance(2 * sessionTimeout)
 	r.mu.Lock()
-	r.done(&journal.Batch{Records: make([]byte, 100), User: new(peerWrite)}, nil)
+	r.done(&journal.Batch{Records: make([]byte, 100), User: new(recordWrite)}, nil)
 	r.mu.Unlock()
 	r.closeSilent()
 	r.mu.Lock()

@@ -86,7 +86,8 @@ func (d *detachedWrites) drain() {
 	}
 }
 
-// detach calls send with a copy of req, and returns its result, or errGoesOn if ctx ends first.
+// detach calls send with a copy of req, and returns its result, or errGoesOn if ctx ends first. The copy holds the
+// encoding of req as unknown fields, so that req is encoded once and never decoded: send can add fields, but read none.
 //
 // The first call has the deadline of ctx, by which the client paces its failover and the node its waits. If no node has
 // answered by then, a second call follows without it. Neither has the values of ctx or the strings of req, because
@@ -100,9 +101,9 @@ func detach[M proto.Message](
 	}
 	kind := req.ProtoReflect().Type()
 	call := func(ctx context.Context) (Receipt, error) {
-		m := kind.New().Interface().(M)
-		_ = proto.Unmarshal(encoded, m) // Marshal has written it
-		return send(ctx, m)
+		m := kind.New()
+		m.SetUnknown(encoded)
+		return send(ctx, m.Interface().(M))
 	}
 	deadline, limited := ctx.Deadline() // before add: if a nil ctx panicked after it, Close would wait for ever
 	own, cancel := context.WithCancel(context.Background())

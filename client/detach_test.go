@@ -11,6 +11,8 @@ import (
 	"time"
 	"unsafe"
 
+	"google.golang.org/protobuf/proto"
+
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -84,6 +86,17 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 	}
 }
 
+// The options of a revocation are not part of its encoding, because a batch has its own.
+func TestOptionsOutliveTheirCaller(t *testing.T) {
+	t.Parallel()
+	key := []byte("first")
+	_, o := applyOptions([]Option{IdempotencyKey(unsafe.String(&key[0], len(key)))})
+	copy(key, "other")
+	if o.GetIdempotencyKey() != "first" {
+		t.Errorf("the key is %q", o.GetIdempotencyKey())
+	}
+}
+
 func TestOnlyUnheardFailuresAreLogged(t *testing.T) {
 	t.Parallel()
 	var log logbook
@@ -135,5 +148,26 @@ func TestDetachedWritesAreBounded(t *testing.T) {
 		go func() { _, _ = detach(t.Context(), c, new(revokdv1.LogoutRequest), silent) }()
 		synctest.Wait()
 		c.detached.drain() // ends although that caller would wait for ever
+	})
+}
+
+// BenchmarkDetach measures what detach adds to the encoding of a request, which every call needs.
+func BenchmarkDetach(b *testing.B) {
+	c := &Client{detached: detachedWrites{running: map[*detachedWrite]struct{}{}}}
+	match, _ := Match{"iss": "https://issuer.example", "jti": "0123456789abcdef"}.proto()
+	req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: stamp(time.Now())}
+	send := func(_ context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
+		_, err := proto.Marshal(req)
+		return Receipt{}, err
+	}
+	b.Run("without", func(b *testing.B) {
+		for b.Loop() {
+			_, _ = send(b.Context(), req)
+		}
+	})
+	b.Run("with", func(b *testing.B) {
+		for b.Loop() {
+			_, _ = detach(b.Context(), c, req, send)
+		}
 	})
 }

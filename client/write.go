@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -215,12 +216,10 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	}
 	req.Reason, req.Comment = reason, w.comment
 	req.IssuedBefore, req.ExpiresAt, req.Keeps = stamp(w.issuedBefore), stamp(w.expiresAt), w.keeps
-	req.Options = opts
 	return w.confirmed(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
-			opts := req.Options
 			alone := func() (Receipt, error) {
-				req.Options = opts
+				req.Options = opts // an item of a batch has none
 				return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
 					return c.service(addr).Revoke(ctx, connect.NewRequest(req))
 				})
@@ -228,7 +227,6 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 			if opts.Confirmation != "" || !c.mayCoalesce(ctx, &w) {
 				return alone()
 			}
-			req.Options = nil
 			return c.coalesce(ctx, req, w.ack, alone)
 		})
 	})
@@ -247,7 +245,8 @@ func applyOptions(list []Option) (w write, o *revokdv1.WriteOptions) {
 	for _, apply := range list {
 		apply(&w)
 	}
-	o = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(w.ack), IdempotencyKey: w.key}
+	// The key is copied, because the write may outlive its caller.
+	o = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(w.ack), IdempotencyKey: strings.Clone(w.key)}
 	if w.ackTimeout > 0 {
 		o.AckTimeout = durationpb.New(w.ackTimeout)
 	}

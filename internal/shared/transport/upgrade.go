@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -23,6 +25,8 @@ const (
 	http1Grace = 5 * time.Second
 	// http1Timeout ends a call on a dead connection. A node answers within 30 s.
 	http1Timeout = 35 * time.Second
+	// http1Buffer is the size of the largest request that takes one write. It has room for a usual batch.
+	http1Buffer = 16 << 10
 )
 
 // upgraded is a connection that has switched protocols, and the HTTP/1.1 connections that depend on it.
@@ -102,6 +106,7 @@ func (t *Transport) newHTTP1() *Transport {
 		h.TLSClientConfig.NextProtos = []string{"http/1.1"}
 	}
 	h.MaxConnsPerHost, h.MaxIdleConnsPerHost, h.ResponseHeaderTimeout = http1Calls, http1Calls, http1Timeout
+	h.WriteBufferSize = http1Buffer
 	return h
 }
 
@@ -127,11 +132,26 @@ func (t *Transport) unary(r *http.Request) (*http.Response, error) {
 		select {
 		case u.calls <- struct{}{}:
 			defer func() { <-u.calls }()
-			return u.http1.Transport.RoundTrip(r)
+			return u.call(r)
 		default:
 		}
 	}
 	return t.pool.Load().RoundTrip(r)
+}
+
+// call sends r over HTTP/1.1. net/http writes the header apart from the body, and so wakes the node twice, unless the
+// body is one of the standard library's readers in memory.
+func (u *upgraded) call(r *http.Request) (*http.Response, error) {
+	if r.ContentLength > 0 && r.ContentLength < http1Buffer {
+		body := make([]byte, r.ContentLength)
+		_, err := io.ReadFull(r.Body, body)
+		if err = errors.Join(err, r.Body.Close()); err != nil {
+			return nil, err
+		}
+		r = r.WithContext(r.Context()) // a copy, because the caller's request must not change
+		r.Body = io.NopCloser(bytes.NewReader(body))
+	}
+	return u.http1.Transport.RoundTrip(r)
 }
 
 // Close ends the stream now, and the running calls after http1Grace.

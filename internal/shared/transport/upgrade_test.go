@@ -1,10 +1,14 @@
 package transport
 
 import (
+	"bytes"
+	"context"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -111,6 +115,42 @@ func TestCallsUseHTTP1BesideAStream(t *testing.T) {
 		want("a call that outlives the stream", <-done, "HTTP/1.1")
 	}
 	want("after the stream", u.call("/"), "HTTP/2.0")
+}
+
+type countingConn struct {
+	net.Conn
+	writes *atomic.Int32
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(p)
+}
+
+func TestCallTakesOneWrite(t *testing.T) {
+	u := newUpgradable(t)
+	var writes atomic.Int32
+	u.client.Transport.(*Transport).dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return countingConn{c, &writes}, err
+	}
+	defer u.upgrade("/upgrade").Close()
+
+	for _, size := range []int{1, 8 << 10} {
+		body := struct{ io.Reader }{bytes.NewReader(make([]byte, size))} // like Connect's, of no type that net/http knows
+		r, _ := http.NewRequest(http.MethodPost, u.url, body)
+		r.ContentLength = int64(size)
+		r.Header.Set("Content-Type", "application/proto")
+		writes.Store(0)
+		res, err := u.client.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = res.Body.Close()
+		if n := writes.Load(); n != 1 {
+			t.Errorf("%d bytes take %d writes", size, n)
+		}
+	}
 }
 
 // A frozen node ends the stream by its silence, and must not hold a call for ever.

@@ -3,11 +3,13 @@ package server
 import (
 	"bytes"
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -56,3 +58,44 @@ func TestDetachedCalls(t *testing.T) {
 		t.Errorf("%v, and the log is\n%s", err, &log)
 	}
 }
+
+// On the fast path only a call that lasts watches its connection, which is enough to log its failure.
+func TestDetachedCallWatchesLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		s, err := New(Config{Guard: access.NewGuard(access.Config{}), Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var lasts time.Duration
+		handler := func(_ http.ResponseWriter, r *http.Request) {
+			time.Sleep(lasts)
+			_ = RequestOf(r.Context()).Done(context.DeadlineExceeded)
+		}
+		err = s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, lasts = range []time.Duration{watchAfter / 2, 2 * watchAfter} {
+			h := new(hangup)
+			h.Context, h.cancel = context.WithCancel(t.Context())
+			h.stream = hungUp{}
+			r := httptest.NewRequestWithContext(h, http.MethodPost, "http://localhost/out", nil)
+			r.RemoteAddr = "127.0.0.1:1"
+			h.begin()
+			s.ServeHTTP(httptest.NewRecorder(), r)
+			_, watched := h.end()
+			logged := strings.Contains(log.String(), "after its caller left")
+			if want := lasts > watchAfter; watched != want || logged != want {
+				t.Errorf("a call of %v: watched %v, logged %v", lasts, watched, logged)
+			}
+		}
+	})
+}
+
+// hungUp is a connection that its client has closed.
+type hungUp struct{ net.Conn }
+
+func (hungUp) Read([]byte) (int, error)        { return 0, io.EOF }
+func (hungUp) SetReadDeadline(time.Time) error { return nil }

@@ -34,7 +34,7 @@ type Request struct {
 	route    *Route
 	response http.Header
 	began    time.Time
-	gone     <-chan struct{} // closed when the caller of a detached call has left; nil for other calls
+	caller   context.Context // ends when the caller of a detached call has left; nil for other calls
 }
 
 type requestKey struct{}
@@ -208,7 +208,8 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detached.Take()
 	if detach {
 		defer s.detached.Free()
-		req.gone, ctx = ctx.Done(), detached{s.halted, ctx}
+		req.caller, ctx = ctx, detached{s.halted, ctx}
+		defer time.AfterFunc(watchAfter, func() { req.caller.Done() }).Stop()
 	}
 	limit := int64(route.MaxBody)
 	var done func()

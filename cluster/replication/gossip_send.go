@@ -9,10 +9,12 @@ import (
 // fit, so each datagram makes up for lost ones.
 //
 // A signature costs more than replicating a record. So a busy node waits for its peers' version vectors, and gossips
-// only if a session has failed to deliver.
+// only if a session has failed to deliver. Its frequent messages also let TCP notice a lost segment early.
 const (
 	gossipDelay = time.Millisecond // head start of the sessions, with which gossip competes for the CPU
-	busyRate    = 100              // records a second, and in a burst, beyond which a node is busy
+	busyRate    = 30               // signatures a second beyond which a node is busy
+	stalledRate = 100              // replaces busyRate while a session is missing or has stalled lately
+	busyBurst   = 5                // signatures in a burst
 	busyDelay   = 2 * slowVector   // between the rounds of a busy node
 	maxRound    = 64               // datagrams; a larger round is not sent
 )
@@ -21,10 +23,11 @@ const (
 type gossiping struct {
 	due    time.Duration // time of the next round; 0: none
 	origin *origin
-	seen   uint64 // last record that existed at the previous round
-	sent   uint64 // last record that was gossiped or need not be
-	serial uint64 // of the last datagram
-	rate   tokenBucket
+	seen   uint64      // last record that existed at the previous round
+	sent   uint64      // last record that was gossiped or need not be
+	serial uint64      // of the last datagram
+	rate   tokenBucket // of the signatures that gossiping each write at once would take
+	busy   bool        // a write has exceeded the rate since the previous round
 
 	strictUntil time.Duration // see [ForgetSigners]
 }
@@ -41,6 +44,13 @@ func (r *Replica) scheduleGossip(o *origin) {
 	if g.due == 0 {
 		g.due = r.now.Mono + gossipDelay
 	}
+
+	rate := float64(busyRate)
+	if !r.pacing.patient {
+		rate = stalledRate
+	}
+	allowed := g.rate.take(1, busyBurst, rate, r.now.Mono)
+	g.busy = g.busy || !allowed
 }
 
 // runGossip runs a round if one is due.
@@ -55,15 +65,15 @@ func (r *Replica) runGossip() {
 	}
 	overdue, confirmed := g.seen, r.confirmedByAll(o)
 	g.seen, g.sent = o.applied, max(g.sent, confirmed)
-	allowed := g.rate.take(float64(o.applied-overdue), busyRate, busyRate, r.now.Mono)
-	if !allowed || g.rate.left < 0 {
-		g.rate.left, g.due = 0, r.now.Mono+busyDelay
+	if g.busy {
+		g.busy, g.due = false, r.now.Mono+busyDelay
 		if g.sent >= overdue {
 			return
 		}
 	}
 	r.out.Gossip = r.datagrams(o, max(confirmed, o.floor), g.sent)
 	g.sent = o.applied
+	g.rate.left -= float64(max(len(r.out.Gossip)-1, 0)) // a write has paid for the first
 	for _, d := range r.out.Gossip {
 		g.serial++
 		d.serial = g.serial

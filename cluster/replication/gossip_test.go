@@ -302,7 +302,7 @@ func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 		}
 		return p.r[0].gossiping.serial - before
 	}
-	if first, second := healthy(), healthy(); first > busyRate || second > 0 {
+	if first, second := healthy(), healthy(); first > busyBurst || second > 0 {
 		t.Fatalf("%d datagrams in the first second, and %d in the next", first, second)
 	}
 	for range 3000 {
@@ -318,6 +318,44 @@ func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 	p.put(1)
 	if len(p.wait(gossipDelay)) != 1 {
 		t.Error("a node that is no longer busy still waits")
+	}
+}
+
+// The rate up to which each write is gossiped at once depends on whether the session delivers.
+func TestGossipRates(t *testing.T) {
+	for name, c := range map[string]struct {
+		perSecond, records int
+		stalled            bool
+		least, most        uint64 // datagrams in three seconds
+	}{
+		"ordinary":          {20, 1, false, 60, 60},
+		"ordinary, stalled": {20, 1, true, 60, 60},
+		"large writes":      {2, 60, false, 6, 24},
+		"many large writes": {25, 60, false, 0, 3*busyRate + busyBurst},
+		"busy":              {50, 1, false, 0, 0},
+		"busy, stalled":     {50, 1, true, 150, 150},
+		"very busy":         {500, 1, false, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newGossipPair(t)
+			run := func(seconds int) (datagrams uint64) {
+				before, pause := p.r[0].gossiping.serial, time.Second/time.Duration(c.perSecond)
+				for range seconds * c.perSecond {
+					p.put(c.records)
+					p.wait(gossipDelay)
+					if c.stalled {
+						p.wait(pause - gossipDelay)
+					} else {
+						p.exchange(pause - gossipDelay)
+					}
+				}
+				return p.r[0].gossiping.serial - before
+			}
+			run(2)
+			if n := run(3); n < c.least || n > c.most {
+				t.Errorf("%d datagrams, want %d to %d", n, c.least, c.most)
+			}
+		})
 	}
 }
 

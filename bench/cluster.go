@@ -37,10 +37,11 @@ func (r *rig) newNode(name string, flags ...string) (*node, error) {
 
 func (r *rig) newNodeOn(h host, name, addr string, flags ...string) (*node, error) {
 	issuers := fmt.Appendf(nil, `{"issuers":[{"issuer":%q,"secret_file":"secret"}]}`, issuer)
-	n := &node{name: name, addr: addr, dir: r.dir, args: append(h.command(
+	args := append(h.command(
 		r.program, "agent", "--issuers", "issuers.json", "--node-name", name, "--data-dir", r.dir,
 		"--api-addr", addr, "--log-level", "warn",
-	), flags...)}
+	), flags...)
+	n := &node{name: name, addr: addr, dir: r.dir, args: r.slowDisk.command(revokdName, args)}
 	r.onExit(func() {
 		if n.proc != nil {
 			n.proc.Kill()

@@ -35,6 +35,8 @@ func prepare(ctx context.Context, root, tmp, name string) (command string, err e
 	switch {
 	case name == "loss":
 		return "", cmp.Or(installed("redis-server"), canDropPackets(ctx))
+	case name == "slowdisk":
+		return "", cmp.Or(installed("redis-server"), canDelayFsync(ctx, tmp))
 	case name == "release":
 		return buildPrevious(ctx, root, tmp)
 	case libraryTools[name] != nil:

@@ -11,6 +11,7 @@ import (
 
 const (
 	slowPropagation   = "Propagation to 3 nodes, 20 revocations/s"
+	mediumPropagation = "Propagation to 3 nodes, 250 revocations/s"
 	fastPropagation   = "Propagation to 3 nodes, 1 000 revocations/s"
 	stressPropagation = "Propagation to 5 nodes, 1 000 revocations/s"
 )
@@ -20,10 +21,25 @@ func measurePropagation(ctx context.Context, r *rig) error {
 	if err != nil {
 		return err
 	}
-	if err := r.takeTurns(ctx, fastPropagation, 5, 700*time.Millisecond, atRate(ctx, systems, 1000)...); err != nil {
-		return err
+	return comparePropagation(ctx, r, "", systems)
+}
+
+// comparePropagation fills a table for each rate. The suffix ends their titles.
+func comparePropagation(ctx context.Context, r *rig, suffix string, systems []*system) error {
+	for _, c := range []struct {
+		table             string
+		perSecond, rounds int
+		span              time.Duration
+	}{
+		{fastPropagation, 1000, 5, 700 * time.Millisecond},
+		{mediumPropagation, 250, 5, 700 * time.Millisecond},
+		{slowPropagation, 20, 7, time.Second},
+	} {
+		if err := r.takeTurns(ctx, c.table+suffix, c.rounds, c.span, atRate(ctx, systems, c.perSecond)...); err != nil {
+			return err
+		}
 	}
-	return r.takeTurns(ctx, slowPropagation, 5, time.Second, atRate(ctx, systems, 20)...)
+	return nil
 }
 
 // measureStress has no goal: on two cores it measures the run queue.

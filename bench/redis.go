@@ -41,7 +41,8 @@ func (r *rig) startRedisOn(ctx context.Context, h host, name string, flags ...st
 		return ping(c)
 	}
 	args := h.command("redis-server", "--bind", h.ip, "--port", portOf(addr), "--save", "", "--protected-mode", "no")
-	s, err := r.launch(ctx, filepath.Join(r.dir, name), loaded, append(args, flags...)...)
+	args = r.slowDisk.command(redisName, append(args, flags...))
+	s, err := r.launch(ctx, filepath.Join(r.dir, name), loaded, args...)
 	if err != nil {
 		return nil, err
 	}

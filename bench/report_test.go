@@ -156,7 +156,7 @@ func runsOf(w row, values ...float64) results {
 }
 
 func TestRowIsOfOneRun(t *testing.T) {
-	latency, rate := remoteRow(1, p50), writesRow(3, manyCallers)
+	latency, rate := remoteRow(1, p50), writesRow(manyCallers, "", redisWaitName)
 	for _, c := range []struct {
 		row    row
 		values []float64
@@ -182,19 +182,24 @@ func TestGoals(t *testing.T) {
 	if len(goals) > 25 {
 		t.Errorf("%d goals are more than anybody reads", len(goals))
 	}
-	rate, latency := writesRow(3, manyCallers), propagationRow(fastPropagation, p50, redisName)
+	rate, latency := writesRow(manyCallers, "", redisWaitName), propagationBesideRedis(slowPropagation)
+	onlyAim, onlyRequired := propagationBesideRedis(fastPropagation), propagationRow(fastRelease, p50, previousName)
 	for _, c := range []struct {
 		row   row
 		ratio float64
 		want  string
 	}{
-		{rate, 0.59, "**missed**"},
-		{rate, 0.6, "reached"},
-		{rate, 0.95, "reached"},
-		{rate, 1, "aim reached"},
-		{latency, 1.71, "**missed**"},
-		{latency, 1.7, "reached"},
-		{latency, 1, "aim reached"},
+		{rate, 0.89, "**missed**"},
+		{rate, 0.9, "reached"},
+		{rate, 1.29, "reached"},
+		{rate, 1.3, "aim reached"},
+		{latency, 1.11, "**missed**"},
+		{latency, 1.1, "reached"},
+		{latency, 0.8, "aim reached"},
+		{onlyAim, 1.01, "aim not reached"},
+		{onlyAim, 1, "aim reached"},
+		{onlyRequired, 0.71, "**missed**"},
+		{onlyRequired, 0.7, "reached"},
 	} {
 		lines := goalsTable(runsOf(c.row, c.ratio, 1)).lines
 		if len(lines) != 2 || lines[1][len(lines[1])-1] != c.want {
@@ -239,7 +244,7 @@ func TestWarnings(t *testing.T) {
 }
 
 func TestPageWarnsOfItsOwnFigures(t *testing.T) {
-	w := writesRow(3, manyCallers)
+	w := writesRow(manyCallers, "", redisWaitName)
 	all := runsOf(w, 1, 2)
 	all["writes"][0].Quick = true
 	all["java"] = []result{{Quick: true, Machine: machine{Commit: "another"}}}

@@ -13,8 +13,9 @@ import (
 type rig struct {
 	options
 	*result
-	dir     string // for the files of servers
-	closers []func()
+	dir      string    // for the files of servers
+	slowDisk *slowDisk // of the nodes and Redis servers that this scope starts, or nil
+	closers  []func()
 }
 
 // scope calls f with a new directory, and then stops all that f has started.

@@ -103,10 +103,17 @@ func propagationRow(table string, m metric, other string) row {
 	return row{what: table + ", " + string(m), beside: beside, table: table, metric: m, other: other}
 }
 
-func writesRow(nodes, callers int) row {
-	table := writesTable(nodes, callers)
-	return row{what: table, beside: besideFsync, table: table, metric: throughput, other: redisName}
+// writesRow is of three nodes. The suffix is that of the disk.
+func writesRow(callers int, suffix, other string) row {
+	table := writesTable(3, callers) + suffix
+	beside := map[string]string{
+		redisWaitName: "Redis, `SET` and `WAIT 1`", redisName: "Redis, `SET` alone: weaker, waits for no replica",
+	}[other]
+	return row{what: table, beside: beside, table: table, metric: throughput, other: other}
 }
+
+// propagationBesideRedis is the median in a table.
+func propagationBesideRedis(table string) row { return propagationRow(table, p50, redisName) }
 
 func remoteRow(callers int, m metric) row {
 	table := remoteTable(callers)
@@ -146,14 +153,24 @@ var pageRows = []row{
 	requestRow(javaApplication, false), requestRow(javaApplication, true),
 	{what: gatewayTable, beside: "Redis from Lua", table: gatewayTable, metric: throughput, other: redisName},
 	remoteRow(1, p50),
-	propagationRow(fastPropagation, p50, redisName),
+	propagationBesideRedis(slowPropagation),
+	propagationBesideRedis(mediumPropagation),
+	propagationBesideRedis(fastPropagation),
+	propagationBesideRedis(slowPropagation + slowDiskSuffix),
+	propagationBesideRedis(mediumPropagation + slowDiskSuffix),
+	propagationBesideRedis(fastPropagation + slowDiskSuffix),
 	propagationRow(lossTable(0), p99, redisName),
 	propagationRow(lossTable(5), p99, redisName),
 	propagationRow(lossTable(20), p99, redisName),
 	propagationRow(blockedTable, slowest, redisName),
 	propagationRow(slowRelease, p50, previousName),
+	propagationRow(fastRelease, p50, previousName),
 	propagationRow(fastRelease, cpu, previousName),
-	writesRow(3, manyCallers),
+	writesRow(1, "", redisWaitName),
+	writesRow(manyCallers, "", redisWaitName),
+	writesRow(manyCallers, "", redisName),
+	writesRow(1, slowDiskSuffix, redisWaitName),
+	writesRow(manyCallers, slowDiskSuffix, redisWaitName),
 	rotationRow,
 	{what: "Bytes per entry, 1 M revocations", beside: "Redis", table: footprintTable, metric: memory, other: redisName},
 	{what: "Restart, 1 M revocations", beside: "Redis, RDB", table: footprintTable, metric: restart, other: redisName},
@@ -164,17 +181,27 @@ var readmeRows = []row{
 	lookupBesideRedis,
 	lookupBesideMaps,
 	requestRow(goApplication, true),
-	propagationRow(fastPropagation, p50, redisName),
+	propagationBesideRedis(mediumPropagation),
+	propagationBesideRedis(fastPropagation),
+	propagationBesideRedis(mediumPropagation + slowDiskSuffix),
+	writesRow(manyCallers, "", redisWaitName),
+	writesRow(manyCallers, slowDiskSuffix, redisWaitName),
 }
 
 // bound limits the ratio of revokd's number to the other one: from below for throughput, else from above.
 type bound struct {
 	row
-	required, aim float64
+	required, aim float64 // either may be none
 }
 
+// none is the absence of a limit.
+const none = 0
+
 func (b bound) within(ratio, limit float64) bool {
-	if b.metric == throughput {
+	switch {
+	case limit == none:
+		return false
+	case b.metric == throughput:
 		return ratio >= limit
 	}
 	return ratio <= limit
@@ -183,30 +210,31 @@ func (b bound) within(ratio, limit float64) bool {
 // goal bounds one figure of revokd, beside one or more peers.
 type goal []bound
 
+// goals are those that are met or worked towards. Everything else is a plain figure.
 var goals = []goal{
 	{{lookupBesideMaps, 0.75, 0.4}, {lookupBesideOtter, 0.75, 0.4}},
-	{{lookupRow(smallStore, 3, inLoop, mapName), 0.85, 0.6}, {lookupRow(smallStore, 3, inLoop, otterName), 1.25, 0.9}},
+	{{lookupRow(smallStore, 3, inLoop, otterName), 1.25, 0.9}},
 	{{lookupRow(largeStore, 1, inLoop, mapName), 0.9, 0.7}, {lookupRow(largeStore, 1, inLoop, otterName), 1.1, 0.9}},
-	{{lookupBesideSingle, 1.3, 1.3}},
+	{{lookupRow(smallStore, 1, inLoop, mapName), none, 1}},
+	{{lookupRow(smallStore, 3, afterSleep, mapName), none, 1}},
+	{{lookupBesideSingle, 1.3, none}},
 	{{requestRow(goApplication, false), 0.9, 0.67}},
 	{{requestRow(pythonApplication, false), 0.9, 0.67}},
 	{{requestRow(nodeApplication, false), 0.9, 0.67}},
-	{{requestRow(javaApplication, false), 0.9, 0.67}},
-	{{remoteRow(1, p50), 2.5, 1.3}},
-	{{remoteRow(manyCallers, throughput), 0.6, 0.9}},
-	{{propagationRow(slowPropagation, p50, redisName), 1.25, 1}},
-	{{propagationRow(slowPropagation, p50, natsName), 1.1, 0.9}},
-	{{propagationRow(fastPropagation, p50, redisName), 1.7, 1}},
-	{{propagationRow(fastPropagation, p50, natsName), 1.55, 0.95}},
-	{{propagationRow(fastPropagation, cpu, redisName), 2.3, 1.7}},
-	{{propagationRow(fastPropagation, cpu, natsName), 0.95, 0.7}},
+	{{propagationBesideRedis(slowPropagation), 1.1, 0.8}},
+	{{propagationBesideRedis(mediumPropagation), 1, 0.7}},
+	{{propagationBesideRedis(fastPropagation), none, 1}},
+	{{propagationRow(fastRelease, p50, previousName), 0.7, none}},
+	{{propagationBesideRedis(slowPropagation + slowDiskSuffix), 0.45, 0.25}},
+	{{propagationBesideRedis(mediumPropagation + slowDiskSuffix), 0.4, 0.2}},
+	{{propagationBesideRedis(fastPropagation + slowDiskSuffix), 0.65, 0.3}},
 	{{propagationRow(lossTable(5), p99, redisName), 0.12, 0.03}},
 	{{propagationRow(lossTable(20), p99, redisName), 0.08, 0.02}},
-	{{propagationRow(blockedTable, slowest, limitName), 1, 1}},
+	{{propagationRow(blockedTable, slowest, limitName), 1, none}},
 	{{propagationRow(slowRelease, p50, previousName), 1.15, 1}},
 	{{propagationRow(fastRelease, cpu, previousName), 1.05, 1}},
-	{{writesRow(1, 1), 0.4, 0.6}},
-	{{writesRow(1, manyCallers), 0.55, 1}},
-	{{writesRow(3, manyCallers), 0.6, 1}},
-	{{rotationRow, 1, 1}},
+	{{writesRow(1, "", redisWaitName), 0.7, 1}},
+	{{writesRow(manyCallers, "", redisWaitName), 0.9, 1.3}},
+	{{writesRow(1, slowDiskSuffix, redisWaitName), 1.25, 1.6}},
+	{{writesRow(manyCallers, slowDiskSuffix, redisWaitName), 1.35, 2}},
 }

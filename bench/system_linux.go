@@ -56,3 +56,6 @@ func residentBytes(pid int) (int, error) {
 	_, err := fmt.Sscan(procField(fmt.Sprintf("/proc/%d/status", pid), "VmRSS"), &kb)
 	return kb << 10, err
 }
+
+// adoptOrphans makes this process the parent of its descendants that lose theirs.
+func adoptOrphans() error { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }

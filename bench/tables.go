@@ -112,24 +112,33 @@ func (b bound) cells(all results) []string {
 	if !ok {
 		return nil
 	}
-	sign, outcome := "≤ ", "**missed**"
-	if b.metric == throughput {
-		sign = "≥ "
-	}
+	outcome := "**missed**"
 	switch {
 	case b.within(p.ratio(), b.aim):
 		outcome = "aim reached"
 	case b.within(p.ratio(), b.required):
 		outcome = "reached"
+	case b.required == none:
+		outcome = "aim not reached"
 	}
 	var ratios []string
 	for _, p := range b.pairs(all) {
 		ratios = append(ratios, p.formatRatio())
 	}
 	return []string{
-		b.beside, sign + digits(b.required, 3), sign + digits(b.aim, 3),
+		b.beside, b.formatLimit(b.required), b.formatLimit(b.aim),
 		p.formatRatio(), strings.Join(ratios, ", "), outcome,
 	}
+}
+
+func (b bound) formatLimit(limit float64) string {
+	switch {
+	case limit == none:
+		return ""
+	case b.metric == throughput:
+		return "≥ " + digits(limit, 3)
+	}
+	return "≤ " + digits(limit, 3)
 }
 
 // figureTables returns the tables of a scenario. A cell has the values of all runs, in their order.

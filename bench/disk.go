@@ -26,7 +26,7 @@ func measureSlowDisk(ctx context.Context, r *rig) error {
 	}
 	for _, compare := range []func(context.Context, *rig) error{slowDiskPropagation, slowDiskWrites} {
 		if err := r.scope(func(r *rig) error {
-			r.slowDisk = &slowDisk{dir: r.dir, logs: map[string][]string{}}
+			r.slowDisk = newSlowDisk(r.dir, fsyncDelay)
 			return compare(ctx, r)
 		}); err != nil {
 			return err
@@ -60,8 +60,13 @@ func slowDiskWrites(ctx context.Context, r *rig) error {
 
 // slowDisk delays the fsyncs of servers with strace, which also logs how long each took. A nil one delays nothing.
 type slowDisk struct {
-	dir  string
-	logs map[string][]string // by contender, one for each server
+	dir   string // for the logs
+	delay time.Duration
+	logs  map[string][]string // by contender, one for each server
+}
+
+func newSlowDisk(dir string, delay time.Duration) *slowDisk {
+	return &slowDisk{dir: dir, delay: delay, logs: map[string][]string{}}
 }
 
 // command returns the command line of a contender's server on this disk.
@@ -77,7 +82,7 @@ func (d *slowDisk) command(contender string, args []string) []string {
 	return slices.Concat([]string{
 		"strace", "-D", "-f", "-qq", "--seccomp-bpf", "-T", "-o", log,
 		"-e", "trace=fsync,fdatasync,sigaltstack", "-e", "signal=none",
-		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", fsyncDelay.Microseconds()),
+		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", d.delay.Microseconds()),
 	}, args)
 }
 
@@ -86,7 +91,7 @@ func (d *slowDisk) report(r *result, table string) error {
 	for _, contender := range []string{revokdName, redisName} {
 		var all []time.Duration
 		for _, log := range d.logs[contender] {
-			times, err := delayedFsyncs(log)
+			times, err := d.delayedFsyncs(log)
 			if err != nil {
 				return fmt.Errorf("the slow disk was not in force: %s: %w", filepath.Base(log), err)
 			}
@@ -104,7 +109,7 @@ func (d *slowDisk) report(r *result, table string) error {
 var finishedFsync = regexp.MustCompile(`(?m)^.*\bf(?:data)?sync\b.* = .*?( \(DELAYED\))? <([0-9.]+)>$`)
 
 // delayedFsyncs returns the time of each fsync in a log of strace. It fails unless all were delayed.
-func delayedFsyncs(log string) (times []time.Duration, err error) {
+func (d *slowDisk) delayedFsyncs(log string) (times []time.Duration, err error) {
 	text, err := os.ReadFile(log)
 	if err != nil {
 		return nil, err
@@ -122,7 +127,7 @@ func delayedFsyncs(log string) (times []time.Duration, err error) {
 		return nil, errors.New("no fsync was seen")
 	}
 	// Not the minimum: strace starts its clock after the delay's, and may have to wait for the CPU in between.
-	if median := quantile(times, 50); median < fsyncDelay {
+	if median := quantile(times, 50); median < d.delay {
 		return nil, fmt.Errorf("the median fsync took only %v", median)
 	}
 	return times, nil
@@ -133,7 +138,7 @@ func canDelayFsync(ctx context.Context, tmp string) error {
 	if err := installed("strace"); err != nil {
 		return err
 	}
-	d := &slowDisk{dir: tmp, logs: map[string][]string{}}
+	d := newSlowDisk(tmp, fsyncDelay)
 	if _, err := loopback.run(ctx, "", d.command("probe", []string{"true"})...); err != nil {
 		return fmt.Errorf("tracing with strace is %w: %w", errMissing, err)
 	}

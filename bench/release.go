@@ -50,7 +50,7 @@ func measureRelease(ctx context.Context, r *rig) error {
 		}
 		previous.name = previousName
 		systems := []*system{today, previous}
-		if err := r.takeTurns(ctx, slowRelease, 11, time.Second, atRate(ctx, systems, 20)...); err != nil {
+		if err := r.takeTurns(ctx, slowRelease, 7, time.Second, atRate(ctx, systems, 20)...); err != nil {
 			return err
 		}
 		// Long turns, because a node that has been idle may gossip a burst before it reaches its rate limit.

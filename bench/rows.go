@@ -107,7 +107,8 @@ func propagationRow(table string, m metric, other string) row {
 func writesRow(callers int, suffix, other string) row {
 	table := writesTable(3, callers) + suffix
 	beside := map[string]string{
-		redisWaitName: "Redis, `SET` and `WAIT 1`", redisName: "Redis, `SET` alone: weaker, waits for no replica",
+		redisWaitName: "Redis, `SET` and `WAIT 1`",
+		redisSetName:  "Redis, `SET` alone (weaker: waits for no replica)",
 	}[other]
 	return row{what: table, beside: beside, table: table, metric: throughput, other: other}
 }
@@ -168,7 +169,7 @@ var pageRows = []row{
 	propagationRow(fastRelease, cpu, previousName),
 	writesRow(1, "", redisWaitName),
 	writesRow(manyCallers, "", redisWaitName),
-	writesRow(manyCallers, "", redisName),
+	writesRow(manyCallers, "", redisSetName),
 	writesRow(1, slowDiskSuffix, redisWaitName),
 	writesRow(manyCallers, slowDiskSuffix, redisWaitName),
 	rotationRow,

@@ -94,11 +94,16 @@ func (r *rig) startReplicatedRedis(ctx context.Context, hosts []host) (servers [
 		}
 		servers = append(servers, s)
 	}
+	return servers, awaitReplicas(ctx, servers)
+}
+
+// awaitReplicas returns when all servers have a key that was written to the first.
+func awaitReplicas(ctx context.Context, servers []*redisServer) error {
 	probe := newID()
 	if err := servers[0].Set(ctx, probe, 1, lifetime).Err(); err != nil {
-		return nil, err
+		return err
 	}
-	return servers, until(ctx, func() error {
+	return until(ctx, func() error {
 		for _, s := range servers {
 			if err := s.Get(ctx, probe).Err(); err != nil {
 				return fmt.Errorf("a replica of Redis has not caught up: %w", err)

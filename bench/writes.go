@@ -9,8 +9,11 @@ import (
 // manyCallers is the concurrency at which throughput over the network is measured.
 const manyCallers = 64
 
-// redisWaitName is Redis at the guarantee of a cluster's write. In the same table, redisName waits for no replica.
-const redisWaitName = "Redis with WAIT 1"
+// The ways to write to Redis. With replicas, only the second has the guarantee of a write to a cluster.
+const (
+	redisSetName  = "Redis, SET alone"
+	redisWaitName = "Redis, SET and WAIT 1"
+)
 
 func writesTable(nodes, callers int) string {
 	return fmt.Sprintf("Writes with fsync: %s, %s", counted(nodes, "node"), counted(callers, "caller"))
@@ -49,7 +52,7 @@ func compareWrites(ctx context.Context, r *rig, count int, suffix string) error 
 	set := func(int) error { return servers[0].Set(ctx, newID(), 1, lifetime).Err() }
 	setAndWait := func(int) error { return servers[0].setAndWait(ctx, newID()) }
 	for _, n := range []int{1, manyCallers} {
-		list := []contender{{revokdName, closedLoop(n, revoke)}, {redisName, closedLoop(n, set)}}
+		list := []contender{{revokdName, closedLoop(n, revoke)}, {redisSetName, closedLoop(n, set)}}
 		if count > 1 {
 			list = append(list, contender{redisWaitName, closedLoop(n, setAndWait)})
 		}

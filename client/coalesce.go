@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 
@@ -86,18 +87,20 @@ func (c *Client) coalesce(
 	return alone()
 }
 
-// join adds req to a batch, and returns its index there. If the call can begin at once, join acquires q.inFlight
+// join adds req to a batch, and returns its index there. If no call is in flight, join acquires q.inFlight
 // instead and returns nil.
 func (q *coalescer) join(ctx context.Context, req *revokdv1.RevokeRequest, ack Ack) (b *batch, index int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b = q.open[ack]
-	if b == nil {
+	if b == nil && len(q.inFlight) == 0 {
 		select {
 		case q.inFlight <- struct{}{}:
 			return nil, 0
 		default:
 		}
+	}
+	if b == nil {
 		b = &batch{full: make(chan struct{}), done: make(chan struct{})}
 		q.open[ack] = b
 	}
@@ -117,6 +120,8 @@ func (q *coalescer) await(ctx context.Context, b *batch, ack Ack) (acquired bool
 	select {
 	case q.inFlight <- struct{}{}:
 		acquired = true
+		// The callers of a batch come back together. Let them join, or the first would take a whole call for itself.
+		runtime.Gosched()
 	case <-b.full:
 	case <-time.After(q.delay):
 	case <-ctx.Done():

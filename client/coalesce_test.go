@@ -261,6 +261,22 @@ func TestFailedBatch(t *testing.T) {
 	}
 }
 
+// Only the call of an idle client skips the batch. Beside another call, more callers may be about to follow.
+func TestSecondCallOpensABatch(t *testing.T) {
+	var q coalescer
+	q.init()
+	first, _ := q.join(t.Context(), nil, AckDefault)
+	second, _ := q.join(t.Context(), nil, AckDefault)
+	if first != nil || second == nil {
+		t.Fatalf("the batches are %v and %v", first, second)
+	}
+
+	q.delay = time.Hour
+	if !q.await(t.Context(), second, AckDefault) {
+		t.Error("the batch has no place beside the first call")
+	}
+}
+
 // A caller reads its own write, in or out of a batch.
 func TestConcurrentRevocations(t *testing.T) {
 	t.Parallel()

@@ -63,7 +63,9 @@ func TestDetachedCalls(t *testing.T) {
 func TestDetachedCallWatchesLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		s, err := New(Config{Guard: access.NewGuard(access.Config{}), Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+		s, err := New(Config{
+			Guard: access.NewGuard(access.Config{}), Logger: hclog.New(&hclog.LoggerOptions{Output: &log}),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

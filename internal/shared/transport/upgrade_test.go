@@ -137,7 +137,7 @@ func TestCallTakesOneWrite(t *testing.T) {
 	defer u.upgrade("/upgrade").Close()
 
 	for _, size := range []int{1, 8 << 10} {
-		body := struct{ io.Reader }{bytes.NewReader(make([]byte, size))} // like Connect's, of no type that net/http knows
+		body := struct{ io.Reader }{bytes.NewReader(make([]byte, size))} // of no type that net/http knows
 		r, _ := http.NewRequest(http.MethodPost, u.url, body)
 		r.ContentLength = int64(size)
 		r.Header.Set("Content-Type", "application/proto")

@@ -15,12 +15,12 @@
 // files are grouped by job:
 //
 //	checks       check.go, check_after.go (consistency tokens), query.go (other reads of the table)
-//	writes       write.go (the steps), write_commit.go (sequence numbers, journal, merge), write_ack.go (quorum),
+//	writes       write.go (the steps), write_commit.go (sequence numbers, merge, fsync), write_ack.go (quorum),
 //	             write_result.go, write_idempotency.go, write_dryrun.go, write_safeguards.go (lockouts),
 //	             write_releases.go (what must wait for a rolling upgrade),
 //	             write_evidence.go (what tokens look like)
 //	rotation     refresh.go (refresh tokens)
-//	disk         journal.go (metadata), journal_replay.go (startup), journal_peers.go (records of peers),
+//	disk         journal.go (metadata), journal_replay.go (startup), journal_records.go (batches, backfill),
 //	             journal_origins.go, journal_maintenance.go, journal_tools.go (backup, restore, repair)
 //	replication  replica.go (drives the state machine), replica_session.go, replica_filter.go (for client replicas),
 //	             replica_gossip.go (datagrams)
@@ -41,9 +41,9 @@
 // # What it promises
 //
 //   - If a write returns no error, every later check on this node applies it, and it has the durability in its receipt.
-//     With a journal a revocation is fsynced before it is applied, and applied before it is acknowledged.
-//   - If a write returns an error of the disk, of a context or of a full queue, it may or may not have happened.
-//     Repeating the call writes it again. A retry with the same idempotency key does not move a cutoff.
+//     A revocation is applied and replicated while it is fsynced. A block, unblock or withdrawal is fsynced first.
+//   - If a write returns an error of the disk or of a context, it may or may not be in force.
+//     Repeating the call makes it durable. A retry with the same idempotency key does not move a cutoff.
 //   - A check never waits for a writer, a disk or a sweep. While the journal is read after a start, a check answers
 //     Revoked or Unknown, but never Active.
 //   - When memory or disk is full, writes fail and checks continue. Live revocations are never dropped to make room.
@@ -52,10 +52,10 @@
 //
 // # The order of a write
 //
-//	validate, plan -> record -> already covered? -> journal: number, write, fsync -> merge -> receipt
+//	validate, plan -> record -> already covered? -> number, merge -> send and fsync, in parallel -> receipt
 //
-// The merge must follow the write to disk. Otherwise a retry after a failed write would find the record in memory. The
-// node would answer "covered" and acknowledge a revocation that is on no disk.
+// A record in the table may be on no disk yet. So a write that is covered also waits until the record that covers it is
+// durable.
 //
 // # Concurrency
 //
@@ -81,9 +81,9 @@
 //
 // With a journal, Run also starts these:
 //
-//   - The committer is [journal.Journal.Run]. It numbers the records, and merges them when they are durable.
+//   - The committer is [journal.Journal.Run]. It wakes the writes whose records are durable.
 //   - The housekeeper stores the time and the policy, and removes the definitions of shapes without records.
-//   - One goroutine retries the metadata and backfills the peers' records that the disk has refused.
+//   - One goroutine retries the metadata and backfills the records that the disk has refused.
 //   - One goroutine removes expired records from the disk. It must not delay an append.
 //   - The compactor removes replaced records of refresh tokens from the disk.
 //

@@ -20,7 +20,7 @@ import (
 //
 // A refused request has its error in its result. If the error of the call matches [ErrAck], results and receipt are
 // valid: the write is durable here, but too few nodes have confirmed it in time. After any other error nothing is
-// acknowledged, and the write may or may not have happened. Such errors come from the disk ([journal.ErrDisk],
+// acknowledged, and the write may or may not be in force. Such errors come from the disk ([journal.ErrDisk],
 // [journal.ErrFull]) or the context, or match [ErrNotReady], [ErrTooMany], [ErrBusy] or [ErrIdempotencyConflict].
 func (n *Node) Write(ctx context.Context, requests []revocation.Request, o WriteOptions) ([]Result, Receipt, error) {
 	if len(requests) == 0 || len(requests) > MaxBatch {

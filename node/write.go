@@ -385,6 +385,7 @@ func (w *pendingWrite) cover(p *planned) (held revocation.Record, covered bool, 
 		rev := &p.plan.Revocations[i]
 		var dot uint64
 		held, dot, covered = table.Covering(*rev, r, w.now())
+		covered = covered && w.node.replica.inVector(replication.Dot(dot))
 		all = all && covered
 		if covered && rev.IsPart() {
 			w.done.needs = append(w.done.needs, replication.Dot(dot))

@@ -150,6 +150,14 @@ func latest(dots []replication.Dot) []replication.Dot {
 	return last
 }
 
+// inVector reports whether the version vector covers d. If not, d follows a gap, and nobody can acknowledge it until
+// that closes. It never does if the writer has lost the missing records in a crash.
+func (r *replica) inVector(d replication.Dot) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.Reached([]replication.VectorEntry{{Index: d.Index(), Number: d.Number()}})
+}
+
 // settle wakes the writes that have reached their acknowledgement level. r.mu must be held.
 func (r *replica) settle() {
 	r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(w *ackWaiter) bool {
@@ -203,6 +211,9 @@ func (r *replica) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	}
 	for _, name := range names {
 		self := name == r.n.cfg.Name
+		if counts[name] < len(w.needs) {
+			delete(w.barriers, name) // the node may have crashed, and lost records that its barrier has
+		}
 		confirmed := self && held || !self && counts[name] == len(w.needs) && r.seen(w, name)
 		if !confirmed {
 			receipt.Unconfirmed = append(receipt.Unconfirmed, name)

@@ -281,6 +281,7 @@ func (r *Replica) dropOrigins() {
 			o.Sealed = o.applied // an earlier run whose disk was lost: only this node can declare its end
 			r.move(o)            // peers learn of the seal with the version vector
 			r.out.Origins = append(r.out.Origins, o.Origin)
+			continue // if it were dropped now, they never would
 		}
 		if o == nil || o.own || r.owner(o) != nil {
 			continue

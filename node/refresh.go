@@ -132,7 +132,8 @@ func (w *pendingWrite) rotate(r *Renewal, asked int64) (a Rotation) {
 		return Rotation{Turn: TurnUnknown, Verdict: a.Verdict}
 	case a.Turn == TurnReused:
 		return a
-	case a.Turn == TurnRepeated && dot != 0: // without a sequence number (dot) to await, the record is rewritten
+	// Without a dot that can be awaited, the record is rewritten.
+	case a.Turn == TurnRepeated && dot != 0 && w.node.replica.inVector(replication.Dot(dot)):
 		w.done.needs = append(w.done.needs, replication.Dot(dot))
 	default:
 		if err := w.stageMark(table.PlanMark(&r.Refresh, mark, held, r.Grace, now), r, held.Class == 0); err != nil {

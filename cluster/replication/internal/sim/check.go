@@ -11,115 +11,35 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// write is one simulated write request.
-type write struct {
-	by      string
-	host    *host // the host that waits for it; nil once it is done or its outcome is unknown
-	record  replication.Record
-	began   time.Duration
-	needs   []replication.Dot
-	barrier []replication.VectorEntry
-	local   bool                   // durable on the writing host, whose disk has not been lost since
-	origins []replication.OriginID // the origins of the dots in needs
-	quorum  bool                   // acknowledged by a majority
-	at      time.Duration
-	wait    replication.Wait // the level passed to the replica; settle always waits for a majority
+// checkLocal verifies that a write that h acknowledges as durable is on its disk.
+func (h *host) checkLocal(wr *write) {
+	if !h.holdsContent(h.disk, &wr.record) && h.w.rogue == nil {
+		h.w.failf("%s acknowledged a write of %v that is not on its disk: %s", h.name, wr.began, h.disk.describe(&wr.record))
+	}
 }
 
-// write starts a write request on h. It returns nil if h is down, paused or a client.
-func (h *host) write(r replication.Record, lane replication.Lane) *write {
+// checkHolders verifies that a write that h acknowledges is on the disks of want voters.
+func (h *host) checkHolders(wr *write, want int) {
 	w := h.w
-	if !h.up || w.now < h.paused || h.client {
-		return nil
-	}
-	held, dot, ok := h.store.Held(&r, h.now())
-	if r[36] == 4 || r[36] == 5 { // block and unblock: the later write wins
-		p := parse(&r)
-		if ok {
-			p.Value = max(p.Value, parse(&held).Value+1)
-		}
-		r = encode(p)
-	}
-	wr := &write{by: h.name, host: h, record: r, began: w.now, wait: replication.Wait(len(w.writes) % 4)}
-	w.writes = append(w.writes, wr)
-	w.result.Writes++
-	if ok && dot != 0 && join(&held, &r) == held {
-		wr.needs = []replication.Dot{dot}
-		h.written(wr)
-		h.step(replication.Await{Dot: dot, For: wr.wait})
-		h.settle()
-		return wr
-	}
-	h.enqueue(&batch{own: true, lane: lane, write: wr, records: []replication.Record{r}})
-	return wr
-}
-
-// written makes wr wait for its quorum, once it is durable on h or covered by an existing record.
-func (h *host) written(wr *write) {
-	h.waiters = append(h.waiters, wr)
-	wr.local = h.disk.covers(&wr.record)
-}
-
-func (h *host) forget(wr *write) {
-	wr.host = nil
-	h.waiters = slices.DeleteFunc(h.waiters, func(x *write) bool { return x == wr })
-}
-
-// settle acknowledges the pending writes that a majority has confirmed, as package node does.
-func (h *host) settle() {
-	if h.client || h.rogue != nil || len(h.voters.Names) == 0 {
-		return
-	}
-	h.waiters = slices.DeleteFunc(h.waiters, func(wr *write) bool {
-		counts := make(map[string]int)
-		for _, d := range wr.needs {
-			if !h.core.Durable(d) {
-				return false
-			}
-			for _, name := range h.core.Confirmed(d.Index(), d.Number()) {
-				counts[name]++
-			}
-		}
-		n := 0
-		var confirmed []string
-		for _, name := range h.voters.Names {
-			if name == h.name && h.votes || name != h.name && counts[name] == len(wr.needs) {
-				n++
-				confirmed = append(confirmed, name)
-			}
-		}
-		if n < h.voters.Majority() {
-			return false
-		}
-		if wr.barrier == nil {
-			wr.barrier = h.core.Barrier(confirmed)
-		}
-		if !h.core.Reached(wr.barrier) {
-			return false
-		}
-		h.acknowledged(wr)
-		return true
-	})
-}
-
-func (h *host) acknowledged(wr *write) {
-	w := h.w
-	wr.quorum, wr.at, wr.host = true, w.now, nil
-	w.result.Quorum++
-	w.acked = append(w.acked, wr)
-	for _, d := range wr.needs {
-		wr.origins = append(wr.origins, h.ids[d.Index()])
-	}
-	holders, why := 0, fmt.Sprintf("%s; ", h.store.describe(&wr.record))
+	holders, why := 0, ""
 	for _, name := range h.voters.Names {
 		if h := w.byName[name]; h.holdsContent(h.disk, &wr.record) || h.before != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.before, &wr.record) {
 			holders++ // a disk wiped within the last second counts: it held the record when it acknowledged
 		} else {
-			why += fmt.Sprintf("%s has %s; ", name, h.disk.describe(&wr.record))
+			why += " " + name
 		}
 	}
-	if holders < h.voters.Majority() && w.rogue == nil {
-		w.failf("%s acknowledged a write of %v that lies on the disks of %d voters of %d: %s", h.name, wr.began, holders, len(h.voters.Names), why)
+	if holders < want && w.rogue == nil {
+		w.failf("%s acknowledged a write of %v for %d voters of %d, and it is not on the disks of%s: %s",
+			h.name, wr.began, want, len(h.voters.Names), why, h.store.describe(&wr.record))
+	}
+}
+
+// checkWrittenAhead verifies that a block or unblock that reaches the client h has been on the disk of a node.
+// Otherwise a crash could leave the client alone with it, accepting tokens that all nodes reject.
+func (h *host) checkWrittenAhead(r *replication.Record) {
+	if w := h.w; stamped(r) && !w.stored[*r] && w.rogue == nil && !w.large {
+		w.failf("%s gets a block or unblock that no node has had on disk: %s", h.name, describe(r))
 	}
 }
 
@@ -184,8 +104,13 @@ func (h *host) checkDurable() {
 		if n == 0 || !ok {
 			continue
 		}
-		if o, known := h.disk.origins[uint32(index)]; known && o.ID == id && o.Node != h.name && h.disk.vector[uint32(index)] < n {
-			h.w.failf("%s says that it holds number %d of origin %x durably; its disk has the vector at %d", h.name, n, uint64(id), h.disk.vector[uint32(index)])
+		o, known := h.disk.origins[uint32(index)]
+		stored := h.disk.vector[uint32(index)]
+		if whole(o, h.name) {
+			stored = max(stored, h.disk.last[o.Index], o.Sealed)
+		}
+		if known && o.ID == id && stored < n {
+			h.w.failf("%s says that it holds number %d of origin %x durably; its disk has the vector at %d", h.name, n, uint64(id), stored)
 			return
 		} else if !known && len(h.w.content[id]) > 0 {
 			h.w.failf("%s says that it holds number %d of origin %x durably, which its disk does not know", h.name, n, uint64(id))
@@ -221,9 +146,7 @@ func (h *host) checkFresh() {
 func (h *host) viewsOf(wr *write) string {
 	r := &wr.record
 	var b strings.Builder
-	for _, id := range wr.origins {
-		fmt.Fprintf(&b, "%x:%d, here %d; ", uint64(id), wr.needs[0].Number(), h.vectorByID()[id])
-	}
+	fmt.Fprintf(&b, "%x:%d, here %d; ", uint64(wr.origin), wr.need.Number(), h.vectorByID()[wr.origin])
 	for _, name := range h.voters.Names {
 		p := h.w.byName[name]
 		fmt.Fprintf(&b, "%s (run %d, votes %v, has it %v, on disk %v) as of %v; ", name, p.run, p.votes, p.store.covers(r), p.disk.covers(r), h.core.View(name)+h.base)
@@ -234,32 +157,81 @@ func (h *host) viewsOf(wr *write) string {
 // cloned reports whether fencing is expected in this run: it has a cloned node, a rogue or a mutant.
 func (w *World) cloned() bool { return len(w.ambiguous) > 0 || w.rogue != nil || w.broken != "" }
 
-// quiesce heals all faults, waits up to limit for the replicas to converge, and runs the final checks.
+// quiesce heals all faults, waits up to limit for the replicas to converge, and runs the final checks. Then callers retry.
 func (w *World) quiesce(limit time.Duration) {
 	w.calm = true
 	clear(w.cut)
 	w.release()
 	for _, h := range w.hosts {
-		h.wall, h.guarded, h.store.full, h.refuses = 0, 0, false, 0
+		h.wall, h.guarded, h.store.full, h.refuses, h.hangs, h.doom = 0, 0, false, 0, 0, nil
 		if !h.up {
 			h.start()
 		}
 	}
-	end := w.now + limit
-	for w.now < end && len(w.result.Failures) == 0 {
-		w.run(w.now + 50*time.Millisecond)
-		if w.difference() == "" {
-			break
-		}
-	}
-	if len(w.result.Failures) > 0 {
-		return
-	}
-	if d := w.difference(); d != "" {
-		w.failf("not level after %v: %s", limit, d)
+	if !w.await(limit, "not level", w.difference) {
 		return
 	}
 	w.checkEnd()
+	w.checkRetries(limit)
+}
+
+// await runs until obstacle returns "", and fails the run if that takes longer than limit. It reports whether the run
+// is without failures.
+func (w *World) await(limit time.Duration, failure string, obstacle func() string) bool {
+	for end := w.now + limit; len(w.result.Failures) == 0; {
+		w.run(w.now + 50*time.Millisecond)
+		why := obstacle()
+		if why == "" {
+			break
+		}
+		if w.now >= end {
+			w.failf("%s after %v: %s", failure, limit, why)
+		}
+	}
+	return len(w.result.Failures) == 0
+}
+
+// checkRetries repeats the writes that no majority has acknowledged, and verifies that one does now. A retry goes to
+// the same node, and to each that holds what is left of the first attempt. Writes that still wait for voters must
+// reach their level too.
+func (w *World) checkRetries(limit time.Duration) {
+	if w.large || w.rogue != nil { // there are no voters, or some cannot vote
+		return
+	}
+	first, seen := len(w.writes), make(map[replication.Record]bool)
+	for _, wr := range slices.Backward(w.writes[w.retried:]) {
+		r := wr.record
+		same := r // blocks of one key differ only in their stamps, and a retry gets a new one
+		if stamped(&r) {
+			clear(same[16:])
+		}
+		if wr.quorum || seen[same] || expired(&r, w.nodes[0].now().Guarded+limit.Milliseconds()) {
+			continue
+		}
+		seen[same] = true
+		for _, h := range w.nodes {
+			if h.name == wr.by || !stamped(&r) && h.store.covers(&r) {
+				h.write(r, replication.Urgent)
+			}
+		}
+	}
+
+	retries := w.writes[first:]
+	w.retried = len(w.writes)
+	w.result.Retries += len(retries)
+	w.await(limit, "not acknowledged", func() string {
+		if i := slices.IndexFunc(retries, func(wr *write) bool { return !wr.quorum }); i >= 0 {
+			return "a retry at " + retries[i].by + ": " + w.byName[retries[i].by].store.describe(&retries[i].record)
+		}
+		for _, h := range w.nodes {
+			for _, wr := range h.waiters {
+				if h.ids[wr.need.Index()] == wr.origin && !w.ambiguous[wr.origin] { // neither forgotten nor fenced
+					return fmt.Sprintf("a write of %s at %v", h.name, wr.began)
+				}
+			}
+		}
+		return ""
+	})
 }
 
 // difference describes one way in which the replicas differ, or returns "" if they have converged.
@@ -314,14 +286,14 @@ func (w *World) difference() string {
 			}
 		}
 		// Compare the version vectors for all origins, including those that a replica has not heard of. No other check
-		// covers records that expire soon.
+		// covers records that expire soon. But each replica forgets an expired origin in its own time.
 		have := h.vectorByID()
 		for id := range w.content {
-			if have[id] != vector[id] && !w.ambiguous[id] && w.rogue == nil {
+			if have[id] != vector[id] && !w.ambiguous[id] && !w.forgotten[id] && w.rogue == nil {
 				return h.name + " has another vector than " + first.name
 			}
 		}
-		if len(h.queue) > 0 || h.behind.missed {
+		if len(h.journal.queue) > 0 || h.journal.missed || h.diskFails() {
 			return h.name + " writes to its disk"
 		}
 		// A node that refuses the rogue's records cannot catch up and vote.
@@ -332,8 +304,9 @@ func (w *World) difference() string {
 	return ""
 }
 
-// stranded returns the keys of records that a node holds above a gap in their origin. If the origin's disk is lost,
-// only anti-entropy spreads such records, so the result is empty when anti-entropy is on.
+// stranded returns the keys of records that a node holds above a gap in another node's origin. If the writer has lost
+// them, with its disk or by a crash before the fsync, only anti-entropy or a retry spreads such records. So the result
+// is empty when anti-entropy is on. A crash cannot strand a block or unblock, which its writer has on disk.
 func (w *World) stranded() map[replication.Key]bool {
 	keys := make(map[replication.Key]bool)
 	if w.compares {
@@ -345,7 +318,10 @@ func (w *World) stranded() map[replication.Key]bool {
 			applied[v.Index] = v.Number
 		}
 		for k, e := range h.store.records {
-			if e.dot.Index() != 0 && e.dot.Number() > applied[e.dot.Index()] {
+			if e.dot.Index() == 0 || e.dot.Number() <= applied[e.dot.Index()] {
+				continue
+			}
+			if name, _ := h.nodeOf(e.dot.Index()); name != h.name && (!stamped(&e.record) || w.result.Wipes > 0) {
 				keys[k] = true
 			}
 		}
@@ -362,7 +338,7 @@ func (w *World) lacks(h *host, expected map[replication.Key]*dottedRecord, vecto
 	}
 	have := h.vectorByID()
 	for id, n := range vector {
-		if have[id] < n && len(w.content[id]) > 0 {
+		if have[id] < n && len(w.content[id]) > 0 && !w.forgotten[id] {
 			return h.name + " has another vector than the nodes"
 		}
 	}
@@ -398,8 +374,13 @@ func (w *World) checkEnd() {
 	all := newStore("")
 	for _, wr := range w.writes {
 		all.merge(&wr.record, 1, 0)
-		if (wr.quorum || wr.local) && !first.store.covers(&wr.record) && !expired(&wr.record, now) {
-			w.failf("a write of %s at %v was acknowledged (a majority: %v) and is nowhere", wr.by, wr.began, wr.quorum)
+		if !wr.quorum && !wr.local || expired(&wr.record, now) {
+			continue
+		}
+		for _, h := range w.nodes {
+			if !h.store.covers(&wr.record) {
+				w.failf("a write of %s at %v was acknowledged (a majority: %v), and %s lacks it", wr.by, wr.began, wr.quorum, h.name)
+			}
 		}
 	}
 	for _, k := range sortedKeys(w.live(first)) {

@@ -14,25 +14,35 @@ type disk struct {
 	byKey   map[replication.Key][]replication.Record // index of records
 	origins map[uint32]replication.Origin
 	vector  map[uint32]uint64
+	last    map[uint32]uint64 // by origin index: the highest number among the records
 	voters  []byte
 }
 
 func newDisk() *disk {
-	return &disk{byKey: make(map[replication.Key][]replication.Record), origins: make(map[uint32]replication.Origin), vector: make(map[uint32]uint64)}
+	return &disk{
+		byKey: make(map[replication.Key][]replication.Record), origins: make(map[uint32]replication.Origin),
+		vector: make(map[uint32]uint64), last: make(map[uint32]uint64),
+	}
 }
 
 func (d *disk) apply(h *host, b *batch) {
 	for _, index := range b.dropped {
 		delete(d.origins, index)
 		delete(d.vector, index)
+		delete(d.last, index)
 	}
 	for _, o := range b.origins {
 		o.Fenced = o.Fenced && h.w.broken != "fence-forgotten"
 		d.origins[o.Index] = o
 	}
 	for i := range b.records {
-		d.records = append(d.records, dottedRecord{b.records[i], b.dots[i]})
-		d.byKey[b.records[i].Key()] = append(d.byKey[b.records[i].Key()], b.records[i])
+		r, dot := &b.records[i], b.dots[i]
+		d.records = append(d.records, dottedRecord{*r, dot})
+		d.byKey[r.Key()] = append(d.byKey[r.Key()], *r)
+		d.last[dot.Index()] = max(d.last[dot.Index()], dot.Number())
+		if stamped(r) {
+			h.w.stored[*r] = true
+		}
 	}
 	d.raise(h, b.vector)
 }
@@ -70,29 +80,47 @@ func (d *disk) describe(r *replication.Record) string {
 func (d *disk) raise(h *host, vector []replication.VectorEntry) {
 	for _, v := range vector {
 		old := d.vector[v.Index]
-		d.vector[v.Index] = max(old, v.Number)
+		d.vector[v.Index] = v.Number
 		if o, ok := d.origins[v.Index]; ok && !h.w.large && !h.rotten && h.rogue == nil {
 			h.checkDisk(o.ID, old+1, v.Number)
 		}
 	}
 }
 
-// restore replays the disk into the host's store, as package node does at startup. It returns the origins, the version
+// whole reports whether the origin is one that the named node wrote up to release 0.5. Each of its records was on disk
+// before it was sent, so the last one stands for its entry in the version vector.
+func whole(o replication.Origin, node string) bool { return o.Node == node && !o.Partial && !o.Fenced }
+
+// downgrade stores the origins of h as release 0.5 did, so that the next start is an upgrade. It leaves out those that
+// 0.5 cannot have written, because h has sent records of them that are not on disk.
+func (d *disk) downgrade(h *host) {
+	for index, o := range d.origins {
+		n := uint64(len(h.w.content[o.ID]))
+		if o.Node == h.name && o.Partial && !o.Fenced && n > 0 && d.vector[index] == n && d.last[index] == n {
+			o.Partial = false
+			d.origins[index] = o
+			delete(d.vector, index)
+			h.w.result.Upgraded++
+		}
+	}
+}
+
+// restore replays the disk into the host's store, as node/journal_replay.go does. It returns the origins, the version
 // vector, and the latest record deadline of each origin.
 func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry, map[uint32]uint32) {
 	now := h.now()
 	last, latest := make(map[uint32]uint64), make(map[uint32]uint32)
-	gone := h.w.chance(0.5) // whether the journal files of expired records have been deleted
+	// The journal files of expired records may have been deleted. After an hour they are.
+	gone := now.Guarded - []int64{1000, 3_600_000}[h.w.rng.IntN(2)]
+	d.records = slices.DeleteFunc(d.records, func(e dottedRecord) bool { return expired(&e.record, gone) })
 	for i := range d.records {
 		e := &d.records[i]
 		h.store.defs[definition(&e.record)] = true
-		if gone && expired(&e.record, now.Guarded-1000) {
-			continue
-		}
 		last[e.dot.Index()] = max(last[e.dot.Index()], e.dot.Number())
 		latest[e.dot.Index()] = max(latest[e.dot.Index()], deadline(&e.record))
 		dot := e.dot
-		if d.origins[dot.Index()].Fenced {
+		o := d.origins[dot.Index()]
+		if o.Fenced || o.Partial && dot.Number() > d.vector[o.Index] && h.w.broken != "loose-dots-kept" {
 			dot = 0
 		}
 		_, _ = h.store.Merge(&e.record, dot, now, false)
@@ -102,9 +130,12 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 	for _, index := range slices.Sorted(maps.Keys(d.origins)) {
 		o := d.origins[index]
 		h.ids[index] = o.ID
-		own := o.Node == h.name && !o.Fenced && !o.Partial
+		own := whole(o, h.name)
 		if own {
 			held[index] = max(held[index], last[index], o.Sealed)
+		}
+		if o.Fenced && h.w.broken != "fenced-vector-kept" {
+			held[index] = 0
 		}
 		if last[index] == 0 && (own || o.Sealed > 0 && held[index] >= o.Sealed) {
 			o.Sealed, o.Expires = max(1, held[index]), 1
@@ -114,7 +145,9 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 	}
 	var vector []replication.VectorEntry
 	for _, index := range slices.Sorted(maps.Keys(held)) {
-		vector = append(vector, replication.VectorEntry{Index: index, Number: held[index]})
+		if held[index] > 0 {
+			vector = append(vector, replication.VectorEntry{Index: index, Number: held[index]})
+		}
 	}
 	return origins, vector, latest
 }

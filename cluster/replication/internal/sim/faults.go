@@ -19,6 +19,10 @@ func Run(o Options) Result {
 		w.workload(end)
 		w.nemesis(end)
 		w.run(end)
+		if w.rogue == nil && w.chance(0.3) { // origins are sealed, or even forgotten, while the faults last
+			w.skip([]time.Duration{2 * time.Minute, 200 * time.Minute}[w.rng.IntN(2)])
+			w.run(w.now + 100*time.Millisecond)
+		}
 		w.quiesce(20 * time.Second)
 	}
 	return w.Result()
@@ -51,9 +55,9 @@ func (w *World) settleVoters() {
 
 // workload schedules random writes until end. It uses few keys, so that writes conflict.
 func (w *World) workload(end time.Duration) {
-	keys := uint64(w.rng.IntN(60) + 3)
+	w.keys = uint64(w.rng.IntN(60) + 3)
 	every := w.between(500*time.Microsecond, 20*time.Millisecond)
-	short := w.chance(0.3)
+	w.short = w.chance(0.3)
 	var next func()
 	next = func() {
 		if w.now >= end || len(w.result.Failures) > 0 {
@@ -65,21 +69,29 @@ func (w *World) workload(end time.Duration) {
 			n = w.rng.IntN(100)
 		}
 		for range n {
-			seconds := uint32(epoch/1000) + 3600 + uint32(w.rng.IntN(5))
-			if short && w.chance(0.5) {
-				seconds = uint32(epoch/1000) + uint32(w.now/time.Second) + uint32(w.rng.IntN(3))
-			}
-			lane := replication.Lane(w.rng.IntN(2))
-			key := w.rng.Uint64N(keys)
-			r := makeRecord(key, epoch+int64(w.rng.IntN(50)), seconds)
-			if h.next {
-				r = nextRecord(r, key)
-			}
-			h.write(r, lane)
+			w.randomWrite(h)
 		}
 		w.after(w.between(every/2, every*2), next)
 	}
 	w.after(0, next)
+}
+
+// randomWrite writes one of the workload's keys at h.
+func (w *World) randomWrite(h *host) {
+	seconds := uint32(epoch/1000) + uint32(w.now/time.Hour+1)*3600 + uint32(w.rng.IntN(5))
+	if w.chance(0.2) { // it outlives a skip
+		seconds += 4 * 3600
+	}
+	if w.short && w.chance(0.5) {
+		seconds = uint32(epoch/1000) + uint32(w.now/time.Second) + uint32(w.rng.IntN(3))
+	}
+	// Values rise with time, or soon all writes would be covered.
+	key, value := w.rng.Uint64N(w.keys), epoch+int64(w.now/(20*time.Millisecond))+int64(w.rng.IntN(50))
+	r := makeRecord(key, value, seconds)
+	if h.next {
+		r = nextRecord(r, key)
+	}
+	h.write(r, replication.Lane(w.rng.IntN(2)))
 }
 
 // nemesis injects random faults until end.
@@ -93,7 +105,7 @@ func (w *World) nemesis(end time.Duration) {
 		}
 		w.mark(6)
 		h := w.hosts[w.rng.IntN(len(w.hosts))]
-		switch k := w.rng.IntN(24); {
+		switch k := w.rng.IntN(28); {
 		case k < 4:
 			if l := w.links[w.rng.IntN(len(w.links))]; l.conn != nil {
 				l.conn.close(w.chance(0.7))
@@ -114,6 +126,9 @@ func (w *World) nemesis(end time.Duration) {
 			w.sever(a, b, true, w.between(50*time.Millisecond, 800*time.Millisecond))
 		case k < 15:
 			w.crash(h, wipes && w.chance(0.4) && w.rogue == nil, w.between(time.Millisecond, 300*time.Millisecond))
+			if versions && !h.up {
+				h.disk.downgrade(h)
+			}
 		case k < 17:
 			if h.up {
 				w.result.Pauses++
@@ -124,6 +139,13 @@ func (w *World) nemesis(end time.Duration) {
 			w.result.Steps++
 			h.wall = int64(w.between(-time.Hour, time.Hour) / time.Millisecond)
 			h.guarded = int64(w.between(-20*time.Second, 0) / time.Millisecond)
+		case k >= 25:
+			w.killWriter(w.nodes[w.rng.IntN(len(w.nodes))])
+		case k == 24:
+			if disks && !h.client {
+				w.result.Hangs++
+				h.hangs = w.now + w.between(5*time.Millisecond, 600*time.Millisecond)
+			}
 		case k >= 22:
 			if disks && !h.client { // the disk is full or failing, while memory keeps working
 				h.refuses = w.now + w.between(5*time.Millisecond, 600*time.Millisecond)
@@ -142,6 +164,79 @@ func (w *World) nemesis(end time.Duration) {
 		w.after(w.between(pause/2, pause*2), next)
 	}
 	w.after(0, next)
+}
+
+// killWriter makes h write while its disk hangs, and kills it before the fsync ends. The other nodes may die with it.
+// After its restart, it may be killed again: in the same way, while it fetches what it has lost, or during a scan.
+func (w *World) killWriter(h *host) {
+	if !h.up || w.calm {
+		return
+	}
+	hang := w.between(200*time.Microsecond, 10*time.Millisecond)
+	h.hangs = w.now + hang + time.Millisecond
+	for range 1 + w.rng.IntN(30) {
+		h.later(w.between(0, hang), func() { w.randomWrite(h) })
+	}
+
+	kill := func() {
+		if w.calm {
+			return
+		}
+		if w.chance(0.15) { // a power failure
+			for _, x := range w.nodes {
+				if x != h {
+					w.crash(x, false, w.between(time.Millisecond, 50*time.Millisecond))
+				}
+			}
+		}
+		down := w.between(time.Millisecond, 50*time.Millisecond)
+		w.crash(h, false, down)
+		w.after(down, func() {
+			switch w.rng.IntN(4) {
+			case 0:
+				w.after(w.between(0, 20*time.Millisecond), func() { w.killWriter(h) })
+			case 1:
+				w.killWhen(h, &w.result.InPull, h.fetchesOwn)
+			case 2:
+				w.killWhen(h, &w.result.InScan, func() bool { s := h.core.Stats(); return s.Scanned+s.ScanSent > 0 })
+			}
+		})
+	}
+	if w.chance(0.3) { // what a scan sends is ahead of the version vector, and leaves a gap
+		before := h.core.Stats().ScanSent
+		h.hangs = w.now + 100*time.Millisecond
+		w.killWhen(h, &w.result.InScan, func() bool { return h.core.Stats().ScanSent > before })
+		hang = 99 * time.Millisecond
+	}
+	h.later(hang, kill)
+}
+
+// killWhen crashes h just after the first step of this run after which due returns true, and counts that.
+func (w *World) killWhen(h *host, count *int, due func() bool) {
+	h.doom = func() bool {
+		if w.calm || !due() {
+			return w.calm
+		}
+		h.later(w.between(0, 2*time.Millisecond), func() {
+			if !w.calm {
+				*count++
+				w.crash(h, false, w.between(time.Millisecond, 50*time.Millisecond))
+			}
+		})
+		return true
+	}
+}
+
+// fetchesOwn reports whether records that h wrote in an earlier run are on their way to its disk.
+func (h *host) fetchesOwn() bool {
+	for _, b := range h.journal.queue {
+		for _, d := range b.dots {
+			if name, _ := h.nodeOf(d.Index()); name == h.name && d.Index() != h.own[0].Index() && d.Index() != h.own[1].Index() {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // others returns all hosts except h or, if some is set, a random subset of them.

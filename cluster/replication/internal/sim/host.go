@@ -50,31 +50,23 @@ type host struct {
 	rotten  bool                    // the disk has silently lost a record
 	slow    time.Duration           // extra latency of each fsync
 	refuses time.Duration           // disk writes fail until this time
+	hangs   time.Duration           // no commit ends before this time
 	fails   bool                    // the next commit reports failure but reaches the disk
 	next    bool                    // the host runs the made-up later protocol version
 	same    [2]replication.OriginID // origin ids to reuse by lane, which makes the host a clone
 
-	own     [2]ownOrigin
-	fenced  bool
+	own     [2]replication.Dot              // the last dot that this run has given, by lane; 0: it has no origin there
 	ids     map[uint32]replication.OriginID // origin ids by index
 	origins map[uint32]replication.Origin   // changed origins that are not on disk yet
 	dropped map[uint32]bool
 
-	queue   []*batch
-	syncing bool
-	due     bool   // queue has a batch that needs an fsync now
-	behind  behind // recovery state after failed disk writes
-	waiters []*write
+	journal journal
+	waiters []*write    // writes that wait for the voters
+	doom    func() bool // called after each step until it returns true: see killWhen
 	tickAt  time.Duration
 
 	verified map[replication.OriginID]uint64 // by origin: the number up to which checkVector has checked
 	fresh    int                             // how many of World.acked checkFresh has checked
-}
-
-type ownOrigin struct {
-	index uint32
-	id    replication.OriginID
-	next  uint64
 }
 
 func (h *host) incarnation() (inc replication.Incarnation) {
@@ -99,7 +91,7 @@ func (h *host) start() {
 	h.store.trusted = func() bool { return !h.client && h.wall == 0 }
 	h.sessions = make(map[replication.PeerID]*session)
 	h.ids, h.origins, h.dropped = make(map[uint32]replication.OriginID), make(map[uint32]replication.Origin), make(map[uint32]bool)
-	h.own, h.fenced, h.queue, h.syncing, h.waiters, h.caught, h.behind = [2]ownOrigin{}, false, nil, false, nil, nil, behind{}
+	h.own, h.journal, h.waiters, h.caught, h.doom = [2]replication.Dot{}, journal{}, nil, nil, nil
 	h.verified, h.fresh, h.tickAt, h.paused = make(map[replication.OriginID]uint64), 0, 0, 0
 	h.voters, h.votes, h.losses = replication.Voters{}, false, 0
 	cfg := replication.Config{
@@ -126,6 +118,9 @@ func (h *host) start() {
 		cfg.Mutant = func(name string) bool { return name == string(w.broken) }
 	}
 	origins, vector, latest := h.disk.restore(h)
+	if h.client {
+		h.store.merging = h.checkWrittenAhead
+	}
 	core, err := replication.New(cfg, h.store, origins, vector)
 	if err != nil {
 		w.failf("%s does not start: %v", h.name, err)
@@ -150,7 +145,7 @@ func (h *host) start() {
 	}
 	h.step(replication.SetMembers{Count: len(w.nodes)})
 	if !h.client {
-		h.housekeep(h.run)
+		h.housekeep()
 	}
 	for _, l := range h.links {
 		l.dial(w.between(0, 5*time.Millisecond))
@@ -166,17 +161,16 @@ func (h *host) stop() {
 	w.result.Crashes++
 	w.mark(3, h.id)
 	h.up = false
-	for _, wr := range h.waiters {
-		wr.host = nil
+	if slices.ContainsFunc(h.core.Own(), func(d replication.Dot) bool { return !h.core.Durable(d) }) {
+		w.result.Unsynced++
 	}
-	if h.syncing {
-		n := 0
-		for n < len(h.queue) && h.queue[n].taken && w.now >= h.refuses && w.chance(0.5) {
-			h.apply(h.queue[n])
-			n++
+	for _, b := range h.journal.queue {
+		if !b.taken || w.now < max(h.refuses, h.hangs) || w.chance(0.5) {
+			break
 		}
+		h.disk.apply(h, b)
 	}
-	h.queue = nil
+	h.hangs = 0
 	for _, l := range slices.Clone(w.links) {
 		if l.conn != nil && (l.ends[0] == h || l.ends[1] == h) {
 			l.conn.close(w.chance(0.5))
@@ -243,11 +237,14 @@ func (h *host) step(e replication.Event) {
 	for _, index := range out.Dropped {
 		h.dropped[index] = true
 		delete(h.origins, index)
+		w.forgotten[h.ids[index]] = w.now > replication.ForgetAfter
+		delete(h.journal.deferred, index)
 		delete(h.verified, h.ids[index])
 		delete(h.ids, index)
 	}
-	for _, r := range out.Reissue {
-		h.enqueue(&batch{lane: replication.Bulk, records: []replication.Record{r}, own: true, renames: true})
+	if len(out.Reissue) > 0 {
+		records := slices.Clone(out.Reissue)
+		h.later(time.Microsecond, func() { h.reissue(records) })
 	}
 	for _, c := range out.Control {
 		if h.machine != nil {
@@ -256,23 +253,14 @@ func (h *host) step(e replication.Event) {
 		}
 	}
 	h.caught = append(h.caught, out.CaughtUp...)
-	for _, j := range out.Journal {
-		if w.large { // large runs use an ideal disk that only adds latency
-			token := j.Token
-			h.later(w.syncs[0], func() { h.step(replication.Journaled{Token: token}) })
-			continue
-		}
-		h.keep(&batch{token: j.Token, records: slices.Clone(j.Records), dots: slices.Clone(j.Dots), vector: slices.Clone(j.Vector)})
-		if w.broken == "vector-before-records" {
-			h.disk.raise(h, j.Vector)
-		}
+	for i := range out.Journal {
+		h.persist(&out.Journal[i])
 	}
 	if out.Sync {
 		h.flush()
 	}
 	if out.Fence && w.broken != "ignore-fence" {
-		h.fenced = true
-		h.enqueue(&batch{own: true}) // persist the fence, so that a restart knows of it
+		h.own = [2]replication.Dot{}
 	}
 	if out.Fence && !h.w.cloned() {
 		w.failf("%s is told that it has a clone", h.name)
@@ -300,6 +288,9 @@ func (h *host) step(e replication.Event) {
 			}
 			s.conn.close(true)
 		}
+	}
+	if h.doom != nil && h.doom() {
+		h.doom = nil
 	}
 	h.schedule()
 }

@@ -2,84 +2,146 @@ package sim
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 )
 
+// journal is the state of the records on their way to a host's disk, as in node/journal_records.go. A crash loses it.
+type journal struct {
+	queue   []*batch
+	syncing bool
+	due     bool // queue has a batch that needs an fsync now
+	failure bool // the last commit has failed, and no probe has succeeded since
+	overdue bool // the commit in progress is known to hang
+
+	missed   bool              // the disk has refused a batch, so it lacks records that are in memory
+	backfill *backfill         // set while the missing records are written
+	deferred map[uint32]uint64 // version vector entries to store when the backfill is complete
+
+	lastSent    uint64   // token of the latest journal write
+	lastDurable uint64   // the token up to which all writes are durable
+	waiters     []*write // writes that wait for the disk, in the order of their tokens
+}
+
 // batch is one write to the journal.
 type batch struct {
-	own     bool
-	renames bool
-	lane    replication.Lane
-	write   *write
-	records []replication.Record
-	dots    []replication.Dot
-	token   uint64
-	vector  []replication.VectorEntry
-	mend    *mending // set if the batch rewrites records after a failed disk write
+	records  []replication.Record
+	dots     []replication.Dot
+	token    uint64
+	vector   []replication.VectorEntry
+	backfill *backfill     // set if the batch rewrites records that the disk had refused
+	then     func(ok bool) // called with the result; may be nil
+	meta     bool          // the batch only stores changes to origins
 
 	taken   bool // the batch is part of the fsync in progress
 	origins []replication.Origin
 	dropped []uint32
 }
 
-// enqueue adds a batch. Records of peers wait for the next sync.
-func (h *host) enqueue(b *batch) {
-	h.queue = append(h.queue, b)
-	if b.own || b.mend != nil {
-		h.flush()
-	}
-}
+// overdueAfter is how long a commit hangs before the journal reports it.
+const overdueAfter = 50 * time.Millisecond
 
-func (h *host) flush() {
-	h.due = len(h.queue) > 0 && !h.queue[len(h.queue)-1].taken
-	h.sync()
-}
+// diskFails reports whether the journal is in its error state, in which the host refuses new writes.
+func (h *host) diskFails() bool { return h.journal.failure || h.journal.overdue }
 
-// sync starts a group commit of all queued batches. Sequence numbers are assigned in the order in which batches reach
-// the disk.
-func (h *host) sync() {
-	if h.syncing || !h.due || len(h.queue) == 0 {
+// persist queues records for the disk, unless a later backfill will write them.
+func (h *host) persist(w *replication.JournalWrite) {
+	j, token := &h.journal, w.Token
+	j.lastSent = token
+	if h.w.large { // large runs use an ideal disk that only adds latency
+		h.later(h.w.syncs[0], func() { h.journaled(token) })
 		return
 	}
-	h.syncing, h.due = true, false
-	n := len(h.queue)
-	for _, b := range h.queue {
-		h.assign(b)
+	if h.w.broken == "vector-before-records" {
+		h.disk.raise(h, w.Vector)
 	}
-	// The batches of one group commit fail together.
-	failed, reached := !h.w.calm && h.w.chance(0.005) || h.fails, h.w.chance(0.5) || h.fails
-	h.fails = false
-	d := h.w.between(h.w.syncs[0], h.w.syncs[1]) + h.slow
-	if !h.w.calm && h.w.chance(0.02) {
-		d *= 30
+	if j.missed && j.backfill == nil {
+		return
 	}
-	h.later(d, func() {
-		list := h.queue[:n:n]
-		h.queue = slices.Clone(h.queue[n:])
-		h.syncing = false
-		if h.w.now < h.refuses {
-			failed, reached = true, false
+
+	b := &batch{token: token, records: slices.Clone(w.Records), dots: slices.Clone(w.Dots), vector: slices.Clone(w.Vector)}
+	if j.missed {
+		// The backfill may have passed these records, so they are written now. Their version vector and token must
+		// wait until it is complete.
+		for _, v := range b.vector {
+			j.deferred[v.Index] = max(j.deferred[v.Index], v.Number)
 		}
-		missed := h.behind.missed
-		for _, b := range list {
-			if failed {
-				h.failed(b, reached, missed)
-			} else {
-				h.committed(b)
-			}
-		}
-		h.sync()
-	})
+		b.token, b.vector = 0, nil
+	}
+	h.enqueue(b)
 }
 
+// enqueue adds a batch to the next commit, and does not start it.
+func (h *host) enqueue(b *batch) { h.journal.queue = append(h.journal.queue, b) }
+
+// flush starts the commit of all queued batches. Like the committer of a real journal, that takes a moment.
+func (h *host) flush() {
+	j := &h.journal
+	if j.due || len(j.queue) == 0 || j.queue[len(j.queue)-1].taken {
+		return
+	}
+	j.due = true
+	if !j.syncing {
+		h.later(time.Microsecond, h.sync)
+	}
+}
+
+// sync starts a group commit of all queued batches, if one is due.
+func (h *host) sync() {
+	w, j := h.w, &h.journal
+	if j.syncing || !j.due {
+		return
+	}
+	j.syncing, j.due = true, false
+	for _, b := range j.queue {
+		h.assign(b)
+	}
+
+	// The batches of one group commit fail together. The first of them may be on disk anyway.
+	n := len(j.queue)
+	failed, reached := !w.calm && w.chance(0.005), min(n, w.rng.IntN(2*n))
+	if h.fails {
+		failed, reached, h.fails = true, n, false
+	}
+	d := w.between(w.syncs[0], w.syncs[1]) + h.slow
+	if !w.calm && w.chance(0.02) {
+		d *= 30
+	}
+	var finish func()
+	began := w.now
+	finish = func() {
+		switch {
+		case w.now < h.hangs:
+			if w.now >= began+overdueAfter {
+				j.overdue = true
+				h.wakeWriters(math.MaxUint64, false)
+			}
+			h.later(min(h.hangs-w.now, overdueAfter), finish)
+		case w.now < h.refuses:
+			h.finish(n, false, 0)
+		case failed:
+			h.finish(n, false, reached)
+		default:
+			h.finish(n, true, n)
+		}
+	}
+	h.later(d, finish)
+}
+
+// assign adds the changes to origins to b. After the disk has refused a batch, only the backfill may store a version
+// vector, because the next start would claim the refused records.
 func (h *host) assign(b *batch) {
 	b.taken = true
-	if b.own {
-		h.number(b)
+	if h.journal.missed && b.backfill == nil {
+		b.vector = nil
 	}
+	if len(h.origins)+len(h.dropped) == 0 {
+		return
+	}
+
 	b.dropped = slices.Sorted(maps.Keys(h.dropped))
 	for _, index := range slices.Sorted(maps.Keys(h.origins)) {
 		b.origins = append(b.origins, h.origins[index])
@@ -88,48 +150,30 @@ func (h *host) assign(b *batch) {
 	clear(h.dropped)
 }
 
-// number assigns dots to the records of b, and starts a new origin if necessary.
-func (h *host) number(b *batch) {
-	if h.fenced {
-		h.fenced, h.own = false, [2]ownOrigin{}
+// finish ends the commit of the first n batches, of which the first reached are on disk.
+func (h *host) finish(n int, ok bool, reached int) {
+	j := &h.journal
+	group := j.queue[:n:n]
+	j.queue = slices.Clone(j.queue[n:])
+	for _, b := range group[:reached] {
+		h.disk.apply(h, b)
 	}
-	o := &h.own[b.lane]
-	if o.id == 0 {
-		id := replication.MakeOrigin(h.rng.Uint64(), b.lane)
-		if h.same[b.lane] != 0 {
-			id, h.same[b.lane] = h.same[b.lane], 0
-		} else if h.w.broken == "reuse-epoch" {
-			id = replication.MakeOrigin(mix(99, h.id), b.lane)
-		}
-		index, err := h.core.NewOrigin(id)
-		if err != nil && h.w.broken == "reuse-epoch" {
-			id = replication.MakeOrigin(h.rng.Uint64(), b.lane)
-			index, err = h.core.NewOrigin(id)
-		}
-		if err != nil {
-			h.w.failf("%s: %v", h.name, err)
-			return
-		}
-		*o = ownOrigin{index: index, id: id}
-		h.ids[index] = id
-		h.origins[index] = replication.Origin{Index: index, ID: id, Node: h.name}
+
+	j.failure, j.overdue = !ok, false
+	if !ok {
+		h.requeue(group)
+		h.probe()
 	}
-	for i := range b.records {
-		o.next++
-		b.dots = append(b.dots, replication.MakeDot(o.index, o.next))
-		h.w.newContent(o.id, o.next, &b.records[i])
+	for _, b := range group {
+		h.done(b, ok)
 	}
+	j.syncing = false
+	h.sync()
 }
 
-// failed handles a batch whose commit reported an error. Its sequence numbers are never reused. reached is true if the
-// batch is on disk anyway, and missed if an earlier batch is not.
-func (h *host) failed(b *batch, reached, missed bool) {
-	if reached {
-		if missed && b.mend == nil {
-			b.vector = nil
-		}
-		h.disk.apply(h, b)
-	} else {
+// requeue puts back the changes to origins of a failed commit, unless there are later ones.
+func (h *host) requeue(group []*batch) {
+	for _, b := range group {
 		for _, o := range b.origins {
 			if _, ok := h.origins[o.Index]; !ok && h.ids[o.Index] == o.ID {
 				h.origins[o.Index] = o
@@ -139,75 +183,57 @@ func (h *host) failed(b *batch, reached, missed bool) {
 			h.dropped[index] = true
 		}
 	}
-	if !b.own {
-		h.behind.missed, h.behind.mending = true, nil // recovery must start over
-		h.w.result.Refusals++
-		return
-	}
-	h.own[b.lane] = ownOrigin{}
-	if b.write != nil {
-		h.forget(b.write)
-	}
 }
 
-// apply writes a batch to the disk. After a failed write it omits the version vector, which would make a restart claim
-// the records of the failed batch.
-func (h *host) apply(b *batch) {
-	if h.behind.missed && b.mend == nil && h.w.broken != "vector-over-refused" {
-		b.vector = nil
-	}
-	h.disk.apply(h, b)
+// probe ends the journal's error state some time after the disk works again.
+func (h *host) probe() {
+	h.later(h.w.between(time.Millisecond, 50*time.Millisecond), func() {
+		if h.w.now < h.refuses {
+			h.probe()
+			return
+		}
+		h.journal.failure = false
+	})
 }
 
-// committed is called when a batch is durable.
-func (h *host) committed(b *batch) {
-	h.apply(b)
+// done handles the result of a batch.
+func (h *host) done(b *batch, ok bool) {
+	j := &h.journal
 	switch {
-	case b.mend != nil:
-		if b.mend == h.behind.mending {
-			h.mended(b.mend)
+	case b.meta:
+	case !ok:
+		h.wakeWriters(j.lastSent, false)
+		j.missed, j.backfill = h.w.broken != "vector-over-refused", nil // a running backfill must start over
+		h.w.result.Refusals++
+	case b.backfill != nil:
+		if b.backfill == j.backfill {
+			h.continueBackfill(b.backfill)
 		}
-		return
-	case !b.own:
-		if (len(b.records) > 0 || len(b.vector) > 0) && (!h.behind.missed || h.w.broken == "vector-over-refused") {
-			h.step(replication.Journaled{Token: b.token})
-		}
-		return
+	case !j.missed:
+		h.journaled(b.token)
 	}
-	if len(b.records) == 0 {
-		return
+	if b.then != nil {
+		b.then(ok)
 	}
-	e := replication.Written{Index: b.dots[0].Index(), First: b.dots[0].Number(), Records: b.records}
-	now := h.now()
-	full := h.store.full
-	h.store.full = false // a real node checks for room before it commits
-	defer func() { h.store.full = full }()
-	for i := range b.records {
-		h.store.defs[definition(&b.records[i])] = true
-		if m, err := h.store.Merge(&b.records[i], b.dots[i], now, true); err == nil && m.Unnamed {
-			e.Unnamed = append(e.Unnamed, b.records[i])
-		}
-		if b.renames {
-			h.store.rename(&b.records[i], b.dots[i])
-		}
+}
+
+// journaled handles that all journal writes up to token are durable.
+func (h *host) journaled(token uint64) {
+	if token > h.journal.lastDurable {
+		h.journal.lastDurable = token
+		h.step(replication.Journaled{Token: token})
+		h.wakeWriters(token, true)
 	}
-	if wr := b.write; wr != nil {
-		wr.needs = append(wr.needs, b.dots[len(b.dots)-1])
-		h.written(wr)
-		e.Wait = wr.wait
-	}
-	h.step(e)
 }
 
 // housekeep periodically journals changed origins and retries failed disk writes.
-func (h *host) housekeep(run int) {
+func (h *host) housekeep() {
 	h.later(h.w.between(200*time.Millisecond, 400*time.Millisecond), func() {
-		if h.run == run {
-			if len(h.origins)+len(h.dropped) > 0 {
-				h.enqueue(&batch{own: true})
-			}
-			h.mend()
-			h.housekeep(run)
+		if len(h.origins)+len(h.dropped) > 0 && !h.w.large {
+			h.enqueue(&batch{meta: true})
+			h.flush()
 		}
+		h.startBackfill()
+		h.housekeep()
 	})
 }

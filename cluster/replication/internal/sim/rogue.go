@@ -103,7 +103,7 @@ func (h *host) evil(s *session) []byte {
 	for _, n := range w.nodes {
 		// The target must be able to ask the origin's writer. Otherwise it believes relays, and only anti-entropy would
 		// find the lie.
-		if id := n.own[rng.IntN(2)].id; id != 0 && (n == s.other || w.talk(n, s.other)) {
+		if id := n.ids[n.own[rng.IntN(2)].Index()]; id != 0 && (n == s.other || w.talk(n, s.other)) {
 			live, honest = id, n.name
 		}
 	}

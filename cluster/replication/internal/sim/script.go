@@ -21,6 +21,8 @@ import (
 //	                                   counted from the start of the run (default: an hour)
 //	stream n1 60ms                     write one of 1000 keys every 200 us for this long, in the background
 //	acked n1 5 yes, no                 assert whether a majority has acknowledged the node's last write of a key
+//	holds n1 5 yes, no                 assert whether the node or client has a record for a key
+//	origins n1 2                       assert how many origins the node knows
 //	cut n1 n2, cut n1 > n2, heal       cut a link both ways or one way (* is all other hosts); restore all links
 //	crash n1, wipe n1                  stop a node; wipe also empties its disk
 //	clone n1                           wipe a node, and make its next run reuse its origin ids
@@ -28,6 +30,8 @@ import (
 //	rot n1 5                           silently drop a key from the node's disk, and restart the node
 //	slow n1 400ms                      add this latency to each fsync
 //	refuse n1 400ms                    fail disk writes for this long
+//	hang n1 400ms                      let no commit end for this long; a crash meanwhile loses them all
+//	upgrade n1                         restart the node with its own origins stored as release 0.5 did
 //	full n1 10ms                       make the store refuse new keys for this long
 //	fail n1                            make the next commit report failure although it reaches the disk
 //	roll n1                            restart the node with the other protocol version
@@ -35,8 +39,9 @@ import (
 //	clock n1 -10s                      offset the wall clock and, if negative, guarded time
 //	follow c1 n2                       connect a client to another node
 //	run 100ms                          let virtual time pass
+//	skip 3h                            let it pass at once, with all machines suspended
 //	repaired                           assert that anti-entropy has repaired a record
-//	level                              heal all faults and assert convergence; implied at the end
+//	level                              heal all faults, assert convergence, and retry writes; implied at the end
 type Script struct {
 	Mutants []string
 	text    string
@@ -150,6 +155,9 @@ func (w *World) command(f []string) error {
 	case "run":
 		w.run(w.now + d)
 		return nil
+	case "skip":
+		w.skip(d)
+		return nil
 	case "chance":
 		w.calm = false
 		w.workload(w.now + d)
@@ -249,7 +257,7 @@ func (w *World) command(f []string) error {
 		h.stop()
 		h.wipe()
 	case "clone":
-		same := [2]replication.OriginID{h.own[0].id, h.own[1].id}
+		same := [2]replication.OriginID{h.ids[h.own[0].Index()], h.ids[h.own[1].Index()]}
 		for _, id := range same {
 			w.ambiguous[id] = id != 0
 		}
@@ -271,6 +279,25 @@ func (w *World) command(f []string) error {
 		h.slow = d
 	case "refuse":
 		h.refuses = w.now + d
+	case "hang":
+		h.hangs = w.now + d
+	case "upgrade":
+		h.stop()
+		h.disk.downgrade(h)
+		h.start()
+	case "holds":
+		k, err := strconv.ParseUint(arg(2), 10, 64)
+		r := makeRecord(k, 0, 1)
+		if _, _, ok := h.store.Held(&r, h.now()); ok != (arg(3) == "yes") {
+			w.failf("%s holds key %d: %v", h.name, k, ok)
+		}
+		return err
+	case "origins":
+		want, err := strconv.Atoi(arg(2))
+		if n := len(h.core.Origins()); n != want {
+			w.failf("%s knows %d origins", h.name, n)
+		}
+		return err
 	case "full":
 		s := h.store
 		s.full = true

@@ -23,6 +23,9 @@ func Seeded(seed uint64, o Options) Options {
 	if o.Rogue { // only anti-entropy repairs the effects of a rogue's lies
 		compareEvery = 200 * time.Millisecond
 	}
+	if seed%8 == 0 && !o.Rogue { // nobody can give a single node back what it has lost
+		nodes, clients = 1, max(1, clients)
+	}
 	if o.Nodes == 0 {
 		o.Nodes = min(nodes, 9)
 	}
@@ -58,6 +61,13 @@ func (r *Result) Add(o *Result) {
 	r.Pauses += o.Pauses
 	r.Steps += o.Steps
 	r.Refusals += o.Refusals
+	r.Hangs += o.Hangs
+	r.Refused += o.Refused
+	r.Unsynced += o.Unsynced
+	r.InPull += o.InPull
+	r.InScan += o.InScan
+	r.Upgraded += o.Upgraded
+	r.Retries += o.Retries
 	r.Breaks += o.Breaks
 	r.Scans += o.Scans
 	r.Pulls += o.Pulls
@@ -71,5 +81,7 @@ func (r *Result) Add(o *Result) {
 func (r Result) String() string {
 	return fmt.Sprintf("trace %016x, %d events, %v virtual, %d messages, %d bytes, %d writes (%d at quorum), %d crashes, %d wipes, %d changes of version, %d cuts, %d pauses, %d clock steps, %d refusals of a disk, %d sessions ended, %d scans, %d pulls, %d reissued, %d repaired, %d looked up in fresh views",
 		r.Trace, r.Events, r.Virtual.Round(time.Millisecond), r.Messages, r.Bytes, r.Writes, r.Quorum, r.Crashes, r.Wipes, r.Rolls, r.Cuts, r.Pauses, r.Steps, r.Refusals, r.Breaks, r.Scans, r.Pulls, r.Reissued, r.Repaired, r.Checked) +
-		fmt.Sprintf(", %d gossiped, %d forged datagrams", r.Gossiped, r.Forged)
+		fmt.Sprintf(", %d gossiped, %d forged datagrams", r.Gossiped, r.Forged) +
+		fmt.Sprintf(", %d hung disks, %d writes refused, %d crashes before an fsync, %d in a pull of own records, %d in a scan, %d origins upgraded, %d retries",
+			r.Hangs, r.Refused, r.Unsynced, r.InPull, r.InScan, r.Upgraded, r.Retries)
 }

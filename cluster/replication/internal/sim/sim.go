@@ -56,7 +56,14 @@ type Result struct {
 	Cuts     int // links cut for a while, one way or both
 	Pauses   int
 	Steps    int // wall clock jumps
-	Refusals int // batches of peers' records that a disk refused
+	Refusals int // batches of records that a disk refused
+	Hangs    int // of a disk
+	Refused  int // writes that a node refused because of its disk
+	Unsynced int // crashes of a writer between sending and fsync
+	InPull   int // crashes of a writer while it fetched records that it had lost
+	InScan   int // crashes that were aimed at a scan
+	Upgraded int // origins that a start found as release 0.5 wrote them
+	Retries  int // of writes that no majority had acknowledged
 	Breaks   int // sessions that ended
 	Scans    uint64
 	Pulls    uint64
@@ -91,11 +98,17 @@ type World struct {
 	// Ground truth: each origin's records, by sequence number - 1.
 	content   map[replication.OriginID][]replication.Record
 	writes    []*write
-	acked     []*write // writes that a majority has acknowledged, oldest first
+	acked     []*write                    // writes that a majority has acknowledged, oldest first
+	retried   int                         // how many of writes checkRetries has handled
+	stored    map[replication.Record]bool // the blocks and unblocks that have ever been on a disk
 	cut       map[[2]*host]bool
 	calm      bool
 	ambiguous map[replication.OriginID]bool // origins whose dots may have several contents, due to a clone or a rogue
+	forgotten map[replication.OriginID]bool // origins that some replica has dropped after a skip of hours
 	setup     bool                          // the first voters are still being agreed on
+
+	keys  uint64 // how many the workload writes
+	short bool   // half of its records expire within seconds
 
 	latency  [2]time.Duration
 	silent   time.Duration
@@ -179,6 +192,22 @@ func (w *World) run(until time.Duration) {
 	w.now = max(w.now, until)
 }
 
+// skip lets d pass in which nothing happens, as if all machines were suspended. Sessions time out meanwhile.
+func (w *World) skip(d time.Duration) {
+	w.now += d
+	for i := range w.queue {
+		w.queue[i].at += d
+	}
+	for _, h := range w.hosts {
+		h.wipedAt += d
+	}
+	for _, l := range w.links {
+		if l.conn != nil {
+			l.conn.close(true)
+		}
+	}
+}
+
 func (w *World) failf(format string, args ...any) {
 	if w.rogue != nil {
 		format += " (with a rogue)"
@@ -216,6 +245,7 @@ func New(o Options) *World {
 	}
 	w := &World{
 		o: o, broken: rule(o.Mutant), rng: rand.New(rand.NewPCG(o.Seed, 1)), byName: make(map[string]*host), content: make(map[replication.OriginID][]replication.Record),
+		stored: make(map[replication.Record]bool), forgotten: make(map[replication.OriginID]bool),
 		cut: make(map[[2]*host]bool), ambiguous: make(map[replication.OriginID]bool), latency: [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond}, silent: 300 * time.Millisecond,
 		syncs: [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond}, calm: true, setup: true, large: o.large || o.Nodes > voters.MaxVoters,
 	}

@@ -18,6 +18,7 @@ type store struct {
 	full    bool        // new keys are refused
 	trusted func() bool // reports whether the clock may validate record times; nil: never
 	arrived func(replication.Key)
+	merging func(*replication.Record) // sees each record that is about to be merged; may be nil
 }
 
 type dottedRecord struct {
@@ -95,6 +96,9 @@ func (s *store) Merge(r *replication.Record, d replication.Dot, now replication.
 	}
 	if s.full && s.records[r.Key()] == nil {
 		return replication.Merged{}, errFull
+	}
+	if s.merging != nil {
+		s.merging(r)
 	}
 	return s.merge(r, d, now.Guarded), nil
 }

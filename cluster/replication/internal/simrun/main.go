@@ -16,7 +16,7 @@ func main() {
 	var o sim.Options
 	seed := flag.Uint64("seed", 1, "the first seed")
 	seeds := flag.Uint64("seeds", 1, "how many")
-	flag.IntVar(&o.Nodes, "nodes", 0, "nodes; 0: 3 to 9, by the seed")
+	flag.IntVar(&o.Nodes, "nodes", 0, "nodes; 0: 1, or 3 to 9, by the seed")
 	flag.IntVar(&o.Clients, "clients", -1, "client replicas; -1: by the seed")
 	flag.DurationVar(&o.For, "for", 0, "virtual time of faults; 0: by the seed")
 	flag.StringVar(&o.Mutant, "mutant", "", "a rule to leave out")

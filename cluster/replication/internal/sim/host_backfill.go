@@ -1,0 +1,67 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/revokd/revokd/cluster/replication"
+)
+
+// backfill is one attempt to write the records that the disk has refused. As in package node, the store keeps merging
+// while the durable version vector stands still. When the disk works again, everything above that vector is written
+// from memory.
+type backfill struct {
+	token  uint64
+	vector []replication.VectorEntry
+	from   replication.Key
+	last   bool
+}
+
+// backfillRecords is how many records go into one batch.
+const backfillRecords = 7
+
+// startBackfill starts a backfill if the disk lacks records and accepts writes again.
+func (h *host) startBackfill() {
+	j := &h.journal
+	if !j.missed || j.backfill != nil || h.diskFails() {
+		return
+	}
+	j.backfill, j.deferred = &backfill{token: j.lastSent, vector: h.core.Vector()}, make(map[uint32]uint64)
+	h.backfillChunk(j.backfill)
+}
+
+func (h *host) backfillChunk(m *backfill) {
+	b := &batch{backfill: m}
+	durable := h.core.DurableVector()
+	next, more := h.store.Scan(m.from, 1000, h.now(), func(d replication.Dot) bool {
+		return d.Index() == 0 || int(d.Index()) >= len(durable) || d.Number() > durable[d.Index()]
+	}, func(r *replication.Record, d replication.Dot) bool {
+		b.records, b.dots = append(b.records, *r), append(b.dots, d)
+		return len(b.records) < backfillRecords
+	})
+	m.from, m.last = next, !more
+	if m.last {
+		b.vector = m.vector
+	}
+	h.enqueue(b)
+	h.flush()
+}
+
+// continueBackfill is called when a chunk is on disk. After the last one it stores the version vector entries of the
+// records that arrived meanwhile.
+func (h *host) continueBackfill(m *backfill) {
+	if !m.last {
+		h.backfillChunk(m)
+		return
+	}
+
+	j := &h.journal
+	b := &batch{token: j.lastSent}
+	for _, index := range slices.Sorted(maps.Keys(j.deferred)) {
+		b.vector = append(b.vector, replication.VectorEntry{Index: index, Number: j.deferred[index]})
+	}
+	j.missed, j.backfill, j.deferred = false, nil, nil
+	h.enqueue(b)
+	h.flush()
+	h.journaled(m.token)
+}

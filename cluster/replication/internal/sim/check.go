@@ -14,7 +14,8 @@ import (
 // checkLocal verifies that a write that h acknowledges as durable is on its disk.
 func (h *host) checkLocal(wr *write) {
 	if !h.holdsContent(h.disk, &wr.record) && h.w.rogue == nil {
-		h.w.failf("%s acknowledged a write of %v that is not on its disk: %s", h.name, wr.began, h.disk.describe(&wr.record))
+		h.w.failf("%s acknowledged a write of %v that is not on its disk: %s",
+			h.name, wr.began, h.disk.describe(&wr.record))
 	}
 }
 
@@ -110,7 +111,8 @@ func (h *host) checkDurable() {
 			stored = max(stored, h.disk.last[o.Index], o.Sealed)
 		}
 		if known && o.ID == id && stored < n {
-			h.w.failf("%s says that it holds number %d of origin %x durably; its disk has the vector at %d", h.name, n, uint64(id), stored)
+			h.w.failf("%s says that it holds number %d of origin %x durably; its disk has the vector at %d",
+				h.name, n, uint64(id), stored)
 			return
 		} else if !known && len(h.w.content[id]) > 0 {
 			h.w.failf("%s says that it holds number %d of origin %x durably, which its disk does not know", h.name, n, uint64(id))
@@ -157,7 +159,7 @@ func (h *host) viewsOf(wr *write) string {
 // cloned reports whether fencing is expected in this run: it has a cloned node, a rogue or a mutant.
 func (w *World) cloned() bool { return len(w.ambiguous) > 0 || w.rogue != nil || w.broken != "" }
 
-// quiesce heals all faults, waits up to limit for the replicas to converge, and runs the final checks. Then callers retry.
+// quiesce heals all faults, waits up to limit for the replicas to converge, and runs the final checks.
 func (w *World) quiesce(limit time.Duration) {
 	w.calm = true
 	clear(w.cut)
@@ -379,7 +381,8 @@ func (w *World) checkEnd() {
 		}
 		for _, h := range w.nodes {
 			if !h.store.covers(&wr.record) {
-				w.failf("a write of %s at %v was acknowledged (a majority: %v), and %s lacks it", wr.by, wr.began, wr.quorum, h.name)
+				w.failf("a write of %s at %v was acknowledged (a majority: %v), and %s lacks it",
+					wr.by, wr.began, wr.quorum, h.name)
 			}
 		}
 	}

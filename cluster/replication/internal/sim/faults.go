@@ -231,7 +231,8 @@ func (w *World) killWhen(h *host, count *int, due func() bool) {
 func (h *host) fetchesOwn() bool {
 	for _, b := range h.journal.queue {
 		for _, d := range b.dots {
-			if name, _ := h.nodeOf(d.Index()); name == h.name && d.Index() != h.own[0].Index() && d.Index() != h.own[1].Index() {
+			name, _ := h.nodeOf(d.Index())
+			if name == h.name && d.Index() != h.own[0].Index() && d.Index() != h.own[1].Index() {
 				return true
 			}
 		}

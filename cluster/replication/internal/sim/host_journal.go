@@ -62,7 +62,8 @@ func (h *host) persist(w *replication.JournalWrite) {
 		return
 	}
 
-	b := &batch{token: token, records: slices.Clone(w.Records), dots: slices.Clone(w.Dots), vector: slices.Clone(w.Vector)}
+	b := &batch{token: token, records: slices.Clone(w.Records), dots: slices.Clone(w.Dots)}
+	b.vector = slices.Clone(w.Vector)
 	if j.missed {
 		// The backfill may have passed these records, so they are written now. Their version vector and token must
 		// wait until it is complete.

@@ -81,7 +81,9 @@ func (h *host) reissue(records []replication.Record) {
 
 // apply numbers records, merges them into the store, and hands them to the replica, which sends and journals them. It
 // returns the last dot.
-func (h *host) apply(records []replication.Record, lane replication.Lane, wait replication.Wait, renames bool) replication.Dot {
+func (h *host) apply(
+	records []replication.Record, lane replication.Lane, wait replication.Wait, renames bool,
+) replication.Dot {
 	if h.own[lane] == 0 {
 		h.own[lane] = replication.MakeDot(h.newOrigin(lane), 0)
 	}

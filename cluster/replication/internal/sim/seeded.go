@@ -82,6 +82,7 @@ func (r Result) String() string {
 	return fmt.Sprintf("trace %016x, %d events, %v virtual, %d messages, %d bytes, %d writes (%d at quorum), %d crashes, %d wipes, %d changes of version, %d cuts, %d pauses, %d clock steps, %d refusals of a disk, %d sessions ended, %d scans, %d pulls, %d reissued, %d repaired, %d looked up in fresh views",
 		r.Trace, r.Events, r.Virtual.Round(time.Millisecond), r.Messages, r.Bytes, r.Writes, r.Quorum, r.Crashes, r.Wipes, r.Rolls, r.Cuts, r.Pauses, r.Steps, r.Refusals, r.Breaks, r.Scans, r.Pulls, r.Reissued, r.Repaired, r.Checked) +
 		fmt.Sprintf(", %d gossiped, %d forged datagrams", r.Gossiped, r.Forged) +
-		fmt.Sprintf(", %d hung disks, %d writes refused, %d crashes before an fsync, %d in a pull of own records, %d in a scan, %d origins upgraded, %d retries",
-			r.Hangs, r.Refused, r.Unsynced, r.InPull, r.InScan, r.Upgraded, r.Retries)
+		fmt.Sprintf(", %d hung disks, %d writes refused, %d origins upgraded", r.Hangs, r.Refused, r.Upgraded) +
+		fmt.Sprintf(", %d crashes before an fsync, %d in a pull of own records", r.Unsynced, r.InPull) +
+		fmt.Sprintf(", %d in a scan, %d retries", r.InScan, r.Retries)
 }

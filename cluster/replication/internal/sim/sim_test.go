@@ -37,8 +37,8 @@ func TestSeeds(t *testing.T) {
 	// What did not happen was not tested.
 	if total.Crashes < int(n) || total.Wipes == 0 || total.Rolls < int(n)/2 || total.Refusals < int(n) || total.Scans < n || total.Reissued < n || total.Checked < 100*n || total.Quorum < 10*int(n) || total.Repaired > 0 ||
 		total.Cuts < int(n) || total.Pauses < int(n)/2 || total.Steps < int(n)/5 || total.Pulls < n ||
-		total.Unsynced < int(n) || total.InPull < int(n)/5 || total.InScan == 0 || total.Hangs == 0 || total.Refused == 0 ||
-		total.Upgraded == 0 || total.Retries < int(n) ||
+		total.Unsynced < int(n) || total.InPull < int(n)/5 || total.InScan == 0 || total.Hangs == 0 ||
+		total.Refused == 0 || total.Upgraded == 0 || total.Retries < int(n) ||
 		total.Gossiped < n || total.Forged < int(n) {
 		t.Errorf("too little has happened: %v", total)
 	}

@@ -136,6 +136,8 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 		}
 		if o.Fenced && h.w.broken != "fenced-vector-kept" {
 			held[index] = 0
+		} else if o.Node == h.name { // the run that wrote it has ended
+			o.Sealed = max(o.Sealed, held[index])
 		}
 		if last[index] == 0 && (own || o.Sealed > 0 && held[index] >= o.Sealed) {
 			o.Sealed, o.Expires = max(1, held[index]), 1

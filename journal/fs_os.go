@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/faults"
@@ -89,6 +90,7 @@ func (l osLock) Linked() (bool, error) {
 type osFile struct{ *os.File }
 
 func (f osFile) WriteAt(b []byte, off int64) (int, error) {
+	f.hang("hang-write")
 	switch faults.Value("disk") {
 	case "ENOSPC":
 		return 0, &os.PathError{Op: "write", Path: f.Name(), Err: syscall.ENOSPC}
@@ -99,10 +101,19 @@ func (f osFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 func (f osFile) Sync() error {
+	f.hang("hang-fsync")
 	if err := syncFault(f.Name()); err != nil {
 		return err
 	}
 	return fdatasync(f.File)
+}
+
+// hang blocks while package faults injects this fault. Only segments hang: a call that waited for the audit log too
+// would hide an early acknowledgement.
+func (f osFile) hang(fault string) {
+	for faults.Value("disk") == fault && filepath.Base(filepath.Dir(f.Name())) == walDir {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // syncFault returns the error that package faults injects into fsync.

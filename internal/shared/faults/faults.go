@@ -44,9 +44,11 @@ var names = map[string]func(string) error{
 
 // disks are the ways in which a disk can fail.
 var disks = map[string]string{
-	"ENOSPC":    "writes fail: no space",
-	"EIO-write": "writes fail: input/output error",
-	"EIO-fsync": "fsync fails",
+	"ENOSPC":     "writes fail: no space",
+	"EIO-write":  "writes fail: input/output error",
+	"EIO-fsync":  "fsync fails",
+	"hang-write": "writes to segments hang before the page cache, so a kill loses them as a power cut would",
+	"hang-fsync": "fsync of segments hangs",
 }
 
 // Settings is the content of a control file. The zero Settings asks for no fault.

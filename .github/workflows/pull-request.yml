@@ -37,6 +37,7 @@ jobs:
           - rotation oracle troubleshooting resize-and-rotate
           - network-faults client-failover many-issuers small-container crash-loop
           - hostile-input cluster-faults applications
+          - lost-writes disk-faults
           - balancers
           - bench
     steps:

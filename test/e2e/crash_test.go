@@ -19,12 +19,13 @@ import (
 )
 
 // crashes kills a node again and again under load, at a random moment after its first acknowledgement, and sometimes while
-// it starts. It returns how many acknowledged revocations it had forgotten; with untilLoss it stops there.
+// it starts. It returns how many acknowledged revocations it had forgotten; with untilLoss it stops there. A node with a
+// control file also loses writes that it already enforces.
 func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss bool) (forgotten int) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(seed, 0))
 	var all []harness.Entry
-	open, checks, pauses := 0, 0, 0
+	open, checks, pauses, lost := 0, 0, 0, 0
 	// A few short rounds can acknowledge too little to prove anything, so the run goes on until it has enough.
 	for round := 0; round < rounds || len(all) < 20*rounds && round < 10*rounds; round++ {
 		if random.IntN(4) == 0 {
@@ -45,7 +46,15 @@ func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss b
 			pauses += standStill(t, p)
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(60 * time.Millisecond)))) // to the moment of the kill
+		var enforced []harness.Entry
+		if n.Control != "" {
+			n.Fault(t, "disk=hang-write")
+			enforced = h.Enforced(t, api)
+		}
 		p.Kill()
+		if n.Control != "" {
+			n.Fault(t, "")
+		}
 		if err := <-written; err != nil {
 			t.Fatalf("round %d: %v; log:\n%s", round, err, p.Stderr())
 		}
@@ -61,6 +70,9 @@ func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss b
 		}
 		p, api = n.Start(t)
 		missing := harness.Lost(t, api, questions)
+		if len(harness.Lost(t, api, enforced)) > 0 {
+			lost++
+		}
 		checks += len(questions)
 		harness.ExpectUnsentActive(t, api, round)
 		forgotten += len(missing)
@@ -84,6 +96,9 @@ func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss b
 	// A run that did nothing proves nothing.
 	if open < rounds/2 || len(all) < 20*rounds {
 		t.Errorf("invalid run: %d of %d kills hit writes, %d revocations were acknowledged", open, rounds, len(all))
+	}
+	if n.Control != "" && lost < rounds/2 {
+		t.Errorf("invalid run: %d of %d kills lost writes that the node had enforced", lost, rounds)
 	}
 	return forgotten
 }

@@ -101,17 +101,7 @@ func TestDiskFails(t *testing.T) {
 		"EIO-fsync": {connect.CodeUnavailable, "failed", false},
 	} {
 		t.Run(disk, func(t *testing.T) {
-			control := filepath.Join(t.TempDir(), "faults")
-			set := func(content string) {
-				t.Helper()
-				err := os.WriteFile(control+".new", []byte(content), 0o600)
-				if err = errors.Join(err, os.Rename(control+".new", control)); err != nil {
-					t.Fatal(err)
-				}
-				time.Sleep(50 * time.Millisecond) // a process reads the file again after 10 ms
-			}
-			set("")
-			n := harness.NewNode(t, "faults", "REVOKD_FAULTS="+control, "REVOKD_AUDIT_ON_FAILURE=continue")
+			n := harness.NewFaultyNode(t, "REVOKD_AUDIT_ON_FAILURE=continue")
 			p, api := n.Start(t)
 			h := harness.NewLedger(0)
 			for range 20 {
@@ -119,11 +109,11 @@ func TestDiskFails(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			set("disk=" + disk + "\n")
+			n.Fault(t, "disk="+disk)
 			for range 3 {
 				refused(t, p, api, h, test.code, test.why)
 			}
-			set("")
+			n.Fault(t, "")
 			if test.heals {
 				again(t, p, api, h)
 			} else {

@@ -55,6 +55,8 @@ var deck = []struct {
 	{"slow-link", (*faults).slowLink, 1},
 	{"clock", (*faults).clock, 3},
 	{"disk", (*faults).disk, 3},
+	{"disk/lost-write", (*faults).lostWrite, 2},
+	{"disk/recovers", (*faults).diskRecovers, 1},
 	{"wipe", (*faults).wipe, 1},
 	{"damage", (*faults).damage, 1},
 	{"restart/rolling", (*faults).rolling, 1},
@@ -834,7 +836,9 @@ func TestNemesis(t *testing.T) {
 	tr.dumps(-1)
 	gate := history.Gate{Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds)}
 	if rounds >= 8 && only == "" {
-		gate.Faults = map[string]int{"kill": rounds / 4, "pause": rounds / 3, "partition/isolate": 1, "partition/oneway": 1, "clock": rounds / 6, "disk": rounds / 6}
+		gate.Faults = map[string]int{"kill": rounds / 4, "pause": rounds / 3, "partition/isolate": 1, "partition/oneway": 1, "clock": rounds / 6, "disk": rounds / 6, "disk/lost-write": rounds / 20}
+	} else if strings.Contains(only, "disk/lost-write") {
+		gate.Faults = map[string]int{"disk/lost-write": 1}
 	}
 	if err := c.Valid(gate); err != nil {
 		t.Error(err)

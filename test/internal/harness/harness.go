@@ -34,6 +34,10 @@ import (
 // Patience is the timeout for anything that must happen in a test.
 const Patience = 30 * time.Second
 
+// FaultDelay is how long to wait after a change of a control file of package faults. A process reads it again after
+// 10 ms.
+const FaultDelay = 50 * time.Millisecond
+
 // Issuer is the token issuer of a node started with --dev.
 const Issuer = "https://dev.revokd.test"
 

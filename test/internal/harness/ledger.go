@@ -199,6 +199,21 @@ func Lost(t *testing.T, client revokdv1connect.RevocationServiceClient, entries 
 	return missing
 }
 
+// Enforced returns the entries so far for which the node answers Revoked, whether it has acknowledged them or not.
+func (h *Ledger) Enforced(t *testing.T, client revokdv1connect.RevocationServiceClient) []Entry {
+	t.Helper()
+	sent := make([]Entry, h.Next.Load())
+	for i := range sent {
+		sent[i] = Entry{h.round, i + 1}
+	}
+
+	missing := make(map[Entry]bool)
+	for _, e := range Lost(t, client, sent) {
+		missing[e] = true
+	}
+	return slices.DeleteFunc(sent, func(e Entry) bool { return missing[e] })
+}
+
 // ExpectUnsentActive checks that tokens which were never revoked are not Revoked. Otherwise a node that revokes
 // everything would pass [Lost].
 func ExpectUnsentActive(t *testing.T, client revokdv1connect.RevocationServiceClient, round int) {

@@ -4,6 +4,7 @@ package harness
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ type Node struct {
 	Program string
 	Home    string
 	Env     []string
+	Control string // path of the control file of package faults; empty unless made by NewFaultyNode
 }
 
 // NewNode prepares a node with build tags and extra environment variables. It does not start the node.
@@ -28,6 +30,26 @@ func NewNode(t *testing.T, tags string, env ...string) *Node {
 	n := &Node{Program: Program(t, tags), Home: t.TempDir()}
 	n.Env = environ(n.Home, env...)
 	return n
+}
+
+// NewFaultyNode is like [NewNode], for a node that follows [Node.Fault].
+func NewFaultyNode(t *testing.T, env ...string) *Node {
+	t.Helper()
+	control := filepath.Join(t.TempDir(), "faults")
+	n := NewNode(t, "faults", append(env, "REVOKD_FAULTS="+control)...)
+	n.Control = control
+	n.Fault(t, "")
+	return n
+}
+
+// Fault replaces the content of the node's control file, and gives the node time to read it.
+func (n *Node) Fault(t *testing.T, content string) {
+	t.Helper()
+	err := os.WriteFile(n.Control+".new", []byte(content), 0o600)
+	if err = errors.Join(err, os.Rename(n.Control+".new", n.Control)); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(FaultDelay)
 }
 
 // Start starts the agent and waits until it is ready. It returns the process and an API client.

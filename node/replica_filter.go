@@ -100,14 +100,19 @@ func behind(f *view.Filtered, origins []replication.Origin, vector []replication
 	return news > filterBehind+f.Filter.Meta().Count/filterShare
 }
 
-// vector returns this replica's known origins and its version vector.
+// vector returns this replica's known origins and its durable version vector. A crash can take back the rest, and a
+// client refuses a filter that covers less than its last one.
 func (r *replica) vector() ([]replication.Origin, []replication.VectorEntry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {
 		return nil, nil
 	}
-	return r.core.Origins(), r.core.Vector()
+	vector, durable := r.core.Vector(), r.core.DurableVector()
+	for i, v := range vector {
+		vector[i].Number = durable[v.Index]
+	}
+	return r.core.Origins(), vector
 }
 
 // Lookup returns the records with the given fingerprints. quorum and all are the node's staleness before the lookup,

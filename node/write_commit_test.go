@@ -260,3 +260,18 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 		s.wantEverywhere(claimsAt(t, start, "refused"), revocation.Active)
 	})
 }
+
+// A client refuses a filter that covers less than its last one, so a filter must not claim what a crash can take back.
+func TestFilterCoversOnlyDurableRecords(t *testing.T) {
+	t.Parallel()
+	withSlowWriter(t, "during an fsync", func(t *testing.T, s *slowWriter) {
+		write(t, s.nodes["a"], deny(t, "durable"))
+		s.fs.hangs.Store("fsync")
+		s.begin(t.Context(), deny(t, "sent"), WriteOptions{})
+
+		f, err := s.nodes["a"].Filter(t.Context(), 0)
+		if err != nil || len(f.Origins) != 1 || f.Origins[0].Number != 1 {
+			t.Errorf("%+v, %v", f, err)
+		}
+	})
+}

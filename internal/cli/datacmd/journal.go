@@ -192,8 +192,8 @@ func journalStatCommand(c *cmdutil.Env) *cobra.Command {
 oldest and the newest live record were made, and when the first and the last of them expire.
 
 A record is expired when its deadline and the slack have passed by the clock of this machine.
-Expired records are removed in large groups. A revocation that was repeated counts twice until the
-older record is removed. The exit code is 1 if there is damage.`,
+Expired records are removed in large groups. A block, unblock, withdrawal or repeated revocation
+counts twice until the older record is removed. The exit code is 1 if there is damage.`,
 		Example: `  revokd journal stat
   revokd journal stat --node-name n1 --output json`,
 		Args:              cmdutil.Arguments(0, 1, "a directory"),

@@ -32,7 +32,7 @@ func TestBackupRestore(t *testing.T) {
 	for i := range 10 {
 		write(t, n, deny(t, fmt.Sprint("j", i)))
 	}
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")}) // with a part, both twice
+	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")}) // and a part; twice
 	var image bytes.Buffer
 	info, err := n.Backup(t.Context(), &image)
 	if err != nil || info.Records != 14 || info.Shapes != 3 || info.KeyID != testKey.ID() || info.Bytes != int64(image.Len()) {

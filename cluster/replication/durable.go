@@ -39,7 +39,7 @@ func (r *Replica) written(e Written) {
 	}
 	r.meter(o.Node).held += len(e.Records)
 	r.advance(o)
-	r.journal(slices.Clip(e.Records), dots, VectorEntry{o.Index, o.applied})
+	r.journal(slices.Clone(e.Records), dots, VectorEntry{o.Index, o.applied})
 
 	for i := range e.Unnamed {
 		r.addUnnamed(&e.Unnamed[i])
@@ -67,8 +67,9 @@ func (r *Replica) journaled(token uint64) {
 
 // dropRaises keeps the pending journal writes from advancing the durable version vector for o.
 func (r *Replica) dropRaises(o *origin) {
+	is := func(v VectorEntry) bool { return v.Index == o.Index }
 	for i := range r.raises {
-		r.raises[i].vector = slices.DeleteFunc(r.raises[i].vector, func(v VectorEntry) bool { return v.Index == o.Index })
+		r.raises[i].vector = slices.DeleteFunc(r.raises[i].vector, is)
 	}
 }
 

@@ -263,7 +263,7 @@ type (
 	Written struct {
 		Index   uint32
 		First   uint64
-		Records []Record // retained until the next step
+		Records []Record // not retained
 		Unnamed []Record
 		Wait    Wait // as in [Await], for the last record; the fsync request is sent with the records
 	}

@@ -42,8 +42,8 @@ var (
 	// ErrSlack: the journal was written with another Config.Slack, the time for which expired records are retained. It
 	// cannot change, because records are sorted into files by their expiry time plus the slack.
 	ErrSlack = errors.New("the journal was written with another slack")
-	// ErrSuperseded: the block or unblock is not in force. It was written several times, and each time a concurrent
-	// opposite call had a later timestamp. Read the current state and decide again.
+	// ErrSuperseded: the block or unblock is not in force. A concurrent opposite call had a later timestamp, each time
+	// that it was written before its deadline. Read the current state and decide again.
 	ErrSuperseded = errors.New("opposite calls for the same match keep winning")
 	// ErrIdempotencyConflict: the idempotency key was used for another request.
 	ErrIdempotencyConflict = errors.New("the idempotency key was used for another request")

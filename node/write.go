@@ -42,13 +42,20 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		n.counts.count(done.results)
 		return done.results, Receipt{}, nil
 	}
-	for try := 0; ; try++ {
-		done, err = n.writeOnce(ctx, requests, done, o)
+
+	var receipt Receipt
+	var lost []planned
+	for try := range 1 + maxRestamps {
+		next, err := n.writeOnce(ctx, requests, done, o)
+		if try > 0 && errors.Is(err, admission.ErrLate) {
+			break // the opposite call may have followed a retry of this one at another node
+		}
 		if err != nil {
 			n.counts.failed.Add(uint64(len(requests)))
 			return nil, Receipt{}, err
 		}
-		receipt, err := n.replica.confirm(ctx, done.needs, o.Ack, o.AckTimeout)
+		done = next
+		receipt, err = n.replica.confirm(ctx, done.needs, o.Ack, o.AckTimeout)
 		if !o.NoAfter {
 			receipt.After = n.consistencyToken(receipt.Positions)
 			done.answer.repeat(&receipt)
@@ -57,7 +64,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 			return done.results, receipt, err
 		}
 		o.Timing.confirmed()
-		lost := n.superseded(done)
+		lost = n.superseded(done)
 		if len(lost) == 0 {
 			done.answer.give()
 			return done.results, receipt, nil
@@ -66,13 +73,12 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		// must win, so the request is written again with a higher timestamp.
 		n.idempotency.forgetKey(o.IdempotencyKey)
 		done = done.without(lost)
-		if try == maxRestamps {
-			for _, b := range lost {
-				done.results[b.request].Err = ErrSuperseded
-			}
-			return done.results, receipt, nil
-		}
 	}
+
+	for _, b := range lost {
+		done.results[b.request] = Result{Err: ErrSuperseded}
+	}
+	return done.results, receipt, nil
 }
 
 // writeOnce calls write, or returns the result of an earlier call with the same idempotency key.
@@ -159,7 +165,7 @@ func (w *pendingWrite) begin() error {
 // commit is [replica.commit] for a write that has a caller.
 func (w *pendingWrite) commit(ctx context.Context) error {
 	// Only now, because the process may have been frozen at any point before it read the clock for the cutoffs.
-	if len(w.staged) > 0 && !w.done.again && admission.Late(ctx) {
+	if len(w.staged) > 0 && admission.Late(ctx) {
 		return admission.ErrLate
 	}
 	return w.node.replica.commit(ctx, w)

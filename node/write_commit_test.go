@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -274,4 +275,39 @@ func TestFilterCoversOnlyDurableRecords(t *testing.T) {
 			t.Errorf("%+v, %v", f, err)
 		}
 	})
+}
+
+// A slow attempt whose caller has turned to another node must not undo what that caller did next.
+func TestLateWriteIsNotRestamped(t *testing.T) {
+	t.Parallel()
+	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
+	unblock := revocation.Request{Action: revocation.Unblock, Match: block.Match}
+	for _, c := range []struct {
+		name       string
+		slow, next revocation.Request
+		late       bool
+		err        error
+		want       revocation.Status
+	}{
+		{"a late block", block, unblock, true, ErrSuperseded, revocation.Active},
+		{"a late unblock", unblock, block, true, ErrSuperseded, revocation.Revoked},
+		{"a block whose caller waits", block, unblock, false, nil, revocation.Revoked},
+	} {
+		withSlowWriter(t, c.name, func(t *testing.T, s *slowWriter) {
+			var late atomic.Bool
+			s.fs.hangs.Store("fsync")
+			call := s.begin(admission.WithLate(t.Context(), late.Load), c.slow, WriteOptions{})
+			late.Store(c.late)
+			time.Sleep(time.Second) // virtual time
+			write(t, s.nodes["b"], c.next)
+			synctest.Wait()
+
+			s.fs.thaw <- nil
+			if err := <-call; !errors.Is(err, c.err) {
+				t.Errorf("got %v, want %v", err, c.err)
+			}
+			synctest.Wait()
+			s.wantEverywhere(claims(t, `"sub":"alice"`), c.want)
+		})
+	}
 }

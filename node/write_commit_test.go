@@ -311,3 +311,27 @@ func TestLateWriteIsNotRestamped(t *testing.T) {
 		})
 	}
 }
+
+// No node can confirm a record behind a gap that a crashed writer has left, so it must not cover a retry.
+func TestRecordBehindGapCoversNothing(t *testing.T) {
+	t.Parallel()
+	withSlowWriter(t, "a retry", func(t *testing.T, s *slowWriter) {
+		a := s.nodes["a"]
+		write(t, s.nodes["b"], deny(t, "before the gap"))
+		synctest.Wait()
+		plan, err := a.plan(deny(t, "x"), nil, a.tick())
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.replica.mu.Lock()
+		dot := replication.MakeDot(a.replica.core.Vector()[0].Index, 5)
+		a.replica.mu.Unlock()
+		if _, err := a.table.Merge(a.table.Record(plan.Main()), uint64(dot), a.Now(), false); err != nil {
+			t.Fatal(err)
+		}
+
+		if err := <-s.begin(t.Context(), deny(t, "x"), WriteOptions{Ack: AckAll}); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -71,7 +71,7 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 		}
 		var lasts time.Duration
 		handler := func(_ http.ResponseWriter, r *http.Request) {
-			time.Sleep(lasts)
+			time.Sleep(lasts) // the call must be shorter or longer than watchAfter
 			_ = RequestOf(r.Context()).Done(context.DeadlineExceeded)
 		}
 		err = s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler})

@@ -228,7 +228,7 @@ func (w *network) suffer(c *replica.Client, mishap mishap, change change) {
 
 	// While the disk hangs, a revocation spreads, a write that relaxes a rule does not, and neither is acknowledged.
 	w.fault(writer, "disk="+mishap.disk)
-	time.Sleep(harness.FaultDelay)
+	time.Sleep(harness.FaultDelay) // until the node has read the fault
 	answer := make(chan error, 1)
 	go func() { answer <- call(t.Context()) }()
 	w.awaitVerdict(c, id, revocation.Revoked)

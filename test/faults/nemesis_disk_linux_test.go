@@ -69,7 +69,7 @@ func (f *faults) unwritten(m *harness.Member, rng *rand.Rand, limit time.Duratio
 	const lives = 2 * time.Hour // unlike all of the load, so that the record can be told by its times
 	tr := f.tr
 	tr.fault(m, "disk=hang-write")
-	time.Sleep(harness.FaultDelay)
+	time.Sleep(harness.FaultDelay) // until the node has read the fault
 
 	id := fmt.Sprint("unwritten-", rng.Uint64())
 	mk := tr.attempt("jti", id, tr.judge.Now()+lives)
@@ -86,7 +86,7 @@ func (f *faults) unwritten(m *harness.Member, rng *rand.Rand, limit time.Duratio
 		answer <- err
 	}()
 
-	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) { // between polls
 		peer := tr.Nodes[rng.IntN(len(tr.Nodes))]
 		if peer == m {
 			continue

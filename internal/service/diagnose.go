@@ -3,6 +3,8 @@ package service
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -82,9 +84,9 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 	fix := strings.Trim(refused.Limit+"; "+fixes[refused.Kind], "; ")
 	var v revocation.Verdict
 	var hint string
+	bare, _ := revocation.Clean("token", raw)
 	if verified != nil {
 		c := verified.Claims
-		bare, _ := revocation.Clean("token", raw)
 		t.Identity, t.Key, t.Refresh = policy.Identify(c), w.checker.verifier.KeyName(bare), refresh || c.IsRefresh()
 		t.End, hint = policy.End(c)
 		v, _ = w.node.Explain(c)
@@ -96,7 +98,7 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 	case twice && refresh: // some applications renew an access token with itself
 	case twice:
 		d.problem("same_token", t.name+" was given before", "if two logins got it, give each token a random jti")
-	case refresh && errors.Is(err, token.ErrMalformed) && strings.Count(raw, ".") != 2:
+	case refresh && errors.Is(err, token.ErrMalformed) && !hasJWTHeader(bare):
 		d.note(revocation.Note{Kind: "opaque_refresh", Message: t.name + " is no JWT, so its issuer must revoke it"})
 	case refresh && verified == nil:
 		d.problem("unverified_refresh", t.name+": "+refused.Message, fix)
@@ -123,6 +125,13 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 		}
 	}
 	return nil
+}
+
+// hasJWTHeader tells a damaged JWT from an opaque token, which may have two dots as well.
+func hasJWTHeader(raw string) bool {
+	var header struct{ Alg string }
+	b, _ := base64.RawURLEncoding.DecodeString(strings.Split(raw, ".")[0])
+	return strings.Count(raw, ".") == 2 && json.Unmarshal(b, &header) == nil && header.Alg != ""
 }
 
 // groupLogins sets the Login of each token, and returns the access token of the first login. Each access token stands

@@ -24,6 +24,7 @@ type mistake struct {
 	old, new      string // in the source
 	node          func(*framework)
 	everywhere    bool   // it shows in a logout of all devices
+	noRenewal     bool   // the doctor gets no --refresh-url
 	kind, says    string // of the problem that names it
 }
 
@@ -74,6 +75,17 @@ var mistakes = []mistake{
 		kind: "refresh_accepted", says: "revoke the refresh token at logout",
 	},
 	{
+		name: "logout forgets the refresh token, and no route is named for it", example: "django/app.py",
+		old: `access, request.data.get("refresh"))`, new: "access)", noRenewal: true,
+		kind: "survives", says: "token 3",
+	},
+	{
+		name: "check lets an unreadable token pass", example: "sinatra/app.rb",
+		old:  "  halt 503, answer.body unless",
+		new:  "  return { 'verdict' => 'VERDICT_ACTIVE' } if answer.code == '400'\n  halt 503, answer.body unless",
+		kind: "spelling_accepted", says: "an unused bit",
+	},
+	{
 		name: "logout revokes nothing", example: "sinatra/app.rb", old: "revokd('Logout', token: bearer)",
 		kind: "not_revoked", says: "still active",
 	},
@@ -112,7 +124,9 @@ func TestDoctor(t *testing.T) {
 			t.Parallel()
 			doctor := plant(t, f, mistake{})
 			for _, everywhere := range []bool{false, true} {
-				if code, out := doctor(everywhere); code != 0 || !strings.Contains(out, "refused (401) after") {
+				code, out := doctor(everywhere)
+				spellings := regexp.MustCompile(`other spellings +refused`)
+				if code != 0 || !strings.Contains(out, "refused (401) after") || !spellings.MatchString(out) {
 					t.Errorf("everywhere %v: exit code %d", everywhere, code)
 				}
 			}
@@ -184,10 +198,11 @@ func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int
 		if laptop.Refresh != "" {
 			args, body = append(args, "--refresh-token", laptop.Refresh), ` {"refresh":"{refresh}"}`
 		}
-		switch f.name {
-		case "service/main.go":
+		switch {
+		case m.noRenewal:
+		case f.name == "service/main.go":
 			logout = strings.ReplaceAll(logout, "-", "/")
-		case "flask/app.py":
+		case f.name == "flask/app.py":
 			args = append(args, "--refresh-url", a.url+"/refresh")
 		default:
 			args = append(args, "--refresh-url", a.url+"/refresh"+body)

@@ -24,8 +24,9 @@ const (
 	appHelp = `
 
 With --url it then tests your running application, and REVOKES the first token: use a test account.
-Each URL must accept the token first, and refuse it within --timeout of the logout. The other tokens
-must stay valid, or with --everywhere be refused too. Each URL is called 30 times or more.
+Each URL must accept the token first, and refuse it within --timeout of the logout. It must also
+refuse spellings of it that lenient verifiers accept. The other tokens must stay valid, or with
+--everywhere be refused too, at each URL and at the node. Each URL is called 40 times or more.
 
 A route is "[METHOD] URL [BODY]", where the body is JSON or a form. In a route or a header, {token}
 and {refresh} stand for the tokens. No redirect is followed, and no proxy is used.`
@@ -42,6 +43,10 @@ const (
 
 	// clockSkew is how far the application's clock may be ahead before an expiry could pass for a revocation.
 	clockSkew = 30 * time.Second
+
+	// The node and the routes can both show these mistakes.
+	fixTooMuch    = "log out only the session, or add --everywhere if the route is meant to end all"
+	fixEverywhere = "log out everywhere in that route, and pass tokens of one user"
 )
 
 // appTest tests a running application from outside.
@@ -54,6 +59,7 @@ type appTest struct {
 	report          *report
 	node            revokdv1connect.RevocationServiceClient
 	urls            []*route
+	refusing        []*route // the urls that refuse the revoked token
 	logout, renewal *route   // nil without their flags
 	first, latest   login    // the login that is logged out: as given, and after its renewals
 	sibling         string   // another access token of that login, if it was renewed
@@ -61,7 +67,10 @@ type appTest struct {
 }
 
 // A login has the tokens of one device.
-type login struct{ access, refresh string }
+type login struct {
+	access, refresh string
+	scheme          *string // in Authorization; nil: the usual one
+}
 
 // appReport is the result of an [appTest].
 type appReport struct {
@@ -69,7 +78,7 @@ type appReport struct {
 	Steps      []step `json:"steps"`
 }
 
-// A step is the logout, or what a route said to a token after it.
+// A step is the logout, or what a route or the node said to a token after it.
 type step struct {
 	Route  string `json:"route"`
 	Token  string `json:"token"`
@@ -115,7 +124,8 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	if a.node, err = c.RevocationService(); err != nil {
 		return err
 	}
-	if a.logout != nil && a.renewal != nil { // these show whether the application passes it, which a dry run cannot
+	// The test shows whether the application's logout ends the refresh token, which a dry run cannot.
+	if a.logout != nil && (a.renewal != nil || a.first.refresh != "" && !r.opaqueRefresh() && !a.everywhere) {
 		tested := func(p problem) bool { return p.Kind == revocation.NoteNeedsRefreshToken }
 		r.Problems = slices.DeleteFunc(r.Problems, tested)
 	}
@@ -144,26 +154,25 @@ func (a *appTest) checkExpiry(context.Context) error {
 
 // before requires that each URL accepts all tokens, and no forged one.
 func (a *appTest) before(ctx context.Context) error {
-urls:
 	for _, u := range a.urls {
+		a.tryForged(ctx, u) // first, so that the valid tokens show that its answer was no outage or rate limit
 		for _, access := range append(slices.Repeat([]string{a.latest.access}, acceptances), a.others...) {
 			if got := a.ask(ctx, u, login{access: access}); got.result != accepted {
 				a.report.add("not_accepted", fmt.Sprintf("%s gives a valid token %v before the logout", u.name, got),
 					"check the URL and its method; if the token belongs elsewhere, add --cookie or --header")
-				continue urls
+				break
 			}
 		}
-		a.tryForged(ctx, u)
 	}
 	return nil
 }
 
 // tryForged learns how a route refuses a token.
 func (a *appTest) tryForged(ctx context.Context, u *route) {
-	u.forged = a.ask(ctx, u, login{forge(a.latest.access), forge(a.latest.refresh)})
+	u.forged = a.ask(ctx, u, login{access: forge(a.latest.access), refresh: forge(a.latest.refresh)})
 	if u.forged.result == accepted {
 		a.report.add("unprotected", fmt.Sprintf("%s gives a forged token %v", u.name, u.forged),
-			"verify the signature there, or name a route that needs a login")
+			"verify the signature there, or name a route that needs a login and says so in its status")
 	}
 }
 
@@ -196,7 +205,7 @@ func (a *appTest) renew(ctx context.Context) error {
 
 // logOut logs the first login out, and tests the effect.
 func (a *appTest) logOut(ctx context.Context) error {
-	what, scope := "the first token, its session and its refresh token", revokdv1.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
+	what, scope := "the first token's login", revokdv1.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
 	if a.everywhere {
 		what, scope = "all tokens of the first token's user", revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
 	}
@@ -206,8 +215,9 @@ func (a *appTest) logOut(ctx context.Context) error {
 	began, got := time.Now(), answer{}
 	if a.logout == nil {
 		_, err := cmdutil.Call(ctx, a.env, a.node.Logout, &revokdv1.LogoutRequest{
-			Target: &revokdv1.LogoutRequest_Token{Token: a.latest.access}, RefreshToken: a.latest.refresh, Scope: scope,
-			Comment: "revokd doctor", Options: &revokdv1.WriteOptions{IdempotencyKey: rand.Text()},
+			Target: &revokdv1.LogoutRequest_Token{Token: a.latest.access}, Scope: scope,
+			RefreshToken: choose(a.report.opaqueRefresh(), "", a.latest.refresh), // the node would fail the call
+			Comment:      "revokd doctor", Options: &revokdv1.WriteOptions{IdempotencyKey: rand.Text()},
 		})
 		if err != nil {
 			return fmt.Errorf("logout: %w", err)
@@ -235,27 +245,25 @@ func (a *appTest) after(ctx context.Context, out time.Time) error {
 		answers[i] = a.awaitRefusal(ctx, u, a.latest, answers[i], out)
 		a.record(u, a.loggedOut(), answers[i], answers[i].at.Sub(out))
 	}
-	res, err := cmdutil.Call(ctx, a.env, a.node.Check, &revokdv1.CheckRequest{
-		Subject: &revokdv1.CheckRequest_Token{Token: a.latest.access}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
-	})
-	switch {
-	case err != nil:
-		return fmt.Errorf("check after the logout: %w", err)
-	case res.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE:
-		a.report.add("not_revoked", "the token is still active at the node after the logout",
-			"call revokd's logout in that route, do not hide its errors, and give the application these nodes")
-		return nil
-	case res.GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED:
-		return fmt.Errorf("check after the logout: the verdict is unknown: %s", res.GetUnknownCause())
+
+	// The node is asked before the refresh route, whose reuse detection could make up for a failed logout.
+	if err := a.askNode(ctx); err != nil || a.report.has("not_revoked") {
+		return err
 	}
+
 	for i, u := range a.urls {
 		if a.expect(refused, answers[i], u, "the revoked token", "still_accepted",
 			"check tokens with revokd on this route, in every instance, against these nodes, and before any cache") {
+			a.refusing = append(a.refusing, u)
 			a.otherDevices(ctx, u, out)
 		}
 	}
 	a.sameLogin(ctx, out)
 	a.renewAfter(ctx)
+
+	for _, u := range a.refusing { // last, because a rate limit does the least harm here
+		a.trySpellings(ctx, u)
+	}
 	return a.checkExpiry(ctx)
 }
 
@@ -287,11 +295,9 @@ func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
 		got := a.ask(ctx, u, login{access: access})
 		if a.everywhere {
 			got = a.awaitRefusal(ctx, u, login{access: access}, got, out)
-			a.expect(refused, got, u, "the other device", "other_device_accepted",
-				"log out everywhere in that route, and pass tokens of one user")
+			a.expect(refused, got, u, "the other device", "other_device_accepted", fixEverywhere)
 		} else {
-			a.expect(accepted, got, u, "the other device", "other_device_refused",
-				"log out only the session, or add --everywhere if the route is meant to end all")
+			a.expect(accepted, got, u, "the other device", "other_device_refused", fixTooMuch)
 		}
 		a.record(u, "other device", got, 0)
 	}
@@ -305,8 +311,7 @@ func (a *appTest) loggedOut() string {
 // sameLogin tries an access token of the login that the logout did not get. Without a session id nothing can revoke it.
 // Many applications live with that, because it expires soon.
 func (a *appTest) sameLogin(ctx context.Context, out time.Time) {
-	unchecked := func(p problem) bool { return p.Kind == "still_accepted" } // that explains this token too
-	if a.sibling == "" || a.sibling == a.latest.access || slices.ContainsFunc(a.report.Problems, unchecked) {
+	if a.sibling == "" || a.sibling == a.latest.access || a.report.has("still_accepted") { // that explains it too
 		return
 	}
 	const fix = "give all tokens of a login the same random sid, also when they are renewed"
@@ -323,9 +328,9 @@ func (a *appTest) sameLogin(ctx context.Context, out time.Time) {
 }
 
 // renewAfter requires that the refresh route refuses. It does not wait for that: one renewal revives the session, and
-// spends the token. It runs last and ends with the oldest token, because reuse detection would hide a failed logout.
+// spends the token. It runs late and ends with the oldest token, because reuse detection would hide a failed logout.
 func (a *appTest) renewAfter(ctx context.Context) {
-	if a.renewal == nil {
+	if a.renewal == nil || a.logout == nil && a.report.opaqueRefresh() { // only the application's logout can end that
 		return
 	}
 	var got answer
@@ -357,12 +362,7 @@ func (a *appTest) record(u *route, whose string, got answer, took time.Duration)
 
 // print writes the part of the report between the dry run and the problems.
 func (a *appReport) print(w io.Writer) {
-	fmt.Fprintln(w)
-	if len(a.Steps) == 0 {
-		fmt.Fprintln(w, "The application's logout is untested: fix the problems first.")
-		return
-	}
-	rows := [][]string{{"ROUTE", "WITH", "RESULT"}}
+	rows := [][]string{nil, {"ROUTE", "WITH", "RESULT"}}
 	for _, s := range a.Steps {
 		result := fmt.Sprintf("%s (%d) after %d ms", s.Result, s.Status, s.Millis)
 		rows = append(rows, []string{s.Route, s.Token, withoutZeros.Replace(result)})

@@ -21,6 +21,9 @@ import (
 // maxAnswer limits the header and the body of a response.
 const maxAnswer = 256 << 10
 
+// bearer precedes a token in Authorization.
+const bearer = "Bearer "
+
 // direct uses no proxy, and as a bare transport follows no redirect. Each request has a new connection, so that a load
 // balancer picks an instance again.
 var direct = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: maxAnswer}
@@ -60,8 +63,7 @@ func (a *appTest) parseRoutes() (err error) {
 		if m := routeSyntax.FindStringSubmatch(text); m != nil {
 			if u, err := url.Parse(m[2]); err == nil && u.Hostname() != "" {
 				method = cmp.Or(m[1], method)
-				path := strings.ReplaceAll(u.Path, cmp.Or(a.first.refresh, a.first.access), "(a token)")
-				name := cmdutil.WithoutTokens(method + " " + u.Host + path)
+				name := a.report.redact(method + " " + u.Host + u.Path)
 				return &route{name: name, method: method, url: m[2], body: m[3]}
 			}
 		}
@@ -117,7 +119,7 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 	case cookie != "":
 		req.AddCookie(&http.Cookie{Name: cookie, Value: credential})
 	default:
-		req.Header.Set("Authorization", "Bearer "+credential)
+		req.Header.Set("Authorization", *cmp.Or(l.scheme, new(bearer))+credential)
 	}
 	if u == a.logout && a.cookies[1] != "" {
 		req.AddCookie(&http.Cookie{Name: a.cookies[1], Value: l.refresh})
@@ -135,7 +137,8 @@ func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
 		res, err = direct.RoundTrip(req)
 	}
 	if err != nil {
-		return answer{result: unclear, failure: fmt.Sprintf("no answer (%v)", printable(ctx, err)), at: time.Now()}
+		failure := fmt.Sprintf("no answer (%v)", printable(ctx, err))
+		return answer{result: unclear, failure: a.report.redact(failure), at: time.Now()}
 	}
 	defer res.Body.Close()
 	got := answer{result: unclear, status: res.StatusCode, at: time.Now()}
@@ -147,9 +150,9 @@ func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
 	switch s := got.status; {
 	case s/100 == 2:
 		got.result = accepted
-	case s == http.StatusUnauthorized, s == http.StatusForbidden,
-		// A redirect to a login page, or OAuth's invalid_grant.
-		(s/100 == 3 || s == http.StatusBadRequest) && s == u.forged.status && got.location == u.forged.location:
+	case s == u.forged.status && got.location == u.forged.location,
+		// These mean a refusal in HTTP itself. Flask-JWT-Extended, for one, gives a forged token 422 and a revoked one 401.
+		s == http.StatusUnauthorized, s == http.StatusForbidden:
 		got.result = refused
 	}
 	return got

@@ -1,7 +1,9 @@
 package doctorcmd
 
 import (
+	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,8 +24,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// shop is an application with its node. Its refresh tokens are opaque, and a reused one ends the session. TestDoctor in
-// test/interop has real applications and nodes.
+// shop is an application with its node. A reused refresh token ends the session. TestDoctor in test/interop has real
+// applications and nodes.
 type shop struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 
@@ -35,6 +36,10 @@ type shop struct {
 	out, allOut   bool      // the laptop, or both devices, are logged out
 	renewed       string    // an access token from renewals, which no logout reaches
 	sessionClaim  string
+	opaque        bool                // the node cannot verify refresh tokens
+	missed        string              // a token that stays active at the node
+	excess        string              // a token that the node revokes with the laptop's
+	lenient       func(string) string // how /lenient reads Authorization, if the check has not found a token there
 	connections   int
 	sinceOut      int // requests
 }
@@ -44,14 +49,21 @@ func (s *shop) refreshToken() string { return fmt.Sprintf("canary+%d/opaque", s.
 func (s *shop) Logout(
 	_ context.Context, req *connect.Request[revokdv1.LogoutRequest],
 ) (*connect.Response[revokdv1.RevokeResponse], error) {
+	if s.opaque && req.Msg.GetRefreshToken() != "" {
+		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("malformed refresh token"))
+	}
 	s.out, s.allOut = true, req.Msg.GetScope() == revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
 	return connect.NewResponse(&revokdv1.RevokeResponse{}), nil
 }
 
 func (s *shop) Check(
-	context.Context, *connect.Request[revokdv1.CheckRequest],
+	_ context.Context, req *connect.Request[revokdv1.CheckRequest],
 ) (*connect.Response[revokdv1.CheckResponse], error) {
-	if s.out {
+	token := req.Msg.GetToken()
+	if s.opaque && strings.HasSuffix(token, "/opaque") {
+		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("malformed token"))
+	}
+	if s.out && token != s.missed && (token != s.phone || s.allOut || token == s.excess) {
 		return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_REVOKED}), nil
 	}
 	return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_ACTIVE}), nil
@@ -89,6 +101,17 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 		if s.out {
 			_, _ = fmt.Sscan(r.URL.RawQuery, &refusal)
 		}
+	case "/always":
+		_, _ = fmt.Sscan(r.URL.RawQuery, &refusal)
+	case "/limited": // the valid tokens use the limit up
+		if s.connections > acceptances+1 {
+			ok, refusal = false, http.StatusTooManyRequests
+		}
+	case "/lenient":
+		header := r.Header.Get("Authorization")
+		ok = ok || header != "Bearer "+s.laptop && s.lenient(header) == s.laptop
+	case "/visitors": // whoever has no bearer token is served as a visitor
+		ok = ok || !strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 	case "/page", "/moved":
 		refusal = http.StatusFound
 		w.Header().Set("Location", "/login?token="+token)
@@ -102,7 +125,18 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 			_ = conn.Close()
 			return
 		}
+	case "/bad-redirect":
+		refusal = http.StatusFound
+		w.Header().Set("Location", "http://["+token)
+	case "/bad-header":
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		fmt.Fprintf(conn, "HTTP/1.1 200 %s\r\nContent-Length: %[1]s\r\n\r\n", token+refresh)
+		_ = conn.Close()
+		return
 	case "/hanging":
+		if !signed {
+			break
+		}
 		s.mu.Unlock()
 		<-r.Context().Done()
 		s.mu.Lock()
@@ -123,7 +157,10 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintf(w, `{"data":{"refreshToken": %q,"refreshUntil":"2030-01-01T00:00:00Z"}}`, s.refreshToken())
 		}
 	default:
-		t.Errorf("a request for %s", path)
+		ok = false
+		if !strings.HasPrefix(path, "/in-path/") {
+			t.Errorf("a request for %s", path)
+		}
 	}
 	if !ok {
 		http.Error(w, token+refresh, refusal)
@@ -163,17 +200,22 @@ func (s *shop) examine(t *testing.T, args string, found ...problem) (*report, er
 	}
 	r := &report{
 		Tokens: []tokenReport{
-			{raw: s.laptop, EndsAt: s.ends, SessionClaim: s.sessionClaim},
-			{raw: s.phone},
-			{raw: s.refreshToken(), Refresh: true},
+			{raw: s.laptop, Key: "key", Login: 1, EndsAt: s.ends, SessionClaim: s.sessionClaim},
+			{raw: s.phone, Key: "key", Login: 2},
+			{raw: s.refreshToken(), Key: "key", Login: 1, Refresh: true},
 		},
 		Problems: found,
+	}
+	if s.opaque {
+		r.Tokens[2].Key, r.Tokens[2].Login = "", 0
 	}
 	env := &cmdutil.Env{Stdout: io.Discard, Stderr: &out, Addr: server.URL, Timeout: 3 * time.Second}
 	err := a.run(t.Context(), env, r)
 	if r.App != nil && r.App.LogoutSent != strings.Contains(out.String(), "Revoking") {
 		t.Errorf("logout sent: %v, but it announced %q", r.App.LogoutSent, &out)
 	}
+	a.addNotShown(r)
+	r.print(&out)
 	fmt.Fprint(&out, json.NewEncoder(&out).Encode(r), err)
 	if strings.Contains(out.String(), "canary") {
 		t.Errorf("the output has a token: %s", &out)
@@ -182,7 +224,7 @@ func (s *shop) examine(t *testing.T, args string, found ...problem) (*report, er
 }
 
 func newShop() *shop {
-	return &shop{laptop: "laptop.canary.signature", phone: "phone.canary.signature"}
+	return &shop{laptop: "laptop.canary.a-signature_of_a_test0A", phone: "phone.canary.signature"}
 }
 
 func TestApplication(t *testing.T) {
@@ -196,42 +238,177 @@ func TestApplication(t *testing.T) {
 	}{
 		{"@/me?t=canary|--url=POST @/lagging {}|--url=@/page|--url=@/status?403", "", true},
 		{"@/lagging", "", true},
+		{"@/always?400|--url=@/always?404|--url=@/always?422|--url=@/always?500", "", true},
 		{"@/me|--everywhere", "", true},
 		{"@/cookie/me|--header=Cookie: at={token}", "", true},
 		{"@/me|--refresh-url=@/refresh r={refresh}" + logout + "/logout r={refresh}", "", true},
 		{"@/cookie/me|--cookie=at,rt|--refresh-url=@/cookie/refresh" + logout + "/cookie/logout", "", true},
 
 		{"@/me|--url=@/public", "unprotected", false},
+		{"@/always?200", "unprotected", false},
+		{"@/limited", "not_accepted", false},
+		{"@/bad-header", "not_accepted", false},
+		{"@/me|--refresh-url=@/bad-header r={refresh}", "not_accepted", false},
+		{"@/in-path/{token}|--url=@/in-path/phone.canary.signature", "not_accepted not_accepted", false},
+		{"@/me|--refresh-url=@/in-path/canary+0/opaque/canary%2B0%2Fopaque/{refresh}", "not_accepted", false},
 		{"@/cookie/me|--url=@/me|--cookie=at", "not_accepted", false},
 		{"@/hanging|--url=@/me", "not_accepted", false},
 		{"@/me|--refresh-url=@/refresh wrong={refresh}", "not_accepted", false},
 		{"@/me|--refresh-url=@/refresh-hidden r={refresh}", "not_accepted", true}, // by reuse detection
 		{"@/me|--logout-url=@/logout", "logout_failed", false},
+		{"@/me|--logout-url=@/idle", "not_revoked survives", false},
 		{"@/me|--logout-url=@/idle|--refresh-url=@/refresh r={refresh}", "not_revoked", false},
 
 		{"@/unchecked|--url=@/me", "still_accepted", true},
 		{"@/me|--url=@/balanced", "still_accepted", true},
 		{"@/me|--refresh-url=@/refresh-unchecked r={refresh}", "refresh_accepted", true},
-		{"@/me|--everywhere" + logout + "/logout r={refresh}", "other_device_accepted", true},
+		{"@/me|--everywhere" + logout + "/logout r={refresh}", "survives other_device_accepted", true},
 		{"@/outage", "other_device_refused", true},
 		{"@/status?400", "unproven", true},
 		{"@/status?404", "unproven", true},
 		{"@/status?429", "unproven", true},
 		{"@/status?503", "unproven", true},
 		{"@/moved", "unproven", true},
+		{"@/bad-redirect", "unproven", true},
 		{"@/garbled", "unproven", true},
 	} {
 		all.Go(func() {
 			t.Run(c.args, func(t *testing.T) {
 				s := newShop()
 				r, err := s.examine(t, "--url="+c.args)
-				same := slices.EqualFunc(r.Problems, strings.Fields(c.kinds),
-					func(p problem, kind string) bool { return p.Kind == kind })
-				if err != nil || !same || s.out != c.out {
+				if err != nil || kinds(r.Problems) != c.kinds || s.out != c.out {
 					t.Errorf("%v, logged out %v, error %v; want %q, %v", r.Problems, s.out, err, c.kinds, c.out)
 				}
 			})
 		})
+	}
+}
+
+// kinds returns the kinds of the problems, separated by blanks.
+func kinds(problems []problem) string {
+	var all []string
+	for _, p := range problems {
+		all = append(all, p.Kind)
+	}
+	return strings.Join(all, " ")
+}
+
+func TestNodeIsAskedAboutEveryToken(t *testing.T) {
+	t.Parallel()
+	const renewal, logout = "|--refresh-url=@/refresh r={refresh}", "|--header=X-Csrf: 1|--logout-url=PUT @/logout r={refresh}"
+	refresh, phone := newShop().refreshToken(), newShop().phone
+	for _, c := range []struct{ args, missed, excess, problems, notes string }{
+		{missed: refresh, problems: "survives"},
+		{args: logout, missed: refresh, problems: "survives"},
+		{args: "|--everywhere", missed: refresh, problems: "survives"},
+		{args: logout + renewal, missed: refresh, notes: "still_active"}, // the route refuses it
+		{args: "|--everywhere", missed: phone, problems: "survives"},
+		{excess: phone, problems: "revokes_too_much"},
+	} {
+		s := newShop()
+		s.missed, s.excess = c.missed, c.excess
+		r, err := s.examine(t, "--url=@/me"+c.args)
+		if err != nil || kinds(r.Problems) != c.problems || kinds(r.Notes) != c.notes {
+			t.Errorf("doctor with %+v: problems %v, notes %v, error %v", c, r.Problems, r.Notes, err)
+		}
+	}
+}
+
+func TestNotShown(t *testing.T) {
+	t.Parallel()
+	const renewal, logout = "|--refresh-url=@/refresh r={refresh}", "|--header=X-Csrf: 1|--logout-url=PUT @/logout r={refresh}"
+	for _, c := range []struct {
+		args           string
+		opaque         bool
+		problems, want string
+	}{
+		{"", false, "", "application"},
+		{"--url=@/me", false, "", "logout_route renewal everywhere"},
+		{"--url=@/me|--everywhere" + renewal, false, "", "logout_route outage"},
+		{"--url=@/me" + logout + renewal, false, "", "everywhere"},
+		{"--url=@/visitors" + logout + renewal, false, "", "spellings everywhere"},
+		{"--url=@/public" + logout + renewal, false, "unprotected", "application everywhere"},
+
+		{"", true, "", "application refresh_token"},
+		{"--url=@/me", true, "", "logout_route refresh_token everywhere"},
+		{"--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}", true, "", "logout_route refresh_token everywhere"},
+		{"--url=@/me" + logout, true, "", "refresh_token everywhere"},
+		{"--url=@/me" + logout + renewal, true, "", "everywhere"},
+		{"--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}" + logout, true, "refresh_accepted", "everywhere"},
+	} {
+		s := newShop()
+		s.opaque = c.opaque
+		r, err := s.examine(t, c.args)
+		if err != nil || kinds(r.Problems) != c.problems || kinds(r.NotShown) != c.want {
+			t.Errorf("doctor with %+v: problems %v, not shown %v, error %v", c, r.Problems, r.NotShown, err)
+		}
+	}
+
+	s := newShop()
+	s.laptop = "laptop.canary.signature"
+	r, err := s.examine(t, "--url=@/me"+logout+renewal)
+	if want := "everywhere spellings"; err != nil || kinds(r.NotShown) != want {
+		t.Errorf("doctor with a signature without - and _: not shown %v, error %v; want %s", r.NotShown, err, want)
+	}
+}
+
+// Each application here has one leniency, which the doctor must name.
+func TestSpellings(t *testing.T) {
+	t.Parallel()
+	replace := func(pairs ...string) func(string) string {
+		return func(header string) string {
+			token, ok := strings.CutPrefix(header, "Bearer ")
+			return choose(ok, strings.NewReplacer(pairs...).Replace(token), "")
+		}
+	}
+	after := func(prefix string) func(string) string {
+		return func(header string) string { return strings.TrimPrefix("^"+header, "^"+prefix) }
+	}
+	for want, lenient := range map[string]func(string) string{
+		"a blank after the first dot":           replace(". canary", ".canary"),
+		"a blank after the second dot":          replace("canary. ", "canary."),
+		"base64 padding":                        replace("0A=", "0A"),
+		"the other base64 alphabet":             replace("+", "-", "/", "_"),
+		"an unused bit of the signature set":    replace("0B", "0A"),
+		"a dot at the end":                      replace("0A.", "0A"),
+		"a character outside base64 at the end": replace("!", ""),
+		"the scheme inside the token":           replace("Bearer ", ""),
+		"the scheme in lower case":              after("bearer "),
+		"two blanks after the scheme":           after("Bearer  "),
+		"no scheme":                             after(""),
+	} {
+		s := newShop()
+		s.lenient = lenient
+		r, err := s.examine(t, "--url=@/me|--url=@/lenient")
+		want = "/lenient accepts the revoked token with " + want + " (status 200)"
+		if err != nil || kinds(r.Problems) != "spelling_accepted" || !strings.HasSuffix(r.Problems[0].Message, want) {
+			t.Errorf("doctor: problems %v, error %v; want spelling_accepted: %s", r.Problems, err, want)
+		}
+	}
+}
+
+// A lenient decoder must get the same signature, whatever its length and its last character.
+func TestSpellingsKeepSignature(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{32, 64, 256} {
+		for last := range 256 {
+			want := append(bytes.Repeat([]byte{0xfb}, size-1), byte(last))
+			raw := "h.p." + base64.RawURLEncoding.EncodeToString(want)
+			for _, s := range spellings(raw) {
+				decoder := map[string]*base64.Encoding{
+					"base64 padding":                     base64.URLEncoding,
+					"the other base64 alphabet":          base64.RawStdEncoding,
+					"an unused bit of the signature set": base64.RawURLEncoding,
+				}[s.name]
+				if decoder == nil {
+					continue
+				}
+				got, err := decoder.DecodeString(strings.TrimPrefix(s.token, "h.p."))
+				if err != nil || !bytes.Equal(got, want) || s.token == raw {
+					t.Fatalf("%s with %s is %s: %x, %v; want another text for %x", raw, s.name, s.token, got, err, want)
+				}
+			}
+		}
 	}
 }
 

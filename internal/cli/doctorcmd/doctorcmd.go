@@ -3,6 +3,10 @@
 //   - doctorcmd.go: the command, and the call of the node's dry run
 //   - report.go: the result, as text and as JSON
 //   - app.go: the test of a running application
+//   - app_http.go: its requests, and what their answers mean
+//   - app_node.go: the node's verdicts after its logout
+//   - app_spellings.go: other spellings of the revoked token
+//   - notshown.go: what a run leaves open
 package doctorcmd
 
 import (
@@ -10,6 +14,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -35,6 +40,7 @@ func Commands(c *cmdutil.Env) []*cobra.Command {
 		Long: `Test whether logout works for your tokens. Log in twice as one user, and pass both access tokens and
 the refresh token of the first login. One token is enough to start with. The node plans each kind of
 logout of the first token in a dry run, which changes nothing, and says which tokens it would revoke.
+The output ends with what the run could not show, and which flag would show it.
 
 Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems were found.` + appHelp,
 		Example: `  revokd doctor "$T"
@@ -52,6 +58,7 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 			if err := app.run(cmd.Context(), c, r); err != nil {
 				return err
 			}
+			app.addNotShown(r)
 			if err := c.PrintValue(r, r.print); err != nil || len(r.Problems) == 0 {
 				return err
 			}
@@ -72,11 +79,11 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	if len(args) == 0 {
 		return nil, cmdutil.Usagef("missing argument: a token")
 	}
-	r := new(report)
+	r := &report{NotShown: []problem{}}
 	for _, arg := range args {
 		raw, err := c.ReadInput("token", arg)
 		if err != nil {
-			return nil, err
+			return nil, withoutPath(err, fmt.Sprint("token ", len(r.Tokens)+1))
 		}
 		if raw, err = revocation.Clean("token", raw); err != nil {
 			return nil, &cmdutil.UsageError{Err: err}
@@ -88,7 +95,15 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	}
 	raw, err := c.ReadInput("refresh-token", refresh)
 	r.Tokens = append(r.Tokens, tokenReport{raw: raw, Refresh: true})
-	return r, err
+	return r, withoutPath(err, "--refresh-token")
+}
+
+// withoutPath leaves the name out of an error about a file, because it may be a token with a stray @ in front.
+func withoutPath(err error, whose string) error {
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return fmt.Errorf("%s: cannot read the file after the @: %w", whose, e.Err)
+	}
+	return err
 }
 
 // dryRun fills r with the node's diagnosis of its tokens.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +18,8 @@ type report struct {
 	Logouts  []logoutReport `json:"logouts"`
 	App      *appReport     `json:"application,omitempty"`
 	Problems []problem      `json:"problems"`
-	Notes    []problem      `json:"notes"` // do not change the exit code
+	Notes    []problem      `json:"notes"`    // do not change the exit code
+	NotShown []problem      `json:"notShown"` // what the run could not show; Fix says what would
 }
 
 // tokenReport describes one of the given tokens.
@@ -55,6 +57,24 @@ type problem struct {
 
 func (r *report) add(kind, message, fix string) {
 	r.Problems = append(r.Problems, problem{kind, message, fix})
+}
+
+func (r *report) has(kind string) bool {
+	return slices.ContainsFunc(r.Problems, func(p problem) bool { return p.Kind == kind })
+}
+
+// opaqueRefresh reports whether the node cannot verify the refresh token, and so can neither revoke nor check it.
+func (r *report) opaqueRefresh() bool {
+	return slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Refresh && t.Key == "" })
+}
+
+// redact removes the given tokens, whatever their form, and all JWTs from a text that quotes a URL.
+func (r *report) redact(text string) string {
+	for _, t := range r.Tokens {
+		inPath, _ := url.PathUnescape(t.raw)
+		text = strings.NewReplacer(t.raw, "(a token)", cmp.Or(inPath, t.raw), "(a token)").Replace(text)
+	}
+	return cmdutil.WithoutTokens(text)
 }
 
 // raw returns the refresh tokens, or the access tokens. The first of each belongs to the login that is logged out.
@@ -106,7 +126,7 @@ func (r *report) print(w io.Writer) {
 	if len(r.Logouts) > 0 {
 		cmdutil.Table(w, rows)
 	}
-	if r.App != nil {
+	if r.App != nil && len(r.App.Steps) > 0 {
 		r.App.print(w)
 	}
 	fmt.Fprintln(w)
@@ -116,6 +136,9 @@ func (r *report) print(w io.Writer) {
 	fmt.Fprintf(w, "%s found\n", cmdutil.Count(len(r.Problems), "problem"))
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "  %s: %s\n    fix: %s\n", p.Kind, cmdutil.OneLine(p.Message), cmdutil.OneLine(p.Fix))
+	}
+	for _, p := range r.NotShown {
+		fmt.Fprintf(w, "not shown: %s; %s\n", cmdutil.OneLine(p.Message), p.Fix)
 	}
 }
 

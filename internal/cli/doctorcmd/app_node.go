@@ -1,0 +1,50 @@
+package doctorcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// askNode compares the node's verdict on each token with what the logout should have done.
+func (a *appTest) askNode(ctx context.Context) error {
+	// The token that the logout got comes first, because a renewal may have replaced the given one.
+	for i, t := range append([]tokenReport{{raw: a.latest.access, Login: 1}}, a.report.Tokens...) {
+		if i > 0 && (t.Login == 0 || t.raw == a.latest.access) {
+			continue
+		}
+		name := choose(i == 0, a.loggedOut(), fmt.Sprint("token ", i))
+		res, err := cmdutil.Call(ctx, a.env, a.node.Check, &revokdv1.CheckRequest{
+			Subject: &revokdv1.CheckRequest_Token{Token: t.raw}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
+		})
+
+		revoked := res.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED
+		const active = " is still active at the node after the logout"
+		switch {
+		case err != nil:
+			return fmt.Errorf("check after the logout: %s: %w", name, err)
+		case !revoked && res.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE:
+			return fmt.Errorf("check after the logout: %s: the verdict is unknown: %s", name, res.GetUnknownCause())
+		case revoked == (t.Login == 1 || a.everywhere):
+		case revoked:
+			a.report.add("revokes_too_much", name+", of another login, is revoked at the node after the logout",
+				fixTooMuch)
+		case i == 0:
+			a.report.add("not_revoked", "the token"+active,
+				"call revokd's logout in that route, do not hide its errors, and give the application these nodes")
+		case t.Login > 1:
+			a.report.add("survives", name+", of another login,"+active, fixEverywhere)
+		case a.renewal != nil: // the routes get this token too, and the application may have ended it in its database
+			a.report.Notes = append(a.report.Notes,
+				problem{Kind: "still_active", Message: name + active + ", so only the application can refuse it"})
+		default:
+			a.report.add("survives", name+", the refresh token,"+active,
+				"call revokd's logout in that route, and pass it the refresh token ({refresh} in --logout-url) or "+
+					"give both tokens one sid; if the application revokes it elsewhere, show that with --refresh-url")
+		}
+		a.record(&route{name: "revokd check"}, name, answer{result: choose(revoked, "revoked", "active")}, 0)
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package doctorcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// A spelling is another way to send the same token. If the application's verifier takes one that its revocation check
+// does not take for a token, the holder of a revoked token is logged in again.
+type spelling struct{ name, scheme, token string }
+
+// spellings returns the spellings of a JWT. The comments name verifiers that accept them.
+func spellings(raw string) []spelling {
+	cut, last := strings.LastIndexByte(raw, '.')+1, len(raw)-1
+	signed, signature := raw[:cut], raw[cut:]
+	return []spelling{
+		{"a blank after the first dot", bearer, strings.Replace(raw, ".", ". ", 1)},      // jjwt 0.11
+		{"a blank after the second dot", bearer, signed + " " + signature},               // jose, Nimbus, ruby-jwt
+		{"base64 padding", bearer, raw + "===="[len(signature)%4:]},                      // PyJWT, jose, jjwt
+		{"the other base64 alphabet", bearer, signed + toStdAlphabet.Replace(signature)}, // PyJWT, Nimbus, ruby-jwt
+		{"an unused bit of the signature set", bearer, raw[:last] + string(raw[last]+1)}, // golang-jwt, and most
+		{"a dot at the end", bearer, raw + "."},                                          // ruby-jwt
+		{"a character outside base64 at the end", bearer, raw + "!"},                     // jjwt, Nimbus, ruby-jwt
+
+		// These depend on how the application takes the token out of the header.
+		{"the scheme inside the token", bearer, raw[:1] + bearer + raw[1:]}, // replace("Bearer ", "")
+		{"the scheme in lower case", strings.ToLower(bearer), raw},
+		{"two blanks after the scheme", bearer + " ", raw},
+		{"no scheme", "", raw},
+	}
+}
+
+var toStdAlphabet = strings.NewReplacer("-", "+", "_", "/")
+
+// trySpellings sends the revoked token in each spelling to a route that refuses it as it was issued.
+func (a *appTest) trySpellings(ctx context.Context, u *route) {
+	names := map[string][]string{} // by result
+	forged := spellings(forge(a.latest.access))
+	for i, s := range spellings(a.latest.access) {
+		got := a.ask(ctx, u, login{access: s.token, scheme: &s.scheme})
+		if got.result == accepted {
+			// The route may serve a request whose token it cannot read as that of an anonymous visitor.
+			control := a.ask(ctx, u, login{access: forged[i].token, scheme: &s.scheme})
+			got.result = choose(control.result == accepted, unclear, accepted)
+		}
+		names[got.result] = append(names[got.result], fmt.Sprintf("%s (%v)", s.name, got))
+	}
+
+	result := refused
+	if names[unclear] != nil {
+		result = unclear
+		a.report.NotShown = append(a.report.NotShown, problem{
+			"spellings", "that " + u.name + " refuses the revoked token with " + strings.Join(names[unclear], ", "),
+			"answer an unreadable token with 401; after an outage or a rate limit, test a new login",
+		})
+	}
+	if names[accepted] != nil {
+		result = accepted
+		a.report.add("spelling_accepted",
+			u.name+" accepts the revoked token with "+strings.Join(names[accepted], ", "),
+			"check the very token or claims that the verifier has accepted, and refuse if the check fails")
+	}
+	a.record(u, "other spellings", answer{result: result}, 0)
+}

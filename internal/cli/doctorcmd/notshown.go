@@ -1,0 +1,55 @@
+package doctorcmd
+
+import (
+	"slices"
+	"strings"
+)
+
+// addNotShown adds to r what a run with these flags and tokens leaves open, so that "0 problems" promises no more than
+// was tested.
+func (a *appTest) addNotShown(r *report) {
+	app := r.App != nil
+	refresh := slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Refresh && t.Login <= 1 })
+	signature := a.latest.access[strings.LastIndexByte(a.latest.access, '.')+1:]
+	for _, gap := range []struct {
+		open            bool
+		kind, what, how string
+	}{
+		{!app, "application", "that your application refuses a revoked token", "add --url"},
+		{
+			len(a.refusing) < len(a.urls), "application",
+			"that your application's logout works: all or part of it is untested", "fix the problems first",
+		},
+		{app && a.logout == nil, "logout_route", "that your logout route revokes anything", "add --logout-url"},
+		{
+			!slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Login > 1 }), "second_login",
+			"what a logout does to other devices", "pass a valid token of a second login",
+		},
+		{
+			!refresh && a.renewal == nil, "refresh_token",
+			"that a logout ends the refresh token", "if the first login has one, add --refresh-token",
+		},
+		{
+			r.opaqueRefresh() && (a.logout == nil || a.renewal == nil), "refresh_token",
+			"that a logout ends the refresh token, which the node cannot check",
+			"run with --url, --logout-url and --refresh-url",
+		},
+		{
+			app && a.renewal == nil && !r.opaqueRefresh(), "renewal",
+			"that a logout stops renewals", "add --refresh-url",
+		},
+		{app && !a.everywhere, "everywhere", "that your application can log out all devices", "add --everywhere"},
+		{
+			app && (a.everywhere || len(a.others) == 0), "outage",
+			"that the routes still accept a valid token after the logout", "pass two tokens, without --everywhere",
+		},
+		{
+			len(a.refusing) > 0 && !strings.ContainsAny(signature, "-_"), "spellings",
+			"that the routes refuse the other base64 alphabet, in which this signature is the same", "test a new login",
+		},
+	} {
+		if gap.open {
+			r.NotShown = append(r.NotShown, problem{gap.kind, gap.what, gap.how})
+		}
+	}
+}

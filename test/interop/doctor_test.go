@@ -75,7 +75,7 @@ var mistakes = []mistake{
 		kind: "refresh_accepted", says: "revoke the refresh token at logout",
 	},
 	{
-		name: "logout forgets the refresh token, and no route is named for it", example: "django/app.py",
+		name: "refresh token stays active at the node", example: "django/app.py",
 		old: `access, request.data.get("refresh"))`, new: "access)", noRenewal: true,
 		kind: "survives", says: "token 3",
 	},

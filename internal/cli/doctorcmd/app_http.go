@@ -151,7 +151,7 @@ func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
 	case s/100 == 2:
 		got.result = accepted
 	case s == u.forged.status && got.location == u.forged.location,
-		// These mean a refusal in HTTP itself. Flask-JWT-Extended, for one, gives a forged token 422 and a revoked one 401.
+		// HTTP itself defines these as refusals. Flask-JWT-Extended gives a forged token 422 and a revoked one 401.
 		s == http.StatusUnauthorized, s == http.StatusForbidden:
 		got.result = refused
 	}

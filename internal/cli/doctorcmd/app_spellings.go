@@ -43,6 +43,10 @@ func (a *appTest) trySpellings(ctx context.Context, u *route) {
 			// The route may serve a request whose token it cannot read as that of an anonymous visitor.
 			control := a.ask(ctx, u, login{access: forged[i].token, scheme: &s.scheme})
 			got.result = choose(control.result == accepted, unclear, accepted)
+		} else if got.result == unclear && got.status != 0 {
+			// Many routes answer a malformed header with 400. An outage or a rate limit hits any spelling.
+			control := a.ask(ctx, u, a.latest)
+			got.result = choose(control.result == refused, refused, unclear)
 		}
 		names[got.result] = append(names[got.result], fmt.Sprintf("%s (%v)", s.name, got))
 	}

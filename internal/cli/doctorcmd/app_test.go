@@ -110,6 +110,14 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	case "/lenient":
 		header := r.Header.Get("Authorization")
 		ok = ok || header != "Bearer "+s.laptop && s.lenient(header) == s.laptop
+	case "/strict":
+		if !strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ") {
+			ok, refusal = false, http.StatusBadRequest
+		}
+	case "/limited-later": // the limit is used up when the spellings begin
+		if s.sinceOut > refusals+1 {
+			ok, refusal = false, http.StatusTooManyRequests
+		}
 	case "/visitors": // whoever has no bearer token is served as a visitor
 		ok = ok || !strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 	case "/page", "/moved":
@@ -284,6 +292,12 @@ func TestApplication(t *testing.T) {
 	}
 }
 
+// The flags for the shop's own routes.
+const (
+	withRenewal = "|--refresh-url=@/refresh r={refresh}"
+	withLogout  = "|--header=X-Csrf: 1|--logout-url=PUT @/logout r={refresh}"
+)
+
 // kinds returns the kinds of the problems, separated by blanks.
 func kinds(problems []problem) string {
 	var all []string
@@ -295,13 +309,12 @@ func kinds(problems []problem) string {
 
 func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 	t.Parallel()
-	const renewal, logout = "|--refresh-url=@/refresh r={refresh}", "|--header=X-Csrf: 1|--logout-url=PUT @/logout r={refresh}"
 	refresh, phone := newShop().refreshToken(), newShop().phone
 	for _, c := range []struct{ args, missed, excess, problems, notes string }{
 		{missed: refresh, problems: "survives"},
-		{args: logout, missed: refresh, problems: "survives"},
+		{args: withLogout, missed: refresh, problems: "survives"},
 		{args: "|--everywhere", missed: refresh, problems: "survives"},
-		{args: logout + renewal, missed: refresh, notes: "still_active"}, // the route refuses it
+		{args: withLogout + withRenewal, missed: refresh, notes: "still_active"}, // the route refuses it
 		{args: "|--everywhere", missed: phone, problems: "survives"},
 		{excess: phone, problems: "revokes_too_much"},
 	} {
@@ -316,7 +329,6 @@ func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 
 func TestNotShown(t *testing.T) {
 	t.Parallel()
-	const renewal, logout = "|--refresh-url=@/refresh r={refresh}", "|--header=X-Csrf: 1|--logout-url=PUT @/logout r={refresh}"
 	for _, c := range []struct {
 		args           string
 		opaque         bool
@@ -324,17 +336,22 @@ func TestNotShown(t *testing.T) {
 	}{
 		{"", false, "", "application"},
 		{"--url=@/me", false, "", "logout_route renewal everywhere"},
-		{"--url=@/me|--everywhere" + renewal, false, "", "logout_route outage"},
-		{"--url=@/me" + logout + renewal, false, "", "everywhere"},
-		{"--url=@/visitors" + logout + renewal, false, "", "spellings everywhere"},
-		{"--url=@/public" + logout + renewal, false, "unprotected", "application everywhere"},
+		{"--url=@/me|--everywhere" + withRenewal, false, "", "logout_route outage"},
+		{"--url=@/me" + withLogout + withRenewal, false, "", "everywhere"},
+		{"--url=@/visitors" + withLogout + withRenewal, false, "", "spellings everywhere"},
+		{"--url=@/strict" + withLogout + withRenewal, false, "", "everywhere"},
+		{"--url=@/limited-later", false, "", "spellings logout_route renewal everywhere"},
+		{"--url=@/public" + withLogout + withRenewal, false, "unprotected", "application everywhere"},
 
 		{"", true, "", "application refresh_token"},
 		{"--url=@/me", true, "", "logout_route refresh_token everywhere"},
 		{"--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}", true, "", "logout_route refresh_token everywhere"},
-		{"--url=@/me" + logout, true, "", "refresh_token everywhere"},
-		{"--url=@/me" + logout + renewal, true, "", "everywhere"},
-		{"--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}" + logout, true, "refresh_accepted", "everywhere"},
+		{"--url=@/me" + withLogout, true, "", "refresh_token everywhere"},
+		{"--url=@/me" + withLogout + withRenewal, true, "", "everywhere"},
+		{
+			"--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}" + withLogout, true,
+			"refresh_accepted", "everywhere",
+		},
 	} {
 		s := newShop()
 		s.opaque = c.opaque
@@ -346,7 +363,7 @@ func TestNotShown(t *testing.T) {
 
 	s := newShop()
 	s.laptop = "laptop.canary.signature"
-	r, err := s.examine(t, "--url=@/me"+logout+renewal)
+	r, err := s.examine(t, "--url=@/me"+withLogout+withRenewal)
 	if want := "everywhere spellings"; err != nil || kinds(r.NotShown) != want {
 		t.Errorf("doctor with a signature without - and _: not shown %v, error %v; want %s", r.NotShown, err, want)
 	}

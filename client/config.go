@@ -54,10 +54,13 @@ const (
 
 // Config of a [Client]. Zero fields mean the defaults.
 type Config struct {
+	// URL says where the nodes are, in the form of REVOKD_URL: http://127.0.0.1:7950, or the output of "revokd url",
+	// which is a secret. It has the defaults of Addrs, TLS and TokenFile. With URL the environment is not read.
+	URL string
 	// Addrs are the API addresses of nodes: host:port, or dns+name:port for all addresses of a name. Names are resolved
 	// before each session.
 	//
-	// REVOKD_URL, or the file in REVOKD_URL_FILE, has the defaults of Addrs, TLS and TokenFile. With Addrs the URL is
+	// Without URL, the variable REVOKD_URL or the file in REVOKD_URL_FILE takes its place. With Addrs that one is
 	// ignored if TLS has a certificate, and with a warning if it is malformed or cannot be meant for these addresses.
 	Addrs []string
 	// TLS is required for addresses other than loopback: see [LoadTLS]. Its VerifyConnection, if any, is called again
@@ -224,10 +227,10 @@ func (c *Config) recovering(dial dialFunc) dialFunc {
 	}
 }
 
-// useURL fills in what the configuration lacks from REVOKD_URL or REVOKD_URL_FILE. A program that names its nodes must
-// keep working if the URL is there for another program, so then no fault of the URL is an error.
+// useURL fills in what the configuration lacks from URL, REVOKD_URL or REVOKD_URL_FILE. A program that names its nodes
+// must keep working if a variable is there for another program, so then no fault of the variable is an error.
 func (c *Config) useURL() error {
-	if len(c.Addrs) == 0 {
+	if c.URL != "" || len(c.Addrs) == 0 {
 		return c.takeURL()
 	}
 	// A node would prefer the URL's token to the certificate.
@@ -244,32 +247,44 @@ func (c *Config) useURL() error {
 // takeURL takes those of the addresses, the CA certificate and the token from the URL that c lacks. After an error c is
 // unchanged.
 func (c *Config) takeURL() error {
-	u, err := nodeurl.FromEnv(os.Getenv)
+	u, source, err := c.readURL()
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	case u == nil:
-		return fmt.Errorf("%w: Addrs: missing, and %s is not set", ErrConfig, nodeurl.Variable)
+		return fmt.Errorf("%w: URL or Addrs: missing, and %s is not set", ErrConfig, nodeurl.Variable)
 	case !u.TLS && c.TLS != nil:
-		return fmt.Errorf("%w: REVOKD_URL: conflict: it begins with http, and TLS is configured", ErrConfig)
+		return fmt.Errorf("%w: %s: conflict: it begins with http, and TLS is configured", ErrConfig, source)
 	case !u.TLS && u.Token != "" && slices.ContainsFunc(c.Addrs, isRemote):
-		return fmt.Errorf("%w: REVOKD_URL: not allowed: %w", ErrConfig, bearer.ErrPlaintext)
+		return fmt.Errorf("%w: %s: not allowed: %w", ErrConfig, source, bearer.ErrPlaintext)
 	case u.TLS && c.TLS == nil && u.Authorities == nil:
-		return fmt.Errorf("%w: REVOKD_URL: missing: https needs the cluster's CA certificate in ca", ErrConfig)
+		return fmt.Errorf("%w: %s: missing: https needs the cluster's CA certificate in ca", ErrConfig, source)
 	case u.TLS && c.TLS == nil && c.localWithoutTLS():
-		return fmt.Errorf("%w: REVOKD_URL: conflict: it begins with https, and the local node has no TLS", ErrConfig)
+		return fmt.Errorf("%w: %s: conflict: it begins with https, and the local node has no TLS", ErrConfig, source)
 	case u.TLS && c.TLS == nil:
-		source, err := pki.Load(pki.Config{CA: nodeurl.Variable, CAText: u.Authorities, Clock: clock.System()})
+		authorities, err := pki.Load(pki.Config{CA: source, CAText: u.Authorities, Clock: clock.System()})
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrConfig, err)
 		}
-		c.TLS = source.ClientConfig("")
+		c.TLS = authorities.ClientConfig("")
 	}
 	if len(c.Addrs) == 0 {
 		c.Addrs = u.Addrs
 	}
-	c.url = u
+	c.url, c.URL = u, "" // u hides its token when it is printed
 	return nil
+}
+
+// readURL returns the URL of c, or else that of the environment or nil, and the name by which errors call it.
+func (c *Config) readURL() (u *nodeurl.URL, source string, err error) {
+	if c.URL == "" {
+		u, err = nodeurl.FromEnv(os.Getenv)
+		return u, nodeurl.Variable, err
+	}
+	if u, err = nodeurl.Parse(c.URL); err != nil {
+		err = fmt.Errorf("URL: %w", err)
+	}
+	return u, "URL", err
 }
 
 func isRemote(addr string) bool {

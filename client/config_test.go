@@ -296,6 +296,16 @@ func TestOpenWithURL(t *testing.T) {
 		t.Error("the token can be printed")
 	}
 
+	// A stated URL wins over the environment, whatever that has.
+	for _, other := range []string{"", "junk", "http://127.0.0.1:1"} {
+		t.Setenv(nodeurl.Variable, other)
+		c := open(t, Config{URL: u.Secret() + "\r\n"})
+		want(t, c, "a", revocation.Active)
+		if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
+			t.Error("the token of Config.URL can be printed")
+		}
+	}
+
 	// Addrs replace only the addresses, and TLS without a certificate only the CA certificate.
 	elsewhere := u
 	elsewhere.Addrs = []string{"127.0.0.1:1"}
@@ -338,6 +348,31 @@ func TestOpenWithURL(t *testing.T) {
 		t.Setenv(nodeurl.Variable, bad)
 		if _, err := Open(t.Context(), Config{}); !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), u.Token) {
 			t.Errorf("a URL of %d bytes: %v", len(bad), err)
+		}
+	}
+}
+
+// Unlike a fault of the environment, one of Config.URL is an error also beside Addrs.
+func TestFaultsOfStatedURL(t *testing.T) {
+	t.Setenv(nodeurl.Variable, "http://127.0.0.1:1") // must not stand in
+	token, local := bearer.New(), []string{"127.0.0.1:1"}
+	for says, cfg := range map[string]Config{
+		"must begin with http":      {URL: token + "@127.0.0.1:1", Addrs: local},
+		"address 1: malformed":      {URL: "http://" + token},
+		"without blanks":            {URL: "http://" + token + "\n@127.0.0.1:1"},
+		"the only parameter":        {URL: "https://127.0.0.1:1?token=" + token},
+		"too large":                 {URL: "http://" + strings.Repeat(token, 1000)},
+		"https needs":               {URL: "https://" + token + "@127.0.0.1:1", Addrs: local},
+		"and TLS is configured":     {URL: "http://" + token + "@127.0.0.1:1", Addrs: local, TLS: new(tls.Config)},
+		bearer.ErrPlaintext.Error(): {URL: "http://" + token + "@127.0.0.1:1", Addrs: []string{"node.test:7950"}},
+	} {
+		err := cfg.validate()
+		text := fmt.Sprint(err)
+		if !errors.Is(err, ErrConfig) || !strings.Contains(text, ": URL: ") || !strings.Contains(text, says) {
+			t.Errorf("validate() = %v, want ErrConfig with the field URL and %q", err, says)
+		}
+		if strings.Contains(text, token) {
+			t.Errorf("validate() shows the token in its error about %q", says)
 		}
 	}
 }

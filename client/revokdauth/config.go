@@ -11,9 +11,13 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Config says which tokens are valid. Set exactly one of Secret, PublicKey and JWKSURL. Other zero fields mean the
-// defaults.
+// Config says which tokens are valid. Set exactly one of SecretFile, Secret, PublicKey and JWKSURL. Other zero fields
+// mean the defaults.
 type Config struct {
+	// SecretFile names the file that the nodes have as --jwt-secret-file, and is read as they read it: it has the secret
+	// as text, with or without a final newline, as bytes, base64 or hex, or else a public key. A changed file is read
+	// again within 5 s.
+	SecretFile string
 	// Secret is the HMAC key that tokens are signed with, byte for byte. A public key is refused.
 	Secret []byte
 	// PublicKey is an *rsa.PublicKey, an *ecdsa.PublicKey or an ed25519.PublicKey, or a string or []byte with public
@@ -30,8 +34,8 @@ type Config struct {
 	// Without KeyID and NoKeyID, tokens that have a kid are refused, because whoever has stolen a revoked key can write
 	// any kid. Tokens without one get 503 if they are older than the revocation of any key of their issuer.
 	KeyID string
-	// NoKeyID says that Secret or PublicKey is never revoked by an id. Tokens may then have any kid, or none, as on a
-	// node with --jwt-secret-file. Only replacing the key here stops a thief of it.
+	// NoKeyID says that the key of SecretFile, Secret or PublicKey is never revoked by an id. Tokens may then have any
+	// kid, or none, as on a node with --jwt-secret-file. Only replacing the key here stops a thief of it.
 	NoKeyID bool
 
 	// Issuer is the iss that a token must have; each * matches text without a slash. Default: any, or none. JWKSURL
@@ -71,8 +75,10 @@ const defaultCacheBytes = 32 << 20
 func (c *Config) validate() error {
 	set := c.JWKSURL != ""
 	switch {
-	case !exactlyOne(c.Secret != nil, c.PublicKey != nil, set):
-		return errors.New("exactly one of Secret, PublicKey and JWKSURL must be set and not empty")
+	case !exactlyOne(c.SecretFile != "", c.Secret != nil, c.PublicKey != nil, set):
+		return errors.New("exactly one of SecretFile, Secret, PublicKey and JWKSURL must be set and not empty")
+	case c.SecretFile != "" && c.KeyID != "":
+		return errors.New("KeyID is not for SecretFile, which may have several keys: set NoKeyID, or use Secret")
 	case set && c.Issuer == "":
 		return errors.New("JWKSURL needs Issuer: the keys may also sign the tokens of the provider's other customers")
 	case set && len(c.Audience) == 0 && !c.AnyAudience:
@@ -91,16 +97,23 @@ func (c *Config) validate() error {
 	return nil
 }
 
-func exactlyOne(a, b, c bool) bool { return a != b != c && !(a && b) }
+func exactlyOne(set ...bool) bool {
+	first := slices.Index(set, true)
+	return first >= 0 && !slices.Contains(set[first+1:], true)
+}
 
 // unknownKeyID reports whether the nodes may know the key by an id that c does not state.
 func (c *Config) unknownKeyID() bool { return c.JWKSURL == "" && c.KeyID == "" && !c.NoKeyID }
 
 // tokens returns the configuration for package token.
 func (c *Config) tokens(host clientapi.Host) token.Config {
+	var files []string
+	if c.SecretFile != "" {
+		files = []string{c.SecretFile}
+	}
 	return token.Config{
 		Issuers: []token.Issuer{{
-			Name: c.Issuer, Secret: c.Secret, PublicKey: c.PublicKey, JWKSURL: c.JWKSURL,
+			Name: c.Issuer, SecretFiles: files, Secret: c.Secret, PublicKey: c.PublicKey, JWKSURL: c.JWKSURL,
 			KeyID: c.KeyID, UnknownKeyID: c.unknownKeyID(),
 			Audiences: c.Audience, Types: c.Types, Algorithms: c.Algorithms, Leeway: c.Leeway,
 		}},

@@ -34,11 +34,12 @@ type Config struct {
 	// Alone says that the service has exactly one instance. Two instances with Alone do not see each other's logouts.
 	Alone bool
 
-	// Set exactly one of these four. The node verifies the token of each logout with it.
-	JWTSecret    []byte // the HMAC key, byte for byte
-	JWTPublicKey any    // as revokdauth.Config.PublicKey
-	JWKSURL      string // the URL of a key set
-	Issuer       string // the URL of an OpenID provider
+	// Set exactly one of these five. The node verifies the token of each logout with it.
+	JWTSecretFile string // as revokdauth.Config.SecretFile
+	JWTSecret     []byte // the HMAC key, byte for byte
+	JWTPublicKey  any    // as revokdauth.Config.PublicKey
+	JWKSURL       string // the URL of a key set
+	Issuer        string // the URL of an OpenID provider
 	// TokenLifetime is the longest lifetime of a token. Tokens that live longer are Unknown. Default 90 days; tokens
 	// without iat need their exact lifetime here.
 	// For tokens that are valid until revoked, use revocation.Unlimited.
@@ -62,14 +63,14 @@ const defaultMaxBytes = 256 << 20
 // validate refuses what the agent would accept although it is almost surely a mistake in a service.
 func (c *Config) validate() error {
 	voters := cmp.Or(len(c.FirstVoters), len(c.Join))
-	keys := []bool{len(c.JWTSecret) > 0, c.JWTPublicKey != nil, c.JWKSURL != "", c.Issuer != ""}
+	keys := []bool{c.JWTSecretFile != "", len(c.JWTSecret) > 0, c.JWTPublicKey != nil, c.JWKSURL != "", c.Issuer != ""}
 	switch {
 	case c.ClusterSecretFile == "":
 		return errors.New("Config.ClusterSecretFile: missing: make the file with revokd secret new")
 	case c.DataDir == "":
 		return errors.New("Config.DataDir: missing: without a disk, a restart of all instances loses the revocations")
 	case len(slices.DeleteFunc(keys, func(set bool) bool { return !set })) != 1:
-		return errors.New("exactly one of JWTSecret, JWTPublicKey, JWKSURL and Issuer must be set and not empty")
+		return errors.New("exactly one of JWTSecretFile, JWTSecret, JWTPublicKey, JWKSURL and Issuer must be set and not empty")
 	case c.Alone && (voters > 0 || c.GossipAddr != ""):
 		return errors.New("Config.Alone: conflict: a single instance has no Join, FirstVoters or GossipAddr")
 	case c.Alone:
@@ -98,6 +99,9 @@ func (c *Config) agent() app.AgentConfig {
 	}
 	if len(c.JWTSecret) == 0 { // as from an environment variable that is not set
 		a.Domain.Secret = nil
+	}
+	if c.JWTSecretFile != "" {
+		a.Domain.SecretFiles = []string{c.JWTSecretFile}
 	}
 	a.Cluster.Gossip.Seeds, a.Cluster.Gossip.Bind, a.Cluster.FirstVoters = c.Join, c.GossipAddr, c.FirstVoters
 	a.Node.Store.MaxBytes, a.Node.MaxStaleness = cmp.Or(c.MaxBytes, defaultMaxBytes), maxStaleness
@@ -133,8 +137,8 @@ type fieldError struct{ error }
 
 var fields = strings.NewReplacer(
 	"--cluster-secret-file", "ClusterSecretFile", "--data-dir", "DataDir", "--join", "Join",
-	"--first-voters", "FirstVoters", "--jwt-secret-file", "JWTSecret or JWTPublicKey", "--jwks-url", "JWKSURL",
-	"--issuers", "--issuers", "--issuer", "Issuer", "--token-lifetime", "TokenLifetime", "--user-claim", "UserClaim",
+	"--first-voters", "FirstVoters", "--jwt-secret-file", "JWTSecretFile, JWTSecret or JWTPublicKey",
+	"--jwks-url", "JWKSURL", "--issuers", "--issuers", "--issuer", "Issuer", "--token-lifetime", "TokenLifetime", "--user-claim", "UserClaim",
 	"--session-claim", "SessionClaim", "--node-name", "Name", "--api-addr", "APIAddr", "--gossip-addr", "GossipAddr",
 	"--max-memory", "MaxBytes",
 )

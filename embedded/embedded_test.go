@@ -90,6 +90,23 @@ func start(t *testing.T, cfg Config) (n *Node, verify func(token string) error) 
 	}
 }
 
+func TestJWTSecretFile(t *testing.T) {
+	t.Parallel()
+	cfg := alone(t)
+	cfg.JWTSecret, cfg.JWTSecretFile = nil, filepath.Join(t.TempDir(), "secret.txt")
+	if _, err := Start(t.Context(), cfg); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("Start without the file = %v, want os.ErrNotExist", err)
+	}
+
+	if err := os.WriteFile(cfg.JWTSecretFile, fmt.Appendf(nil, "%s\r\n", jwtSecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n, _ := start(t, cfg)
+	if _, err := n.Logout(t.Context(), sign("alice")); err != nil {
+		t.Errorf("Logout = %v, want nil", err)
+	}
+}
+
 func TestLifecycle(t *testing.T) {
 	t.Parallel()
 	cfg := alone(t)

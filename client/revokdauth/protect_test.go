@@ -27,14 +27,9 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
-	"github.com/revokd/revokd/client/revokdgrpc"
 	"github.com/revokd/revokd/client/revokdhttp"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/revokdtest"
@@ -65,33 +60,19 @@ func overHTTP(protect func(http.Handler) http.Handler) call {
 	}
 }
 
-func overGRPC(intercept func(context.Context, func(context.Context)) error) call {
-	return func(raw, after string, handler func(context.Context)) int {
-		md := metadata.Pairs("authorization", "Bearer "+raw, "revokd-after", after)
-		err := intercept(metadata.NewIncomingContext(context.Background(), md), handler)
-		return map[codes.Code]int{codes.OK: 200, codes.Unauthenticated: 401, codes.Unavailable: 503}[status.Code(err)]
-	}
-}
-
-type serverStream struct {
-	grpc.ServerStream
-	ctx context.Context
-}
-
-func (s serverStream) Context() context.Context { return s.ctx }
-
 // protections are the ways to protect a service.
 var protections = map[string]func(*client.Client, revokdauth.Config) call{
 	"http": func(c *client.Client, cfg revokdauth.Config) call { return overHTTP(must(revokdhttp.Protect(c, cfg))) },
-	"unary": func(c *client.Client, cfg revokdauth.Config) call {
-		guard := must(revokdgrpc.Protect(c, cfg))
-		return overGRPC(func(ctx context.Context, handler func(context.Context)) error {
-			_, err := guard.Unary(ctx, nil, &grpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) {
-				handler(ctx)
-				return nil, nil
-			})
-			return err
-		})
+	"Verify": func(c *client.Client, cfg revokdauth.Config) call { // as revokdgrpc and fiber call it
+		v := must(revokdauth.New(c, cfg))
+		return func(raw, after string, handler func(context.Context)) int {
+			ctx, err := v.Verify(client.WithAfter(context.Background(), after), raw)
+			if err != nil {
+				return revokdhttp.RefusalOf(err).Status
+			}
+			handler(ctx)
+			return http.StatusOK
+		}
 	},
 	"own middleware": func(c *client.Client, cfg revokdauth.Config) call {
 		return overHTTP(func(next http.Handler) http.Handler {
@@ -272,7 +253,7 @@ func TestClaimRules(t *testing.T) {
 			{revokdauth.Config{AllowNoExpiry: true}, claims{"exp": nil, "iat": nil}, 401},
 		} {
 			c.cfg.Secret = n.Secret
-			for _, way := range []string{"http", "unary"} {
+			for _, way := range []string{"http", "Verify"} {
 				protections[way](n.Client, c.cfg).expect(t, fmt.Sprint(c.claims), n.Token("alice", c.claims), c.want)
 			}
 		}
@@ -296,7 +277,7 @@ func TestInnerClaimsWin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, key := revokdtest.New(t), new(revocation.Claims)
 		raw, cfg := n.Token("alice"), revokdauth.Config{Secret: n.Secret}
-		outer := revokdgrpc.NewContext(revokdhttp.NewContext(t.Context(), key), key)
+		outer := revokdhttp.NewContext(t.Context(), key)
 		r, w := httptest.NewRequestWithContext(outer, http.MethodGet, "/", nil), httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer "+raw)
 		checked, _ := revokdhttp.Check(w, r, n.Client, raw)
@@ -309,44 +290,14 @@ func TestInnerClaimsWin(t *testing.T) {
 		must(revokdhttp.Protect(n.Client, cfg))(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			inner["revokdhttp"] = r.Context()
 		})).ServeHTTP(w, r)
-		incoming := metadata.NewIncomingContext(outer, metadata.Pairs("authorization", "Bearer "+raw))
-		guard := must(revokdgrpc.Protect(n.Client, cfg))
-		inner["revokdgrpc"] = must(guard.Unary(incoming, nil, new(grpc.UnaryServerInfo),
-			func(ctx context.Context, _ any) (any, error) { return ctx, nil })).(context.Context)
 		for name, ctx := range inner {
 			c := revokdauth.Claims(ctx)
-			if c == nil || revokdhttp.FromContext(ctx) != c || revokdgrpc.FromContext(ctx) != c {
+			if c == nil || revokdhttp.FromContext(ctx) != c {
 				t.Errorf("%s: FromContext does not have the claims of the JWT", name)
 			}
 			if revokdhttp.FromContext(revokdhttp.NewContext(ctx, key)) != key {
 				t.Errorf("%s: the JWT hides a credential that was accepted after it", name)
 			}
-		}
-	})
-}
-
-func TestStreamEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := revokdtest.New(t)
-		guard, raw := must(revokdgrpc.Protect(n.Client, revokdauth.Config{Secret: n.Secret}, "/open")), n.Token("alice")
-		stream := func(method string) call {
-			return overGRPC(func(ctx context.Context, handler func(context.Context)) error {
-				info := &grpc.StreamServerInfo{FullMethod: method}
-				return guard.Stream(nil, serverStream{ctx: ctx}, info, func(_ any, s grpc.ServerStream) error {
-					handler(s.Context())
-					return nil
-				})
-			})
-		}
-		stream("/open").expect(t, "an open method", "", 200)
-		stream("/closed").expect(t, "no token", "", 401)
-		stream("/closed").expect(t, "a good token", raw, 200)
-		got := stream("/closed")(raw, "", func(ctx context.Context) {
-			must(n.Logout(t.Context(), raw))
-			<-ctx.Done()
-		})
-		if got != 401 {
-			t.Errorf("a stream whose token was revoked ends with %d", got)
 		}
 	})
 }

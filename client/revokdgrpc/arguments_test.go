@@ -1,4 +1,7 @@
-package client_test
+// This test covers package client and all public packages below it. It is here because it imports gRPC, which
+// "go mod tidy" would otherwise bring into every application.
+
+package revokdgrpc_test
 
 import (
 	"context"
@@ -33,6 +36,9 @@ import (
 	"github.com/revokd/revokd/client/revokdgrpc"
 	"github.com/revokd/revokd/client/revokdhttp"
 	"github.com/revokd/revokd/client/revokdjwt"
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/node"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	revokdtoken "github.com/revokd/revokd/token"
 )
@@ -118,9 +124,9 @@ func TestBadArguments(t *testing.T) {
 	}
 }
 
-// exportedCalls returns the exported functions and methods in the source of this package and the public ones below it.
+// exportedCalls returns the exported functions and methods in the source of package client and those below it.
 func exportedCalls(t *testing.T) (names []string) {
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -161,6 +167,30 @@ func typeName(receiver ast.Expr) string {
 	return ""
 }
 
+const nodeSecret = "0123456789abcdef0123456789abcdef"
+
+// startNode returns the address of a node that verifies the tokens of the issuer "i" with nodeSecret, whose id is "k".
+func startNode(t *testing.T) string {
+	key := revocation.Key{1, 2, 3}
+	n := must(node.New(node.Config{Name: "n1", Key: key, Durability: node.DurabilityMemory}))
+	keys := fmt.Appendf(nil, `{"keys":[{"kty":"oct","kid":"k","alg":"HS256","k":%q}]}`,
+		base64.RawURLEncoding.EncodeToString([]byte(nodeSecret)))
+	issuer := revokdtoken.Issuer{Name: "i", Algorithms: []string{"HS256"}, KeysJSON: keys}
+	verifier := must(revokdtoken.NewVerifier(revokdtoken.Config{Issuers: []revokdtoken.Issuer{issuer}}))
+	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true}
+	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
+	api, listener, ended := must(edge.New(cfg)), must(net.Listen("tcp", "127.0.0.1:0")), make(chan error, 2)
+
+	go func() { ended <- n.Run(t.Context()) }()
+	go func() { ended <- api.Serve(t.Context(), listener) }()
+	t.Cleanup(func() {
+		if err := errors.Join(<-ended, <-ended, n.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	return listener.Addr().String()
+}
+
 // service is an application with its node. It makes the arguments.
 type service struct {
 	*testing.T
@@ -172,12 +202,12 @@ type service struct {
 
 func newService(t *testing.T, mode client.Mode) *service {
 	s := &service{T: t, config: client.Config{
-		Addrs: []string{client.StartNode(t)}, Mode: mode, AskTimeout: patience, Slog: slog.New(slog.DiscardHandler),
+		Addrs: []string{startNode(t)}, Mode: mode, AskTimeout: patience, Slog: slog.New(slog.DiscardHandler),
 	}}
 	s.config.Store.Heap, s.config.Store.Shards = true, 1
 	s.keys = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k","x":%q}]}`,
-			base64.RawURLEncoding.EncodeToString([]byte(client.NodeSecret)))
+			base64.RawURLEncoding.EncodeToString([]byte(nodeSecret)))
 	}))
 	t.Cleanup(s.keys.Close)
 	s.client = s.open()
@@ -220,7 +250,7 @@ func (s *service) token() (string, *revocation.Claims) {
 		"iat": time.Now().Unix() - 10, "exp": time.Now().Unix() + 600,
 	})
 	t.Header["kid"] = "k"
-	raw := must(t.SignedString([]byte(client.NodeSecret)))
+	raw := must(t.SignedString([]byte(nodeSecret)))
 	return raw, must(revokdtoken.ParseUnverified(raw))
 }
 
@@ -407,7 +437,7 @@ func stub(t reflect.Type) reflect.Value {
 }
 
 func (s *service) auth() revokdauth.Config {
-	return revokdauth.Config{Secret: []byte(client.NodeSecret), KeyID: "k"}
+	return revokdauth.Config{Secret: []byte(nodeSecret), KeyID: "k"}
 }
 
 // arguments returns valid arguments for a function, with a token of their own.
@@ -440,7 +470,7 @@ func (s *service) arguments(fn reflect.Type) (args []reflect.Value) {
 	}
 	forJWT := revokdjwt.Config{
 		Allow: c.Allow, Algorithms: []string{"HS256"}, Issuer: "i",
-		Keys: func(*jwt.Token) (any, error) { return []byte(client.NodeSecret), nil },
+		Keys: func(*jwt.Token) (any, error) { return []byte(nodeSecret), nil },
 	}
 	auth := s.auth()
 	if s.config.Mode == client.Filter { // any second run will do: a key set brings goroutines of its own

@@ -1,0 +1,169 @@
+package revokdgrpc_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/client/revokdgrpc"
+	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/revokdtest"
+)
+
+// interceptor runs method if the call with the incoming context ctx, whose token is raw, may pass.
+type interceptor func(ctx context.Context, raw string, method func(context.Context)) error
+
+func (i interceptor) call(raw, after string, method func(context.Context)) codes.Code {
+	md := metadata.Pairs("authorization", "Bearer "+raw, "revokd-after", after)
+	return status.Code(i(metadata.NewIncomingContext(context.Background(), md), raw, method))
+}
+
+// expect asks three times, so that the cache answers too.
+func (i interceptor) expect(t *testing.T, what, raw string, want codes.Code) {
+	t.Helper()
+	for range 3 {
+		ran := false
+		if got := i.call(raw, "", func(context.Context) { ran = true }); got != want || ran != (want == codes.OK) {
+			t.Errorf("%s: %v, want %v; the method ran: %v", what, got, want, ran)
+			return
+		}
+	}
+}
+
+func streamHandler(method func(context.Context)) grpc.StreamHandler {
+	return func(_ any, s grpc.ServerStream) error {
+		method(s.Context())
+		return nil
+	}
+}
+
+func protect(n *revokdtest.Node) *revokdgrpc.Interceptors {
+	return must(revokdgrpc.Protect(n.Client, revokdauth.Config{Secret: n.Secret}, "/open"))
+}
+
+func protectStream(n *revokdtest.Node, name string) interceptor {
+	guard, info := protect(n), &grpc.StreamServerInfo{FullMethod: name}
+	return func(ctx context.Context, _ string, method func(context.Context)) error {
+		return guard.Stream(nil, &serverStream{ctx: ctx}, info, streamHandler(method))
+	}
+}
+
+// interceptors are the ways to protect a service.
+var interceptors = map[string]func(*revokdtest.Node) interceptor{
+	"Unary": func(n *revokdtest.Node) interceptor {
+		guard := protect(n)
+		return func(ctx context.Context, _ string, method func(context.Context)) error {
+			_, err := guard.Unary(ctx, nil, &grpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) {
+				method(ctx)
+				return nil, nil
+			})
+			return err
+		}
+	},
+	"Stream": func(n *revokdtest.Node) interceptor { return protectStream(n, "/closed") },
+}
+
+func eachInterceptor(t *testing.T, test func(*testing.T, *revokdtest.Node, interceptor), opts ...revokdtest.Option) {
+	for name, build := range interceptors {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := revokdtest.New(t, opts...)
+				test(t, n, build(n))
+			})
+		})
+	}
+}
+
+func TestAnswers(t *testing.T) {
+	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
+		good, revoked := n.Token("alice"), n.Token("bob")
+		i.expect(t, "before the logout", revoked, codes.OK)
+		i.call(revoked, "", func(ctx context.Context) { must(revokdauth.Logout(context.WithoutCancel(ctx))) })
+		for what, raw := range map[string]string{"no token": "", "garbage": "a.b.c", "revoked": revoked} {
+			i.expect(t, what, raw, codes.Unauthenticated)
+		}
+		i.expect(t, "a good token", good, codes.OK)
+		if got := i.call(good, strings.Repeat("x", 4096), func(context.Context) {}); got != codes.Unavailable {
+			t.Errorf("with a consistency token that cannot be read: %v, want Unavailable", got)
+		}
+
+		n.Outage()
+		i.expect(t, "a good token in an outage", good, codes.Unavailable)
+		i.expect(t, "a revoked token in an outage", revoked, codes.Unauthenticated)
+		n.Restore()
+		i.expect(t, "a good token after the outage", good, codes.OK)
+	})
+}
+
+func TestProtectVerifies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, other := revokdtest.New(t), revokdtest.New(t)
+		for _, name := range []string{"Unary", "Stream"} {
+			for what, raw := range map[string]string{
+				"another key":     other.Token("alice"),
+				"expired":         n.Token("alice", revokdtest.Claims{"exp": time.Now().Unix()}),
+				"a refresh token": n.Token("alice", revokdtest.Claims{"typ": "refresh"}),
+			} {
+				interceptors[name](n).expect(t, name+", "+what, raw, codes.Unauthenticated)
+			}
+		}
+		protectStream(n, "/open").expect(t, "an open method", "", codes.OK)
+	})
+}
+
+func TestFailOpen(t *testing.T) {
+	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
+		raw := n.Token("alice")
+		i.expect(t, "a good token", raw, codes.OK)
+		n.Outage()
+		i.expect(t, "a good token in an outage", raw, codes.OK)
+	}, revokdtest.WithClient(client.Config{OnUnknown: client.Allow()}))
+}
+
+// A method gets the user, the claims and the consistency tokens, also behind an interceptor for another credential.
+func TestContext(t *testing.T) {
+	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
+		key, after := new(revocation.Claims), must(n.Logout(t.Context(), n.Token("bob"))).After
+		behind := interceptor(func(ctx context.Context, raw string, method func(context.Context)) error {
+			return i(revokdgrpc.NewContext(revokdhttp.NewContext(ctx, key), key), raw, method)
+		})
+		got := behind.call(n.Token("alice"), after, func(ctx context.Context) {
+			if user, passed := revokdauth.User(ctx), client.After(ctx); user != "alice" || passed != after {
+				t.Errorf("User = %q, After = %q, want alice and %q", user, passed, after)
+			}
+			c := revokdauth.Claims(ctx)
+			if c == nil || revokdhttp.FromContext(ctx) != c || revokdgrpc.FromContext(ctx) != c {
+				t.Error("FromContext does not have the claims of the JWT")
+			}
+		})
+		if got != codes.OK {
+			t.Errorf("the call ends with %v, want OK", got)
+		}
+	})
+}
+
+func TestStreamEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		for _, name := range []string{"Stream"} {
+			raw := n.Token("alice")
+			got := interceptors[name](n).call(raw, "", func(ctx context.Context) {
+				must(n.Logout(t.Context(), raw))
+				<-ctx.Done()
+			})
+			if got != codes.Unauthenticated {
+				t.Errorf("%s: a stream whose token was revoked ends with %v, want Unauthenticated", name, got)
+			}
+		}
+	})
+}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -15,13 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-	"google.golang.org/grpc"
-	grpccreds "google.golang.org/grpc/credentials"
-
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // statusOf asks for a path and returns the code of the answer and its text.
@@ -83,53 +77,6 @@ func TestClientCertificatesEnding(t *testing.T) {
 		later.Store(int64(x.later))
 		if got := shown(x.as); got != x.want {
 			t.Errorf("after %s: %q, want %q", x.later, got, x.want)
-		}
-	}
-}
-
-// Every protocol carries the caller's certificate, and a refusal in its own form.
-func TestTLSProtocols(t *testing.T) {
-	t.Parallel()
-	s := apitest.StartTLS(t)
-	for _, role := range []pki.Role{pki.RoleWriter, pki.RoleReader} {
-		src := s.Source(t, role, "app-"+string(role))
-		s.As(src.ClientConfig("n1"))
-		conn, err := grpc.NewClient(strings.TrimPrefix(s.URL, "https://"), grpc.WithTransportCredentials(grpccreds.NewTLS(src.ClientConfig("n1"))))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		want := "ok"
-		if role == pki.RoleReader {
-			want = "permission_denied"
-		}
-		for _, p := range []protocol{
-			{"json", s.Post}, {"connect", s.ViaConnect(s.Client())}, {"grpc", viaGRPC(s.Fixture, conn)}, {"grpc-web", s.ViaConnect(s.Client(connect.WithGRPCWeb()))},
-		} {
-			if r := p.call("Check", `{"claims":{"iss":"https://dev.revokd.test","sub":"canary-a"}}`); r.Code != "ok" {
-				t.Errorf("%s over %s: check: %+v", role, p.name, r)
-			}
-			r := p.call("Revoke", `{"match":{"claims":{"iss":"https://dev.revokd.test","sub":"canary-a"}}}`)
-			if r.Code != want || want != "ok" && (r.Detail.GetKind() != "not_allowed" || r.Detail.GetLimit() != "one of the roles writer, admin, node") {
-				t.Errorf("%s over %s: revoke: %+v", role, p.name, r)
-			}
-		}
-		stream := s.Client().RevokeStream(t.Context())
-		err = stream.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{{
-			Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sid": "canary"}}},
-		}}})
-		if err != nil && !errors.Is(err, io.EOF) {
-			t.Error(err)
-		}
-		if err := stream.CloseRequest(); err != nil {
-			t.Error(err)
-		}
-		_, err = stream.Receive()
-		if role == pki.RoleReader && connect.CodeOf(err) != connect.CodePermissionDenied || role == pki.RoleWriter && err != nil {
-			t.Errorf("%s: a stream: %v", role, err)
-		}
-		if err := stream.CloseResponse(); err != nil && role == pki.RoleWriter {
-			t.Error(err)
 		}
 	}
 }

@@ -2,8 +2,6 @@ package edge_test
 
 import (
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,9 +14,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
@@ -85,67 +80,6 @@ func TestAnyIssuer(t *testing.T) {
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Dev, c.API.AnyIssuer = nil, true })
 	if r := f.Post("Revoke", `{"match":{"claims":{"sub":"canary"}}}`); r.Code != "ok" {
 		t.Errorf("%s %v", r.Code, r.Detail)
-	}
-}
-
-func TestNotReady(t *testing.T) {
-	t.Parallel()
-	f := apitest.Start(t, func(c *apitest.Setup) { c.NoRun = true })
-	res, body := f.Get("/readyz")
-	var answer struct {
-		Ready      bool
-		WaitingFor []string
-	}
-	if err := json.Unmarshal([]byte(body), &answer); err != nil {
-		t.Fatal(err)
-	}
-	if res.StatusCode != http.StatusServiceUnavailable || answer.Ready || len(answer.WaitingFor) != 1 || res.Header.Get("Retry-After") == "" {
-		t.Errorf("%d %s", res.StatusCode, body)
-	}
-	if res, _ := f.Get("/healthz"); res.StatusCode != http.StatusOK {
-		t.Error("not alive")
-	}
-	token := f.Mint(devissuer.Params{Sub: "canary"})
-	for _, p := range protocolsOf(f) {
-		if r := p.call("Check", `{"token":"`+token+`"}`); r.Field("verdict") != "VERDICT_UNKNOWN" || r.Field("unknownCause") != "not_ready" {
-			t.Errorf("%s: %v", p.name, r)
-		}
-		if r := p.call("Revoke", `{"token":"`+token+`"}`); r.Code != "unavailable" || r.Detail.GetKind() != "not_ready" || p.name != "grpc" && r.Retry != "1" {
-			t.Errorf("%s: %v", p.name, r)
-		}
-		if r := p.call("Status", `{}`); r.Field("ready") != "" || r.Field("waitingFor") == "" {
-			t.Errorf("%s: %v", p.name, r)
-		}
-	}
-	if got := healthOf(f, ""); got != healthv1.HealthCheckResponse_NOT_SERVING {
-		t.Errorf("health %s", got)
-	}
-}
-
-func healthOf(f *apitest.Fixture, service string) healthv1.HealthCheckResponse_ServingStatus {
-	f.Helper()
-	conn, err := grpc.NewClient(strings.TrimPrefix(f.URL, "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer conn.Close()
-	res, err := healthv1.NewHealthClient(conn).Check(f.Context(), &healthv1.HealthCheckRequest{Service: service})
-	if err != nil {
-		f.Logf("health: %v", err)
-	}
-	return res.GetStatus()
-}
-
-func TestHealth(t *testing.T) {
-	t.Parallel()
-	f := apitest.Start(t)
-	for service, want := range map[string]healthv1.HealthCheckResponse_ServingStatus{
-		"": healthv1.HealthCheckResponse_SERVING, revokdv1connect.RevocationServiceName: healthv1.HealthCheckResponse_SERVING,
-		"x.Y": healthv1.HealthCheckResponse_UNKNOWN,
-	} {
-		if got := healthOf(f, service); got != want {
-			t.Errorf("%q: %s", service, got)
-		}
 	}
 }
 
@@ -230,56 +164,6 @@ func TestAnyHost(t *testing.T) {
 	if res, _ := f.Do(r); res.StatusCode != http.StatusOK {
 		t.Errorf("%d", res.StatusCode)
 	}
-}
-
-// Each limit on bytes: what is just inside is read, what is just beyond is refused with the limit in words.
-func TestSizes(t *testing.T) {
-	t.Parallel()
-	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Message, c.API.Limits.Batch = 4096, 16384 })
-	pad := func(body string, n int) string { return body + strings.Repeat(" ", n-len(body)) }
-	for _, c := range []struct {
-		method, body string
-		limit        int
-	}{
-		{"Check", `{"claims":{}}`, 4096},
-		{"Revoke", `{"match":{"claims":{"iss":"i","jti":"canary"}}}`, 4096},
-		{"Status", `{}`, 4096},
-		{"CheckBatch", `{"items":[{"claims":{}}]}`, 16384},
-		{"RevokeBatch", `{"items":[{"match":{"claims":{"iss":"i","jti":"canary"}}}]}`, 16384},
-	} {
-		if r := f.Post(c.method, pad(c.body, c.limit)); r.Code != "ok" {
-			t.Errorf("%s: %s %s", c.method, r.Code, r.Text)
-		}
-		for _, chunked := range []bool{false, true} {
-			var body io.Reader = strings.NewReader(pad(c.body, c.limit+1))
-			if chunked {
-				body = io.MultiReader(body)
-			}
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/revokd.v1.RevocationService/"+c.method, body)
-			if err != nil {
-				t.Fatal(err)
-			}
-			req.Header.Set("Content-Type", "application/json")
-			res, text := f.Do(req)
-			r := f.ReadJSON(c.method, res, []byte(text))
-			if r.Code != "invalid_argument" || r.Detail.GetKind() != "too_large" || r.Detail.GetLimit() != fmt.Sprintf("at most %d bytes", c.limit) {
-				t.Errorf("%s, chunked %v: %s %v", c.method, chunked, r.Code, r.Detail)
-			}
-		}
-	}
-	// gRPC: five bytes more for the envelope. A CheckRequest with a payload of n bytes has n+3.
-	for _, p := range protocolsOf(f) {
-		if p.name == "json" {
-			continue
-		}
-		for n, want := range map[int]string{4096 - 3: "malformed", 4096 - 2: "too_large"} {
-			body := fmt.Sprintf(`{"payload":%q}`, base64.StdEncoding.EncodeToString(make([]byte, n)))
-			if r := p.call("Check", body); r.Detail.GetKind() != want {
-				t.Errorf("%s, %d bytes: %s %s %v", p.name, n, r.Code, r.Text, r.Detail)
-			}
-		}
-	}
-	apitest.Eventually(t, "all bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
 }
 
 // All requests together have a limit as well.

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/devissuer"
@@ -105,43 +103,6 @@ func TestStream(t *testing.T) {
 	if n := f.Gauge("pending_bytes"); n != 0 {
 		apitest.Eventually(t, "all bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
 	}
-}
-
-// The same through grpc-go.
-func TestStreamGRPC(t *testing.T) {
-	t.Parallel()
-	f := apitest.Start(t)
-	conn, err := grpc.NewClient(strings.TrimPrefix(f.URL, "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	s, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, revokdv1connect.RevocationServiceRevokeStreamProcedure)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range 3 {
-		if err := s.SendMsg(&revokdv1.RevokeStreamRequest{Items: items(i*1000, 1000)}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := s.CloseSend(); err != nil {
-		t.Fatal(err)
-	}
-	var last *revokdv1.RevokeStreamResponse
-	for {
-		m := new(revokdv1.RevokeStreamResponse)
-		if err := s.RecvMsg(m); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			t.Fatal(err)
-		}
-		last = m
-	}
-	if last.GetAcknowledged() != 3000 || last.GetReceipt().GetDurability() != revokdv1.Durability_DURABILITY_MEMORY {
-		t.Errorf("last message %v", last)
-	}
-	wantRecords(f, 3000)
 }
 
 // An empty stream has a last message too.

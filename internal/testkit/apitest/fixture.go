@@ -19,7 +19,6 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/meter"
-	"github.com/revokd/revokd/internal/process"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/node"
@@ -112,7 +111,7 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 			Name: "n1", Version: "v1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: f.Clock, Logger: log,
 			Store: ttlstore.Config{Heap: true, MaxItems: 100_000},
 		},
-		API: edge.Config{Dev: f.Dev, Logger: log, Drain: 5 * time.Second, Process: process.Metrics()},
+		API: edge.Config{Dev: f.Dev, Logger: log, Drain: 5 * time.Second},
 	}
 	for _, fn := range change {
 		fn(&c)

@@ -1,4 +1,4 @@
-package edge_test
+package edgetest_test
 
 import (
 	"strings"

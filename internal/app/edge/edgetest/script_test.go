@@ -1,4 +1,4 @@
-package edge_test
+package edgetest_test
 
 import (
 	"bufio"
@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// TestScripts runs testdata/*.txt, each story on a node of its own. By default the stories take turns at the
+// TestScripts runs ../testdata/*.txt, each story on a node of its own. By default the stories take turns at the
 // protocols; a full sweep runs every story through every protocol.
 //
 //	== name                    a story begins
@@ -28,7 +28,7 @@ import (
 // that ends in \ goes on.
 func TestScripts(t *testing.T) {
 	t.Parallel()
-	files, err := filepath.Glob("testdata/*.txt")
+	files, err := filepath.Glob("../testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts: %v", err)
 	}

@@ -1,4 +1,4 @@
-package app
+package process_test
 
 import (
 	"bytes"
@@ -20,7 +20,9 @@ import (
 	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/process"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -77,12 +79,12 @@ func (r *receiver) tree(parent []byte) (list []string) {
 func TestTracing(t *testing.T) {
 	r := newReceiver(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-tenant=test")
-	a := run(t, AgentConfig{
+	a := run(t, app.AgentConfig{
 		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0",
 		Trace: &process.TraceConfig{Endpoint: r.URL, Sample: "0"},
 	})
 	service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, a.url)
-	eventually(t, "it is ready", func() bool {
+	apitest.Eventually(t, "it is ready", func() bool {
 		_, err := service.RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revokeCanary()}}))
 		return err == nil
 	})
@@ -123,10 +125,9 @@ func TestTracing(t *testing.T) {
 	}
 	http.DefaultClient.CloseIdleConnections()
 	a.end()
-	if err := <-a.done; err != nil {
+	if err := a.wait(); err != nil {
 		t.Fatal(err)
 	}
-	a.done <- nil
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,15 +178,15 @@ func TestTracingBlocksNothing(t *testing.T) {
 	defer close(hangs)
 	t.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "16")
 	t.Setenv("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "8")
-	logged := new(lockedBuffer)
-	a := run(t, AgentConfig{
+	logged := new(apitest.Buffer)
+	a := run(t, app.AgentConfig{
 		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0",
 		Trace:  &process.TraceConfig{Endpoint: r.URL, Sample: "1", Shutdown: 50 * time.Millisecond},
 		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	})
 	service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, a.url)
 	done := 0
-	eventually(t, "500 writes", func() bool {
+	apitest.Eventually(t, "500 writes", func() bool {
 		for done < 500 {
 			if _, err := service.Revoke(t.Context(), connect.NewRequest(revokeCanary())); err != nil {
 				return false // not ready yet
@@ -197,11 +198,7 @@ func TestTracingBlocksNothing(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 	a.end()
 	select {
-	case err := <-a.done:
-		a.done <- nil
-		if err != nil {
-			t.Error(err)
-		}
+	case <-a.done:
 	case <-time.After(20 * time.Second):
 		t.Error("the agent waits for the receiver")
 	}

@@ -58,6 +58,8 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 		if err := tokens.Fetch(context.Background()); err != nil {
 			return nil, fmt.Errorf("revokdauth: JWKSURL: %w: %w", token.ErrKeysUnavailable, err)
 		}
+	}
+	if cfg.JWKSURL != "" || cfg.SecretFile != "" {
 		if err := host.Go(func(ctx context.Context) { _ = tokens.Run(ctx) }); err != nil { // Run never fails
 			return nil, err
 		}

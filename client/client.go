@@ -27,14 +27,15 @@ import (
 type expired struct{}
 
 func (expired) Error() string {
-	return "client: the token has expired, by its exp or by the nodes' --token-lifetime or max_token_lifetime"
+	return "client: the token has expired, by its exp or by the nodes' --token-lifetime or max_token_lifetime " +
+		"(TokenLifetime if they are embedded)"
 }
 
 func (expired) Unwrap() error { return ErrRevoked }
 
-// The errors of this package. Each calls for a different reaction from the caller.
+// The errors of this package. See Errors in the package comment for whether a retry helps.
 var (
-	// ErrConfig: the configuration cannot be used.
+	// ErrConfig: the configuration or an argument cannot be used.
 	ErrConfig = errors.New("client: invalid configuration")
 	// ErrRevoked: the token is revoked. Answer 401.
 	ErrRevoked = errors.New("client: the token is revoked")
@@ -43,6 +44,10 @@ var (
 	ErrExpired error = expired{}
 	// ErrUnknown: the replica cannot tell whether the token is revoked. Answer 503, not 401.
 	ErrUnknown = errors.New("client: whether the token is revoked is unknown")
+	// ErrRefused: the call has failed, and the same call would fail again. The message names the cause, such as a wrong
+	// key or credential, a token without a user, or a logout that was stored but may miss tokens. Answer 500, not 401:
+	// the token may still be accepted.
+	ErrRefused = errors.New("client: the call was refused")
 	// ErrUnavailable: no node answered.
 	ErrUnavailable = errors.New("client: no node answered")
 	// ErrNotConfirmed: the write is durable on the node that took it, but too few voters confirmed it in time. The
@@ -64,6 +69,8 @@ type Client struct {
 	conn    *transport.Transport // the transport below http; closed with the client
 	members *transport.Members   // between the two
 	bare    http.RoundTripper    // that of http, without the bearer token
+
+	rewording func(error) error // clientapi.Hooks.Reword; may be nil
 
 	tableConfig revocation.TableConfig
 	data        atomic.Pointer[replicaData] // replaced under mu
@@ -125,7 +132,7 @@ type Client struct {
 
 // Open connects to a node, takes the fingerprint key and the policy from it, and begins to copy the records. It returns
 // when the replica exists, or when ctx ends. [Client.Ready] waits until the replica can answer Active. Errors match
-// [ErrConfig] or [ErrUnavailable]. If Open has to wait for more than a second, it logs why: see [Config.Slog].
+// [ErrConfig], [ErrRefused] or [ErrUnavailable]. If Open waits for more than a second, it logs why: see [Config.Slog].
 //
 // If [Config.OnUnknown] is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s.
 // The client then connects when it can. Open still fails if a node refuses the client.
@@ -138,10 +145,14 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := newClient(cfg)
+	c.rewording = hooks.Reword
 	if hooks.Transport != nil {
 		c.http.Transport = hooks.Transport(c.http.Transport)
 	}
 	if err := c.start(ctx); err != nil {
+		if permanent(err) {
+			err = clientapi.Mark(err, ErrRefused)
+		}
 		return nil, errors.Join(err, c.conn.Close())
 	}
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))

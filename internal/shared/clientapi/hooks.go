@@ -7,10 +7,11 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 )
 
-// Hooks are what package revokdtest and the demo change in a client, and applications must not be able to change.
+// Hooks are what revokdtest, embedded and the demo change in a client, and applications must not be able to change.
 type Hooks struct {
 	Clock     clock.Clock
 	Transport func(http.RoundTripper) http.RoundTripper // wraps the calls to nodes; may be nil
+	Reword    func(error) error                         // wraps the errors of nodes; may be nil
 }
 
 type hooksKey struct{}

@@ -89,8 +89,8 @@ type CountedNote struct {
 // A refused item does not stop the others. When a node fails, the client sends the unacknowledged items to another
 // node. An item without IssuedBefore then gets a later cutoff. The error says why RevokeAll stopped early; the items
 // that Bulk.Acknowledged counts are done. The error matches [ErrNotConfirmed] when too few voters confirmed in time
-// (the items are durable on one node), and [ErrUnavailable] when no node answered. The options [IssuedBefore],
-// [ExpiresAt] and [IdempotencyKey] are refused, because they belong to single items.
+// (the items are durable on one node), [ErrUnavailable] when no node answered, and [ErrRefused] when a node refused the
+// whole call. The options [IssuedBefore], [ExpiresAt] and [IdempotencyKey] belong to single items, and give [ErrConfig].
 //
 // RevokeAll calls items and progress on the caller's goroutine. While items blocks, nothing is sent and the end of ctx
 // goes unnoticed.

@@ -57,7 +57,7 @@ func After(ctx context.Context) string {
 // denied by its id is Revoked without waiting. Consistency tokens from another cluster, or older than an hour, are
 // ignored.
 func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
-	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 {
+	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 && claims != nil {
 		v, held := c.checkAfter(ctx, claims, CheckOptions{Freshness: c.cfg.Freshness}, after)
 		if !held && staleOrNotReady(v) { // a fail-open Policy accepts these causes, but a named write may be missing
 			v.Cause = revocation.CauseAfter
@@ -119,6 +119,9 @@ const readTimeout = 2500 * time.Millisecond
 // is Unknown with the cause [revocation.CauseStale]. The same happens with a node of an older release that does not
 // support fresh reads.
 func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
+	if claims == nil {
+		return c.Check(nil)
+	}
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
 	for began := c.elapsed.Mono(); ; {

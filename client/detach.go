@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -97,7 +98,7 @@ func detach[M proto.Message](
 ) (Receipt, error) {
 	encoded, err := proto.Marshal(req)
 	if err != nil {
-		return Receipt{}, connect.NewError(connect.CodeInvalidArgument, err)
+		return Receipt{}, clientapi.Mark(connect.NewError(connect.CodeInvalidArgument, err), ErrRefused)
 	}
 	kind := req.ProtoReflect().Type()
 	call := func(ctx context.Context) (Receipt, error) {

@@ -3,7 +3,7 @@
 //
 //	Task                                      Call
 //	verify and check every request            revokdhttp.Protect, revokdgrpc.Protect
-//	check behind your own JWT middleware      revokdhttp.Check
+//	check behind your own JWT middleware      revokdhttp.Check, revokdgrpc.Check
 //	check verified claims                     Client.AllowContext
 //	check before you issue a new token        Client.AllowNow
 //	exchange a single-use refresh token       Client.Rotate
@@ -27,7 +27,8 @@
 //	...
 //	protect, err := revokdhttp.Protect(revoked, revokdauth.Config{Secret: secret})
 //	...
-//	err = http.ListenAndServe(addr, protect(mux))
+//	mux.HandleFunc("POST /login", login) // open to all
+//	mux.Handle("GET /orders", protect(orders))
 //
 // A service that already has JWT middleware calls revokdhttp.Check behind it.
 //
@@ -38,6 +39,27 @@
 //	user := revokdauth.User(ctx)
 //	_, err = revokdauth.Logout(ctx) // or LogoutEverywhere, or LogoutOtherDevices
 //	_, err = revoked.LogoutUser(ctx, client.User(42))
+//
+// revokdhttp.LogoutHandler makes a whole route of each of the first three.
+//
+// # Errors
+//
+// Each error of this package, of those below it and of package embedded matches a row. If it matches several, the first
+// one counts. revokdhttp.RefusalOf and revokdgrpc.RefusalOf return the response.
+//
+//	Sentinel                                      A retry helps         HTTP   gRPC
+//	ErrRevoked, with ErrExpired and ErrReused     no: log in again      401    Unauthenticated
+//	ErrNoToken of any package                     no: log in            401    Unauthenticated
+//	revokdhttp.ErrRequest                         no                    400    Unauthenticated
+//	ErrInvalidToken of any package                no: log in again      401    Unauthenticated
+//	ErrUnknown, ErrNotDecided of any package      yes                   503    Unavailable
+//	ErrInvalid                                    no: log in again      401    Unauthenticated
+//	ErrRefused, ErrKeyChanged, any ErrConfig      no: see the message   500    Internal
+//	ErrUnavailable, ErrNotConfirmed               yes                   503    Unavailable
+//	ErrClosed, embedded.ErrStopped                on another instance   503    Unavailable
+//	token.ErrKeysUnavailable, a context's error   yes                   503    Unavailable
+//
+// Only the error of your own [RowsConfig.Load] is returned as it is.
 //
 // # Test
 //
@@ -99,9 +121,10 @@
 //
 // All methods of [Client] may be called concurrently. The zero Client is not usable.
 //
-// A call with a nil context or nil claims may panic, but only in its caller: the replica goes on. A panic in
-// [Config.Dial] or in a callback of [Client.OnRevoked] is logged. Loggers, connections, transports and the callbacks of
-// a tls.Config also run in the background, and must not panic.
+// Nil claims, as of a request without a token, count as revoked. In [Client.CheckBatch] they may panic, as may a nil
+// context in any call, but only in the caller: the replica goes on. A panic in [Config.Dial] or in a callback of
+// [Client.OnRevoked] is logged. Loggers, connections, transports and the callbacks of a tls.Config also run in the
+// background, and must not panic.
 package client
 
 // The rest is for contributors, so go doc does not show it.

@@ -72,7 +72,7 @@ func Example_logout() {
 	}
 	logout := protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, err := revokdauth.Logout(r.Context()); err != nil { // or LogoutEverywhere, or LogoutOtherDevices
-			http.Error(w, "try again", http.StatusServiceUnavailable)
+			revokdhttp.RefusalOf(err).Write(w) // 503 only if a retry may help
 		}
 	}))
 

@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -75,8 +76,8 @@ func laterCutoff(took time.Duration) time.Duration {
 // overlap, but none is left when callNodes returns. A long call reports progress with alive, which restarts the hedge
 // delay.
 //
-// The result has a node's own error if a retry cannot help, or if the node has the write but too few confirmations. Any
-// other error matches [ErrUnavailable].
+// The result has a node's own error if the node has the write but too few confirmations, or with [ErrRefused] if a
+// retry cannot help. Any other error matches [ErrUnavailable], and ErrRefused too if each node has refused for good.
 func callNodes[T any](
 	ctx context.Context, c *Client, m retryPolicy, call func(ctx context.Context, addr string, alive func()) (T, error),
 ) outcome[T] {
@@ -134,7 +135,7 @@ func callNodes[T any](
 			if o.err == nil {
 				return o
 			}
-			o.err = fmt.Errorf("%s: %w", o.addr, o.err)
+			o.err = fmt.Errorf("%s: %w", o.addr, c.reword(o.err))
 			r, written := receiptIn(o.err)
 			switch {
 			// Most voters have confirmed, so the node is not partitioned and no other node would do better.
@@ -146,6 +147,7 @@ func callNodes[T any](
 				continue
 			case unconfirmed.err != nil || m.once:
 			case !retriable(o.err):
+				o.err = clientapi.Mark(o.err, ErrRefused)
 				return o
 			case kindOf(o.err) == "not_ready":
 				t.limit = max(t.limit, startAttempts)
@@ -162,7 +164,11 @@ func callNodes[T any](
 	if unconfirmed.err != nil {
 		return unconfirmed
 	}
-	return outcome[T]{err: fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), t.causes()))}
+	err := fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), t.causes()))
+	if ctx.Err() == nil && t.allRefused() {
+		err = clientapi.Mark(err, ErrRefused)
+	}
+	return outcome[T]{err: err}
 }
 
 // retryState tracks the attempts of one callNodes. No node gets a second attempt before each has had one.
@@ -249,6 +255,13 @@ func (t *retryState) pause() time.Duration {
 	return t.client.backoff(min(max(t.made-t.first, 0), doublings))
 }
 
+// allRefused reports whether each node has answered with an error that only a change of settings or an upgrade ends.
+func (t *retryState) allRefused() bool {
+	return len(t.errs) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(t.errs)), func(err error) bool {
+		return retriable(err) && !errors.Is(err, clientapi.ErrNoLogout)
+	})
+}
+
 // causes returns an error that lists why each node failed.
 func (t *retryState) causes() error {
 	if t.begun == 0 {
@@ -277,6 +290,14 @@ func signal(wake chan<- struct{}) {
 	case wake <- struct{}{}:
 	default:
 	}
+}
+
+// reword returns a node's error in the terms by which the application has configured that node.
+func (c *Client) reword(err error) error {
+	if c.rewording == nil {
+		return err
+	}
+	return c.rewording(err)
 }
 
 // kindOf returns the kind of a node's refusal; docs/api/refusals.md lists them.

@@ -47,7 +47,7 @@ func Grace(d time.Duration) Option { return func(w *write) { w.grace = durationp
 // spent. The caller must make sure that it is a refresh token. All options but [Grace] are ignored.
 //
 // If the error is nil, issue new tokens with the claims in Next. Concurrent calls for one token all get the same Next.
-// Answer 401 if the error matches [ErrRevoked] or [ErrInvalid], and otherwise 503. [Config.OnUnknown] does not apply.
+// Answer 401 only if the error matches [ErrRevoked] or [ErrInvalid]. [Config.OnUnknown] does not apply.
 func (c *Client) Rotate(ctx context.Context, token string, o ...Option) (Rotation, error) {
 	if !utf8.ValidString(token) {
 		return Rotation{}, errNoJWT
@@ -99,21 +99,21 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 	case revokdv1.Rotation_ROTATION_REVOKED:
 		return r, ErrRevoked
 	}
-	return r, unknownError(m.GetUnknownCause(), m.GetHint())
+	return r, c.reword(unknownError(m.GetUnknownCause(), m.GetHint()))
 }
 
 // refusedToken wraps a failed rotation's error in the matching error of this package. A fault of the caller or of the
 // node must not look like an invalid token, because that would log users out.
 func refusedToken(err error) error {
-	detail := wire.Detail[revokdv1.ErrorDetail](err)
+	detail, cause := wire.Detail[revokdv1.ErrorDetail](err), errors.Unwrap(err) // cause does not match ErrRefused
 	switch code := connect.CodeOf(err); {
 	case errors.Is(err, ErrUnavailable):
 	case detail.GetKind() == "expired":
-		return fmt.Errorf("%w: %w", ErrExpired, err)
+		return fmt.Errorf("%w: %w", ErrExpired, cause)
 	case detail.GetField() == "grace":
-		return fmt.Errorf("%w: %w", ErrConfig, err)
+		return fmt.Errorf("%w: %w", ErrConfig, cause)
 	case code == connect.CodeInvalidArgument, detail.GetKind() == "not_yet_valid":
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: %w", ErrInvalid, cause)
 	}
 	return err
 }

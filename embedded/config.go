@@ -70,7 +70,8 @@ func (c *Config) validate() error {
 	case c.DataDir == "":
 		return errors.New("Config.DataDir: missing: without a disk, a restart of all instances loses the revocations")
 	case len(slices.DeleteFunc(keys, func(set bool) bool { return !set })) != 1:
-		return errors.New("exactly one of JWTSecretFile, JWTSecret, JWTPublicKey, JWKSURL and Issuer must be set and not empty")
+		return errors.New("exactly one of JWTSecretFile, JWTSecret, JWTPublicKey, JWKSURL and Issuer must be set " +
+			"and not empty")
 	case c.Alone && (voters > 0 || c.GossipAddr != ""):
 		return errors.New("Config.Alone: conflict: a single instance has no Join, FirstVoters or GossipAddr")
 	case c.Alone:
@@ -131,17 +132,3 @@ func (c *Config) addresses(own string) []string {
 	}
 	return addrs
 }
-
-// fieldError is an error of the agent, whose message names the fields of Config in place of the agent's flags.
-type fieldError struct{ error }
-
-var fields = strings.NewReplacer(
-	"--cluster-secret-file", "ClusterSecretFile", "--data-dir", "DataDir", "--join", "Join",
-	"--first-voters", "FirstVoters", "--jwt-secret-file", "JWTSecretFile, JWTSecret or JWTPublicKey",
-	"--jwks-url", "JWKSURL", "--issuers", "--issuers", "--issuer", "Issuer", "--token-lifetime", "TokenLifetime", "--user-claim", "UserClaim",
-	"--session-claim", "SessionClaim", "--node-name", "Name", "--api-addr", "APIAddr", "--gossip-addr", "GossipAddr",
-	"--max-memory", "MaxBytes",
-)
-
-func (e fieldError) Error() string { return "embedded: " + fields.Replace(e.error.Error()) }
-func (e fieldError) Unwrap() error { return e.error }

@@ -26,6 +26,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -39,11 +40,8 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 )
-
-// ErrStopped means that the node has ended without a failure: it was closed, or an operator has removed it from the
-// cluster.
-var ErrStopped = errors.New("embedded: the node has stopped")
 
 // Node is a node in this process, with the methods of its client. The client may check, log out, block and unblock.
 // Wider revocations are for the revokd command. All methods may be called concurrently.
@@ -57,7 +55,10 @@ type Node struct {
 }
 
 // Start starts a node and its client. It returns before the instances have found each other, and checks are Unknown
-// until they have: see [Node.Ready]. ctx limits only the start. Errors name the field of cfg that is at fault.
+// until they have: see [Node.Ready]. ctx limits only the start.
+//
+// Errors match [client.ErrConfig], [client.ErrUnavailable] if another process has the port or the data, or the error of
+// ctx. They name the field of cfg that is at fault, and so do those of the Node's methods.
 //
 // A new instance on a machine with several addresses waits in Start until a name in Join resolves, unless GossipAddr
 // says which address is its own.
@@ -79,14 +80,14 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		defer close(n.done)
 		defer abort()
 		if err := app.Agent(life, agent); err != nil {
-			n.failure = fieldError{err}
+			n.failure = fmt.Errorf("embedded: %w", withFields(err))
 		}
 	}()
 	var err error
 	select {
 	case addr := <-listening:
 		replica.Addrs = cfg.addresses(addr)
-		n.Client, err = client.Open(starting, replica)
+		n.Client, err = client.Open(clientapi.WithHooks(starting, clientapi.Hooks{Reword: withFields}), replica)
 	case <-starting.Done():
 		err = starting.Err()
 	}
@@ -96,7 +97,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	stop()
 	<-n.done
 	if n.failure != nil && ctx.Err() == nil {
-		return nil, n.failure
+		return nil, startError(n.failure)
 	}
 	return nil, fmt.Errorf("embedded: %w", err)
 }
@@ -119,7 +120,8 @@ func (n *Node) Ready(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("embedded: not ready: %s: %w", strings.Join(missing, "; "), ctx.Err())
+			err := fmt.Errorf("embedded: not ready: %s: %w", strings.Join(missing, "; "), ctx.Err())
+			return clientapi.Mark(withFields(err), client.ErrUnavailable)
 		case <-tick.C:
 		}
 	}
@@ -143,17 +145,15 @@ func (n *Node) waitingFor() []string {
 // the cluster lacks a voter, so the service should shut down and be restarted.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns nil while the node runs. After that it returns the node's failure, or [ErrStopped].
+// Err returns nil while the node runs. After that it returns [ErrStopped], or the node's failure, which matches
+// [client.ErrClosed].
 func (n *Node) Err() error {
 	select {
 	case <-n.done:
 	default:
 		return nil
 	}
-	if n.failure != nil {
-		return n.failure
-	}
-	return ErrStopped
+	return cmp.Or(clientapi.Mark(n.failure, client.ErrClosed), ErrStopped)
 }
 
 // Close ends the client and the node, and returns the node's failure, if any. Checks answer Unknown afterwards. The
@@ -162,7 +162,7 @@ func (n *Node) Close() error {
 	err := n.Client.Close()
 	n.stop()
 	<-n.done
-	return errors.Join(err, n.failure)
+	return errors.Join(err, clientapi.Mark(n.failure, client.ErrClosed))
 }
 
 // Gather returns the node's metrics. It makes a Node a prometheus.Gatherer, which prometheus.Gatherers can serve

@@ -119,8 +119,8 @@ func TestLifecycle(t *testing.T) {
 	if _, err := n.Revoke(t.Context(), client.Match{}, everything); err == nil {
 		t.Error("the service has revoked every token")
 	}
-	if _, err := Start(t.Context(), cfg); err == nil {
-		t.Error("a second node has the same directory")
+	if _, err := Start(t.Context(), cfg); !errors.Is(err, client.ErrUnavailable) {
+		t.Errorf("Start of a second node in the same directory = %v, want ErrUnavailable", err)
 	}
 	families, err := n.Gather()
 	if text := fmt.Sprint(families); err != nil || !strings.Contains(text, "revokd_records") {
@@ -175,7 +175,9 @@ func TestStartBeforeTheOthers(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.Ready(ctx); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "not ready: ") {
+	err = n.Ready(ctx)
+	if !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrUnavailable) ||
+		!strings.Contains(err.Error(), "not ready: ") || strings.Contains(err.Error(), "--") {
 		t.Errorf("Ready: %v", err)
 	}
 }
@@ -199,8 +201,8 @@ func TestRefusedConfigs(t *testing.T) {
 	} {
 		cfg := alone(t)
 		change(&cfg)
-		if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %s", err, want)
+		if _, err := Start(t.Context(), cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) {
+			t.Errorf("Start = %v, want ErrConfig with %s", err, want)
 		}
 	}
 }

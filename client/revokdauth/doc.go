@@ -12,6 +12,9 @@
 // A handler logs out with [Logout], [LogoutEverywhere] or [LogoutOtherDevices], and reads the claims with [Claims] or
 // [Decode]. All of them need only the request's context.
 //
+// For a request without a token, which revokdhttp.Optional lets pass, User is empty and Claims is nil. Decode and the
+// logouts return [ErrNoToken], and the client's checks take nil claims for revoked.
+//
 // A service that already has JWT middleware calls [Check] with the token that it has verified. A server without
 // net/http or gRPC, such as fiber, calls [Verifier.Verify].
 //
@@ -23,8 +26,9 @@
 // # Errors
 //
 // Answer 401 if an error of Check or Verify matches [ErrNoToken], [ErrInvalidToken] or client.ErrRevoked. Answer 503
-// if it matches client.ErrUnknown: the token may be good, and a browser discards it after 401. revokdhttp.RefusalOf
-// makes that decision.
+// if it matches client.ErrUnknown: the token may be good, and a browser discards it after 401. A logout that fails
+// with client.ErrRefused is not worth a retry, and its token may still be accepted: answer 500. revokdhttp.RefusalOf
+// and revokdgrpc.RefusalOf make these decisions.
 //
 // # The cache
 //

@@ -30,11 +30,7 @@ func Example() {
 	mux.HandleFunc("/me", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Println("hello,", revokdauth.User(r.Context()))
 	})
-	mux.HandleFunc("/logout", func(w http.ResponseWriter, r *http.Request) {
-		if _, err := revokdauth.Logout(r.Context()); err != nil { // or LogoutEverywhere, LogoutOtherDevices
-			http.Error(w, "try again", http.StatusServiceUnavailable)
-		}
-	})
+	mux.Handle("/logout", revokdhttp.LogoutHandler(revokdauth.Logout)) // or LogoutEverywhere, LogoutOtherDevices
 	service := protect(mux)
 
 	token := node.Token("alice")
@@ -47,7 +43,7 @@ func Example() {
 	// Output:
 	// hello, alice
 	// /me 200
-	// /logout 200
+	// /logout 204
 	// /me 401
 }
 

@@ -64,7 +64,8 @@ var functions = map[string]any{
 	"revokdgrpc.Bearer": revokdgrpc.Bearer, "revokdgrpc.FromContext": revokdgrpc.FromContext,
 	"revokdgrpc.New": revokdgrpc.New, "revokdgrpc.NewContext": revokdgrpc.NewContext,
 	"revokdgrpc.PassOnStream": revokdgrpc.PassOnStream, "revokdgrpc.PassOnUnary": revokdgrpc.PassOnUnary,
-	"revokdgrpc.Protect": revokdgrpc.Protect,
+	"revokdgrpc.Protect": revokdgrpc.Protect, "revokdgrpc.RefusalOf": revokdgrpc.RefusalOf,
+	"revokdgrpc.Check": revokdgrpc.Check, "revokdgrpc.CheckStream": revokdgrpc.CheckStream,
 
 	//lint:ignore SA1019 programs still call it
 	"revokdhttp.Bearer": revokdhttp.Bearer, "revokdhttp.Check": revokdhttp.Check,
@@ -73,6 +74,7 @@ var functions = map[string]any{
 	"revokdhttp.OnError": revokdhttp.OnError, "revokdhttp.Protect": revokdhttp.Protect,
 	"revokdhttp.RefusalOf": revokdhttp.RefusalOf, "revokdhttp.Token": revokdhttp.Token,
 	"revokdhttp.TokenFrom": revokdhttp.TokenFrom, "revokdhttp.Transport": revokdhttp.Transport,
+	"revokdhttp.LogoutHandler": revokdhttp.LogoutHandler, "revokdhttp.Optional": revokdhttp.Optional,
 
 	"revokdjwt.New": revokdjwt.New,
 }

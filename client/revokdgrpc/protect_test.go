@@ -71,6 +71,20 @@ var interceptors = map[string]func(*revokdtest.Node) interceptor{
 		}
 	},
 	"Stream": func(n *revokdtest.Node) interceptor { return protectStream(n, "/closed") },
+	"Check": func(n *revokdtest.Node) interceptor {
+		return func(ctx context.Context, raw string, method func(context.Context)) error {
+			ctx, err := revokdgrpc.Check(ctx, n.Client, raw)
+			if err == nil {
+				method(ctx)
+			}
+			return err
+		}
+	},
+	"CheckStream": func(n *revokdtest.Node) interceptor {
+		return func(ctx context.Context, raw string, method func(context.Context)) error {
+			return revokdgrpc.CheckStream(nil, &serverStream{ctx: ctx}, n.Client, raw, streamHandler(method))
+		}
+	},
 }
 
 func eachInterceptor(t *testing.T, test func(*testing.T, *revokdtest.Node, interceptor), opts ...revokdtest.Option) {
@@ -155,7 +169,7 @@ func TestContext(t *testing.T) {
 func TestStreamEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
-		for _, name := range []string{"Stream"} {
+		for _, name := range []string{"Stream", "CheckStream"} {
 			raw := n.Token("alice")
 			got := interceptors[name](n).call(raw, "", func(ctx context.Context) {
 				must(n.Logout(t.Context(), raw))
@@ -164,6 +178,21 @@ func TestStreamEnds(t *testing.T) {
 			if got != codes.Unauthenticated {
 				t.Errorf("%s: a stream whose token was revoked ends with %v, want Unauthenticated", name, got)
 			}
+		}
+	})
+}
+
+// No revocation cancels the stream here, so only the check before the message can stop it.
+func TestCheckStreamAtMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		err := revokdgrpc.CheckStream(nil, &serverStream{ctx: t.Context()}, n.Client, n.Token("alice"),
+			func(_ any, s grpc.ServerStream) error {
+				n.Outage()
+				return s.SendMsg(nil)
+			})
+		if status.Code(err) != codes.Unavailable {
+			t.Errorf("SendMsg in an outage = %v, want Unavailable", err)
 		}
 	})
 }

@@ -5,7 +5,10 @@
 //	server := grpc.NewServer(grpc.ChainUnaryInterceptor(guard.Unary), grpc.ChainStreamInterceptor(guard.Stream))
 //
 // [Protect] verifies JWTs and checks them. Methods get the user, the claims and the logouts from package revokdauth.
-// [New] is for credentials that the service verifies itself.
+// A method returns the error of a logout through [RefusalOf].
+//
+// A service that keeps its own JWT interceptors calls [Check] and [CheckStream] in them. [New] is for credentials that
+// are not JWTs, such as API keys.
 //
 // # What it promises
 //
@@ -32,30 +35,31 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
 )
 
 // The errors of this package. Errors may also match those of package client.
 var (
 	// ErrConfig: the configuration cannot be used.
-	ErrConfig = errors.New("revokdgrpc: invalid configuration")
+	ErrConfig = newError("revokdgrpc: invalid configuration", client.ErrConfig)
 	// ErrNoToken: the call has no token, or more than one: answer Unauthenticated.
-	ErrNoToken = errors.New("revokdgrpc: the call does not have one bearer token")
+	ErrNoToken = newError("revokdgrpc: the call does not have one bearer token", revokdhttp.ErrNoToken)
 	// ErrInvalidToken: Claims refused the token: answer Unauthenticated.
-	ErrInvalidToken = errors.New("revokdgrpc: the token is not valid")
+	ErrInvalidToken = newError("revokdgrpc: the token is not valid", revokdhttp.ErrInvalidToken)
 	// ErrNotDecided: Allow returned an error other than client.ErrRevoked and client.ErrUnknown: answer Unavailable.
-	ErrNotDecided = errors.New("revokdgrpc: whether the token is revoked could not be decided")
+	ErrNotDecided = newError("revokdgrpc: whether the token is revoked could not be decided",
+		revokdhttp.ErrNotDecided)
 )
+
+// newError returns a sentinel that gets the status of like.
+func newError(text string, like error) error { return clientapi.Mark(errors.New(text), like) }
 
 // Config of [New]. Zero fields mean the defaults.
 type Config struct {
@@ -94,7 +98,7 @@ func Protect(c *client.Client, cfg revokdauth.Config, open ...string) (*Intercep
 	}
 	open = slices.Clone(open)
 	return &Interceptors{verifier: v, cfg: Config{
-		AllowContext: c.AllowContext, OnRevoked: c.OnRevoked, RetryAfter: time.Second,
+		AllowContext: c.AllowContext, OnRevoked: c.OnRevoked, RetryAfter: defaultRetryAfter,
 		Skip: func(method string) bool { return slices.Contains(open, method) },
 	}}, nil
 }
@@ -108,7 +112,7 @@ func New(cfg Config) (*Interceptors, error) {
 		return nil, fmt.Errorf("%w: RetryAfter: not negative", ErrConfig)
 	}
 	if cfg.RetryAfter == 0 {
-		cfg.RetryAfter = time.Second
+		cfg.RetryAfter = defaultRetryAfter
 	}
 	if cfg.AllowContext == nil {
 		allow := cfg.Allow
@@ -140,13 +144,18 @@ func (i *Interceptors) Stream(srv any, s grpc.ServerStream, info *grpc.StreamSer
 	if err != nil {
 		return i.refusal(err)
 	}
+	return i.serve(ctx, srv, s, handler)
+}
+
+// serve runs the handler of a stream whose token has been accepted into ctx, until that token is revoked.
+func (i *Interceptors) serve(ctx context.Context, srv any, s grpc.ServerStream, handler grpc.StreamHandler) error {
 	claims := FromContext(ctx)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if i.cfg.OnRevoked != nil {
 		defer i.cfg.OnRevoked(claims, func(revocation.Verdict) { cancel(client.ErrRevoked) })()
 	}
-	err = handler(srv, &stream{ServerStream: s, ctx: ctx, by: i, claims: claims})
+	err := handler(srv, &stream{ServerStream: s, ctx: ctx, by: i, claims: claims})
 	if errors.Is(context.Cause(ctx), client.ErrRevoked) {
 		return i.refusal(client.ErrRevoked) // overrides the error that the handler returned on cancellation
 	}
@@ -228,35 +237,7 @@ func (i *Interceptors) allow(ctx context.Context, claims *revocation.Claims) err
 	return fmt.Errorf("%w: %w", ErrNotDecided, err)
 }
 
-// refused is a status that keeps its cause for outer interceptors.
-type refused struct {
-	status *status.Status
-	cause  error
-}
-
-func (r *refused) Error() string              { return r.status.Err().Error() }
-func (r *refused) GRPCStatus() *status.Status { return r.status }
-func (r *refused) Unwrap() error              { return r.cause }
-
-// refusal turns an error into a gRPC status. It is the only place that chooses status codes.
-func (i *Interceptors) refusal(err error) error {
-	unauthenticated := func(text string) error { return &refused{status.New(codes.Unauthenticated, text), err} }
-	switch {
-	case errors.Is(err, client.ErrExpired), errors.Is(err, revokdauth.ErrInvalidToken) && errors.Is(err, token.ErrExpired):
-		return unauthenticated("the access token has expired")
-	case errors.Is(err, client.ErrRevoked):
-		return unauthenticated("the access token has been revoked")
-	case errors.Is(err, ErrNoToken):
-		return unauthenticated("an access token is required")
-	case errors.Is(err, ErrInvalidToken), errors.Is(err, revokdauth.ErrInvalidToken):
-		return unauthenticated("the access token is not valid")
-	}
-	s := status.New(codes.Unavailable, "it is not known at the moment whether the access token is valid")
-	if detailed, err := s.WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(i.cfg.RetryAfter)}); err == nil {
-		s = detailed
-	}
-	return &refused{s, err}
-}
+func (i *Interceptors) refusal(err error) error { return refusal(err, i.cfg.RetryAfter) }
 
 // Bearer makes a Config.Claims from a function that verifies the token in the metadata "authorization: Bearer ...".
 //

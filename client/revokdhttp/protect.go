@@ -1,19 +1,28 @@
 package revokdhttp
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 )
 
-// An Option changes where [Protect] finds the token, or how it refuses a request.
+// An Option changes where [Protect] finds the token, whether it needs one, or how it refuses a request.
 type Option func(*options)
 
 type options struct {
-	token   func(*http.Request) (string, error)
-	onError func(http.ResponseWriter, *http.Request, Refusal, error)
+	token    func(*http.Request) (string, error)
+	onError  func(http.ResponseWriter, *http.Request, Refusal, error)
+	optional bool
 }
+
+// Optional lets a request without a token pass. For its handler revokdauth.Claims is nil. A token that is present must
+// be valid and not revoked, as without Optional.
+//
+// An Authorization header with another scheme than Bearer is refused, because it may have a revoked token that a
+// handler would read. [TokenFrom] can find the token there, or ignore the header.
+func Optional() Option { return func(o *options) { o.optional = true } }
 
 // TokenFrom takes the token from find in place of the Authorization header. An empty result means no token.
 func TokenFrom(find func(*http.Request) string) Option {
@@ -53,7 +62,9 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			ctx := r.Context()
 			raw, err := o.token(r)
-			if err == nil {
+			if o.optional && isAnonymous(r, raw, err) {
+				ctx, err = client.WithAfter(ctx, r.Header[client.HeaderAfter]...), nil
+			} else if err == nil {
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
 			switch {
@@ -68,6 +79,11 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 	}, nil
 }
 
+// isAnonymous reports whether r has no credential, given what the search for its token has returned.
+func isAnonymous(r *http.Request, raw string, err error) bool {
+	return err == nil && raw == "" || errors.Is(err, ErrNoToken) && r.Header.Get("Authorization") == ""
+}
+
 // Check is [Protect] for a service whose own middleware has verified the token. raw must be exactly the string that was
 // verified: see [revokdauth.Check]. If the token may pass, Check returns the request for the next handler and true.
 // Otherwise it has answered the request, and the caller must stop.
@@ -80,5 +96,7 @@ func Check(w http.ResponseWriter, r *http.Request, c *client.Client, raw string)
 	return r.WithContext(ctx), true
 }
 
-// RefusalOf returns the HTTP response for an error of this package, of package revokdauth or of package client.
+// RefusalOf returns the HTTP response for an error of package client or of a package below it, such as that of a
+// logout. The status is 503, with Retry-After, only if a retry may help or the error is unknown. The comment of package
+// client has the table.
 func RefusalOf(err error) Refusal { return new(Config).Refusal(err) }

@@ -2,10 +2,13 @@
 //
 //	protect, err := revokdhttp.Protect(revoked, revokdauth.Config{Secret: secret})
 //	...
+//	mux.HandleFunc("POST /login", login) // open to all
 //	mux.Handle("GET /orders", protect(orders))
+//	mux.Handle("POST /logout", protect(revokdhttp.LogoutHandler(revokdauth.Logout)))
 //
 // [Protect] verifies JWTs and checks them. Its result fits net/http, chi, gorilla/mux and alice, and echo through
-// echo.WrapMiddleware. Handlers get the user, the claims and the logouts from package revokdauth.
+// echo.WrapMiddleware. Handlers get the user, the claims and the logouts from package revokdauth. With [Optional], a
+// request without a token passes too. Put CORS middleware in front of it, because a preflight has no token.
 //
 // A service that already has JWT middleware calls [Check] behind it. [New] is for credentials that are not JWTs, such
 // as API keys.
@@ -146,14 +149,14 @@ func (c *Config) check(r *http.Request) (*revocation.Claims, error) {
 // Refusal is the HTTP response to a refused request.
 type Refusal struct {
 	Status      int
-	Code        string // an error code of RFC 6750, or temporarily_unavailable; may be empty
+	Code        string // an error code of RFC 6750, temporarily_unavailable or server_error; may be empty
 	Description string
 	Challenge   string        // the header WWW-Authenticate; may be empty
 	RetryAfter  time.Duration // 0: no such header
 }
 
-// Refusal maps an error to its HTTP response, and is the only place that does. It knows the errors of this package and
-// of packages client and revokdauth, also when wrapped, so other middleware can use it too. The Config may be zero.
+// Refusal is [RefusalOf] with the Realm and RetryAfter of c. It is the only place that chooses a status, also for gRPC.
+// The Config may be zero.
 func (c *Config) Refusal(err error) Refusal {
 	r := Refusal{Status: http.StatusUnauthorized, Code: "invalid_token"}
 	switch {
@@ -167,14 +170,26 @@ func (c *Config) Refusal(err error) Refusal {
 		r.Status, r.Code, r.Description = http.StatusBadRequest, "invalid_request", "The credentials of the request are not well-formed"
 	case errors.Is(err, ErrInvalidToken), errors.Is(err, revokdauth.ErrInvalidToken):
 		r.Description = "The access token is not valid"
+	case errors.Is(err, client.ErrUnknown), errors.Is(err, ErrNotDecided): // whatever their cause matches
+		return c.unavailable("It is not known at the moment whether the access token is valid")
+	case errors.Is(err, client.ErrInvalid):
+		r.Description = "The token is not valid"
+	case errors.Is(err, client.ErrRefused), errors.Is(err, client.ErrKeyChanged), errors.Is(err, client.ErrConfig),
+		errors.Is(err, revokdauth.ErrConfig), errors.Is(err, ErrConfig):
+		const description = "The request has failed, and a retry will not help"
+		return Refusal{Status: http.StatusInternalServerError, Code: "server_error", Description: description}
 	default:
-		return Refusal{
-			Status: http.StatusServiceUnavailable, Code: "temporarily_unavailable",
-			Description: "It is not known at the moment whether the access token is valid", RetryAfter: max(c.RetryAfter, time.Second),
-		}
+		return c.unavailable("The request cannot be completed at the moment")
 	}
 	r.Challenge = challenge(c.Realm, r.Code, r.Description)
 	return r
+}
+
+func (c *Config) unavailable(description string) Refusal {
+	return Refusal{
+		Status: http.StatusServiceUnavailable, Code: "temporarily_unavailable",
+		Description: description, RetryAfter: max(c.RetryAfter, time.Second),
+	}
 }
 
 func challenge(realm, code, description string) string {

@@ -17,8 +17,8 @@
 //   - Only the listed algorithms are accepted, and "none" never is. If the Config names an issuer, a token must have
 //     exp.
 //   - The revocation check comes after the signature and the times have been verified.
-//   - Errors match those of golang-jwt (jwt.ErrTokenExpired), of package token (token.ErrMalformed), or
-//     client.ErrRevoked and client.ErrUnknown.
+//   - Errors match client.ErrRevoked, client.ErrUnknown, the error of the context, or client.ErrInvalid. The last also
+//     match those of golang-jwt (jwt.ErrTokenExpired) or of package token (token.ErrMalformed).
 //
 // # The cache
 //
@@ -50,12 +50,14 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
 // ErrConfig: the configuration cannot be used.
-var ErrConfig = errors.New("revokdjwt: invalid configuration")
+var ErrConfig = clientapi.Mark(errors.New("revokdjwt: invalid configuration"), client.ErrConfig)
 
 // Config of [New]. Zero fields mean the defaults.
 type Config struct {
@@ -213,7 +215,7 @@ type Token struct {
 func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
 	t, claims, err := v.verify(ctx, raw, true)
 	if err != nil {
-		return nil, err
+		return nil, invalid(err)
 	}
 	if err := v.cfg.AllowContext(ctx, claims); err != nil {
 		return nil, err
@@ -228,7 +230,17 @@ func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
 // Deprecated: Use revokdhttp.Protect or revokdgrpc.Protect, which are faster and give handlers the logouts.
 func (v *Verifier) Claims(ctx context.Context, raw string) (*revocation.Claims, error) {
 	_, claims, err := v.verify(ctx, raw, false)
-	return claims, err
+	return claims, invalid(err)
+}
+
+// invalid blames the token for an error of verify, unless the context or Config.Keys has named another cause.
+func invalid(err error) error {
+	switch {
+	case err == nil, errors.Is(err, client.ErrUnknown), errors.Is(err, client.ErrRevoked),
+		errors.Is(err, token.ErrKeysUnavailable), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return err
+	}
+	return clientapi.Mark(err, client.ErrInvalid)
 }
 
 // verify performs the steps of jwt.ParseWithClaims, with the same errors. It skips a step only if an earlier request

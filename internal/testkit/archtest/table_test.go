@@ -56,13 +56,14 @@ var imports = map[string]string{
 		"revocation ttlstore",
 
 	"client/revokdauth": "client internal/shared/clientapi revocation token",
-	"client/revokdgrpc": "client client/revokdauth revocation token",
+	"client/revokdgrpc": "client client/revokdauth client/revokdhttp internal/shared/clientapi revocation",
 	"client/revokdhttp": "client client/revokdauth revocation token",
-	"client/revokdjwt":  "internal/shared/keyformat client/revokdjwt/internal/recent revocation token",
+	"client/revokdjwt": "client internal/shared/clientapi internal/shared/keyformat client/revokdjwt/internal/recent " +
+		"revocation token",
 
 	// A whole node in another program
 	"embedded": "client internal/app internal/app/edge internal/meter internal/shared/slogbridge " +
-		"internal/shared/version",
+		"internal/shared/clientapi internal/shared/platform internal/shared/version journal",
 	"revokdtest": "client internal/app internal/app/edge internal/shared/clock internal/shared/clientapi node " +
 		"proto/ revocation ttlstore",
 

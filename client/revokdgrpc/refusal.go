@@ -1,0 +1,56 @@
+package revokdgrpc
+
+import (
+	"cmp"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/revokd/revokd/client/revokdhttp"
+)
+
+const defaultRetryAfter = time.Second
+
+// RefusalOf returns the error with which a method ends after an error of package client or of a package below it, such
+// as that of a logout. It returns nil for nil.
+//
+// The code follows the status of [revokdhttp.RefusalOf]: Unauthenticated for 400 and 401, Internal for 500, and
+// Unavailable with a RetryInfo for 503. The caller does not see the text of err, but errors.Is finds it.
+func RefusalOf(err error) error {
+	if err == nil {
+		return nil
+	}
+	return refusal(err, defaultRetryAfter)
+}
+
+func refusal(err error, retryAfter time.Duration) error {
+	r := revokdhttp.RefusalOf(err)
+	text := strings.ToLower(cmp.Or(r.Description, "an access token is required"))
+	switch {
+	case r.Status < http.StatusInternalServerError:
+		return &refused{status.New(codes.Unauthenticated, text), err}
+	case r.RetryAfter == 0:
+		return &refused{status.New(codes.Internal, text), err}
+	}
+
+	s := status.New(codes.Unavailable, text)
+	if detailed, err := s.WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(retryAfter)}); err == nil {
+		s = detailed
+	}
+	return &refused{s, err}
+}
+
+// refused is a status that keeps its cause for outer interceptors.
+type refused struct {
+	status *status.Status
+	cause  error
+}
+
+func (r *refused) Error() string              { return r.status.Err().Error() }
+func (r *refused) GRPCStatus() *status.Status { return r.status }
+func (r *refused) Unwrap() error              { return r.cause }

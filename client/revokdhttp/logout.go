@@ -1,0 +1,37 @@
+package revokdhttp
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"github.com/revokd/revokd/client"
+)
+
+// LogoutHandler returns a handler that calls logout, which is revokdauth.Logout, revokdauth.LogoutEverywhere or
+// revokdauth.LogoutOtherDevices. It belongs behind [Protect] or [Check].
+//
+// It answers 204 once the logout is done. Any method but POST and DELETE gets 405, so that neither a link nor a
+// prefetch logs a user out. An error gets the response of [RefusalOf], which is 401 for a request without a token.
+// Other errors go to [slog.Default] too, because the response does not name their cause.
+func LogoutHandler(logout func(context.Context, ...client.Option) (client.Receipt, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPost && r.Method != http.MethodDelete {
+			w.Header().Set("Allow", "POST, DELETE")
+			w.WriteHeader(http.StatusMethodNotAllowed)
+			return
+		}
+
+		_, err := logout(r.Context())
+		if err == nil {
+			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+
+		refusal := RefusalOf(err)
+		if refusal.Status >= http.StatusInternalServerError {
+			slog.ErrorContext(r.Context(), "a logout has failed", "logger", "revokd", "error", err)
+		}
+		refusal.Write(w)
+	})
+}

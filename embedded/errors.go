@@ -1,0 +1,57 @@
+package embedded
+
+import (
+	"cmp"
+	"errors"
+	"regexp"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/platform"
+	"github.com/revokd/revokd/journal"
+)
+
+// ErrStopped means that the node has ended without a failure: it was closed, or an operator has removed it from the
+// cluster. Only a new [Start] helps.
+var ErrStopped = errors.New("embedded: the node has stopped")
+
+// startError makes the failure of a node that did not start match the sentinel that says whether a retry helps.
+func startError(err error) error {
+	if errors.Is(err, platform.ErrAddrInUse) || errors.Is(err, journal.ErrLocked) { // as by a former instance
+		return clientapi.Mark(err, client.ErrUnavailable)
+	}
+	return clientapi.Mark(err, client.ErrConfig)
+}
+
+// fieldError is an error of the node, whose message names the fields of Config in place of the agent's flags.
+type fieldError struct{ error }
+
+func withFields(err error) error { return fieldError{err} }
+
+func (e fieldError) Unwrap() error { return e.error }
+
+func (e fieldError) Error() string {
+	return flagOrCommand.ReplaceAllStringFunc(e.error.Error(), func(s string) string { return cmp.Or(fields[s], s) })
+}
+
+// flagOrCommand matches a command in backquotes as a whole, because it needs its flags.
+var flagOrCommand = regexp.MustCompile("`[^`]*`|" + `\B--[a-z][a-z-]*`)
+
+var fields = map[string]string{
+	"--api-addr":            "APIAddr",
+	"--api-advertise":       "APIAddr",
+	"--cluster-secret-file": "ClusterSecretFile",
+	"--data-dir":            "DataDir",
+	"--first-voters":        "FirstVoters",
+	"--gossip-addr":         "GossipAddr",
+	"--gossip-advertise":    "GossipAddr",
+	"--issuer":              "Issuer",
+	"--join":                "Join",
+	"--jwks-url":            "JWKSURL",
+	"--jwt-secret-file":     "JWTSecretFile, JWTSecret or JWTPublicKey",
+	"--max-memory":          "MaxBytes",
+	"--node-name":           "Name",
+	"--session-claim":       "SessionClaim",
+	"--token-lifetime":      "TokenLifetime",
+	"--user-claim":          "UserClaim",
+}

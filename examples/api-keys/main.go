@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdhttp"
 )
 
 // apiKey is a row of api_keys.
@@ -72,7 +73,7 @@ func (s *service) delete(w http.ResponseWriter, r *http.Request, key apiKey) {
 
 func failed(w http.ResponseWriter, err error) {
 	log.Print(err)
-	http.Error(w, "try again", http.StatusServiceUnavailable)
+	revokdhttp.RefusalOf(err).Write(w) // 503 only if a retry may help
 }
 
 func run(addr string) (err error) {

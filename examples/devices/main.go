@@ -114,7 +114,7 @@ func (s *site) logOutDevice(w http.ResponseWriter, r *http.Request) {
 	_, err := s.revoked.RevokeWho(r.Context(), client.Who{Session: session}, client.Because(revocation.ReasonLogout))
 	if err != nil {
 		log.Print(err)
-		http.Error(w, "the logout failed: try again", http.StatusServiceUnavailable)
+		revokdhttp.RefusalOf(err).Write(w) // 503 only if a retry may help
 		return
 	}
 	s.devices.remove(session) // only now: a device that is still logged in must keep its button

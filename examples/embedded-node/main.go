@@ -38,12 +38,7 @@ func newService(node *embedded.Node, secret []byte) (http.Handler, error) {
 	mux.HandleFunc("GET /me", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, revokdauth.User(r.Context()))
 	})
-	mux.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
-		if _, err := revokdauth.Logout(r.Context()); err != nil {
-			log.Print(err)
-			http.Error(w, "the logout failed: try again", http.StatusServiceUnavailable)
-		}
-	})
+	mux.Handle("POST /logout", revokdhttp.LogoutHandler(revokdauth.Logout))
 	return protect(mux), nil
 }
 

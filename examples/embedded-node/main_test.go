@@ -27,7 +27,7 @@ func TestEmbedded(t *testing.T) {
 	for _, step := range []struct {
 		method, path string
 		want         int
-	}{{"POST", "/logout", http.StatusOK}, {"GET", "/me", http.StatusUnauthorized}} {
+	}{{"POST", "/logout", http.StatusNoContent}, {"GET", "/me", http.StatusUnauthorized}} {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		node, err := embedded.Start(ctx, cfg)

@@ -1,6 +1,7 @@
 package frameworks
 
 import (
+	"log"
 	"strings"
 
 	jwtware "github.com/gofiber/contrib/jwt"
@@ -28,7 +29,8 @@ func Fiber(revoked *client.Client, secret []byte) *fiber.App {
 	app.Get("/me", func(c *fiber.Ctx) error { return c.SendString(revokdauth.User(c.UserContext())) })
 	app.Post("/logout", func(c *fiber.Ctx) error {
 		if _, err := revokdauth.Logout(c.UserContext()); err != nil {
-			return fiber.ErrServiceUnavailable
+			log.Print(err)
+			return c.SendStatus(revokdhttp.RefusalOf(err).Status) // 503 only if a retry may help
 		}
 		return nil
 	})

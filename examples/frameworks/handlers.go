@@ -5,16 +5,19 @@ package frameworks
 
 import (
 	"fmt"
+	"log"
 	"net/http"
 
 	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/client/revokdhttp"
 )
 
 func me(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, revokdauth.User(r.Context())) }
 
 func logout(w http.ResponseWriter, r *http.Request) {
 	if _, err := revokdauth.Logout(r.Context()); err != nil {
-		http.Error(w, "the logout failed: try again", http.StatusServiceUnavailable)
+		log.Print(err)
+		revokdhttp.RefusalOf(err).Write(w) // 503 only if a retry may help
 	}
 }
 

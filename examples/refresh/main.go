@@ -19,6 +19,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdhttp"
 	"github.com/revokd/revokd/token"
 )
 
@@ -121,7 +122,7 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "log in", http.StatusUnauthorized)
 	case err != nil:
 		log.Print(err)
-		http.Error(w, "try again", http.StatusServiceUnavailable)
+		revokdhttp.RefusalOf(err).Write(w) // 503 only if a retry may help
 	}
 }
 

@@ -62,6 +62,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		`revokd_api_requests_total{code="ok",method="/revokd.v1.RevocationService/Check"} 1`,
 		`revokd_api_requests_total{code="invalid_argument",method="/revokd.v1.RevocationService/Check"} 1`,
 		`revokd_api_refused_total{kind="malformed",method="/revokd.v1.RevocationService/Check"} 1`, "revokd_live_shapes 1", "revokd_certificate_end_timestamp_seconds 1.8e+09", `revokd_durability_info{durability="memory"} 1`,
+		"go_goroutines ", "process_open_fds ",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %s", want)

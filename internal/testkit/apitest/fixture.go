@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/app/edge"
@@ -96,6 +97,15 @@ type Setup struct {
 // devIssuer is shared by all tests, because generating its RSA key takes longer than most of them.
 var devIssuer = sync.OnceValues(devissuer.New)
 
+// processMetrics stands in for process.Metrics. That package imports gRPC, which "go mod tidy" would bring into every
+// application that imports revokdtest.
+func processMetrics(p *meter.Page) {
+	families, _ := prometheus.DefaultGatherer.Gather() // a metric that cannot be gathered is left out
+	for _, f := range families {
+		p.Family(f)
+	}
+}
+
 // Start starts a node and its API, and stops both at the end of the test. It returns when the node is ready, unless
 // Setup.NoRun is set.
 func Start(t testing.TB, change ...func(*Setup)) *Fixture {
@@ -111,7 +121,7 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 			Name: "n1", Version: "v1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: f.Clock, Logger: log,
 			Store: ttlstore.Config{Heap: true, MaxItems: 100_000},
 		},
-		API: edge.Config{Dev: f.Dev, Logger: log, Drain: 5 * time.Second},
+		API: edge.Config{Dev: f.Dev, Logger: log, Drain: 5 * time.Second, Process: meter.Func(processMetrics)},
 	}
 	for _, fn := range change {
 		fn(&c)

@@ -90,7 +90,7 @@ type CountedNote struct {
 // node. An item without IssuedBefore then gets a later cutoff. The error says why RevokeAll stopped early; the items
 // that Bulk.Acknowledged counts are done. The error matches [ErrNotConfirmed] when too few voters confirmed in time
 // (the items are durable on one node), [ErrUnavailable] when no node answered, and [ErrRefused] when a node refused the
-// whole call. The options [IssuedBefore], [ExpiresAt] and [IdempotencyKey] belong to single items, and give [ErrConfig].
+// whole call. The options [IssuedBefore], [ExpiresAt] and [IdempotencyKey] are for single items, and give [ErrConfig].
 //
 // RevokeAll calls items and progress on the caller's goroutine. While items blocks, nothing is sent and the end of ctx
 // goes unnoticed.

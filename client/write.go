@@ -80,7 +80,7 @@ func IdempotencyKey(key string) Option { return func(w *write) { w.key = key } }
 
 // Confirm lets a call revoke every token, every token of an issuer, or the tokens of later logins too. The node first
 // describes the effect, and carries out the call if ask returns true. Without Confirm such a call fails with
-// [ErrRefused] and the code FailedPrecondition, and nothing is revoked. ask is never called after the call has returned.
+// [ErrRefused] and the code FailedPrecondition, and nothing is revoked. ask is not called after the call has returned.
 func Confirm(ask func(Confirmation) bool) Option { return func(w *write) { w.confirm = ask } }
 
 // Confirmation describes the effect of a call that would revoke a large number of tokens.

@@ -108,8 +108,8 @@ func TestAnonymousRequest(t *testing.T) {
 				}
 			}
 			for name, err := range map[string]error{
-				"Allow": n.Allow(claims), "AllowContext": n.AllowContext(ctx, claims), "AllowNow": n.AllowNow(ctx, claims),
-				"CheckFresh": n.Decide(n.CheckFresh(claims, client.CheckOptions{})),
+				"Allow": n.Allow(claims), "AllowContext": n.AllowContext(ctx, claims),
+				"AllowNow": n.AllowNow(ctx, claims), "CheckFresh": n.Decide(n.CheckFresh(claims, client.CheckOptions{})),
 			} {
 				if !errors.Is(err, client.ErrRevoked) {
 					t.Errorf("%s(nil) = %v, want ErrRevoked", name, err)
@@ -136,7 +136,8 @@ func TestLogoutHandler(t *testing.T) {
 			"LogoutEverywhere":   {revokdhttp.LogoutHandler(revokdauth.LogoutEverywhere), http.MethodPost, 401, 401},
 			"LogoutOtherDevices": {revokdhttp.LogoutHandler(revokdauth.LogoutOtherDevices), http.MethodPost, 200, 401},
 		} {
-			logout, this, other := protect(n, c.handler, revokdhttp.Optional()), bearer+n.Token(name), bearer+n.Token(name)
+			logout := protect(n, c.handler, revokdhttp.Optional())
+			this, other := bearer+n.Token(name), bearer+n.Token(name)
 			want := func(what string, w *httptest.ResponseRecorder, status int) {
 				t.Helper()
 				if w.Code != status || (w.Header().Get("Allow") != "") != (status == 405) {

@@ -237,7 +237,8 @@ func (v *Verifier) Claims(ctx context.Context, raw string) (*revocation.Claims, 
 func invalid(err error) error {
 	switch {
 	case err == nil, errors.Is(err, client.ErrUnknown), errors.Is(err, client.ErrRevoked),
-		errors.Is(err, token.ErrKeysUnavailable), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		errors.Is(err, token.ErrKeysUnavailable),
+		errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return err
 	}
 	return clientapi.Mark(err, client.ErrInvalid)

@@ -90,7 +90,7 @@ func FuzzDiscovery(f *testing.F) {
 		i := &issuer{forget: func() {}, Issuer: Issuer{Name: iss, Discovery: true}, client: keyClient(&http.Client{Transport: pages{"/.well-known/openid-configuration": b}})}
 		var url string
 		var err error
-		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discover(t.Context()) })
+		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discover(t.Context(), iss+"/.well-known/openid-configuration") })
 		if err == nil && safeURL("jwks_uri", url) != nil {
 			t.Fatalf("%q", url)
 		}

@@ -218,11 +218,11 @@ func TestIssuerOutOfOrder(t *testing.T) {
 				}
 				time.Sleep(time.Second) // of the bubble: a token a second
 			}
-			if n := m.asked.Load(); n > 65 || status == http.StatusTooManyRequests && n > 8 {
+			if n := m.asked.Load(); n > 14 || status == http.StatusTooManyRequests && n > 8 {
 				t.Errorf("%d: asked %d times in a minute", status, n)
 			}
 			m.status.Store(http.StatusOK)
-			patience := 2 * time.Second
+			patience := refetchEvery + time.Second
 			if status == http.StatusTooManyRequests {
 				patience = 21 * time.Second
 			}

@@ -1,6 +1,7 @@
 package token
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -30,9 +31,9 @@ import (
 const (
 	maxKeySet    = 1 << 20 // bytes
 	fetchTimeout = 10 * time.Second
-	// unknownEvery is the minimum interval between fetches that tokens with an unknown key trigger, because attackers
-	// can choose key ids.
-	unknownEvery = 5 * time.Second
+	// refetchEvery is the minimum interval between fetches other than the regular ones, because anybody can cause
+	// them with a forged token.
+	refetchEvery = 5 * time.Second
 	// fileEvery is the interval at which files are checked for changes.
 	fileEvery     = 5 * time.Second
 	firstRetry    = time.Second // after a failed fetch; it doubles up to the refresh interval
@@ -55,7 +56,7 @@ type issuer struct {
 	named    atomic.Pointer[string] // the exact name, from the discovery document
 
 	reading  chan struct{} // semaphore held during a read of the key set; waiters share the result
-	renewal  *rate.Limiter // limits reads that are caused by tokens with an unknown key
+	renewal  *rate.Limiter // limits all reads but the regular ones; its tokens are taken while reading is held
 	wanted   chan struct{} // asks keepFresh for an early read; capacity 1
 	seen     []os.FileInfo // state of the files at the last read; guarded by reading
 	noted    string        // the last warning about the set; guarded by reading
@@ -75,7 +76,7 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 		Issuer: c, client: v.client, log: v.log, forget: v.forget, userClaim: c.settings().UserClaim,
 		reading: make(chan struct{}, 1), wanted: make(chan struct{}, 1),
 	}
-	every := unknownEvery
+	every := refetchEvery
 	if i.url() == "" {
 		every = time.Second // reading a file costs nothing
 	}
@@ -226,11 +227,7 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 		set, err = parseKeySet(i.KeysJSON)
 		return set, true, err
 	}
-	b, err := i.fetch(ctx)
-	if err != nil {
-		return set, false, err
-	}
-	set, err = parseKeySet(b)
+	set, err = i.fetch(ctx)
 	// Google serves the certificates of all Firebase projects from several hosts.
 	set.shared = set.shared || set.mapped && strings.Contains(strings.ToLower(i.JWKSURL), ".googleapis.com")
 	return set, true, err
@@ -302,39 +299,49 @@ func publicKey(k any) any {
 }
 
 // fetch gets the key set over the network in one attempt.
-func (i *issuer) fetch(ctx context.Context) ([]byte, error) {
+func (i *issuer) fetch(ctx context.Context) (set keyring, err error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	url := i.JWKSURL
+
+	from := i.JWKSURL
 	if i.Discovery {
-		var err error
-		if url, err = i.discover(ctx); err != nil {
-			return nil, fmt.Errorf("discovery: %w", err)
+		document := strings.TrimSuffix(i.Name, "/") + "/.well-known/openid-configuration"
+		if from, err = i.discover(ctx, document); err != nil {
+			return set, fmt.Errorf("discovery: %s: %w", redact(document), err)
 		}
 	}
-	b, err := i.get(ctx, url)
-	if err != nil {
-		return nil, fmt.Errorf("fetch the key set: %w", err)
+
+	b, err := i.get(ctx, from)
+	if err == nil {
+		set, err = parseKeySet(b)
 	}
-	return b, nil
+	if err = cmp.Or(err, set.usable()); err != nil {
+		return set, fmt.Errorf("fetch the key set: %s: %w", redact(from), err)
+	}
+	return set, nil
 }
 
-// get fetches a document over HTTP. [keyClient] truncates the body at maxKeySet.
-func (i *issuer) get(ctx context.Context, url string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+// get fetches a document over HTTP, and truncates it at maxKeySet. Its errors leave it to the caller to name the URL.
+func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
 	if err != nil {
 		return nil, err
 	}
 	resp, err := i.client.Do(req)
-	if err != nil {
-		return nil, err
+	if failed, ok := errors.AsType[*url.Error](err); ok { // as every error of Do is
+		return nil, failed.Err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // a date in place of seconds is ignored
-		return nil, &statusError{resp.StatusCode, time.Duration(min(max(seconds, 0), maxRetryAfter)) * time.Second}
+
+	if resp.StatusCode == http.StatusOK {
+		return io.ReadAll(io.LimitReader(resp.Body, maxKeySet))
 	}
-	return io.ReadAll(resp.Body)
+	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // a date in place of seconds is ignored
+	status := &statusError{resp.StatusCode, time.Duration(min(max(seconds, 0), maxRetryAfter)) * time.Second}
+	if to, err := req.URL.Parse(resp.Header.Get("Location")); err == nil && resp.StatusCode/100 == 3 {
+		return nil, fmt.Errorf("%w, a redirect to %s, which is not followed", status, redact(to.String()))
+	}
+	return nil, status
 }
 
 // statusError is an HTTP response with a status other than 200.
@@ -346,8 +353,8 @@ type statusError struct {
 func (e *statusError) Error() string { return fmt.Sprintf("status %d", e.code) }
 
 // discover asks the issuer for the URL of its key set (OpenID Connect Discovery 1.0, section 4).
-func (i *issuer) discover(ctx context.Context) (string, error) {
-	b, err := i.get(ctx, strings.TrimSuffix(i.Name, "/")+"/.well-known/openid-configuration")
+func (i *issuer) discover(ctx context.Context, document string) (string, error) {
+	b, err := i.get(ctx, document)
 	if err != nil {
 		return "", err
 	}
@@ -370,32 +377,17 @@ func (i *issuer) discover(ctx context.Context) (string, error) {
 	return doc.JWKSURI, safeURL("jwks_uri", doc.JWKSURI)
 }
 
-// keyClient returns a client that follows no redirects and limits the size of responses.
+// keyClient returns a client that follows no redirects.
 func keyClient(given *http.Client) *http.Client {
 	transport := http.DefaultTransport
 	if given != nil && given.Transport != nil {
 		transport = given.Transport
 	}
 	return &http.Client{
-		Transport:     limited{transport},
+		Transport:     transport,
 		Timeout:       fetchTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-}
-
-type limited struct{ http.RoundTripper }
-
-func (l limited) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := l.RoundTripper.RoundTrip(r)
-	if err == nil {
-		resp.Body = body{io.LimitReader(resp.Body, maxKeySet), resp.Body}
-	}
-	return resp, err
-}
-
-type body struct {
-	io.Reader
-	io.Closer
 }
 
 // Fetch fetches each key set that comes from a URL once, and returns the errors. A program that calls it before
@@ -414,8 +406,8 @@ func (v *Verifier) Fetch(ctx context.Context) (err error) {
 // errReplaced cancels the goroutines that refresh the key sets of former issuers.
 var errReplaced = errors.New("the issuers were replaced")
 
-// Run fetches key sets and refreshes them until ctx ends. It retries a failed fetch after a second, and then with
-// exponential backoff.
+// Run fetches key sets and refreshes them until ctx ends. It retries a failed fetch after a second, and then at most
+// every 5 s, with exponential backoff once the verifier is ready.
 func (v *Verifier) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		g, inner := errgroup.WithContext(ctx)
@@ -441,24 +433,34 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 	if i.url() == "" {
 		every = min(every, fileEvery)
 	}
-	var pause, wait time.Duration // slept in turn; a token with an unknown key can cut only wait short
+	var pause, wait time.Duration // slept in turn; [issuer.want] can cut only wait short
+	var due time.Time             // the earliest time of the next regular read
 	retry := firstRetry
 	failing := false
 	for sleep(ctx, pause, nil) && sleep(ctx, wait, i.wanted) {
 		i.reading <- struct{}{} // waits at most as long as a fetch takes
+		allowed := !time.Now().Before(due) || i.renewal.Allow()
+		if !allowed {
+			<-i.reading
+			pause, wait = i.untilRenewal(), 0
+			continue
+		}
+
+		select {
+		case <-i.wanted: // this read serves the pending request
+		default:
+		}
 		err := i.read(ctx)
 		v.warnSameKeys(i)
 		<-i.reading
+
+		due = time.Now().Add(every - every/5)
 		switch {
 		case err == nil:
 			if failing {
 				v.log.Info("key set is available again", "issuer", i.Name)
 			}
 			pause, wait, retry, failing = 0, every, firstRetry, false
-			select {
-			case <-i.wanted: // this read has served the pending request
-			default:
-			}
 		case ctx.Err() != nil:
 			return
 		default:
@@ -469,9 +471,11 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 			if status, ok := errors.AsType[*statusError](err); ok {
 				pause = max(pause, status.after)
 			}
-			retry = min(2*retry, every)
+			if v.Ready() { // until then no token arrives that would cut the wait short
+				retry = min(2*retry, every)
+			}
 		}
-		wait -= rand.N(wait/5 + 1) // jitter
+		wait -= rand.N(wait/5 + 1) // jitter, which due allows for
 	}
 }
 

@@ -66,9 +66,15 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, patient bool) (key, 
 		return key{}, ErrKeysUnavailable
 	}
 	k, err := p.signer(*keys)
-	if err == nil || errors.Is(err, errOtherKey) || i.fixed() {
+	if err == nil || i.fixed() {
 		return k, err
 	}
+	// The issuer may have replaced the key and kept its id. More often the token is forged, so it is refused at once.
+	if errors.Is(err, errOtherKey) && !patient {
+		i.want()
+		return k, err
+	}
+
 	came := i.unknownKeyTokens.add(p)
 	open := i.renew(ctx, came)
 	for patient && errors.Is(open, errTooSoon) && sleep(ctx, i.untilRenewal(), nil) {
@@ -98,9 +104,7 @@ func (i *issuer) renew(ctx context.Context, came uint64) error {
 		if i.unknownKeyTokens.readAfter(came) {
 			return nil
 		}
-		if i.renewal.Allow() {
-			i.want()
-		}
+		i.want()
 		return ErrKeysUnavailable
 	}
 	select {
@@ -119,7 +123,7 @@ func (i *issuer) renew(ctx context.Context, came uint64) error {
 	return nil
 }
 
-// untilRenewal returns the time after which a token with an unknown key may cause a fetch again.
+// untilRenewal returns the time after which the rate limit allows a refetch.
 func (i *issuer) untilRenewal() time.Duration {
-	return time.Duration((1-i.renewal.Tokens())*float64(unknownEvery)) + time.Millisecond
+	return time.Duration((1-i.renewal.Tokens())/float64(i.renewal.Limit())*float64(time.Second)) + time.Millisecond
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -47,7 +48,7 @@ func TestNewKeyBetweenFetches(t *testing.T) {
 			t.Fatalf("a made-up key before the next fetch: %v", err)
 		}
 		began := time.Now()
-		if _, err := v.VerifyReport(t.Context(), fresh); err != nil || time.Since(began) > unknownEvery+time.Second {
+		if _, err := v.VerifyReport(t.Context(), fresh); err != nil || time.Since(began) > refetchEvery+time.Second {
 			t.Fatalf("a report, after %s: %v", time.Since(began), err)
 		}
 		if err := errors.Join(verify(fresh), verify(nameless)); err != nil || !errors.Is(verify(madeUp), ErrUnknownKey) {
@@ -159,4 +160,166 @@ func TestNewKeyWithoutWaiting(t *testing.T) {
 			t.Errorf("%d fetches", n)
 		}
 	})
+}
+
+// The issuer replaces its key and keeps the id.
+func TestNewKeyUnderSameID(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := new(moody)
+		m.keys.Store(new(keySet(ed)))
+		m.status.Store(http.StatusOK)
+		v := must(NewVerifier(Config{
+			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+			Remember: 1 << 20,
+		}))
+		go func() { _ = v.Run(t.Context()) }()
+		expect := func(what string, s signer, want error) {
+			t.Helper()
+			synctest.Wait()
+			if _, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli()); !errors.Is(err, want) {
+				t.Fatalf("Verify(%s) = %v, want %v", what, err, want)
+			}
+		}
+		next := func() signer {
+			s := newSigner("EdDSA", ed.kid, must(ed25519Key()))
+			m.keys.Store(new(keySet(s)))
+			return s
+		}
+		expect("a token of the first key", ed, nil)
+
+		second := next()
+		expect("the first token of the second key", second, ErrSignature)
+		expect("that token after the refetch", second, nil)
+		expect("the cached token of the first key", ed, ErrSignature)
+
+		third := next()
+		expect("a token of the third key, within the rate limit", third, ErrSignature)
+		time.Sleep(refetchEvery + time.Second) // virtual: the refetch is put off, not dropped
+		expect("that token later", third, nil)
+
+		// A logout is sent once, so it waits for the refetch.
+		fourth := next()
+		if _, err := v.VerifyReport(t.Context(), fourth.sign(fourth.header(), payload(""))); err != nil {
+			t.Errorf("VerifyReport(a token of the fourth key) = %v, want nil", err)
+		}
+	})
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// Whatever asks for a refetch, and whatever the issuer answers, there is one in five seconds.
+func TestRefetchesShareOneLimit(t *testing.T) {
+	t.Parallel()
+	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
+	tokens := []string{
+		forger.sign(forger.header(), payload("")), forger.sign(`{"alg":"EdDSA"}`, payload("")),
+		forger.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload("")),
+	}
+	for _, c := range []struct{ first, then int32 }{{200, 200}, {200, 500}, {200, 0}, {500, 500}} {
+		synctest.Test(t, func(t *testing.T) {
+			m := new(moody)
+			m.keys.Store(new(keySet(ed)))
+			m.status.Store(c.first)
+			v := must(NewVerifier(Config{
+				Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+			}))
+			go func() { _ = v.Run(t.Context()) }()
+			synctest.Wait()
+
+			m.status.Store(c.then)
+			for n := range 118 {
+				_, _ = v.Verify(t.Context(), tokens[n%len(tokens)], now.UnixMilli())
+				v.Refetch(iss)
+				time.Sleep(time.Second / 2) // virtual: just under a minute in all
+			}
+			if got := m.asked.Load() - 1; got < 11 || got > 12 {
+				t.Errorf("status %d, then %d: %d refetches in a minute, want 11 or 12", c.first, c.then, got)
+			}
+		})
+	}
+}
+
+// Neither a forged token nor a good one waits for the refetch that a failed signature has asked for.
+func TestFailedSignatureDoesNotWait(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := new(moody)
+		m.keys.Store(new(keySet(ed)))
+		m.status.Store(http.StatusOK)
+		hangs := roundTripper(func(r *http.Request) (*http.Response, error) {
+			if m.asked.Load() == 0 {
+				return m.RoundTrip(r)
+			}
+			<-r.Context().Done()
+			return nil, r.Context().Err()
+		})
+		v := must(NewVerifier(Config{
+			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: hangs},
+		}))
+		go func() { _ = v.Run(t.Context()) }()
+
+		forger, began := newSigner("EdDSA", ed.kid, must(ed25519Key())), time.Now()
+		for range 3 {
+			synctest.Wait()
+			_, forged := v.Verify(t.Context(), forger.sign(forger.header(), payload("")), now.UnixMilli())
+			_, good := v.Verify(t.Context(), ed.sign(ed.header(), payload("")), now.UnixMilli())
+			if !errors.Is(forged, ErrSignature) || good != nil || time.Since(began) > 0 {
+				t.Fatalf("Verify = %v and %v after %s, want ErrSignature and nil at once", forged, good, time.Since(began))
+			}
+		}
+	})
+}
+
+// A verifier that is not ready gets no tokens, which would ask for a refetch.
+func TestReadySoonAfterIssuer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := new(moody)
+		m.keys.Store(new(keySet(ed)))
+		v := must(NewVerifier(Config{
+			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+		}))
+		go func() { _ = v.Run(t.Context()) }()
+		time.Sleep(5 * time.Minute) // virtual: the issuer is down
+
+		m.status.Store(http.StatusOK)
+		time.Sleep(refetchEvery + time.Second) // virtual: past the next refetch
+		if !v.Ready() {
+			t.Error("Ready() = false 6 s after the issuer is up, want true")
+		}
+	})
+}
+
+func TestFetchErrorNamesURL(t *testing.T) {
+	t.Parallel()
+	byURL, discovery := Issuer{Name: iss, JWKSURL: iss + "/keys?key=canary"}, Issuer{Name: iss, Discovery: true}
+	for _, c := range []struct {
+		issuer               Issuer
+		status               int // 0: not reachable
+		location, body, want string
+	}{
+		{byURL, 0, "", "", iss + "/keys: connection refused"},
+		{byURL, 404, "", "", iss + "/keys: status 404"},
+		{byURL, 301, "keys/?key=canary", "", iss + "/keys: status 301, a redirect to " + iss + "/keys/,"},
+		{byURL, 302, "https://a:canary@sso.example/in?s=canary#canary", "", "a redirect to https://sso.example/in,"},
+		{byURL, 200, "", "<html>", iss + "/keys: keys: malformed"},
+		{byURL, 200, "", `{"keys":[]}`, iss + "/keys: keys: missing"},
+		{discovery, 404, "", "", iss + "/.well-known/openid-configuration: status 404"},
+		{discovery, 200, "", "<html>", iss + "/.well-known/openid-configuration: the document is not JSON"},
+	} {
+		answer := roundTripper(func(*http.Request) (*http.Response, error) {
+			if c.status == 0 {
+				return nil, errors.New("connection refused")
+			}
+			h, body := http.Header{"Location": {c.location}}, io.NopCloser(strings.NewReader(c.body))
+			return &http.Response{StatusCode: c.status, Header: h, Body: body}, nil
+		})
+		v := must(NewVerifier(Config{Issuers: []Issuer{c.issuer}, HTTPClient: &http.Client{Transport: answer}}))
+		if got := fmt.Sprint(v.Fetch(t.Context())); !strings.Contains(got, c.want) || strings.Contains(got, "canary") {
+			t.Errorf("Fetch() = %s, want %q and no secret", got, c.want)
+		}
+	}
 }

@@ -26,8 +26,8 @@ type Report struct {
 // validate times, type and audience, because each standard has its own rules. A Report must never grant access: many
 // parties may have seen the token.
 //
-// Most reports are sent only once. So if the key is unknown, VerifyReport waits until the rate limit allows a refetch
-// of the key set.
+// Most reports are sent only once. So if no key has signed the token, VerifyReport waits until the rate limit allows a
+// refetch of the key set.
 func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error) {
 	p, err := parse(raw)
 	if err != nil {

@@ -123,7 +123,7 @@ func (v *Verifier) Ready() bool {
 	return ready
 }
 
-// Refetch makes [Verifier.Run] read the key set of an issuer soon. It does not block.
+// Refetch makes [Verifier.Run] read the key set of an issuer as soon as the rate limit allows. It does not block.
 func (v *Verifier) Refetch(issuer string) {
 	if i := v.issuers.Load().byName[issuer]; i != nil {
 		i.want()

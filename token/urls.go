@@ -1,6 +1,7 @@
 package token
 
 import (
+	"fmt"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -42,4 +43,13 @@ func safeURL(field, raw string) error {
 			"a name without a dot, or one that ends in "+strings.Join(privateSuffixes, ", "))
 	}
 	return nil
+}
+
+// redact returns a URL for a message: bounded, and without the user, query and fragment, which may hold secrets.
+func redact(raw string) string {
+	u, err := url.Parse(raw)
+	if err != nil {
+		return "a malformed URL"
+	}
+	return fmt.Sprintf("%.300s", &url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path, RawPath: u.RawPath})
 }

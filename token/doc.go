@@ -19,6 +19,7 @@
 //   - A wrong signature has the key set refetched in the background, because a new key may have an old id.
 //   - Key sets are limited in size and number of keys, and requests for them in time and rate. The header members jku,
 //     x5u, x5c and jwk are never used.
+//   - Keys that have rejected many tokens and verified none are logged once, and shown by [Verifier.Keys].
 //   - Errors contain no token, no value of a claim and no key id.
 //
 // # Concurrency

@@ -176,6 +176,7 @@ type KeyState struct {
 	Keys   int    // usable keys; with 0 the issuer's tokens cannot be verified
 	Err    string // why the last attempt to read the set failed, without any values
 
+	NoneVerified bool // the keys have rejected many tokens and verified none, so they are probably wrong
 	ShortSecret  bool // a secret is shorter than 32 bytes, so anybody who has a token can try to guess it
 	SeveralHosts bool // any iss is accepted, and tokens have named several hosts
 	WithoutTLS   bool // the keys cross a private network without TLS

@@ -34,8 +34,7 @@ type key struct {
 	cut      bool   // the secret as the Java library jjwt decodes it, and shorter than minSecret without its padding
 	variant  bool   // another decoding of a secret that the set already has
 	macs     *macs  // for a secret in a set that is in use
-
-	wrapped *wrappedError // for a secret that looks wrapped
+	usage    *usage // of its set, once that is in use
 }
 
 // signed reports whether k, which fits the token's algorithm, has made its signature.

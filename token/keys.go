@@ -51,7 +51,7 @@ type issuer struct {
 	namesKnown bool   // see [revocation.Policy.NamesKnown]
 
 	any      bool                   // tokens with any iss are accepted
-	keys     atomic.Pointer[[]key]  // the last good set; nil before the first one
+	keys     atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
 	anySlash bool                   // ignore a trailing slash; discovery supplies the exact name
 	named    atomic.Pointer[string] // the exact name, from the discovery document
 
@@ -84,25 +84,26 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 	return i
 }
 
-// signer is [issuer.findSigner], and also warns once if tokens are signed with a weak key that jjwt has derived, or
-// fail with a secret that looks wrapped.
+// signer is [issuer.findSigner], and also logs once if the keys verify nothing, or if tokens are signed with a weak key
+// that jjwt has derived.
 func (i *issuer) signer(ctx context.Context, p *parsed, patient bool) (key, error) {
-	k, err := i.findSigner(ctx, p, patient)
+	keys := i.keys.Load()
+	k, err := i.findSigner(ctx, p, keys, patient)
+	if err != nil {
+		if keys != nil && (*keys)[0].usage.reject() {
+			i.log.Error("the signing keys have rejected many tokens and verified none: configure the key that "+
+				"the tokens are signed with, and nothing around it", "issuer", i.Name, "keys", i.keyKinds(), "error", err)
+		}
+		return k, err
+	}
+
+	k.usage.accept()
 	// Warn here and not when the key is loaded: only a token signed with it shows that the application uses jjwt.
 	if k.cut && !i.short.Load() && !i.short.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens", "issuer", i.Name)
 	}
-	if k.wrapped.suspect() {
-		k.wrapped.proven.Store(true)
-	}
-	if errors.Is(err, ErrSignature) && slices.Contains(symmetric, p.alg) {
-		if e := suspectSecret(*i.keys.Load()); e != nil {
-			e.logged.Do(func() { i.log.Warn("a token's signature is wrong", "issuer", i.Name, "hint", e.SecretHint()) })
-			return k, e
-		}
-	}
-	return k, err
+	return k, nil
 }
 
 // errOtherKey is the [ErrSignature] of a token that names an existing key which has not signed it.
@@ -197,8 +198,9 @@ func (i *issuer) readAny(ctx context.Context) error {
 	}
 	i.short.Store(set.short)
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.same) {
+		used := new(usage)
 		for n := range set.keys {
-			set.keys[n].macs = new(macs)
+			set.keys[n].macs, set.keys[n].usage = new(macs), used
 		}
 		i.keys.Store(&set.keys)
 		i.forget()
@@ -515,7 +517,7 @@ func (i *issuer) seeHost(iss string) {
 func (i *issuer) state() KeyState {
 	s := KeyState{Issuer: i.Name, WithoutTLS: plaintext(i.url())}
 	if keys := i.keys.Load(); keys != nil {
-		s.Keys = len(*keys)
+		s.Keys, s.NoneVerified = len(*keys), (*keys)[0].usage.noneVerified()
 	}
 	if err := i.err.Load(); err != nil {
 		s.Err = *err

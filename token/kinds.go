@@ -42,9 +42,6 @@ func (i *issuer) keyKinds() string {
 			kinds[n] += "s"
 		}
 	}
-	if e := suspectSecret(*keys); e != nil {
-		kinds = append(kinds, "but a secret looks wrapped ("+e.name+") and is used as it is")
-	}
 	return strings.Join(kinds, ", ")
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 )
@@ -57,10 +58,12 @@ func (s *unknownKeyTokens) readAfter(read uint64) bool {
 	return s.good > read
 }
 
-// findSigner returns the key that has signed a token, and rereads the key set if it has none. If patient is set, it
-// waits for the rate limit on refetches.
-func (i *issuer) findSigner(ctx context.Context, p *parsed, patient bool) (key, error) {
-	keys := i.keys.Load()
+// findSigner returns the key that has signed a token, and rereads the key set if keys, the one in use, has none. If
+// patient is set, it waits for the rate limit on refetches.
+func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient bool) (key, error) {
+	if !slices.Contains(i.Algorithms, p.alg) {
+		return key{}, ErrAlgorithm
+	}
 	if keys == nil {
 		i.want()
 		return key{}, ErrKeysUnavailable

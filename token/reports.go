@@ -37,9 +37,6 @@ func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(i.Algorithms, p.alg) {
-		return nil, ErrAlgorithm
-	}
 	if _, err := i.signer(ctx, p, true); err != nil {
 		return nil, err
 	}

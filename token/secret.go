@@ -34,10 +34,6 @@ func parseSecret(b []byte) (s keyring, err error) {
 		s.addPEM(v.Content)
 	case v.Format != keyformat.None:
 		return parseKeys(v)
-	case isSettings(text):
-		return s, invalid("secret_file", "malformed", "a secret or a public key and nothing else: "+
-			"this file has settings like NAME=value, so put the value into its own file. "+
-			"If that is the secret itself, save it in base64")
 	case v.Public != "":
 		return s, invalid("secret_file", "malformed", "the file has "+v.Public+
 			", in a form that cannot be used or among other data. Save the whole key alone, as PEM")
@@ -54,10 +50,6 @@ func parseSecret(b []byte) (s keyring, err error) {
 	for _, k := range jjwtKeys(text) {
 		s.addJJWT(k.secret, k.letters, text)
 	}
-	wrapped := wrappingOf(text)
-	for n := range s.keys {
-		s.keys[n].wrapped = wrapped
-	}
 	return s, nil
 }
 
@@ -67,7 +59,7 @@ func bareKeys(secret []byte, public any) (s keyring, err error) {
 		if err := keyformat.CheckSecret(secret); err != nil {
 			return s, invalid("secret", "malformed", "a secret: "+err.Error())
 		}
-		s.add(key{key: bytes.Clone(secret), wrapped: wrappingOf(secret)})
+		s.add(key{key: bytes.Clone(secret)})
 		return s, nil
 	}
 	switch k := public.(type) {
@@ -124,19 +116,6 @@ func (s *keyring) holds(secret []byte) bool {
 	}
 	return false
 }
-
-// isSettings recognises a file of environment variables.
-func isSettings(text []byte) bool {
-	for line := range bytes.Lines(text) {
-		line = bytes.TrimSpace(line)
-		if len(line) > 0 && line[0] != '#' && !setting.Match(line) {
-			return false
-		}
-	}
-	return true
-}
-
-var setting = regexp.MustCompile(`^(export )?[A-Z][A-Z0-9_]{2,} ?= ?[^= ]`)
 
 // decodeHex decodes at least 16 bytes in the format of openssl rand -hex. It returns nil for anything else.
 func decodeHex(text []byte) []byte {

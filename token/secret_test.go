@@ -131,7 +131,7 @@ func TestPublicKeyIsNoSecret(t *testing.T) {
 	half := base64.StdEncoding.EncodeToString(spki)[:101]
 	for name, file := range map[string]string{
 		"empty":            "\n",
-		"settings":         "# login\nJWT_SECRET=\"super-secret\"\nPORT=80\n",
+		"among settings":   "PORT=80\nJWT_KEY=" + base64.StdEncoding.EncodeToString(spki) + "\n",
 		"OpenSSH":          "ssh-rsa AAAAB3NzaC1yc2EAAAADAQABAAABAQ== me@example\n",
 		"half a frame":     public[:200],
 		"half a key":       half,

@@ -91,11 +91,11 @@ func (i *issuer) restore() {
 		time.Since(set.Fetched).Abs() > maxStoredAge || i.Discovery && set.Issuer == nil {
 		return
 	}
-	var ring keyring
+	ring, used := keyring{}, new(usage)
 	for _, k := range set.Keys {
 		public, failed := x509.ParsePKIXPublicKey(k.PKIX)
 		err = errors.Join(err, failed)
-		ring.add(key{kid: k.KID, alg: k.Alg, key: public, macs: new(macs)})
+		ring.add(key{kid: k.KID, alg: k.Alg, key: public, macs: new(macs), usage: used})
 	}
 	if err != nil || ring.usable() != nil {
 		return

@@ -105,9 +105,6 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(iss.Algorithms, p.alg) {
-		return nil, ErrAlgorithm
-	}
 	// A token without a key id gets the id of the key that has signed it. A revocation may name that key, so for such a
 	// token begin runs after the verification.
 	if begin != nil && p.kid != "" {

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -139,7 +140,7 @@ func New(cfg Config) (_ *Edge, err error) {
 		Draining: cfg.Node.Draining, Alone: cfg.Alone,
 		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
 		Warnings: func() []string {
-			list := append(cfg.Node.Warnings(), e.writer.Warnings()...)
+			list := slices.Concat(cfg.Node.Warnings(), e.writer.Warnings(), KeyWarnings(cfg.Verifier))
 			if cfg.Warning != "" {
 				list = append(list, cfg.Warning)
 			}
@@ -175,6 +176,14 @@ func WaitingForKeys(v *token.Verifier) []string {
 		return nil
 	}
 	return []string{"no issuer has keys yet, so no token can be verified: the log says why"}
+}
+
+// KeyWarnings returns the warnings about signing keys for /readyz. Anybody can read them, so they name no issuer.
+func KeyWarnings(v *token.Verifier) []string {
+	if !slices.ContainsFunc(v.Keys(), func(k token.KeyState) bool { return k.NoneVerified }) {
+		return nil
+	}
+	return []string{"the signing keys of an issuer have rejected many tokens and verified none: the log says which"}
 }
 
 // addFronts creates every protocol and mounts it on the server. A new protocol is added here.

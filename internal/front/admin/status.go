@@ -88,6 +88,10 @@ func (f *Front) notes(st node.Status) []*pb.Note {
 		case k.Err != "":
 			add("keys", "the keys%s cannot be read again, so the last good ones are in use: %s", of, k.Err)
 		}
+		if k.NoneVerified {
+			add("keys", "the signing keys%s have rejected many tokens and verified none: "+
+				"configure the key that the tokens are signed with, and nothing around it", of)
+		}
 		if k.ShortSecret {
 			add("short_secret", "a secret%s is shorter than 32 bytes: "+
 				"anybody who has a token can try to guess it, and could then forge tokens", of)

@@ -1,0 +1,31 @@
+package revokdauth_test
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/revokdtest"
+)
+
+// A service without a log of its own learns that its key verifies nothing.
+func TestWrongSecretIsLogged(t *testing.T) {
+	defer slog.SetDefault(slog.Default())
+	var log bytes.Buffer
+	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
+
+	synctest.Test(t, func(t *testing.T) {
+		c := protections["http"](revokdtest.New(t).Client, revokdauth.Config{Secret: []byte("${CANARY}")})
+		for range 50 {
+			c.expect(t, "a token of the right secret", signed(jwt.SigningMethodHS256, []byte("right"), ""), 401)
+		}
+	})
+	if got := log.String(); strings.Count(got, "verified none") != 1 || strings.Contains(got, "CANARY") {
+		t.Errorf("slog's default log has %q, want one report without the secret", got)
+	}
+}

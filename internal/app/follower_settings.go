@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/revocation"
 )
@@ -40,7 +41,7 @@ func (f *follower) differences() []settings.Difference {
 }
 
 func (f *follower) warnings() []string {
-	warnings := f.files.warnings()
+	warnings := append(f.files.warnings(), edge.KeyWarnings(f.verifier)...)
 	if list := f.differences(); len(list) > 0 {
 		return append(warnings, "settings differ from those of the nodes, which decide: "+settings.Names(list))
 	}

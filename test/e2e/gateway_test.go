@@ -128,7 +128,23 @@ func TestGatewayBeside(t *testing.T) {
 		t.Fatal(err)
 	}
 	until("the secret has gone", "/gateway/check", ann, 401)
+	warns := func() bool {
+		t.Helper()
+		health := exec.Command(n.Program, "health", "--addr", strings.TrimPrefix(g.URL, "http://"))
+		health.Env = n.Env
+		out, _ := health.CombinedOutput() // the warnings are shown with any exit code
+		return strings.Contains(string(out), "verified none")
+	}
+	for range 20 {
+		status("/gateway/check", ann)
+	}
+	if !warns() {
+		t.Error("health does not warn of a secret that has rejected 20 tokens and verified none")
+	}
 	until("there is another one", "/gateway/check", mint("ann", other), 200)
+	if warns() {
+		t.Error("health warns of a secret that has verified a token")
+	}
 
 	if err := g.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

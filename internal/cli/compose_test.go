@@ -126,7 +126,10 @@ func TestComposeRemembers(t *testing.T) {
 
 func TestComposeTakesSecrets(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
-	secrets := []string{"jwt-secret-key", `"quoted"`, " a b ", "django-insecure-$(a#b)/c.d", "$ecret", "sëcret"}
+	secrets := []string{
+		"jwt-secret-key", `"quoted"`, " a b ", "django-insecure-$(a#b)/c.d", "$ecret", "sëcret", "my.jwt.secret",
+		"K3Y=hunter2", "#hunter2",
+	}
 	random := rand.NewChaCha8([32]byte{})
 	for range 10 {
 		var b [32]byte
@@ -134,11 +137,7 @@ func TestComposeTakesSecrets(t *testing.T) {
 		secrets = append(secrets, "/"+base64.StdEncoding.EncodeToString(b[:])[1:])
 	}
 	for _, secret := range secrets {
-		want := "1 HMAC secret\n"
-		if secret == `"quoted"` {
-			want = "1 HMAC secret, but a secret looks wrapped (quotes) and is used as it is\n"
-		}
-		v.setup(want, "JWT_KEY="+secret)
+		v.setup("1 HMAC secret\n", "JWT_KEY="+secret)
 		if got := v.files()["jwt.key"]; got != secret {
 			t.Errorf("%q is stored as %q", secret, got)
 		}
@@ -152,8 +151,8 @@ func TestComposeRefuses(t *testing.T) {
 	former.must("setup", "--node=n1", "--node=n2", "--node=n3", "--out", former.path("all"))
 	for _, v := range []composeVolume{fresh, used, former} {
 		for _, location := range []string{
-			"./hunter2.txt", "secret.txt\r", `"keys/public.PEM"`, "../secret", "~/secret", "/run/secrets/jwt",
-			"/Users/Zoë B/key", `C:\keys\jwt`, `.\secret`, "@secret.txt", "https://id.example", "https//id.example",
+			"./hunter2.txt", "./secret.txt\r", `"./keys/public.PEM"`, "../secret", "~/secret", "/run/secrets/jwt",
+			"/Users/Zoë B/key", `C:\keys\jwt`, `.\secret`, "https://id.example", "https//id.example",
 			"file:///key", "$(cat secret)", "`cat secret`", "${SECRET}", "$JWT_SECRET",
 		} {
 			v.refuse("JWT_KEY: malformed: want the key itself", "JWT_KEY="+location)
@@ -163,7 +162,6 @@ func TestComposeRefuses(t *testing.T) {
 			v.refuse("host.docker.internal", "JWT_JWKS_URL=http://"+host+"/keys")
 		}
 		v.refuse("without its END line", "JWT_KEY="+composePublicKey[:60])
-		v.refuse("NAME=value, so give only the value", "JWT_KEY=JWT_SECRET=hunter2")
 		v.refuse("JWT_KEY, JWT_ISSUER: conflict", "JWT_KEY=hunter2", "JWT_ISSUER=https://id.example")
 		v.refuse("JWT_ISSUER: issuer: malformed", "JWT_ISSUER=id.example")
 		v.refuse("Use JWT_ISSUER", "JWT_JWKS_URL=https://www.googleapis.com/oauth2/v3/certs")

@@ -130,16 +130,6 @@ func (r *Refusal) refine(err error) {
 	if _, ok := errors.AsType[*verbose](err); ok && !strings.Contains(r.Message, r.Limit) {
 		r.Message += ": " + r.Limit
 	}
-	// Last, so that it stays out of Message, which unauthenticated callers see too.
-	if e, ok := errors.AsType[secretHinter](err); ok {
-		r.Limit = strings.TrimPrefix(r.Limit+"; "+e.SecretHint(), "; ")
-	}
-}
-
-// secretHinter is a [token.ErrSignature] that may be the fault of the configured secret.
-type secretHinter interface {
-	error
-	SecretHint() string
 }
 
 // Bad returns the error for a field that can never be accepted as it is.

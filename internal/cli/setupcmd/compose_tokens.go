@@ -127,7 +127,7 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 var asVariables = strings.NewReplacer(
 	"--jwt-secret-file", "JWT_KEY", "--issuers", "REVOKD_ISSUERS", "--issuer", "JWT_ISSUER",
 	"--jwks-url", "JWT_JWKS_URL", "--user-claim", "REVOKD_USER_CLAIM", "--session-claim", "REVOKD_SESSION_CLAIM",
-	"--token-lifetime", "REVOKD_TOKEN_LIFETIME", "put the value into its own file", "give only the value",
+	"--token-lifetime", "REVOKD_TOKEN_LIFETIME",
 )
 
 // validate checks the settings as a node would, and describes the keys.
@@ -165,7 +165,6 @@ func (s tokenSettings) validate() (keys string, err error) {
 // begin with a slash too, so that alone does not count.
 var keyLocation = regexp.MustCompile(`^(` + strings.Join([]string{
 	`(\.\.?|~|[A-Z]:|/[a-z]{3,}|/Users)[/\\][\pL\d_ ./\\-]+`,       // a path
-	`.*\.(?i:txt|pem|key|pub|crt|cer|der|json|jwks?|env|secret)`,   // a file name
 	`\w+://\S+|(?i:https?):?/\S+`,                                  // a URL, even a mistyped one
 	`\$\((cat |<).*\)|\x60cat .*\x60|\$\{\w+\}|\$[A-Z]+(_[A-Z]+)+`, // what only a shell would have expanded
 }, "|") + `)$`)

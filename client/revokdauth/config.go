@@ -24,7 +24,7 @@ type Config struct {
 	// keys or certificates in PEM or DER, also in base64 or hex.
 	PublicKey any
 	// JWKSURL is the URL of a key set. The set is fetched at the start, about every 10 minutes, and when a token names
-	// an unknown key. The URL must use https, except on loopback and in private networks.
+	// an unknown key or has a wrong signature. The URL must use https, except on loopback and in private networks.
 	JWKSURL string
 
 	// KeyID is the id of Secret or PublicKey: the kid of your tokens, or the id by which the nodes know the key. Tokens

@@ -522,7 +522,7 @@ func TestKeySet(t *testing.T) {
 		c.expect(t, "a new key while the set is down", second, 503)
 		c.expect(t, "the first key while the set is down", first, 200)
 		set.publish("next", next)
-		time.Sleep(10 * time.Second) // virtual: the key set may be fetched again
+		time.Sleep(11 * time.Second) // virtual: past the retry, and the rate limit that it counts against
 		c.expect(t, "a removed key", first, 401)
 		c.expect(t, "the new key", second, 200)
 

@@ -2,6 +2,7 @@
 // [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, Shared Signals events, Keycloak's admin
 // actions, and webhooks. [Front.Run] polls the events of Keycloak: realm.go says what is read and what was missed,
 // keycloak_events.go which tokens an event ends, and keycloak_lookups.go what it takes from saved logins.
+// signals_stream.go tracks whether a transmitter of Shared Signals has stopped its stream.
 //
 // # What it promises
 //

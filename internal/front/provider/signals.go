@@ -17,7 +17,10 @@ import (
 // SignalsPath is where transmitters of Shared Signals push their events (RFC 8935).
 const SignalsPath = "/ssf/push"
 
-const eventPrefix = "https://schemas.openid.net/secevent/"
+const (
+	signalType  = "secevent+jwt"
+	eventPrefix = "https://schemas.openid.net/secevent/"
+)
 
 // endingEvents are the event types that revoke the tokens of their subject. Only tokens issued up to the event are
 // revoked: a disabled account gets no new ones, and nothing has to be undone when it is enabled again.
@@ -37,14 +40,18 @@ type event struct {
 }
 
 func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
-	return f.checker.ReadLogout(ctx, string(body), signals)
+	read := func(t *token.Report, p *revocation.Policy, now int64) (service.Logout, error) {
+		f.noteStream(t, now)
+		return signals(t, p, now)
+	}
+	return f.checker.ReadLogout(ctx, string(body), read)
 }
 
 // signals returns the revocations that the events in a Security Event Token ask for. Most events ask for none.
 func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
 	var claims, events object
 	switch {
-	case t.Type != "secevent+jwt":
+	case t.Type != signalType:
 		return l, token.ErrType
 	case json.Unmarshal([]byte(t.Payload), &claims) != nil, json.Unmarshal(claims["events"], &events) != nil,
 		len(events) == 0:

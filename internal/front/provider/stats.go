@@ -35,6 +35,7 @@ type logoutStats struct {
 
 	counted map[logoutKind]counted // the logouts in good, for [logoutStats.recount]
 	realms  map[string]link        // by issuer
+	streams map[transmitter]stream
 }
 
 // logoutKind groups the logouts that name tokens by the same claims.
@@ -55,7 +56,7 @@ type link struct {
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
 	s := &logoutStats{
 		doubts: c.Doubts, clock: clock, log: log, lines: rate.NewLimiter(10, 100),
-		counted: map[logoutKind]counted{}, realms: map[string]link{},
+		counted: map[logoutKind]counted{}, realms: map[string]link{}, streams: map[transmitter]stream{},
 	}
 	s.CounterVec = meter.NewCounterVec("revokd_provider_logouts_total",
 		"Logouts of identity providers, by what became of them.", "outcome")
@@ -192,6 +193,10 @@ func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
 			add("keycloak_events", "some ways to revoke tokens of %s are missed: add these saved types in the User "+
 				"events settings: %s", issuer, l.unsaved)
 		}
+	}
+	for _, issuer := range s.stoppedStreams() {
+		add("keycloak_events", "events of %s are missed, because its Shared Signals stream is paused or disabled: "+
+			"enable it there. The events of a disabled stream are lost, and their tokens are accepted", issuer)
 	}
 	if s.unnamedAdvice != "" {
 		add("unnamed_sessions", "the logouts of %s name a session, and no token that this node has seen of it does: %s",

@@ -33,6 +33,7 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 	stops := map[watched]func(){}
 	for ; ctx.Err() == nil; pause(ctx, pollEvery/4) {
 		f.recount()
+		f.countStoppedStreams()
 		wanted := map[watched]*token.Issuer{}
 		for _, i := range f.checker.IssuerSettings() {
 			if i.Keycloak == nil {

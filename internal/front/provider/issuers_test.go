@@ -240,6 +240,22 @@ func TestKeycloakEventsMissed(t *testing.T) {
 	}
 }
 
+func TestSignalsMissed(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	event := apitest.Sign(t, `{"header":{"typ":"secevent+jwt"},"sub_id":{"format":"opaque","id":"s"},"events":{`+
+		`"https://schemas.openid.net/secevent/ssf/event-type/stream-updated":{"status":"disabled"}},`+issuedAt(0)+"}")
+	if got := fromProvider(f, provider.SignalsPath, event); got != 202 {
+		t.Fatalf("POST stream-updated = %d, want 202", got)
+	}
+
+	apitest.Eventually(t, "the status says so, and the metric of the alert keeps rising", func() bool {
+		text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "").Body.String()
+		return regexp.MustCompile(`outcome="unread"} ([2-9]|\d\d)`).MatchString(text) &&
+			strings.Contains(f.Post("Status", `{}`).Field("notes"), "has disabled the stream")
+	})
+}
+
 // A logout counts as carried out only if it can match a token.
 func TestLogoutThatMatchesNothing(t *testing.T) {
 	t.Parallel()

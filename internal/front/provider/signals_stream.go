@@ -3,8 +3,8 @@ package provider
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"maps"
-	"slices"
 
 	"github.com/revokd/revokd/token"
 )
@@ -12,67 +12,49 @@ import (
 // streamUpdated announces a stream's new status: enabled, paused or disabled (Shared Signals Framework 1.0, 8.1.5).
 const streamUpdated = eventPrefix + "ssf/event-type/stream-updated"
 
-// transmitter is a sender of Shared Signals. An entry of the issuers file may stand for several.
-type transmitter struct{ entry, iss string }
+// stopped says for a status why events are missed.
+var stopped = map[string]error{
+	"paused":   errors.New("the provider has paused the stream: enable it there"),
+	"disabled": errors.New("the provider has disabled the stream, and drops its events: enable it there"),
+}
 
 // stream is what the newest message of a transmitter says about its stream.
 type stream struct {
 	issued  int64 // in Unix milliseconds
-	stopped bool
+	stopped error
 }
 
 // noteStream records whether a message stops its stream. Any later message shows that events arrive again: the one
 // that enables the stream may go to another node, and a stream that replaces it has another id. Older messages change
 // nothing, because anybody can replay them.
 func (s *logoutStats) noteStream(t *token.Report, now int64) {
-	var claims, events, update object
-	var status string
-	// What is missing or malformed stays empty here, and is for [signals] to refuse.
-	_ = cmp.Or(json.Unmarshal([]byte(t.Payload), &claims), json.Unmarshal(claims["events"], &events),
-		json.Unmarshal(events[streamUpdated], &update), json.Unmarshal(update["status"], &status))
+	var (
+		claims, events, update, nested object
+		status                         string
+	)
+	// What is missing or malformed stays empty here, and is for [signals] to refuse. Keycloak 26.7 has an object in
+	// place of the status, with the status inside.
+	_ = cmp.Or(
+		json.Unmarshal([]byte(t.Payload), &claims), json.Unmarshal(claims["events"], &events),
+		json.Unmarshal(events[streamUpdated], &update), json.Unmarshal(update["status"], &status),
+		json.Unmarshal(update["status"], &nested), json.Unmarshal(nested["status"], &status))
 	issued, err := issuedAt(claims, now)
-	if err != nil || t.Type != signalType {
-		return
-	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	from := transmitter{t.Entry.Name, t.Issuer}
-	was, is := s.streams[from], stream{issued, status == "paused" || status == "disabled"}
-	if issued < was.issued || issued == was.issued && status == "" {
-		return
-	}
-	s.streams[from] = is
-
-	switch {
-	case is.stopped == was.stopped || !s.lines.Allow():
-	case is.stopped:
-		s.log.Warn("events are missed: the transmitter has stopped its Shared Signals stream",
-			"issuer", from.entry, "status", status)
-	default:
-		s.log.Info("Shared Signals arrive again", "issuer", from.entry)
+	last := s.streams[t.Issuer].issued
+	if err == nil && t.Type == signalType && (issued > last || issued == last && status != "") {
+		s.streams[t.Issuer] = stream{issued, stopped[status]}
 	}
 }
 
-// stoppedStreams returns the entries whose streams are stopped, sorted. The caller holds s.mu.
-func (s *logoutStats) stoppedStreams() (issuers []string) {
-	for from, state := range s.streams {
-		if state.stopped {
-			issuers = append(issuers, from.entry)
-		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(issuers)))
-}
+// reportStreams reports each stream as if it had been polled, so that a stopped one keeps the alert firing.
+func (s *logoutStats) reportStreams() {
+	s.mu.Lock()
+	all := maps.Clone(s.streams)
+	s.mu.Unlock()
 
-// countStoppedStreams keeps the alert for missed events firing while the stream of a configured issuer is stopped.
-func (f *Front) countStoppedStreams() {
-	configured := f.checker.IssuerSettings()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	maps.DeleteFunc(f.streams, func(from transmitter, state stream) bool {
-		return state.stopped && !slices.ContainsFunc(configured, func(i *token.Issuer) bool { return i.Name == from.entry })
-	})
-	if len(f.stoppedStreams()) > 0 {
-		f.WithLabelValues("unread").Inc()
+	for issuer, state := range all {
+		s.read(issuer+" (Shared Signals)", state.stopped, gap{}, "") // its realm may be polled too
 	}
 }

@@ -1,34 +1,23 @@
-package provider_test
+package provider
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/front/provider"
-	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/hashicorp/go-hclog"
 )
 
 // A stream that its transmitter stops is reported as missed events, until a later message arrives.
 func TestStoppedStream(t *testing.T) {
-	t.Parallel()
-	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
-	push := func(second time.Duration, event, members string) {
-		t.Helper()
-		set := apitest.Sign(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},%s,"sub_id":{"format":"opaque","id":"s"},`+
-			`"events":{"https://schemas.openid.net/secevent/ssf/event-type/%s":{%s}}}`,
-			issuedAt(second*time.Second), event, members))
-		if got := fromProvider(f, provider.SignalsPath, set); got != 202 {
-			t.Fatalf("POST %s {%s} = %d, want 202", event, members, got)
-		}
-	}
 	const updated, verification = "stream-updated", "verification"
+	var log strings.Builder
+	v, _ := verifier(t, issuer("https://id.example"))
+	s := newLogoutStats(nil, time.Now, hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for _, c := range []struct {
 		what           string
-		second         time.Duration
+		second         int64
 		event, members string
 		missed         bool
 	}{
@@ -40,21 +29,26 @@ func TestStoppedStream(t *testing.T) {
 		{"disabled", 2, updated, `"status":"disabled","reason":"canary"`, true},
 		{"a replay of the enabling", 1, updated, `"status":"enabled"`, true},
 		{"a later message", 3, verification, ``, false},
-		{"disabled again", 4, updated, `"status":"disabled"`, true},
+		{"disabled by Keycloak", 4, updated, `"status":{"stream_id":"s","status":"disabled"}`, true},
+		{"a message dated next year", 4e7, verification, ``, true},
+		{"enabled by Keycloak", 4, updated, `"status":{"stream_id":"s","status":"enabled"}`, false},
 	} {
-		push(c.second, c.event, c.members)
-		notes := f.Post("Status", `{}`).Field("notes")
-		if got := strings.Contains(notes, "are missed"); got != c.missed {
-			t.Errorf("%s: Status has the notes %s, want missed events: %t", c.what, notes, c.missed)
+		report, err := v.VerifyReport(t.Context(), sign(`{"alg":"HS256","typ":"secevent+jwt","kid":"k"}`, fmt.Sprintf(
+			`{"iss":"https://id.example","iat":%d,"events":{"%sssf/event-type/%s":{%s}}}`,
+			noon.Unix()+c.second, eventPrefix, c.event, c.members)))
+		if err != nil {
+			t.Fatal(err)
 		}
-		f.NoSecrets("the status", notes)
-	}
+		s.noteStream(report, noon.UnixMilli())
+		s.reportStreams()
 
-	if got := strings.Count(f.Logs.String(), "events are missed"); got != 3 {
-		t.Errorf("the log reports missed events %d times, want 3", got)
+		notes := ""
+		s.Notes(func(_, format string, args ...any) { notes += fmt.Sprintf(format, args...) })
+		if got := strings.Contains(notes, "are missed"); got != c.missed {
+			t.Errorf("%s: Notes adds %q, want missed events: %t", c.what, notes, c.missed)
+		}
 	}
-	apitest.Eventually(t, "the metric of the alert keeps rising", func() bool {
-		text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "").Body.String()
-		return regexp.MustCompile(`outcome="unread"} ([2-9]|\d\d)`).MatchString(text)
-	})
+	if got := log.String(); strings.Count(got, "are missed") != 3 || strings.Contains(got, "canary") {
+		t.Errorf("the log is %q, want three warnings without the transmitter's text", got)
+	}
 }

@@ -35,7 +35,7 @@ type logoutStats struct {
 
 	counted map[logoutKind]counted // the logouts in good, for [logoutStats.recount]
 	realms  map[string]link        // by issuer
-	streams map[transmitter]stream
+	streams map[string]stream      // by iss, because one entry of the issuers file may stand for several transmitters
 }
 
 // logoutKind groups the logouts that name tokens by the same claims.
@@ -46,7 +46,7 @@ type counted struct {
 	last service.Logout
 }
 
-// link is the state of the connection to the events of a realm.
+// link is the state of the connection to the events of a realm, or of a Shared Signals stream.
 type link struct {
 	broken  string // why events are being missed; empty if all are read
 	gap     gap
@@ -56,7 +56,7 @@ type link struct {
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
 	s := &logoutStats{
 		doubts: c.Doubts, clock: clock, log: log, lines: rate.NewLimiter(10, 100),
-		counted: map[logoutKind]counted{}, realms: map[string]link{}, streams: map[transmitter]stream{},
+		counted: map[logoutKind]counted{}, realms: map[string]link{}, streams: map[string]stream{},
 	}
 	s.CounterVec = meter.NewCounterVec("revokd_provider_logouts_total",
 		"Logouts of identity providers, by what became of them.", "outcome")
@@ -157,9 +157,9 @@ func (s *logoutStats) read(issuer string, err error, g gap, unsaved string) {
 	switch {
 	case known && before.broken == now.broken:
 	case err == nil:
-		s.log.Info("the events of Keycloak are read", "issuer", issuer)
+		s.log.Info("the events of an identity provider are read", "issuer", issuer)
 	case s.lines.Allow():
-		s.log.Warn("events of Keycloak are missed", "issuer", issuer, "reason", now.broken)
+		s.log.Warn("events of an identity provider are missed", "issuer", issuer, "reason", now.broken)
 	}
 	if err == nil && g != (gap{}) && (g != before.gap || before.broken != "") {
 		s.log.Warn("events of Keycloak were lost", "issuer", issuer, "gap", g.String())
@@ -184,7 +184,7 @@ func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
 	for _, issuer := range slices.Sorted(maps.Keys(s.realms)) {
 		switch l := s.realms[issuer]; {
 		case l.broken != "":
-			add("keycloak_events", "events of %s are missed, so tokens that Keycloak rejects may be accepted: %s",
+			add("keycloak_events", "events of %s are missed, so tokens that it rejects may be accepted: %s",
 				issuer, l.broken)
 		case l.gap != (gap{}):
 			add("keycloak_events", "events of %s may be lost %s. Tokens from before then may be accepted until they "+
@@ -193,10 +193,6 @@ func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
 			add("keycloak_events", "some ways to revoke tokens of %s are missed: add these saved types in the User "+
 				"events settings: %s", issuer, l.unsaved)
 		}
-	}
-	for _, issuer := range s.stoppedStreams() {
-		add("keycloak_events", "events of %s are missed, because its Shared Signals stream is paused or disabled: "+
-			"enable it there. The events of a disabled stream are lost, and their tokens are accepted", issuer)
 	}
 	if s.unnamedAdvice != "" {
 		add("unnamed_sessions", "the logouts of %s name a session, and no token that this node has seen of it does: %s",

@@ -26,14 +26,14 @@ type watched struct {
 	logoutUser bool
 }
 
-// Run reads the events of Keycloak until ctx ends. It begins when ready returns true.
+// Run reads the events of Keycloak until ctx ends. It begins when ready returns true. It also reports stopped streams.
 func (f *Front) Run(ctx context.Context, ready func() bool) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	stops := map[watched]func(){}
 	for ; ctx.Err() == nil; pause(ctx, pollEvery/4) {
 		f.recount()
-		f.countStoppedStreams()
+		f.reportStreams()
 		wanted := map[watched]*token.Issuer{}
 		for _, i := range f.checker.IssuerSettings() {
 			if i.Keycloak == nil {

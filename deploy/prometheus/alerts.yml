@@ -50,7 +50,7 @@ groups:
         expr: sum by (instance) (increase(revokd_provider_logouts_total{outcome="unread"}[3m])) > 0
         for: 5m
         labels: {severity: ticket}
-        annotations: {summary: "{{ $labels.instance }} misses events of Keycloak, so revoked tokens may be accepted: revokd status says why"}
+        annotations: {summary: "{{ $labels.instance }} misses events of an identity provider, so revoked tokens may be accepted: revokd status says why"}
       - alert: RevokdRedisRefused
         expr: sum by (instance, kind) (increase(revokd_redis_refusals_total[1h])) > 0
         labels: {severity: ticket}

@@ -244,7 +244,7 @@ tests:
         alertname: RevokdProviderEventsMissed
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 misses events of Keycloak, so revoked tokens may be accepted: revokd status says why"}
+            exp_annotations: {summary: "n1 misses events of an identity provider, so revoked tokens may be accepted: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdLogoutsFailing
         exp_alerts:

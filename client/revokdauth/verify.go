@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/revocation"
@@ -53,7 +51,8 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	settings := cfg.tokens(host)
-	settings.Logger = keyLog{settings.Logger, host.AdviceLogger()}
+	// Package token logs one error, that the keys verify nothing. A developer must not miss it.
+	settings.Logger = clientapi.ErrorsAsAdvice{Logger: settings.Logger, Advice: host.AdviceLogger()}
 	tokens, err := token.NewVerifier(settings)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -71,16 +70,6 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 	now := func() time.Time { return time.Now() }
 	return &Verifier{client: c, host: host, freshness: host.Freshness(), tokens: tokens, rules: rules, now: now}, nil
 }
-
-// keyLog is the client's log, which by default is off, with errors going to its advice log. The one error of package
-// token is that the keys verify nothing, which a developer must not miss.
-type keyLog struct {
-	hclog.Logger
-	advice hclog.Logger
-}
-
-func (l keyLog) Named(name string) hclog.Logger    { return keyLog{l.Logger.Named(name), l.advice} }
-func (l keyLog) Error(message string, args ...any) { l.advice.Error(message, args...) }
 
 // Verify verifies a token and checks that it is not revoked. It returns the context for the request's handler, or ctx
 // and an error. after has the values of the request's header client.HeaderAfter, if any.

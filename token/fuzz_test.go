@@ -88,9 +88,10 @@ func FuzzDiscovery(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		i := &issuer{forget: func() {}, Issuer: Issuer{Name: iss, Discovery: true}, client: keyClient(&http.Client{Transport: pages{"/.well-known/openid-configuration": b}})}
+		const document = iss + "/.well-known/openid-configuration"
 		var url string
 		var err error
-		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discover(t.Context(), iss+"/.well-known/openid-configuration") })
+		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discover(t.Context(), document) })
 		if err == nil && safeURL("jwks_uri", url) != nil {
 			t.Fatalf("%q", url)
 		}

@@ -92,7 +92,8 @@ func (i *issuer) signer(ctx context.Context, p *parsed, patient bool) (key, erro
 	if err != nil {
 		if keys != nil && (*keys)[0].usage.reject() {
 			i.log.Error("the signing keys have rejected many tokens and verified none: configure the key that "+
-				"the tokens are signed with, and nothing around it", "issuer", i.Name, "keys", i.keyKinds(), "error", err)
+				"the tokens are signed with, and nothing around it",
+				"issuer", i.Name, "keys", i.keyKinds(), "error", err)
 		}
 		return k, err
 	}

@@ -267,7 +267,8 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 			_, forged := v.Verify(t.Context(), forger.sign(forger.header(), payload("")), now.UnixMilli())
 			_, good := v.Verify(t.Context(), ed.sign(ed.header(), payload("")), now.UnixMilli())
 			if !errors.Is(forged, ErrSignature) || good != nil || time.Since(began) > 0 {
-				t.Fatalf("Verify = %v and %v after %s, want ErrSignature and nil at once", forged, good, time.Since(began))
+				t.Fatalf("Verify = %v and %v after %s, want ErrSignature and nil at once",
+					forged, good, time.Since(began))
 			}
 		}
 	})

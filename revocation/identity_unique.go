@@ -172,8 +172,16 @@ func (p *Policy) LogoutToken(c *Claims, place Place) Place {
 func (p *Policy) Keep(c *Claims) ([]Match, error) { return p.exemption(c, false) }
 
 // LogoutKeep is like [Policy.Keep], but a short session id, which may be the user's, exempts only the tokens that were
-// issued together with c. For revokd's own packages only.
-func (p *Policy) LogoutKeep(c *Claims) ([]Match, error) { return p.exemption(c, true) }
+// issued together with c, and the refresh tokens that Rotate derives from the same login. For revokd's own packages
+// only.
+func (p *Policy) LogoutKeep(c *Claims) ([]Match, error) {
+	kept, err := p.exemption(c, true)
+	session, id, _ := p.sessionOf(c)
+	if r, bad := p.Refresh(c, func() []byte { return nil }); id == idShort && bad == nil && r.login >= 0 {
+		kept = append(kept, session.plus(authTime, Int(r.login)))
+	}
+	return kept, err
+}
 
 func (p *Policy) exemption(c *Claims, strict bool) ([]Match, error) {
 	session, id, noSession := p.sessionOf(c)

@@ -291,6 +291,7 @@ func (p *Policy) keep(deny, kept Match) (Match, error) {
 			return bad("must match the tokens that are revoked")
 		case c.name == "iss", byTimes && (c.name == "sub" || c.name == DefaultSessionClaim):
 		case c.name == IAT, c.name == origIAT, c.name == "exp", c.name == tokenGiven: // see Policy.exemption
+		case c.name == authTime: // see Policy.LogoutKeep
 		case !namesToken(c.name) && !p.namesSession(joined, c.name):
 			return bad("must have one of jti, token.sha256 or the session claim, and may have iss")
 		case ok:

@@ -229,7 +229,8 @@ func spellValue(name string, v Value, somebody bool) []Value {
 			return []Value{String(strings.ToLower(v.s))}
 		}
 		return nil
-	case i == placeIssuer || i == placeID || i >= placeKey, v.kind == KindInt && (name == IAT || name == "exp"):
+	case i == placeIssuer || i == placeID || i >= placeKey,
+		v.kind == KindInt && (name == IAT || name == "exp" || name == authTime):
 		return nil
 	case v.kind == KindInt:
 		return []Value{String(strconv.FormatInt(v.n, 10))}

@@ -17,6 +17,9 @@ import (
 // tokenFamily is the reserved claim that holds the session id in the match of a [Mark].
 const tokenFamily = "token.family"
 
+// authTime is the claim in which a family's tokens carry the time of their login.
+const authTime = "auth_time"
+
 var (
 	markShape   = Shape{Names: []string{"iss", tokenFamily}, Compared: "gen"}
 	markShapeID = markShape.ID()
@@ -83,10 +86,10 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 		r.Generation = int32(v.n)
 	}
 	s := p.settings(c.Issuer())
-	if v := c.Lookup("auth_time"); v.kind != KindMissing {
+	if v := c.Lookup(authTime); v.kind != KindMissing {
 		r.login = v.n
 		if v.kind != KindInt || v.n < 0 || v.n > math.MaxUint32 {
-			return r, badInteger("auth_time", v, "whole seconds since 1970")
+			return r, badInteger(authTime, v, "whole seconds since 1970")
 		}
 	} else if issued := s.issued(c); issued != unknownTime {
 		r.login = min(max(issued-s.Backdated.Milliseconds(), 0)/1000, math.MaxUint32)
@@ -212,7 +215,7 @@ func (t *Table) checkSince(c *Claims, login, now int64) (v Verdict) {
 // For revokd's own packages only.
 func (t *Table) CheckRefresh(r *Refresh, now int64) Verdict {
 	login := int64(-1) // without auth_time, the check compares iat, which is more precise than r.login
-	if r.Claims.Lookup("auth_time").kind != KindMissing {
+	if r.Claims.Lookup(authTime).kind != KindMissing {
 		login = r.login
 	}
 	v := t.checkSince(r.Claims, login, now)
@@ -226,18 +229,25 @@ func (t *Table) CheckRefresh(r *Refresh, now int64) Verdict {
 }
 
 // AuthTime returns the auth_time for the successor of r, whose mark is m. It is that of r, raised past any cutoff that
-// would otherwise revoke the successor. That happens if the cutoff has exempted r by its jti, or lies in the second of
-// the login. The result is valid only if [Table.CheckRefresh] finds r active afterwards. For revokd's own packages
-// only.
+// would otherwise revoke the successor. That happens if the cutoff has exempted r by its jti or its times, or lies in
+// the second of the login. The result is valid only if [Table.CheckRefresh] finds r active afterwards. For revokd's own
+// packages only.
 func (t *Table) AuthTime(r *Refresh, m Mark, now int64) uint32 {
 	s, login := t.Policy().settings(r.Claims.Issuer()), r.login
 	if login < 0 {
 		login = int64(m.Second)
 	}
+
+	// The successor has its own id and times, so no exemption that names those of r may match it.
 	next := r.inSession(s)
 	next.known[placeID], next.known[placeSHA256], next.times = Value{}, Value{}, Value{}
 	next.iat, next.hasIAT = math.MaxInt64/2, true
+	next.others = slices.DeleteFunc(slices.Clone(next.others), func(c claim) bool {
+		return c.name == IAT || c.name == origIAT || c.name == "exp"
+	})
+
 	for range MaxLiveShapes {
+		next.setOther(authTime, Int(login))
 		v := t.checkSince(next, login, now)
 		if v.Status != Revoked || v.Rule.Class != ClassIssuedBefore {
 			break

@@ -52,6 +52,14 @@ func (w *Writer) Logout(ctx context.Context, by Call, l LogoutRequest, o Options
 		}
 		return Result{}, receipt, refusal.Verbose(err)
 	}
+
+	if p.endsRefresh { // not a note of the plan, because a diagnosis tries the refresh token itself
+		p.notes = append(p.notes, revocation.Note{
+			Kind: revocation.NoteNeedsRefreshToken,
+			Message: "the refresh token of this device may have been revoked too: pass it to the logout, " +
+				"or give all tokens of a login the same random session id of at least 16 characters",
+		})
+	}
 	result := p.summarize(results)
 	failure := w.failure(p, results, o)
 	// The write is finished, so this wait does not block other writes.

@@ -30,6 +30,8 @@ type logoutPlan struct {
 	// distinctAfter is the time, in Unix milliseconds, from which a login yields a token that differs from those
 	// revoked by their hash. It is 0 if no token was revoked by hash.
 	distinctAfter int64
+	// endsRefresh is set if a logout of the other devices may revoke this device's refresh token too.
+	endsRefresh bool
 
 	session    revocation.Match     // of the token that endSession has handled last
 	sessionEnd []revocation.Request // what ends that session
@@ -145,6 +147,11 @@ func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
 		}
 		p.reach(0, c, l.Scope)
 	}
+
+	// Only the exemption of a whole session reaches a refresh token that the request lacks.
+	session, noSession := p.policy.Session(c)
+	p.endsRefresh = l.Scope == LogoutOtherDevices && l.RefreshToken == "" && !t.refresh &&
+		(noSession == nil && !p.exempts(session) || p.writer.node.RefreshSurvives(c))
 	return nil
 }
 
@@ -173,13 +180,13 @@ func (p *logoutPlan) exempt(c *revocation.Claims) {
 		if p.policy.SessionRepeats(c) {
 			p.noteRepeated("only the tokens of the request were exempted")
 		}
-		cutoff := &p.orders[0]
-		for _, m := range kept {
-			if !slices.ContainsFunc(cutoff.Keep, func(k revocation.Match) bool { return sameMatch(k, m) }) {
-				cutoff.Keep = append(cutoff.Keep, m)
-			}
-		}
+		p.orders[0].Keep = append(p.orders[0].Keep, slices.DeleteFunc(kept, p.exempts)...)
 	}
+}
+
+// exempts reports whether the cutoff has the exemption m.
+func (p *logoutPlan) exempts(m revocation.Match) bool {
+	return slices.ContainsFunc(p.orders[0].Keep, func(k revocation.Match) bool { return sameMatch(k, m) })
 }
 
 // reach moves the cutoff of order i past c's iat, if the default cutoff would miss c. If the iat is too far ahead to be

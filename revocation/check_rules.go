@@ -33,7 +33,7 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 		p.doubt = p.doubt || holding == Doubtful
 		return miss
 	}
-	if r.Class == ClassDeny && r.Flags&flagReopened != 0 {
+	if r.Class == ClassDeny && r.Flags&flagReopened != 0 && p.issued != unknownTime {
 		return p.evaluateReopened(r, holding, q)
 	}
 	does := effect(r, s, p.claims, p.issued, p.now)

@@ -76,6 +76,8 @@ const (
 	pathWithdrawn
 	// pathReopened is the withdrawal of the deny of a session or jti, or of its marker: see parts_reopen.go.
 	pathReopened
+	// pathUndated is the withdrawal of a deny or a cutoff for tokens without a time of issue: see parts_reopen.go.
+	pathUndated
 )
 
 func (p path) to(step uint64) path { return path(mix(mix(uint64(p)) + step)) }

@@ -12,8 +12,12 @@ import (
 // Such denies are the bulk of all records, so they have no stamps as in parts_withdraw.go. A merge keeps their earliest
 // time and their latest expiry, and the expiry serves as their version. The part pathReopened has the cutoff, and the
 // expiry that the withdrawal has seen. If the record lives longer, it was written again and counts in full.
+//
+// A cutoff, too, rejects new tokens if they are undated: they have no time of issue, like personal keys without iat.
+// Nothing tells them from old ones, so the part pathUndated admits them all, and leaves the rule as it is for dated
+// tokens. It has the value and the expiry that the withdrawal has seen. A later write raises one of them.
 
-// flagReopened is set in a deny that may have the part pathReopened, so that checks of other denies need not look.
+// flagReopened is set in a record that may have these parts, so that checks of other records need not look.
 const flagReopened = 1 << 9
 
 // DeniesID reports whether the rule denies a session or a jti that later logins can have too. [Withdraw] turns it into
@@ -48,7 +52,13 @@ func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result 
 	return revokes
 }
 
-// outliveWithdrawal makes a new deny, or its marker, expire later than the one that was withdrawn.
+// admitsUndated reports whether rec has been withdrawn for undated tokens, and not been written again.
+func (r *partReader) admitsUndated(of parent, rec *Record) bool {
+	value, seen := r.part(of, pathUndated)
+	return rec.Value <= value && rec.ExpiresAt <= seen
+}
+
+// outliveWithdrawal makes a new deny or cutoff, or a marker, expire later than the one that was withdrawn.
 func (r *partReader) outliveWithdrawal(rev *Revocation) {
 	for _, of := range r.check.view.parents(rev) {
 		_, seen := r.part(of, pathReopened)
@@ -56,68 +66,78 @@ func (r *partReader) outliveWithdrawal(rev *Revocation) {
 	}
 }
 
-// denyAgain makes the denies of a plan count in spite of earlier withdrawals. token is that of the request, or nil.
+// denyAgain makes the denies and cutoffs of a plan count in spite of earlier withdrawals. token is that of the request,
+// or nil.
 func (t *Table) denyAgain(plan *Plan, token *Claims, now int64) {
 	for i := range plan.Revocations {
 		rev := &plan.Revocations[i]
-		if token == nil && !t.reopened.Load() || !reopenable(&rev.Shape, rev.Class) {
-			continue
-		}
-		if t.reopened.Load() {
+		if t.reopened.Load() && (rev.Class == ClassDeny || rev.Class == ClassIssuedBefore) {
 			t.reader(now).outliveWithdrawal(rev)
 		}
+		if token == nil || !reopenable(&rev.Shape, rev.Class) {
+			continue
+		}
+
 		// A token that is newer than its deny may be in use thanks to a withdrawal that has not arrived here.
 		held, _, _ := t.Covering(*rev, t.Record(*rev), now)
-		if token != nil && held.ExpiresAt > rev.ExpiresAt &&
-			t.Policy().settings(token.Issuer()).issued(token) > held.Value {
+		if held.ExpiresAt > rev.ExpiresAt && t.Policy().settings(token.Issuer()).issued(token) > held.Value {
 			rev.ExpiresAt = held.ExpiresAt + 1
 		}
 	}
 }
 
-// planReopening plans the withdrawal of all denies that reject a new login with the claims of r.Token, or else with
+// planReopening plans the withdrawal of all rules that reject a new login with the claims of r.Token, or else with
 // those of the request. It searches the live shapes, because releases, credentials and logouts each write other ones.
 func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	p, reader := t.Policy(), t.reader(now)
-	l, cutoff := p.loginOf(r), wall+p.skew(r.Match).Milliseconds()
-	if r.Token != nil {
-		issued, dated := p.IssuedAt(r.Token)
-		if !dated || issued > max(cutoff, wall+MaxAhead.Milliseconds()) {
-			return &FieldError{Field: "token", Kind: "not_allowed", Limit: "one with an iat in the past, " +
-				"or new logins cannot be told from old ones. If the tokens have no iat, " + stateLifetime}
-		}
-		cutoff = max(cutoff, issued+1)
+	l, cutoff := p.loginOf(r, plan.Main()), wall+p.skew(r.Match).Milliseconds()
+	issued := l.settings.issued(l.claims)
+	if issued > max(cutoff, wall+MaxAhead.Milliseconds()) {
+		return &FieldError{Field: "token", Kind: "not_allowed", Limit: "one with an iat in the past, " +
+			"or new logins cannot be told from old ones. If the tokens have no iat, " + stateLifetime}
 	}
+	cutoff = max(cutoff, issued+1)
+
 	var parts, rules []Revocation
 	var shapes []string
 	for _, s := range reader.check.view.shapes {
-		denies := func(e shapeClass) bool {
-			return reopenable(&s.Shape, e.class) && e.horizon.Load() >= unixSeconds(now)
-		}
-		if !slices.ContainsFunc(s.classes, denies) {
+		i := slices.IndexFunc(s.classes, func(e shapeClass) bool {
+			return l.withdraws(&s.Shape, e.class) && e.horizon.Load() >= unixSeconds(now)
+		})
+		if i < 0 {
 			continue
 		}
 		matches, lacking := l.matches(s)
 		if lacking != nil && r.Token == nil && l.names(s, lacking) &&
-			!t.RulesOut(claimsOf(matches[0]), s.Names, ClassDeny, now) {
+			!t.RulesOut(claimsOf(matches[0]), s.Names, s.classes[i].class, now) {
 			return &FieldError{Field: "match." + lacking[0], Kind: "missing", Limit: "this id may be denied together " +
 				"with this claim: name it too (--user, --tenant, --issuer or --match), or pass a rejected token"}
 		}
 		if lacking != nil {
 			continue
 		}
-		for _, rule := range reader.deniesOf(matches) {
+		for _, rule := range reader.rulesOf(matches, s.Shape, s.classes[i].class, l.undated) {
 			parts, rules = reader.appendReopening(parts, &rule, cutoff), append(rules, rule)
+			if l.undated {
+				parts = append(parts, rule.partAt(pathUndated, rule.Value, false))
+			}
 			shapes = append(shapes, "{"+strings.Join(s.Names, ", ")+"}")
 		}
 	}
 	if rules == nil {
 		return ErrNoRule
 	}
+
 	slices.Reverse(rules) // companions, whose reserved claims sort last, must not be Plan.Main
 	plan.Revocations, plan.UsableAfter = append(parts, rules...), UsableAfter(cutoff)
-	plan.Effect = "new tokens with this " + strings.Join(slices.Compact(shapes), " or ") + " are accepted again, " +
-		"unless another rule refuses them. Older tokens stay revoked, but a lookup by id alone counts as a new token"
+	accepted := strings.Join(slices.Compact(shapes), " or ") + " are accepted again, unless another rule refuses them. "
+	plan.Effect = "new tokens with this " + accepted +
+		"Older tokens stay revoked, but a lookup by id alone counts as a new token"
+	if l.undated {
+		plan.UsableAfter, plan.Effect = 0, "all tokens without iat that have this "+accepted+
+			"That includes the old ones, which cannot be told from new ones: revoke those one by one first. "+
+			"Older tokens with iat stay revoked, except in a check by claims that leaves iat out"
+	}
 	if slices.ContainsFunc(rules, func(r Revocation) bool { return r.Reason == ReasonTokenReused }) { // the Mark stays
 		plan.Effect += ". Rotate takes a new login with the same id for a reuse and revokes it again: use unique ids"
 	}
@@ -125,18 +145,19 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	return nil
 }
 
-// deniesOf returns the denies in force for all spellings of the matches, each under the fingerprint key that it has.
-func (r *partReader) deniesOf(matches []Match) (list []Revocation) {
+// rulesOf returns the rules for all spellings of the matches, each under the fingerprint key that it has. It leaves out
+// those that are withdrawn already, for undated tokens or else for dated ones.
+func (r *partReader) rulesOf(matches []Match, shape Shape, class Class, undated bool) (list []Revocation) {
 	for _, m := range matches {
 		for _, m := range r.check.view.policy.spellings(nil, m) {
-			shape := Shape{Names: m.Names()}
-			for _, of := range r.check.view.parents(&Revocation{Match: m, Shape: shape, Class: ClassDeny}) {
-				held, found := r.check.table.Get(of.base.xor(shape.Tweak(ClassDeny)), int64(r.check.now)*1000)
+			for _, of := range r.check.view.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
+				held, found := r.check.table.Get(of.base.xor(shape.Tweak(class)), int64(r.check.now)*1000)
 				_, done := r.reopened(of, held.ExpiresAt)
+				done = done && (!undated || r.admitsUndated(of, &held))
 				listed := slices.ContainsFunc(list, func(o Revocation) bool { return o.stored.base == of.base })
 				if found && !listed && (!done || held.Flags&flagReopened == 0) {
 					list = append(list, Revocation{
-						Match: m, Shape: shape, Class: ClassDeny, Value: held.Value, ExpiresAt: held.ExpiresAt,
+						Match: m, Shape: shape, Class: class, Value: held.Value, ExpiresAt: held.ExpiresAt,
 						Reason: held.Reason, stored: &stored{of.base, held.Flags | flagReopened},
 					})
 				}
@@ -167,9 +188,13 @@ type login struct {
 	claims   *Claims
 	settings *Settings
 	family   string // the session id by which Rotate denies them; may be empty
+	undated  bool   // they have no time of issue
+	repeats  bool   // see [Policy.TokenRepeats]
+	cutoff   *Shape // of the request's match, if that names a cutoff and no token
 }
 
-func (p *Policy) loginOf(r *Request) login {
+// loginOf returns the login that r names. main is what a revocation of r.Match would write.
+func (p *Policy) loginOf(r *Request, main Revocation) login {
 	c := cmp.Or(r.Token, claimsOf(append(slices.Clip(r.Also), r.Match)...))
 	if names := p.IssuerNames(); c.known[placeIssuer].kind == KindMissing {
 		c = c.Copy()
@@ -183,7 +208,30 @@ func (p *Policy) loginOf(r *Request) login {
 	if refresh.nameless && r.Token == nil {
 		refresh.Session = ""
 	}
-	return login{c, p.settings(c.Issuer()), refresh.Session}
+
+	l := login{claims: c, settings: p.settings(c.Issuer()), family: refresh.Session}
+	if r.Token != nil {
+		l.undated, l.repeats = l.settings.issued(c) == unknownTime, p.TokenRepeats(c)
+	} else if main.Class == ClassIssuedBefore {
+		l.undated, l.cutoff = true, &main.Shape
+	}
+	return l
+}
+
+// withdraws reports whether the withdrawal concerns the rules of this shape and class that match the login.
+func (l *login) withdraws(s *Shape, c Class) bool {
+	switch {
+	case l.cutoff != nil: // the withdrawal for a user must leave the cutoffs of the tenant and the issuer alone
+		return c == ClassIssuedBefore && !shadow(s, c) && narrowness(s) == narrowness(l.cutoff)
+	case c == ClassIssuedBefore:
+		return l.undated && !shadow(s, c)
+	}
+	return reopenable(s, c) || l.repeats && c == ClassDeny && !withdrawable(s, c)
+}
+
+// narrowness counts the claims of s besides the issuer.
+func narrowness(s *Shape) int {
+	return len(slices.DeleteFunc(slices.Clone(s.Names), func(name string) bool { return name == "iss" }))
 }
 
 func claimsOf(matches ...Match) *Claims {
@@ -200,9 +248,10 @@ func (l *login) isSession(name string) bool {
 	return name == DefaultSessionClaim || name == l.settings.SessionClaim
 }
 
-// names reports whether the login has the ids that s names, although it lacks some claims of s.
+// names reports whether the login has the ids that s names, although it lacks some claims of s. For a cutoff, all
+// claims but the issuer count as ids.
 func (l *login) names(s *shape, lacking []string) bool {
-	id := func(name string) bool { return name == "jti" || l.isSession(name) }
+	id := func(name string) bool { return name == "jti" || l.isSession(name) || l.cutoff != nil && name != "iss" }
 	return slices.ContainsFunc(s.Names, id) && !slices.ContainsFunc(lacking, id)
 }
 
@@ -225,7 +274,7 @@ func (l *login) matches(s *shape) (list []Match, lacking []string) {
 	return list, lacking
 }
 
-// values returns the values by which any kind of check can find a deny for the login.
+// values returns the values by which any kind of check can find a rule for the login.
 func (l *login) values(n *claimName) []Value {
 	c := l.claims
 	v := c.value(n)
@@ -236,6 +285,8 @@ func (l *login) values(n *claimName) []Value {
 		return []Value{noUser}
 	case n.known == placeGiven:
 		return []Value{givenIDs, givenSome, givenClaims}
+	case n.known == placeTimes, n.known == placeMaybe:
+		return []Value{*c.bothTimes()}
 	case l.isSession(n.name) && l.family != "":
 		return []Value{*v, String(l.family)}
 	case v.kind == KindArray:

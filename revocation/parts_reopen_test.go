@@ -154,13 +154,88 @@ func TestReopenScopedDeny(t *testing.T) {
 func TestReopenNeedsTheTimeOfIssue(t *testing.T) {
 	n, m := &replica{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	n.do(t, Request{Match: m}, t0)
-	undated := token(t, t0, map[string]any{"sid": "s", "iat": nil})
-	for _, c := range []*Claims{undated, token(t, t0+30_000, map[string]any{"sid": "s"})} {
-		_, err := n.try(t, Request{Action: Withdraw, Match: m, Token: c}, t0)
-		wantField(t, err, "token", "not_allowed")
-	}
+	_, err := n.try(t, Request{Action: Withdraw, Match: m, Token: token(t, t0+30_000, map[string]any{"sid": "s"})}, t0)
+	wantField(t, err, "token", "not_allowed")
 	n.do(t, Request{Action: Withdraw, Match: m}, t0)
-	wantStatus(t, "without iat", n.Check(undated, t0), Revoked)
+	wantStatus(t, "without iat", n.Check(token(t, t0, map[string]any{"sid": "s", "iat": nil}), t0), Revoked)
+}
+
+var takesUndated = Policy{Default: Settings{OneDate: true}}
+
+// undated returns the claims of a token without iat.
+func undated(t testing_, user, more string) *Claims {
+	return claims(t, `{"iss":"a","exp":`+milliseconds(t0+hour)+`,"sub":"`+user+`"`+more+`}`)
+}
+
+// Cutoffs of any date and withdrawals alternate on two nodes, which may write under different keys.
+func TestAdmitUndatedInTurns(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		nodes, m, key := twoReplicas(t), match(t, "iss=a,sub=41"), undated(t, "41", `,"jti":"k"`)
+		for i, n := range nodes {
+			nodes[i] = &replica{Table: ringTable(t, n.Ring(), takesUndated)}
+		}
+		denied, cutoff := false, int64(0)
+		for now := int64(t0); now < t0+2400; now += 300 {
+			on := rapid.IntRange(0, 1).Draw(t, "node")
+			if rapid.Bool().Draw(t, "revokes") {
+				at := now - rapid.SampledFrom([]int64{0, 600, minute}).Draw(t, "age")
+				nodes[on].do(t, Request{Match: m, IssuedBefore: at}, now)
+				denied, cutoff = true, max(cutoff, at)
+			} else {
+				token := rapid.SampledFrom([]*Claims{nil, key}).Draw(t, "token")
+				_, err := nodes[on].try(t, Request{Action: Withdraw, Match: m, Token: token}, now)
+				if denied && err != nil || !denied && !errors.Is(err, ErrNoRule) {
+					t.Fatalf("denied: %t, withdrawal: %v", denied, err)
+				}
+				denied = false
+			}
+
+			nodes[1-on].learn(t, nodes[on], rapid.Uint64().Draw(t, "order"))
+			if got := nodes[1-on].status(t, key); got == Unknown || (got == Revoked) != denied {
+				t.Fatalf("the key at %d is %s, want revoked: %t", now-t0, got, denied)
+			}
+			for _, iat := range []int64{now - 2*minute, now - 301, now - 1, now} {
+				got := nodes[1-on].status(t, token(t, iat, map[string]any{"iss": "a", "sub": "41"}))
+				if got == Unknown || (got == Revoked) != (iat < cutoff) {
+					t.Fatalf("a token of %d at %d is %s, and the cutoff is %d", iat-t0, now-t0, got, cutoff-t0)
+				}
+			}
+		}
+	})
+}
+
+// The other node has not heard of the withdrawal, or runs a release that does not know it.
+func TestAdmitUndatedLosesToConcurrentLogout(t *testing.T) {
+	here, there := &replica{Table: newTable(t, takesUndated)}, &replica{Table: newTable(t, takesUndated)}
+	m := match(t, "iss=a,sub=ann")
+	here.do(t, Request{Match: m}, t0+1)
+	there.learn(t, here, 0)
+	here.do(t, Request{Action: Withdraw, Match: m}, t0+5)
+	there.do(t, Request{Match: m}, t0+2) // in the same second, so the expiry stays
+	here.learn(t, there, 0)
+	wantStatus(t, "the key", here.Check(undated(t, "ann", ""), t0), Revoked)
+}
+
+func TestAdmitUndatedLeavesOtherRules(t *testing.T) {
+	const id = `,"jti":"6f1c2a9e1b7d4c3a"`
+	for rule, rejected := range map[string]*Claims{
+		"iss=a,jti=stolen":           undated(t, "ann", `,"jti":"stolen"`),
+		"iss=a,sub=bob":              undated(t, "bob", id),
+		"iss=a,tenant_id=t":          undated(t, "ann", id+`,"tenant_id":"t"`),
+		"iss=a,sub=ann,client_id=ci": undated(t, "ann", id+`,"client_id":"ci"`),
+		"iss=a":                      undated(t, "ann", id),
+	} {
+		for _, token := range []*Claims{nil, undated(t, "ann", id)} {
+			if token != nil && rule == "iss=a" { // a token names all rules that reject it
+				continue
+			}
+			n, m := &replica{Table: newTable(t, takesUndated)}, match(t, "iss=a,sub=ann")
+			n.do(t, Request{Match: match(t, rule)}, t0)
+			n.do(t, Request{Match: m}, t0)
+			n.do(t, Request{Action: Withdraw, Match: m, Token: token}, t0)
+			wantStatus(t, "beside "+rule, n.Check(rejected, t0), Revoked)
+		}
+	}
 }
 
 func TestReopenEndsLeases(t *testing.T) {
@@ -177,4 +252,11 @@ func TestReopenEndsLeases(t *testing.T) {
 			t.Errorf("action %d has changed %v, and the lease has %v", action, changed, lease.Slots)
 		}
 	}
+}
+
+func TestAdmitUndatedAsksForTheIssuer(t *testing.T) {
+	n := &replica{Table: newTable(t, takesUndated)}
+	n.do(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)
+	_, err := n.try(t, Request{Action: Withdraw, Match: match(t, "sub=ann")}, t0)
+	wantField(t, err, "match.iss", "missing")
 }

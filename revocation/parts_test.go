@@ -334,9 +334,7 @@ func TestWithdrawKeyBesideOneWithoutParts(t *testing.T) {
 
 func TestWithdrawOnlyRulesForLaterTokens(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
-	for _, text := range []string{
-		"iss=i,sub=u", "iss=i,jti=1,exp:=1", "iss=i,token.sha256=" + strings.Repeat("a", 64),
-	} {
+	for _, text := range []string{"iss=i,jti=1,exp:=1", "iss=i,token.sha256=" + strings.Repeat("a", 64)} {
 		n.do(t, Request{Match: match(t, text)}, t0)
 		_, err := n.try(t, Request{Action: Withdraw, Match: match(t, text)}, t0)
 		wantField(t, err, "match", "not_allowed")

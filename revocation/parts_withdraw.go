@@ -19,7 +19,7 @@ import (
 // Releases without parts write no stamp. Their write shows only in the record's ExpiresAt, which is then later than
 // that of all stamps, and their threshold is lost in the merge. In that case the whole record counts again.
 //
-// The deny of a session or a jti is withdrawn in another way: see parts_reopen.go.
+// The deny of a session or a jti, and a cutoff, are withdrawn in another way: see parts_reopen.go.
 
 // NoThreshold is the value of [Below] in a withdrawal after which no threshold remains.
 const NoThreshold = math.MinInt64
@@ -181,12 +181,14 @@ func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
 
 // withdrawn reports whether withdrawals keep r from revoking the token. If sure is false, the answer may be wrong.
 func (p *Pending) withdrawn(r *Record, q *probe) (passes, sure bool) {
-	s := q.step.shape
-	if p.view.parts == nil || !s.slowDeny && r.Class != ClassBelow {
+	s, undated := q.step.shape, p.issued == unknownTime && r.Flags&flagReopened != 0
+	if p.view.parts == nil || !s.slowDeny && r.Class != ClassBelow && !undated {
 		return false, true
 	}
 	reader, of := partReader{check: p}, p.parents(q)
 	switch {
+	case undated:
+		passes = reader.admitsUndated(of[q.step.slot], r)
 	case shadow(&s.Shape, r.Class):
 		passes = reader.allLifted(&of, q.step.slot) && !reader.unstamped(r, &of, q.step.slot)
 	case withdrawable(&s.Shape, r.Class):
@@ -200,10 +202,10 @@ func (p *Pending) withdrawn(r *Record, q *probe) (passes, sure bool) {
 func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	switch main := plan.Main(); {
 	case main.withdrawable():
-	case r.Token != nil, reopenable(&main.Shape, main.Class):
+	case r.Token != nil, reopenable(&main.Shape, main.Class), main.Class == ClassIssuedBefore:
 		return t.planReopening(plan, r, wall, now)
 	default:
-		const limit = "a session, a jti, a signing key (header.kid), or a match with below"
+		const limit = "a rule that rejects new logins, and not that of a single token"
 		return &FieldError{Field: "match", Kind: "not_allowed", Limit: limit}
 	}
 	reader := t.reader(now)

@@ -24,8 +24,8 @@ const (
 	Block
 	Unblock
 	// Withdraw takes back the deny of a signing key, or a threshold. Below then has the threshold that remains, or
-	// [NoThreshold]. It turns the denies of a session or a jti, or those of Token, into cutoffs. Only [Table.Spell]
-	// plans it.
+	// [NoThreshold]. It turns the denies of a session or a jti, or those of Token, into cutoffs. For a user or another
+	// match of a cutoff, and for a Token without a time of issue, it admits such tokens. Only [Table.Spell] plans it.
 	Withdraw
 )
 

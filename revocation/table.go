@@ -314,7 +314,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	if err != nil {
 		return Delta{}, err
 	}
-	if r.Class == ClassDeny && r.Flags&flagReopened != 0 {
+	if r.Flags&flagReopened != 0 {
 		t.reopened.Store(true)
 	}
 	if r.Flags&flagLong != 0 && !t.long.Load() {

@@ -6,7 +6,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Withdrawal returns the order that withdraws the denies of a token's session and jti. The token may have expired.
+// Withdrawal returns the order that withdraws the denies of a token's session and jti, and for a token without iat also
+// the cutoffs. The token may have expired.
 func (w *Writer) Withdrawal(ctx context.Context, raw string) Order {
 	o := Order{Target: ByLogout, Request: revocation.Request{Action: revocation.Withdraw}}
 	t, err := w.checker.verify(ctx, "token", raw)
@@ -34,8 +35,10 @@ func (c *Checker) Advice(e *Explanation) string {
 	for _, s := range e.Steps {
 		switch _, dated := c.Policy().IssuedAt(e.claims); {
 		case s.Result != "revokes":
-		case !dated && (s.Class == revocation.ClassIssuedBefore || s.Found.DeniesID()):
-			return "new logins with the same claims are refused too, because " + revocation.UndatedAdvice(0)
+		case !dated && (s.Class == revocation.ClassIssuedBefore || s.Found.DeniesID()),
+			s.Class == revocation.ClassDeny && c.Policy().TokenRepeats(e.claims):
+			return "new logins with the same claims are refused too, because " + revocation.UndatedAdvice(0) +
+				". Or an administrator lets them in, and the old ones with them: revokd withdraw TOKEN"
 		case s.Found.DeniesID():
 			return "if new logins get the same session id or jti, they are refused too. An administrator lets them " +
 				"in with this token: revokd withdraw TOKEN"

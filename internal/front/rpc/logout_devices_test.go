@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/token"
 )
 
 // device is a login whose refresh tokens are rotated.
@@ -53,8 +54,11 @@ func (a app) otherDevices(access, refresh string) (notes string) {
 }
 
 // newFastApp is newApp with a clock at which a logout waits for a millisecond.
-func newFastApp(t *testing.T) app {
-	a := newApp(t)
+func newFastApp(t *testing.T, issuers ...token.Issuer) app {
+	if issuers == nil {
+		issuers = []token.Issuer{{Name: apitest.AppIssuer}}
+	}
+	a := app{apitest.WithIssuers(t, issuers...), t}
 	a.Advance(time.Duration(999-a.Clock.Now().UnixMilli()%1000) * time.Millisecond)
 	return a
 }

@@ -22,6 +22,10 @@ the flags that it was made with. For a threshold, --below states the threshold t
 The revocation of a session or a jti refuses new logins if the application repeats that id. Pass a
 rejected token, or --session or --jti. Tokens that were issued before the withdrawal stay revoked.
 
+A logout everywhere refuses the user's new tokens too if they have no iat, such as personal keys.
+Pass a rejected token, or --user. That also brings back the old tokens without iat, so revoke those
+one by one first. Tokens with iat stay revoked.
+
 The command first shows which tokens would be accepted again. At a terminal it waits for "yes".
 Elsewhere it exits with 1 and prints a code. Repeat it within two minutes with --confirm CODE.
 
@@ -29,6 +33,7 @@ Tokens that another rule covers stay revoked. A later revocation of the same mat
 The command is for administrators, and every node must run a release that has it.`,
 		Example: `  revokd withdraw "$T"                                # every login gets this session or jti
   revokd withdraw --session 41 --user 41
+  revokd withdraw --user 41                           # admit this user's keys without iat
   revokd withdraw --issuer https://id.example --kid k1
   revokd withdraw --user 1 --below token_version=7    # 7000 was typed; tokens below 7 stay revoked
   revokd withdraw --user 1 --below token_verison=none # no token has this claim`,
@@ -72,7 +77,7 @@ The command is for administrators, and every node must run a release that has it
 		},
 	}
 	cmd.Flags().StringVar(&token, "token", "",
-		"a signed token whose session or jti is denied; @file reads it from a file, - from stdin")
+		"a signed token of a new login that is rejected; @file reads it from a file, - from stdin")
 	match.add(cmd)
 	cmd.Flags().StringVar(&below, "below", "",
 		"the claim of the threshold, and the threshold that remains: token_version=7 or token_version=none")

@@ -105,6 +105,7 @@ type Checker struct {
 	verifier *token.Verifier
 	log      hclog.Logger
 	loggedAt atomic.Int64 // when logHint last logged, Unix milliseconds
+	late     view.LateTokens
 }
 
 // NewChecker returns a Checker. Hints on how to avoid Unknown verdicts go to log, because a gateway cannot show them.
@@ -160,11 +161,24 @@ func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 	case Unknown:
 		c.WithLabelValues(Unknown.String(), a.Cause).Inc()
 		c.logHint(&a)
+	case Revoked:
+		c.counters[Revoked].Inc()
+		if q.IDs == nil { // a lookup by ids counts as issued now
+			c.noteRevoked(a.claims, a.Verdict.Rule)
+		}
 	default:
 		c.counters[a.Status].Inc()
 	}
 	return a
 }
+
+// noteRevoked reports a token that was issued after its logout.
+func (c *Checker) noteRevoked(claims *revocation.Claims, by revocation.Rule) {
+	c.late.Note(c.log, c.replica.Policy(), claims, by, c.replica.Now())
+}
+
+// Warnings says what the checks have shown to be wrong with the application's tokens, and what helps.
+func (c *Checker) Warnings() []string { return c.late.Warnings(c.replica.Now()) }
 
 // ended is a canceled context, for calls that must not wait.
 var ended = func() context.Context {

@@ -126,6 +126,8 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 		case TurnUnknown:
 			a.Hint = w.node.Policy().Hint(r.Claims, t.Verdict.Cause)
 			w.checker.logHint(&Answer{Cause: t.Verdict.Cause.String(), Verdict: t.Verdict, claims: r.Claims})
+		case TurnRevoked:
+			w.checker.noteRevoked(r.Claims, t.Verdict.Rule)
 		case TurnReused:
 			end, err := w.endOf(by.Caller, r)
 			ends = append(ends, Order{Request: end, Target: ByLogout, Scope: ScopeSession, Comment: reuse, Err: err})

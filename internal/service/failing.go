@@ -94,7 +94,8 @@ func (w *Writer) obstacles() map[string]string {
 	return found
 }
 
-// Warnings says why logouts fail, and what helps. It leaves out the causes that the readiness shows.
+// Warnings says why logouts fail, and what helps. It leaves out the causes that the readiness shows, and includes
+// [Checker.Warnings].
 func (w *Writer) Warnings() (list []string) {
 	found := w.obstacles()
 	for _, cause := range slices.Sorted(maps.Keys(found)) {
@@ -102,7 +103,7 @@ func (w *Writer) Warnings() (list []string) {
 			list = append(list, "logouts fail: "+found[cause])
 		}
 	}
-	return list
+	return append(list, w.checker.Warnings()...)
 }
 
 // Collect implements [meter.Collector]. It exports the causes of [Writer.Warnings].

@@ -60,22 +60,21 @@ type Sidecar struct {
 func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	log, now := cmp.Or(cfg.Logger, hclog.NewNullLogger()), time.Now
 	began := now()
-	e := new(Sidecar)
+	e, c := new(Sidecar), service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
 		Ready: cfg.Ready, Linger: cfg.Linger, Logger: log.Named("api"),
 		Warnings: func() []string {
 			if cfg.Warnings == nil {
-				return e.relay.Warnings()
+				return append(e.relay.Warnings(), c.Warnings()...)
 			}
-			return append(cfg.Warnings(), e.relay.Warnings()...)
+			return slices.Concat(cfg.Warnings(), e.relay.Warnings(), c.Warnings())
 		},
 	})
 	if err != nil {
 		return nil, err
 	}
 	e.Server, e.relay = s, relay.New(s, cfg.Nodes, now)
-	c := service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
 	c.Sampled, c.UserClaim = e.relay.Sample, cfg.UserClaim
 	e.Redis, err = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: e.relay, AnyPassword: true, Now: now,

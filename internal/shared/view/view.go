@@ -1,6 +1,6 @@
 // Package view holds the code that nodes and client replicas share. [Store] adapts a table of revocations to the state
 // machine of cluster/replication. [Freshness] tracks a replica's staleness. [After] handles the consistency tokens of
-// the header Revokd-After, and waits for the writes that they name.
+// the header Revokd-After, and waits for the writes that they name. [LateTokens] reports a fault of the issuer.
 //
 // A replica that is staler than the caller allows never gives an Active verdict. The package starts no goroutine. A
 // Store may be used only under the lock of the state machine, and its zero value is not usable. A Freshness is

@@ -1,0 +1,32 @@
+package relay_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+func TestSidecarReportsLateTokens(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	session, err := revocation.ParseMatch("sid=canary")
+	if err == nil {
+		_, _, err = s.Node.Write(t.Context(), []revocation.Request{{Match: session}}, node.WriteOptions{})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s.Advance(time.Minute)
+	s.Post("Check", `{"token":"`+s.MintJSON(`{"sub":"canary","sid":"canary"}`)+`"}`)
+	_, health := s.Get("/readyz")
+	for name, text := range map[string]string{"/readyz": health, "the log": s.log.String()} {
+		if !strings.Contains(text, "revokd withdraw TOKEN") {
+			t.Errorf("%s = %s, want the warning about late tokens", name, text)
+		}
+		s.NoSecrets(name, text)
+	}
+}

@@ -91,7 +91,7 @@ func (c *Client) checkAfter(
 // AllowContext is the usual check of verified claims. It applies [Config.OnUnknown] to the verdict of
 // [Client.CheckContext], and returns nil, or an error that matches [ErrRevoked] or [ErrUnknown].
 func (c *Client) AllowContext(ctx context.Context, claims *revocation.Claims) error {
-	return c.Decide(c.CheckContext(ctx, claims))
+	return c.decide(claims, c.CheckContext(ctx, claims))
 }
 
 // afterReplica adapts a Client to [view.Replica], which keeps these methods out of the API of Client.
@@ -140,7 +140,7 @@ func (c *Client) AllowNow(ctx context.Context, claims *revocation.Claims) error 
 	if v.Status == revocation.Unknown {
 		return unknownError(v.Cause.String(), "")
 	}
-	return c.Decide(v)
+	return c.decide(claims, v)
 }
 
 // readNow makes a fresh read: it waits until the replica has every write that a majority had confirmed before the call.

@@ -7,6 +7,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/shared/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
@@ -26,10 +27,23 @@ type reports struct {
 
 	mu         sync.Mutex
 	lastReport reportID // the last report delivered to the current node
+
+	late view.LateTokens // these are only logged
 }
 
 // reportID identifies a delivered report: the replication session at the time, and the version of reports.seen.
 type reportID struct{ session, version uint64 }
+
+// decide is [Client.Decide], and logs a token that was issued after its logout, because no node may ever see it.
+func (c *Client) decide(claims *revocation.Claims, v revocation.Verdict) error {
+	switch v.Status {
+	case revocation.Active:
+		return nil
+	case revocation.Revoked:
+		c.reports.late.Note(c.cfg.adviceLog, c.data.Load().table.Policy(), claims, v.Rule, c.now.Load())
+	}
+	return c.Decide(v)
+}
 
 // report describes the sampled tokens to the node at addr. Unless again is set, it skips a report that the node already
 // has. Errors are only logged: without the report the node merely gives fewer warnings about writes.

@@ -1,0 +1,36 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+func TestAllowLogsLateTokens(t *testing.T) {
+	t.Parallel()
+	s, log := newServer(t, "127.0.0.1:0"), new(logbook)
+	c := open(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
+	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sid": "canary"}); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, step := range []struct{ after, lines int64 }{{-60, 0}, {5, 0}, {30, 1}, {40, 1}} {
+		iat := time.Now().Unix() + step.after
+		token, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sid":"canary","iat":%d,"exp":%d}`, iat, iat+600))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := c.AllowContext(t.Context(), token); !errors.Is(err, ErrRevoked) {
+			t.Errorf("AllowContext of a token from %d s after the logout = %v, want ErrRevoked", step.after, err)
+		}
+		text := log.String()
+		if int64(strings.Count(text, "revokd withdraw TOKEN")) != step.lines || strings.Contains(text, "canary") {
+			t.Errorf("after a token from %d s the log is %q, want %d warnings without values", step.after, text, step.lines)
+		}
+	}
+}

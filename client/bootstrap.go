@@ -201,7 +201,10 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 		return errors.Join(err, h.table.Close())
 	}
 	mono := c.cfg.clock.Mono()
-	c.core, c.store.Store, c.guarded, c.guardedAt = machine, view.Store{Table: h.table}, guarded, mono
+	c.core, c.store.Store = machine, view.Store{Table: h.table}
+	if guarded > 0 {
+		c.guardedAtZero.Store(guarded - mono.Milliseconds() - 1)
+	}
 	c.now.Store(guarded)
 	c.data.Store(h)
 	c.failover.notBefore = mono + min(stableSession, c.failoverAge())

@@ -85,6 +85,10 @@ type Client struct {
 	fresh       atomic.Pointer[view.Freshness]
 	now         atomic.Int64 // the node's wall clock with jumps filtered out, in Unix milliseconds
 	ready       atomic.Bool  // whether the replica has caught up with a node since Open
+	idle        atomic.Bool  // the next check must call resume
+
+	guardedAtZero atomic.Int64                  // now, minus the monotonic clock in milliseconds; 0 until a node has told its time
+	firstSync     atomic.Pointer[chan struct{}] // nil unless checks wait for the first sync; closed when they may go on
 
 	// For Filter mode.
 	asking     chan struct{} // semaphore that limits concurrent lookups
@@ -101,6 +105,7 @@ type Client struct {
 	lastService atomic.Pointer[nodeService]
 
 	switched chan struct{} // signals that target is set, which cuts a backoff short
+	tickNow  chan struct{} // cuts the pause between two ticks short
 	stop     context.CancelFunc
 	ended    sync.WaitGroup
 
@@ -123,26 +128,28 @@ type Client struct {
 	sessions    uint64
 	bytesIn     uint64
 	lastError   error
-	guarded     int64         // the node's jump-filtered clock as last reported, Unix milliseconds
-	guardedAt   time.Duration // when guarded was received, on cfg.clock
-	guardedSeen time.Duration // when guarded was received, on Client.elapsed
+	guardedSeen time.Duration // when the node last reported its time, on Client.elapsed
+	nextTick    time.Duration // on Client.elapsed
 	reached     sync.Cond     // on mu; broadcast when the replicated records or the session change
 	closed      bool
 }
 
 // Open connects to a node, takes the fingerprint key and the policy from it, and begins to copy the records. It returns
-// when the replica exists, or when ctx ends. [Client.Ready] waits until the replica can answer Active. Errors match
-// [ErrConfig], [ErrRefused] or [ErrUnavailable]. If Open waits for more than a second, it logs why: see [Config.Slog].
+// when the replica exists, or when ctx ends. Errors match [ErrConfig], [ErrRefused] or [ErrUnavailable]. If Open waits
+// for more than a second, it logs why: see [Config.Slog].
+//
+// For up to a second after a node has answered Open, checks wait for the copy. If the node is lost or the copy takes
+// longer, they are Unknown meanwhile. [Client.Ready] waits until the replica can answer Active.
 //
 // If [Config.OnUnknown] is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s.
 // The client then connects when it can. Open still fails if a node refuses the client.
 func Open(ctx context.Context, cfg Config) (*Client, error) {
-	hooks, hooked := clientapi.HooksOf(ctx)
-	if hooked {
-		cfg.clock = hooks.Clock
-	}
 	if err := cfg.validate(); err != nil {
 		return nil, err
+	}
+	hooks := clientapi.HooksOf(ctx, cfg.Addrs[0])
+	if hooks.Clock != nil {
+		cfg.clock = hooks.Clock
 	}
 	c := newClient(cfg)
 	c.rewording = hooks.Reword
@@ -157,6 +164,9 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
 	c.stop = stop
+	if c.initialized.Load() {
+		c.beginFirstSync()
+	}
 	c.ended.Go(func() { c.conn.Watch(run) })
 	c.ended.Go(func() {
 		if !c.bootstrapLater(run) {
@@ -172,6 +182,9 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		}
 		c.follow(run)
 	})
+	if hooks.Opened != nil {
+		hooks.Opened(c)
+	}
 	return c, nil
 }
 
@@ -184,7 +197,7 @@ func newClient(cfg Config) *Client {
 	c.bare = &transport.Deadlines{Base: c.members, Hedged: true}
 	c.http.Transport = cfg.withToken(c.bare)
 	c.reached.L = &c.mu
-	c.switched = make(chan struct{}, 1)
+	c.switched, c.tickNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.nodes = nodes{
 		seed: maphash.MakeSeed(), resolved: make(map[string][]string), far: make(map[string]bool),
 		penalized: make(map[string]time.Duration),
@@ -195,7 +208,7 @@ func newClient(cfg Config) *Client {
 	c.coalescer.init()
 	c.detached.running = make(map[*detachedWrite]struct{})
 	c.watch.init()
-	c.reports.seen = revocation.NewSeen()
+	c.reports.seen, c.reports.wake = revocation.NewSeen(), make(chan struct{}, 1)
 	c.fresh.Store(&view.Freshness{})
 	return c
 }

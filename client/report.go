@@ -24,6 +24,7 @@ const (
 type reports struct {
 	sampler revocation.Sampler
 	seen    *revocation.Seen
+	wake    chan struct{} // signaled by tick, at most once in sampleEvery
 
 	mu         sync.Mutex
 	lastReport reportID // the last report delivered to the current node
@@ -83,14 +84,12 @@ func (c *Client) report(ctx context.Context, addr string, again bool) {
 
 // runReports reports to the current node until ctx ends, so that the node can warn about other callers' writes too.
 func (c *Client) runReports(ctx context.Context) {
-	t := time.NewTicker(sampleEvery)
-	defer t.Stop()
 	due := c.cfg.clock.Mono() + jitter(reportEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-c.reports.wake:
 		}
 		addr, now := "", c.cfg.clock.Mono()
 		c.mu.Lock()

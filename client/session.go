@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/internal/shared/version"
 	"github.com/revokd/revokd/internal/shared/view"
@@ -26,7 +25,6 @@ const headerClient = "Revokd-Client"
 const headerFinds = "Revokd-Finds"
 
 const (
-	sweepEvery = 10 * time.Second
 	// idleTimeout is how long a node may send nothing before the client tries another one. The client sends a probe at
 	// least every maxProbeEvery. Nodes use the same timeout.
 	idleTimeout = 5 * time.Second
@@ -56,6 +54,7 @@ type connAttempt struct {
 
 // follow replicates from one node at a time, and reconnects to the next when a session ends, until ctx ends.
 func (c *Client) follow(ctx context.Context) {
+	defer c.endFirstSync()
 	untried := c.listed()
 	for attempt := 0; ; attempt++ {
 		sessionCtx, cancel := context.WithCancel(ctx)
@@ -64,6 +63,9 @@ func (c *Client) follow(ctx context.Context) {
 		err := errNoAddress
 		if v.addr != "" {
 			err = c.session(sessionCtx, v.addr)
+		}
+		if !v.opened { // a node that is still starting accepts a session and ends it, and is worth another try
+			c.endFirstSync()
 		}
 		took := c.cfg.clock.Mono() - v.began
 		lasted := took > stableSession
@@ -282,6 +284,9 @@ func (c *Client) step(e replication.Event) (err error) {
 		}
 		c.changed(out.Changed)
 	}
+	if c.core.Deadline()+tickEvery < c.nextTick { // the event has left work that cannot wait for an idle tick
+		signal(c.tickNow)
+	}
 	c.reached.Broadcast()
 	return err
 }
@@ -332,66 +337,15 @@ func (c *Client) publish() {
 	if !c.otherKey {
 		c.fresh.Store(view.NewFreshness(c.core.FreshSince()))
 	}
-	if c.ready.Load() || !c.core.Leveled() {
-		return
-	}
-	c.advanceTime()
-	if c.now.Load() > 0 { // without a time, tokens of any age would be accepted
+	c.advanceTime() // at the next tick, the time in a node's answer might be a second old
+	// Without a time, tokens of any age would be accepted.
+	if !c.ready.Load() && c.core.Leveled() && c.now.Load() > 0 {
 		c.ready.Store(true)
 		c.failover.notBefore = 0 // staleness is now the node's fault, so a survey may start at once
 		c.log.Info("the replica has caught up with a node", "records", c.data.Load().table.Stats(c.now.Load()).Items)
 	}
-}
-
-// advanceTime sets c.now to the node's last reported time plus the time elapsed since, and returns the monotonic clock;
-// mu is held.
-func (c *Client) advanceTime() time.Duration {
-	mono := c.cfg.clock.Mono()
-	for _, p := range c.core.Peers() {
-		if p.Guarded > 0 && p.GuardedAt > c.guardedSeen {
-			// Extrapolate from here with the monotonic clock, whatever the wall clock does. The result lags by up to
-			// one tick, which only makes records expire that much later.
-			c.guarded, c.guardedSeen, c.guardedAt = p.Guarded, p.GuardedAt, mono
-		}
-	}
-	if c.guarded > 0 {
-		now := time.UnixMilli(c.guarded + (mono - c.guardedAt).Milliseconds())
-		c.now.Store(clock.ExpiryTime(c.cfg.clock, now).UnixMilli())
-	}
-	return mono
-}
-
-// tick runs the periodic work until ctx ends: the state machine's timers, the idle timeout, survey scheduling, status
-// logging and the eviction of expired records.
-func (c *Client) tick(ctx context.Context) {
-	t := time.NewTimer(0)
-	defer t.Stop()
-	sweep := c.cfg.clock.Mono() + sweepEvery
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
-		c.mu.Lock()
-		_ = c.step(replication.Tick{})
-		c.adopt()
-		mono := c.advanceTime()
-		if s := c.stream; s != nil && mono-s.heard > idleTimeout {
-			s.cancel()
-		}
-		if c.silentAtOnlyAddress(mono) {
-			c.attempt.cancel()
-		}
-		c.planSurvey(mono)
-		next := c.core.Deadline() - c.elapsed.Mono()
-		c.mu.Unlock()
-		c.logStatus()
-		if mono >= sweep {
-			sweep = mono + sweepEvery
-			c.data.Load().table.Sweep(c.now.Load())
-		}
-		t.Reset(min(max(next, 5*time.Millisecond), 100*time.Millisecond))
+	if c.firstSync.Load() != nil && c.canAnswer() {
+		c.endFirstSync()
 	}
 }
 

@@ -31,7 +31,8 @@ func levelOf(f clientapi.Freshness) Freshness {
 func (in internals) CheckAfter(
 	ctx context.Context, claims *revocation.Claims, f clientapi.Freshness, after []string,
 ) revocation.Verdict {
-	c, o := in.c, CheckOptions{Freshness: levelOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic}
+	c := in.c
+	o := CheckOptions{Freshness: levelOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic, noWait: true}
 	if len(after) == 0 {
 		return c.CheckFresh(claims, o)
 	}

@@ -289,14 +289,14 @@ func (w *watch) handleVerdict(r *registration, v revocation.Verdict) {
 // runWatcher rechecks the registrations that arriving records may revoke, and starts their callbacks, until ctx ends.
 func (c *Client) runWatcher(ctx context.Context) {
 	w := &c.watch
-	again := time.NewTicker(askAgainAfter)
-	defer again.Stop()
+	var again <-chan time.Time // nil while there is nothing to retry, so that an idle client sleeps
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.wake:
-		case <-again.C:
+		case <-again:
+			again = nil
 			w.mu.Lock()
 			list := w.again
 			w.again = nil
@@ -333,6 +333,9 @@ func (c *Client) runWatcher(ctx context.Context) {
 			c.recheckAll(ctx)
 		}
 		w.mu.Lock()
+		if again == nil && len(w.again) > 0 {
+			again = time.After(askAgainAfter)
+		}
 		for n := len(w.fired); n > 0 && w.busy < maxCallbacks; n-- {
 			w.busy++
 			c.ended.Go(func() { c.callBack(ctx) })

@@ -3,6 +3,7 @@ package clientapi
 import (
 	"context"
 	"net/http"
+	"sync"
 
 	"github.com/revokd/revokd/internal/shared/clock"
 )
@@ -12,6 +13,7 @@ type Hooks struct {
 	Clock     clock.Clock
 	Transport func(http.RoundTripper) http.RoundTripper // wraps the calls to nodes; may be nil
 	Reword    func(error) error                         // wraps the errors of nodes; may be nil
+	Opened    func(client any)                          // gets the *client.Client that Open returns; may be nil
 }
 
 type hooksKey struct{}
@@ -21,8 +23,21 @@ func WithHooks(ctx context.Context, h Hooks) context.Context {
 	return context.WithValue(ctx, hooksKey{}, h)
 }
 
-// HooksOf returns the hooks of [WithHooks], if ctx has any.
-func HooksOf(ctx context.Context) (Hooks, bool) {
-	h, ok := ctx.Value(hooksKey{}).(Hooks)
-	return h, ok
+var hooksByAddr sync.Map
+
+// SetHooks has client.Open use h for the node at addr, until remove is called. That reaches the clients which the code
+// under test opens with a context of its own.
+func SetHooks(addr string, h Hooks) (remove func()) {
+	hooksByAddr.Store(addr, h)
+	return func() { hooksByAddr.Delete(addr) }
+}
+
+// HooksOf returns the hooks of [WithHooks], or else those of [SetHooks], or else none.
+func HooksOf(ctx context.Context, addr string) Hooks {
+	found := ctx.Value(hooksKey{})
+	if found == nil {
+		found, _ = hooksByAddr.Load(addr)
+	}
+	h, _ := found.(Hooks)
+	return h
 }

@@ -1,0 +1,114 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/clock"
+)
+
+const (
+	// tickEvery is the longest time between ticks, and so the precision of the time by which records expire. Staleness
+	// does not depend on ticks: each check reads the clock for it.
+	tickEvery = 100 * time.Millisecond
+	// idleTickEvery takes its place while the client is healthy and nobody checks tokens, because each tick wakes
+	// several threads of the runtime. After the longest pause between probes it still finds a silent node in time.
+	idleTickEvery = nodeAge - maxProbeEvery
+	// busyTime is how long a check keeps the client from being idle.
+	busyTime   = time.Second
+	sweepEvery = 10 * time.Second
+)
+
+// tick runs the periodic work until ctx ends: the state machine's timers, the idle timeout, survey scheduling, status
+// logging, the sampling of tokens and the eviction of expired records.
+func (c *Client) tick(ctx context.Context) {
+	t := time.NewTimer(0)
+	defer t.Stop()
+	var busyUntil, sample time.Duration
+	sweep := c.cfg.clock.Mono() + sweepEvery
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.tickNow:
+			busyUntil = c.cfg.clock.Mono() + busyTime
+		case <-t.C:
+		}
+
+		c.mu.Lock()
+		_ = c.step(replication.Tick{})
+		c.adopt()
+		mono := c.advanceTime()
+		if s := c.stream; s != nil && mono-s.heard > idleTimeout {
+			s.cancel()
+		}
+		if c.silentAtOnlyAddress(mono) {
+			c.attempt.cancel()
+		}
+		c.planSurvey(mono)
+		if mono >= sample {
+			// The cache of a verifier bypasses resume until the samples are drained, so being idle begins only here.
+			if mono >= busyUntil {
+				c.idle.Store(true)
+			}
+			sample = mono + sampleEvery
+			signal(c.reports.wake)
+		}
+		t.Reset(c.planTick(mono))
+		c.mu.Unlock()
+
+		c.logStatus()
+		if mono >= sweep {
+			sweep = mono + sweepEvery
+			c.data.Load().table.Sweep(c.now.Load())
+		}
+	}
+}
+
+// planTick sets c.nextTick, and returns the time until then; mu is held.
+func (c *Client) planTick(mono time.Duration) time.Duration {
+	now, longest := c.elapsed.Mono(), tickEvery
+	if c.idle.Load() && c.responsive(mono) {
+		longest = min(max(c.fresh.Load().Left(now, c.failoverAge()), tickEvery), idleTickEvery)
+	}
+	pause := min(max(c.core.Deadline()-now, 5*time.Millisecond), longest)
+	c.nextTick = now + pause
+	return pause
+}
+
+// resume comes before a check that finds c.idle set, about once a second at most. It brings the time up to date and
+// ends the long pause between ticks. With wait, it first waits for the first sync.
+func (c *Client) resume(wait bool) {
+	if wait {
+		c.awaitFirstSync(context.Background())
+	}
+	if c.firstSync.Load() != nil { // the next check must come here too
+		return
+	}
+	c.setNow(c.cfg.clock.Mono())
+	c.idle.Store(false)
+	signal(c.tickNow)
+}
+
+// advanceTime takes the time that the node has last reported, sets c.now, and returns the monotonic clock; mu is held.
+func (c *Client) advanceTime() time.Duration {
+	mono := c.cfg.clock.Mono()
+	for _, p := range c.core.Peers() {
+		if p.Guarded > 0 && p.GuardedAt > c.guardedSeen {
+			// Extrapolate from here with the monotonic clock, whatever the wall clock does. The result lags a little,
+			// which only makes records expire that much later.
+			c.guardedSeen = p.GuardedAt
+			c.guardedAtZero.Store(p.Guarded - mono.Milliseconds() - 1) // rounded down
+		}
+	}
+	c.setNow(mono)
+	return mono
+}
+
+// setNow sets c.now to the node's last reported time plus the time elapsed since. It needs no lock.
+func (c *Client) setNow(mono time.Duration) {
+	if zero := c.guardedAtZero.Load(); zero != 0 {
+		c.now.Store(clock.ExpiryTime(c.cfg.clock, time.UnixMilli(zero+mono.Milliseconds())).UnixMilli())
+	}
+}

@@ -57,14 +57,18 @@ func After(ctx context.Context) string {
 // denied by its id is Revoked without waiting. Consistency tokens from another cluster, or older than an hour, are
 // ignored.
 func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
+	if c.idle.Load() {
+		c.awaitFirstSync(ctx)
+	}
+	o := CheckOptions{Freshness: c.cfg.Freshness, noWait: true}
 	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 && claims != nil {
-		v, held := c.checkAfter(ctx, claims, CheckOptions{Freshness: c.cfg.Freshness}, after)
+		v, held := c.checkAfter(ctx, claims, o, after)
 		if !held && staleOrNotReady(v) { // a fail-open Policy accepts these causes, but a named write may be missing
 			v.Cause = revocation.CauseAfter
 		}
 		return v
 	}
-	return c.Check(claims)
+	return c.CheckFresh(claims, o)
 }
 
 // checkAfter is CheckFresh with consistency tokens. held reports whether the replica has the writes that they name.
@@ -172,5 +176,5 @@ func (c *Client) checkAtAnyAge(claims *revocation.Claims) (v revocation.Verdict,
 		h.table.CheckWith(claims, c.now.Load(), h.filtered).Cause == revocation.CauseUnanswered {
 		return c.ask(h, claims, false, 0, nil)
 	}
-	return c.CheckFresh(claims, CheckOptions{Freshness: Any}), math.MaxInt64
+	return c.CheckFresh(claims, CheckOptions{Freshness: Any, noWait: true}), math.MaxInt64
 }

@@ -83,8 +83,9 @@
 //   - [Client.Check] reads memory: no network, no lock, no allocation. In [Filter] mode the replica does not have all
 //     records, and a check that the filter cannot answer asks a node.
 //   - Once a majority of the voters holds a revocation, the client stops answering Active for its tokens within
-//     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one.
-//     [Config.OnUnknown] says what Unknown means for a request. The default is to refuse it.
+//     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one whose first
+//     sync fails or takes more than a second. [Config.OnUnknown] says what Unknown means for a request. The default
+//     is to refuse it.
 //   - Staleness depends on the client's own clock only: it counts from the moment when the client probed the node.
 //   - When a write through the client returns, checks of the same client see it. Checks in other services do if they
 //     get the receipt's consistency token: see [WithAfter] and [Client.AllowContext].
@@ -132,12 +133,12 @@ package client
 // # Files
 //
 //   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
-//     contact with a node).
+//     contact with a node). firstsync.go has checks wait briefly after Open.
 //   - Checks: check.go, consistency.go (consistency tokens and fresh reads) and filter.go (Filter mode).
 //   - Writes: write.go, bulk.go (RevokeAll), dryrun.go and rotate.go (refresh tokens). logout.go has the
 //     logouts, and ids.go the ids of any type. report.go tells the nodes which claims the tokens have, so that they can
 //     judge writes. detach.go lets a write outlive its caller.
-//   - Replication: session.go (the stream from one node, with its keys and time), policy.go.
+//   - Replication: session.go (the stream from one node, with its keys), tick.go (time and periodic work), policy.go.
 //   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
 //   - Diagnostics: status.go (Status and the log).
@@ -150,7 +151,8 @@ package client
 //
 //   - follow keeps a session with a node and reads from it. Its goroutine first builds the replica, if Open reached no
 //     node. Each session has a writeLoop, which ends with the session.
-//   - tick advances the time and the state machine, ends an idle session, and evicts expired records.
+//   - tick advances the time and the state machine, ends an idle session, and evicts expired records. It runs ten
+//     times a second, or once while nobody checks tokens, and wakes runReports.
 //   - runSurveys asks all nodes for their staleness, each in a goroutine, and moves the session to a better node.
 //   - renewPolicy fetches the policy about once a minute, so that checks do not use outdated token lifetimes. Each
 //     session also begins with that.

@@ -54,8 +54,8 @@ type Node struct {
 	failure error // set before done is closed
 }
 
-// Start starts a node and its client. It returns before the instances have found each other, and checks are Unknown
-// until they have: see [Node.Ready]. ctx limits only the start.
+// Start starts a node and its client. It returns before the instances have found each other. Checks wait for that in
+// the first second, and are then Unknown until they have: see [Node.Ready]. ctx limits only the start.
 //
 // Errors match [client.ErrConfig], [client.ErrUnavailable] if another process has the port or the data, or the error of
 // ctx. They name the field of cfg that is at fault, and so do those of the Node's methods.

@@ -12,7 +12,8 @@ var address = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7950}
 
 var errCut = errors.New("revokdtest: the connection is cut")
 
-// network joins the client and the node with pipes. It is the client's dialer and the node's [net.Listener].
+// network joins the client and the node with pipes, and hands the node the connections of its port if it has one. It is
+// the client's dialer and the node's [net.Listener].
 type network struct {
 	incoming chan net.Conn
 	closed   chan struct{}
@@ -42,6 +43,24 @@ func (n *network) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 }
 
+// forward passes the connections of port on to the node, until port is closed.
+func (n *network) forward(port net.Listener) {
+	for {
+		c, err := port.Accept()
+		if err != nil {
+			return
+		}
+		if !n.add(c) {
+			_ = c.Close() // the port stays open during a cut, so that no other program takes it
+			continue
+		}
+		select {
+		case n.incoming <- c:
+		case <-n.closed:
+		}
+	}
+}
+
 func (n *network) add(c net.Conn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -56,7 +75,7 @@ func (n *network) cut() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
-		_ = c.Close() // closing a pipe never fails
+		_ = c.Close() // it may be closed already
 	}
 	n.down, n.conns = true, nil
 }

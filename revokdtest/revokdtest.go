@@ -1,5 +1,5 @@
 // Package revokdtest gives a test a real revokd node and its client, in memory. It starts in milliseconds and uses no
-// port, file or environment variable, so tests can run in parallel.
+// file or environment variable, and no port unless you ask for one, so tests can run in parallel.
 //
 //	func TestLogout(t *testing.T) {
 //		node := revokdtest.New(t)
@@ -11,6 +11,20 @@
 // The node behaves like "revokd agent --jwt-secret-file". Options give it the application's secret and claims, so that
 // it also accepts the tokens of the application's own login. [Node.Outage] shows what the service does without nodes.
 //
+// # Code that opens its own client
+//
+// [Node.URL] is the value for client.Config.URL or REVOKD_URL. [Start] is for a node that several tests share:
+//
+//	func TestMain(m *testing.M) {
+//		node, err := revokdtest.Start(revokdtest.WithSecret(secret))
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		defer node.Close()
+//		os.Setenv("REVOKD_URL", node.URL())
+//		m.Run()
+//	}
+//
 // # Time
 //
 // "Log out everywhere" returns at the next whole second, as in production. Inside [testing/synctest.Test] that takes no
@@ -19,7 +33,8 @@
 //
 // # Goroutines
 //
-// New runs the node, its API and the client until the test ends, and the test's cleanup waits for them.
+// [New] and [Start] run the node, its API and the client, and [Node.URL] accepts connections. [Node.Close] waits for
+// them all.
 package revokdtest
 
 import (
@@ -28,6 +43,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/http"
+	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -48,18 +66,36 @@ type TB interface {
 	Cleanup(func())
 }
 
-// Node is a node in memory, with the methods of its client. All methods may be called concurrently, but [Node.Token]
-// and [Node.Restore] end the test if they fail.
+// Node is a node in memory, with the methods of its client. All methods may be called concurrently, but
+// [Node.Token], [Node.URL] and [Node.Restore] end the test if they fail, or panic after [Start].
 type Node struct {
 	*client.Client
 	// Secret is the HMAC key of the tokens: random, or that of [WithSecret]. It is nil with [WithSigningKey].
 	Secret []byte
 
-	t       TB
+	t       failer
 	cfg     config
 	network *network
-	clock   *testClock // of the client
+	clock   *testClock // of the clients
+	url     func() (string, error)
+	close   func() error
+
+	mu      sync.Mutex
+	closers []func() error   // for Close, which calls the last one first
+	others  []*client.Client // that this process has opened with the URL
 }
+
+// failer is the part of TB that a node needs after its start.
+type failer interface {
+	Helper()
+	Fatalf(format string, args ...any)
+}
+
+// noTest is the failer of a node that belongs to no test.
+type noTest struct{}
+
+func (noTest) Helper()                           {}
+func (noTest) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 // patience limits the waits that only a bug or a frozen machine can exhaust.
 const patience = time.Minute
@@ -67,20 +103,60 @@ const patience = time.Minute
 // New starts a node and returns once its client is ready. Both are closed when the test ends.
 func New(t TB, opts ...Option) *Node {
 	t.Helper()
+	n, err := Start(opts...)
+	if err != nil {
+		t.Fatalf("%v", err)
+		return nil
+	}
+
+	n.t = t
+	t.Cleanup(func() {
+		if err := n.Close(); err != nil {
+			t.Fatalf("revokdtest: %v", err)
+		}
+	})
+	return n
+}
+
+// Start is [New] for code without a test, such as TestMain. The caller must call [Node.Close].
+func Start(opts ...Option) (*Node, error) {
 	leaveYear2000()
-	n := &Node{t: t, network: newNetwork(), clock: newClock()}
+	n := &Node{t: noTest{}, network: newNetwork(), clock: newClock()}
+	n.url, n.close = sync.OnceValues(n.listen), sync.OnceValue(n.closeAll)
 	n.cfg.tokens.Secret = []byte(rand.Text() + rand.Text())
 	for _, set := range opts {
 		set(&n.cfg)
 	}
 	n.Secret = n.cfg.tokens.Secret
-	if err := n.startNode(); err != nil {
-		t.Fatalf("revokdtest: %v", err)
+
+	err := n.startNode()
+	if err == nil {
+		err = n.openClient()
 	}
-	if err := n.openClient(); err != nil {
-		t.Fatalf("revokdtest: %v", err)
+	if err != nil {
+		return nil, fmt.Errorf("revokdtest: %w", errors.Join(err, n.Close()))
 	}
-	return n
+	return n, nil
+}
+
+// Close ends the node and its client, and closes the port of [Node.URL]. Further calls do nothing.
+func (n *Node) Close() error { return n.close() }
+
+func (n *Node) onClose(f func() error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.closers = append(n.closers, f)
+}
+
+func (n *Node) closeAll() (err error) {
+	n.mu.Lock()
+	closers := n.closers
+	n.mu.Unlock()
+
+	for _, f := range slices.Backward(closers) {
+		err = errors.Join(err, f())
+	}
+	return err
 }
 
 func (n *Node) startNode() error {
@@ -113,37 +189,32 @@ func (n *Node) startNode() error {
 		defer stopRunning()
 		return api.Serve(serving, n.network)
 	})
-	n.t.Cleanup(func() {
+	n.onClose(func() error {
 		n.network.cut()
 		stopServing()
-		if err := errors.Join(g.Wait(), server.Close()); err != nil {
-			n.t.Fatalf("revokdtest: %v", err)
-		}
+		return errors.Join(g.Wait(), server.Close())
 	})
 	return await("the node is not ready", func() bool { return len(server.Ready()) == 0 })
 }
 
 func (n *Node) openClient() (err error) {
 	cfg := n.cfg.client
-	cfg.Addrs, cfg.Dial, cfg.TLS, cfg.TokenFile = []string{address.String()}, n.network.dial, nil, ""
+	cfg.URL, cfg.Addrs, cfg.Dial, cfg.TLS, cfg.TokenFile = "http://"+address.String(), nil, n.network.dial, nil, ""
 	cfg.Name = cmp.Or(cfg.Name, "revokdtest")
 	cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, 100*time.Millisecond // so that an outage costs a test no time
 	cfg.Store.Heap, cfg.Store.Shards = true, 1
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: n.clock, Transport: withLatency})
+	wrap := func(next http.RoundTripper) http.RoundTripper { return shared{withLatency(next), n} }
+	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: n.clock, Transport: wrap})
 	if n.Client, err = client.Open(ctx, cfg); err != nil {
 		return err
 	}
-	n.t.Cleanup(func() {
-		if err := n.Close(); err != nil {
-			n.t.Fatalf("revokdtest: %v", err)
-		}
-	})
-	return n.awaitFresh()
+	n.onClose(n.Client.Close)
+	return n.awaitFresh(n.Client)
 }
 
-// Cut disconnects the client, as in the first seconds of an outage. Writes fail with [client.ErrUnavailable]. Checks
+// Cut disconnects all clients, as in the first seconds of an outage. Writes fail with [client.ErrUnavailable]. Checks
 // are answered from memory until MaxStaleness has passed, which is 30 s by default.
 func (n *Node) Cut() { n.network.cut() }
 
@@ -159,22 +230,21 @@ func (n *Node) Restore() {
 	n.t.Helper()
 	n.clock.setAhead(0)
 	n.network.restore()
-	if err := n.awaitFresh(); err != nil {
-		n.t.Fatalf("revokdtest: %v", err)
+	for _, c := range append(n.otherClients(), n.Client) {
+		if err := n.awaitFresh(c); err != nil {
+			n.t.Fatalf("revokdtest: %v", err)
+		}
 	}
 }
 
-// awaitFresh waits until the client is connected and has a recent view of the node.
-func (n *Node) awaitFresh() error {
+// awaitFresh waits until c is connected and has a recent view of the node, or is closed.
+func (n *Node) awaitFresh(c *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if err := n.Ready(ctx); err != nil {
-		return err
-	}
 	began := n.clock.Mono()
 	return await("the client does not catch up", func() bool {
-		s := n.Status()
-		return s.Node != "" && s.QuorumAge <= n.clock.Mono()-began+time.Second
+		closed, s := errors.Is(c.Ready(ctx), client.ErrClosed), c.Status()
+		return closed || s.Ready && s.Node != "" && s.QuorumAge <= n.clock.Mono()-began+time.Second
 	})
 }
 

@@ -1,0 +1,74 @@
+package revokdtest
+
+import (
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// URL returns the node's address for client.Config.URL or REVOKD_URL. The first call opens a free port on 127.0.0.1, so
+// URL is not for a synctest bubble.
+//
+// The clients that this process opens with it follow [Node.Cut], [Node.Outage] and [Node.Restore] at once, and have a
+// logout, revocation or block by the methods of n when that returns. Another process only loses its connection, and
+// gets stale by its own clock.
+func (n *Node) URL() string {
+	n.t.Helper()
+	url, err := n.url()
+	if err != nil {
+		n.t.Fatalf("revokdtest: %v", err)
+	}
+	return url
+}
+
+func (n *Node) listen() (url string, err error) {
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	var forwarding sync.WaitGroup
+	forwarding.Go(func() { n.network.forward(port) })
+
+	unhook := clientapi.SetHooks(port.Addr().String(), clientapi.Hooks{Clock: n.clock, Opened: n.addClient})
+	n.onClose(func() error {
+		unhook()
+		defer forwarding.Wait()
+		return port.Close()
+	})
+	return "http://" + port.Addr().String(), nil
+}
+
+func (n *Node) addClient(c any) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.others = append(n.others, c.(*client.Client))
+}
+
+func (n *Node) otherClients() []*client.Client {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.others)
+}
+
+// shared holds back the answer to a write until the other clients have that write. Otherwise a test that blocks a user
+// and then calls its service would race with replication.
+type shared struct {
+	http.RoundTripper
+	node *Node
+}
+
+func (s shared) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := s.RoundTripper.RoundTrip(r)
+	if err == nil && strings.Contains(r.URL.Path, revokdv1connect.RevocationServiceName) {
+		for _, c := range s.node.otherClients() {
+			_ = client.Inside(c).ReadNow(r.Context()) // fails at once for a closed client
+		}
+	}
+	return res, err
+}

@@ -1,0 +1,104 @@
+package revokdtest_test
+
+import (
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/revokdtest"
+)
+
+// service opens its own client, as a main function does. check fails the test unless its verdict on a token is want.
+func service(t *testing.T, node *revokdtest.Node, cfg client.Config) (c *client.Client, check func(string, error)) {
+	t.Helper()
+	c, err := client.Open(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	v, err := revokdauth.New(c, revokdauth.Config{Secret: node.Secret})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, func(token string, want error) {
+		t.Helper()
+		if _, err := v.Verify(t.Context(), token); !errors.Is(err, want) {
+			t.Errorf("Verify = %v, want %v", err, want)
+		}
+	}
+}
+
+func TestURL(t *testing.T) {
+	t.Parallel()
+	node := revokdtest.New(t, revokdtest.WithClient(client.Config{URL: "not for the node's own client"}))
+	closed, _ := service(t, node, client.Config{URL: node.URL()})
+	if err := closed.Close(); err != nil { // it must hold nothing up
+		t.Fatal(err)
+	}
+	c, check := service(t, node, client.Config{URL: node.URL()})
+
+	for user := range 20 {
+		token := node.Token(user)
+		check(token, nil)
+		must(t)(node.BlockWho(t.Context(), client.User(user)))
+		check(token, client.ErrRevoked)
+	}
+
+	for range 2 {
+		good, revoked := node.Token("alice"), node.Token("alice")
+		must(t)(c.Logout(t.Context(), revoked))
+		node.Cut()
+		check(good, nil)
+		if _, err := c.Logout(t.Context(), good); !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("Logout after Cut = %v, want ErrUnavailable", err)
+		}
+		node.Outage()
+		check(good, client.ErrUnknown)
+		check(revoked, client.ErrRevoked)
+		node.Restore()
+		check(good, nil)
+	}
+}
+
+func TestOpenDuringOutage(t *testing.T) {
+	t.Parallel()
+	node := revokdtest.New(t)
+	token := node.Token("alice")
+	must(t)(node.Logout(t.Context(), token))
+
+	node.Outage()
+	_, check := service(t, node, client.Config{URL: node.URL(), OnUnknown: client.Allow()})
+	check(token, nil)
+	node.Restore()
+	check(token, client.ErrRevoked)
+}
+
+// What a TestMain does.
+func TestStart(t *testing.T) {
+	node, err := revokdtest.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("REVOKD_URL", node.URL())
+	t.Setenv("REVOKD_URL_FILE", "")
+	_, check := service(t, node, client.Config{})
+	check(node.Token("alice"), nil)
+
+	for range 2 {
+		if err := node.Close(); err != nil {
+			t.Errorf("Close = %v, want nil", err)
+		}
+	}
+	port, err := net.Listen("tcp", strings.TrimPrefix(node.URL(), "http://"))
+	if err != nil {
+		t.Fatalf("Listen on the port of a closed node = %v, want nil", err)
+	}
+	_ = port.Close()
+
+	if _, err := revokdtest.Start(revokdtest.WithTokenLifetime(-1)); err == nil {
+		t.Error("Start with a negative lifetime = nil, want an error")
+	}
+}

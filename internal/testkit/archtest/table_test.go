@@ -167,6 +167,7 @@ var panics = map[string]string{
 	"internal/server/refuse.go":              "passes on http.ErrAbortHandler, which net/http wants",
 	"internal/server/serve.go":               "http.ErrAbortHandler closes a connection without an answer",
 	"internal/server/body.go":                "the same: the part of a file that was sent cannot be taken back",
+	"revokdtest/revokdtest.go":               "a node from Start has no test that it could fail",
 	"journal/layout.go":                      "the end of a table whose last row takes all",
 	"cluster/replication/durable.go":         "numbers that do not follow each other are a bug of the host, and going on would lose records",
 }

@@ -117,21 +117,17 @@ func (v *Verifier) clears(e *token.Entry) bool {
 	return v.host.Clears(e.Summary, v.freshness).Status == revocation.Active
 }
 
-var (
-	errUser      = errors.New("the user claim has no value that can be read")
-	errUserClaim = fmt.Errorf("%w: no node has named the user claim yet, and client.Config.UserClaim is not set",
-		client.ErrUnknown)
-)
+var errUser = errors.New("the user claim has no value that can be read")
 
 // setUser sets t.User, or returns an error if a handler might take the token for another user's.
 func setUser(host clientapi.Host, t *token.Token) error {
 	claim, known := host.UserClaim(t.Issuer)
 	user, ok := t.Claims.UserID(claim)
 	switch {
+	case !known && (!ok || !t.Claims.OnlyUser(user)):
+		user = "" // a guess might be another user's id
 	case !ok:
 		return invalid(errUser)
-	case !known && !t.Claims.OnlyUser(user):
-		return errUserClaim
 	}
 	t.User = user
 	return nil

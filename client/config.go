@@ -83,7 +83,7 @@ type Config struct {
 	MaxStaleness time.Duration // default 30 s
 	OnUnknown    Policy        // default Deny
 	// UserClaim is the nodes' --user-claim, or "sub" if they have none. It counts only until a node has answered, so
-	// only with [Allow]. Without it, revokdauth meanwhile refuses tokens in which several claims may be the user.
+	// only with [Allow]. Without it, revokdauth.User is meanwhile empty if several claims may be the user.
 	UserClaim string
 	// ProbeEvery is how often the client probes the node for freshness; default 1 s, at most 2 s and MaxStaleness/3.
 	ProbeEvery time.Duration

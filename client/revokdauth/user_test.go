@@ -57,22 +57,22 @@ func TestUserBeforeANodeHasAnswered(t *testing.T) {
 		claim  string
 		claims revokdtest.Claims
 		want   string
-		err    error
 	}{
-		{"", revokdtest.Claims{"role": "admin", "uid": 7}, "7", nil},
-		{"", revokdtest.Claims{"uid": 42}, "", client.ErrUnknown},
-		{"", revokdtest.Claims{"account": map[string]int{"no": 42}}, "", client.ErrUnknown},
-		{"uid", revokdtest.Claims{"uid": 42}, "42", nil},
-		{"sub", revokdtest.Claims{"uid": 42}, "7", nil},
-		{"sub", revokdtest.Claims{"sub": nil, "uid": uint64(1 << 63)}, "9223372036854775808", nil},
-		{"uid", nil, "", nil}, // sub may be the uid of somebody else
+		{"", revokdtest.Claims{"role": "admin", "uid": 7}, "7"},
+		{"", revokdtest.Claims{"uid": 42}, ""},
+		{"", revokdtest.Claims{"email": "ann@example.com"}, ""},
+		{"", revokdtest.Claims{"account": map[string]int{"no": 42}}, ""},
+		{"uid", revokdtest.Claims{"uid": 42}, "42"},
+		{"sub", revokdtest.Claims{"uid": 42}, "7"},
+		{"sub", revokdtest.Claims{"sub": nil, "uid": uint64(1 << 63)}, "9223372036854775808"},
+		{"uid", nil, ""}, // sub may be the uid of somebody else
 	} {
 		c := must(client.Open(t.Context(), client.Config{
 			Addrs: []string{"127.0.0.1:1"}, Dial: down, OnUnknown: client.Allow(), UserClaim: test.claim,
 		}))
 		v, raw := must(revokdauth.New(c, revokdauth.Config{Secret: n.Secret})), n.Token("7", test.claims)
 		want := func(ctx context.Context, err error) {
-			if got := revokdauth.User(ctx); got != test.want || !errors.Is(err, test.err) {
+			if got := revokdauth.User(ctx); got != test.want || err != nil {
 				t.Errorf("%+v: user %q, %v", test, got, err)
 			}
 		}
@@ -81,5 +81,42 @@ func TestUserBeforeANodeHasAnswered(t *testing.T) {
 		want(revokdauth.Check(t.Context(), c, raw))
 		_ = c.Close()
 		want(v.Verify(t.Context(), raw))
+	}
+}
+
+// A request that was accepted without a user can log nobody else out, and the cache does not keep the empty user.
+func TestUserOnceANodeAnswers(t *testing.T) {
+	t.Parallel()
+	n := revokdtest.New(t, revokdtest.WithUserClaim("uid"))
+	raw, other := n.Token(42, revokdtest.Claims{"sub": "7"}), n.Token(7)
+	n.Cut()
+	c := must(client.Open(t.Context(), client.Config{URL: n.URL(), OnUnknown: client.Allow()}))
+	defer c.Close()
+	v := must(revokdauth.New(c, revokdauth.Config{Secret: n.Secret}))
+	early := must(v.Verify(t.Context(), raw))
+	must(revokdauth.Check(t.Context(), c, raw))
+	if got := revokdauth.User(early); got != "" {
+		t.Errorf("User without a node = %q, want none", got)
+	}
+	if _, err := revokdauth.LogoutEverywhere(early); !errors.Is(err, client.ErrUnavailable) {
+		t.Errorf("LogoutEverywhere without a node = %v, want ErrUnavailable", err)
+	}
+
+	n.Restore()
+	for range 3 { // also from the cache
+		verified, checked := must(v.Verify(t.Context(), raw)), must(revokdauth.Check(t.Context(), c, raw))
+		if a, b := revokdauth.User(verified), revokdauth.User(checked); a != "42" || b != "42" {
+			t.Errorf("User after Verify and Check = %q and %q, want 42", a, b)
+		}
+	}
+
+	if _, err := c.LogoutUser(early, client.User(revokdauth.User(early))); err == nil {
+		t.Error("LogoutUser of the empty user = nil, want an error")
+	}
+	must(revokdauth.LogoutEverywhere(early))
+	for token, want := range map[string]error{raw: client.ErrRevoked, other: nil} {
+		if _, err := v.Verify(t.Context(), token); !errors.Is(err, want) {
+			t.Errorf("Verify after LogoutEverywhere = %v, want %v", err, want)
+		}
 	}
 }

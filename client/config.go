@@ -106,13 +106,14 @@ type Config struct {
 	adviceLog hclog.Logger // is told why Open waits, and which setting revokdauth lacks
 
 	// For tests.
-	clock        clock.Clock
-	refreshEvery time.Duration
-	refreshAbove int
-	policyEvery  time.Duration
-	balanceFirst time.Duration
-	quietOpen    time.Duration
-	balanced     bool // treats a single node as a cluster behind one address
+	clock         clock.Clock
+	refreshEvery  time.Duration
+	refreshAbove  int
+	policyEvery   time.Duration
+	balanceFirst  time.Duration
+	quietOpen     time.Duration
+	firstSyncWait time.Duration
+	balanced      bool // treats a single node as a cluster behind one address
 }
 
 // maxProbeEvery is short enough that neither side times out a healthy session; see idleTimeout.
@@ -153,6 +154,7 @@ func (c *Config) validate() error {
 	def(&c.policyEvery, policyEvery)
 	def(&c.balanceFirst, balanceFirst)
 	def(&c.quietOpen, quietOpen)
+	def(&c.firstSyncWait, firstSyncWait)
 	if c.refreshAbove == 0 {
 		c.refreshAbove = refreshAbove
 	}

@@ -16,7 +16,7 @@ const firstSyncWait = time.Second
 func (c *Client) beginFirstSync() {
 	c.firstSync.Store(new(make(chan struct{})))
 	c.idle.Store(true) // so that checks call resume
-	time.AfterFunc(firstSyncWait, c.endFirstSync)
+	time.AfterFunc(c.cfg.firstSyncWait, c.endFirstSync)
 }
 
 // endFirstSync lets checks go on: the replica can answer, a session could not be opened, or the time is up.
@@ -33,7 +33,7 @@ func (c *Client) awaitFirstSync(ctx context.Context) {
 		return
 	}
 
-	ctx, cancel := clock.Within(ctx, firstSyncWait)
+	ctx, cancel := clock.Within(ctx, c.cfg.firstSyncWait)
 	defer cancel()
 	select {
 	case <-*ended:

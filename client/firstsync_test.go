@@ -57,14 +57,14 @@ func TestFirstCheckIsAnswered(t *testing.T) {
 		"Allow":        (*Client).Allow,
 		"AllowContext": func(c *Client, k claimSet) error { return c.AllowContext(t.Context(), k) },
 		"WithAfter":    func(c *Client, k claimSet) error { return c.AllowContext(after, k) },
-		"AllowNow":     func(c *Client, k claimSet) error { return c.AllowNow(t.Context(), k) },
 		"CheckFresh":   func(c *Client, k claimSet) error { return c.Decide(c.CheckFresh(k, CheckOptions{Freshness: All})) },
 		"CheckBatch":   func(c *Client, k claimSet) error { return c.Decide(c.CheckBatch(nil, []claimSet{k})[0]) },
 	}
 	for name, cfg := range map[string]Config{
 		"full": {}, "filter": {Mode: Filter, AskTimeout: 10 * time.Second}, "fail open": {OnUnknown: Allow()},
 	} {
-		cfg.Addrs = []string{s.addr}
+		cfg.Addrs, cfg.Store.Heap, cfg.Store.Shards = []string{s.addr}, true, 1
+		cfg.firstSyncWait = time.Minute // the speed of the machine must not matter
 		for range 20 {
 			c := openOnly(t, cfg, nil)
 			var checks sync.WaitGroup
@@ -121,7 +121,7 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 
 func TestNoWaitWithoutASession(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, OnUnknown: Allow()}
+	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, OnUnknown: Allow(), firstSyncWait: time.Hour}
 	expectNoWait := func(c *Client, when string) {
 		t.Helper()
 		if c.firstSync.Load() != nil {

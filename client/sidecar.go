@@ -46,6 +46,9 @@ func (in internals) Holds(ctx context.Context, after []string) bool {
 
 func (in internals) Explain(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	c := in.c
+	if c.idle.Load() {
+		c.resume(false)
+	}
 	f := c.fresh.Load() // load before the records, for the reason given in check
 	h := c.data.Load()
 	defer runtime.KeepAlive(h)
@@ -61,6 +64,9 @@ func (in internals) Narrowed(claims *revocation.Claims) bool {
 }
 
 func (in internals) Attached(l *revocation.Lookup) revocation.Attached {
+	if in.c.idle.Load() {
+		in.c.resume(false)
+	}
 	h := in.c.data.Load()
 	defer runtime.KeepAlive(h)
 	return h.table.Attached(l, in.c.now.Load())

@@ -19,6 +19,11 @@ func service(t *testing.T, node *revokdtest.Node, cfg client.Config) (c *client.
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
+	if cfg.OnUnknown == client.Deny() { // on a busy machine the first sync may take longer than checks wait
+		if err := c.Ready(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	v, err := revokdauth.New(c, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
 		t.Fatal(err)

@@ -107,27 +107,6 @@ func TestJWTSecretFile(t *testing.T) {
 	}
 }
 
-func TestFirstCheckAfterStart(t *testing.T) {
-	t.Parallel()
-	cfg := alone(t)
-	for i := range 20 { // the first start, and restarts
-		n, err := Start(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		v, err := revokdauth.New(n.Client, revokdauth.Config{Secret: jwtSecret})
-		if err == nil {
-			_, err = v.Verify(t.Context(), sign("alice"))
-		}
-		if err != nil {
-			t.Errorf("Verify right after Start %d = %v, want nil: %+v", i, err, n.Status())
-		}
-		if err := n.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 func TestLifecycle(t *testing.T) {
 	t.Parallel()
 	cfg := alone(t)

@@ -87,7 +87,7 @@ type Client struct {
 	ready       atomic.Bool  // whether the replica has caught up with a node since Open
 	idle        atomic.Bool  // the next check must call resume
 
-	guardedAtZero atomic.Int64                  // now, minus the monotonic clock in milliseconds; 0 until a node has told its time
+	guardedAtZero atomic.Int64                  // now minus the monotonic clock; 0 until a node has told its time
 	firstSync     atomic.Pointer[chan struct{}] // nil unless checks wait for the first sync; closed when they may go on
 
 	// For Filter mode.

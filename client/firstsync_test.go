@@ -57,7 +57,7 @@ func TestFirstCheckIsAnswered(t *testing.T) {
 		"Allow":        (*Client).Allow,
 		"AllowContext": func(c *Client, k claimSet) error { return c.AllowContext(t.Context(), k) },
 		"WithAfter":    func(c *Client, k claimSet) error { return c.AllowContext(after, k) },
-		"CheckFresh":   func(c *Client, k claimSet) error { return c.Decide(c.CheckFresh(k, CheckOptions{Freshness: All})) },
+		"CheckFresh":   func(c *Client, k claimSet) error { return c.Decide(c.CheckFresh(k, CheckOptions{})) },
 		"CheckBatch":   func(c *Client, k claimSet) error { return c.Decide(c.CheckBatch(nil, []claimSet{k})[0]) },
 	}
 	for name, cfg := range map[string]Config{

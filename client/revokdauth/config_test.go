@@ -38,7 +38,8 @@ func TestSecretFile(t *testing.T) {
 		"base64": base64.StdEncoding.EncodeToString([]byte(fileSecret)) + "\n",
 		"hex":    hex.EncodeToString([]byte(fileSecret)) + "\n",
 	} {
-		v := must(revokdauth.New(n.Client, revokdauth.Config{SecretFile: writeSecret(t, filepath.Join(dir, name), content)}))
+		path := writeSecret(t, filepath.Join(dir, name), content)
+		v := must(revokdauth.New(n.Client, revokdauth.Config{SecretFile: path}))
 		if _, err := v.Verify(t.Context(), n.Token("ann")); err != nil {
 			t.Errorf("%s: Verify = %v, want nil", name, err)
 		}

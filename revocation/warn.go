@@ -50,6 +50,10 @@ const (
 	// NoteFormNotSeen: a value has another format than in all tokens that the node has seen, such as an e-mail address
 	// in place of a number.
 	NoteFormNotSeen = "form_not_seen"
+	// NoteLengthNotSeen: an id in a stream of revocations has a length that no such id in a token has had.
+	NoteLengthNotSeen = "length_not_seen"
+	// NoteNoTokenSeen: the node has seen no token with which it could compare the ids in a stream of revocations.
+	NoteNoTokenSeen = "no_token_seen"
 	// NoteMayMiss: the write does not reach every kind of token in use, so tokens of the user may stay valid.
 	NoteMayMiss = "may_miss"
 	// NoteNeedsRefreshToken: a logout lacks the refresh token, and no session id leads to it.

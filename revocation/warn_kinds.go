@@ -87,6 +87,7 @@ func (s *Seen) describeKind(t *seenTokens, p *Policy, c *Claims, refresh bool, n
 		}
 	}
 	s.addKind(t, k, ids, now+left, left/8)
+	s.describeUserForm(&t.Users, c.id(settings.roles()[0], settings), c.id(settings.roles()[1], settings))
 	if settings.issued(c) > now+(settings.Skew+MaxRounding).Milliseconds() {
 		k.Ahead = true
 		s.addKind(t, k, ids, now+aheadFor, aheadFor/8)
@@ -226,7 +227,7 @@ func (t *seenTokens) escapes(k *tokenKind, p *Policy, m Match, r *Request) strin
 		case !user:
 		case !k.has(c.name):
 			return "name no user in " + c.name + advice
-		case !formOf(c.value).among(k.IDs[c.name]):
+		case !formOf(c.value).among(k.IDs[c.name]) && t.mayBeSameUser(k.IDs[c.name], r):
 			return fmt.Sprintf("name the user by %s, and this id is %s%s", k.IDs[c.name], formOf(c.value), advice)
 		case c.name == "sub" && slices.Contains(t.Roles[0].Beside, k.User):
 			return "name the user in " + k.User + ", and others by a different id" + advice

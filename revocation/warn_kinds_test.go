@@ -21,7 +21,7 @@ func TestSurvivors(t *testing.T) {
 		"machine by role":      {second: `"role":"service"`},
 		"service in sub":       {second: `"sub":"service:billing"`},
 		"expired":              {second: fmt.Sprintf(`"account":7,"exp":%d`, t0/1000-1)},
-		"another format":       {second: `"sub":"ann@shop.test"`, want: "by an e-mail address"},
+		"another format":       {first: `,"sid":"s"`, second: `"sub":"a@b","sid":"s"`, want: "by an e-mail address"},
 		"another id":           {first: `,"uid":9`, second: `"uid":9`, want: "in uid"},
 		"stated claim":         {first: `,"uid":7`, second: ann, match: "uid=7", want: "name no user in uid"},
 		"bare refresh token":   {second: `"type":"refresh","jti":"r"`, want: "some refresh tokens name no user"},
@@ -74,8 +74,9 @@ func TestSurvivors(t *testing.T) {
 // Issuers have their own users, so their formats may differ.
 func TestSurvivorsOfAnotherIssuer(t *testing.T) {
 	p, seen := newTable(t, Policy{Issuers: map[string]Settings{"a": {}, "b": {}}}).Policy(), NewSeen()
-	seen.Add(p, claims(t, payloadOf(`"iss":"a","sub":"7"`)), t0)
-	seen.Add(p, claims(t, payloadOf(`"iss":"b","sub":"ann"`)), t0)
+	for _, token := range []string{`"a","sub":"7"`, `"a","sub":"8"`, `"b","sub":"ann"`, `"b","sub":"bob"`} {
+		seen.Add(p, claims(t, payloadOf(`"iss":`+token)), t0)
+	}
 	for m, warns := range map[string]bool{"sub=7": false, "sub=bob": false, "iss=b,sub=7": true, "sub=a@b": true} {
 		if notes := seen.Survivors(p, &Request{Match: match(t, m)}, ClassIssuedBefore, t0); (notes != nil) != warns {
 			t.Errorf("%s: %v", m, notes)
@@ -88,6 +89,7 @@ func TestSurvivorsUnderAnotherName(t *testing.T) {
 	p, seen := newTable(t, Policy{Issuers: map[string]Settings{"a": pool, "b": pool}}).Policy(), NewSeen()
 	seen.Add(p, claims(t, payloadOf(`"iss":"a","sub":"7"`)), t0)
 	seen.Add(p, claims(t, payloadOf(`"iss":"b","sub":"ann"`)), t0)
+	seen.Add(p, claims(t, payloadOf(`"iss":"b","sub":"bob"`)), t0)
 	if seen.Survivors(p, &Request{Match: match(t, "iss=a,sub=7")}, ClassIssuedBefore, t0) == nil {
 		t.Error("no note")
 	}

@@ -2,7 +2,6 @@ package revocation
 
 import (
 	"encoding/json"
-	"maps"
 	"math/bits"
 	"slices"
 	"strings"
@@ -15,16 +14,14 @@ const maxReport = 256 << 10
 // reported is the wire form of a seenTokens. It adds the fields that the journal does not store.
 type reported struct {
 	seenTokens
-	Actors   *reported         `json:",omitempty"`
-	Others   []string          `json:",omitempty"`
-	Complete bool              `json:",omitempty"` // see seenTokens.seen
-	Tokens   uint64            `json:",omitempty"`
-	Versions map[string]uint64 `json:",omitempty"`
-	Ages     ages              `json:",omitzero"`
+	Actors   *reported `json:",omitempty"`
+	Others   []string  `json:",omitempty"`
+	Complete bool      `json:",omitempty"` // see seenTokens.seen
+	Whole    []string  `json:",omitzero"`  // see seenTokens.whole
 }
 
 // Report returns s for [Seen.Merge] in another process, or nil if s is empty. It has the names of claims and of
-// configured issuers, the formats of ids, counts, and roughly how long tokens live. It has no value of a claim.
+// configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no value of a claim.
 func (s *Seen) Report() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,18 +40,10 @@ func (t *seenTokens) report() *reported {
 	if t == nil {
 		return nil
 	}
-	r := &reported{
-		seenTokens: *t, Actors: t.Actors.report(), Others: t.others, Complete: t.seen, Tokens: t.tokens, Ages: t.ages,
-		Versions: make(map[string]uint64, len(t.versions)),
-	}
-	for name, n := range t.versions {
-		r.Versions[name] = *n
-	}
-	return r
+	return &reported{seenTokens: *t, Actors: t.Actors.report(), Others: t.others, Complete: t.seen, Whole: t.whole}
 }
 
-// Version returns a number that changes when s learns something that is worth a new report. Counts change it only when
-// they double. It is 0 if s is empty.
+// Version returns a number that changes when s learns something that is worth a new report. It is 0 if s is empty.
 func (s *Seen) Version() (v uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +58,10 @@ func (t *seenTokens) version() uint64 {
 	if t == nil {
 		return 0
 	}
-	n := 1 + len(t.Names) + len(t.others) + len(t.versions) + bits.Len64(t.tokens) + min(t.ages.Short/enoughShort, 1)
+	n := 1 + len(t.Names) + len(t.others) + int(t.Users.Any+t.Users.Many+t.Users.Switched)
+	if t.whole != nil {
+		n += 1 + 2*seenNames - len(t.whole)
+	}
 	for _, set := range [...]bool{t.seen, t.Dated, t.Floats, t.Rounded, t.Unrounded} {
 		if set {
 			n++
@@ -77,6 +69,9 @@ func (t *seenTokens) version() uint64 {
 	}
 	for _, f := range t.Forms {
 		n += int(f)
+	}
+	for _, lengths := range t.Lengths {
+		n += bits.OnesCount64(lengths)
 	}
 	for _, r := range t.Roles {
 		n += len(r.Used) + len(r.Beside)
@@ -112,7 +107,9 @@ func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 		s.mergeRoles(t, r)
 		s.mergeKinds(t, r, now)
 		s.mergeTimes(t, r, p, name, now)
-		t.mergeVersions(r)
+		if r.Whole != nil {
+			t.keepWhole(func(name string) bool { return slices.Contains(r.Whole, name) })
+		}
 		if r.Actors != nil {
 			if t.Actors == nil {
 				t.Actors = &seenTokens{}
@@ -138,8 +135,12 @@ func (s *Seen) mergeNames(t *seenTokens, r *reported) {
 		}
 	}
 	for name := range formed {
-		s.form(t, name, r.Forms[name]&(formNumber|formUUID|formEmail|formText))
+		s.form(t, name, r.Forms[name]&allForms)
+		include(s, &t.Lengths[knownIndex(name)], r.Lengths[knownIndex(name)])
 	}
+	include(s, &t.Users.Any, r.Users.Any&allForms)
+	include(s, &t.Users.Many, r.Users.Many&allForms)
+	include(s, &t.Users.Switched, r.Users.Switched&allForms)
 }
 
 func (s *Seen) mergeRoles(t *seenTokens, r *reported) {
@@ -158,7 +159,7 @@ func (s *Seen) mergeRoles(t *seenTokens, r *reported) {
 }
 
 func (s *Seen) mergeTimes(t *seenTokens, r *reported, p *Policy, issuer string, now int64) {
-	stated, longest := p.settings(issuer).LifetimeWithoutIAT, p.longestSeen()
+	longest := p.longestSeen()
 	if r.CutAge > 0 && r.CutSeen > now-cutShown && r.CutSeen < now+cutShown {
 		s.noteCut(t, p.settings(issuer), r.CutAge, r.CutSeen)
 	}
@@ -169,28 +170,4 @@ func (s *Seen) mergeTimes(t *seenTokens, r *reported, p *Policy, issuer string, 
 	if until := r.UndatedUntil; until > t.UndatedUntil && until < now+2*longest.Milliseconds() {
 		t.UndatedUntil, s.changed = until, true
 	}
-	// Reports repeat, so adding their counts would count tokens twice. Take the newer counts, unless they are too few.
-	a, held := r.Ages, &t.ages
-	if a.Stated != stated || min(a.Short, a.Long) < 0 || max(a.Short, a.Long) > agesKept || a.latest() > now+2*tooLong {
-		return
-	}
-	if held.Stated != stated || a.latest() > held.latest() && a.Short+a.Long >= min(held.Short+held.Long, enoughShort) {
-		*held = a
-	}
-}
-
-// mergeVersions keeps the larger count of tokens, and for each claim the larger count of tokens that lacked it.
-func (t *seenTokens) mergeVersions(r *reported) {
-	for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
-		if r.Versions[name] > 0 && r.Tokens > 0 && printable(name) {
-			t.counter(name)
-		}
-	}
-	theirs := min(r.Tokens, 1<<53) // capped, so that later increments cannot overflow
-	all := max(t.tokens, theirs)
-	for name, n := range t.versions {
-		lacking := max(t.tokens-*n, theirs-min(r.Versions[name], theirs))
-		*n = all - lacking
-	}
-	t.tokens = all
 }

@@ -79,15 +79,15 @@ func TestReportsAreBounded(t *testing.T) {
 	p, s := reportPolicy(t, Policy{Issuers: map[string]Settings{"a": {}, "t*": {}}}), NewSeen()
 	for i := range 200 {
 		one := fmt.Sprintf(
-			`{"Names":["n%[1]d","\n",%[2]q],"Others":["o%[1]d"],"Forms":{"f%[1]d":1,"sub":255},"Tokens":1,`+
-				`"Versions":{"v%[1]d":9},"Roles":[{"Used":["u%[1]d"],"Beside":["b%[1]d"]}],`+
+			`{"Names":["n%[1]d","\n",%[2]q],"Others":["o%[1]d"],"Forms":{"f%[1]d":1,"sub":255},`+
+				`"Whole":["v%[1]d"],"Roles":[{"Used":["u%[1]d"],"Beside":["b%[1]d"]}],`+
 				`"Undated":9000000000000000000,`+
 				`"Actors":{"Others":["a%[1]d"],"Actors":{}}}`, i, strings.Repeat("x", 200))
 		s.Merge(p, fmt.Appendf(nil, `{"a":%s,"t%d":{},"other":{},"t*":null}`, one, i), reportNow)
 	}
 	s.Merge(p, []byte(`[`), reportNow)
 	a := s.issuers["a"]
-	if len(s.issuers) != 1 || len(a.others) != seenNames || len(a.versions) != seenNames || len(a.Forms) != 1 ||
+	if len(s.issuers) != 1 || len(a.others) != seenNames || len(a.whole) > 2*seenNames || len(a.Forms) != 1 ||
 		len(a.Roles[0].Used)+len(a.Roles[0].Beside) > 0 || a.Undated > MaxCeiling || a.Actors.Actors != nil ||
 		len(a.Actors.others) != seenNames || strings.Contains(strings.Join(a.others, ""), "\n") {
 		t.Errorf("%s", s.Report())
@@ -112,7 +112,7 @@ func TestSampler(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Drain(seen, p, reportNow)
-	if got := seen.issuers[""]; got.tokens != 2 || !got.has("tenant_id") || !got.has("a") ||
+	if got := seen.issuers[""]; !got.has("scope") || !got.has("tenant_id") || !got.has("a") ||
 		got.has("A") || got.Actors == nil {
 		t.Errorf("%s", seen.Report())
 	}

@@ -16,10 +16,10 @@ const (
 	seenNames   = 64
 )
 
-// Seen records what verified tokens look like: for each issuer of the policy the names of their claims, the format of
-// the ids, and whether the tokens have iat. It keeps no values. Nodes use it for warnings, because a revocation by a
-// claim that no token has would succeed without any effect. Methods may be called concurrently. For revokd's own
-// packages only.
+// Seen records what verified tokens look like: for each issuer of the policy the names of their claims, the format and
+// length of the ids, and whether the tokens have iat. It keeps no values. Nodes use it for warnings, because a
+// revocation by a claim that no token has would succeed without any effect. It is only a sample, so it never stops a
+// write. Methods may be called concurrently. For revokd's own packages only.
 type Seen struct {
 	// OnCutShort gets the warning about tokens that end before their exp, at most twice a day for each issuer. It must
 	// be set before the first use, and must not call s. It may be nil.
@@ -45,6 +45,9 @@ type seenTokens struct {
 	Rounded   bool // some users are floats from 2^53 on
 	Unrounded bool // some users are not
 
+	Users   userForms               `json:",omitzero"`
+	Lengths [placeTenant + 1]uint64 `json:",omitzero"` // by index in knownClaims: the lengthBit of each id
+
 	Kinds []tokenKind `json:",omitempty"` // the one that expires first comes first
 
 	Roles        [len(rolePlaces)]seenRole
@@ -53,9 +56,7 @@ type seenTokens struct {
 	CutAge, CutSeen int64 `json:",omitempty"` // a token that ends at this age, before its exp, was seen at this time
 
 	// These fields cover only the tokens since the process started.
-	tokens   uint64
-	versions map[string]*uint64 // by claim: how many tokens had a whole number in it
-	ages     ages
+	whole []string // the claims that had a whole number in every token; nil before the first token
 }
 
 // NewSeen returns an empty Seen. For revokd's own packages only.
@@ -100,7 +101,10 @@ func (s *Seen) AddAs(p *Policy, c *Claims, refresh bool, now int64) {
 	if t := s.add(p, c); t != nil {
 		s.describeRoles(t, c)
 		s.describeTimes(t, p, c, now)
-		s.describeVersions(t, c)
+		t.keepWhole(func(claim string) bool {
+			_, ok := c.Lookup(claim).Version()
+			return ok
+		})
 		s.describeKind(t, p, c, refresh || c.IsRefresh(), now)
 	}
 	for _, a := range c.actors() {
@@ -145,6 +149,12 @@ func (s *Seen) set(flag *bool, found bool) {
 	}
 }
 
+// include adds bits to a set, and marks s as changed if any was new. The caller holds s.mu.
+func include[T form | uint64](s *Seen, set *T, bits T) {
+	s.changed = s.changed || bits&^*set != 0
+	*set |= bits
+}
+
 // describe adds the names of c's claims, and the formats of its ids, to t.
 func (s *Seen) describe(t *seenTokens, c *Claims) {
 	t.seen = true
@@ -154,6 +164,7 @@ func (s *Seen) describe(t *seenTokens, c *Claims) {
 		}
 		if i >= placeUser && i <= placeTenant {
 			s.form(t, knownClaims[i], formOf(c.known[i]))
+			include(s, &t.Lengths[i], lengthBit(c.known[i]))
 			s.set(&t.Floats, inexact(c.known[i]))
 		}
 	}
@@ -208,8 +219,9 @@ func (s *Seen) of(p *Policy, m Match) iter.Seq2[string, *seenTokens] {
 }
 
 // Unmatched returns a warning if m is likely to match nothing: no token seen so far had one of its claims or a fallback
-// for it, or the values had another format.
-func (s *Seen) Unmatched(p *Policy, m Match) (Note, bool) {
+// for it, or the values had another format. If likely is false, the note is zero or a weaker doubt, which is worth
+// telling only to somebody who imports a list.
+func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var room [seenIssuers]*seenTokens // on the stack, because every write calls Unmatched
@@ -218,8 +230,9 @@ func (s *Seen) Unmatched(p *Policy, m Match) (Note, bool) {
 		seen = append(seen, t)
 	}
 	if len(seen) == 0 {
-		return Note{}, false
+		return Note{NoteNoTokenSeen, "this node has seen no token yet to compare the ids with" + checkOne}, false
 	}
+
 	for _, c := range m.claims {
 		if knownIndex(c.name) >= placeKey || c.name == "iss" {
 			continue
@@ -232,7 +245,41 @@ func (s *Seen) Unmatched(p *Policy, m Match) (Note, bool) {
 		}
 		return Note{NoteClaimNotSeen, "no token that this node has seen has the claim " + c.name + ", so this may match nothing. The tokens have " + namesIn(seen)}, true
 	}
-	return s.actorless(p, m)
+	if note, ok := s.actorless(p, m); ok {
+		return note, true
+	}
+	return lengthMismatch(seen, m), false
+}
+
+const checkOne = ", and an id that is written otherwise than in the token matches nothing. " +
+	"To check one id, pass a token that has it to revokd check: the answer must be revoked"
+
+// lengthMismatch returns a note if an id in m has a length that no such id in a token had, as when an export has
+// wrapped or shortened it. Short ids are names that people chose, whose lengths say nothing.
+func lengthMismatch(seen []*seenTokens, m Match) Note {
+	const short = 1<<minUniqueBytes - 1
+	for _, c := range m.claims {
+		if formed[c.name] == "" {
+			continue
+		}
+		var lengths uint64
+		for _, t := range seen {
+			lengths |= t.Lengths[knownIndex(c.name)]
+		}
+		if lengths != 0 && lengths&short == 0 && lengthBit(c.value)&^lengths != 0 {
+			return Note{NoteLengthNotSeen, "no token that this node has seen has a " + formed[c.name] +
+				" of this length" + checkOne}
+		}
+	}
+	return Note{}
+}
+
+// lengthBit returns the length of an id as a member of a bit set, or 0 if its format says more than its length.
+func lengthBit(v Value) uint64 {
+	if formOf(v) != formText {
+		return 0
+	}
+	return 1 << min(len(v.s), 63)
 }
 
 // namesIn lists the claim names in seen for a message, without iss, exp, iat and nbf.
@@ -245,12 +292,10 @@ func namesIn(seen []*seenTokens) string {
 			}
 		}
 	}
-	return listNames(have)
+	return strings.Join(have[:min(len(have), 12)], ", ")
 }
 
 var timeClaims = []string{"exp", "iat", "nbf"}
-
-func listNames(names []string) string { return strings.Join(names[:min(len(names), 12)], ", ") }
 
 // actorless returns a warning if m names a user or a client by a claim that no actor (a party in act) has. m would then
 // miss the tokens in which that user or client acts for others. The caller holds s.mu.
@@ -279,7 +324,8 @@ func (s *Settings) namesSomebody(name string) bool {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place == placeUser || place == placeClient
 	}
-	return knownIndex(name) < 0 && (name == s.UserClaim || name == s.ClientClaim || slices.Contains(slices.Concat(formEmail.claims(), formText.claims(), formUUID.claims()), name))
+	return knownIndex(name) < 0 &&
+		(name == s.UserClaim || name == s.ClientClaim || name == "name" || slices.Contains(otherUserClaims, name))
 }
 
 // formMismatch returns a warning if the value of c has another format than in all tokens seen, for example an e-mail
@@ -295,14 +341,6 @@ func formMismatch(seen []*seenTokens, c claim) (Note, bool) {
 	}
 	what := formed[c.name]
 	text := fmt.Sprintf("this %s is %s, but in all tokens that this node has seen the %s is %s, so this may match nothing", what, f, what, forms)
-	if c.name == "sub" {
-		for _, name := range f.claims() {
-			if slices.ContainsFunc(seen, func(t *seenTokens) bool { return slices.Contains(t.Names, name) || slices.Contains(t.others, name) }) {
-				text += ". The tokens also have " + name + ", which a match can name"
-				break
-			}
-		}
-	}
 	return Note{NoteFormNotSeen, text}, true
 }
 
@@ -314,23 +352,12 @@ const (
 	formUUID
 	formEmail
 	formText
+
+	allForms = formNumber | formUUID | formEmail | formText
 )
 
 // among reports whether an id of the format f could occur among ids that have the formats in forms.
 func (f form) among(forms form) bool { return forms == 0 || f == 0 || forms&f != 0 }
-
-// claims returns the claims that typically hold a user id of this format.
-func (f form) claims() []string {
-	switch f {
-	case formEmail:
-		return []string{"email", "preferred_username", "upn"}
-	case formText:
-		return []string{"preferred_username", "username", "name"}
-	case formUUID:
-		return []string{"oid"}
-	}
-	return nil
-}
 
 func (f form) String() string {
 	var names []string

@@ -1,0 +1,48 @@
+package revocation
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSurvivorsAmongFormats(t *testing.T) {
+	const bob, eve = `"sub":"bob","sid":"b"`, ` "sub":"eve","sid":"e" `
+	for _, c := range []struct {
+		name, tokens  string // bob's token comes first, and spaces separate them
+		byToken, byID bool   // whether a logout of bob warns
+	}{
+		{"one odd user", bob + eve + `"sub":"1337","sid":"x" "sub":"1337","sid":"y"`, false, false},
+		{"a SAML user", bob + ` "sub":"samlp|acme|ann@acme.example"`, false, false},
+		{"many odd users", bob + eve + `"sub":"1337","sid":"x" "sub":"1338","sid":"y"`, false, true},
+		{"a session has had both", bob + eve + `"sub":5,"sid":"e"`, true, true},
+		{"another claim", bob + ` "user_id":5`, true, true},
+	} {
+		p, seen, peer, restarted := newTable(t, Policy{Together: true}).Policy(), NewSeen(), NewSeen(), NewSeen()
+		for token := range strings.FieldsSeq(c.tokens) {
+			seen.Add(p, claims(t, payloadOf(token)), t0)
+		}
+		peer.Merge(p, seen.Report(), t0)
+		stored, _ := seen.Marshal()
+		restarted.Unmarshal(stored)
+
+		for _, s := range []*Seen{seen, peer, restarted} {
+			for token, want := range map[*Claims]bool{claims(t, payloadOf(bob)): c.byToken, nil: c.byID} {
+				notes := s.Survivors(p, &Request{Match: match(t, "sub=bob"), Token: token}, ClassIssuedBefore, t0)
+				if (notes != nil) != want {
+					t.Errorf("%s: Survivors, by token %v = %v; want a note: %v", c.name, token != nil, notes, want)
+				}
+			}
+		}
+	}
+}
+
+// A replica of release 0.5 does not report how many users have a format.
+func TestSurvivorsByAnEarlierReport(t *testing.T) {
+	p, seen, node := newTable(t, Policy{Together: true}).Policy(), NewSeen(), NewSeen()
+	seen.Add(p, claims(t, payloadOf(`"sub":5`)), t0)
+	seen.issuers[""].Users = userForms{}
+	node.Merge(p, seen.Report(), t0)
+	if node.Survivors(p, &Request{Match: match(t, "sub=bob")}, ClassIssuedBefore, t0) == nil {
+		t.Error("Survivors = nil; want a note")
+	}
+}

@@ -121,10 +121,11 @@ func TestRevokeAllNotes(t *testing.T) {
 	first := 0
 	got, err := c.RevokeAll(t.Context(), slices.Values(items), func(b Bulk) {
 		if first == 0 {
-			first = int(b.Notes[0].Items)
+			first = int(b.Notes[1].Items)
 		}
 	})
-	if err != nil || first != 1 || len(got.Notes) != 1 || got.Notes[0].Kind != revocation.NoteIssuerUnknown || got.Notes[0].Message == "" || got.Notes[0].Items != 3 {
+	if err != nil || first != 1 || len(got.Notes) != 2 || got.Notes[0].Kind != revocation.NoteNoTokenSeen ||
+		got.Notes[1].Kind != revocation.NoteIssuerUnknown || got.Notes[1].Message == "" || got.Notes[1].Items != 3 {
 		t.Errorf("first %d, then %+v, %v", first, got.Notes, err)
 	}
 }

@@ -49,11 +49,10 @@ func TestFirstCheckInformsTheNode(t *testing.T) {
 		mode         Mode
 		batch        bool
 		notes        []string
-		refusal      string
 	}{
 		{name: "healthy", claims: `"sub":"7","iat":$NOW`},
 		{name: "no user", claims: `"ID":"7","iat":$NOW`, notes: []string{"claim_not_seen", "void_claim"}},
-		{name: "no iat", claims: `"sub":"7"`, refusal: "the next login would be refused too"},
+		{name: "no iat", claims: `"sub":"7"`, notes: []string{"needs_iat"}},
 		{
 			name: "filter", claims: `"sub":"a@b.example","iat":$NOW`, mode: Filter,
 			notes: []string{"form_not_seen", "void_claim"},
@@ -70,8 +69,8 @@ func TestFirstCheckInformsTheNode(t *testing.T) {
 				replica.Check(tokenWith(t, c.claims))
 			}
 			r, err := replica.RevokeWho(t.Context(), Who{User: "7"})
-			if (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
-				t.Errorf("%v, want %q", err, c.refusal)
+			if err != nil {
+				t.Error(err)
 			}
 			if got := noteKinds(r); !slices.Equal(got, c.notes) {
 				t.Errorf("notes %q, want %q", got, c.notes)

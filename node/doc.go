@@ -16,7 +16,7 @@
 //
 //	checks       check.go, check_after.go (consistency tokens), query.go (other reads of the table)
 //	writes       write.go (the steps), write_commit.go (sequence numbers, merge, fsync), write_ack.go (quorum),
-//	             write_result.go, write_idempotency.go, write_dryrun.go, write_safeguards.go (lockouts),
+//	             write_result.go, write_idempotency.go, write_dryrun.go, write_safeguards.go (warnings),
 //	             write_releases.go (what must wait for a rolling upgrade),
 //	             write_evidence.go (what tokens look like)
 //	rotation     refresh.go (refresh tokens)

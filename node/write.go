@@ -357,9 +357,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 		if p.plan.AlreadyExpired {
 			result.Outcome = OutcomeAlreadyExpired
 		}
-		if result.Err != nil {
-			result.Err = w.unlessConfirmed(&requests[i], result.Err)
-		} else if p.plan.Effect != "" {
+		if result.Err == nil && p.plan.Effect != "" {
 			result.Err = w.ticket.ConfirmWithdrawal(&requests[i], p.plan.Effect, w.code)
 		}
 		if result.decided() {
@@ -534,7 +532,12 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
 
 	ownSession := r.Token != nil && n.Policy().OneSession(r.Match) // may be a token family that no token names yet
-	if note, ok := n.seen.all.Unmatched(n.Policy(), r.Match); ok && !ownSession {
+	note, likely := n.seen.all.Unmatched(n.Policy(), r.Match)
+	imported := by != nil && by.Stream && r.Token == nil
+	if !likely && note.Kind != "" && imported {
+		plan.Notes = append(plan.Notes, note)
+	}
+	if likely && !ownSession {
 		plan.Notes = append(plan.Notes, note)
 	} else if r.Action != revocation.Unblock {
 		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
@@ -543,7 +546,8 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if n.replica.earlier.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
 	}
-	return plan, n.advise(&r, &plan, by)
+	n.advise(&r, &plan, by)
+	return plan, nil
 }
 
 // datesCutoffs reports whether the wall clock is trusted to say what "now" means in a request.

@@ -19,7 +19,7 @@ const (
 
 // evidence is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
 // from other nodes. Reports cannot be verified, so one from a limited credential (which may not revoke every user) can
-// cause warnings for anybody, but refusals and "matches no token" notes only for that credential's own writes.
+// cause warnings for anybody, but those that make a logout report an error only for that credential's own writes.
 type evidence struct {
 	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
 	all     *revocation.Seen

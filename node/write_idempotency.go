@@ -128,8 +128,7 @@ func (c *idempotencyCache) execute(mine *call, fn func() (writeProgress, error))
 	defer func() {
 		// A request for a confirmation code is not cached: the caller will retry with the code and the same key.
 		r := mine.results.results
-		if mine.err != nil ||
-			len(r) == 1 && (errors.Is(r[0].Err, ErrLockout) || errors.Is(r[0].Err, admission.ErrWithdrawal)) {
+		if mine.err != nil || len(r) == 1 && errors.Is(r[0].Err, admission.ErrWithdrawal) {
 			c.mu.Lock()
 			c.forget(mine)
 			c.mu.Unlock()

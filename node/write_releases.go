@@ -24,15 +24,12 @@ func (e *EarlierNodeError) Error() string {
 
 func (e *EarlierNodeError) Unwrap() error { return ErrEarlierNode }
 
-// canWithdraw returns an error unless all nodes support this withdrawal, and it would let the next login in.
+// canWithdraw returns an error unless all nodes support this withdrawal. It warns if the next login may fail.
 func (n *Node) canWithdraw(r *revocation.Request, plan *revocation.Plan) error {
 	ofID := plan.UsableAfter != 0 // only the withdrawal of a session or jti leaves a cutoff
 	if ofID && r.Token == nil {
 		cutoff := revocation.Revocation{Match: plan.Main().Match, Class: revocation.ClassIssuedBefore}
 		next := n.seen.all.Outlook(n.Policy(), cutoff, n.Now())
-		if next.Lockout != "" {
-			return &revocation.FieldError{Field: "match", Kind: "not_allowed", Limit: next.Note.Message}
-		}
 		if next.Note.Kind != "" {
 			plan.Notes = append(plan.Notes, next.Note)
 		}

@@ -1,34 +1,34 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
-	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrLockout: the revocation would also refuse the next login, because the tokens do not say when they were issued or
-// lack the claim that is compared. Nothing was written.
+// ErrLockout: the revocation would also refuse the next login, because the token of the request does not say when it
+// was issued. Nothing was written.
 var ErrLockout = errors.New("the next login would be refused too")
 
 // LockoutError says why the next login would be refused. It matches [ErrLockout].
 type LockoutError struct {
-	// Left is the longest remaining lifetime seen in a token without iat. It is 0 if their lifetime is configured.
+	// Left is 0.
+	//
+	// Deprecated: Other tokens than those of the request cause the note [revocation.NoteNeedsIAT], and no error.
 	Left time.Duration
-	// Code, passed as [WriteOptions.Confirmation], forces the same request through. It is empty if that is not offered.
+	// Code is empty.
+	//
+	// Deprecated: The writes that it confirmed are carried out at once.
 	Code string
-
-	why string
 }
 
 func (e *LockoutError) Error() string { return ErrLockout.Error() + ": " + e.Advice() }
 func (e *LockoutError) Unwrap() error { return ErrLockout }
 
 // Advice returns the cause, and what the operator can do.
-func (e *LockoutError) Advice() string { return cmp.Or(e.why, revocation.UndatedAdvice(e.Left)) }
+func (e *LockoutError) Advice() string { return revocation.UndatedAdvice(e.Left) }
 
 // void returns the notes which say that a request matches no token. by may be nil.
 func (n *Node) void(r *revocation.Request, by *Writer) (notes []revocation.Note) {
@@ -54,9 +54,9 @@ func (n *Node) void(r *revocation.Request, by *Writer) (notes []revocation.Note)
 	return notes
 }
 
-// advise adds notes to a plan, based on the tokens that the node has seen. If the next login would be refused too, it
-// returns a [*LockoutError]; the plan stays valid for a caller that confirms the lockout.
-func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) error {
+// advise adds notes to a plan, based on the tokens that the node has seen. It never refuses: users choose which tokens
+// those are, and a refusal would leave the tokens of others valid.
+func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) {
 	policy, main, now := n.Policy(), plan.Main(), n.Now()
 	if note, ok := n.seen.all.SeveralFor(policy, r); ok {
 		plan.Notes = append(plan.Notes, note)
@@ -70,32 +70,9 @@ func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) 
 		plan.UsableAfter = 0
 	}
 	n.table.Passes(plan, now)
-	locks := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Lockout != "" }
-	if next.Lockout != "" && n.seen.confirms(by, locks) {
-		return &LockoutError{Left: next.Left, why: next.Lockout}
-	}
-	return nil
 }
 
-// unlessConfirmed returns err, or nil if err is a lockout that the caller has confirmed. An unconfirmed lockout gets
-// its confirmation code filled in.
-func (w *pendingWrite) unlessConfirmed(r *revocation.Request, err error) error {
-	lockout, ok := errors.AsType[*LockoutError](err)
-	if !ok {
-		return err
-	}
-	if r.Reported && w.node.Policy().OneSession(r.Match) { // at worst this locks out one ended session
-		return nil
-	}
-	err = w.ticket.ConfirmLockout(r, w.code, lockout, lockout.Advice())
-	if asked, ok := errors.AsType[*admission.ConfirmError](err); ok {
-		lockout.Code = asked.Code
-	}
-	return err
-}
-
-// lockedOut warns once if a cutoff rejects a token without an issue time, which may be a new login. That happens if the
-// cutoff was written before the node had seen such tokens.
+// lockedOut warns once if a cutoff rejects a token without an issue time, which may be a new login.
 func (n *Node) lockedOut(c *revocation.Claims, v *revocation.Verdict) {
 	if v.Status != revocation.Revoked || v.Rule.Class != revocation.ClassIssuedBefore {
 		return

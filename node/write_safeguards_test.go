@@ -33,34 +33,35 @@ func tryWrite(t *testing.T, n *Node, r revocation.Request, o WriteOptions) Resul
 
 func TestBelowAndTheNextLogin(t *testing.T) {
 	const stamp = `"ver":"a3bb189e-8bf9-3888-9912-ace4e6543002"`
+	const some = "some or all tokens that this node has seen do not"
 	for _, c := range []struct {
-		seen           []string
-		refusal, notes string
+		seen []string
+		says string
 	}{
-		{[]string{`"ver":1`, `"ver":"1"`, `"ver":1.0`}, "", ""},
-		{nil, "", "needs_version"},
-		{[]string{`"ver":1`, `"type":"refresh"`}, "", "needs_version"},
-		{[]string{`"ver":1`, stamp}, "", "needs_version"},
-		{[]string{`"tokenVersion":1,"role":"x"`}, "The tokens have sub, role, tokenVersion; whole numbers are in tokenVersion", ""},
-		{[]string{`"role":"x"`}, "", "needs_version"},
-		{slices.Repeat([]string{`"role":"x"`}, 100), "no token that this node has seen has the claim ver", ""},
-		{[]string{stamp}, "ver is no whole number", ""},
-		{[]string{`"ver":1.5`}, "ver is no whole number", ""},
+		{[]string{`"ver":1`, `"ver":"1"`, `"ver":1.0`}, ""},
+		{nil, "has seen no token"},
+		{[]string{`"ver":1`, `"type":"refresh"`}, some},
+		{[]string{`"type":"refresh"`, `"ver":1`}, some},
+		{[]string{`"ver":1`, stamp}, some},
+		{[]string{`"tokenVersion":1,"role":"x"`}, "They have sub, role, tokenVersion"},
+		{slices.Repeat([]string{`"role":"x"`}, 100), some},
+		{[]string{stamp}, some},
+		{[]string{`"ver":1.5`}, some},
 	} {
 		n := oneFlagNode(t, 0)
 		for _, claims := range c.seen {
 			n.Saw(parsed(t, `{"sub":8,%s,"iat":%d}`, claims, start.Unix()))
 		}
-		r := tryWrite(t, n, revocation.Request{Match: match(t, "sub=8"), Below: &revocation.Below{Claim: "ver", Value: 2}}, WriteOptions{})
-		if refused := errors.Is(r.Err, ErrLockout); refused != (c.refusal != "") || refused && !strings.Contains(r.Err.Error(), c.refusal) {
-			t.Errorf("%s: %v, want %q", c.seen, r.Err, c.refusal)
-		}
-		if got := noteKinds(r.Notes()); got != c.notes {
-			t.Errorf("%s: notes %q, want %q", c.seen, got, c.notes)
+		below := &revocation.Below{Claim: "ver", Value: 2}
+		r := tryWrite(t, n, revocation.Request{Match: match(t, "sub=8"), Below: below}, WriteOptions{})
+		if r.Outcome != OutcomeRevoked || (noteKinds(r.Notes()) == "needs_version") != (c.says != "") ||
+			!strings.Contains(fmt.Sprint(r.Notes()), c.says) {
+			t.Errorf("Write after %s = %+v, %v; want revoked, and a note with %q", c.seen, r, r.Notes(), c.says)
 		}
 	}
 }
 
+// Tokens with little time left may be old ones, which anybody can send, so they do not change the answer.
 func TestCutoffAndTheNextLogin(t *testing.T) {
 	const month = 30 * 24 * time.Hour
 	spread := func(count int, first, step time.Duration) (left []time.Duration) {
@@ -79,13 +80,13 @@ func TestCutoffAndTheNextLogin(t *testing.T) {
 		"iat":                        {month, true, nil, "promised"},
 		"no token":                   {month, false, nil, "promised needs_iat"},
 		"one lifetime, all ages":     {month, false, spread(700, time.Hour, time.Hour), "promised needs_iat"},
-		"one old token, asked often": {month, false, spread(100, time.Minute, 0), "needs_iat"},
-		"one of each lifetime":       {month, false, []time.Duration{15 * time.Minute, month}, "needs_iat"},
-		"two lifetimes":              {month, false, both, "refused"},
-		"stated too long":            {month, false, both[:20], "refused"},
+		"one old token, asked often": {month, false, spread(100, time.Minute, 0), "promised needs_iat"},
+		"one of each lifetime":       {month, false, []time.Duration{15 * time.Minute, month}, "promised needs_iat"},
+		"two lifetimes":              {month, false, both, "promised needs_iat"},
+		"stated too long":            {month, false, both[:20], "promised needs_iat"},
 		"iat is being added":         {month, true, both, "promised needs_iat"},
 		"some have iat":              {0, true, both[:1], "promised needs_iat"},
-		"nothing stated":             {0, false, both[:1], "refused"},
+		"nothing stated":             {0, false, both[:1], "needs_iat"},
 	} {
 		n := oneFlagNode(t, c.stated)
 		if c.dated {
@@ -96,7 +97,7 @@ func TestCutoffAndTheNextLogin(t *testing.T) {
 		}
 		r := tryWrite(t, n, revocation.Request{Match: match(t, "sub=1")}, WriteOptions{})
 		got := noteKinds(r.Notes())
-		if errors.Is(r.Err, ErrLockout) {
+		if r.Outcome != OutcomeRevoked {
 			got = "refused"
 		} else if r.UsableAfter != 0 {
 			got = strings.TrimSpace("promised " + got)
@@ -124,37 +125,22 @@ func TestUsableAfterAmongOtherRules(t *testing.T) {
 	}
 }
 
-func TestLockoutIsConfirmed(t *testing.T) {
+// A cutoff for everybody takes one confirmation, whatever the tokens look like. A code that is not needed does no harm.
+func TestLockoutNeedsNoConfirmation(t *testing.T) {
 	n := oneFlagNode(t, 0)
 	n.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
-	asked := func(r Result) *admission.ConfirmError {
-		t.Helper()
-		e, ok := errors.AsType[*admission.ConfirmError](r.Err)
-		if !ok {
-			t.Fatalf("no question: %+v", r)
+	o := WriteOptions{Writer: &Writer{Remote: true, Admin: true, ID: "a"}}
+	asked, ok := errors.AsType[*admission.ConfirmError](tryWrite(t, n, revocation.Request{}, o).Err)
+	if !ok {
+		t.Fatal("Write for everybody asks for no confirmation")
+	}
+
+	o.Confirmation = asked.Code
+	for _, request := range []revocation.Request{{Match: match(t, "sub=1")}, {}} {
+		r := tryWrite(t, n, request, o)
+		if r.Outcome != OutcomeRevoked || r.UsableAfter != 0 || noteKinds(r.Notes()) != "needs_iat" {
+			t.Errorf("Write(%v) = %+v, %v; want revoked, with needs_iat", request.Match.Names(), r, r.Notes())
 		}
-		return e
-	}
-	// The code for everybody does not confirm a lockout. All calls have one key, as those of the command do.
-	all, o := revocation.Request{}, WriteOptions{Writer: &Writer{Remote: true, Admin: true, ID: "a"}, IdempotencyKey: "k"}
-	o.Confirmation = asked(tryWrite(t, n, all, o)).Code
-	second := asked(tryWrite(t, n, all, o))
-	if !errors.Is(second, ErrLockout) || !strings.Contains(second.Effect, "later logins too") {
-		t.Fatalf("%v: %s", second, second.Effect)
-	}
-	o.Confirmation = second.Code
-	for _, want := range []Outcome{OutcomeRevoked, OutcomeCovered} {
-		if r := tryWrite(t, n, all, o); r.Outcome != want || r.UsableAfter != 0 || noteKinds(r.Notes()) != "needs_iat" {
-			t.Errorf("%+v, %+v", r, r.Notes())
-		}
-		o.IdempotencyKey = ""
-	}
-	// A code is for one request, and a program that has the node itself gets one too.
-	user := revocation.Request{Match: match(t, "sub=1")}
-	asked(tryWrite(t, n, user, o))
-	lockout, _ := errors.AsType[*LockoutError](tryWrite(t, n, user, WriteOptions{}).Err)
-	if r := tryWrite(t, n, user, WriteOptions{Confirmation: lockout.Code}); r.Err != nil {
-		t.Error(r.Err)
 	}
 }
 
@@ -230,29 +216,29 @@ func TestFormNotSeen(t *testing.T) {
 		n, stop = runNode(t, cfg)
 	}
 	n.Check(parsed(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
-	if notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes(); noteKinds(notes) != "form_not_seen several_claims" || !strings.Contains(notes[0].Message, "also have email") {
+	notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes()
+	if noteKinds(notes) != "form_not_seen several_claims" || !strings.Contains(notes[1].Message, "--match email=VALUE") {
 		t.Errorf("%+v", notes)
 	}
 	stop()
 }
 
 // Tokens without iat all look as if they were issued before every cutoff: "log out everywhere" is
-// refused until somebody says how long they live.
+// stored, and promises no new login until somebody says how long they live.
 func TestLockout(t *testing.T) {
 	everywhere := revocation.Request{Match: match(t, "sub=1")}
 	together := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	n := testNode(t, Config{Policy: together, Clock: clocktest.New(start)})
 	n.Check(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
-	results, _, err := n.Write(t.Context(), []revocation.Request{everywhere}, WriteOptions{})
-	if err != nil || !errors.Is(results[0].Err, ErrLockout) || !strings.Contains(results[0].Err.Error(), "30m0s") {
-		t.Fatalf("%+v, %v", results, err)
+	if r := write(t, n, everywhere); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
+		t.Fatalf("Write = %+v, %v; want no UsableAfter, and a note with the lifetime seen", r, r.Notes())
 	}
 	write(t, n, revocation.Request{Match: match(t, "jti=1")}) // that is no matter of times
 	together.Default.LifetimeWithoutIAT = time.Hour
 	if err := n.SetPolicy(t.Context(), together); err != nil {
 		t.Fatal(err)
 	}
-	if r := write(t, n, everywhere); r.Outcome != OutcomeRevoked {
+	if r := write(t, n, everywhere); r.UsableAfter == 0 {
 		t.Errorf("%+v", r)
 	}
 	dated := testNode(t, Config{Clock: clocktest.New(start)})
@@ -264,9 +250,9 @@ func TestLockout(t *testing.T) {
 // A cutoff for all issuers meets the logins of each.
 func TestLockoutOfOneIssuer(t *testing.T) {
 	for _, c := range []struct {
-		match   string
-		stated  time.Duration // how long the tokens of b live
-		refused bool
+		match  string
+		stated time.Duration // how long the tokens of b live
+		locks  bool
 	}{
 		{"sub=1", 0, true},
 		{"sub=1", time.Hour, false},
@@ -278,9 +264,36 @@ func TestLockoutOfOneIssuer(t *testing.T) {
 		}}})
 		n.Saw(parsed(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
 		n.Saw(parsed(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800))
-		results, _, err := n.Write(t.Context(), []revocation.Request{{Match: match(t, c.match)}}, WriteOptions{})
-		if err != nil || errors.Is(results[0].Err, ErrLockout) != c.refused {
-			t.Errorf("%s, stated %s: %v, %v", c.match, c.stated, results[0].Err, err)
+		if r := write(t, n, revocation.Request{Match: match(t, c.match)}); (r.UsableAfter == 0) != c.locks {
+			t.Errorf("Write(%s), stated %s: UsableAfter = %d; want 0: %v", c.match, c.stated, r.UsableAfter, c.locks)
+		}
+	}
+}
+
+// An import is told when its ids could not be compared with tokens, or have another length than generated ones.
+func TestNotesOfAnImport(t *testing.T) {
+	const id = "65f1c2a9e1b7d4c3a9e21043"
+	for _, c := range []struct{ seen, match, want string }{
+		{"", "jti=" + id, "no_token_seen"},
+		{id, "sub=75f1c2a9e1b7d4c3a9e21044", ""},
+		{id, "sub=ObjectId(" + id + ")", "length_not_seen"},
+		{id, "jti=shop-" + id, "length_not_seen"},
+		{id, "sub=" + id[:20], "length_not_seen"},
+		{"ann", "sub=alexander", ""},
+	} {
+		n, peer := oneFlagNode(t, 0), oneFlagNode(t, 0)
+		if c.seen != "" {
+			n.Saw(parsed(t, `{"sub":%[1]q,"jti":%[1]q,"iat":%d}`, c.seen, start.Unix()))
+		}
+		peer.Learn(n.Report(), "")
+		for _, n := range []*Node{n, peer} {
+			for stream, want := range map[bool]string{true: c.want, false: ""} {
+				o := WriteOptions{Writer: &Writer{Admin: true, Stream: stream}}
+				r := tryWrite(t, n, revocation.Request{Match: match(t, c.match)}, o)
+				if got := noteKinds(r.Notes()); r.Err != nil || got != want {
+					t.Errorf("Write(%s) after %q, stream %v: %q, %v; want %q", c.match, c.seen, stream, got, r.Err, want)
+				}
+			}
 		}
 	}
 }

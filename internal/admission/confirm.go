@@ -28,8 +28,8 @@ type ConfirmError struct {
 	Ends    time.Time
 	Effect  string   // a description of what the request would deny
 	Issuers []string // the known issuers that are concerned
-	// Refusal, if not nil, is the error that the code overrides: [ErrWithdrawal], or the refusal of a request that
-	// would also deny later logins. The ConfirmError then matches Refusal instead of [ErrConfirm].
+	// Refusal, if not nil, is the error that the code overrides: [ErrWithdrawal]. The ConfirmError then matches it
+	// instead of [ErrConfirm].
 	Refusal error
 }
 
@@ -92,22 +92,8 @@ func (g *Gate) confirmed(by *Caller, r *revocation.Request, code string) error {
 	return g.ask(by.ID, r, &ConfirmError{Effect: effectOf(r)})
 }
 
-// ConfirmLockout returns nil if code confirms r, a request that would also deny later logins. Otherwise it returns a
-// [*ConfirmError] that wraps refusal and has the text why in its Effect. In a dry run it returns refusal unwrapped.
-func (t *Ticket) ConfirmLockout(r *revocation.Request, code string, refusal error, why string) error {
-	id := lockoutID(t.by)
-	switch {
-	case t.rehearsal:
-		return refusal
-	case t.gate.confirms(code, id, r):
-		return nil
-	}
-	effect := effectOf(r) + ", and the tokens of later logins too: " + why
-	return t.gate.ask(id, r, &ConfirmError{Effect: effect, Refusal: refusal})
-}
-
-// lockoutID returns a separate caller id for codes that confirm a lockout, which also denies later logins. A code that
-// confirms logging everybody out must not also confirm locking them out.
+// lockoutID returns the caller id of the codes with which nodes of release 0.5 ask to confirm a lockout. The caller may
+// bring such a code to this node.
 func lockoutID(by *Caller) string {
 	if by == nil {
 		return "lockout\x00"

@@ -127,7 +127,7 @@ func lockedOut(r *Result, o Options) error {
 		case revocation.NoteStillBlocked:
 			return nil
 		case revocation.NoteNeedsIAT:
-			err = refusal.Because(refusal.ErrNextLogin, n.Message+": add it, or correct --token-lifetime")
+			err = refusal.Because(refusal.ErrNextLogin, n.Message)
 		}
 	}
 	return err

@@ -192,6 +192,10 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 		j.results[index[i]] = r
 		w.noteWrite(r.Err)
 		w.logVoid(j.by, r.Notes())
+		if err := lockedOut(&r, Options{}); err != nil && w.voidLines.Allow() {
+			w.cfg.Logger.Warn("a write was stored, but refuses later logins too",
+				"method", j.by.Method, "request", j.by.ID, "hint", refusal.Of(err).Limit)
+		}
 	}
 	j.receipt = receipt
 	return err

@@ -93,7 +93,7 @@ func TestVoidWrites(t *testing.T) {
 	}
 }
 
-// A limited credential cannot have the logouts of others refused, or called void. Its own are judged by its report.
+// A limited credential cannot have the logouts of others called a lockout, or void. Its own are judged by its report.
 func TestReportsOfLimitedCredentials(t *testing.T) {
 	t.Parallel()
 	const entry = "{name: %s, sha256: $%s, role: %s, expires: 2026-12-01T00:00:00Z%s}"
@@ -135,8 +135,8 @@ func TestReportsOfLimitedCredentials(t *testing.T) {
 			t.Errorf("%+v, no user: %s %s %v", c, r.Code, r.Text, r.Message)
 		}
 		r = logout(`{"Names":["sub"],"Undated":3600000000000}`)
-		if (r.Code != "ok") != c.binding ||
-			!c.binding && (r.Field("notes.0.kind") != "needs_iat" || r.Field("usableAfter") == "") {
+		kinds = []string{r.Field("notes.0.kind"), r.Field("notes.1.kind")}
+		if r.Code != "ok" || !slices.Contains(kinds, "needs_iat") || (r.Field("usableAfter") == "") != c.binding {
 			t.Errorf("%+v, no iat: %s %s %v", c, r.Code, r.Text, r.Message)
 		}
 	}

@@ -336,13 +336,6 @@ func (v *request) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 	if p.Name == actBlock && (fieldIn(err) == "expires_at" || err == nil && res.Msg.GetResult().GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED) {
 		err = v.wrongDay()
 	}
-	if refused, ok := errors.AsType[*connect.Error](err); ok && s.Kind != aToken {
-		// Show the preview anyway: the real write asks for a confirmation.
-		if d := wire.Detail[revokdv1.ErrorDetail](refused); d.GetKind() == "lockout" {
-			p.Subject, p.Notes = v.sealed("subject", *s), []string{sentence("the next login would be refused too: " + d.GetLimit())}
-			return v.showPlan(p)
-		}
-	}
 	if err != nil {
 		return v.back(*s, err)
 	}

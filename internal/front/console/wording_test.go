@@ -72,14 +72,12 @@ func TestConsoleAndTheNextLogin(t *testing.T) {
 	f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"42","exp":%d}}`, apitest.Noon.Add(time.Hour).Unix()))
 	p = f.Person()
 	first := plan(p)
-	p.Says(200, first)(200, "would be refused too")
+	p.Says(200, first)(200, "Later logins are refused too")
 	form := []string{"subject", p.Field(first, "subject"), "act", "all", "once", p.Field(first, "once")}
-	_, question := p.Visit("/act", form...)
-	p.Says(200, question)(200, "Nothing was done yet", "Yes, refuse later logins too")
-	status, done := p.Visit("/act", append(form, "confirmation", p.Field(question, "confirmation"))...)
+	status, done := p.Visit("/act", form...)
 	p.Says(status, done)(200, "Logged out", "Later logins are refused too")
-	if strings.Contains(first+question+done, promise) {
-		t.Errorf("a page promises a new login:\n%s", first+question+done)
+	if strings.Contains(first+done, promise) {
+		t.Errorf("a page promises a new login:\n%s", first+done)
 	}
 }
 

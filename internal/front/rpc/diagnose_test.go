@@ -102,7 +102,7 @@ func TestDiagnose(t *testing.T) {
 			name: "stated lifetime too long", issuer: token.Issuer{LifetimeWithoutIAT: 2 * time.Hour},
 			claims: list{one + `,"iat":null,` + at("exp", time.Hour)}, problems: "needs_iat",
 		},
-		{name: "no iat", claims: list{one + `,"iat":null`}, problems: "lockout"},
+		{name: "no iat", claims: list{one + `,"iat":null`}, problems: "lockout", locksOut: "by_id"},
 		{name: "no user", claims: list{one + `,"sub":null,"who":7`}, problems: "no_user"},
 		{name: "another user", claims: list{one, two + `,"sub":"8"`}, problems: "survives"},
 		{name: "constant user", claims: list{one + `,"sub":"login","username":"canary"`}, problems: "several_claims"},

@@ -259,8 +259,8 @@ func TestLogoutAndTheNextLogin(t *testing.T) {
 		},
 		{name: "blocked", scope: everywhere, first: "Block", note: "still_blocked"},
 		{
-			name: "wrong lifetime", issuer: token.Issuer{LifetimeWithoutIAT: 24 * time.Hour}, claims: `,"iat":null`,
-			scope: everywhere, kind: "next_login",
+			name: "old token, or wrong lifetime", issuer: token.Issuer{LifetimeWithoutIAT: 24 * time.Hour},
+			claims: `,"iat":null`, scope: everywhere, usable: nextSecond, note: "needs_iat",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -281,6 +281,50 @@ func TestLogoutAndTheNextLogin(t *testing.T) {
 				t.Errorf("%+v", v)
 			}
 		})
+	}
+}
+
+// Whatever tokens one user sends, the logout of another is stored.
+func TestLogoutAfterLateLogouts(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, LifetimeWithoutIAT: time.Hour})
+	lateInTheSecond(f)
+	sign := func(user string, left int64) string {
+		return apitest.Sign(t, fmt.Sprintf(`{"sub":%q,"iat":null,"exp":%d}`, user, apitest.Noon.Unix()+left))
+	}
+	for i := range int64(20) {
+		f.Post("Revoke", `{"token":"`+sign("eve", 100+i)+`"}`)
+	}
+
+	if r := f.Post("Logout", `{"who":{"user":"bob"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`); r.Code != "ok" {
+		t.Errorf("Logout = %+v; want ok", r)
+	}
+	if r := f.Post("Check", `{"token":"`+sign("bob", 3000)+`"}`); r.Field("verdict") != "VERDICT_REVOKED" {
+		t.Errorf("Check = %+v; want revoked", r)
+	}
+}
+
+// Without iat and a stated lifetime, a write by id is stored. Revoke has a note and is logged, and Logout fails.
+func TestWritesThatRefuseLaterLogins(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, apitest.SingleKey)
+	lateInTheSecond(f)
+	verdict := func(user string) string {
+		claims := fmt.Sprintf(`{"claims":{"sub":%q,"exp":%d}}`, user, f.Node.Now()/1000+600)
+		return f.Post("Check", claims).Field("verdict")
+	}
+	verdict("ann")
+
+	r := f.Post("Revoke", `{"who":{"user":"ann"}}`)
+	if r.Code != "ok" || r.Field("usableAfter") != "" || !strings.Contains(f.Logs.String(), "refuses later logins") {
+		t.Errorf("Revoke = %+v; want ok, no usableAfter, and a warning in the log:\n%s", r, f.Logs.String())
+	}
+	r = f.Post("Logout", `{"who":{"user":"bob"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
+	if r.Detail.GetKind() != "next_login" {
+		t.Errorf("Logout = %+v; want next_login", r)
+	}
+	if ann, bob := verdict("ann"), verdict("bob"); ann != "VERDICT_REVOKED" || bob != ann {
+		t.Errorf("Check = %s and %s; want both revoked", ann, bob)
 	}
 }
 

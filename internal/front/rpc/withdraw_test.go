@@ -71,7 +71,7 @@ func TestWritersCannotRehearseAWithdrawal(t *testing.T) {
 	}
 }
 
-// Nothing tells a new token without iat from an old one, so a withdrawal would change nothing.
+// Nothing tells a new token without iat from an old one, so a withdrawal warns that it changes nothing.
 func TestWithdrawWithoutIAT(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -85,8 +85,10 @@ func TestWithdrawWithoutIAT(t *testing.T) {
 			t.Errorf("%s: %+v", id, r)
 		}
 	}
-	r := f.Post("Withdraw", `{"who":{"session":"s"}}`)
-	if r.Confirm != "" || !strings.Contains(fmt.Sprintf("%+v", r), "--token-lifetime") {
+	const session = `"who":{"session":"s"}`
+	code := f.Post("Withdraw", `{`+session+`}`).Confirm
+	r := f.Post("Withdraw", `{`+session+`,"options":{"confirmation":"`+code+`"}}`)
+	if r.Code != "ok" || !strings.Contains(noteKinds(r), "needs_iat") {
 		t.Errorf("%+v", r)
 	}
 }

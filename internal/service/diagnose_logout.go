@@ -71,6 +71,7 @@ func (w *Writer) tryLogout(
 	}
 	switch refused := refusal.Of(refusal.Verbose(failure)); {
 	case failure == nil:
+	case refused.Kind == "next_login" && result.UsableAfter == 0: // the check of the next login, below, reports it
 	case refused.Code == refusal.Unavailable, refused.Unexpected():
 		return failure
 	case refused.Code == refusal.PermissionDenied:
@@ -98,6 +99,9 @@ func (w *Writer) tryLogout(
 		}
 	}
 	for _, n := range result.Notes() {
+		if n.Kind == revocation.NoteMayMiss && k.byID {
+			continue // the id is from a token, so the logout everywhere has reported what it can miss
+		}
 		// For a token, the node warns of several claims only if sub looks like a constant.
 		if n.MayMiss() || n.Kind == revocation.NoteOutlived || n.Kind == revocation.NoteEarlierClient ||
 			n.Kind == revocation.NoteSeveralClaims && !k.byID {

@@ -34,6 +34,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -52,6 +53,9 @@ const (
 	maxMessage     = 1000    // lines in one message
 	maxMessageSize = 1 << 20 // bytes in one message; a message has at least one line
 )
+
+// maxIgnored limits the names that are kept, because each JSON object may have keys of its own.
+const maxIgnored = 100
 
 // Retry limit and exponential backoff for streams that fail without progress.
 const (
@@ -99,7 +103,9 @@ type Config struct {
 	Settled   func(Progress) error    // called after each acknowledgment; may be nil
 	Confirmed func(*revokdv1.Receipt) // gets the receipt that covers a whole stream; may be nil
 
-	Noted func([]*revokdv1.CountedNote) // gets the node's warnings at the end of a stream; may be nil
+	// Run calls these once, before it returns, if there is anything to tell. They may be nil.
+	Noted   func([]*revokdv1.CountedNote) // gets the node's warnings, one of each kind
+	Ignored func(columns []string)        // gets the quoted names of the first maxIgnored columns that were ignored
 
 	pause func(ctx context.Context, attempt int) // for tests; nil: backoff with jitter
 }
@@ -123,12 +129,19 @@ func Run(ctx context.Context, cfg Config) (Progress, error) {
 	go r.read(ctx)
 
 	err := r.connect(ctx)
+	if len(r.ignored) > 0 && cfg.Ignored != nil {
+		cfg.Ignored(r.ignored)
+	}
+	if len(r.notes) > 0 && cfg.Noted != nil {
+		cfg.Noted(r.notes)
+	}
 	return r.snapshot(), err
 }
 
 // run is the state of one call of Run, shared by its reader, sender and receiver goroutines.
 type run struct {
-	cfg Config
+	cfg   Config
+	notes []*revokdv1.CountedNote // of all streams; written by one receiver at a time
 
 	mu      sync.Mutex // guards the fields below
 	changed sync.Cond  // broadcast when these fields change or the context ends
@@ -139,6 +152,7 @@ type run struct {
 	eof      bool         // there are no more lines
 	readErr  error
 	progress Progress
+	ignored  []string // the columns that settled lines have ignored
 }
 
 type parsedLine struct {
@@ -147,6 +161,7 @@ type parsedLine struct {
 	req       *revokdv1.RevokeRequest
 	exp       bool  // the line called its expiry "exp"; errors must use that name
 	err       error // why the line is not sent; req is then nil
+	ignored   []string
 }
 
 // read parses the input into the window, and blocks while the window is full.
@@ -342,11 +357,7 @@ func (r *run) next(ctx context.Context) ([]*revokdv1.RevokeRequest, error) {
 // receive settles the lines that the node acknowledges.
 func (r *run) receive(s *clientStream) error {
 	last := &revokdv1.RevokeStreamResponse{}
-	defer func() {
-		if len(last.GetNotes()) > 0 && r.cfg.Noted != nil {
-			r.cfg.Noted(last.GetNotes())
-		}
-	}()
+	defer func() { r.count(last.GetNotes()) }()
 	refused := map[int64]*revokdv1.ItemError{}
 	for {
 		m, err := s.Receive()
@@ -369,6 +380,18 @@ func (r *run) receive(s *clientStream) error {
 			r.cfg.Confirmed(m.GetReceipt())
 		}
 		last = m
+	}
+}
+
+// count adds the notes of a stream to those of the earlier streams.
+func (r *run) count(notes []*revokdv1.CountedNote) {
+	for _, n := range notes {
+		same := func(o *revokdv1.CountedNote) bool { return o.GetNote().GetKind() == n.GetNote().GetKind() }
+		if i := slices.IndexFunc(r.notes, same); i >= 0 {
+			r.notes[i].Items += n.GetItems()
+		} else {
+			r.notes = append(r.notes, n)
+		}
 	}
 }
 
@@ -458,6 +481,11 @@ func (r *run) settle(n int64, errs map[int64]*revokdv1.ItemError) error {
 				}
 			}
 		}
+		for _, name := range e.ignored {
+			if len(r.ignored) < maxIgnored && !slices.Contains(r.ignored, name) {
+				r.ignored = append(r.ignored, name)
+			}
+		}
 		r.progress.Line, r.progress.Offset = e.line, e.end
 		r.bytes -= e.size
 	}
@@ -500,6 +528,7 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 			}
 			if err == nil {
 				e.req, e.exp, err = o.request()
+				e.ignored = o.ignored
 			}
 		}
 		e.err = err

@@ -74,7 +74,11 @@ func (n *fakeNode) take(in *revokdv1.RevokeStreamRequest, out *revokdv1.RevokeSt
 	if in.GetOptions() != nil {
 		n.options = in.GetOptions()
 	}
+	if len(out.GetNotes()) == 0 {
+		out.Notes = []*revokdv1.CountedNote{{Note: &revokdv1.Note{Kind: "no_token_seen"}}}
+	}
 	for _, item := range in.GetItems() {
+		out.Notes[0].Items++
 		jti := item.GetMatch().GetClaims()["jti"]
 		index := out.GetAcknowledged()
 		out.Acknowledged++
@@ -119,7 +123,7 @@ func file(n int) (text []byte, ids []string, bad []int64) {
 	for i := 1; i <= n; i++ {
 		if i%100 == 0 {
 			bad = append(bad, int64(i))
-			b.WriteString([]string{`{"jti":7}`, `{"jti":"x","oops":1}`, `nonsense`, `{"match":{}}`}[i/100%4] + "\n")
+			b.WriteString([]string{`{"jti":7}`, `{"user":"x","oops":1}`, `nonsense`, `{"match":{}}`}[i/100%4] + "\n")
 			continue
 		}
 		id := fmt.Sprintf("id-%d", i)
@@ -180,6 +184,30 @@ func TestRunWithBadLines(t *testing.T) {
 	}
 	if n.options.GetAck() != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
 		t.Error("the options did not arrive")
+	}
+}
+
+// Each note and each ignored column is told once, however many lines and streams there are.
+func TestRunTellsOnce(t *testing.T) {
+	text := strings.Repeat(`{"jti":"a","ip":"x"}`+"\n"+`{"jti":"b","userId":7,"ip":"x"}`+"\n", maxMessage)
+	n := &fakeNode{fail: func(stream, message int) error {
+		if stream == 1 && message == 1 {
+			return connect.NewError(connect.CodeUnavailable, errors.New("restart"))
+		}
+		return nil
+	}}
+	var told []string
+	_, err := Run(t.Context(), Config{
+		Service: n.client(t), Input: strings.NewReader(text), pause: noPause,
+		Ignored: func(columns []string) { told = append(told, columns...) },
+		Noted: func(notes []*revokdv1.CountedNote) {
+			for _, n := range notes {
+				told = append(told, fmt.Sprint(n.GetNote().GetKind(), " ", n.GetItems()))
+			}
+		},
+	})
+	if want := []string{`"ip"`, `"userId"`, "no_token_seen 2000"}; err != nil || !slices.Equal(told, want) {
+		t.Errorf("Run told %q, %v; want %q", told, err, want)
 	}
 }
 

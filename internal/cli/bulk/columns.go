@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -44,12 +45,8 @@ const (
 	dated   = "revoked_at" // the time of revocation; empty for a token that is not revoked
 )
 
-// bookkeeping lists the extra columns that tables of revoked tokens usually have. They are accepted only if a jti or
-// token column identifies one token. In a row that names a user, dropping them could widen the revocation.
-var bookkeeping = map[string]string{
-	"id": ignored, "pk": ignored, "type": ignored, "tokentype": ignored, "aud": ignored, "iat": ignored,
-	"created": ignored, "createdat": ignored, "createdon": ignored, "insertedat": ignored, "issuedat": ignored,
-	"updatedat": ignored, "useridentity": ignored, "username": ignored, "email": ignored,
+// states lists the columns that say whether the token of a row is revoked. To ignore them would revoke tokens in use.
+var states = map[string]string{
 	"revoked": flagged, "isrevoked": flagged, "blacklisted": flagged, "isblacklisted": flagged,
 	"revokedat": dated, "revokedon": dated, "blacklistedat": dated, "blacklistedon": dated,
 }
@@ -62,8 +59,9 @@ func bareName(name string) string { return strings.ToLower(nameSigns.Replace(str
 // columns is a parsed header: keys has the JSON key or pseudo-key of each column.
 type columns struct {
 	keys    []string
-	export  bool // has columns such as created_at, so it is a dump of an application's table
-	tokenID int  // index of a token_id column that is used as the jti, or -1
+	ignored []string // the quoted names of the ignored columns
+	export  bool     // has columns such as created_at, so it is a dump of an application's table
+	tokenID int      // index of a token_id column that is used as the jti, or -1
 	// Indexes of the jti and token columns, or -1. Only one is sent, so each row's values must agree.
 	jti, token int
 	note       string
@@ -103,8 +101,10 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 			c.keys[i] = unnamed
 		case one == "" && slices.Contains(cutoffNames, bare[i]) && !slices.Contains(c.keys, cutoff):
 			c.keys[i] = cutoff
-		case key == "" && one != "" && bookkeeping[bare[i]] != "":
-			c.keys[i], c.export = bookkeeping[bare[i]], true
+		// A row with a jti or token names one token, whatever else it says. Beside a user, an unknown column may be a
+		// condition. A cutoff or a threshold asks for more than one token.
+		case key == "" && one != "" && bare[i] != bareName(cutoff) && bare[i] != "below":
+			c.keys[i], c.export = cmp.Or(states[bare[i]], ignored), true
 		case key == "" || key != ignored && slices.Contains(stated[:i], key):
 			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
 				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked. "+
@@ -116,6 +116,9 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 				"with the column %s each row names one token, and not a %s. Remove that column, or --as", one, as)}
 		case slices.Contains(Roles, key), one == "token" && (key == "exp" || key == "iss"):
 			c.keys[i] = ignored // redundant, because the jti or token already identifies the token
+		}
+		if c.keys[i] == ignored {
+			c.ignored = append(c.ignored, fieldName(strings.Trim(names[i], `" `)))
 		}
 	}
 	switch {
@@ -129,7 +132,7 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 
 // object converts a row to a line's JSON object. It returns nil if the row is empty or marked as not revoked.
 func (c *columns) object(cells []string) (*object, error) {
-	o := &object{members: make([]member, 0, len(c.keys))}
+	o := &object{members: make([]member, 0, len(c.keys)), ignored: c.ignored}
 	blank, lacking, undated := true, false, false
 	for i := range max(len(cells), len(c.keys)) {
 		cell, key := "", unnamed
@@ -225,6 +228,7 @@ func exported(o *object, as string) (*object, error) {
 		return o, nil
 	}
 	names, cells := make([]string, len(o.members)), make([]string, len(o.members))
+	var nested []int
 	for i, m := range o.members {
 		names[i] = m.key
 		switch kindOf(m.value) {
@@ -240,15 +244,21 @@ func exported(o *object, as string) (*object, error) {
 		case "null":
 			cells[i] = "NULL"
 		default: // an object or array, such as MongoDB's {"$oid": ...}
-			if bookkeeping[bareName(m.key)] == "" {
-				return o, nil
-			}
-			cells[i] = m.value
+			cells[i], nested = m.value, append(nested, i)
 		}
 	}
 	c, err := readColumns("line", names, as)
 	if err != nil || c.jti < 0 && c.token < 0 && !slices.Contains(c.keys, cutoff) {
 		return o, nil // o.request will reject the unknown key by name
+	}
+	for _, i := range nested {
+		switch c.keys[i] {
+		case ignored, dated:
+		case "exp": // without it, the revocation lasts as long as tokens can live
+			c.keys[i], c.ignored = ignored, append(c.ignored, fieldName(names[i]))
+		default:
+			return o, nil
+		}
 	}
 	return c.object(cells)
 }

@@ -47,7 +47,10 @@ func (o *object) request() (req *revokdv1.RevokeRequest, exp bool, err error) {
 	return req, o.has("exp"), nil
 }
 
-type object struct{ members []member }
+type object struct {
+	members []member
+	ignored []string // see columns
+}
 
 type member struct {
 	key, value string // key without its quotes, value as raw JSON

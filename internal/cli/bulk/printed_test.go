@@ -166,11 +166,20 @@ func TestExactOrRefused(t *testing.T) {
 		{"two tokens", "jti,access_token,refresh_token\na1,b,c\n", Plain{}, want{"column 3"}},
 		{"users are asked for", "user_id,jti\n7,a1\n", user, want{"each row names one token, and not a user"}},
 		{"bookkeeping beside a user", "user_id,created_at\n7,2026-01-01\n", user, want{"column 2 is unknown"}},
-		{"an unknown column", "jti,active\na1,0\n", jti, want{"column 2 is unknown"}},
+		{"an unknown column", "jti,ip_address\na1,192.0.2.1\n", jti, want{a1}},
+		{"an unknown column and a flag", "jti,ip,is_revoked\na1,x,1\na2,x,0\n", jti, want{a1}},
+		{"a cutoff beside a jti", "user,jti,issued_before\n7,a1,1767225600\n", Plain{}, want{"column 3"}},
+		{"a threshold beside a token", `{"token":"` + jwt + `","below":{},"x":1}`, Plain{}, want{"not_allowed"}},
+		{
+			"mongoexport", `{"_id":{"$oid":"1"},"jti":"a1","userId":{"$oid":"2"},"expiresAt":{"$date":"x"},"__v":0}` +
+				"\n" + `{"jti":{"$oid":"1"},"__v":0}`,
+			Plain{},
+			want{a1, "malformed"},
+		},
 		{
 			"JSON", `[{"_id":{"$oid":"1"},"jti":"a1","expiresAt":null},{"jti":"a2","revoked":false},{"jti":"a3","x":1}]`,
 			Plain{},
-			want{a1, `"x": not_allowed`},
+			want{a1, "{jti:a3}"},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

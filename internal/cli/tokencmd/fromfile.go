@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,12 +87,16 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	options := f.write.options()
 	options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
 	var receipt *revokdv1.Receipt
-	var notes []*revokdv1.CountedNote // collected over all streams, since bulk.Run may reconnect
+	var notes []*revokdv1.CountedNote
 	done, err := bulk.Run(cmd.Context(), bulk.Config{
 		Service: svc, Input: input, Form: form, Start: src.start, Options: options,
 		Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
 		Refused: refusals.add, Confirmed: func(r *revokdv1.Receipt) { receipt = r },
-		Noted: func(of []*revokdv1.CountedNote) { notes = append(notes, of...) },
+		Noted: func(of []*revokdv1.CountedNote) { notes = of },
+		Ignored: func(columns []string) {
+			meter.Clear()
+			fmt.Fprintf(c.Stderr, "note: ignored columns: %s\n", strings.Join(columns, ", "))
+		},
 		Settled: func(p bulk.Progress) error {
 			now := time.Now()
 			meter.Update(p.Offset, p.Line, now)

@@ -232,7 +232,7 @@ func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 	cfg.Input, cfg.Decode = in, redisimport.Decode
 	cfg.Options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
 	cfg.Confirmed = func(r *revokdv1.Receipt) { t.receipt = r }
-	cfg.Noted = func(of []*revokdv1.CountedNote) { t.notes = append(t.notes, of...) }
+	cfg.Noted = func(of []*revokdv1.CountedNote) { t.notes = of }
 	cfg.Refused = func(r bulk.Refusal) error {
 		why := r.Item.GetMessage()
 		if r.Err != nil {

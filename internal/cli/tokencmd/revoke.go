@@ -37,9 +37,9 @@ If the claims name a token, a session or a signing key, later tokens are denied 
 the tokens that were issued before now, or before --issued-before, or whose integer claim is --below
 a value. The answer says what a later login needs to be accepted.
 
-The command asks before it denies every token, or every token of an issuer, and if the node knows
-that later logins would be refused too. At a terminal it waits for "yes". Elsewhere it ends with
-exit code 1 and prints a code. Repeat it within two minutes with --confirm CODE.
+The command asks before it denies every token, or every token of an issuer. At a terminal it waits
+for "yes". Elsewhere it ends with exit code 1 and prints a code. Repeat it within two minutes with
+--confirm CODE.
 
 When the command returns, the revocation has the durability that it prints. In a cluster it also
 lists the nodes that hold the revocation. If there are fewer than --ack asks for, the exit code is

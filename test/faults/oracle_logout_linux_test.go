@@ -128,6 +128,10 @@ func (r *logoutRun) logout(p *oracle.Person) bool {
 			if strings.HasPrefix(n.Kind, "void_") {
 				return r.fail(p, n)
 			}
+			if n.Kind == revocation.NoteNeedsIAT && receipt.UsableAfter.IsZero() { // where a logout says next_login
+				r.judge(p, "although the next login is refused")
+				return r.fail(p, n)
+			}
 		}
 		time.Sleep(time.Until(receipt.UsableAfter)) // this call leaves the waiting to its caller
 	}

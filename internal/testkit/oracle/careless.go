@@ -30,6 +30,7 @@ type Issuer struct {
 	byRow  bool // a logout by id passes the user's row number, which no token has
 	hidden bool // session ids repeat, but no token shows it
 	global bool // with hidden: all users have the same session id
+	twoIDs bool // many users have ids of another format, so a logout by id may seem to miss tokens
 	dice   *story
 	users  int
 	made   int // tokens
@@ -161,7 +162,8 @@ func (a *Account) LockedOut(now time.Time) *Issued {
 // MayMiss reports whether the logout may fail, or warn that tokens survive. Even with a careful issuer, a token without
 // a session does not lead to its refresh token.
 func (a *Account) MayMiss() bool {
-	return a.issuer.mixed || a.Kind == LogoutSession && a.Refresh == nil && a.Access.Claims["sid"] == nil
+	return a.issuer.mixed || a.issuer.twoIDs && a.Kind == LogoutUser ||
+		a.Kind == LogoutSession && a.Refresh == nil && a.Access.Claims["sid"] == nil
 }
 
 // Demand is what the rules say about a token. Each names the rule that another verdict breaks.

@@ -43,6 +43,16 @@ func ahead(d time.Duration) habit {
 	return func(t *Issued) { t.Issued, t.ahead = At(t.Issued.From.Add(d)), d > 0 }
 }
 
+// except gives the users that odd selects an id of another format.
+func except(usual, other idFormat, odd func(row int) bool) idFormat {
+	return func(row int) (any, string) {
+		if odd(row) {
+			return other(row)
+		}
+		return usual(row)
+	}
+}
+
 // NewIssuers returns careful and careless issuers. The seed chooses their ids.
 func NewIssuers(seed uint64) []*Issuer {
 	s := newDice(seed, 0)
@@ -100,5 +110,12 @@ func NewIssuers(seed uint64) []*Issuer {
 	add("spent without ids", Issuer{Rotates: true}, noSID, drop("jti"))
 	add("spent with a row in jti", Issuer{Rotates: true}, noSID, set("jti", tokenRow))
 	add("spent with a row in sid", Issuer{Rotates: true}, set("sid", sessionRow))
+
+	ids := pick(s, [2]idFormat{texts("auth0|%d"), texts("samlp|acme|u%d@acme.test")},
+		[2]idFormat{uuids, texts("f:ldap:ann%d")}, [2]idFormat{names, texts("133%d")})
+	add("one odd user", Issuer{Careful: true, ids: except(ids[0], ids[1], func(row int) bool { return row == 2 })})
+	add("federated users", Issuer{
+		Careful: true, twoIDs: true, ids: except(ids[0], ids[1], func(row int) bool { return row%5 == 2 }),
+	})
 	return all
 }

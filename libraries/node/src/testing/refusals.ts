@@ -19,7 +19,8 @@ export class Refused extends Error {
   }
 
   get code(): string {
-    return ['lockout', 'incomplete', 'void'].includes(this.kind) ? 'failed_precondition' : 'invalid_argument';
+    const preconditions = ['lockout', 'next_login', 'incomplete', 'void'];
+    return preconditions.includes(this.kind) ? 'failed_precondition' : 'invalid_argument';
   }
 }
 

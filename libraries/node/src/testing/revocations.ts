@@ -17,7 +17,7 @@ export interface Written {
   readonly usableAfter?: number | undefined;
 }
 
-/** Revocations carries writes out. Like a node, it refuses those that do not suit the tokens that it has seen. */
+/** Revocations carries writes out. Like a node, it reports those that do not suit the tokens that it has seen. */
 export class Revocations {
   private readonly users = new Set<string | undefined>();
   private readonly dated = new Set<boolean>();
@@ -40,6 +40,7 @@ export class Revocations {
       const { user } = only('who of a Logout', who, ['user', 'issuer']);
       const written = this.cutOff(this.matchOfWho(who, userClaim), now + 1, [], now);
       if (!userClaim && this.matchesNobody(text(user))) throw new Refused('void', 'no token seen has such a user');
+      if (this.noneDated()) throw new Refused('next_login', LOCKOUT);
       return written;
     }
     const token = this.see(Token.ofText(request.token));
@@ -143,11 +144,14 @@ export class Revocations {
     return { outcome: covered ? 'OUTCOME_COVERED' : 'OUTCOME_REVOKED' };
   }
 
+  private noneDated(): boolean {
+    return this.dated.has(false) && !this.dated.has(true);
+  }
+
   private cutOff(match: Match, before: number, keeps: readonly Selector[], now: number): Written {
-    if (this.dated.has(false) && !this.dated.has(true)) throw new Refused('lockout', LOCKOUT);
     this.table.cutoffs.push({ whom: select(match), before, keeps, end: this.table.endOf(now) });
     const blocked = this.table.blocked(new Token(match), now);
-    return { outcome: 'OUTCOME_REVOKED', usableAfter: blocked ? undefined : usableAfter(before) };
+    return { outcome: 'OUTCOME_REVOKED', usableAfter: blocked || this.noneDated() ? undefined : usableAfter(before) };
   }
 
   private exempt(token: Token, now: number): Selector[] {

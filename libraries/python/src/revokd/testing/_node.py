@@ -138,7 +138,10 @@ class Node:
             if scope != "EVERYWHERE" or "refreshToken" in request or "user" not in who or "session" in who:
                 raise NotImitated("a logout by id with anything but a user and LOGOUT_SCOPE_EVERYWHERE")
             named = "" if self._table.user_claim.startswith(f"/{claim}/") else claim
-            return self._cut_off(self._who(who, named), [])
+            answer = self._cut_off(self._who(who, named), [])
+            if self._dated == {False}:  # The logout is stored.
+                raise Refusal("failed_precondition", "next_login", _LOCKOUT)
+            return answer
         tokens, failure = [self._read("token", request.get("token"))], None
         try:
             if request.get("refreshToken"):
@@ -233,14 +236,13 @@ class Node:
         return _stored("OUTCOME_COVERED" if covered else "OUTCOME_REVOKED", match)
 
     def _cut_off(self, match: Match, kept: list[Claims], newest: float = 0) -> Body:
-        if self._dated == {False}:
-            raise Refusal("failed_precondition", "lockout", _LOCKOUT)
         table = self._table
         valid = [claims for claims in kept if not table.revokes(claims, self._now, table.issued(claims))]
         before = max(self._now, newest) + 1  # so that it includes the tokens of a frozen clock
         exempt = [table.session(one) or table.token(one) for one in valid]
         table.cutoffs.append(Cutoff(match, before, exempt, self._end({})))
-        return {**_stored("OUTCOME_REVOKED", match), "usableAfter": _whole_second(before)}
+        answer = _stored("OUTCOME_REVOKED", match)
+        return answer if self._dated == {False} else {**answer, "usableAfter": _whole_second(before)}
 
     def _block(self, request: Body) -> Body:
         match, end = self._target(request), self._now + 400.0 * DAY

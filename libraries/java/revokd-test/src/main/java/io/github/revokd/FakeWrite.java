@@ -13,6 +13,8 @@ final class FakeWrite {
     private static final long MAX_ROUNDING = 1000; // Some issuers round iat up.
     private static final int MAX_KEEPS = 8;
     private static final int MAX_CLAIMS = 4;
+    private static final String LOCKOUT =
+            "the tokens have no iat, so the next login would be rejected too: add iat, or set tokenLifetime";
     private static final String SESSION = "LOGOUT_SCOPE_SESSION";
     private static final String EVERYWHERE = "LOGOUT_SCOPE_EVERYWHERE";
     private static final String OTHER_DEVICES = "LOGOUT_SCOPE_OTHER_DEVICES";
@@ -120,6 +122,9 @@ final class FakeWrite {
             throw FakeRefusal.invalid("missing", "who.user must not be empty");
         }
         cut(who(who, request.has("userClaim") ? request.text("userClaim") : settings.userClaim()), now + 1, List.of());
+        if (tokens.lockout()) {
+            failure = FakeRefusal.precondition("next_login", LOCKOUT);
+        }
         if (notes.stream().anyMatch(note -> note.get("kind").equals("void_claim"))) {
             failure = FakeRefusal.precondition("void", "no token so far has had such an id: see userClaim");
         }
@@ -208,11 +213,8 @@ final class FakeWrite {
 
     /** Callers pass the next millisecond: under a frozen clock, a token of this very moment is older than the write. */
     private void cut(Map<String, Object> match, long cutoff, List<Map<String, Object>> keeps) {
-        if (tokens.lockout()) {
-            throw lockout();
-        }
         stored(rules.cut(match, cutoff, keeps, cutoff + settings.maxAge()));
-        usableAfter = FakeRules.wholeSecond(cutoff);
+        usableAfter = tokens.lockout() ? 0 : FakeRules.wholeSecond(cutoff);
         stillBlocked = rules.blocked(match, now, settings);
         if (stillBlocked) {
             note("still_blocked", "a block is in force, so later tokens are rejected too");
@@ -317,8 +319,7 @@ final class FakeWrite {
     }
 
     private static FakeRefusal lockout() {
-        return FakeRefusal.precondition("lockout",
-                "the tokens have no iat, so the next login would be rejected too: add iat, or set tokenLifetime");
+        return FakeRefusal.precondition("lockout", LOCKOUT);
     }
 
     private void stored(boolean news) {

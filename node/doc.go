@@ -26,7 +26,7 @@
 //	             replica_gossip.go (datagrams)
 //	membership   cluster.go, cluster_dial.go, cluster_voters.go, cluster_first.go (the first voters)
 //	keys         keyring.go, keyring_change.go (fingerprint keys)
-//	time         clock.go (guarded time, clock skew), policy.go (token lifetimes)
+//	time         clock.go (guarded time, clock skew), policy*.go (token lifetimes)
 //	settings     settings.go (differences from the data and from peers)
 //	monitoring   readiness.go, obstacles.go (why logouts fail), status.go
 //
@@ -83,6 +83,7 @@
 //
 //   - The committer is [journal.Journal.Run]. It wakes the writes whose records are durable.
 //   - The housekeeper stores the time and the policy, and removes the definitions of shapes without records.
+//   - One goroutine ends the time in which revocations are written for a lifetime that was lowered.
 //   - One goroutine retries the metadata and backfills the records that the disk has refused.
 //   - One goroutine removes expired records from the disk. It must not delay an append.
 //   - The compactor removes replaced records of refresh tokens from the disk.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -24,6 +25,7 @@ type housekeeping struct {
 	// never been a record, because then none can have expired under an earlier policy. It is nil if peers have had
 	// records.
 	plain   *revocation.Policy
+	given   *revocation.Policy // for Node.given, if plain is set
 	policy  []byte
 	time    int64
 	origins batchOrigins
@@ -97,6 +99,7 @@ func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 	}
 	if w.next != nil { // applied here, in commit order, so that no later batch stores the old policy
 		n.table.SetPolicy(w.next)
+		n.given.Store(cmp.Or(w.given, n.given.Load()))
 	}
 	n.onDisk.slack, n.onDisk.time = true, max(w.time, n.onDisk.time)
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -173,15 +174,17 @@ func (n *Node) readMeta(disk *restored) error {
 		if err != nil {
 			return fmt.Errorf("the policy in the journal: %w", err)
 		}
-		if err := n.compareWithData(&earlier); err != nil {
+		given := n.inherit(n.cfg.Policy, &earlier, "the data")
+		p := given
+		if err := cmp.Or(p.Validate(), n.compareWithData(given, &earlier)); err != nil {
 			return err
 		}
 		n.onDisk.policy = b
 		if _, blank := n.journal.Get(metaBlank); !blank {
-			p := *n.table.Policy()
 			p.Succeed(&earlier, n.raisedAt())
-			n.table.SetPolicy(&p)
 		}
+		n.given.Store(&given)
+		n.table.SetPolicy(&p)
 	}
 	if b, ok := n.getLong(metaSeen); ok {
 		n.seen.trusted.Unmarshal(b)

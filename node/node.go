@@ -76,6 +76,10 @@ type Node struct {
 	blank         atomic.Bool // the node has never held a record
 	settings      sync.Mutex  // held while the policy is replaced
 
+	given      atomic.Pointer[revocation.Policy] // the configured policy with what it has inherited; not validated
+	met        map[string]*revocation.Policy     // see Node.join; nil unless the node has started empty. Under settings
+	uninformed atomic.Bool                       // it has started empty, and no peer that has had records has answered
+
 	changed atomic.Pointer[[]settings.Difference] // from the settings in the journal, at the start; may be nil
 
 	filters filters
@@ -108,6 +112,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg, log: cfg.Logger.Named("node"), table: table, started: cfg.Clock.Mono(), elapsed: clock.NewElapsed(cfg.Clock), after: view.NewAfter(cfg.Key)}
 	n.limit = limit
+	n.given.Store(&cfg.Policy)
 	// By default the quota of a node refuses nothing that the table has room for.
 	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
@@ -162,6 +167,10 @@ func (n *Node) Run(ctx context.Context) error {
 		if err := n.start(ctx); err != nil {
 			return err
 		}
+		if n.Unused() {
+			n.met = map[string]*revocation.Policy{}
+			n.uninformed.Store(true)
+		}
 		n.replayed.Store(true)
 		if err := n.runJournal(ctx, g); err != nil {
 			return err
@@ -179,6 +188,7 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.replica.run(ctx) })
 		g.Go(func() error { return n.replica.reissues(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
+		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLowered(ctx) }) })
 		warned := n.logLongWarnings("")
 		return n.every(ctx, n.cfg.SweepEvery, func() {
 			warned = n.logLongWarnings(warned)

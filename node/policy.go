@@ -105,6 +105,9 @@ func (m *membership) ask(ctx context.Context, name string) *settings.Set {
 	var err error
 	theirs.Policy, err = m.cfg.Policy(ctx, name, m.addrOf(name))
 	if err == nil {
+		err = m.n.join(ctx, name, &theirs.Policy)
+	}
+	if err == nil {
 		err = m.n.follow(ctx, name, &theirs.Policy)
 	}
 	if err == nil && m.cfg.Digests != nil {
@@ -124,6 +127,15 @@ func (m *membership) ask(ctx context.Context, name string) *settings.Set {
 func (n *Node) follow(ctx context.Context, name string, theirs *revocation.Policy) error {
 	n.settings.Lock()
 	defer n.settings.Unlock()
+	err := n.adoptLimits(ctx, name, theirs)
+	if err == nil && !theirs.Unused {
+		n.uninformed.Store(false)
+	}
+	return err
+}
+
+// adoptLimits is follow for a caller that holds n.settings.
+func (n *Node) adoptLimits(ctx context.Context, name string, theirs *revocation.Policy) error {
 	held, next := n.table.Policy(), succeeded(n.table.Policy(), theirs, n.raisedAt())
 	// Skip the update if the limits in force still cover the next two polls. A lasting difference in settings then
 	// costs one write per hour, not one per poll.
@@ -169,19 +181,30 @@ func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
 	if err := n.checkReload(given); err != nil {
 		return err
 	}
-	plain := p
-	p.Succeed(n.table.Policy(), n.raisedAt())
-	if n.journal == nil {
-		if n.Unused() {
-			p = plain
-		}
-		n.table.SetPolicy(&p)
-		return nil
-	}
-	if _, err := encodePolicy(&p); err != nil {
+	return n.replacePolicy(ctx, n.inherit(given, n.Policy(), "the former settings"))
+}
+
+// replacePolicy puts given, a result of [revocation.Policy.Inherit], in force. The caller holds n.settings.
+func (n *Node) replacePolicy(ctx context.Context, given revocation.Policy) error {
+	plain := given
+	if err := plain.Validate(); err != nil {
 		return err
 	}
-	return n.journal.Append(ctx, &journal.Batch{User: &housekeeping{next: &p, plain: &plain}})
+	next := succeeded(&plain, n.table.Policy(), n.raisedAt())
+	if n.journal == nil {
+		if n.Unused() {
+			next = &plain
+		}
+		n.given.Store(&given)
+		n.table.SetPolicy(next)
+		return nil
+	}
+
+	_, err := encodePolicy(next)
+	if err == nil {
+		err = n.journal.Append(ctx, &journal.Batch{User: &housekeeping{next: next, plain: &plain, given: &given}})
+	}
+	return err
 }
 
 // Unused reports whether this node has never held a record. For revokd's own packages only.
@@ -214,7 +237,11 @@ func (n *Node) clearBlank(b *journal.Batch) {
 
 // PolicyJSON returns the policy in force as replicas and other nodes get it. For revokd's own packages only.
 func (n *Node) PolicyJSON() ([]byte, error) {
+	joining := n.uninformed.Load() && !n.complete.Load() // before the policy, which changes first
 	inForce := *n.Policy()
-	inForce.Unused = n.Unused()
+	inForce.Unused = joining || n.Unused()
+	if inForce.Ceiling > revocation.MaxCeiling {
+		inForce.Ceiling = 0 // the reader derives it, so releases before 0.5 accept a lowered lifetime at once
+	}
 	return json.Marshal(inForce)
 }

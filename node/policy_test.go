@@ -226,6 +226,7 @@ func TestSetPolicy(t *testing.T) {
 	if !bytes.Contains(n.onDisk.policy, []byte(fmt.Sprint(time.Hour.Nanoseconds()))) {
 		t.Errorf("on disk: %s", n.onDisk.policy)
 	}
+	clk.Advance(8 * 24 * time.Hour) // for a week, cutoffs are still made for the former lifetime
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
 	defer stop()
@@ -259,11 +260,14 @@ func TestFirstCorrection(t *testing.T) {
 	if err := n.journal.Append(t.Context(), &journal.Batch{Meta: []journal.Meta{{Key: metaVoters, Value: []byte("a cluster keeps its voters there")}}}); err != nil {
 		t.Fatal(err)
 	}
+	lowered := lifetime(24 * time.Hour) // as if its week were over
+	if err := lowered.Validate(); err != nil {
+		t.Fatal(err)
+	}
+	n.table.SetPolicy(&lowered)
 	write(t, n, deny(t, "j1"))
-	for _, d := range []time.Duration{24 * time.Hour, 8 * 24 * time.Hour} {
-		if err := n.SetPolicy(t.Context(), lifetime(d)); err != nil {
-			t.Fatal(err)
-		}
+	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
+		t.Fatal(err)
 	}
 	wantStatus(t, n, week, revocation.Active) // until a revocation could have been evicted
 	clk.Advance(25 * time.Hour)
@@ -298,6 +302,7 @@ func TestLargePolicy(t *testing.T) {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: p})
 		write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
 		if stored != nil {
+			p, _ = p.Inherit(stored, n.raisedAt())
 			if err := p.Validate(); err != nil {
 				t.Fatal(err)
 			}

@@ -55,7 +55,7 @@ func refuseDropped(list []settings.Difference) error {
 }
 
 // compareWithData compares the settings with those in the journal, whose policy is stored. It runs once, at the start.
-func (n *Node) compareWithData(stored *revocation.Policy) error {
+func (n *Node) compareWithData(given revocation.Policy, stored *revocation.Policy) error {
 	if _, newcomer := n.journal.Get(metaNewcomer); newcomer || n.cfg.Digests == nil {
 		return nil // a newcomer has only copied the records of others
 	}
@@ -65,7 +65,7 @@ func (n *Node) compareWithData(stored *revocation.Policy) error {
 			return fmt.Errorf("the digests of the settings in the journal: %w", err)
 		}
 	}
-	list := settings.Compare(settings.Set{Policy: n.cfg.Policy, Digests: n.Digests()}, before)
+	list := settings.Compare(settings.Set{Policy: given, Digests: n.Digests()}, before)
 	if _, blank := n.journal.Get(metaBlank); blank { // nothing was written, so only a forgotten name is worth a word
 		list = slices.DeleteFunc(list, func(d settings.Difference) bool { return !isDropped(d) })
 	} else if err := refuseDropped(list); err != nil {

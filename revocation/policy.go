@@ -53,6 +53,11 @@ type Settings struct {
 	Earlier []Limit
 	// Former is set if the issuer is no longer configured, so that only Earlier matters. Only [Policy.Succeed] sets it.
 	Former bool
+	// Omitted is set if MaxTokenLifetime is a default that the operator has not stated. For revokd's own packages only.
+	Omitted bool `json:"-"`
+	// Lowered has the lifetimes from before they were lowered. Until its IssuedBefore, revocations are still written for
+	// them, while checks already use the lower ones. Only [Policy.Inherit] sets it. For revokd's own packages only.
+	Lowered Limit `json:",omitzero"`
 }
 
 // Limit has the former lifetimes that still apply to tokens issued before a time (Unix milliseconds).
@@ -296,6 +301,11 @@ func (p *Policy) Succeed(old *Policy, at int64) {
 // succeed returns the new settings, is, with Earlier set to the limits that still apply to tokens issued under the old
 // settings, was. It reports whether there are any.
 func succeed(was, is Settings, at int64) (Settings, bool) {
+	if at < was.Lowered.IssuedBefore { // nothing has been written for the lower lifetimes
+		was = was.Retained()
+	}
+	retained := is.Retained() // limits up to these lifetimes count again if they are restored
+
 	var all []Limit
 	for _, l := range slices.Concat(is.Earlier, was.Earlier, []Limit{{at + MaxAheadAbsolute.Milliseconds(), was.MaxTokenLifetime, was.MaxSessionLifetime}}) {
 		if l.MaxSessionLifetime == 0 {
@@ -308,8 +318,8 @@ func succeed(was, is Settings, at int64) (Settings, bool) {
 	var limits []Limit
 	for _, l := range all {
 		// A limit is obsolete if all its tokens have expired.
-		past := l.IssuedBefore+(is.MaxTokenLifetime+maxSlack).Milliseconds() < at
-		if !past && l.binds(is) && !slices.ContainsFunc(all, func(o Limit) bool { return o.includes(l) }) {
+		past := l.IssuedBefore+(retained.MaxTokenLifetime+maxSlack).Milliseconds() < at
+		if !past && l.binds(retained) && !slices.ContainsFunc(all, func(o Limit) bool { return o.includes(l) }) {
 			limits = append(limits, l)
 		}
 	}
@@ -322,22 +332,24 @@ func succeed(was, is Settings, at int64) (Settings, bool) {
 	return is, len(limits) > 0
 }
 
-// maxTokenLifetime returns the longest lifetime of a token that m can match, under any name of its issuer. The records
-// for all names thus expire together, and a late write is not dropped while one of them still needs it.
+// maxTokenLifetime returns how long revocations of the tokens that m can match are kept.
 func (p *Policy) maxTokenLifetime(m Match) time.Duration {
-	if iss, ok := m.Get("iss"); ok {
-		var d time.Duration
-		for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
-			d = max(d, p.Settings(name).MaxTokenLifetime)
-			if _, listed := p.Issuers[name]; !listed { // earlier clients ignore patterns and use the default
-				d = max(d, p.Default.MaxTokenLifetime)
-			}
-		}
-		return d
+	return p.longest(m, func(s Settings) time.Duration { return s.Retained().MaxTokenLifetime })
+}
+
+// longest returns the longest lifetime of a token that m can match, under any name of its issuer. The records for all
+// names thus expire together, and a late write is not dropped while one of them still needs it.
+func (p *Policy) longest(m Match, lifetime func(Settings) time.Duration) time.Duration {
+	iss, ok := m.Get("iss")
+	if !ok {
+		return p.largest(m, lifetime)
 	}
-	d := p.Default.MaxTokenLifetime
-	for _, s := range p.Issuers {
-		d = max(d, s.MaxTokenLifetime)
+	var d time.Duration
+	for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
+		d = max(d, lifetime(p.Settings(name)))
+		if _, listed := p.Issuers[name]; !listed { // earlier clients ignore patterns and use the default
+			d = max(d, lifetime(p.Default))
+		}
 	}
 	return d
 }
@@ -351,27 +363,25 @@ func (p *Policy) shortestLifetime() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// maxSessionLifetime and skew return the value of the issuer that m names, or the largest of all issuers.
-func (p *Policy) maxSessionLifetime(m Match) time.Duration {
+// largest returns a setting of the issuer that m names, or the largest of all issuers.
+func (p *Policy) largest(m Match, setting func(Settings) time.Duration) time.Duration {
 	if iss, ok := m.Get("iss"); ok {
-		return p.Settings(iss.s).MaxSessionLifetime
+		return setting(p.Settings(iss.s))
 	}
-	d := p.Default.MaxSessionLifetime
+	d := setting(p.Default)
 	for _, s := range p.Issuers {
-		d = max(d, s.MaxSessionLifetime)
+		d = max(d, setting(s))
 	}
 	return d
 }
 
+// maxSessionLifetime returns how long revocations of the sessions that m can match are kept.
+func (p *Policy) maxSessionLifetime(m Match) time.Duration {
+	return p.largest(m, func(s Settings) time.Duration { return s.Retained().MaxSessionLifetime })
+}
+
 func (p *Policy) skew(m Match) time.Duration {
-	if iss, ok := m.Get("iss"); ok {
-		return p.Settings(iss.s).Skew
-	}
-	d := p.Default.Skew
-	for _, s := range p.Issuers {
-		d = max(d, s.Skew)
-	}
-	return d
+	return p.largest(m, func(s Settings) time.Duration { return s.Skew })
 }
 
 // namesToken reports whether a claim names one token.

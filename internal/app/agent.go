@@ -12,6 +12,7 @@
 //   - secret.go, address.go: the keys from a cluster secret, and the addresses that a node with one finds by itself
 //   - address_wait.go, address_watch.go: waiting until that address is known, and the warning that it is lost
 //   - callers.go, expiry.go: the cluster secret and the credentials, and warnings of what expires
+//   - near_names.go: warnings of names that differ only in case or blanks
 //   - dev.go: advice for a dev node whose former cluster is gone
 //   - gateway.go, sidecar.go, follower_settings.go: the servers that hold only a replica
 //   - supervisor.go, pprof.go: systemd, and the port for profiles
@@ -333,7 +334,7 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	c := a.cfg.Node
 	c.Name, c.Version, c.Logger = a.cfg.NodeName, a.cfg.Version, a.cfg.Logger
 	c.Dir, c.RingFile = filepath.Join(a.dir, journalDir), filepath.Join(a.dir, ringFile)
-	c.Key, c.Policy, c.Cluster = key, a.verifier.Policy(), members
+	c.Key, c.Policy, c.Cluster = key, a.cfg.Domain.policy(a.verifier), members
 	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.given()) > 0 { // plain --dev takes no claim names
 		c.Digests = a.verifier.Digests
 	}
@@ -504,6 +505,7 @@ func (a *agent) warnInsecure(ctx context.Context, every time.Duration) {
 func (a *agent) run(ctx context.Context) error {
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
+	a.logNearNames()
 	g, below := errgroup.WithContext(below)
 	g.Go(func() error { return a.node.Run(below) })
 	g.Go(func() error { return a.verifier.Run(below) })

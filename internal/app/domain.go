@@ -25,7 +25,7 @@ type DomainConfig struct {
 	// NoIssuer means that the node verifies no tokens and only checks claims that callers have verified.
 	NoIssuer bool
 	// TokenLifetime is the longest lifetime of a token. If it is zero, tokens with an iat claim are assumed to live at
-	// most 90 days, and nothing is assumed about the others.
+	// most 90 days, and nothing is assumed about the others. A longer lifetime of the node's data or cluster stays.
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim are the claims that identify user and session. Empty: sub, sid or common equivalents.
 	UserClaim, SessionClaim string
@@ -128,6 +128,19 @@ func (d *DomainConfig) Verifier() (*token.Verifier, error) {
 	}
 	issuer, _ := d.issuer() // validate has made sure that there is one
 	return token.NewVerifier(token.Config{Issuers: []token.Issuer{issuer}, Together: true})
+}
+
+// policy returns the policy of v, a verifier for d or an issuers file, and marks the lifetimes that are not stated.
+func (d *DomainConfig) policy(v *token.Verifier) revocation.Policy {
+	p := v.Policy()
+	p.Default.Omitted = p.Together && d.TokenLifetime == 0
+	for _, i := range v.Issuers() {
+		if s, listed := p.Issuers[i.Name]; listed {
+			s.Omitted = i.MaxTokenLifetime == 0
+			p.Issuers[i.Name] = s
+		}
+	}
+	return p
 }
 
 // issuer converts d for the token verifier. ok is false if no flag configures an issuer.

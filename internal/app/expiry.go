@@ -55,10 +55,13 @@ func (a *agent) watchExpiry(ctx context.Context) {
 	}
 }
 
-// accessNotes adds the warnings about certificates, tokens and files to the status.
+// accessNotes adds the warnings about certificates, tokens, names and files to the status.
 func (a *agent) accessNotes(add func(kind, format string, args ...any)) {
 	for _, text := range a.expiring(clock.System().Now()) {
 		add("expiry", "%s", text)
+	}
+	for _, text := range a.nearNames() {
+		add("settings", "%s", text)
 	}
 	a.files.notes(add)
 }

@@ -30,7 +30,7 @@ func (f *follower) userClaim(issuer string) (claim string, known bool) {
 // differences returns the claim names and lifetimes that the follower was given and the nodes do not have. Logouts and
 // verdicts follow the nodes, so the operator must learn of them.
 func (f *follower) differences() []settings.Difference {
-	own, theirs := f.verifier.Policy(), *f.Policy()
+	own, theirs := f.cfg.Domain.policy(f.verifier), *f.Policy()
 	if list := f.verifier.Issuers(); own.Together && len(list) == 1 {
 		if name, known := theirs.KnownIssuer(list[0].Name); known { // the nodes' other issuers do not matter here
 			theirs = revocation.Policy{Together: true, Default: theirs.Settings(name)}

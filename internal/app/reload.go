@@ -72,10 +72,11 @@ func (a *agent) loadIssuers(bool) (change, error) {
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, policyTimeout)
 		defer cancel()
-		if err := a.node.SetPolicy(ctx, next.Policy()); err != nil {
+		if err := a.node.SetPolicy(ctx, a.cfg.Domain.policy(next)); err != nil {
 			return fmt.Errorf("the settings of the issuers: %w", err)
 		}
 		a.verifier.Replace(next)
+		a.logNearNames()
 		return nil
 	}, err
 }

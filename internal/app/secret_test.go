@@ -290,7 +290,7 @@ func TestRereadAndExpiry(t *testing.T) {
 		NodeName: "n1", CredentialsFile: path, TLS: certificates(t, "prod", "n1")["n1"],
 		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	}}
-	a.files, a.node = a.newReloader(), idleNode(t)
+	a.files, a.node, a.verifier = a.newReloader(), idleNode(t), withSecret(DomainConfig{}).verifier(t)
 	if err := errors.Join(a.loadTLS(), a.readCredentials(&a.callers)); err != nil {
 		t.Fatal(err)
 	}

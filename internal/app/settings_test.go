@@ -133,7 +133,7 @@ func TestDigestVector(t *testing.T) {
 func runOn(t *testing.T, dir string, s tokenSettings, guard bool, do func(*node.Node)) error {
 	t.Helper()
 	v := s.verifier(t)
-	cfg := node.Config{Name: "n1", Dir: dir, Key: revocation.Key{1}, Policy: v.Policy()}
+	cfg := node.Config{Name: "n1", Dir: dir, Key: revocation.Key{1}, Policy: s.policy(v)}
 	if guard {
 		cfg.Digests = v.Digests
 	}
@@ -198,6 +198,12 @@ func TestSettingsOfTheData(t *testing.T) {
 		{
 			name: "lifetime", before: withSecret(DomainConfig{TokenLifetime: time.Hour}), after: plain,
 			warns: "--token-lifetime",
+		},
+		{name: "longer lifetime", before: withSecret(DomainConfig{TokenLifetime: 200 * 24 * time.Hour}), after: plain},
+		{name: "longer lifetime in a file", before: entry(`,"max_token_lifetime":"10y"`), after: entry("")},
+		{
+			name: "default lifetime stated", before: entry(`,"max_token_lifetime":"7d"`),
+			after: entry(`,"max_token_lifetime":"24h"`), warns: "max_token_lifetime",
 		},
 		{name: "key", before: plain, after: tokenSettings{secrets: []string{otherSecret}}, warns: "--jwt-secret-file"},
 	} {

@@ -83,14 +83,8 @@ var fields = []field{
 const lifetime = "max_token_lifetime"
 
 // unset reports whether f has its default in s, which is not validated yet.
-func (f *field) unset(s *revocation.Settings, flags bool) bool {
-	switch {
-	case f.key != lifetime:
-		return f.get(s) == ""
-	case flags: // the verifier has filled in the default lifetime, and --token-lifetime sets both fields
-		return s.LifetimeWithoutIAT == 0 && s.MaxTokenLifetime%revocation.Year != 0
-	}
-	return s.MaxTokenLifetime == revocation.DefaultMaxTokenLifetime
+func (f *field) unset(s *revocation.Settings) bool {
+	return f.get(s) == "" || f.key == lifetime && s.Omitted
 }
 
 // The names of two digests, and what operators call these settings.
@@ -121,7 +115,7 @@ func Compare(ours, theirs Set) (list []Difference) {
 			d := Difference{
 				Setting: f.key, Issuer: name,
 				Ours: cmp.Or(f.get(&x), f.standard), Theirs: cmp.Or(f.get(&y), f.standard),
-				Role: f.role && sameTokens, Unset: f.unset(&set, a.Together),
+				Role: f.role && sameTokens, Unset: f.unset(&set),
 			}
 			if a.Together {
 				d.Setting, d.Issuer = cmp.Or(f.flag, f.key), ""

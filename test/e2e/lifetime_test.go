@@ -72,6 +72,8 @@ func TestUntilRevoked(t *testing.T) {
 
 	start("--token-lifetime=10y", "--data-dir=years")
 	says("have no iat", "logout", "--everywhere", sign(`{"sub":"eve","exp":%d}`, now.Unix()+3650*day))
+	start("--data-dir=years") // without the flag, the stored lifetime stays
+	says("active", "check", key(91))
 
 	start("--token-lifetime=unlimited")
 	says("active", "check", key(91))

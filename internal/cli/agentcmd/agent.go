@@ -198,7 +198,8 @@ func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
 	flags.StringVar(&d.Issuer, "issuer", "", "URL of the identity provider that issues the tokens (their iss); discovery finds its keys")
 	flags.StringVar(&d.JWKSURL, "jwks-url", "", "URL of the JWKS for the tokens, whatever their iss is")
 	flags.Var((*app.Lifetime)(&d.TokenLifetime), "token-lifetime",
-		"lifetime of the tokens, such as 30m, 30d, 10y or unlimited; needed for tokens without iat (default 90d)")
+		"lifetime of the tokens, such as 30m, 30d, 10y or unlimited; needed for tokens without iat "+
+			"(default 90d, or a longer one that the node or its cluster has)")
 	flags.StringVar(&d.UserClaim, "user-claim", "", "claim that names the user in the tokens, such as userId or /user/id (default: sub, or what frameworks use in its place)")
 	flags.StringVar(&d.SessionClaim, "session-claim", "", "claim that names the session in the tokens (default: sid, or what frameworks use in its place)")
 	cmdutil.FileVar(flags, issuers, "issuers", "", `JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}`)

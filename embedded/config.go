@@ -42,6 +42,7 @@ type Config struct {
 	Issuer        string // the URL of an OpenID provider
 	// TokenLifetime is the longest lifetime of a token. Tokens that live longer are Unknown. Default 90 days; tokens
 	// without iat need their exact lifetime here.
+	// If it is not set, a longer lifetime of the stored data or of the other instances stays.
 	// For tokens that are valid until revoked, use revocation.Unlimited.
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim name the claims with the user and the session. Default: sub, sid or a usual equivalent.

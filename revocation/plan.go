@@ -216,7 +216,8 @@ func (p *Policy) planAll(r Request, now clocks) (Plan, error) {
 	case !key:
 		return p.planCutoff(r, now)
 	}
-	if _, err := thresholdExpiry(r.ExpiresAt, natural); err != nil {
+	var err error
+	if r.ExpiresAt, err = p.thresholdExpiry(&r, natural); err != nil {
 		return Plan{}, err // the deny must outlive the newest token that the key has signed
 	}
 	return planDeny(r, now, natural)
@@ -250,7 +251,7 @@ func (p *Policy) planCutoff(r Request, now clocks) (Plan, error) {
 	case cutoff < earliest:
 		return Plan{}, &FieldError{Field: "issued_before", Kind: "out_of_range", ValueKind: "seconds", Limit: "not before 2000; this looks like seconds where milliseconds belong"}
 	}
-	expires, err := thresholdExpiry(r.ExpiresAt, natural)
+	expires, err := p.thresholdExpiry(&r, natural)
 	if err != nil {
 		return Plan{}, err
 	}
@@ -309,8 +310,11 @@ func (p *Policy) keep(deny, kept Match) (Match, error) {
 	return joined, nil
 }
 
-func thresholdExpiry(asked, natural int64) (int64, error) {
-	if asked != 0 && asked < natural {
+// thresholdExpiry returns the later of natural and the expiry that r asks for, which must not be too early. A caller
+// need only know the lifetime in force, and not [Settings.Lowered].
+func (p *Policy) thresholdExpiry(r *Request, natural int64) (int64, error) {
+	asked, inForce := r.ExpiresAt, func(s Settings) time.Duration { return s.MaxTokenLifetime }
+	if asked != 0 && asked < natural-(p.maxTokenLifetime(r.Match)-p.longest(r.Match, inForce)).Milliseconds() {
 		return 0, &FieldError{Field: "expires_at", Kind: "out_of_range", ValueKind: "time", Limit: "not before the cutoff, or now, + max_token_lifetime: older tokens live that long"}
 	}
 	return max(asked, natural), nil
@@ -327,7 +331,7 @@ func (p *Policy) planBelow(r Request, now clocks) (Plan, error) {
 	case claim == IAT:
 		return Plan{}, &FieldError{Field: "below", Kind: "not_allowed", ValueKind: "iat", Limit: "issued_before compares iat"}
 	}
-	expires, err := thresholdExpiry(r.ExpiresAt, now.from(p.maxTokenLifetime(r.Match)))
+	expires, err := p.thresholdExpiry(&r, now.from(p.maxTokenLifetime(r.Match)))
 	if err != nil {
 		return Plan{}, err
 	}

@@ -35,7 +35,7 @@ const stopOutliving = "Add iat to the tokens, or raise --token-lifetime (max_tok
 // retainFor is retain for r.Token. It reports whether the plan covers that token to its end.
 func (p *Policy) retainFor(plan *Plan, r *Request, now clocks) bool {
 	c, main := r.Token, plan.Main()
-	s := p.settings(c.Issuer())
+	s := p.settings(c.Issuer()).Retained()
 	if main.Class == ClassIssuedBefore && s.issued(c) >= main.Value {
 		if s.dated(c) || s.issued(c) <= now.wall+earlyExp || s.lastActive(c)+now.slack < s.issued(c) {
 			return true // issued after the cutoff, or never Active

@@ -276,7 +276,7 @@ func (t *Table) PlanMark(r *Refresh, m Mark, held Record, grace time.Duration, n
 	c, latest := r.Claims, now+ceiling(t.flags()).Milliseconds()
 	end := c.exp
 	if !c.hasExp || end > latest { // without a usable exp, MaxTokenLifetime ends the token
-		end = now + t.Policy().settings(c.Issuer()).MaxTokenLifetime.Milliseconds()
+		end = now + t.Policy().settings(c.Issuer()).Retained().MaxTokenLifetime.Milliseconds()
 	}
 	// Expire no earlier than held. Otherwise merging the two would yield a third record that must be written too.
 	expires := max(seconds(min(end+grace.Milliseconds(), latest)), held.ExpiresAt)

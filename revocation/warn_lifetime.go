@@ -56,10 +56,12 @@ func (s *Settings) explainLimit(age int64) string {
 		text = fmt.Sprintf("%dd", limit/day)
 	}
 	text = "tokens end at the age of " + text + ", even if their exp is later or missing"
-	switch limit {
-	case s.MaxTokenLifetime:
+	switch {
+	case limit == s.MaxTokenLifetime && limit < s.Lowered.MaxTokenLifetime:
+		return text + ", because " + lifetimeSetting + " was lowered: " + s.Lowered.wayBack()
+	case limit == s.MaxTokenLifetime:
 		return text + ": raise " + lifetimeSetting + ", which may be unlimited, and then issue them again"
-	case s.MaxSessionLifetime:
+	case limit == s.MaxSessionLifetime:
 		return text + ": raise max_session_lifetime of the issuer, and then issue them again"
 	}
 	for _, l := range slices.Backward(s.Earlier) {

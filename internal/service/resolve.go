@@ -171,6 +171,8 @@ func (w *Writer) oneToken(c *revocation.Claims, o *Order, r *revocation.Request)
 	case !ends && r.ExpiresAt != 0 && r.ExpiresAt < now+policy.Settings(c.Issuer()).MaxTokenLifetime.Milliseconds():
 		const limit = "not before the token is as old as tokens get: leave it out"
 		return refusal.Bad("expires_at", "out_of_range", "time", limit)
+	case !ends && r.ExpiresAt != 0:
+		r.ExpiresAt = max(r.ExpiresAt, now+policy.Settings(c.Issuer()).Retained().MaxTokenLifetime.Milliseconds())
 	}
 	place, err := policy.Token(c)
 	r.Match, r.Also = place.Match, place.Also

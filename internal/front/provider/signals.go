@@ -104,7 +104,8 @@ func endSubject(
 		return service.Logout{}, errSubject
 	case s.Format == "jwt_id":
 		m, err := matchOf(p, s.Iss, "jti", s.JTI)
-		r := revocation.Request{Match: m, ExpiresAt: when + p.Settings(s.Iss).MaxTokenLifetime.Milliseconds()}
+		lifetime := p.Settings(s.Iss).Retained().MaxTokenLifetime
+		r := revocation.Request{Match: m, ExpiresAt: when + lifetime.Milliseconds()}
 		return service.Logout{Orders: []service.Order{order(service.ScopeToken, r)}}, err
 	case s.Session != nil && session && (s.User == nil || !t.Entry.LogoutUser):
 		return endSession(p, revocation.String(s.Session.ID), when, now, speaksFor(t, p)...)

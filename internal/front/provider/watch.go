@@ -74,7 +74,7 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 		before := r.Gap
 		policy, lifetime := f.checker.Policy(), time.Duration(0)
 		for _, name := range append(policy.OtherNames(i.Name), i.Name) {
-			lifetime = max(lifetime, policy.Settings(name).MaxTokenLifetime)
+			lifetime = max(lifetime, policy.Settings(name).Retained().MaxTokenLifetime)
 		}
 		err := r.poll(ctx, now, lifetime+maxAge)
 		more := r.apply(ctx, func(list []target, err error) bool { return f.applyEvent(ctx, i, list, err) })

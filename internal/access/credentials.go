@@ -42,7 +42,8 @@ var ErrFile = errors.New("malformed")
 // It is immutable. The nil Credentials has no tokens and limits nobody.
 type Credentials struct {
 	tokens       []token
-	certificates map[string]limits // by name
+	certificates map[string]limits // by name, and by name in lower case
+	issuers      []string          // of all grants
 	hasSecret    bool              // see [Credentials.WithSecret]
 }
 
@@ -135,7 +136,7 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: tokens[%d]: %w", ErrFile, i, err)
 		}
-		s.tokens = append(s.tokens, t)
+		s.tokens, s.issuers = append(s.tokens, t), appendIssuers(s.issuers, t.caller.Grants)
 	}
 	for i, e := range in.Certificates {
 		err := e.check()
@@ -145,9 +146,23 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: certificates[%d]: %w", ErrFile, i, err)
 		}
-		s.certificates[e.Name] = e
+		s.certificates[e.Name], s.issuers = e, appendIssuers(s.issuers, e.grants)
+	}
+	for _, e := range in.Certificates { // a certificate must not escape its limits by the case of its name
+		if _, taken := s.certificates[strings.ToLower(e.Name)]; !taken {
+			s.certificates[strings.ToLower(e.Name)] = e
+		}
 	}
 	return s, nil
+}
+
+func appendIssuers(list []string, grants []revocation.Match) []string {
+	for _, grant := range grants {
+		iss, _ := grant.Get("iss")
+		name, _ := iss.AsString()
+		list = append(list, name)
+	}
+	return list
 }
 
 // Tokens returns the number of valid tokens.
@@ -161,6 +176,14 @@ func (s *Credentials) Tokens(now time.Time) (n int) {
 		}
 	}
 	return n
+}
+
+// Issuers returns the issuers that the grants name.
+func (s *Credentials) Issuers() []string {
+	if s == nil {
+		return nil
+	}
+	return s.issuers
 }
 
 // Token returns the caller for a bearer token that has not expired. It compares all entries in constant time, so that
@@ -187,7 +210,10 @@ func (s *Credentials) Certificate(id pki.Identity) Caller {
 	if s.isDerived(id) {
 		c.Actions = derivedActions(id.Role)
 	} else if s != nil && id.Role != pki.RoleNode {
-		e := s.certificates[id.Name]
+		e, exact := s.certificates[id.Name]
+		if !exact {
+			e = s.certificates[strings.ToLower(id.Name)]
+		}
 		c.Grants, c.Actions, c.Rate, c.Records = e.grants, e.actions, e.Rate, e.Records
 	}
 	return c.remote()

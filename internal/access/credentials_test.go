@@ -304,3 +304,17 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// A certificate without an entry has no limits, so a slip in the case of its name must not lose them.
+func TestCertificateNameInAnyCase(t *testing.T) {
+	const file = "certificates: [{name: Shop, rate: 60}, {name: TILL, rate: 70}, {name: till, rate: 80}]"
+	s, err := Parse([]byte(file), noon)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]int{"Shop": 60, "shop": 60, "SHOP": 60, "TILL": 70, "till": 80, "other": 0} {
+		if got := s.Certificate(pki.Identity{Role: pki.RoleWriter, Name: name}).Rate; got != want {
+			t.Errorf("Certificate(%s).Rate = %d, want %d", name, got, want)
+		}
+	}
+}

@@ -18,7 +18,7 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 	}
 	all := &Credentials{hasSecret: true}
 	if s != nil {
-		all.tokens, all.certificates = slices.Clone(s.tokens), s.certificates
+		all.tokens, all.certificates, all.issuers = slices.Clone(s.tokens), s.certificates, s.issuers
 	}
 	for _, t := range secret.Tokens() {
 		hash := sha256.Sum256([]byte(t.Text))

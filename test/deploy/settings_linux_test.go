@@ -77,8 +77,10 @@ func TestSettingsThatDiffer(t *testing.T) {
 		if err := os.WriteFile(m.Path("jwt.txt"), []byte(secret), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		m.Start("n1", voters...)
-		m.Start("n2", voters...)
+		const oneDay = usualKeys + `,"max_token_lifetime":"1d"` // an omitted lifetime would follow the longer one
+		stated := append(issuersWith(m, "stated.json", oneDay), voters...)
+		m.Start("n1", stated...)
+		m.Start("n2", stated...)
 		longer := issuersWith(m, "n3.json", `"secret_file":"jwt.txt","max_token_lifetime":"2d"`)
 		m.Start("n3", append(longer, voters...)...)
 		awaitActive(m, all...)
@@ -90,7 +92,7 @@ func TestSettingsThatDiffer(t *testing.T) {
 				t.Errorf("%s shows the secret: %s", name, told)
 			}
 		}
-		issuersWith(m, "n3.json", usualKeys)
+		issuersWith(m, "n3.json", oneDay)
 		if err := m.Procs["n3"].Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}

@@ -106,8 +106,14 @@ func TestUntilRevoked(t *testing.T) {
 	}
 	says("expires "+in(3000), "check", sign(`{"jti":"j7"}`))
 
-	start()
+	start("--token-lifetime=1h")
+	says("going back restores", "check", key(92))
 	start("--token-lifetime=unlimited")
+	says("active", "check", key(92))
+
+	start("--data-dir=raised")
+	says("rule issued_before", "revoke", "--user", "eve")
+	start("--token-lifetime=unlimited", "--data-dir=raised")
 	says("repeat it", "status")
 	says("issue them again after", "check", key(92))
 	says("active", "check", ann)

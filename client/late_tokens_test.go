@@ -21,7 +21,8 @@ func TestAllowLogsLateTokens(t *testing.T) {
 
 	for _, step := range []struct{ after, lines int64 }{{-60, 0}, {5, 0}, {30, 1}, {40, 1}} {
 		iat := time.Now().Unix() + step.after
-		token, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sid":"canary","iat":%d,"exp":%d}`, iat, iat+600))
+		payload := fmt.Appendf(nil, `{"iss":"i","sid":"canary","iat":%d,"exp":%d}`, iat, iat+600)
+		token, err := revocation.ParseClaims(payload)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +31,8 @@ func TestAllowLogsLateTokens(t *testing.T) {
 		}
 		text := log.String()
 		if int64(strings.Count(text, "revokd withdraw TOKEN")) != step.lines || strings.Contains(text, "canary") {
-			t.Errorf("after a token from %d s the log is %q, want %d warnings without values", step.after, text, step.lines)
+			t.Errorf("after a token from %d s the log is %q, want %d warnings without values",
+				step.after, text, step.lines)
 		}
 	}
 }

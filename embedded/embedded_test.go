@@ -201,7 +201,8 @@ func TestRefusedConfigs(t *testing.T) {
 	} {
 		cfg := alone(t)
 		change(&cfg)
-		if _, err := Start(t.Context(), cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) {
+		_, err := Start(t.Context(), cfg)
+		if !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("Start = %v, want ErrConfig with %s", err, want)
 		}
 	}

@@ -78,7 +78,9 @@ func (n *Node) lockedOut(c *revocation.Claims, v *revocation.Verdict) {
 		return
 	}
 	if _, dated := n.Policy().IssuedAt(c); !dated && n.warnedLockout.CompareAndSwap(false, true) {
-		n.log.Warn("the node refuses a token that may be a new login: the token has no iat, and its user was logged out everywhere; add iat to the tokens, start the node with --token-lifetime, or let them in with revokd withdraw")
+		n.log.Warn("the node refuses a token that may be a new login: the token has no iat, and its user was " +
+			"logged out everywhere; add iat to the tokens, start the node with --token-lifetime, " +
+			"or let them in with revokd withdraw")
 	}
 }
 

@@ -217,7 +217,8 @@ func TestFormNotSeen(t *testing.T) {
 	}
 	n.Check(parsed(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
 	notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes()
-	if noteKinds(notes) != "form_not_seen several_claims" || !strings.Contains(notes[1].Message, "--match email=VALUE") {
+	if noteKinds(notes) != "form_not_seen several_claims" ||
+		!strings.Contains(notes[1].Message, "--match email=VALUE") {
 		t.Errorf("%+v", notes)
 	}
 	stop()
@@ -291,7 +292,8 @@ func TestNotesOfAnImport(t *testing.T) {
 				o := WriteOptions{Writer: &Writer{Admin: true, Stream: stream}}
 				r := tryWrite(t, n, revocation.Request{Match: match(t, c.match)}, o)
 				if got := noteKinds(r.Notes()); r.Err != nil || got != want {
-					t.Errorf("Write(%s) after %q, stream %v: %q, %v; want %q", c.match, c.seen, stream, got, r.Err, want)
+					t.Errorf("Write(%s) after %q, stream %v: %q, %v; want %q",
+						c.match, c.seen, stream, got, r.Err, want)
 				}
 			}
 		}

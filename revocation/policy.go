@@ -55,8 +55,8 @@ type Settings struct {
 	Former bool
 	// Omitted is set if MaxTokenLifetime is a default that the operator has not stated. For revokd's own packages only.
 	Omitted bool `json:"-"`
-	// Lowered has the lifetimes from before they were lowered. Until its IssuedBefore, revocations are still written for
-	// them, while checks already use the lower ones. Only [Policy.Inherit] sets it. For revokd's own packages only.
+	// Lowered has the lifetimes from before they were lowered. Until its IssuedBefore, revocations are still written
+	// for them, while checks already use the lower ones. Only [Policy.Inherit] sets it. For revokd's own packages only.
 	Lowered Limit `json:",omitzero"`
 }
 

@@ -177,7 +177,8 @@ func TestNewKeyUnderSameID(t *testing.T) {
 		expect := func(what string, s signer, want error) {
 			t.Helper()
 			synctest.Wait()
-			if _, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli()); !errors.Is(err, want) {
+			_, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli())
+			if !errors.Is(err, want) {
 				t.Fatalf("Verify(%s) = %v, want %v", what, err, want)
 			}
 		}

@@ -14,9 +14,9 @@ import (
 // Config says which tokens are valid. Set exactly one of SecretFile, Secret, PublicKey and JWKSURL. Other zero fields
 // mean the defaults.
 type Config struct {
-	// SecretFile names the file that the nodes have as --jwt-secret-file, and is read as they read it: it has the secret
-	// as text, with or without a final newline, as bytes, base64 or hex, or else a public key. A changed file is read
-	// again within 5 s.
+	// SecretFile names the file that the nodes have as --jwt-secret-file, and is read as they read it: it has the
+	// secret as text, with or without a final newline, as bytes, base64 or hex, or else a public key. A changed file is
+	// read again within 5 s.
 	SecretFile string
 	// Secret is the HMAC key that tokens are signed with, byte for byte. A public key is refused.
 	Secret []byte

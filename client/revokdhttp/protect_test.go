@@ -109,7 +109,8 @@ func TestAnonymousRequest(t *testing.T) {
 			}
 			for name, err := range map[string]error{
 				"Allow": n.Allow(claims), "AllowContext": n.AllowContext(ctx, claims),
-				"AllowNow": n.AllowNow(ctx, claims), "CheckFresh": n.Decide(n.CheckFresh(claims, client.CheckOptions{})),
+				"AllowNow":   n.AllowNow(ctx, claims),
+				"CheckFresh": n.Decide(n.CheckFresh(claims, client.CheckOptions{})),
 			} {
 				if !errors.Is(err, client.ErrRevoked) {
 					t.Errorf("%s(nil) = %v, want ErrRevoked", name, err)

@@ -31,7 +31,8 @@ func near(names []string, where, effect string) (list []string) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		folded := strings.ToLower(strings.Join(strings.FieldsFunc(name, blank), ""))
 		if other, ok := first[folded]; ok {
-			list = append(list, fmt.Sprintf("%s: %q and %q differ only in case or blanks, so %s", where, other, name, effect))
+			list = append(list,
+				fmt.Sprintf("%s: %q and %q differ only in case or blanks, so %s", where, other, name, effect))
 		}
 		first[folded] = name
 	}

@@ -16,7 +16,8 @@ import (
 func TestNearNames(t *testing.T) {
 	t.Parallel()
 	pools := func(a, b string) tokenSettings {
-		return entry(`,"user_pool":"` + a + `"},{"issuer":"b","jwks_url":"https://b.example/keys","user_pool":"` + b + `"`)
+		return entry(`,"user_pool":"` + a +
+			`"},{"issuer":"b","jwks_url":"https://b.example/keys","user_pool":"` + b + `"`)
 	}
 	for _, c := range []struct {
 		settings             tokenSettings
@@ -40,7 +41,8 @@ func TestNearNames(t *testing.T) {
 		notes := ""
 		a.accessNotes(func(_, format string, args ...any) { notes += fmt.Sprintf(format, args...) })
 		a.logNearNames()
-		if !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") || (logged.String() == "") != (c.want == "") {
+		if !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") ||
+			(logged.String() == "") != (c.want == "") {
 			t.Errorf("%+v: the status says %q and the log %q, want %q", c, notes, logged, c.want)
 		}
 	}

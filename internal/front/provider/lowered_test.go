@@ -11,13 +11,15 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// An expiry that was derived from a lowered lifetime must not end a revocation before the token that going back restores.
+// An expiry that was derived from a lowered lifetime must not end a revocation before the token that going back
+// restores.
 func TestRevokedUnderLoweredLifetime(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, MaxTokenLifetime: 100 * day})
 	set := func(d time.Duration) {
-		p := revocation.Policy{Issuers: map[string]revocation.Settings{apitest.AppIssuer: {MaxTokenLifetime: d, OneDate: true}}}
+		s := revocation.Settings{MaxTokenLifetime: d, OneDate: true}
+		p := revocation.Policy{Issuers: map[string]revocation.Settings{apitest.AppIssuer: s}}
 		if err := f.Node.SetPolicy(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}

@@ -79,7 +79,8 @@ func TestOnlyLateTokensAreReported(t *testing.T) {
 	for _, claims := range []string{`"sub":"blocked"`, `"sub":"old","ver":1`, `"sid":"s","iat":null`} {
 		a.want("REVOKED", claims, a.now(claims))
 	}
-	if got := apitest.DialRedis(t, a.ServeRedis()).Do("REVOKD.CHECK", "SESSION", "s"); !strings.Contains(got, "revoked") {
+	redis := apitest.DialRedis(t, a.ServeRedis())
+	if got := redis.Do("REVOKD.CHECK", "SESSION", "s"); !strings.Contains(got, "revoked") {
 		t.Errorf("REVOKD.CHECK SESSION s = %s, want revoked", got)
 	}
 	a.wantLate("without a late token", false, 0)

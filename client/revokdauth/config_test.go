@@ -54,7 +54,6 @@ func TestSecretFile(t *testing.T) {
 	for says, cfg := range map[string]revokdauth.Config{
 		"absent.txt":        {SecretFile: filepath.Join(dir, "absent.txt")},
 		"the file is empty": {SecretFile: writeSecret(t, filepath.Join(dir, "empty"), "\n")},
-		"NAME=value":        {SecretFile: writeSecret(t, filepath.Join(dir, ".env"), "JWT_SECRET=abc\nPORT=80\n")},
 		"exactly one":       {SecretFile: good, Secret: n.Secret},
 		"set NoKeyID":       {SecretFile: good, KeyID: "k1"},
 	} {

@@ -151,6 +151,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if hooks.Clock != nil {
 		cfg.clock = hooks.Clock
 	}
+	cfg.firstSyncWait = max(cfg.firstSyncWait, hooks.FirstSyncWait)
 	c := newClient(cfg)
 	c.rewording = hooks.Reword
 	if hooks.Transport != nil {

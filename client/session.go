@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,6 +57,7 @@ type connAttempt struct {
 func (c *Client) follow(ctx context.Context) {
 	defer c.endFirstSync()
 	untried := c.listed()
+	var answered string // the node that has answered Open, which is tried first
 	for attempt := 0; ; attempt++ {
 		sessionCtx, cancel := context.WithCancel(ctx)
 		v := &connAttempt{cancel: cancel}
@@ -64,7 +66,9 @@ func (c *Client) follow(ctx context.Context) {
 		if v.addr != "" {
 			err = c.session(sessionCtx, v.addr)
 		}
-		if !v.opened { // a node that is still starting accepts a session and ends it, and is worth another try
+		// A node that is still starting accepts a session and ends it, and is worth another try.
+		answered = cmp.Or(answered, v.addr)
+		if v.addr == answered && !v.opened {
 			c.endFirstSync()
 		}
 		took := c.cfg.clock.Mono() - v.began

@@ -14,6 +14,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -175,4 +176,27 @@ func breakListener(t *testing.T, addr netip.AddrPort) {
 		}
 	}
 	t.Fatalf("nothing listens at %s", addr)
+}
+
+// Instances that start together need longer than a second to find each other.
+func TestFirstCheckInACluster(t *testing.T) {
+	all := threeMembers(t, io.Discard)
+	for _, when := range []string{"the first start", "a restart of all"} {
+		var checks sync.WaitGroup
+		for _, m := range all {
+			checks.Go(func() {
+				if err := m.verify(sign("alice")); err != nil {
+					t.Errorf("Verify at %s right after %s = %v, want nil", m.cfg.Name, when, err)
+				}
+			})
+		}
+		checks.Wait()
+
+		for _, m := range all {
+			_ = m.Close()
+		}
+		for _, m := range all {
+			m.start(t)
+		}
+	}
 }

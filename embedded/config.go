@@ -14,6 +14,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/slogbridge"
 	"github.com/revokd/revokd/internal/shared/version"
 )
@@ -112,6 +113,17 @@ func (c *Config) agent() app.AgentConfig {
 
 func (c *Config) client() client.Config {
 	return client.Config{OnUnknown: c.OnUnknown, MaxStaleness: maxStaleness, Logger: c.logger()}
+}
+
+// formingWait is how long after Start checks wait for the instances to find each other.
+const formingWait = 5 * time.Second
+
+func (c *Config) hooks() clientapi.Hooks {
+	h := clientapi.Hooks{Reword: withFields}
+	if c.OnUnknown == (client.Policy{}) { // a service that fails open would rather not wait
+		h.FirstSyncWait = formingWait
+	}
+	return h
 }
 
 // addresses returns the nodes for the client: this one, which listens on own, and the hosts of Join at the same port.

@@ -55,7 +55,7 @@ type Node struct {
 }
 
 // Start starts a node and its client. It returns before the instances have found each other. Checks wait for that in
-// the first second, and are then Unknown until they have: see [Node.Ready]. ctx limits only the start.
+// the first 5 s, or 1 s with Config.OnUnknown, and are then Unknown: see [Node.Ready]. ctx limits only the start.
 //
 // Errors match [client.ErrConfig], [client.ErrUnavailable] if another process has the port or the data, or the error of
 // ctx. They name the field of cfg that is at fault, and so do those of the Node's methods.
@@ -87,7 +87,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	select {
 	case addr := <-listening:
 		replica.Addrs = cfg.addresses(addr)
-		n.Client, err = client.Open(clientapi.WithHooks(starting, clientapi.Hooks{Reword: withFields}), replica)
+		n.Client, err = client.Open(clientapi.WithHooks(starting, cfg.hooks()), replica)
 	case <-starting.Done():
 		err = starting.Err()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"time"
 
 	"github.com/revokd/revokd/internal/shared/clock"
 )
@@ -14,6 +15,8 @@ type Hooks struct {
 	Transport func(http.RoundTripper) http.RoundTripper // wraps the calls to nodes; may be nil
 	Reword    func(error) error                         // wraps the errors of nodes; may be nil
 	Opened    func(client any)                          // gets the *client.Client that Open returns; may be nil
+
+	FirstSyncWait time.Duration // how long checks wait after Open, if that is longer than the default
 }
 
 type hooksKey struct{}

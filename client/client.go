@@ -42,10 +42,11 @@ var (
 	// ErrExpired: the token is older than any valid token of its issuer, so the user has to log in again. Answer 401.
 	// It matches ErrRevoked.
 	ErrExpired error = expired{}
-	// ErrUnknown: the replica cannot tell whether the token is revoked. Answer 503, not 401.
+	// ErrUnknown: the replica cannot tell whether the token is revoked. Answer 503, not 401. It matches ErrRefused too
+	// if the cause is in the token or a setting, as with a token that has no exp.
 	ErrUnknown = errors.New("client: whether the token is revoked is unknown")
 	// ErrRefused: the call has failed, and the same call would fail again. The message names the cause, such as a wrong
-	// key or credential, a token without a user, or a logout that was stored but may miss tokens. Answer 500, not 401:
+	// key or credential, a token without a user, or a logout that was stored but is incomplete. Answer 500, not 401:
 	// the token may still be accepted.
 	ErrRefused = errors.New("client: the call was refused")
 	// ErrUnavailable: no node answered.

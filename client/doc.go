@@ -52,7 +52,7 @@
 //	ErrNoToken of any package                     no: log in            401    Unauthenticated
 //	revokdhttp.ErrRequest                         no                    400    Unauthenticated
 //	ErrInvalidToken of any package                no: log in again      401    Unauthenticated
-//	ErrUnknown, ErrNotDecided of any package      yes                   503    Unavailable
+//	ErrUnknown, ErrNotDecided of any package      unless ErrRefused     503    Unavailable
 //	ErrInvalid                                    no: log in again      401    Unauthenticated
 //	ErrRefused, ErrKeyChanged, any ErrConfig      no: see the message   500    Internal
 //	ErrUnavailable, ErrNotConfirmed               yes                   503    Unavailable

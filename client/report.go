@@ -29,19 +29,26 @@ type reports struct {
 	mu         sync.Mutex
 	lastReport reportID // the last report delivered to the current node
 
-	late view.LateTokens // these are only logged
+	// These are only logged.
+	late    view.LateTokens
+	lasting sync.Once // a token is Unknown for a cause that [lasts]
 }
 
 // reportID identifies a delivered report: the replication session at the time, and the version of reports.seen.
 type reportID struct{ session, version uint64 }
 
-// decide is [Client.Decide], and logs a token that was issued after its logout, because no node may ever see it.
+// decide is [Client.Decide]. It also logs what a node would log about the token, because no node may ever see it.
 func (c *Client) decide(claims *revocation.Claims, v revocation.Verdict) error {
-	switch v.Status {
-	case revocation.Active:
+	switch {
+	case v.Status == revocation.Active:
 		return nil
-	case revocation.Revoked:
+	case v.Status == revocation.Revoked && claims != nil:
 		c.reports.late.Note(c.cfg.adviceLog, c.data.Load().table.Policy(), claims, v.Rule, c.now.Load())
+	case lasts(v.Cause.String()):
+		c.reports.lasting.Do(func() {
+			hint := c.data.Load().table.Policy().Hint(claims, v.Cause)
+			c.cfg.adviceLog.Warn("tokens cannot be checked", "cause", v.Cause.String(), "hint", hint)
+		})
 	}
 	return c.Decide(v)
 }

@@ -51,16 +51,17 @@ var functions = map[string]any{
 	"client.Grace": client.Grace, "client.ID": client.ID[string], "client.IdempotencyKey": client.IdempotencyKey,
 	"client.Inside": client.Inside, "client.InsideFeed": client.InsideFeed, "client.InsideHost": client.InsideHost,
 	"client.IssuedBefore": client.IssuedBefore, "client.Keep": client.Keep, "client.LoadTLS": client.LoadTLS,
-	"client.NewRows": client.NewRows[string], "client.Open": client.Open, "client.Reason": client.Reason,
+	"client.NewRows": client.NewRows[string], "client.Open": client.Open,
 	"client.RefreshToken": client.RefreshToken, "client.User": client.User[string],
 	"client.WithAfter": client.WithAfter,
+	//lint:ignore SA1019 programs still call it
+	"client.Reason": client.Reason,
 
 	"revokdauth.Check": revokdauth.Check, "revokdauth.Claims": revokdauth.Claims,
 	"revokdauth.Decode": revokdauth.Decode, "revokdauth.Logout": revokdauth.Logout,
 	"revokdauth.LogoutEverywhere": revokdauth.LogoutEverywhere, "revokdauth.New": revokdauth.New,
 	"revokdauth.LogoutOtherDevices": revokdauth.LogoutOtherDevices, "revokdauth.User": revokdauth.User,
 
-	//lint:ignore SA1019 programs still call it
 	"revokdgrpc.Bearer": revokdgrpc.Bearer, "revokdgrpc.FromContext": revokdgrpc.FromContext,
 	"revokdgrpc.New": revokdgrpc.New, "revokdgrpc.NewContext": revokdgrpc.NewContext,
 	"revokdgrpc.PassOnStream": revokdgrpc.PassOnStream, "revokdgrpc.PassOnUnary": revokdgrpc.PassOnUnary,

@@ -76,9 +76,8 @@ type Node struct {
 	blank         atomic.Bool // the node has never held a record
 	settings      sync.Mutex  // held while the policy is replaced
 
-	given      atomic.Pointer[revocation.Policy] // the configured policy with what it has inherited; not validated
-	met        map[string]*revocation.Policy     // see Node.join; nil unless the node has started empty. Under settings
-	uninformed atomic.Bool                       // it has started empty, and no peer that has had records has answered
+	given atomic.Pointer[revocation.Policy] // the configured policy with what it has inherited; not validated
+	met   map[string]*revocation.Policy     // the peers' policies that Node.join has inherited from; under settings
 
 	changed atomic.Pointer[[]settings.Difference] // from the settings in the journal, at the start; may be nil
 
@@ -113,6 +112,7 @@ func New(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger.Named("node"), table: table, started: cfg.Clock.Mono(), elapsed: clock.NewElapsed(cfg.Clock), after: view.NewAfter(cfg.Key)}
 	n.limit = limit
 	n.given.Store(&cfg.Policy)
+	n.met = map[string]*revocation.Policy{}
 	// By default the quota of a node refuses nothing that the table has room for.
 	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
@@ -167,9 +167,10 @@ func (n *Node) Run(ctx context.Context) error {
 		if err := n.start(ctx); err != nil {
 			return err
 		}
-		if n.Unused() {
-			n.met = map[string]*revocation.Policy{}
-			n.uninformed.Store(true)
+		if n.Unused() && n.members != nil && n.members.cfg.Policy != nil { // see Node.joining
+			p := *n.Policy()
+			p.Unused = true
+			n.table.SetPolicy(&p)
 		}
 		n.replayed.Store(true)
 		if err := n.runJournal(ctx, g); err != nil {

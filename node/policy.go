@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -19,6 +20,8 @@ const (
 	policyEvery = time.Minute
 	// policyWait is how long a start waits for the policies of other nodes.
 	policyWait = 10 * time.Second
+
+	lowerElsewhere = "another node has or had a lower max_token_lifetime, so older tokens expire by it here too"
 )
 
 // policiesLoop polls the peers for their policies and applies their token lifetime limits here too, until ctx ends. A
@@ -29,6 +32,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 	heard := map[string]time.Duration{} // when each peer was last asked; at startup, only peers that answered
 	var since time.Duration             // when the first peer was asked
 	var compared time.Duration          // when the settings were last compared
+	waiting := m.n.cfg.Clock.Mono()     // when a joining node last had no records, no quorum or a silent peer
 	peers := map[string]*settings.Set{} // the last answer of each connected peer
 	var sessions map[string]replication.PeerID
 	return m.n.every(ctx, sessionsEvery, func() {
@@ -45,10 +49,11 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 		if due { // a peer that seems to differ may have been changed too
 			compared, differing = now, m.compareSettings(peers)
 		}
+		copied := m.n.joining() && !m.n.Unused() // some node has written, and this one does not know under which policy
 		next := make(map[string]time.Duration, len(names))
 		for _, name := range names {
 			at, ok := heard[name]
-			if !ok || now-at >= policyEvery || due && (peers[name] == nil || len(differing[name]) > 0) {
+			if !ok || copied || now-at >= policyEvery || due && (peers[name] == nil || len(differing[name]) > 0) {
 				theirs := m.ask(ctx, name)
 				at, ok = now, theirs != nil
 				if ok {
@@ -66,6 +71,11 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 			m.publishDifferences(differing)
 		}
 		m.settleNewcomer(ctx)
+		if !copied || len(peers) < len(names) || !m.n.available() {
+			waiting = now
+		} else if now-waiting >= policyWait { // the writers are gone, so this node's lifetimes must stand for theirs
+			_ = m.n.endJoining(ctx) // Ready reports a failure of the disk, and the next tick retries
+		}
 		if m.policiesKnown.Load() || len(names) == 0 {
 			return
 		}
@@ -105,9 +115,6 @@ func (m *membership) ask(ctx context.Context, name string) *settings.Set {
 	var err error
 	theirs.Policy, err = m.cfg.Policy(ctx, name, m.addrOf(name))
 	if err == nil {
-		err = m.n.join(ctx, name, &theirs.Policy)
-	}
-	if err == nil {
 		err = m.n.follow(ctx, name, &theirs.Policy)
 	}
 	if err == nil && m.cfg.Digests != nil {
@@ -127,15 +134,10 @@ func (m *membership) ask(ctx context.Context, name string) *settings.Set {
 func (n *Node) follow(ctx context.Context, name string, theirs *revocation.Policy) error {
 	n.settings.Lock()
 	defer n.settings.Unlock()
-	err := n.adoptLimits(ctx, name, theirs)
-	if err == nil && !theirs.Unused {
-		n.uninformed.Store(false)
+	if n.joining() {
+		return n.join(ctx, name, theirs)
 	}
-	return err
-}
 
-// adoptLimits is follow for a caller that holds n.settings.
-func (n *Node) adoptLimits(ctx context.Context, name string, theirs *revocation.Policy) error {
 	held, next := n.table.Policy(), succeeded(n.table.Policy(), theirs, n.raisedAt())
 	// Skip the update if the limits in force still cover the next two polls. A lasting difference in settings then
 	// costs one write per hour, not one per poll.
@@ -143,13 +145,8 @@ func (n *Node) adoptLimits(ctx context.Context, name string, theirs *revocation.
 	if same(held, next) || same(held, succeeded(held, theirs, soon)) {
 		return nil
 	}
-	n.log.Warn("another node has or had a lower max_token_lifetime, so older tokens expire by it here too", "node", name)
-	if n.journal == nil {
-		n.blank.Store(false)
-		n.table.SetPolicy(next)
-		return nil
-	}
-	return n.journal.Append(ctx, &journal.Batch{User: &housekeeping{next: next}})
+	n.log.Warn(lowerElsewhere, "node", name)
+	return n.putInForce(ctx, &housekeeping{next: next})
 }
 
 // succeeded returns a copy of p that keeps the stricter limits of old for tokens issued until at.
@@ -190,21 +187,28 @@ func (n *Node) replacePolicy(ctx context.Context, given revocation.Policy) error
 	if err := plain.Validate(); err != nil {
 		return err
 	}
-	next := succeeded(&plain, n.table.Policy(), n.raisedAt())
-	if n.journal == nil {
-		if n.Unused() {
-			next = &plain
+	held := *n.Policy()
+	plain.Unused, held.Unused = held.Unused, false // see readMeta
+	return n.putInForce(ctx, &housekeeping{next: succeeded(&plain, &held, n.raisedAt()), plain: &plain, given: &given})
+}
+
+// putInForce stores the policy of w, if there is a journal, and then applies it. The caller holds n.settings.
+func (n *Node) putInForce(ctx context.Context, w *housekeeping) error {
+	if n.journal != nil {
+		if _, err := encodePolicy(w.next); err != nil {
+			return err
 		}
-		n.given.Store(&given)
-		n.table.SetPolicy(next)
-		return nil
+		return n.journal.Append(ctx, &journal.Batch{User: w})
 	}
 
-	_, err := encodePolicy(next)
-	if err == nil {
-		err = n.journal.Append(ctx, &journal.Batch{User: &housekeeping{next: next, plain: &plain, given: &given}})
+	if w.plain == nil {
+		n.blank.Store(false)
+	} else if n.Unused() {
+		w.next = w.plain
 	}
-	return err
+	n.table.SetPolicy(w.next)
+	n.given.Store(cmp.Or(w.given, n.given.Load()))
+	return nil
 }
 
 // Unused reports whether this node has never held a record. For revokd's own packages only.
@@ -237,9 +241,9 @@ func (n *Node) clearBlank(b *journal.Batch) {
 
 // PolicyJSON returns the policy in force as replicas and other nodes get it. For revokd's own packages only.
 func (n *Node) PolicyJSON() ([]byte, error) {
-	joining := n.uninformed.Load() && !n.complete.Load() // before the policy, which changes first
+	unused := n.Unused() // before the policy, which changes before the first write
 	inForce := *n.Policy()
-	inForce.Unused = joining || n.Unused()
+	inForce.Unused = inForce.Unused || unused
 	if inForce.Ceiling > revocation.MaxCeiling {
 		inForce.Ceiling = 0 // the reader derives it, so releases before 0.5 accept a lowered lifetime at once
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// This file applies [revocation.Policy.Inherit] at a start, a reload, a join, and when a lowered lifetime is due.
+// This file applies [revocation.Policy.Inherit] at a start, a reload, and when a lowered lifetime is due.
 
 // inherit returns given with the lifetimes that it takes over from old, and logs them. from says whose policy old is.
 func (n *Node) inherit(given revocation.Policy, old *revocation.Policy, from string) revocation.Policy {
@@ -18,42 +18,6 @@ func (n *Node) inherit(given revocation.Policy, old *revocation.Policy, from str
 		n.log.Warn(note, "from", from)
 	}
 	return next
-}
-
-// join lets a node that has started empty inherit from a peer's validated policy, as it otherwise does from its
-// journal. It has taken no write yet, so its own lifetimes until now leave no limit.
-func (n *Node) join(ctx context.Context, name string, theirs *revocation.Policy) error {
-	n.settings.Lock()
-	defer n.settings.Unlock()
-	if n.met == nil || n.complete.Load() {
-		return nil
-	}
-	n.met[name] = theirs
-	given := n.inherit(*n.given.Load(), theirs, "node "+name)
-	if same(&given, n.given.Load()) {
-		return nil
-	}
-	next := given
-	if err := next.Validate(); err != nil {
-		return err
-	}
-
-	n.replica.mu.Lock() // no write can begin meanwhile, because the node becomes complete under this lock
-	if !n.complete.Load() {
-		n.given.Store(&given)
-		n.table.SetPolicy(&next)
-	}
-	n.replica.mu.Unlock()
-
-	for name, theirs := range n.met { // lifetimes that were no limit for this node may be one now
-		if err := n.adoptLimits(ctx, name, theirs); err != nil {
-			return err
-		}
-	}
-	if n.journal == nil {
-		return nil
-	}
-	return n.runHousekeeping(ctx)
 }
 
 // endLowered stops writing revocations for a former lifetime when its time is over. It does so at once if a node or

@@ -72,6 +72,9 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	if err := n.gate.EnterRotations((*admission.Caller)(by), len(list)); err != nil {
 		return nil, Receipt{}, err
 	}
+	if err := n.endJoining(ctx); err != nil {
+		return nil, Receipt{}, err
+	}
 	if err := n.ReadNow(ctx); err != nil {
 		return nil, Receipt{}, err
 	}

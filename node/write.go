@@ -99,6 +99,9 @@ func (n *Node) writeOnce(
 func (n *Node) write(
 	ctx context.Context, requests []revocation.Request, done writeProgress, o WriteOptions,
 ) (writeProgress, error) {
+	if err := n.endJoining(ctx); err != nil {
+		return writeProgress{}, err
+	}
 	w := &pendingWrite{node: n, done: done, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
 	w.by, w.code, w.ack = o.Writer, o.Confirmation, o.Ack
 	if o.Bulk {

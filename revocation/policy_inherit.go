@@ -78,6 +78,13 @@ func (s Settings) inherit(was Settings, flags bool, longest time.Duration, at in
 	if s.Lowered != (Limit{}) {
 		notes = append(notes, "a lifetime was lowered: "+s.Lowered.wayBack())
 	}
+	// Such a token is dated by its exp. A node cannot tell a corrected setting from tokens that now live shorter.
+	former := cmp.Or(was.LifetimeWithoutIAT, was.MaxTokenLifetime)
+	if s.LifetimeWithoutIAT > 0 && s.LifetimeWithoutIAT < former {
+		notes = append(notes, "tokens without iat now count as issued "+FormatLifetime(s.LifetimeWithoutIAT)+
+			" before their exp, so a logout everywhere can miss those that live longer, even if it has rejected them "+
+			"so far: if there are any, go back to the former setting until they have expired")
+	}
 	return s, strings.Join(notes, "; ")
 }
 

@@ -47,6 +47,9 @@ func TestInheritOmitted(t *testing.T) {
 	file := func(name string, s Settings) Policy {
 		return Policy{Default: Settings{MaxTokenLifetime: s.MaxTokenLifetime}, Issuers: map[string]Settings{name: s}}
 	}
+	undated := func(longest, withoutIAT time.Duration) Settings {
+		return Settings{MaxTokenLifetime: longest, LifetimeWithoutIAT: withoutIAT}
+	}
 	type three = [3]time.Duration
 	noFlag := flags(Settings{MaxTokenLifetime: 90 * oneDay, Omitted: true})
 	noField := file("a", Settings{MaxTokenLifetime: oneDay, Omitted: true})
@@ -71,6 +74,17 @@ func TestInheritOmitted(t *testing.T) {
 		{"pattern", file("*", long), noField, three{10 * Year, 10 * Year}, "stays 10y"},
 		{"new issuer", file("b", long), noField, three{oneDay, 30 * oneDay}, ""},
 		{"lifetime_without_iat is removed", file("a", exact), noField, three{200 * oneDay, 200 * oneDay}, "stays"},
+		{
+			"exact flag is lowered", flags(exact), flags(undated(100*oneDay, 100*oneDay)),
+			three{100 * oneDay, 100 * oneDay, 100 * oneDay},
+			"can miss",
+		},
+		{
+			"only lifetime_without_iat is lowered", file("a", exact), file("a", undated(200*oneDay, oneDay)),
+			three{200 * oneDay, 200 * oneDay, oneDay},
+			"can miss",
+		},
+		{"exact flag stays", flags(exact), flags(exact), three{200 * oneDay, 200 * oneDay, 200 * oneDay}, ""},
 		{"flag to file", flags(long), noField, three{10 * Year, 10 * Year}, "stays 10y"},
 		{"file to flag", file("a", long), noFlag, three{10 * Year, 10 * Year}, "stays 10y"},
 		{"sessions", file("a", sessions), file("a", short), three{time.Hour, 180 * oneDay}, "max_session_lifetime"},

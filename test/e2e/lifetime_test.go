@@ -83,6 +83,11 @@ func TestUntilRevoked(t *testing.T) {
 	says("the next login may get the same one", "logout", ann)
 	says("active", "check", ann)
 	says("have no iat", "logout", "--user", "ann") // although the service key has iat
+	says("revoked  rule issued_before", "check", ann)
+	_, prompt := cli.Try(t, "withdraw", "--user", "ann", "--addr", p.URL)
+	_, code, _ := strings.Cut(prompt, "--confirm ")
+	says("withdrawn", "withdraw", "--user", "ann", "--confirm", strings.TrimSpace(code))
+	says("active", "check", ann)
 	says("rule block", "block", "--user", "ann")
 
 	redis, err := agentproc.FreeAddr()

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -44,12 +46,30 @@ func (n *Node) endJoining(ctx context.Context) error {
 	if !n.joining() {
 		return nil
 	}
-	n.settings.Lock()
-	defer n.settings.Unlock()
-	next := *n.Policy()
-	if !next.Unused { // another call was first
-		return nil
+	var overdue <-chan struct{}
+	if n.journal != nil {
+		overdue = n.journal.Overdue()
 	}
-	next.Unused = false
-	return n.putInForce(ctx, &housekeeping{next: &next, plain: &next})
+
+	// The lock is held until the batch is done, even if the caller gives up. Otherwise join could follow it, and drop
+	// the limit for a write that has begun in between.
+	done := make(chan error, 1)
+	go func() {
+		n.settings.Lock()
+		defer n.settings.Unlock()
+		var err error
+		if next := *n.Policy(); next.Unused { // unless another call was first
+			next.Unused = false
+			err = n.putInForce(context.WithoutCancel(ctx), &housekeeping{next: &next, plain: &next})
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-overdue:
+		return cmp.Or(n.journal.Err(), journal.ErrDisk)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

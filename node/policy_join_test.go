@@ -74,7 +74,8 @@ func (j *joining) seed() {
 func (j *joining) revoke(name string) {
 	n := j.nodes[name]
 	j.until(name+" takes writes", func() bool { return n.writable() == nil })
-	if _, _, err := n.Write(j.t.Context(), []revocation.Request{deny(j.t, name)}, WriteOptions{Ack: AckLocal}); err != nil {
+	_, _, err := n.Write(j.t.Context(), []revocation.Request{deny(j.t, name)}, WriteOptions{Ack: AckLocal})
+	if err != nil {
 		j.t.Fatal(err)
 	}
 }

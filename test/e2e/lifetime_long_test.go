@@ -50,7 +50,8 @@ func TestEmptyNodesFirst(t *testing.T) {
 	startAll := func(flagsOfFirst ...string) {
 		t.Helper()
 		join := func(name string, flags ...string) {
-			start(name, append(flags, access, "--gossip-addr", m.GossipAddr(name), "--join", strings.Join(m.Join, ","))...)
+			flags = append(flags, access, "--gossip-addr", m.GossipAddr(name), "--join", strings.Join(m.Join, ","))
+			start(name, flags...)
 		}
 		join("n2")
 		join("n3")

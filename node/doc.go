@@ -102,4 +102,6 @@
 //
 // [Node.Session] reads the stream in the goroutine of its caller, and starts one writer. Both end with the session. The
 // reader must pause while the disk is far behind.
+//
+// A write at a node that is still joining stores the policy in a goroutine, which ends with that journal write.
 package node

@@ -180,8 +180,8 @@ func (n *Node) readMeta(disk *restored) error {
 			return err
 		}
 		n.onDisk.policy = b
-		// A joining node stays so. If it has copied records, its lifetimes are the only guess at those of their writers,
-		// so they leave a limit until a peer knows better.
+		// A joining node stays so. If it has copied records, its lifetimes are the only guess at those of their
+		// writers, so they leave a limit until a peer knows better.
 		p.Unused, earlier.Unused = earlier.Unused, false
 		if _, blank := n.journal.Get(metaBlank); !blank {
 			p.Succeed(&earlier, n.raisedAt())

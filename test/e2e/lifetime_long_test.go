@@ -43,7 +43,8 @@ func TestEmptyNodesFirst(t *testing.T) {
 		})
 	}
 	key := func(user string) string {
-		return harness.SignHS256(secret, fmt.Sprintf(`{"sub":%q,"iat":%d}`, user, time.Now().AddDate(0, 0, -200).Unix()))
+		issued := time.Now().AddDate(0, 0, -200).Unix()
+		return harness.SignHS256(secret, fmt.Sprintf(`{"sub":%q,"iat":%d}`, user, issued))
 	}
 	good, gone := key("good"), key("gone")
 	const access = "--cluster-secret-file=cluster.secret"

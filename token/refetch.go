@@ -39,7 +39,7 @@ func (s *unknownKeyTokens) succeed() {
 
 // add returns the sequence number of the last read that began before the token first arrived.
 func (s *unknownKeyTokens) add(p *parsed) uint64 {
-	id := sha256.Sum256([]byte(p.signed))
+	id := sha256.Sum256(append([]byte(p.signed), p.signature...))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if came, ok := s.came[id]; ok {
@@ -72,16 +72,18 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 	if err == nil || i.fixed() {
 		return k, err
 	}
+
 	// The issuer may have replaced the key and kept its id. More often the token is forged, so it is refused at once.
+	// Its arrival is noted first, so that the refetch settles a patient call for the same token.
+	came := i.unknownKeyTokens.add(p)
 	if errors.Is(err, errOtherKey) && !patient {
 		i.want()
 		return k, err
 	}
 
-	came := i.unknownKeyTokens.add(p)
-	open := i.renew(ctx, came)
+	open := i.renew(ctx, came, patient)
 	for patient && errors.Is(open, errTooSoon) && sleep(ctx, i.untilRenewal(), nil) {
-		open = i.renew(ctx, came)
+		open = i.renew(ctx, came, patient)
 	}
 	if now := i.keys.Load(); now != keys {
 		k, err = p.signer(*now)
@@ -93,8 +95,9 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 }
 
 // renew rereads the key set if the rate limit allows it. The error matches [ErrKeysUnavailable] if no fetch with a
-// sequence number above came has succeeded. It is then unknown whether a key belongs to the issuer.
-func (i *issuer) renew(ctx context.Context, came uint64) error {
+// sequence number above came has succeeded. It is then unknown whether a key belongs to the issuer. For a
+// patient caller a file is always reread, which is one stat if it has not changed.
+func (i *issuer) renew(ctx context.Context, came uint64, patient bool) error {
 	fetched := i.url() != ""
 	if fetched && i.failing() {
 		i.want()
@@ -116,7 +119,7 @@ func (i *issuer) renew(ctx context.Context, came uint64) error {
 	case <-ctx.Done():
 		return ErrKeysUnavailable
 	}
-	if i.renewal.Allow() && i.read(ctx) != nil && fetched {
+	if (patient && !fetched || i.renewal.Allow()) && i.read(ctx) != nil && fetched {
 		i.want()
 		return ErrKeysUnavailable
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -324,4 +326,46 @@ func TestFetchErrorNamesURL(t *testing.T) {
 			t.Errorf("Fetch() = %s, want %q and no secret", got, c.want)
 		}
 	}
+}
+
+// The rate limit for files must not make a logout fail that comes just after a new secret.
+func TestReportReadsFileAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "keys.json")
+		publish := func(keys string) {
+			if err := os.WriteFile(path, []byte(keys), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		publish(string(keySet(ed)))
+		v := must(NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysFile: path}}}))
+		next, began := newSigner("EdDSA", ed.kid, must(ed25519Key())), time.Now()
+		raw := next.sign(next.header(), payload(""))
+		if _, err := v.VerifyReport(t.Context(), raw); !errors.Is(err, ErrSignature) {
+			t.Errorf("VerifyReport before the change = %v, want ErrSignature", err)
+		}
+
+		publish(string(keySet(next)) + "\n")
+		if _, err := v.VerifyReport(t.Context(), raw); err != nil || time.Since(began) > 0 {
+			t.Errorf("VerifyReport = %v after %s, want nil at once", err, time.Since(began))
+		}
+	})
+}
+
+// The refetch that a failed signature has asked for also serves the revocation of that token.
+func TestReportAfterFailedSignature(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := new(moody)
+		m.keys.Store(new(keySet(ed)))
+		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+		forger, began := newSigner("EdDSA", ed.kid, must(ed25519Key())), time.Now()
+		raw := forger.sign(forger.header(), payload(""))
+		_, _ = v.Verify(t.Context(), raw, now.UnixMilli())
+		synctest.Wait()
+		if _, err := v.VerifyReport(t.Context(), raw); !errors.Is(err, ErrSignature) || time.Since(began) > 0 {
+			t.Errorf("VerifyReport = %v after %s, want ErrSignature at once", err, time.Since(began))
+		}
+	})
 }

@@ -27,7 +27,7 @@ type Report struct {
 // parties may have seen the token.
 //
 // Most reports are sent only once. So if no key has signed the token, VerifyReport waits until the rate limit allows a
-// refetch of the key set.
+// refetch of the key set. If ctx ends before that refetch, the error matches [ErrKeysUnavailable].
 func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error) {
 	p, err := parse(raw)
 	if err != nil {

@@ -88,7 +88,7 @@ type presented struct {
 }
 
 func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool) (*presented, error) {
-	t, err := p.writer.checker.verify(ctx, field, raw)
+	t, err := p.writer.checker.verifyToWrite(ctx, field, raw, awaitRefetch)
 	if t == nil {
 		return nil, err
 	}

@@ -118,7 +118,7 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 // byToken fills in the request for a token. An expired token can still revoke its session or its user. If only the
 // token itself is to be revoked, the node answers already_expired.
 func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *revocation.Request) error {
-	t, err := w.checker.verify(ctx, "token", o.Token)
+	t, err := w.checker.verifyToWrite(ctx, "token", o.Token, o.refetch)
 	if errors.Is(err, token.ErrKind) {
 		return w.byLogoutToken(ctx, by, o, r)
 	}

@@ -104,7 +104,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 	}
 	renewals, index := make([]node.Renewal, 0, len(list)), make([]int, 0, len(list))
 	for i := range list {
-		r, err := w.refresh(ctx, by.Caller, &list[i])
+		r, err := w.refresh(ctx, by.Caller, &list[i], refetchFor(len(list), false))
 		answers[i].Err = err
 		if err == nil {
 			renewals, index = append(renewals, node.Renewal{Refresh: r, Grace: list[i].Grace}), append(index, i)
@@ -141,7 +141,9 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 }
 
 // refresh verifies and parses a renewal. It refuses a caller that would not be allowed to revoke the token's session.
-func (w *Writer) refresh(ctx context.Context, by *access.Caller, r *Renewal) (none revocation.Refresh, err error) {
+func (w *Writer) refresh(
+	ctx context.Context, by *access.Caller, r *Renewal, how refetch,
+) (none revocation.Refresh, err error) {
 	claims, payload := r.Claims, func() []byte { return r.Payload }
 	switch {
 	case r.Err != nil:
@@ -149,7 +151,7 @@ func (w *Writer) refresh(ctx context.Context, by *access.Caller, r *Renewal) (no
 	case r.Grace < MinGrace || r.Grace > MaxGrace:
 		return none, ErrGrace
 	case claims == nil:
-		t, err := w.checker.verify(ctx, "token", r.Token)
+		t, err := w.checker.verifyToWrite(ctx, "token", r.Token, how)
 		if err != nil {
 			return none, err
 		}

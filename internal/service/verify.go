@@ -17,6 +17,44 @@ func (c *Checker) verify(ctx context.Context, field, raw string) (*token.Token, 
 	return c.verifyField(ctx, field, raw, nil)
 }
 
+// refetch says what a write does about a wrong signature until the key set has been refetched.
+type refetch uint8
+
+const (
+	awaitRefetch      refetch = iota
+	retryAfterRefetch         // fail with [token.ErrKeysUnavailable]: one item must not hold up the rest of a batch
+	ignoreRefetch             // refuse the item: a retry would stall a stream at each forged token
+)
+
+// refetchFor returns how a call with so many items deals with a wrong signature.
+func refetchFor(items int, streamed bool) refetch {
+	switch {
+	case streamed:
+		return ignoreRefetch
+	case items > 1:
+		return retryAfterRefetch
+	}
+	return awaitRefetch
+}
+
+// verifyToWrite is verify for a token that is to be revoked or spent. A check refuses a wrong signature at once,
+// although the issuer may have replaced its key under the same id. Nobody repeats a write after such a refusal.
+func (c *Checker) verifyToWrite(ctx context.Context, field, raw string, r refetch) (*token.Token, error) {
+	t, err := c.verify(ctx, field, raw)
+	if !errors.Is(err, token.ErrSignature) || r == ignoreRefetch {
+		return t, err
+	}
+
+	if r == retryAfterRefetch {
+		ctx = ended
+	}
+	bare, _ := revocation.Clean("token", raw) // verify has parsed it
+	if _, err := c.verifier.VerifyReport(ctx, bare); err != nil {
+		return nil, refusal.InField(field, err)
+	}
+	return c.verify(ctx, field, raw)
+}
+
 // shortcut lets a check end as soon as the cache shows that its token is Active. The functions that take one then fill
 // in the answer, and return neither a token nor an error.
 type shortcut struct {

@@ -121,7 +121,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 			if l.undated {
 				parts = append(parts, rule.partAt(pathUndated, rule.Value, false))
 			}
-			shapes = append(shapes, "{"+strings.Join(s.Names, ", ")+"}")
+			shapes = append(shapes, describeShape(&s.Shape))
 		}
 	}
 	if rules == nil {
@@ -130,19 +130,31 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 
 	slices.Reverse(rules) // companions, whose reserved claims sort last, must not be Plan.Main
 	plan.Revocations, plan.UsableAfter = append(parts, rules...), UsableAfter(cutoff)
-	accepted := strings.Join(slices.Compact(shapes), " or ") + " are accepted again, unless another rule refuses them. "
-	plan.Effect = "new tokens with this " + accepted +
-		"Older tokens stay revoked, but a lookup by id alone counts as a new token"
+	accepted := "that match the rule for " + strings.Join(slices.Compact(shapes), " or ") +
+		" are accepted again, unless another rule refuses them. "
+	plan.Effect = "new tokens " + accepted + "Older tokens stay revoked, but a lookup by id alone counts as a new token"
 	if l.undated {
-		plan.UsableAfter, plan.Effect = 0, "all tokens without iat that have this "+accepted+
+		plan.UsableAfter, plan.Effect = 0, "all tokens without iat "+accepted+
 			"That includes the old ones, which cannot be told from new ones: revoke those one by one first. "+
-			"Older tokens with iat stay revoked, except in a check by claims that leaves iat out"
+			"An iat in milliseconds, as a string or out of range counts as none. "+
+			"Older tokens with iat in seconds stay revoked, except in a check by claims that leaves iat out"
 	}
 	if slices.ContainsFunc(rules, func(r Revocation) bool { return r.Reason == ReasonTokenReused }) { // the Mark stays
 		plan.Effect += ". Rotate takes a new login with the same id for a reuse and revokes it again: use unique ids"
 	}
 	plan.Notes = append(plan.Notes, Note{NoteWithdrawn, plan.Effect})
 	return nil
+}
+
+// describeShape names the claims of s for an administrator, who does not know those that only nodes write.
+func describeShape(s *Shape) string {
+	switch names := slices.DeleteFunc(slices.Clone(s.Names), NodeClaim); {
+	case len(names) > 0:
+		return "{" + strings.Join(names, ", ") + "}"
+	case len(s.Names) > 0:
+		return "this token"
+	}
+	return "everything"
 }
 
 // rulesOf returns the rules for all spellings of the matches, each under the fingerprint key that it has. It leaves out

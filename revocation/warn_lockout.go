@@ -92,6 +92,10 @@ func (s *Seen) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 	if o.Note.Message != "" {
 		o.Note.Kind = NoteNeedsIAT
 	}
+	if of := p.settings(iss.s); o.Note.Message != "" && of.MaxTokenLifetime == Unlimited && of.LifetimeWithoutIAT == 0 {
+		o.Note.Message = "later logins are refused too if their tokens have no iat in seconds: add it. Or an " +
+			"administrator lets them in, and the old ones with them: revokd withdraw TOKEN, with a rejected token"
+	}
 	return o
 }
 

@@ -27,8 +27,11 @@ func blocksCommand(c *cmdutil.Env) *cobra.Command {
 	var most int
 	cmd := &cobra.Command{
 		Use:   "blocks",
-		Short: "List the blocks, and the other rules that refuse new logins",
+		Short: "List the blocks, the revoked signing keys and the thresholds",
 		Long: `List the blocks, the revoked signing keys and the thresholds, the newest first.
+
+Logouts and revoked ids are not listed. If one refuses new logins, pass a rejected token to
+"revokd explain".
 
 Author, comment and name come from the audit logs of all nodes. Names need --audit-values.
 A writer sees the entries that have a name within its grants. An administrator sees all.

@@ -24,7 +24,8 @@ rejected token, or --session or --jti. Tokens that were issued before the withdr
 
 A logout everywhere refuses the user's new tokens too if they have no iat, such as personal keys.
 Pass a rejected token, or --user. That also brings back the old tokens without iat, so revoke those
-one by one first. Tokens with iat stay revoked.
+one by one first. An iat in milliseconds, as a string or out of range counts as none. Tokens with
+iat in seconds stay revoked.
 
 The command first shows which tokens would be accepted again. At a terminal it waits for "yes".
 Elsewhere it exits with 1 and prints a code. Repeat it within two minutes with --confirm CODE.

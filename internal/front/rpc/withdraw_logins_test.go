@@ -3,6 +3,7 @@ package rpc_test
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,8 @@ func (a app) confirmed(method, fields string) apitest.Reply {
 	a.Advance(time.Second)
 	return r
 }
+
+var internalNames = regexp.MustCompile(`\{\}|token\.(nouser|family|times|maybe|given)`)
 
 // Each kind of rule that rejects new logins can be taken back, and counts again when it is repeated.
 func TestEveryLockoutCanBeTakenBack(t *testing.T) {
@@ -82,6 +85,11 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 			"tenant", key + `,"tid":7`, "Revoke", `"who":{"tenant":"7"}`,
 			"", `"who":{"tenant":"7"}`, oldReturn, "ACTIVE", "REVOKED",
 		},
+		{
+			"iat in milliseconds", dated + `,"iat":1793620000000`, "Revoke", ann,
+			"", ann, "in milliseconds", "ACTIVE", "ACTIVE",
+		},
+		{"iat as a string", dated + `,"iat":"1793620000"`, "Revoke", ann, "", ann, "a string", "ACTIVE", "ACTIVE"},
 		{"issuer", key, "Revoke", `"match":{}`, "", newToken, oldReturn, "ACTIVE", "REVOKED"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -106,13 +114,30 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 				}
 
 				r = a.confirmed(cmp.Or(c.undo, "Withdraw"), strings.Replace(c.request, "$NEW", rejected, 1))
-				if effect := r.Field("notes.0.message"); !strings.Contains(effect, c.effect) {
-					t.Errorf("the effect = %q, want %q in it", effect, c.effect)
+				effect := r.Field("notes.0.message")
+				if !strings.Contains(effect, c.effect) || internalNames.MatchString(effect) {
+					t.Errorf("the effect = %q, want %q in it, and no %s", effect, c.effect, internalNames)
 				}
 				a.want("ACTIVE", "the next login", login(c.claims))
 				a.want(c.old, "the old login", old)
 				a.want(c.ordinary, "an old token with iat", ordinary)
 			}
 		})
+	}
+}
+
+// Tokens that are valid until revoked have no exact lifetime that could be set.
+func TestLogoutUnderUnlimitedAdvisesWithdrawal(t *testing.T) {
+	t.Parallel()
+	const key, dated = `"sub":"ann","iat":null,"exp":null`, `"sub":"ann"`
+	for _, seen := range [][]string{nil, {key}, {key, dated}} {
+		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, MaxTokenLifetime: revocation.Unlimited})
+		for _, claims := range seen {
+			a.want("ACTIVE", "a login", a.now(claims))
+		}
+		r := a.Post("Revoke", `{"who":{"issuer":"`+apitest.AppIssuer+`","user":"ann"}}`)
+		if notes := r.Field("notes"); !strings.Contains(notes, "revokd withdraw") || strings.Contains(notes, "lifetime") {
+			t.Errorf("after %q, Revoke = %+v, want a note with revokd withdraw and without a lifetime", seen, r)
+		}
 	}
 }

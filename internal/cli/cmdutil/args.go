@@ -52,6 +52,20 @@ func FlagError(cmd *cobra.Command, err error) error {
 	return &UsageError{Err: err}
 }
 
+// DiscreetFlagError is [FlagError] without the offending argument, which may be an opaque token.
+func DiscreetFlagError(cmd *cobra.Command, err error) error {
+	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		return Usagef("--%s: malformed value", e.GetFlag().Name)
+	}
+	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
+		return Usagef("flag needs an argument: --%s", e.GetFlag().Name)
+	}
+	if e, ok := errors.AsType[*pflag.NotExistError](err); ok && nearestFlag(cmd, e.GetSpecifiedName()) != "" {
+		return Usagef("unknown flag; did you mean --%s?", nearestFlag(cmd, e.GetSpecifiedName()))
+	}
+	return Usagef("unknown flag; a token that begins with - goes after --")
+}
+
 // claimFlags pairs the names of claims with the words for them. Some commands name a flag by one, some by the other.
 var claimFlags = [][2]string{{"sub", "user"}, {"sid", "session"}, {"iss", "issuer"}}
 

@@ -105,8 +105,10 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	switch {
 	case len(a.urlFlags)+len(a.headers)+len(a.cookies) == 0 && a.logoutFlag+a.refreshFlag == "" && !a.everywhere:
 		return nil
-	case len(a.urlFlags) == 0 || len(access) == 0:
-		return cmdutil.Usagef("missing argument: --url or an access token")
+	case len(a.urlFlags) == 0:
+		return cmdutil.Usagef("missing argument: --url, a route of the application that needs a login")
+	case len(access) == 0:
+		return cmdutil.Usagef("missing argument: an access token")
 	case a.everywhere && len(access) == 1:
 		return cmdutil.Usagef("missing argument: the token of a second login, for --everywhere")
 	}

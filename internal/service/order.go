@@ -23,8 +23,6 @@ type Order struct {
 
 	Err   error    // why the protocol could not parse the order; Write then refuses and audits it
 	Names []string // with Err: the names of the claims in the match, for the audit
-
-	refetch refetch // with ByToken; set by the write
 }
 
 // Target says which field of an [Order] names the tokens.

@@ -21,7 +21,13 @@ import (
 const MaxComment = 256
 
 // Resolve validates an order and converts it into a request for the node, within the caller's grants.
-func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r revocation.Request, err error) {
+func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (revocation.Request, error) {
+	return w.resolveOrder(ctx, by, o, awaitRefetch)
+}
+
+func (w *Writer) resolveOrder(
+	ctx context.Context, by *access.Caller, o *Order, how refetch,
+) (r revocation.Request, err error) {
 	r = o.Request
 	switch {
 	case o.Err != nil:
@@ -34,7 +40,7 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r re
 		err = refusal.Bad("keeps", "too_large", "array", "at most 8")
 	case o.Target == ByLogout, o.Target == ByRecords:
 	case o.Target == ByToken:
-		err = w.byToken(ctx, by, o, &r)
+		err = w.byToken(ctx, by, o, how, &r)
 	case o.Target != ByMatch && o.Target != ByWho:
 		err = refusal.Bad("token", "missing", "", "a token, a match or who")
 	case o.Scope != ScopeDefault:
@@ -117,8 +123,8 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 
 // byToken fills in the request for a token. An expired token can still revoke its session or its user. If only the
 // token itself is to be revoked, the node answers already_expired.
-func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *revocation.Request) error {
-	t, err := w.checker.verifyToWrite(ctx, "token", o.Token, o.refetch)
+func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, how refetch, r *revocation.Request) error {
+	t, err := w.checker.verifyToWrite(ctx, "token", o.Token, how)
 	if errors.Is(err, token.ErrKind) {
 		return w.byLogoutToken(ctx, by, o, r)
 	}

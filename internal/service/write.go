@@ -148,8 +148,7 @@ func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Req
 		j.matches = make([]revocation.Match, len(j.orders))
 	}
 	for i := range j.orders {
-		j.orders[i].refetch = refetchFor(len(j.orders), j.options.Streamed)
-		r, err := w.Resolve(ctx, j.by.Caller, &j.orders[i])
+		r, err := w.resolveOrder(ctx, j.by.Caller, &j.orders[i], refetchFor(len(j.orders), j.options.Streamed))
 		j.results[i].Err = err
 		if err == nil {
 			requests, index = append(requests, r), append(index, i)

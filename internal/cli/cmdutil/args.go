@@ -57,8 +57,8 @@ func DiscreetFlagError(cmd *cobra.Command, err error) error {
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		return Usagef("--%s: malformed value", e.GetFlag().Name)
 	}
-	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
-		return Usagef("flag needs an argument: --%s", e.GetFlag().Name)
+	if _, ok := errors.AsType[*pflag.ValueRequiredError](err); ok { // it names only flags that exist
+		return FlagError(cmd, err)
 	}
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok && nearestFlag(cmd, e.GetSpecifiedName()) != "" {
 		return Usagef("unknown flag; did you mean --%s?", nearestFlag(cmd, e.GetSpecifiedName()))

@@ -136,7 +136,8 @@ func TestLogoutUnderUnlimitedAdvisesWithdrawal(t *testing.T) {
 			a.want("ACTIVE", "a login", a.now(claims))
 		}
 		r := a.Post("Revoke", `{"who":{"issuer":"`+apitest.AppIssuer+`","user":"ann"}}`)
-		if notes := r.Field("notes"); !strings.Contains(notes, "revokd withdraw") || strings.Contains(notes, "lifetime") {
+		notes := r.Field("notes")
+		if !strings.Contains(notes, "revokd withdraw") || strings.Contains(notes, "lifetime") {
 			t.Errorf("after %q, Revoke = %+v, want a note with revokd withdraw and without a lifetime", seen, r)
 		}
 	}

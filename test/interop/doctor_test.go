@@ -91,7 +91,7 @@ var mistakes = []mistake{
 	},
 	{
 		name: "logout ends all devices", example: "service/main.go",
-		old: "logout(revokdauth.Logout)", new: "logout(revokdauth.LogoutEverywhere)",
+		old: "LogoutHandler(revokdauth.Logout)", new: "LogoutHandler(revokdauth.LogoutEverywhere)",
 		kind: "other_device_refused", says: "/me",
 	},
 	{
@@ -111,10 +111,10 @@ func TestDoctor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	examples := map[string]framework{}
+	examples, secret := map[string]framework{}, writeTemp(t, "secret.txt", "super-secret\n")
 	for _, f := range append(frameworks(standIns), framework{
-		name: "service/main.go", command: func(file, _ string) []string { return []string{file} },
-		env: []string{"JWT_SECRET=super-secret"}, secrets: []string{"super-secret"}, library: true,
+		name: "service/main.go", command: func(file, _ string) []string { return []string{file, secret} },
+		secrets: []string{"super-secret"}, library: true,
 	}) {
 		if f.name == "express/app.js" {
 			f.env = []string{"NODE_PATH=" + nodePackages(t) + ":/usr/share/nodejs"}
@@ -171,7 +171,7 @@ func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int
 
 	login := func() tokens {
 		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // tokens without an id would be equal
-		if isGo {                                                                 // it has no login
+		if isGo {                                                                 // its login takes no JSON
 			token := n.Must(t, "dev", "token", "--jwt-secret-file", "super-secret.txt", "--sub", "ann")
 			token = strings.TrimSpace(token)
 			harness.WaitFor(t, "the replica", func() error {

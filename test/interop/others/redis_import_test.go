@@ -128,8 +128,10 @@ func TestRedisImport(t *testing.T) {
 		take(t, "redis://127.0.0.1:"+open, "1 key: 2 revoked")
 		do(t, dialRedis(t, "127.0.0.1:"+open), "RPUSH", "denylist", "list-1", "list-2")
 		members := fmt.Sprintf("redis-cli -p %s --raw LRANGE denylist 0 -1 | %s revoke --from-file - --as jti", open, program(t))
-		if got := output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + node.URL}, "/bin/sh", "-c", members); !strings.HasPrefix(got, "2 lines: 2 revoked") {
-			t.Error(got)
+		got := output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + node.URL}, "/bin/sh", "-c", members)
+		note, summary, _ := strings.Cut(got, "\n")
+		if !strings.Contains(note, "has seen no token yet") || !strings.HasPrefix(summary, "2 lines: 2 revoked") {
+			t.Errorf("revoke --from-file printed %q, want the note that no token was seen, and 2 revoked", got)
 		}
 	})
 

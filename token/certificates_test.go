@@ -39,7 +39,7 @@ func TestCertificateMapRotates(t *testing.T) {
 			if !errors.Is(err, want) {
 				t.Errorf("%s: got %v, want %v", what, err, want)
 			}
-			time.Sleep(refetchEvery)
+			time.Sleep(refetchEvery) // virtual: the keys may be fetched again
 		}
 		expect("the first key", rs, nil)
 		expect("another id, which would evade a revocation of the key", newSigner("RS256", "x", rs.key), ErrUnknownKey)

@@ -1,4 +1,6 @@
-"""The warning for an application that has added the logout and forgotten the check. It is one for all clients."""
+"""The warnings for an application that has added revokd and checks no token. Each comes once for all clients."""
+
+import functools
 
 from ._results import log
 
@@ -18,3 +20,8 @@ def note_logout() -> None:
             "this process logs tokens out but has never checked one: unless another process checks them, "
             "they stay usable. Test it with revokd doctor --url"
         )
+
+
+@functools.cache
+def warn(cause: str) -> None:
+    log.warning("no token is checked, because %s", cause)

@@ -11,8 +11,9 @@ import flask_jwt_extended
 from flask import Flask, current_app, g, has_app_context, has_request_context, jsonify, request
 from flask.wrappers import Response
 from flask_jwt_extended.exceptions import RevokedTokenError
+from flask_jwt_extended.view_decorators import _decode_jwt_from_request
 
-from . import _blocks
+from . import _blocks, _unchecked
 from ._client import Revokd, Token
 from ._results import Denied, Expired, Receipt, RevokdError
 from ._verified import Verified
@@ -22,14 +23,15 @@ __all__ = ["JWTManager"]
 
 _Claims = dict[str, Any]
 
-_DECODE_TOKEN = flask_jwt_extended.decode_token.__code__
-_OWN_CALLERS = {
-    # It calls _is_revoked next, unless the route has skip_revocation_check.
-    ("flask_jwt_extended.view_decorators", "_decode_jwt_from_request"),
-    # These only read a claim, mostly of a new token. A login must work in an outage.
-    ("flask_jwt_extended.utils", "get_jti"),
-    ("flask_jwt_extended.utils", "get_csrf_token"),
-}
+# Each of these fails the import if the framework no longer has it.
+_OVERRIDDEN = flask_jwt_extended.JWTManager._decode_jwt_from_config
+_DECODE_TOKEN = inspect.unwrap(flask_jwt_extended.decode_token).__code__
+_OWN_CALLERS = [
+    inspect.unwrap(function).__code__
+    # The first calls _is_revoked next, unless the route has skip_revocation_check. The others only read a claim, mostly
+    # of a new token, and a login must work in an outage.
+    for function in (_decode_jwt_from_request, flask_jwt_extended.get_jti, flask_jwt_extended.get_csrf_token)
+]
 
 
 class JWTManager(flask_jwt_extended.JWTManager):
@@ -118,6 +120,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
         self._configure(app)
         super().init_app(app, add_context_processor)
         app.register_error_handler(RevokdError, _answer)
+        app.before_request(_warn_if_replaced)
         # A background job may have no context.
         self.revokd._user_claim = lambda: (current_app if has_app_context() else app).config.get("JWT_IDENTITY_CLAIM")
 
@@ -196,8 +199,12 @@ def _called_by_framework() -> bool:
     frame = inspect.currentframe()
     while frame and frame.f_code is not _DECODE_TOKEN:
         frame = frame.f_back
-    caller = frame.f_back if frame else None
-    return caller is not None and (caller.f_globals.get("__name__"), caller.f_code.co_name) in _OWN_CALLERS
+    return bool(frame and frame.f_back and frame.f_back.f_code in _OWN_CALLERS)
+
+
+def _warn_if_replaced() -> None:
+    if not isinstance(current_app.extensions["flask-jwt-extended"], JWTManager):
+        _unchecked.warn("a later JWTManager has replaced revokd's: make that one a revokd.flask.JWTManager")
 
 
 def _answer(error: RevokdError) -> tuple[Response, int]:

@@ -5,6 +5,7 @@ from contextvars import ContextVar
 from typing import Any
 
 import anyio
+from mcp.server.auth.middleware.bearer_auth import AuthenticatedUser
 from mcp.server.auth.provider import (
     AccessToken,
     OAuthAuthorizationServerProvider,
@@ -16,7 +17,7 @@ from mcp.shared.auth import OAuthClientInformationFull
 from starlette.applications import Starlette
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from . import _asgi
+from . import _asgi, _unchecked
 from ._client import Revokd
 from ._results import Denied, RevokdError
 from ._verified import Verified
@@ -155,5 +156,8 @@ class _Middleware:
         finally:
             exchange.unwatch()
             _exchange.reset(earlier)
+
+        if exchange.token is None and isinstance(scope.get("user"), AuthenticatedUser):
+            _unchecked.warn("the MCP server has another verifier: give it the one whose protect you call")
         if exchange.revoked and not exchange.ended:
             await send({"type": "http.response.body"})

@@ -135,15 +135,21 @@ def test_flask_detects_a_reuse_behind_decode_token(revokd):
     assert [flask_route(revokd, renew, tokens[index])() for index in (0, 0, 1, 0, -1)] == [200, 200, 200, 401, 401]
 
 
-def post(app, path, bearer="", **form):
-    """Returns the status with which an ASGI application answers."""
+def answer(app, path, bearer="", **form):
+    """Returns the status and the body with which an ASGI application answers."""
     headers = [(b"authorization", b"Bearer " + bearer.encode())] if bearer else []
     headers += [(b"content-type", b"application/x-www-form-urlencoded")]
     scope = {"type": "http", "method": "POST", "path": path, "query_string": b"", "headers": headers}
     receive = mock.AsyncMock(return_value={"type": "http.request", "body": urlencode(form).encode()})
     send = mock.AsyncMock()
     asyncio.run(app(scope, receive, send))
-    return send.call_args_list[0].args[0]["status"]
+
+    start, *chunks = (call.args[0] for call in send.call_args_list)
+    return start["status"], b"".join(chunk.get("body", b"") for chunk in chunks)
+
+
+def post(*arguments, **form):
+    return answer(*arguments, **form)[0]
 
 
 @pytest.mark.parametrize("declare", [fastapi.Depends, fastapi.Security])
@@ -190,10 +196,13 @@ class OwnProvider:
         self.revoked.append(token.token)
 
 
-def mcp_app(argument, adapter):
+def mcp_settings():
     options = RevocationOptions(enabled=True)
-    auth = AuthSettings(issuer_url="http://127.0.0.1", resource_server_url=None, revocation_options=options)
-    server = MCPServer("test", auth=auth, **{argument: adapter})
+    return AuthSettings(issuer_url="http://127.0.0.1", resource_server_url=None, revocation_options=options)
+
+
+def mcp_app(argument, adapter):
+    server = MCPServer("test", auth=mcp_settings(), **{argument: adapter})
 
     @server.custom_route("/me", ["POST"])
     async def me(request):

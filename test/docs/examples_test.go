@@ -4,38 +4,53 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
 // example is a block of commands that a document asks to be tested.
 type example struct {
-	line  int // of its first command
-	lines []string
+	line   int // of its first command
+	lines  []string
+	output []string // what the document shows of their output
 }
 
-// examples returns the ```sh blocks that follow a line <!-- test -->.
+// fences has the block that must follow each mark.
+var fences = map[string]string{"<!-- test -->": "```sh", "<!-- output -->": "```text"}
+
+// untilMark stands where a reader would take a moment.
+var untilMark = regexp.MustCompile(`^<!-- until (.*) -->$`)
+
+// examples returns the ```sh blocks that follow a line <!-- test -->, each with the ```text block that follows a line
+// <!-- output -->. A line <!-- until COMMAND --> becomes a block that repeats the command until it succeeds.
 func examples(text string) ([]example, error) {
 	var found []example
-	marked, in := false, false
+	var mark string     // whose block has not begun
+	var block *[]string // that has not ended
 	for i, line := range strings.Split(text, "\n") {
 		switch {
-		case in && line == "```":
-			in = false
-		case in:
-			e := &found[len(found)-1]
-			e.lines = append(e.lines, line)
-		case line == "<!-- test -->":
-			marked = true
-		case marked && line == "```sh":
-			marked, in = false, true
+		case block != nil && line == "```":
+			block = nil
+		case block != nil:
+			*block = append(*block, line)
+		case mark == "<!-- test -->" && line == fences[mark]:
 			found = append(found, example{line: i + 2})
-		case marked && strings.TrimSpace(line) != "":
-			return nil, fmt.Errorf("line %d: want ```sh behind <!-- test -->", i+1)
+			mark, block = "", &found[len(found)-1].lines
+		case mark != "" && line == fences[mark] && len(found) > 0:
+			mark, block = "", &found[len(found)-1].output
+		case mark != "" && strings.TrimSpace(line) != "":
+			return nil, fmt.Errorf("line %d: want %s behind %s", i+1, fences[mark], mark)
+		case fences[line] != "":
+			mark = line
+		case untilMark.MatchString(line):
+			loop := untilMark.ReplaceAllString(line, "until { $1; } >/dev/null 2>&1; do sleep 0.2; done")
+			found = append(found, example{line: i + 1, lines: []string{loop}})
 		}
 	}
-	if marked || in {
-		return nil, errors.New("a block does not end, or does not follow <!-- test -->")
+	if mark != "" || block != nil {
+		return nil, errors.New("a block does not end, or does not follow its mark")
 	}
 	return found, nil
 }
@@ -56,5 +71,18 @@ func TestExamples(t *testing.T) {
 		if _, err := examples(text); err == nil {
 			t.Errorf("%q is accepted", text)
 		}
+	}
+}
+
+func TestExamplesWithOutput(t *testing.T) {
+	found, err := examples("<!-- until a -->\n<!-- test -->\n```sh\nb\n```\n\n<!-- output -->\n```text\nc\nd\n```\n")
+	if err != nil || len(found) != 2 {
+		t.Fatalf("examples = %+v, %v; want a loop and a block", found, err)
+	}
+	if got := found[0].lines[0]; !strings.HasPrefix(got, "until { a; }") {
+		t.Errorf("the loop is %q, want one that repeats a", got)
+	}
+	if got := found[1].output; !slices.Equal(got, []string{"c", "d"}) {
+		t.Errorf("the output is %q, want c and d", got)
 	}
 }

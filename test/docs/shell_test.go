@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -48,6 +49,9 @@ trap 'failed=$((failed + 1))' ERR
 check() { # line text
   if ! grep -qF -e "$2" "$out"; then echo "line $1: the output has no: $2; it is:" >&3; cat "$out" >&3; fi
 }
+shows() { # line pattern
+  if ! grep -qE -e "$2" "$out"; then echo "block at line $1: no line matches: $2; it has:" >&3; cat "$out" >&3; fi
+}
 code() { # line got want
   if [ "$2" != "$3" ]; then echo "line $1: exit code $2, want $3" >&3; cat "$out" >&3; fi
   if [ "$2" != 0 ] && [ $failed -gt 0 ]; then failed=$((failed - 1)); fi
@@ -82,9 +86,23 @@ end() { # line
 				fmt.Fprintf(&b, "code %d $rc %s\n", at, shellQuote(code))
 			}
 		}
+		for _, line := range block.output {
+			fmt.Fprintf(&b, "shows %d %s\n", block.line, shellQuote(pattern(line)))
+		}
 		fmt.Fprintf(&b, "end %d\n", block.line)
 	}
 	return b.String()
+}
+
+// varying matches the times and durations in a quoted line.
+var varying = regexp.MustCompile(`\b\d{4}-[\d:T\\.-]+Z|\b\d[\dhm\\.]*(ms|s)\b`)
+
+// pattern returns the regular expression for a line of output that a document shows. Times, durations and the widths
+// of columns may differ, and ... stands for anything.
+func pattern(line string) string {
+	quoted := regexp.QuoteMeta(strings.Join(strings.Fields(line), " "))
+	quoted = varying.ReplaceAllString(quoted, "[0-9][^[:space:],]*")
+	return "^" + strings.NewReplacer(`\.\.\.`, ".*", " ", " +").Replace(quoted) + "$"
 }
 
 func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
@@ -216,6 +234,24 @@ func TestScriptOfExamples(t *testing.T) {
 		out, err := shell.CombinedOutput()
 		if err != nil || (tc.want == "") != (len(out) == 0) || !strings.Contains(string(out), tc.want) {
 			t.Errorf("%q: %v, %s; want %q", tc.lines, err, out, tc.want)
+		}
+	}
+}
+
+func TestScriptOfExamplesComparesOutput(t *testing.T) {
+	const printed = "revoked   2 since 2027-01-02T03:04:05.6Z, 1m2.5s ago"
+	for shown, right := range map[string]bool{
+		"revoked 2 since 2026-12-31T16:28:52Z, 790ms ago": true,
+		"revoked 2 ...": true,
+		"revoked 3 ...": false,
+		"revoked 2":     false,
+	} {
+		block := example{lines: []string{"echo '" + printed + "'"}, output: []string{shown}}
+		shell := exec.Command("bash", "-s")
+		shell.Stdin = strings.NewReader("exec 3>&1 >/dev/null\n" + script([]example{block}))
+		complaints, err := shell.CombinedOutput()
+		if err != nil || right != (len(complaints) == 0) {
+			t.Errorf("%q for the output %q: complaints %q, %v; want none: %t", shown, printed, complaints, err, right)
 		}
 	}
 }

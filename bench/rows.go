@@ -164,16 +164,12 @@ var pageRows = []row{
 	propagationRow(lossTable(5), p99, redisName),
 	propagationRow(lossTable(20), p99, redisName),
 	propagationRow(blockedTable, slowest, redisName),
-	propagationRow(slowRelease, p50, previousName),
-	propagationRow(fastRelease, p50, previousName),
-	propagationRow(fastRelease, cpu, previousName),
 	writesRow(1, "", redisWaitName),
 	writesRow(manyCallers, "", redisWaitName),
 	writesRow(manyCallers, "", redisSetName),
 	writesRow(1, slowDiskSuffix, redisWaitName),
 	writesRow(manyCallers, slowDiskSuffix, redisWaitName),
 	rotationRow,
-	{what: "Bytes per entry, 1 M revocations", beside: "Redis", table: footprintTable, metric: memory, other: redisName},
 	{what: "Restart, 1 M revocations", beside: "Redis, RDB", table: footprintTable, metric: restart, other: redisName},
 }
 
@@ -182,11 +178,10 @@ var readmeRows = []row{
 	lookupBesideRedis,
 	lookupBesideMaps,
 	requestRow(goApplication, true),
-	propagationBesideRedis(mediumPropagation),
 	propagationBesideRedis(fastPropagation),
-	propagationBesideRedis(mediumPropagation + slowDiskSuffix),
+	propagationRow(lossTable(0), p99, redisName),
+	propagationRow(lossTable(5), p99, redisName),
 	writesRow(manyCallers, "", redisWaitName),
-	writesRow(manyCallers, slowDiskSuffix, redisWaitName),
 }
 
 // bound limits the ratio of revokd's number to the other one: from below for throughput, else from above.

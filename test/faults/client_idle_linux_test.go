@@ -24,15 +24,10 @@ import (
 func TestClientIdle(t *testing.T) {
 	window := time.Duration(harness.FromEnv(t, "REVOKD_IDLE_SECONDS", 10)) * time.Second
 	s := harness.NewSecured(t, 3)
-	u := nodeurl.URL{TLS: true, Token: *harness.TokenOf(t, s, "login.token")}
-	u.Authorities = []byte(harness.ReadFile(t, s.Path("admin/ca.crt")))
-	for _, n := range s.Nodes {
-		u.Addrs = append(u.Addrs, n.Host())
-	}
 
 	program := gobuild.Shared(t, gobuild.Root(t), "-trimpath", "./test/faults/testdata/service")
 	service := exec.CommandContext(t.Context(), program)
-	service.Env, service.Stderr = []string{nodeurl.Variable + "=" + u.Secret()}, os.Stderr
+	service.Env, service.Stderr = []string{nodeurl.Variable + "=" + applicationURL(t, s)}, os.Stderr
 	in, err := service.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -41,6 +41,8 @@ type GatewayConfig struct {
 	APIAddr  string // address to listen on; default DefaultAPIAddr
 	Insecure bool   // allow addresses beyond loopback; tokens then cross the network unencrypted
 
+	MetricsAddr string // address that serves metrics to anybody, and no API; empty: none
+
 	IssuersFile string // either this or Domain is required
 	Domain      DomainConfig
 	Gateway     gateway.Settings
@@ -139,13 +141,14 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(cfg.Stdout, "revokd %s, beside a gateway\n  API          http://%s\n%s",
-		cfg.Version, listener.Addr(), keyLines(f.verifier))
-	return f.run(ctx, s, func(ctx context.Context) error { return s.Serve(ctx, listener) })
+	defer listener.Close()
+	banner := fmt.Sprintf("revokd %s, beside a gateway\n  API          http://%s\n", cfg.Version, listener.Addr())
+	return f.run(ctx, s, banner, func(ctx context.Context) error { return s.Serve(ctx, listener) })
 }
 
-// run calls serve, and keeps the replica and the issuers' signing keys up to date until serve returns.
-func (f *follower) run(ctx context.Context, s *server.Server, serve func(context.Context) error) error {
+// run prints the banner and calls serve. Until serve returns, it keeps the replica and the issuers' signing keys up to
+// date, and serves the metrics of s on MetricsAddr.
+func (f *follower) run(ctx context.Context, s *server.Server, banner string, serve func(context.Context) error) error {
 	cfg := &f.cfg
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -153,6 +156,21 @@ func (f *follower) run(ctx context.Context, s *server.Server, serve func(context
 	serving, stopServing := context.WithCancel(ctx)
 	defer stopServing()
 	defer context.AfterFunc(below, stopServing)()
+
+	if cfg.MetricsAddr != "" {
+		scraped, err := edge.NewMetricsServer(s)
+		if err != nil {
+			return err
+		}
+		ln, err := listen(ctx, metricsFlag, cfg.MetricsAddr, false, true, net.DefaultResolver.LookupNetIP)
+		if err != nil {
+			return err
+		}
+		banner += fmt.Sprintf("  metrics      http://%s/metrics\n", ln.Addr())
+		g.Go(func() error { return scraped.Serve(below, ln) })
+	}
+	fmt.Fprint(cfg.Stdout, banner, keyLines(f.verifier))
+
 	g.Go(func() error { return f.follow(below) })
 	g.Go(func() error { return f.verifier.Run(below) })
 	g.Go(func() error { f.logDifferences(below); return nil })

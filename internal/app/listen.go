@@ -16,8 +16,9 @@ import (
 
 // Names of the flags for listen addresses, for error messages.
 const (
-	apiFlag   = "--api-addr"
-	redisFlag = "--redis-addr"
+	apiFlag     = "--api-addr"
+	redisFlag   = "--redis-addr"
+	metricsFlag = "--metrics-addr"
 )
 
 // lookup resolves a name, as [net.Resolver.LookupNetIP] does.

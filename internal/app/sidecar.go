@@ -76,13 +76,13 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 		if clients, err = cfg.listen(ctx, redisFlag, cfg.Redis.Addr); err != nil {
 			return err
 		}
+		defer clients.Close()
 		banner += fmt.Sprintf("  Redis        %s\n", clients.Addr())
 	}
-	fmt.Fprint(cfg.Stdout, banner, keyLines(f.verifier))
 	if len(cfg.Apps) > 0 {
 		cfg.Logger.Info("applications on these networks may check and revoke without TLS", "networks", cfg.Apps)
 	}
-	return f.run(ctx, e.Server, func(ctx context.Context) error {
+	return f.run(ctx, e.Server, banner, func(ctx context.Context) error {
 		g, ctx := errgroup.WithContext(ctx)
 		g.Go(func() error { return e.Serve(ctx, api) })
 		if clients != nil {

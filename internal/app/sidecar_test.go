@@ -25,7 +25,10 @@ var followers = map[string]func(context.Context, GatewayConfig) error{
 // runFollower runs one of followers until the test ends, and returns its URL and its answer of /readyz.
 func runFollower(t *testing.T, kind, node string, cfg GatewayConfig) (url, readiness string) {
 	t.Helper()
-	out := new(output)
+	out, ok := cfg.Stdout.(*output)
+	if !ok {
+		out = new(output)
+	}
 	cfg.APIAddr, cfg.Stdout, cfg.Gateway.UserHeader = "127.0.0.1:0", out, "X-User"
 	cfg.Client.Addrs = []string{strings.TrimPrefix(node, "http://")}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -52,6 +52,8 @@ func replicaCommand(
 	cmdutil.FileVar(flags, &cfg.Client.TokenFile, "token-file", "", "file with a bearer token, in place of a certificate")
 	flags.StringVar(&cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address to listen on; port 0 takes a free port")
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow addresses beyond loopback; tokens then cross the network unencrypted")
+	flags.StringVar(&cfg.MetricsAddr, "metrics-addr", "", "second address to listen on, such as :7951, where anybody "+
+		"can read /metrics but nobody can check or revoke (default: none)")
 	more(flags)
 	DomainFlags(flags, &cfg.Domain, &cfg.IssuersFile)
 	cfg.Gateway.Flags(flags)

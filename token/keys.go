@@ -467,7 +467,11 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 		case ctx.Err() != nil:
 			return
 		default:
-			if !failing {
+			switch {
+			case failing: // already logged
+			case i.keys.Load() == nil:
+				v.log.Warn("key set is not available, so tokens cannot be verified", "issuer", i.Name, "error", err)
+			default:
 				v.log.Warn("key set is not available; the last good one stays in use", "issuer", i.Name, "error", err)
 			}
 			pause, wait, failing = firstRetry, retry-firstRetry, true

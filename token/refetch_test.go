@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 )
 
 // runningWith returns a verifier that has fetched a key set from m a minute ago. It must be called in a bubble.
@@ -295,6 +297,30 @@ func TestReadySoonAfterIssuer(t *testing.T) {
 			t.Error("Ready() = false 6 s after the issuer is up, want true")
 		}
 	})
+}
+
+func TestOutageLogSaysWhetherKeysRemain(t *testing.T) {
+	t.Parallel()
+	for status, want := range map[int32]string{0: "tokens cannot be verified", http.StatusOK: "the last good one"} {
+		var log strings.Builder
+		synctest.Test(t, func(t *testing.T) {
+			m := new(moody)
+			m.keys.Store(new(keySet(ed)))
+			m.status.Store(status)
+			v := must(NewVerifier(Config{
+				Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+				Logger: hclog.New(&hclog.LoggerOptions{Output: &log}),
+			}))
+			go func() { _ = v.Run(t.Context()) }()
+			synctest.Wait()
+
+			m.status.Store(0)
+			time.Sleep(time.Hour) // virtual: the issuer is down for several refetches
+		})
+		if got := log.String(); strings.Count(got, "is not available") != 1 || !strings.Contains(got, want) {
+			t.Errorf("after a first fetch with status %d, the log is %q, want one warning with %q", status, got, want)
+		}
+	}
 }
 
 func TestFetchErrorNamesURL(t *testing.T) {

@@ -30,6 +30,10 @@ func TestKubernetesAPIServer(t *testing.T) {
 		k.prepare(k.block("Connect applications", 0) + k.block("A sidecar", 0))
 		k.enforcesRestricted("default")
 		k.awaitField("-n default deployment app", "{.status.replicas}", "2")
+		k.edit("../sidecar/monitoring/kustomization.yaml", "# - networkpolicy", "- networkpolicy")
+		k.prepare(k.block("Monitoring", 1))
+		k.awaitField("-n default podmonitors,networkpolicies", itemNames, "revokd-sidecar revokd-sidecar")
+		k.awaitField("prometheusrules", itemNames, "revokd")
 
 		k.prepare(k.block("An issuer on another port", 0))
 		nodes := k.field("statefulset revokd", "{.spec.selector}")
@@ -42,6 +46,10 @@ func TestKubernetesAPIServer(t *testing.T) {
 		apply, _, _ := strings.Cut(k.block("Grow", 0), "\n") // the rest needs running nodes
 		k.prepare(apply)
 		k.awaitField(nodePods, itemNames, threePods+" revokd-3 revokd-4")
+
+		// This is why the size in the manifests can never change.
+		k.edit("../base/statefulset.yaml", "storage: 10Gi", "storage: 12Gi")
+		k.fails(apply, "updates to statefulset spec")
 	})
 	t.Run("certificates", func(t *testing.T) {
 		k := newControlPlane(t, lab, "")
@@ -178,15 +186,22 @@ plugins:
       defaults: {enforce: restricted}
 `
 
-// serviceMonitorCRD stands in for that of the Prometheus Operator, and checks no field.
-const serviceMonitorCRD = `
+// operatorCRDs stand in for those of the Prometheus Operator, and check no field.
+func operatorCRDs() (text string) {
+	for _, kind := range []string{"PodMonitor", "PrometheusRule", "ServiceMonitor"} {
+		text += fmt.Sprintf(operatorCRD, kind, strings.ToLower(kind)+"s")
+	}
+	return text
+}
+
+const operatorCRD = `---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
-metadata: {name: servicemonitors.monitoring.coreos.com}
+metadata: {name: %[2]s.monitoring.coreos.com}
 spec:
   group: monitoring.coreos.com
   scope: Namespaced
-  names: {kind: ServiceMonitor, plural: servicemonitors}
+  names: {kind: %[1]s, plural: %[2]s}
   versions:
     - name: v1
       served: true
@@ -222,7 +237,7 @@ func newControlPlane(t *testing.T, lab *netlab.Lab, overlay string) controlPlane
 		"config":         fmt.Sprintf(kubeconfig, token),
 		"tokens.csv":     token + ",admin,admin,system:masters\n",
 		"admission.yaml": restrictedEverywhere,
-		"crd.yaml":       serviceMonitorCRD,
+		"crd.yaml":       operatorCRDs(),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
@@ -242,7 +257,7 @@ func newControlPlane(t *testing.T, lab *netlab.Lab, overlay string) controlPlane
 	k.daemon(dir, "kube-controller-manager", "--kubeconfig=config", "--leader-elect=false", "--secure-port=0",
 		"--controllers=statefulset,deployment,replicaset,job,disruption,serviceaccount,pvc-protection")
 	k.prepare("kubectl apply -f ~/.kube/crd.yaml")
-	k.awaitField("crd", "{.items[*].status.acceptedNames.kind}", "ServiceMonitor")
+	k.awaitField("crd", "{.items[*].status.acceptedNames.kind}", "PodMonitor PrometheusRule ServiceMonitor")
 	return k
 }
 

@@ -70,7 +70,12 @@ type manifest struct {
 		JobTemplate struct {
 			Spec struct{ Template podTemplate }
 		} `yaml:"jobTemplate"`
-		Claims    []manifest `yaml:"volumeClaimTemplates"`
+		Claims       []manifest              `yaml:"volumeClaimTemplates"`
+		PodEndpoints []struct{ Port string } `yaml:"podMetricsEndpoints"`
+		PodSelector  struct {
+			Labels map[string]any `yaml:"matchLabels"`
+		} `yaml:"podSelector"`
+		Ingress   []struct{ Ports []struct{ Port uint16 } }
 		Endpoints []struct {
 			Port, Scheme  string
 			Authorization struct{ Credentials key }
@@ -96,7 +101,10 @@ type podContainer struct {
 			} `yaml:"fieldRef"`
 		} `yaml:"valueFrom"`
 	}
-	Ports  []struct{ Name, Protocol string }
+	Ports []struct {
+		Name, Protocol string
+		Number         uint16 `yaml:"containerPort"`
+	}
 	Mounts []struct {
 		Name string
 		Path string `yaml:"mountPath"`
@@ -153,6 +161,7 @@ func TestKubernetesBase(t *testing.T) {
 		if err := probes.block(); err != nil {
 			t.Errorf("a write at the sidecar: %v", err)
 		}
+		k.scrapeSidecar(app, probes.host)
 		k.procs["revokd-0"].Kill() // the Service still leads there
 		harness.WaitFor(t, "the sidecar fails over", probes.block)
 		k.start(0, 1)
@@ -471,7 +480,7 @@ func (k *kube) read(text []byte) {
 		if err != nil {
 			k.Fatal(err)
 		}
-		ofApp := o.Metadata.Name == "app" || strings.HasPrefix(o.Metadata.Name, "revokd-sidecar-")
+		ofApp := o.Metadata.Name == "app" || strings.HasPrefix(o.Metadata.Name, "revokd-sidecar")
 		if (o.Metadata.Namespace == "revokd") == ofApp {
 			k.Errorf("%s/%s is in namespace %q", o.Kind, o.Metadata.Name, o.Metadata.Namespace)
 		}
@@ -713,6 +722,9 @@ func (k *kube) try(h *netlab.Host, script string, env ...string) (string, error)
 // scrape reads the metrics of each pod as the ServiceMonitor says.
 func (k *kube) scrape() {
 	k.Helper()
+	if k.objects["PrometheusRule/revokd"].Kind == "" {
+		k.Error("there is no PrometheusRule beside the ServiceMonitor")
+	}
 	monitor := k.objects["ServiceMonitor/revokd"]
 	end := monitor.Spec.Endpoints[0]
 	selected := 0
@@ -764,6 +776,47 @@ func (k *kube) scrape() {
 		transport.CloseIdleConnections()
 		if err != nil || !strings.Contains(string(text), "\nrevokd_ready 1\n") {
 			k.Errorf("%s: metrics: %v: %s", name, err, text)
+		}
+	}
+}
+
+// scrapeSidecar reads the metrics of a sidecar from another machine, as the PodMonitor says. That machine must not
+// reach the API.
+func (k *kube) scrapeSidecar(pod podTemplate, h *netlab.Host) {
+	k.Helper()
+	k.render("../sidecar/monitoring")
+	if k.objects["NetworkPolicy/revokd-sidecar"].Kind != "" {
+		k.Error("monitoring brings a NetworkPolicy by default, which would block the application's own traffic")
+	}
+	k.edit("../sidecar/monitoring/kustomization.yaml", "# - networkpolicy", "- networkpolicy")
+	k.render("../sidecar/monitoring")
+
+	monitor, policy := k.objects["PodMonitor/revokd-sidecar"].Spec, k.objects["NetworkPolicy/revokd-sidecar"].Spec
+	for _, selector := range []map[string]any{monitor.Selector["matchLabels"].(map[string]any), policy.PodSelector.Labels} {
+		for label, want := range selector {
+			if got := pod.Metadata.Labels[label]; got != want {
+				k.Errorf("the pod's label %s is %v, want %v", label, got, want)
+			}
+		}
+	}
+	port := pod.Spec.Sidecars[0].Ports[0]
+	if name, allowed := monitor.PodEndpoints[0].Port, policy.Ingress[0].Ports[0].Port; name != port.Name ||
+		allowed != port.Number {
+		k.Errorf("the PodMonitor scrapes %s and the policy allows %d, want the sidecar's port %v", name, allowed, port)
+	}
+
+	transport := &http.Transport{DialContext: k.desk.Dial, DisableKeepAlives: true}
+	res, err := (&http.Client{Transport: transport, Timeout: harness.Patience}).Get("http://" + h.At(port.Number) + "/metrics")
+	if err != nil {
+		k.Fatal(err)
+	}
+	defer res.Body.Close()
+	if text, err := io.ReadAll(res.Body); err != nil || !strings.Contains(string(text), "\nrevokd_sidecar_writes_failed_total ") {
+		k.Errorf("GET /metrics: %v: %s; want the sidecar's failed writes", err, text)
+	}
+	for _, addr := range []string{h.At(7950), h.At(port.Number)} {
+		if out, err := k.try(k.desk, "revokd block --user dave --timeout 1s --addr http://"+addr); err == nil {
+			k.Errorf("a write from another machine at %s: %s; want a failure", addr, out)
 		}
 	}
 }

@@ -102,4 +102,5 @@ spec:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
+        # Choose the size before the first apply: Kubernetes refuses a later change of this template.
         resources: {requests: {storage: 10Gi}}

@@ -5,6 +5,7 @@ namespace: revokd
 resources:
   - servicemonitor.yaml
   - networkpolicy.yaml
+  - ../alerts
 generatorOptions: {disableNameSuffixHash: true}
 secretGenerator:
   - name: revokd-prometheus

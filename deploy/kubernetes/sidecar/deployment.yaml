@@ -23,10 +23,13 @@ spec:
           # Settings in the environment, where the probes find them too.
           env:
             - {name: REVOKD_API_ADDR, value: "127.0.0.1:7950"}
+            - {name: REVOKD_METRICS_ADDR, value: ":7951"} # nobody can check or revoke there
             - {name: REVOKD_URL_FILE, value: /secrets/revokd.url}
             - {name: REVOKD_ISSUERS, value: /secrets/issuers.json}
             - {name: REVOKD_LOG_FORMAT, value: json}
-          # The sidecar listens on loopback only, which httpGet cannot reach. The application starts
+          ports:
+            - {name: revokd-metrics, containerPort: 7951}
+          # The API listens on loopback only, which httpGet cannot reach. The application starts
           # when the sidecar has copied the revocations.
           startupProbe:
             exec: {command: [/revokd, health]}

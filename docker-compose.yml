@@ -38,6 +38,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 20s
   read_only: true
+  tmpfs: [/var/lib/revokd] # or each container leaves an anonymous volume behind, for the image's VOLUME
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
@@ -48,6 +49,7 @@ services:
     command: [setup, compose, /secrets]
     environment: *tokens
     volumes: ["secrets:/secrets"]
+    tmpfs: [/var/lib/revokd]
     network_mode: none
 
   n1:

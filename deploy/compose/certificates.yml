@@ -20,6 +20,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 20s
   read_only: true
+  tmpfs: [/var/lib/revokd] # or each container leaves an anonymous volume behind, for the image's VOLUME
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   # For commands, which are an admin's. The agent has its own certificate by its flags.
@@ -36,6 +37,7 @@ services:
     env_file: *guard
     command: [setup, --if-missing, --add-app, --out, /secrets/all, --cluster, compose, --node, n1, --node, n2, --node, n3]
     volumes: ["secrets:/secrets"]
+    tmpfs: [/var/lib/revokd]
     network_mode: none
 
   n1:

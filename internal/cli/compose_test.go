@@ -86,7 +86,7 @@ func (v composeVolume) hasNoTrialToken() {
 
 func TestComposeGeneratesSecretsOnce(t *testing.T) {
 	a, b := composeVolume{t, t.TempDir()}, composeVolume{t, t.TempDir()}
-	a.setup("new, without revocations")
+	a.setup("cluster  a new cluster secret\n")
 	b.setup("generated for trials", "JWT_KEY=", "JWT_ISSUER=")
 	first := a.files()
 	for name, text := range b.files() {

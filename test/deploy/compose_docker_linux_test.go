@@ -154,8 +154,10 @@ func (c *dockerEngine) remove() {
 	if c.Failed() {
 		c.Log(c.try("logs", "--no-color", "--tail", "40"))
 	}
-	c.run("down", "--rmi", "local", "--volumes", "--remove-orphans", "--timeout", "5")
+	c.run("down", "--volumes", "--remove-orphans", "--timeout", "5")
 	c.docker("rmi", c.project)
+	// Only one test builds an application, and Compose 1 names its image differently.
+	_ = exec.Command("docker", "rmi", c.project+"-app", c.project+"_app").Run()
 	// After an upgrade, down leaves the network of the other compose file.
 	c.docker("network", "prune", "--force", "--filter", "label=com.docker.compose.project="+c.project)
 	for _, list := range [][]string{

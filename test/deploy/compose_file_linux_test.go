@@ -97,6 +97,7 @@ type composeService struct {
 		Volume               struct{}
 		Bind                 any
 	}
+	Tmpfs   []string
 	Secrets []struct{ Source, Target string }
 	Ports   []struct {
 		Mode, Target, Published, Protocol string
@@ -140,6 +141,11 @@ func TestComposeFiles(t *testing.T) {
 		for _, mount := range slices.Concat(file.Services["prometheus"].Volumes, file.Services["grafana"].Volumes) {
 			if _, err := os.Stat(mount.Source); mount.Type == "bind" && err != nil {
 				t.Error(err)
+			}
+		}
+		for _, name := range append([]string{"setup"}, composeNodes...) {
+			if got := file.Services[name].Tmpfs; !slices.Contains(got, "/var/lib/revokd") {
+				t.Errorf("%s: the tmpfs of %s is %q, want the image's VOLUME, or each down leaves one", cli.flags, name, got)
 			}
 		}
 		return file

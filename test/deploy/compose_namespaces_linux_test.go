@@ -118,8 +118,28 @@ func (e *namespaceEngine) hostAt(addr netip.Addr) *netlab.Host {
 }
 
 // up makes all containers anew, where Compose keeps those that have not changed.
-func (e *namespaceEngine) up() (err error) {
+func (e *namespaceEngine) up() error {
+	e.prepare()
+	for _, service := range e.services() {
+		if err := e.upService(service); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createAll makes the containers and volumes, and starts nothing.
+func (e *namespaceEngine) createAll() {
+	e.prepare()
+	for _, service := range e.services() {
+		e.containers[service] = e.create(service)
+	}
+}
+
+// prepare removes the containers, reads the file, and makes the images and the network.
+func (e *namespaceEngine) prepare() {
 	e.down()
+	var err error
 	e.file, err = e.cli.resolve()
 	e.must(err)
 	delete(e.file.Services, "grafana") // neither Debian nor conda-forge has it
@@ -131,18 +151,21 @@ func (e *namespaceEngine) up() (err error) {
 		}
 	}
 	e.makeNetwork()
-	for _, service := range e.services() {
-		if err := e.upService(service); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (e *namespaceEngine) upService(service string) error {
 	if e.containers[service] != nil {
 		return nil
 	}
+	if err := e.upDependencies(service); err != nil {
+		return err
+	}
+	e.containers[service] = e.create(service)
+	e.start(service)
+	return nil
+}
+
+func (e *namespaceEngine) upDependencies(service string) error {
 	for other, need := range e.file.Services[service].DependsOn {
 		if err := e.upService(other); err != nil {
 			return err
@@ -165,8 +188,6 @@ func (e *namespaceEngine) upService(service string) error {
 			e.t.Fatalf("%s: the test does not know the condition %q", service, need.Condition)
 		}
 	}
-	e.containers[service] = e.create(service)
-	e.start(service)
 	return nil
 }
 
@@ -227,6 +248,11 @@ func (e *namespaceEngine) create(service string) *container {
 			e.mountVolume(c, e.file.Volumes[v.Source].Name, v.Target, v.ReadOnly)
 		}
 	}
+	for i, at := range s.Tmpfs { // an empty directory of root
+		dir := filepath.Join(e.store, fmt.Sprint(name, "-tmpfs-", i))
+		mustRun(e.t, "install", "-d", dir, filepath.Join(c.root, at))
+		c.mounts = append(c.mounts, bindMount{dir, at, false})
+	}
 	for i, at := range img.volumes {
 		if !slices.ContainsFunc(c.mounts, func(m bindMount) bool { return m.to == at }) {
 			e.mountVolume(c, fmt.Sprint(name, "-", i), at, false)
@@ -271,7 +297,7 @@ func (e *namespaceEngine) stop() {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	for service, c := range e.containers {
-		if c.main.running() {
+		if c.main != nil && c.main.running() {
 			e.signal(service, syscall.SIGTERM)
 			stopping.Go(func() { c.main.wait(cmp.Or(e.file.Services[service].StopGracePeriod, harness.StopTime)) })
 		}
@@ -281,6 +307,14 @@ func (e *namespaceEngine) stop() {
 func (e *namespaceEngine) down() {
 	e.stop()
 	clear(e.containers)
+}
+
+// removeVolumes takes the project down, and deletes named volumes.
+func (e *namespaceEngine) removeVolumes(names ...string) {
+	e.down()
+	for _, name := range names {
+		e.must(os.RemoveAll(filepath.Join(e.store, "volume-"+e.file.Volumes[name].Name)))
+	}
 }
 
 func (e *namespaceEngine) disconnect(service string) (connect func()) {

@@ -3,6 +3,7 @@ package setupcmd
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -51,15 +52,23 @@ changes nothing. A new directory without a key gets a random secret for trials.`
 			}
 			report, err := volume(dir).writeTokenSettings(c)
 			if err != nil {
-				return err
+				return explainPermission(err)
 			}
 			cluster, err := volume(dir).writeCredentials()
 			if err != nil {
-				return err
+				return explainPermission(err)
 			}
 			return c.Write(fmt.Appendf(nil, "cluster  %s\nkeys     %s\n", cluster, report))
 		},
 	}
+}
+
+// explainPermission adds the remedy to an error about a file that the image's user may not read.
+func explainPermission(err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return fmt.Errorf(`%w. A file from "docker compose cp" belongs to root: chmod 644 the original, and copy it again`, err)
 }
 
 // writeCredentials creates the cluster secret unless it exists, and says which cluster this is. It derives the files
@@ -84,7 +93,7 @@ func (v volume) writeCredentials() (cluster string, err error) {
 
 func (v volume) createSecret() (cluster string, err error) {
 	var key [16]byte
-	cluster = "new, without revocations"
+	cluster = "a new cluster secret" // the nodes may have data all the same: their volumes are not mounted here
 	if exists(v.path(formerNodes)) {
 		cluster = "moved from certificates to a cluster secret: give applications the new REVOKD_URL"
 		if key, err = app.ReadKey(v.path(formerNodes, "n1", setupFingerprintKey)); err != nil {

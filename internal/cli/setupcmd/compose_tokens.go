@@ -105,6 +105,7 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 		s.Signer.KeyFile = staged
 	}
 	if keys, err = s.validate(); err != nil {
+		err = explainPermission(err) // here, because the next line keeps only the text
 		return "", errors.New(asVariables.Replace(strings.ReplaceAll(err.Error(), staged+": ", "")))
 	}
 	if key != "" {

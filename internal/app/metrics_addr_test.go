@@ -38,7 +38,8 @@ func TestMetricsAddrServesNoAPI(t *testing.T) {
 	for kind := range followers {
 		t.Run(kind, func(t *testing.T) {
 			out := new(output)
-			api, _ := runFollower(t, kind, node.url, GatewayConfig{Domain: domain, MetricsAddr: "127.0.0.1:0", Stdout: out})
+			cfg := GatewayConfig{Domain: domain, MetricsAddr: "127.0.0.1:0", Stdout: out}
+			api, _ := runFollower(t, kind, node.url, cfg)
 			scraped := printedMetrics.FindStringSubmatch(out.String())[1]
 
 			for _, path := range []string{
@@ -75,8 +76,8 @@ func TestMetricsAddrRefused(t *testing.T) {
 
 	for kind, serve := range followers {
 		for _, addr := range []string{"7951", "127.0.0.1:metrics", taken.Addr().String()} {
-			cfg := GatewayConfig{APIAddr: "127.0.0.1:0", MetricsAddr: addr, Domain: DomainConfig{Secret: []byte(oneSecret)}}
-			cfg.Client.Addrs = []string{taken.Addr().String()}
+			cfg := GatewayConfig{APIAddr: "127.0.0.1:0", MetricsAddr: addr}
+			cfg.Domain.Secret, cfg.Client.Addrs = []byte(oneSecret), []string{taken.Addr().String()}
 			want := "--metrics-addr " + addr + ": "
 			if err := serve(t.Context(), cfg); err == nil || !strings.HasPrefix(err.Error(), want) {
 				t.Errorf("%s: error %v, want %s...", kind, err, want)

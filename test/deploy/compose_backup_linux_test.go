@@ -76,7 +76,8 @@ func (p *composePage) refusesPrivateCopies() {
 	p.must(os.WriteFile(private, nil, 0o600))
 
 	for name, env := range map[string][]string{
-		"cluster.secret": nil, "agent.yaml": nil, "jwt.key": nil, "issuers.json": {"REVOKD_ISSUERS=/secrets/issuers.json"},
+		"cluster.secret": nil, "agent.yaml": nil, "jwt.key": nil,
+		"issuers.json": {"REVOKD_ISSUERS=/secrets/issuers.json"},
 	} {
 		p.e.removeVolumes("secrets")
 		p.cli.env = nil

@@ -145,7 +145,7 @@ func TestComposeFiles(t *testing.T) {
 		}
 		for _, name := range append([]string{"setup"}, composeNodes...) {
 			if got := file.Services[name].Tmpfs; !slices.Contains(got, "/var/lib/revokd") {
-				t.Errorf("%s: the tmpfs of %s is %q, want the image's VOLUME, or each down leaves one", cli.flags, name, got)
+				t.Errorf("%s: the tmpfs of %s is %q, want the image's VOLUME", cli.flags, name, got)
 			}
 		}
 		return file

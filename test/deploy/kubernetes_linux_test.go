@@ -792,7 +792,8 @@ func (k *kube) scrapeSidecar(pod podTemplate, h *netlab.Host) {
 	k.render("../sidecar/monitoring")
 
 	monitor, policy := k.objects["PodMonitor/revokd-sidecar"].Spec, k.objects["NetworkPolicy/revokd-sidecar"].Spec
-	for _, selector := range []map[string]any{monitor.Selector["matchLabels"].(map[string]any), policy.PodSelector.Labels} {
+	monitored := monitor.Selector["matchLabels"].(map[string]any)
+	for _, selector := range []map[string]any{monitored, policy.PodSelector.Labels} {
 		for label, want := range selector {
 			if got := pod.Metadata.Labels[label]; got != want {
 				k.Errorf("the pod's label %s is %v, want %v", label, got, want)
@@ -806,12 +807,14 @@ func (k *kube) scrapeSidecar(pod podTemplate, h *netlab.Host) {
 	}
 
 	transport := &http.Transport{DialContext: k.desk.Dial, DisableKeepAlives: true}
-	res, err := (&http.Client{Transport: transport, Timeout: harness.Patience}).Get("http://" + h.At(port.Number) + "/metrics")
+	prometheus := &http.Client{Transport: transport, Timeout: harness.Patience}
+	res, err := prometheus.Get("http://" + h.At(port.Number) + "/metrics")
 	if err != nil {
 		k.Fatal(err)
 	}
 	defer res.Body.Close()
-	if text, err := io.ReadAll(res.Body); err != nil || !strings.Contains(string(text), "\nrevokd_sidecar_writes_failed_total ") {
+	text, err := io.ReadAll(res.Body)
+	if err != nil || !strings.Contains(string(text), "\nrevokd_sidecar_writes_failed_total ") {
 		k.Errorf("GET /metrics: %v: %s; want the sidecar's failed writes", err, text)
 	}
 	for _, addr := range []string{h.At(7950), h.At(port.Number)} {

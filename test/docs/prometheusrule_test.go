@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-const prometheusRuleHeader = `# Generated from deploy/prometheus/alerts.yml: go test ./test/docs -run TestPrometheusRule -update
+const prometheusRuleHeader = `# Generated from deploy/prometheus/alerts.yml:
+# go test ./test/docs -run TestPrometheusRule -update
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {name: revokd}

@@ -1,4 +1,5 @@
-# Generated from deploy/prometheus/alerts.yml: go test ./test/docs -run TestPrometheusRule -update
+# Generated from deploy/prometheus/alerts.yml:
+# go test ./test/docs -run TestPrometheusRule -update
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {name: revokd}

@@ -68,7 +68,8 @@ func explainPermission(err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	return fmt.Errorf(`%w. A file from "docker compose cp" belongs to root: chmod 644 the original, and copy it again`, err)
+	return fmt.Errorf(`%w. A file from "docker compose cp" belongs to root: `+
+		"chmod 644 the original, and copy it again", err)
 }
 
 // writeCredentials creates the cluster secret unless it exists, and says which cluster this is. It derives the files

@@ -9,14 +9,16 @@ token is not verified again. "rotation_grace" is the grace of Revokd.rotate. "lo
 
 import contextlib
 import functools
+import gzip
 import uuid
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime
 from typing import Any, cast
 
-from asgiref.sync import iscoroutinefunction, markcoroutinefunction
+from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_async
 from django.apps import apps
 from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.http import HttpRequest, JsonResponse
 from rest_framework.exceptions import APIException
@@ -29,7 +31,7 @@ from ._renewal import Next
 from ._results import Denied, Receipt, RevokdError, log
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
-from .django import _request
+from .django import _request, _rotations
 
 __all__ = [
     "AccessToken",
@@ -51,6 +53,10 @@ __all__ = [
 ]
 
 _OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change")
+_ROTATE_ADVICE = (
+    "blacklisting has ended the session, so the next tokens would be revoked too: "
+    "to rotate a refresh token in your own code, parse it with revokd.simplejwt.RenewedToken"
+)
 
 
 @functools.cache
@@ -85,16 +91,12 @@ def logout_user(user: Any, *, issuer: str | None = None, reason: Reason | None =
 
 def block_user(user: Any, *, until: datetime | None = None, reason: Reason | None = None) -> Receipt:
     """Refuses all tokens of an instance of the user model, also later ones."""
-    return _block("Block", user, reason, until)
+    return _blocks.write(client(), "Block", _id_of(user), _token_setting("USER_ID_CLAIM"), reason, until)
 
 
 def unblock_user(user: Any, *, reason: Reason | None = None) -> Receipt:
     """Lifts the block of block_user."""
-    return _block("Unblock", user, reason)
-
-
-def _block(method: str, user: Any, reason: Reason | None, until: datetime | None = None) -> Receipt:
-    return _blocks.write(client(), method, _id_of(user), _token_setting("USER_ID_CLAIM"), reason, until)
+    return _blocks.write(client(), "Unblock", _id_of(user), _token_setting("USER_ID_CLAIM"), reason, None)
 
 
 def _token_of(request: Any) -> Token:
@@ -190,8 +192,32 @@ def _check(text: Token, *, renewal: bool = False) -> None:
         client().allow_now(text)
 
 
+def _renews(token: tokens.Token) -> bool:
+    return getattr(token, "_renewal", isinstance(token, tokens.RefreshToken))
+
+
+def _checking(token: tokens.Token, verifier: Callable[..., Any], *args: Any, **kwargs: Any) -> None:
+    """Runs a verifier of SimpleJWT, and then asks revokd unless an outer verifier will."""
+    if _request.deferred.get() is (token.token or token):
+        verifier(*args, **kwargs)
+        return
+
+    _request.deferring(token.token or token, verifier, *args, **kwargs)
+    with _api_errors():
+        if isinstance(token, RenewedToken) and _rotates():
+            token.payload.update(_rotate(token))
+            _note_spent(token)
+        else:
+            _check(_text(token), renewal=_renews(token))
+    _request.current().verified.append(token)
+
+
+def _grace() -> float:
+    return cast("float", _settings().get("rotation_grace", 30)) if _rotates() else 0
+
+
 def _rotate(token: tokens.Token) -> Next:
-    return client().rotate(_text(token), grace=_settings().get("rotation_grace", 30))
+    return client().rotate(_text(token), grace=_grace())
 
 
 def _note_spent(token: tokens.Token) -> None:
@@ -214,6 +240,7 @@ def _end_session(token: tokens.Token) -> None:
     if "sid" in token.payload:
         client().revoke_session(_text(token))
         _request.current().ended.add(token["sid"])
+        vars(token)["_revokd_ended"] = True  # for set_jti outside a request
         return
     try:
         _end_successors(token)
@@ -237,12 +264,7 @@ class _Checked(tokens.Token):
         return _Backend(super().get_token_backend())
 
     def verify(self, *args: Any, **kwargs: Any) -> None:
-        super().verify(*args, **kwargs)
-        with _api_errors():
-            self._ask_revokd()
-
-    def _ask_revokd(self) -> None:
-        _check(_text(self))
+        _checking(self, super().verify, *args, **kwargs)
 
 
 class AccessToken(_Checked, tokens.AccessToken):
@@ -253,20 +275,11 @@ class UntypedToken(_Checked, tokens.UntypedToken):
     """A token of any type that is not revoked."""
 
 
-class _Refresh(_Checked, tokens.RefreshToken):  # type: ignore[misc]  # SimpleJWT types for_user in two ways
+class RefreshToken(_Checked, tokens.RefreshToken):
+    """A refresh token that is not revoked. Its check has seen every write that a majority has confirmed."""
+
     # Older versions copy iat. A refresh token that was kept would then give only revoked access tokens.
     no_copy_claims = (*tokens.RefreshToken.no_copy_claims, "iat")  # type: ignore[assignment]
-
-    def blacklist(self) -> Any:
-        """Logs out: the token's session ends."""
-        with _api_errors():
-            _end_session(self)
-        inherited = getattr(super(), "blacklist", None)  # only with the app token_blacklist
-        return inherited() if inherited else None
-
-
-class RefreshToken(_Refresh):
-    """A refresh token that is not revoked. Its check has seen every write that a majority has confirmed."""
 
     @classmethod
     def for_user(cls, user: Any) -> Any:
@@ -274,22 +287,44 @@ class RefreshToken(_Refresh):
         _begin_session(token)
         return token
 
-    def _ask_revokd(self) -> None:
-        _check(_text(self), renewal=True)
+    def blacklist(self) -> Any:
+        """Logs out: the token's session ends."""
+        with _api_errors():
+            _end_session(self)
+        return super().blacklist() if _rotations.ENABLED else None
 
 
 class RenewedToken(RefreshToken):
     """A refresh token that is being exchanged. With ROTATE_REFRESH_TOKENS it is spent, and gets the next claims."""
 
     def blacklist(self) -> Any:
-        """Does nothing for BLACKLIST_AFTER_ROTATION: the token is spent, and a second tab may still show it."""
+        """Records the spent token for BLACKLIST_AFTER_ROTATION. The session goes on."""
+        if _rotations.ENABLED:
+            _rotations.blacklist(self, token_text(_text(self)), _grace())
 
-    def _ask_revokd(self) -> None:
-        if _rotates():
-            self.payload.update(_rotate(self))
-            _note_spent(self)
-        else:
-            super()._ask_revokd()
+    def check_blacklist(self) -> None:
+        try:
+            super().check_blacklist()
+        except TokenError:
+            if _rotations.in_grace(self, _grace()):  # A second tab may still show it.
+                return
+            if _rotates():
+                with contextlib.suppress(RevokdError):
+                    _rotate(self)  # A reuse ends the session.
+            raise
+
+
+class _LogoutToken(RefreshToken):
+    _renewal = False  # A logout also works at a node that has no majority.
+
+    def check_blacklist(self) -> None:
+        try:
+            super().check_blacklist()
+        except TokenError:  # It may be spent, and a thief may have its successor.
+            with _api_errors():
+                _check(_text(self))  # A repeated logout writes nothing.
+                _end_session(self)
+            raise
 
 
 class TokenObtainPairSerializer(serializers.TokenObtainPairSerializer):
@@ -307,7 +342,7 @@ class TokenRefreshSerializer(serializers.TokenRefreshSerializer):
 class TokenBlacklistSerializer(serializers.TokenBlacklistSerializer):
     """For TOKEN_BLACKLIST_SERIALIZER. A logout is also written at a node that has no majority."""
 
-    token_class = _Refresh
+    token_class = _LogoutToken
 
 
 class TokenVerifySerializer(serializers.TokenVerifySerializer):
@@ -331,21 +366,35 @@ class Middleware:
 
     def __call__(self, request: HttpRequest) -> Any:
         if self._async:
-            return self._call_async(request, self._next)
-        earlier = _request.state.set(_request.State(request.META.get("HTTP_REVOKD_AFTER")))
-        try:
-            return self._next(request)
-        finally:
-            _request.state.reset(earlier)
+            return self._call_async(request)
+        with _request.scope(request.META.get("HTTP_REVOKD_AFTER")) as state:
+            response = self._next(request)
+        return _finish(state, response) if state.issued else response
 
-    async def _call_async(self, request: HttpRequest, get_response: Callable[[HttpRequest], Awaitable[Any]]) -> Any:
-        earlier = _request.state.set(_request.State(request.META.get("HTTP_REVOKD_AFTER")))
-        try:
-            return await get_response(request)
-        finally:
-            _request.state.reset(earlier)
+    async def _call_async(self, request: HttpRequest) -> Any:
+        with _request.scope(request.META.get("HTTP_REVOKD_AFTER")) as state:
+            response = await self._next(request)
+        return await sync_to_async(_finish)(state, response) if state.issued else response
 
     def process_exception(self, _: HttpRequest, error: Exception) -> JsonResponse | None:
         # A view outside REST framework does not handle the APIException of a token that it has parsed.
         cause = error.__cause__ if isinstance(error, APIException) else error
         return JsonResponse({"detail": cause.public}, status=cause.status) if isinstance(cause, RevokdError) else None
+
+
+def _finish(state: _request.State, response: Any) -> Any:
+    """Runs after the view, which alone decides what becomes of the tokens that it has made."""
+    for token in state.issued:
+        if token.get("sid") in state.ended and _contains(response, token):
+            raise ImproperlyConfigured(_ROTATE_ADVICE)
+        if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
+            _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
+    return response
+
+
+def _contains(response: Any, token: tokens.Token) -> bool:
+    body = getattr(response, "content", b"")  # A stream has none.
+    if body and response.get("Content-Encoding") == "gzip":
+        body = gzip.decompress(body)
+    payload = str(token).split(".")[1]  # A second signature may differ from the first.
+    return payload in f"{body!r} {response.headers} {response.cookies}"

@@ -1,9 +1,11 @@
 """The app revokd.django, with the real dj-rest-auth. The tests are in project/."""
 
+import json
 import os
 import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -12,11 +14,14 @@ from rig import SECRET
 PROJECT = Path(__file__).parent / "project"
 
 
-def run_suite(*arguments, **environment):
+def run(*arguments, **environment):
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("REVOKD_")}
-    command = [sys.executable, "-m", "django", "test", "suite", *arguments, "--settings", "settings"]
-    environment = {**inherited, "JWT_SECRET": SECRET, **environment}
-    done = subprocess.run(command, cwd=PROJECT, env=environment, capture_output=True, text=True)
+    environment = {**inherited, "JWT_SECRET": SECRET, "DJANGO_SETTINGS_MODULE": "settings", **environment}
+    return subprocess.run([sys.executable, *arguments], cwd=PROJECT, env=environment, capture_output=True, text=True)
+
+
+def run_suite(*arguments, **environment):
+    done = run("-m", "django", "test", "suite", *arguments, **environment)
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.search(r"^Ran [1-9]", done.stderr, re.MULTILINE)
 
@@ -32,3 +37,40 @@ def test_with_a_real_node_and_token_blacklist(node):
 @pytest.mark.parametrize("flags", [[], ["--parallel", "2"]], ids=["serial", "parallel"])
 def test_without_a_node(flags):
     run_suite("passwords", *flags)
+
+
+def test_the_app_changes_only_the_answers_to_revoked_tokens(node):
+    def answers(environment):
+        done = run("differential.py", REVOKD_URL=node.url, BLACKLIST="1", **environment)
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    with ThreadPoolExecutor() as pool:
+        plain, adapted = pool.map(answers, [{"NO_ADAPTER": "1"}, {}])
+
+    assert plain.pop("revoked") == plain["good"]
+    assert "accepted" not in adapted.pop("revoked").values()
+    assert plain["spent"] != plain["good"]
+    # With verify=False, SimpleJWT accepts any signature. A node that is asked about a renewal does not.
+    for way in "row 5, refresh", "row 6, access", "row 6, refresh", "row 6, sliding":
+        assert plain["forged"].pop(way) == "accepted" != adapted["forged"].pop(way), way
+    for state, wanted in plain.items():
+        assert adapted[state] == wanted, state
+
+
+@pytest.mark.parametrize("method", ["Token.verify", "BlacklistMixin.check_blacklist"])
+def test_the_start_fails_without_a_method_that_the_app_replaces(method):
+    program = f"""
+import django
+from revokd.django.apps import RevokdConfig
+
+def ready(config, original=RevokdConfig.ready):
+    from rest_framework_simplejwt import tokens
+    del tokens.{method}
+    original(config)
+
+RevokdConfig.ready = ready
+django.setup()
+"""
+    done = run("-c", program, BLACKLIST="1")
+    assert done.returncode and f"no attribute '{method.partition('.')[2]}'" in done.stderr, done.stderr

@@ -24,7 +24,7 @@ from ._wrap import wrap
 @functools.cache
 def install() -> None:
     signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy models
-    wrap(QuerySet, "bulk_create")(_bulk_create)  # It sends no signal.
+    wrap(QuerySet, "bulk_create", _bulk_create)  # It sends no signal.
 
 
 def _before_save(instance: Any, raw: bool, using: str, **_: object) -> None:
@@ -46,32 +46,26 @@ def _revoke_rows(rows: list[Any], database: str) -> None:
     keys = {row.token_id or row.token.pk for row in rows} - {token.pk for token in loaded}
     for row in [*loaded, *OutstandingToken.objects.using(database).in_bulk(keys).values()]:
         if row.jti not in request.spent:  # Such a row records a rotation, and the session goes on.
-            _revoke(row, request.ended)
+            _revoke(row, request)
 
 
-def _revoke(row: Any, ended: set[str]) -> None:
+def _revoke(row: Any, request: _request.State) -> None:
     try:
         token = tokens.UntypedToken(row.token, verify=False)
-    except TokenError:  # Some projects do not store the token.
-        _revoke_jti(row)
+        if "sid" not in token and token.get("exp", math.inf) > time.time() and not simplejwt._is_blank(token):
+            simplejwt._end_session(token)
+    except (TokenError, Refused):  # Some projects do not store the token, and its signing key may be gone.
+        simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})
         return
-    sid = token.get("sid")
-    if sid is None:
-        _revoke_without_session(row, token)
-    elif sid not in ended:  # Each rotation has left a row.
+    if "sid" in token:
+        _revoke_session(token, request)
+
+
+def _revoke_session(token: tokens.Token, request: _request.State) -> None:
+    """Each rotation has left a row. A logout of the other devices also blacklists the caller's spent ones."""
+    sid = token["sid"]
+    spent = any(own.get("sid") == sid and own.get("gen", 0) > token.get("gen", 0) for own in request.verified)
+    if not spent and sid not in request.ended:
         # By its id, because a session can outlive this token and its signing key.
         simplejwt.client().revoke_session(id=sid, issuer=token.get("iss"))
-        ended.add(sid)
-
-
-def _revoke_without_session(row: Any, token: tokens.Token) -> None:
-    if token.get("exp", math.inf) <= time.time() or simplejwt._is_blank(token):
-        return
-    try:
-        simplejwt._end_session(token)
-    except Refused:  # Its signing key may be gone.
-        _revoke_jti(row)
-
-
-def _revoke_jti(row: Any) -> None:
-    simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})
+        request.ended.add(sid)

@@ -11,7 +11,7 @@ from django.conf import settings
 from django.core import checks
 from django.urls import get_resolver
 from django.utils.module_loading import import_string
-from rest_framework.authentication import SessionAuthentication
+from rest_framework.authentication import BasicAuthentication, RemoteUserAuthentication, SessionAuthentication
 from rest_framework.settings import api_settings as rest_settings
 from rest_framework_simplejwt import settings as jwt_settings
 from rest_framework_simplejwt import tokens
@@ -21,15 +21,18 @@ from . import _passwords
 from ._wrap import is_wrapped
 
 _JWT_LIBRARIES = {"jwt", "jose", "joserfc", "authlib", "jwcrypto"}
+_IMPORTED = (ModuleType, FunctionType, MethodType)
 _JWT_APPS = ("ninja_jwt", "graphql_jwt", "rest_framework_jwt")
-_USE_SIMPLEJWT = "Parse tokens with SimpleJWT's token classes, or call revokd.simplejwt.client().allow(token)."
+# The modules whose authenticators parse tokens with SimpleJWT's classes, or take no token.
+_COVERED = {"rest_framework_simplejwt.authentication", "dj_rest_auth.jwt_auth", "django.contrib.auth.backends"}
+_TOKENLESS = (BasicAuthentication, RemoteUserAuthentication, SessionAuthentication)
 
 
 def coverage(**_: object) -> list[Any]:
     routed = set(_views(get_resolver().url_patterns)) if getattr(settings, "ROOT_URLCONF", None) else set()
     classes = {view for view, _ in routed}
     authenticators = {*rest_settings.DEFAULT_AUTHENTICATION_CLASSES, *(one for _, its in routed for one in its)}
-    found = [*_own_verifiers(authenticators), *_logouts(classes), *_sessions(authenticators)]
+    found = [*_uncovered(authenticators), *_logouts(classes), *_sessions(authenticators)]
     return sorted(found, key=str)
 
 
@@ -60,42 +63,33 @@ def _views(patterns: Iterable[Any]) -> Iterator[tuple[type, tuple[Any, ...]]]:
             yield view, tuple(named) if isinstance(named, list | tuple) else ()
 
 
-def _own_verifiers(authenticators: set[Any]) -> Iterator[Any]:
-    configured = map(import_string, [*settings.MIDDLEWARE, *settings.AUTHENTICATION_BACKENDS])
+def _uncovered(authenticators: set[Any]) -> Iterator[Any]:
+    backends = map(import_string, settings.AUTHENTICATION_BACKENDS)
     token_classes: Any = jwt_settings.api_settings.AUTH_TOKEN_CLASSES
-    names = {_name(one) for one in (*authenticators, *configured) if _decodes_tokens(one)}
+    names = {_name(one) for one in (*authenticators, *backends) if not _is_covered(one)}
     names |= {_name(one) for one in token_classes if not (inspect.isclass(one) and issubclass(one, tokens.Token))}
+    names |= {_name(one) for one in map(import_string, settings.MIDDLEWARE) if _imports_jwt_library(one)}
     names |= set(filter(apps.is_installed, _JWT_APPS))
     for name in names:
-        text = "This seems to verify JWTs without SimpleJWT's token classes, so it would accept revoked tokens."
-        yield checks.Warning(text, hint=_USE_SIMPLEJWT, obj=name, id="revokd.W001")
+        text = "This is not known to verify tokens with SimpleJWT's token classes, so it may accept revoked ones."
+        hint = "Parse with them, or call revokd.simplejwt.client().allow(token). If it does, silence this check."
+        yield checks.Warning(text, hint, name, "revokd.W001")
 
 
-def _decodes_tokens(thing: Any) -> bool:
-    """Goes by what its modules import, because only running the code could tell more."""
-    for part in getattr(thing, "__mro__", [thing]):
-        module = getattr(part, "__module__", "")
-        package = module.partition(".")[0]
-        if package in _JWT_APPS:
-            return True
-        if package != "rest_framework_simplejwt" and any(map(_is_decoder, _globals(module))):
-            return True
-    return False
+def _is_covered(authenticator: Any) -> bool:
+    """A subclass is covered unless it replaces a method that verifies."""
+    authenticate = getattr(authenticator, "authenticate", None)
+    if any(authenticate is one.authenticate for one in _TOKENLESS):
+        return True
+    methods = authenticate, getattr(authenticator, "get_validated_token", authenticate)
+    return all(getattr(method, "__module__", None) in _COVERED for method in methods)
 
 
-def _globals(module: str) -> list[object]:
-    return list(vars(sys.modules[module]).values()) if module in sys.modules else []
-
-
-def _is_decoder(value: Any) -> bool:
-    kind = type(value)  # isinstance would evaluate Django's lazy objects
-    if kind is ModuleType:
-        source = value.__name__
-    elif kind in (FunctionType, MethodType):
-        source = value.__module__ or ""
-    else:
-        return False
-    return source.partition(".")[0] in _JWT_LIBRARIES
+def _imports_jwt_library(middleware: Any) -> bool:
+    """Nothing says which middleware authenticates. isinstance would evaluate Django's lazy objects."""
+    modules = filter(None, map(inspect.getmodule, getattr(middleware, "__mro__", [middleware])))
+    values = [one for module in modules for one in vars(module).values() if type(one) in _IMPORTED]
+    return any(getattr(inspect.getmodule(one), "__name__", "").partition(".")[0] in _JWT_LIBRARIES for one in values)
 
 
 def _logouts(classes: set[type]) -> Iterator[Any]:

@@ -19,8 +19,8 @@ from ._wrap import wrap
 
 @functools.cache
 def install() -> None:
-    wrap(LogoutView, "logout")(_logout)
-    wrap(JWTCookieAuthentication, "authenticate")(_authenticate)
+    wrap(LogoutView, "logout", _logout)
+    wrap(JWTCookieAuthentication, "authenticate", _authenticate)
 
 
 def _logout(original: Callable[..., Any], view: Any, request: Any) -> Any:
@@ -47,7 +47,7 @@ def _revoke(request: Any) -> bool:
     finally:
         for text in _refresh_tokens(request):
             with contextlib.suppress(TokenError):  # It is invalid, expired or revoked already.
-                simplejwt._Refresh(text).blacklist()
+                simplejwt._LogoutToken(text).blacklist()
                 revoked = True
     return revoked
 

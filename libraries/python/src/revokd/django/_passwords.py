@@ -28,9 +28,8 @@ from ._wrap import wrap
 def install() -> None:
     signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy and child models
     signals.post_save.connect(_after_save)
-    wrap(AbstractBaseUser, "set_password")(_set_password)
-    wrap(QuerySet, "update")(_update)  # It sends no signal, and serves bulk_update too.
-    wrap(QuerySet, "bulk_create")(_bulk_create)
+    wrap(QuerySet, "update", _update)  # It sends no signal, and serves bulk_update too.
+    wrap(QuerySet, "bulk_create", _bulk_create)
 
 
 def wanted() -> bool | None:
@@ -56,20 +55,17 @@ def _watched(model: type) -> bool:
     return issubclass(model, AbstractBaseUser) and issubclass(model, get_user_model()) and bool(wanted())
 
 
-def _set_password(original: Callable[..., Any], user: Any, raw_password: str | None) -> None:
-    original(user, raw_password)
-    user._revokd_hash = user.password
-
-
 def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fields: Any, **_: object) -> None:
     if raw or not _watched(sender):
         return
-    # Django marks the upgrade of a hash by clearing _password between set_password and save.
-    hashed = vars(instance).pop("_revokd_hash", None)
-    upgrade = update_fields == {"password"} and instance._password is None and instance.password == hashed
+    # Django marks the upgrade of a hash by clearing _password before the save. Any save clears it afterwards.
+    cleared = vars(instance).get("_password", "") is None and not vars(instance).get("_revokd_saved")
+    instance._revokd_saved = "_password" in vars(instance)
+    upgrade = cleared and update_fields == {"password"} and instance.has_usable_password()
     instance._revokd_changed = []
-    if (upgrade and instance.has_usable_password()) or (update_fields and "password" not in update_fields):
+    if upgrade or (update_fields and "password" not in update_fields):
         return
+
     stored = _stored([instance.pk], using).values()
     instance._revokd_changed = [simplejwt._id_of(user) for user in stored if _differs(user, instance)]
     _log_out(instance._revokd_changed)
@@ -80,6 +76,7 @@ def _after_save(sender: type, instance: Any, created: bool, using: str, **_: obj
         return
     if created and instance._meta.concrete_model is get_user_model():  # A child row may be new for an old user.
         _request.current().new_users.add(instance.pk)
+        instance._revokd_unset = None if instance.has_usable_password() else instance.password
     _log_out_on_commit(vars(instance).pop("_revokd_changed", []), using)
 
 
@@ -120,7 +117,9 @@ def _stored(keys: list[Any], database: str) -> dict[Any, Any]:
 
 
 def _differs(old: Any, new: Any) -> bool:
-    """Backends for single sign-on may set another unusable password at each login."""
+    """A new user's first password is no change. Single sign-on may set another unusable password at each login."""
+    if (not old.password and not old.last_login) or old.password == getattr(new, "_revokd_unset", None):
+        return False
     return bool(old.password != new.password and (old.has_usable_password() or new.has_usable_password()))
 
 
@@ -131,7 +130,7 @@ def _log_out_on_commit(users: list[Id], database: str) -> None:
         _log_out(users)
         return
     # With ATOMIC_REQUESTS, a view that answers the change with new tokens makes them before the commit.
-    made = _request.current().new_tokens
+    made = _request.current().logins
     earlier = len(made)
     transaction.on_commit(lambda: _log_out(users, made[earlier:]), database)
 

@@ -5,22 +5,18 @@ from collections.abc import Callable
 from typing import Any
 
 
-def wrap(owner: type, name: str) -> Callable[[Callable[..., Any]], None]:
+def wrap(owner: type, name: str, wrapper: Callable[..., Any]) -> None:
     """Replaces a method, also an inherited one, by a function that gets the original as its first argument."""
+    original = getattr(owner, name)  # Without the method the start fails, because tokens would go unchecked.
+    bound = hasattr(original, "__self__")  # a class method
+    function = original.__func__ if bound else original
 
-    def install(wrapper: Callable[..., Any]) -> None:
-        original = getattr(owner, name)
-        bound = hasattr(original, "__self__")  # a class method
-        function = original.__func__ if bound else original
+    @functools.wraps(function)
+    def method(*args: Any, **kwargs: Any) -> Any:
+        return wrapper(function, *args, **kwargs)
 
-        @functools.wraps(function)
-        def method(*args: Any, **kwargs: Any) -> Any:
-            return wrapper(function, *args, **kwargs)
-
-        method.revokd = True  # type: ignore[attr-defined]
-        setattr(owner, name, classmethod(method) if bound else method)
-
-    return install
+    method.revokd = True  # type: ignore[attr-defined]
+    setattr(owner, name, classmethod(method) if bound else method)
 
 
 def is_wrapped(method: object) -> bool:

@@ -15,6 +15,7 @@ from django.contrib.auth.models import User
 from django.contrib.auth.tokens import default_token_generator
 from django.db import transaction
 from django.test import Client, TransactionTestCase, override_settings
+from django.utils import timezone
 from django.utils.http import urlsafe_base64_encode
 from rest_framework_simplejwt import tokens
 from suite import Browser, active, ids, in_request
@@ -119,6 +120,28 @@ class Passwords(TransactionTestCase):
             user.save(update_fields=["email"])
             in_request(lambda: change(User.objects.create(username="registers", id=next(ids))))
             IN_CODE["unusable"](User.objects.create_user("has none", id=next(ids)))
+
+    def test_the_first_password_of_a_new_user_needs_no_node(self):
+        with FakeNode() as node, node.outage():
+            change(User.objects.create_user("unusable", id=next(ids)))
+            User.objects.bulk_create([User(username="imported", id=next(ids))])
+            change(User.objects.get(username="imported"))
+
+    def test_the_first_password_of_a_user_who_may_have_tokens_is_a_change(self):
+        by_sso = User.objects.get(pk=User.objects.create_user("sso", id=next(ids)).pk)
+        by_link = User.objects.create(username="link", last_login=timezone.now(), id=next(ids))
+        for user in by_sso, by_link, User.objects.create_user("new", id=next(ids)):
+            earlier = login(user)
+            change(user)
+            self.assertEqual(active(earlier), [False], user)
+
+    def test_an_assignment_after_a_hash_upgrade_is_a_change(self):
+        user = User.objects.create(username="weak", password=make_password("tulip", salt="short"), id=next(ids))
+        user.check_password("tulip")
+        for _ in range(2):
+            earlier, user.password = login(user), make_password("rose")
+            user.save(update_fields=["password"])
+            self.assertEqual(active(earlier), [False])
 
     def test_a_hash_upgrade_is_no_change(self):
         checks = [Browser]

@@ -23,5 +23,7 @@ REVOKD = {"timeout": 60, "remember": 10, "logout_on_password_change": True}
 
 if "BLACKLIST" in os.environ:
     INSTALLED_APPS += ["rest_framework_simplejwt.token_blacklist"]
+if "NO_ADAPTER" in os.environ:
+    INSTALLED_APPS.remove("revokd.django")
 if "REVOKD_URL" not in os.environ:
     TEST_RUNNER = "revokd.testing.django.Runner"

@@ -5,10 +5,13 @@ import itertools
 import uuid
 from unittest import mock
 
+from asgiref.sync import async_to_sync, sync_to_async
 from dj_rest_auth.app_settings import api_settings as rest_auth
 from django.contrib.auth.models import User
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
+from django.http import HttpResponse, JsonResponse
+from django.middleware.gzip import GZipMiddleware
 from django.test import Client, RequestFactory, SimpleTestCase, TestCase, override_settings
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
@@ -166,6 +169,39 @@ class DirectUse(WithUser):
         self.assertRaisesRegex(ImproperlyConfigured, "RenewedToken", refresh.set_jti)
 
 
+def in_cookie(text):
+    response = HttpResponse()
+    response.set_cookie("access", text)
+    return response
+
+
+class OwnRenewal(WithUser):
+    """A view that makes an access token from the old refresh token, and then blacklists that."""
+
+    def answer(self, respond, asynchronous=False):
+        def view(_):
+            old = tokens.RefreshToken(str(login))
+            access = str(old.access_token)
+            old.blacklist()
+            return respond(access)
+
+        login = tokens.RefreshToken.for_user(self.user)
+        request = RequestFactory().get("/", headers={"Accept-Encoding": "gzip"})
+        if asynchronous:
+            return async_to_sync(simplejwt.Middleware(sync_to_async(view)))(request)
+        return simplejwt.Middleware(GZipMiddleware(view))(request)
+
+    def test_a_response_with_the_revoked_token_is_refused_with_advice(self):
+        places = (lambda text: JsonResponse([text] * 3, safe=False), lambda text: HttpResponse(headers={"Token": text}))
+        for respond, asynchronous in itertools.product((*places, in_cookie), (False, True)):
+            self.assertRaisesRegex(ImproperlyConfigured, "RenewedToken", self.answer, respond, asynchronous)
+
+    def test_a_logout_and_a_new_login_are_answered(self):
+        self.assertEqual(self.answer(lambda _: HttpResponse()).status_code, 200)
+        response = self.answer(lambda _: in_cookie(str(tokens.RefreshToken.for_user(self.user).access_token)))
+        self.assertEqual(active(response.cookies["access"].value), [True])
+
+
 class OwnNode(FakeNodeMixin, TestCase):
     @classmethod
     def setUpTestData(cls):
@@ -197,6 +233,16 @@ class Checks(SimpleTestCase):
             ("revokd.W004", None),
         }
         self.assertEqual(found, wanted)
+
+    @override_settings(
+        ROOT_URLCONF="authenticators",
+        AUTHENTICATION_BACKENDS=["django.contrib.auth.backends.AllowAllUsersModelBackend", "authenticators.Backend"],
+        MIDDLEWARE=["django.middleware.gzip.GZipMiddleware", "uncovered.OwnAuthentication"],
+    )
+    def test_each_authenticator_that_is_not_known_to_be_covered_is_reported(self):
+        names = ["authenticators." + name for name in ("Backend", "Delegating", "OwnParser", "OwnSearch")]
+        names += ["rest_framework.authentication.TokenAuthentication", "uncovered.OwnAuthentication"]
+        self.assertEqual(self.found(), {("revokd.W001", name) for name in names})
 
     def test_a_project_must_decide_about_password_changes(self):
         with override_settings(REVOKD={}):

@@ -160,6 +160,8 @@ func (p *player) step(s step) error {
 		return p.served(number(s.word(1)))
 	case "probes":
 		return p.probes(number(s.word(1)))
+	case "deadline":
+		return p.deadlineWithin(number(s.word(1)), number(s.word(2)))
 	case "finish":
 		return p.finish(s)
 	case "open":
@@ -299,7 +301,7 @@ func (p *player) finish(s step) error {
 }
 
 func (p *player) write(s step) error {
-	r, err := p.service.await(p.service.send("write", object{"kind": s.word(1), "user": "ann"}))
+	r, err := p.service.await(p.service.send("write", object{"kind": s.word(1), "user": "ann", "token": tokenOf("A")}))
 	switch refusal := s.options["fails"]; {
 	case err != nil:
 		return err

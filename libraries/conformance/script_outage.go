@@ -47,3 +47,13 @@ func (p *player) probes(n int) error {
 		return nil
 	})
 }
+
+// deadlineWithin compares the milliseconds for which the library would have waited for the latest write.
+func (p *player) deadlineWithin(least, most int) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.deadline < least || p.deadline > most {
+		return differs("the deadline is %d ms away", p.deadline)
+	}
+	return nil
+}

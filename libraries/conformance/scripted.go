@@ -19,6 +19,7 @@ const (
 	scriptedBearer = "rvk_bearer_token_of/the+scripts"
 	scriptedAfter  = "text-of-the-write"
 	unconfirmed    = "text-of-the-failed-attempt"
+	scriptedTime   = 1_000_000 // the clock of a node, which stands still
 	lastSlot       = 1<<18 - 1
 )
 
@@ -29,6 +30,7 @@ type stage struct {
 	asked      *scriptedNode // the node that got the latest call with tokens
 	calls      int           // number of calls of /v1/sync, and of those that a single node has refused
 	writes     int           // number of writes
+	deadline   int           // the latest write's Revokd-Deadline, in milliseconds after scriptedTime
 	sent       string        // the body of the latest call with tokens, or of the latest write
 	complaints []string      // the library's protocol violations
 	hold       *held         // if set, holds back the response to the next call with tokens
@@ -148,6 +150,10 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprint("words-of-single-node-", alone), http.StatusMisdirectedRequest)
 		return
 	}
+	if n.refusesAsLate(w, r) {
+		n.mu.Unlock()
+		return
+	}
 	var answer object
 	var hold *held
 	if r.URL.Path == "/v1/sync" {
@@ -188,6 +194,22 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-n.over
 	}
 	respond(w, fault, answer)
+}
+
+// refusesAsLate answers the deadline 0 with the node's time, and notes any other deadline. The caller holds n.mu.
+func (n *scriptedNode) refusesAsLate(w http.ResponseWriter, r *http.Request) bool {
+	deadline, err := strconv.Atoi(r.Header.Get("Revokd-Deadline"))
+	if err != nil || n.settings["tells_time"] == 0 {
+		return false
+	}
+	if deadline != 0 {
+		n.deadline = deadline - scriptedTime
+		return false
+	}
+
+	w.Header().Set("Revokd-Time", strconv.Itoa(scriptedTime))
+	http.Error(w, "the write is late", http.StatusGatewayTimeout)
+	return true
 }
 
 // sync answers a call of /v1/sync. The caller holds n.mu, which sync releases during a long poll.

@@ -10,6 +10,9 @@ const YOUNG_MS = 5000;
 /** An idle process sees no recovery, so a failure after so long a pause begins a new outage. */
 const IDLE_MS = 60_000;
 
+/** A node answers a logout only when a new login works, so it may be silent that much longer. */
+export const LOGOUT_WAIT_MS = 2000;
+
 const PROBE_MS = 100;
 const POLL_MS = 50;
 const MAX_WAITING = 1024;
@@ -57,6 +60,11 @@ export class Outage {
   get old(): boolean {
     const { window } = this;
     return window !== undefined && !this.isYoung(window) && since(window.failed, now()) <= IDLE_MS;
+  }
+
+  /** The time for the only attempt of a write or a renewal in an old outage. At other times it is Infinity. */
+  get shortMs(): number {
+    return this.old && !this.window?.permanent ? this.settings.timeoutMs + LOGOUT_WAIT_MS : Infinity;
   }
 
   /** Notes a call that has failed at all addresses. */

@@ -60,8 +60,9 @@ function subjectOf(token: unknown, keyId: string | undefined): Subject | Verdict
 
 /** Asks until a node has a majority, and again after a short outage. Only the test double makes it reject. */
 async function ask(link: Link, method: string, request: object, timeoutMs: number, mostMs: number): Promise<Judged> {
-  const allMs = Math.min(Math.max(WRITE_MS, timeoutMs), mostMs);
   const { nodes, outage } = link;
+  const { shortMs } = outage;
+  const allMs = Math.min(Math.max(WRITE_MS, timeoutMs), mostMs, shortMs);
   const began = now();
   return outage.within(allMs, async (patience) => {
     for (let spentMs = 0; ; ) {
@@ -79,8 +80,8 @@ async function ask(link: Link, method: string, request: object, timeoutMs: numbe
         return judged;
       } catch (error) {
         if (isNotImitated(error)) throw error;
-        outage.fail(error);
-        const recovered = await patience.wait();
+        if (shortMs === Infinity) outage.fail(error); // A short attempt does not prolong an outage.
+        const recovered = shortMs === Infinity && (await patience.wait());
         spentMs = since(began, now());
         if (recovered && spentMs < allMs) continue;
         return { verdict: unknown('unanswered', messageOf(error), isMisconfigured(error)) };

@@ -1,6 +1,6 @@
 import { backoff, type Time } from './clock.js';
 import type { Nodes, Reply } from './nodes.js';
-import type { Outage } from './outage.js';
+import { LOGOUT_WAIT_MS, type Outage } from './outage.js';
 import { isObject, list, readObject, readRefusal, text } from './protocol.js';
 import { refuseOthers, type Settings } from './settings.js';
 import { isNotImitated } from './stand-in.js';
@@ -90,9 +90,6 @@ const START_ROUNDS = 14;
 /** How long a call may take that waits for disks or for other nodes. */
 export const WRITE_MS = 10_000;
 
-/** A node answers a logout only when a new login works, so it may be silent that much longer. */
-const LOGOUT_WAIT_MS = 2000;
-
 /** Returns the members that all writes have. `more` names the other options of this one. */
 export function common<R extends string>(options: WriteOptions<R>, ...more: string[]): object {
   refuseOthers(options, ['reason', 'comment', 'ack', 'confirmation', ...more]);
@@ -145,8 +142,10 @@ export async function write(
 ): Promise<Confirmed> {
   // Beside a second node's later cutoff, the first node's answer would not mean that a new login works.
   const alone = method === 'Logout';
-  const patienceMs = alone ? LOGOUT_WAIT_MS + 3 * checkMs : checkMs;
-  const timeoutMs = Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs);
+  const { shortMs } = outage;
+  const patienceMs = Math.min(alone ? LOGOUT_WAIT_MS + 3 * checkMs : checkMs, shortMs / 2);
+  const timeoutMs = Math.min(Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs), shortMs);
+  const short = shortMs < Infinity;
   // A node that would have to wait longer says so at once, and the logout is not repeated.
   const limitMs = alone ? Math.ceil(patienceMs) : undefined;
   const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs, deadline: 0 };
@@ -179,7 +178,8 @@ export async function write(
     for (let round = 1; ; round++) {
       const result = await nodes.call({ ...post, timeoutMs, patienceMs, alone, read }).catch((error: unknown) => {
         if (isNotImitated(error)) throw error;
-        if (!held) outage.fail(error);
+        // A short attempt does not prolong an outage, or a slow cluster would never get a longer one.
+        if (!held && !short) outage.fail(error);
         return messageOf(error);
       });
       if (result instanceof WriteError) throw result;
@@ -187,9 +187,9 @@ export async function write(
         outage.end();
         return result;
       }
-      const recovered = !held && (await patience.wait());
+      const recovered = !held && !short && (await patience.wait());
       if (recovered) continue;
-      if (round >= rounds || patience.over) {
+      if (short || round >= rounds || patience.over) {
         const message = `the write is not confirmed (${kind}), but may have been carried out${ownFault(result)}`;
         throw new WriteError(503, kind, message, undefined, { cause: result });
       }

@@ -30,6 +30,7 @@ const bugs = {
   delete_older: [['checker.js', 'this.forget(text, state)', '']],
   other_run: [['state.js', 'this.run === sync.run', 'true']],
   after_write: [['checker.js', 'this.pending.size === 0 &&', '']],
+  short_attempt: [['outage.js', 'this.old &&', 'false &&']],
   after_header: [['client.js', 'after ? undefined : checker.recall', 'checker.recall']],
 };
 

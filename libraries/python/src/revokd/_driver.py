@@ -77,6 +77,10 @@ class Driver(ABC):
         """Runs a write that must not end with a cancelled caller. Nothing cancels a thread."""
         return await write
 
+    def blocks_loop(self) -> bool:
+        """Reports whether the call holds up an event loop while it waits."""
+        return False
+
     async def sleep(self, seconds: float) -> None:
         await self.wait(self.signal(), seconds)
 
@@ -97,14 +101,14 @@ class Driver(ABC):
                 raise ConnectionError(refusal(response))
             cluster.trust(node)
 
-    async def write(self, node: int, request: bytes, timeout: float) -> tuple[Response, Connection]:
-        """Is post for a write, which the node must not begin after the timeout.
+    async def write(self, node: int, request: bytes, timeout: float, first: float) -> tuple[Response, Connection]:
+        """Is post for a write, which the node must not begin after the timeout. Its first answer has less time.
 
         A late cutoff would end the user's next login. The deadline is in the node's time, which it reports when it
         refuses the deadline 0.
         """
         end = self.clock.now() + timeout
-        response, connection = await self.post(node, with_header(request, b"Revokd-Deadline: 0"), timeout)
+        response, connection = await self.post(node, with_header(request, b"Revokd-Deadline: 0"), first)
         node_time = response.header(b"revokd-time")
         if not node_time.isdigit():
             return response, connection

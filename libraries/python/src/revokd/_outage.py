@@ -12,6 +12,8 @@ from ._memory import NEVER
 if TYPE_CHECKING:
     from ._process import Process
 
+LOGOUT_WAIT = 2.0  # seconds more for each node, which answers a logout only when a new login works
+
 _PROBE = 0.1  # seconds between probes
 _POLLERS = 2  # While one of them probes a silent node, the other watches the outage and keeps the clock running.
 _MAX_WAITING = 1024
@@ -37,7 +39,7 @@ class Outage:
     """The one window of a process, so that calls fail at once in a long outage."""
 
     def __init__(self, window: float) -> None:
-        self.window = window  # seconds. With 0, no call waits or retries.
+        self.window = self._young = window  # seconds. With a window of 0, no call waits or retries.
         self.began: float | None = None
         self.permanent = False  # Every address has refused the credential, or shown a wrong certificate.
         self.waiting = 0
@@ -57,24 +59,28 @@ class Outage:
         began = self.began
         return not self.permanent and (0 if began is None else _clock.now() - began) < self.window
 
+    def is_old(self) -> bool:
+        began, now = self.began, _clock.now()
+        return began is not None and not self.permanent and now - began >= self._young and now - self._latest <= _IDLE
+
 
 class Retries:
     """The retries of one call. The deadline is a time of the driver's clock."""
 
     def __init__(self, process: "Process", driver: Driver, deadline: float) -> None:
-        self._process, self._driver, self._deadline = process, driver, deadline
+        self._process, self._driver, self.deadline = process, driver, deadline
         self._left = _MAX_RETRIES
 
     async def wait(self) -> bool:
         """Waits for the end of a young outage. Reports whether the call should be made again."""
         process, outage = self._process, self._process.outage
         with process.lock:
-            if not self._left or outage.waiting >= _MAX_WAITING:
+            if not self._left or outage.waiting >= _MAX_WAITING or self._driver.blocks_loop():
                 return False
             self._left -= 1
             outage.waiting += 1
         try:
-            while outage.worth_waiting() and self._driver.clock.now() < self._deadline:
+            while outage.worth_waiting() and self._driver.clock.now() < self.deadline:
                 if outage.began is None:
                     process.rest_until = NEVER
                     return True
@@ -106,17 +112,38 @@ class Retries:
         if polls:
             await self._poll()
         else:
-            await driver.wait(signal, self._deadline - driver.clock.now(), step=math.inf)
+            await driver.wait(signal, self.deadline - driver.clock.now(), step=math.inf)
 
     async def _poll(self) -> None:
         """One waiting call probes for all of its driver."""
         process, driver = self._process, self._driver
         probes = driver.probing.acquire(blocking=False)
         try:
-            await driver.sleep(min(_PROBE, self._deadline - driver.clock.now()))
+            await driver.sleep(min(_PROBE, self.deadline - driver.clock.now()))
             now = driver.clock.now()
-            if probes and now < self._deadline:
-                await process.sync(driver, [], min(now + process.settings.timeout, self._deadline))
+            if probes and now < self.deadline:
+                await process.sync(driver, [], min(now + process.settings.timeout, self.deadline))
         finally:
             if probes:
                 driver.probing.release()
+
+
+class Attempts(Retries):
+    """The attempts of a write or a renewal. In an old outage, and on an event loop, it gets one short attempt."""
+
+    def __init__(self, process: "Process", driver: Driver, deadline: float) -> None:
+        super().__init__(process, driver, deadline)
+        self.old = process.outage.is_old()
+        self.short = self.old or driver.blocks_loop()
+        self._seconds = process.settings.timeout + LOGOUT_WAIT if self.short else math.inf
+        self.end = driver.clock.now() + self._seconds
+
+    def timeouts(self, usual: float, last: bool) -> tuple[float, float]:
+        """Returns the seconds for a node, and for its first answer. A slow node keeps its time on an event loop."""
+        first = min(usual, self.end - self._driver.clock.now(), self._seconds if last else self._seconds / 2)
+        return first if self.old else usual, first
+
+    def fail(self, permanent: bool) -> None:
+        """A short attempt does not prolong an outage, or a slow cluster would never get a longer one."""
+        if not self.old:
+            self._process.outage.fail(permanent)

@@ -11,7 +11,7 @@ from . import _unchecked
 from ._checks import tell, unfit
 from ._driver import Driver
 from ._http import Response
-from ._outage import Retries, failure, is_permanent
+from ._outage import Attempts, failure, is_permanent
 from ._process import Process
 from ._protocol import claims_key
 from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict
@@ -88,32 +88,33 @@ async def _ask(
     """No node is asked after most seconds, stalls included."""
     latest = time.monotonic() + most
     deadline = driver.clock.now() + min(TIMEOUTS * process.settings.timeout, most)
-    retries = Retries(process, driver, deadline)
+    retries = Attempts(process, driver, deadline)
     while True:
-        verdict, node, response = await _ask_each(process, driver, method, body, deadline, latest)
-        again = verdict.cause == "unanswered" and await retries.wait()
+        verdict, node, response = await _ask_each(process, driver, method, body, retries, latest)
+        again = verdict.cause == "unanswered" and not retries.short and await retries.wait()
         if not again or time.monotonic() > latest:
             return verdict, node, response
 
 
 async def _ask_each(
-    process: Process, driver: Driver, method: bytes, body: Body, deadline: float, latest: float
+    process: Process, driver: Driver, method: bytes, body: Body, retries: Attempts, latest: float
 ) -> tuple[Verdict, int, Response]:
     """Asks each node at most once, until one has a majority."""
     nodes = process.nodes
     errors: list[str] = []
-    permanent = True
+    permanent, rotates = True, method == b"Rotate"
     tour = nodes.tour()
-    send = driver.write if method == b"Rotate" else driver.post
     for node in tour:
-        if errors and time.monotonic() > latest:
+        if errors and (time.monotonic() > latest or driver.clock.now() >= retries.end):
             break
-        left = deadline - driver.clock.now()
+        left, last = retries.deadline - driver.clock.now(), node == tour[-1]
+        timeout, first = retries.timeouts(left if last else left / 3, last)
         request = nodes.request(node, SERVICE + method, json.dumps(body).encode())
         try:
-            response, connection = await send(node, request, left if node == tour[-1] else left / 3)
+            call = driver.write(node, request, timeout, first) if rotates else driver.post(node, request, first)
+            response, connection = await call
             driver.release(node, connection, response.reusable)
-            verdict = _verdict(response, "outcome" if method == b"Rotate" else "verdict")
+            verdict = _verdict(response, "outcome" if rotates else "verdict")
         except OSError as error:
             errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")
             permanent &= is_permanent(error)
@@ -122,7 +123,7 @@ async def _ask_each(
             process.outage.end()
             return verdict, node, response
     process.failed(errors)
-    process.outage.fail(permanent)
+    retries.fail(permanent)
     return Verdict("unknown", "unanswered", "; ".join(errors), permanent), tour[0], Response()
 
 

@@ -1,6 +1,7 @@
 """The driver for threads. It looks up sockets and events late, so that gevent's patches count."""
 
 import socket
+import sys
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
@@ -52,6 +53,12 @@ class _Connection:
 
 
 class Threads(Driver):
+    def blocks_loop(self) -> bool:
+        try:  # An import of asyncio would import ssl before gevent has patched it.
+            return sys.modules["asyncio"].get_running_loop() is not None
+        except (KeyError, AttributeError, RuntimeError):
+            return False
+
     def signal(self) -> threading.Event:
         return threading.Event()
 

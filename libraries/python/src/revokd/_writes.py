@@ -13,7 +13,7 @@ from typing import Any, Literal, TypedDict, get_args
 from . import _unchecked
 from ._driver import Driver
 from ._http import Response, refusal
-from ._outage import Retries, is_permanent
+from ._outage import LOGOUT_WAIT, Attempts, is_permanent
 from ._process import Process
 from ._results import PERMANENT, Note, Receipt, Refused, Unavailable, log
 from ._threads import run
@@ -40,7 +40,6 @@ SERVICE = b"/revokd.v1.RevocationService/"
 _ATTEMPTS = 5  # unless there are more nodes
 _START_ATTEMPTS = 20  # once a node has said that it is not ready, because that passes
 TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
-_LOGOUT_WAIT = 2.0  # seconds more for each node, which answers a logout only when a new login works
 _RETRY = {"unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded"}
 
 
@@ -231,19 +230,20 @@ async def _try_nodes(
     nodes = process.nodes
     tour = nodes.tour()
     deadline = driver.clock.now() + TIMEOUTS * process.settings.timeout
-    path, wait = SERVICE + method.encode(), _LOGOUT_WAIT if method == "Logout" else 0
+    path, wait = SERVICE + method.encode(), LOGOUT_WAIT if method == "Logout" else 0
     errors: dict[int, str] = {}
     earlier: set[int] = set()  # nodes of a release without Logout
-    retries, permanent = Retries(process, driver, deadline), True
+    retries, permanent = Attempts(process, driver, deadline), True
     attempt, attempts = 0, max(len(tour), _ATTEMPTS)
     while attempt < attempts and (left := deadline - driver.clock.now()) > 0:
         node = tour[attempt % len(tour)]
         attempt += 1
-        timeout = wait + (left * 0.3 if attempt < len(tour) else left)
+        last, busy = attempt >= len(tour), False
+        timeout, first = retries.timeouts(wait + (left if last else left * 0.3), last)
         # A node that would have to wait longer says so at once, and the logout is not repeated.
         request = nodes.request(node, path, body, timeout if wait else 0)
         try:
-            response, connection = await driver.write(node, request, timeout)
+            response, connection = await driver.write(node, request, timeout, first)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             permanent &= is_permanent(error)
@@ -255,8 +255,9 @@ async def _try_nodes(
             if response.status == 200 and isinstance(answer.get("outcome"), str):
                 receipt = _receipt(answer, response)
                 stored.append((node, receipt.after))
+                process.outage.end()
                 return receipt
-            errors[node], permanent = refusal(response), False
+            errors[node], permanent, busy = refusal(response), False, response.status == 429
             refused = refusal_of(response, f"{nodes.addresses[node]}: ")
             if (after := after_of(response)) or refused.kind == "ack":  # The write is in force on this node.
                 stored.append((node, after))
@@ -270,13 +271,15 @@ async def _try_nodes(
                 attempts = max(attempts, _START_ATTEMPTS)
             elif refused.kind == "ack":  # Only another node can do better.
                 attempts = len(tour)
-        if attempt >= len(tour) and not stored:
-            process.outage.fail(permanent)
-            again = attempt == attempts and await retries.wait()
-            if again:
-                attempts += len(tour)
-                continue
-        if len(tour) <= attempt < attempts:
+        late = driver.clock.now() >= retries.end
+        if (last or late) and not stored:
+            retries.fail(permanent)
+        if late or (last and retries.short and (retries.old or not busy)):  # A busy node is no outage.
+            break
+        again = attempt == attempts and not stored and await retries.wait()
+        if again:
+            attempts += len(tour)
+        elif len(tour) <= attempt < attempts:
             await driver.sleep(random.uniform(0.5, 1) * 0.1 * 2 ** min(attempt - len(tour), 3))
     process.last_error = "; ".join(f"{nodes.addresses[node]}: {text}" for node, text in errors.items())
     log.warning("a write has failed: %s", process.last_error)

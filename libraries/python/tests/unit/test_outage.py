@@ -1,4 +1,4 @@
-"""What the conformance suite cannot see of an outage: close, cancellation, and the text for the user."""
+"""What the conformance suite cannot see of an outage: close, cancellation, event loops, and the text for the user."""
 
 import asyncio
 import threading
@@ -8,9 +8,11 @@ from types import SimpleNamespace
 import pytest
 from rig import PATIENCE, until
 
-from revokd import Revokd, RevokdError, Unknown, Verdict, _outage, _renewal, _threads
+from revokd import Revokd, RevokdError, Unavailable, Unknown, Verdict, _http, _outage, _renewal, _running, _threads
 
 CROWD = 200
+CALLS = ["allow", "allow_now", "rotate", "logout"]
+DONE = (200, {"outcome": "OUTCOME_REVOKED"})
 
 
 @pytest.fixture(params=["threads", "asyncio"])
@@ -125,7 +127,7 @@ def test_a_rotation_is_not_repeated_after_half_its_grace_period(fake, clock, mon
     assert len(fake.writes) == attempts
 
 
-@pytest.mark.parametrize("call", ["allow", "allow_now", "rotate", "logout"])
+@pytest.mark.parametrize("call", CALLS)
 @pytest.mark.parametrize(("status", "passes"), [(401, False), (403, False), (503, True)])
 def test_only_a_failure_that_can_pass_says_try_again(fake, caplog, call, status, passes):
     fake.status, fake.write = status, (status, {})
@@ -139,3 +141,51 @@ def test_only_a_failure_that_can_pass_says_try_again(fake, caplog, call, status,
 def test_only_a_cause_that_can_pass_says_try_again():
     causes = ["not_ready", "stale", "after", "lifetime", "claim", "malformed", "signature"]
     assert [cause for cause in causes if "Try again" in Verdict("unknown", cause).error().public] == causes[:3]
+
+
+def on_a_loop(call, *args):
+    async def handler():
+        return call(*args)
+
+    return asyncio.run(handler())
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_a_blocking_call_on_an_event_loop_makes_one_attempt_in_a_young_outage(fake, clock, call):
+    fake.syncs, fake.status, fake.write = True, 503, (503, {})
+    with Revokd(fake.url, follow=False, timeout=PATIENCE) as client, pytest.raises((Unknown, Unavailable)):
+        on_a_loop(getattr(client, call), "a.b.c")
+    assert len(fake.requests) == 1
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_a_blocking_call_on_an_event_loop_works_with_a_healthy_node(fake, call):
+    following = {"sid": "s", "gen": 1, "auth_time": 1}
+    fake.write = (200, {"verdict": "VERDICT_ACTIVE", "outcome": "ROTATION_ROTATED", "next": following})
+    with Revokd(fake.url, follow=False, timeout=PATIENCE) as client:
+        on_a_loop(getattr(client, call), "a.b.c")
+
+
+def test_a_blocking_write_on_an_event_loop_is_repeated_at_a_busy_node(fake):
+    fake.write = (429, {})
+    fake.open = SimpleNamespace(wait=lambda: len(fake.writes) == 2 and setattr(fake, "write", DONE), set=lambda: None)
+    with Revokd(fake.url, follow=False, timeout=PATIENCE) as client:
+        assert on_a_loop(client.logout, "a.b.c").outcome == "revoked"
+
+
+def test_on_an_event_loop_only_the_first_answer_to_a_write_has_little_time(monkeypatch):
+    timeouts = []
+
+    async def post(self, node, request, timeout):
+        timeouts.append(timeout)
+        if len(timeouts) == 2:
+            raise TimeoutError
+        response = _http.Response()
+        response.feed(b"HTTP/1.1 504 X\r\nRevokd-Time: 1\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+        return response, SimpleNamespace(close=lambda: None)
+
+    monkeypatch.setattr(_threads.Threads, "post", post)
+    monkeypatch.setattr(_running.RunningClock, "now", lambda _: 0)
+    with Revokd("http://127.0.0.1:1") as client, pytest.raises(Unavailable, match="may have been carried out"):
+        on_a_loop(client.logout, "a.b.c")
+    assert timeouts == [3, 12]

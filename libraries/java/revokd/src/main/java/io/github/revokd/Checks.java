@@ -40,15 +40,20 @@ final class Checks {
         clock = state.settings.clock();
     }
 
-    /** Is attempt, but waits while an outage is young. No thread is occupied meanwhile. */
-    CompletableFuture<Verdict> check(Key key, String after, Executor pilot) {
+    /** Is attempt, but may wait while an outage is young. No thread is occupied meanwhile. */
+    CompletableFuture<Verdict> check(Key key, String after, boolean blocks, boolean waits) {
         Unchecked.noteCheck();
         long end = Clock.steady() + state.settings.patience();
-        return attempt(key, after, pilot).thenCompose(verdict -> retry(key, after, verdict, end, Outage.MAX_RETRIES));
+        CompletableFuture<Verdict> first = attempt(key, after, blocks ? Runnable::run : pool);
+        // Asking Netty takes reflection, so a check that has its verdict leaves that out.
+        if (!waits || blocks && !Threads.join(first).ofOutage() || blocks && Threads.onEventLoop()) {
+            return first;
+        }
+        return first.thenCompose(verdict -> retry(key, after, verdict, end, Outage.MAX_RETRIES));
     }
 
     /** Begins a check. If it needs a call of its own, the pilot makes it. */
-    CompletableFuture<Verdict> attempt(Key key, String after, Executor pilot) {
+    private CompletableFuture<Verdict> attempt(Key key, String after, Executor pilot) {
         Verdict unfit = key.unfit();
         if (unfit != null) {
             return completedFuture(logged(unfit));
@@ -74,7 +79,7 @@ final class Checks {
             }
             deadline.sleep(READY_PAUSE);
         } while (deadline.left() > READY_PAUSE && !Thread.currentThread().isInterrupted());
-        throw new RevokdException.Unavailable("no node is ready: " + unanswered().hint(), state.outage.permanent());
+        throw new RevokdException.Unavailable("no node is ready: " + unanswered().hint(), state.outage.permanent);
     }
 
     Verdict logged(Verdict verdict) {
@@ -93,7 +98,7 @@ final class Checks {
         // What follows a wait must not run in the JDK's only timer thread, or in the call that has ended the outage.
         return over.thenComposeAsync(again -> {
             if (!again) {
-                return completedFuture(state.outage.permanent() ? unanswered() : verdict);
+                return completedFuture(state.outage.permanent ? unanswered() : verdict);
             }
             state.restUntil = Clock.NEVER;
             CompletableFuture<Verdict> attempt = attempt(key, after, pool);
@@ -204,6 +209,6 @@ final class Checks {
     }
 
     private Verdict unanswered() {
-        return Verdict.unanswered(state.lastError == null ? "timed out" : state.lastError, state.outage.permanent());
+        return Verdict.unanswered(state.lastError == null ? "timed out" : state.lastError, state.outage.permanent);
     }
 }

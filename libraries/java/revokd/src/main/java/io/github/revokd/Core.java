@@ -37,10 +37,6 @@ final class Core {
         }
     }
 
-    Executor pilot(boolean blocks) {
-        return blocks ? Runnable::run : checkPool;
-    }
-
     Verdict counted(Verdict verdict) {
         verdicts.get(verdict.kind()).increment();
         return verdict;

@@ -143,9 +143,9 @@ final class Nodes {
          * Is post for a write, which the node must not begin after the deadline. A late cutoff would end the user's
          * next login. The deadline is sent in the node's time, which it reports when it refuses the deadline 0.
          */
-        Response write(String path, String headers, String json, Deadline deadline) throws IOException {
+        Response write(String path, String headers, String json, Deadline first, Deadline deadline) throws IOException {
             String head = headers + "\r\nRevokd-Deadline: ";
-            Response response = post(path, head + 0, json, deadline);
+            Response response = post(path, head + 0, json, first);
             if (!response.time().matches("[0-9]{1,18}")) {
                 return response;
             }

@@ -18,12 +18,13 @@ final class Outage {
     private static final long IDLE = 60_000; // without a failure, after which a node may have been back unnoticed
     private static final int MAX_WAITING = 1024;
 
+    volatile boolean permanent;
+
     private final Clock clock;
     private final long window;
     private final Runnable probe;
     private final List<CompletableFuture<Boolean>> waiting = new ArrayList<>();
     private volatile long began = Clock.NEVER;
-    private volatile boolean permanent;
     private long latest;
     private boolean polling;
     private boolean closed;
@@ -40,7 +41,8 @@ final class Outage {
     /** The probe must lead to {@link #fail} or {@link #end}. */
     Outage(Settings settings, Runnable probe) {
         clock = settings.clock();
-        window = settings.patience() == 0 ? 0 : Math.max(settings.patience(), YOUNG);
+        window = Math.max(settings.timeout(), YOUNG);
+        closed = settings.patience() == 0;
         this.probe = probe;
     }
 
@@ -68,8 +70,9 @@ final class Outage {
         }
     }
 
-    boolean permanent() {
-        return permanent;
+    synchronized boolean isOld() {
+        long now = clock.now();
+        return began != Clock.NEVER && !permanent && now - began >= window && now - latest <= IDLE;
     }
 
     /** Tells within this much real time whether a failed call should be made again. */
@@ -87,11 +90,6 @@ final class Outage {
         CompletableFuture<Boolean> over = new CompletableFuture<>();
         waiting.add(over);
         return over.completeOnTimeout(false, millis, TimeUnit.MILLISECONDS);
-    }
-
-    /** Is over for a call that blocks. The wait counts against its deadline. */
-    boolean await(Deadline deadline) {
-        return deadline.join(over(deadline.left())) && !deadline.passed();
     }
 
     void close() {

@@ -68,12 +68,10 @@ final class Renewals {
         Deadline deadline = Deadline.in(Math.min(Writes.TIMEOUTS * state.settings.timeout(), most));
         long began = state.settings.clock().now();
         BooleanSupplier late = () -> state.settings.clock().now() - began >= most; // Stalls count at the nodes too.
-        for (int retries = Outage.MAX_RETRIES; true; retries--) {
-            Result result = askEach(method, body, deadline, late);
-            if (result.node != null || retries == 0 || Thread.currentThread().isInterrupted()) {
-                return result;
-            }
-            boolean again = state.outage.await(deadline);
+        Attempts limit = new Attempts(state, deadline);
+        while (true) {
+            Result result = askEach(method, body, deadline, limit, late);
+            boolean again = result.node == null && !Thread.currentThread().isInterrupted() && limit.await(deadline);
             if (!again || late.getAsBoolean()) {
                 return result;
             }
@@ -81,19 +79,22 @@ final class Renewals {
     }
 
     /** Asks each node at most once, until one has a majority. */
-    private Result askEach(String method, String body, Deadline deadline, BooleanSupplier late) {
+    private Result askEach(String method, String body, Deadline deadline, Attempts limit, BooleanSupplier late) {
         List<Nodes.Node> tour = state.nodes.tour();
         List<String> errors = new ArrayList<>();
         boolean permanent = true;
         for (Nodes.Node node : tour) {
-            if (!errors.isEmpty() && late.getAsBoolean()) {
+            if (!errors.isEmpty() && (late.getAsBoolean() || limit.end.passed())) {
                 break;
             }
             try {
-                Deadline until = node == tour.get(tour.size() - 1) ? deadline : deadline.share(1.0 / 3);
+                boolean last = node == tour.get(tour.size() - 1);
+                Deadline usual = last ? deadline : deadline.share(1.0 / 3);
+                Deadline first = limit.first(usual, last);
                 String path = Writes.SERVICE + method;
                 boolean rotates = method.equals("Rotate");
-                Response response = rotates ? node.write(path, "", body, until) : node.post(path, body, until);
+                Response response = rotates
+                        ? node.write(path, "", body, first, limit.old ? first : usual) : node.post(path, body, first);
                 Verdict verdict = verdict(node, response, rotates ? "outcome" : "verdict");
                 if (verdict != null) {
                     state.recovered();
@@ -112,7 +113,7 @@ final class Renewals {
         }
         state.report(errors);
         if (!Thread.currentThread().isInterrupted()) {
-            state.outage.fail(permanent);
+            limit.fail(permanent);
         }
         return new Result(Verdict.unanswered(String.join("; ", errors), permanent), null, null);
     }

@@ -67,11 +67,11 @@ public final class Revokd implements AutoCloseable {
     public Verdict check(String token, String after) {
         Key key = Key.ofToken(token);
         Verdict verdict = recall(key, after);
-        return verdict == null ? Threads.join(ask(key, after, true)) : verdict;
+        return verdict == null ? Threads.join(ask(key, after, true, true)) : verdict;
     }
 
     public CompletableFuture<Verdict> checkAsync(String token, String after) {
-        return check(Key.ofToken(token), after, false);
+        return check(Key.ofToken(token), after, false, true);
     }
 
     /** Is allow for a token whose text cannot be had. keyId is the kid of its header, or null. */
@@ -311,20 +311,13 @@ public final class Revokd implements AutoCloseable {
             Core core = core();
             return CompletableFuture.completedFuture(core.counted(core.checks.logged(Verdict.unknown("claim", hint))));
         }
-        return check(key, after, blocks);
+        return check(key, after, blocks, true);
     }
 
-    /** Does not wait for the end of an outage, because {@link Rows} can read the database instead. */
-    CompletableFuture<Verdict> checkRow(Key key, String after, boolean blocks) {
-        Core core = core();
+    /** {@link Rows} does not wait for the end of an outage, because it can read the database instead. */
+    CompletableFuture<Verdict> check(Key key, String after, boolean blocks, boolean waits) {
         Verdict verdict = recall(key, after);
-        return verdict != null ? CompletableFuture.completedFuture(verdict)
-                : core.checks.attempt(key, after == null ? "" : after, core.pilot(blocks)).thenApply(core::counted);
-    }
-
-    private CompletableFuture<Verdict> check(Key key, String after, boolean blocks) {
-        Verdict verdict = recall(key, after);
-        return verdict == null ? ask(key, after, blocks) : CompletableFuture.completedFuture(verdict);
+        return verdict == null ? ask(key, after, blocks, waits) : CompletableFuture.completedFuture(verdict);
     }
 
     private Verdict recall(Key key, String after) {
@@ -341,9 +334,9 @@ public final class Revokd implements AutoCloseable {
         return verdict;
     }
 
-    private CompletableFuture<Verdict> ask(Key key, String after, boolean blocks) {
+    private CompletableFuture<Verdict> ask(Key key, String after, boolean blocks, boolean waits) {
         Core core = core();
-        return core.checks.check(key, after == null ? "" : after, core.pilot(blocks)).thenApply(core::counted);
+        return core.checks.check(key, after == null ? "" : after, blocks, waits).thenApply(core::counted);
     }
 
     /** The settings. Without url and urlFile, the variable REVOKD_URL or REVOKD_URL_FILE counts. */

@@ -81,7 +81,7 @@ public final class Rows<T> {
         }
         ByteBuffer hash = hash(key);
         Held<T> row = find(hash);
-        if (row != null && Threads.join(revokd.checkRow(row.claims, after, true)) == Verdict.ACTIVE) {
+        if (row != null && Threads.join(revokd.check(row.claims, after, true, false)) == Verdict.ACTIVE) {
             return Optional.of(row.value);
         }
         return beginRead(hash).apply(loader.load(key));
@@ -96,7 +96,7 @@ public final class Rows<T> {
         ByteBuffer hash = hash(key);
         Held<T> row = find(hash);
         CompletableFuture<Verdict> check =
-                row == null ? completedFuture(null) : revokd.checkRow(row.claims, after, false);
+                row == null ? completedFuture(null) : revokd.check(row.claims, after, false, false);
         return check.thenCompose(verdict -> {
             if (verdict == Verdict.ACTIVE) {
                 return completedFuture(Optional.of(row.value));

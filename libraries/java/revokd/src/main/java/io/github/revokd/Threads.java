@@ -10,8 +10,21 @@ import java.util.concurrent.TimeUnit;
 /** The library's threads. None keeps the JVM alive, and an idle one ends by itself. */
 final class Threads {
     private static final int MAX_IN_POOL = 64;
+    private static final Class<?> NON_BLOCKING = find("reactor.core.scheduler.NonBlocking");
+    private static final Class<?> EVENT_LOOP = find("io.netty.channel.EventLoop");
+    private static final Class<?> EXECUTORS = find("io.netty.util.internal.ThreadExecutorMap");
 
     private Threads() { }
+
+    /** Reports whether Reactor or Netty, if the application has them, runs an event loop in this thread. */
+    static boolean onEventLoop() {
+        try {
+            return NON_BLOCKING != null && NON_BLOCKING.isInstance(Thread.currentThread()) || EXECUTORS != null
+                    && EVENT_LOOP != null && EVENT_LOOP.isInstance(EXECUTORS.getMethod("currentExecutor").invoke(null));
+        } catch (ReflectiveOperationException otherNetty) {
+            return false;
+        }
+    }
 
     static Thread daemon(Runnable task, String name) {
         Thread thread = new Thread(null, task, name, 0, false); // It inherits nothing from the request that starts it.
@@ -42,6 +55,14 @@ final class Threads {
                 throw error;
             }
             throw failed.getCause() instanceof RuntimeException error ? error : failed;
+        }
+    }
+
+    private static Class<?> find(String name) {
+        try {
+            return Class.forName(name, false, Threads.class.getClassLoader());
+        } catch (ClassNotFoundException | LinkageError absent) {
+            return null;
         }
     }
 }

@@ -19,8 +19,8 @@ import java.util.concurrent.atomic.LongAdder;
 final class Writes {
     static final String SERVICE = "/revokd.v1.RevocationService/";
     static final int TIMEOUTS = 10; // A write waits for disks and other nodes, so it has so many of a check's.
+    static final long LOGOUT_WAIT = 2000; // more for each node, which answers only when a new login works
 
-    private static final long LOGOUT_WAIT = 2000; // more for each node, which answers only when a new login works
     private static final int ATTEMPTS = 5; // unless there are more nodes
     private static final int START_ATTEMPTS = 20; // once a node has said that it is not ready, because that passes
     private static final Set<String> RETRY = Set.of(
@@ -151,17 +151,21 @@ final class Writes {
         long wait = logout ? LOGOUT_WAIT : 0;
         Deadline deadline = Deadline.in(TIMEOUTS * state.settings.timeout());
         int attempts = state.settings.standIn() == null ? Math.max(tour.size(), ATTEMPTS) : 1;
-        int retries = Outage.MAX_RETRIES;
+        Attempts limit = new Attempts(state, deadline);
         boolean permanent = true;
         for (int attempt = 1; attempt <= attempts && !deadline.passed(); attempt++) {
             boolean cleared = revokes && Thread.interrupted();
             interrupted.compareAndSet(false, cleared);
             Nodes.Node node = tour.get((attempt - 1) % tour.size());
-            Deadline until = (attempt < tour.size() ? deadline.share(0.3) : deadline).plus(wait);
+            boolean last = attempt >= tour.size();
+            boolean busy = false;
+            Deadline usual = (last ? deadline : deadline.share(0.3)).plus(wait);
+            Deadline first = limit.first(usual, last);
+            Deadline until = limit.old ? first : usual;
             // A node that would have to wait longer says so at once, and the logout is not repeated.
             String headers = logout ? "\r\nConnect-Timeout-Ms: " + until.left() : "";
             try {
-                Response response = node.write(SERVICE + method, headers, body, until);
+                Response response = node.write(SERVICE + method, headers, body, first, until);
                 if (response.status() == 200 && response.json().get("outcome") instanceof String) {
                     state.moveTo(node);
                     state.recovered();
@@ -171,6 +175,7 @@ final class Writes {
                 errors.put(node, refused.getMessage());
                 permanent = false;
                 int status = response.status();
+                busy = status == 429;
                 if (!response.receiptAfter().isEmpty() || refused.kind().equals("ack")) { // The write is in force here.
                     unconfirmed.add(response.receiptAfter());
                 }
@@ -180,7 +185,7 @@ final class Writes {
                         String message = "no node has the method Logout: " + refused.getMessage();
                         throw new RevokdException.Refused(message, "unimplemented", "earlier_node");
                     }
-                } else if (!RETRY.contains(refused.code()) && status / 100 == 4 && status != 408 && status != 429) {
+                } else if (!RETRY.contains(refused.code()) && status / 100 == 4 && status != 408 && !busy) {
                     throw refused;
                 } else if (refused.kind().equals("not_ready")) {
                     attempts = Math.max(attempts, START_ATTEMPTS);
@@ -200,16 +205,16 @@ final class Writes {
                 node.leave();
                 deadline = deadline.plus(wait); // A silent node must not use up the time of the next one.
             }
-            boolean outage = attempt >= tour.size() && unconfirmed.isEmpty();
+            boolean outage = (last || limit.end.passed()) && unconfirmed.isEmpty();
             if (outage) {
-                state.outage.fail(permanent);
+                limit.fail(permanent);
             }
-            if (attempt >= tour.size() && attempt < attempts) {
+            if (limit.end.passed() || last && limit.brief && (limit.old || !busy)) { // A busy node is no outage.
+                break;
+            } else if (last && attempt < attempts) {
                 deadline.sleep(ThreadLocalRandom.current().nextLong(50, 100) << Math.min(attempt - tour.size(), 3));
-            } else if (outage && retries > 0) {
-                retries--;
-                boolean again = state.outage.await(deadline);
-                attempts += again ? tour.size() : 0;
+            } else if (outage) {
+                attempts += limit.await(deadline) ? tour.size() : 0;
             }
         }
         state.report(List.copyOf(errors.values()));

@@ -22,6 +22,7 @@ final class FakeNode implements AutoCloseable {
     final AtomicInteger judged = new AtomicInteger();
     volatile int fresh = 30_000;
     volatile boolean lagging;
+    volatile boolean available = true; // for all calls but those of /v1/sync
     volatile boolean confirms = true;
     volatile boolean keeps = true;
     volatile CompletableFuture<Void> writeGate = CompletableFuture.completedFuture(null);
@@ -59,6 +60,10 @@ final class FakeNode implements AutoCloseable {
         String method = call.getRequestURI().getPath().substring(Writes.SERVICE.length());
         writes.add(method + " " + new String(call.getRequestBody().readAllBytes(), UTF_8));
         writeGate.join();
+        if (!available) {
+            send(call, 503, Map.of("code", "unavailable"));
+            return;
+        }
         String after = UUID.randomUUID().toString().repeat(10); // Six of them do not fit into one call.
         if (keeps) {
             held.add(after);

@@ -29,6 +29,7 @@ final class Bugs {
             bug("after_write", "State", "pending.add(after, method, body);", ""),
             bug("wall_clock", "Clock", BOTH_CLOCKS, "bySteady"),
             bug("monotonic_clock", "Clock", BOTH_CLOCKS, "byWall"),
+            bug("short_attempt", "Attempts", "outage.isOld()", "false"),
             bug("after_header", "Revokd", "after == null || after.isEmpty() ?", "true ?"));
 
     private Bugs() { }

@@ -1,14 +1,8 @@
-import { MAX_ANSWER } from './nodes.js';
+import { MAX_ANSWER, type Reply } from './nodes.js';
 
 const MAX_HEAD = 32 << 10;
 
-export interface Response {
-  readonly status: number;
-  readonly body: string;
-  readonly after: string;
-  readonly time?: string;
-  readonly reusable: boolean;
-}
+type Response = Omit<Reply, 'hangUp'> & { readonly reusable: boolean };
 
 /** Reads a response of HTTP/1.1. It returns undefined if more must come, and throws if the bytes are none. */
 export function readResponse(bytes: Buffer, ended: boolean): Response | undefined {

@@ -51,10 +51,10 @@ export class Shelf<T extends Item> {
     this.index[(item.place = placeOf(token))] = item;
   }
 
-  /** Replaces the item with the same text, and reports whether there was room. */
-  put(item: T): boolean {
+  /** Replaces the item with the same text. One that is too large is left out. */
+  put(item: T): void {
     this.delete(item.text);
-    if (item.text.length > MAX_TEXT || item.bytes > this.limit) return false;
+    if (item.text.length > MAX_TEXT || item.bytes > this.limit) return;
     if (this.bytes + item.bytes > this.limit) {
       // A Map finds its first key slowly after many deletions, so several items go at once.
       for (const text of this.items.keys()) {
@@ -64,7 +64,6 @@ export class Shelf<T extends Item> {
     }
     this.items.set(item.text, item);
     this.bytes += item.bytes;
-    return true;
   }
 
   delete(text: string): void {

@@ -1,6 +1,7 @@
 import { backoff, type Time } from './clock.js';
-import type { Nodes, Reply } from './nodes.js';
-import { LOGOUT_WAIT_MS, type Outage } from './outage.js';
+import type { Core } from './core.js';
+import type { Reply } from './nodes.js';
+import { LOGOUT_WAIT_MS } from './outage.js';
 import { isObject, list, readObject, readRefusal, text } from './protocol.js';
 import { refuseOthers, type Settings } from './settings.js';
 import { isNotImitated } from './stand-in.js';
@@ -72,16 +73,13 @@ export interface Receipt {
 }
 
 /** A receipt, and the node that gave it. */
-export interface Confirmed {
+interface Confirmed {
   readonly receipt: Receipt;
   readonly address: Address;
 }
 
 /** The nodes, and what is known of their outage. */
-export interface Link {
-  readonly nodes: Nodes;
-  readonly outage: Outage;
-}
+export type Link = Pick<Core, 'nodes' | 'outage'>;
 
 const ROUNDS = 5;
 /** A node that is not ready gets about ten seconds. */

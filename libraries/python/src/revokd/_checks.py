@@ -47,6 +47,8 @@ async def check(process: Process, driver: Driver, key: Key, after: str, wait: bo
 
 async def ready(process: Process, driver: Driver, timeout: float) -> None:
     """Returns when a node has given a fresh answer. Raises Unavailable after the timeout."""
+    if not timeout >= 0:  # also for NaN
+        raise ValueError("timeout: out of range: want 0 or more seconds")
     deadline = driver.clock.now() + timeout
     while True:
         answer = await process.sync(driver, [], driver.clock.now() + process.settings.timeout)

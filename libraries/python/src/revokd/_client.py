@@ -172,7 +172,7 @@ class Revokd:
 
         New tokens count from the next second on. With wait, the call returns only then.
         """
-        return self._write("Revoke", _for_user(user, issuer, keep, reason, self._user_claim()), wait)
+        return self._write("Revoke", _writes.for_user(user, issuer, keep, reason, self._user_claim()), wait)
 
     def block(self, *, until: datetime | None = None, reason: Reason | None = None, **who: Unpack[Who]) -> Receipt:
         """Refuses all tokens of a user, session, client or tenant, also later ones. The default is for 400 days."""
@@ -213,7 +213,7 @@ class Revokd:
     def ready(self, timeout: float = 10) -> None:
         """Returns when a node that is up to date has answered, or raises Unavailable. A timeout of 0 tries once."""
         process = self._follower().process
-        run(_checks.ready(process, process.threads, _ready_timeout(timeout)))
+        run(_checks.ready(process, process.threads, timeout))
 
     def close(self) -> None:
         """Waits for the writes of other threads, then ends the thread, the watchers and the connections.
@@ -378,7 +378,8 @@ class AsyncRevokd:
         reason: Reason | None = None,
         wait: bool = False,
     ) -> Receipt:
-        return await self._write("Revoke", _for_user(user, issuer, keep, reason, self._revokd._user_claim()), wait)
+        bodies = _writes.for_user(user, issuer, keep, reason, self._revokd._user_claim())
+        return await self._write("Revoke", bodies, wait)
 
     async def block(
         self, *, until: datetime | None = None, reason: Reason | None = None, **who: Unpack[Who]
@@ -420,7 +421,7 @@ class AsyncRevokd:
 
     async def ready(self, timeout: float = 10) -> None:
         process = self._revokd._follower().process
-        await _checks.ready(process, process.tasks(), _ready_timeout(timeout))
+        await _checks.ready(process, process.tasks(), timeout)
 
     async def close(self) -> None:
         """Waits for the writes of threads and of this loop, then closes the client."""
@@ -455,25 +456,6 @@ class _Local:
         self.children: dict[int, _Local] = {}
         # A collected socket would close its descriptor, which the child may have closed and used again.
         self._parent = parent
-
-
-def _for_user(
-    user: Id, issuer: str | None, keep: Iterable[Token], reason: Reason | None, claim: str | None
-) -> list[Body]:
-    """Names the user by the framework's claim, if there is one, and by the node's rule, which API keys follow."""
-    [body] = _writes.for_user(user, issuer, keep, reason)
-    if not claim:
-        return [body]
-    rest = dict(body)
-    who = rest.pop("who")
-    claims = {claim: who["user"], **({"iss": who["issuer"]} if "issuer" in who else {})}
-    return [{"match": {"claims": claims}, **rest}, body]
-
-
-def _ready_timeout(seconds: float) -> float:
-    if not seconds >= 0:  # also for NaN
-        raise ValueError("timeout: out of range: want 0 or more seconds")
-    return seconds
 
 
 def _raise(verdict: Verdict) -> None:

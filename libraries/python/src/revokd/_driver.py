@@ -84,35 +84,33 @@ class Driver(ABC):
     async def sleep(self, seconds: float) -> None:
         await self.wait(self.signal(), seconds)
 
-    async def post(self, node: int, request: bytes, timeout: float) -> tuple[Response, Connection]:
-        """Returns the answer, or raises OSError. The caller releases the connection."""
+    async def post(self, node: int, request: bytes, timeout: float) -> Response:
+        """Returns the answer, or raises OSError."""
         deadline = self.clock.now() + timeout
         addresses, cluster = self.nodes.addresses, self.nodes.cluster
         if self.nodes.single:
             return await self._send(node, request, deadline)
         while True:
             trusted = cluster.trusts(node)
-            response, connection = await (self._send if trusted else self._demand)(node, request, deadline)
+            response = await (self._send if trusted else self._demand)(node, request, deadline)
             if response.status != MISDIRECTED:
-                return response, connection
-            self.release(node, connection, response.reusable)
+                return response
             cluster.warn(f"alone {node}", f"{addresses[node]}: {refusal(response)}")
             if trusted or cluster.seen or not await self._is_alone(node, response.body, deadline):
                 raise ConnectionError(refusal(response))
             cluster.trust(node)
 
-    async def write(self, node: int, request: bytes, timeout: float, first: float) -> tuple[Response, Connection]:
+    async def write(self, node: int, request: bytes, timeout: float, first: float) -> Response:
         """Is post for a write, which the node must not begin after the timeout. Its first answer has less time.
 
         A late cutoff would end the user's next login. The deadline is in the node's time, which it reports when it
         refuses the deadline 0.
         """
         end = self.clock.now() + timeout
-        response, connection = await self.post(node, with_header(request, b"Revokd-Deadline: 0"), first)
+        response = await self.post(node, with_header(request, b"Revokd-Deadline: 0"), first)
         node_time = response.header(b"revokd-time")
         if not node_time.isdigit():
-            return response, connection
-        self.release(node, connection, response.reusable)
+            return response
         left = end - self.clock.now()
         deadline = b"Revokd-Deadline: %d" % (int(node_time[:18]) + int(left * 1000))
         return await self.post(node, with_header(request, deadline), left)
@@ -124,23 +122,21 @@ class Driver(ABC):
                 continue
             request = self.nodes.request(other, b"/v1/sync", b"{}")
             try:
-                response, connection = await self._demand(other, request, deadline)
+                response = await self._demand(other, request, deadline)
+                vacant = (response.status, response.body) == (MISDIRECTED, body)
             except OSError as error:
-                if not is_absent(error):
-                    return False
-            else:
-                self.release(other, connection, response.reusable)
-                if (response.status, response.body) != (MISDIRECTED, body):
-                    return False
+                vacant = is_absent(error)
+            if not vacant:
+                return False
         return True
 
-    async def _demand(self, node: int, request: bytes, deadline: float) -> tuple[Response, Connection]:
-        response, connection = await self._send(node, with_header(request, b"Revokd-Cluster: 1"), deadline)
+    async def _demand(self, node: int, request: bytes, deadline: float) -> Response:
+        response = await self._send(node, with_header(request, b"Revokd-Cluster: 1"), deadline)
         if response.status == 200:
             self.nodes.cluster.see()
-        return response, connection
+        return response
 
-    async def _send(self, node: int, request: bytes, deadline: float) -> tuple[Response, Connection]:
+    async def _send(self, node: int, request: bytes, deadline: float) -> Response:
         idle = self._take(node, time.monotonic() - _IDLE)
         while True:
             connection, response = idle or await self._connect_queued(node, deadline), Response()
@@ -152,7 +148,8 @@ class Driver(ABC):
                     raise
                 idle = None  # The node has closed the connection while it was idle.
             else:
-                return response, connection
+                self._release(node, connection, response.reusable)
+                return response
 
     async def _connect_queued(self, node: int, deadline: float) -> Connection:
         """Queues for up to half of the time, because a burst of TLS handshakes would make checks time out."""
@@ -169,10 +166,15 @@ class Driver(ABC):
         finally:
             done.set()
 
-    def release(self, node: int, connection: Connection, reuse: bool) -> None:
+    def _release(self, node: int, connection: Connection, reuse: bool) -> None:
         if reuse and not self._closed and len(self._idle[node]) < _MAX_IDLE:
             self._idle[node].append((connection, time.monotonic()))
         else:
+            connection.close()
+
+    def hang_up(self, node: int) -> None:
+        """Closes the connection that has answered last. If another thread has taken it, that one will."""
+        if connection := self._take(node, float("-inf")):
             connection.close()
 
     def drop(self, node: int) -> None:

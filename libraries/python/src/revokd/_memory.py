@@ -61,22 +61,17 @@ class Memory:
         changed, position = self._changed, answer.position
         for slot in answer.changed:
             changed[slot] = max(changed[slot], position)
-        if position > self.position:
-            self.position = position
-        if sent > self.heard:
-            self.heard = sent
+        self.position = max(self.position, position)
+        self.heard = max(self.heard, sent)
         if answer.fresh:
             self.heard_fresh = max(self.heard_fresh, sent)
             self.fresh = max(self.fresh, sent + answer.fresh)
 
     def remember(self, key: Key, entry: Entry) -> None:
         older = self.entries.get(key)
-        if older:
-            if older[1] > entry[1]:
-                return
-            self.forget(key)
-        if length(key) > MAX_KEY:
+        if (older and older[1] > entry[1]) or length(key) > MAX_KEY:
             return
+        self.forget(key)
         self.size += _size(key, entry)
         self.entries[key] = entry
         while self.size > self._limit:

@@ -99,7 +99,8 @@ class Nodes:
             self._read_at = now
             try:
                 token = _url.read(file).token
-                if self._may_send_token():  # The addresses are still those of the start.
+                # The addresses are still those of the start.
+                if self._settings.url.tls or all(address.is_loopback() for address in self.addresses):
                     self._heads = self._make_heads(token)
             except (OSError, ValueError) as error:
                 log.warning("%s cannot be read, so the earlier token stays in use: %s", file, error)
@@ -122,9 +123,6 @@ class Nodes:
                 context.load_cert_chain(settings.cert_file, settings.key_file)
             self._context = context
         return self._context
-
-    def _may_send_token(self) -> bool:
-        return self._settings.url.tls or all(address.is_loopback() for address in self.addresses)
 
     def _make_heads(self, token: str) -> list[bytes]:
         rest = "Content-Type: application/json\r\n" + (f"Authorization: Bearer {token}\r\n" if token else "")

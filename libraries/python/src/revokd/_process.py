@@ -191,14 +191,9 @@ class Process:
         self.warn("nodes", self.last_error)
 
     async def _ask(self, driver: Driver, node: int, keys: list[Key], timeout: float, after: str, wait: float) -> Answer:
-        if self.writes:
-            return await self._exchange_after_writes(driver, node, keys, timeout, after)
-        return await self._exchange(driver, node, keys, timeout, after, [], wait)
-
-    async def _exchange_after_writes(
-        self, driver: Driver, node: int, keys: list[Key], timeout: float, after: str
-    ) -> Answer:
         """Sends the consistency tokens of the writes along. Those that do not fit get calls of their own."""
+        if not self.writes:
+            return await self._exchange(driver, node, keys, timeout, after, [], wait)
         deadline = driver.clock.now() + timeout
         writes = self.writes.listed()
         while writes and len(after) + sum(len(text) + 1 for _, text in writes) >= _protocol.MAX_AFTER:
@@ -231,25 +226,22 @@ class Process:
         request = self.nodes.request(node, b"/v1/sync", body)
         self.calls += 1
         sent = _clock.now()
-        response, connection = await driver.post(node, request, timeout + wait)
-        reuse = False
-        try:
-            answer = read_answer(response, len(keys), run, position)
-            if answer.fresh:
-                self.nodes.clustered = answer.cluster
-            own = self._take(memory, node, answer, sent, keys, bool(texts), writes)
-            lacks = bool(texts) and not after and not answer.holds  # A request's token could be the missing one.
-            if own:
-                self._home = node
-            if answer.run == self.memory.run:
-                self.memory.behind = lacks or not answer.healthy
-            if lacks and answer.healthy:
-                for number, _ in writes:
-                    self.writes.missed(number, sent)
-            # At the same address a new connection may lead back to the remembered run. At another it only costs.
-            reuse = response.reusable and (own or node != self._home)
-        finally:
-            driver.release(node, connection, reuse)
+        response = await driver.post(node, request, timeout + wait)
+        answer = read_answer(response, len(keys), run, position)
+        if answer.fresh:
+            self.nodes.clustered = answer.cluster
+        own = self._take(memory, node, answer, sent, keys, bool(texts), writes)
+        lacks = bool(texts) and not after and not answer.holds  # A request's token could be the missing one.
+        if own:
+            self._home = node
+        if answer.run == self.memory.run:
+            self.memory.behind = lacks or not answer.healthy
+        if lacks and answer.healthy:
+            for number, _ in writes:
+                self.writes.missed(number, sent)
+        # At the same address a new connection may lead back to the remembered run. At another it only costs.
+        if response.reusable and not own and node == self._home:
+            driver.hang_up(node)
         return answer
 
     def _take(

@@ -48,9 +48,8 @@ def _token(key: Key) -> str:
     if isinstance(key, str):
         return f'{{"signed":{_quote(key)}}}'
     payload, key_id = key
-    if key_id is None:
-        return f'{{"payload":{_quote(payload)}}}'
-    return f'{{"payload":{_quote(payload)},"key_id":{_quote(key_id)}}}'
+    more = "" if key_id is None else f',"key_id":{_quote(key_id)}'
+    return f'{{"payload":{_quote(payload)}{more}}}'
 
 
 class Answer:
@@ -98,12 +97,9 @@ def _verdict(answer: object) -> Verdict:
     if type(answer) is not dict:
         raise ValueError
     word = answer.get("verdict")
-    if word == "active":
-        return ACTIVE
-    if word == "revoked":
-        return REVOKED
-    if word == "expired":
-        return EXPIRED
+    for verdict in ACTIVE, REVOKED, EXPIRED:
+        if word == verdict.kind:
+            return verdict
     if word != "unknown":
         return Verdict("unknown", "verdict", "the node has a verdict that this library does not know")
     return Verdict("unknown", str(answer.get("cause", "")), str(answer.get("hint", "")))

@@ -112,8 +112,7 @@ async def _ask_each(
         request = nodes.request(node, SERVICE + method, json.dumps(body).encode())
         try:
             call = driver.write(node, request, timeout, first) if rotates else driver.post(node, request, first)
-            response, connection = await call
-            driver.release(node, connection, response.reusable)
+            response = await call
             verdict = _verdict(response, "outcome" if rotates else "verdict")
         except OSError as error:
             errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")

@@ -46,9 +46,8 @@ class Spread:
         for _ in range(2):
             began = time.monotonic()
             try:
-                response, connection = await process.threads.post(node, request, process.settings.timeout)
+                response = await process.threads.post(node, request, process.settings.timeout)
                 trips.append(time.monotonic() - began)
-                process.threads.release(node, connection, response.reusable)
                 if not read_answer(response, 0, "", 0).healthy:
                     return None
             except OSError:

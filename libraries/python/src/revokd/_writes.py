@@ -117,11 +117,17 @@ def for_session(token: str | bytes | None, session: Id | None, issuer: str | Non
     return [with_reason({"token": _sent_token(token or ""), "scope": "SCOPE_SESSION"}, reason)]
 
 
-def for_user(user: Id, issuer: str | None, keep: Iterable[str | bytes], reason: Reason | None) -> list[Body]:
-    body = with_reason(_who({"user": user, "issuer": issuer}), reason)
+def for_user(
+    user: Id, issuer: str | None, keep: Iterable[str | bytes], reason: Reason | None, claim: str | None
+) -> list[Body]:
+    """Names the user by the framework's claim, if there is one, and by the node's rule, which API keys follow."""
+    who, body = _who({"user": user, "issuer": issuer})["who"], with_reason({}, reason)
     if keeps := [{"token": _sent_token(token)} for token in ([keep] if isinstance(keep, str | bytes) else keep)]:
         body["keeps"] = keeps
-    return [body]
+    if not claim:
+        return [{"who": who, **body}]
+    claims = {claim: who["user"], **({"iss": who["issuer"]} if "issuer" in who else {})}
+    return [{"match": {"claims": claims}, **body}, {"who": who, **body}]
 
 
 def for_who(who: Mapping[str, Any], reason: Reason | None, until: datetime | None = None) -> list[Body]:
@@ -243,14 +249,13 @@ async def _try_nodes(
         # A node that would have to wait longer says so at once, and the logout is not repeated.
         request = nodes.request(node, path, body, timeout if wait else 0)
         try:
-            response, connection = await driver.write(node, request, timeout, first)
+            response = await driver.write(node, request, timeout, first)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             permanent &= is_permanent(error)
             nodes.leave(node)
             deadline += wait  # A silent node must not use up the time of the next one.
         else:
-            driver.release(node, connection, response.reusable)
             answer = response.json()
             if response.status == 200 and isinstance(answer.get("outcome"), str):
                 receipt = _receipt(answer, response)

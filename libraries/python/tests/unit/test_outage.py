@@ -181,8 +181,8 @@ def test_on_an_event_loop_only_the_first_answer_to_a_write_has_little_time(monke
         if len(timeouts) == 2:
             raise TimeoutError
         response = _http.Response()
-        response.feed(b"HTTP/1.1 504 X\r\nRevokd-Time: 1\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
-        return response, SimpleNamespace(close=lambda: None)
+        response.feed(b"HTTP/1.1 504 X\r\nRevokd-Time: 1\r\nContent-Length: 0\r\n\r\n")
+        return response
 
     monkeypatch.setattr(_threads.Threads, "post", post)
     monkeypatch.setattr(_running.RunningClock, "now", lambda _: 0)

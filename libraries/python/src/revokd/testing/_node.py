@@ -305,11 +305,8 @@ def _stored(outcome: str, match: Match) -> Body:
 
 
 def _unknown(member: str, prefix: str, verdict: str) -> Body | None:
-    if verdict == "expired":
-        return {member: prefix + "_UNKNOWN", "unknownCause": "expired"}
-    return (
-        {member: prefix + "_UNKNOWN", "unknownCause": "lifetime", "hint": _LIFETIME} if verdict == "unknown" else None
-    )
+    causes = {"expired": {"unknownCause": "expired"}, "unknown": {"unknownCause": "lifetime", "hint": _LIFETIME}}
+    return {member: prefix + "_UNKNOWN", **causes[verdict]} if verdict in causes else None
 
 
 def _whole_second(milliseconds: float) -> str:

@@ -27,7 +27,7 @@ class Transport(Threads):
         super().__init__(nodes)
         self._call, self._down = call, down
 
-    async def post(self, node: int, request: bytes, timeout: float) -> tuple[Response, Any]:
+    async def post(self, node: int, request: bytes, timeout: float) -> Response:
         if self._down:
             raise ConnectionError("the test simulates an outage")
         head, _, body = request.partition(b"\r\n\r\n")
@@ -37,10 +37,7 @@ class Transport(Threads):
             _wait_until(datetime.fromisoformat(answer["usableAfter"].replace("Z", "+00:00")).timestamp())
         response = Response()
         response.status, response.body = status, json.dumps(answer).encode()
-        return response, None
-
-    def release(self, node: int, connection: Any, reuse: bool) -> None:
-        """There is no connection."""
+        return response
 
     async def sleep(self, seconds: float) -> None:
         if self._down:  # An outage lasts, so the pauses between retries count without taking any time.

@@ -22,9 +22,9 @@ import javax.net.ssl.SSLSocketFactory;
 final class Connection {
     private static final int FITS_BUFFERS = 16 << 10;
 
+    final ResponseReader reader = new ResponseReader((buffer, at, most) -> this.in.read(buffer, at, most));
     private final Socket tcp = new Tcp();
     private InputStream in;
-    private final ResponseReader reader = new ResponseReader((buffer, at, most) -> in.read(buffer, at, most));
     private OutputStream out;
     private Deadline deadline;
 
@@ -91,14 +91,6 @@ final class Connection {
             out.write(request);
         }
         return reader.read();
-    }
-
-    boolean answerBegan() {
-        return reader.began();
-    }
-
-    boolean reusable() {
-        return reader.reusable();
     }
 
     /** Closes below TLS, whose own farewell can block. */

@@ -1,5 +1,7 @@
 package io.github.revokd;
 
+import static io.github.revokd.Settings.require;
+
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.net.URI;
@@ -115,25 +117,25 @@ final class Json {
 
     private Object value(int depth) {
         require(depth < MAX_DEPTH, "too deep");
-        if (take('{')) {
+        if (take("{")) {
             Map<String, Object> members = new LinkedHashMap<>();
-            while (!take('}')) {
-                require((members.isEmpty() || take(',')) && take('"'), "want a name");
+            while (!take("}")) {
+                require((members.isEmpty() || take(",")) && take("\""), "want a name");
                 String name = string();
-                require(take(':'), "want a colon");
+                require(take(":"), "want a colon");
                 members.put(name, value(depth + 1));
             }
             return members;
         }
-        if (take('[')) {
+        if (take("[")) {
             List<Object> items = new ArrayList<>();
-            while (!take(']')) {
-                require(items.isEmpty() || take(','), "want a comma");
+            while (!take("]")) {
+                require(items.isEmpty() || take(","), "want a comma");
                 items.add(value(depth + 1));
             }
             return items;
         }
-        if (take('"')) {
+        if (take("\"")) {
             return string();
         }
         if (take("true")) {
@@ -181,14 +183,8 @@ final class Json {
         return out.toString();
     }
 
-    private boolean take(char mark) {
-        skipBlanks();
-        boolean found = text.charAt(at) == mark;
-        at += found ? 1 : 0;
-        return found;
-    }
-
     private boolean take(String word) {
+        skipBlanks();
         boolean found = text.startsWith(word, at);
         at += found ? word.length() : 0;
         return found;
@@ -197,12 +193,6 @@ final class Json {
     private void skipBlanks() {
         while (at < text.length() && text.charAt(at) <= ' ') {
             at++;
-        }
-    }
-
-    private static void require(boolean condition, String otherwise) {
-        if (!condition) {
-            throw new IllegalArgumentException(otherwise);
         }
     }
 }

@@ -23,10 +23,7 @@ final class Log {
         }
     }
 
-    void error(String message) {
-        LOGGER.log(Level.ERROR, message);
-    }
-
+    /** The cause may be null. */
     void error(String message, Throwable cause) {
         LOGGER.log(Level.ERROR, message, cause);
     }

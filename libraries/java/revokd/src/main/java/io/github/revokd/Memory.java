@@ -1,6 +1,8 @@
 package io.github.revokd;
 
+import java.util.LinkedHashSet;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLongArray;
 
@@ -21,27 +23,12 @@ final class Memory {
     boolean left; // The client has moved to another node on purpose.
 
     private final long limit;
-    private final Map<Key, Link> entries = new ConcurrentHashMap<>();
-    private final Link ring = new Link(null, null, 0); // The oldest entry follows it, and the newest is before it.
+    private final Map<Key, Entry> entries = new ConcurrentHashMap<>();
+    private final Set<Key> order = new LinkedHashSet<>(); // oldest first. Only writers use it.
     private final AtomicLongArray changed = new AtomicLongArray(Answer.SLOTS);
     private volatile long fresh = Clock.NEVER;
 
     record Entry(Verdict verdict, long position, long end, int[] slots) { }
-
-    /** An entry in the order of age. Only writers use the neighbours. */
-    private static final class Link {
-        final Key key;
-        final Entry entry;
-        final long size;
-        Link older = this;
-        Link newer = this;
-
-        Link(Key key, Entry entry, long size) {
-            this.key = key;
-            this.entry = entry;
-            this.size = size;
-        }
-    }
 
     Memory(long limit, String run) {
         this.limit = limit;
@@ -52,11 +39,10 @@ final class Memory {
     Verdict recall(Key key, long now, long maxLag, long grace) {
         long lag = now - heard;
         long freshUntil = fresh;
-        Link link = entries.get(key);
-        if (link == null) {
+        Entry entry = entries.get(key);
+        if (entry == null) {
             return null;
         }
-        Entry entry = link.entry;
         long time = entry.verdict == Verdict.ACTIVE ? now - grace : now;
         if (lag > maxLag || time >= freshUntil || time >= entry.end || changed.get(0) > entry.position) {
             return null;
@@ -83,31 +69,24 @@ final class Memory {
     }
 
     void remember(Key key, Entry entry) {
-        Link known = entries.get(key);
-        if (known != null && known.entry.position > entry.position || key.length() > MAX_KEY) {
+        Entry known = entries.get(key);
+        if (known != null && known.position > entry.position || key.length() > MAX_KEY) {
             return;
         }
-        if (known != null) {
-            forget(key);
-        }
-        Link link = new Link(key, entry, size(key, entry));
-        link.older = ring.older;
-        link.newer = ring;
-        ring.older.newer = link;
-        ring.older = link;
-        entries.put(key, link);
-        size += link.size;
+        forget(key);
+        order.add(key);
+        entries.put(key, entry);
+        size += size(key, entry);
         while (size > limit) {
-            forget(ring.newer.key);
+            forget(order.iterator().next());
         }
     }
 
     void forget(Key key) {
-        Link link = entries.remove(key);
-        if (link != null) {
-            link.older.newer = link.newer;
-            link.newer.older = link.older;
-            size -= link.size;
+        Entry entry = entries.remove(key);
+        if (entry != null) {
+            order.remove(key);
+            size -= size(key, entry);
         }
     }
 

@@ -7,9 +7,7 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Deque;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
@@ -23,17 +21,16 @@ final class Nodes {
     private static final long SEARCH_PAUSE = 2000; // milliseconds between two searches for a node that does not lag
 
     volatile boolean clustered; // A node has said that it has peers, and no call has failed for good since.
+    volatile boolean closed;
 
     private final Settings settings;
     private final boolean single;
     private final Log log;
     private final List<Node> all;
     private final Cluster cluster;
-    private final Map<Node, List<Node>> tours = new HashMap<>();
     private final AtomicReference<Node> current;
     private volatile String token;
     private volatile long tokenRead = Clock.NEVER;
-    private volatile boolean closed;
     private long searched = Clock.NEVER;
 
     /** forget voids what a single node has said, when the other addresses turn out to have a cluster. */
@@ -45,17 +42,14 @@ final class Nodes {
         single = addresses.size() == 1;
         all = (single ? Collections.nCopies(LANES, addresses.get(0)) : addresses).stream().map(Node::new).toList();
         cluster = new Cluster(all, settings.clock(), log, forget);
-        for (int first = 0; first < all.size(); first++) {
-            List<Node> tour = new ArrayList<>(all);
-            Collections.rotate(tour, -first);
-            tours.put(all.get(first), List.copyOf(tour));
-        }
         current = new AtomicReference<>(all.get(0));
     }
 
     /** Returns all nodes, beginning with the one in use. */
     List<Node> tour() {
-        return hasOthers() ? tours.get(current.get()) : List.of(current.get());
+        List<Node> tour = new ArrayList<>(all);
+        Collections.rotate(tour, -all.indexOf(current.get()));
+        return hasOthers() ? tour : tour.subList(0, 1);
     }
 
     /** Returns one node for each address. */
@@ -81,10 +75,6 @@ final class Nodes {
         boolean due = hasOthers() && now - searched >= SEARCH_PAUSE;
         searched = due ? now : searched;
         return due;
-    }
-
-    boolean closed() {
-        return closed;
     }
 
     void close() {
@@ -126,12 +116,7 @@ final class Nodes {
             }
         }
 
-        /** Sends JSON that has only ASCII. */
-        Response post(String path, String json, Deadline deadline) throws IOException {
-            return post(path, "", json, deadline);
-        }
-
-        /** Is post with more headers, each of which begins with its line break. */
+        /** Sends JSON that has only ASCII. Each of the headers begins with its line break. */
         Response post(String path, String headers, String json, Deadline deadline) throws IOException {
             if (settings.standIn() != null) {
                 return settings.standIn().post(path, json);
@@ -164,7 +149,7 @@ final class Nodes {
                 try {
                     return old.call(request, deadline);
                 } catch (IOException error) { // The node may have closed the connection while it was idle.
-                    if (old.answerBegan() || deadline.passed()) {
+                    if (old.reader.began() || deadline.passed()) {
                         throw error;
                     }
                 } finally {
@@ -203,7 +188,7 @@ final class Nodes {
 
         private void release(Connection connection) {
             synchronized (this) {
-                if (connection.reusable() && !closed && idle.size() < MAX_IDLE) {
+                if (connection.reader.reusable() && !closed && idle.size() < MAX_IDLE) {
                     idle.push(connection);
                     return;
                 }

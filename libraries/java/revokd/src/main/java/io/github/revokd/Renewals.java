@@ -93,8 +93,8 @@ final class Renewals {
                 Deadline first = limit.first(usual, last);
                 String path = Writes.SERVICE + method;
                 boolean rotates = method.equals("Rotate");
-                Response response = rotates
-                        ? node.write(path, "", body, first, limit.old ? first : usual) : node.post(path, body, first);
+                Response response = rotates ? node.write(path, "", body, first, limit.old ? first : usual)
+                        : node.post(path, "", body, first);
                 Verdict verdict = verdict(node, response, rotates ? "outcome" : "verdict");
                 if (verdict != null) {
                     state.recovered();

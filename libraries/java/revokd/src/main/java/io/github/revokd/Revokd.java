@@ -393,9 +393,7 @@ public final class Revokd implements AutoCloseable {
 
         /** Sets the bytes for remembered verdicts. */
         public Builder memory(long bytes) {
-            if (bytes < 0) {
-                throw new IllegalArgumentException("memory: out of range: want a number of bytes");
-            }
+            Settings.require(bytes >= 0, "memory: out of range: want a number of bytes");
             memory = bytes;
             return this;
         }

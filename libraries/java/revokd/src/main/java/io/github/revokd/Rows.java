@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import static io.github.revokd.Settings.require;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
@@ -65,9 +66,7 @@ public final class Rows<T> {
      * @param skew how far this clock may be ahead of a node's, plus how far the database may be behind
      */
     public Rows(Revokd revokd, int maxRows, Duration maxAge, Duration skew) {
-        if (maxRows < 1) {
-            throw new IllegalArgumentException("maxRows: out of range: want at least 1");
-        }
+        require(maxRows >= 1, "maxRows: out of range: want at least 1");
         this.revokd = revokd;
         this.maxRows = maxRows;
         this.maxAge = Revokd.Builder.millis("maxAge", maxAge, 0, 86_400);
@@ -108,9 +107,8 @@ public final class Rows<T> {
 
     /** Returns ids as texts. A node takes the number 7 and the text "7" for one id. */
     static Map<String, Object> texts(Map<String, ?> claims) {
-        if (claims.isEmpty() || claims.keySet().stream().anyMatch(name -> name.equals("iat") || name.equals("exp"))) {
-            throw new IllegalArgumentException("claims: want at least one id, and neither iat nor exp");
-        }
+        require(!claims.isEmpty() && !claims.containsKey("iat") && !claims.containsKey("exp"),
+                "claims: want at least one id, and neither iat nor exp");
         Map<String, Object> texts = new TreeMap<>();
         claims.forEach((name, id) -> {
             // The text of another object would match nobody.

@@ -36,4 +36,10 @@ record Settings(
             void waitUntil(long millis) { } // No write succeeds.
         });
     }
+
+    static void require(boolean condition, String otherwise) {
+        if (!condition) {
+            throw new IllegalArgumentException(otherwise);
+        }
+    }
 }

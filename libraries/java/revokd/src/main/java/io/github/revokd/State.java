@@ -12,7 +12,6 @@ import java.util.function.Consumer;
 final class State {
     static final Verdict BEHIND = Verdict.unknown("after", "the node does not have an earlier write yet");
 
-    private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
     private static final int OTHER_RUNS = 20; // returns to the remembered run that betray a balancer
     private static final Verdict LATE = Verdict.unknown("stale", "the node is not up to date, or answered too late");
 
@@ -86,12 +85,6 @@ final class State {
         outage.end();
     }
 
-    void rest() {
-        if (settings.standIn() == null) {
-            restUntil = clock.now() + REST;
-        }
-    }
-
     Answer sync(List<Key> keys) {
         return sync(new Question(keys, "", 0));
     }
@@ -149,7 +142,7 @@ final class State {
         String body = Answer.question(run, position, question.waitFor, after, question.keys);
         calls.increment();
         Call call = new Call(node, asked, clock.now(), question.keys, writes);
-        Answer answer = Answer.read(node.post("/v1/sync", body, deadline), question.keys.size(), run, position);
+        Answer answer = Answer.read(node.post("/v1/sync", "", body, deadline), question.keys.size(), run, position);
         if (answer.fresh() > 0) {
             nodes.clustered = answer.cluster();
         }

@@ -47,7 +47,7 @@ final class Survey {
         Map<Nodes.Node, Long> trips = new LinkedHashMap<>();
         for (Nodes.Node candidate : order) {
             try {
-                if (!state.nodes.closed() && probe(candidate)) { // The first call pays for the connection.
+                if (!state.nodes.closed && probe(candidate)) { // The first call pays for the connection.
                     long began = System.nanoTime();
                     if (probe(candidate)) {
                         trips.put(candidate, System.nanoTime() - began);
@@ -71,7 +71,7 @@ final class Survey {
     private boolean probe(Nodes.Node candidate) throws IOException {
         state.calls.increment();
         String question = Answer.question("", 0, 0, List.of(), List.of());
-        Response response = candidate.post("/v1/sync", question, Deadline.in(state.settings.timeout()));
+        Response response = candidate.post("/v1/sync", "", question, Deadline.in(state.settings.timeout()));
         return Answer.read(response, 0, "", 0).healthy();
     }
 }

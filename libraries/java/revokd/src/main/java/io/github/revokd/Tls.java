@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import static io.github.revokd.Settings.require;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import java.io.ByteArrayInputStream;
@@ -25,9 +26,7 @@ final class Tls {
     /** Returns null for a URL without TLS. Without any authority, those of the JDK count. */
     static SSLSocketFactory sockets(Url url, Path caFile, KeyManager[] keys) {
         if (!url.tls()) {
-            if (caFile != null || keys != null) {
-                throw new IllegalArgumentException("conflict: http has no TLS, so it takes no caFile and no keys");
-            }
+            require(caFile == null && keys == null, "conflict: http has no TLS, so it takes no caFile and no keys");
             return null;
         }
         try {

@@ -7,6 +7,7 @@ import java.util.List;
 /** One call of /v1/sync. It asks one node after the other, until one is healthy and has the writes of this process. */
 final class Tour {
     private static final double SHARE = 0.6; // of the remaining time, for a node that is not the last
+    private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
     private static final long STALL = 500; // milliseconds after which a node may have closed a connection in good faith
 
     private final State state;
@@ -116,7 +117,7 @@ final class Tour {
         }
         // A stale node beside silent ones makes each check wait too. The follower's calls make no check wait.
         if (failed && !lacked && !question.keys().isEmpty()) {
-            state.rest();
+            state.restUntil = state.settings.standIn() == null ? state.settings.clock().now() + REST : Clock.NEVER;
             state.nodes.clustered = false; // An outage must not multiply the connections.
         }
         return unfit;

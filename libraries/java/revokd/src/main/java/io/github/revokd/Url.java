@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import static io.github.revokd.Settings.require;
 import static java.nio.charset.StandardCharsets.UTF_16;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -146,11 +147,5 @@ record Url(boolean tls, List<Address> addresses, String token, List<Certificate>
                     "ca: malformed: want the certificate of an authority in base64url; is the URL cut off?");
         }
         return authorities;
-    }
-
-    private static void require(boolean condition, String otherwise) {
-        if (!condition) {
-            throw new IllegalArgumentException(otherwise);
-        }
     }
 }

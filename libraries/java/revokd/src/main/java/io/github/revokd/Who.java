@@ -5,7 +5,7 @@ import java.util.Map;
 
 /** Whose tokens a write means. A token must fit all that is given. docs/api/who.md tells which claims count. */
 public final class Who {
-    private final Map<String, String> ids;
+    final Map<String, String> ids;
 
     private Who(Map<String, String> ids) {
         this.ids = Map.copyOf(ids);
@@ -40,15 +40,10 @@ public final class Who {
         return with("issuer", issuer);
     }
 
-    Map<String, String> ids() {
-        return ids;
-    }
-
     private Who with(String name, String id) {
         // An id that is left out would widen the write.
-        if (id == null || id.isEmpty() && !name.equals("issuer")) {
-            throw new IllegalArgumentException(name + ": missing: the id is null or empty");
-        }
+        Settings.require(id != null && (!id.isEmpty() || name.equals("issuer")),
+                name + ": missing: the id is null or empty");
         Map<String, String> more = new HashMap<>(ids);
         more.put(name, id);
         return new Who(more);

@@ -39,7 +39,7 @@ public final class Write {
 
     /** Is {@link Revokd#logoutUser}, for a user whose issuer or tenant can be named too. */
     public static Write logoutUser(Who user) {
-        return of("Logout", Map.of("who", user.ids(), "scope", "LOGOUT_SCOPE_EVERYWHERE"));
+        return of("Logout", Map.of("who", user.ids, "scope", "LOGOUT_SCOPE_EVERYWHERE"));
     }
 
     /** Revokes tokens, also expired ones. The node verifies them. One that is refused does not stop the others. */
@@ -56,7 +56,7 @@ public final class Write {
 
     /** Revokes the tokens that a user, client or tenant has now, or all tokens of a session. */
     public static Write revoke(Who who) {
-        return of("Revoke", Map.of("who", who.ids()));
+        return of("Revoke", Map.of("who", who.ids));
     }
 
     /** Revokes what has all of these claims now. For {@link Rows}, call it after the commit. */
@@ -66,19 +66,18 @@ public final class Write {
 
     /** Refuses later tokens too. The default is for 400 days. */
     public static Write block(Who who) {
-        return of("Block", Map.of("who", who.ids()));
+        return of("Block", Map.of("who", who.ids));
     }
 
     /** Lifts a block. */
     public static Write unblock(Who who) {
-        return of("Unblock", Map.of("who", who.ids()));
+        return of("Unblock", Map.of("who", who.ids));
     }
 
     /** Is any other request to Logout, Revoke, Block or Unblock, in the JSON of the API. */
     public static Write of(String method, Map<String, ?> request) {
-        if (!List.of("Logout", "Revoke", "Block", "Unblock").contains(method)) {
-            throw new IllegalArgumentException("method: must be one of Logout, Revoke, Block and Unblock");
-        }
+        Settings.require(List.of("Logout", "Revoke", "Block", "Unblock").contains(method),
+                "method: must be one of Logout, Revoke, Block and Unblock");
         return new Write(method, List.of(Map.copyOf(request)), false);
     }
 

@@ -100,7 +100,7 @@ final class Writes {
                 state.log.warn("lifted", what + ", which is not repeated because an unblock has followed it");
             } else if (write.body == null || write.method.equals("Unblock")) { // It could undo a later block.
                 lost.increment();
-                state.log.error(what + ", which cannot be repeated safely");
+                state.log.error(what + ", which cannot be repeated safely", null);
             } else {
                 state.log.warn("lost", what + ", so it is repeated");
                 send(write.method, write.body);
@@ -109,7 +109,7 @@ final class Writes {
             lost.increment();
             String why = error instanceof RevokdException.Refused refused
                     ? "was refused: " + refused.code() + " " + refused.kind() : "was not confirmed";
-            state.log.error("a revocation is lost: " + what + ", and its repeat " + why);
+            state.log.error("a revocation is lost: " + what + ", and its repeat " + why, null);
         } finally {
             state.pending.drop(write);
         }

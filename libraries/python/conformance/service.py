@@ -30,7 +30,7 @@ BUGS = {
     "wall_clock": ("_clock", {"    steady = monotonic() + to_monotonic\n": "    return monotonic()\n"}),
     "monotonic_clock": ("_clock", {"    steady = monotonic() + to_monotonic\n": "    return time()\n"}),
     "after_header": ("_client", {"if after or process.writes": "if process.writes"}),
-    "short_attempt": ("_outage", {"process.outage.is_old()": "False"}),
+    "short_attempt": ("_writes", {"process.outage.is_old()": "False"}),
     "fork": ("_client", {"from os import getpid": "getpid = lambda: 1"}),
 }
 SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "grace", "settle_ms": "settle"}

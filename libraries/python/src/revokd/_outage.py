@@ -12,8 +12,6 @@ from ._memory import NEVER
 if TYPE_CHECKING:
     from ._process import Process
 
-LOGOUT_WAIT = 2.0  # seconds more for each node, which answers a logout only when a new login works
-
 _PROBE = 0.1  # seconds between probes
 _POLLERS = 2  # While one of them probes a silent node, the other watches the outage and keeps the clock running.
 _MAX_WAITING = 1024
@@ -126,24 +124,3 @@ class Retries:
         finally:
             if probes:
                 driver.probing.release()
-
-
-class Attempts(Retries):
-    """The attempts of a write or a renewal. In an old outage, and on an event loop, it gets one short attempt."""
-
-    def __init__(self, process: "Process", driver: Driver, deadline: float) -> None:
-        super().__init__(process, driver, deadline)
-        self.old = process.outage.is_old()
-        self.short = self.old or driver.blocks_loop()
-        self._seconds = process.settings.timeout + LOGOUT_WAIT if self.short else math.inf
-        self.end = driver.clock.now() + self._seconds
-
-    def timeouts(self, usual: float, last: bool) -> tuple[float, float]:
-        """Returns the seconds for a node, and for its first answer. A slow node keeps its time on an event loop."""
-        first = min(usual, self.end - self._driver.clock.now(), self._seconds if last else self._seconds / 2)
-        return first if self.old else usual, first
-
-    def fail(self, permanent: bool) -> None:
-        """A short attempt does not prolong an outage, or a slow cluster would never get a longer one."""
-        if not self.old:
-            self._process.outage.fail(permanent)

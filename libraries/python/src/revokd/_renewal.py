@@ -11,11 +11,11 @@ from . import _unchecked
 from ._checks import tell, unfit
 from ._driver import Driver
 from ._http import Response
-from ._outage import Attempts, failure, is_permanent
+from ._outage import failure, is_permanent
 from ._process import Process
 from ._protocol import claims_key
 from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict
-from ._writes import SERVICE, TIMEOUTS, Body, after_of, refusal_of, repeater, token_text, under_way
+from ._writes import SERVICE, TIMEOUTS, Attempts, Body, after_of, refusal_of, repeater, token_text, under_way
 
 Subject = str | bytes | Mapping[str, Any]
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import random
 import time
 import uuid
@@ -13,7 +14,7 @@ from typing import Any, Literal, TypedDict, get_args
 from . import _unchecked
 from ._driver import Driver
 from ._http import Response, refusal
-from ._outage import LOGOUT_WAIT, Attempts, is_permanent
+from ._outage import Retries, is_permanent
 from ._process import Process
 from ._results import PERMANENT, Note, Receipt, Refused, Unavailable, log
 from ._threads import run
@@ -40,6 +41,7 @@ SERVICE = b"/revokd.v1.RevocationService/"
 _ATTEMPTS = 5  # unless there are more nodes
 _START_ATTEMPTS = 20  # once a node has said that it is not ready, because that passes
 TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
+_LOGOUT_WAIT = 2.0  # seconds more for each node, which answers a logout only when a new login works
 _RETRY = {"unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded"}
 
 
@@ -51,6 +53,27 @@ class Who(TypedDict, total=False):
     client: Id
     tenant: Id
     issuer: str | None
+
+
+class Attempts(Retries):
+    """The attempts of a write or a renewal. In an old outage, and on an event loop, it gets one short attempt."""
+
+    def __init__(self, process: Process, driver: Driver, deadline: float) -> None:
+        super().__init__(process, driver, deadline)
+        self.old = process.outage.is_old()
+        self.short = self.old or driver.blocks_loop()
+        self._seconds = process.settings.timeout + _LOGOUT_WAIT if self.short else math.inf
+        self.end = driver.clock.now() + self._seconds
+
+    def timeouts(self, usual: float, last: bool) -> tuple[float, float]:
+        """Returns the seconds for a node, and for its first answer. A slow node keeps its time on an event loop."""
+        first = min(usual, self.end - self._driver.clock.now(), self._seconds if last else self._seconds / 2)
+        return first if self.old else usual, first
+
+    def fail(self, permanent: bool) -> None:
+        """A short attempt does not prolong an outage, or a slow cluster would never get a longer one."""
+        if not self.old:
+            self._process.outage.fail(permanent)
 
 
 def token_text(token: str | bytes) -> str:
@@ -236,7 +259,7 @@ async def _try_nodes(
     nodes = process.nodes
     tour = nodes.tour()
     deadline = driver.clock.now() + TIMEOUTS * process.settings.timeout
-    path, wait = SERVICE + method.encode(), LOGOUT_WAIT if method == "Logout" else 0
+    path, wait = SERVICE + method.encode(), _LOGOUT_WAIT if method == "Logout" else 0
     errors: dict[int, str] = {}
     earlier: set[int] = set()  # nodes of a release without Logout
     retries, permanent = Attempts(process, driver, deadline), True

@@ -22,6 +22,7 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-12-26T00:00:00Z</project.build.outputTimestamp>
     <spring-boot.version>4.2.1</spring-boot.version>
+    <spring-boot.oldest>3.2.12</spring-boot.oldest>
     <junit.version>6.1.3</junit.version>
   </properties>
 

@@ -6,7 +6,10 @@
     <version>0.6.0</version>
   </parent>
   <artifactId>revokd-spring-boot-starter</artifactId>
-  <description>revokd for Spring Security and Spring Boot. The application brings its own Spring.</description>
+  <description>
+    revokd for Spring Security and Spring Boot. The application brings its own Spring.
+    Tested with Spring Boot ${spring-boot.oldest} and ${spring-boot.version}.
+  </description>
 
   <dependencyManagement>
     <dependencies>
@@ -66,7 +69,7 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-actuator</artifactId>
-      <version>3.2.12</version>
+      <version>${spring-boot.oldest}</version>
       <scope>provided</scope>
     </dependency>
     <!-- javac reads the annotations of both classes Health. -->
@@ -95,6 +98,7 @@
           <archive>
             <manifestEntries>
               <Automatic-Module-Name>io.github.revokd.spring</Automatic-Module-Name>
+              <Tested-With-Spring-Boot>${spring-boot.oldest}, ${spring-boot.version}</Tested-With-Spring-Boot>
             </manifestEntries>
           </archive>
         </configuration>

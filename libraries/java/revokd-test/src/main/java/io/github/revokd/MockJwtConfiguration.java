@@ -10,7 +10,6 @@ import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication.Type;
-import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.core.Ordered;
 import org.springframework.security.core.Authentication;
@@ -44,23 +43,7 @@ class MockJwtConfiguration {
 
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnWebApplication(type = Type.SERVLET)
-    static class Servlet {
-        @Bean
-        MockJwtFilter revokdMockJwtFilter() {
-            return new MockJwtFilter();
-        }
-    }
-
-    @Configuration(proxyBeanMethods = false)
-    @ConditionalOnWebApplication(type = Type.REACTIVE)
-    static class Reactive {
-        @Bean
-        MockJwtWebFilter revokdMockJwtWebFilter() {
-            return new MockJwtWebFilter();
-        }
-    }
-
-    static final class MockJwtFilter implements Filter, Ordered {
+    static class MockJwtFilter implements Filter, Ordered {
         @Override
         public int getOrder() {
             return ORDER;
@@ -74,7 +57,9 @@ class MockJwtConfiguration {
         }
     }
 
-    static final class MockJwtWebFilter implements WebFilter, Ordered {
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnWebApplication(type = Type.REACTIVE)
+    static class MockJwtWebFilter implements WebFilter, Ordered {
         @Override
         public int getOrder() {
             return ORDER;

@@ -46,6 +46,11 @@ record Browser(int port) {
                 .join().statusCode();
     }
 
+    HttpResponse<String> exchange(String route, String body, String... headers) {
+        return HTTP.sendAsync(request(route, body).headers(headers).build(), HttpResponse.BodyHandlers.ofString())
+                .join();
+    }
+
     int me(String token) {
         return me(token, null);
     }

@@ -127,6 +127,7 @@ class OwnFilterTest {
                             "--spring.security.user.password=pw")) {
                 fake = node;
                 browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
+                theFallbackAsksForAccepts();
                 assertAll(filters.stream().flatMap(by -> Stream.of("Authorization", "X-Auth-Token", "Cookie", "query")
                         .map(place -> () -> logOut(by, place))));
                 if (filters.contains("accepts")) {
@@ -146,23 +147,34 @@ class OwnFilterTest {
                     : new String[] {"Cookie", cookies};
             ObjIntConsumer<String> expect = (route, status) ->
                     assertEquals(status, browser.status(route + query, headers), route + ", " + by + ", " + place);
+            boolean named = by.equals("accepts") || by.equals("converter"); // Then nothing is hidden.
             expect.accept("GET /me", 200);
             expect.accept("GET /public/refresh", 200);
             FakeRevokd.Outage outage = fake.outage();
             try (outage) {
-                List.of("GET /me", "GET /public/refresh", "POST /logout").forEach(route -> expect.accept(route, 503));
+                List.of("GET /me", "POST /logout").forEach(route -> expect.accept(route, 503));
+                expect.accept("GET /public/refresh", by.equals("accepts") ? 200 : 503);
                 List.of("GET /public/signOut", "GET /public/log-out", "DELETE /public/login")
                         .forEach(route -> expect.accept(route, 503));
             }
             expect.accept("POST /logout", 302);
             expect.accept("GET /me", 401);
-            expect.accept("GET /public/refresh", 401);
+            expect.accept("GET /public/refresh", named ? 200 : 401);
             expect.accept("GET /public/login", 200);
             expect.accept("GET /public/theme", 200);
             expect.accept("POST /logout", 302);
             if (by.equals("accepts") && place.equals("X-Auth-Token")) {
-                expect.accept("GET /public/read", 401);
+                expect.accept("GET /public/read", 200);
             }
+        }
+
+        private void theFallbackAsksForAccepts() {
+            List<String> log = new CopyOnWriteArrayList<>();
+            Logger logger = Logger.getLogger("revokd");
+            logger.setFilter(line -> log.add(line.getMessage()));
+            assertEquals(List.of(200, 200), List.of(browser.me(Node.sign()), browser.me(Node.sign())));
+            logger.setFilter(null);
+            assertLinesMatch(List.of(".*UsernamePasswordAuthenticationToken.*accepts.*"), log);
         }
 
         private void warnings() {
@@ -185,7 +197,7 @@ class OwnFilterTest {
             assertEquals(401, browser.call("GET /me?other=" + Node.sign(), old).statusCode());
             assertEquals(200, browser.call("GET /me?other=" + Node.sign(), good).statusCode());
             assertEquals(401, browser.status("GET /me", "X-Auth-Token", old, "X-Proxy", good));
-            assertEquals(503, browser.status("GET /me", "X-Auth-Token", unknown));
+            assertEquals(200, browser.status("GET /me", "X-Auth-Token", unknown), "unnamed, and not revoked");
             assertEquals(200, browser.status("GET /public/login", "X-Auth-Token", unknown));
             for (String other : List.of(old, unknown)) {
                 assertEquals(200, browser.status("GET /me", "X-Auth-Token", good, "Cookie", "jwt=" + other));

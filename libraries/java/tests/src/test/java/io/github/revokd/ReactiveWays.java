@@ -1,7 +1,13 @@
 package io.github.revokd;
 
+import io.github.revokd.spring.RevokdWebFilter;
+import java.util.List;
+import java.util.Optional;
+import java.util.stream.Stream;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.http.ResponseEntity;
 import org.springframework.security.authentication.AbstractAuthenticationToken;
 import org.springframework.security.authentication.DelegatingReactiveAuthenticationManager;
 import org.springframework.security.authentication.ReactiveAuthenticationManager;
@@ -10,6 +16,8 @@ import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
+import org.springframework.security.core.context.SecurityContext;
+import org.springframework.security.core.context.SecurityContextImpl;
 import org.springframework.security.oauth2.core.OAuth2AuthenticatedPrincipal;
 import org.springframework.security.oauth2.jwt.Jwt;
 import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
@@ -20,12 +28,17 @@ import org.springframework.security.oauth2.server.resource.authentication.Opaque
 import org.springframework.security.oauth2.server.resource.introspection.ReactiveOpaqueTokenIntrospector;
 import org.springframework.security.web.server.SecurityWebFilterChain;
 import org.springframework.security.web.server.authentication.AuthenticationWebFilter;
+import org.springframework.security.web.server.context.WebSessionServerSecurityContextRepository;
 import org.springframework.security.web.server.util.matcher.ServerWebExchangeMatchers;
 import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.RequestBody;
+import org.springframework.web.bind.annotation.RequestHeader;
+import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
 import reactor.core.publisher.Mono;
+import reactor.util.context.Context;
 
 /** Is {@link ServletWays} for WebFlux. */
 @EnableAutoConfiguration
@@ -34,12 +47,17 @@ class ReactiveWays {
     static class Introspector implements ReactiveOpaqueTokenIntrospector {
         @Override
         public Mono<OAuth2AuthenticatedPrincipal> introspect(String token) {
-            return Mono.just(Ways.introspect(token));
+            return Mono.just(token).map(Ways::introspect);
         }
     }
 
     @GetMapping("/*/me")
     void me() { }
+
+    @RequestMapping("/*/open")
+    ResponseEntity<String> open(@RequestHeader(Ways.HEADER) Optional<String> token, @RequestBody String body) {
+        return Ways.open(token.orElse("no token"), body);
+    }
 
     static void register(GenericApplicationContext app) {
         app.registerBean("decoder", ReactiveJwtDecoder.class, () -> ReactiveWays::decode);
@@ -53,9 +71,11 @@ class ReactiveWays {
         app.registerBean("lambda", ReactiveAuthenticationManager.class, ReactiveWays::lambda);
         app.registerBean("resolver", ReactiveAuthenticationManagerResolver.class, () -> any -> Mono.just(lambda()));
         app.registerBean("issuers", JwtIssuerReactiveAuthenticationManagerResolver.class, ReactiveWays::issuers);
-        for (String way : WaysTest.ROUTES) {
+        ObjectProvider<Revokd> revokd = app.getDefaultListableBeanFactory().getBeanProvider(Revokd.class);
+        Stream<List<String>> ways = Stream.of(WaysTest.ROUTES, Ways.FILTERS, List.of("repository"));
+        for (String way : ways.flatMap(List::stream).toList()) {
             app.registerBean("/" + way, SecurityWebFilterChain.class,
-                    () -> chain(way, app.getBean(ServerHttpSecurity.class)));
+                    () -> chain(way, app.getBean(ServerHttpSecurity.class), revokd.getIfUnique()));
         }
     }
 
@@ -72,10 +92,25 @@ class ReactiveWays {
         return result.block();
     }
 
-    private static SecurityWebFilterChain chain(String way, ServerHttpSecurity http) {
+    private static SecurityWebFilterChain chain(String way, ServerHttpSecurity http, Revokd revokd) {
         http.securityMatcher(ServerWebExchangeMatchers.pathMatchers("/" + way + "/*"))
-                .csrf(csrf -> csrf.disable()).authorizeExchange(all -> all.anyExchange().authenticated())
+                .csrf(csrf -> csrf.disable())
+                .authorizeExchange(all -> all.pathMatchers("/*/open").permitAll().anyExchange().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
+        if (way.equals("repository")) {
+            return http.securityContextRepository(new WebSessionServerSecurityContextRepository() {
+                @Override
+                public Mono<SecurityContext> load(ServerWebExchange exchange) {
+                    return user("credentials", exchange, revokd).map(SecurityContextImpl::new);
+                }
+            }).build();
+        }
+        if (Ways.FILTERS.contains(way)) {
+            WebFilter verifying = (exchange, chain) -> user(way, exchange, revokd)
+                    .map(ReactiveSecurityContextHolder::withAuthentication).defaultIfEmpty(Context.empty())
+                    .flatMap(context -> chain.filter(exchange).contextWrite(context));
+            return http.addFilterAt(verifying, SecurityWebFiltersOrder.AUTHENTICATION).build();
+        }
         if (way.endsWith("filter")) {
             return http.addFilterAt(filter(way), SecurityWebFiltersOrder.AUTHENTICATION).build();
         }
@@ -91,6 +126,14 @@ class ReactiveWays {
                 default -> server.opaqueToken(opaque -> opaque.introspector(new Introspector()));
             }
         }).build();
+    }
+
+    private static Mono<Authentication> user(String way, ServerWebExchange exchange, Revokd revokd) {
+        Mono<String> verified = Mono.justOrEmpty(token(exchange)).filter(Ways::verifies);
+        if (way.equals("accepts") && revokd != null) {
+            verified = verified.filterWhen(token -> RevokdWebFilter.accepts(revokd, token));
+        }
+        return verified.map(token -> Ways.user(way.equals("credentials") ? token : null));
     }
 
     private static WebFilter filter(String way) {

@@ -2,11 +2,18 @@ package io.github.revokd;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 
+import io.github.revokd.spring.RevokdFilter;
 import jakarta.servlet.Filter;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
+import java.util.List;
+import java.util.Optional;
+import java.util.stream.Stream;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.http.HttpStatus;
+import org.springframework.http.ResponseEntity;
 import org.springframework.security.authentication.AuthenticationManager;
 import org.springframework.security.authentication.AuthenticationManagerResolver;
 import org.springframework.security.authentication.AuthenticationProvider;
@@ -23,9 +30,13 @@ import org.springframework.security.oauth2.server.resource.authentication.Opaque
 import org.springframework.security.oauth2.server.resource.introspection.OpaqueTokenIntrospector;
 import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.security.web.authentication.AuthenticationFilter;
+import org.springframework.security.web.authentication.HttpStatusEntryPoint;
 import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RequestBody;
+import org.springframework.web.bind.annotation.RequestHeader;
+import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RestController;
 
 /** An application with each way in which Spring Security verifies a token on servlets. */
@@ -42,6 +53,11 @@ class ServletWays {
 
     @GetMapping("/*/me")
     void me() { }
+
+    @RequestMapping("/*/open")
+    ResponseEntity<String> open(@RequestHeader(Ways.HEADER) Optional<String> token, @RequestBody String body) {
+        return Ways.open(token.orElse("no token"), body);
+    }
 
     @PostMapping("/*/leave")
     void leave(HttpServletRequest request) throws ServletException {
@@ -60,9 +76,10 @@ class ServletWays {
         app.registerBean("lambda", AuthenticationManager.class, ServletWays::lambda);
         app.registerBean("resolver", AuthenticationManagerResolver.class, () -> request -> lambda());
         app.registerBean("issuers", JwtIssuerAuthenticationManagerResolver.class, ServletWays::issuers);
-        for (String way : WaysTest.ROUTES) {
-            app.registerBean("/" + way, SecurityFilterChain.class,
-                    () -> assertDoesNotThrow(() -> chain(way, app.getBean(HttpSecurity.class))));
+        ObjectProvider<Revokd> revokd = app.getDefaultListableBeanFactory().getBeanProvider(Revokd.class);
+        for (String way : Stream.of(WaysTest.ROUTES, Ways.FILTERS).flatMap(List::stream).toList()) {
+            app.registerBean("/" + way, SecurityFilterChain.class, () -> assertDoesNotThrow(
+                    () -> chain(way, app.getBean(HttpSecurity.class), revokd.getIfUnique())));
         }
     }
 
@@ -78,12 +95,18 @@ class ServletWays {
         };
     }
 
-    private static SecurityFilterChain chain(String way, HttpSecurity http) throws Exception {
+    /** Without the starter, revokd is null. */
+    private static SecurityFilterChain chain(String way, HttpSecurity http, Revokd revokd) throws Exception {
         http.securityMatcher(request -> request.getRequestURI().startsWith("/" + way + "/"))
-                .csrf(csrf -> csrf.disable()).authorizeHttpRequests(all -> all.anyRequest().authenticated())
+                .csrf(csrf -> csrf.disable()).authorizeHttpRequests(all -> all
+                        .requestMatchers(request -> request.getRequestURI().endsWith("/open")).permitAll()
+                        .anyRequest().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
-        if (way.endsWith("filter")) {
-            return http.addFilterBefore(filter(way), UsernamePasswordAuthenticationFilter.class).build();
+        if (Ways.FILTERS.contains(way) || way.endsWith("filter")) {
+            HttpStatusEntryPoint unauthorized = new HttpStatusEntryPoint(HttpStatus.UNAUTHORIZED);
+            Filter filter = way.endsWith("filter") ? filter(way) : verifying(way, revokd);
+            return http.exceptionHandling(errors -> errors.authenticationEntryPoint(unauthorized))
+                    .addFilterBefore(filter, UsernamePasswordAuthenticationFilter.class).build();
         }
         return http.oauth2ResourceServer(server -> {
             server.bearerTokenResolver(request -> request.getHeader(Ways.HEADER));
@@ -96,6 +119,18 @@ class ServletWays {
                 default -> server.opaqueToken(opaque -> opaque.introspector(Ways::introspect));
             }
         }).build();
+    }
+
+    private static Filter verifying(String way, Revokd revokd) {
+        return (request, response, chain) -> {
+            String token = ((HttpServletRequest) request).getHeader(Ways.HEADER);
+            boolean asks = way.equals("accepts") && revokd != null;
+            if (Ways.verifies(token) && (!asks || RevokdFilter.accepts(revokd, token))) {
+                Authentication user = Ways.user(way.equals("credentials") ? token : null);
+                SecurityContextHolder.getContext().setAuthentication(user);
+            }
+            chain.doFilter(request, response);
+        };
     }
 
     private static Filter filter(String way) {

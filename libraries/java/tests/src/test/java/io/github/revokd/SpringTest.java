@@ -33,6 +33,7 @@ import org.springframework.security.authentication.AbstractAuthenticationToken;
 import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
+import org.springframework.security.later.BearerTokenAuthenticationFilter;
 import org.springframework.security.oauth2.jwt.BadJwtException;
 import org.springframework.security.oauth2.jwt.Jwt;
 import org.springframework.security.oauth2.jwt.JwtDecoder;
@@ -120,6 +121,15 @@ class SpringTest {
                 new SpringApplicationBuilder(RevokdAutoConfiguration.class).web(WebApplicationType.NONE);
         Throwable error = assertThrows(RuntimeException.class, () -> app.run("--revokd.url=", "--revokd.url-file="));
         assertTrue(NestedExceptionUtils.getMostSpecificCause(error).getMessage().startsWith("revokd.url: missing"));
+    }
+
+    @Test
+    void theStartFailsIfAFieldOfSpringSecurityIsMissing() {
+        SpringApplicationBuilder app = new SpringApplicationBuilder(RevokdAutoConfiguration.class,
+                BearerTokenAuthenticationFilter.class).web(WebApplicationType.NONE);
+        Throwable error = assertThrows(RuntimeException.class, () -> app.run("--revokd.url=" + node.url));
+        String message = NestedExceptionUtils.getMostSpecificCause(error).getMessage();
+        assertTrue(message.endsWith("has no field authenticationConverter"), message);
     }
 
     @ParameterizedTest

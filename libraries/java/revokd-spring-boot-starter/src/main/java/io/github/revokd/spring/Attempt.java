@@ -32,18 +32,6 @@ record Attempt(Token token, boolean bearer, Request request, Token earlier) {
         return jwt == null && bearer ? token : jwt; // Without its claims an encrypted token is unknown.
     }
 
-    void succeeded() {
-        request.authenticated(token);
-    }
-
-    /** Voids the run of the application's filter that has called the manager, if any, for a rejected token. */
-    void failed(Throwable error, OwnLogin login) {
-        if (login != null && !bearer && error.getCause() instanceof RevokdException rejection
-                && request.hidden.shows(token.value())) {
-            login.reject(token, rejection);
-        }
-    }
-
     RuntimeException denial(RevokdException denied) {
         return bearer ? ResourceServer.denial(denied) : new BadCredentialsException(denied.publicMessage(), denied);
     }

@@ -30,21 +30,18 @@ interface Checked {
             Request.OF_THREAD.set(attempt.request()); // Also outside a request, a decoder notes its check there.
             try {
                 Authentication user = verifier.authenticate(sent);
-                if (user != null) {
-                    allow(attempt, user);
+                if (user == null) {
+                    return null;
                 }
+                Token token = attempt.unchecked(user);
+                if (token != null) {
+                    token.allow(hooks.revokd(), attempt.request(), attempt::denial);
+                }
+                attempt.request().authenticated(attempt.token());
                 return user;
             } finally {
                 Request.OF_THREAD.set(outer);
             }
-        }
-
-        private void allow(Attempt attempt, Authentication user) {
-            Token token = attempt.unchecked(user);
-            if (token != null) {
-                token.allow(hooks.revokd(), attempt.request(), attempt::denial);
-            }
-            attempt.succeeded();
         }
     }
 

@@ -1,13 +1,12 @@
 package io.github.revokd.spring;
 
-import java.util.function.BooleanSupplier;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 
-/** What the starter cannot tell about a request. A process logs each once. */
+/** What the starter cannot tell about a request. A process logs each once, for each value of its %s. */
 enum Doubt {
-    NO_TOKEN("a filter has authenticated a request in which no JWT was found. If it verifies one, that is not checked:"
-            + " call RevokdFilter.accepts or revokd.allow"),
-    OTHER_TOKEN("an authenticated request has a JWT that is unchecked or rejected. If it is the login, revoked tokens"
-            + " are accepted: make it the user's credentials, or call RevokdFilter.accepts"),
+    UNNAMED("a request is authenticated as a %s whose token nobody has named, so a revocation may not end that login."
+            + " If it is a JWT, call RevokdFilter.accepts or RevokdWebFilter.accepts where you verify it"),
     SESSION("the login of a JWT is also kept in an HTTP session, which no revocation ends:"
             + " set SessionCreationPolicy.STATELESS"),
     EMPTY_LOGOUT("a logout has revoked nothing, because its request had no JWT. If the login is in a cookie, let its"
@@ -15,16 +14,15 @@ enum Doubt {
     LOGOUT("a logout has not revoked every JWT of its request. If one of those is the login, call revokd.logout");
 
     private final String message;
-    private volatile boolean logged;
+    private final Set<String> logged = ConcurrentHashMap.newKeySet();
 
     Doubt(String message) {
         this.message = message;
     }
 
-    void warnIf(BooleanSupplier applies) {
-        if (!logged && applies.getAsBoolean()) {
-            logged = true;
-            System.getLogger("revokd").log(System.Logger.Level.WARNING, message);
+    void warnIf(boolean applies, String... values) {
+        if (applies && logged.add(String.join(" ", values))) {
+            System.getLogger("revokd").log(System.Logger.Level.WARNING, message.formatted((Object[]) values));
         }
     }
 }

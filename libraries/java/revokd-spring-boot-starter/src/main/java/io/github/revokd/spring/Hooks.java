@@ -2,9 +2,12 @@ package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
 import jakarta.servlet.Filter;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
@@ -24,6 +27,8 @@ final class Hooks implements BeanPostProcessor {
     private static final Set<String> EXTENDED = Set.of("BasicAuthenticationFilter", "AuthenticationFilter",
             "AbstractAuthenticationProcessingFilter", "AbstractPreAuthenticatedProcessingFilter");
 
+    final Places places = new Places();
+
     private final ConfigurableListableBeanFactory beans;
     private final Supplier<Revokd> revokd; // looked up late, so that it is not made before the other post-processors
 
@@ -39,6 +44,12 @@ final class Hooks implements BeanPostProcessor {
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
         install(bean);
+        if (Logins.JOSE && bean instanceof JwtDecoder decoder && !(bean instanceof Checked)) {
+            return new RevokdJwtDecoder(revokd(), decoder, remember());
+        }
+        if (Logins.JOSE && bean instanceof ReactiveJwtDecoder decoder && !(bean instanceof Checked)) {
+            return new RevokdReactiveJwtDecoder(revokd(), decoder, remember());
+        }
         for (String kind : Internals.kinds(bean)) {
             if (kind.equals("OpaqueTokenIntrospector") || kind.equals("ReactiveOpaqueTokenIntrospector")) {
                 return Introspection.ofBean(this, bean, name, declaredType(name));
@@ -70,10 +81,10 @@ final class Hooks implements BeanPostProcessor {
                 Introspection.proxy(this, verifier, false);
             case "ServerLogoutHandler" -> new WebLogout(this, (ServerLogoutHandler) verifier);
             case "Filter" -> new OwnFilter(this, (Filter) verifier);
-            case "WebFilter" -> new OwnWebFilter(this, (WebFilter) verifier);
+            case "WebFilter" -> new OwnWebFilter(this, (WebFilter) verifier, new AtomicBoolean());
             case "ServerAuthenticationFailureHandler" ->
                 new OwnWebFilter.Failure((ServerAuthenticationFailureHandler) verifier);
-            default -> verifier;
+            default -> throw Internals.unsupported("a verifier has the type " + kind);
         };
     }
 
@@ -86,8 +97,10 @@ final class Hooks implements BeanPostProcessor {
                     wrap(part, "introspector");
                 case "JwtIssuerAuthenticationManagerResolver", "JwtIssuerReactiveAuthenticationManagerResolver",
                         "ReactiveAuthenticationManagerAdapter" -> wrap(part, "authenticationManager");
-                case "BearerTokenAuthenticationFilter", "AuthenticationFilter" ->
+                case "BearerTokenAuthenticationFilter", "AuthenticationFilter" -> {
                     wrap(part, "authenticationManagerResolver");
+                    Internals.get(part, "authenticationConverter", "bearerTokenResolver"); // or a logout would fail
+                }
                 case "AuthenticationWebFilter" -> {
                     wrap(part, "authenticationManagerResolver");
                     wrap(part, "authenticationFailureHandler");
@@ -133,7 +146,11 @@ final class Hooks implements BeanPostProcessor {
     }
 
     private static List<?> list(Object part, String field) {
-        return Internals.get(part, field) instanceof List<?> list ? list : List.of(); // A mock has null.
+        return Objects.requireNonNullElse((List<?>) Internals.get(part, field), List.of()); // A mock has null.
+    }
+
+    private Duration remember() {
+        return beans.getBean(RevokdProperties.class).remember();
     }
 
     private Class<?> declaredType(String name) {

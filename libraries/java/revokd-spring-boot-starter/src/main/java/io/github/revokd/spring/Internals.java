@@ -15,7 +15,8 @@ final class Internals {
     private static final ClassValue<List<String>> KINDS = new ClassValue<>() {
         @Override
         protected List<String> computeValue(Class<?> type) {
-            return Stream.concat(lineage(type), ClassUtils.getAllInterfacesForClassAsSet(type).stream())
+            Stream<Class<?>> lineage = Stream.iterate(type, Objects::nonNull, Class::getSuperclass);
+            return Stream.concat(lineage, ClassUtils.getAllInterfacesForClassAsSet(type).stream())
                     .filter(Internals::ofFramework).map(Class::getSimpleName).distinct().toList();
         }
     };
@@ -42,6 +43,10 @@ final class Internals {
         }
     }
 
+    static IllegalStateException unsupported(String why) {
+        return new IllegalStateException("revokd does not support this version of Spring Security: " + why);
+    }
+
     private static Object target(Object owner) {
         return Objects.requireNonNullElse(AopProxyUtils.getSingletonTarget(owner), owner);
     }
@@ -58,12 +63,7 @@ final class Internals {
                 return field;
             }
         }
-        throw new IllegalStateException("revokd does not support this version of Spring Security: "
-                + type.getSimpleName() + " has no field " + names[0]);
-    }
-
-    private static Stream<Class<?>> lineage(Class<?> type) {
-        return Stream.iterate(type, Objects::nonNull, Class::getSuperclass);
+        throw unsupported(type.getSimpleName() + " has no field " + names[0]);
     }
 
     private static boolean ofFramework(Class<?> type) {

@@ -16,7 +16,8 @@ final class Jwts {
             return null;
         }
         Token token = new Token(jwt.getTokenValue());
-        return token.signed() ? token : new Token(token.value(), claims(jwt), keyId(jwt));
+        String keyId = jwt.getHeaders().get("kid") instanceof String id ? id : null;
+        return token.signed() ? token : new Token(token.value(), claims(jwt), keyId);
     }
 
     static RuntimeException denial(RevokdException denied) {
@@ -35,9 +36,5 @@ final class Jwts {
             claims.remove("iat");
         }
         return claims;
-    }
-
-    private static String keyId(Jwt jwt) {
-        return jwt.getHeaders().get("kid") instanceof String id ? id : null;
     }
 }

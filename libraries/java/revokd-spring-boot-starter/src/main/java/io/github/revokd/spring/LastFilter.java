@@ -1,13 +1,11 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.Revokd;
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Objects;
-import java.util.regex.Pattern;
 import org.springframework.core.Ordered;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.context.SecurityContextHolder;
@@ -16,12 +14,12 @@ import org.springframework.web.util.WebUtils;
 
 /** Checks the user's token if nothing else has, as for a filter outside the chains of Spring Security. */
 final class LastFilter extends OncePerRequestFilter implements Ordered {
-    private static final Pattern LOGOUT = Pattern.compile("(?i)(log|sign)[-_]?(out|off)|revoke");
+    private static final String SESSION_KEY = "SPRING_SECURITY_CONTEXT";
 
-    private final Revokd revokd;
+    private final Hooks hooks;
 
-    LastFilter(Revokd revokd) {
-        this.revokd = revokd;
+    LastFilter(Hooks hooks) {
+        this.hooks = hooks;
     }
 
     @Override
@@ -34,23 +32,24 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
             throws IOException, ServletException {
         Request shared = Objects.requireNonNullElseGet(Request.OF_THREAD.get(), () -> RevokdFilter.read(request));
         Authentication user = SecurityContextHolder.getContext().getAuthentication();
-        // After accepts, public routes go on in an outage. A logout would find no user there, and report success.
-        if (shared.rejected != null && shared.rejected.temporary() && !Logins.isUser(user)
-                && (request.getMethod().equals("DELETE") || LOGOUT.matcher(request.getRequestURI()).find())) {
-            throw shared.rejected;
+        if (!Logins.isUser(user)) {
+            shared.refuseLogoutInOutage();
         }
-        Logins.warn(user, shared);
-        Doubt.SESSION.warnIf(() -> (shared.accepted != null || !shared.active.isEmpty())
-                && WebUtils.getSessionAttribute(request, "SPRING_SECURITY_CONTEXT") != null);
-        for (Token token : Logins.unchecked(user, shared)) {
-            token.allow(revokd, shared, denied -> denied);
+        Doubt.SESSION.warnIf((shared.accepted != null || shared.ownLogin && shared.allowed != null
+                || !shared.found.isEmpty()) && WebUtils.getSessionAttribute(request, SESSION_KEY) != null);
+
+        OwnLogin login = new OwnLogin(hooks, shared, null);
+        login.unchecked(user, false).forEach(token -> login.judge(token, token.check(hooks.revokd(), shared)));
+        if (login.rejection != null) {
+            throw login.rejection;
         }
         shared.authenticated(shared.allowed);
-        shared.handling = true;
-        try {
-            chain.doFilter(request, response);
-        } finally {
-            shared.handling = false;
+        chain.doFilter(request, response);
+
+        // Spring Boot puts a filter that is a bean without an order behind this one.
+        Authentication late = SecurityContextHolder.getContext().getAuthentication();
+        if (late != user && Logins.isUser(late)) {
+            Doubt.UNNAMED.warnIf(shared.named.isEmpty(), late.getClass().getSimpleName());
         }
     }
 }

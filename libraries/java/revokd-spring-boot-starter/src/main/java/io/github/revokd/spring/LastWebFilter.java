@@ -1,21 +1,15 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.Revokd;
 import org.springframework.core.Ordered;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
+import org.springframework.security.core.context.SecurityContext;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
 import org.springframework.web.server.WebFilterChain;
 import reactor.core.publisher.Mono;
 
 /** Is {@link LastFilter} for WebFlux. */
-final class LastWebFilter implements WebFilter, Ordered {
-    private final Revokd revokd;
-
-    LastWebFilter(Revokd revokd) {
-        this.revokd = revokd;
-    }
-
+record LastWebFilter(Hooks hooks) implements WebFilter, Ordered {
     @Override
     public int getOrder() {
         return LOWEST_PRECEDENCE - 1;
@@ -23,10 +17,16 @@ final class LastWebFilter implements WebFilter, Ordered {
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
-        return Monos.inRequest(request -> ReactiveSecurityContextHolder.getContext()
-                .doOnNext(security -> Logins.warn(security.getAuthentication(), request))
-                .flatMapIterable(security -> Logins.unchecked(security.getAuthentication(), request))
-                .concatMap(token -> Monos.allow(revokd, token, denied -> denied))
-                .then(Mono.defer(() -> chain.filter(exchange))));
+        return Monos.inRequest(request -> Mono.deferContextual(context -> {
+            OwnLogin login = new OwnLogin(hooks, request, null);
+            Object set = context.getOrDefault(SecurityContext.class, null);
+            Mono<SecurityContext> unchecked =
+                    set == request.checkedContext ? Mono.empty() : ReactiveSecurityContextHolder.getContext();
+            return unchecked.map(loaded -> login.unchecked(loaded.getAuthentication(), false))
+                    .flatMap(tokens -> Monos.judge(hooks.revokd(), login, tokens, request)).then(Mono.defer(() -> {
+                        request.refuseLogoutInOutage();
+                        return login.rejection == null ? chain.filter(exchange) : Mono.error(login.rejection);
+                    }));
+        }));
     }
 }

@@ -1,6 +1,5 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
@@ -18,23 +17,24 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
  * Makes Spring Security's logout revoke the request's token. Its filter runs before those that authenticate, so the
  * token is read as they would read it, and the node verifies it.
  */
-record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters) implements LogoutHandler {
+record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> later) implements LogoutHandler {
     private static final String BEARER = "BearerTokenAuthenticationFilter";
 
     static void install(Hooks hooks, List<?> filters) {
-        filters.stream().filter(LogoutFilter.class::isInstance).forEach(filter -> Internals.replace(
-                filter, "handler", (kind, handlers) -> new Logout(hooks, (LogoutHandler) handlers, filters)));
+        filters.stream().filter(LogoutFilter.class::isInstance).forEach(filter -> Internals.replace(filter, "handler",
+                (kind, handlers) -> new Logout(hooks, (LogoutHandler) handlers, filters,
+                        filters.subList(filters.indexOf(filter), filters.size()))));
     }
 
     /** The filter and its event may both lead here. */
-    static void revoke(Revokd revokd, List<Token> found, boolean required) {
+    static void revoke(Hooks hooks, List<Token> found, boolean required) {
         Request request = Request.current();
         List<Token> tokens = found.stream()
                 .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
         Revocations revocations = new Revocations(tokens, required);
         for (Token token : tokens) {
             try {
-                revokd.logout(token.value());
+                hooks.revokd().logout(token.value());
             } catch (RevokdException.Refused refusal) {
                 revocations.refused(refusal);
             }
@@ -44,26 +44,46 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters) implements L
 
     @Override
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
-        handlers.logout(http, response, user); // first, because those of the application may verify the token
         Request request = Request.current();
         List<Token> tokens = filters.stream().map(filter -> Token.parse(credentials(filter, http)))
                 .filter(Objects::nonNull).distinct().toList();
-        boolean resourceServer = filters.stream().anyMatch(filter -> Internals.kinds(filter).contains(BEARER));
-        if (tokens.isEmpty() && !resourceServer) {
-            tokens = Logins.toLogOut(user, request);
+        boolean required = user == null || !tokens.isEmpty(); // Otherwise an HTTP session ends.
+        List<Token> sent = Logins.sent(request);
+        if (tokens.isEmpty() && filters.stream().noneMatch(filter -> Internals.kinds(filter).contains(BEARER))) {
+            tokens = hooks.places.toLogOut(user, request);
+            tokens = tokens.isEmpty() && !sent.isEmpty() ? ofOwnFilters(http, response, sent) : tokens;
         }
-        boolean required = user == null || !tokens.isEmpty(); // Otherwise an HTTP session has ended.
-        if (tokens.isEmpty()) {
-            List<Token> sent = Logins.sent(request).toList();
-            if (!resourceServer) {
-                tokens = filters.stream().anyMatch(OwnFilter.class::isInstance) ? Logins.preferHeader(sent, request)
-                        : Logins.inHeader(request);
-            }
-            boolean missed = !tokens.containsAll(sent);
-            Doubt.LOGOUT.warnIf(() -> missed);
-            Doubt.EMPTY_LOGOUT.warnIf(() -> user == null && sent.isEmpty());
+        Doubt.LOGOUT.warnIf(tokens.isEmpty() && !sent.isEmpty());
+        Doubt.EMPTY_LOGOUT.warnIf(tokens.isEmpty() && sent.isEmpty() && user == null);
+
+        handlers.logout(http, response, user); // first, because those of the application may verify the token
+        revoke(hooks, tokens, required);
+    }
+
+    /** Returns the login among the JWTs that were sent. Another may be a gateway's, which all users share. */
+    private List<Token> ofOwnFilters(HttpServletRequest http, HttpServletResponse response, List<Token> sent) {
+        Request request = Request.current();
+        List<Token> known = hooks.places.tokens(request);
+        if (known.size() == 1) {
+            return known;
         }
-        revoke(hooks.revokd(), tokens, required);
+
+        // Earlier requests do not tell, as in the first one after a start. So the filters are asked.
+        Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
+                .map(own -> own.ask(http, response)).filter(Logins::isUser).findFirst().orElse(null);
+        Token named = Logins.named(user, request);
+        List<Token> tokens = named == null ? List.copyOf(request.named) : List.of(named);
+        if (!tokens.isEmpty()) {
+            hooks.places.learn(tokens.get(0), request);
+            return tokens;
+        }
+        if (user == null && !hooks.places.known.isEmpty()) {
+            return Logins.preferHeader(known, request);
+        }
+
+        // The fallback, for an application that names no token.
+        return filters.stream().anyMatch(OwnFilter.class::isInstance) ? Logins.preferHeader(sent, request)
+                : Logins.inHeader(request);
     }
 
     /** Returns what a filter would authenticate, or null. */

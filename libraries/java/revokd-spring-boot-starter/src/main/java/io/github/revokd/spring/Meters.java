@@ -11,15 +11,9 @@ import java.util.Locale;
 import java.util.function.ToDoubleFunction;
 
 /** Publishes {@link Revokd#status}. It is read when the registry is, so a check pays nothing for it. */
-final class Meters implements MeterBinder {
+record Meters(Revokd revokd) implements MeterBinder {
     /** The nodes' own metrics begin with revokd_ too. */
     private static final String PREFIX = "revokd.library.";
-
-    private final Revokd revokd;
-
-    Meters(Revokd revokd) {
-        this.revokd = revokd;
-    }
 
     @Override
     public void bindTo(MeterRegistry registry) {

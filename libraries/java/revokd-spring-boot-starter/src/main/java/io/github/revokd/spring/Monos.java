@@ -2,6 +2,7 @@ package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import org.springframework.security.authentication.ReactiveAuthenticationManager;
@@ -9,6 +10,7 @@ import org.springframework.security.authentication.ReactiveAuthenticationManager
 import org.springframework.security.core.Authentication;
 import org.springframework.security.oauth2.jwt.Jwt;
 import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
+import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.core.scheduler.Schedulers;
 
@@ -22,7 +24,13 @@ final class Monos {
     }
 
     static Mono<Void> allow(Revokd revokd, Token token, Function<RevokdException, RuntimeException> denial) {
-        return inRequest(request -> of(token.allowAsync(revokd, request, denial)));
+        return inRequest(request -> of(token.checkAsync(revokd, request))
+                .doOnNext(verdict -> token.judge(verdict, request, denial)).then());
+    }
+
+    static Mono<Void> judge(Revokd revokd, OwnLogin login, List<Token> tokens, Request request) {
+        return Flux.fromIterable(tokens).concatMap(
+                token -> of(token.checkAsync(revokd, request)).doOnNext(verdict -> login.judge(token, verdict))).then();
     }
 
     /** The rest of the request must not occupy a thread that other checks wait for. */
@@ -47,9 +55,7 @@ final class Monos {
                 return attempt == null ? verifier.authenticate(sent) : verifier.authenticate(sent)
                         .delayUntil(user -> Mono.justOrEmpty(attempt.unchecked(user))
                                 .flatMap(token -> allow(hooks.revokd(), token, attempt::denial)))
-                        .transformDeferredContextual((user, context) -> user.doOnError(
-                                error -> attempt.failed(error, context.getOrDefault(OwnLogin.class, null))))
-                        .doOnNext(user -> attempt.succeeded())
+                        .doOnNext(user -> request.authenticated(attempt.token()))
                         .contextWrite(context -> context.put(Request.class, request));
             });
         }

@@ -2,74 +2,91 @@ package io.github.revokd.spring;
 
 import io.github.revokd.RevokdException;
 import io.github.revokd.Verdict;
+import io.github.revokd.spring.fallback.Hidden;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 
 /**
- * One run of a filter of the application's own. Such a filter seldom says which token it has verified, so each is
- * checked. If one is rejected, the filter runs again without it. A login by other means then succeeds again.
+ * The check of a user that code of the application has set. If its named token is rejected, the request goes on
+ * without that user. Without a named token each JWT of the request is checked, and if one is revoked the filter runs
+ * again without it, so that a login by other means still succeeds.
  */
 final class OwnLogin {
+    /** The causes that tokens of other issuers have. With any other, a revocation may apply. */
+    private static final List<String> FOREIGN = List.of("lifetime", "malformed");
+
+    /** The revoked tokens that this run of the filter and the earlier ones have found. */
+    final Hidden hidden;
+    /** Why the user must not pass, or null. */
+    volatile RevokdException rejection;
+    /** Whether the application has named no token in this request. */
+    volatile boolean searched;
+
+    private final Places places;
     private final Request request;
-    private final OwnLogin earlier;
-    private final List<Token> active = new ArrayList<>();
-    private volatile boolean named; // The user has the token, so it was no guess.
-    private volatile boolean again;
+    private volatile Token named;
 
     /** earlier is the void run before this one, or null. */
-    OwnLogin(Request request, OwnLogin earlier) {
+    OwnLogin(Hooks hooks, Request request, OwnLogin earlier) {
+        places = hooks.places;
         this.request = request;
-        this.earlier = earlier;
+        hidden = new Hidden(new ArrayList<>(earlier == null ? List.of() : earlier.hidden.tokens()));
     }
 
-    /** Returns the tokens to check for the user that the filter has set. */
-    List<Token> candidates(Authentication user) {
-        named = !Logins.lacksToken(user, request);
-        return Logins.candidates(user, request).filter(token -> token.signed() && Token.parse(token.value()) != null)
-                .filter(token -> request.hidden.shows(token.value())).toList();
+    /** Returns the tokens to check for the user that a filter in a chain of Spring Security has set. */
+    List<Token> behindFilter(Authentication user) {
+        // The last filter checks the others: the test double learns of a mock only just before that.
+        return unchecked(user, true).stream().filter(token -> Token.parse(token.value()) != null).toList();
     }
 
     void judge(Token token, Verdict verdict) {
         try {
-            verdict.allow();
-            active.add(token);
-        } catch (RevokdException rejection) {
-            reject(token, rejection);
-        }
-    }
-
-    void reject(Token token, RevokdException rejection) {
-        request.hidden.add(token, rejection);
-        // A proxy's token that is always unknown must not turn the 401 of a revoked one into 503.
-        if (!again || rejection.temporary() || request.rejected.status() != 401 && !request.rejected.temporary()) {
-            request.rejected = rejection;
-        }
-        again = true;
-    }
-
-    /** Reports whether the run is void. */
-    boolean again() {
-        return again;
-    }
-
-    /** Lets the request go on. The user is null if the filter has set none. */
-    void finish(Authentication user) {
-        if (!Logins.isUser(user)) {
-            // In an outage a public route must not take the user for logged out.
-            if (earlier != null && request.rejected.temporary()) {
-                throw request.rejected;
+            if (token == named) {
+                token.judge(verdict, request, denied -> denied);
+            } else {
+                verdict.allow();
+                request.found.add(token);
             }
-            return;
+        } catch (RevokdException why) {
+            boolean outage = why.temporary() || verdict.cause().equals("unanswered");
+            if (outage && (named == null || token == named)) {
+                throw why; // A public route must not take the user for logged out.
+            }
+            boolean notRevoked = why instanceof RevokdException.Expired || FOREIGN.contains(verdict.cause());
+            if (token == named || !notRevoked && !outage) {
+                hidden.tokens().add(token.value());
+                request.rejected = why;
+                rejection = why;
+            }
         }
-        if (earlier != null && earlier.named && active.isEmpty() && request.allowed == null) {
-            throw request.rejected; // The filter may have remembered the user.
+    }
+
+    /** Returns the tokens to check for a user of such a filter, or else in the last filter. */
+    List<Token> unchecked(Authentication user, boolean inChain) {
+        if (!Logins.isUser(user)) {
+            return List.of();
         }
-        request.ownLogin = true;
-        request.active = active.isEmpty() ? request.active : active;
-        if (earlier != null) {
-            request.rejected = null;
-            request.hidden.showForeign();
+        named = Logins.named(user, request);
+        searched = named == null && request.named.isEmpty();
+        Doubt.UNNAMED.warnIf(searched, user.getClass().getSimpleName());
+
+        boolean noVerifier = request.allowed == request.accepted;
+        if (named != null && (inChain || !request.ownLogin && noVerifier)) {
+            places.learn(named, request);
         }
+
+        // A filter that has found no other token may have remembered the user of a hidden one.
+        boolean open = inChain || !request.ownLogin || searched && request.found.isEmpty();
+        if (open && noVerifier && Logins.held(user, request).isEmpty()) {
+            // A token that was given to accepts may be a device's, while the header has authenticated the user.
+            // And an HTTP session may have kept the user of a token that accepts has just rejected.
+            return (inChain && named == null ? Logins.sent(request) : Logins.inHeader(request)).stream()
+                    .filter(token -> !request.named.contains(token) || !inChain && named == null)
+                    .filter(token -> !hidden.tokens().contains(token.value())).toList();
+        }
+        return Stream.ofNullable(named).filter(token -> token.signed() || token.claims() != null)
+                .filter(token -> token != request.login && !token.equals(request.allowed)).toList();
     }
 }

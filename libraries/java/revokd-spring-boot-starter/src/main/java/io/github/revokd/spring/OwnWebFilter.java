@@ -1,33 +1,45 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.Verdict;
+import io.github.revokd.RevokdException;
+import io.github.revokd.spring.fallback.HidingWebRequest;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.springframework.http.server.reactive.ServerHttpResponse;
-import org.springframework.security.core.Authentication;
+import org.springframework.security.authentication.BadCredentialsException;
 import org.springframework.security.core.AuthenticationException;
-import org.springframework.security.core.context.ReactiveSecurityContextHolder;
 import org.springframework.security.core.context.SecurityContext;
 import org.springframework.security.web.server.WebFilterExchange;
 import org.springframework.security.web.server.authentication.ServerAuthenticationFailureHandler;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
 import org.springframework.web.server.WebFilterChain;
-import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.util.context.ContextView;
 
-/** Is {@link OwnFilter} for WebFlux. */
-record OwnWebFilter(Hooks hooks, WebFilter own) implements WebFilter, Checked {
-    /** Keeps an AuthenticationWebFilter from answering in a run that is void. */
+/**
+ * Is {@link OwnFilter} for WebFlux.
+ *
+ * @param lazy it loads from a repository that has named a token, so the fallback does not need the user early
+ */
+record OwnWebFilter(Hooks hooks, WebFilter own, AtomicBoolean lazy) implements WebFilter, Checked {
+    /** Lets an AuthenticationWebFilter of the application go on without the user of a rejected token. */
     record Failure(ServerAuthenticationFailureHandler handler) implements ServerAuthenticationFailureHandler, Checked {
         @Override
         public Mono<Void> onAuthenticationFailure(WebFilterExchange exchange, AuthenticationException error) {
-            return Mono.deferContextual(context -> context.<OwnLogin>getOrEmpty(OwnLogin.class)
-                    .filter(OwnLogin::again).isPresent() ? Mono.empty()
-                    : handler.onAuthenticationFailure(exchange, error));
+            boolean rejected = error instanceof BadCredentialsException && error.getCause() instanceof RevokdException;
+            return rejected && exchange.getChain() instanceof Rest rest && !rest.reached.get()
+                    ? rest.filter(exchange.getExchange()) : handler.onAuthenticationFailure(exchange, error);
+        }
+    }
+
+    /** The chain behind the filter. */
+    private record Rest(WebFilterChain chain, AtomicBoolean reached) implements WebFilterChain {
+        @Override
+        public Mono<Void> filter(ServerWebExchange next) {
+            return chain.filter(next).doFirst(() -> reached.set(true));
         }
     }
 
@@ -38,24 +50,51 @@ record OwnWebFilter(Hooks hooks, WebFilter own) implements WebFilter, Checked {
     }
 
     private Mono<Void> run(ServerWebExchange exchange, WebFilterChain chain, ContextView before, OwnLogin earlier) {
-        Request request = before.get(Request.class);
-        OwnLogin login = new OwnLogin(request, earlier);
+        OwnLogin login = new OwnLogin(hooks, before.get(Request.class), earlier);
         Runnable undo = snapshot(exchange);
-        WebFilterChain checking = next -> newUser(before).delayUntil(user -> check(login, user, request))
-                .singleOptional().filter(user -> !login.again()).flatMap(user -> {
-                    login.finish(user.orElse(null));
-                    return chain.filter(next).contextWrite(context -> context.delete(OwnLogin.class));
-                });
-        return own.filter(exchange, checking).contextWrite(context -> context.put(OwnLogin.class, login))
-                .onErrorComplete(error -> login.again()).then(Mono.defer(() -> {
-                    if (!login.again() || exchange.getResponse().isCommitted()) {
-                        return Mono.empty();
-                    }
-                    undo.run();
-                    return run(exchange.mutate().request(new HidingWebRequest(exchange.getRequest(), request.hidden))
-                            .response(new RefusingWebResponse(exchange.getResponse(), request)).build(),
+        WebFilterChain checking = next -> Mono.deferContextual(now -> {
+            Mono<SecurityContext> set = now.getOrDefault(SecurityContext.class, null);
+            // The publishers are compared, because each subscription may load the user anew.
+            boolean same = set == null || set == before.<Object>getOrDefault(SecurityContext.class, null);
+            return login.rejection != null ? Mono.empty() : same ? chain.filter(next)
+                    : check(set, login, before.get(Request.class), Mono.defer(() -> chain.filter(next)));
+        });
+
+        return own.filter(exchange, new Rest(checking, new AtomicBoolean())).then(Mono.defer(() -> {
+            if (login.rejection == null || exchange.getResponse().isCommitted()) {
+                return Mono.empty();
+            }
+            undo.run();
+            return !login.searched ? chain.filter(exchange)
+                    : run(exchange.mutate().request(new HidingWebRequest(exchange.getRequest(), login.hidden)).build(),
                             chain, before, login);
-                }));
+        }));
+    }
+
+    /** Goes on with the chain unless the user is rejected. If none is loaded now, each load is checked. */
+    private Mono<Void> check(Mono<SecurityContext> set, OwnLogin login, Request request, Mono<Void> rest) {
+        Mono<SecurityContext> checked = set.filterWhen(loaded -> {
+            OwnLogin late = new OwnLogin(hooks, request, login);
+            return passes(late, late.unchecked(loaded.getAuthentication(), true), loaded, request);
+        }).switchIfEmpty(Mono.fromRunnable(request::refuseLogoutInOutage));
+        request.checkedContext = checked;
+
+        // Whoever needs the user gets the error of its load. A public route does not.
+        Mono<SecurityContext> early = lazy.get() ? Mono.empty() : set.onErrorComplete();
+        return early.flatMap(loaded -> passes(login, login.behindFilter(loaded.getAuthentication()), loaded, request))
+                .map(passed -> passed ? rest : Mono.<Void>empty())
+                .defaultIfEmpty(rest.contextWrite(context -> context.put(SecurityContext.class, checked)))
+                .flatMap(next -> next);
+    }
+
+    private Mono<Boolean> passes(OwnLogin login, List<Token> tokens, SecurityContext loaded, Request request) {
+        return Monos.judge(hooks.revokd(), login, tokens, request).then(Mono.fromSupplier(() -> {
+            if (!request.named.isEmpty() && Internals.kinds(own).contains("ReactorContextWebFilter")) {
+                lazy.set(true);
+            }
+            request.ownLogin |= login.rejection == null && Logins.isUser(loaded.getAuthentication());
+            return login.rejection == null;
+        }));
     }
 
     private static Runnable snapshot(ServerWebExchange exchange) {
@@ -70,18 +109,5 @@ record OwnWebFilter(Hooks hooks, WebFilter own) implements WebFilter, Checked {
             response.getHeaders().clear();
             headers.forEach(response.getHeaders()::addAll);
         };
-    }
-
-    private Flux<Verdict> check(OwnLogin login, Authentication user, Request request) {
-        return Flux.fromIterable(login.candidates(user))
-                .concatMap(token -> Monos.of(hooks.revokd().checkAsync(token.value(), request.after))
-                        .doOnNext(verdict -> login.judge(token, verdict)));
-    }
-
-    /** Compares the publishers, because each subscription may load the user anew. */
-    private static Mono<Authentication> newUser(ContextView before) {
-        Object earlier = before.getOrDefault(SecurityContext.class, null);
-        return Mono.deferContextual(now -> now.getOrDefault(SecurityContext.class, null) == earlier ? Mono.empty()
-                : ReactiveSecurityContextHolder.getContext().mapNotNull(SecurityContext::getAuthentication));
     }
 }

@@ -2,7 +2,6 @@ package io.github.revokd.spring;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import io.github.revokd.RevokdException;
 import jakarta.servlet.ServletOutputStream;
 import jakarta.servlet.WriteListener;
 import jakarta.servlet.http.HttpServletResponse;
@@ -11,13 +10,9 @@ import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.UncheckedIOException;
 import java.io.Writer;
-import java.util.Set;
 
-/** Writes the library's refusals, and amends the application's own errors after a token was rejected. */
+/** Writes the library's refusals, and amends the application's 401 and 403 after a token was rejected. */
 final class RefusingResponse extends HttpServletResponseWrapper {
-    /** What handlers answer that count on a token. */
-    private static final Set<Integer> WITHOUT_TOKEN = Set.of(SC_BAD_REQUEST, SC_NOT_FOUND, SC_INTERNAL_SERVER_ERROR);
-
     private final Request request;
     private final Runnable addCors;
     private volatile boolean replaced; // The application goes on to write the body of its 401, which is discarded.
@@ -55,61 +50,43 @@ final class RefusingResponse extends HttpServletResponseWrapper {
 
     @Override
     public void setStatus(int status) {
-        if (hidesCause(status)) {
-            refuseAndCommit();
-        } else {
-            addCorsIfRejected(status);
+        if (keeps(status)) {
             super.setStatus(status);
         }
     }
 
     @Override
     public void sendError(int status) throws IOException {
-        if (hidesCause(status)) {
-            refuseAndCommit();
-        } else {
-            addCorsIfRejected(status);
+        if (keeps(status)) {
             super.sendError(status);
         }
     }
 
     @Override
     public void sendError(int status, String message) throws IOException {
-        if (hidesCause(status)) {
-            refuseAndCommit();
-        } else {
-            addCorsIfRejected(status);
+        if (keeps(status)) {
             super.sendError(status, message);
         }
     }
 
-    /** Callers of sendError rely on a committed response. */
-    private void refuseAndCommit() {
-        if (isCommitted()) {
-            return;
+    /** Reports whether the application's status stands. If not, it answers 503 instead. */
+    private boolean keeps(int status) {
+        if (!request.wronglyDenied(status)) {
+            if (request.rejected != null && (status == SC_UNAUTHORIZED || status == SC_FORBIDDEN)) {
+                addCors.run();
+            }
+            return true;
         }
         try {
-            refuse(Refusal.of(request.missed == null ? request.rejected : request.missed));
-            replaced = true;
-            flushBuffer();
+            if (!isCommitted()) {
+                refuse(Refusal.of(request.rejected));
+                replaced = true;
+                flushBuffer(); // Callers of sendError rely on a committed response.
+            }
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
-    }
-
-    private void addCorsIfRejected(int status) {
-        if (denies(status) && request.rejected != null) {
-            addCors.run();
-        }
-    }
-
-    private boolean hidesCause(int status) {
-        return denies(status) ? request.rejected instanceof RevokdException.Unknown
-                : request.missed != null && WITHOUT_TOKEN.contains(status);
-    }
-
-    private static boolean denies(int status) {
-        return status == SC_UNAUTHORIZED || status == SC_FORBIDDEN;
+        return false;
     }
 
     private static final class Discard extends ServletOutputStream {

@@ -1,74 +1,95 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.RevokdException;
+import io.github.revokd.Verdict;
 import java.util.List;
+import java.util.Map.Entry;
 import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.function.Supplier;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** What the filters and the verifiers share about one request. */
 final class Request {
     static final ThreadLocal<Request> OF_THREAD = new ThreadLocal<>();
+    static final String QUERY = "?";
+    private static final Pattern LOGOUT = Pattern.compile("(?i)^DELETE |(log|sign)[-_]?(out|off)|revoke");
 
     /** The header Revokd-After, or empty. */
     final String after;
-    /** The header Authorization, or null. */
-    final String authorization;
-    /** Returns the values of all headers but Referer, and the query. */
-    final Supplier<Stream<String>> sent;
-    final Hidden hidden = new Hidden();
-    /** Whether a filter of the application's own has set the user. */
+    /** The tokens that the application has named, whatever their verdicts. */
+    final Set<Token> named = new CopyOnWriteArraySet<>();
+    /** The unnamed tokens that were found behind a filter of the application's own, and are not revoked. */
+    final Set<Token> found = new CopyOnWriteArraySet<>();
+    /** Whether such a filter has set the user. */
     volatile boolean ownLogin;
-    /** The tokens that have passed behind that filter. It may have verified any of them. */
-    volatile List<Token> active = List.of();
-    /** Whether the request is behind the last filter. */
-    volatile boolean handling;
-    /** Why a token is hidden that the handler has asked for, or null. It explains a failure of that handler. */
-    volatile RevokdException missed;
     /** The token that has passed last, or null. */
     volatile Token allowed;
     /** The token that has passed {@link RevokdFilter#accepts} last, or null. */
     volatile Token accepted;
+    /** The first token that has authenticated a user, or null. A controller may verify others later. */
+    volatile Token login;
     /** Why a token was rejected in a check whose request went on, or null. */
     volatile RevokdException rejected;
     /** The tokens that Spring Security's logout has revoked. */
     volatile List<Token> loggedOut = List.of();
+    /** On WebFlux, a publisher of the security context that checks whatever it loads, or null. */
+    volatile Object checkedContext;
 
-    private volatile Token login;
+    private final String route;
+    private final Supplier<Stream<Entry<String, String>>> parts;
 
-    Request(List<String> after, String authorization, Supplier<Stream<String>> sent) {
+    /** The route is the method and the path. The parts are the headers by name, and the query as {@link #QUERY}. */
+    Request(String route, List<String> after, Supplier<Stream<Entry<String, String>>> parts) {
+        this.route = route;
         this.after = String.join(",", after);
-        this.authorization = authorization;
-        this.sent = sent;
+        this.parts = parts;
     }
 
     /** Returns one for a call outside the library's filters. */
     static Request none() {
-        return new Request(List.of(), null, Stream::empty);
+        return new Request("", List.of(), Stream::empty);
     }
 
     static Request current() {
         return Objects.requireNonNullElseGet(OF_THREAD.get(), Request::none);
     }
 
-    /** Returns the first token that has authenticated a user, or null. A controller may verify others later. */
-    Token login() {
-        return login;
-    }
-
-    /** Notes that the application asks for a text that may be hidden. A logout must not find none in an outage. */
-    void miss(String text) {
-        RevokdException reason = handling ? hidden.reason(text) : null;
-        if (reason == null) {
-            return;
-        }
-        missed = ownLogin ? null : reason;
-        if (reason.temporary()) {
-            throw reason;
-        }
+    /** Returns the parts in which a login can be. */
+    Stream<Entry<String, String>> sent() {
+        return parts.get().filter(part -> !part.getKey().equalsIgnoreCase("Referer"));
     }
 
     void authenticated(Token token) {
         login = login == null ? token : login;
+    }
+
+    /** Is accepts for a token that has this verdict. Outside the library's filters, nothing would answer 503. */
+    boolean accepts(Token token, Verdict verdict, boolean inFilter) {
+        try {
+            token.judge(verdict, this, denied -> denied);
+        } catch (RevokdException why) {
+            if (why instanceof RevokdException.Unknown && !inFilter) {
+                throw why;
+            }
+            return false;
+        }
+        accepted = token;
+        authenticated(token);
+        return true;
+    }
+
+    /** After accepts, public routes go on in an outage. A logout would find no user there, and report success. */
+    void refuseLogoutInOutage() {
+        if (rejected != null && rejected.temporary() && login == null && !ownLogin && LOGOUT.matcher(route).find()) {
+            throw rejected;
+        }
+    }
+
+    /** Reports whether this status would tell a user whose token is unknown that the login has ended. */
+    boolean wronglyDenied(int status) {
+        return (status == 401 || status == 403) && rejected instanceof RevokdException.Unknown;
     }
 }

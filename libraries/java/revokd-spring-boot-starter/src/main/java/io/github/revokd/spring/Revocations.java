@@ -18,6 +18,6 @@ final class Revocations {
             throw refusal;
         }
         spare--;
-        Doubt.LOGOUT.warnIf(() -> true);
+        Doubt.LOGOUT.warnIf(true);
     }
 }

@@ -1,10 +1,6 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
-import java.time.Duration;
-import java.util.function.UnaryOperator;
-import org.springframework.beans.factory.BeanFactory;
-import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -18,10 +14,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
 import org.springframework.security.authentication.event.LogoutSuccessEvent;
 import org.springframework.security.core.Authentication;
-import org.springframework.security.oauth2.jwt.JwtDecoder;
-import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
 import org.springframework.security.web.authentication.logout.LogoutHandler;
-import reactor.core.publisher.Mono;
 
 /** Adds the bean Revokd, and makes every verifier of Spring Security ask it. Without a URL the start fails. */
 @AutoConfiguration
@@ -32,20 +25,6 @@ public class RevokdAutoConfiguration {
     @ConditionalOnMissingBean
     Revokd revokd(RevokdProperties properties) {
         return properties.build();
-    }
-
-    /** Replaces beans. It looks up its own late, so that they are not made before the other post-processors. */
-    private static BeanPostProcessor replacing(UnaryOperator<Object> replace) {
-        return new BeanPostProcessor() {
-            @Override
-            public Object postProcessAfterInitialization(Object bean, String name) {
-                return replace.apply(bean);
-            }
-        };
-    }
-
-    private static Duration remember(BeanFactory beans) {
-        return beans.getBean(RevokdProperties.class).remember();
     }
 
     @Configuration(proxyBeanMethods = false)
@@ -59,30 +38,10 @@ public class RevokdAutoConfiguration {
         @Bean
         @ConditionalOnWebApplication(type = Type.SERVLET)
         @ConditionalOnClass(LogoutHandler.class)
-        ApplicationListener<LogoutSuccessEvent> revokdLogoutListener(Revokd revokd) {
+        ApplicationListener<LogoutSuccessEvent> revokdLogoutListener(Hooks hooks) {
             // HttpServletRequest.logout() does not pass the logout filter.
-            return event -> Logout.revoke(revokd, Logins.toLogOut(event.getAuthentication(), Request.current()), true);
-        }
-    }
-
-    @Configuration(proxyBeanMethods = false)
-    @ConditionalOnClass(JwtDecoder.class)
-    static class Decoders {
-        @Bean
-        static BeanPostProcessor revokdDecoders(BeanFactory beans) {
-            return replacing(bean -> bean instanceof JwtDecoder decoder && !(bean instanceof RevokdJwtDecoder)
-                    ? new RevokdJwtDecoder(beans.getBean(Revokd.class), decoder, remember(beans)) : bean);
-        }
-    }
-
-    @Configuration(proxyBeanMethods = false)
-    @ConditionalOnClass({ReactiveJwtDecoder.class, Mono.class})
-    static class ReactiveDecoders {
-        @Bean
-        static BeanPostProcessor revokdReactiveDecoders(BeanFactory beans) {
-            return replacing(bean ->
-                    bean instanceof ReactiveJwtDecoder decoder && !(bean instanceof RevokdReactiveJwtDecoder)
-                    ? new RevokdReactiveJwtDecoder(beans.getBean(Revokd.class), decoder, remember(beans)) : bean);
+            return event -> Logout.revoke(
+                    hooks, hooks.places.toLogOut(event.getAuthentication(), Request.current()), true);
         }
     }
 
@@ -97,8 +56,8 @@ public class RevokdAutoConfiguration {
 
         @Bean
         @ConditionalOnClass(Authentication.class)
-        LastFilter revokdLastFilter(Revokd revokd) {
-            return new LastFilter(revokd);
+        LastFilter revokdLastFilter(Hooks hooks) {
+            return new LastFilter(hooks);
         }
     }
 
@@ -113,8 +72,8 @@ public class RevokdAutoConfiguration {
 
         @Bean
         @ConditionalOnClass(Authentication.class)
-        LastWebFilter revokdLastWebFilter(Revokd revokd) {
-            return new LastWebFilter(revokd);
+        LastWebFilter revokdLastWebFilter(Hooks hooks) {
+            return new LastWebFilter(hooks);
         }
     }
 }

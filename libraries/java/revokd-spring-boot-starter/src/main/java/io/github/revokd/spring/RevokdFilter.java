@@ -8,6 +8,8 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Collections;
+import java.util.Map;
+import java.util.Objects;
 import java.util.stream.Stream;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationContextAware;
@@ -22,35 +24,23 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
 
     /**
      * Reports whether a verified token is active, for an authentication filter of the application's own. If not, let
-     * the request go on without a user, so that public routes such as the sign-in page still work. They do not see
-     * the token. If the verdict was unknown and the application then answers 401 or 403, the status becomes 503: an
-     * outage logs nobody out.
+     * the request go on without a user, so that public routes such as the sign-in page still work. If the verdict was
+     * unknown and the application then answers 401 or 403, the status becomes 503: an outage logs nobody out.
      *
      * @throws RevokdException.Unknown only in a request that has not passed this filter
      */
     public static boolean accepts(Revokd revokd, String token) {
         Request request = Request.current();
-        try {
-            Token verified = new Token(token);
-            verified.allow(revokd, request, denied -> denied);
-            request.accepted = verified;
-            request.authenticated(verified);
-            return true;
-        } catch (RevokdException rejected) {
-            if (rejected instanceof RevokdException.Unknown && Request.OF_THREAD.get() == null) {
-                throw rejected;
-            }
-            request.hidden.add(new Token(token), rejected);
-            return false;
-        }
+        Token verified = new Token(token);
+        return request.accepts(verified, verified.check(revokd, request), Request.OF_THREAD.get() != null);
     }
 
     static Request read(HttpServletRequest request) {
-        return new Request(Collections.list(request.getHeaders(Revokd.AFTER)), request.getHeader("Authorization"),
-                () -> Stream.concat(Stream.ofNullable(request.getQueryString()),
-                        Collections.list(request.getHeaderNames()).stream()
-                                .filter(name -> !name.equalsIgnoreCase("Referer"))
-                                .flatMap(name -> Collections.list(request.getHeaders(name)).stream())));
+        return new Request(request.getMethod() + " " + request.getRequestURI(),
+                Collections.list(request.getHeaders(Revokd.AFTER)),
+                () -> Stream.concat(Stream.of(Map.entry(Request.QUERY, Objects.toString(request.getQueryString(), ""))),
+                        Collections.list(request.getHeaderNames()).stream().flatMap(name -> Collections
+                                .list(request.getHeaders(name)).stream().map(value -> Map.entry(name, value)))));
     }
 
     @Override
@@ -75,9 +65,9 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
         RefusingResponse refusing = new RefusingResponse(response, shared, () -> Cors.add(context, request, response));
         Request.OF_THREAD.set(shared);
         try {
-            chain.doFilter(new HidingRequest(request, shared), refusing);
+            chain.doFilter(request, refusing);
         } catch (ServletException | RuntimeException error) {
-            Refusal refusal = response.isCommitted() ? null : Refusal.of(shared.missed == null ? error : shared.missed);
+            Refusal refusal = response.isCommitted() ? null : Refusal.of(error);
             if (refusal == null) {
                 throw error;
             }

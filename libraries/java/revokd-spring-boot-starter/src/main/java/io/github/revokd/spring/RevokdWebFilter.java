@@ -1,8 +1,8 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
-import java.util.ArrayList;
-import java.util.List;
+import java.util.Map;
+import java.util.Objects;
 import java.util.stream.Stream;
 import org.springframework.core.Ordered;
 import org.springframework.http.MediaType;
@@ -15,6 +15,13 @@ import reactor.core.publisher.Mono;
 
 /** Is {@link RevokdFilter} for WebFlux and {@link RevokdReactiveJwtDecoder}. */
 public final class RevokdWebFilter implements WebFilter, Ordered {
+    /** Is {@link RevokdFilter#accepts} for WebFlux. It never blocks. Make it a part of the Mono that you return. */
+    public static Mono<Boolean> accepts(Revokd revokd, String token) {
+        Token verified = new Token(token);
+        return Mono.deferContextual(context -> Monos.inRequest(request -> Monos.of(verified.checkAsync(revokd, request))
+                .map(verdict -> request.accepts(verified, verdict, context.hasKey(Request.class)))));
+    }
+
     @Override
     public int getOrder() {
         return RevokdFilter.ORDER; // a constant, so the servlet class is not loaded
@@ -24,17 +31,27 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
         ServerHttpRequest http = exchange.getRequest();
         // The method get has another signature in Spring 6 than in Spring 7.
-        Request request = new Request(http.getHeaders().getValuesAsList(Revokd.AFTER),
-                http.getHeaders().getFirst("Authorization"), () -> sent(http));
-        return chain.filter(exchange)
-                .onErrorResume(error -> answer(exchange.getResponse(), error))
+        Request request = new Request(http.getMethod() + " " + http.getPath(),
+                http.getHeaders().getValuesAsList(Revokd.AFTER), () -> sent(http));
+        ServerHttpResponse response = exchange.getResponse();
+        response.beforeCommit(() -> Mono.fromRunnable(() -> {
+            if (response.getStatusCode() != null && request.wronglyDenied(response.getStatusCode().value())) {
+                setStatus(response, Refusal.of(request.rejected));
+            }
+        }));
+        return chain.filter(exchange).onErrorResume(error -> answer(response, error))
                 .contextWrite(context -> context.put(Request.class, request));
     }
 
-    private static Stream<String> sent(ServerHttpRequest http) {
-        List<String> values = new ArrayList<>();
-        http.getHeaders().forEach((name, all) -> values.addAll(name.equalsIgnoreCase("Referer") ? List.of() : all));
-        return Stream.concat(values.stream(), Stream.ofNullable(http.getURI().getQuery()));
+    private static Stream<Map.Entry<String, String>> sent(ServerHttpRequest http) {
+        Stream.Builder<Map.Entry<String, String>> parts = Stream.builder();
+        http.getHeaders().forEach((name, values) -> values.forEach(value -> parts.add(Map.entry(name, value))));
+        return parts.add(Map.entry(Request.QUERY, Objects.toString(http.getURI().getQuery(), ""))).build();
+    }
+
+    private static void setStatus(ServerHttpResponse response, Refusal refusal) {
+        response.setRawStatusCode(refusal.status());
+        refusal.headers().forEach(response.getHeaders()::set);
     }
 
     private static Mono<Void> answer(ServerHttpResponse response, Throwable error) {
@@ -42,8 +59,7 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
         if (refusal == null) {
             return Mono.error(error);
         }
-        response.setRawStatusCode(refusal.status());
-        refusal.headers().forEach(response.getHeaders()::set);
+        setStatus(response, refusal);
         response.getHeaders().setContentType(MediaType.APPLICATION_JSON);
         return response.writeWith(Mono.just(response.bufferFactory().wrap(refusal.body())));
     }

@@ -9,17 +9,10 @@ import java.util.Base64;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
-import java.util.stream.Stream;
 import org.springframework.util.StringUtils;
 
 /** A verified token. It has claims only if a node cannot read its value. This class needs no jar of Spring Security. */
 record Token(String value, Map<String, Object> claims, String keyId) {
-    private static final Pattern ESCAPE = Pattern.compile("%([2-7]\\p{XDigit})");
-    /** Begins as a JSON object does in Base64. */
-    private static final Pattern WORD = Pattern.compile("e(?:y[JA]|w[ok0])[\\w.-]+");
-
     Token(String value) {
         this(value, null, null);
     }
@@ -38,45 +31,30 @@ record Token(String value, Map<String, Object> claims, String keyId) {
         }
     }
 
-    /** Finds the signed JWTs in a header or a query. Nobody has verified them. */
-    static Stream<Token> findAll(String text) {
-        return WORD.matcher(unescape(text)).results().map(word -> parse(word.group()))
-                .filter(token -> token != null && token.signed());
-    }
-
-    /** Unlike URLDecoder, it takes any text. */
-    static String unescape(String text) {
-        return ESCAPE.matcher(text).replaceAll(
-                escape -> Matcher.quoteReplacement(Character.toString(Integer.parseInt(escape.group(1), 16))));
-    }
-
     /** Reports whether the value is a JWS. Spring's Jwt cannot tell: it has the inner header of a nested token. */
     boolean signed() {
         return parts(value) == 3;
+    }
+
+    Verdict check(Revokd revokd, Request request) {
+        return claims == null ? revokd.check(value, request.after) : revokd.checkClaims(claims, keyId, request.after);
+    }
+
+    CompletableFuture<Verdict> checkAsync(Revokd revokd, Request request) {
+        return claims == null ? revokd.checkAsync(value, request.after)
+                : revokd.checkClaimsAsync(claims, keyId, request.after);
+    }
+
+    void allow(Revokd revokd, Request request, Function<RevokdException, RuntimeException> denial) {
+        judge(check(revokd, request), request, denial);
     }
 
     /**
      * Throws what denial makes of Revoked and Expired. Unknown stays what it is, because an application that catches
      * the framework's exception would make 401 of it.
      */
-    void allow(Revokd revokd, Request request, Function<RevokdException, RuntimeException> denial) {
-        judge(claims == null ? revokd.check(value, request.after) : revokd.checkClaims(claims, keyId, request.after),
-                request, denial);
-    }
-
-    CompletableFuture<Void> allowAsync(
-            Revokd revokd, Request request, Function<RevokdException, RuntimeException> denial) {
-        CompletableFuture<Verdict> check = claims == null ? revokd.checkAsync(value, request.after)
-                : revokd.checkClaimsAsync(claims, keyId, request.after);
-        return check.thenAccept(verdict -> judge(verdict, request, denial));
-    }
-
-    @Override
-    public String toString() {
-        return "a token";
-    }
-
-    private void judge(Verdict verdict, Request request, Function<RevokdException, RuntimeException> denial) {
+    void judge(Verdict verdict, Request request, Function<RevokdException, RuntimeException> denial) {
+        request.named.add(this);
         try {
             verdict.allow();
         } catch (RevokdException rejected) {
@@ -84,6 +62,11 @@ record Token(String value, Map<String, Object> claims, String keyId) {
             throw rejected instanceof RevokdException.Unknown ? rejected : denial.apply(rejected);
         }
         request.allowed = this;
+    }
+
+    @Override
+    public String toString() {
+        return "a token";
     }
 
     private static int parts(String text) {

@@ -13,12 +13,12 @@ record WebLogout(Hooks hooks, ServerLogoutHandler handlers) implements ServerLog
     @Override
     public Mono<Void> logout(WebFilterExchange exchange, Authentication user) {
         return Monos.inRequest(request -> {
-            List<Token> tokens = Logins.toLogOut(user, request).stream()
+            List<Token> tokens = hooks.places.toLogOut(user, request).stream()
                     .filter(token -> Token.parse(token.value()) != null).toList();
             if (tokens.isEmpty() && request.rejected instanceof RevokdException.Unknown unknown) {
                 return Mono.error(unknown);
             }
-            Doubt.LOGOUT.warnIf(() -> tokens.isEmpty() && !Logins.sent(request).allMatch(request.hidden::rejected));
+            Doubt.LOGOUT.warnIf(tokens.isEmpty() && request.rejected == null && !Logins.sent(request).isEmpty());
             Revocations revocations = new Revocations(tokens, true);
             return handlers.logout(exchange, user).thenMany(Flux.fromIterable(tokens))
                     .concatMap(token -> Monos.of(hooks.revokd().logoutAsync(token.value())).onErrorResume(

@@ -1,4 +1,4 @@
-package io.github.revokd.spring;
+package io.github.revokd.spring.fallback;
 
 import java.net.URI;
 import java.util.function.Function;
@@ -11,10 +11,10 @@ import org.springframework.util.MultiValueMap;
 import org.springframework.web.util.UriComponentsBuilder;
 
 /** Is {@link HidingRequest} for WebFlux. */
-final class HidingWebRequest extends ServerHttpRequestDecorator {
+public final class HidingWebRequest extends ServerHttpRequestDecorator {
     private final Hidden hidden;
 
-    HidingWebRequest(ServerHttpRequest http, Hidden hidden) {
+    public HidingWebRequest(ServerHttpRequest http, Hidden hidden) {
         super(http);
         this.hidden = hidden;
     }

@@ -1,4 +1,4 @@
-package io.github.revokd.spring;
+package io.github.revokd.spring.fallback;
 
 import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletRequest;
@@ -11,48 +11,35 @@ import java.util.Map;
 import java.util.stream.Stream;
 
 /** A request without its {@link Hidden} tokens. */
-final class HidingRequest extends HttpServletRequestWrapper {
-    private final Request request;
+public final class HidingRequest extends HttpServletRequestWrapper {
     private final Hidden hidden;
 
-    HidingRequest(HttpServletRequest http, Request request) {
+    public HidingRequest(HttpServletRequest http, Hidden hidden) {
         super(http);
-        this.request = request;
-        hidden = request.hidden;
+        this.hidden = hidden;
     }
 
     @Override
     public String getHeader(String name) {
         String value = super.getHeader(name);
-        return hidden.shows(value) ? value : Collections.list(getHeaders(name)).stream().findFirst().orElse(null);
+        return hidden.shows(value) ? value : shown(name).stream().findFirst().orElse(null);
     }
 
     @Override
     public Enumeration<String> getHeaders(String name) {
-        if (hidden.isEmpty()) {
-            return super.getHeaders(name);
-        }
-        List<String> values = shown(name);
-        if (values.isEmpty()) {
-            request.miss(super.getHeader(name));
-        }
-        return Collections.enumeration(values);
+        return Collections.enumeration(shown(name));
     }
 
     @Override
     public Enumeration<String> getHeaderNames() {
-        return hidden.isEmpty() ? super.getHeaderNames() : Collections.enumeration(
+        return Collections.enumeration(
                 Collections.list(super.getHeaderNames()).stream().filter(name -> !shown(name).isEmpty()).toList());
     }
 
     @Override
     public Cookie[] getCookies() {
         Cookie[] all = super.getCookies();
-        if (all == null || hidden.isEmpty()) {
-            return all;
-        }
-        Stream.of(all).forEach(cookie -> request.miss(cookie.getValue()));
-        return Stream.of(all).filter(cookie -> hidden.shows(cookie.getValue())).toArray(Cookie[]::new);
+        return all == null ? null : Stream.of(all).filter(one -> hidden.shows(one.getValue())).toArray(Cookie[]::new);
     }
 
     @Override
@@ -63,29 +50,21 @@ final class HidingRequest extends HttpServletRequestWrapper {
     @Override
     public String getParameter(String name) {
         String value = super.getParameter(name);
-        request.miss(value);
         return hidden.shows(value) ? value : null;
     }
 
     @Override
     public String[] getParameterValues(String name) {
-        if (hidden.isEmpty()) {
-            return super.getParameterValues(name);
-        }
-        request.miss(super.getParameter(name));
         return getParameterMap().get(name);
     }
 
     @Override
     public Enumeration<String> getParameterNames() {
-        return hidden.isEmpty() ? super.getParameterNames() : Collections.enumeration(getParameterMap().keySet());
+        return Collections.enumeration(getParameterMap().keySet());
     }
 
     @Override
     public Map<String, String[]> getParameterMap() {
-        if (hidden.isEmpty()) {
-            return super.getParameterMap();
-        }
         Map<String, String[]> shown = new LinkedHashMap<>(super.getParameterMap());
         shown.values().removeIf(values -> !Stream.of(values).allMatch(hidden::shows));
         return shown;

@@ -6,12 +6,8 @@ import { tokenOf } from './writes.js';
 /** From the global registry, because ESM and CommonJS side by side load this file twice. */
 const TOKEN = Symbol.for('revokd.token');
 
-export function accept(request: object, token: string): void {
-  (request as Record<symbol, string>)[TOKEN] = token;
-}
-
-export function isAccepted(request: object): boolean {
-  return TOKEN in request;
+export function accept(request: object, token: string, { replace = true } = {}): void {
+  if (replace || !(TOKEN in request)) (request as Record<symbol, string>)[TOKEN] = token;
 }
 
 /** Returns the text of a token, or the token that an adapter has accepted for a request. */

@@ -117,4 +117,21 @@ test('every form of withAuth', async (t) => {
       assert.equal(response?.status ?? 200, status);
     }
   }
+
+  const { encode } = require('next-auth/jwt');
+  const { withAuth } = require('next-auth/middleware');
+  const checked = protectWithAuth({ checkClaims: async () => ({ verdict: 'active' }) }, withAuth);
+  for (const [kind, cookie] of Object.entries({
+    good: token,
+    expired: await encode({ token: { sub: 'ann' }, secret: SECRET, maxAge: -3600 }),
+    forged: token.replace(/[^.]+$/, 'A'.repeat(22)),
+    foreign: await encode({ token: { sub: 'ann' }, secret: 'another secret' }),
+  })) {
+    const answer = async (middleware) => {
+      const headers = { cookie: `next-auth.session-token=${cookie}` };
+      const response = await middleware(inner)(new NextRequest('http://localhost/private', { headers }), {});
+      return [response.status, response.headers.get('location')];
+    };
+    assert.deepEqual(await answer(checked), await answer(withAuth), `with and without the adapter: ${kind}`);
+  }
 });

@@ -202,7 +202,7 @@ export async function testRefusals(t, revokd) {
     const { socket, exp } = await until('a connection before exp', async () => {
       const exp = inSeconds(2);
       const socket = await open(sign({ exp })).catch(() => undefined);
-      return socket?.connected && { socket, exp };
+      return socket?.connected && Date.now() < exp * 1000 && { socket, exp };
     });
     assert.equal(await event(socket, 'disconnect'), 'io server disconnect');
     assert.ok(Date.now() >= exp * 1000);
@@ -211,7 +211,7 @@ export async function testRefusals(t, revokd) {
 
   await t.test('a stream of MCP is cut when its token expires', async (t) => {
     const app = express()
-      .use((request, response, next) => ((request.auth = { token: sign({ exp: inSeconds(1) }) }), next()))
+      .use((request, response, next) => ((request.auth = { token: sign({ exp: inSeconds(2) }) }), next()))
       .use(forMcp.protect(lenient), (request, response) => response.write('endless'));
     const url = await listen(t, createServer(app));
     await assert.rejects(async () => (await fetch(url)).text());

@@ -1,25 +1,17 @@
-// Every public way in which a framework verifies a token or ends a login, against a real node. The lists come from the
-// frameworks' source. Those of Auth.js are in oauth.test.js, and withAuth is in nextjs.test.js.
+// Every public way in which a framework verifies a token or ends a login, against a real node. ways.js lists the
+// verifiers. Those of Auth.js are in oauth.test.js, and withAuth is in nextjs.test.js.
 import assert from 'node:assert/strict';
-import { createSign, generateKeyPairSync, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
-import { promisify } from 'node:util';
 import fastifyJwt from '@fastify/jwt';
 import { revocationHandler } from '@modelcontextprotocol/sdk/server/auth/handlers/revoke.js';
-import { requireBearerAuth } from '@modelcontextprotocol/sdk/server/auth/middleware/bearerAuth.js';
-import { JwtService } from '@nestjs/jwt';
-import { AuthGuard, PassportStrategy } from '@nestjs/passport';
+import { build } from 'esbuild';
 import express from 'express';
-import { expressjwt } from 'express-jwt';
 import fastify from 'fastify';
-import { Hono } from 'hono';
-import * as hono from 'hono/jwt';
 import jwt from 'jsonwebtoken';
-import { Passport } from 'passport';
-import { ExtractJwt, Strategy } from 'passport-jwt';
 import { Revokd } from 'revokd';
+import * as forAuth from 'revokd/authjs';
 import * as forExpress from 'revokd/express';
 import * as forFastify from 'revokd/fastify';
 import * as forHono from 'revokd/hono';
@@ -28,141 +20,9 @@ import * as forPassport from 'revokd/passport';
 import * as forSockets from 'revokd/socket.io';
 import { Server } from 'socket.io';
 import { io as connect } from 'socket.io-client';
-import { SECRET, sign, singleNode, stop } from './cluster.js';
-
-const bearer = (token) => ({ authorization: `Bearer ${token}` });
-const login = (claims) => sign({ sub: 'ann', sid: randomUUID(), ...claims });
-
-async function listen(t, server) {
-  server.keepAliveTimeout = 0;
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${server.address().port}`;
-}
-
-// A way takes a client, and returns a function from a token to a Response.
-
-const inExpress = (middleware) => async (revokd, t) => {
-  const app = express().set('env', 'test');
-  const url = await listen(t, createServer(app.use(middleware(revokd), (_, response) => response.end())));
-  return (token) => fetch(url, { headers: bearer(token) });
-};
-
-const inExpressJwt = (params) =>
-  inExpress((revokd) => forExpress.protect(revokd, expressjwt, { secret: SECRET, algorithms: ['HS256'], ...params }));
-
-const strategyOptions = { secretOrKey: SECRET, jwtFromRequest: ExtractJwt.fromAuthHeaderAsBearerToken() };
-const inPassport = (middleware) =>
-  inExpress((revokd) => {
-    const Checked = forPassport.protect(revokd, Strategy);
-    return middleware(new Passport().use(new Checked(strategyOptions, (claims, done) => done(null, claims))));
-  });
-
-/** The route is one that the hook leaves open. With `inBody` the header has another, good token. */
-const inFastify =
-  (route, { plugins = [{}], options = { except: ['/'] }, inBody, earlier } = {}) =>
-  async (revokd, t) => {
-    const app = fastify();
-    for (const plugin of plugins) await app.register(fastifyJwt, { secret: SECRET, ...plugin });
-    if (earlier) app.addHook('onRequest', earlier);
-    app.addHook('onRequest', forFastify.protect(revokd, options));
-    await app.register(async (child) => child.post('/', route)).ready();
-    const url = await listen(t, app.server);
-    return (token) => fetch(url, { method: 'POST', headers: bearer(inBody ? login() : token), body: token });
-  };
-const fromBody = { extractToken: ({ body }) => body };
-const second = (more) => ({
-  plugins: [{ namespace: 'a' }, { namespace: 'b', verify: fromBody, ...more }],
-  inBody: true,
-});
-
-const inHono = (middleware) => (revokd) => {
-  const app = new Hono().use(middleware(revokd)).get('/', (c) => c.text(''));
-  return (token) => app.request('/', { headers: bearer(token) });
-};
-const inHonoRoute = (verify, ...args) =>
-  inHono((revokd) => (c, next) => {
-    return forHono.protectVerify(revokd, verify)(c.req.header('authorization').slice(7), ...args).then(() => next());
-  });
-
-const inSockets = (namespace, path) => async (revokd, t) => {
-  const server = createServer();
-  forSockets.protect(revokd, namespace(new Server(server)), (token) => jwt.verify(token, SECRET));
-  const url = (await listen(t, server)) + path;
-  return (token) => {
-    const socket = connect(url, { transports: ['websocket'], forceNew: true, reconnection: false, auth: { token } });
-    return new Promise((resolve) => {
-      socket.on('connect', () => resolve(new Response()));
-      socket.on('connect_error', ({ message, data }) => resolve(new Response(message, data)));
-    }).finally(() => socket.close());
-  };
-};
-
-const verifier = { verifyAccessToken: async (token) => ({ token, scopes: [], expiresAt: jwt.decode(token).exp }) };
-
-const ways = {
-  'express-jwt': inExpressJwt(),
-  'express-jwt with an optional login': inExpressJwt({ credentialsRequired: false }),
-  'express-jwt with isRevoked': inExpressJwt({ isRevoked: () => false }),
-
-  'Fastify: the hook': inFastify(async () => '', { options: {} }),
-  'Fastify: jwtVerify()': inFastify((request) => request.jwtVerify()),
-  'Fastify: jwtVerify() on single routes': inFastify((r) => r.jwtVerify(), { options: { required: false } }),
-  'Fastify: jwtVerify(callback)': inFastify((r) => promisify(r.jwtVerify).call(r)),
-  'Fastify: jwtVerify(options)': inFastify((r) => r.jwtVerify(fromBody), { inBody: true }),
-  'Fastify: jwtVerify({ verify })': inFastify((r) => r.jwtVerify({ verify: fromBody }), { inBody: true, options: {} }),
-  'Fastify: jwtVerify(options, callback)': inFastify((r) => promisify(r.jwtVerify).call(r, fromBody), { inBody: true }),
-  'Fastify: jwtVerify of a namespace': inFastify((r) => r.bJwtVerify(), second()),
-  'Fastify: a renamed jwtVerify': inFastify((r) => r.renew(), second({ jwtVerify: 'renew', jwtDecode: 'read' })),
-  'Fastify: jwt.verify(token)': inFastify(async ({ server, body }) => server.jwt.verify(body)),
-  'Fastify: jwt.verify behind another hook': inFastify((r) => r.server.jwt.verify(r.body), { earlier: async () => {} }),
-  'Fastify: jwt.verify(token, {}, callback)': inFastify(({ server, body }) => promisify(server.jwt.verify)(body, {})),
-  'Fastify: jwt.verify of a namespace': inFastify(async ({ server, body }) => server.jwt.b.verify(body), second()),
-  'Fastify: jwt.verify with a key function': inFastify((r) => r.server.jwt.verify(r.body, { key: async () => SECRET })),
-
-  'Passport: authenticate': inPassport((passport) => passport.authenticate('jwt', { session: false })),
-  'Passport: authorize': inPassport((passport) => passport.authorize('jwt')),
-  'Passport: a callback': inPassport((passport) => (request, response) => {
-    passport.authenticate('jwt', (_, user) => response.sendStatus(user ? 200 : 401))(request, response);
-  }),
-  'NestJS: AuthGuard': inExpress((revokd) => {
-    const name = randomUUID();
-    new (class extends PassportStrategy(forPassport.protect(Strategy), name) {
-      validate = (claims) => claims;
-    })({ ...strategyOptions, revokd });
-    return (request, response, next) => {
-      const context = { switchToHttp: () => ({ getRequest: () => request, getResponse: () => response }) };
-      new (AuthGuard(name))().canActivate(context).then(() => next(), next);
-    };
-  }),
-  'NestJS: JwtService.verifyAsync': inExpress((revokd) => {
-    const service = forPassport.protectJwtService(revokd, new JwtService({ secret: SECRET }));
-    assert.throws(() => service.verify(login()), /verifyAsync/);
-    return ({ headers }, _, next) => service.verifyAsync(headers.authorization.slice(7)).then(() => next(), next);
-  }),
-
-  'Hono: jwt': inHono((revokd) => forHono.protect(revokd, hono.jwt, { secret: SECRET, alg: 'HS256' })),
-  'Hono: verify': inHonoRoute(hono.verify, SECRET, 'HS256'),
-
-  'socket.io: the server': inSockets((io) => io, '/'),
-  'socket.io: a namespace': inSockets((io) => io.of('/chat'), '/chat'),
-  'socket.io: a dynamic namespace': inSockets((io) => io.of(/^\/room-\d$/), '/room-1'),
-
-  'MCP: requireBearerAuth': inExpress((revokd) => [requireBearerAuth({ verifier }), forMcp.protect(revokd)]),
-};
-
-// The oldest Hono has no key sets.
-if (hono.verifyWithJwks) {
-  const { jwk } = await import('hono/jwk');
-  const { publicKey, privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
-  const keys = [{ ...publicKey.export({ format: 'jwk' }), kid: 'k', alg: 'RS256' }];
-  const withRsa = (way) => (revokd) => (token) => {
-    const signed = `${Buffer.from('{"alg":"RS256","kid":"k"}').toString('base64url')}.${token.split('.')[1]}`;
-    return way(revokd)(`${signed}.${createSign('sha256').update(signed).sign(privateKey, 'base64url')}`);
-  };
-  ways['Hono: jwk'] = withRsa(inHono((revokd) => forHono.protect(revokd, jwk, { keys, alg: ['RS256'] })));
-  ways['Hono: verifyWithJwks'] = withRsa(inHonoRoute(hono.verifyWithJwks, { keys, allowedAlgorithms: ['RS256'] }));
-}
+import { SECRET, singleNode, start, stop } from './cluster.js';
+import { testDifferences } from './differences.js';
+import { bearer, fromBody, inExpress, inFastify, inPassport, listen, login, ways } from './ways.js';
 
 test('verifiers', async (t) => {
   const [node, log] = [await singleNode(), []];
@@ -210,6 +70,84 @@ test('verifiers', async (t) => {
       }
     });
   }
+
+  await testDifferences(t, revokd);
+
+  await t.test('a token that may have been evicted is never accepted in silence', async (t) => {
+    const old = Math.floor(Date.now() / 1000) - 7200;
+    for (const [name, way] of Object.entries(ways)) {
+      const warnings = [];
+      const client = { check: (token) => revokd.check(token), warn: (_, message) => warnings.push(message) };
+      const send = await way(client, t, { times: { ignoreExpiration: true } });
+      if ((await send(login({ iat: old, exp: old + 60 }))).ok) assert.match(warnings.join(), /ignores exp/, name);
+    }
+  });
+
+  await t.test('socket.io: a socket that was accepted after exp ends with its session', async (t) => {
+    const server = createServer();
+    const io = new Server(server).on('connection', (socket) => socket.on('ping', (answer) => answer()));
+    forSockets.protect(revokd, io, (token) => jwt.verify(token, SECRET, { ignoreExpiration: true }));
+    const old = Math.floor(Date.now() / 1000) - 7200;
+    const token = login({ iat: old, exp: old + 60 });
+    const options = { transports: ['websocket'], forceNew: true, reconnection: false, auth: { token } };
+    const socket = connect(await listen(t, server), options);
+    t.after(() => socket.close());
+    await socket.timeout(30_000).emitWithAck('ping');
+    await revoked(); // meanwhile the node has called the token expired
+    await socket.timeout(30_000).emitWithAck('ping');
+    const [[reason]] = await Promise.all([once(socket, 'disconnect'), revoked(token)]);
+    assert.equal(reason, 'io server disconnect');
+  });
+
+  await t.test('Fastify: a minified bundle checks renamed verifiers, and nothing else', async (t) => {
+    const files = { entryPoints: ['test/bundled.js'], outfile: 'bundle.cjs' };
+    await build({ ...files, bundle: true, minify: true, platform: 'node' });
+    const child = start(process.execPath, ['bundle.cjs'], { env: { REVOKD_URL: node.url, SECRET } });
+    t.after(() => stop(child));
+    const want = { before: [200, 200, 200, 200, 200], after: [401, 401, 401, 200, 200], calls: ['own', 'own'] };
+    assert.deepEqual(JSON.parse(await child.line()), want);
+  });
+
+  await t.test("Fastify: a plugin with its own @fastify/jwt still checks its parent's verifier", async () => {
+    const app = await fastify().register(fastifyJwt, { secret: SECRET, namespace: 'a', jwtVerify: 'parent' });
+    app.addHook('onRequest', forFastify.protect(revokd, { required: false }));
+    app.register(async (child) => {
+      await child.register(fastifyJwt, { secret: 'another secret', decoratorName: 'account' });
+      child.get('/', (request) => request.parent());
+    });
+    assert.equal((await app.inject({ url: '/', headers: bearer(await revoked()) })).statusCode, 401);
+  });
+
+  await t.test('an adapter that covers nothing says so', async (t) => {
+    const warnings = [];
+    const client = { check: assert.fail, warn: (_, message) => warnings.push(message) };
+    const inject = (app, options) => app.addHook('onRequest', forFastify.protect(client, options)).inject('/');
+    await inject(fastify(), { required: false });
+    assert.match(warnings.splice(0).join(), /no verifier of @fastify\/jwt/);
+    const namespaced = await fastify().register(fastifyJwt, { secret: SECRET, namespace: 'a' });
+    assert.match((await inject(namespaced, {})).body, /required: false/);
+
+    const other = () => (request, _, next) => ((request.auth = { sub: 'ann' }), next());
+    await (await inExpress(() => forExpress.protect(client, other, {}))(client, t))(login());
+    assert.match(warnings.join(), /without calling isRevoked/);
+  });
+
+  await t.test('a replacement for something that is missing fails at the start', () => {
+    for (const make of [
+      () => forAuth.protectGetToken(revokd, undefined),
+      () => forAuth.protectGetServerSession(revokd, undefined),
+      () => forAuth.protectWithAuth(revokd, undefined),
+      () => forExpress.protect(revokd, undefined, {}),
+      () => forHono.protect(revokd, undefined, {}),
+      () => forHono.protectVerify(revokd, undefined),
+      () => forPassport.protect(revokd, undefined),
+      () => new (forPassport.protect(revokd, class {}))({}, () => {}),
+      () => forPassport.protectJwtService(revokd, {}),
+      () => forSockets.protect(revokd, new Server(), undefined),
+    ]) {
+      assert.throws(make, TypeError, String(make));
+    }
+  });
 
   await t.test('Fastify: decoding, opt-outs and own checks work as without the adapter', async (t) => {
     const old = Math.floor(Date.now() / 1000) - 7200;

@@ -3,12 +3,14 @@ import { isObject, text } from '../protocol.js';
 import { sleep } from '../timers.js';
 import { RevokedError, WriteError } from '../verdict.js';
 import type { Receipt } from '../writes.js';
-import { activeToken, checkSession, loginOf, type Token, withoutUser, withUser } from './authjs/session.js';
-import { publicMessage, warn } from './request.js';
+import { activeToken, checkSession, loginOf, withoutUser, withUser } from './authjs/session.js';
+import type { Checks, Token } from './authjs/session.js';
+import { needFunction, publicMessage, warn } from './request.js';
 
 export { protectWithAuth } from './authjs/with-auth.js';
 export { checkSession };
 
+type Sessions = Pick<Client, 'checkClaims' | 'revokeSession'>;
 type Decode = (params: { req?: Request }) => Token | null | Promise<Token | null>;
 
 interface SignIn {
@@ -39,7 +41,7 @@ const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/
  * Returns the configuration with sessions that can be revoked. Auth.js gives its cookie a new `jti` and `iat` whenever
  * the session is read. So the cookie gets a `sid` and the times of the login, and these are checked.
  */
-export function protect<C extends object>(revokd: Pick<Client, 'checkClaims' | 'revokeSession'>, config: C): C {
+export function protect<C extends object>(revokd: Sessions, config: C): C {
   const { adapter, session, callbacks, events } = config as Config;
   if ((session?.strategy ?? (adapter ? 'database' : 'jwt')) !== 'jwt') {
     throw new TypeError('revokd: sessions in a database need no revokd: delete their rows');
@@ -90,7 +92,7 @@ export function protect<C extends object>(revokd: Pick<Client, 'checkClaims' | '
 }
 
 /** With a database, a login links its account or passkey to the user of the cookie. Only `decode` sees that cookie. */
-function protectLinking(revokd: Pick<Client, 'checkClaims'>, { adapter, providers, jwt }: Config): Config {
+function protectLinking(revokd: Checks, { adapter, providers, jwt }: Config): Config {
   if (!adapter || providers?.every(({ type }) => type === 'credentials' || type === 'email')) return {};
   const own = jwt?.decode;
   if (!own) {
@@ -106,10 +108,8 @@ function protectLinking(revokd: Pick<Client, 'checkClaims'>, { adapter, provider
 }
 
 /** Returns a replacement for `getToken` or `decode`: null for a revoked session, and UnknownError in an outage. */
-export function protectGetToken<F extends (params: never) => unknown>(
-  revokd: Pick<Client, 'checkClaims'>,
-  getToken: F,
-): F {
+export function protectGetToken<F extends (params: never) => unknown>(revokd: Checks, getToken: F): F {
+  needFunction('getToken', getToken);
   const replacement = async (params: { req?: Request }): Promise<unknown> => {
     const token = await getToken(params as never);
     // With `raw` the result is the cookie's text, which nobody has verified.
@@ -119,14 +119,12 @@ export function protectGetToken<F extends (params: never) => unknown>(
 }
 
 /** Returns a replacement for `getServerSession` of next-auth 4, which checks the session whatever options it gets. */
-export function protectGetServerSession<F extends (...args: never[]) => unknown>(
-  revokd: Pick<Client, 'checkClaims' | 'revokeSession'>,
-  getServerSession: F,
-): F {
+export function protectGetServerSession<F extends (...args: never[]) => unknown>(revokd: Sessions, own: F): F {
+  needFunction('getServerSession', own);
   const replacement = (...args: (object | undefined)[]): unknown => {
     const at = args.length < 2 ? 0 : 2;
     args[at] = protect(revokd, args[at] ?? {});
-    return getServerSession(...(args as never[]));
+    return own(...(args as never[]));
   };
   return replacement as unknown as F;
 }
@@ -135,12 +133,8 @@ export function protectGetServerSession<F extends (...args: never[]) => unknown>
  * Takes the result of `getToken`, and returns a response with the status 503 if the session cannot be judged. Call it
  * before Auth.js, which would log the user out.
  */
-export async function unavailable(
-  revokd: Pick<Client, 'checkClaims'>,
-  token: Token | null,
-  request?: Request,
-): Promise<Response | undefined> {
-  const verdict = token && (await checkSession(revokd, token, request));
+export async function unavailable(revokd: Checks, token: Token | null, req?: Request): Promise<Response | undefined> {
+  const verdict = token && (await checkSession(revokd, token, req));
   return verdict?.verdict === 'unknown' ? new Response(publicMessage(verdict), { status: 503 }) : undefined;
 }
 

@@ -1,7 +1,7 @@
 import { accept } from '../accepted.js';
 import { unknown, UnknownError, type Verdict } from '../verdict.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { answerUnavailable, canAnswer, checkRequest, demandInPublic } from './request.js';
+import { answer, canAnswer, checkRequest, demandInPublic, warn } from './request.js';
 import type { Checks, UnknownOptions, WithHeaders } from './request.js';
 
 type Middleware = (request: WithHeaders, response: unknown, next: (error?: unknown) => void) => unknown;
@@ -11,6 +11,14 @@ interface Params {
   getToken?: (request: WithHeaders) => string | undefined | Promise<string | undefined>;
   isRevoked?: (request: WithHeaders, token: { payload: unknown }) => boolean | Promise<boolean>;
   requestProperty?: string;
+  maxAge?: unknown;
+}
+
+/** One run of the middleware. */
+interface Visit {
+  /** `isRevoked` does not get the raw token, and the claims alone may have rounded numbers. */
+  token?: ReturnType<Required<Params>['getToken']>;
+  verdict?: Verdict;
 }
 
 /** Returns `expressjwt(params)`, which also refuses revoked tokens, and answers 503 if a token cannot be checked. */
@@ -20,63 +28,54 @@ export function protect<P extends object, M>(
   params: NoInfer<P> & OnceOptions & UnknownOptions,
 ): M {
   const { verifyOnceMs, throwUnknown, ...rest } = params;
-  const { getToken, isRevoked, requestProperty = 'auth' } = params as Params;
-  const verified = Verified.for<unknown>(verifyOnceMs);
+  const { getToken, isRevoked, requestProperty = 'auth', maxAge } = params as Params;
+  const verified = Verified.for<unknown>(maxAge ? 0 : verifyOnceMs);
   if (verified && (isRevoked || /[.[]/.test(requestProperty))) {
     throw new TypeError('revokd: verifyOnceMs goes neither with isRevoked nor with a nested requestProperty');
   }
-  // The hook does not get the token's text, and the claims alone may have rounded numbers.
-  const found = new WeakMap<WithHeaders, string | undefined>();
-  const find = async (request: WithHeaders): Promise<string | undefined> => {
-    const token = await getToken?.(request);
-    found.set(request, token);
-    return token;
-  };
 
-  const unknowns = new WeakMap<WithHeaders, Verdict>();
-  const fail = (request: WithHeaders, verdict: Verdict): void => {
-    unknowns.set(request, verdict);
-    demandInPublic(verdict);
+  const visits = new WeakMap<WithHeaders, Visit>();
+  const tokenOf = (request: WithHeaders, visit = visits.get(request) ?? {}): Visit['token'] =>
+    (visit.token ??= getToken ? Promise.resolve(getToken(request)) : bearer(request));
+  const admit = async (request: WithHeaders, visit = visits.get(request) ?? {}): Promise<string | undefined> => {
+    const token = (await tokenOf(request, visit)) ?? '';
+    visit.verdict ??= await checkRequest(revokd, request, token);
+    if (visit.verdict.verdict === 'unknown') demandInPublic(visit.verdict);
+    if (visit.verdict.verdict !== 'active') return undefined; // express-jwt words the refusal
+    accept(request, token);
+    return token;
   };
 
   const hook: Params['isRevoked'] = async (request, decoded) => {
     if (isRevoked && (await isRevoked(request, decoded))) return true;
-    // Express gives each request a shape of its own, so each of its members is slow to read.
-    const plain = { headers: request.headers };
-    const token = (getToken ? found.get(request) : bearer(plain)) ?? '';
-    const verdict = await checkRequest(revokd, plain, token);
-    if (verdict.verdict === 'unknown') fail(request, verdict);
-    if (verdict.verdict !== 'active') return true;
-    accept(request, token);
-    verified?.put(token, decoded.payload);
-    return false;
+    const token = await admit(request);
+    if (token) verified?.put(token, decoded.payload);
+    return token === undefined;
   };
-  const inner = expressjwt({ ...rest, ...(getToken && { getToken: find }), isRevoked: hook } as P) as Middleware;
+  const inner = expressjwt({ ...rest, ...(getToken && { getToken: tokenOf }), isRevoked: hook } as P) as Middleware;
 
-  const recall = async (request: WithHeaders): Promise<unknown> => {
-    const token = (getToken ? await getToken(request) : bearer(request)) ?? '';
-    const claims = verified?.get(token);
-    if (claims === undefined) return undefined;
-    const verdict = await checkRequest(revokd, request, token);
-    if (verdict.verdict === 'unknown') fail(request, verdict);
-    if (verdict.verdict !== 'active') return undefined; // express-jwt words the refusal
-    accept(request, token);
-    return claims;
+  /** Logs the request in with a token that was verified a moment ago, and reports whether it has. */
+  const recall = async (request: WithHeaders): Promise<boolean> => {
+    const claims = verified?.get((await tokenOf(request)) ?? '');
+    const token = claims === undefined ? undefined : await admit(request);
+    if (token) Reflect.set(request, requestProperty, claims);
+    return token !== undefined;
   };
   const middleware: Middleware = (request, response, next) => {
+    const visit: Visit = {};
+    visits.set(request, visit);
+    const before: unknown = Reflect.get(request, requestProperty);
     const done = (error?: unknown): void => {
+      if (!error && !visit.verdict && Reflect.get(request, requestProperty) !== before) {
+        warn(revokd, 'expressjwt', 'the middleware has accepted a token without calling isRevoked, so none is checked');
+      }
       // The application's own isRevoked may have thrown it too.
-      const verdict = error instanceof UnknownError && (unknowns.get(request) ?? unknown(error.kind, ''));
-      if (verdict && !throwUnknown && canAnswer(response)) answerUnavailable(response, verdict);
+      const verdict = error instanceof UnknownError && (visit.verdict ?? unknown(error.kind, ''));
+      if (verdict && !throwUnknown && canAnswer(response)) answer(response, verdict);
       else next(withoutTrace(error));
     };
     if (!verified) return inner(request, response, done);
-    return recall(request).then((claims) => {
-      if (claims === undefined) return inner(request, response, done);
-      (request as unknown as Record<string, unknown>)[requestProperty] = claims;
-      next();
-      return undefined;
-    }, done);
+    return recall(request).then((known) => (known ? next : inner.bind(undefined, request, response, done))(), done);
   };
   return Object.assign(middleware, inner) as M; // with `unless`
 }

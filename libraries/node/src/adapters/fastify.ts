@@ -3,7 +3,7 @@ import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { current, protectJwt } from './fastify/app-verify.js';
 import { protectRequests, verifySignature, visits } from './fastify/request-verify.js';
-import { enforce, jwtsOf, type Reply, type Request } from './fastify/visit.js';
+import { enforce, type Jwt, jwtsOf, type Reply, type Request } from './fastify/visit.js';
 import { checkRequest, type Checks, type UnknownOptions } from './request.js';
 
 export interface Options extends OnceOptions, UnknownOptions {
@@ -11,7 +11,7 @@ export interface Options extends OnceOptions, UnknownOptions {
   except?: readonly string[] | undefined;
   /** With false no route needs a token, and routes call `jwtVerify` themselves. Default: true. */
   required?: boolean | undefined;
-  /** As given to @fastify/jwt. Only verifyOnceMs needs it. Default: `user`. */
+  /** Has no effect: the hook reads the name from @fastify/jwt. */
   decoratorName?: string | undefined;
 }
 
@@ -23,12 +23,14 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
   refuseOthers(options, ['verifyOnceMs', 'except', 'required', 'decoratorName', 'throwUnknown']);
   const verified = Verified.for<unknown>(options.verifyOnceMs);
   const open = new Set<string | undefined>(options.except);
-  const { decoratorName = 'user', required = true, throwUnknown } = options;
+  const { required = true, throwUnknown } = options;
   const servers = new WeakSet();
+
   return async (request, reply) => {
     if (!servers.has(request.server)) {
-      protectRequests(revokd, request);
-      for (const jwt of jwtsOf(request)) protectJwt(revokd, jwt);
+      const jwts = jwtsOf(request.server);
+      protectRequests(revokd, request, jwts);
+      for (const jwt of jwts.values()) protectJwt(revokd, jwt);
       servers.add(request.server);
     }
     const visit = { revokd, request, reply, throwUnknown };
@@ -37,20 +39,21 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
       current.enterWith(visit); // before the first await, or the handler would not inherit it
     }
     if (!required || open.has(request.routeOptions.url)) return;
-    const token = request.server.jwt.lookupToken(request as never);
-    const members = request as unknown as Record<string, unknown>;
+
+    const jwt = request.server.jwt as Jwt | undefined;
+    if (!jwt?.lookupToken) throw new TypeError('revokd: register @fastify/jwt. With a namespace, pass required: false');
+    const token = jwt.lookupToken(request);
     let user = verified?.get(token);
-    let name = decoratorName;
     if (user === undefined) {
       user = await verifySignature(request);
-      verified?.put(token, user);
+      if (!jwt.options.verify?.maxAge) verified?.put(token, user);
       // jwtVerify has set the user already, and a route with an optional login goes on after a refusal.
-      if (members[name] !== user) name = Object.keys(members).find((key) => members[key] === user) ?? name;
-      members[name] = null;
+      Reflect.set(request, jwt.options.decoratorName, null);
     }
+
     const verdict = await checkRequest(revokd, request, token);
     if (verdict.verdict !== 'active') await enforce(visit, verdict);
-    members[name] = user;
+    Reflect.set(request, jwt.options.decoratorName, user);
     accept(request, token);
   };
 }

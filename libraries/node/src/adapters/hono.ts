@@ -2,9 +2,8 @@ import type { Context, MiddlewareHandler } from 'hono';
 import { getCookie, getSignedCookie } from 'hono/cookie';
 import { HTTPException } from 'hono/http-exception';
 import { accept } from '../accepted.js';
-import type { Verdict } from '../verdict.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { type Checks, publicMessage, unlessExpiryIgnored } from './request.js';
+import { checkRequest, type Checks, needFunction, publicMessage } from './request.js';
 
 /** The options of `jwt` and `jwk` that say where the token is. */
 interface Place {
@@ -18,15 +17,9 @@ export function protect<O extends object>(
   jwt: (options: O) => MiddlewareHandler,
   options: NoInfer<O> & OnceOptions,
 ): MiddlewareHandler {
-  const { verifyOnceMs, ...rest } = options;
-  const verify = jwt(rest as O);
-  const place: Place = rest;
+  const { verifyOnceMs, ...place }: Place & OnceOptions = options;
+  const verify = jwt(place as O);
   const verified = Verified.for<unknown>(verifyOnceMs);
-
-  const allow = async (c: Context, token: string): Promise<void> => {
-    enforce(await revokd.check(token, { after: c.req.header('Revokd-After') }));
-    accept(c, token);
-  };
 
   return async (c, next) => {
     const token = await tokenOf(c, place);
@@ -34,7 +27,7 @@ export function protect<O extends object>(
     const key = c.req.header(place.headerName || 'Authorization') || token;
     const known = verified?.get(key);
     if (known !== undefined) {
-      await allow(c, token);
+      accept(c, await allow(revokd, token, c));
       c.set('jwtPayload', known);
       return next();
     }
@@ -43,7 +36,7 @@ export function protect<O extends object>(
       const claims: unknown = c.get('jwtPayload');
       c.set('jwtPayload', before); // a route with an optional login goes on after a refusal
       // `jwk` with allow_anon also goes on without a token.
-      if (token || claims !== before) await allow(c, token);
+      if (token || claims !== before) accept(c, await allow(revokd, token, c));
       c.set('jwtPayload', claims);
       if (claims !== before) verified?.put(key, claims);
       await next();
@@ -56,15 +49,18 @@ export function protectVerify<A extends unknown[], T>(
   revokd: Checks,
   verify: (token: string, ...rest: A) => Promise<T>,
 ): (token: string, ...rest: A) => Promise<T> {
+  needFunction('verify', verify);
   return async (token, ...rest) => {
     const claims = await verify(token, ...rest);
-    enforce(unlessExpiryIgnored(revokd, await revokd.check(token), token));
+    await allow(revokd, token);
     return claims;
   };
 }
 
-function enforce(verdict: Verdict): void {
-  if (verdict.verdict === 'active') return;
+/** Returns the token if it is active. */
+async function allow(revokd: Checks, token: string, c?: Context): Promise<string> {
+  const verdict = await checkRequest(revokd, { headers: { 'revokd-after': c?.req.header('Revokd-After') } }, token);
+  if (verdict.verdict === 'active') return token;
   const message = publicMessage(verdict);
   if (verdict.verdict === 'unknown') throw new HTTPException(503, { message });
   const headers = { 'WWW-Authenticate': `Bearer error="invalid_token",error_description="${message}"` };

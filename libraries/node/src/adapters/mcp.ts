@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { accept } from '../accepted.js';
 import type { Client } from '../client.js';
 import { aboutToken } from '../protocol.js';
-import { isTransient } from '../verdict.js';
+import { isTransient, type WriteError } from '../verdict.js';
 import { checkRequest, publicMessage, type Watches } from './request.js';
 import { watch } from './watch.js';
 
@@ -29,12 +29,7 @@ export function protect(
       if (verdict.verdict === 'active') {
         // A response that has closed during the check would never end the watch.
         if (response.closed) return;
-        response.once(
-          'close',
-          watch(revokd, token, () => {
-            cut(response);
-          }),
-        );
+        response.once('close', watch(revokd, token, cut.bind(undefined, response)));
         accept(request, token);
         next();
         return;
@@ -50,6 +45,7 @@ export function protect(
 }
 
 interface Provider {
+  verifyAccessToken?(token: string): Promise<unknown>;
   revokeToken?(client: unknown, request: { token: string }): Promise<void>;
 }
 
@@ -58,7 +54,13 @@ export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>
   const own = (provider as Provider).revokeToken?.bind(provider);
   (provider as Provider).revokeToken = async (client, request) => {
     await own?.(client, request); // first, because it may refuse this client
-    if ('text' in aboutToken(request.token)) await revokd.logout(request.token);
+    if (!('text' in aboutToken(request.token))) return;
+    await revokd.logout(request.token).catch(async (error: unknown) => {
+      // RFC 7009 answers 200 for an invalid token. If only the node calls it so, it stays usable.
+      if ((error as WriteError).status !== 400) throw error;
+      const [verified] = await Promise.allSettled([(provider as Provider).verifyAccessToken?.(request.token)]);
+      if (verified.status === 'fulfilled') throw error;
+    });
   };
   return provider;
 }

@@ -2,7 +2,7 @@ import { accept } from '../accepted.js';
 import type { Client } from '../client.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { answerUnavailable, canAnswer, checkRequest, demandInPublic, unlessExpiryIgnored, warn } from './request.js';
+import { answer, canAnswer, checkRequest, demandInPublic, needFunction, publicMessage, warn } from './request.js';
 import type { Checks, UnknownOptions, WithHeaders } from './request.js';
 
 type Done = (error: unknown, user?: unknown, info?: unknown) => void;
@@ -11,18 +11,19 @@ type Done = (error: unknown, user?: unknown, info?: unknown) => void;
 interface Options {
   jwtFromRequest(request: WithHeaders): string | null;
   passReqToCallback?: boolean | undefined;
+  jsonWebTokenOptions?: { maxAge?: unknown } | undefined;
   revokd?: Checks | undefined;
 }
 
 /** A strategy as Passport calls it: for each request it makes an heir of the strategy that has these actions. */
 interface Running {
-  authenticate(request: WithHeaders, options?: unknown): void;
+  _secretOrKeyProvider: (this: Running, request: WithHeaders, token: string, next: unknown) => void;
   success(user: unknown, info: unknown): void;
   fail(info: unknown): void;
   error(error: unknown): void;
 }
 
-type Verify = (...args: unknown[]) => unknown;
+type Verify = (this: Running, ...args: unknown[]) => unknown;
 
 type Class = new (...args: never[]) => object;
 
@@ -50,53 +51,46 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
   const Base = Strategy as unknown as new (options: Options, verify: Verify) => Running;
 
   return class extends Base {
-    /** Answers for a token that was verified a moment ago. It reports whether the request has one. */
-    private readonly revokdRecall: (request: WithHeaders, done: Done) => boolean;
-
     constructor(options: Options, verify: Verify) {
       const revokd = client ?? options.revokd;
       if (!revokd) throw new TypeError('revokd: pass the client to protect, or to the strategy as the option revokd');
+      needFunction("the strategy's callback", verify);
       // Each strategy has a secret of its own, so strategies must not share verified tokens.
-      const verified = Verified.for<unknown>(settings.verifyOnceMs);
-      const tokenOf = (request: WithHeaders): string => options.jwtFromRequest(request) ?? '';
-      const admit = (request: WithHeaders, token: string, claims: unknown, done: Done): void => {
-        checkRequest(revokd, request, token)
-          .then((verdict) => {
-            if (verdict.verdict === 'active') {
-              accept(request, token);
-              protectLogout(revokd, request, token);
-              return options.passReqToCallback ? verify(request, claims, done) : verify(claims, done);
-            }
-            // Passport gives a strategy no response, but Express links it to the request.
-            const { res } = request as { res?: unknown };
-            if (verdict.verdict !== 'unknown') done(null, false, { message: `the token is ${verdict.verdict}` });
-            else if (!settings.throwUnknown && canAnswer(res)) answerUnavailable(res, verdict);
-            else demandInPublic(verdict);
-            return undefined;
-          })
-          .catch(done);
-      };
-      const afterVerifier = (request: WithHeaders, claims: unknown, done: Done): void => {
-        const token = tokenOf(request);
-        verified?.put(token, claims);
-        admit(request, token, claims, done);
-      };
-      super({ ...options, passReqToCallback: true }, afterVerifier as Verify);
-      this.revokdRecall = (request, done) => {
-        const token = verified ? tokenOf(request) : '';
-        const claims = verified?.get(token);
-        if (claims !== undefined) admit(request, token, claims, done);
-        return claims !== undefined;
-      };
-    }
+      const verified = Verified.for<unknown>(options.jsonWebTokenOptions?.maxAge ? 0 : settings.verifyOnceMs);
+      const tokens = new WeakMap<WithHeaders, string>();
 
-    override authenticate(request: WithHeaders, options?: unknown): void {
-      const known = this.revokdRecall(request, (error, user, info) => {
-        if (error) this.error(error);
-        else if (user) this.success(user, info);
-        else this.fail(info);
-      });
-      if (!known) super.authenticate(request, options);
+      const admit = async (strategy: Running, request: WithHeaders, token: string, claims: unknown): Promise<void> => {
+        const done: Done = (error, user, info) => {
+          if (error) strategy.error(error);
+          else if (user) strategy.success(user, info);
+          else strategy.fail(info);
+        };
+        const verdict = await checkRequest(revokd, request, token);
+        // Passport gives a strategy no response, but Express links it to the request.
+        const { res } = request as { res?: unknown };
+        if (verdict.verdict === 'active') {
+          accept(request, token);
+          protectLogout(revokd, request, token);
+          await verify.apply(strategy, options.passReqToCallback ? [request, claims, done] : [claims, done]);
+        } else if (verdict.verdict !== 'unknown') strategy.fail({ message: publicMessage(verdict) });
+        else if (!settings.throwUnknown && canAnswer(res)) answer(res, verdict);
+        else demandInPublic(verdict);
+      };
+      super({ ...options, passReqToCallback: true }, function (this: Running, request: WithHeaders, claims: unknown) {
+        const token = tokens.get(request) ?? options.jwtFromRequest(request) ?? '';
+        verified?.put(token, claims);
+        admit(this, request, token, claims).catch(this.error.bind(this));
+      } as Verify);
+
+      // Only this step is given the raw token. Calling the application's extractor again could find another.
+      const findKey = this._secretOrKeyProvider;
+      needFunction("passport-jwt's key provider", findKey);
+      this._secretOrKeyProvider = function (request, token, next) {
+        tokens.set(request, token);
+        const claims = verified?.get(token);
+        if (claims === undefined) findKey.call(this, request, token, next);
+        else admit(this, request, token, claims).catch(this.error.bind(this));
+      };
     }
   };
 }
@@ -108,17 +102,11 @@ function protectLogout(revokd: Partial<Client>, request: object, token: string):
   const members = request as { logout?: Logout; logOut?: Logout };
   const own = members.logOut;
   if (!own) return;
-  const logout: Logout = (options, done) => {
-    if (typeof options === 'function') {
-      logout({}, options as Done);
-      return;
-    }
+  const logout: Logout = (first, second) => {
+    const [options, done] = typeof first === 'function' ? [{}, first as Done] : [first, second];
     // The client logs a failure, so one without a callback is not lost.
-    const failure = Promise.resolve(revokd.logout?.(token)).then(
-      () => undefined,
-      (error: unknown) => error,
-    );
-    const finish: Done = (error) => void failure.then((failed) => done?.(error ?? failed));
+    const outcome = Promise.allSettled([revokd.logout?.(token)]);
+    const finish: Done = (error) => void outcome.then(([one]) => done?.(error ?? Reflect.get(one, 'reason')));
     own.call(request, options, done && finish);
   };
   members.logout = members.logOut = logout;
@@ -134,7 +122,7 @@ export function protectJwtService<S extends JwtService>(revokd: Checks, service:
   const verify = service.verifyAsync.bind(service);
   service.verifyAsync = async (token, options) => {
     const claims = await verify(token, options);
-    demandInPublic(unlessExpiryIgnored(revokd, await revokd.check(token), token));
+    demandInPublic(await checkRequest(revokd, undefined, token));
     return claims;
   };
   service.verify = () => {

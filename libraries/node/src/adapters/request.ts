@@ -36,10 +36,12 @@ export function refusalOf(verdict: Verdict): { status: number; headers: Record<s
   };
 }
 
-/** A verifier that has accepted a token after its `exp` was told to, as on a logout route. */
+/**
+ * A verifier that has accepted a token after its `exp` was told to, as on a route for renewals. A node calls such a
+ * token revoked while it has the revocation, and otherwise expired, whether there has been one or not.
+ */
 export function unlessExpiryIgnored(revokd: Checks, verdict: Verdict, token: string): Verdict {
-  if (verdict.verdict !== 'expired') return verdict;
-  const expiry = expiryOf(token);
+  const expiry = verdict.verdict === 'expired' ? expiryOf(token) : 0;
   if (!(expiry > 0 && expiry <= Date.now())) return verdict;
   warn(revokd, 'ignoreExpiration', 'a verifier ignores exp, and has accepted a token whose revocation may be evicted');
   return ACTIVE;
@@ -50,8 +52,14 @@ export function warn(revokd: Partial<Client>, kind: string, message: string): vo
   revokd.warn?.(kind, message);
 }
 
-export function checkRequest(revokd: Checks, request: WithHeaders, token: string): Promise<Verdict> {
-  return revokd.check(token, { after: request.headers['revokd-after'] });
+/** Returns the verdict about a token that the application's verifier has accepted. */
+export async function checkRequest(revokd: Checks, request: WithHeaders | undefined, token: string): Promise<Verdict> {
+  return unlessExpiryIgnored(revokd, await revokd.check(token, { after: request?.headers['revokd-after'] }), token);
+}
+
+/** An import that a framework's version lacks must fail at the start, and not as a 401 for each user. */
+export function needFunction(name: string, value: unknown): void {
+  if (typeof value !== 'function') throw new TypeError(`revokd: ${name} must be a function`);
 }
 
 /** Like `demand`, for errors whose message a framework shows to the caller. The reason is in the log. */
@@ -66,7 +74,7 @@ export function canAnswer(response: unknown): response is ServerResponse {
 }
 
 /** Skips the error handlers, which often turn an unknown error into 500, or into a 401 that logs the user out. */
-export function answerUnavailable(response: ServerResponse, verdict: Verdict): void {
+export function answer(response: ServerResponse, verdict: Verdict): void {
   const { status, headers, body } = refusalOf(verdict);
   response.writeHead(status, headers);
   response.end(body);

@@ -1,7 +1,7 @@
 import { accept } from '../accepted.js';
 import { isObject, text } from '../protocol.js';
 import { expiryOf } from '../verified.js';
-import { checkRequest, publicMessage, type Watches, type WithHeaders } from './request.js';
+import { checkRequest, needFunction, publicMessage, type Watches, type WithHeaders } from './request.js';
 import { watch } from './watch.js';
 
 interface Socket {
@@ -33,6 +33,7 @@ export function protect<S extends Socket>(
   verify: (token: string) => unknown,
   getToken: (socket: S) => unknown = (socket) => socket.handshake.auth.token,
 ): void {
+  needFunction('verify', verify);
   // Not in `socket.data`, which applications replace, fill with what a client sends, and broadcast.
   const admitted = new WeakMap<S, string>();
 
@@ -57,23 +58,19 @@ export function protect<S extends Socket>(
 
   io.prependListener('connection', (socket) => {
     const token = admitted.get(socket) ?? takeOver(socket);
-    if (!token) {
-      socket.disconnect(); // recovered from before this protection
+    // Recovered from before this protection, or after `exp`, about which only the skipped verifier can decide.
+    if (!token || (!admitted.has(socket) && expiryOf(token) <= Date.now())) {
+      socket.disconnect();
       return;
     }
-    socket.once('disconnecting', () => {
-      handOver(socket, token);
-    });
-    socket.once(
-      'disconnect',
-      watch(revokd, token, () => socket.disconnect()),
-    );
+    socket.once('disconnecting', handOver.bind(undefined, socket, token));
+    const unwatch = watch(revokd, token, () => socket.disconnect());
+    socket.once('disconnect', unwatch);
     if (admitted.has(socket)) return;
     // This connection was recovered, and has skipped the middleware. Its events wait for the verdict.
     const checked = checkRequest(revokd, socket.handshake, token).then(({ verdict }) => {
-      if (verdict === 'unknown')
-        socket.conn.close(); // the client tries again
-      else if (verdict !== 'active' || expiryOf(token) <= Date.now()) socket.disconnect();
+      if (verdict === 'unknown') socket.conn.close(); // the client tries again
+      else if (verdict !== 'active') socket.disconnect();
       return verdict === 'active' && socket.connected;
     });
     socket.use((_, next) => {

@@ -7,6 +7,8 @@ const LONGEST_WAIT_MS = 60_000;
 /** Calls `close` when the token of a long connection is revoked or expires. The result ends the watch. */
 export function watch(revokd: Watches, token: string, close: () => unknown): () => void {
   const expiry = expiryOf(token);
+  if (expiry <= Date.now()) return poll(revokd, token, close);
+
   const unwatch = revokd.onRevoked(token, close);
   let timer: NodeJS.Timeout | undefined;
   const wait = (): void => {
@@ -18,4 +20,19 @@ export function watch(revokd: Watches, token: string, close: () => unknown): () 
     clearTimeout(timer);
     unwatch();
   };
+}
+
+/**
+ * For a token that the verifier has accepted after its `exp`, which onRevoked would report at once. A mere clock
+ * tolerance ends when the node first calls the token expired, because its revocation may be evicted from then on.
+ */
+function poll(revokd: Watches, token: string, close: () => unknown): () => void {
+  let wasActive = false;
+  const look = async (): Promise<void> => {
+    const { verdict } = await revokd.check(token);
+    if (verdict === 'revoked' || (verdict === 'expired' && wasActive)) close();
+    wasActive ||= verdict === 'active';
+  };
+  const timer = setInterval(() => void look().catch(close), 1000).unref();
+  return clearInterval.bind(undefined, timer);
 }

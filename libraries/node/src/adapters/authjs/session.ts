@@ -6,15 +6,14 @@ import { demandInPublic, type WithHeaders } from '../request.js';
 
 export type Token = Record<string, unknown>;
 
+/** The part of a client that the check of a session needs. */
+export type Checks = Pick<Client, 'checkClaims'>;
+
 /** From the global registry, because each bundle of Next.js loads this file again. */
 const HIDDEN_USER = Symbol.for('revokd.sub');
 
 /** Takes the result of `getToken`, which checks no revocation, and returns the verdict about its session. */
-export async function checkSession(
-  revokd: Pick<Client, 'checkClaims'>,
-  token: Token,
-  request?: Request | WithHeaders,
-): Promise<Verdict> {
+export async function checkSession(revokd: Checks, token: Token, request?: Request | WithHeaders): Promise<Verdict> {
   const { sid, login_at: iat, login_end: exp } = loginOf(token);
   // A session that was renewed without end would outlive its revocation.
   if (!(Number(exp) * 1000 > Date.now())) return EXPIRED;
@@ -24,11 +23,7 @@ export async function checkSession(
 }
 
 /** Returns null for a session that has ended, and throws if it cannot be checked. */
-export async function activeToken(
-  revokd: Pick<Client, 'checkClaims'>,
-  token: Token | null,
-  request?: Request | WithHeaders,
-): Promise<Token | null> {
+export async function activeToken(revokd: Checks, token: Token | null, request?: Request): Promise<Token | null> {
   if (!token) return null;
   const verdict = await checkSession(revokd, token, request);
   if (verdict.verdict === 'unknown') demandInPublic(verdict);

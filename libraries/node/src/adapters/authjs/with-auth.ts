@@ -1,6 +1,6 @@
-import type { Client } from '../../client.js';
 import { UnknownError } from '../../verdict.js';
-import { activeToken, type Token } from './session.js';
+import { needFunction } from '../request.js';
+import { activeToken, type Checks, type Token } from './session.js';
 
 type AuthRequest = Request & { nextauth?: { token: Token | null } };
 type Middleware = (request: AuthRequest, event: unknown) => unknown;
@@ -10,10 +10,8 @@ interface Options {
 }
 
 /** Returns a replacement for `withAuth` of next-auth 4. A revoked session counts as none, and an outage gets 503. */
-export function protectWithAuth<F extends (...args: never[]) => unknown>(
-  revokd: Pick<Client, 'checkClaims'>,
-  withAuth: F,
-): F {
+export function protectWithAuth<F extends (...args: never[]) => unknown>(revokd: Checks, withAuth: F): F {
+  needFunction('withAuth', withAuth);
   const original = withAuth as unknown as (inner: Middleware, options: Options) => Middleware;
   const build = (inner: Middleware | undefined, options: Options | undefined): Middleware => {
     return async (request, event) => {

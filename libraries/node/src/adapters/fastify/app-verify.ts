@@ -5,7 +5,7 @@ import type { OutgoingHttpHeaders } from 'node:http';
 import type { Client } from '../../client.js';
 import { usage } from '../../usage.js';
 import { messageOf, unknown, type Verdict } from '../../verdict.js';
-import { type Checks, demandInPublic, refusalOf, unlessExpiryIgnored, warn } from '../request.js';
+import { answer, checkRequest, type Checks, demandInPublic, unlessExpiryIgnored, warn } from '../request.js';
 import { enforce, type Jwt, type Visit, type WholeReply } from './visit.js';
 
 /** A token whose claims the application has got before its verdict. */
@@ -32,8 +32,12 @@ export function protectJwt(revokd: Checks, jwt: Jwt): void {
     const visit = current.getStore() ?? { revokd, request: { headers: {} } };
     const callback = rest.find((one) => typeof one === 'function') as ((...args: unknown[]) => void) | undefined;
     const claims = verify(raw, rest[0] === callback ? undefined : rest[0]);
+    const admitLater = async (): Promise<unknown> => {
+      await enforce(visit, await checkRequest(visit.revokd, visit.request, token));
+      return claims;
+    };
     // With a key function the verifier is asynchronous anyway.
-    const result = claims instanceof Promise ? admitLater(visit, token, claims) : admit(visit, token, claims);
+    const result = claims instanceof Promise ? claims.then(admitLater) : admit(visit, token, claims);
     if (!callback) return result;
     if (result instanceof Promise) result.then(callback.bind(undefined, null), callback);
     else callback(null, result);
@@ -41,39 +45,28 @@ export function protectJwt(revokd: Checks, jwt: Jwt): void {
   };
 }
 
-function judge({ revokd, request }: Visit, token: string): Verdict | Promise<Verdict> {
+function admit({ revokd, request, reply }: Visit, token: string, claims: unknown): unknown {
   usage.checks = true;
   const options = { after: request.headers['revokd-after'] };
-  return (revokd as Partial<Client>).judgeToken?.(token, options) ?? revokd.check(token, options);
-}
-
-async function admitLater(visit: Visit, token: string, claims: Promise<unknown>): Promise<unknown> {
-  await claims;
-  await enforce(visit, unlessExpiryIgnored(visit.revokd, await judge(visit, token), token));
-  return claims;
-}
-
-function admit(visit: Visit, token: string, claims: unknown): unknown {
-  const judged = judge(visit, token);
+  const judged = (revokd as Partial<Client>).judgeToken?.(token, options) ?? revokd.check(token, options);
   if (!(judged instanceof Promise)) {
     demandInPublic(judged);
     return claims;
   }
   const verdict = judged.then(
-    (found) => unlessExpiryIgnored(visit.revokd, found, token),
+    (found) => unlessExpiryIgnored(revokd, found, token),
     (error: unknown) => unknown('verdict', messageOf(error)),
   );
-  const reply = visit.reply as WholeReply | undefined;
-  const expected = (visit.revokd as Partial<Client>).judgeInOutage?.(token);
+  const expected = (revokd as Partial<Client>).judgeInOutage?.(token);
   const failing = expected && expected.verdict !== 'active';
   const unchecked: Unchecked = { token, claims, verdict: failing ? Promise.resolve(expected) : verdict };
-  if (reply && !reply.sent) (held.get(reply) ?? hold(reply)).add(unchecked);
+  if (reply && !(reply as WholeReply).sent) (held.get(reply) ?? hold(reply as WholeReply)).add(unchecked);
   // A handler that ran on could spend a refresh token, whose successor the 503 would drop.
   if (failing) demandInPublic(expected);
   void verdict.then((found) => {
     if (found.verdict === 'active' || unchecked.asked) return;
     const what = `jwt.verify cannot wait for a node, and has returned the claims of a token that is ${found.verdict}`;
-    warn(visit.revokd, 'jwt.verify', `${what}: await revokd.allow(token) before you act on them`);
+    warn(revokd, 'jwt.verify', `${what}: await revokd.allow(token) before you act on them`);
   });
   return claims;
 }
@@ -124,9 +117,7 @@ function replace(reply: WholeReply, earlier: OutgoingHttpHeaders, verdict: Verdi
     raw.destroy();
     return;
   }
-  const { status, headers, body } = refusalOf(verdict);
   for (const name of raw.getHeaderNames()) raw.removeHeader(name);
-  for (const [name, value] of Object.entries({ ...earlier, ...headers })) if (value) raw.setHeader(name, value);
-  raw.writeHead(status);
-  raw.end(body);
+  for (const [name, value] of Object.entries(earlier)) if (value) raw.setHeader(name, value);
+  answer(raw, verdict);
 }

@@ -1,88 +1,100 @@
 // Puts the check into `request.jwtVerify`, under each name that @fastify/jwt has given it.
 
-import { accept, isAccepted } from '../../accepted.js';
-import { type Checks, checkRequest, unlessExpiryIgnored } from '../request.js';
-import { enforce, type Jwt, jwtsOf, type Request, type Visit, type WholeReply } from './visit.js';
+import { promisify } from 'node:util';
+import { accept } from '../../accepted.js';
+import { type Checks, checkRequest, warn } from '../request.js';
+import { enforce, type Jwt, type Request, type Visit, type WholeReply } from './visit.js';
 
-type Options = { readonly verify?: unknown } | undefined;
-type Callback = (error: Error | null, user?: unknown) => void;
-type Verify = (this: Request, options?: Options | Callback, callback?: Callback) => unknown;
-type Decode = (this: Request, options: object) => Promise<{ input: string; signature: string }>;
+type Callback = (error: unknown, user?: unknown) => unknown;
+type Jwts = ReadonlyMap<string, Jwt>;
+type Member = (this: Request, ...args: unknown[]) => unknown;
 
 export const visits = new WeakMap<Request, Visit>();
 
-const originals = new WeakMap<object, Verify>();
+/** Each replacement, with the original as a function that returns a promise. */
+const originals = new WeakMap<object, Member>();
 
-/** Each Fastify plugin has a prototype for its requests, which inherits from that of its parent. */
-export function protectRequests(revokd: Checks, request: object): void {
-  const prototype = Reflect.getPrototypeOf(request);
-  if (!prototype) return;
-  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
-  members.forEach(([name, member], i) => {
-    const verify: unknown = member.value;
-    if (typeof verify !== 'function' || originals.has(verify)) return;
-    // A namespace can rename the members, and a minifier the functions. The decoder is always added first.
-    const [before = '', decode] = members[i - 1] ?? [];
-    const named = /jwtVerify$/i.test(name) && before === name.replace(/Verify$/, 'Decode');
-    if (!named && !/^requestVerify\d*$/.test(verify.name)) return;
-    Reflect.set(prototype, name, withCheck(revokd, name, verify as Verify, decode?.value as Decode));
-  });
-  protectRequests(revokd, prototype);
+/**
+ * A namespace can rename its verifier, and @fastify/jwt tells nobody the name. It adds the decoder and then the
+ * verifier, so each such pair of members is wrapped. One counts as a verifier when it is seen to set the user.
+ */
+export function protectRequests(revokd: Checks, request: Request, jwts: Jwts): void {
+  const renamed = [...jwts.keys()].some((name) => !(name in request));
+  let found = 0;
+
+  // Each Fastify plugin has a prototype for its requests, which inherits from that of its parent.
+  for (let owner = Reflect.getPrototypeOf(request); owner; owner = Reflect.getPrototypeOf(owner)) {
+    const names = Object.keys(owner);
+    const members = names.map((name): unknown => Reflect.getOwnPropertyDescriptor(owner, name)?.value) as Member[];
+    for (const [i, name] of names.entries()) {
+      const [decode, verify] = [members[i - 1], members[i]];
+      if (!decode || !verify || !(jwts.has(name) || (renamed && [decode, verify].every(takesTwo)))) continue;
+      if (!originals.has(verify)) Reflect.set(owner, name, withCheck(revokd, jwts, name, verify, decode));
+      found++;
+    }
+  }
+
+  if (found >= Math.max(1, jwts.size)) return;
+  const route = request.routeOptions.url ?? 'a missing route';
+  warn(revokd, 'verifiers', `the hook checks no verifier of @fastify/jwt on ${route}, or not that of each namespace`);
 }
 
-/** Is `request.jwtVerify()` without the check. */
-export function verifySignature(request: Request): Promise<unknown> {
-  const verify = originals.get(Reflect.get(request, 'jwtVerify'));
-  return verify ? call(verify, request, undefined) : request.jwtVerify();
+function takesTwo(member: unknown): boolean {
+  return typeof member === 'function' && (originals.has(member) || member.length === 2);
 }
 
-function withCheck(revokd: Checks, name: string, verify: Verify, decode: Decode): Verify {
-  const tokenOf = async (request: Request, place: unknown): Promise<string> => {
-    const jwt = request.server.jwt as Partial<Jwt>;
-    if (name === 'jwtVerify' && jwt.lookupToken) return jwt.lookupToken(request, place);
-    const { input, signature } = await decode.call(request, { verify: place, decode: { complete: true } });
+function withCheck(revokd: Checks, jwts: Jwts, name: string, verify: Member, decode: Member): Member {
+  const jwt = jwts.get(name);
+  const properties = [...jwts.values()].map(({ options }) => options.decoratorName);
+  const usersOf = (request: Request): object => Object.fromEntries(properties.map((p) => [p, Reflect.get(request, p)]));
+
+  const tokenOf = async (request: Request, options: unknown): Promise<string> => {
+    const place = (options as { verify?: unknown } | undefined)?.verify ?? options;
+    if (jwt && name === 'jwtVerify') return jwt.lookupToken(request, place);
+    const parts = await (promisify(decode) as Member).call(request, { verify: place, decode: { complete: true } });
+    const { input, signature } = parts as { input: string; signature: string };
     return `${input}.${signature}`;
   };
-  const run = async (request: Request, options: Options): Promise<unknown> => {
+
+  const admit = async (request: Request, options: unknown, before: object): Promise<void> => {
     const visit = visits.get(request) ?? { revokd, request };
-    const before = usersOf(request);
-    const user = await call(verify, request, options);
     const after = usersOf(request);
     Object.assign(request, before); // a route with an optional login goes on after a refusal
-    const token = await tokenOf(request, options?.verify ?? options);
-    const verdict = await checkRequest(visit.revokd, request, token);
-    await enforce(visit, unlessExpiryIgnored(visit.revokd, verdict, token));
+    const token = await tokenOf(request, options);
+    await enforce(visit, await checkRequest(visit.revokd, request, token));
     Object.assign(request, after);
-    if (!isAccepted(request)) accept(request, token);
-    return user;
+    accept(request, token, { replace: false });
   };
-  const checked: Verify = function (options, callback) {
-    if (typeof options === 'function') return checked.call(this, undefined, options);
-    const result = run(this, options);
-    if (!callback) return result;
-    // An error of the callback must not become an unhandled rejection, which would end the process.
-    result.then(callback.bind(undefined, null), callback).catch((error: unknown) => {
-      const reply = visits.get(this)?.reply as WholeReply | undefined;
-      if (!reply) throw error;
-      reply.send(error);
-    });
-    return undefined;
+
+  const checked: Member = function (...args) {
+    const at = args.findIndex((one) => typeof one === 'function');
+    // Without a callback a renamed verifier calls itself with one, and so comes here again.
+    if (at < 0) return jwt ? promised.call(this, args[0]) : verify.apply(this, args);
+
+    const callback = args[at] as Callback;
+    const before = usersOf(this);
+    args[at] = (...result: Parameters<Callback>): unknown => {
+      const [error, user] = result;
+      const setsUser = result.length > 1 && Object.values(usersOf(this)).includes(user);
+      if (error || !(jwt || setsUser)) return callback(...result);
+      // An error of the callback must not become an unhandled rejection, which would end the process.
+      return admit(this, at > 0 ? args[0] : undefined, before)
+        .then(callback.bind(undefined, null, user), callback)
+        .catch((thrown: unknown) => {
+          const reply = visits.get(this)?.reply as WholeReply | undefined;
+          if (!reply) throw thrown;
+          reply.send(thrown);
+        });
+    };
+    return verify.apply(this, args);
   };
-  originals.set(checked, verify);
+  const promised = promisify(checked) as Member;
+  originals.set(checked, promisify(verify));
   return checked;
 }
 
-/** Without a callback the original would call the replacement. */
-function call(verify: Verify, request: Request, options: Options): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    verify.call(request, options, (error, user) => {
-      if (error) reject(error);
-      else resolve(user);
-    });
-  });
-}
-
-function usersOf(request: Request): Record<string, unknown> {
-  const names = jwtsOf(request).map(({ options }) => options.decoratorName);
-  return Object.fromEntries(names.map((name) => [name, Reflect.get(request, name)]));
+/** Is `request.jwtVerify()` without the check. */
+export function verifySignature(request: Request): unknown {
+  const verify = originals.get(Reflect.get(request, 'jwtVerify'));
+  return verify ? verify.call(request, undefined) : request.jwtVerify();
 }

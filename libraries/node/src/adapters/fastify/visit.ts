@@ -23,8 +23,8 @@ export interface WholeReply extends Reply {
 
 /** `app.jwt`, or one of its namespaces. */
 export interface Jwt {
-  readonly options: { readonly decoratorName: string };
-  lookupToken(request: Request, options: unknown): string;
+  readonly options: { readonly decoratorName: string; readonly verify?: { readonly maxAge?: unknown } };
+  lookupToken(request: Request, options?: unknown): string;
   verify: (token: unknown, ...rest: unknown[]) => unknown;
 }
 
@@ -46,7 +46,11 @@ export async function enforce({ reply, throwUnknown }: Visit, verdict: Verdict):
   demandInPublic(verdict);
 }
 
-export function jwtsOf({ server }: Request): Jwt[] {
-  const all: unknown[] = [server.jwt, ...Object.values({ ...server.jwt })];
-  return all.filter((one): one is Jwt => typeof (one as Partial<Jwt> | undefined)?.lookupToken === 'function');
+/** Returns each @fastify/jwt of a plugin and of its parents, by the default name of its verifier. */
+export function jwtsOf(server: object | null): Map<string, Jwt> {
+  if (!server) return new Map();
+  const { jwt = {} } = server as { jwt?: Record<string, Partial<Jwt> | undefined> };
+  const namespaces = Object.entries(jwt).map(([name, one]) => [`${name}JwtVerify`, one] as const);
+  const own = [['jwtVerify', jwt] as const, ...namespaces].filter(([, one]) => one?.lookupToken) as [string, Jwt][];
+  return new Map([...jwtsOf(Reflect.getPrototypeOf(server)), ...own]);
 }

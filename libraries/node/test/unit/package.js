@@ -30,3 +30,18 @@ test('the edge variant and its adapters import nothing from Node.js', () => {
   }
   assert.ok(files.size > 10);
 });
+
+// As peerDependencies these versions would make npm refuse to install the package beside any other.
+test('testedWith names the versions of the frameworks that the checks install', () => {
+  const others = /^(@hono\/node-server|esbuild|oauth2-mock-server|react.*|reflect-metadata|rxjs|socket.io-client)$/;
+  const installed = {};
+  for (const project of ['oldest', 'frameworks', 'nextjs']) {
+    const { packages } = require(`../packages/${project}/package-lock.json`);
+    for (const alias of Object.keys(packages[''].dependencies).filter((name) => !others.test(name))) {
+      const { name = alias, version } = packages[`node_modules/${alias}`];
+      installed[name] = [...new Set(installed[name]).add(version)];
+    }
+  }
+  assert.deepEqual(manifest.testedWith, installed);
+  assert.deepEqual(manifest.peerDependencies, { hono: `>=${installed.hono[0]}` });
+});

@@ -10,6 +10,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export const SECRET = 'the secret of the tests, which is long enough';
+export const REFRESH_SECRET = 'the secret of the refresh tokens, which is another';
 
 const children = new Set();
 process.on('exit', () => children.forEach((child) => child.kill('SIGKILL')));
@@ -81,6 +82,7 @@ function directory() {
   const dir = mkdtempSync(join(tmpdir(), 'revokd-node-'));
   process.on('exit', () => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
   writeFileSync(join(dir, 'secret.txt'), SECRET);
+  writeFileSync(join(dir, 'refresh.txt'), REFRESH_SECRET);
   return dir;
 }
 
@@ -102,7 +104,8 @@ export async function setUpCluster() {
   const cwd = directory();
   const [api, gossip] = [await freePort(), await freePort()];
   const names = [1, 2, 3].flatMap((n) => ['--node', `n${n}=127.0.0.${n}`]);
-  execFileSync(process.env.REVOKD_BIN, ['setup', ...names, '--jwt-secret-file', 'secret.txt'], { cwd, stdio: 'pipe' });
+  const secrets = ['secret.txt', 'refresh.txt'].flatMap((file) => ['--jwt-secret-file', file]);
+  execFileSync(process.env.REVOKD_BIN, ['setup', ...names, ...secrets], { cwd, stdio: 'pipe' });
   const move = (file) => {
     const path = join(cwd, 'cluster', file);
     writeFileSync(path, readFileSync(path, 'utf8').replaceAll(':7950', `:${api}`).replaceAll(':7956', `:${gossip}`));

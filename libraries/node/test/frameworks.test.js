@@ -5,7 +5,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Revokd } from 'revokd';
 import { testAdapters } from './adapters.js';
-import { freePort, patient, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+import { freePort, patient, REFRESH_SECRET, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
 import { testRefusals } from './refusals.js';
 import { testRenewals } from './renewals.js';
 import { BearerUser, CookieUser, McpUser, SocketUser } from './users.js';
@@ -56,7 +56,7 @@ async function expect(status, call) {
 test('the frameworks', async (t) => {
   writeApplications();
   const cluster = await setUpCluster();
-  const env = { REVOKD_URL_FILE: cluster.urlFile, SECRET };
+  const env = { REVOKD_URL_FILE: cluster.urlFile, SECRET, REFRESH_SECRET };
   const apps = Object.keys(kinds).map((name) => ({
     name,
     child: start(process.execPath, [`run/${name}.js`], { env }),
@@ -147,6 +147,7 @@ test('the frameworks', async (t) => {
     const tabs = await Promise.all([1, 2, 3, 4].map(() => expect(200, () => rotate(first))));
     const latest = await expect(200, () => rotate(tabs[2]));
     await expect(200, () => user.me(latest));
+    for (const { refresh } of [first, latest]) await expect(401, () => user.me({ access: refresh }));
     await expect(401, () => rotate(first));
     for (const session of [first, latest]) await expect(401, () => user.me(session));
     await expect(401, () => rotate(latest));

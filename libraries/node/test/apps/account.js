@@ -9,19 +9,19 @@ import jwt from 'jsonwebtoken';
 
 const client = revokd;
 export { client as revokd };
-export const SECRET = process.env.SECRET;
+export const { SECRET, REFRESH_SECRET } = process.env;
 
-const issue = (claims) => jwt.sign(claims, SECRET, { expiresIn: '1h', jwtid: randomUUID() });
+const issue = (claims, secret) => jwt.sign(claims, secret, { expiresIn: '1h', jwtid: randomUUID() });
 
 /** The routes that need no token. */
 export const open = {
   login({ user }) {
     const sid = randomUUID();
-    return { access: issue({ sub: user, sid }), refresh: issue({ sub: user, sid }) };
+    return { access: issue({ sub: user, sid }, SECRET), refresh: issue({ sub: user, sid }, REFRESH_SECRET) };
   },
   async refresh({ refresh }) {
     /* guide: renew */
-    return { access: issue({ sub: claims.sub, sid: claims.sid }), refresh };
+    return { access: issue({ sub: claims.sub, sid: claims.sid }, SECRET), refresh };
   },
   async rotate({ refresh }) {
     /* guide: rotate */

@@ -118,6 +118,19 @@ test('verifiers', async (t) => {
     assert.equal((await app.inject({ url: '/', headers: bearer(await revoked()) })).statusCode, 401);
   });
 
+  await t.test("Fastify: a plugin's own @fastify/jwt does not decide where its parent's token is", async () => {
+    const app = await fastify().register(fastifyJwt, { secret: SECRET });
+    app.addHook('onRequest', forFastify.protect(revokd, { required: false }));
+    app.get('/', (request) => request.jwtVerify().catch(() => request.user ?? 'guest'));
+    app.register(async (child) => {
+      const verify = { extractToken: () => login() };
+      await child.register(fastifyJwt, { secret: SECRET, decoratorName: 'account', verify });
+      child.get('/child', (request) => request.jwtVerify());
+    });
+    assert.equal((await app.inject('/child')).statusCode, 200);
+    assert.equal((await app.inject({ url: '/', headers: bearer(await revoked()) })).body, 'guest');
+  });
+
   await t.test('an adapter that covers nothing says so', async (t) => {
     const warnings = [];
     const client = { check: assert.fail, warn: (_, message) => warnings.push(message) };

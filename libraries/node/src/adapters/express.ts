@@ -14,9 +14,8 @@ interface Params {
   maxAge?: unknown;
 }
 
-/** One run of the middleware. */
+/** One run of the middleware. `isRevoked` does not get the raw token, and the claims may have rounded numbers. */
 interface Visit {
-  /** `isRevoked` does not get the raw token, and the claims alone may have rounded numbers. */
   token?: ReturnType<Required<Params>['getToken']>;
   verdict?: Verdict;
 }

@@ -2,7 +2,7 @@ import { accept } from '../accepted.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { current, protectJwt } from './fastify/app-verify.js';
-import { protectRequests, verifySignature, visits } from './fastify/request-verify.js';
+import { protectRequests, servers, verifySignature, visits } from './fastify/request-verify.js';
 import { enforce, type Jwt, jwtsOf, type Reply, type Request } from './fastify/visit.js';
 import { checkRequest, type Checks, type UnknownOptions } from './request.js';
 
@@ -24,14 +24,11 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
   const verified = Verified.for<unknown>(options.verifyOnceMs);
   const open = new Set<string | undefined>(options.except);
   const { required = true, throwUnknown } = options;
-  const servers = new WeakSet();
 
   return async (request, reply) => {
     if (!servers.has(request.server)) {
-      const jwts = jwtsOf(request.server);
-      protectRequests(revokd, request, jwts);
-      for (const jwt of jwts.values()) protectJwt(revokd, jwt);
-      servers.add(request.server);
+      protectRequests(revokd, request);
+      for (const jwt of jwtsOf(request.server).values()) protectJwt(revokd, jwt);
     }
     const visit = { revokd, request, reply, throwUnknown };
     if (reply) {

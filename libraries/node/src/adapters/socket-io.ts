@@ -37,15 +37,14 @@ export function protect<S extends Socket>(
   // Not in `socket.data`, which applications replace, fill with what a client sends, and broadcast.
   const admitted = new WeakMap<S, string>();
 
+  const authenticate = async (socket: S): Promise<string> => {
+    const token = text(getToken(socket));
+    socket.data.auth = token && (await verify(token));
+    return socket.data.auth ? token : '';
+  };
   const admit = async (socket: S): Promise<Error | undefined> => {
-    let token: string;
-    try {
-      token = text(getToken(socket));
-      socket.data.auth = token && (await verify(token));
-      if (!socket.data.auth) return refusal(401, 'the token is not valid');
-    } catch {
-      return refusal(401, 'the token is not valid');
-    }
+    const token = await authenticate(socket).catch(() => '');
+    if (!token) return refusal(401, 'the token is not valid');
     const verdict = await checkRequest(revokd, socket.handshake, token);
     if (verdict.verdict !== 'active') return refusal(verdict.verdict === 'unknown' ? 503 : 401, publicMessage(verdict));
     admitted.set(socket, token);

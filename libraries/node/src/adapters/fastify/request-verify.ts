@@ -3,13 +3,16 @@
 import { promisify } from 'node:util';
 import { accept } from '../../accepted.js';
 import { type Checks, checkRequest, warn } from '../request.js';
-import { enforce, type Jwt, type Request, type Visit, type WholeReply } from './visit.js';
+import { enforce, type Jwt, jwtsOf, type Request, type Visit, type WholeReply } from './visit.js';
 
 type Callback = (error: unknown, user?: unknown) => unknown;
-type Jwts = ReadonlyMap<string, Jwt>;
+type Parts = Record<'input' | 'signature', string>;
 type Member = (this: Request, ...args: unknown[]) => unknown;
 
 export const visits = new WeakMap<Request, Visit>();
+
+/** The plugins whose verifiers have the check, each with its instances of @fastify/jwt. */
+export const servers = new WeakMap<object, Map<string, Jwt>>();
 
 /** Each replacement, with the original as a function that returns a promise. */
 const originals = new WeakMap<object, Member>();
@@ -18,8 +21,11 @@ const originals = new WeakMap<object, Member>();
  * A namespace can rename its verifier, and @fastify/jwt tells nobody the name. It adds the decoder and then the
  * verifier, so each such pair of members is wrapped. One counts as a verifier when it is seen to set the user.
  */
-export function protectRequests(revokd: Checks, request: Request, jwts: Jwts): void {
+export function protectRequests(revokd: Checks, request: Request): void {
+  const jwts = jwtsOf(request.server);
+  servers.set(request.server, jwts);
   const renamed = [...jwts.keys()].some((name) => !(name in request));
+  const takesTwo = (member: Member): boolean => originals.has(member) || member.length === 2;
   let found = 0;
 
   // Each Fastify plugin has a prototype for its requests, which inherits from that of its parent.
@@ -29,7 +35,7 @@ export function protectRequests(revokd: Checks, request: Request, jwts: Jwts): v
     for (const [i, name] of names.entries()) {
       const [decode, verify] = [members[i - 1], members[i]];
       if (!decode || !verify || !(jwts.has(name) || (renamed && [decode, verify].every(takesTwo)))) continue;
-      if (!originals.has(verify)) Reflect.set(owner, name, withCheck(revokd, jwts, name, verify, decode));
+      if (!originals.has(verify)) Reflect.set(owner, name, withCheck(revokd, name, jwts.has(name), verify, decode));
       found++;
     }
   }
@@ -39,21 +45,13 @@ export function protectRequests(revokd: Checks, request: Request, jwts: Jwts): v
   warn(revokd, 'verifiers', `the hook checks no verifier of @fastify/jwt on ${route}, or not that of each namespace`);
 }
 
-function takesTwo(member: unknown): boolean {
-  return typeof member === 'function' && (originals.has(member) || member.length === 2);
-}
-
-function withCheck(revokd: Checks, jwts: Jwts, name: string, verify: Member, decode: Member): Member {
-  const jwt = jwts.get(name);
-  const properties = [...jwts.values()].map(({ options }) => options.decoratorName);
-  const usersOf = (request: Request): object => Object.fromEntries(properties.map((p) => [p, Reflect.get(request, p)]));
-
+function withCheck(revokd: Checks, name: string, named: boolean, verify: Member, decode: Member): Member {
+  const read = promisify(decode) as Member;
   const tokenOf = async (request: Request, options: unknown): Promise<string> => {
     const place = (options as { verify?: unknown } | undefined)?.verify ?? options;
-    if (jwt && name === 'jwtVerify') return jwt.lookupToken(request, place);
-    const parts = await (promisify(decode) as Member).call(request, { verify: place, decode: { complete: true } });
-    const { input, signature } = parts as { input: string; signature: string };
-    return `${input}.${signature}`;
+    if (named && name === 'jwtVerify') return (request.server.jwt as Jwt).lookupToken(request, place);
+    const parts = (await read.call(request, { verify: place, decode: { complete: true } })) as Parts;
+    return `${parts.input}.${parts.signature}`;
   };
 
   const admit = async (request: Request, options: unknown, before: object): Promise<void> => {
@@ -69,14 +67,14 @@ function withCheck(revokd: Checks, jwts: Jwts, name: string, verify: Member, dec
   const checked: Member = function (...args) {
     const at = args.findIndex((one) => typeof one === 'function');
     // Without a callback a renamed verifier calls itself with one, and so comes here again.
-    if (at < 0) return jwt ? promised.call(this, args[0]) : verify.apply(this, args);
+    if (at < 0) return named ? promised.call(this, args[0]) : verify.apply(this, args);
 
     const callback = args[at] as Callback;
     const before = usersOf(this);
     args[at] = (...result: Parameters<Callback>): unknown => {
       const [error, user] = result;
       const setsUser = result.length > 1 && Object.values(usersOf(this)).includes(user);
-      if (error || !(jwt || setsUser)) return callback(...result);
+      if (error || !(named || setsUser)) return callback(...result);
       // An error of the callback must not become an unhandled rejection, which would end the process.
       return admit(this, at > 0 ? args[0] : undefined, before)
         .then(callback.bind(undefined, null, user), callback)
@@ -91,6 +89,11 @@ function withCheck(revokd: Checks, jwts: Jwts, name: string, verify: Member, dec
   const promised = promisify(checked) as Member;
   originals.set(checked, promisify(verify));
   return checked;
+}
+
+function usersOf(request: Request): object {
+  const jwts = [...(servers.get(request.server) ?? jwtsOf(request.server)).values()];
+  return Object.fromEntries(jwts.map(({ options: { decoratorName: name } }) => [name, Reflect.get(request, name)]));
 }
 
 /** Is `request.jwtVerify()` without the check. */

@@ -4,7 +4,7 @@ import { type OnceOptions, Verified } from '../verified.js';
 import { answer, canAnswer, checkRequest, demandInPublic, warn } from './request.js';
 import type { Checks, UnknownOptions, WithHeaders } from './request.js';
 
-type Middleware = (request: WithHeaders, response: unknown, next: (error?: unknown) => void) => unknown;
+type Middleware = (request: WithHeaders, response: unknown, next: (error?: unknown) => unknown) => unknown;
 
 /** The options of express-jwt that the adapter reads. */
 interface Params {
@@ -74,7 +74,7 @@ export function protect<P extends object, M>(
       else next(withoutTrace(error));
     };
     if (!verified) return inner(request, response, done);
-    return recall(request).then((known) => (known ? next : inner.bind(undefined, request, response, done))(), done);
+    return recall(request).then((known) => (known ? next() : inner(request, response, done)), done);
   };
   return Object.assign(middleware, inner) as M; // with `unless`
 }

@@ -11,9 +11,9 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContextInitializer;
@@ -30,9 +30,18 @@ class DifferentialTest {
     /** What a client sees, and how often the application has verified a token for it. */
     private record Answer(int status, List<String> challenge, String body, int verified) { }
 
-    @ParameterizedTest
-    @ValueSource(booleans = {false, true})
-    void answersDifferOnlyForWhatWasRevoked(boolean reactive, FakeRevokd node) {
+    @Test
+    void onServlets(FakeRevokd node) {
+        answersDifferOnlyForWhatWasRevoked(false, node);
+    }
+
+    @Test
+    @Tag("slow")
+    void onWebFlux(FakeRevokd node) {
+        answersDifferOnlyForWhatWasRevoked(true, node);
+    }
+
+    private void answersDifferOnlyForWhatWasRevoked(boolean reactive, FakeRevokd node) {
         try (var checked = start(reactive, ""); var plain = start(reactive, RevokdAutoConfiguration.class.getName())) {
             fake = node;
             with = browser(checked);

@@ -77,6 +77,7 @@ var matrix = map[string]string{
 	"GET /metrics":               asks,
 	"GET /filter":                follows,
 	"POST /backup":               adminOnly,
+	"POST /backup/stored":        adminOnly,
 	"POST /oauth2/introspect":    asks,
 	"POST /v1/sync":              asks,
 	"GET /console/style.css":     anyone,

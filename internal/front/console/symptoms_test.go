@@ -24,6 +24,8 @@ var unseen = map[string]string{
 	"RevokdLogoutsFailing": "a note of the node says so", "RevokdLogoutsLost": "only a sidecar sees it",
 	"RevokdRedisRefused": "a note of the node says so", "RevokdProviderEventsMissed": "a note of the node says so",
 	"RevokdManyRestarts": "a note of the node says so",
+
+	"RevokdAbsent": "it is about Prometheus", "RevokdBackupOld": "only a metric has the time",
 }
 
 // handbook returns the rows of a table in docs/operations, with the first column as it is between its backquotes.

@@ -18,7 +18,7 @@ var imports = map[string]string{
 	"internal/cli/bulk":       "internal/shared/ proto/ revocation",
 	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/ proto/",
 	"internal/cli/cmdutil":    "internal/shared/ internal/clustersecret proto/",
-	"internal/cli/datacmd":    "internal/app internal/shared/ internal/audit internal/cli/cmdutil node",
+	"internal/cli/datacmd":    "internal/app internal/shared/ internal/audit internal/cli/cmdutil node proto/",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
 		"internal/shared/ proto/ revocation token",
 	"internal/cli/doctorcmd": "internal/cli/cmdutil proto/ revocation",

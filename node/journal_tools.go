@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -36,18 +38,37 @@ func backupInfo(b journal.BackupInfo) BackupInfo {
 // Backup writes all durable data to w: the records and the metadata that they need, such as the policy. Checks and
 // writes go on meanwhile. Errors match [ErrNoJournal] or [ErrNotReady], or are those of w, of ctx and of the journal.
 // After an error the backup is incomplete, and [CheckBackup] refuses it.
+//
+// In a cluster, call [Node.ReadNow] first, or the backup may lack revocations that other nodes have acknowledged. It
+// may also lack them while the node's disk refuses writes.
 func (n *Node) Backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 	switch {
 	case n.journal == nil:
 		return BackupInfo{}, ErrNoJournal
 	case !n.complete.Load():
 		return BackupInfo{}, ErrNotReady
+	case n.members != nil && !n.DiskFailed():
+		if err := n.replica.persistAll(ctx); err != nil {
+			return BackupInfo{}, fmt.Errorf("%w: %v", cmp.Or(ctx.Err(), ErrNotReady), err)
+		}
 	}
+
 	info, err := n.journal.Backup(ctx, w)
 	if errors.Is(err, journal.ErrClosed) {
 		err = fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	return backupInfo(info), err
+}
+
+// persistAll waits until all records that the replica holds now are on disk. Those of peers are in force earlier.
+func (r *replica) persistAll(ctx context.Context) error {
+	var w pendingWrite
+	r.mu.Lock()
+	for _, v := range r.core.Vector() {
+		w.done.needs = append(w.done.needs, replication.MakeDot(v.Index, v.Number))
+	}
+	r.mu.Unlock()
+	return r.commit(ctx, &w)
 }
 
 // CheckBackup reads and verifies a whole backup. Errors match [journal.ErrBackup] and other errors of

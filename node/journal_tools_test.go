@@ -224,3 +224,34 @@ func TestRepairUnusable(t *testing.T) {
 	defer stop()
 	wantStatus(t, n, claims(t, `"jti":"kept"`), revocation.Revoked)
 }
+
+// A peer's record is in force before it is on disk. A backup must wait for it, and fail if the disk does.
+func TestBackupAwaitsRecordsOfPeers(t *testing.T) {
+	t.Parallel()
+	for _, result := range []error{nil, errInjected} {
+		inVirtualTime(t, func(t *testing.T) {
+			fs := &hangingFS{FS: journal.OS(), thaw: make(chan error, 1)}
+			m := newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")
+			m.names = []string{"a", "b"}
+			m.start("a", Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: fs, Cluster: &ClusterConfig{}})
+			a, b := m.nodes["a"], m.nodes["b"]
+			b.setVoters(a.replica.voters, true)
+			m.link("a", "b")
+			m.ready()
+			m.until("a is ready", func() bool { return len(a.Ready()) == 0 })
+
+			fs.hangs.Store("write")
+			_, _, err := b.Write(t.Context(), []revocation.Request{deny(t, "j")}, WriteOptions{Ack: AckLocal})
+			if err != nil {
+				t.Fatal(err)
+			}
+			m.until("a has the record", func() bool { return a.Status().Table.Items == 1 })
+			time.AfterFunc(time.Second, func() { fs.thaw <- result })
+			info, err := a.Backup(t.Context(), io.Discard)
+			if result == nil && (err != nil || info.Records != 1) || result != nil && !errors.Is(err, ErrNotReady) {
+				t.Errorf("the write ends with %v: Backup = %d records, %v; want the record or ErrNotReady",
+					result, info.Records, err)
+			}
+		})
+	}
+}

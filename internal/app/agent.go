@@ -400,7 +400,8 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 		a.cfg.Logger.Error(journalLost, "dir", a.dir)
 		c.Warning = journalLost
 	}
-	c.IssuerDir, c.Trusted = filepath.Join(a.dir, issuerDir), &a.trusted
+	c.IssuerDir, c.LastBackupFile = filepath.Join(a.dir, issuerDir), filepath.Join(a.dir, lastBackupFile)
+	c.Trusted = &a.trusted
 	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.tellIdentity, a.peer, sync.OnceFunc(func() { close(a.left) })
 	if a.tls != nil {
 		c.TLS, c.CertificateEnds = a.tls.ServerConfig(), a.tls.NotAfter

@@ -19,6 +19,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// lastBackupFile has the time of a node's last good backup.
+const lastBackupFile = "last-backup"
+
 // Data locates a node's data directory, for commands that work on its files directly. Either Path or DataDir is
 // required.
 type Data struct {

@@ -27,6 +27,7 @@ var (
 	ErrIdle          = errors.New("stream is idle")
 	ErrRole          = errors.New("the caller's role may not")
 	ErrBackups       = errors.New("a backup is being made")
+	ErrStaleBackup   = errors.New("a backup may lack acknowledged revocations")
 	ErrFilters       = errors.New("too many filters are being sent")
 	ErrOtherKey      = errors.New("the caller has another fingerprint key")
 	ErrStopping      = errors.New("server stops")
@@ -226,6 +227,9 @@ var table = []row{
 	is(ErrOverload, ResourceExhausted, "busy", "", "too many requests at once").retry(1),
 	is(ErrStreams, ResourceExhausted, "busy", "", "too many streams at once").retry(5),
 	is(ErrBackups, ResourceExhausted, "busy", "", "another backup is being made").retry(5),
+	is(ErrStaleBackup, Unavailable, "not_ready", "",
+		"the node reaches no quorum, is starting or has a failed disk, so a backup may lack revocations: "+
+			"back up another node, or use --force").retry(5),
 	is(ErrFilters, ResourceExhausted, "busy", "", "too many filters are being sent").retry(5),
 	is(ErrOtherKey, PermissionDenied, "incompatible", "key_id", "the caller has another fingerprint key"),
 	is(ErrIdle, DeadlineExceeded, "timeout", "", "no message came for too long; resume at acknowledged"),

@@ -210,6 +210,19 @@ func (n *nodes) failOver(ctx context.Context, timeout time.Duration) {
 	n.choose(ctx, slices.Index(n.urls, n.current())+1, timeout)
 }
 
+// EachNode iterates over the URLs of the configured nodes, beginning with the one in use, and puts each in use. It may
+// be called after [Env.HTTPClient].
+func (c *Env) EachNode(yield func(base string) bool) {
+	for range c.nodes.urls {
+		if !yield(strings.TrimSuffix(c.nodes.current().String(), "/")) {
+			return
+		}
+		c.nodes.mu.Lock()
+		c.nodes.inUse = (c.nodes.inUse + 1) % len(c.nodes.urls)
+		c.nodes.mu.Unlock()
+	}
+}
+
 // choose probes the nodes round-robin, starting at index from, and switches to the first that is ready. If none is, it
 // prefers one that responded, because that node can report what is wrong. It uses at most half of timeout.
 func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {

@@ -1,30 +1,27 @@
 package datacmd
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
-	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/textfile"
-	"github.com/revokd/revokd/node"
 )
 
 const keepTheKey = "A backup is useless without the fingerprint key, which it does not contain. Keep both, in different places. The command prints the path of the key on the node."
 
 // backupName is the time layout for the names of backups in a directory. The names sort by age.
 const backupName = "revokd-20060102T150405Z.backup"
+
+// staleName is that layout for a forced backup of a stale node. It does not match backupName, so such a file never
+// takes the place of a good one.
+const staleName = "revokd-20060102T150405Z.stale.backup"
 
 // backupResult is the output of backup and restore.
 type backupResult struct {
@@ -35,6 +32,7 @@ type backupResult struct {
 	Bytes   int64  `json:"bytes"`
 	KeyID   string `json:"keyId"`
 	KeyFile string `json:"keyFile,omitempty"` // path of the fingerprint key on the node
+	Stale   bool   `json:"stale,omitempty"`   // the backup was forced, and may lack revocations
 }
 
 func backupCommand(c *cmdutil.Env) *cobra.Command {
@@ -42,10 +40,15 @@ func backupCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE|DIR",
 		Short: "Back up a running node to a file",
-		Long: `Write all data of a running node to a new file: every revocation that was acknowledged before the
-command began, and the information that is needed to understand them. Checks and writes go on
-meanwhile. The command verifies the backup, and the file appears only when it is complete. If the
-argument is a directory, the name of the file contains the time.
+		Long: `Write all data of a running node to a new file: every revocation that a quorum had acknowledged
+before the command began, and the information that is needed to understand them. Checks and writes
+go on meanwhile. The command verifies the backup, and the file appears only when it is complete. If
+the argument is a directory, the name of the file contains the time.
+
+A node that reaches no quorum may lack revocations, and refuses. The command then tries the other
+nodes that it knows. If all refuse, --force takes what one of them has. In a directory that file
+ends in .stale.backup: --keep neither counts nor removes it, and "revokd restore" takes it only by
+its name.
 
 ` + keepTheKey + ` The file contains no names.`,
 		Example: `  revokd backup /backup/n1-$(date +%F)
@@ -53,52 +56,68 @@ argument is a directory, the name of the file contains the time.
   revokd backup n1.backup --addr http://127.0.0.1:7950 --output json`,
 		Args:              cmdutil.Arguments(1, 1, "a file or a directory"),
 		ValidArgsFunction: cmdutil.CompleteFiles,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			var info node.BackupInfo
-			var keyFile string
-			file, dir := args[0], ""
-			// Check the destination before the download, which may be large.
-			switch st, err := os.Stat(file); {
-			case err == nil && st.IsDir():
-				dir, file = file, filepath.Join(file, time.Now().UTC().Format(backupName))
-			case err == nil:
-				return fmt.Errorf("%s exists: a backup overwrites nothing", file)
-			}
-			switch {
-			case keep < 0:
-				return cmdutil.Usagef("--keep: out of range: 1 or more")
-			case keep > 0 && dir == "":
-				return cmdutil.Usagef("--keep: conflict: %s is not a directory", file)
-			}
-			err := atomicfile.CreateFrom(file, func(w io.Writer) (err error) {
-				info, keyFile, err = fetchBackup(cmd.Context(), c, w)
-				return err
-			})
-			if errors.Is(err, os.ErrExist) {
-				return fmt.Errorf("%s exists: a backup overwrites nothing", file)
-			}
-			if err != nil {
-				return err
-			}
-			if keep > 0 {
-				if err := keepBackups(dir, keep); err != nil {
-					return fmt.Errorf("%s is complete, but older backups could not be removed: %w", file, err)
-				}
-			}
-			return c.PrintValue(backupResult{file, "", info.Records, info.Shapes, info.Bytes, info.KeyID.String(), keyFile}, func(w io.Writer) {
-				where := ""
-				if keyFile != "" {
-					where = fmt.Sprintf(", %s on the node, in another place", cmdutil.OneLine(keyFile))
-				}
-				fmt.Fprintf(w, "backed up  %s, %s, %s to %s\nkey id %s: keep that key%s: without it the backup is useless\n",
-					cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "claim set"),
-					textfile.FormatSize(info.Bytes), file, info.KeyID, where)
-			})
-		},
 	}
 	c.AddClientFlags(cmd)
 	cmd.Flags().Lookup("timeout").Usage = "longest pause in the answer of the node"
 	cmd.Flags().IntVar(&keep, "keep", 0, "number of backups to keep in the directory; the oldest are removed when the new one is complete (default all)")
+	force := cmd.Flags().Bool("force", false, "if all nodes are stale, back up one of them anyway")
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		file, dir := args[0], ""
+		// Check the destination before the download, which may be large.
+		switch st, err := os.Stat(file); {
+		case err == nil && st.IsDir():
+			dir, file = file, filepath.Join(file, time.Now().UTC().Format(backupName))
+		case err == nil:
+			return fmt.Errorf("%s exists: a backup overwrites nothing", file)
+		}
+		switch {
+		case keep < 0:
+			return cmdutil.Usagef("--keep: out of range: 1 or more")
+		case keep > 0 && dir == "":
+			return cmdutil.Usagef("--keep: conflict: %s is not a directory", file)
+		case c.Timeout <= 0:
+			return cmdutil.Usagef("--timeout: out of range: more than 0")
+		}
+
+		client, _, err := c.HTTPClient()
+		if err != nil {
+			return err
+		}
+		defer client.CloseIdleConnections()
+		b := backup{c: c, client: client, backupResult: backupResult{File: file}}
+		err = b.save(cmd.Context())
+		if *force && errors.Is(err, errUnavailable) {
+			if dir != "" {
+				b.File = filepath.Join(dir, time.Now().UTC().Format(staleName))
+			}
+			b.Stale = true
+			err = b.save(cmd.Context())
+		}
+		if errors.Is(err, os.ErrExist) {
+			return fmt.Errorf("%s exists: a backup overwrites nothing", b.File)
+		}
+		if err != nil {
+			return err
+		}
+
+		if b.Stale {
+			fmt.Fprintf(c.Stderr, "warning: %s is from a stale node and may lack revocations\n", b.File)
+		} else if keep > 0 {
+			if err := keepBackups(dir, keep); err != nil {
+				return fmt.Errorf("%s is complete, but older backups could not be removed: %w", file, err)
+			}
+		}
+		return c.PrintValue(b.backupResult, func(w io.Writer) {
+			where := ""
+			if b.KeyFile != "" {
+				where = fmt.Sprintf(", %s on the node, in another place", cmdutil.OneLine(b.KeyFile))
+			}
+			fmt.Fprintf(w, "backed up  %s, %s, %s to %s\nkey id %s: keep that key%s: without it the backup is useless\n",
+				cmdutil.Count(b.Records, "record"), cmdutil.Count(b.Shapes, "claim set"),
+				textfile.FormatSize(b.Bytes), b.File, b.KeyID, where)
+		})
+	}
 	return cmd
 }
 
@@ -125,74 +144,6 @@ func keepBackups(dir string, n int) error {
 		}
 	}
 	return nil
-}
-
-// fetchBackup streams a backup from the node to w and verifies it on the way. keyFile is the path of the fingerprint
-// key on the node, or empty if the node's release does not send it.
-func fetchBackup(ctx context.Context, c *cmdutil.Env, w io.Writer) (info node.BackupInfo, keyFile string, err error) {
-	if c.Timeout <= 0 {
-		return info, "", cmdutil.Usagef("--timeout: out of range: more than 0")
-	}
-	client, base, err := c.HTTPClient()
-	if err != nil {
-		return info, "", err
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	silence := fmt.Errorf("no answer from %s for %s (--timeout)", base, c.Timeout)
-	timer := time.AfterFunc(c.Timeout, func() { cancel(silence) })
-	defer timer.Stop()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+"/backup", nil)
-	if err != nil {
-		return info, "", err
-	}
-	defer client.CloseIdleConnections()
-	res, err := client.Do(req)
-	if err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			return info, "", cause
-		}
-		return info, "", c.ExplainFailure(err)
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return info, "", refusedBackup(base, res)
-	}
-	keyFile, _ = url.PathUnescape(res.Header.Get("Revokd-Key-File"))
-	info, err = node.CheckBackup(io.TeeReader(&idleTimeoutReader{res.Body, timer, c.Timeout}, w))
-	if cause := context.Cause(ctx); err != nil && cause != nil {
-		err = cause
-	}
-	return info, keyFile, err
-}
-
-// idleTimeoutReader resets timer after every read, so that the timer fires only if the download stalls.
-type idleTimeoutReader struct {
-	io.Reader
-	timer *time.Timer
-	after time.Duration
-}
-
-func (r *idleTimeoutReader) Read(b []byte) (int, error) {
-	n, err := r.Reader.Read(b)
-	r.timer.Reset(r.after)
-	return n, err
-}
-
-// refusedBackup converts a response other than 200 to an error, with the node's message if there is one.
-func refusedBackup(base string, res *http.Response) error {
-	var refusal struct {
-		Code    string `json:"code"`
-		Message string `json:"message"`
-	}
-	b, err := io.ReadAll(io.LimitReader(res.Body, 64<<10))
-	if err == nil && json.Unmarshal(b, &refusal) == nil && refusal.Message != "" {
-		return fmt.Errorf("%s: %s", base, cmdutil.OneLine(refusal.Message))
-	}
-	if res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusUnauthorized {
-		return fmt.Errorf("%s: %s", base, cmdutil.OneLine(strings.TrimSpace(string(b))))
-	}
-	return fmt.Errorf("%s/backup: unexpected answer %s: is this a revokd node of this version?", base, res.Status)
 }
 
 func restoreCommand(c *cmdutil.Env) *cobra.Command {
@@ -258,7 +209,7 @@ node has caught up.`,
 		if err != nil {
 			return err
 		}
-		return c.PrintValue(backupResult{file, dir, info.Records, info.Shapes, info.Bytes, info.KeyID.String(), ""}, func(w io.Writer) {
+		return c.PrintValue(backupResult{file, dir, info.Records, info.Shapes, info.Bytes, info.KeyID.String(), "", false}, func(w io.Writer) {
 			fmt.Fprintf(w, "restored  %s, %s from %s to %s\n",
 				cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "claim set"), file, dir)
 			if keyFile != "" {

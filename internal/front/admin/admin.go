@@ -12,6 +12,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/cluster"
@@ -30,6 +31,7 @@ import (
 // Agent holds the settings and callbacks that the program around the node supplies. All fields may be zero.
 type Agent struct {
 	KeyFile         string                      // path of the fingerprint key; a backup names it as a reminder
+	LastBackupFile  string                      // stores the time of the last good backup; empty: a restart forgets it
 	CertificateEnds func() time.Time            // nil without TLS
 	Identity        func() *pb.IdentityResponse // the secrets for a follower or a joining node; nil: none
 	Leave           func()                      // called after the node has left its cluster on request
@@ -58,11 +60,15 @@ type Front struct {
 	Backups server.Slots
 	loads   loads
 	scans   chan struct{} // semaphore: one table scan for Blocks at a time
+
+	lastBackup atomic.Int64 // Unix seconds; 0: never
 }
 
 // New returns a Front. It starts no goroutine.
 func New(cfg Config) *Front {
-	return &Front{cfg: cfg, node: cfg.Node, Backups: make(server.Slots, 1), scans: make(chan struct{}, 1)}
+	f := &Front{cfg: cfg, node: cfg.Node, Backups: make(server.Slots, 1), scans: make(chan struct{}, 1)}
+	f.loadLastBackup()
+	return f
 }
 
 // Routes implements [server.Front].
@@ -83,6 +89,7 @@ func (f *Front) Routes() []server.Route {
 		connectapi.Audited(s, rpc.ClusterServiceGossipKeysProcedure, access.AdminsAndNodes, f.gossipKeys),
 		connectapi.Audited(s, rpc.ClusterServiceFingerprintKeysProcedure, access.Admins, f.fingerprintKeys),
 		{Path: "/backup", Method: http.MethodPost, Roles: access.Admins, Audit: "backup", Handler: f.backup},
+		{Path: "/backup/stored", Method: http.MethodPost, Roles: access.Admins, Handler: f.backupStored},
 	}
 }
 

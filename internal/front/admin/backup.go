@@ -3,42 +3,93 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
 
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
-// headerKeyFile is the response header with the escaped path of the node's fingerprint key. A backup is useless without
-// that key.
-const headerKeyFile = "Revokd-Key-File"
+// The response headers of a backup.
+const (
+	// headerKeyFile has the escaped path of the node's fingerprint key. A backup is useless without that key.
+	headerKeyFile = "Revokd-Key-File"
+	// headerComplete is true if the backup has every acknowledged revocation, and false if it was forced.
+	headerComplete = "Revokd-Complete"
+)
 
 // backup streams a backup, one at a time. It is plain HTTP instead of an RPC, so that curl and pipes can handle it.
+//
+// With force=true it does so even if the node is stale, and that never counts as a good backup. With confirm=true the
+// backup counts only when the caller reports to [Front.backupStored], because sending may succeed while storing fails.
 func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
+	force, confirm := r.URL.Query().Get("force") == "true", r.URL.Query().Get("confirm") == "true"
 	w.Header().Set(headerKeyFile, url.PathEscape(f.cfg.KeyFile))
+	w.Header().Set(headerComplete, strconv.FormatBool(!force))
+
 	server.SendFile(w, r, func(out io.Writer) error {
 		err := f.change(r.Context(), server.RequestOf(r.Context()), service.Change{What: "backup"},
-			func(ctx context.Context) error { return f.writeBackup(ctx, out) })
-		if errors.Is(err, refusal.ErrUnaudited) {
-			return nil // the backup was sent; the audit log counts the line that it failed to write
+			func(ctx context.Context) error { return f.writeBackup(ctx, out, force) })
+		if err != nil && !errors.Is(err, refusal.ErrUnaudited) { // the audit log counts a line that it failed to write
+			return err
 		}
-		return err
+		if !force && !confirm {
+			f.backupStored(w, r)
+		}
+		return nil
 	})
 }
 
-func (f *Front) writeBackup(ctx context.Context, out io.Writer) error {
+func (f *Front) writeBackup(ctx context.Context, out io.Writer, force bool) error {
 	if !f.Backups.Take() {
 		return refusal.ErrBackups
 	}
 	defer f.Backups.Free()
+
+	// After a quorum read the node holds all that was acknowledged before. It may then grow stale without harm, because
+	// the content of a backup is fixed at its start. A failed disk lacks what only the peers have stored.
+	if !force && (f.node.ReadNow(ctx) != nil || f.node.DiskFailed() && !f.node.Alone()) {
+		return refusal.ErrStaleBackup
+	}
+
 	info, err := f.node.Backup(ctx, out)
 	if err != nil {
 		f.cfg.Server.Logger.Warn("a backup was interrupted", "error", err)
 		return err
 	}
-	f.cfg.Server.Logger.Info("backup", "records", info.Records, "bytes", info.Bytes)
+	f.cfg.Server.Logger.Info("backup", "records", info.Records, "bytes", info.Bytes, "forced", force)
 	return nil
+}
+
+// backupStored records that a good backup was made just now.
+func (f *Front) backupStored(http.ResponseWriter, *http.Request) {
+	f.lastBackup.Store(time.Now().Unix())
+	if f.cfg.LastBackupFile == "" {
+		return
+	}
+	if err := atomicfile.Write(f.cfg.LastBackupFile, fmt.Appendln(nil, f.lastBackup.Load())); err != nil {
+		f.cfg.Server.Logger.Warn("the time of the last backup is lost at the next start", "error", err)
+	}
+}
+
+// loadLastBackup takes a missing or damaged file for no backup, which raises the alert.
+func (f *Front) loadLastBackup() {
+	text, _ := os.ReadFile(f.cfg.LastBackupFile)
+	seconds, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	f.lastBackup.Store(seconds)
+}
+
+// Collect implements [meter.Collector].
+func (f *Front) Collect(p *meter.Page) {
+	p.Gauge("revokd_backup_last_success_timestamp_seconds", "Time of the last good backup of this node; 0 if none.",
+		float64(f.lastBackup.Load()))
 }

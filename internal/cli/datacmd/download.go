@@ -1,0 +1,150 @@
+package datacmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/view"
+	"github.com/revokd/revokd/node"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// errUnavailable means that a node is stale or not ready. Another node may do.
+var errUnavailable = errors.New("no backup")
+
+// backup is the download of a backup. The caller sets File, and Stale to force it.
+type backup struct {
+	backupResult
+	c      *cmdutil.Env
+	client *http.Client
+}
+
+// save writes the backup of the node in use to b.File. If that node is unavailable, it tries all others.
+func (b *backup) save(ctx context.Context) (failures error) {
+	for base := range b.c.EachNode {
+		err := atomicfile.CreateFrom(b.File, func(w io.Writer) error { return b.fetch(ctx, base, w) })
+		if err == nil {
+			b.confirm(ctx, base)
+			return nil
+		}
+		failures = errors.Join(failures, err)
+		if !errors.Is(failures, errUnavailable) {
+			break
+		}
+	}
+	return failures
+}
+
+// fetch streams a backup from the node to w and verifies it on the way.
+func (b *backup) fetch(ctx context.Context, base string, w io.Writer) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := fmt.Errorf("no answer from %s for %s (--timeout)", base, b.c.Timeout)
+	timer := time.AfterFunc(b.c.Timeout, func() { cancel(silence) })
+	defer timer.Stop()
+
+	res, err := b.post(ctx, fmt.Sprintf("%s/backup?confirm=true&force=%t", base, b.Stale))
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), b.c.ExplainFailure(err))
+	}
+	defer res.Body.Close()
+	if res.StatusCode == http.StatusServiceUnavailable {
+		return fmt.Errorf("%w from %w", errUnavailable, refusedBackup(base, res))
+	}
+	if res.StatusCode != http.StatusOK {
+		return refusedBackup(base, res)
+	}
+
+	// A node of 0.5 sends a backup however stale it is, and without this header.
+	if !b.Stale && res.Header.Get("Revokd-Complete") == "" {
+		if err := b.checkStaleness(ctx, base); err != nil {
+			return err
+		}
+	}
+
+	info, err := node.CheckBackup(io.TeeReader(&idleTimeoutReader{res.Body, timer, b.c.Timeout}, w))
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	b.Records, b.Shapes, b.Bytes, b.KeyID = info.Records, info.Shapes, info.Bytes, info.KeyID.String()
+	b.KeyFile, _ = url.PathUnescape(res.Header.Get("Revokd-Key-File"))
+	return nil
+}
+
+// checkStaleness returns an error unless the node has heard from a quorum as recently as a healthy one.
+func (b *backup) checkStaleness(ctx context.Context, base string) error {
+	res, err := revokdv1connect.NewRevocationServiceClient(b.client, base).
+		Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))
+	if err != nil {
+		return b.c.ExplainFailure(err)
+	}
+	age := res.Msg.GetReplication().GetQuorumAge()
+	if age == nil || age.AsDuration() > view.MaxHealthyStaleness {
+		return fmt.Errorf("%w from %s: the node reaches no quorum, so a backup may lack revocations: "+
+			"back up another node, or use --force", errUnavailable, base)
+	}
+	return nil
+}
+
+// confirm tells the node that a good backup is on disk, for its metric. A failure does the backup no harm: a node of
+// 0.5 has no such metric, and any other raises its alert.
+func (b *backup) confirm(ctx context.Context, base string) {
+	if b.Stale {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.c.Timeout)
+	defer cancel()
+	if res, err := b.post(ctx, base+"/backup/stored"); err == nil {
+		res.Body.Close()
+	}
+}
+
+func (b *backup) post(ctx context.Context, target string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, nil)
+	if err != nil {
+		return nil, err
+	}
+	return b.client.Do(req)
+}
+
+// idleTimeoutReader resets timer after every read, so that the timer fires only if the download stalls.
+type idleTimeoutReader struct {
+	io.Reader
+	timer *time.Timer
+	after time.Duration
+}
+
+func (r *idleTimeoutReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	r.timer.Reset(r.after)
+	return n, err
+}
+
+// refusedBackup converts a response other than 200 to an error, with the node's message if there is one.
+func refusedBackup(base string, res *http.Response) error {
+	var refusal struct {
+		Code    string `json:"code"`
+		Message string `json:"message"`
+	}
+	b, err := io.ReadAll(io.LimitReader(res.Body, 64<<10))
+	if err == nil && json.Unmarshal(b, &refusal) == nil && refusal.Message != "" {
+		return fmt.Errorf("%s: %s", base, cmdutil.OneLine(refusal.Message))
+	}
+	if res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusUnauthorized {
+		return fmt.Errorf("%s: %s", base, cmdutil.OneLine(strings.TrimSpace(string(b))))
+	}
+	return fmt.Errorf("%s/backup: unexpected answer %s: is this a revokd node of this version?", base, res.Status)
+}

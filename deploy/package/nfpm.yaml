@@ -1,5 +1,5 @@
-# The Debian package and the RPM: `make dist`. They leave a user, its directories and a unit
-# that needs one line in config.yaml.
+# The Debian package and the RPM: `make dist`. They leave a user, its directories, a unit
+# that needs one line in config.yaml, and a timer for backups.
 name: revokd
 version: ${VERSION}
 arch: ${ARCH}
@@ -11,6 +11,8 @@ section: net
 contents:
   - {src: "${PROGRAM}", expand: true, dst: /usr/bin/revokd, file_info: {mode: 0755}}
   - {src: deploy/systemd/revokd.service, dst: /usr/lib/systemd/system/revokd.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/revokd-backup.service, dst: /usr/lib/systemd/system/revokd-backup.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/revokd-backup.timer, dst: /usr/lib/systemd/system/revokd-backup.timer, file_info: {mode: 0644}}
   - {src: deploy/package/config.yaml, dst: /etc/revokd/config.yaml, type: config|noreplace, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/revokd/copyright, file_info: {mode: 0644}}
   # Secrets lie beside the configuration.

@@ -59,6 +59,7 @@ tests:
       - {series: 'revokd_blocks_ending{instance="n1"}', values: "0x100"}
     alert_rule_test:
       - {eval_time: 15m, alertname: RevokdDown}
+      - {eval_time: 15m, alertname: RevokdAbsent}
       - {eval_time: 15m, alertname: RevokdNotReady}
       - {eval_time: 15m, alertname: RevokdViewStale}
       - {eval_time: 15m, alertname: RevokdUnknownVerdicts}
@@ -104,8 +105,15 @@ tests:
         alertname: RevokdJournalFailed
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "the disk of n1 refuses writes or hangs; checks continue"}
+            exp_annotations: {summary: "the disk of n1 refuses writes or hangs; checks continue", runbook_url: &alerts "https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts"}
       - {eval_time: 190s, alertname: RevokdJournalFailed}
+  - name: nothing is scraped
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RevokdAbsent
+        exp_alerts:
+          - exp_labels: {severity: page, job: revokd}
+            exp_annotations: {runbook_url: *alerts, summary: "Prometheus has no target in the job revokd, so nothing watches the nodes"}
   - name: a crash loop, which only the peers report
     interval: 1m
     input_series:
@@ -119,14 +127,14 @@ tests:
         alertname: RevokdManyRestarts
         exp_alerts:
           - exp_labels: {severity: ticket, node: n1}
-            exp_annotations: {summary: "the live revocations come from many restarts of n1: end any crash loop, or writes will be refused"}
+            exp_annotations: {runbook_url: *alerts, summary: "the live revocations come from many restarts of n1: end any crash loop, or writes will be refused"}
       - eval_time: 11m
         alertname: RevokdManyRestarts
         exp_alerts:
           - exp_labels: {severity: ticket, node: n1}
-            exp_annotations: {summary: "the live revocations come from many restarts of n1: end any crash loop, or writes will be refused"}
+            exp_annotations: {runbook_url: *alerts, summary: "the live revocations come from many restarts of n1: end any crash loop, or writes will be refused"}
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "the live revocations come from many restarts of the nodes: end any crash loop, or writes will be refused"}
+            exp_annotations: {runbook_url: *alerts, summary: "the live revocations come from many restarts of the nodes: end any crash loop, or writes will be refused"}
   - name: one that is not
     interval: 10s
     input_series:
@@ -141,27 +149,27 @@ tests:
         alertname: RevokdViewStale
         exp_alerts:
           - exp_labels: {severity: page, instance: n1, freshness: quorum}
-            exp_annotations: {summary: "n1 has not heard from a quorum for 36 s: checks become unknown at --max-staleness"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 has not heard from a quorum for 36 s: checks become unknown at --max-staleness"}
       - eval_time: 3m
         alertname: RevokdClockWrong
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "the wall clock of n1 is wrong; beyond 30 s it refuses revocations"}
+            exp_annotations: {runbook_url: *alerts, summary: "the wall clock of n1 is wrong; beyond 30 s it refuses revocations"}
       - eval_time: 12m
         alertname: RevokdUnknownVerdicts
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "n1 answers unknown for 10% of the tokens"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 answers unknown for 10% of the tokens"}
       - eval_time: 15m
         alertname: RevokdTokensInvalid
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 finds 99% of the tokens invalid: revokd check says why"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 finds 99% of the tokens invalid: revokd check says why"}
       - eval_time: 10m
         alertname: RevokdRecordsRefused
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "n1 refuses records of another node, and is not fresh until it accepts them"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 refuses records of another node, and is not fresh until it accepts them"}
   - name: everything else that can be wrong
     interval: 10s
     input_series:
@@ -217,161 +225,161 @@ tests:
         alertname: RevokdDown
         exp_alerts:
           - exp_labels: {severity: page, instance: n1, job: revokd}
-            exp_annotations: {summary: "n1 does not answer"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 does not answer"}
       - eval_time: 40m
         alertname: RevokdNotReady
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "n1 is not ready; /readyz says what it waits for"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 is not ready; /readyz says what it waits for"}
       - eval_time: 40m
         alertname: RevokdJournalFailed
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "the disk of n1 refuses writes or hangs; checks continue"}
+            exp_annotations: {runbook_url: *alerts, summary: "the disk of n1 refuses writes or hangs; checks continue"}
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "the disk of n2 refuses writes or hangs; checks continue"}
+            exp_annotations: {runbook_url: *alerts, summary: "the disk of n2 refuses writes or hangs; checks continue"}
       - eval_time: 40m
         alertname: RevokdWritesFailing
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "revocations fail on n1"}
+            exp_annotations: {runbook_url: *alerts, summary: "revocations fail on n1"}
       - eval_time: 40m
         alertname: RevokdRedisRefused
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, kind: key}
-            exp_annotations: {summary: "n1 refuses clients of Redis (key), so revoked tokens may be accepted: revokd status says why"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 refuses clients of Redis (key), so revoked tokens may be accepted: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdProviderEventsMissed
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 misses events of an identity provider, so revoked tokens may be accepted: revokd status says why"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 misses events of an identity provider, so revoked tokens may be accepted: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdLogoutsFailing
         exp_alerts:
           - exp_labels: {severity: page, instance: n1, cause: clock}
-            exp_annotations: {summary: "logouts fail on n1 (clock): revokd health says what helps"}
+            exp_annotations: {runbook_url: *alerts, summary: "logouts fail on n1 (clock): revokd health says what helps"}
       - eval_time: 40m
         alertname: RevokdLogoutsLost
         exp_alerts:
           - exp_labels: {severity: page, instance: s1}
-            exp_annotations: {summary: "logouts have failed at the sidecar s1, and their tokens may still be accepted: replay them"}
+            exp_annotations: {runbook_url: *alerts, summary: "logouts have failed at the sidecar s1, and their tokens may still be accepted: replay them"}
           - exp_labels: {severity: page, instance: s2}
-            exp_annotations: {summary: "logouts have failed at the sidecar s2, and their tokens may still be accepted: replay them"}
+            exp_annotations: {runbook_url: *alerts, summary: "logouts have failed at the sidecar s2, and their tokens may still be accepted: replay them"}
       - eval_time: 40m
         alertname: RevokdLogoutsRefused
         exp_alerts:
           - exp_labels: {severity: info, instance: n1}
-            exp_annotations: {summary: "n1 has not carried out logouts of an identity provider: revokd status says why"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 has not carried out logouts of an identity provider: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdAuditLogFailed
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "the audit log of n1 cannot be written: changes are refused, or continue without a record"}
+            exp_annotations: {runbook_url: *alerts, summary: "the audit log of n1 cannot be written: changes are refused, or continue without a record"}
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "the audit log of n2 cannot be written: changes are refused, or continue without a record"}
+            exp_annotations: {runbook_url: *alerts, summary: "the audit log of n2 cannot be written: changes are refused, or continue without a record"}
       - eval_time: 40m
         alertname: RevokdFull
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "n1 is at 96% of its limit: at 100 % logouts fail, so raise --max-memory"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 is at 96% of its limit: at 100 % logouts fail, so raise --max-memory"}
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "n2 is at 96% of its limit: at 100 % logouts fail, so raise --max-memory"}
+            exp_annotations: {runbook_url: *alerts, summary: "n2 is at 96% of its limit: at 100 % logouts fail, so raise --max-memory"}
       - eval_time: 40m
         alertname: RevokdClockWrong
         exp_alerts:
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "the wall clock of n2 is wrong; beyond 30 s it refuses revocations"}
+            exp_annotations: {runbook_url: *alerts, summary: "the wall clock of n2 is wrong; beyond 30 s it refuses revocations"}
       - eval_time: 40m
         alertname: RevokdFillingUp
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 is at 96% of its limit"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 is at 96% of its limit"}
           - exp_labels: {severity: ticket, instance: n2}
-            exp_annotations: {summary: "n2 is at 96% of its limit"}
+            exp_annotations: {runbook_url: *alerts, summary: "n2 is at 96% of its limit"}
       - eval_time: 40m
         alertname: RevokdShapes
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 knows nearly as many combinations of claims as it may: then revocations with new ones are refused"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 knows nearly as many combinations of claims as it may: then revocations with new ones are refused"}
       - eval_time: 40m
         alertname: RevokdVoterMissing
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, freshness: all}
-            exp_annotations: {summary: "n1 has not heard from every voter for 5 min: there is a quorum, but one more must not fail"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 has not heard from every voter for 5 min: there is a quorum, but one more must not fail"}
       - eval_time: 40m
         alertname: RevokdOneVoter
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 sees several nodes but only one voter, whose failure stops all: revokd voters add"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 sees several nodes but only one voter, whose failure stops all: revokd voters add"}
       - eval_time: 40m
         alertname: RevokdVotersDiffer
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "nodes have different lists of voters"}
+            exp_annotations: {runbook_url: *alerts, summary: "nodes have different lists of voters"}
       - eval_time: 40m
         alertname: RevokdRecordsRepaired
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "anti-entropy found records that n1 lacked: a lost disk, a flipped bit or a bug"}
+            exp_annotations: {runbook_url: *alerts, summary: "anti-entropy found records that n1 lacked: a lost disk, a flipped bit or a bug"}
       - eval_time: 40m
         alertname: RevokdAuditOld
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, peer: n2}
-            exp_annotations: {summary: "n1 and n2 have not been found equal for an hour"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 and n2 have not been found equal for an hour"}
       - eval_time: 40m
         alertname: RevokdPeerSlow
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, peer: n2}
-            exp_annotations: {summary: "a revocation on n1 takes 2.98 s until n2 has it"}
+            exp_annotations: {runbook_url: *alerts, summary: "a revocation on n1 takes 2.98 s until n2 has it"}
       - eval_time: 40m
         alertname: RevokdDiskSlow
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "commits on n1 take 0.995 s"}
+            exp_annotations: {runbook_url: *alerts, summary: "commits on n1 take 0.995 s"}
       - eval_time: 40m
         alertname: RevokdOverloaded
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 refuses work because there is too much of it"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 refuses work because there is too much of it"}
           - exp_labels: {severity: ticket, instance: n2}
-            exp_annotations: {summary: "n2 refuses work because there is too much of it"}
+            exp_annotations: {runbook_url: *alerts, summary: "n2 refuses work because there is too much of it"}
       - eval_time: 40m
         alertname: RevokdGossipKeys
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, reason: key}
-            exp_annotations: {summary: "n1 hears gossip that is encrypted with a key it does not have"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 hears gossip that is encrypted with a key it does not have"}
       - eval_time: 40m
         alertname: RevokdGossipKeyWornOut
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "the gossip key has encrypted 4e+09 messages: rotate it before 2^32"}
+            exp_annotations: {runbook_url: *alerts, summary: "the gossip key has encrypted 4e+09 messages: rotate it before 2^32"}
       - eval_time: 40m
         alertname: RevokdCertificateEnding
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "the certificate of n1 expires in 29d 23h 0m 0s: revokd ca renew"}
+            exp_annotations: {runbook_url: *alerts, summary: "the certificate of n1 expires in 29d 23h 0m 0s: revokd ca renew"}
       - eval_time: 40m
         alertname: RevokdClientCertificateEnding
         exp_alerts:
           - exp_labels: {severity: ticket, client: login, role: writer}
-            exp_annotations: {summary: "the certificate or bearer token of the client login expires in 1d 0h 0m 0s: revokd ca renew, or revokd credentials new"}
+            exp_annotations: {runbook_url: *alerts, summary: "the certificate or bearer token of the client login expires in 1d 0h 0m 0s: revokd ca renew, or revokd credentials new"}
       - eval_time: 40m
         alertname: RevokdInsecure
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 may be reached from elsewhere without TLS (--insecure)"}
+            exp_annotations: {runbook_url: *alerts, summary: "n1 may be reached from elsewhere without TLS (--insecure)"}
       - eval_time: 40m
         alertname: RevokdPanic
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "a call to n1 ended in a bug; the log has it"}
+            exp_annotations: {runbook_url: *alerts, summary: "a call to n1 ended in a bug; the log has it"}
       - eval_time: 40m
         alertname: RevokdTokenReused
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "a spent refresh token came back, and its session was revoked; the audit log has it"}
+            exp_annotations: {runbook_url: *alerts, summary: "a spent refresh token came back, and its session was revoked; the audit log has it"}
       - eval_time: 40m
         alertname: RevokdBlocksEnding
         exp_alerts:
           - exp_labels: {severity: info}
-            exp_annotations: {summary: "3 blocks expire within a week"}
+            exp_annotations: {runbook_url: *alerts, summary: "3 blocks expire within a week"}

@@ -68,6 +68,8 @@ func tested(t *testing.T) (fires, quiet map[string]bool) {
 	t.Helper()
 	fires, quiet = map[string]bool{}, map[string]bool{}
 	cases, _ := documents(t, filepath.Join(deployDir, "prometheus", "alerts_test.yml"))[0]["tests"].([]any)
+	more, _ := documents(t, filepath.Join(deployDir, "prometheus", "backup_test.yml"))[0]["tests"].([]any)
+	cases = append(cases, more...)
 	for i := range cases {
 		list, _ := at(t, cases, i, "alert_rule_test").([]any)
 		for j := range list {
@@ -97,6 +99,11 @@ func TestMonitoring(t *testing.T) {
 			t.Errorf("%s: a case of alerts_test.yml has it fire: %t, and another one not: %t", name, fires[name], quiet[name])
 		}
 		exprs = append(exprs, at(t, rule, "expr").(string))
+		link, _ := at(t, rule, "annotations", "runbook_url").(string)
+		_, section, _ := strings.Cut(link, "/docs/operations/monitor.md#")
+		if !strings.Contains(strings.ToLower(string(handbook)), "\n## "+section+"\n") {
+			t.Errorf("%s: runbook_url is %q, want a section of monitor.md", name, link)
+		}
 		if !strings.Contains(string(handbook), "| `"+name+"` |") {
 			t.Errorf("docs/operations/monitor.md does not say what %s means", name)
 		}

@@ -18,7 +18,7 @@ func TestPromtool(t *testing.T) {
 	dir := filepath.Join(deployDir, "prometheus")
 	for _, args := range [][]string{
 		{"check", "rules", filepath.Join(dir, "alerts.yml")},
-		{"test", "rules", filepath.Join(dir, "alerts_test.yml")},
+		{"test", "rules", filepath.Join(dir, "alerts_test.yml"), filepath.Join(dir, "backup_test.yml")},
 		{"check", "config", "--syntax-only", filepath.Join(dir, "prometheus.yml")},
 		{"check", "config", "--syntax-only", filepath.Join(dir, "certificates.yml")},
 	} {

@@ -159,7 +159,7 @@ func (w *watched) awaitStale() {
 func (w *watched) wantPages(before map[string]string, alerts ...string) {
 	w.Helper()
 	type object = map[string]any
-	var series []object
+	series := []object{{"series": `up{job="revokd"}`, "values": "1x80"}}
 	for name, value := range w.scrape() {
 		old, existed := before[name]
 		if !existed {

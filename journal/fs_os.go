@@ -34,6 +34,9 @@ func openOS(name string, flag int) (File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if flag&os.O_EXCL != 0 {
+		atomicfile.Inherit(f)
+	}
 	return osFile{f}, nil
 }
 
@@ -46,7 +49,7 @@ func (osFS) ReadDir(name string) ([]string, error) {
 	return d.Readdirnames(-1)
 }
 
-func (osFS) Mkdir(name string) error      { return os.Mkdir(name, 0o700) }
+func (osFS) Mkdir(name string) error      { return atomicfile.Mkdir(name) }
 func (osFS) Rename(from, to string) error { return os.Rename(from, to) }
 func (osFS) Remove(name string) error     { return os.Remove(name) }
 
@@ -60,9 +63,14 @@ func (osFS) SyncDir(name string) error {
 func (osFS) Lock(name string, create bool) (Lock, error) {
 	flag := os.O_RDONLY
 	if create {
-		flag = os.O_RDWR | os.O_CREATE
+		flag = os.O_RDWR | os.O_CREATE | os.O_EXCL // only a new file may change its owner
 	}
 	f, err := os.OpenFile(name, flag, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		f, err = os.OpenFile(name, os.O_RDWR, 0)
+	} else if err == nil && create {
+		atomicfile.Inherit(f)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -288,7 +288,7 @@ func (n *newCluster) add(out string, now time.Time) (names []string, err error) 
 			return nil, fmt.Errorf("--node %s: %s exists already: nothing is overwritten", name, at)
 		}
 	}
-	aside, err := stagingDir(out)
+	aside, err := stagingDir(filepath.Join(out, setupNodes)) // inside out, whose owner the files then get
 	if err != nil {
 		return nil, err
 	}
@@ -324,7 +324,7 @@ func (n *newCluster) makeNodes(dir string, authority *pki.Authority, template no
 		own[setupConfig] = config
 		for file, content := range own {
 			path := filepath.Join(at, filepath.FromSlash(file))
-			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			if err := atomicfile.MkdirAll(filepath.Dir(path)); err != nil {
 				return nil, err
 			}
 			if err := atomicfile.Create(path, content); err != nil {

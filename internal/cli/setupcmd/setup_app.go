@@ -66,7 +66,7 @@ func (n *newCluster) addApplication(out string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(aside, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(aside); err != nil {
 		return err
 	}
 	for _, file := range files {
@@ -91,7 +91,7 @@ func writeApplication(dir string, nodes, addrs []string, now time.Time) error {
 			return err
 		}
 	}
-	if err := os.Mkdir(filepath.Join(dir, setupApp), 0o700); err != nil {
+	if err := atomicfile.Mkdir(filepath.Join(dir, setupApp)); err != nil {
 		return err
 	}
 	return atomicfile.Create(filepath.Join(dir, setupApp, setupURL), url)

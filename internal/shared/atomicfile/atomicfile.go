@@ -3,6 +3,8 @@
 // The sequence is: temporary file in the same directory (mode 0600), write, fsync, rename or link, fsync of the
 // directory. When a function returns nil the new content survives a power loss (for Windows, see [SyncDir]). Functions
 // may be called concurrently; for the same path the last one wins.
+//
+// A file that root writes gets the owner of the file that it replaces, or else that of its directory: see [Inherit].
 package atomicfile
 
 import (
@@ -15,20 +17,25 @@ import (
 	"syscall"
 )
 
-// Write replaces the content of a file, or creates it.
+// Write replaces the content of a file, or creates it. Root lets the group go on reading it, but not others.
 func Write(path string, content []byte) error {
-	return place(path, whole(content), os.Rename)
+	return place(path, whole(content), os.Rename, 0o040)
+}
+
+// WritePublic is Write for content that is no secret. Root lets all go on reading it who could before.
+func WritePublic(path string, content []byte) error {
+	return place(path, whole(content), os.Rename, 0o044)
 }
 
 // Create is Write for a file that must not exist: the error then matches [os.ErrExist] and the file is as it was.
 func Create(path string, content []byte) error {
-	return place(path, whole(content), os.Link)
+	return place(path, whole(content), os.Link, 0)
 }
 
 // CreateFrom is Create for content that is too large for memory. The error of write is returned as it is; then there is
 // no file.
 func CreateFrom(path string, write func(io.Writer) error) error {
-	return place(path, write, os.Link)
+	return place(path, write, os.Link, 0)
 }
 
 func whole(content []byte) func(io.Writer) error {
@@ -38,7 +45,7 @@ func whole(content []byte) func(io.Writer) error {
 	}
 }
 
-func place(path string, write func(io.Writer) error, put func(from, to string) error) (err error) {
+func place(path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode) (err error) {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*.tmp") // mode 0600
 	if err != nil {
@@ -54,6 +61,7 @@ func place(path string, write func(io.Writer) error, put func(from, to string) e
 		f.Close()
 		return err
 	}
+	inherit(f, filepath.Base(path), keep)
 	if err = errors.Join(f.Sync(), f.Close()); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}

@@ -158,7 +158,7 @@ func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Iss
 		Identity: Identity{a.cluster, r.Role, r.Name}, NotAfter: t.NotAfter.UTC().Truncate(time.Second),
 		Cert: filepath.Join(dir, r.Name+".crt"), Key: filepath.Join(dir, r.Name+".key"), Root: filepath.Join(dir, AuthorityCert),
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(dir); err != nil {
 		return Issued{}, err
 	}
 	// Write the CA certificate first, so that no new certificate is left behind if dir has another CA's.
@@ -213,7 +213,7 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 		}
 	}
 	for i, r := range list {
-		if err := atomicfile.Write(r.Cert, contents[i]); err != nil {
+		if err := atomicfile.WritePublic(r.Cert, contents[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -268,7 +268,7 @@ func (a *Authority) putRoot(path string, force bool) error {
 	case !force:
 		return fmt.Errorf("%s has another CA: %w", path, os.ErrExist)
 	}
-	return atomicfile.Write(path, a.pem)
+	return atomicfile.WritePublic(path, a.pem)
 }
 
 var validHost = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)*[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$`)
@@ -338,12 +338,12 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 // makePair writes a key and its certificate. While it replaces a pair, the two files do not match for a moment. That is
 // harmless: a [Source] that reloads them meanwhile keeps the former pair, and an interrupted call can be repeated.
 func makePair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateKey) ([]byte, error)) error {
-	if err := os.MkdirAll(filepath.Dir(certFile), 0o700); err != nil {
+	if err := atomicfile.MkdirAll(filepath.Dir(certFile)); err != nil {
 		return err
 	}
-	put := atomicfile.Create
+	putKey, putCert := atomicfile.Create, atomicfile.Create
 	if force {
-		put = atomicfile.Write
+		putKey, putCert = atomicfile.Write, atomicfile.WritePublic
 	} else if _, err := os.Lstat(certFile); err == nil {
 		return fmt.Errorf("%s: %w", certFile, os.ErrExist)
 	}
@@ -364,11 +364,11 @@ func makePair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateK
 		if err != nil {
 			return fmt.Errorf("encode the key: %w", err)
 		}
-		if err := put(keyFile, pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: der})); err != nil {
+		if err := putKey(keyFile, pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: der})); err != nil {
 			return err
 		}
 	}
-	return put(certFile, cert)
+	return putCert(certFile, cert)
 }
 
 func sign(t, parent *x509.Certificate, key crypto.PublicKey, by *ecdsa.PrivateKey) (*x509.Certificate, []byte, error) {

@@ -93,7 +93,7 @@ var imports = map[string]string{
 	// Mechanism: keys, bits, deadlines
 	"ttlstore":                         "bloom",
 	"bloom":                            "",
-	"internal/shared/atomicfile":       "",
+	"internal/shared/atomicfile":       "internal/shared/platform",
 	"internal/shared/platform":         "",
 	"internal/shared/jwtpart":          "",
 	"internal/shared/textfile":         "",

@@ -1,0 +1,66 @@
+package atomicfile
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/revokd/revokd/internal/shared/platform"
+)
+
+// Inherit gives a file or directory that root has just created the owner and group of its directory, so that a service
+// can use what an administrator leaves for it. It does nothing for other users.
+func Inherit(f *os.File) { inherit(f, "", 0) }
+
+// inherit is [Inherit] for a file that is about to replace the one called old in the same directory. If that is a
+// regular file, f takes its owner and group instead, and those of its permissions that are in keep.
+//
+// The directory's owner may have planted symbolic links, and may rename things at any time. So no link is asked for its
+// owner, only the open file is changed, and only if it is in the very directory that is asked. A directory in which
+// anybody can write, such as /tmp, says nothing about who is meant. After a failure, as on NFS, the file stays root's.
+func inherit(f *os.File, old string, keep fs.FileMode) {
+	if os.Geteuid() != 0 {
+		return
+	}
+	dir, err := os.OpenRoot(filepath.Dir(filepath.Clean(f.Name())))
+	if err != nil {
+		return
+	}
+	defer dir.Close()
+
+	opened, _ := f.Stat() // SameFile is false for nil
+	named, _ := dir.Lstat(filepath.Base(f.Name()))
+	model, err := dir.Stat(".")
+	if err != nil || !os.SameFile(opened, named) || model.Mode()&0o002 != 0 {
+		return
+	}
+
+	if replaced, err := dir.Lstat(old); err == nil && replaced.Mode().IsRegular() {
+		model = replaced
+		_ = f.Chmod(0o600 | replaced.Mode()&keep)
+	}
+	_ = f.Chown(platform.Owner(model))
+}
+
+// Mkdir creates a directory with mode 0700, and the owner that [Inherit] gives it.
+func Mkdir(dir string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	Inherit(f)
+	return f.Close()
+}
+
+// MkdirAll is [Mkdir] for a directory that may exist, and whose parents may not.
+func MkdirAll(dir string) error {
+	parent := filepath.Dir(filepath.Clean(dir))
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && parent != dir && MkdirAll(parent) == nil {
+		_ = Mkdir(dir) // another process may have been faster; any other error recurs below
+	}
+	return os.MkdirAll(dir, 0o700)
+}

@@ -77,7 +77,7 @@ func (i *issuer) store(keys []key) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(i.stored.dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(i.stored.dir); err != nil {
 		return err
 	}
 	return atomicfile.Write(i.storedPath(), b)

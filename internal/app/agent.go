@@ -57,6 +57,7 @@ import (
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/trust"
 	"github.com/revokd/revokd/node"
@@ -363,7 +364,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 		return err
 	}
 	lost := a.lostJournal()
-	if err := os.MkdirAll(a.dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(a.dir); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
 	key, err := a.identity(ctx)

@@ -3,11 +3,11 @@ package app
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/keyformat"
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
@@ -61,7 +61,7 @@ func (a *agent) openAudit() error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(cfg.Dir), 0o700); err != nil {
+	if err := atomicfile.MkdirAll(filepath.Dir(cfg.Dir)); err != nil {
 		return fmt.Errorf("--audit-dir: %w", err)
 	}
 	cfg.Node, cfg.Logger = a.cfg.NodeName, a.cfg.Logger

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/shared/platform"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -80,6 +83,26 @@ func (c *Env) PrintValue(v any, text func(w io.Writer)) error {
 	var out bytes.Buffer
 	text(&out)
 	return c.Write(out.Bytes())
+}
+
+// Protect prepares w, which is stdout or stderr, for a credential. If the shell has redirected it to a new or truncated
+// file, that gets mode 0600, unless somebody has limited it to another group, such as that of a service. A file with
+// content keeps its mode, because it may have readers that would be locked out.
+func (c *Env) Protect(w io.Writer) {
+	f, _ := w.(*os.File)
+	info, err := f.Stat() // fails for nil
+	if err != nil || !info.Mode().IsRegular() {
+		return
+	}
+
+	_, group := platform.Owner(info)
+	public := info.Mode()&0o004 != 0
+	switch {
+	case info.Size() == 0 && (public || group == os.Getegid()):
+		_ = f.Chmod(0o600) // some file systems have no modes
+	case public && runtime.GOOS != "windows":
+		fmt.Fprintln(c.Stderr, "warning: a credential goes to a file that all users may read: use chmod o-r")
+	}
 }
 
 // Write writes b to stdout.

@@ -159,6 +159,10 @@ func printToken(c *cmdutil.Env, token, url, out string, e *access.TokenEntry, en
 			return fmt.Errorf("--out: %w", err)
 		}
 		token, url = "", ""
+	} else if c.Output == "json" {
+		c.Protect(c.Stdout)
+	} else {
+		c.Protect(c.Stderr)
 	}
 	r := struct {
 		Token   string          `json:"token,omitempty"`

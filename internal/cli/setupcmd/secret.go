@@ -3,7 +3,6 @@ package setupcmd
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,6 +46,9 @@ Applications trust the old secret's CA until they get another "revokd url" after
 
 // printText prints text, which ends with a line break, or as JSON an object that has it in the named field.
 func printText(c *cmdutil.Env, field, text string) error {
+	if field != "ca" { // all else is a credential
+		c.Protect(c.Stdout)
+	}
 	return c.PrintValue(map[string]string{field: strings.TrimSpace(text)}, func(w io.Writer) { fmt.Fprint(w, text) })
 }
 
@@ -100,11 +102,6 @@ in its data directory, and "revokd setup" in the directory of each node.`,
 			if keyFile != "" {
 				if key, err = app.ReadKey(keyFile); err != nil {
 					return fmt.Errorf("--key-file: %w", err)
-				}
-			}
-			if out, ok := c.Stdout.(*os.File); ok {
-				if info, err := out.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 {
-					_ = out.Chmod(0o600) // some file systems have no modes
 				}
 			}
 			return printText(c, "file", clustersecret.New(key))

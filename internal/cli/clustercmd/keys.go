@@ -60,10 +60,11 @@ func keysGenerateCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Print a new gossip key, without a node",
 		Long: `Print 32 random bytes in base64, for a line in the file of --gossip-key-file. The command talks to
 no node and stores nothing.`,
-		Example: `  (umask 077; revokd keys generate >gossip.key)`,
+		Example: `  revokd keys generate >gossip.key`,
 		Args:    cmdutil.NoArguments,
 		RunE: func(*cobra.Command, []string) error {
 			key := newGossipKey()
+			c.Protect(c.Stdout)
 			if c.Output == "json" {
 				return c.PrintJSON(struct {
 					Key string `json:"key"`
@@ -142,6 +143,7 @@ The key travels over the API, and is readable on the way unless the API has TLS.
 		out := installed{ID: id}
 		if fresh {
 			out.Key = key
+			c.Protect(c.Stdout)
 		}
 		for _, n := range res.GetNodes() {
 			out.Nodes = append(out.Nodes, nodeKeys{n.GetNode(), n.GetIds(), n.GetError()})

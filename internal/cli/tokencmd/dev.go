@@ -52,6 +52,7 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
   T=$(revokd dev token --jwt-secret-file secret.txt --sub 1)`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			c.Protect(c.Stdout)
 			extra, err := parseClaims(claims)
 			if err != nil {
 				return err

@@ -1,0 +1,63 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+// redirect runs a command whose stdout, or stderr if it ends in 2>, is appended to a file that all may read.
+func redirect(t *testing.T, command, content string, env ...string) (path string, mode os.FileMode, other string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "out")
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteString(content); err != nil || f.Chmod(0o644) != nil {
+		t.Fatal("cannot prepare the file", err)
+	}
+
+	var rest bytes.Buffer
+	c := &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: f, Stderr: &rest, Environ: env}
+	command, stderr := strings.CutSuffix(command, " 2>")
+	if stderr {
+		c.Stdout, c.Stderr = &rest, f
+	}
+	code := Run(strings.Fields(command), c)
+	info, err := f.Stat()
+	if code != cmdutil.ExitOK || err != nil {
+		t.Fatalf("revokd %s: exit code %d, %v: %s", command, code, err, &rest)
+	}
+	return path, info.Mode(), rest.String()
+}
+
+func TestRedirectedCredentials(t *testing.T) {
+	secret, _, _ := redirect(t, "secret new", "")
+	env := "REVOKD_CLUSTER_SECRET_FILE=" + secret
+	key, _, _ := redirect(t, "keys generate", "")
+	t.Chdir(filepath.Dir(key))
+	const credentials = "credentials new --name a --role reader"
+	for command, want := range map[string]os.FileMode{
+		"secret new": 0o600, "secret next": 0o600, "secret token app": 0o600, "secret token app --json": 0o600,
+		"url --nodes a": 0o600, "keys generate": 0o600, "dev token --sub a --jwt-secret-file out": 0o600,
+		credentials + " --json": 0o600, credentials + " 2>": 0o600,
+		credentials: 0o644, "secret ca": 0o644, // these print no secret
+	} {
+		if _, got, _ := redirect(t, command, "", env); got != want {
+			t.Errorf("revokd %s: the file has mode %v, want %v", command, got, want)
+		}
+	}
+
+	_, mode, stderr := redirect(t, "url --nodes a", "REVOKD_URL=", env)
+	if mode != 0o644 || !strings.Contains(stderr, "all users may read") {
+		t.Errorf("revokd url >>file: mode %v, stderr %q; want the same mode and a warning", mode, stderr)
+	}
+}

@@ -81,7 +81,8 @@ func TestBackupOfStaleNode(t *testing.T) {
 		t.Errorf("after a refused and a forced backup the last good one is of %d, want %d", got, counted)
 	}
 	cli.Env = nil
-	if out := cli.Must(t, "restore", dir, filepath.Join(f.Home, "n1", "elsewhere"), "--key-file", keyOf(t, f)); !strings.Contains(out, good) {
+	out = cli.Must(t, "restore", dir, filepath.Join(f.Home, "n1", "elsewhere"), "--key-file", keyOf(t, f))
+	if !strings.Contains(out, good) {
 		t.Errorf("restore: %s, want it to take %s", out, good)
 	}
 }
@@ -89,7 +90,8 @@ func TestBackupOfStaleNode(t *testing.T) {
 // keyOf returns a file with the fingerprint key of a fleet.
 func keyOf(t *testing.T, f *harness.Fleet) string {
 	t.Helper()
-	key := regexp.MustCompile(`"[0-9a-f]{32}"`).FindString(harness.ReadFile(t, filepath.Join(f.Home, "n1", "identity.json")))
+	identity := harness.ReadFile(t, filepath.Join(f.Home, "n1", "identity.json"))
+	key := regexp.MustCompile(`"[0-9a-f]{32}"`).FindString(identity)
 	path := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(path, []byte(strings.Trim(key, `"`)), 0o600); err != nil {
 		t.Fatal(err)

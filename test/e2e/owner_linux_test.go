@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/revokd/revokd/internal/shared/platform"
@@ -75,8 +76,9 @@ func TestRootKeepsOwners(t *testing.T) {
 			s.want(".local", serviceUser, serviceGroup, 0o600)
 
 			segments, _ := filepath.Glob(filepath.Join(journal, "wal", "*.wal"))
-			s.check(os.WriteFile(segments[0], bytes.Repeat([]byte("x"), 1000), 0), os.Remove(filepath.Join(journal, "LOCK")))
-			if out := s.Must(s.T, "journal", "repair"); !bytes.Contains([]byte(out), []byte("repaired")) {
+			s.check(os.WriteFile(segments[0], bytes.Repeat([]byte("x"), 1000), 0))
+			s.check(os.Remove(filepath.Join(journal, "LOCK")))
+			if out := s.Must(s.T, "journal", "repair"); !strings.Contains(out, "repaired") {
 				s.Fatalf("journal repair: %s, want a repair", out)
 			}
 			s.want(".local", serviceUser, serviceGroup, 0o600)
@@ -105,7 +107,7 @@ func TestRootKeepsOwners(t *testing.T) {
 			s.give(key, 0, 0o644)
 			s.Must(s.T, "ca", "renew", "etc/c", "--ca", "etc/c/ca")
 			s.want(cert, 0, serviceGroup, 0o644)
-			reissue := []string{"ca", "issue", "node", "n1", "--host", "n1", "--ca", "etc/c/ca", "--out", "etc/c/nodes/n1", "--force"}
+			reissue := strings.Fields("ca issue node n1 --host n1 --ca etc/c/ca --out etc/c/nodes/n1 --force")
 			s.Must(s.T, reissue...)
 			s.want(cert, 0, serviceGroup, 0o644)
 			s.want(key, 0, serviceGroup, 0o640)

@@ -209,7 +209,8 @@ node has caught up.`,
 		if err != nil {
 			return err
 		}
-		return c.PrintValue(backupResult{file, dir, info.Records, info.Shapes, info.Bytes, info.KeyID.String(), "", false}, func(w io.Writer) {
+		result := backupResult{file, dir, info.Records, info.Shapes, info.Bytes, info.KeyID.String(), "", false}
+		return c.PrintValue(result, func(w io.Writer) {
 			fmt.Fprintf(w, "restored  %s, %s from %s to %s\n",
 				cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "claim set"), file, dir)
 			if keyFile != "" {

@@ -66,7 +66,7 @@ func (s Seen) present(name string) string {
 	case s.Connected: // an open session counts even if gossip has declared the member dead
 		return "connected"
 	case s.Voter:
-		return fmt.Sprintf("a voter (revokd voters remove %s)", name)
+		return fmt.Sprintf("a voter (add another first, then: revokd voters remove %s)", name)
 	}
 	return ""
 }

@@ -114,8 +114,12 @@ func (m *membership) waitingFor() notready.Reason {
 		why = append(why, notready.Plain(
 			fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind)))
 	default:
+		absent := m.absent(connected, st)
+		if len(absent) == 0 {
+			absent = append(absent, notready.Plain("all are connected, but have not reported yet what they hold"))
+		}
 		why = append(why, notready.New(notready.NoQuorum, "no view of a majority of the voters: ").
-			Because(m.absent(connected, st), ", "))
+			Because(absent, ", "))
 	}
 	return notready.Reason{}.Because(why, "; ")
 }
@@ -170,6 +174,8 @@ func (m *membership) absent(connected []string, st *voters.Status) (list []notre
 			list = append(list, notready.Plain("this node has other data than before and has to catch up"))
 		case slices.Contains(st.Changed, v.Name):
 			list = append(list, notready.New(notready.DataLost, v.Name+" has lost the data that it voted with", v.Name))
+		case v.Silent && slices.Contains(connected, v.Name):
+			list = append(list, notready.Plain(v.Name+" has other data than before and has to catch up"))
 		case slices.Contains(connected, v.Name):
 		case !met:
 			list = append(list, notready.Plain(v.Name+" has not been seen"))
@@ -178,9 +184,6 @@ func (m *membership) absent(connected []string, st *voters.Status) (list []notre
 		default:
 			list = append(list, notready.Plain(v.Name+" is "+p.Status.String()))
 		}
-	}
-	if len(list) == 0 {
-		list = append(list, notready.Plain("all are connected, but have not reported yet what they hold"))
 	}
 	return list
 }
@@ -247,30 +250,42 @@ func (n *Node) logAvailability(a *availabilityLog) {
 	a.paused = paused
 }
 
-// Warnings describes risks that do not affect readiness: too few voters, many restarts, and settings that differ from
-// those of the data or of a peer. The messages name no node and no value, because the readiness endpoint is
-// unauthenticated.
+// Warnings describes risks that do not affect readiness: too few voters, a quorum that one more failure would lose,
+// many restarts, and settings that differ from those of the data or of a peer. The messages name no node and no value,
+// because the readiness endpoint is unauthenticated.
 func (n *Node) Warnings() []string {
-	return slices.Concat(n.votersWarnings(), n.replica.originWarnings(), n.settingsWarnings())
+	return slices.Concat(n.members.votersWarnings(), n.replica.originWarnings(), n.settingsWarnings())
 }
 
-func (n *Node) votersWarnings() []string {
-	gossip := n.Gossip()
-	n.replica.mu.Lock()
-	voters := len(n.replica.voters.Names)
-	n.replica.mu.Unlock()
-	if gossip == nil || voters != 1 {
+// votersWarnings warns if the quorum depends on each voter that is left. A single node gets no warning, because that is
+// a choice, and neither does a lost quorum, which [Node.Obstacles] reports.
+func (m *membership) votersWarnings() []string {
+	if m == nil {
 		return nil
 	}
-	nodes := 0
-	for _, m := range gossip.Members() {
-		if m.Status != cluster.Left {
-			nodes++
-		}
+	st := m.status.Load()
+	connected, _ := m.n.replica.others()
+	voters, absent := len(st.Config.Voters), len(m.absent(connected, st))
+
+	switch {
+	case voters == 1 && m.nodes() > 1:
+		return []string{fmt.Sprintf("only one of %d nodes votes, so the cluster fails with that node: "+
+			"add the others with revokd voters add", m.nodes())}
+	case voters == 2:
+		return []string{"two voters acknowledge a write from one disk, and lose the quorum if either fails: " +
+			"add a third with revokd voters add"}
+	case voters > 2 && voters-absent == st.Config.Majority():
+		return []string{fmt.Sprintf("one more failure loses the quorum: only %d of %d voters are reachable. "+
+			"Bring back those that revokd status names. To replace one, add a voter first, then remove it",
+			voters-absent, voters)}
 	}
-	if nodes < 2 {
-		return nil
+	return nil
+}
+
+// nodes counts the members that have not left.
+func (m *membership) nodes() int {
+	if m.gossip == nil {
+		return 0
 	}
-	return []string{fmt.Sprintf("only one of %d nodes votes, so the cluster fails with that node: "+
-		"add the others with revokd voters add", nodes)}
+	return len(slices.DeleteFunc(m.gossip.Members(), func(p cluster.Member) bool { return p.Status == cluster.Left }))
 }

@@ -122,9 +122,12 @@ func TestSettingsThatDiffer(t *testing.T) {
 		}
 		restarter(m, "n4", false)()
 		awaitAgreement(m, "n1", "n4")
-		if _, answer := m.Readiness("n4"); strings.Contains(answer, "warnings") {
-			t.Errorf("after the correction: %s", answer)
-		}
+		m.Until("n4 has no warning after the correction", func() error { // it warns until it has reached all voters
+			if _, answer := m.Readiness("n4"); strings.Contains(answer, "warnings") {
+				return errors.New(answer)
+			}
+			return nil
+		})
 	})
 }
 

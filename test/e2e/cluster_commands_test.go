@@ -242,14 +242,15 @@ func (o *operator) resumeVoters(again []string) {
 
 // decommissionVoter lets n3 leave for good.
 func (o *operator) decommissionVoter() {
-	o.says("n3", 0, `^it is still a voter. If it does not come back, ask another node to remove it: revokd voters remove n3$`, "leave")
+	o.says("n3", 0, `^it is still a voter. If it does not come back, add a voter first, then ask another node to remove it: revokd voters remove n3$`, "leave")
 	ctx, cancel := context.WithTimeout(o.Context(), harness.Patience)
 	defer cancel()
 	if code, err := o.nodes["n3"].Wait(ctx); err != nil || code != 0 {
 		o.Errorf("n3 ended with %d, %v:\n%s", code, err, o.nodes["n3"].Stderr())
 	}
 	o.until("n1", 0, `^n3 +left +`, "members")
-	o.says("n1", 0, `: n1, n2; 2 of them are a quorum$`, "voters", "remove", "n3")
+	o.says("n1", 0, `: n1, n2; 2 of them are a quorum\nwarning: two voters .* one disk`, "voters", "remove", "n3")
+	o.says("n1", 0, `^ready\nwarning: two voters .* one disk`, "health")
 }
 
 // acceptLossOfVoter kills n2. No quorum is left to remove it, so the operator must accept the loss.
@@ -275,7 +276,9 @@ func TestLostMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range []string{"n1", "n2"} {
-		o.until(n, 0, `^n3 +dead `, "members")
+		o.until(n, 0, `^n3 +dead +down `, "members")
+		o.says(n, 0, `^unreachable +n3 \(dead\)$`, "status")
+		o.says(n, 0, `^ready\nwarning: one more failure loses the quorum: only 2 of 3 voters`, "health")
 	}
 
 	const key, fresh = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=", "cd083b36b5f7db79"
@@ -299,7 +302,7 @@ func TestLostMember(t *testing.T) {
 
 	o.says("n1", 1, `^revokd: the member was not forgotten, or not everywhere yet: for n1 it is alive; for n2 it is alive$`, "members", "forget", "n2")
 	o.says("n1", 1, `: no node lists it$`, "members", "forget", "n4")
-	o.says("n1", 1, `: for n1 it is a voter \(revokd voters remove n3\); for n2 `, "members", "forget", "n3")
+	o.says("n1", 1, `: for n1 it is a voter \(add another first, then: revokd voters remove n3\); for n2 `, "members", "forget", "n3")
 	o.says("n1", 0, `: n1, n2; 2 of them are a quorum$`, "voters", "remove", "n3")
 	o.until("n2", 0, `^voters, list \d+: n1, n2; `, "voters")
 	fingerprints := func(change ...string) [][]string {

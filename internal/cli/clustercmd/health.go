@@ -25,8 +25,9 @@ func healthCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "health",
 		Short: "Report with the exit code whether the node or sidecar is ready",
 		Long: `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for
-containers and in scripts. Warnings go to stderr and do not change the exit code: a cluster of
-several nodes has only one voter, settings differ, or a node of REVOKD_URL is not in the cluster.
+containers and in scripts. Warnings go to stderr and do not change the exit code: a cluster has
+fewer than three voters, one more failure would lose the quorum, settings differ, or a node of
+REVOKD_URL is not in the cluster.
 
 Beside a sidecar or gateway the command reports that, and not the nodes of REVOKD_URL. It looks for
 one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:7950.`,

@@ -23,6 +23,7 @@ func membersCommand(c *cmdutil.Env) *cobra.Command {
   STATUS     according to gossip: alive, suspect, dead or left. unseen is a voter that this node has
              not met since it started.
   STATE      what the other node says about itself: starting, replaying, syncing, ready or leaving.
+             Or down, or unreachable: a voter that gossip reaches, but that has no session.
   CONNECTED  whether there is a session that carries records.
   EPOCH      a number that changes with each start of the node.
   RECORDS    the number of records; expired ones may cause small differences.
@@ -60,10 +61,10 @@ They no longer ask it to join, and the rotation of gossip and fingerprint keys n
 it.
 
 The command does nothing if a node says that the other one is alive or connected, if a node does not
-answer, or if the dead node is a voter. Remove it from the voters first. If a forgotten node
-returns, it becomes a member again, but without the new keys. Therefore give it an empty data
-directory and the current gossip key.`,
-		Example:           `  revokd voters remove n3 && revokd members forget n3`,
+answer, or if the dead node is a voter. In that case add a voter first, then remove the dead one. If
+a forgotten node returns, it becomes a member again, but without the new keys. Therefore give it an
+empty data directory and the current gossip key.`,
+		Example:           `  revokd voters add n4 && revokd voters remove n3 && revokd members forget n3`,
 		Args:              cmdutil.Arguments(1, 1, "the name of one node, as revokd members lists it"),
 		ValidArgsFunction: completeMembers(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -99,7 +100,7 @@ func membersText(w io.Writer, m *revokdv1.MembersResponse) {
 		"BEHIND", "AHEAD", "STALENESS", "COMPARED", "LAG P50", "LAG P99",
 	}}
 	for _, p := range m.GetMembers() {
-		row := []string{p.GetName(), p.GetStatus(), p.GetState(), yesNo(p.GetVoter())}
+		row := []string{p.GetName(), p.GetStatus(), stateText(p), yesNo(p.GetVoter())}
 		connected := yesNo(p.GetConnected())
 		if p.GetSelf() {
 			connected = "this node"
@@ -128,6 +129,42 @@ func membersText(w io.Writer, m *revokdv1.MembersResponse) {
 	if p := m.GetVoters().GetPending(); p != "" {
 		fmt.Fprintln(w, "waits for", p)
 	}
+	if text := unreachableText(m); text != "" {
+		fmt.Fprintln(w, "unreachable:", text)
+	}
+}
+
+// stateText returns a member's state. What the member last said about itself counts only while it can be reached.
+func stateText(p *revokdv1.Member) string {
+	switch {
+	case p.GetSelf() || p.GetConnected():
+	case p.GetStatus() != "alive":
+		return "down"
+	case p.GetVoter(): // in a large cluster, other members may need no session with this node
+		return "unreachable"
+	}
+	return p.GetState()
+}
+
+// unreachableText names the members that are down or unreachable, if any, and says if that has cost the quorum.
+func unreachableText(m *revokdv1.MembersResponse) string {
+	var list []string
+	reachable := 0
+	for _, p := range m.GetMembers() {
+		switch state := stateText(p); {
+		case state == "unreachable":
+			list = append(list, fmt.Sprintf("%s (alive, but no stream to %s)", p.GetName(), p.GetApiAddr()))
+		case state == "down" && (p.GetVoter() || p.GetStatus() != "left"):
+			list = append(list, fmt.Sprintf("%s (%s)", p.GetName(), p.GetStatus()))
+		case p.GetVoter():
+			reachable++
+		}
+	}
+
+	if voters := len(m.GetVoters().GetNames()); voters > 0 && 2*reachable <= voters {
+		return strings.Join(list, ", ") + ": no quorum"
+	}
+	return strings.Join(list, ", ")
 }
 
 func votersLine(v *revokdv1.Voters) string {
@@ -194,8 +231,8 @@ func leaveCommand(c *cmdutil.Env) *cobra.Command {
 becomes a member again.
 
 The node stays a voter, so while it is down the others need a quorum without it. To decommission a
-node, first remove it from the voters.`,
-		Example: `  revokd voters remove n3              # to decommission: on any node, first
+voter, add another one first, then remove it from the voters.`,
+		Example: `  revokd voters add n4 && revokd voters remove n3    # to decommission: on any node, first
   revokd leave --addr 10.0.0.3:7950`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -216,7 +253,8 @@ node, first remove it from the voters.`,
 				i := slices.IndexFunc(before.GetMembers(), func(m *revokdv1.Member) bool { return m.GetSelf() && m.GetVoter() })
 				if i >= 0 && len(before.GetVoters().GetNames()) > 1 {
 					name := before.GetMembers()[i].GetName()
-					fmt.Fprintf(w, "it is still a voter. If it does not come back, ask another node to remove it: revokd voters remove %s\n", name)
+					fmt.Fprintf(w, "it is still a voter. If it does not come back, add a voter first, "+
+						"then ask another node to remove it: revokd voters remove %s\n", name)
 				}
 			})
 		},

@@ -24,6 +24,7 @@ health".
 
 The first lines say whether the node works and what needs attention. Details follow.
 
+  unreachable   the nodes that are down, and the voters to which there is no stream.
   synced        the staleness: how long ago the node last knew that it had the voters' revocations.
   epoch         a number that changes with each start of the node.
   expiry clock  the time by which records expire. It ignores jumps of the system clock.
@@ -40,15 +41,22 @@ The first lines say whether the node works and what needs attention. Details fol
 			if err != nil {
 				return err
 			}
-			return c.Print(res, func(w io.Writer) { statusText(w, res) })
+			return c.Print(res, func(w io.Writer) {
+				// The status is worth showing without the members, which a node outside a cluster does not have.
+				members, _ := fetchMembers(c, cmd)
+				statusText(w, res, members)
+			})
 		},
 	}
 	c.AddClientFlags(cmd)
 	return cmd
 }
 
-func statusText(w io.Writer, s *revokdv1.StatusResponse) {
+func statusText(w io.Writer, s *revokdv1.StatusResponse, members *revokdv1.MembersResponse) {
 	cluster, replication := replicationRows(s.GetReplication())
+	if text := unreachableText(members); text != "" {
+		cluster = append(cluster, []string{"unreachable", text})
+	}
 	for _, row := range slices.Concat(summaryRows(s, cluster), [][]string{{"", ""}}, detailRows(s), replication) {
 		fmt.Fprintln(w, strings.TrimSpace(fmt.Sprintf("%-13s  %s", row[0], row[1])))
 	}
@@ -173,27 +181,11 @@ func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string
 		first := cmdutil.Count(r.GetGossiped(), "record") + " arrived sooner by gossip than over TCP"
 		details = append(details, []string{"gossip", first})
 	}
-	return append([][]string{
+	return [][]string{
 		{"voters", voters},
 		{"connected", cmdutil.Count(r.GetPeers(), "node") + ", " + cmdutil.Count(r.GetClients(), "client replica")},
 		{"synced", synced("a quorum", r.GetQuorumAge()) + ", " + synced("all voters", r.GetAllAge())},
-	}, unreachableRows(r)...), details
-}
-
-// unreachableRows warns of voters without a session. It knows only a lower bound, because some peers may not vote.
-func unreachableRows(r *revokdv1.ReplicationStatus) [][]string {
-	missing := len(r.GetVoters()) - int(r.GetPeers())
-	if r.GetVotes() {
-		missing--
-	}
-	if missing <= 0 {
-		return nil
-	}
-	text := "at least " + cmdutil.Count(missing, "voter") + " (see revokd members)"
-	if 2*missing >= len(r.GetVoters()) {
-		text += ": no quorum, so logouts fail"
-	}
-	return [][]string{{"unreachable", text}}
+	}, details
 }
 
 // keyText formats the id of the cluster's first fingerprint key and, after a key rotation, the ids of the current keys.

@@ -1,30 +1,55 @@
 package clustercmd
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-func TestStatusWarnsOfUnreachableVoters(t *testing.T) {
-	type status = revokdv1.ReplicationStatus
-	for name, c := range map[string]struct {
-		status *status
-		want   string
+func TestUnreachableNodesAreNamed(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		status    string // of n2, by gossip
+		voter     bool
+		connected bool
+		state     string // in the table of members
+		want      string
 	}{
-		"all connected":      {&status{Votes: true, Peers: 2}, ""},
-		"with a non-voter":   {&status{Votes: true, Peers: 3}, ""},
-		"one down":           {&status{Votes: true, Peers: 1}, "1 voter (see revokd members)"},
-		"asked at non-voter": {&status{Peers: 2}, "1 voter (see revokd members)"},
-		"two down":           {&status{Votes: true}, "2 voters (see revokd members): no quorum, so logouts fail"},
+		{"connected", "alive", true, true, "ready", ""},
+		{"only gossip fails", "dead", true, true, "ready", ""},
+		{"a non-voter needs no session", "alive", false, false, "ready", ""},
+		{"a non-voter has left", "left", false, false, "down", ""},
+		{"a dead non-voter", "dead", false, false, "down", "n2 (dead)"},
+		{"a dead voter", "dead", true, false, "down", "n2 (dead): no quorum"},
+		{"a voter has left", "left", true, false, "down", "n2 (left): no quorum"},
+		{"a voter was never seen", "unseen", true, false, "down", "n2 (unseen): no quorum"},
+		{"only streams fail", "alive", true, false, "unreachable", "n2 (alive, but no stream to b:7950): no quorum"},
 	} {
-		c.status.VotersNumber, c.status.Voters = 1, []string{"n1", "n2", "n3"}
-		var out strings.Builder
-		statusText(&out, &revokdv1.StatusResponse{Ready: true, Replication: c.status})
-		summary, _, _ := strings.Cut(out.String(), "\n\n")
-		if _, got, _ := strings.Cut(summary, "\nunreachable    at least "); got != c.want {
-			t.Errorf("%s: got %q, want %q in\n%s", name, got, c.want, summary)
+		members := &revokdv1.MembersResponse{
+			Voters: &revokdv1.Voters{Number: 1, Names: []string{"n1"}},
+			Members: []*revokdv1.Member{
+				{Name: "n1", Status: "alive", State: "ready", Self: true, Voter: true},
+				{Name: "n2", Status: c.status, State: "ready", Voter: c.voter, Connected: c.connected, ApiAddr: "b:7950"},
+			},
+		}
+		if c.voter {
+			members.Voters.Names = []string{"n1", "n2"}
+		}
+
+		var status, table strings.Builder
+		statusText(&status, &revokdv1.StatusResponse{Ready: true}, members)
+		membersText(&table, members)
+		for command, out := range map[string]string{"status": status.String(), "members": table.String()} {
+			_, rest, _ := strings.Cut(out, "\nunreachable")
+			line, _, _ := strings.Cut(rest, "\n")
+			if got := strings.TrimLeft(line, ": "); got != c.want {
+				t.Errorf("%s: %s calls %q unreachable, want %q:\n%s", c.name, command, got, c.want, out)
+			}
+		}
+		if row := `(?m)^n2 +` + c.status + ` +` + c.state + ` `; !regexp.MustCompile(row).MatchString(table.String()) {
+			t.Errorf("%s: members has no row %s:\n%s", c.name, row, &table)
 		}
 	}
 }

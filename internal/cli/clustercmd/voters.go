@@ -23,7 +23,9 @@ acknowledged when more than half of the voters have stored it. The staleness of 
 since the node last caught up with more than half of them.
 
 The voters agree on their list by themselves, one change at a time, and need a majority for that.
-Other nodes also hold all revocations and answer checks, but nobody waits for them.`,
+Other nodes also hold all revocations and answer checks, but nobody waits for them.
+
+Keep three or five voters. With fewer than three, a write is by default acknowledged from one disk.`,
 		Example: `  revokd voters
   revokd voters add n4
   revokd voters remove n1`,
@@ -64,7 +66,7 @@ func votersText(w io.Writer, m *revokdv1.MembersResponse) {
 		row := []string{name, "-", "-", "-"}
 		if i := slices.IndexFunc(m.GetMembers(), func(p *revokdv1.Member) bool { return p.GetName() == name }); i >= 0 {
 			p := m.GetMembers()[i]
-			row = []string{name, p.GetStatus(), p.GetState(), cmdutil.PreciseText(p.GetViewAge())}
+			row = []string{name, p.GetStatus(), stateText(p), cmdutil.PreciseText(p.GetViewAge())}
 			if p.GetSelf() {
 				row[3] = "this node"
 			}
@@ -94,9 +96,11 @@ func votersRemoveCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a node from the voters",
-		Long: `Remove a running or dead node from the voters. A majority of the voters must be there to agree. If a
-node is permanently lost, remove it and then add another one with "revokd voters add".`,
-		Example: `  revokd voters remove n1 && revokd voters add n4`,
+		Long: `Remove a running or dead node from the voters. A majority of the voters must be there to agree.
+
+To replace a voter, also a dead one, add a voter first, then remove the old one. Otherwise three
+voters become two, which acknowledge a write from one disk and lose the quorum if either fails.`,
+		Example: `  revokd voters add n4 && revokd voters remove n1`,
 	}
 	voterChange(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
 		return &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: name}}
@@ -112,7 +116,7 @@ const lossText = `The voter %[1]s is given up without asking the other voters.
   back with its data.
 
   When to use it: too few voters are left for a majority, and the others will not come back. While
-  there is a majority, use "revokd voters remove", which loses nothing.
+  there is a majority, add a voter first, then use "revokd voters remove", which loses nothing.
 
   Never use it on two nodes that cannot reach each other. Both would continue alone and count as the
   majority.
@@ -161,6 +165,8 @@ logs the change.`,
 func voterChange(c *cmdutil.Env, cmd *cobra.Command, request func(name string) *revokdv1.ChangeVotersRequest) func(cmd *cobra.Command, args []string) error {
 	cmd.Args = cmdutil.Arguments(1, 1, "the name of one node, as revokd members lists it")
 	cmd.ValidArgsFunction = completeMembers(c)
+
+	var after *revokdv1.Voters
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req := request(args[0])
 		req.Timeout = durationpb.New(nodeTimeout(c.Timeout))
@@ -172,8 +178,17 @@ func voterChange(c *cmdutil.Env, cmd *cobra.Command, request func(name string) *
 		if err != nil {
 			return err
 		}
-		return c.Print(res, func(w io.Writer) { fmt.Fprintln(w, votersLine(res.GetVoters())) })
+		after = res.GetVoters()
+		return c.Print(res, func(w io.Writer) { fmt.Fprintln(w, votersLine(after)) })
 	}
+	// Only the last list counts: accept-loss makes one change for each name.
+	cmd.PostRun = func(*cobra.Command, []string) {
+		if len(after.GetNames()) == 2 && c.Output != "json" {
+			fmt.Fprintln(c.Stderr, "warning: two voters acknowledge a write from one disk, "+
+				"and lose the quorum if either fails: add a third with revokd voters add")
+		}
+	}
+
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 	return cmd.RunE

@@ -166,7 +166,9 @@ func (c *states) page() clusterPage {
 			p.Notes[i].Nodes = append(p.Notes[i].Nodes, m.Name)
 		}
 	}
-	if spare := (voters - 1) / 2; voters > 1 {
+	if voters == 2 {
+		p.Majority = "Two nodes vote. They acknowledge a write from one disk, and lose the quorum if either fails."
+	} else if spare := (voters - 1) / 2; voters > 2 {
 		p.Majority = fmt.Sprintf("%d nodes vote. Revocations work as long as %d of them are reachable.", voters, voters-spare)
 	}
 	return p

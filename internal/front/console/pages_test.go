@@ -198,6 +198,9 @@ func TestClusterPage(t *testing.T) {
 	if wrong, nodes := strings.Index(page, "What is wrong"), strings.Index(page, ">Nodes<"); wrong < 0 || wrong > nodes {
 		t.Error("what is wrong does not stand first")
 	}
+	a.members.Members[2].Voter = false
+	_, page, _ = get("/console/cluster", nil)
+	has(t, page, "Two nodes vote", "one disk")
 	a.nodes.Nodes, a.members = a.nodes.GetNodes()[:1], nil
 	a.now = a.now.Add(askEvery)
 	_, page, _ = get("/console/cluster", nil)

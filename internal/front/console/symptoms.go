@@ -109,8 +109,8 @@ var alertRules = []alertRule{
 	{
 		"RevokdVoterMissing",
 		"A voter does not answer. The cluster works as long as it has a quorum",
-		"Bring it back. If it is permanently lost: `revokd voters remove n3`, then `revokd members forget " +
-			"n3`",
+		"Bring it back. If it is permanently lost, add a voter first: `revokd voters add NAME`. Then " +
+			"`revokd voters remove n3` and `revokd members forget n3`",
 		true,
 		func(_ *states, m *nodeState) string { return m.silent(true) },
 	},

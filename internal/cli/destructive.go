@@ -18,7 +18,7 @@ var destructive = map[string]string{
 	"blocks lift":           "Tokens that only this entry rejects are accepted again.",
 	"withdraw":              "",
 	"members forget":        "The cluster gives this node up, and key rotations no longer wait for it.",
-	"voters remove":         "The node loses its vote, and the cluster may tolerate fewer failures.",
+	"voters remove":         "The node loses its vote. Add a voter first: two acknowledge a write from one disk.",
 	"voters accept-loss":    "",
 	"keys remove":           "All nodes delete this gossip key.",
 	"keys fingerprint drop": "All nodes delete this fingerprint key.",

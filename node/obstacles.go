@@ -2,13 +2,15 @@ package node
 
 import (
 	"errors"
+	"strings"
 
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/settings"
 )
 
 // Obstacles returns the states in which logouts fail although the node may be ready. Each cause has an entry: a message
-// with the remedy, or "" if all is well. The messages name no node and no value, because the readiness endpoint is
-// unauthenticated. For revokd's own packages only.
+// with the remedy, or "" if all is well. The messages reveal no more than [Node.Ready] does, because the readiness
+// endpoint is unauthenticated. For revokd's own packages only.
 func (n *Node) Obstacles() map[string]string {
 	found := map[string]string{"full": "", "clock": "", "quorum": "", "claims": ""}
 	if !n.complete.Load() { // Ready says why
@@ -23,11 +25,20 @@ func (n *Node) Obstacles() map[string]string {
 	// A view gets as old as ProbeEvery between two probes.
 	if f := n.fresh.Load(); n.members != nil && f != nil &&
 		f.Age(n.elapsed.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
-		found["quorum"] = "there is no quorum: start the voters that revokd members shows as down, " +
-			"or run revokd voters accept-loss if they are lost"
+		found["quorum"] = "there is no quorum: " + n.members.quorumRemedy()
 	}
 	if list := n.members.peerDifferences().roles(); len(list) > 0 {
 		found["claims"] = "some nodes log out by the wrong claim: give all the same " + settings.Names(list)
 	}
 	return found
+}
+
+// quorumRemedy says how to get a lost quorum back.
+func (m *membership) quorumRemedy() string {
+	connected, _ := m.n.replica.others()
+	if running := m.onlyGossiping(connected, m.status.Load().Config); len(running) > 0 {
+		return "check --api-advertise, the firewall and TLS of the voters that only gossip reaches: " +
+			strings.Join(notready.Messages(running), "; ")
+	}
+	return "start the voters that revokd members shows as down, or run revokd voters accept-loss if they are lost"
 }

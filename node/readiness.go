@@ -93,6 +93,9 @@ func (m *membership) waitingFor() notready.Reason {
 			"no voters yet: the nodes have different claim names: "+settings.Names(claims)))
 	case st.Config.IsZero() && len(st.Waits) > 0 && strings.HasPrefix(st.Waits[0], notready.KnownVoters):
 		why = append(why, notready.New(notready.Restored, "no voters yet: "+strings.Join(st.Waits, "; ")))
+		if len(connected) > 0 { // otherwise unmet has named them
+			why = append(why, m.onlyGossiping(connected, st.Before)...)
+		}
 	case st.Config.IsZero() && len(st.Waits) > 0:
 		why = append(why, notready.Plain("no voters yet: "+strings.Join(st.Waits, "; ")))
 	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(first, m.n.cfg.Name):
@@ -132,7 +135,7 @@ func (m *membership) unmet(connected []string, st *voters.Status) []notready.Rea
 	var causes []notready.Reason
 	for _, p := range m.gossip.Members() {
 		if p.Name != m.n.cfg.Name && p.Status != cluster.Left && p.Status != cluster.Dead {
-			causes = append(causes, notready.Plain(m.noSession(p.Name, p.Meta.APIAddr)))
+			causes = append(causes, m.noSession(p))
 		}
 	}
 	if len(causes) == 0 {
@@ -148,14 +151,31 @@ func (m *membership) unmet(connected []string, st *voters.Status) []notready.Rea
 	return []notready.Reason{notready.Plain("no other node is connected: none has been found yet")}
 }
 
-// noSession returns the reason why there is no session with a member.
-func (m *membership) noSession(name, addr string) string {
+// noSession returns the reason why there is no session with a member that gossip reaches.
+func (m *membership) noSession(p cluster.Member) notready.Reason {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if d := m.dials[name]; d != nil && d.err != nil {
-		return fmt.Sprintf("%s at %s: %s", name, addr, strings.ReplaceAll(d.err.Error(), "\n", " "))
+	why := "it has not been reached yet"
+	if d := m.dials[p.Name]; d != nil && d.err != nil {
+		why = strings.ReplaceAll(d.err.Error(), "\n", " ")
 	}
-	return fmt.Sprintf("%s at %s has not been reached yet", name, addr)
+	return notready.New(notready.NoStream, fmt.Sprintf("no stream to %s at %s: %s", p.Name, p.Meta.APIAddr, why))
+}
+
+// onlyGossiping returns a reason for each voter of a list that gossip reaches and no stream does. Such a voter runs and
+// has its data, so accepting its loss would split the cluster.
+func (m *membership) onlyGossiping(connected []string, list voters.Config) (reasons []notready.Reason) {
+	if m.gossip == nil {
+		return nil
+	}
+	for _, p := range m.gossip.Members() {
+		votes := slices.ContainsFunc(list.Voters, func(v voters.Voter) bool { return v.Name == p.Name })
+		runs := p.Status == cluster.Alive || p.Status == cluster.Suspect
+		if votes && runs && p.Name != m.n.cfg.Name && !slices.Contains(connected, p.Name) {
+			reasons = append(reasons, m.noSession(p))
+		}
+	}
+	return reasons
 }
 
 // absent explains, for each voter that does not count towards a quorum, why it does not.
@@ -180,7 +200,7 @@ func (m *membership) absent(connected []string, st *voters.Status) (list []notre
 		case !met:
 			list = append(list, notready.Plain(v.Name+" has not been seen"))
 		case p.Status == cluster.Alive || p.Status == cluster.Suspect:
-			list = append(list, notready.Plain(m.noSession(v.Name, p.Meta.APIAddr)))
+			list = append(list, m.noSession(p))
 		default:
 			list = append(list, notready.Plain(v.Name+" is "+p.Status.String()))
 		}

@@ -18,6 +18,7 @@ import (
 // With a cluster secret all machines run the same command, so each node finds out its own addresses.
 
 const (
+	apiPort       = "7950"
 	gossipPort    = "7956"
 	locateTimeout = 3 * time.Second
 )
@@ -29,7 +30,7 @@ func (c *AgentConfig) secretDefaults() {
 		return
 	}
 	if c.APIAddr == "" {
-		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
+		c.APIAddr = ":" + apiPort
 	}
 	seeds := slices.Clone(c.Cluster.Gossip.Seeds)
 	for i, seed := range seeds {
@@ -38,6 +39,30 @@ func (c *AgentConfig) secretDefaults() {
 		}
 	}
 	c.Cluster.Gossip.Seeds, c.Cluster.SeedsVote = seeds, true
+}
+
+// completeAdvertised gives the advertised addresses the default ports if they have none.
+func (c *AgentConfig) completeAdvertised() error {
+	// Peers dial a bare host at the port of the URL's scheme, which is right if the API listens there.
+	if !strings.HasSuffix(c.APIAddr, ":443") && !strings.HasSuffix(c.APIAddr, ":80") {
+		c.Cluster.APIAddr = withPort(c.Cluster.APIAddr, apiPort)
+	}
+
+	g := &c.Cluster.Gossip
+	g.Advertise = withoutIPv4Brackets(withPort(g.Advertise, gossipPort))
+	if _, err := netip.ParseAddrPort(g.Advertise); err != nil && g.Advertise != "" && c.Cluster.enabled() {
+		return errors.New("--gossip-advertise: malformed: want an IP address, with or without a port, and no host name")
+	}
+	return nil
+}
+
+// withPort adds port to an address that is only an IP address or a host name.
+func withPort(addr, port string) string {
+	host := strings.Trim(addr, "[]")
+	if _, err := netip.ParseAddr(host); err != nil && (host == "" || strings.Contains(host, ":")) {
+		return addr
+	}
+	return net.JoinHostPort(host, port)
 }
 
 // locate completes the addresses at which other nodes reach this one. Gossip listens where the API does. If that is all

@@ -20,12 +20,14 @@ const (
 	NoQuorum          = "no_quorum"
 	Restored          = "restored"
 	DataLost          = "data_lost"
+	NoStream          = "no_stream"
 )
 
-// Codes lists all codes, from the least to the most specific.
+// Codes lists all codes, from the least to the most specific. NoStream follows those whose remedy is accept-loss,
+// because a node that gossips is not lost.
 var Codes = []string{
 	NoGossip, APIAddress, GossipKey, FingerprintKey, OldAddress, NoFirstVoters, FirstVoterMissing, ClaimNames,
-	NewNodeClaimNames, NoQuorum, Restored, DataLost,
+	NewNodeClaimNames, NoQuorum, Restored, DataLost, NoStream,
 }
 
 // KnownVoters begins the message for [Restored]. Package voters reports only text, so the node tells it by this.

@@ -191,6 +191,12 @@ var mishaps = map[string]func(*harness.Machines) (name string, restart func()){
 		m.Start("n1")
 		return "n1", nil
 	},
+	"no stream to n2 at": func(m *harness.Machines) (string, func()) {
+		for _, name := range []string{"n1", "n2"} { // one right address would be enough for a session
+			m.Start(name, "--first-voters", "n1,n2", "--api-advertise", m.At(name)+":7951")
+		}
+		return "n1", restarter(m, "n2", false, "--first-voters", "n1,n2", "--api-advertise", m.At("n2"))
+	},
 	"n2 has lost the data that it voted with": func(m *harness.Machines) (string, func()) {
 		m.Form()
 		m.Kill("n1", "n2", "n3")

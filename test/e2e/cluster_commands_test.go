@@ -28,6 +28,7 @@ type operator struct {
 	*testing.T
 	program, dir string
 	nodes        map[string]*agentproc.Process
+	unready      bool // start does not wait until the node is ready
 }
 
 func newOperator(t *testing.T) *operator {
@@ -56,7 +57,7 @@ func (o *operator) start(name string, args ...string) {
 		o.program, "agent", "--node-name", name, "--data-dir", o.dir, "--api-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0",
 		"--key-file", "key", "--issuers", "issuers.json", "--gossip-key-file", "gossip.key",
 	}, args...)
-	p, err := agentproc.Start(ctx, agentproc.Config{Args: args, Env: o.env(), Dir: o.dir})
+	p, err := agentproc.Start(ctx, agentproc.Config{Args: args, Env: o.env(), Dir: o.dir, Unready: o.unready})
 	if err != nil {
 		o.Fatalf("%s: %v", name, err)
 	}
@@ -264,6 +265,34 @@ func (o *operator) acceptLossOfVoter() {
 	}
 	o.audited("n1", `"method":"ChangeVoters",.*"change":"accept_loss","name":"n2","outcome":"done"`)
 	o.says("n1", 0, "^revoked ", revokeArgs("h", "--ack", "quorum")...)
+}
+
+// The voters return with API addresses at which nobody listens. They gossip, so none of them is lost.
+func TestOnlyGossipGetsThrough(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t)
+	gossipAddr := func() string {
+		members := o.says("n1", 0, "", "members", "-o", "json")
+		return regexp.MustCompile(`"gossipAddr":"([^"]+)"`).FindStringSubmatch(members)[1]
+	}
+	wrong := []string{"--api-advertise", "127.0.0.1:1", "--ack-timeout", "100ms", "--max-staleness", "1s"}
+	o.start("n1", append(wrong, "--bootstrap-expect", "1")...)
+	o.start("n2", "--join", gossipAddr())
+	o.says("n1", 0, "", "voters", "add", "n2")
+	o.says("n2", 0, "", "leave")
+	if _, err := o.nodes["n2"].Wait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	o.unready = true
+	o.start("n2", append(wrong, "--join", gossipAddr())...)
+
+	o.until("n1", 1, `^warning: .*there is no quorum: .*no stream to n2 at 127.0.0.1:1: `, "health")
+	o.says("n1", 0, `^unreachable +n2 \(alive, but no stream to 127.0.0.1:1\): no quorum$`, "status")
+	for _, command := range []string{"health", "status", "members"} {
+		if stdout, stderr, _ := o.run("n1", "", command); strings.Contains(stdout+stderr, "accept-loss") {
+			t.Errorf("revokd %s advises accept-loss for a node that runs:\n%s%s", command, stdout, stderr)
+		}
+	}
 }
 
 // A machine is destroyed. Until the operator says that it is gone for good the keys are changed nowhere; then they are, and the others go on seeing each other.

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ type clusterNote struct {
 
 // clusterRow describes a node in words.
 type clusterRow struct {
-	Name, State, Class                         string
+	Name, State, Class, Gossip                 string
 	Self                                       bool
 	View, Lacks, Lag, Records, Version, Expiry string
 }
@@ -176,9 +177,7 @@ func (c *states) page() clusterPage {
 
 func (c *states) row(m *nodeState) clusterRow {
 	r := clusterRow{Name: m.Name, Self: m.Self, State: "ready", Class: "good", Version: m.Status.GetVersion(), View: "-", Lacks: "-", Lag: "-", Records: "-", Expiry: "-"}
-	if r.Version == "" {
-		r.Version = m.Member.GetVersion()
-	}
+	r.Version, r.Gossip = cmp.Or(r.Version, m.Member.GetVersion()), cmp.Or(m.Member.GetStatus(), "-")
 	if m.Status == nil {
 		r.State, r.Class = "does not answer", "bad"
 		return r

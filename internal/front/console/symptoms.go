@@ -72,8 +72,8 @@ var notReadyReasons = map[string]notReadyReason{
 	notready.NoQuorum: {
 		says: "no view of a majority of the voters: n2 is dead, n3 is dead", example: "n2 n3",
 		cause: "There is no quorum: too many voters are unreachable",
-		helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`, which says what may " +
-			"be lost",
+		helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`. Revocations that only " +
+			"they had are lost",
 	},
 	notready.Restored: {
 		says: "a majority of the voters that are known: n1, n2, n3", example: "n2 n3",
@@ -84,6 +84,11 @@ var notReadyReasons = map[string]notReadyReason{
 		says: "n2 has lost the data that it voted with", example: "n2 n3",
 		cause: "This node comes from a cluster that was lost, and the others have formed a new one",
 		helps: "`revokd voters accept-loss n2 n3`. It then joins them, and they receive its revocations",
+	},
+	notready.NoStream: {
+		says:  "no stream to n2 at",
+		cause: "Gossip reaches that node, but its API does not answer at the address that it advertises",
+		helps: "`systemctl restart revokd` there, with the right `--api-advertise`. Also check the firewall and TLS",
 	},
 }
 
@@ -124,8 +129,7 @@ var alertRules = []alertRule{
 	{
 		"RevokdViewStale",
 		"The node has not heard from a quorum. Checks return unknown, and quorum writes fail",
-		"Check the network and `revokd members`. If the quorum is permanently lost: `revokd voters " +
-			"accept-loss`",
+		"Check the network. `revokd status` names the unreachable voters, and says what helps",
 		true,
 		func(_ *states, m *nodeState) string {
 			if age := m.Status.GetReplication().GetQuorumAge().AsDuration(); m.Status.GetReady() && age > 15*time.Second {
@@ -289,7 +293,16 @@ func (m *nodeState) silent(voter bool) string {
 		return ""
 	}
 	why := cmp.Or(m.Error, "this node has not met it since the start")
+	if m.onlyGossips() {
+		why += ". Its API address is " + m.Member.GetApiAddr()
+	}
 	return fmt.Sprintf("%s does not answer: %s", m.Name, why)
+}
+
+// onlyGossips reports whether the node is a voter that does not answer, although gossip has not given it up.
+func (m *nodeState) onlyGossips() bool {
+	status := m.Member.GetStatus()
+	return m.Status == nil && m.Member.GetVoter() && (status == "alive" || status == "suspect")
 }
 
 // full returns the used fraction of the record limit.
@@ -308,6 +321,9 @@ func (c *states) problems() (found []problem) {
 	lost := c.lost()
 	if lost != nil {
 		r, what := notReadyReasons[notready.NoQuorum], "No majority of the voters is there. No answer from "+list(lost)
+		if slices.ContainsFunc(c.machines, (*nodeState).onlyGossips) {
+			r = notReadyReasons[notready.NoStream]
+		}
 		found = append(found, problem{what, r.cause, r.advice(lost), true})
 	}
 	for _, s := range alertRules {

@@ -129,7 +129,15 @@ func TestProblems(t *testing.T) {
 		"a voter that was never met": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
 			n.Nodes, m.Members[2].Status = n.GetNodes()[:2], "unseen"
 		}, "n3 does not answer: this node has not met it", "A voter does not answer", "`revokd members forget n3`"},
-		"a majority is away": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+		"a voter only gossips": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+			n.Nodes[2], m.Members[2].ApiAddr = &revokdv1.NodeStatus{Name: "n3"}, "192.0.2.9:7950"
+		}, "Its API address is 192.0.2.9:7950", "", ""},
+		"a majority only gossips": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+			n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
+			n.Nodes[0].Status.Replication.QuorumAge, m.Members[1].Status = durationpb.New(20*time.Second), "dead"
+		}, "No majority of the voters is there", "Gossip reaches", "`--api-advertise`"},
+		"a majority is away": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+			m.Members[1].Status, m.Members[2].Status = "dead", "dead"
 			n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
 			setNotReady(n.Nodes[0], notready.NoQuorum, "no view of a majority of the voters: n2 is dead, n3 is dead")
 		}, "No majority of the voters is there. No answer from n2 and n3", "too many voters are unreachable", "`revokd voters accept-loss n2 n3`"},
@@ -194,6 +202,9 @@ func TestProblems(t *testing.T) {
 		list := newStates(nodes, members, "n1", now).problems()
 		if name == "a majority is away" && len(list) != 1 {
 			t.Errorf("%+v", list) // what only a majority can do does not help
+		}
+		if strings.Contains(name, "only gossips") && strings.Contains(fmt.Sprint(list), "accept-loss") {
+			t.Errorf("%s: problems() = %+v, want no advice to accept a loss", name, list)
 		}
 		if len(list) == 0 {
 			list = []problem{{}}

@@ -34,6 +34,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -162,7 +163,7 @@ func (c *AgentConfig) validate() error {
 	if c.Stdout == nil {
 		c.Stdout = io.Discard
 	}
-	if err := c.nameVoters(); err != nil {
+	if err := cmp.Or(c.nameVoters(), c.completeAdvertised()); err != nil {
 		return err
 	}
 	switch {

@@ -123,6 +123,7 @@ func TestHelpIsGrouped(t *testing.T) {
 	for line, want := range map[string]string{
 		"--help":       "\n\nGet started:\n  demo ",
 		"agent --help": "\n\nGet started:\n      --dev ",
+		"agent -h":     "Run a node.\n\nExamples:\n  revokd agent ",
 		"help agent":   "\n\nCluster:\n      --join ",
 		"keys --help":  "\n\nAvailable Commands:\n  fingerprint ",
 		"check --help": "\n\nFlags:\n",

@@ -29,32 +29,45 @@ type agentSettings struct {
 	logs     *cmdutil.Loggers   // set by the config method
 }
 
+// agentHelp puts the examples before the description, which alone fills a screen.
+const agentHelp = `{{.Short}}.
+
+Examples:
+{{.Example}}
+
+{{.Long}}
+
+Usage:
+  {{.UseLine}}{{flagsHelp .}}
+`
+
 func agentCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Run a node",
-		Long: `Run a node until SIGINT or SIGTERM. The node then stops being ready, finishes the requests that it
-has accepted, writes everything to disk and leaves the cluster. A second signal ends it at once.
-
-The node reloads these within 5 s of a change: --issuers, --jwt-secret-file, --cluster-secret-file,
---credentials, the TLS files, and the log level and rates in the file of --config. If a file is wrong,
-its former content stays in use and "revokd health" warns. SIGHUP reloads all at once, or none.
-
-One flag says who signs the tokens: --jwt-secret-file, --issuer or --jwks-url. For several issuers,
+		Long: `One flag says who signs the tokens: --jwt-secret-file, --issuer or --jwks-url. For several issuers,
 --issuers names a file. With --dev nothing needs to be configured: the node has its own issuer, and
 "revokd dev token" makes tokens. A node for API keys only takes --no-issuer.
 
 Each flag can also be set in the environment (for example REVOKD_API_ADDR for --api-addr) and in the
 file that --config names. Flags win over the environment, and the environment over the file. "revokd
-config" checks and prints the result.`,
-		Example: `  revokd agent --jwt-secret-file secret.txt
+config" checks and prints the result.
+
+The node reloads these within 5 s of a change: --issuers, --jwt-secret-file, --cluster-secret-file,
+--credentials, the TLS files, and the log level and rates in the file of --config. If a file is wrong,
+its former content stays in use and "revokd health" warns. SIGHUP reloads all at once, or none.
+
+On SIGINT or SIGTERM the node stops being ready, finishes the requests that it has accepted, writes
+everything to disk and leaves the cluster. A second signal ends it at once.`,
+		Example: `  revokd agent --dev
+  revokd agent --jwt-secret-file secret.txt
   revokd agent --issuer https://id.example --data-dir /var/lib/revokd
-  revokd agent --dev
   revokd agent --cluster-secret-file cluster.secret --join a,b,c --jwt-secret-file secret.txt
   revokd agent --issuers issuers.json --key-file fingerprint.key --node-name n1 --api-addr 10.0.0.1:7950 \
     --tls-cert n1.crt --tls-key n1.key --tls-ca ca.crt`,
 		Args: cmdutil.NoArguments,
 	}
+	cmd.SetHelpTemplate(agentHelp)
 	a := agentFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		// Keep running if the process that reads the log exits.
@@ -120,9 +133,9 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 			"API. For several, repeat the flag or use commas")
 	flags.StringVar(&a.cfg.Cluster.Gossip.Bind, "gossip-addr", "", "ip:port for gossip, over UDP and TCP (default "+app.DefaultGossipAddr+" in a cluster, a free port with --dev)")
 	flags.StringVar(&a.cfg.Cluster.Gossip.Advertise, "gossip-advertise", "",
-		"ip:port at which other nodes reach --gossip-addr, if it differs")
+		"ip[:port] at which other nodes reach --gossip-addr, if it differs (default port 7956)")
 	flags.StringVar(&a.cfg.Cluster.APIAddr, "api-advertise", "",
-		"host:port at which other nodes reach the API, if it differs from --api-addr")
+		"host[:port] at which other nodes reach the API, if it differs from --api-addr (default port 7950)")
 	cmdutil.FileVar(flags, &a.cfg.Cluster.GossipKeyFile, "gossip-key-file", "", "file with the gossip keys in base64, one on each line (revokd keys generate); required for gossip beyond loopback")
 	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.FirstVoters}, "first-voters",
 		"names of the nodes that form a new cluster, such as n1,n2,n3: all of them are needed, and any other node "+

@@ -101,7 +101,7 @@ cross-vet: ## vet for other systems; SYSTEMS=windows/amd64 for fewer
 	done
 
 .PHONY: pictures
-pictures: ## those of the console in docs/guide, made by its tests in Chromium
+pictures: ## those of the console, made by its tests in Chromium; takes five minutes
 	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C test/interop/others -tags long -count=1 -run '^TestConsole' .
 
 .PHONY: fuzz

@@ -37,11 +37,14 @@ func TestConsoleCluster(t *testing.T) {
 		b.dark(true)
 		b.open(n1 + "/console/live")
 		b.says("The last 5 min of node n1", "at most 25 %") // the page fetches new numbers by itself
-		b.shot("live")
 		b.dark(false)
 		b.open(n2 + "/console/live?node=n1") // the session and the numbers are there on each node
 		b.says("The last 5 min of node n1")
 	})
+
+	if b.shots != "" {
+		c.picturesAtWork(b)
+	}
 
 	t.Run("who has changed what", func(t *testing.T) {
 		b := b.in(t)
@@ -105,6 +108,7 @@ func TestConsoleCluster(t *testing.T) {
 		}
 		t.Logf("the page named the killed node after %s", time.Since(began).Round(100*time.Millisecond))
 		b.size(1040, 800)
+		b.says("declared it dead", "does not answer\tdead")
 		b.shot("killed")
 		b.open(n1 + "/console/live?node=n3")
 		b.says("Node n3 has been unreachable since", "Choose another node above")

@@ -35,8 +35,13 @@ func (n *Node) Obstacles() map[string]string {
 
 // quorumRemedy says how to get a lost quorum back.
 func (m *membership) quorumRemedy() string {
+	list := m.status.Load().Config
+	if list.IsZero() {
+		return "there are no voters yet, and revokd health says why"
+	}
+
 	connected, _ := m.n.replica.others()
-	if running := m.onlyGossiping(connected, m.status.Load().Config); len(running) > 0 {
+	if running := m.onlyGossiping(connected, list); len(running) > 0 {
 		return "check --api-advertise, the firewall and TLS of the voters that only gossip reaches: " +
 			strings.Join(notready.Messages(running), "; ")
 	}

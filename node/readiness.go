@@ -106,6 +106,7 @@ func (m *membership) waitingFor() notready.Reason {
 			"no voters yet: this node must first have the records of the others: about %d are missing", behind)))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && len(connected) > 0:
 		why = append(why, notready.Plain("no voters yet: the others have not reported yet what they hold"))
+		why = append(why, m.unheard(connected)...)
 	case st.Config.IsZero() && len(connected) > 0:
 		why = append(why, notready.New(notready.NoFirstVoters,
 			"no voters yet, and this node was not told to form the first list: "+
@@ -172,6 +173,20 @@ func (m *membership) onlyGossiping(connected []string, list voters.Config) (reas
 		votes := slices.ContainsFunc(list.Voters, func(v voters.Voter) bool { return v.Name == p.Name })
 		runs := p.Status == cluster.Alive || p.Status == cluster.Suspect
 		if votes && runs && p.Name != m.n.cfg.Name && !slices.Contains(connected, p.Name) {
+			reasons = append(reasons, m.noSession(p))
+		}
+	}
+	return reasons
+}
+
+// unheard returns a reason for each connected member that has not sent its settings. Those are fetched from the address
+// that it advertises, which may be wrong although the member has opened a session itself.
+func (m *membership) unheard(connected []string) (reasons []notready.Reason) {
+	if m.gossip == nil || m.n.cfg.Digests == nil {
+		return nil
+	}
+	for _, p := range m.gossip.Members() {
+		if _, heard := m.peerDifferences()[p.Name]; !heard && slices.Contains(connected, p.Name) {
 			reasons = append(reasons, m.noSession(p))
 		}
 	}

@@ -192,9 +192,9 @@ var mishaps = map[string]func(*harness.Machines) (name string, restart func()){
 		return "n1", nil
 	},
 	"no stream to n2 at": func(m *harness.Machines) (string, func()) {
-		for _, name := range []string{"n1", "n2"} { // one right address would be enough for a session
-			m.Start(name, "--first-voters", "n1,n2", "--api-advertise", m.At(name)+":7951")
-		}
+		m.Start("n1", "--first-voters", "n1,n2")
+		m.Start("n2", "--first-voters", "n1,n2", "--api-advertise", m.At("n2")+":7951")
+		awaitHealth(m, "n1", "have not reported yet") // n2 has dialed n1, which must not hide the wrong address
 		return "n1", restarter(m, "n2", false, "--first-voters", "n1,n2", "--api-advertise", m.At("n2"))
 	},
 	"n2 has lost the data that it voted with": func(m *harness.Machines) (string, func()) {

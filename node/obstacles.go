@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/settings"
@@ -25,25 +24,15 @@ func (n *Node) Obstacles() map[string]string {
 	// A view gets as old as ProbeEvery between two probes.
 	if f := n.fresh.Load(); n.members != nil && f != nil &&
 		f.Age(n.elapsed.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
-		found["quorum"] = "there is no quorum: " + n.members.quorumRemedy()
+		found["quorum"] = "there is no quorum: start the voters that revokd members shows as down, " +
+			"or run revokd voters accept-loss if they are lost"
+		// A node that gossips is not lost, and giving it up would split the cluster.
+		if why := n.members.waitingFor(); why.Code == notready.NoStream || n.Voters().Config.IsZero() {
+			found["quorum"] = "there is no quorum: " + why.Message
+		}
 	}
 	if list := n.members.peerDifferences().roles(); len(list) > 0 {
 		found["claims"] = "some nodes log out by the wrong claim: give all the same " + settings.Names(list)
 	}
 	return found
-}
-
-// quorumRemedy says how to get a lost quorum back.
-func (m *membership) quorumRemedy() string {
-	list := m.status.Load().Config
-	if list.IsZero() {
-		return "there are no voters yet, and revokd health says why"
-	}
-
-	connected, _ := m.n.replica.others()
-	if running := m.onlyGossiping(connected, list); len(running) > 0 {
-		return "check --api-advertise, the firewall and TLS of the voters that only gossip reaches: " +
-			strings.Join(notready.Messages(running), "; ")
-	}
-	return "start the voters that revokd members shows as down, or run revokd voters accept-loss if they are lost"
 }

@@ -93,9 +93,6 @@ func (m *membership) waitingFor() notready.Reason {
 			"no voters yet: the nodes have different claim names: "+settings.Names(claims)))
 	case st.Config.IsZero() && len(st.Waits) > 0 && strings.HasPrefix(st.Waits[0], notready.KnownVoters):
 		why = append(why, notready.New(notready.Restored, "no voters yet: "+strings.Join(st.Waits, "; ")))
-		if len(connected) > 0 { // otherwise unmet has named them
-			why = append(why, m.onlyGossiping(connected, st.Before)...)
-		}
 	case st.Config.IsZero() && len(st.Waits) > 0:
 		why = append(why, notready.Plain("no voters yet: "+strings.Join(st.Waits, "; ")))
 	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(first, m.n.cfg.Name):
@@ -106,7 +103,6 @@ func (m *membership) waitingFor() notready.Reason {
 			"no voters yet: this node must first have the records of the others: about %d are missing", behind)))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && len(connected) > 0:
 		why = append(why, notready.Plain("no voters yet: the others have not reported yet what they hold"))
-		why = append(why, m.unheard(connected)...)
 	case st.Config.IsZero() && len(connected) > 0:
 		why = append(why, notready.New(notready.NoFirstVoters,
 			"no voters yet, and this node was not told to form the first list: "+
@@ -125,6 +121,9 @@ func (m *membership) waitingFor() notready.Reason {
 		why = append(why, notready.New(notready.NoQuorum, "no view of a majority of the voters: ").
 			Because(absent, ", "))
 	}
+	if st.Config.IsZero() && m.gossip != nil && len(connected) > 0 { // without a session, unmet has named them
+		why = append(why, m.unreached(connected)...)
+	}
 	return notready.Reason{}.Because(why, "; ")
 }
 
@@ -133,12 +132,7 @@ func (m *membership) unmet(connected []string, st *voters.Status) []notready.Rea
 	if len(connected) > 0 {
 		return nil
 	}
-	var causes []notready.Reason
-	for _, p := range m.gossip.Members() {
-		if p.Name != m.n.cfg.Name && p.Status != cluster.Left && p.Status != cluster.Dead {
-			causes = append(causes, m.noSession(p))
-		}
-	}
+	causes := m.unreached(connected)
 	if len(causes) == 0 {
 		causes = notready.OfGossip(m.gossip)
 	}
@@ -163,30 +157,13 @@ func (m *membership) noSession(p cluster.Member) notready.Reason {
 	return notready.New(notready.NoStream, fmt.Sprintf("no stream to %s at %s: %s", p.Name, p.Meta.APIAddr, why))
 }
 
-// onlyGossiping returns a reason for each voter of a list that gossip reaches and no stream does. Such a voter runs and
-// has its data, so accepting its loss would split the cluster.
-func (m *membership) onlyGossiping(connected []string, list voters.Config) (reasons []notready.Reason) {
-	if m.gossip == nil {
-		return nil
-	}
+// unreached returns a reason for each member that gossip reaches, but that has no session or has not sent its settings.
+// Those are fetched from the address that it advertises, which may be wrong although it has opened a session itself.
+func (m *membership) unreached(connected []string) (reasons []notready.Reason) {
 	for _, p := range m.gossip.Members() {
-		votes := slices.ContainsFunc(list.Voters, func(v voters.Voter) bool { return v.Name == p.Name })
-		runs := p.Status == cluster.Alive || p.Status == cluster.Suspect
-		if votes && runs && p.Name != m.n.cfg.Name && !slices.Contains(connected, p.Name) {
-			reasons = append(reasons, m.noSession(p))
-		}
-	}
-	return reasons
-}
-
-// unheard returns a reason for each connected member that has not sent its settings. Those are fetched from the address
-// that it advertises, which may be wrong although the member has opened a session itself.
-func (m *membership) unheard(connected []string) (reasons []notready.Reason) {
-	if m.gossip == nil || m.n.cfg.Digests == nil {
-		return nil
-	}
-	for _, p := range m.gossip.Members() {
-		if _, heard := m.peerDifferences()[p.Name]; !heard && slices.Contains(connected, p.Name) {
+		_, heard := m.peerDifferences()[p.Name]
+		reached := slices.Contains(connected, p.Name) && (heard || m.n.cfg.Digests == nil)
+		if !reached && p.Name != m.n.cfg.Name && p.Status != cluster.Left && p.Status != cluster.Dead {
 			reasons = append(reasons, m.noSession(p))
 		}
 	}

@@ -21,6 +21,7 @@ const (
 	apiPort       = "7950"
 	gossipPort    = "7956"
 	locateTimeout = 3 * time.Second
+	probeTimeout  = time.Second // of peerURL
 )
 
 // secretDefaults fills in the addresses that may be left out with a cluster secret, and lets --join name the first
@@ -41,19 +42,28 @@ func (c *AgentConfig) secretDefaults() {
 	c.Cluster.Gossip.Seeds, c.Cluster.SeedsVote = seeds, true
 }
 
-// completeAdvertised gives the advertised addresses the default ports if they have none.
+// completeAdvertised gives the advertised gossip address the default port if it has none. For that of the API, see
+// [peerURL].
 func (c *AgentConfig) completeAdvertised() error {
-	// Peers dial a bare host at the port of the URL's scheme, which is right if the API listens there.
-	if !strings.HasSuffix(c.APIAddr, ":443") && !strings.HasSuffix(c.APIAddr, ":80") {
-		c.Cluster.APIAddr = withPort(c.Cluster.APIAddr, apiPort)
-	}
-
 	g := &c.Cluster.Gossip
 	g.Advertise = withoutIPv4Brackets(withPort(g.Advertise, gossipPort))
 	if _, err := netip.ParseAddrPort(g.Advertise); err != nil && g.Advertise != "" && c.Cluster.enabled() {
 		return errors.New("--gossip-advertise: malformed: want an IP address, with or without a port, and no host name")
 	}
 	return nil
+}
+
+// peerURL returns the URL of the API that a member advertises. An address without a port gets defaultPort if that
+// accepts connections. Otherwise it has the port of the scheme, as behind a port mapping from 443.
+func peerURL(scheme, addr, defaultPort string) string {
+	if full := withPort(addr, defaultPort); full != addr {
+		conn, err := net.DialTimeout("tcp", full, probeTimeout)
+		if err == nil {
+			_ = conn.Close() // nothing was sent
+			addr = full
+		}
+	}
+	return scheme + "://" + addr
 }
 
 // withPort adds port to an address that is only an IP address or a host name.

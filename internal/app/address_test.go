@@ -1,41 +1,54 @@
 package app
 
 import (
+	"net"
 	"strings"
 	"testing"
 )
 
-func TestAdvertisedPorts(t *testing.T) {
-	for _, c := range []struct{ given, api, gossip string }{
-		{"", "", ""},
-		{"10.0.0.1", "10.0.0.1:7950", "10.0.0.1:7956"},
-		{"[10.0.0.1]", "10.0.0.1:7950", "10.0.0.1:7956"},
-		{"10.0.0.1:8000", "10.0.0.1:8000", "10.0.0.1:8000"},
-		{"fd00::1", "[fd00::1]:7950", "[fd00::1]:7956"},
-		{"[fd00::1]", "[fd00::1]:7950", "[fd00::1]:7956"},
-		{"[fd00::1]:8000", "[fd00::1]:8000", "[fd00::1]:8000"},
-		{"n1.example", "n1.example:7950", "--gossip-advertise: malformed"},
-		{"n1.example:8000", "n1.example:8000", "--gossip-advertise: malformed"},
+func TestAdvertisedGossipPort(t *testing.T) {
+	for given, want := range map[string]string{
+		"":                "",
+		"10.0.0.1":        "10.0.0.1:7956",
+		"[10.0.0.1]":      "10.0.0.1:7956",
+		"10.0.0.1:8000":   "10.0.0.1:8000",
+		"fd00::1":         "[fd00::1]:7956",
+		"[fd00::1]":       "[fd00::1]:7956",
+		"[fd00::1]:8000":  "[fd00::1]:8000",
+		"n1.example":      "--gossip-advertise: malformed",
+		"n1.example:8000": "--gossip-advertise: malformed",
 	} {
 		var cfg AgentConfig
-		cfg.Cluster.BootstrapExpect, cfg.Cluster.APIAddr, cfg.Cluster.Gossip.Advertise = 1, c.given, c.given
+		cfg.Cluster.BootstrapExpect, cfg.Cluster.Gossip.Advertise = 1, given
 		err := cfg.completeAdvertised()
 
-		gossip := cfg.Cluster.Gossip.Advertise
+		got := cfg.Cluster.Gossip.Advertise
 		if err != nil {
-			gossip, _, _ = strings.Cut(err.Error(), ": want")
+			got, _, _ = strings.Cut(err.Error(), ": want")
 		}
-		if cfg.Cluster.APIAddr != c.api || gossip != c.gossip {
-			t.Errorf("completeAdvertised() of %q: API %q, gossip %q; want %q, %q",
-				c.given, cfg.Cluster.APIAddr, gossip, c.api, c.gossip)
+		if got != want {
+			t.Errorf("completeAdvertised() of %q gives %q, want %q", given, got, want)
 		}
 	}
 }
 
-func TestAdvertisedHostOnTheHTTPSPort(t *testing.T) {
-	cfg := AgentConfig{APIAddr: ":443"}
-	cfg.Cluster.APIAddr = "n1.example"
-	if err := cfg.completeAdvertised(); err != nil || cfg.Cluster.APIAddr != "n1.example" {
-		t.Errorf("completeAdvertised() = %v with %q, want the host unchanged", err, cfg.Cluster.APIAddr)
+// An advertised host has the default port if the node listens there. If not, it has 443 as in 0.5.
+func TestAdvertisedAPIPort(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	_, open, _ := net.SplitHostPort(ln.Addr().String())
+
+	for _, c := range []struct{ addr, port, want string }{
+		{"127.0.0.1", open, "https://127.0.0.1:" + open},
+		{"localhost", open, "https://localhost:" + open},
+		{"127.0.0.1:8000", open, "https://127.0.0.1:8000"},
+		{"127.0.0.1", "0", "https://127.0.0.1"}, // nothing can listen on port 0
+	} {
+		if got := peerURL("https", c.addr, c.port); got != c.want {
+			t.Errorf("peerURL(%q) with the default port %s = %q, want %q", c.addr, c.port, got, c.want)
+		}
 	}
 }

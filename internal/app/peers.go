@@ -152,7 +152,8 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 	// ctx bounds only the dial. The stream must outlive it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	stream, _, err := exchange.Dial(life, client, scheme+"://"+addr, http.Header{peer.HeaderNode: {a.cfg.NodeName}})
+	header := http.Header{peer.HeaderNode: {a.cfg.NodeName}}
+	stream, _, err := exchange.Dial(life, client, peerURL(scheme, addr, apiPort), header)
 	if err != nil || !stop() {
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
@@ -192,7 +193,7 @@ func (d *dialed) Close() { d.cancel() }
 func (a *agent) peer(m cluster.Member) revokdv1connect.ClusterServiceClient {
 	client, scheme := a.peerTransport(m.Name)
 	client = &http.Client{Transport: transport.MissingMethods{RoundTripper: client.Transport}}
-	return revokdv1connect.NewClusterServiceClient(client, scheme+"://"+m.Meta.APIAddr)
+	return revokdv1connect.NewClusterServiceClient(client, peerURL(scheme, m.Meta.APIAddr, apiPort))
 }
 
 // policyOf fetches another node's policy: its token lifetimes and other issuer settings.

@@ -20,10 +20,14 @@ const ago = (seconds) => Math.floor(Date.now() / 1000) - seconds;
 const expiredFor = (seconds) => ({ iat: ago(seconds + 900), exp: ago(seconds) });
 
 const applications = {
-  defaults: {},
   ignoreExpiration: { times: { ignoreExpiration: true } },
-  'verifyOnceMs and clockTolerance': { settings: { verifyOnceMs: 60_000 }, times: { clockTolerance: 7200 } },
-  'verifyOnceMs and maxAge': { settings: { verifyOnceMs: 60_000 }, times: { maxAge: 600 } },
+  verifyOnceMs: { settings: { verifyOnceMs: 60_000 } },
+  // Each costs seconds, so only "check oldest" runs them all.
+  ...(process.env.REVOKD_SWEEP === 'full' && {
+    defaults: {},
+    'verifyOnceMs and clockTolerance': { settings: { verifyOnceMs: 60_000 }, times: { clockTolerance: 7200 } },
+    'verifyOnceMs and maxAge': { settings: { verifyOnceMs: 60_000 }, times: { maxAge: 600 } },
+  }),
 };
 
 export async function testDifferences(t, revokd) {

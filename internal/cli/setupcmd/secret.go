@@ -23,14 +23,18 @@ file is an administrator. These commands print text, and neither change the file
 
 Nodes take a changed file within 5 s. To lock a caller out, delete its line on every node.
 
-To change the secret, let each step reach all nodes before the next:
+To rotate the secret without downtime, finish each step everywhere before the next:
 
-  1. Append the output of "revokd secret next".
-  2. Restart the applications with a new "revokd url", and give other callers their new tokens.
-  3. Move the new line to the top.
-  4. Delete the old line.
+  1. Append the output of "revokd secret next" to the file, on every node.
+  2. Renew what is derived from the secret:
+       - Give the load balancer a new "revokd secret ca", and reload it. Otherwise it drops every
+         node at step 3.
+       - Give Prometheus and other callers a new "revokd secret ca" and "revokd secret token".
+       - Restart applications, sidecars and gateways with a new "revokd url".
+  3. Move the old secret's line below the new one, on every node. Nodes use the first secret.
+  4. Delete the old secret's line, on every node.
 
-Applications trust the old secret's CA until they get another "revokd url" after step 4.`,
+Callers trust the old secret's CA until you repeat step 2. Do that at once if the secret has leaked.`,
 		Example: `  revokd secret new >cluster.secret
   export REVOKD_CLUSTER_SECRET_FILE=cluster.secret
   revokd secret add prometheus --role reader >>cluster.secret
@@ -164,7 +168,10 @@ func secretCACommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "ca",
 		Short: "Print the CA certificate with which callers verify the nodes",
 		Long: `Print the CA certificate of each secret in the file, in PEM. It is public. Never add it to the trust
-store of a browser or a system: whoever reads the secret could then pose as any web site.`,
+store of a browser or a system: whoever reads the secret could then pose as any web site.
+
+A load balancer and Prometheus need the output anew when you rotate the secret: see "revokd secret
+--help".`,
 		Example: `  revokd secret ca --cluster-secret-file cluster.secret >ca.crt`,
 		Args:    cmdutil.NoArguments,
 	}, "ca", func(f *clustersecret.File, _ []string) (string, error) { return string(f.AuthoritiesPEM()), nil })

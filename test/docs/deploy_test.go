@@ -321,6 +321,9 @@ func TestSystemd(t *testing.T) {
 	if unit["StartLimitIntervalSec"] != "0" {
 		t.Error("systemd gives up before an address that comes late is there")
 	}
+	if families := unit["RestrictAddressFamilies"]; !strings.Contains(families, "AF_NETLINK") {
+		t.Errorf("RestrictAddressFamilies=%s, want AF_NETLINK too: net.InterfaceAddrs needs it", families)
+	}
 	if unit["ProcSubset"] != "" {
 		t.Error("the process does not see what it reads in /proc")
 	}

@@ -69,7 +69,7 @@ func TestGrow(t *testing.T) {
 	}
 	alone.Kill()
 
-	lines := harness.ManualCommands(t, "maintain.md", "One node becomes three, with certificates")
+	lines := harness.ManualCommands(t, "certificates.md", "One node becomes three")
 	if len(lines) != 5 {
 		t.Fatalf("%d lines", len(lines))
 	}

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +19,10 @@ func TestAllLost(t *testing.T) {
 	m.Form()
 	m.Kill("n1", "n2", "n3")
 	m.LoseData("n1", "n2", "n3")
+	secret := m.Must("secret", "new", "--key-file", "fingerprint.key")
+	if err := os.WriteFile(m.Path("cluster.secret"), []byte(secret), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	commands := harness.ManualCommands(t, "maintain.md", "All nodes are lost")
 	for _, line := range commands {
 		switch words := strings.Fields(line); {

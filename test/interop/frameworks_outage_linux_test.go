@@ -79,14 +79,15 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 	a.judge("a logout at the lone node")
 
 	here := strings.NewReplacer("10.0.0.", m.Net, "~", m.Path("home"))
-	setup := harness.ManualCommands(t, "maintain.md", "One node becomes three, with certificates")[0]
+	setup := harness.ManualCommands(t, "certificates.md", "One node becomes three")[0]
 	m.MustOn("home", nil, strings.Fields(here.Replace(setup))[1:]...)
 	m.Kill("n1")
 	for _, name := range []string{"n1", "n2", "n3"} {
 		startNode(name)
 	}
 	sidecar := strings.Fields(harness.ManualCommands(t, "deploy.md", "Run a sidecar")[0])
-	start("sidecar", false, []string{address, sidecar[0]}, sidecar[2:]...)
+	url := strings.Replace(sidecar[0], "=", "=cluster/app/", 1) // where setup has put the file
+	start("sidecar", false, []string{address, url}, sidecar[2:]...)
 	a.recovers()
 	a.judge("the move to a cluster")
 

@@ -29,7 +29,7 @@ jobs:
           - known-bugs
           - simulation fuzz
           - last-release upgrade first-day manual privileged
-          - packages kubernetes alerts
+          - packages production kubernetes alerts
           - compose kubernetes-api
           - library-python library-node frameworks doctor
           - library-java libraries-full jjwt http-clients

@@ -180,7 +180,7 @@ var alertRules = []alertRule{
 	{
 		"RevokdCertificateEnding",
 		"A node's certificate expires within 30 days. After that, all connections to it fail",
-		"`revokd ca renew`, and copy the files: [Renew certificates](security.md#renew-certificates)",
+		"`revokd ca renew`, and copy the files: [Renew certificates](certificates.md#renew-certificates)",
 		false,
 		func(c *states, m *nodeState) string {
 			if end := m.Status.GetCertificateEnds(); end != nil && end.AsTime().Sub(c.now) < 30*24*time.Hour {

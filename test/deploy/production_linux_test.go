@@ -74,7 +74,7 @@ func TestProduction(t *testing.T) {
 		t.Fatal("the page does not rotate the secret")
 	}
 
-	t.Logf("%d logouts behind HAProxy and %d behind Caddy, with three checks each", len(app.revoked), len(caddy.revoked))
+	t.Logf("%d logouts behind HAProxy, %d behind Caddy", len(app.revoked), len(caddy.revoked))
 	expectRevoked(term, append(app.revoked, caddy.revoked...))
 	expectMonitored(term, rotated)
 	expectFinalState(term)

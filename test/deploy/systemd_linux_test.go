@@ -115,7 +115,7 @@ func (d *datacenter) cgroup(name string) int {
 	}
 	path, err := os.MkdirTemp(filepath.Join(mount[1], own[1]), "revokd-"+name+"-")
 	if err != nil {
-		d.t.Fatalf("systemd needs a writable cgroup2, which a container has only if it is privileged: %v", err)
+		d.t.Fatalf("systemd needs a writable cgroup2, as in a privileged container: %v", err)
 	}
 	dir, err := os.Open(path)
 	if err != nil {

@@ -249,18 +249,19 @@ func expectMonitored(term *terminal, rotated [2]time.Time) {
 // expectFinalState checks what the page promises without showing it.
 func expectFinalState(term *terminal) {
 	term.T.Helper()
-	for command, want := range map[string]string{
-		"revokd members | grep -c 'alive.*v0.6.1'":                        "3",
-		"revokd check $TOKEN --addr 10.0.0.4 | cut -c 1-7":                "revoked", // the certificate has the address
-		"ssh n4 ps -o user= -C revokd":                                    "revokd",
-		"ssh n4 systemctl is-active revokd-backup.timer":                  "active",
-		"ssh n4 stat -c %U:%G:%a /etc/revokd/cluster.secret":              "root:revokd:640",
-		"stat -c %a node/cluster.secret revokd.url lb/prometheus/*.token": "600 600 600",
-		"ssh n4 grep -c ^rvs /etc/revokd/cluster.secret":                  "1",
-		"ssh lb grep -c BEGIN /etc/revokd/ca.crt":                         "1",
+	for _, c := range []struct{ command, want string }{
+		{"revokd members | grep -c 'alive.*v0.6.1'", "3"},
+		{"revokd members | grep -c drill", "0"},
+		{"revokd check $TOKEN --addr 10.0.0.4 | cut -c 1-7", "revoked"}, // the certificate has the address
+		{"ssh n4 ps -o user= -C revokd", "revokd"},
+		{"ssh n4 systemctl is-active revokd-backup.timer", "active"},
+		{"ssh n4 stat -c %U:%G:%a /etc/revokd/cluster.secret", "root:revokd:640"},
+		{"stat -c %a node/cluster.secret revokd.url lb/prometheus/revokd.token", "600 600 600"},
+		{"ssh n4 grep -c ^rvs /etc/revokd/cluster.secret", "1"},
+		{"ssh lb grep -c BEGIN /etc/revokd/ca.crt", "1"},
 	} {
-		if out, _ := term.run(command); strings.Join(strings.Fields(out), " ") != want {
-			term.T.Errorf("%s = %q, want %q", command, out, want)
+		if out, _ := term.run(c.command); strings.Join(strings.Fields(out), " ") != c.want {
+			term.T.Errorf("%s = %q, want %q", c.command, out, c.want)
 		}
 	}
 }

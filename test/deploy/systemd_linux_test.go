@@ -108,7 +108,8 @@ func (d *datacenter) start(cmd *exec.Cmd) {
 // cgroup returns the descriptor of a new control group below that of the test, for a systemd to manage.
 func (d *datacenter) cgroup(name string) int {
 	d.t.Helper()
-	mount := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindStringSubmatch(harness.ReadFile(d.t, "/proc/self/mounts"))
+	mounts := harness.ReadFile(d.t, "/proc/self/mounts")
+	mount := regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `).FindStringSubmatch(mounts)
 	own := regexp.MustCompile(`(?m)^0::(.*)$`).FindStringSubmatch(harness.ReadFile(d.t, "/proc/self/cgroup"))
 	if mount == nil || own == nil {
 		d.t.Fatal("systemd needs a mounted cgroup2")

@@ -100,12 +100,16 @@ func newProduction(t *testing.T) *terminal {
 		})
 	}
 	t.Cleanup(func() {
-		for name := range productionAddrs {
-			if t.Failed() {
-				out, _ := term.run("ssh " + name + " journalctl -o short-precise -n 80")
-				t.Logf("%s:\n%s", name, out)
-			}
+		if !t.Failed() {
+			return
 		}
+		for name := range productionAddrs {
+			out, _ := term.run("ssh " + name + " journalctl -o short-precise -n 80")
+			t.Logf("%s:\n%s", name, out)
+		}
+		// A computer that stalls for 250 ms fails all health checks, which these lines tell from a fault of the page.
+		out, _ := term.run("ssh lb journalctl -o short-precise -u haproxy | grep 'WARNING.* 0 active'")
+		t.Logf("when HAProxy lost its last node, and why:\n%s", out)
 	})
 
 	term.must("mkdir -p lb/revokd; TOKEN=" + shopToken())

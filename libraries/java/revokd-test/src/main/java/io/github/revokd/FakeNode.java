@@ -43,7 +43,7 @@ final class FakeNode extends StandIn {
         try {
             Response response = new Response(200, "", Json.write(answer(method, Json.object(json), write, now)));
             if (method.equals("Logout")) {
-                waitUntil(write.usableAfter());
+                waitUntil(write.usableAfter);
             }
             return response;
         } catch (FakeRefusal refusal) {

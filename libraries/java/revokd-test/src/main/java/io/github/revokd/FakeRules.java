@@ -21,12 +21,16 @@ final class FakeRules {
 
     /** Revokes tokens whatever their age, and reports whether that is news. */
     boolean deny(Map<String, Object> match, long end) {
-        return add(new Rule(match, ALL, List.of(), wholeSecond(end) + FakeSettings.SLACK));
+        return cut(match, ALL, List.of(), end);
     }
 
     /** Revokes the tokens that were issued before the cutoff, and reports whether that is news. */
     boolean cut(Map<String, Object> match, long cutoff, List<Map<String, Object>> keeps, long end) {
-        return add(new Rule(match, cutoff, keeps, wholeSecond(end) + FakeSettings.SLACK));
+        Rule rule = new Rule(match, cutoff, keeps, wholeSecond(end) + FakeSettings.SLACK);
+        boolean covered = revocations.stream().anyMatch(held -> held.match.equals(rule.match)
+                && held.cutoff >= rule.cutoff && held.end >= rule.end && held.keeps.isEmpty());
+        revocations.add(rule);
+        return !covered;
     }
 
     /** The latest call decides, also if it asks for less. */
@@ -57,13 +61,6 @@ final class FakeRules {
 
     static long wholeSecond(long millis) {
         return Math.floorDiv(millis + 999, 1000) * 1000;
-    }
-
-    private boolean add(Rule rule) {
-        boolean covered = revocations.stream().anyMatch(held -> held.match.equals(rule.match)
-                && held.cutoff >= rule.cutoff && held.end >= rule.end && held.keeps.isEmpty());
-        revocations.add(rule);
-        return !covered;
     }
 
     static boolean same(Map<String, Object> written, Map<String, Object> held, FakeSettings settings) {

@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Stream;
 
 /** One call of Logout, Revoke, Block or Unblock at the imitated node. */
 final class FakeWrite {
@@ -19,13 +20,14 @@ final class FakeWrite {
     private static final String EVERYWHERE = "LOGOUT_SCOPE_EVERYWHERE";
     private static final String OTHER_DEVICES = "LOGOUT_SCOPE_OTHER_DEVICES";
 
+    long usableAfter; // the time from which a new login works, or 0
+
     private final FakeSettings settings;
     private final FakeRules rules;
     private final FakeTokens tokens;
     private final long now;
     private final List<Map<String, String>> notes = new ArrayList<>();
     private String outcome;
-    private long usableAfter;
     private boolean stillBlocked;
     private FakeRefusal failure; // of a logout that was stored, but may miss tokens
 
@@ -34,11 +36,6 @@ final class FakeWrite {
         this.rules = rules;
         this.tokens = tokens;
         this.now = now;
-    }
-
-    /** Returns the time from which a new login works, or 0. */
-    long usableAfter() {
-        return usableAfter;
     }
 
     Map<String, Object> logout(Object json) {
@@ -304,10 +301,7 @@ final class FakeWrite {
     }
 
     private static void requireReason(FakeRequest request) {
-        if (request.has("reason") && List.of(Reason.values()).stream()
-                .noneMatch(reason -> request.get("reason").equals("REASON_" + reason))) {
-            throw new NotImitatedError("the reason " + request.get("reason"));
-        }
+        request.choice("reason", Stream.of(Reason.values()).map(reason -> "REASON_" + reason).toArray(String[]::new));
     }
 
     private static long time(String text) {

@@ -1,9 +1,6 @@
 package io.github.revokd;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.math.BigDecimal;
-import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -26,19 +23,6 @@ record FakeToken(FakeSettings settings, String payload, Map<?, ?> claims, String
 
     private static final double MAX_SECONDS = 1e11;
     private static final long MAX_AHEAD = 60_000;
-
-    /** Reads a token up to its second dot. */
-    static FakeToken ofSigned(FakeSettings settings, String signed) {
-        String[] parts = signed.split("\\.", -1);
-        try {
-            if (parts.length == 2 && !Json.object(decode(parts[0])).isEmpty()) {
-                return of(settings, decode(parts[1]), signed, false);
-            }
-        } catch (IllegalArgumentException notBase64) {
-            throw FakeRefusal.invalid("malformed", "the token is not in base64url");
-        }
-        throw FakeRefusal.invalid("malformed", "the token is not a JWT");
-    }
 
     static FakeToken of(FakeSettings settings, String payload, String signed, boolean mock) {
         FakeToken token = new FakeToken(settings, payload, Json.object(payload), signed, mock);
@@ -182,9 +166,5 @@ record FakeToken(FakeSettings settings, String payload, Map<?, ?> claims, String
             value = Json.map(value).get(step.replace("~1", "/").replace("~0", "~"));
         }
         return value;
-    }
-
-    private static String decode(String part) {
-        return new String(Base64.getUrlDecoder().decode(part), UTF_8);
     }
 }

@@ -1,5 +1,8 @@
 package io.github.revokd;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.Base64;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Map;
@@ -38,8 +41,17 @@ final class FakeTokens {
         throw FakeRefusal.invalid(token.isEmpty() ? "missing" : "malformed", "the token is not a JWT");
     }
 
+    /** Reads a token up to its second dot. */
     FakeToken signed(String text) {
-        return saw(FakeToken.ofSigned(settings, text));
+        String[] parts = text.split("\\.", -1);
+        try {
+            if (parts.length == 2 && !Json.object(decode(parts[0])).isEmpty()) {
+                return saw(FakeToken.of(settings, decode(parts[1]), text, false));
+            }
+        } catch (IllegalArgumentException notBase64) {
+            throw FakeRefusal.invalid("malformed", "the token is not in base64url");
+        }
+        throw FakeRefusal.invalid("malformed", "the token is not a JWT");
     }
 
     FakeToken payload(String json) {
@@ -61,5 +73,9 @@ final class FakeTokens {
     private FakeToken saw(FakeToken token) {
         seen.add(token);
         return token;
+    }
+
+    private static String decode(String part) {
+        return new String(Base64.getUrlDecoder().decode(part), UTF_8);
     }
 }

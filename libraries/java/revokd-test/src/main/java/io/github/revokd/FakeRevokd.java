@@ -34,22 +34,18 @@ public final class FakeRevokd implements AutoCloseable {
 
     /** Starts an empty node with the default settings. */
     public static FakeRevokd start() {
-        return start(FakeSettings.DEFAULT);
+        return start("sub", "sid", Duration.ZERO);
     }
 
     /** Starts one with --user-claim, --session-claim and --token-lifetime. A lifetime of zero is none. */
-    public static FakeRevokd start(String userClaim, String sessionClaim, Duration tokenLifetime) {
+    public static synchronized FakeRevokd start(String userClaim, String sessionClaim, Duration tokenLifetime) {
         if (userClaim.isBlank() || sessionClaim.isBlank() || tokenLifetime.isNegative()) {
             throw new IllegalArgumentException("want the names of two claims, and a lifetime that is not negative");
         }
-        return start(new FakeSettings(userClaim, sessionClaim, tokenLifetime.toMillis()));
-    }
-
-    private static synchronized FakeRevokd start(FakeSettings settings) {
         if (open != null) { // Each would take the other's clients.
             throw new IllegalStateException("another FakeRevokd is open: a JVM has only one at a time");
         }
-        open = new FakeRevokd(settings);
+        open = new FakeRevokd(new FakeSettings(userClaim, sessionClaim, tokenLifetime.toMillis()));
         return open;
     }
 

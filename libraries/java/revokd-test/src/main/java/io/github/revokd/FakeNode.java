@@ -11,7 +11,6 @@ import java.util.Map;
 final class FakeNode extends StandIn {
     static final Map<String, String> RECEIPT = Map.of("after", "fake");
 
-    private static final long POLL = 20; // milliseconds: longer than a tick of the system clock on Windows
     private static final long FRESH = 36_500 * FakeSettings.DAY; // Another thread may move the clock during a call.
     private static final int MAX_GRACE = 300;
 
@@ -54,15 +53,6 @@ final class FakeNode extends StandIn {
     @Override
     long millis() {
         return clock.millis();
-    }
-
-    @Override
-    void waitUntil(long millis) {
-        long before = Long.MIN_VALUE;
-        for (long now = millis(); now < millis && now > before; now = millis()) {
-            before = now;
-            Clock.sleep(POLL);
-        }
     }
 
     private synchronized Map<String, ?> answer(String method, Map<?, ?> body, FakeWrite write, long now) {

@@ -31,9 +31,6 @@ record Settings(
             long millis() {
                 return System.currentTimeMillis();
             }
-
-            @Override
-            void waitUntil(long millis) { } // No write succeeds.
         });
     }
 

@@ -12,6 +12,8 @@ abstract class StandIn {
     /** The stand-in of all clients, or null. Each client begins afresh with every new one. */
     static volatile StandIn all;
 
+    private static final long POLL = 20; // milliseconds: longer than a tick of the system clock on Windows
+
     private final List<Follower> followers = new CopyOnWriteArrayList<>();
 
     /** Answers a call. An IOException is an outage, and an unchecked exception reaches the application. */
@@ -21,7 +23,13 @@ abstract class StandIn {
     abstract long millis();
 
     /** Returns when {@link #millis} has reached this time, or at once if the clock stands still. */
-    abstract void waitUntil(long millis);
+    void waitUntil(long millis) {
+        long before = Long.MIN_VALUE;
+        for (long now = millis(); now < millis && now > before; now = millis()) {
+            before = now;
+            Clock.sleep(POLL);
+        }
+    }
 
     /** Lets all clients call back the watchers of revoked tokens. Each write through a client ends with it. */
     final void changed() {

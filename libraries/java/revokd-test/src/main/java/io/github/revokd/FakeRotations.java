@@ -2,8 +2,6 @@ package io.github.revokd;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import java.security.MessageDigest;
-import java.security.NoSuchAlgorithmException;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.HashMap;
@@ -79,12 +77,7 @@ final class FakeRotations {
     private static String newFamily(FakeToken token) {
         String iss = token.value("iss").toString();
         String id = FakeIds.isId(token.value("jti")) ? "jti:" + token.value("jti") : "payload:" + token.payload();
-        try {
-            byte[] sum = MessageDigest.getInstance("SHA-256")
-                    .digest(("revokd family\0" + iss.getBytes(UTF_8).length + ":" + iss + id).getBytes(UTF_8));
-            return Base64.getUrlEncoder().withoutPadding().encodeToString(Arrays.copyOf(sum, 16));
-        } catch (NoSuchAlgorithmException impossible) {
-            throw new IllegalStateException("every JDK has SHA-256", impossible);
-        }
+        byte[] sum = Rows.sha256("revokd family\0" + iss.getBytes(UTF_8).length + ":" + iss + id);
+        return Base64.getUrlEncoder().withoutPadding().encodeToString(Arrays.copyOf(sum, 16));
     }
 }

@@ -153,9 +153,13 @@ public final class Rows<T> {
     }
 
     private static ByteBuffer hash(String key) {
+        // As JSON, half of a surrogate pair stays apart from a question mark.
+        return ByteBuffer.wrap(sha256(Json.write(key)));
+    }
+
+    static byte[] sha256(String text) {
         try {
-            // As JSON, half of a surrogate pair stays apart from a question mark.
-            return ByteBuffer.wrap(MessageDigest.getInstance("SHA-256").digest(Json.write(key).getBytes(UTF_8)));
+            return MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8));
         } catch (NoSuchAlgorithmException impossible) {
             throw new IllegalStateException("every JDK has SHA-256", impossible);
         }

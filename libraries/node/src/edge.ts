@@ -87,10 +87,6 @@ class Fetcher implements Transport {
     };
   }
 
-  close(): void {
-    // The runtime owns the connections.
-  }
-
   private async send(address: Address, post: Post, signal: AbortSignal): Promise<Reply> {
     const { path, body, limitMs, cluster, deadline } = post;
     const { url } = this;

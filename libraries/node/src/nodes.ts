@@ -41,7 +41,8 @@ export interface Transport {
   addresses(): readonly Address[];
   /** Calls `done` once, and never before it has returned. The result cancels the call. */
   post(address: Address, post: Post, done: (reply: Reply | Error) => void): () => void;
-  close(): void;
+  /** Ends the connections, if they belong to this client. */
+  close?(): void;
 }
 
 export interface Tour<T> extends Post {
@@ -216,7 +217,7 @@ export class Nodes {
 
   close(): void {
     this.closed = true;
-    this.transport.close();
+    this.transport.close?.();
   }
 
   /** The only address of a cluster may be a load balancer. It counts as several, each with connections of its own. */

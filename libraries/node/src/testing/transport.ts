@@ -34,10 +34,6 @@ export class MemoryTransport implements StandIn {
     return () => undefined;
   }
 
-  close(): void {
-    // Other clients go on using the node.
-  }
-
   watch(look: () => Promise<void>): () => void {
     this.watchers.add(look);
     return () => void this.watchers.delete(look);

@@ -5,8 +5,8 @@ import type { Transport } from './nodes.js';
 export interface StandIn extends Transport {
   /** Calls `look` after each write. The result ends that. */
   watch(look: () => Promise<void>): () => void;
-  /** Begins or ends an outage. */
-  setDown(down: boolean): void;
+  /** The test simulates an outage. */
+  down: boolean;
 }
 
 interface Seat {

@@ -38,7 +38,7 @@ export function fakeRevokd(beforeEach: (reset: () => void) => unknown, options: 
     client: new Revokd({ url: 'http://127.0.0.1:1', fetch: () => Promise.reject(new Error('the double is off')) }),
     outage(down = true) {
       if (!seat.node) throw new Error('revokd: the double is off');
-      seat.node.setDown(down);
+      seat.node.down = down;
     },
     reset,
     restore() {

@@ -41,16 +41,14 @@ export class Table {
   cutoffs: Cutoff[] = [];
   private readonly denied = new Map<string, { readonly whom: Selector; readonly end: number }>();
   readonly blocks = new Map<string, { readonly whom: Selector; readonly until: number }>();
-  readonly lifetimeMs: number | undefined;
+  private readonly lifetimeMs: number | undefined;
+  private readonly longestMs: number;
 
   constructor(options: NodeOptions) {
     this.userClaim = options.userClaim || 'sub';
     this.sessionClaim = options.sessionClaim || 'sid';
     this.lifetimeMs = options.tokenLifetimeMs;
-  }
-
-  private get longestMs(): number {
-    return this.lifetimeMs ?? 90 * DAY;
+    this.longestMs = options.tokenLifetimeMs ?? 90 * DAY;
   }
 
   /** Returns when a token expires. Without `exp`, that is the whole second in which any token of today has. */

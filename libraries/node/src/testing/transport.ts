@@ -15,7 +15,7 @@ const FROZEN_MS = 30;
 
 /** MemoryTransport carries the calls of all clients to the node of one test. */
 export class MemoryTransport implements StandIn {
-  private down = false;
+  down = false;
   private readonly node: MemoryNode;
   private readonly watchers = new Set<() => Promise<void>>();
 
@@ -37,10 +37,6 @@ export class MemoryTransport implements StandIn {
   watch(look: () => Promise<void>): () => void {
     this.watchers.add(look);
     return () => void this.watchers.delete(look);
-  }
-
-  setDown(down: boolean): void {
-    this.down = down;
   }
 
   private async answer({ path, body }: Post): Promise<Answered> {

@@ -3,7 +3,7 @@
 import { isObject, list, text } from '../protocol.js';
 import { DAY } from '../settings.js';
 import { NotImitatedError, only, Refused } from './refusals.js';
-import { select, type Selector, SLACK_MS, type Table, usableAfter } from './table.js';
+import { longExpired, select, type Selector, type Table, usableAfter } from './table.js';
 import { isSessionFallback, type Match, Token, UUID, writtenId } from './tokens.js';
 
 const NO_USER = 'the token names no user: name the claim with --user-claim (userClaim of the double)';
@@ -214,10 +214,6 @@ function read(method: string, body: unknown, names: readonly string[]): Record<s
 export function unexpired(token: Token, now: number): Token {
   if (token.exp !== undefined && token.exp <= now) throw new Refused('expired', 'the token has expired');
   return token;
-}
-
-function longExpired({ exp }: Token, now: number): boolean {
-  return exp !== undefined && exp + SLACK_MS < now;
 }
 
 function missing(message: string): never {

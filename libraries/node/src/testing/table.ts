@@ -101,11 +101,10 @@ export class Table {
   /** With `login`, a cutoff after that time revokes the token too. */
   judge(token: Token, now: number, login = Infinity): Judgement {
     const { iat, exp } = token;
-    const lifetimeMs = this.longestMs;
-    if (exp !== undefined && exp + SLACK_MS < now) return { verdict: 'expired' };
+    if (longExpired(token, now)) return { verdict: 'expired' };
     if (this.revokes(token, now, login)) return { verdict: 'revoked' };
-    if (iat !== undefined) return { verdict: now - iat > lifetimeMs ? 'expired' : 'active' };
-    if (exp !== undefined && exp - lifetimeMs <= now + 60_000) return { verdict: 'active' };
+    if (iat !== undefined) return { verdict: now - iat > this.longestMs ? 'expired' : 'active' };
+    if (exp !== undefined && exp - this.longestMs <= now + 60_000) return { verdict: 'active' };
     return { verdict: 'unknown', cause: 'lifetime', hint: 'add iat and exp to your tokens' };
   }
 
@@ -128,6 +127,10 @@ export class Table {
     const due = this.cutoffs.filter(({ whom, keeps }) => whom.fits(token) && !keeps.some((keep) => keep.fits(token)));
     return Math.max(-Infinity, ...due.map(({ before }) => before));
   }
+}
+
+export function longExpired({ exp }: Token, now: number): boolean {
+  return exp !== undefined && exp + SLACK_MS < now;
 }
 
 export function select(match: Match): Selector {

@@ -24,7 +24,12 @@ class Connection {
     let failure: Error | undefined;
     socket.setNoDelay(true);
     socket.on('data', (data) => {
-      this.read(data);
+      if (!this.listener) {
+        socket.destroy();
+        return;
+      }
+      this.bytes = this.bytes.length === 0 ? data : Buffer.concat([this.bytes, data]);
+      this.listener(this.bytes);
     });
     socket.on('error', (error) => (failure = error));
     socket.on('end', () => socket.destroy());
@@ -36,15 +41,6 @@ class Connection {
   release(): void {
     this.listener = undefined;
     this.bytes = NOTHING;
-  }
-
-  private read(data: Buffer): void {
-    if (!this.listener) {
-      this.socket.destroy();
-      return;
-    }
-    this.bytes = this.bytes.length === 0 ? data : Buffer.concat([this.bytes, data]);
-    this.listener(this.bytes);
   }
 }
 

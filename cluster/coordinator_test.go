@@ -53,9 +53,11 @@ func TestPresent(t *testing.T) {
 		"suspect":            {Seen{Status: "suspect"}, "suspect"},
 		"of a later version": {Seen{Status: "asleep"}, "asleep"},
 		"connected":          {Seen{Status: "dead", Connected: true, Voter: true}, "connected"},
-		"a dead voter":       {Seen{Status: "dead", Voter: true}, "a voter (add another first, then: revokd voters remove n2)"},
-		"a voter unlisted":   {Seen{Voter: true}, "a voter (add another first, then: revokd voters remove n2)"},
-		"not known":          {Seen{}, ""},
+		"a dead voter": {
+			Seen{Status: "dead", Voter: true}, "a voter (add another first, then: revokd voters remove n2)",
+		},
+		"a voter unlisted": {Seen{Voter: true}, "a voter (add another first, then: revokd voters remove n2)"},
+		"not known":        {Seen{}, ""},
 	} {
 		if why := c.seen.present("n2"); why != c.why {
 			t.Errorf("%s: %q, want %q", name, why, c.why)

@@ -75,7 +75,8 @@ func TestBackupOfStaleNode(t *testing.T) {
 	cli.Env = append(cli.Env, "REVOKD_URL=http://"+strings.Join(harness.Addrs(f.Nodes...), ","))
 	out = cli.Must(t, "backup", dir, "--keep", "1", "--force")
 	if !strings.Contains(out, "warning: ") || len(files("*Z.stale.backup")) != 1 || len(files("*")) != 2 {
-		t.Errorf("backup --force: %s, files %v; want a warning, and a stale backup beside the good one", out, files("*"))
+		t.Errorf("backup --force: %s, files %v; want a warning, and a stale backup beside the good one",
+			out, files("*"))
 	}
 	if got := lastBackup(t, stale); got != counted {
 		t.Errorf("after a refused and a forced backup the last good one is of %d, want %d", got, counted)

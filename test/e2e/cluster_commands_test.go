@@ -243,7 +243,8 @@ func (o *operator) resumeVoters(again []string) {
 
 // decommissionVoter lets n3 leave for good.
 func (o *operator) decommissionVoter() {
-	o.says("n3", 0, `^it is still a voter. If it does not come back, add a voter first, then ask another node to remove it: revokd voters remove n3$`, "leave")
+	o.says("n3", 0, `^it is still a voter. If it does not come back, add a voter first, `+
+		`then ask another node to remove it: revokd voters remove n3$`, "leave")
 	ctx, cancel := context.WithTimeout(o.Context(), harness.Patience)
 	defer cancel()
 	if code, err := o.nodes["n3"].Wait(ctx); err != nil || code != 0 {
@@ -331,7 +332,8 @@ func TestLostMember(t *testing.T) {
 
 	o.says("n1", 1, `^revokd: the member was not forgotten, or not everywhere yet: for n1 it is alive; for n2 it is alive$`, "members", "forget", "n2")
 	o.says("n1", 1, `: no node lists it$`, "members", "forget", "n4")
-	o.says("n1", 1, `: for n1 it is a voter \(add another first, then: revokd voters remove n3\); for n2 `, "members", "forget", "n3")
+	o.says("n1", 1, `: for n1 it is a voter \(add another first, then: revokd voters remove n3\); for n2 `,
+		"members", "forget", "n3")
 	o.says("n1", 0, `: n1, n2; 2 of them are a quorum$`, "voters", "remove", "n3")
 	o.until("n2", 0, `^voters, list \d+: n1, n2; `, "voters")
 	fingerprints := func(change ...string) [][]string {

@@ -31,7 +31,10 @@ func TestUnreachableNodesAreNamed(t *testing.T) {
 			Voters: &revokdv1.Voters{Number: 1, Names: []string{"n1"}},
 			Members: []*revokdv1.Member{
 				{Name: "n1", Status: "alive", State: "ready", Self: true, Voter: true},
-				{Name: "n2", Status: c.status, State: "ready", Voter: c.voter, Connected: c.connected, ApiAddr: "b:7950"},
+				{
+					Name: "n2", Status: c.status, State: "ready", Voter: c.voter, Connected: c.connected,
+					ApiAddr: "b:7950",
+				},
 			},
 		}
 		if c.voter {

@@ -177,7 +177,12 @@ func TestForgetAsksFirst(t *testing.T) {
 		told string
 	}{
 		{"alive there", other{members: sees("alive")}, &revokdv1.ForgetRequest{Name: "n3"}, "for n2 it is alive", "[]"},
-		{"a voter there", other{members: sees("dead", "n3")}, &revokdv1.ForgetRequest{Name: "n3"}, "for n2 it is a voter (add another first, then: revokd voters remove n3)", "[]"},
+		{
+			"a voter there",
+			other{members: sees("dead", "n3")},
+			&revokdv1.ForgetRequest{Name: "n3"},
+			"for n2 it is a voter (add another first, then: revokd voters remove n3)", "[]",
+		},
 		{"no answer", other{silent: errors.New("refused")}, &revokdv1.ForgetRequest{Name: "n3"}, "n2 does not answer: refused", "[]"},
 		{"nobody's", other{members: sees("dead")}, &revokdv1.ForgetRequest{Name: "n4"}, "no node lists it", "[]"},
 		{"itself", other{members: sees("dead")}, &revokdv1.ForgetRequest{Name: "n1"}, "for n1 it is alive", "[]"},

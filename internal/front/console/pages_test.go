@@ -190,7 +190,8 @@ func TestClusterPage(t *testing.T) {
 	a.nodes.Nodes[1].Status.Notes = []*revokdv1.Note{{Kind: "keys", Message: "the keys <b>cannot</b> be read"}}
 	get := a.pages(t)
 	_, page, _ := get("/console/cluster", nil)
-	has(t, page, "Nothing is wrong", "3 nodes vote", `"Gossip">alive`, "1,200", "300 ms", "in 300 days", "The keys &lt;b&gt;cannot&lt;/b&gt; be read.")
+	has(t, page, "Nothing is wrong", "3 nodes vote", `"Gossip">alive`, "1,200", "300 ms", "in 300 days",
+		"The keys &lt;b&gt;cannot&lt;/b&gt; be read.")
 	a.nodes.Nodes[2] = &revokdv1.NodeStatus{Name: "n3", Error: "it cannot be reached"}
 	a.now = a.now.Add(askEvery)
 	_, page, _ = get("/console/cluster", nil)

@@ -131,6 +131,15 @@ test('verifiers', async (t) => {
     assert.equal((await app.inject({ url: '/', headers: bearer(await revoked()) })).body, 'guest');
   });
 
+  await t.test('Fastify: jwtVerify is checked where there is no jwtDecode, as in @fastify/jwt 6', async () => {
+    const app = await fastify().register(fastifyJwt, { secret: SECRET });
+    app.addHook('onRequest', async (request) => void delete Object.getPrototypeOf(request).jwtDecode);
+    app.addHook('onRequest', forFastify.protect(revokd, { required: false }));
+    app.get('/', (request) => (assert.equal(request.jwtDecode, undefined), request.jwtVerify()));
+    assert.equal((await app.inject({ url: '/', headers: bearer(login()) })).statusCode, 200);
+    assert.equal((await app.inject({ url: '/', headers: bearer(await revoked()) })).statusCode, 401);
+  });
+
   await t.test('an adapter that covers nothing says so', async (t) => {
     const warnings = [];
     const client = { check: assert.fail, warn: (_, message) => warnings.push(message) };

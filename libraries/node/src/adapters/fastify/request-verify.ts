@@ -25,7 +25,7 @@ export function protectRequests(revokd: Checks, request: Request): void {
   const jwts = jwtsOf(request.server);
   servers.set(request.server, jwts);
   const renamed = [...jwts.keys()].some((name) => !(name in request));
-  const takesTwo = (member: Member): boolean => originals.has(member) || member.length === 2;
+  const takesTwo = (member?: Member): boolean => !!member && (originals.has(member) || member.length === 2);
   let found = 0;
 
   // Each Fastify plugin has a prototype for its requests, which inherits from that of its parent.
@@ -34,7 +34,7 @@ export function protectRequests(revokd: Checks, request: Request): void {
     const members = names.map((name): unknown => Reflect.getOwnPropertyDescriptor(owner, name)?.value) as Member[];
     for (const [i, name] of names.entries()) {
       const [decode, verify] = [members[i - 1], members[i]];
-      if (!decode || !verify || !(jwts.has(name) || (renamed && [decode, verify].every(takesTwo)))) continue;
+      if (!verify || !(jwts.has(name) || (renamed && [decode, verify].every(takesTwo)))) continue;
       if (!originals.has(verify)) Reflect.set(owner, name, withCheck(revokd, name, jwts.has(name), verify, decode));
       found++;
     }
@@ -45,11 +45,12 @@ export function protectRequests(revokd: Checks, request: Request): void {
   warn(revokd, 'verifiers', `the hook checks no verifier of @fastify/jwt on ${route}, or not that of each namespace`);
 }
 
-function withCheck(revokd: Checks, name: string, named: boolean, verify: Member, decode: Member): Member {
-  const read = promisify(decode) as Member;
+/** Only a namespace needs the decoder. Without one, @fastify/jwt 6 adds none. */
+function withCheck(revokd: Checks, name: string, named: boolean, verify: Member, decode?: Member): Member {
   const tokenOf = async (request: Request, options: unknown): Promise<string> => {
     const place = (options as { verify?: unknown } | undefined)?.verify ?? options;
     if (named && name === 'jwtVerify') return (request.server.jwt as Jwt).lookupToken(request, place);
+    const read = promisify(decode as Member) as Member;
     const parts = (await read.call(request, { verify: place, decode: { complete: true } })) as Parts;
     return `${parts.input}.${parts.signature}`;
   };

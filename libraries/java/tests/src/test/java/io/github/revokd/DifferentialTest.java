@@ -49,7 +49,11 @@ class DifferentialTest {
             List<String> named = reactive ? List.of("accepts", "credentials", "repository")
                     : List.of("accepts", "credentials");
 
-            logOutBesideAGateway("accepts"); // first, while the starter has seen no login
+            if (!reactive) { // first, while the starter has seen no login
+                logOutWithoutALogin("accepts");
+                logOutBesideAGateway("unnamed");
+            }
+            logOutBesideAGateway("accepts");
             answer(with, "GET /repository/me", Node.sign()); // It loads one user early, to see whether it is named.
             List<Executable> tests = new ArrayList<>();
             Stream.of(WaysTest.ROUTES, named, List.of("unnamed")).flatMap(List::stream)
@@ -104,8 +108,15 @@ class DifferentialTest {
         String route = "POST /" + way + "/logout";
         assertEquals(302, with.status(route, Ways.HEADER, token, "Authorization", "Bearer " + gateway), route);
         assertEquals(Verdict.REVOKED, fake.client().check(token), route + ": the user's token");
-        assertEquals(302, with.call(route, gateway).statusCode(), route + " without a login");
         assertEquals(Verdict.ACTIVE, fake.client().check(gateway), route + ": the gateway's token");
+        logOutWithoutALogin(way);
+    }
+
+    private void logOutWithoutALogin(String way) {
+        String gateway = sign(Map.of());
+        String route = "POST /" + way + "/logout";
+        assertEquals(302, with.call(route, gateway).statusCode(), route + " without a login");
+        assertEquals(Verdict.ACTIVE, fake.client().check(gateway), route + " without a login: the gateway's token");
     }
 
     private void inAnOutage() {

@@ -69,8 +69,9 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> late
         }
 
         // Earlier requests do not tell, as in the first one after a start. So the filters are asked.
+        RecordingRequest recording = new RecordingRequest(http);
         Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
-                .map(own -> own.ask(http, response)).filter(Logins::isUser).findFirst().orElse(null);
+                .map(own -> own.ask(recording, response)).filter(Logins::isUser).findFirst().orElse(null);
         Token named = Logins.named(user, request);
         List<Token> tokens = named == null ? List.copyOf(request.named) : List.of(named);
         if (!tokens.isEmpty()) {
@@ -81,9 +82,15 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> late
             return Logins.preferHeader(known, request);
         }
 
+        // A header that the filter has not read holds no login. Of several filters, one may have skipped this path.
+        long own = filters.stream().filter(OwnFilter.class::isInstance).count();
+        List<Token> read = Logins.sent(request.withHeaders(recording.read));
+        if (user == null ? own == 1 && !recording.read.isEmpty() : !read.isEmpty()) {
+            return Logins.preferHeader(read, request);
+        }
+
         // The fallback, for an application that names no token.
-        return filters.stream().anyMatch(OwnFilter.class::isInstance) ? Logins.preferHeader(sent, request)
-                : Logins.inHeader(request);
+        return own > 0 ? Logins.preferHeader(sent, request) : Logins.inHeader(request);
     }
 
     /** Returns what a filter would authenticate, or null. */

@@ -62,6 +62,12 @@ final class Request {
         return parts.get().filter(part -> !part.getKey().equalsIgnoreCase("Referer"));
     }
 
+    /** Returns a request that has only the query and these headers. */
+    Request withHeaders(Set<String> names) {
+        return new Request(route, List.of(),
+                () -> sent().filter(part -> part.getKey().equals(QUERY) || names.contains(part.getKey())));
+    }
+
     void authenticated(Token token) {
         login = login == null ? token : login;
     }

@@ -1,6 +1,7 @@
 """The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md."""
 
 import base64
+import hashlib
 import json
 import math
 import time
@@ -68,6 +69,12 @@ async def rotate(process: Process, driver: Driver, subject: Subject, key_id: str
         case {"sid": str(sid), "gen": int(gen), "auth_time": int(auth_time)}:
             return Next(sid=sid, gen=gen, auth_time=auth_time)
     raise Unknown("the answer lacks the next claims; is this a revokd node?", "verdict")
+
+
+def derived_session(issuer: str, identity: bytes) -> str:
+    """Returns the sid that every node gives to the successors of a token without one. identity is as b"jti:7"."""
+    digest = hashlib.sha256(b"revokd family\0%d:%b%b" % (len(issuer.encode()), issuer.encode(), identity)).digest()
+    return base64.urlsafe_b64encode(digest[:16]).rstrip(b"=").decode()
 
 
 def _request(subject: Subject, key_id: str | None) -> Body | Verdict:

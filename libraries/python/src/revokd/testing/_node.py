@@ -1,11 +1,11 @@
 """The JSON calls of a node that was started with --jwt-secret-file. libraries/conformance/double.json tests them."""
 
 import base64
-import hashlib
 import math
 from datetime import datetime, timezone
 from typing import Any
 
+from .._renewal import derived_session
 from . import _claims
 from ._claims import Claims, Match, NotImitated, Refusal
 from ._table import DAY, SLACK, Cutoff, Table
@@ -123,10 +123,8 @@ class Node:
         jti = _claims.lookup(claims, "jti")
         encoded = request.get("payload") or request["token"].split(".")[1]
         source = base64.urlsafe_b64decode(encoded + "==")
-        issuer = str(claims.get("iss", "")).encode()
-        by = b"payload:" + source if jti is None else f"jti:{jti}".encode()
-        digest = hashlib.sha256(b"revokd family\0%d:%b%b" % (len(issuer), issuer, by)).digest()
-        return base64.urlsafe_b64encode(digest[:16]).rstrip(b"=").decode()
+        identity = b"payload:" + source if jti is None else f"jti:{jti}".encode()
+        return derived_session(str(claims.get("iss", "")), identity)
 
     def _logout(self, request: Body) -> Body:
         scope = request.get("scope", "LOGOUT_SCOPE_SESSION").removeprefix("LOGOUT_SCOPE_")

@@ -20,6 +20,7 @@ from django.apps import apps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
+from django.dispatch import receiver
 from django.http import HttpRequest, JsonResponse
 from rest_framework.exceptions import APIException
 from rest_framework_simplejwt import serializers, tokens
@@ -139,14 +140,12 @@ def _verified() -> Verified:
     return Verified(_settings().get("remember", 0))
 
 
+@receiver(setting_changed)
 def _forget_settings(setting: str, **_: object) -> None:
     """Follows override_settings in tests."""
     if setting == "REVOKD":
         client.cache_clear()
         _verified.cache_clear()
-
-
-setting_changed.connect(_forget_settings)
 
 
 @contextlib.contextmanager
@@ -196,17 +195,17 @@ def _renews(token: tokens.Token) -> bool:
     return getattr(token, "_renewal", isinstance(token, tokens.RefreshToken))
 
 
-def _checking(token: tokens.Token, verifier: Callable[..., Any], *args: Any, **kwargs: Any) -> None:
+def _checking(verifier: Callable[..., Any], token: tokens.Token, *args: Any, **kwargs: Any) -> None:
     """Runs a verifier of SimpleJWT, and then asks revokd unless an outer verifier will."""
     if _request.deferred.get() is (token.token or token):
-        verifier(*args, **kwargs)
+        verifier(token, *args, **kwargs)
         return
 
-    _request.deferring(token.token or token, verifier, *args, **kwargs)
+    _request.deferring(token.token or token, verifier, token, *args, **kwargs)
     with _api_errors():
         if isinstance(token, RenewedToken) and _rotates():
             token.payload.update(_rotate(token))
-            _note_spent(token)
+            _request.current().spent.add(_jti(token))
         else:
             _check(_text(token), renewal=_renews(token))
     _request.current().verified.append(token)
@@ -220,9 +219,8 @@ def _rotate(token: tokens.Token) -> Next:
     return client().rotate(_text(token), grace=_grace())
 
 
-def _note_spent(token: tokens.Token) -> None:
-    if jti := token.get(_token_setting("JTI_CLAIM")):
-        _request.current().spent.add(jti)
+def _jti(token: tokens.Token) -> Any:
+    return token.get(_token_setting("JTI_CLAIM"))
 
 
 def _is_blank(token: tokens.Token) -> bool:
@@ -264,7 +262,7 @@ class _Checked(tokens.Token):
         return _Backend(super().get_token_backend())
 
     def verify(self, *args: Any, **kwargs: Any) -> None:
-        _checking(self, super().verify, *args, **kwargs)
+        _checking(super(_Checked, type(self)).verify, self, *args, **kwargs)
 
 
 class AccessToken(_Checked, tokens.AccessToken):

@@ -3,7 +3,6 @@
 The revocation comes first. A row that an outage had left without one would make get_or_create skip the retry.
 """
 
-import functools
 import math
 import time
 from collections.abc import Callable, Iterable
@@ -21,7 +20,6 @@ from . import _request
 from ._wrap import wrap
 
 
-@functools.cache
 def install() -> None:
     signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy models
     wrap(QuerySet, "bulk_create", _bulk_create)  # It sends no signal.

@@ -1,7 +1,6 @@
 """The logout and the cookies of dj-rest-auth. Its login and refresh go through SimpleJWT's classes."""
 
 import contextlib
-import functools
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -17,7 +16,6 @@ from .._results import Revoked
 from ._wrap import wrap
 
 
-@functools.cache
 def install() -> None:
     wrap(LogoutView, "logout", _logout)
     wrap(JWTCookieAuthentication, "authenticate", _authenticate)

@@ -5,7 +5,6 @@ after it, for logins with the old password in between.
 """
 
 import contextlib
-import functools
 import inspect
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -24,7 +23,6 @@ from . import _request
 from ._wrap import wrap
 
 
-@functools.cache
 def install() -> None:
     signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy and child models
     signals.post_save.connect(_after_save)

@@ -19,10 +19,10 @@ from ._wrap import wrap
 _Method = Callable[..., Any]
 
 
-@functools.cache  # Tests that change INSTALLED_APPS make the app ready again.
+@functools.cache  # Each call makes new wrappers, which wrap would not recognize.
 def install() -> None:
     wrap(tokens.Token, "__init__", _init)
-    wrap(tokens.Token, "verify", _verify)
+    wrap(tokens.Token, "verify", simplejwt._checking)
     wrap(tokens.Token, "set_jti", _set_jti)
     wrap(tokens.Token, "get_token_backend", lambda original, token: simplejwt._Backend(original(token)))
     wrap(tokens.Token, "for_user", _for_user)
@@ -32,15 +32,15 @@ def install() -> None:
     refresh: Any = tokens.RefreshToken
     refresh.no_copy_claims = simplejwt.RefreshToken.no_copy_claims
     if _rotations.ENABLED:
-        wrap(tokens.BlacklistMixin, "verify", _verify)
+        wrap(tokens.BlacklistMixin, "verify", simplejwt._checking)
         wrap(tokens.BlacklistMixin, "check_blacklist", _check_blacklist)
     else:
         refresh.blacklist = lambda _: None
     wrap(refresh, "blacklist", _blacklist)
 
-    wrap(serializers.TokenRefreshSerializer, "validate", _validating_with(simplejwt.RenewedToken))
-    wrap(serializers.TokenBlacklistSerializer, "validate", _validating_with(simplejwt._LogoutToken))
-    wrap(serializers.TokenRefreshSlidingSerializer, "validate", _validating_with(_RenewedSliding))
+    wrap(serializers.TokenRefreshSerializer, "validate", functools.partial(_validate, simplejwt.RenewedToken))
+    wrap(serializers.TokenBlacklistSerializer, "validate", functools.partial(_validate, simplejwt._LogoutToken))
+    wrap(serializers.TokenRefreshSlidingSerializer, "validate", functools.partial(_validate, _RenewedSliding))
 
 
 class _RenewedSliding(tokens.SlidingToken):
@@ -52,11 +52,7 @@ def _init(original: _Method, self: Any, token: Any = None, verify: bool = True) 
         original(self, token, verify)
     else:  # A subclass may have replaced verify.
         self.token = token
-        simplejwt._checking(self, original, self, token, verify)
-
-
-def _verify(original: _Method, token: Any) -> None:
-    simplejwt._checking(token, original, token)
+        simplejwt._checking(original, self, token, verify)
 
 
 def _check_blacklist(original: _Method, token: Any) -> None:
@@ -99,23 +95,19 @@ def _set_jti(original: _Method, token: Any) -> None:
     """SimpleJWT calls it for each new token too."""
     if hasattr(token, "_revokd_ended") or token.get("sid") in _request.current().ended:
         raise ImproperlyConfigured(simplejwt._ROTATE_ADVICE)
-    simplejwt._note_spent(token)
+    _request.current().spent.add(simplejwt._jti(token))
     original(token)
     _request.current().issued.append(token)
 
 
-def _validating_with(ours: type) -> _Method:
+def _validate(ours: type, original: _Method, serializer: Any, attrs: Any) -> Any:
     """The token class changes only during the call: a subclass that parses the new token must not spend it."""
-
-    def validate(original: _Method, serializer: Any, attrs: Any) -> Any:
-        theirs = serializer.token_class
-        serializer.token_class = _combined(theirs, ours)
-        try:
-            return original(serializer, attrs)
-        finally:
-            serializer.token_class = theirs
-
-    return validate
+    theirs = serializer.token_class
+    serializer.token_class = _combined(theirs, ours)
+    try:
+        return original(serializer, attrs)
+    finally:
+        serializer.token_class = theirs
 
 
 @functools.cache

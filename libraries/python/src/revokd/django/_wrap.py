@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 
+@functools.cache  # Tests that change INSTALLED_APPS make the app ready again.
 def wrap(owner: type, name: str, wrapper: Callable[..., Any]) -> None:
     """Replaces a method, also an inherited one, by a function that gets the original as its first argument."""
     original = getattr(owner, name)  # Without the method the start fails, because tokens would go unchecked.

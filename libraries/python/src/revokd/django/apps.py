@@ -10,13 +10,11 @@ class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
     label = "revokd"
 
     def ready(self) -> None:
-        from . import _checks, _passwords, _simplejwt  # late, because SimpleJWT needs the loaded models
+        from . import _blacklist, _checks, _passwords, _simplejwt  # late, because SimpleJWT needs the loaded models
 
         _simplejwt.install()
         _passwords.install()
         if apps.is_installed("rest_framework_simplejwt.token_blacklist"):
-            from . import _blacklist
-
             _blacklist.install()
         if apps.is_installed("dj_rest_auth"):
             from . import _dj_rest_auth

@@ -367,12 +367,12 @@ class Middleware:
             return self._call_async(request)
         with _request.scope(request.META.get("HTTP_REVOKD_AFTER")) as state:
             response = self._next(request)
-        return _finish(state, response) if state.issued else response
+        return _finish(state, response)
 
     async def _call_async(self, request: HttpRequest) -> Any:
         with _request.scope(request.META.get("HTTP_REVOKD_AFTER")) as state:
             response = await self._next(request)
-        return await sync_to_async(_finish)(state, response) if state.issued else response
+        return await sync_to_async(_finish)(state, response) if state.issued or state.afterwards else response
 
     def process_exception(self, _: HttpRequest, error: Exception) -> JsonResponse | None:
         # A view outside REST framework does not handle the APIException of a token that it has parsed.
@@ -387,6 +387,8 @@ def _finish(state: _request.State, response: Any) -> Any:
             raise ImproperlyConfigured(_ROTATE_ADVICE)
         if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
             _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
+    for step in state.afterwards.values():
+        step()
     return response
 
 

@@ -3,6 +3,8 @@
 The revocation comes first. A row that an outage had left without one would make get_or_create skip the retry.
 """
 
+import contextlib
+import functools
 import math
 import time
 from collections.abc import Callable, Iterable
@@ -15,6 +17,7 @@ from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
 
 from .. import simplejwt
+from .._renewal import derived_session
 from .._results import Refused
 from . import _request
 from ._wrap import wrap
@@ -50,20 +53,49 @@ def _revoke_rows(rows: list[Any], database: str) -> None:
 def _revoke(row: Any, request: _request.State) -> None:
     try:
         token = tokens.UntypedToken(row.token, verify=False)
+        if own := _replacement(token, request):
+            request.afterwards[own["sid"]] = functools.partial(_end_unless_a_row_stays, own, row, request)
+            if own.get("gen") == token.get("gen"):  # No rotation has spent it.
+                _revoke_jti(row)
+            return
         if "sid" not in token and token.get("exp", math.inf) > time.time() and not simplejwt._is_blank(token):
             simplejwt._end_session(token)
     except (TokenError, Refused):  # Some projects do not store the token, and its signing key may be gone.
-        simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})
+        _revoke_jti(row)
         return
     if "sid" in token:
         _revoke_session(token, request)
 
 
+def _replacement(token: tokens.Token, request: _request.State) -> tokens.Token | None:
+    """Returns the caller's token that has replaced this one. A logout of the other devices blacklists such rows too."""
+    if simplejwt._jti(token) in map(simplejwt._jti, request.verified):
+        return None
+    sid = token.get("sid") or derived_session(token.get("iss", ""), f"jti:{simplejwt._jti(token)}".encode())
+    for own in request.verified:
+        ahead = own.get("gen", 0) - token.get("gen", 0) if own.get("sid") == sid else -1
+        # Two tabs can get tokens of one generation. An access token does not tell which of them is the caller's.
+        if ahead > 0 or (ahead == 0 and isinstance(own, tokens.RefreshToken)):
+            return own
+    return None
+
+
+def _end_unless_a_row_stays(own: tokens.Token, spared: Any, request: _request.State) -> None:
+    """A renewal may have left no row for the caller's token. A view that blacklists all rows then never reaches it."""
+    for row in OutstandingToken.objects.using(spared._state.db).filter(user=spared.user_id, blacklistedtoken=None):
+        with contextlib.suppress(TokenError):
+            token = tokens.UntypedToken(row.token, verify=False)
+            if token.get("sid") == own["sid"] and token.get("gen", 0) >= own.get("gen", 0):
+                return
+    _revoke_session(own, request)
+
+
 def _revoke_session(token: tokens.Token, request: _request.State) -> None:
-    """Each rotation has left a row. A logout of the other devices also blacklists the caller's spent ones."""
-    sid = token["sid"]
-    spent = any(own.get("sid") == sid and own.get("gen", 0) > token.get("gen", 0) for own in request.verified)
-    if not spent and sid not in request.ended:
+    if token["sid"] not in request.ended:  # Each rotation has left a row.
         # By its id, because a session can outlive this token and its signing key.
-        simplejwt.client().revoke_session(id=sid, issuer=token.get("iss"))
-        request.ended.add(sid)
+        simplejwt.client().revoke_session(id=token["sid"], issuer=token.get("iss"))
+        request.ended.add(token["sid"])
+
+
+def _revoke_jti(row: Any) -> None:
+    simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})

@@ -16,6 +16,7 @@ class State:
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti
     verified: list[Any] = field(default_factory=list)  # the tokens that were accepted
+    afterwards: dict[str, Callable[[], None]] = field(default_factory=dict)  # by sid, what runs after the view
 
 
 _state: ContextVar[State] = ContextVar("revokd_request")

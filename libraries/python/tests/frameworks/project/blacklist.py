@@ -49,6 +49,111 @@ def blacklist_after_rotation(value):
     return mock.patch.object(serializers.api_settings, "BLACKLIST_AFTER_ROTATION", value)
 
 
+def blacklist_rows(make, chosen, *verified):
+    """Is a view that verifies tokens, each a class and a text, and then blacklists rows."""
+
+    def view():
+        for kind, text in verified:
+            kind(text)
+        make(list(chosen))
+
+    in_request(view)
+
+
+def one_by_one(chosen):
+    for token in chosen:
+        rows.get_or_create(token=token)
+
+
+def in_bulk(chosen):
+    rows.bulk_create([BlacklistedToken(token=token) for token in chosen], ignore_conflicts=True)
+
+
+def access_of(browser):
+    return tokens.AccessToken, browser.cookies["access"].value
+
+
+def refresh_of(browser):
+    return tokens.RefreshToken, browser.cookies["refresh"].value
+
+
+def row_of(browser):
+    return outstanding(tokens.UntypedToken(browser.cookies["refresh"].value, verify=False))
+
+
+class OwnSession(WithUser):
+    """The rows that a view blacklists include some of the caller's session."""
+
+    def each_way(self):
+        for make, setting in itertools.product((one_by_one, in_bulk), (True, False)):
+            OutstandingToken.objects.all().delete()
+            with blacklist_after_rotation(setting):
+                yield make, f"{make.__name__}, BLACKLIST_AFTER_ROTATION={setting}"
+
+    def two_tabs(self):
+        tab = Browser(self.user)
+        twin = tab.stolen()
+        self.assertEqual([twin.renew(), tab.renew()], [200, 200])
+        return tab, twin
+
+    def renewed_older_login(self):
+        with mock.patch.object(simplejwt, "_begin_session"):
+            browser = Browser(self.user)
+        self.assertEqual(browser.renew(), 200)
+        return browser
+
+    def test_the_row_of_another_tab_revokes_only_its_token(self):
+        for make, way in self.each_way():
+            (tab, twin), phone = self.two_tabs(), Browser(self.user)
+            blacklist_rows(make, OutstandingToken.objects.exclude(pk=row_of(tab).pk), access_of(tab), refresh_of(tab))
+            self.assertEqual(active(refresh_of(twin)[1]), [False], way)
+            self.assertEqual([twin.renew(), phone.me(), tab.me(), tab.renew()], [401, 401, 200, 200], way)
+
+    def test_the_first_row_of_a_login_without_a_session_leaves_its_successor_to_the_caller(self):
+        for (make, way), seconds in zip(self.each_way(), (0, 60, 60, 0), strict=True):
+            with FakeNode(), time_machine.travel(time.time()) as clock:
+                laptop, phone = self.renewed_older_login(), self.renewed_older_login()
+                clock.shift(seconds)
+                blacklist_rows(make, OutstandingToken.objects.exclude(pk=row_of(laptop).pk), access_of(laptop))
+                self.assertEqual([laptop.me(), laptop.renew(), phone.me(), phone.renew()], [200, 200, 401, 401], way)
+
+    def test_the_node_derives_the_same_session_for_a_login_without_one(self):
+        laptop = self.renewed_older_login()
+        blacklist_rows(in_bulk, OutstandingToken.objects.exclude(pk=row_of(laptop).pk), access_of(laptop))
+        self.assertEqual([laptop.me(), laptop.renew()], [200, 200])
+
+    def test_all_rows_end_it_in_any_order(self):
+        logins = (lambda: self.two_tabs()[0], self.renewed_older_login)
+        for log_in, order, shown in itertools.product(logins, ("id", "-id"), (access_of, refresh_of)):
+            for make, way in self.each_way():
+                browser = log_in()
+                blacklist_rows(make, OutstandingToken.objects.order_by(order), shown(browser))
+                self.assertEqual([browser.me(), browser.renew()], [401, 401], (way, order, shown))
+
+    def test_all_rows_end_it_if_the_callers_token_has_none(self):
+        for shown, make in itertools.product((access_of, refresh_of), (one_by_one, in_bulk)):
+            for twins in 0, 1:
+                with blacklist_after_rotation(False):
+                    browser = Browser(self.user)
+                    self.assertEqual([browser.stolen().renew() for _ in range(twins)], [200] * twins)
+                    self.assertEqual(browser.renew(), 200)
+                row_of(browser).delete()  # Before 5.5, SimpleJWT itself stores none at a renewal.
+                blacklist_rows(make, OutstandingToken.objects.all(), shown(browser))
+                self.assertEqual([browser.me(), browser.renew()], [401, 401], (shown, make, twins))
+
+    def test_the_callers_own_row_ends_it_although_that_of_another_tab_stays(self):
+        for shown, make in itertools.product((access_of, refresh_of), (one_by_one, in_bulk)):
+            tab, twin = self.two_tabs()
+            blacklist_rows(make, [row_of(tab)], shown(tab))
+            self.assertEqual([tab.me(), twin.me(), twin.renew()], [401] * 3, (shown, make))
+
+    def test_the_row_of_a_thief_who_has_renewed_the_other_tabs_token_ends_it(self):
+        tab, thief = self.two_tabs()
+        self.assertEqual(thief.renew(), 200)
+        blacklist_rows(in_bulk, OutstandingToken.objects.exclude(pk=row_of(tab).pk), refresh_of(tab))
+        self.assertEqual([thief.me(), thief.renew()], [401, 401])
+
+
 class Rows(WithUser):
     def test_a_row_ends_its_session_however_it_is_made(self):
         other = Browser(self.user)

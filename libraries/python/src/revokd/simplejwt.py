@@ -140,7 +140,7 @@ def _verified() -> Verified:
     return Verified(_settings().get("remember", 0))
 
 
-@receiver(setting_changed)
+@receiver(setting_changed)  # type: ignore[untyped-decorator]  # Django has no types
 def _forget_settings(setting: str, **_: object) -> None:
     """Follows override_settings in tests."""
     if setting == "REVOKD":
@@ -241,15 +241,14 @@ def _end_session(token: tokens.Token) -> None:
         vars(token)["_revokd_ended"] = True  # for set_jti outside a request
         return
     try:
-        _end_successors(token)
+        if _rotates():
+            _end_successors(token)
     finally:
         client().revoke(_text(token))
 
 
 def _end_successors(token: tokens.Token) -> None:
     """Only a rotation tells the sid that the successors of a token without one have."""
-    if not _rotates():
-        return
     try:
         sid = _rotate(token)["sid"]
     except RevokdError:  # A reuse has ended the session. Without a majority the token is still revoked.

@@ -56,22 +56,22 @@ def _revoke(row: Any, request: _request.State) -> None:
         if own := _replacement(token, request):
             request.afterwards[own["sid"]] = functools.partial(_end_unless_a_row_stays, own, row, request)
             if own.get("gen") == token.get("gen"):  # No rotation has spent it.
-                _revoke_jti(row)
+                simplejwt.client().revoke(row.token)
             return
         if "sid" not in token and token.get("exp", math.inf) > time.time() and not simplejwt._is_blank(token):
             simplejwt._end_session(token)
     except (TokenError, Refused):  # Some projects do not store the token, and its signing key may be gone.
-        _revoke_jti(row)
+        simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})
         return
     if "sid" in token:
         _revoke_session(token, request)
 
 
-def _replacement(token: tokens.Token, request: _request.State) -> tokens.Token | None:
+def _replacement(token: tokens.Token, request: _request.State) -> Any:
     """Returns the caller's token that has replaced this one. A logout of the other devices blacklists such rows too."""
     if simplejwt._jti(token) in map(simplejwt._jti, request.verified):
         return None
-    sid = token.get("sid") or derived_session(token.get("iss", ""), f"jti:{simplejwt._jti(token)}".encode())
+    sid = token.get("sid") or derived_session(str(token.get("iss", "")), f"jti:{simplejwt._jti(token)}".encode())
     for own in request.verified:
         ahead = own.get("gen", 0) - token.get("gen", 0) if own.get("sid") == sid else -1
         # Two tabs can get tokens of one generation. An access token does not tell which of them is the caller's.
@@ -95,7 +95,3 @@ def _revoke_session(token: tokens.Token, request: _request.State) -> None:
         # By its id, because a session can outlive this token and its signing key.
         simplejwt.client().revoke_session(id=token["sid"], issuer=token.get("iss"))
         request.ended.add(token["sid"])
-
-
-def _revoke_jti(row: Any) -> None:
-    simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})

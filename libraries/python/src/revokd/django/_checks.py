@@ -17,8 +17,7 @@ from rest_framework_simplejwt import settings as jwt_settings
 from rest_framework_simplejwt import tokens
 
 from .. import _url, simplejwt
-from . import _passwords
-from ._wrap import is_wrapped
+from ._passwords import rest_auth, wanted
 
 _JWT_LIBRARIES = {"jwt", "jose", "joserfc", "authlib", "jwcrypto"}
 _IMPORTED = (ModuleType, FunctionType, MethodType)
@@ -32,15 +31,8 @@ def coverage(**_: object) -> list[Any]:
     routed = set(_views(get_resolver().url_patterns)) if getattr(settings, "ROOT_URLCONF", None) else set()
     classes = {view for view, _ in routed}
     authenticators = {*rest_settings.DEFAULT_AUTHENTICATION_CLASSES, *(one for _, its in routed for one in its)}
-    found = [*_uncovered(authenticators), *_logouts(classes), *_sessions(authenticators)]
+    found = [*_uncovered(authenticators), *_logouts(classes), *_sessions(authenticators), *_passwords()]
     return sorted(found, key=str)
-
-
-def passwords(**_: object) -> list[Any]:
-    if _passwords.wanted() is not None:
-        return []
-    hint = 'Set REVOKD["logout_on_password_change"] to True, or to False if your own code logs the user out.'
-    return [checks.Warning("A password change or reset leaves the user's tokens valid.", hint, id="revokd.W006")]
 
 
 def url(**_: object) -> list[Any]:
@@ -95,9 +87,9 @@ def _imports_jwt_library(middleware: Any) -> bool:
 def _logouts(classes: set[type]) -> Iterator[Any]:
     logout_view = getattr(sys.modules.get("dj_rest_auth.views"), "LogoutView", None)
     for view in classes:
-        if logout_view is None or not issubclass(view, logout_view) or not _rest_auth("USE_JWT"):
+        if logout_view is None or not issubclass(view, logout_view) or not rest_auth("USE_JWT"):
             continue
-        if not is_wrapped(logout_view.logout):
+        if not hasattr(logout_view.logout, "revokd"):
             hint = 'Add "dj_rest_auth" to INSTALLED_APPS.'
         elif not all(_reaches_logout(getattr(view, name)) for name in ("post", "logout")):
             hint = "Call super().logout(request), or revokd.simplejwt.logout(request)."
@@ -108,19 +100,20 @@ def _logouts(classes: set[type]) -> Iterator[Any]:
 
 def _reaches_logout(method: Any) -> bool:
     names = getattr(getattr(inspect.unwrap(method), "__code__", None), "co_names", ())
-    return is_wrapped(method) or any(name.startswith("logout") or name == "post" for name in names)
+    return hasattr(method, "revokd") or any(name.startswith("logout") or name == "post" for name in names)
 
 
 def _sessions(authenticators: set[Any]) -> Iterator[Any]:
     accepted = any(inspect.isclass(one) and issubclass(one, SessionAuthentication) for one in authenticators)
-    if accepted and _rest_auth("USE_JWT") and _rest_auth("SESSION_LOGIN"):
+    if accepted and rest_auth("USE_JWT") and rest_auth("SESSION_LOGIN"):
         text = "The login of dj-rest-auth also starts a Django session, which the API accepts and revokd cannot end."
         yield checks.Warning(text, hint='Set REST_AUTH["SESSION_LOGIN"] = False.', id="revokd.W004")
 
 
-def _rest_auth(name: str) -> bool:
-    module = sys.modules.get("dj_rest_auth.app_settings")
-    return bool(module and getattr(module.api_settings, name))
+def _passwords() -> Iterator[Any]:
+    if wanted() is None:
+        hint = 'Set REVOKD["logout_on_password_change"] to True, or to False if your own code logs the user out.'
+        yield checks.Warning("A password change or reset leaves the user's tokens valid.", hint, id="revokd.W006")
 
 
 def _name(thing: Any) -> str:

@@ -1,7 +1,7 @@
 """The logout and the cookies of dj-rest-auth. Its login and refresh go through SimpleJWT's classes."""
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from dj_rest_auth.app_settings import api_settings
@@ -35,37 +35,31 @@ def _logout(original: Callable[..., Any], view: Any, request: Any) -> Any:
 
 def _revoke(request: Any) -> bool:
     """Ends the sessions of all tokens in the request. Reports whether there was one."""
-    revoked = isinstance(request.auth, tokens.Token)
+    revoked = False
     try:
-        if revoked:
-            with simplejwt._api_errors():
-                simplejwt.logout(request)
-        else:
-            revoked = _revoke_unused(request)
+        with simplejwt._api_errors():
+            for text in _access_tokens(request):
+                simplejwt.client().logout(text)
+                revoked = True
     finally:
-        for text in _refresh_tokens(request):
+        in_body = request.data.get("refresh") if isinstance(request.data, Mapping) else None
+        in_cookie = request.COOKIES.get(api_settings.JWT_AUTH_REFRESH_COOKIE)
+        for text in {text for text in (in_body, in_cookie) if text and isinstance(text, str)}:
             with contextlib.suppress(TokenError):  # It is invalid, expired or revoked already.
-                simplejwt._LogoutToken(text).blacklist()
+                simplejwt._LogoutToken(text).blacklist()  # type: ignore[arg-type]  # It takes a string.
                 revoked = True
     return revoked
 
 
-def _revoke_unused(request: Any) -> bool:
-    """Ends the session of an access token that nothing has read, as when a Django session authenticates first."""
+def _access_tokens(request: Any) -> Iterator[Any]:
+    """Nothing may have read the access token, as when a Django session authenticates first."""
+    if isinstance(request.auth, tokens.Token):
+        yield simplejwt._text(request.auth)
+        return
     in_header = request.headers.get("Authorization", "").rpartition(" ")[2]
-    revoked = False
     for text in filter(None, (in_header, request.COOKIES.get(api_settings.JWT_AUTH_COOKIE))):
-        with contextlib.suppress(TokenError), simplejwt._api_errors():  # It is invalid, expired or revoked already.
-            tokens.UntypedToken(text)
-            simplejwt.client().logout(text)
-            revoked = True
-    return revoked
-
-
-def _refresh_tokens(request: Any) -> set[Any]:
-    in_body = request.data.get("refresh") if isinstance(request.data, Mapping) else None
-    in_cookie = request.COOKIES.get(api_settings.JWT_AUTH_REFRESH_COOKIE)
-    return {text for text in (in_body, in_cookie) if text and isinstance(text, str)}
+        with contextlib.suppress(TokenError):  # It is invalid, expired or revoked already.
+            yield tokens.UntypedToken(text).token
 
 
 def _authenticate(original: Callable[..., Any], authentication: Any, request: Any) -> Any:

@@ -4,9 +4,9 @@ The first logout comes before the commit, so that no password changes while old 
 after it, for logins with the old password in between.
 """
 
-import contextlib
 import inspect
-from collections.abc import Callable, Iterator, Sequence
+import sys
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from django.apps import apps
@@ -33,20 +33,20 @@ def install() -> None:
 def wanted() -> bool | None:
     """Returns None if no setting decides."""
     own = simplejwt._settings().get("logout_on_password_change")
-    return (_framework_wants_it() or None) if own is None else bool(own)
-
-
-def _framework_wants_it() -> bool:
-    if apps.is_installed("dj_rest_auth"):
-        from dj_rest_auth.app_settings import api_settings
-
-        if api_settings.LOGOUT_ON_PASSWORD_CHANGE:
-            return True
-    return bool(
-        getattr(tokens.api_settings, "CHECK_REVOKE_TOKEN", False)  # type: ignore[attr-defined]  # as in for_user
-        or getattr(settings, "DJOSER", {}).get("LOGOUT_ON_PASSWORD_CHANGE")
-        or getattr(settings, "ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE", False)  # allauth
+    if own is not None:
+        return bool(own)
+    theirs = (
+        getattr(tokens.api_settings, "CHECK_REVOKE_TOKEN", False),  # type: ignore[attr-defined]  # as in for_user
+        apps.is_installed("dj_rest_auth") and rest_auth("LOGOUT_ON_PASSWORD_CHANGE"),
+        getattr(settings, "DJOSER", {}).get("LOGOUT_ON_PASSWORD_CHANGE"),
+        getattr(settings, "ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE", False),  # allauth
     )
+    return any(theirs) or None
+
+
+def rest_auth(name: str) -> bool:
+    module = sys.modules.get("dj_rest_auth.app_settings")
+    return bool(module and getattr(module.api_settings, name))
 
 
 def _watched(model: type) -> bool:
@@ -81,31 +81,29 @@ def _after_save(sender: type, instance: Any, created: bool, using: str, **_: obj
 def _update(original: Callable[..., Any], users: Any, /, **values: Any) -> Any:
     if "password" not in values or not _watched(users.model):
         return original(users, **values)
-    with _comparing(users):
-        return original(users, **values)
+    return _comparing(users, lambda: original(users, **values))
 
 
 def _bulk_create(original: Callable[..., Any], users: Any, *args: Any, **kwargs: Any) -> Any:
     if _watched(users.model):
         fields = inspect.signature(original).bind(users, *args, **kwargs).arguments.get("update_fields")
-        if "password" in (fields or ()):
-            with _comparing(users.model._base_manager.using(users._db)):  # An upsert can hit any user.
-                return original(users, *args, **kwargs)
+        if "password" in (fields or ()):  # An upsert can hit any user.
+            return _comparing(users.model._base_manager.using(users._db), lambda: original(users, *args, **kwargs))
     return original(users, *args, **kwargs)
 
 
-@contextlib.contextmanager
-def _comparing(users: Any) -> Iterator[None]:
+def _comparing(users: Any, write: Callable[[], Any]) -> Any:
     """The new value may be an expression, so only the result tells whose password has changed."""
     database = users._db or router.db_for_write(users.model)
     with transaction.atomic(database):
         keys = list(users.using(database).values_list("pk", flat=True))
         before = _stored(keys, database)
-        yield
+        result = write()
         after = _stored(keys, database)
         changed = [simplejwt._id_of(user) for key, user in before.items() if _differs(user, after.get(key, user))]
         _log_out(changed)
         _log_out_on_commit(changed, database)
+    return result
 
 
 def _stored(keys: list[Any], database: str) -> dict[Any, Any]:

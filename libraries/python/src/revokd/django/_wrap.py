@@ -16,9 +16,5 @@ def wrap(owner: type, name: str, wrapper: Callable[..., Any]) -> None:
     def method(*args: Any, **kwargs: Any) -> Any:
         return wrapper(function, *args, **kwargs)
 
-    method.revokd = True  # type: ignore[attr-defined]
+    method.revokd = True  # type: ignore[attr-defined]  # for the system checks
     setattr(owner, name, classmethod(method) if bound else method)
-
-
-def is_wrapped(method: object) -> bool:
-    return hasattr(method, "revokd")

@@ -23,5 +23,4 @@ class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         if _MIDDLEWARE not in settings.MIDDLEWARE:  # first, because other middleware may check tokens too
             settings.MIDDLEWARE = [_MIDDLEWARE, *settings.MIDDLEWARE]
         checks.register(_checks.coverage, checks.Tags.security)
-        checks.register(_checks.passwords, checks.Tags.security)
         checks.register(_checks.url, checks.Tags.security, deploy=True)

@@ -1,6 +1,5 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
 import java.lang.reflect.Modifier;
 import java.util.stream.Stream;
@@ -10,7 +9,6 @@ import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.security.oauth2.core.OAuth2AuthenticatedPrincipal;
 import org.springframework.security.oauth2.server.resource.introspection.BadOpaqueTokenException;
-import reactor.core.publisher.Mono;
 
 /** Checks a signed JWT that an introspector has accepted. Only its issuer can read or revoke any other token. */
 record Introspection(Hooks hooks) implements MethodInterceptor {
@@ -46,7 +44,7 @@ record Introspection(Hooks hooks) implements MethodInterceptor {
             return result;
         }
         if (!(result instanceof OAuth2AuthenticatedPrincipal)) {
-            return Reactive.allow(hooks.revokd(), token, result);
+            return Monos.introspected(hooks.revokd(), token, result, Introspection::denial);
         }
         if (token.signed()) {
             token.allow(hooks.revokd(), Request.current(), Introspection::denial);
@@ -58,14 +56,5 @@ record Introspection(Hooks hooks) implements MethodInterceptor {
 
     private static RuntimeException denial(RevokdException denied) {
         return new BadOpaqueTokenException(denied.publicMessage(), denied);
-    }
-
-    /** A class of its own, because not every application has Reactor. */
-    private static final class Reactive {
-        static Object allow(Revokd revokd, Token token, Object principal) {
-            Mono<Void> check = token.signed() ? Monos.allow(revokd, token, Introspection::denial)
-                    : Monos.inRequest(request -> Mono.fromRunnable(() -> request.allowed = token));
-            return ((Mono<?>) principal).delayUntil(accepted -> check);
-        }
     }
 }

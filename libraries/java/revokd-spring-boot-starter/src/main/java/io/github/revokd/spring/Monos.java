@@ -28,6 +28,14 @@ final class Monos {
                 .doOnNext(verdict -> token.judge(verdict, request, denial)).then());
     }
 
+    /** Adds the check to an introspector's Mono. Both are Objects, because not every caller has Reactor. */
+    static Object introspected(Revokd revokd, Token token, Object principal,
+            Function<RevokdException, RuntimeException> denial) {
+        Mono<Void> check = token.signed() ? allow(revokd, token, denial)
+                : inRequest(request -> Mono.fromRunnable(() -> request.allowed = token));
+        return ((Mono<?>) principal).delayUntil(accepted -> check);
+    }
+
     static Mono<Void> judge(Revokd revokd, OwnLogin login, List<Token> tokens, Request request) {
         return Flux.fromIterable(tokens).concatMap(
                 token -> of(token.checkAsync(revokd, request)).doOnNext(verdict -> login.judge(token, verdict))).then();

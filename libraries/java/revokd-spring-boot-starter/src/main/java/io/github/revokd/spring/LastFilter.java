@@ -7,24 +7,21 @@ import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Objects;
 import org.springframework.core.Ordered;
+import org.springframework.core.annotation.Order;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.context.SecurityContextHolder;
 import org.springframework.web.filter.OncePerRequestFilter;
 import org.springframework.web.util.WebUtils;
 
 /** Checks the user's token if nothing else has, as for a filter outside the chains of Spring Security. */
-final class LastFilter extends OncePerRequestFilter implements Ordered {
+@Order(Ordered.LOWEST_PRECEDENCE - 1)
+final class LastFilter extends OncePerRequestFilter {
     private static final String SESSION_KEY = "SPRING_SECURITY_CONTEXT";
 
     private final Hooks hooks;
 
     LastFilter(Hooks hooks) {
         this.hooks = hooks;
-    }
-
-    @Override
-    public int getOrder() {
-        return LOWEST_PRECEDENCE - 1;
     }
 
     @Override

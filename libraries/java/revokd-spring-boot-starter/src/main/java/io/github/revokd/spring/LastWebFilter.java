@@ -1,6 +1,7 @@
 package io.github.revokd.spring;
 
 import org.springframework.core.Ordered;
+import org.springframework.core.annotation.Order;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
 import org.springframework.security.core.context.SecurityContext;
 import org.springframework.web.server.ServerWebExchange;
@@ -9,12 +10,8 @@ import org.springframework.web.server.WebFilterChain;
 import reactor.core.publisher.Mono;
 
 /** Is {@link LastFilter} for WebFlux. */
-record LastWebFilter(Hooks hooks) implements WebFilter, Ordered {
-    @Override
-    public int getOrder() {
-        return LOWEST_PRECEDENCE - 1;
-    }
-
+@Order(Ordered.LOWEST_PRECEDENCE - 1)
+record LastWebFilter(Hooks hooks) implements WebFilter {
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
         return Monos.inRequest(request -> Mono.deferContextual(context -> {

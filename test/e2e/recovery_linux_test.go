@@ -195,8 +195,10 @@ func TestReadyAnswers(t *testing.T) {
 	m.Kill("n1")
 	m.Start("n1", flags...)
 	becomes("n1", false, "no other node is connected")
-	if list := m.Must("members", "--addr", m.APIAddr("n1")); strings.Count(list, "unseen") != 2 {
-		t.Errorf("voters that were not seen since the start:\n%s", list)
+	list := m.Must("members", "--addr", m.APIAddr("n1"))
+	table, summary, _ := strings.Cut(list, "unreachable: ")
+	if strings.Count(table, "unseen") != 2 || summary != "n2 (unseen), n3 (unseen): no quorum\n" {
+		t.Errorf("members does not show n2 and n3 as unseen, in the table and below it:\n%s", list)
 	}
 	m.Until("the log says why, after a start too", func() error { return hasLogged(m, "n1", "checks are answered Unknown", 1) })
 	m.Start("n3", flags...)

@@ -19,7 +19,7 @@ const (
 func NewMetricsServer(api *server.Server) (*server.Server, error) {
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Now: time.Now}), Ready: api.WaitingFor, Hosts: []string{"*"},
-		Limits: server.Limits{Connections: maxScrapers}, Drain: scrapeDrain, Logger: api.Logger.Named("metrics"),
+		Limits: server.Limits{Connections: maxScrapers}, Drain: scrapeDrain, Logger: api.Logger,
 	})
 	if err != nil {
 		return nil, err

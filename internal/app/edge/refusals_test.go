@@ -111,7 +111,7 @@ func TestEveryRefusalHasARow(t *testing.T) {
 		{"../../../revocation/*.go", `FieldError\{.*? Kind: "(\w+)"`, "`invalid_argument`"},
 		{"../../*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
 		{"../../front/*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
-		{"../../../revocation/warn.go", `\tNote\w+ += "(\w+)"`, "note"},
+		{"../../../revocation/note.go", `\tNote\w+ += "(\w+)"`, "note"},
 		{"../../front/*/*.go", `\badd\("(\w+)"`, "`Status`"},
 	} {
 		files, err := filepath.Glob(source.files)

@@ -1,4 +1,4 @@
-// An Express application, with revokd and with a denylist in Redis. bench/requests.go explains the arguments.
+// An Express application, with revokd and with a denylist in Redis. bench/scenario_requests.go explains the arguments.
 import { createSecretKey } from 'node:crypto';
 import express from 'express';
 import { expressjwt } from 'express-jwt';

@@ -1,4 +1,4 @@
-"""A FastAPI application, with revokd and with a denylist in Redis. bench/requests.go explains the arguments."""
+"""A FastAPI application, with revokd and with a denylist in Redis. bench/scenario_requests.go explains the arguments."""
 
 import asyncio
 import os

@@ -129,18 +129,18 @@ type Members struct {
 	refused         refusals
 	joins           joinCounts
 
-	ran      atomic.Bool
-	started  chan struct{}
-	ended    chan struct{}
-	leave    chan struct{} // closed by Leave
-	leaving  sync.Once
-	poke     chan struct{}                     // triggers a join round
-	publish  chan struct{}                     // triggers an announcement of changed metadata
-	looked   atomic.Bool                       // the first join round has ended
-	named    atomic.Bool                       // see Named
-	troubles atomic.Pointer[[]notready.Reason] // see Trouble
-	taken    chan error                        // receives the error if another node has this node's name
-	going    atomic.Bool                       // announce the state Leaving, whatever Config.Meta returns
+	ran             atomic.Bool
+	started         chan struct{}
+	ended           chan struct{}
+	leave           chan struct{} // closed by Leave
+	leaving         sync.Once
+	poke            chan struct{}                     // triggers a join round
+	publish         chan struct{}                     // triggers an announcement of changed metadata
+	looked          atomic.Bool                       // the first join round has ended
+	named           atomic.Bool                       // see Named
+	troubles        atomic.Pointer[[]notready.Reason] // see Trouble
+	taken           chan error                        // receives the error if another node has this node's name
+	announceLeaving atomic.Bool                       // announce the state Leaving, whatever Config.Meta returns
 
 	list      *memberlist.Memberlist // set before started is closed
 	transport *transport             // set before started is closed
@@ -230,7 +230,7 @@ func (m *Members) Run(ctx context.Context) error {
 		return errors.Join(taken, m.list.Shutdown(), g.Wait())
 	}
 	<-published // wait for the publisher, because memberlist handles one announcement at a time
-	m.going.Store(true)
+	m.announceLeaving.Store(true)
 	if changed, err := m.refreshMeta(); err != nil {
 		m.log.Error("the metadata cannot be announced", "error", err)
 	} else if changed {
@@ -302,7 +302,7 @@ func (m *Members) refreshMeta() (changed bool, err error) {
 	m.metaMu.Lock()
 	defer m.metaMu.Unlock()
 	meta := m.cfg.Meta()
-	if m.going.Load() {
+	if m.announceLeaving.Load() {
 		meta.State = Leaving
 	}
 	return m.table.setOwn(meta)
@@ -323,7 +323,7 @@ func (m *Members) publisher(ctx context.Context) {
 		}
 		if changed {
 			limit := metaTimeout
-			if m.going.Load() {
+			if m.announceLeaving.Load() {
 				limit = leavingTime
 			}
 			_ = m.list.UpdateNode(limit) // the only error is a timeout
@@ -370,7 +370,7 @@ func (m *Members) UpdateMeta() {
 
 // AnnounceLeaving gossips the state [Leaving] ahead of time, without waiting. The node stays a member until Run ends.
 func (m *Members) AnnounceLeaving() {
-	m.going.Store(true)
+	m.announceLeaving.Store(true)
 	m.UpdateMeta()
 }
 

@@ -81,7 +81,7 @@ func (n *Node) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.S
 
 // applyStaleness turns Active into Unknown if the table is incomplete or too stale. Revoked stays Revoked.
 func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o CheckOptions) {
-	if !n.complete.Load() {
+	if !n.caughtUp.Load() {
 		view.NotReady(v)
 	} else if f != nil { // a single node is never stale
 		limit := o.MaxStaleness
@@ -99,19 +99,19 @@ var ErrNoMajority = errors.New("no majority of the voters has answered in time")
 // acknowledged before the call. Concurrent calls share their round trips. The timeout is half of Config.AckTimeout, or
 // half of the time that ctx has left if that is less. Errors match [ErrNotReady] or [ErrNoMajority].
 func (n *Node) ReadNow(ctx context.Context) error {
-	if !n.complete.Load() {
+	if !n.caughtUp.Load() {
 		return ErrNotReady
 	}
 	if n.members == nil {
 		return nil
 	}
-	read, next := n.replica.beginRead()
+	read, next := n.replicator.beginRead()
 	if next == nil {
 		return nil
 	}
 	ctx, cancel := clock.Within(ctx, n.cfg.AckTimeout/2)
 	defer cancel()
-	for ; next != nil; next = n.replica.awaitRead(read) {
+	for ; next != nil; next = n.replicator.awaitRead(read) {
 		select {
 		case <-next:
 		case <-ctx.Done():
@@ -122,7 +122,7 @@ func (n *Node) ReadNow(ctx context.Context) error {
 }
 
 // beginRead starts a quorum read. It returns the read's number, and the result of awaitRead for it.
-func (r *replica) beginRead() (read uint64, next <-chan struct{}) {
+func (r *replicator) beginRead() (read uint64, next <-chan struct{}) {
 	r.mu.Lock()
 	if r.ended {
 		r.mu.Unlock()
@@ -136,7 +136,7 @@ func (r *replica) beginRead() (read uint64, next <-chan struct{}) {
 
 // awaitRead returns nil if the read is complete. Otherwise it returns a channel that is closed when the next reads
 // complete, which may not include this one.
-func (r *replica) awaitRead(read uint64) <-chan struct{} {
+func (r *replicator) awaitRead(read uint64) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, done := r.core.Reads(); done >= read {

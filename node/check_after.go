@@ -24,14 +24,14 @@ func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOpti
 		return n.CheckFresh(c, o)
 	}
 	needs, readable := n.after.Read(after, n.Now())
-	v, _ := n.after.Check(ctx, n.replica, needs, readable, func() revocation.Verdict { return n.CheckFresh(c, o) })
+	v, _ := n.after.Check(ctx, n.replicator, needs, readable, func() revocation.Verdict { return n.CheckFresh(c, o) })
 	return v
 }
 
 // Holds reports whether this node has the writes that the consistency tokens name. It waits as [Node.CheckAfter] does.
 // For revokd's own packages only.
 func (n *Node) Holds(ctx context.Context, after []string) bool {
-	return n.after.Holds(ctx, n.replica, after, n.Now())
+	return n.after.Holds(ctx, n.replicator, after, n.Now())
 }
 
 // consistencyToken encodes the positions of a write as a value for the header Revokd-After.
@@ -51,7 +51,7 @@ type afterWaiter struct {
 }
 
 // Holds reports whether this node has every record up to these positions.
-func (r *replica) Holds(needs []view.Position) bool {
+func (r *replicator) Holds(needs []view.Position) bool {
 	if len(needs) == 0 {
 		return true
 	}
@@ -61,7 +61,7 @@ func (r *replica) Holds(needs []view.Position) bool {
 }
 
 // Reach waits until this node has every record up to these positions, or ctx ends. It reports whether they arrived.
-func (r *replica) Reach(ctx context.Context, needs []view.Position) bool {
+func (r *replicator) Reach(ctx context.Context, needs []view.Position) bool {
 	w := &afterWaiter{needs, make(chan struct{})}
 	r.mu.Lock()
 	if view.Reached(r.core, needs) {
@@ -86,7 +86,7 @@ func (r *replica) Reach(ctx context.Context, needs []view.Position) bool {
 }
 
 // release wakes the checks whose awaited records have arrived. r.mu must be held.
-func (r *replica) release() {
+func (r *replicator) release() {
 	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(w *afterWaiter) bool {
 		ok := view.Reached(r.core, w.needs)
 		if ok {

@@ -78,11 +78,11 @@ func TestCheckAfter(t *testing.T) {
 		// A check that waits gets its answer when the record comes.
 		needs, _ := b.after.Read([]string{after}, b.Now())
 		reached := make(chan bool)
-		go func() { reached <- b.replica.Reach(t.Context(), needs) }()
+		go func() { reached <- b.replicator.Reach(t.Context(), needs) }()
 		m.until("it waits", func() bool {
-			b.replica.mu.Lock()
-			defer b.replica.mu.Unlock()
-			return len(b.replica.afterWaiters) == 1
+			b.replicator.mu.Lock()
+			defer b.replicator.mu.Unlock()
+			return len(b.replicator.afterWaiters) == 1
 		})
 		m.link("a", "b")
 		if !<-reached {
@@ -134,7 +134,7 @@ func TestAfterEarlierRun(t *testing.T) {
 		m.names = append(m.names, "c")
 		m.start("c", Config{Name: "c", Cluster: &ClusterConfig{}, Key: revocation.Key{1}, Durability: DurabilityMemory})
 		m.link("a", "c")
-		m.until("c is level", func() bool { return m.nodes["c"].complete.Load() })
+		m.until("c is level", func() bool { return m.nodes["c"].caughtUp.Load() })
 		for _, name := range m.names {
 			n := m.nodes[name]
 			if !n.Holds(t.Context(), []string{after}) {
@@ -191,9 +191,9 @@ func TestAfterForgottenOrigin(t *testing.T) {
 	stop()
 	n = testNode(t, Config{Dir: dir, Clock: clock})
 	forgotten := func() bool {
-		n.replica.mu.Lock()
-		defer n.replica.mu.Unlock()
-		return !n.replica.core.ReachedOrigin(receipt.Positions[0].Origin, 1)
+		n.replicator.mu.Lock()
+		defer n.replicator.mu.Unlock()
+		return !n.replicator.core.ReachedOrigin(receipt.Positions[0].Origin, 1)
 	}
 	for passed := time.Duration(0); !forgotten(); passed += 10 * time.Minute {
 		if passed > 4*time.Hour {
@@ -202,7 +202,7 @@ func TestAfterForgottenOrigin(t *testing.T) {
 		wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
 		clock.Advance(10 * time.Minute)
 		n.tick()
-		n.replica.step(replication.Tick{})
+		n.replicator.step(replication.Tick{})
 	}
 	wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
 }

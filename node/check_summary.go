@@ -14,7 +14,7 @@ func (n *Node) Summarize(c *revocation.Claims, s revocation.Summary) revocation.
 func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdict) {
 	f := n.fresh.Load() // loaded first, so that the table is at least as fresh as f says
 	// A check that is due for the sample needs the claims too.
-	if o.Freshness == FreshnessNow || n.rehearsals.due.Load() > 0 || !n.table.Clears(&s, n.now.Load(), &n.seen.kinds) {
+	if o.Freshness == FreshnessNow || n.dryRuns.due.Load() > 0 || !n.table.Clears(&s, n.now.Load(), &n.seen.kinds) {
 		return v
 	}
 	v.Status = revocation.Active

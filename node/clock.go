@@ -85,12 +85,12 @@ func (n *Node) Wall() (ms int64, believed bool) {
 // compareClocks measures the skew between this node's wall clock and those of its peers. It logs a large skew, and
 // makes the node refuse writes beyond stopOffset.
 func (m *membership) compareClocks() {
-	if !m.n.complete.Load() {
-		m.n.replica.refreshView()
+	if !m.n.caughtUp.Load() {
+		m.n.replicator.refreshView()
 	}
-	m.n.replica.mu.Lock()
+	m.n.replicator.mu.Lock()
 	m.measureLead()
-	m.n.replica.mu.Unlock()
+	m.n.replicator.mu.Unlock()
 
 	offsets := []time.Duration{0}
 	for _, p := range m.n.Peers() {
@@ -132,7 +132,7 @@ func (m *membership) compareClocks() {
 // and a clock is never put back. Without peers the last result stays, because a partition does not fix the clock.
 // The replica's mu must be held.
 func (m *membership) measureLead() {
-	r, leads := m.n.replica, []time.Duration{0}
+	r, leads := m.n.replicator, []time.Duration{0}
 	if r.core == nil {
 		return
 	}
@@ -186,12 +186,12 @@ func judgeClock(offsets []time.Duration) (v clockVerdict) {
 // write cutoffs that are too early, or records from the future, which peers refuse. A node that runs alone has no clock
 // to compare with, and passes.
 func (m *membership) agreed() bool {
-	return m.clockAgreed.Load() || m.cfg.StartAlone || m.n.replica.single()
+	return m.clockAgreed.Load() || m.cfg.StartAlone || m.n.replicator.single()
 }
 
 // jumpUnconfirmed reports whether the wall clock has jumped and has not agreed with a peer's since.
 func (m *membership) jumpUnconfirmed() bool {
-	return m.clockJumped.Load() && !m.cfg.StartAlone && !m.n.replica.single()
+	return m.clockJumped.Load() && !m.cfg.StartAlone && !m.n.replicator.single()
 }
 
 // compare records that the wall clock agrees with the peer's, if it does.

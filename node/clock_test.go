@@ -32,7 +32,7 @@ func TestBlockBehindSkew(t *testing.T) {
 	m.ready()
 	m.until("b has compared its clock", m.nodes["b"].members.clockAgreed.Load) // it was ready before that, as the only voter
 	m.links["ab"]()
-	m.until("they are apart", func() bool { return !m.nodes["a"].replica.connected("b") && !m.nodes["b"].replica.connected("a") })
+	m.until("they are apart", func() bool { return !m.nodes["a"].replicator.connected("b") && !m.nodes["b"].replicator.connected("a") })
 	request := func(a revocation.Action) []revocation.Request {
 		return []revocation.Request{{Match: match(t, "iss=i,sub=alice"), Action: a}}
 	}
@@ -116,7 +116,7 @@ func TestWriteAfterJumpAlone(t *testing.T) {
 	m.until("a believes its clock", a.clockOK.Load)
 	m.links["ab"]()
 	m.links["ac"]()
-	m.until("a is alone", func() bool { return !a.replica.connected("b") && !a.replica.connected("c") })
+	m.until("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
 	c.by.Store(int64(2 * time.Hour))
 	a.tick()
 	c.passed.Store(int64(2 * time.Minute))
@@ -244,10 +244,10 @@ func TestWrongClockRefusesWrites(t *testing.T) {
 		}
 		wantRefused("both others are there")
 		m.links["ab"]()
-		m.until("b is away", func() bool { return !a.replica.connected("b") })
+		m.until("b is away", func() bool { return !a.replicator.connected("b") })
 		wantRefused("one of them is there")
 		m.links["ac"]()
-		m.until("c is away", func() bool { return !a.replica.connected("c") })
+		m.until("c is away", func() bool { return !a.replicator.connected("c") })
 		wantRefused("nobody is there")
 		c.by.Store(0)
 		m.link("a", "c")
@@ -297,7 +297,7 @@ func TestCutoffOfSlowClock(t *testing.T) {
 				a.members.compareClocks()
 				for _, other := range c.cut {
 					m.links["a"+other]()
-					m.until(other+" is gone", func() bool { return !a.replica.connected(other) })
+					m.until(other+" is gone", func() bool { return !a.replicator.connected(other) })
 				}
 				a.members.compareClocks()
 				logout("later")
@@ -345,7 +345,7 @@ func TestStoppedMachine(t *testing.T) {
 	m.until("a's view is fresh", func() bool { return a.Check(c).Status == revocation.Active })
 	m.links["ab"]()
 	m.links["ac"]()
-	m.until("a is alone", func() bool { return !a.replica.connected("b") && !a.replica.connected("c") })
+	m.until("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
 	if v := a.Check(c); v.Status != revocation.Active {
 		t.Fatalf("within MaxStaleness: %+v", v)
 	}

@@ -146,15 +146,15 @@ func (m *membership) signal() {
 // meta returns the metadata that this node announces through gossip.
 func (n *Node) meta() cluster.Meta {
 	m := cluster.Meta{
-		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version, Epoch: n.replica.epoch, Incarnation: n.replica.incarnation,
+		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version, Epoch: n.replicator.epoch, Incarnation: n.replicator.incarnation,
 		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
 		Joins: n.members.cfg.BootstrapExpect == 0, Withdraws: true, RepeatedIDs: true,
-		EarlierClients: n.replica.uniqueOnly.Load() > 0,
+		EarlierClients: n.replicator.uniqueOnly.Load() > 0,
 	}
 	id := sha256.Sum256(append([]byte("revokd cluster\x00"), n.cfg.Key[:]...))
 	copy(m.Cluster[:], id[:])
 	switch {
-	case n.complete.Load():
+	case n.caughtUp.Load():
 		m.State = cluster.Ready
 	case n.replayed.Load():
 		m.State = cluster.Syncing

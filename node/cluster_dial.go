@@ -31,7 +31,7 @@ func (m *membership) sessionsLoop(ctx context.Context) error {
 		if m.gossip.Named() { // do not dial until gossip has ruled out another node with this name
 			m.dialMissing(ctx, g)
 		}
-		m.n.replica.step(replication.SetMembers{Count: living(m.gossip.Members())})
+		m.n.replicator.step(replication.SetMembers{Count: living(m.gossip.Members())})
 		select {
 		case <-ctx.Done():
 			return g.Wait()
@@ -64,7 +64,7 @@ func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 			m.dials[name] = d
 		}
 		switch {
-		case m.n.replica.connected(name):
+		case m.n.replicator.connected(name):
 			d.missing = now
 			if d.warned != 0 {
 				d.warned = 0
@@ -149,7 +149,7 @@ func (m *membership) session(ctx context.Context, name, addr string, d *dialing)
 	}
 	switch {
 	case ctx.Err() != nil:
-	case now-d.missing < missedAfter || d.warned != 0 && now-d.warned < missedEvery || m.n.replica.connected(name):
+	case now-d.missing < missedAfter || d.warned != 0 && now-d.warned < missedEvery || m.n.replicator.connected(name):
 		m.n.log.Debug("no session", "node", name, "error", err)
 	default:
 		d.warned = now

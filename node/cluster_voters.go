@@ -35,7 +35,7 @@ func (m *membership) begin() error {
 		state, _ = m.n.journal.Get(metaVoters)
 		history, _ = m.n.journal.Get(metaHistory)
 	}
-	self := voters.Voter{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replica.incarnation)}
+	self := voters.Voter{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}
 	machine, err := voters.Open(self, state, history, random())
 	if err != nil {
 		return fmt.Errorf("the state of the voters in the journal: %w", err)
@@ -113,10 +113,10 @@ func (m *membership) votersLoop(ctx context.Context) error {
 // observePeers tells the voters' state machine which peers are connected and which this node has caught up with. It
 // also proposes the first list of voters, and new voters if AutoVoters is set.
 func (m *membership) observePeers(ctx context.Context) error {
-	for _, c := range m.n.replica.takeCaughtUp() {
+	for _, c := range m.n.replicator.takeCaughtUp() {
 		m.joined.Store(true)
 		e := voters.CaughtUp{
-			Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replica.incarnation), Hash: c.Hash,
+			Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation), Hash: c.Hash,
 			With: []voters.Voter{{Name: c.Name, Incarnation: voters.Incarnation(c.Incarnation)}},
 		}
 		if err := m.step(ctx, e); err != nil {
@@ -125,7 +125,7 @@ func (m *membership) observePeers(ctx context.Context) error {
 	}
 	// Only peers with a session count, because sessions are authenticated. Gossip proves no identity, and a node that
 	// only gossips could block the bootstrap.
-	seen := []voters.Voter{{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replica.incarnation)}}
+	seen := []voters.Voter{{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}}
 	for _, p := range m.n.Peers() {
 		if p.Client || p.Incarnation == (replication.Incarnation{}) {
 			continue

@@ -36,7 +36,7 @@ func newVoting(t *testing.T, names []string, first int) *mesh {
 	}
 	var seen []voters.Voter
 	for _, name := range names[:first] {
-		seen = append(seen, voters.Voter{Name: name, Incarnation: voters.Incarnation(m.nodes[name].replica.incarnation)})
+		seen = append(seen, voters.Voter{Name: name, Incarnation: voters.Incarnation(m.nodes[name].replicator.incarnation)})
 	}
 	for _, name := range names[:first] {
 		m.nodes[name].members.events <- voters.Bootstrap{Expect: first, Seen: seen}
@@ -184,7 +184,7 @@ func TestWipedVoter(t *testing.T) {
 		// Acknowledged by a and c, while b is away.
 		m.links["ab"]()
 		m.links["bc"]()
-		m.until("b is away", func() bool { return !m.nodes["a"].replica.connected("b") && !m.nodes["c"].replica.connected("b") })
+		m.until("b is away", func() bool { return !m.nodes["a"].replicator.connected("b") && !m.nodes["c"].replicator.connected("b") })
 		if receipt, err := m.revoke("a", "lost", AckQuorum, 10*time.Second); err != nil || !slices.Equal(receipt.Confirmed, []string{"a", "c"}) {
 			t.Fatalf("%+v %v", receipt, err)
 		}
@@ -198,7 +198,7 @@ func TestWipedVoter(t *testing.T) {
 		m.start("c", cfg)
 		c := m.nodes["c"]
 		m.link("b", "c")
-		m.until("c is level with b", func() bool { return c.complete.Load() })
+		m.until("c is level with b", func() bool { return c.caughtUp.Load() })
 		lost := claimsAt(t, time.Now(), "lost")
 		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		m.until("more than that has passed", func() bool { return time.Since(acked) > fresh.MaxStaleness })
@@ -241,7 +241,7 @@ func TestAcceptLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.stops["b"]()
-		m.until("b is gone", func() bool { return !m.nodes["a"].replica.connected("b") })
+		m.until("b is gone", func() bool { return !m.nodes["a"].replicator.connected("b") })
 		if receipt, err := m.revoke("a", "one", AckQuorum, 100*time.Millisecond); !errors.Is(err, ErrAck) || receipt.Ack != AckLocal {
 			t.Fatalf("%+v %v", receipt, err)
 		}

@@ -18,12 +18,12 @@
 //	writes       write.go (the steps), write_commit.go (sequence numbers, merge, fsync), write_ack.go (quorum),
 //	             write_result.go, write_idempotency.go, write_dryrun.go, write_safeguards.go (warnings),
 //	             write_releases.go (what must wait for a rolling upgrade),
-//	             write_evidence.go (what tokens look like)
+//	             token_stats.go (what tokens look like)
 //	rotation     refresh.go (refresh tokens)
 //	disk         journal.go (metadata), journal_replay.go (startup), journal_records.go (batches, backfill),
 //	             journal_origins.go, journal_maintenance.go, journal_tools.go (backup, restore, repair)
-//	replication  replica.go (drives the state machine), replica_session.go, replica_filter.go (for client replicas),
-//	             replica_gossip.go (datagrams)
+//	replication  replicator.go (drives the state machine), replicator_session.go, replicator_filter.go (for client replicas),
+//	             replicator_gossip.go (datagrams)
 //	membership   cluster.go, cluster_dial.go, cluster_voters.go, cluster_first.go (the first voters)
 //	keys         keyring.go, keyring_change.go (fingerprint keys)
 //	time         clock.go (guarded time, clock skew), policy*.go (token lifetimes)

@@ -121,10 +121,10 @@ func (n *Node) live(b []byte) bool {
 	held, by, ok := n.table.Held(r, n.Now())
 	dot, holds := replication.Dot(d), replication.Dot(by)
 	if ok && r.IsMark() {
-		return !n.replica.markReplaced(r, held, dot, holds)
+		return !n.replicator.markReplaced(r, held, dot, holds)
 	}
 	later := dot.Index() == holds.Index() && dot < holds || dot == 0 && ok && revocation.Covers(held, r)
-	return !ok || !later || !n.replica.superseded(r, held, holds)
+	return !ok || !later || !n.replicator.superseded(r, held, holds)
 }
 
 // deadlineOf adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
@@ -256,12 +256,12 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	})
 	g.Go(func() error {
 		return n.every(ctx, diskRetryEvery, func() {
-			if !n.policyKept.Load() || n.replica.origins.waits() || n.seen.trusted.Urgent() {
+			if !n.policyKept.Load() || n.replicator.origins.waits() || n.seen.trusted.Urgent() {
 				_ = n.runHousekeeping(ctx) // Ready reports a failure, and the next tick retries
 			}
-			n.replica.mu.Lock()
-			defer n.replica.mu.Unlock()
-			n.replica.startBackfill()
+			n.replicator.mu.Lock()
+			defer n.replicator.mu.Unlock()
+			n.replicator.startBackfill()
 		})
 	})
 	g.Go(func() error {

@@ -66,7 +66,7 @@ func diskHangs(t *testing.T, op, writer string, result error) {
 	defer close(fs.thaw)
 	m.names = []string{"a", "b"}
 	m.start("a", cfg)
-	m.nodes["b"].setVoters(m.nodes["a"].replica.voters, true)
+	m.nodes["b"].setVoters(m.nodes["a"].replicator.voters, true)
 	m.link("a", "b")
 	a := m.nodes["a"]
 	m.ready()

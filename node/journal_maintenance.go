@@ -58,7 +58,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 			delete(n.onDisk.shapes, id)
 		}
 	}
-	if _, repaired := n.journal.Get(metaRepaired); repaired && n.replica.recovered() {
+	if _, repaired := n.journal.Get(metaRepaired); repaired && n.replicator.recovered() {
 		b.Put(metaRepaired, nil)
 		if n.onDisk.distrusted {
 			n.resetVector(b)
@@ -90,7 +90,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 
 func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 	if err != nil {
-		n.replica.origins.requeue(w.origins)
+		n.replicator.origins.requeue(w.origins)
 		return
 	}
 	if w.policy != nil {
@@ -139,7 +139,7 @@ func (s *compactor) run(ctx context.Context) {
 // markReplaced reports whether the journal can drop mark, a refresh token rotation record, because the table's record
 // held has a later generation and is on disk. dot and holds are their sequence positions. The last record of each
 // writer stays: see [Node.live].
-func (r *replica) markReplaced(mark, held revocation.Record, dot, holds replication.Dot) bool {
+func (r *replicator) markReplaced(mark, held revocation.Record, dot, holds replication.Dot) bool {
 	if held.Value <= mark.Value || dot.Number() == replication.MaxNumber {
 		return false
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // paused returns the reason why this node may not begin an origin, and so takes no writes, or "".
-func (r *replica) paused() string {
+func (r *replicator) paused() string {
 	const many = "this node has restarted too often for replication"
 	switch pause := time.Duration(r.pause.Load()); pause {
 	case 0:
@@ -33,7 +33,7 @@ const seeRestarts = "upgrade any node of release 0.5, and see Crash loops in doc
 
 // originWarnings warns long before [replication.Replica.WritePause] stops a node, be it this one or a peer, which may
 // not stay up to say so itself. The alert RevokdManyRestarts has the same thresholds.
-func (r *replica) originWarnings() []string {
+func (r *replicator) originWarnings() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {
@@ -138,7 +138,7 @@ func (d *originQueue) take() (b batchOrigins) {
 // resetVector replaces the version vector on disk, which still covers records that a repair has lost, with the durable
 // vector of this run.
 func (n *Node) resetVector(b *journal.Batch) {
-	durable := n.replica.durable()
+	durable := n.replicator.durable()
 	for _, key := range n.journal.Keys(metaVector) {
 		var held []byte
 		if index, err := indexOf(key, metaVector); err == nil && int(index) < len(durable) && durable[index] > 0 {
@@ -150,7 +150,7 @@ func (n *Node) resetVector(b *journal.Batch) {
 
 // putOrigins moves the queued changes to origins (the writers of sequence numbers) into b, and returns them.
 func (n *Node) putOrigins(b *journal.Batch) batchOrigins {
-	o := n.replica.origins.take()
+	o := n.replicator.origins.take()
 	for _, index := range o.dropped {
 		b.Put(originKey(index), nil)
 		b.Put(vectorKey(index), nil)

@@ -83,7 +83,7 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 				t.Fatalf("write: %v; waits for %s", err, why)
 			}
 			reissue := &pendingWrite{node: a, lane: replication.Bulk, staged: []stagedRecord{{record: record}}}
-			if err := a.replica.commit(t.Context(), reissue); !errors.Is(err, ErrBusy) {
+			if err := a.replicator.commit(t.Context(), reissue); !errors.Is(err, ErrBusy) {
 				t.Errorf("a reissue may begin an origin: %v", err)
 			}
 		}

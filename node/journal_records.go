@@ -39,7 +39,7 @@ func (w *recordWrite) assign(n *Node, b *journal.Batch) {
 			n.putShape(b, id, s)
 		}
 	}
-	for _, v := range n.replica.storableVector(w) {
+	for _, v := range n.replicator.storableVector(w) {
 		b.Put(vectorKey(v.Index), binary.BigEndian.AppendUint64(nil, v.Number))
 	}
 }
@@ -50,11 +50,11 @@ func (w *recordWrite) committed(n *Node, b *journal.Batch, err error) {
 			n.onDisk.holds(id)
 		}
 	}
-	n.replica.committed(b, err)
+	n.replicator.committed(b, err)
 }
 
 // persist writes records to the journal. r.mu must be held.
-func (r *replica) persist(w *replication.JournalWrite) {
+func (r *replicator) persist(w *replication.JournalWrite) {
 	r.lastSent = w.Token
 	if r.n.journal == nil {
 		r.journaled(w.Token)
@@ -78,7 +78,7 @@ func (r *replica) persist(w *replication.JournalWrite) {
 
 // storableVector returns the version vector entries that a batch may store. After the disk has refused a batch, only
 // the backfill may store any, because the next start would assume that the refused records are on disk.
-func (r *replica) storableVector(w *recordWrite) []replication.VectorEntry {
+func (r *replicator) storableVector(w *recordWrite) []replication.VectorEntry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.missed && w.backfill == nil {
@@ -107,7 +107,7 @@ func newRecordBatch(w *replication.JournalWrite) *journal.Batch {
 
 // enqueue hands a batch to the journal, behind the backlog if there is one. The journal writes it with its next commit.
 // r.mu must be held.
-func (r *replica) enqueue(b *journal.Batch) {
+func (r *replicator) enqueue(b *journal.Batch) {
 	r.bytes += len(b.Records) + 64
 	r.backlog = append(r.backlog, b)
 	if len(r.backlog) == 1 {
@@ -117,7 +117,7 @@ func (r *replica) enqueue(b *journal.Batch) {
 
 // flush hands the backlog to the journal and starts a commit, because the state machine may already have asked for an
 // fsync of these batches. r.mu must be held.
-func (r *replica) flush() {
+func (r *replicator) flush() {
 	if len(r.backlog) > 0 {
 		r.drainBacklog()
 		r.n.journal.Flush()
@@ -125,7 +125,7 @@ func (r *replica) flush() {
 }
 
 // drainBacklog hands batches to the journal until its queue is full. r.mu must be held.
-func (r *replica) drainBacklog() {
+func (r *replicator) drainBacklog() {
 	for len(r.backlog) > 0 {
 		b := r.backlog[0]
 		err := r.n.journal.AppendLater(b, func(error) {})
@@ -141,7 +141,7 @@ func (r *replica) drainBacklog() {
 }
 
 // committed is called in commit order when a batch of records is durable or has failed.
-func (r *replica) committed(b *journal.Batch, err error) {
+func (r *replicator) committed(b *journal.Batch, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.done(b, err)
@@ -149,7 +149,7 @@ func (r *replica) committed(b *journal.Batch, err error) {
 }
 
 // done handles the result of a batch of records. r.mu must be held.
-func (r *replica) done(b *journal.Batch, err error) {
+func (r *replicator) done(b *journal.Batch, err error) {
 	w := b.User.(*recordWrite)
 	full := r.bytes > maxUnwritten
 	r.bytes -= len(b.Records) + 64
@@ -184,7 +184,7 @@ func (r *replica) done(b *journal.Batch, err error) {
 }
 
 // journaled handles that all journal writes up to token are durable. r.mu must be held.
-func (r *replica) journaled(token uint64) {
+func (r *replicator) journaled(token uint64) {
 	if token > r.lastDurable {
 		r.lastDurable = token
 		r.stepLocked(replication.Journaled{Token: token})
@@ -206,7 +206,7 @@ type backfill struct {
 //
 // A record of this run is journaled whole. A peer's record in the table may be the merge of two records, and the disk
 // may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
-func (r *replica) superseded(older, held revocation.Record, dot replication.Dot) bool {
+func (r *replicator) superseded(older, held revocation.Record, dot replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil || !r.core.Durable(dot) {
@@ -219,7 +219,7 @@ func (r *replica) superseded(older, held revocation.Record, dot replication.Dot)
 }
 
 // startBackfill starts a backfill if the disk lacks records and accepts writes again. r.mu must be held.
-func (r *replica) startBackfill() {
+func (r *replicator) startBackfill() {
 	if !r.missed || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
 		return
 	}
@@ -228,7 +228,7 @@ func (r *replica) startBackfill() {
 }
 
 // backfillChunk writes the next backfillRecords records, skipping those that are durable already. r.mu must be held.
-func (r *replica) backfillChunk(m *backfill) {
+func (r *replicator) backfillChunk(m *backfill) {
 	w := replication.JournalWrite{Token: m.token}
 	durable := r.core.DurableVector()
 	next, more := r.n.table.Select(m.from, backfillRecords, r.n.Now(), func(dot uint64) bool {
@@ -253,7 +253,7 @@ const backfillRecords = 4096
 
 // continueBackfill is called when a chunk is on disk. After the last chunk it stores the version vector entries of the
 // records that arrived during the backfill, which are on disk by then. r.mu must be held.
-func (r *replica) continueBackfill(m *backfill) {
+func (r *replicator) continueBackfill(m *backfill) {
 	if !m.last {
 		r.backfillChunk(m)
 		return

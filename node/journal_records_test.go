@@ -43,7 +43,7 @@ func diskRefusesPeers(t *testing.T, before int) {
 				return m.nodes["b"].Check(claimsAt(t, now, fmt.Sprint(written-1))).Status == revocation.Revoked
 			})
 		}
-		b := m.nodes["b"].replica
+		b := m.nodes["b"].replicator
 		missed := func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
@@ -85,7 +85,7 @@ func diskRefusesPeers(t *testing.T, before int) {
 				t.Fatal(err)
 			}
 			claimed := uint64(0)
-			for _, v := range n.replica.core.Vector() {
+			for _, v := range n.replicator.core.Vector() {
 				claimed += v.Number
 			}
 			for i := range int(claimed) {
@@ -109,7 +109,7 @@ func TestBacklogMovesByItself(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		n, stop := runNode(t, Config{Dir: t.TempDir()})
 		defer stop()
-		r := n.replica
+		r := n.replicator
 		r.mu.Lock()
 		b := newRecordBatch(&replication.JournalWrite{Token: 1, Vector: []replication.VectorEntry{{Index: 9, Number: 1}}})
 		r.backlog, r.bytes = append(r.backlog, b), r.bytes+64
@@ -135,7 +135,7 @@ func TestFarBehind(t *testing.T) {
 	clk := clocktest.New(start)
 	n, stop := runNode(t, Config{Clock: clk, Cluster: &ClusterConfig{StartAlone: true}})
 	defer stop()
-	r := n.replica
+	r := n.replicator
 	begin := func(name string) (end func(), ended chan error) {
 		a, b := newPipe()
 		ctx, cancel := context.WithCancel(t.Context())

@@ -28,7 +28,7 @@ func (n *Node) start(ctx context.Context) error {
 		}
 	}
 	if n.journal == nil {
-		return n.replica.begin(nil, nil, nil)
+		return n.replicator.begin(nil, nil, nil)
 	}
 	began := n.cfg.Clock.Mono()
 	n.mu.Lock()
@@ -95,10 +95,10 @@ func (n *Node) start(ctx context.Context) error {
 		if _, repaired := n.journal.Get(metaRepaired); repaired && !n.members.singleNode() {
 			n.log.Warn("the journal was repaired: missing records come from other nodes")
 			n.onDisk.distrusted = true
-			n.replica.origins.add(disk.distrust(), nil) // on disk by the time metaRepaired is removed
+			n.replicator.origins.add(disk.distrust(), nil) // on disk by the time metaRepaired is removed
 		}
 	}
-	if err := n.replica.begin(disk.state(n.cfg.Name, n.deadlineOf)); err != nil {
+	if err := n.replicator.begin(disk.state(n.cfg.Name, n.deadlineOf)); err != nil {
 		return err
 	}
 	n.onDisk.inherited = disk.inherited
@@ -252,9 +252,9 @@ type restoredOrigin struct {
 	held   uint64 // the origin's entry in the version vector
 	last   uint64 // highest sequence number among its replayed records
 	latest uint32 // latest retention time among them, in Unix seconds
-	// loose is set if the origin's sequence numbers above held are invalid, or all of them if the origin is fenced
+	// numbersInvalid is set if the origin's sequence numbers above held are invalid, or all of them if the origin is fenced
 	// (another process has used it). Their records have been or will be written again under new numbers.
-	loose bool
+	numbersInvalid bool
 }
 
 // readOrigins loads the origins and the version vector from the journal's metadata, and finds the journal's owner.
@@ -283,7 +283,7 @@ func (n *Node) readOrigins(disk *restored) error {
 	_, repaired := n.journal.Get(metaRepaired)
 	disk.owner = n.cfg.Name
 	for _, o := range disk.origins {
-		o.loose = o.Fenced || o.Partial && !repaired // after a repair, peers may still supply the missing records
+		o.numbersInvalid = o.Fenced || o.Partial && !repaired // after a repair, peers may still supply the missing records
 		if len(vector) == 0 {
 			disk.owner = o.Node // without a version vector, the journal was a single node's
 		}
@@ -304,7 +304,7 @@ func (n *Node) readOrigins(disk *restored) error {
 // invalidDot reports whether a replayed record's dot (origin and sequence number) is void: see restoredOrigin.loose.
 func (d *restored) invalidDot(dot replication.Dot) bool {
 	o := d.origins[dot.Index()]
-	return o != nil && o.loose && (o.Fenced || dot.Number() > o.held)
+	return o != nil && o.numbersInvalid && (o.Fenced || dot.Number() > o.held)
 }
 
 func (d *restored) note(dot replication.Dot, until uint32) {

@@ -45,10 +45,10 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 	switch {
 	case n.journal == nil:
 		return BackupInfo{}, ErrNoJournal
-	case !n.complete.Load():
+	case !n.caughtUp.Load():
 		return BackupInfo{}, ErrNotReady
 	case n.members != nil && !n.DiskFailed():
-		if err := n.replica.persistAll(ctx); err != nil {
+		if err := n.replicator.persistAll(ctx); err != nil {
 			return BackupInfo{}, fmt.Errorf("%w: %v", cmp.Or(ctx.Err(), ErrNotReady), err)
 		}
 	}
@@ -61,7 +61,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 }
 
 // persistAll waits until all records that the replica holds now are on disk. Those of peers are in force earlier.
-func (r *replica) persistAll(ctx context.Context) error {
+func (r *replicator) persistAll(ctx context.Context) error {
 	var w pendingWrite
 	r.mu.Lock()
 	for _, v := range r.core.Vector() {

@@ -235,7 +235,7 @@ func TestBackupAwaitsRecordsOfPeers(t *testing.T) {
 			m.names = []string{"a", "b"}
 			m.start("a", Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: fs, Cluster: &ClusterConfig{}})
 			a, b := m.nodes["a"], m.nodes["b"]
-			b.setVoters(a.replica.voters, true)
+			b.setVoters(a.replicator.voters, true)
 			m.link("a", "b")
 			m.ready()
 			m.until("a is ready", func() bool { return len(a.Ready()) == 0 })

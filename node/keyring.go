@@ -145,7 +145,7 @@ func (n *Node) adoptLocked(ring revocation.Ring) error {
 // announceRing sends the ring in force to the peers.
 func (n *Node) announceRing() {
 	announced := view.KeysOf(n.table)
-	n.replica.step(replication.SetKeys{Keys: announced.Append(nil), Several: !announced.Ring.Single()})
+	n.replicator.step(replication.SetKeys{Keys: announced.Append(nil), Several: !announced.Ring.Single()})
 	n.ring.signal()
 }
 
@@ -216,8 +216,8 @@ func (n *Node) ringLoop(ctx context.Context) error {
 		again := k.failed == failed
 		k.failed, k.tried = failed, offered
 		k.mu.Unlock()
-		if !n.complete.Load() {
-			n.replica.refreshView() // readiness may have been waiting for the keys
+		if !n.caughtUp.Load() {
+			n.replicator.refreshView() // readiness may have been waiting for the keys
 		}
 		if failed != "" && !again {
 			n.log.Warn("the fingerprint keys of the cluster are not in use on this node: it refuses records with a missing key, and becomes stale", "error", failed)
@@ -226,7 +226,7 @@ func (n *Node) ringLoop(ctx context.Context) error {
 }
 
 // receivedRing handles the ring that a peer has sent; r.mu must be held.
-func (r *replica) receivedRing(m replication.Keys) {
+func (r *replicator) receivedRing(m replication.Keys) {
 	s := r.sessions[m.Peer]
 	if s == nil || s.peer.Client {
 		return
@@ -241,7 +241,7 @@ func (r *replica) receivedRing(m replication.Keys) {
 }
 
 // peerRings returns the key ring that each connected node has sent, or nil for a node that has sent none.
-func (r *replica) peerRings() map[string]*view.Keys {
+func (r *replicator) peerRings() map[string]*view.Keys {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	announced := make(map[string]*view.Keys, len(r.byName))

@@ -28,7 +28,7 @@ type KeyChange struct {
 // To remove a key, all members must be connected, and none may have live records under it. Under these conditions at
 // most one of two conflicting changes succeeds. Errors match [ErrKeys], [ErrNotReady] or [revocation.ErrInvalid].
 func (n *Node) ChangeKeys(ctx context.Context, c KeyChange, limit time.Duration) error {
-	if !n.complete.Load() {
+	if !n.caughtUp.Load() {
 		return ErrNotReady
 	}
 	if limit == 0 {
@@ -108,7 +108,7 @@ func (n *Node) tryRing(c KeyChange) (next revocation.Ring, waits []string, err e
 
 // voterNames returns the other voters. ok reports whether this node is a voter.
 func (n *Node) voterNames() (others []string, ok bool) {
-	r := n.replica
+	r := n.replicator
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, name := range r.voters.Names {
@@ -121,7 +121,7 @@ func (n *Node) voterNames() (others []string, ok bool) {
 
 // withoutRing returns the other voters that have not reported having this ring.
 func (n *Node) withoutRing(ring revocation.Ring) (names []string) {
-	announced := n.replica.peerRings()
+	announced := n.replicator.peerRings()
 	others, _ := n.voterNames()
 	for _, name := range others {
 		if t := announced[name]; t == nil || t.Ring != ring {
@@ -138,7 +138,7 @@ func (n *Node) ringWaits(base revocation.Ring, drop bool) (waits []string, err e
 	if !votes {
 		return nil, &KeysError{"this node is not a voter: ask one"}
 	}
-	announced := n.replica.peerRings()
+	announced := n.replicator.peerRings()
 	needed := slices.Clone(others)
 	for name := range announced {
 		needed = append(needed, name)

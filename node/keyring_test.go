@@ -60,7 +60,7 @@ func (m *ringed) restart(name string) {
 			m.link(other, name)
 		}
 	}
-	m.until(name+" is level again", func() bool { return m.nodes[name].complete.Load() })
+	m.until(name+" is level again", func() bool { return m.nodes[name].caughtUp.Load() })
 }
 
 // change makes a change on a node that must succeed.
@@ -326,7 +326,7 @@ func TestNoWriteUnderKeyThatIsGone(t *testing.T) {
 	c.Name, c.Dir, c.RingFile = "c", filepath.Join(t.TempDir(), "journal"), filepath.Join(dir, "fingerprint.ring")
 	m.cfgs["c"] = c
 	m.start("c", c)
-	keys, r := &m.nodes["c"].ring, m.nodes["c"].replica
+	keys, r := &m.nodes["c"].ring, m.nodes["c"].replicator
 	keys.changing.Lock()
 	m.link("a", "c")
 	m.link("b", "c")
@@ -336,12 +336,12 @@ func TestNoWriteUnderKeyThatIsGone(t *testing.T) {
 		return r.core != nil && r.core.Leveled()
 	})
 	r.refreshView()
-	early := m.nodes["c"].complete.Load()
+	early := m.nodes["c"].caughtUp.Load()
 	keys.changing.Unlock()
 	if early {
 		t.Fatal("it is complete before it has looked at the keys")
 	}
-	m.until("c is complete, and has tried", func() bool { return m.nodes["c"].complete.Load() && m.nodes["c"].table.Leaving() })
+	m.until("c is complete, and has tried", func() bool { return m.nodes["c"].caughtUp.Load() && m.nodes["c"].table.Leaving() })
 	now := time.Now()
 	request := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 	if _, _, err := m.nodes["c"].Write(t.Context(), []revocation.Request{request}, WriteOptions{Ack: AckLocal}); !errors.Is(err, ErrNotReady) {
@@ -476,7 +476,7 @@ func TestKeysRefused(t *testing.T) {
 		m.change("a", KeyChange{Use: next.ID()})
 		refused("a", KeyChange{Drop: revocation.Key{1}.ID()}, "may have live records under it for")
 		m.stops["c"]()
-		m.until("a has noticed", func() bool { return !m.nodes["a"].replica.connected("c") })
+		m.until("a has noticed", func() bool { return !m.nodes["a"].replicator.connected("c") })
 		refused("a", KeyChange{Use: revocation.Key{1}.ID()}, ": c")
 		if err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, time.Second); !errors.Is(err, revocation.ErrInvalid) {
 			t.Fatal(err)

@@ -48,7 +48,7 @@ func TestEvictionEndsFullness(t *testing.T) {
 			fillUp(t, n)
 			for range 3 { // the count of the node's own records catches up
 				clk.Advance(6 * time.Second)
-				n.replica.step(replication.Tick{})
+				n.replicator.step(replication.Tick{})
 			}
 			if got := n.Obstacles()["full"]; !strings.Contains(got, setting) {
 				t.Errorf("a full node says %q", got)
@@ -59,7 +59,7 @@ func TestEvictionEndsFullness(t *testing.T) {
 			clk.Advance(20 * time.Minute)
 			n.tick()
 			n.table.Sweep(n.Now())
-			n.replica.step(replication.Tick{})
+			n.replicator.step(replication.Tick{})
 			if got := n.Obstacles()["full"]; got != "" {
 				t.Errorf("after the eviction: %s", got)
 			}

@@ -176,7 +176,7 @@ func (m *mesh) until(what string, ok func() bool) {
 func (m *mesh) ready() {
 	m.t.Helper()
 	for _, name := range m.names {
-		m.until(name+" is level", func() bool { return m.nodes[name].complete.Load() })
+		m.until(name+" is level", func() bool { return m.nodes[name].caughtUp.Load() })
 	}
 }
 

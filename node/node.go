@@ -62,16 +62,16 @@ type Node struct {
 
 	now        atomic.Int64 // the jump-filtered wall clock in Unix ms; see Node.Now
 	replayed   atomic.Bool  // the journal has been read
-	complete   atomic.Bool  // the journal was read and, in a cluster, the node has caught up once
+	caughtUp   atomic.Bool  // the journal was read and, in a cluster, the node has caught up once
 	clockOK    atomic.Bool  // the wall clock is trusted to validate the times in peers' records
 	policyKept atomic.Bool  // the policy in force is on disk
 	counts     writeCounts
 	gate       *admission.Gate
 	census     census
 
-	rehearsals rehearsals
+	dryRuns dryRuns
 
-	seen          evidence // the claim names seen in valid tokens, for warnings to writers
+	seen          tokenStats // the claim names seen in valid tokens, for warnings to writers
 	warnedLockout atomic.Bool
 	blank         atomic.Bool // the node has never held a record
 	settings      sync.Mutex  // held while the policy is replaced
@@ -81,12 +81,12 @@ type Node struct {
 
 	changed atomic.Pointer[[]settings.Difference] // from the settings in the journal, at the start; may be nil
 
-	filters filters
-	replica *replica
-	members *membership // nil on a single node
-	fresh   atomic.Pointer[view.Freshness]
-	elapsed *clock.Elapsed // clock for staleness and for the timers of replication
-	after   *view.After
+	filters    filters
+	replicator *replicator
+	members    *membership // nil on a single node
+	fresh      atomic.Pointer[view.Freshness]
+	elapsed    *clock.Elapsed // clock for staleness and for the timers of replication
+	after      *view.After
 
 	onDisk onDisk // owned by the committer of the journal; Run fills it before that starts
 
@@ -118,26 +118,26 @@ func New(cfg Config) (*Node, error) {
 	n.gate = admission.New(admission.Config{
 		Table: table, Key: cfg.Key, Now: cfg.Clock.Now, Deadline: n.deadlineOf,
 		Records: limit, Reserve: reserve(limit), OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
-		Own: func() int { return int(n.replica.held.Load()) },
+		Own: func() int { return int(n.replicator.held.Load()) },
 		// Peers refuse all records beyond NodeRate, so refresh token rotations leave half of it to logouts.
 		Rotations: max(1, cmp.Or(cfg.NodeRate, replication.DefaultNodeRate)/2),
 	})
 	n.idempotency = newIdempotencyCache()
 	n.ring = newRingState()
-	n.rehearsals.recent = revocation.NewSample(sampledChecks)
+	n.dryRuns.recent = revocation.NewSample(sampledChecks)
 	n.seen.trusted, n.seen.all = revocation.NewSeen(), revocation.NewSeen()
 	n.seen.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
-	n.rehearsals.due.Store(sampledAtOnce)
-	n.replica = newReplica(n)
+	n.dryRuns.due.Store(sampledAtOnce)
+	n.replicator = newReplicator(n)
 	n.setGuard(time.Time{})
 	if cfg.Durability == DurabilityMemory {
 		n.blank.Store(true)
-		rand.Read(n.replica.incarnation[:])
+		rand.Read(n.replicator.incarnation[:])
 	} else {
 		if err := n.openJournal(); err != nil {
 			return nil, errors.Join(err, table.Close())
 		}
-		n.replica.incarnation = replication.Incarnation(n.journal.Incarnation())
+		n.replicator.incarnation = replication.Incarnation(n.journal.Incarnation())
 	}
 	if err := n.loadRing(); err != nil { // read the key file only after openJournal has locked the directory
 		return nil, errors.Join(err, n.Close())
@@ -158,7 +158,7 @@ func (n *Node) Run(ctx context.Context) error {
 	g.Go(func() error {
 		return n.every(ctx, tickEvery, func() {
 			n.tick()
-			n.rehearsals.tick()
+			n.dryRuns.tick()
 			n.seen.kinds.Reset()
 			n.seen.rotated.Reset()
 		})
@@ -181,13 +181,13 @@ func (n *Node) Run(ctx context.Context) error {
 		if n.members == nil {
 			// Client replicas need a list of voters.
 			n.setVoters(replication.Voters{Number: 1, Hash: random() | 1, Names: []string{n.cfg.Name}}, true)
-			n.completed()
+			n.setCaughtUp()
 		} else {
-			n.replica.refreshView()
+			n.replicator.refreshView()
 			n.members.run(ctx, g)
 		}
-		g.Go(func() error { return n.replica.run(ctx) })
-		g.Go(func() error { return n.replica.reissues(ctx) })
+		g.Go(func() error { return n.replicator.run(ctx) })
+		g.Go(func() error { return n.replicator.reissues(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
 		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLowered(ctx) }) })
 		warned := n.logLongWarnings("")

@@ -58,7 +58,7 @@ func runNode(t *testing.T, cfg Config) (n *Node, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
-	for deadline := time.After(20 * time.Second); !n.complete.Load(); {
+	for deadline := time.After(20 * time.Second); !n.caughtUp.Load(); {
 		select {
 		case err := <-done:
 			t.Fatalf("Run: %v", err)

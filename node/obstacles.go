@@ -12,7 +12,7 @@ import (
 // endpoint is unauthenticated. For revokd's own packages only.
 func (n *Node) Obstacles() map[string]string {
 	found := map[string]string{"full": "", "clock": "", "quorum": "", "claims": ""}
-	if !n.complete.Load() { // Ready says why
+	if !n.caughtUp.Load() { // Ready says why
 		return found
 	}
 	if err := n.gate.Full(); err != nil {

@@ -37,8 +37,8 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 	var sessions map[string]replication.PeerID
 	return m.n.every(ctx, sessionsEvery, func() {
 		former := sessions
-		sessions = m.n.replica.peerSessions()
-		names, _ := m.n.replica.others()
+		sessions = m.n.replicator.peerSessions()
+		names, _ := m.n.replicator.others()
 		now := m.n.cfg.Clock.Mono()
 		before, due := maps.Clone(peers), now-compared >= compareEvery
 		// A peer can restart with other settings between two ticks, and then only its session shows that.
@@ -90,7 +90,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 			m.n.log.Warn("some nodes have not sent their token lifetimes; until they do, this node uses its own settings")
 		}
 		m.policiesKnown.Store(true)
-		m.n.replica.refreshView()
+		m.n.replicator.refreshView()
 	})
 }
 

@@ -194,7 +194,7 @@ func TestLoweredBesideEarlierRelease(t *testing.T) {
 	if b, _ := n.PolicyJSON(); !strings.Contains(string(b), `"Ceiling":0,`) {
 		t.Errorf("PolicyJSON = %s, want no ceiling that release 0.4 refuses", b)
 	}
-	n.replica.uniqueOnly.Add(1)
+	n.replicator.uniqueOnly.Add(1)
 	n.endLowered(t.Context())
 	if got := n.Policy().Default.Retained().MaxTokenLifetime; got != time.Hour {
 		t.Errorf("revocations are kept for %s, want 1h", got)

@@ -50,7 +50,7 @@ func TestLimitsOfOthers(t *testing.T) {
 				cfg := Config{Name: "a", Key: testKey, Dir: t.TempDir(), Policy: lifetime(c.a[0]), Cluster: &ClusterConfig{StartAlone: true}}
 				m.start("a", cfg)
 				a := m.nodes["a"]
-				m.until("a is ready", func() bool { return a.complete.Load() })
+				m.until("a is ready", func() bool { return a.caughtUp.Load() })
 				if c.used {
 					p := *a.Policy() // as if that had been forgotten already
 					if err := a.journal.Append(t.Context(), &journal.Batch{User: &housekeeping{next: &p}}); err != nil {
@@ -76,7 +76,7 @@ func TestLimitsOfOthers(t *testing.T) {
 				}})
 				m.link("a", "b")
 				b := m.nodes["b"]
-				m.until("b is ready", func() bool { return b.complete.Load() })
+				m.until("b is ready", func() bool { return b.caughtUp.Load() })
 				now := time.Now()
 				week, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Add(-time.Hour).Unix(), now.Add(6*day).Unix()))
 				if err != nil {

@@ -13,7 +13,7 @@ func (n *Node) LifetimeWarnings() []string {
 // longWarnings returns the warnings that concern long-lived records: from many restarts, or with lifetimes above 400
 // days.
 func (n *Node) longWarnings() []string {
-	list := n.replica.originWarnings()
+	list := n.replicator.originWarnings()
 	if !n.table.Long() {
 		return list
 	}

@@ -39,7 +39,7 @@ func (n *Node) AfterCutoff(m revocation.Match) revocation.Outlook {
 // Doubts returns the notes that say why the ids in place match no token, or may match none. For revokd's own packages
 // only.
 func (n *Node) Doubts(place revocation.Place) []revocation.Note {
-	notes := n.void(&revocation.Request{Match: place.Match, Also: place.Also}, nil)
+	notes := n.noMatchNotes(&revocation.Request{Match: place.Match, Also: place.Also}, nil)
 	if note, ok := n.seen.all.Unmatched(n.Policy(), place.Match); ok && len(notes) == 0 && len(place.Also) == 0 {
 		notes = append(notes, note)
 	}
@@ -91,7 +91,7 @@ func (n *Node) MaxStaleness() time.Duration { return n.cfg.MaxStaleness }
 // packages only.
 func (n *Node) FreshFor() time.Duration {
 	switch f := n.fresh.Load(); {
-	case !n.complete.Load():
+	case !n.caughtUp.Load():
 		return 0
 	case f == nil: // a single node is never stale
 		return n.cfg.MaxStaleness

@@ -20,7 +20,7 @@ func TestFreshFor(t *testing.T) {
 	m.until("a's view is fresh", func() bool { return a.FreshFor() > 25*time.Second })
 	m.links["ab"]()
 	m.links["ac"]()
-	m.until("a is alone", func() bool { return !a.replica.connected("b") && !a.replica.connected("c") })
+	m.until("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
 	clk.by.Store(int64(20 * time.Second))
 	m.until("a has ten seconds left", func() bool { return a.FreshFor() <= 10*time.Second })
 	clk.by.Store(int64(31 * time.Second))

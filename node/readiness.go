@@ -33,7 +33,7 @@ func (n *Node) notReady() (waiting []notready.Reason) {
 	if why := n.members.heldBack(); why != "" {
 		waiting = append(waiting, notready.New(notready.NewNodeClaimNames, why))
 	}
-	if why := n.replica.paused(); why != "" {
+	if why := n.replicator.paused(); why != "" {
 		waiting = append(waiting, notready.Plain(why))
 	}
 	if err := n.diskError(); errors.Is(err, stall.ErrOverdue) {
@@ -53,7 +53,7 @@ func (n *Node) DiskFailed() bool { return n.diskError() != nil }
 
 // available reports whether the node is caught up and fresh enough for default checks to answer Active.
 func (n *Node) available() bool {
-	if !n.complete.Load() {
+	if !n.caughtUp.Load() {
 		return false
 	}
 	f := n.fresh.Load()
@@ -67,7 +67,7 @@ func (m *membership) waitingFor() notready.Reason {
 		return notready.Plain("the node is starting")
 	}
 	st := m.status.Load()
-	connected, behind := m.n.replica.others()
+	connected, behind := m.n.replicator.others()
 	first, _ := m.firstVoters()
 	var why []notready.Reason
 	if m.gossip == nil && len(connected) == 0 {
@@ -108,9 +108,9 @@ func (m *membership) waitingFor() notready.Reason {
 			"no voters yet, and this node was not told to form the first list: "+
 				"the nodes of a new cluster need --first-voters with their names"))
 	case st.Config.IsZero():
-	case !m.n.complete.Load() && behind == 0:
+	case !m.n.caughtUp.Load() && behind == 0:
 		why = append(why, notready.Plain("this node must catch up with another one"))
-	case !m.n.complete.Load():
+	case !m.n.caughtUp.Load():
 		why = append(why, notready.Plain(
 			fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind)))
 	default:
@@ -181,7 +181,7 @@ func (m *membership) absent(connected []string, st *voters.Status) (list []notre
 	for _, v := range st.Config.Voters {
 		p, met := status[v.Name]
 		switch {
-		case v.Name == m.n.cfg.Name && v.Incarnation == voters.Incarnation(m.n.replica.incarnation) && !v.Silent:
+		case v.Name == m.n.cfg.Name && v.Incarnation == voters.Incarnation(m.n.replicator.incarnation) && !v.Silent:
 		case v.Name == m.n.cfg.Name:
 			list = append(list, notready.Plain("this node has other data than before and has to catch up"))
 		case slices.Contains(st.Changed, v.Name):
@@ -201,7 +201,7 @@ func (m *membership) absent(connected []string, st *voters.Status) (list []notre
 }
 
 // others returns the connected peer nodes, and the most records by which this node lags behind any one of them.
-func (r *replica) others() (names []string, behind uint64) {
+func (r *replicator) others() (names []string, behind uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {
@@ -215,9 +215,9 @@ func (r *replica) others() (names []string, behind uint64) {
 	return names, behind
 }
 
-// completed marks the table as complete. From then on a check that finds no record may answer Active.
-func (n *Node) completed() {
-	if n.complete.CompareAndSwap(false, true) {
+// setCaughtUp marks the table as complete. From then on a check that finds no record may answer Active.
+func (n *Node) setCaughtUp() {
+	if n.caughtUp.CompareAndSwap(false, true) {
 		if n.members != nil && n.members.gossip != nil {
 			n.members.gossip.UpdateMeta()
 		}
@@ -251,7 +251,7 @@ func (n *Node) logAvailability(a *availabilityLog) {
 	}
 	a.before = a.before || answers
 
-	paused := n.replica.paused()
+	paused := n.replicator.paused()
 	switch paused {
 	case a.paused:
 	case "":
@@ -266,7 +266,7 @@ func (n *Node) logAvailability(a *availabilityLog) {
 // many restarts, and settings that differ from those of the data or of a peer. The messages name no node and no value,
 // because the readiness endpoint is unauthenticated.
 func (n *Node) Warnings() []string {
-	return slices.Concat(n.members.votersWarnings(), n.replica.originWarnings(), n.settingsWarnings())
+	return slices.Concat(n.members.votersWarnings(), n.replicator.originWarnings(), n.settingsWarnings())
 }
 
 // votersWarnings warns if the quorum depends on each voter that is left. A single node gets no warning, because that is
@@ -276,7 +276,7 @@ func (m *membership) votersWarnings() []string {
 		return nil
 	}
 	st := m.status.Load()
-	connected, _ := m.n.replica.others()
+	connected, _ := m.n.replicator.others()
 	voters, absent := len(st.Config.Voters), len(m.absent(connected, st))
 
 	switch {

@@ -98,7 +98,7 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	if err := w.commit(ctx); err != nil || len(w.done.needs) == 0 {
 		return answers, Receipt{}, err
 	}
-	receipt, err := n.replica.confirm(ctx, w.done.needs, AckQuorum, 0)
+	receipt, err := n.replicator.confirm(ctx, w.done.needs, AckQuorum, 0)
 	if err != nil && !errors.Is(err, ErrAck) {
 		return nil, Receipt{}, err
 	}
@@ -136,7 +136,7 @@ func (w *pendingWrite) rotate(r *Renewal, asked int64) (a Rotation) {
 	case a.Turn == TurnReused:
 		return a
 	// Without a dot that can be awaited, the record is rewritten.
-	case a.Turn == TurnRepeated && dot != 0 && w.node.replica.inVector(replication.Dot(dot)):
+	case a.Turn == TurnRepeated && dot != 0 && w.node.replicator.inVector(replication.Dot(dot)):
 		w.done.needs = append(w.done.needs, replication.Dot(dot))
 	default:
 		if err := w.stageMark(table.PlanMark(&r.Refresh, mark, held, r.Grace, now), r, held.Class == 0); err != nil {

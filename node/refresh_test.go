@@ -81,7 +81,7 @@ func (m *rotating) at(second int) {
 	var linked []string
 	for i, a := range m.names {
 		for _, b := range m.names[i+1:] {
-			if m.nodes[a].replica.connected(b) {
+			if m.nodes[a].replicator.connected(b) {
 				linked = append(linked, a+b)
 			}
 		}
@@ -95,7 +95,7 @@ func (m *rotating) cut(links ...string) {
 	for _, l := range links {
 		m.links[l]()
 		a, b := l[:1], l[1:]
-		m.until("cut", func() bool { return !m.nodes[a].replica.connected(b) && !m.nodes[b].replica.connected(a) })
+		m.until("cut", func() bool { return !m.nodes[a].replicator.connected(b) && !m.nodes[b].replicator.connected(a) })
 	}
 }
 
@@ -103,7 +103,7 @@ func (m *rotating) heal(links ...string) {
 	for _, l := range links {
 		a, b := l[:1], l[1:]
 		m.link(a, b)
-		m.until("healed", func() bool { return m.nodes[a].replica.connected(b) && m.nodes[b].replica.connected(a) })
+		m.until("healed", func() bool { return m.nodes[a].replicator.connected(b) && m.nodes[b].replicator.connected(a) })
 	}
 }
 
@@ -524,12 +524,12 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 		if stats := m.nodes[name].journal.Stats(); stats.Bytes > sessions*entrySize*3/2+64<<10 { // and the reserve
 			t.Errorf("%s: %d bytes for %d sessions", name, stats.Bytes, sessions)
 		}
-		before := m.nodes[name].replica.durable()
+		before := m.nodes[name].replicator.durable()
 		m.stops[name]()
 		m.start(name, m.cfgs[name]) // without sessions, so all that it knows is from its disk
 		n := m.nodes[name]
-		if records, _ := n.table.Size(); records != sessions || !slices.Equal(n.replica.durable(), before) {
-			t.Errorf("%s: %d records, vector %v, before %v", name, records, n.replica.durable(), before)
+		if records, _ := n.table.Size(); records != sessions || !slices.Equal(n.replicator.durable(), before) {
+			t.Errorf("%s: %d records, vector %v, before %v", name, records, n.replicator.durable(), before)
 		}
 		if held, _ := n.table.HeldMark(&list[0].Refresh, now*1000); revocation.MarkOf(held.Value).Generation != rounds {
 			t.Errorf("%s: %+v", name, revocation.MarkOf(held.Value))

@@ -17,7 +17,7 @@ import (
 const MaxNodeStats = 64
 
 // describe fills in the fields of a status that concern replication. They are empty until the journal has been read.
-func (r *replica) describe(s *Status) {
+func (r *replicator) describe(s *Status) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s.QuorumAge, s.AllAge = view.Oldest, view.Oldest
@@ -48,7 +48,7 @@ type Peer struct {
 
 // Peers describes the sessions with other replicas.
 func (n *Node) Peers() []Peer {
-	r := n.replica
+	r := n.replicator
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {
@@ -103,10 +103,10 @@ func (n *Node) Status() Status {
 	r := n.reading
 	n.mu.Unlock()
 	s := Status{
-		Name: n.cfg.Name, Version: n.cfg.Version, Epoch: n.replica.epoch, Ready: len(waiting) == 0, WaitingFor: waiting, Durability: n.cfg.Durability,
+		Name: n.cfg.Name, Version: n.cfg.Version, Epoch: n.replicator.epoch, Ready: len(waiting) == 0, WaitingFor: waiting, Durability: n.cfg.Durability,
 		Wall: n.cfg.Clock.Now(), Guarded: r.Guarded, Clock: n.clockProblem(r),
 		Table: n.table.Stats(n.Now()), Uptime: n.cfg.Clock.Mono() - n.started, KeyID: n.cfg.Key.ID(), Keys: n.Keys(), Writes: n.counts.stats(),
-		EarlierClients: int(n.replica.earlier.Load()),
+		EarlierClients: int(n.replicator.earlier.Load()),
 	}
 	s.Table.Limit = n.limit
 	if c := n.census.last.Load(); c != nil {
@@ -116,7 +116,7 @@ func (n *Node) Status() Status {
 		j := n.journal.Stats()
 		s.Journal, s.JournalDir = &j, n.cfg.Dir
 	}
-	n.replica.describe(&s)
+	n.replicator.describe(&s)
 	return s
 }
 

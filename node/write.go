@@ -36,7 +36,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	}
 	done := newWriteProgress(len(requests), refused)
 	if o.IdempotencyKey != "" {
-		done.answer = new(answer)
+		done.answer = new(retryState)
 	}
 	if len(refused) == len(requests) { // all refused, so there is nothing to cache for an idempotency key
 		n.counts.count(done.results)
@@ -55,7 +55,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 			return nil, Receipt{}, err
 		}
 		done = next
-		receipt, err = n.replica.confirm(ctx, done.needs, o.Ack, o.AckTimeout)
+		receipt, err = n.replicator.confirm(ctx, done.needs, o.Ack, o.AckTimeout)
 		if !o.NoAfter {
 			receipt.After = n.consistencyToken(receipt.Positions)
 			done.answer.repeat(&receipt)
@@ -171,7 +171,7 @@ func (w *pendingWrite) commit(ctx context.Context) error {
 	if len(w.staged) > 0 && admission.Late(ctx) {
 		return admission.ErrLate
 	}
-	return w.node.replica.commit(ctx, w)
+	return w.node.replicator.commit(ctx, w)
 }
 
 // maxStaged is the largest number of records in a write. They must fit into one batch of the journal.
@@ -184,20 +184,20 @@ const maxRestamps = 3
 type writeProgress struct {
 	results []Result // one for each request; zero: there is none yet
 	needs   []replication.Dot
-	blocks  []planned // the last block or unblock for each match
-	again   bool      // superseded blocks are being rewritten, and are not counted twice
-	answer  *answer   // nil without an idempotency key
+	blocks  []planned   // the last block or unblock for each match
+	again   bool        // superseded blocks are being rewritten, and are not counted twice
+	answer  *retryState // nil without an idempotency key
 }
 
-// answer is the state that a call of Write shares with its retries under the same idempotency key.
-type answer struct {
+// retryState is the state that a call of Write shares with its retries under the same idempotency key.
+type retryState struct {
 	known atomic.Bool            // the blocks took effect, so a retry must not rewrite them after a later unblock
 	after atomic.Pointer[string] // see [Receipt.After]
 }
 
 // repeat gives a retry the consistency token of the first call. A new one would differ, because the encryption is
 // randomized.
-func (a *answer) repeat(r *Receipt) {
+func (a *retryState) repeat(r *Receipt) {
 	if a == nil {
 		return
 	}
@@ -206,13 +206,13 @@ func (a *answer) repeat(r *Receipt) {
 	}
 }
 
-func (a *answer) give() {
+func (a *retryState) give() {
 	if a != nil {
 		a.known.Store(true)
 	}
 }
 
-func (a *answer) given() bool { return a != nil && a.known.Load() }
+func (a *retryState) given() bool { return a != nil && a.known.Load() }
 
 func newWriteProgress(requests int, refused map[int]error) writeProgress {
 	w := writeProgress{results: make([]Result, requests)}
@@ -227,7 +227,7 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 func (w writeProgress) without(lost []planned) writeProgress {
 	next := writeProgress{results: slices.Clone(w.results), needs: slices.Clip(w.needs), again: true}
 	if w.answer != nil {
-		next.answer = new(answer)
+		next.answer = new(retryState)
 	}
 	for _, b := range lost {
 		next.results[b.request] = Result{}
@@ -392,7 +392,7 @@ func (w *pendingWrite) cover(p *planned) (held revocation.Record, covered bool, 
 		rev := &p.plan.Revocations[i]
 		var dot uint64
 		held, dot, covered = table.Covering(*rev, r, w.now())
-		covered = covered && w.node.replica.inVector(replication.Dot(dot))
+		covered = covered && w.node.replicator.inVector(replication.Dot(dot))
 		all = all && covered
 		if covered && rev.IsPart() {
 			w.done.needs = append(w.done.needs, replication.Dot(dot))
@@ -490,10 +490,10 @@ func (w *pendingWrite) noteBlock(p *planned) {
 
 // writable returns an error if the node cannot carry out requests at the moment.
 func (n *Node) writable() error {
-	if !n.complete.Load() {
+	if !n.caughtUp.Load() {
 		return ErrNotReady
 	}
-	if why := n.replica.paused(); why != "" {
+	if why := n.replicator.paused(); why != "" {
 		return fmt.Errorf("%w: %s", ErrNotReady, why)
 	}
 	if n.members == nil {
@@ -545,8 +545,8 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	} else if r.Action != revocation.Unblock {
 		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
 	}
-	plan.Notes = append(plan.Notes, n.void(&r, by)...)
-	if n.replica.earlier.Load() > 0 {
+	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
+	if n.replicator.earlier.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
 	}
 	n.advise(&r, &plan, by)

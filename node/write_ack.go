@@ -12,7 +12,7 @@ import (
 
 // level resolves the acknowledgement level that a write asked for. The default is a quorum, unless there are known to
 // be fewer than three voters, where a quorum would not survive one failure. r.mu must be held.
-func (r *replica) level(asked Ack) Ack {
+func (r *replicator) level(asked Ack) Ack {
 	switch {
 	case asked != AckDefault:
 		return asked
@@ -24,12 +24,12 @@ func (r *replica) level(asked Ack) Ack {
 
 // awaitsVoters reports whether this cluster member has not received a list of voters yet, for example on a new disk.
 // Its cluster may then be of any size. r.mu must be held.
-func (r *replica) awaitsVoters() bool {
+func (r *replicator) awaitsVoters() bool {
 	return len(r.voters.Names) == 0 && r.n.cfg.Cluster != nil && !r.n.cfg.Cluster.StartAlone
 }
 
 // wait converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
-func (r *replica) wait(asked Ack) replication.Wait {
+func (r *replicator) wait(asked Ack) replication.Wait {
 	switch r.level(asked) {
 	case AckAll:
 		return replication.WaitAll
@@ -53,7 +53,7 @@ type ackWaiter struct {
 
 // confirm waits until the records with these dots (origin and sequence number) are durable on as many voters as the
 // level requires, and until this replica has caught up with those voters. A limit of 0 means Config.AckTimeout.
-func (r *replica) confirm(ctx context.Context, needs []replication.Dot, asked Ack, limit time.Duration) (Receipt, error) {
+func (r *replicator) confirm(ctx context.Context, needs []replication.Dot, asked Ack, limit time.Duration) (Receipt, error) {
 	if limit == 0 {
 		limit = r.n.cfg.AckTimeout
 	}
@@ -105,18 +105,18 @@ func (r *replica) confirm(ctx context.Context, needs []replication.Dot, asked Ac
 // from their receipts. A limit of 0 means Config.AckTimeout. If the error matches [ErrAck], the receipt is valid too.
 // Other errors match [ErrNotReady]. For revokd's own packages only.
 func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, limit time.Duration) (Receipt, error) {
-	if !n.complete.Load() {
+	if !n.caughtUp.Load() {
 		return Receipt{}, ErrNotReady
 	}
 	var needs []replication.Dot
-	n.replica.mu.Lock()
+	n.replicator.mu.Lock()
 	for _, p := range positions {
-		if d, ok := n.replica.core.DotOf(p.Origin, p.Number); ok { // skip forgotten origins: their records have expired
+		if d, ok := n.replicator.core.DotOf(p.Origin, p.Number); ok { // skip forgotten origins: their records have expired
 			needs = append(needs, d)
 		}
 	}
-	n.replica.mu.Unlock()
-	receipt, err := n.replica.confirm(ctx, needs, level, limit)
+	n.replicator.mu.Unlock()
+	receipt, err := n.replicator.confirm(ctx, needs, level, limit)
 	receipt.After = n.consistencyToken(receipt.Positions)
 	return receipt, err
 }
@@ -124,12 +124,12 @@ func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, lim
 // Held reports which nodes hold the record that a step of [Node.Explain] found. ok is false if the node is not ready or
 // the record has no sequence number yet. For revokd's own packages only.
 func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
-	if s.Dot == 0 || !n.complete.Load() {
+	if s.Dot == 0 || !n.caughtUp.Load() {
 		return r, false
 	}
-	n.replica.mu.Lock()
-	defer n.replica.mu.Unlock()
-	r, _ = n.replica.receipt(&ackWaiter{needs: []replication.Dot{replication.Dot(s.Dot)}, level: AckLocal})
+	n.replicator.mu.Lock()
+	defer n.replicator.mu.Unlock()
+	r, _ = n.replicator.receipt(&ackWaiter{needs: []replication.Dot{replication.Dot(s.Dot)}, level: AckLocal})
 	return r, true
 }
 
@@ -152,14 +152,14 @@ func latest(dots []replication.Dot) []replication.Dot {
 
 // inVector reports whether the version vector covers d. If not, d follows a gap, and nobody can acknowledge it until
 // that closes. It never does if the writer has lost the missing records in a crash.
-func (r *replica) inVector(d replication.Dot) bool {
+func (r *replicator) inVector(d replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.Reached([]replication.VectorEntry{{Index: d.Index(), Number: d.Number()}})
 }
 
 // settle wakes the writes that have reached their acknowledgement level. r.mu must be held.
-func (r *replica) settle() {
+func (r *replicator) settle() {
 	r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(w *ackWaiter) bool {
 		receipt, ok := r.receipt(w)
 		if ok {
@@ -172,7 +172,7 @@ func (r *replica) settle() {
 
 // seen reports whether this node holds every record that the named node held when it acknowledged w. This is tracked
 // per node, because the last records of a failed node may never arrive. r.mu must be held.
-func (r *replica) seen(w *ackWaiter, name string) bool {
+func (r *replicator) seen(w *ackWaiter, name string) bool {
 	if w.level <= AckLocal {
 		return true
 	}
@@ -185,7 +185,7 @@ func (r *replica) seen(w *ackWaiter, name string) bool {
 }
 
 // receipt returns the nodes that hold a write durably, and whether they satisfy its level. r.mu must be held.
-func (r *replica) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
+func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	receipt = Receipt{Durability: r.n.cfg.Durability, Ack: AckLocal}
 	held := true // the write is durable on this node
 	counts := make(map[string]int)

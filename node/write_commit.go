@@ -16,7 +16,7 @@ import (
 // commit enforces and replicates the staged records of w while the journal writes them. It returns when they, and the
 // records that cover the other requests, are durable on this node. After an error that matches [admission.ErrPending]
 // they may be in force. After any other, nothing has happened.
-func (r *replica) commit(ctx context.Context, w *pendingWrite) error {
+func (r *replicator) commit(ctx context.Context, w *pendingWrite) error {
 	w.encoded, w.durable = make([]replication.Record, len(w.staged)), make(chan error, 1)
 	for i := range w.staged {
 		if _, err := w.staged[i].record.AppendBinary(w.encoded[i][:0]); err != nil {
@@ -52,7 +52,7 @@ func (r *replica) commit(ctx context.Context, w *pendingWrite) error {
 }
 
 // submit refuses w, or starts it. Then the replica releases w, and sends the result to w.durable.
-func (r *replica) submit(ctx context.Context, w *pendingWrite) error {
+func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(w.staged) == 0 {
@@ -84,7 +84,7 @@ func (r *replica) submit(ctx context.Context, w *pendingWrite) error {
 
 // writeAhead journals the records of w without dots, and applies them only then. If a crash lost a write that relaxes a
 // rule, a client that has it would go on accepting tokens that all nodes reject. r.mu must be held.
-func (r *replica) writeAhead(w *pendingWrite) {
+func (r *replicator) writeAhead(w *pendingWrite) {
 	b := newRecordBatch(&replication.JournalWrite{Records: w.encoded, Dots: make([]replication.Dot, len(w.staged))})
 	b.User.(*recordWrite).then = func(err error) {
 		if err == nil {
@@ -105,7 +105,7 @@ func (r *replica) writeAhead(w *pendingWrite) {
 //
 // r.mu must be held throughout. A peer's record that one of these covers is not journaled, so its version vector must
 // not get ahead of them in the journal.
-func (r *replica) apply(w *pendingWrite) {
+func (r *replicator) apply(w *pendingWrite) {
 	n, now := r.n, r.n.Now()
 	e := replication.Written{Index: w.first.Index(), First: w.first.Number(), Records: w.encoded, Wait: r.wait(w.ack)}
 	var failed error
@@ -165,7 +165,7 @@ type diskWaiter struct {
 
 // awaitDisk arranges that w.durable gets nil when all that w needs is durable here, or else the error of the disk. r.mu
 // must be held.
-func (r *replica) awaitDisk(w *pendingWrite) {
+func (r *replicator) awaitDisk(w *pendingWrite) {
 	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
 	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.done.needs, pending) {
 		w.durable <- nil
@@ -182,7 +182,7 @@ func (r *replica) awaitDisk(w *pendingWrite) {
 }
 
 // wakeWriters gives err to the writes that wait for journal writes up to token. r.mu must be held.
-func (r *replica) wakeWriters(token uint64, err error) {
+func (r *replicator) wakeWriters(token uint64, err error) {
 	for len(r.diskWaiters) > 0 && r.diskWaiters[0].token <= token {
 		r.diskWaiters[0].result <- err
 		r.diskWaiters = r.diskWaiters[1:]
@@ -191,7 +191,7 @@ func (r *replica) wakeWriters(token uint64, err error) {
 
 // number gives the records of w consecutive dots. It starts an origin if this run has none in the lane of w. r.mu must
 // be held.
-func (r *replica) number(w *pendingWrite) error {
+func (r *replicator) number(w *pendingWrite) error {
 	last := &r.own[w.lane]
 	if r.ended {
 		return ErrNotReady

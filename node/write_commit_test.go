@@ -33,7 +33,7 @@ func withSlowWriter(t *testing.T, name string, test func(*testing.T, *slowWriter
 			defer close(s.fs.thaw)
 			s.names = []string{"a", "b"}
 			s.start("a", s.cfg)
-			s.nodes["b"].setVoters(s.nodes["a"].replica.voters, true)
+			s.nodes["b"].setVoters(s.nodes["a"].replicator.voters, true)
 			s.link("a", "b")
 			s.ready()
 			s.until("a is ready", func() bool { return len(s.nodes["a"].Ready()) == 0 })
@@ -184,7 +184,7 @@ func TestGapInOwnRecords(t *testing.T) {
 				t.Fatalf("%s is %s on disk", jti, got)
 			}
 		}
-		if v := n.replica.core.Vector(); len(v) != 1 || v[0].Number != 1 {
+		if v := n.replicator.core.Vector(); len(v) != 1 || v[0].Number != 1 {
 			t.Errorf("the version vector after the restart is %v", v)
 		}
 	})
@@ -243,7 +243,7 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 func TestBusyWriteHasNoEffect(t *testing.T) {
 	t.Parallel()
 	withSlowWriter(t, "a full queue", func(t *testing.T, s *slowWriter) {
-		r := s.nodes["a"].replica
+		r := s.nodes["a"].replicator
 		s.fs.hangs.Store("write")
 		s.begin(t.Context(), deny(t, "first"), WriteOptions{})
 		r.mu.Lock()
@@ -323,9 +323,9 @@ func TestRecordBehindGapCoversNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.replica.mu.Lock()
-		dot := replication.MakeDot(a.replica.core.Vector()[0].Index, 5)
-		a.replica.mu.Unlock()
+		a.replicator.mu.Lock()
+		dot := replication.MakeDot(a.replicator.core.Vector()[0].Index, 5)
+		a.replicator.mu.Unlock()
 		if _, err := a.table.Merge(a.table.Record(plan.Main()), uint64(dot), a.Now(), false); err != nil {
 			t.Fatal(err)
 		}

@@ -18,18 +18,18 @@ const (
 	countedRecords = 1 << 20         // most records that countShape scans before it extrapolates
 )
 
-// rehearsals holds the sample of recent checks for dry runs.
-type rehearsals struct {
+// dryRuns holds the sample of recent checks for dry runs.
+type dryRuns struct {
 	recent *revocation.Sample
 	due    atomic.Int32 // tokens left in the bucket; near 0 on a busy node
 }
 
-func (r *rehearsals) tick() { r.due.Store(min(max(r.due.Load(), 0)+sampledPerTick, sampledAtOnce)) }
+func (r *dryRuns) tick() { r.due.Store(min(max(r.due.Load(), 0)+sampledPerTick, sampledAtOnce)) }
 
 // sampled adds a check to the sample if the bucket has a token. Otherwise it costs two atomic loads of values that
 // rarely change.
 func (n *Node) sampled(c *revocation.Claims, v *revocation.Verdict) {
-	r := &n.rehearsals
+	r := &n.dryRuns
 	if r.due.Load() > 0 && r.due.Add(-1) >= 0 {
 		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
 		n.Saw(c)
@@ -57,7 +57,7 @@ type Rehearsal struct {
 // error that Write would return or put in the result. It also counts records, which takes time; [Node.Foresee] does
 // not.
 func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
-	w, err := n.rehearse(r, by)
+	w, err := n.dryRun(r, by)
 	defer w.abandon()
 	if err != nil {
 		return Rehearsal{}, err
@@ -67,7 +67,7 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 		return Rehearsal{Result: Result{Outcome: out.Outcome}}, out.Err
 	}
 	p, now := &w.plans[0], w.now()
-	out.Checks = n.rehearsals.recent.Catch(p.plan, now-sampledFor.Milliseconds())
+	out.Checks = n.dryRuns.recent.Catch(p.plan, now-sampledFor.Milliseconds())
 	out.ShapeLive, _ = n.table.Admits(p.plan.Main().Shape, now, revocation.Admin)
 	if out.ShapeLive {
 		out.ShapeRecords, out.ShapeRecordsEstimated = n.countShape(*p.main(), now)
@@ -78,7 +78,7 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 // Foresee is [Node.Rehearse] for callers that need only the result. It takes no longer than a write. For revokd's own
 // packages only.
 func (n *Node) Foresee(r revocation.Request, by *Writer) (Result, error) {
-	w, err := n.rehearse(r, by)
+	w, err := n.dryRun(r, by)
 	defer w.abandon()
 	if err != nil {
 		return Result{}, err
@@ -86,9 +86,9 @@ func (n *Node) Foresee(r revocation.Request, by *Writer) (Result, error) {
 	return w.done.results[0], w.done.results[0].Err
 }
 
-// rehearse takes the steps of a write up to the commit. The caller must call abandon on the result, even after an
+// dryRun takes the steps of a write up to the commit. The caller must call abandon on the result, even after an
 // error.
-func (n *Node) rehearse(r revocation.Request, by *Writer) (*pendingWrite, error) {
+func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 	w := &pendingWrite{node: n, done: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true)}
 	w.by = by
 	err := n.writable()

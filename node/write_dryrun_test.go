@@ -95,7 +95,7 @@ func TestFewChecksAreRemembered(t *testing.T) {
 	if a := testing.AllocsPerRun(1000, func() { n.CheckFresh(c, CheckOptions{}) }); a != 0 {
 		t.Errorf("%v allocations", a)
 	}
-	got := n.rehearsals.recent.Catch(revocation.Plan{Revocations: []revocation.Revocation{{Class: revocation.ClassBlock}}}, 0)
+	got := n.dryRuns.recent.Catch(revocation.Plan{Revocations: []revocation.Revocation{{Class: revocation.ClassBlock}}}, 0)
 	if got.Checks < sampledAtOnce || got.Checks > 500 {
 		t.Errorf("%+v", got)
 	}

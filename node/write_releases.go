@@ -61,7 +61,7 @@ func allWithdraw(voters []string, members []cluster.Member, ofID bool) error {
 }
 
 // countUniqueOnly counts the start or end of a session with [SessionPeer.UniqueIDsOnly], and tells the other nodes.
-func (r *replica) countUniqueOnly(delta int32) {
+func (r *replicator) countUniqueOnly(delta int32) {
 	count := r.uniqueOnly.Add(delta)
 	if gossip := r.n.Gossip(); gossip != nil && count <= 1 {
 		gossip.UpdateMeta()
@@ -78,7 +78,7 @@ func (n *Node) Upgraded() bool {
 // earlierReleases names the voters and live members, and the replicas, that are known to run a release before 0.5.
 func (n *Node) earlierReleases() (nodes, replicas []string) {
 	const of = "the Go services and sidecars that follow "
-	if n.replica.uniqueOnly.Load() > 0 {
+	if n.replicator.uniqueOnly.Load() > 0 {
 		replicas = append(replicas, of+n.cfg.Name)
 	}
 	gossip := n.Gossip()

@@ -30,8 +30,8 @@ func (e *LockoutError) Unwrap() error { return ErrLockout }
 // Advice returns the cause, and what the operator can do.
 func (e *LockoutError) Advice() string { return revocation.UndatedAdvice(e.Left) }
 
-// void returns the notes which say that a request matches no token. by may be nil.
-func (n *Node) void(r *revocation.Request, by *Writer) (notes []revocation.Note) {
+// noMatchNotes returns the notes which say that a request matches no token. by may be nil.
+func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocation.Note) {
 	// No warning is due for lifting a rule, or for a request whose ids were taken from an actual token.
 	if r.Action != revocation.Revoke && r.Action != revocation.Block || r.Token != nil {
 		return nil

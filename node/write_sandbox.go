@@ -25,9 +25,9 @@ func (n *Node) Sandbox() (*Sandbox, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Node{cfg: n.cfg, log: hclog.NewNullLogger(), table: table, replica: n.replica, members: n.members}
+	s := &Node{cfg: n.cfg, log: hclog.NewNullLogger(), table: table, replicator: n.replicator, members: n.members}
 	s.now.Store(n.Now())
-	s.complete.Store(true)
+	s.caughtUp.Store(true)
 	s.seen.trusted, s.seen.all = revocation.NewSeen(), revocation.NewSeen()
 	s.Learn(n.Report(), "")
 	return &Sandbox{s, n}, nil

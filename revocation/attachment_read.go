@@ -21,7 +21,7 @@ type Lookup struct {
 // Its zero value is ready for use. Only one lookup at a time may use it, and the next one may overwrite
 // [Attached.Value]. For revokd's own packages only.
 type LastRead struct {
-	view         *view
+	view         *snapshot
 	issuers      []string
 	group, value []byte
 	tag, head    int64
@@ -45,7 +45,7 @@ type Attached struct {
 // (the wall clock without forward jumps) in milliseconds. Call it after a check, because only a check knows whether the
 // table is fresh. For revokd's own packages only.
 func (t *Table) Attached(l *Lookup, now int64) Attached {
-	v := t.view.Load()
+	v := t.snapshot.Load()
 	if v.parts == nil {
 		return Attached{}
 	}
@@ -70,12 +70,12 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 
 type attachedReader struct {
 	table  *Table
-	view   *view
+	view   *snapshot
 	filter *ttlstore.Filter
 	now    uint32
 }
 
-func (t *Table) attachedReader(v *view, now int64) attachedReader {
+func (t *Table) attachedReader(v *snapshot, now int64) attachedReader {
 	return attachedReader{t, v, t.store.Filter(), unixSeconds(now)}
 }
 

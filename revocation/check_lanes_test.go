@@ -64,8 +64,8 @@ func compareKernels(t *testing.T, memory []byte) {
 // checkWithoutLanes takes the common route, which has none.
 func checkWithoutLanes(t *Table, c *Claims) Verdict {
 	var p Pending
-	v := t.view.Load()
-	t.begin(v, &v.routes.common, c, summaryNow, &p)
+	v := t.snapshot.Load()
+	t.begin(v, &v.byIssuer.common, c, summaryNow, &p)
 	return p.End()
 }
 
@@ -84,7 +84,7 @@ func TestLanesVerdicts(t *testing.T) {
 			if i%25 == 24 {
 				write(t, table, randomRequest(t, r, iss), summaryNow)
 			}
-			want, l := checkWithoutLanes(table, s.claims), &table.view.Load().route(s.claims).lanes
+			want, l := checkWithoutLanes(table, s.claims), &table.snapshot.Load().stepsFor(s.claims).lanes
 			seen[fmt.Sprint(want.Status, " with lanes: ", l.n)]++
 			if s.clears(0) && want.Status != Active {
 				t.Fatalf("%s is cleared, but %v", text, want)

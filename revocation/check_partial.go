@@ -46,7 +46,7 @@ type LiveClass struct {
 func (t *Table) LiveClasses(now int64) []LiveClass {
 	sec := unixSeconds(now)
 	var list []LiveClass
-	v := t.view.Load()
+	v := t.snapshot.Load()
 	for _, s := range v.shapes {
 		for _, e := range s.classes {
 			if until := e.horizon.Load(); until >= sec {
@@ -64,7 +64,7 @@ func (t *Table) LiveClasses(now int64) []LiveClass {
 // Keeps reports whether the table may hold live keeps (exemptions from a cutoff). For revokd's own packages only.
 func (t *Table) Keeps(now int64) bool {
 	sec := unixSeconds(now)
-	for _, s := range t.view.Load().shapes {
+	for _, s := range t.snapshot.Load().shapes {
 		for _, e := range s.classes {
 			if e.class == ClassKeep && e.horizon.Load() >= sec && s.id != partShapeID {
 				return true

@@ -30,7 +30,7 @@ func (r result) String() string {
 func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 	s := q.step.shape
 	if r.Class == 0 {
-		p.doubt = p.doubt || holding == Doubtful
+		p.undecided = p.undecided || holding == Doubtful
 		return miss
 	}
 	if r.Class == ClassDeny && r.Flags&flagReopened != 0 && p.issued != unknownTime {
@@ -43,12 +43,12 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 		return does
 	case revokes:
 	default:
-		p.doubt = p.doubt || holding == Doubtful
+		p.undecided = p.undecided || holding == Doubtful
 		return does
 	}
 	passes, certain := p.withdrawn(r, q) // certain: no Doubtful record could change the outcome
 	if passes && certain {
-		p.doubt = p.doubt || holding == Doubtful
+		p.undecided = p.undecided || holding == Doubtful
 		return withdrawn
 	}
 	switch r.Class {
@@ -67,7 +67,7 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 	}
 	switch {
 	case !certain:
-		p.doubt = true
+		p.undecided = true
 		return mayRevoke
 	case s.ambiguous:
 		p.cause = CauseText
@@ -113,9 +113,9 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 	return unknownClass
 }
 
-// held returns the record with fingerprint f, joined from the table and p.rest, or the zero Record. holding is Doubtful
+// lookupRecord returns the record with fingerprint f, joined from the table and p.rest, or the zero Record. holding is Doubtful
 // if p.rest may have one.
-func (p *Pending) held(f Fingerprint, s *shape, class Class) (r Record, holding Holding) {
+func (p *Pending) lookupRecord(f Fingerprint, s *shape, class Class) (r Record, holding Holding) {
 	t := p.table
 	if p.rest == nil {
 		if it, ok := t.store.Lookup(f.key(), p.now); ok {
@@ -152,7 +152,7 @@ func (p *Pending) outranked(r *Record, q *probe) (outranked, sure bool) {
 	if !ok {
 		return false, true
 	}
-	later, holding := p.held(f, s, ClassBlock)
+	later, holding := p.lookupRecord(f, s, ClassBlock)
 	// Only an unblock or an expired block matters here, and neither depends on the token's time of issue. If the other
 	// key has a block in force, the probe for that key handles it.
 	does := effect(&later, s, p.claims, unknownTime, p.now)

@@ -18,7 +18,7 @@ func (w window) has(now int64) bool { return w.start() <= now && now < w.end() }
 
 // window returns a window in which the token's times allow Active. It contains now if there is such a window. dated
 // says that it starts at the token's time of issue, rounded down, for which a summary has no other room.
-func (t *Table) window(v *view, r *route, c *Claims, now int64) (w window, dated bool) {
+func (t *Table) window(v *snapshot, r *issuerSteps, c *Claims, now int64) (w window, dated bool) {
 	s := v.policy.settings(c.Issuer())
 	if len(s.Earlier) > 0 && !s.dated(c) && !s.ageless(c) {
 		return 0, false // only such a token can be refused between two times at which it is allowed

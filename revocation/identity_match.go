@@ -161,7 +161,7 @@ func (c *Claims) id(name string, s *Settings) Value {
 	}
 	for _, fits := range []func(Value) bool{
 		func(id Value) bool { return id.kind == KindInt },
-		func(id Value) bool { return id.names() && formOf(id) != formEmail },
+		func(id Value) bool { return id.names() && idFormatOf(id) != formatEmail },
 		func(id Value) bool { return id.names() },
 	} {
 		if i := slices.IndexFunc(r.certain, fits); i >= 0 {

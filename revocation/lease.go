@@ -71,7 +71,7 @@ func (e *firstEnd) Held(f Fingerprint) (Record, Holding) {
 // slots returns the invalidation buckets ([Slot]) of all records that a check of the token could ever read. ok is false
 // if there are too many, or if a record under another slot could change the verdict.
 func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
-	l := slotList{view: t.view.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
+	l := slotList{view: t.snapshot.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
 	ok = l.addAll(c)
 	for _, a := range c.actors() {
 		named := a // an actor without iss has its token's issuer
@@ -85,7 +85,7 @@ func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 }
 
 type slotList struct {
-	view    *view
+	view    *snapshot
 	changes *Changes
 	now     uint32
 	hashes  int

@@ -28,7 +28,7 @@ func (r *partReader) appendCutoff(list []Revocation, cutoff *Revocation, keeps [
 func (r *partReader) withoutParts(rev *Revocation) (earlier Revocation, ok bool) {
 	t, now := r.check.table, int64(r.check.now)*1000
 	held, ok := t.Get(t.Record(*rev).Fingerprint, now)
-	if !ok || r.latest(r.check.view.parents(rev)[held.KeyNumber()&1], pathCutoffs) != noPart {
+	if !ok || r.latest(r.check.snapshot.parents(rev)[held.KeyNumber()&1], pathCutoffs) != noPart {
 		return earlier, false
 	}
 	earlier = *rev
@@ -51,7 +51,7 @@ func (r *partReader) keepsAgain(keeps []Revocation, cutoff int64) bool {
 // exempt it, kept sets r.Value to that cutoff. If sure is false, exempt may be wrong.
 func (p *Pending) kept(r *Record, q *probe) (exempt, sure bool) {
 	exempt, sure = p.keptByLatest(q, r.Value)
-	if !exempt && sure || p.view.parts == nil {
+	if !exempt && sure || p.snapshot.parts == nil {
 		return exempt, sure
 	}
 	reader := partReader{check: p}
@@ -85,7 +85,7 @@ func (p *Pending) keptByLatest(q *probe, threshold int64) (exempt, sure bool) {
 			if !ok {
 				continue
 			}
-			r, holding := p.held(f, k, ClassKeep)
+			r, holding := p.lookupRecord(f, k, ClassKeep)
 			if r.Class == ClassKeep && r.Value >= threshold {
 				return true, true
 			}
@@ -110,5 +110,5 @@ func (p *Pending) member(r *partReader, q *probe, id uint64, cutoff int64) (foun
 func (p *Pending) parents(q *probe) parents {
 	var room [maxShapeNames]*Value
 	s := q.step.shape
-	return p.view.parentsOf(&s.starts, s.values(p.claims, q.elem, &room), q.step.tweak)
+	return p.snapshot.parentsOf(&s.starts, s.values(p.claims, q.elem, &room), q.step.tweak)
 }

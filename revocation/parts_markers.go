@@ -81,7 +81,7 @@ func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Ma
 		switch {
 		case knownIndex(name) >= placeKey: // a lookup by jti or user id never has a claim such as header.kid
 			return list
-		case name == "iss" && !r.check.view.policy.Together: // every lookup has an issuer, so it is not counted
+		case name == "iss" && !r.check.snapshot.policy.Together: // every lookup has an issuer, so it is not counted
 			all &^= 1 << i
 		case ok || name == "iss" || rev.Class == ClassUnblock: // an unblock cannot know its block's scope
 			granted |= 1 << i
@@ -107,7 +107,7 @@ func (r *partReader) appendNarrowed(list []Revocation, rev *Revocation, set uint
 		r.outliveWithdrawal(open)
 		return open.appendNumber(list, pathStamps, 0, 0)
 	}
-	of, id, stamp := r.check.view.parents(open), idOf(rev.Match), int64(noPart)
+	of, id, stamp := r.check.snapshot.parents(open), idOf(rev.Match), int64(noPart)
 	at := open.appendNumber(nil, pathStamps, id, 0)[0].part.path
 	for _, under := range of {
 		stamp = max(stamp, r.time(under, at))
@@ -157,7 +157,7 @@ func (p *Pending) noteUncomparable(s *step) {
 	}
 	reader := partReader{check: p}
 	if reader.time(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathMarker) != noPart {
-		p.cause, p.doubt = CauseClaim, p.doubt || reader.uncertain
+		p.cause, p.undecided = CauseClaim, p.undecided || reader.uncertain
 	}
 }
 
@@ -165,7 +165,7 @@ func (p *Pending) noteUncomparable(s *step) {
 // revocation also has the claims of the scope, such as the tenant, so [Table.Check] cannot find it. now is guarded time
 // in milliseconds. For revokd's own packages only.
 func (t *Table) Narrowed(c *Claims, now int64) bool {
-	v, sec := t.view.Load(), unixSeconds(now)
+	v, sec := t.snapshot.Load(), unixSeconds(now)
 	if v.parts == nil {
 		return false
 	}
@@ -188,7 +188,7 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 		if known == 0 || open == 0 {
 			continue
 		}
-		p := Pending{table: t, view: v, filter: t.store.Filter(), now: sec}
+		p := Pending{table: t, snapshot: v, filter: t.store.Filter(), now: sec}
 		reader, of := partReader{check: &p}, v.parentsOf(&s.shape.starts, values, s.tweak)
 		switch s.class {
 		case ClassIssuedBefore:

@@ -42,7 +42,7 @@ func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result 
 	cutoff, ok := reader.reopened(p.parents(q)[q.step.slot], r.ExpiresAt)
 	switch {
 	case reader.uncertain, ok && p.issued >= cutoff && holding == Doubtful:
-		p.doubt = true
+		p.undecided = true
 		return mayRevoke
 	case ok && p.issued >= cutoff:
 		return withdrawn
@@ -60,7 +60,7 @@ func (r *partReader) admitsUndated(of parent, rec *Record) bool {
 
 // outliveWithdrawal makes a new deny or cutoff, or a marker, expire later than the one that was withdrawn.
 func (r *partReader) outliveWithdrawal(rev *Revocation) {
-	for _, of := range r.check.view.parents(rev) {
+	for _, of := range r.check.snapshot.parents(rev) {
 		_, seen := r.part(of, pathReopened)
 		rev.ExpiresAt = max(rev.ExpiresAt, seen+1)
 	}
@@ -100,7 +100,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 
 	var parts, rules []Revocation
 	var shapes []string
-	for _, s := range reader.check.view.shapes {
+	for _, s := range reader.check.snapshot.shapes {
 		i := slices.IndexFunc(s.classes, func(e shapeClass) bool {
 			return l.withdraws(&s.Shape, e.class) && e.horizon.Load() >= unixSeconds(now)
 		})
@@ -161,8 +161,8 @@ func describeShape(s *Shape) string {
 // those that are withdrawn already, for undated tokens or else for dated ones.
 func (r *partReader) rulesOf(matches []Match, shape Shape, class Class, undated bool) (list []Revocation) {
 	for _, m := range matches {
-		for _, m := range r.check.view.policy.spellings(nil, m) {
-			for _, of := range r.check.view.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
+		for _, m := range r.check.snapshot.policy.spellings(nil, m) {
+			for _, of := range r.check.snapshot.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
 				held, found := r.check.table.Get(of.base.xor(shape.Tweak(class)), int64(r.check.now)*1000)
 				_, done := r.reopened(of, held.ExpiresAt)
 				done = done && (!undated || r.admitsUndated(of, &held))
@@ -186,7 +186,7 @@ func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff
 	for set := uint(1); set < 1<<len(rule.Shape.Names); set++ {
 		open := rule.leftOpen(set, missing)
 		open.stored = nil
-		of := r.check.view.parents(open)[key&1]
+		of := r.check.snapshot.parents(open)[key&1]
 		if time, expires := r.part(of, pathStamps.to(0)); time != noPart {
 			open.stored, open.ExpiresAt = &stored{of.base, uint16(key)}, expires
 			list = append(list, open.partAt(pathReopened, cutoff, false))

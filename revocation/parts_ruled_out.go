@@ -9,7 +9,7 @@ import (
 // whatever values the missing claims have. It reads the markers of parts_markers.go. now is guarded time in
 // milliseconds. For revokd's own packages only.
 func (t *Table) RulesOut(c *Claims, names []string, class Class, now int64) bool {
-	v, sec := t.view.Load(), unixSeconds(now)
+	v, sec := t.snapshot.Load(), unixSeconds(now)
 	for i := range v.steps {
 		s := &v.steps[i]
 		if s.horizon.Load() < sec || s.class != class.group() || !slices.Equal(s.shape.Names, names) {

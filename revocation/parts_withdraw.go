@@ -65,7 +65,7 @@ func (r *partReader) stamps(rules []Revocation) (latest, lifted int64) {
 	latest, lifted = noPart, noPart
 	for i := range rules {
 		if rule := &rules[i]; rule.withdrawable() && !rule.shadow() {
-			of := r.check.view.parents(rule)
+			of := r.check.snapshot.parents(rule)
 			latest = max(latest, r.latest(of[0], pathStamps), r.latest(of[1], pathStamps))
 			lifted = max(lifted, r.lifted(&of, 0))
 		}
@@ -87,7 +87,7 @@ func (r *partReader) stamp(rules []Revocation, wall int64) (int64, error) {
 
 // appendStamp appends the parts (auxiliary records) that remember this write of a withdrawable rule.
 func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
-	of := r.check.view.parents(rule)
+	of := r.check.snapshot.parents(rule)
 	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
 	if lifted := r.lifted(&of, 0); lifted != noPart {
 		list = append(list, rule.lift(r.check.table, 0, lifted, stamp))
@@ -140,14 +140,14 @@ func (r *partReader) unstamped(rec *Record, of *parents, slot uint8) bool {
 		// expiry minus MaxCeiling, and a record written before then expires at most one token lifetime later.
 		_, first := r.part(of[0], pathLifted.to(0))
 		_, second := r.part(of[1], pathLifted.to(0))
-		until = max(first, second) - uint32(max(0, MaxCeiling-r.check.view.policy.shortestLifetime())/time.Second)
+		until = max(first, second) - uint32(max(0, MaxCeiling-r.check.snapshot.policy.shortestLifetime())/time.Second)
 	}
 	return rec.ExpiresAt > until
 }
 
 // heldUnstamped returns the stored record for rule if it is [partReader.unstamped].
 func (r *partReader) heldUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
-	t, of := r.check.table, r.check.view.parents(rule)
+	t, of := r.check.table, r.check.snapshot.parents(rule)
 	held, ok := t.Get(t.Record(*rule).Fingerprint, int64(r.check.now)*1000)
 	if !ok || !r.unstamped(&held, &of, held.KeyNumber()&1) {
 		return earlier, false
@@ -182,7 +182,7 @@ func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
 // withdrawn reports whether withdrawals keep r from revoking the token. If sure is false, the answer may be wrong.
 func (p *Pending) withdrawn(r *Record, q *probe) (passes, sure bool) {
 	s, undated := q.step.shape, p.issued == unknownTime && r.Flags&flagReopened != 0
-	if p.view.parts == nil || !s.slowDeny && r.Class != ClassBelow && !undated {
+	if p.snapshot.parts == nil || !s.slowDeny && r.Class != ClassBelow && !undated {
 		return false, true
 	}
 	reader, of := partReader{check: p}, p.parents(q)
@@ -234,7 +234,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			for _, threshold := range stamped {
 				parts = append(parts, rule.partAt(pathLifted.to(uint64(threshold)), stamp, false))
 			}
-			of := reader.check.view.parents(&rule)
+			of := reader.check.snapshot.parents(&rule)
 			if reader.stampedUntil(&of, t.Record(rule).KeyNumber()&1) < rule.ExpiresAt {
 				parts = append(parts, rule.partAt(pathWithdrawn, stamp, false))
 			}
@@ -264,7 +264,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 // held returns the values of the rule's records that are still in force, the largest first, and the thresholds in its
 // trie that exceed above and are not withdrawn. It copies the records' expiry and reason to *rule.
 func (r *partReader) held(rule *Revocation, above int64) (values, stamped []int64) {
-	t, now, of := r.check.table, int64(r.check.now)*1000, r.check.view.parents(rule)
+	t, now, of := r.check.table, int64(r.check.now)*1000, r.check.snapshot.parents(rule)
 	twin, _ := t.Twin(*rule, now)
 	rule.ExpiresAt = 0
 	for _, under := range [...]Record{t.Record(*rule), twin} {
@@ -317,7 +317,7 @@ func (r *partReader) otherKeys(parts []Revocation) bool {
 		if !shadow(&lift.part.of, lift.part.class) {
 			continue
 		}
-		of := r.check.view.parents(lift)
+		of := r.check.snapshot.parents(lift)
 		rule := Revocation{Match: lift.Match, Shape: lift.part.of, Class: lift.part.class}
 		if _, ok := r.heldUnstamped(&rule); ok {
 			return true

@@ -135,12 +135,12 @@ func (s *Seen) mergeNames(t *seenTokens, r *reported) {
 		}
 	}
 	for name := range formed {
-		s.form(t, name, r.Forms[name]&allForms)
+		s.form(t, name, r.Forms[name]&allFormats)
 		include(s, &t.Lengths[knownIndex(name)], r.Lengths[knownIndex(name)])
 	}
-	include(s, &t.Users.Any, r.Users.Any&allForms)
-	include(s, &t.Users.Many, r.Users.Many&allForms)
-	include(s, &t.Users.Switched, r.Users.Switched&allForms)
+	include(s, &t.Users.Any, r.Users.Any&allFormats)
+	include(s, &t.Users.Many, r.Users.Many&allFormats)
+	include(s, &t.Users.Switched, r.Users.Switched&allFormats)
 }
 
 func (s *Seen) mergeRoles(t *seenTokens, r *reported) {

@@ -12,9 +12,9 @@ import (
 
 // userForms describes the formats of an issuer's user ids.
 type userForms struct {
-	Any      form // releases before 0.6 record nothing here, so their formats do not count as a single user's
-	Many     form // more than one user had it
-	Switched form // one session had both this and another format
+	Any      idFormat // releases before 0.6 record nothing here, so their formats do not count as a single user's
+	Many     idFormat // more than one user had it
+	Switched idFormat // one session had both this and another format
 
 	// These hashes never leave the process.
 	first    [4]uint64 // of the first user with each format
@@ -24,14 +24,14 @@ type userForms struct {
 // sessionForm is the hash of a recent session, and the format of its user's id.
 type sessionForm struct {
 	hash uint32
-	user form
+	user idFormat
 }
 
 var idSeed = maphash.MakeSeed()
 
 // describeUserForm records the user and the session of a token. The caller holds s.mu.
 func (s *Seen) describeUserForm(u *userForms, user, session Value) {
-	f := formOf(user)
+	f := idFormatOf(user)
 	if f == 0 {
 		return
 	}
@@ -55,7 +55,7 @@ func (s *Seen) describeUserForm(u *userForms, user, session Value) {
 }
 
 // mayBeSameUser reports whether tokens with ids of the format f may belong to the user of r, whose id has another.
-func (t *seenTokens) mayBeSameUser(f form, r *Request) bool {
+func (t *seenTokens) mayBeSameUser(f idFormat, r *Request) bool {
 	if t.Users.Switched&f != 0 || len(t.Roles[0].Used) > 1 {
 		return true
 	}

@@ -10,7 +10,7 @@ import (
 // Range calls fn for the records that are live at now, in the order of their fingerprints, beginning with from. It ends
 // when fn returns false. Records written meanwhile may be missing. fn must not call the table.
 func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool) {
-	v := t.view.Load()
+	v := t.snapshot.Load()
 	sec := unixSeconds(now)
 	t.store.Range(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, func(it ttlstore.Item) bool {
 		if it.Deadline < sec {
@@ -19,7 +19,7 @@ func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool)
 		index := uint32(it.Data[2] >> 32)
 		s, ok := v.byIndex[index]
 		if !ok { // the shape was defined after Range began
-			v = t.view.Load()
+			v = t.snapshot.Load()
 			s, ok = v.byIndex[index]
 			if !ok {
 				return true
@@ -37,7 +37,7 @@ func (t *Table) Select(from Fingerprint, budget int, now int64, keep func(dot ui
 	k, more := t.store.Select(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, budget, func(it *ttlstore.Item) bool {
 		return it.Deadline >= sec && keep(it.Data[1])
 	}, func(it ttlstore.Item) bool {
-		s, ok := t.view.Load().byIndex[uint32(it.Data[2]>>32)]
+		s, ok := t.snapshot.Load().byIndex[uint32(it.Data[2]>>32)]
 		return !ok || fn(t.unpack(&it, s), it.Data[1])
 	})
 	return Fingerprint{k.Hi, k.Lo}, more
@@ -47,11 +47,11 @@ func (t *Table) Select(from Fingerprint, budget int, now int64, keep func(dot ui
 // zero, or the result of the last call. more is false at the end. fn must be fast and must not call the table.
 func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, uint64)) (next Fingerprint, more bool) {
 	sec := unixSeconds(now)
-	v := t.view.Load()
+	v := t.snapshot.Load()
 	k, more := t.store.Each(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, budget, func(it *ttlstore.Item) {
 		s, ok := v.byIndex[uint32(it.Data[2]>>32)]
 		if !ok {
-			v = t.view.Load()
+			v = t.snapshot.Load()
 			s, ok = v.byIndex[uint32(it.Data[2]>>32)]
 		}
 		if ok && it.Deadline >= sec {
@@ -63,7 +63,7 @@ func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, ui
 
 // Shape returns the definition with this id.
 func (t *Table) Shape(id ShapeID) (Shape, bool) {
-	s, ok := t.view.Load().byID[id]
+	s, ok := t.snapshot.Load().byID[id]
 	if !ok {
 		return Shape{}, false
 	}
@@ -72,7 +72,7 @@ func (t *Table) Shape(id ShapeID) (Shape, bool) {
 
 // Shapes returns the definitions of all shapes that may have live records, in the order of their names.
 func (t *Table) Shapes() []Shape {
-	v := t.view.Load()
+	v := t.snapshot.Load()
 	list := make([]Shape, len(v.shapes))
 	for i, s := range v.shapes {
 		list[i] = s.Shape

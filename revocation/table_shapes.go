@@ -16,7 +16,7 @@ import (
 func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bool, err error) {
 	deadline, sec := t.deadline(until), unixSeconds(now)
 	t.mu.RLock()
-	held := t.view.Load().find(s)
+	held := t.snapshot.Load().find(s)
 	known := held != nil && held.horizon.Load() >= sec
 	if known {
 		raise(held.horizon, deadline)
@@ -32,7 +32,7 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old := t.view.Load()
+	old := t.snapshot.Load()
 	held = old.byID[id]
 	if held != nil && !held.equal(s) {
 		return false, ErrShapeConflict
@@ -50,7 +50,7 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 		if !live && held.by != by {
 			made := *held
 			made.by = by
-			t.view.Store(old.with(&made))
+			t.snapshot.Store(old.with(&made))
 		}
 		return false, nil
 	}
@@ -66,7 +66,7 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 	for _, n := range s.Names {
 		made.inCutoff = append(made.inCutoff, slices.Contains(s.KeepOf, n))
 	}
-	t.view.Store(old.with(made))
+	t.snapshot.Store(old.with(made))
 	return true, nil
 }
 
@@ -75,7 +75,7 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 func (t *Table) Withdraw(s Shape, now int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	held := t.view.Load().find(s)
+	held := t.snapshot.Load().find(s)
 	if held == nil {
 		return
 	}
@@ -107,7 +107,7 @@ func DefinerOf(name string) Definer {
 // replicated, so shapes from the journal or from other nodes count only towards the total.
 func (t *Table) checkShapeQuota(by Definer, now uint32) error {
 	all, own := 0, 0
-	for _, s := range t.view.Load().shapes {
+	for _, s := range t.snapshot.Load().shapes {
 		if s.horizon.Load() >= now && s.id != partShapeID {
 			all++
 			if s.by == by {
@@ -130,7 +130,7 @@ func (t *Table) checkShapeQuota(by Definer, now uint32) error {
 // of [Table.Define]. For revokd's own packages only.
 func (t *Table) Admits(s Shape, now int64, by Definer) (live bool, err error) {
 	sec := unixSeconds(now)
-	if held := t.view.Load().find(s); held != nil && held.horizon.Load() >= sec {
+	if held := t.snapshot.Load().find(s); held != nil && held.horizon.Load() >= sec {
 		return true, nil
 	}
 	if !s.valid() {
@@ -157,7 +157,7 @@ func (t *Table) newHorizon(until uint32) *atomic.Uint32 {
 // liveShapes counts shapes that have, or may have, live records.
 func (t *Table) liveShapes(now uint32) int {
 	n := 0
-	for _, s := range t.view.Load().shapes {
+	for _, s := range t.snapshot.Load().shapes {
 		if s.horizon.Load() >= now && s.id != partShapeID {
 			n++
 		}

@@ -149,7 +149,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 
 func askNode(c *service.Checker) ask {
 	return func(ctx context.Context, raw string, after []string) (string, bool) {
-		a := c.Check(ctx, service.Question{Token: raw, After: after})
+		a := c.Check(ctx, service.CheckRequest{Token: raw, After: after})
 		switch {
 		case lacksKey(a.Err):
 			return "no key", false
@@ -423,7 +423,7 @@ func TestCachedTokenOnNode(t *testing.T) {
 		sampled = kid + string(payload)
 	}
 	claims := fmt.Sprintf(`{"sub":"alice","iat":%d}`, w.clock.Now().Unix())
-	q := service.Question{Token: sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)}
+	q := service.CheckRequest{Token: sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)}
 	for cleared := false; !cleared; { // the node first fills its own sample
 		a := c.Check(t.Context(), q)
 		if a.Status != service.Active || a.User() != "alice" || sampled != "k1"+claims {

@@ -56,7 +56,7 @@ func (c *Checker) Attached(w *Wanted) revocation.Attached {
 
 // confine stops a caller whose grant covers only part of an issuer, such as a tenant, from overwriting the Redis values
 // of other callers. Such a caller must revoke by token, and the Redis key must contain that token.
-func confine(o *Order, r *revocation.Request) error {
+func confine(o *WriteRequest, r *revocation.Request) error {
 	if r.Attachment == nil || !slices.ContainsFunc(r.Within.Names(), func(name string) bool { return name != "iss" }) {
 		return nil
 	}
@@ -73,7 +73,7 @@ const MaxAttached = 128 << 10
 
 // Fitting returns how many of the first items fit into one write. size returns the bytes of an item's attachment.
 func Fitting[T any](items []T, size func(*T) int) int {
-	n, room := min(len(items), MaxOrders), MaxAttached
+	n, room := min(len(items), MaxWrites), MaxAttached
 	for i := range n {
 		room -= size(&items[i])
 		if room < 0 {

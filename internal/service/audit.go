@@ -18,7 +18,7 @@ import (
 
 // Ready returns an error if writes are being refused because the audit log cannot be written.
 func (w *Writer) Ready() error {
-	if w.cfg.Audit == nil || w.cfg.AuditGoOn || w.cfg.Audit.Failed() == nil {
+	if w.cfg.Audit == nil || w.cfg.AuditFailOpen || w.cfg.Audit.Failed() == nil {
 		return nil
 	}
 	return refusal.ErrAudit
@@ -43,7 +43,7 @@ func (w *Writer) append(ctx context.Context, n int, line func(i int, e *audit.Ev
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
-	if err := w.cfg.Audit.AppendEach(ctx, n, line); err != nil && !w.cfg.AuditGoOn {
+	if err := w.cfg.Audit.AppendEach(ctx, n, line); err != nil && !w.cfg.AuditFailOpen {
 		return refusal.ErrUnaudited
 	}
 	return nil
@@ -89,7 +89,7 @@ func begin(e *audit.Event, event string, by *Call) {
 
 // describe fills in the fields of an audit event that describe an order. It truncates the comment, because the order
 // may have been refused for its length.
-func describe(e *audit.Event, o *Order) {
+func describe(e *audit.Event, o *WriteRequest) {
 	switch {
 	case o.Target != ByToken && o.Target != ByLogout, o.Reported && o.Scope == ScopeDefault:
 		e.Target = "match"
@@ -146,7 +146,7 @@ func hexes(list []revocation.Fingerprint) (texts []string) {
 }
 
 // claimNames returns the claim names of an order that produced no rule, for the audit log.
-func claimNames(o *Order) []string {
+func claimNames(o *WriteRequest) []string {
 	switch {
 	case o.Target == ByWho && o.Who != nil:
 		return whoNames(o.Who)

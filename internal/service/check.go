@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Question is the input of a check. It gives the token in one of four forms: Claims, IDs, Text, or else Token.
-type Question struct {
+// CheckRequest is the input of a check. It gives the token in one of four forms: Claims, IDs, Text, or else Token.
+type CheckRequest struct {
 	Claims *revocation.Claims // of a token that the caller has verified
 	IDs    *IDs
 	With   []revocation.Match // further claims for the synthetic tokens of IDs; only for [Checker.Explain]
@@ -30,7 +30,7 @@ type Question struct {
 	Read      *Read    // lets the questions of one call share a quorum read; may be nil
 	After     []string // from the Revokd-After header: names the writes that the check must see
 	NoWait    bool     // do not wait for After: the caller has done so with [Checker.Await]
-	Parse     bool     // the caller needs [Answer.Token] also if the answer is Active
+	Parse     bool     // the caller needs [CheckResult.Token] also if the answer is Active
 }
 
 // Status is the outcome of a check. Only Active means that the token is accepted.
@@ -57,14 +57,14 @@ const (
 	CauseUntrusted = "stranger" // an untrusted caller sent an unverified token; see [Text.Untrusted]
 )
 
-// Answer is the answer to a [Question].
-type Answer struct {
+// CheckResult is the answer to a [CheckRequest].
+type CheckResult struct {
 	Status  Status
 	Cause   string             // why Status is Unknown
 	Err     error              // why the check ended before the lookup, such as a bad signature
 	Verdict revocation.Verdict // the replica's verdict, if Err is nil
 	// Token is set if the token was verified here and has not expired. An Active answer may lack it, unless
-	// [Question.Parse] is set.
+	// [CheckRequest.Parse] is set.
 	Token *token.Token
 
 	claims *revocation.Claims
@@ -72,20 +72,20 @@ type Answer struct {
 }
 
 // Verified reports whether the token was verified here and has not expired.
-func (a *Answer) Verified() bool { return a.Token != nil || a.cleared() }
+func (a *CheckResult) Verified() bool { return a.Token != nil || a.cacheHit() }
 
 // User returns [token.Token.User] of a verified token.
-func (a *Answer) User() string {
-	if a.cleared() {
+func (a *CheckResult) User() string {
+	if a.cacheHit() {
 		return a.cached.User()
 	}
 	return a.Token.User
 }
 
 // IsRefresh reports whether the token calls itself a refresh token. It is false if Err is set.
-func (a *Answer) IsRefresh() bool { return a.claims != nil && a.claims.IsRefresh() }
+func (a *CheckResult) IsRefresh() bool { return a.claims != nil && a.claims.IsRefresh() }
 
-func (a *Answer) cleared() bool { return a.cached.Raw != "" }
+func (a *CheckResult) cacheHit() bool { return a.cached.Raw != "" }
 
 // Checker answers questions. It is also the collector of revokd_checks_total.
 type Checker struct {
@@ -129,13 +129,13 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 }
 
 // Check answers a question and counts it. ctx limits the wait for keys and for earlier writes.
-func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
+func (c *Checker) Check(ctx context.Context, q CheckRequest) (a CheckResult) {
 	if q.IDs != nil {
 		c.checkIDs(ctx, &q, &a)
 	} else {
-		c.read(ctx, &q, &a)
+		c.parseOrVerify(ctx, &q, &a)
 	}
-	if a.cleared() {
+	if a.cacheHit() {
 		c.sample(&q, &a)
 	} else if q.IDs == nil && a.Err == nil {
 		now, complete := c.readNow(ctx, &q)
@@ -187,9 +187,9 @@ var ended = func() context.Context {
 	return ctx
 }()
 
-// read parses or verifies the token of a question that is not about IDs, and sets a.claims or a.Err. If the cache is
+// parseOrVerify parses or verifies the token of a question that is not about IDs, and sets a.claims or a.Err. If the cache is
 // enough to find the token Active, it sets a.cached and a.Verdict instead.
-func (c *Checker) read(ctx context.Context, q *Question, a *Answer) {
+func (c *Checker) parseOrVerify(ctx context.Context, q *CheckRequest, a *CheckResult) {
 	var t *token.Token
 	var s *shortcut
 	// Only a check of the claims waits for writes.
@@ -216,7 +216,7 @@ func (c *Checker) read(ctx context.Context, q *Question, a *Answer) {
 func agedOut(v *revocation.Verdict) bool { return v.Cause == revocation.CauseExpired }
 
 // settle derives the status from the error or the verdict.
-func (a *Answer) settle() {
+func (a *CheckResult) settle() {
 	switch err := a.Err; {
 	case err == nil && a.Verdict.Status == revocation.Active:
 		a.Status = Active
@@ -244,7 +244,7 @@ func (a *Answer) settle() {
 
 // Hint says which setting or claim would let the token of an Unknown answer be checked, or has made it expire. It is
 // empty if there is none.
-func (c *Checker) Hint(a *Answer) string {
+func (c *Checker) Hint(a *CheckResult) string {
 	if a.Status != Unknown && a.Status != Expired || a.claims == nil {
 		return ""
 	}
@@ -256,7 +256,7 @@ const hintEvery = time.Minute
 
 // logHint logs the setting that makes a token Unknown. A proxy shows no hint, so its users would be locked out and
 // nobody would know why.
-func (c *Checker) logHint(a *Answer) {
+func (c *Checker) logHint(a *CheckResult) {
 	switch a.Verdict.Cause {
 	case revocation.CauseLifetime, revocation.CauseClaim, revocation.CauseText:
 	default:
@@ -284,7 +284,7 @@ func (c *Checker) Policy() *revocation.Policy { return c.replica.Policy() }
 
 // Explanation is an answer with a step for every shape (set of claim names) that the check looked up.
 type Explanation struct {
-	Answer
+	CheckResult
 	Steps []Step
 }
 
@@ -317,15 +317,15 @@ type Step struct {
 
 // Explain is like [Checker.Check], but lists the lookups, updates no metrics, and ignores q.Freshness unless that asks
 // for a quorum read. It explains q's token, or each synthetic token built from q.IDs. The Checker must be a node's.
-func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error) {
-	var a Answer
+func (c *Checker) Explain(ctx context.Context, q CheckRequest) ([]Explanation, error) {
+	var a CheckResult
 	var tokens []revocation.Claims
 	if q.IDs != nil {
 		tokens, a.Err = c.tokensOf(q.IDs)
 		addClaims(tokens, q.With)
 	} else {
 		q.Parse = true
-		c.read(ctx, &q, &a)
+		c.parseOrVerify(ctx, &q, &a)
 		if a.Err == nil {
 			tokens = append(tokens, *a.claims)
 		}
@@ -346,7 +346,7 @@ func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error
 		if q.IDs != nil {
 			c.unlessNarrowed(&v, &tokens[i])
 		}
-		e.Answer = Answer{Verdict: v, Token: a.Token, claims: &tokens[i]}
+		e.CheckResult = CheckResult{Verdict: v, Token: a.Token, claims: &tokens[i]}
 		e.settle()
 		for _, s := range steps {
 			step := Step{Step: s}

@@ -14,7 +14,7 @@ type Read struct{ made, complete bool }
 
 // readNow makes a quorum read if q asks for one, and reports whether that completed. The read brings the replica up to
 // date, so readNow also removes q's staleness limit.
-func (c *Checker) readNow(ctx context.Context, q *Question) (asked, complete bool) {
+func (c *Checker) readNow(ctx context.Context, q *CheckRequest) (asked, complete bool) {
 	if q.Freshness.Freshness != node.FreshnessNow {
 		return false, false
 	}

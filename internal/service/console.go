@@ -85,7 +85,7 @@ func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Dura
 	if !w.node.Policy().Together {
 		values["iss"] = revocation.String(signInIssuer)
 	}
-	o := Order{Target: ByLogout}
+	o := WriteRequest{Target: ByLogout}
 	o.Match, o.Err = revocation.NewMatch(values)
 	o.ExpiresAt, o.Reason = max(w.checker.Clocks())+left.Milliseconds(), revocation.ReasonLogout
 	if by.Caller != nil {
@@ -98,7 +98,7 @@ func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Dura
 	}
 	var options Options
 	options.Ack, options.AckTimeout = node.AckAll, signOutPatience
-	results, receipt, err := w.Write(context.WithoutCancel(ctx), by, []Order{o}, options) // the tab may close at once
+	results, receipt, err := w.Write(context.WithoutCancel(ctx), by, []WriteRequest{o}, options) // the tab may close at once
 	if err == nil {
 		err = results[0].Err
 	}

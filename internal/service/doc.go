@@ -2,14 +2,14 @@
 // calls [Checker.Check] or [Writer.Write], and encodes the answer.
 //
 // A [Checker] trims a token, verifies it, waits for the writes named in Revokd-After, asks its [Replica] and updates
-// the metrics. A [Writer] makes sure that the audit log works, turns each [Order] into a request, writes it, traces it
+// the metrics. A [Writer] makes sure that the audit log works, turns each [WriteRequest] into a request, writes it, traces it
 // and logs it.
 //
 // # Files
 //
 //   - Checks: check.go, verify.go (signatures), ids.go (lookups by jti or user id), consistency.go (Revokd-After and
 //     fresh reads), replica.go, sync.go (for libraries that cache verdicts) and sample.go.
-//   - Writes: write.go, order.go, resolve.go (from an order to a request), queue.go (group commit), logout*.go
+//   - Writes: write.go, write_request.go, resolve.go (from an order to a request), queue.go (group commit), logout*.go
 //     (logouts of applications), diagnose*.go (their dry run), rotate.go (refresh tokens) and unauthenticated.go.
 //   - Records of writes: audit.go, tracing.go and failing.go (why logouts fail).
 //   - For single protocols: attachments.go (Redis values) and console.go.

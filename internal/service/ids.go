@@ -35,7 +35,7 @@ type Scratch struct {
 	check  revocation.Pending
 }
 
-func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
+func (c *Checker) checkIDs(ctx context.Context, q *CheckRequest, a *CheckResult) {
 	ids := q.IDs
 	after := c.awaitBarrier(ctx, q.After)
 	var tokens []revocation.Claims
@@ -273,8 +273,8 @@ func (c *Checker) Issuers() (names []string) {
 	return names
 }
 
-// Order returns the order that revokes the tokens with these ids.
-func (ids *IDs) Order() (o Order) {
+// WriteRequest returns the order that revokes the tokens with these ids.
+func (ids *IDs) WriteRequest() (o WriteRequest) {
 	claim := func(name, text string) {
 		var v revocation.Value
 		if o.Err == nil {
@@ -296,7 +296,7 @@ func (ids *IDs) Order() (o Order) {
 	if o.Err == nil && ids.hasRole() {
 		who, err := ids.Who()
 		who.Match = o.Match
-		return Order{Target: ByWho, Who: &who, Err: err}
+		return WriteRequest{Target: ByWho, Who: &who, Err: err}
 	}
 	return o
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // otherIssuer returns a note if r, the request for o, logs out or blocks a user and may miss a name of the issuer.
-func (c *Checker) otherIssuer(o *Order, r *revocation.Request) []revocation.Note {
+func (c *Checker) otherIssuer(o *WriteRequest, r *revocation.Request) []revocation.Note {
 	policy := c.replica.Policy()
 	iss, _ := r.Match.Get("iss")
 	name, named := iss.AsString()
@@ -36,7 +36,7 @@ func (c *Checker) otherIssuer(o *Order, r *revocation.Request) []revocation.Note
 }
 
 // endsUser reports whether r, the request for o, is for all tokens of a user.
-func endsUser(p *revocation.Policy, o *Order, r *revocation.Request) bool {
+func endsUser(p *revocation.Policy, o *WriteRequest, r *revocation.Request) bool {
 	_, byID := r.Match.Get("jti")
 	_, byHash := r.Match.Get(revocation.TokenSHA256)
 	return o.Scope == ScopeUser ||

@@ -23,7 +23,7 @@ const (
 	LogoutOtherDevices                    // like LogoutEverywhere, but the request's own session or tokens stay valid
 )
 
-// LogoutRequest is a logout that an application asks for. For logouts sent by an identity provider, see [Logout].
+// LogoutRequest is a logout that an application asks for. For logouts sent by an identity provider, see [ProviderLogout].
 type LogoutRequest struct {
 	Token        string
 	Who          *revocation.Who // instead of Token; only with LogoutEverywhere

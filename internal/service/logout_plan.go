@@ -22,7 +22,7 @@ type logoutPlan struct {
 	by     *access.Caller
 	policy *revocation.Policy
 
-	orders  []Order              // at least one; if the first is refused, the logout has failed
+	orders  []WriteRequest       // at least one; if the first is refused, the logout has failed
 	revoked []*revocation.Claims // the request's tokens that must not be active afterwards
 	byID    bool
 	notes   []revocation.Note
@@ -41,17 +41,17 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutReq
 	p := &logoutPlan{writer: w, by: by, policy: w.node.Policy()}
 	switch {
 	case l.Err != nil:
-		p.orders = []Order{{Target: ByToken, Err: l.Err}}
+		p.orders = []WriteRequest{{Target: ByToken, Err: l.Err}}
 	case l.Who != nil:
 		o := userByID(p.policy, l)
-		p.orders, p.byID = []Order{o}, true
+		p.orders, p.byID = []WriteRequest{o}, true
 		if o.Err == nil {
 			p.endSession(p.refreshToken(ctx, l))
 		}
 	case l.Scope == LogoutSession:
 		t, err := p.verify(ctx, "token", l.Token, false)
 		if err != nil {
-			p.orders = []Order{{Target: ByToken, Err: err}}
+			p.orders = []WriteRequest{{Target: ByToken, Err: err}}
 		}
 		p.endSession(t)
 		if t != nil && !t.refresh && l.RefreshToken == "" && w.node.RefreshSurvives(t.Claims) {
@@ -64,7 +64,7 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutReq
 		p.endSession(p.refreshToken(ctx, l))
 	default:
 		if err := p.endUser(ctx, l); err != nil {
-			p.orders = []Order{{Target: ByToken, Scope: ScopeUser, Err: err}}
+			p.orders = []WriteRequest{{Target: ByToken, Scope: ScopeUser, Err: err}}
 		}
 	}
 	reason := cmp.Or(l.Reason, revocation.ReasonLogout)
@@ -122,11 +122,11 @@ func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
 	if err != nil {
 		return err
 	}
-	o := Order{Target: ByLogout, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
+	o := WriteRequest{Target: ByLogout, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
 	if err := narrow(p.by, c, &o.Request); err != nil {
 		return err
 	}
-	p.orders = []Order{o}
+	p.orders = []WriteRequest{o}
 	tokens := []*revocation.Claims{c}
 	if refresh := p.refreshToken(ctx, l); refresh != nil {
 		if its, err := userOf(p.policy, refresh.Claims, l.UserClaim); err == nil && sameMatch(its, user) {
@@ -145,7 +145,7 @@ func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
 		} else {
 			p.revoked = append(p.revoked, c)
 		}
-		p.reach(0, c, l.Scope)
+		p.raiseCutoff(0, c, l.Scope)
 	}
 
 	// Only the exemption of a whole session reaches a refresh token that the request lacks.
@@ -189,9 +189,9 @@ func (p *logoutPlan) exempts(m revocation.Match) bool {
 	return slices.ContainsFunc(p.orders[0].Keep, func(k revocation.Match) bool { return sameMatch(k, m) })
 }
 
-// reach moves the cutoff of order i past c's iat, if the default cutoff would miss c. If the iat is too far ahead to be
+// raiseCutoff moves the cutoff of order i past c's iat, if the default cutoff would miss c. If the iat is too far ahead to be
 // due to rounding, the issuer's clock is fast and other tokens may escape too, so the logout reports an error instead.
-func (p *logoutPlan) reach(i int, c *revocation.Claims, scope LogoutScope) {
+func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope) {
 	wall, believed := p.writer.checker.replica.Wall()
 	issued, _ := p.policy.IssuedAt(c)
 	switch ahead := issued - wall - p.policy.Settings(c.Issuer()).Skew.Milliseconds(); {

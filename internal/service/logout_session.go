@@ -22,7 +22,7 @@ func (w *Writer) RevokeToken(
 	}
 	switch {
 	case err != nil:
-		p.orders = []Order{{Target: ByToken, Err: err}}
+		p.orders = []WriteRequest{{Target: ByToken, Err: err}}
 	case t.refresh:
 		p.endSession(t)
 	default:
@@ -36,7 +36,7 @@ func (w *Writer) RevokeToken(
 	for i := range results {
 		err = cmp.Or(err, results[i].Err)
 	}
-	w.logVoid(&by, p.notes)
+	w.logNoMatch(&by, p.notes)
 	return receipt, err
 }
 
@@ -82,7 +82,7 @@ func (p *logoutPlan) endSession(t *presented) {
 
 // addSession adds the order for a request that ends the session or the token family of c.
 func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
-	o := Order{Request: r, Target: ByLogout, Scope: ScopeSession}
+	o := WriteRequest{Request: r, Target: ByLogout, Scope: ScopeSession}
 	o.Request.Token = c
 	o.Err = narrow(p.by, c, &o.Request)
 	if r.Cutoff { // repeat a cutoff that has ended c, or whoever holds c could end later logins again and again
@@ -95,7 +95,7 @@ func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 	}
 	i := p.add(o)
 	if r.Cutoff && o.IssuedBefore == 0 {
-		p.reach(i, c, LogoutSession)
+		p.raiseCutoff(i, c, LogoutSession)
 	}
 }
 
@@ -109,7 +109,7 @@ func (p *logoutPlan) endSuccessors(t *presented) {
 
 // endToken revokes only the token.
 func (p *logoutPlan) endToken(c *revocation.Claims) {
-	o := Order{Target: ByLogout, Scope: ScopeToken, Request: revocation.Request{Token: c}}
+	o := WriteRequest{Target: ByLogout, Scope: ScopeToken, Request: revocation.Request{Token: c}}
 	o.Err = p.writer.oneToken(c, &o, &o.Request)
 	if p.policy.TokenRepeats(c) {
 		o.Err = refusal.Because(&node.LockoutError{}, "the token has no iat, exp or unique jti, so the next login may "+
@@ -134,8 +134,8 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 }
 
 // add adds an order, unless the plan has it already, and returns its index.
-func (p *logoutPlan) add(o Order) int {
-	same := slices.IndexFunc(p.orders, func(other Order) bool {
+func (p *logoutPlan) add(o WriteRequest) int {
+	same := slices.IndexFunc(p.orders, func(other WriteRequest) bool {
 		return other.Err == nil && other.ExpiresAt == o.ExpiresAt && other.IssuedBefore == o.IssuedBefore &&
 			sameMatch(other.Match, o.Match)
 	})

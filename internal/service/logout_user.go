@@ -45,9 +45,9 @@ func nodeDecides(p *revocation.Policy, issuer, claim string) bool {
 }
 
 // userByID returns the order for a logout by id. It refuses one that would revoke more or less than one user's tokens.
-func userByID(p *revocation.Policy, l *LogoutRequest) Order {
+func userByID(p *revocation.Policy, l *LogoutRequest) WriteRequest {
 	who := *l.Who
-	o := Order{Target: ByWho, Who: &who, Request: revocation.Request{Cutoff: true}}
+	o := WriteRequest{Target: ByWho, Who: &who, Request: revocation.Request{Cutoff: true}}
 	issuer, named := who.Issuer.AsString()
 	if names := p.IssuerNames(); !named && len(names) == 1 {
 		issuer = names[0]

@@ -117,7 +117,7 @@ var errApart = errors.New("the orders are written apart")
 // writeShared carries out orders with the same credential in one write, and gives each its result, even after a panic.
 // It calls passOn before it waits for other nodes, and when the audit log is slow.
 func (w *Writer) writeShared(ctx context.Context, list []*queued, passOn func()) {
-	all := &job{by: list[0].by, calls: make([]*Call, len(list)), orders: make([]Order, len(list))}
+	all := &job{by: list[0].by, calls: make([]*Call, len(list)), orders: make([]WriteRequest, len(list))}
 	all.options = Options{FirstItem: 1, WriteOptions: node.WriteOptions{Ack: node.AckLocal, NoAfter: true}}
 	for i, q := range list {
 		all.calls[i], all.orders[i] = q.by, q.orders[0]

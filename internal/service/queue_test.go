@@ -90,7 +90,7 @@ func start(t *testing.T, disk, audits journal.FS) *Writer {
 func share(ctx context.Context, w *Writer, until int64, ids ...string) (errs []error) {
 	var list []*queued
 	for _, id := range ids {
-		q := &queued{job: &job{by: new(Call), orders: []Order{(&IDs{JTI: id}).Order()}}}
+		q := &queued{job: &job{by: new(Call), orders: []WriteRequest{(&IDs{JTI: id}).WriteRequest()}}}
 		q.orders[0].ExpiresAt = until
 		q.done.Add(1)
 		list = append(list, q)
@@ -129,7 +129,7 @@ func TestStrangersAfterTimeout(t *testing.T) {
 	w := start(t, journal.OS(), journal.OS())
 	const calls = 20 * strangersAtOnce
 	for range calls {
-		if _, _, err := w.Write(ended, Call{Untrusted: true}, []Order{{Err: refusal.ErrSlow}}, Options{}); err == nil {
+		if _, _, err := w.Write(ended, Call{Untrusted: true}, []WriteRequest{{Err: refusal.ErrSlow}}, Options{}); err == nil {
 			t.Fatal("no error")
 		}
 	}

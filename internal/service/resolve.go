@@ -21,12 +21,12 @@ import (
 const MaxComment = 256
 
 // Resolve validates an order and converts it into a request for the node, within the caller's grants.
-func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (revocation.Request, error) {
+func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *WriteRequest) (revocation.Request, error) {
 	return w.resolveOrder(ctx, by, o, awaitRefetch)
 }
 
 func (w *Writer) resolveOrder(
-	ctx context.Context, by *access.Caller, o *Order, how refetch,
+	ctx context.Context, by *access.Caller, o *WriteRequest, how refetch,
 ) (r revocation.Request, err error) {
 	r = o.Request
 	switch {
@@ -123,7 +123,7 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 
 // byToken fills in the request for a token. An expired token can still revoke its session or its user. If only the
 // token itself is to be revoked, the node answers already_expired.
-func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, how refetch, r *revocation.Request) error {
+func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *WriteRequest, how refetch, r *revocation.Request) error {
 	t, err := w.checker.verifyToWrite(ctx, "token", o.Token, how)
 	if errors.Is(err, token.ErrKind) {
 		return w.byLogoutToken(ctx, by, o, r)
@@ -157,7 +157,7 @@ func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, how r
 
 // oneToken fills in the request that revokes only this token. The revocation lasts until the token's exp. Without an
 // exp, or with a very distant one, it gets the default TTL, which is based on the maximum token lifetime.
-func (w *Writer) oneToken(c *revocation.Claims, o *Order, r *revocation.Request) error {
+func (w *Writer) oneToken(c *revocation.Claims, o *WriteRequest, r *revocation.Request) error {
 	const wider = "only with a scope wider than the token"
 	policy, now := w.node.Policy(), w.node.Now()
 	exp, ends := c.ExpiresAt()
@@ -186,7 +186,7 @@ func (w *Writer) oneToken(c *revocation.Claims, o *Order, r *revocation.Request)
 }
 
 // byLogoutToken fills in the request for a logout token that an identity provider has sent to the caller.
-func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *Order, r *revocation.Request) error {
+func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *WriteRequest, r *revocation.Request) error {
 	l, err := w.checker.ReadLogout(ctx, o.Token, w.cfg.LogoutToken)
 	switch {
 	case err != nil:
@@ -197,7 +197,7 @@ func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *Order,
 	case l.Ahead:
 		return ErrAhead
 	}
-	*r, o.Scope = l.Orders[0].Request, l.Orders[0].Scope
+	*r, o.Scope = l.Requests[0].Request, l.Requests[0].Scope
 	if o.Reason != 0 {
 		r.Reason = o.Reason
 	}

@@ -117,7 +117,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 	if err != nil {
 		return answers, Receipt{}, err
 	}
-	var ends []Order
+	var ends []WriteRequest
 	var reused []*Rotation
 	for i, t := range turned {
 		a, r := &answers[index[i]], &renewals[i].Refresh
@@ -125,12 +125,12 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 		switch t.Turn {
 		case TurnUnknown:
 			a.Hint = w.node.Policy().Hint(r.Claims, t.Verdict.Cause)
-			w.checker.logHint(&Answer{Cause: t.Verdict.Cause.String(), Verdict: t.Verdict, claims: r.Claims})
+			w.checker.logHint(&CheckResult{Cause: t.Verdict.Cause.String(), Verdict: t.Verdict, claims: r.Claims})
 		case TurnRevoked:
 			w.checker.noteRevoked(r.Claims, t.Verdict.Rule)
 		case TurnReused:
 			end, err := w.endOf(by.Caller, r)
-			ends = append(ends, Order{Request: end, Target: ByLogout, Scope: ScopeSession, Comment: reuse, Err: err})
+			ends = append(ends, WriteRequest{Request: end, Target: ByLogout, Scope: ScopeSession, Comment: reuse, Err: err})
 			reused = append(reused, a)
 		}
 	}
@@ -186,7 +186,7 @@ func (w *Writer) endOf(by *access.Caller, r *revocation.Refresh) (revocation.Req
 
 // endSessions revokes the sessions of reused tokens, like any other logout. marks is the receipt of the write that
 // spent the call's tokens. The returned receipt covers both writes.
-func (w *Writer) endSessions(ctx context.Context, by Call, ends []Order, reused []*Rotation, marks Receipt) Receipt {
+func (w *Writer) endSessions(ctx context.Context, by Call, ends []WriteRequest, reused []*Rotation, marks Receipt) Receipt {
 	// A thief must not be able to save the session by disconnecting.
 	ctx = context.WithoutCancel(ctx)
 	results, receipt, err := w.Write(ctx, by, ends, Options{WriteOptions: node.WriteOptions{Ack: node.AckQuorum}})

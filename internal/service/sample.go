@@ -11,17 +11,17 @@ import (
 // Sample describes a checked token that has a valid signature, or claims that the caller vouches for. It is valid only
 // during the call of [Checker.Sampled].
 type Sample struct {
-	Message any // see [Question]; nil if the caller has sent a token
+	Message any // see [CheckRequest]; nil if the caller has sent a token
 
 	claims        *revocation.Claims
 	payload, text string
 	cached        token.Cached // in place of the above; parsed only if the sample is taken
 }
 
-func (c *Checker) sample(q *Question, a *Answer) {
+func (c *Checker) sample(q *CheckRequest, a *CheckResult) {
 	switch {
 	case c.Sampled == nil:
-	case a.cleared():
+	case a.cacheHit():
 		c.Sampled(Sample{cached: a.cached})
 	case a.Token != nil:
 		c.Sampled(Sample{claims: a.claims, payload: a.Token.Payload})

@@ -75,7 +75,7 @@ type Synced struct {
 
 // Leased is an answer with a lease, which says how long the caller may cache it and which changes invalidate it.
 type Leased struct {
-	Answer
+	CheckResult
 	Lease revocation.Lease
 }
 
@@ -111,7 +111,7 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 			c.counters[Invalid].Inc()
 			continue
 		}
-		a.Answer = c.Check(ctx, Question{Claims: claims, After: after, NoWait: true})
+		a.CheckResult = c.Check(ctx, CheckRequest{Claims: claims, After: after, NoWait: true})
 		a.Lease = feed.Lease(claims, a.Verdict.Status)
 		if c.Sampled != nil {
 			c.Sampled(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].whole()})

@@ -27,7 +27,7 @@ import (
 // WriteSigned is [Writer.Write] for the routes that need no credential. Orders of an unauthenticated caller that change
 // nothing are not charged to a rate limit. They still take the write path, because the answer promises that enough
 // nodes hold them.
-func (w *Writer) WriteSigned(ctx context.Context, by Call, orders []Order, o Options) ([]Result, Receipt, error) {
+func (w *Writer) WriteSigned(ctx context.Context, by Call, orders []WriteRequest, o Options) ([]Result, Receipt, error) {
 	if !by.Untrusted {
 		return w.Write(ctx, by, orders, o)
 	}
@@ -42,7 +42,7 @@ func (w *Writer) WriteSigned(ctx context.Context, by Call, orders []Order, o Opt
 }
 
 // changes resolves the order of an unauthenticated caller in place, and reports whether it would change anything.
-func (w *Writer) changes(ctx context.Context, by *access.Caller, o *Order) bool {
+func (w *Writer) changes(ctx context.Context, by *access.Caller, o *WriteRequest) bool {
 	r, err := w.Resolve(ctx, by, o)
 	if err != nil {
 		o.Err = err

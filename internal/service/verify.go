@@ -59,7 +59,7 @@ func (c *Checker) verifyToWrite(ctx context.Context, field, raw string, r refetc
 // in the answer, and return neither a token nor an error.
 type shortcut struct {
 	freshness Freshness
-	answer    *Answer
+	answer    *CheckResult
 }
 
 // verifyField is verify with a shortcut, which may be nil.
@@ -119,7 +119,7 @@ func (c *Checker) verifyOrClear(ctx context.Context, raw string, now int64, s *s
 	}
 	t, err := c.verifier.VerifyEntry(ctx, &e)
 	if err == nil {
-		if !t.Claims.IsRefresh() { // the shortcut has no claims, which [Answer.IsRefresh] needs
+		if !t.Claims.IsRefresh() { // the shortcut has no claims, which [CheckResult.IsRefresh] needs
 			e.Summary = c.replica.Summarize(t.Claims, e.Summary)
 		}
 		c.setUser(t) // after the summary, so that a change of the policy in between makes that void

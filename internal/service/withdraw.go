@@ -8,8 +8,8 @@ import (
 
 // Withdrawal returns the order that withdraws the denies of a token's session and jti, and for a token without iat also
 // the cutoffs. The token may have expired.
-func (w *Writer) Withdrawal(ctx context.Context, raw string) Order {
-	o := Order{Target: ByLogout, Request: revocation.Request{Action: revocation.Withdraw}}
+func (w *Writer) Withdrawal(ctx context.Context, raw string) WriteRequest {
+	o := WriteRequest{Target: ByLogout, Request: revocation.Request{Action: revocation.Withdraw}}
 	t, err := w.checker.verify(ctx, "token", raw)
 	if t == nil {
 		o.Err = err

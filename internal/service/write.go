@@ -27,25 +27,25 @@ type (
 	Position = node.Position
 )
 
-// MaxOrders is the largest number of orders in one write.
-const MaxOrders = node.MaxBatch
+// MaxWrites is the largest number of orders in one write.
+const MaxWrites = node.MaxBatch
 
 // maxUrgent is the most orders that a write can have and still be replicated ahead of bulk writes.
 const maxUrgent = 64
 
 // WriterConfig configures a [Writer].
 type WriterConfig struct {
-	LogoutToken LogoutReader  // reads a logout token that a caller forwards; required
-	Deadline    time.Duration // the longest duration of a write; required
-	AnyIssuer   bool          // matches without iss are allowed; admins may always use them
+	LogoutToken ProviderLogoutReader // reads a logout token that a caller forwards; required
+	Deadline    time.Duration        // the longest duration of a write; required
+	AnyIssuer   bool                 // matches without iss are allowed; admins may always use them
 	// Panicked is called with a panic in a shared write, which has no single caller to pass the panic to. Required.
 	Panicked func(method string, value any)
 
-	Audit       *audit.Log   // nil: nothing is recorded
-	AuditValues bool         // record the values of claims, and not only their names
-	AuditGoOn   bool         // accept writes even while the audit log cannot be written
-	Tracer      trace.Tracer // nil: no spans
-	Logger      hclog.Logger // nil: no warnings
+	Audit         *audit.Log   // nil: nothing is recorded
+	AuditValues   bool         // record the values of claims, and not only their names
+	AuditFailOpen bool         // accept writes even while the audit log cannot be written
+	Tracer        trace.Tracer // nil: no spans
+	Logger        hclog.Logger // nil: no warnings
 }
 
 // Writer carries out orders on a node.
@@ -78,8 +78,8 @@ type Options struct {
 	// FirstItem, if not 0, marks the orders as items of a list, and is the 1-based position of the first one. An order
 	// in a list cannot use a confirmation code.
 	FirstItem int
-	// Patient selects the rate limit for streams, and makes a write over that limit wait instead of failing.
-	Patient bool
+	// WaitForRateLimit selects the rate limit for streams, and makes a write over that limit wait instead of failing.
+	WaitForRateLimit bool
 	// Streamed acknowledges the orders when this node holds them. [Writer.Confirm] waits for the other nodes.
 	Streamed bool
 	// Shared lets a single order join a group commit with other connections. The other options are then ignored.
@@ -90,7 +90,7 @@ type Options struct {
 type job struct {
 	by      *Call
 	calls   []*Call // of a shared write: one for each order
-	orders  []Order
+	orders  []WriteRequest
 	options Options
 
 	results []Result
@@ -104,7 +104,7 @@ type job struct {
 // result for each order, with Err set if that order is refused. After an error nothing is acknowledged. If the error
 // matches [node.ErrAck], the receipt says which nodes have confirmed the write. The receipt is zero if no order reached
 // the node.
-func (w *Writer) Write(ctx context.Context, by Call, orders []Order, o Options) ([]Result, Receipt, error) {
+func (w *Writer) Write(ctx context.Context, by Call, orders []WriteRequest, o Options) ([]Result, Receipt, error) {
 	j := &job{by: &by, orders: orders, options: o}
 	if o.Shared && len(orders) == 1 && by.Err == nil {
 		w.queue.write(ctx, j)
@@ -175,7 +175,7 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 		return err
 	}
 	o, list := j.options.WriteOptions, j.options.FirstItem > 0
-	o.Writer, o.Bulk = author(j.by.Caller, j.options.Patient), o.Bulk || len(requests) > maxUrgent
+	o.Writer, o.Bulk = author(j.by.Caller, j.options.WaitForRateLimit), o.Bulk || len(requests) > maxUrgent
 	if list {
 		o.Confirmation = ""
 	}
@@ -191,7 +191,7 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 		}
 		j.results[index[i]] = r
 		w.noteWrite(r.Err)
-		w.logVoid(j.by, r.Notes())
+		w.logNoMatch(j.by, r.Notes())
 		if err := lockedOut(&r, Options{}); err != nil && w.voidLines.Allow() {
 			w.cfg.Logger.Warn("a write was stored, but refuses later logins too",
 				"method", j.by.Method, "request", j.by.ID, "hint", refusal.Of(err).Limit)
@@ -201,9 +201,9 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 	return err
 }
 
-// logVoid warns of a write that matches no token, or may miss some. Few callers read the notes of a successful call,
+// logNoMatch warns of a write that matches no token, or may miss some. Few callers read the notes of a successful call,
 // and OAuth and identity providers get none.
-func (w *Writer) logVoid(by *Call, notes []revocation.Note) {
+func (w *Writer) logNoMatch(by *Call, notes []revocation.Note) {
 	if i := slices.IndexFunc(notes, revocation.Note.Void); i >= 0 && w.voidLines.Allow() {
 		w.cfg.Logger.Warn("a write was stored, but matches no token",
 			"method", by.Method, "request", by.ID, "kind", notes[i].Kind, "hint", notes[i].Message)
@@ -246,9 +246,9 @@ func (w *Writer) toConfirm(err error, list bool) error {
 	return &ConfirmError{asked, table.Items, table.LiveShapes}
 }
 
-// Rehearse is a dry run of Write for one order: it takes the same steps and changes nothing.
-func (w *Writer) Rehearse(ctx context.Context, by Call, o Order) (would node.Rehearsal, err error) {
-	j := &job{by: &by, orders: []Order{o}}
+// DryRun is a dry run of Write for one order: it takes the same steps and changes nothing.
+func (w *Writer) DryRun(ctx context.Context, by Call, o WriteRequest) (would node.Rehearsal, err error) {
+	j := &job{by: &by, orders: []WriteRequest{o}}
 	w.run(ctx, j, "rehearsal", func(ctx context.Context, j *job) error {
 		requests, _, err := w.resolve(ctx, j)
 		if len(requests) == 1 {

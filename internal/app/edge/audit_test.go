@@ -183,7 +183,7 @@ func TestAuditThatFails(t *testing.T) {
 			if c.Audit, err = audit.Open(audit.Config{Dir: dir, FS: disk}); err != nil {
 				t.Fatal(err)
 			}
-			c.API.AuditGoOn = goOn
+			c.API.AuditFailOpen = goOn
 		})
 		f.AuditDir = dir
 		body := `{"match":{"claims":{"iss":"i","jti":"canary-%d"}}}`

@@ -92,13 +92,13 @@ type Config struct {
 	Linger, Drain time.Duration
 	Now           func() time.Time // the clock by which credentials expire
 
-	Rates                  Rates
-	AnyIssuer              bool
-	Audit                  *audit.Log // must run until Serve has returned
-	AuditValues, AuditGoOn bool
-	Tracer                 trace.Tracer
-	Process                meter.Collector // the metrics of the process; nil: none
-	Logger                 hclog.Logger
+	Rates                      Rates
+	AnyIssuer                  bool
+	Audit                      *audit.Log // must run until Serve has returned
+	AuditValues, AuditFailOpen bool
+	Tracer                     trace.Tracer
+	Process                    meter.Collector // the metrics of the process; nil: none
+	Logger                     hclog.Logger
 }
 
 // Edge serves all protocols of a node.
@@ -164,7 +164,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	e.checker = service.NewChecker(service.OnNode(cfg.Node, cfg.Clock), cfg.Verifier, cfg.Logger.Named("gateway"))
 	e.writer = service.NewWriter(e.checker, service.WriterConfig{
 		LogoutToken: provider.LogoutToken, Deadline: e.Limits.Deadline, AnyIssuer: cfg.AnyIssuer || cfg.Dev != nil,
-		Panicked: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditGoOn: cfg.AuditGoOn,
+		Panicked: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditFailOpen: cfg.AuditFailOpen,
 		Tracer: cfg.Tracer, Logger: cfg.Logger.Named("api"),
 	})
 	return e, e.addFronts(&cfg)

@@ -310,7 +310,7 @@ func (p *frontProgram) direct(k frontToken) *revokdv1.CheckResponse {
 	}
 	v := p.node.Check(c)
 	status := map[revocation.Status]service.Status{revocation.Active: service.Active, revocation.Revoked: service.Revoked}
-	return connectapi.Verdict(p.server.Checker(), &service.Answer{Status: status[v.Status], Verdict: v})
+	return connectapi.Verdict(p.server.Checker(), &service.CheckResult{Status: status[v.Status], Verdict: v})
 }
 
 func (p *frontProgram) done(by front, what string, err error, refused bool) {

@@ -52,7 +52,7 @@ func published(l server.Limits) []struct {
 		{"request body", l.Message, 1 << 20, "internal/app/edge/edgetest TestSizes"},
 		{"batch or stream message", l.Batch, 8 << 20, "internal/app/edge/edgetest TestSizes"},
 		{"all requests in flight", l.Total, int64(64 << 20), "internal/app/edge TestTotal"},
-		{"items in a message", service.MaxOrders, 1000, "internal/front/rpc TestBatchLimit"},
+		{"items in a message", service.MaxWrites, 1000, "internal/front/rpc TestBatchLimit"},
 		{"values in a request", server.ValuesOfOne, 4096, "internal/front/rpc TestParts"},
 		{"values in a batch", server.ValuesOfMany, 100_000, "internal/front/rpc TestParts"},
 		{"message nesting depth", server.MaxNesting, 128, "internal/front/rpc TestParts"},

@@ -189,7 +189,7 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.BoolVar(&a.cfg.Edge.AuditValues, "audit-values", false,
 		"write the values of claims to the audit log, in addition to their names and a fingerprint")
 	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "refuse", Allowed: []string{"refuse", "continue"}, OnSet: func(v string) {
-		a.cfg.Edge.AuditGoOn = v == "continue"
+		a.cfg.Edge.AuditFailOpen = v == "continue"
 	}}, "audit-on-failure",
 		"what happens to changes while the audit log cannot be written: refuse them, or continue and count the lost lines")
 	cmdutil.FileVar(flags, &a.cfg.Audit.KeyFile, "audit-key-file", "", "file with a key for the audit log, at least 32 random bytes in hex; only its owners can verify or forge the log")

@@ -73,7 +73,7 @@ func (v *request) about(s subject, issuer *string) (answers []explained, err err
 	if err != nil {
 		return nil, err
 	}
-	found, err := v.cfg.Checker.Explain(v.r.Context(), service.Question{IDs: ids, With: with})
+	found, err := v.cfg.Checker.Explain(v.r.Context(), service.CheckRequest{IDs: ids, With: with})
 	if err != nil {
 		return nil, v.cfg.Server.Error(err, Path, "")
 	}

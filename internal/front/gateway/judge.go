@@ -137,7 +137,7 @@ func (e *evaluation) examine(ctx context.Context, text string, header bool) serv
 // check runs one check on the service, applies the mode, and merges the answer into the decision.
 func (e *evaluation) check(ctx context.Context, text service.Text, header bool) service.Status {
 	text.Verified, text.Untrusted = e.settings.Verified, e.question.untrusted
-	q, waits := service.Question{Text: text, After: e.question.after, NoWait: e.count > 0}, ctx
+	q, waits := service.CheckRequest{Text: text, After: e.question.after, NoWait: e.count > 0}, ctx
 	if e.question.mode == modeOpen { // never wait: a client could provoke a timeout and so fail open
 		q.After, waits = nil, ended
 	}

@@ -158,7 +158,7 @@ func (f *Front) encode(s *service.Synced, pause time.Duration) []byte {
 }
 
 func (f *Front) appendAnswer(b []byte, a *service.Leased) []byte {
-	status, cause, hint := a.Status, a.Cause, f.checker.Hint(&a.Answer)
+	status, cause, hint := a.Status, a.Cause, f.checker.Hint(&a.CheckResult)
 	if status == service.Invalid {
 		status, cause, hint = service.Unknown, causeMalformed, refusal.Of(a.Err).Message
 	}

@@ -20,10 +20,10 @@ const BackchannelPath = "/logout/backchannel"
 // logoutEvent is the key in the "events" claim that marks a JWT as a logout token.
 const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
 
-func (f *Front) readBackchannel(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
+func (f *Front) readBackchannel(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
 	raw, err := logoutTokenIn(body)
 	if err != nil {
-		return service.Logout{}, err
+		return service.ProviderLogout{}, err
 	}
 	return f.checker.ReadLogout(ctx, raw, LogoutToken)
 }
@@ -36,8 +36,8 @@ func logoutTokenIn(body []byte) (string, error) {
 	return server.OnlyValue(form, "logout_token")
 }
 
-// LogoutToken is the [service.LogoutReader] for an OpenID Connect logout token. It revokes one user or one session.
-func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
+// LogoutToken is the [service.ProviderLogoutReader] for an OpenID Connect logout token. It revokes one user or one session.
+func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var claims, events object
 	switch {
 	case !slices.Contains([]string{"", "jwt", "logout+jwt"}, t.Type):

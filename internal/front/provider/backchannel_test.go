@@ -99,12 +99,12 @@ func TestRead(t *testing.T) {
 		payload := strings.NewReplacer("NOW", fmt.Sprint(noon.Unix()), "MEMBER", event).Replace(c.payload)
 		got, now := "", noon.UnixMilli()+250
 		report, err := v.VerifyReport(t.Context(), sign(c.header, payload))
-		var l service.Logout
+		var l service.ProviderLogout
 		if err == nil {
 			l, err = LogoutToken(report, policy, now)
 		}
 		if err == nil {
-			match, jsonErr := json.Marshal(l.Orders[0].Match)
+			match, jsonErr := json.Marshal(l.Requests[0].Match)
 			if jsonErr != nil {
 				t.Fatal(jsonErr)
 			}
@@ -112,7 +112,7 @@ func TestRead(t *testing.T) {
 			if l.Ahead {
 				got += " ahead"
 			}
-			if _, session := l.Orders[0].Match.Get("sub"); session != (l.Orders[0].Scope == service.ScopeUser) || l.Orders[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {
+			if _, session := l.Requests[0].Match.Get("sub"); session != (l.Requests[0].Scope == service.ScopeUser) || l.Requests[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {
 				t.Errorf("%s: %+v", name, l)
 			}
 		} else {

@@ -19,14 +19,14 @@ const KeycloakPath = "/logout/keycloak"
 // derived from that.
 const actionLifetime = 30 * time.Second
 
-func (f *Front) readAction(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
+func (f *Front) readAction(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
 	return f.checker.ReadAction(ctx, string(body), action)
 }
 
 // action returns the revocations for an admin action that Keycloak pushes to an OAuth client. A not-before policy
 // revokes only that client's tokens: the message does not say whether it is for the whole realm, and a realm's policy
 // is pushed to each client that has an Admin URL anyway.
-func action(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
+func action(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var a struct {
 		Action, Resource      string
 		Expiration, NotBefore json.RawMessage

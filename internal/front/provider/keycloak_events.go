@@ -368,7 +368,7 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 }
 
 // logout returns the revocations for a target.
-func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.Logout, error) {
+func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.ProviderLogout, error) {
 	var matches []revocation.Match
 	var err error
 	find := func(who revocation.Who) {

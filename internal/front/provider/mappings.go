@@ -160,7 +160,7 @@ func validRule(r rule) error {
 }
 
 // webhook returns the revocations that an authenticated webhook asks for. The body is one event or a list of events.
-func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64) (l service.Logout, err error) {
+func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64) (l service.ProviderLogout, err error) {
 	var all any
 	body = []byte(textfile.TrimMark(string(body)))
 	d := json.NewDecoder(bytes.NewReader(body))
@@ -179,17 +179,17 @@ func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now in
 			}
 			l.Add(one)
 		}
-		l.Ends = append(l.Ends, len(l.Orders))
+		l.Ends = append(l.Ends, len(l.Requests))
 	}
 	return l, nil
 }
 
-func endByRule(r rule, e document, issuer string, p *revocation.Policy, sent, now int64) (service.Logout, error) {
+func endByRule(r rule, e document, issuer string, p *revocation.Policy, sent, now int64) (service.ProviderLogout, error) {
 	id := e.text(r.User + r.Session)
 	when, dated := e.time(r.Time)
 	switch {
 	case id == "":
-		return service.Logout{}, refusal.Bad(r.User+r.Session, "missing", "", "a string or a number")
+		return service.ProviderLogout{}, refusal.Bad(r.User+r.Session, "missing", "", "a string or a number")
 	case r.Final && r.Session != "":
 		return denySession(p, revocation.String(id), issuer)
 	case r.Final: // the user is gone for good, so also revoke tokens dated slightly ahead by a fast clock
@@ -198,7 +198,7 @@ func endByRule(r rule, e document, issuer string, p *revocation.Policy, sent, no
 		when = max(sent, now)
 	case !dated || when > now+maxAge.Milliseconds():
 		const limit = "the time of the event, at most 5 min ahead: seconds, milliseconds, or RFC 3339"
-		return service.Logout{}, refusal.Bad(r.Time, "out_of_range", "", limit)
+		return service.ProviderLogout{}, refusal.Bad(r.Time, "out_of_range", "", limit)
 	case r.Session != "":
 		return endSession(p, revocation.String(id), when, now, issuer)
 	}

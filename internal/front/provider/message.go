@@ -66,9 +66,9 @@ func eventTime(b json.RawMessage) (ms int64, ok bool) {
 	return ms, err == nil && ms >= firstSecond*1000 && ms < lastSecond*1000
 }
 
-func order(scope service.Scope, r revocation.Request) service.Order {
+func order(scope service.Scope, r revocation.Request) service.WriteRequest {
 	r.Reason, r.Reported = revocation.ReasonLogout, true
-	return service.Order{Request: r, Target: service.ByLogout, Scope: scope}
+	return service.WriteRequest{Request: r, Target: service.ByLogout, Scope: scope}
 }
 
 // cutoffAt returns the cutoff that revokes the tokens issued up to when. It rounds up to the end of the second, because
@@ -80,37 +80,37 @@ func cutoffAt(when, now int64) (cutoff int64, ahead bool) {
 }
 
 // endUntil returns a logout of the matching tokens that were issued up to the time when, in Unix milliseconds.
-func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match) (l service.Logout) {
+func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match) (l service.ProviderLogout) {
 	var r revocation.Request
 	r.IssuedBefore, l.Ahead = cutoffAt(when, now)
 	for _, r.Match = range matches {
-		l.Orders = append(l.Orders, order(scope, r))
+		l.Requests = append(l.Requests, order(scope, r))
 	}
 	return l
 }
 
 // endSession revokes a session's tokens that were issued up to the time when, for each issuer. Later tokens stay valid,
 // because providers reuse a session id for later logins.
-func endSession(p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string) (service.Logout, error) {
+func endSession(p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string) (service.ProviderLogout, error) {
 	l, err := denySession(p, id, issuers...)
 	// If the provider's clock is too far ahead, the cutoff would miss tokens. Then set none: revoke the whole session.
 	if cutoff, ahead := cutoffAt(when, now); !ahead {
-		for i := range l.Orders {
-			l.Orders[i].IssuedBefore = cutoff
+		for i := range l.Requests {
+			l.Requests[i].IssuedBefore = cutoff
 		}
 	}
 	return l, err
 }
 
 // denySession revokes all tokens of a session, including future ones, for each issuer.
-func denySession(p *revocation.Policy, id revocation.Value, issuers ...string) (l service.Logout, err error) {
+func denySession(p *revocation.Policy, id revocation.Value, issuers ...string) (l service.ProviderLogout, err error) {
 	for _, issuer := range issuers {
 		place, err := p.Find(revocation.Who{Session: id, Issuer: issuerValue(p, issuer)})
 		if err != nil {
 			return l, err
 		}
 		r := revocation.Request{Match: place.Match, Also: place.Also}
-		l.Orders = append(l.Orders, order(service.ScopeSession, r))
+		l.Requests = append(l.Requests, order(service.ScopeSession, r))
 	}
 	return l, nil
 }

@@ -74,7 +74,7 @@ type receiver struct {
 	path    string
 	maxBody int
 	// read verifies a message and returns the revocations that it asks for. h has only the [proofHeaders].
-	read func(f *Front, ctx context.Context, h http.Header, body []byte) (service.Logout, error)
+	read func(f *Front, ctx context.Context, h http.Header, body []byte) (service.ProviderLogout, error)
 	// answer tells the provider the result. err is nil if the logout was carried out.
 	answer func(w http.ResponseWriter, err error)
 }
@@ -109,7 +109,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, req := r.Context(), server.RequestOf(r.Context())
 		req.Untrusted = true // treat the sender as unauthenticated: anybody can replay a message
-		var l service.Logout
+		var l service.ProviderLogout
 		body, err := req.Body.Text(r.ContentLength)
 		if err == nil {
 			l, err = kind.read(f, ctx, proofIn(r.Header), body)
@@ -136,11 +136,11 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 }
 
 // applyLogout writes the revocations of a logout on behalf of its provider. It adds the consistency token to h.
-func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logout, h http.Header) error {
+func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.ProviderLogout, h http.Header) error {
 	var all []service.Result
-	for orders := range slices.Chunk(l.Orders, service.MaxOrders) {
+	for orders := range slices.Chunk(l.Requests, service.MaxWrites) {
 		// A late logout is better than a lost one, so the write waits for the rate limit instead of failing.
-		results, receipt, err := f.writer.WriteSigned(ctx, by, orders, service.Options{Patient: true})
+		results, receipt, err := f.writer.WriteSigned(ctx, by, orders, service.Options{WaitForRateLimit: true})
 		if receipt.After != "" {
 			h.Add(server.HeaderAfter, receipt.After)
 		}
@@ -165,11 +165,11 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 	from := 0
 	for _, to := range append(l.Ends, len(all)) {
 		if to > from {
-			miss = cmp.Or(miss, missed(l.Orders[from:to], all[from:to]))
+			miss = cmp.Or(miss, missed(l.Requests[from:to], all[from:to]))
 		}
 		from = to
 	}
-	if unnamed := errors.Is(miss, errUnnamed); unnamed || onlySessions(l.Orders) {
+	if unnamed := errors.Is(miss, errUnnamed); unnamed || onlySessions(l.Requests) {
 		f.namesSessions(l, !unnamed)
 	}
 	switch {
@@ -183,22 +183,22 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 }
 
 // missed returns an error if all revocations of an event seem to match no token, as judged by [mayMiss].
-func missed(orders []service.Order, results []service.Result) error {
+func missed(orders []service.WriteRequest, results []service.Result) error {
 	if slices.ContainsFunc(results, func(r service.Result) bool { return !mayMiss(r) }) {
 		return nil
 	}
 	return missError(orders)
 }
 
-func missError(orders []service.Order) error {
+func missError(orders []service.WriteRequest) error {
 	if onlySessions(orders) {
 		return errUnnamed
 	}
 	return errUnseen
 }
 
-func onlySessions(orders []service.Order) bool {
-	return !slices.ContainsFunc(orders, func(o service.Order) bool { return o.Scope != service.ScopeSession })
+func onlySessions(orders []service.WriteRequest) bool {
+	return !slices.ContainsFunc(orders, func(o service.WriteRequest) bool { return o.Scope != service.ScopeSession })
 }
 
 var (

@@ -39,8 +39,8 @@ type event struct {
 	ChangeType string          `json:"change_type"`
 }
 
-func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
-	read := func(t *token.Report, p *revocation.Policy, now int64) (service.Logout, error) {
+func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
+	read := func(t *token.Report, p *revocation.Policy, now int64) (service.ProviderLogout, error) {
 		f.noteStream(t, now)
 		return signals(t, p, now)
 	}
@@ -48,7 +48,7 @@ func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (se
 }
 
 // signals returns the revocations that the events in a Security Event Token ask for. Most events ask for none.
-func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
+func signals(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var claims, events object
 	switch {
 	case t.Type != signalType:
@@ -92,7 +92,7 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout
 // endSubject revokes the token, session or user that s names. session is true for a session-revoked event.
 func endSubject(
 	t *token.Report, s subject, session bool, p *revocation.Policy, when, now int64,
-) (service.Logout, error) {
+) (service.ProviderLogout, error) {
 	if session && s.Format == "opaque" {
 		s = subject{Format: "complex", Session: &subject{ID: s.ID}}
 	}
@@ -101,12 +101,12 @@ func endSubject(
 	}
 	switch {
 	case s.Format == "jwt_id" && !slices.Contains(speaksFor(t, p), s.Iss):
-		return service.Logout{}, errSubject
+		return service.ProviderLogout{}, errSubject
 	case s.Format == "jwt_id":
 		m, err := matchOf(p, s.Iss, "jti", s.JTI)
 		lifetime := p.Settings(s.Iss).Retained().MaxTokenLifetime
 		r := revocation.Request{Match: m, ExpiresAt: when + lifetime.Milliseconds()}
-		return service.Logout{Orders: []service.Order{order(service.ScopeToken, r)}}, err
+		return service.ProviderLogout{Requests: []service.WriteRequest{order(service.ScopeToken, r)}}, err
 	case s.Session != nil && session && (s.User == nil || !t.Entry.LogoutUser):
 		return endSession(p, revocation.String(s.Session.ID), when, now, speaksFor(t, p)...)
 	case s.User != nil:

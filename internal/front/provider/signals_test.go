@@ -59,7 +59,7 @@ func TestSignals(t *testing.T) {
 		}
 		l, err := signals(report, policy, noon.UnixMilli())
 		got := ""
-		for _, r := range l.Orders {
+		for _, r := range l.Requests {
 			match, err := json.Marshal(r.Match)
 			if err != nil {
 				t.Fatal(err)

@@ -43,7 +43,7 @@ type logoutKind struct{ issuer, claims string }
 
 type counted struct {
 	n    uint64
-	last service.Logout
+	last service.ProviderLogout
 }
 
 // link is the state of the connection to the events of a realm, or of a Shared Signals stream.
@@ -83,7 +83,7 @@ func (s *logoutStats) refused(err error) {
 }
 
 // namesSessions records whether the issuer's access tokens carry the session id that its logouts name.
-func (s *logoutStats) namesSessions(l service.Logout, they bool) {
+func (s *logoutStats) namesSessions(l service.ProviderLogout, they bool) {
 	issuer, advice := l.Issuer.Name, ""
 	if !they {
 		advice = "have the provider put the session into its access tokens"
@@ -98,19 +98,19 @@ func (s *logoutStats) namesSessions(l service.Logout, they bool) {
 	}
 }
 
-func (s *logoutStats) done(l service.Logout, results []service.Result) {
+func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	s.WithLabelValues("done").Inc()
-	kind := logoutKind{l.Issuer.Name, strings.Join(l.Orders[0].Match.Names(), " ")}
-	last := service.Logout{Issuer: l.Issuer, Claims: l.Claims, Orders: l.Orders}
+	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
+	last := service.ProviderLogout{Issuer: l.Issuer, Claims: l.Claims, Requests: l.Requests}
 	if n := slices.IndexFunc(l.Ends, func(end int) bool { return end > 0 }); n >= 0 { // keep one event of a list
-		last.Orders = slices.Clone(l.Orders[:l.Ends[n]])
+		last.Requests = slices.Clone(l.Requests[:l.Ends[n]])
 	}
 	s.mu.Lock()
 	s.good++
 	s.counted[kind] = counted{s.counted[kind].n + 1, last}
 	s.mu.Unlock()
 	if slices.ContainsFunc(results, service.Changed) && s.lines.Allow() { // a repeated logout is not logged
-		user := slices.ContainsFunc(l.Orders, func(o service.Order) bool { return o.Scope == service.ScopeUser })
+		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool { return o.Scope == service.ScopeUser })
 		s.log.Info("an identity provider has logged somebody out", "issuer", l.Issuer.Name, "user", user)
 	}
 }
@@ -122,7 +122,7 @@ func (s *logoutStats) recount() {
 	all := maps.Clone(s.counted)
 	s.mu.Unlock()
 	for kind, c := range all {
-		if slices.ContainsFunc(c.last.Orders, func(o service.Order) bool {
+		if slices.ContainsFunc(c.last.Requests, func(o service.WriteRequest) bool {
 			return !slices.ContainsFunc(s.doubts(revocation.Place{Match: o.Match, Also: o.Also}), saysMiss)
 		}) {
 			continue
@@ -133,9 +133,9 @@ func (s *logoutStats) recount() {
 		s.good -= n
 		s.mu.Unlock()
 		for range n {
-			s.refused(missError(c.last.Orders))
+			s.refused(missError(c.last.Requests))
 		}
-		if onlySessions(c.last.Orders) {
+		if onlySessions(c.last.Requests) {
 			s.namesSessions(c.last, false)
 		}
 	}

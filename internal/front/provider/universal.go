@@ -20,9 +20,9 @@ const UniversalPath = "/global-token-revocation"
 var errAddress = refusal.Bad("aud", "not_allowed", "",
 	"the request is for another address than the logout_address of its issuer")
 
-func (f *Front) readUniversal(ctx context.Context, h http.Header, body []byte) (service.Logout, error) {
+func (f *Front) readUniversal(ctx context.Context, h http.Header, body []byte) (service.ProviderLogout, error) {
 	raw, _ := bearer.CutScheme(h.Get("Authorization"))
-	read := func(t *token.Report, p *revocation.Policy, now int64) (service.Logout, error) {
+	read := func(t *token.Report, p *revocation.Policy, now int64) (service.ProviderLogout, error) {
 		return universal(t, body, p, now)
 	}
 	return f.checker.ReadLogout(ctx, raw, read)
@@ -31,7 +31,7 @@ func (f *Front) readUniversal(ctx context.Context, h http.Header, body []byte) (
 // universal returns the revocations that a Universal Logout request asks for. The token's signature does not cover the
 // body, so another recipient of such tokens could replay one here with its own body. Therefore the audience must be
 // this endpoint.
-func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l service.Logout, err error) {
+func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var claims object
 	switch {
 	case t.Type != "global-token-revocation+jwt":

@@ -55,7 +55,7 @@ func TestUniversal(t *testing.T) {
 		got := fmt.Sprint(err)
 		if err == nil {
 			var matches []string
-			for _, r := range l.Orders {
+			for _, r := range l.Requests {
 				match, err := json.Marshal(r.Match)
 				if err != nil || r.IssuedBefore != noon.UnixMilli()+999 {
 					t.Errorf("%s: %+v, %v", name, r, err)

@@ -98,7 +98,7 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 // applyEvent revokes the targets of an event. unclear is the error of [realm.targets]. It returns false if the event
 // should be retried.
 func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, unclear error) bool {
-	l, err := f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (l service.Logout, err error) {
+	l, err := f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 		for _, t := range list {
 			one, err := t.logout(i.Name, p, now)
 			if err != nil {
@@ -108,7 +108,7 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 		}
 		return l, nil
 	})
-	if err == nil && len(l.Orders) > 0 {
+	if err == nil && len(l.Requests) > 0 {
 		// Every node reads the event, and reads it again after a restart. Setting Untrusted keeps those repeated
 		// writes, which change nothing, out of the audit log.
 		by := service.Call{Caller: access.Issuer(i.Name), Untrusted: true, Method: "keycloak-events"}

@@ -61,16 +61,16 @@ func readWebhookSecret(path string) (string, error) {
 	return secret, err
 }
 
-func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (service.Logout, error) {
+func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (service.ProviderLogout, error) {
 	s := signatureOf(h)
 	sender, err := s.sender(f.checker.IssuerSettings(), body)
 	if err != nil {
-		return service.Logout{}, err
+		return service.ProviderLogout{}, err
 	}
-	return f.checker.ReadEvent(sender, func(p *revocation.Policy, now int64) (service.Logout, error) {
+	return f.checker.ReadEvent(sender, func(p *revocation.Policy, now int64) (service.ProviderLogout, error) {
 		sent, err := s.sentAt(now)
 		if err != nil {
-			return service.Logout{}, err
+			return service.ProviderLogout{}, err
 		}
 		return webhook(sender, body, p, sent, now)
 	})

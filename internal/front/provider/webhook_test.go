@@ -16,13 +16,13 @@ import (
 )
 
 // describe returns the claims of each order without iss, and its cutoff as the time since noon.
-func describe(t testing.TB, l service.Logout, err error) string {
+func describe(t testing.TB, l service.ProviderLogout, err error) string {
 	t.Helper()
 	if err != nil {
 		return err.Error()
 	}
 	var orders []string
-	for _, o := range l.Orders {
+	for _, o := range l.Requests {
 		match, err := json.Marshal(o.Match)
 		if err != nil {
 			t.Fatal(err)
@@ -190,7 +190,7 @@ func FuzzWebhook(f *testing.F) {
 		for _, w := range webhookMappings {
 			from := &token.Issuer{Name: "https://id.example", Webhook: w}
 			l, _ := webhook(from, body, policy, noon.UnixMilli(), noon.UnixMilli())
-			for _, o := range l.Orders {
+			for _, o := range l.Requests {
 				if names := fmt.Sprint(o.Match.Names()); names != "[iss sub]" && names != "[iss sid]" {
 					t.Errorf("an order for %s", names)
 				}

@@ -71,7 +71,7 @@ func TestPipelineBeforeReading(t *testing.T) {
 			client, served := connect(t)
 			defer client.Close()
 			written := make(chan bool, 1)
-			s, ended := answering(t, served, fake{revoke: func([]service.Order) { written <- true }})
+			s, ended := answering(t, served, fake{revoke: func([]service.WriteRequest) { written <- true }})
 			if err := client.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 				t.Fatal(err)
 			}

@@ -44,7 +44,7 @@ func (m moody) fails() error {
 
 func (moody) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
 func (moody) Issuers() []string                            { return nil }
-func (moody) Hint(*service.Answer) string                  { return "no\r\n+OK" }
+func (moody) Hint(*service.CheckResult) string             { return "no\r\n+OK" }
 func (moody) Policy() *revocation.Policy                   { return new(revocation.Policy) }
 func (moody) Clocks() (wall, guarded int64)                { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
 
@@ -60,8 +60,8 @@ func (moody) Rotate(context.Context, service.Call, []service.Renewal) ([]service
 
 func (moody) Refused(context.Context, service.Call, error) {}
 
-func (m moody) Check(context.Context, service.Question) service.Answer {
-	a := service.Answer{Status: service.Status(rapid.IntRange(0, int(service.Invalid)).Draw(m.T, "status"))}
+func (m moody) Check(context.Context, service.CheckRequest) service.CheckResult {
+	a := service.CheckResult{Status: service.Status(rapid.IntRange(0, int(service.Invalid)).Draw(m.T, "status"))}
 	if a.Status != service.Active && a.Status != service.Revoked {
 		a.Err = m.fails()
 	}
@@ -69,7 +69,7 @@ func (m moody) Check(context.Context, service.Question) service.Answer {
 }
 
 func (m moody) Write(
-	_ context.Context, _ service.Call, orders []service.Order, _ service.Options,
+	_ context.Context, _ service.Call, orders []service.WriteRequest, _ service.Options,
 ) ([]service.Result, service.Receipt, error) {
 	results := make([]service.Result, len(orders))
 	for i := range results {

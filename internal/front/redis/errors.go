@@ -60,7 +60,7 @@ var otherKey = []string{"signature", "unknown_key", "unknown_issuer", "algorithm
 
 // check runs a check. An unknown verdict becomes an error, because a nil reply would mean "not revoked". An expired or
 // invalid token is a normal result, but invalid ids are an error.
-func (c *conn) check(q service.Question) (a service.Answer, err error) {
+func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) {
 	a = c.server.cfg.Checker.Check(c.ctx, q)
 	switch {
 	case a.Status == service.Unknown:
@@ -85,10 +85,10 @@ func (c *conn) check(q service.Question) (a service.Answer, err error) {
 }
 
 // about returns the question for a lookup by ids. The ids are stored in c, so that the question does not allocate.
-func (c *conn) about(ids service.IDs) service.Question {
+func (c *conn) about(ids service.IDs) service.CheckRequest {
 	c.ids = ids
 	c.ids.Caller, c.ids.Scratch = c.caller, &c.scratch
-	return service.Question{IDs: &c.ids}
+	return service.CheckRequest{IDs: &c.ids}
 }
 
 // Error lines of Redis that clients recognise by their exact wording.

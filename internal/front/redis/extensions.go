@@ -25,7 +25,7 @@ func (c *conn) checkCommand(args [][]byte) {
 	if !ok {
 		return
 	}
-	q := service.Question{Token: asked.JWT}
+	q := service.CheckRequest{Token: asked.JWT}
 	if !byToken {
 		q = c.about(asked.IDs)
 	}

@@ -125,7 +125,7 @@ func (s *Server) store(ctx context.Context, file *legacyValues) error {
 	}
 	now := min(s.cfg.Checker.Clocks())
 	until := min(max(s.cfg.DeniesEnd(), now+time.Hour.Milliseconds()), now+denylist.Longest)
-	var orders []service.Order
+	var orders []service.WriteRequest
 	add := func(a revocation.Attachment) {
 		ids.JTI = rand.Text()
 		o := (&request{IDs: ids, Until: until, Attachment: &a}).order()

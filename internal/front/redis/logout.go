@@ -74,7 +74,7 @@ func (c *conn) parseLogout(args [][]byte) (l service.LogoutRequest, ok bool) {
 		c.fail(errSyntax + ": LOGOUT needs TOKEN or USER")
 		return l, false
 	default:
-		o := asked.IDs.Order()
+		o := asked.IDs.WriteRequest()
 		l.Who, l.Err = o.Who, o.Err
 	}
 	return l, ok

@@ -54,9 +54,9 @@ func (c *conn) look(key []byte) (e keyState, err error) {
 	return e, err
 }
 
-func (c *conn) checkName(name *denylist.Name) (service.Answer, error) {
+func (c *conn) checkName(name *denylist.Name) (service.CheckResult, error) {
 	if name.JWT {
-		return c.check(service.Question{Token: string(name.ID)})
+		return c.check(service.CheckRequest{Token: string(name.ID)})
 	}
 	return c.check(c.about(service.IDs{JTI: text(name.ID), OnTime: true}))
 }

@@ -21,8 +21,8 @@ import (
 
 // Checker is the part of [service.Checker] that a Server uses.
 type Checker interface {
-	Check(context.Context, service.Question) service.Answer
-	Hint(*service.Answer) string
+	Check(context.Context, service.CheckRequest) service.CheckResult
+	Hint(*service.CheckResult) string
 	Attached(*service.Wanted) revocation.Attached
 	Clocks() (wall, guarded int64)
 	Issuers() []string
@@ -31,7 +31,7 @@ type Checker interface {
 
 // Writer is the part of [service.Writer] that a Server uses.
 type Writer interface {
-	Write(context.Context, service.Call, []service.Order, service.Options) ([]service.Result, service.Receipt, error)
+	Write(context.Context, service.Call, []service.WriteRequest, service.Options) ([]service.Result, service.Receipt, error)
 	Logout(
 		context.Context, service.Call, service.LogoutRequest, service.Options,
 	) (service.Result, service.Receipt, error)

@@ -22,11 +22,11 @@ import (
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 // fake is a node on which nothing is revoked.
-type fake struct{ revoke func([]service.Order) }
+type fake struct{ revoke func([]service.WriteRequest) }
 
 func (fake) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
 func (fake) Issuers() []string                            { return nil }
-func (fake) Hint(*service.Answer) string                  { return "" }
+func (fake) Hint(*service.CheckResult) string             { return "" }
 func (fake) Policy() *revocation.Policy                   { return new(revocation.Policy) }
 func (fake) Clocks() (wall, guarded int64)                { return denylist.Year2000, denylist.Year2000 }
 
@@ -42,15 +42,15 @@ func (fake) Rotate(context.Context, service.Call, []service.Renewal) ([]service.
 
 func (fake) Refused(context.Context, service.Call, error) {}
 
-func (fake) Check(_ context.Context, q service.Question) service.Answer {
+func (fake) Check(_ context.Context, q service.CheckRequest) service.CheckResult {
 	if q.IDs.JTI == "panic" {
 		panic("panic")
 	}
-	return service.Answer{Status: service.Active}
+	return service.CheckResult{Status: service.Active}
 }
 
 func (f fake) Write(
-	_ context.Context, _ service.Call, orders []service.Order, _ service.Options,
+	_ context.Context, _ service.Call, orders []service.WriteRequest, _ service.Options,
 ) ([]service.Result, service.Receipt, error) {
 	f.revoke(orders)
 	return make([]service.Result, len(orders)), service.Receipt{}, nil
@@ -107,7 +107,7 @@ func serve(t *testing.T, f fake) (dial func(send string) net.Conn, stop func() e
 // At the end of the server the commands that have arrived are answered, and connections without one are closed.
 func TestEnd(t *testing.T) {
 	writing, finish := make(chan bool), make(chan bool)
-	dial, stop := serve(t, fake{revoke: func([]service.Order) { writing <- true; <-finish }})
+	dial, stop := serve(t, fake{revoke: func([]service.WriteRequest) { writing <- true; <-finish }})
 	idle, busy := dial("PING\r\n"), dial("SETEX blacklist:a 10 1\r\nSETEX blacklist:b 10 1\r\n")
 	if _, err := io.ReadFull(idle, make([]byte, len("+PONG\r\n"))); err != nil {
 		t.Fatal(err)

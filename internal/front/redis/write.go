@@ -23,10 +23,10 @@ type request struct {
 	After  string // only for checks: the consistency token of a write that the check must see
 }
 
-func (r *request) order() service.Order {
-	o := service.Order{Target: service.ByToken, Token: r.JWT, Scope: r.Scope}
+func (r *request) order() service.WriteRequest {
+	o := service.WriteRequest{Target: service.ByToken, Token: r.JWT, Scope: r.Scope}
 	if r.JWT == "" {
-		o = r.IDs.Order()
+		o = r.IDs.WriteRequest()
 	}
 	o.ExpiresAt, o.Reason, o.IssuedBefore, o.Attachment = r.Until, r.Reason, r.Cutoff, r.Attachment
 	if r.Cutoff != 0 { // the client's TTL applies to the value; the cutoff lasts until all older tokens expire
@@ -64,7 +64,7 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 	for rest := list; len(rest) > 0; {
 		some := rest[:service.Fitting(rest, (*request).size)]
 		rest = rest[len(some):]
-		orders, o := make([]service.Order, len(some)), service.Options{FirstItem: 1, Patient: len(some) > 1}
+		orders, o := make([]service.WriteRequest, len(some)), service.Options{FirstItem: 1, WaitForRateLimit: len(some) > 1}
 		o.NoAfter = true
 		for i := range some {
 			orders[i], o.NoAfter = some[i].order(), o.NoAfter && !some[i].Told
@@ -85,7 +85,7 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 // revoke adds revocations to the batch that is written before the next reply. reply is sent if all of them succeed. If
 // reply is empty, list must have one request, and the reply describes its result.
 func (c *conn) revoke(reply string, list ...request) {
-	if len(c.revocations)+len(list) > service.MaxOrders || c.replaces(list) {
+	if len(c.revocations)+len(list) > service.MaxWrites || c.replaces(list) {
 		c.flushWrites()
 	}
 	for i := range list {

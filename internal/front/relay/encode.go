@@ -48,9 +48,9 @@ func leftover(rest any) error {
 
 // checkOptions refuses the options that [Front.Write] would not honour.
 func checkOptions(o service.Options) error {
-	o.FirstItem = 0                     // the node sets this itself for every batch
-	o.Patient, o.NoAfter = false, false // Write uses them to choose between a batch and a stream
-	o.Shared = false                    // only an optimisation
+	o.FirstItem = 0                              // the node sets this itself for every batch
+	o.WaitForRateLimit, o.NoAfter = false, false // Write uses them to choose between a batch and a stream
+	o.Shared = false                             // only an optimisation
 	return leftover(o)
 }
 
@@ -59,7 +59,7 @@ var scopes = map[service.Scope]pb.Scope{
 	service.ScopeSession: pb.Scope_SCOPE_SESSION, service.ScopeUser: pb.Scope_SCOPE_SUBJECT,
 }
 
-func itemOf(o service.Order) (m *pb.RevokeRequest, err error) {
+func itemOf(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 	if o.Err != nil {
 		return nil, o.Err
 	}
@@ -86,7 +86,7 @@ func itemOf(o service.Order) (m *pb.RevokeRequest, err error) {
 		target.Match, err = matchOf(take(&o.Match))
 		m.Target = target
 	default:
-		err = fmt.Errorf("%w: service.Order.Target", errNotEncoded)
+		err = fmt.Errorf("%w: service.WriteRequest.Target", errNotEncoded)
 	}
 	return m, cmp.Or(err, leftover(o))
 }

@@ -76,20 +76,20 @@ func checkFields[T any, M proto.Message](t *testing.T, base T, encode func(T) (M
 }
 
 func TestNoFieldIsDropped(t *testing.T) {
-	checkFields(t, service.Order{Target: service.ByToken}, itemOf, "Target")
-	checkFields(t, service.Order{Target: service.ByMatch}, itemOf, "Target")
+	checkFields(t, service.WriteRequest{Target: service.ByToken}, itemOf, "Target")
+	checkFields(t, service.WriteRequest{Target: service.ByMatch}, itemOf, "Target")
 	who := &revocation.Who{User: revocation.String("ann")}
-	checkFields(t, service.Order{Target: service.ByWho, Who: who}, itemOf, "Target")
+	checkFields(t, service.WriteRequest{Target: service.ByWho, Who: who}, itemOf, "Target")
 	checkFields(t, revocation.Who{}, whoOf)
 	checkFields(t, service.Renewal{}, renewalOf)
 	checkFields(t, revocation.Attachment{}, func(a revocation.Attachment) (proto.Message, error) {
-		return itemOf(service.Order{Target: service.ByToken, Request: revocation.Request{Attachment: &a}})
+		return itemOf(service.WriteRequest{Target: service.ByToken, Request: revocation.Request{Attachment: &a}})
 	})
 }
 
 func TestUnencodedValuesAreRefused(t *testing.T) {
 	number := claimMatch(t, revocation.Int(7))
-	for name, o := range map[string]service.Order{
+	for name, o := range map[string]service.WriteRequest{
 		"no target":       {},
 		"logout":          {Target: service.ByLogout},
 		"records":         {Target: service.ByRecords},

@@ -22,7 +22,7 @@ const redisMethod = "redis"
 
 // Write is [service.Writer.Write] for the Redis protocol. A result has only the fields that this protocol shows.
 func (f *Front) Write(
-	ctx context.Context, _ service.Call, orders []service.Order, o service.Options,
+	ctx context.Context, _ service.Call, orders []service.WriteRequest, o service.Options,
 ) (results []service.Result, receipt service.Receipt, err error) {
 	defer func() {
 		f.noteWrite(redisMethod, err)
@@ -47,7 +47,7 @@ func (f *Front) Write(
 	}
 	for len(items) > 0 {
 		n := f.fitting(items)
-		answer, err := f.batch(ctx, items[:n], o.Patient && o.NoAfter)
+		answer, err := f.batch(ctx, items[:n], o.WaitForRateLimit && o.NoAfter)
 		if err != nil {
 			return results, receipt, asRefusal(err)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func question(r *server.Request, m *pb.CheckRequest) (q service.Question, err error) {
+func question(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
 		return q, err
 	}
@@ -35,15 +35,15 @@ func question(r *server.Request, m *pb.CheckRequest) (q service.Question, err er
 	return q, err
 }
 
-func revokeOrders(items []*pb.RevokeRequest) []service.Order {
-	orders := make([]service.Order, len(items))
+func revokeOrders(items []*pb.RevokeRequest) []service.WriteRequest {
+	orders := make([]service.WriteRequest, len(items))
 	for i, m := range items {
 		orders[i] = revokeOrder(m)
 	}
 	return orders
 }
 
-func revokeOrder(m *pb.RevokeRequest) (o service.Order) {
+func revokeOrder(m *pb.RevokeRequest) (o service.WriteRequest) {
 	switch m.GetTarget().(type) {
 	case *pb.RevokeRequest_Token:
 		o.Target, o.Token = service.ByToken, m.GetToken()
@@ -94,7 +94,7 @@ func keepOf(k *pb.Keep) service.Keep {
 	return service.Keep{}
 }
 
-func blockOrder(m *pb.BlockRequest) service.Order {
+func blockOrder(m *pb.BlockRequest) service.WriteRequest {
 	o := connectapi.Named(m.GetMatch(), m.GetWho())
 	until, err := connectapi.Millis("expires_at", m.GetExpiresAt())
 	o.Action, o.ExpiresAt = revocation.Block, until
@@ -102,13 +102,13 @@ func blockOrder(m *pb.BlockRequest) service.Order {
 	return o
 }
 
-func unblockOrder(m *pb.UnblockRequest) service.Order {
+func unblockOrder(m *pb.UnblockRequest) service.WriteRequest {
 	o := connectapi.Undone(m)
 	o.Action, o.Err = revocation.Unblock, cmp.Or(o.Err, setWords(&o, m.GetReason(), m.GetComment()))
 	return o
 }
 
-func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) service.Order {
+func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) service.WriteRequest {
 	o := connectapi.Undone(m)
 	switch {
 	case m.GetToken() == "":
@@ -127,7 +127,7 @@ func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) servic
 	return o
 }
 
-func (f *Front) rehearsedOrder(ctx context.Context, m *pb.RehearseRequest) service.Order {
+func (f *Front) rehearsedOrder(ctx context.Context, m *pb.RehearseRequest) service.WriteRequest {
 	switch r := m.GetRequest().(type) {
 	case *pb.RehearseRequest_Revoke:
 		return revokeOrder(r.Revoke)
@@ -138,12 +138,12 @@ func (f *Front) rehearsedOrder(ctx context.Context, m *pb.RehearseRequest) servi
 	case *pb.RehearseRequest_Withdraw:
 		return f.withdrawOrder(ctx, r.Withdraw)
 	}
-	return service.Order{Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw")}
+	return service.WriteRequest{Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw")}
 }
 
 // setWords sets the order's reason and comment. The protobuf enum and revocation.Reason use the same numbers, which
 // TestReasonsAreTheSame checks.
-func setWords(o *service.Order, reason pb.Reason, comment string) error {
+func setWords(o *service.WriteRequest, reason pb.Reason, comment string) error {
 	o.Comment = comment
 	if _, ok := pb.Reason_name[int32(reason)]; !ok {
 		return refusal.Bad("reason", "out_of_range", "integer", "a reason of the closed list")

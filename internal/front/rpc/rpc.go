@@ -140,11 +140,11 @@ func (f *Front) withdraw(ctx context.Context, r *server.Request, m *pb.WithdrawR
 }
 
 func (f *Front) writeOne(
-	ctx context.Context, by service.Call, o service.Order, m *pb.WriteOptions,
+	ctx context.Context, by service.Call, o service.WriteRequest, m *pb.WriteOptions,
 ) (*pb.RevokeResponse, error) {
 	options, err := connectapi.WriteOptions(m)
 	by.Err = cmp.Or(by.Err, err)
-	results, receipt, err := f.writer.Write(ctx, by, []service.Order{o}, options)
+	results, receipt, err := f.writer.Write(ctx, by, []service.WriteRequest{o}, options)
 	if err = cmp.Or(err, results[0].Err); err != nil {
 		return nil, connectapi.WriteError(err, &receipt)
 	}
@@ -156,7 +156,7 @@ func (f *Front) writeOne(
 func (f *Front) revokeBatch(
 	ctx context.Context, r *server.Request, m *pb.RevokeBatchRequest,
 ) (*pb.RevokeBatchResponse, error) {
-	var orders []service.Order
+	var orders []service.WriteRequest
 	count := connectapi.Count(len(m.GetItems()), 1)
 	if count == nil {
 		orders = revokeOrders(m.GetItems())
@@ -182,7 +182,7 @@ func (f *Front) revokeBatch(
 }
 
 func (f *Front) rehearse(ctx context.Context, r *server.Request, m *pb.RehearseRequest) (*pb.RehearseResponse, error) {
-	would, err := f.writer.Rehearse(ctx, r.Call, f.rehearsedOrder(ctx, m))
+	would, err := f.writer.DryRun(ctx, r.Call, f.rehearsedOrder(ctx, m))
 	if err != nil {
 		return nil, err
 	}

@@ -126,7 +126,7 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 			break
 		}
 		items = append(items, m.msg.GetItems()...)
-		if len(items) >= service.MaxOrders || len(more) == 0 {
+		if len(items) >= service.MaxWrites || len(more) == 0 {
 			break
 		}
 		m = <-more
@@ -168,7 +168,7 @@ func (s *stream) admit(m *pb.RevokeStreamRequest) error {
 // cost a round trip per batch.
 func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	t, o := &s.totals, s.options
-	o.Streamed, o.Patient, o.FirstItem = true, true, int(t.GetAcknowledged())+1
+	o.Streamed, o.WaitForRateLimit, o.FirstItem = true, true, int(t.GetAcknowledged())+1
 	results, receipt, err := s.front.writer.Write(ctx, s.request.Call, revokeOrders(items), o)
 	if err != nil {
 		return connectapi.WriteError(err, &receipt)

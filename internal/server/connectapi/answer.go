@@ -19,7 +19,7 @@ func at(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli
 
 // Verdict converts a successful check to its response. An expired token becomes VERDICT_UNKNOWN with the cause
 // "expired".
-func Verdict(c *service.Checker, a *service.Answer) *pb.CheckResponse {
+func Verdict(c *service.Checker, a *service.CheckResult) *pb.CheckResponse {
 	m := &pb.CheckResponse{Age: durationpb.New(a.Verdict.Age)}
 	switch a.Status {
 	case service.Active:
@@ -56,7 +56,7 @@ func rule(r revocation.Rule) *pb.Rule {
 
 // Explanation converts an explanation to its protobuf response.
 func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
-	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.Answer)}
+	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.CheckResult)}
 	m.Verdict.Hint = cmp.Or(c.Advice(e), m.Verdict.Hint)
 	for _, s := range e.Steps {
 		step := &pb.ExplainResponse_Step{

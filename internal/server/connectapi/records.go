@@ -15,7 +15,7 @@ type Undoing interface {
 }
 
 // Undone returns a write order for the rule that m names, either by claims or by the fingerprints of its records.
-func Undone(m Undoing) (o service.Order) {
+func Undone(m Undoing) (o service.WriteRequest) {
 	if len(m.GetRecords()) == 0 {
 		return Named(m.GetMatch(), m.GetWho())
 	}

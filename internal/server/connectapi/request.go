@@ -25,7 +25,7 @@ const (
 
 // Named returns a write order that targets the tokens selected by either m or w. An invalid request sets the order's
 // Err.
-func Named(m *pb.Match, w *pb.Who) (o service.Order) {
+func Named(m *pb.Match, w *pb.Who) (o service.WriteRequest) {
 	switch {
 	case m != nil && w != nil:
 		o.Err = refusal.Bad("who", "conflict", "", "either a match or who")
@@ -84,9 +84,9 @@ func WriteOptions(m *pb.WriteOptions) (o service.Options, err error) {
 	return o, err
 }
 
-// Count returns an error if a message has fewer than least items, or more than [service.MaxOrders].
+// Count returns an error if a message has fewer than least items, or more than [service.MaxWrites].
 func Count(items, least int) error {
-	if items < least || items > service.MaxOrders {
+	if items < least || items > service.MaxWrites {
 		return node.ErrTooMany
 	}
 	return nil

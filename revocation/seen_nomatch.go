@@ -76,9 +76,9 @@ func anyHas(seen []*seenTokens, c claim) bool {
 		case role < 0 || !t.seen: // state loaded from an earlier release lacks seenRole.Named
 			return t.has(c.name)
 		case place == placeUser && t.onlyEmail():
-			return formOf(c.value) == formEmail
+			return idFormatOf(c.value) == formatEmail
 		case place == placeUser && t.onlyAddresses(): // a text may be an account such as admin, which the sample lacks
-			return formOf(c.value)&(formNumber|formUUID) == 0
+			return idFormatOf(c.value)&(formatNumber|formatUUID) == 0
 		}
 		return t.Roles[role].Named || len(t.Roles[role].Used) > 0
 	})
@@ -86,7 +86,7 @@ func anyHas(seen []*seenTokens, c claim) bool {
 
 // onlyAddresses reports whether all users have been e-mail addresses. Other formats prove nothing: a number can be a
 // name among texts, and tokens of services can have UUIDs beside the numbers of people.
-func (t *seenTokens) onlyAddresses() bool { return t.Forms["sub"] == formEmail && !t.Rounded }
+func (t *seenTokens) onlyAddresses() bool { return t.Forms["sub"] == formatEmail && !t.Rounded }
 
 // onlyEmail reports whether nothing but the claim email has named a user. An id of another format then matches nobody.
 func (t *seenTokens) onlyEmail() bool {

@@ -51,7 +51,7 @@ func TestRoutes(t *testing.T) {
 			if rapid.Bool().Draw(t, "kid") {
 				c.SetHeaderKID(value.Draw(t, "kid"))
 			}
-			common.view.Load().routes.known.Store(maxRoutes)
+			common.snapshot.Load().byIssuer.known.Store(maxCachedIssuers)
 			for range 2 { // the second one finds what the first has left
 				if got, want := learns.Check(c, t0+minute), common.Check(c, t0+minute); got != want && (got.Status != want.Status || got.Cause != want.Cause || got.Rule.Class != want.Rule.Class) {
 					t.Fatalf("%v: %+v, by the common route %+v", payload, got, want)
@@ -65,7 +65,7 @@ func TestRoutes(t *testing.T) {
 func TestManyIssuers(t *testing.T) {
 	table := newTable(t, Policy{})
 	issuer := func(i int) string { return fmt.Sprintf("https://login.example/%08d/v2.0", i) }
-	const issuers = 3 * maxRoutes
+	const issuers = 3 * maxCachedIssuers
 	for i := 0; i < issuers; i += 2 {
 		write(t, table, Request{Match: match(t, "iss="+issuer(i)+",sub=1")}, t0)
 	}
@@ -82,7 +82,7 @@ func TestManyIssuers(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := table.view.Load().routes.known.Load(); n < maxRoutes || n > maxRoutes+4 {
+	if n := table.snapshot.Load().byIssuer.known.Load(); n < maxCachedIssuers || n > maxCachedIssuers+4 {
 		t.Errorf("%d routes", n)
 	}
 }
@@ -105,7 +105,7 @@ func TestPlainSettings(t *testing.T) {
 		s := day
 		c.change(&s)
 		s = s.withDefaults()
-		r := route{settings: &s, plain: s.plain()}
+		r := issuerSteps{settings: &s, plain: s.plain()}
 		if got := r.plain > 0; got != c.plain {
 			t.Errorf("%s: plain is %v", name, got)
 		}

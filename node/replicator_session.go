@@ -91,26 +91,26 @@ func (s *session) over() bool {
 // closes the stream. There is at most one session per peer node. If two nodes dial each other at once, the connection
 // opened by the node with the lesser name wins.
 func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) error {
-	s, err := n.replica.open(stream, peer)
+	s, err := n.replicator.open(stream, peer)
 	if err != nil {
 		stream.Close()
 		return err
 	}
-	defer n.replica.close(s)
+	defer n.replicator.close(s)
 	defer context.AfterFunc(ctx, func() {
 		s.fail(ctx.Err())
-		n.replica.mu.Lock()
-		defer n.replica.mu.Unlock()
-		n.replica.room.Broadcast() // wake the session's reader if it waits for the disk
+		n.replicator.mu.Lock()
+		defer n.replicator.mu.Unlock()
+		n.replicator.room.Broadcast() // wake the session's reader if it waits for the disk
 	})()
 	var writer sync.WaitGroup
-	writer.Go(func() { n.replica.write(s) })
-	n.replica.read(s)
+	writer.Go(func() { n.replicator.write(s) })
+	n.replicator.read(s)
 	writer.Wait()
 	return s.err
 }
 
-func (r *replica) open(stream Stream, peer SessionPeer) (*session, error) {
+func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -148,14 +148,14 @@ func (r *replica) open(stream Stream, peer SessionPeer) (*session, error) {
 	return s, nil
 }
 
-func (r *replica) close(s *session) {
+func (r *replicator) close(s *session) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.forget(s)
 }
 
 // forget unregisters a session and tells the state machine. r.mu must be held.
-func (r *replica) forget(s *session) {
+func (r *replicator) forget(s *session) {
 	if r.sessions[s.id] != s {
 		return
 	}
@@ -173,7 +173,7 @@ func (r *replica) forget(s *session) {
 }
 
 // write sends messages until the session ends.
-func (r *replica) write(s *session) {
+func (r *replicator) write(s *session) {
 	var b []byte
 	for {
 		select {
@@ -203,7 +203,7 @@ func (r *replica) write(s *session) {
 }
 
 // read handles messages until the session ends. It pauses while more than maxUnwritten wait for the disk.
-func (r *replica) read(s *session) {
+func (r *replicator) read(s *session) {
 	for {
 		message, err := s.stream.Receive()
 		if err != nil {
@@ -223,7 +223,7 @@ func (r *replica) read(s *session) {
 }
 
 // closeSilent ends the sessions that have exceeded sessionTimeout, because a partition causes no read error.
-func (r *replica) closeSilent() {
+func (r *replicator) closeSilent() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.n.cfg.Clock.Mono()
@@ -239,7 +239,7 @@ func (r *replica) closeSilent() {
 
 // Reauthenticate stops gossiping records with the nodes that have no session or are about to lose it. Call it after
 // closing the connections whose credentials are no longer trusted. For revokd's own packages only.
-func (n *Node) Reauthenticate() { n.replica.step(replication.ForgetSigners{}) }
+func (n *Node) Reauthenticate() { n.replicator.step(replication.ForgetSigners{}) }
 
 // Follower is a client replica that has a session with this node.
 type Follower struct {
@@ -260,7 +260,7 @@ type AgedStream interface {
 // Followers lists the client replicas by name.
 func (n *Node) Followers() []Follower {
 	var list []Follower
-	r := n.replica
+	r := n.replicator
 	r.mu.Lock()
 	now := n.cfg.Clock.Mono()
 	for _, s := range r.sessions {

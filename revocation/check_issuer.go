@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// route is the list of lookup steps of a check, specialised for one issuer: whatever depends only on iss is
+// issuerSteps is the list of lookup steps of a check, specialised for one issuer: whatever depends only on iss is
 // precomputed.
-type route struct {
+type issuerSteps struct {
 	issuer   string
 	settings *Settings // nil: the settings of the issuer must be looked up
 	plain    int64     // see [Settings.plain]
@@ -16,23 +16,23 @@ type route struct {
 	lanes    lanes // none in the common route
 }
 
-// maxRoutes is the number of issuers with a route of their own. Tokens of other issuers take the common route.
-const maxRoutes = 64
+// maxCachedIssuers is the number of issuers with a route of their own. Tokens of other issuers take the common route.
+const maxCachedIssuers = 64
 
-// routes caches a route for each issuer. An issuer gets its route with its first token, whether or not the policy lists
+// issuerStepsCache caches a route for each issuer. An issuer gets its route with its first token, whether or not the policy lists
 // it.
-type routes struct {
-	first  atomic.Pointer[route] // the first issuer; most nodes have only one
-	common route
+type issuerStepsCache struct {
+	first  atomic.Pointer[issuerSteps] // the first issuer; most nodes have only one
+	common issuerSteps
 	known  atomic.Int32
-	slots  [2 * maxRoutes]atomic.Pointer[route] // hash table with linear probing
+	slots  [2 * maxCachedIssuers]atomic.Pointer[issuerSteps] // hash table with linear probing
 
 	layouts layouts // of the summaries that were made with these routes
 }
 
-// newRoutes returns the route cache for v, prefilled for the issuers in old.
-func newRoutes(v *view, old *routes) *routes {
-	r := &routes{common: route{steps: v.steps, plain: math.MinInt64}}
+// newIssuerStepsCache returns the route cache for v, prefilled for the issuers in old.
+func newIssuerStepsCache(v *snapshot, old *issuerStepsCache) *issuerStepsCache {
+	r := &issuerStepsCache{common: issuerSteps{steps: v.steps, plain: math.MinInt64}}
 	if old == nil {
 		return r
 	}
@@ -44,21 +44,21 @@ func newRoutes(v *view, old *routes) *routes {
 	return r
 }
 
-// route returns the lookup steps that are precomputed for the token's issuer.
-func (v *view) route(c *Claims) *route {
-	if r := v.firstRoute(c); r != nil {
+// stepsFor returns the lookup steps that are precomputed for the token's issuer.
+func (v *snapshot) stepsFor(c *Claims) *issuerSteps {
+	if r := v.firstIssuerSteps(c); r != nil {
 		return r
 	}
 	iss := &c.known[placeIssuer]
 	if iss.kind > KindString {
-		return &v.routes.common // a value that is not a string cannot name an issuer
+		return &v.byIssuer.common // a value that is not a string cannot name an issuer
 	}
-	return v.routes.find(v, iss.s)
+	return v.byIssuer.find(v, iss.s)
 }
 
-// firstRoute is the part of route that can be inlined. It returns nil unless the token is of the first issuer.
-func (v *view) firstRoute(c *Claims) *route {
-	if r, iss := v.routes.first.Load(), &c.known[placeIssuer]; r != nil && iss.kind <= KindString && r.issuer == iss.s {
+// firstIssuerSteps is the part of route that can be inlined. It returns nil unless the token is of the first issuer.
+func (v *snapshot) firstIssuerSteps(c *Claims) *issuerSteps {
+	if r, iss := v.byIssuer.first.Load(), &c.known[placeIssuer]; r != nil && iss.kind <= KindString && r.issuer == iss.s {
 		return r
 	}
 	return nil
@@ -78,15 +78,15 @@ func slotOf(issuer string) int {
 const issuerMix = 0x9e3779b97f4a7c15 // an odd number with evenly spread bits
 
 // find returns the route of an issuer, and creates it if needed. It returns the common route if the cache is full.
-func (r *routes) find(v *view, issuer string) *route {
+func (r *issuerStepsCache) find(v *snapshot, issuer string) *issuerSteps {
 	for at, i := slotOf(issuer), 0; i < len(r.slots); i++ {
 		slot := &r.slots[(at+i)%len(r.slots)]
 		held := slot.Load()
 		if held == nil {
-			if r.known.Load() >= maxRoutes || len(issuer) > MaxValueBytes {
+			if r.known.Load() >= maxCachedIssuers || len(issuer) > MaxValueBytes {
 				break
 			}
-			if made := newRoute(v, strings.Clone(issuer)); slot.CompareAndSwap(nil, made) {
+			if made := newIssuerSteps(v, strings.Clone(issuer)); slot.CompareAndSwap(nil, made) {
 				r.first.CompareAndSwap(nil, made)
 				r.known.Add(1)
 				return made
@@ -100,9 +100,9 @@ func (r *routes) find(v *view, issuer string) *route {
 	return &r.common
 }
 
-func newRoute(v *view, issuer string) *route {
+func newIssuerSteps(v *snapshot, issuer string) *issuerSteps {
 	settings := v.policy.settings(issuer)
-	r := &route{issuer: issuer, settings: settings, plain: settings.plain(), steps: make([]step, len(v.steps))}
+	r := &issuerSteps{issuer: issuer, settings: settings, plain: settings.plain(), steps: make([]step, len(v.steps))}
 	name := String(issuer)
 	for i, s := range v.steps {
 		r.steps[i] = s.of(&name)
@@ -112,12 +112,12 @@ func newRoute(v *view, issuer string) *route {
 }
 
 // ordinary reports whether the token's times obviously allow Active.
-func (r *route) ordinary(c *Claims, now int64) bool {
+func (r *issuerSteps) ordinary(c *Claims, now int64) bool {
 	return c.hasIAT && c.hasExp && c.exp >= now && c.exp-c.iat <= r.plain
 }
 
 // checkLifetime is [Settings.checkLifetime] with a fast path for ordinary tokens.
-func (r *route) checkLifetime(v *view, c *Claims, now, slack int64, wall func() int64) (issued int64, cause Cause) {
+func (r *issuerSteps) checkLifetime(v *snapshot, c *Claims, now, slack int64, wall func() int64) (issued int64, cause Cause) {
 	if r.ordinary(c, now) {
 		return c.iat, CauseNone
 	}

@@ -60,13 +60,13 @@ func fill(b *testing.B, n *Node, records, held int) {
 			b.Fatal(err)
 		}
 	}
-	if err := n.replica.begin([]replication.Origin{gone}, []replication.VectorEntry{{Index: gone.Index, Number: uint64(held)}}, nil); err != nil {
+	if err := n.replicator.begin([]replication.Origin{gone}, []replication.VectorEntry{{Index: gone.Index, Number: uint64(held)}}, nil); err != nil {
 		b.Fatal(err)
 	}
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) { // between polls
-		n.replica.mu.Lock()
-		quiet := n.replica.core.Deadline()-n.cfg.Clock.Mono() > 50*time.Millisecond
-		n.replica.mu.Unlock()
+		n.replicator.mu.Lock()
+		quiet := n.replicator.core.Deadline()-n.cfg.Clock.Mono() > 50*time.Millisecond
+		n.replicator.mu.Unlock()
 		if quiet { // what a start does in pieces is done
 			return
 		}
@@ -144,10 +144,10 @@ func BenchmarkDifference(b *testing.B) {
 				b.ReportMetric(float64(b.Elapsed().Microseconds())/1000, "ms-level")
 				b.ReportMetric((cpuTime(b)-used).Seconds()*1000, "cpu-ms")
 				m.until("c's vector has all", func() bool {
-					m.nodes["c"].replica.mu.Lock()
-					defer m.nodes["c"].replica.mu.Unlock()
+					m.nodes["c"].replicator.mu.Lock()
+					defer m.nodes["c"].replicator.mu.Unlock()
 					held := uint64(0)
-					for _, v := range m.nodes["c"].replica.core.Vector() {
+					for _, v := range m.nodes["c"].replicator.core.Vector() {
 						held += v.Number
 					}
 					return held == uint64(want)
@@ -162,7 +162,7 @@ func BenchmarkDifference(b *testing.B) {
 // ready2 waits until some nodes are ready.
 func (m *mesh) ready2(b *testing.B, names ...string) {
 	for _, name := range names {
-		m.until(name+" is level", func() bool { return m.nodes[name].complete.Load() })
+		m.until(name+" is level", func() bool { return m.nodes[name].caughtUp.Load() })
 	}
 }
 

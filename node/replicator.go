@@ -15,9 +15,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// replica drives the replication state machine: it feeds it events and carries out its outputs on the sessions, the
+// replicator drives the replication state machine: it feeds it events and carries out its outputs on the sessions, the
 // journal and the waiting calls.
-type replica struct {
+type replicator struct {
 	earlier     atomic.Int32 // number of sessions with clients of an earlier release
 	uniqueOnly  atomic.Int32 // number of sessions with [SessionPeer.UniqueIDsOnly]
 	n           *Node
@@ -65,8 +65,8 @@ type replica struct {
 // machine asks for them again; it does not for records that anti-entropy has repaired.
 const maxReissues = 1 << 14
 
-func newReplica(n *Node) *replica {
-	r := &replica{
+func newReplicator(n *Node) *replicator {
+	r := &replicator{
 		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), byName: make(map[string]*session),
 		reissueReady: make(chan struct{}, 1),
 		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
@@ -77,7 +77,7 @@ func newReplica(n *Node) *replica {
 
 // begin creates the state machine from the origins and the version vector on disk. latest has the deadline of each
 // origin's longest-lived record.
-func (r *replica) begin(origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32) error {
+func (r *replicator) begin(origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32) error {
 	digest := r.n.cfg.Key.Digest()
 	core, err := replication.New(replication.Config{
 		Name: r.n.cfg.Name, Incarnation: r.incarnation, Boot: r.epoch, KeyID: uint64(r.n.cfg.Key.ID()),
@@ -111,19 +111,19 @@ func random() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-func (r *replica) now() replication.Now {
+func (r *replicator) now() replication.Now {
 	return replication.Now{Mono: r.n.elapsed.Mono(), Wall: r.n.cfg.Clock.Now().UnixMilli(), Guarded: r.n.Now()}
 }
 
 // step passes an event to the state machine and carries out the result.
-func (r *replica) step(e replication.Event) {
+func (r *replicator) step(e replication.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stepLocked(e)
 	r.flush() // metadata may have filled the journal's queue and left a backlog
 }
 
-func (r *replica) stepLocked(e replication.Event) {
+func (r *replicator) stepLocked(e replication.Event) {
 	if r.core == nil || r.ended { // once the replica has ended, the table may be closed
 		return
 	}
@@ -204,7 +204,7 @@ func (r *replica) stepLocked(e replication.Event) {
 }
 
 // arm sets the time of the next tick. mu must be held.
-func (r *replica) arm(at time.Duration) {
+func (r *replicator) arm(at time.Duration) {
 	if r.timer != nil {
 		r.armed = at
 		r.timer.Reset(max(at-r.n.elapsed.Mono(), time.Millisecond))
@@ -212,7 +212,7 @@ func (r *replica) arm(at time.Duration) {
 }
 
 // run ticks the state machine until ctx ends.
-func (r *replica) run(ctx context.Context) error {
+func (r *replicator) run(ctx context.Context) error {
 	defer func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -244,23 +244,23 @@ func (r *replica) run(ctx context.Context) error {
 // setVoters puts a list of voters in force. From then on only they count for acknowledgements and staleness. votes
 // reports whether this node, with its present data directory, is one of them.
 func (n *Node) setVoters(v replication.Voters, votes bool) {
-	n.replica.mu.Lock()
-	defer n.replica.mu.Unlock()
-	n.replica.voters, n.replica.votes = v, votes
-	n.replica.stepLocked(replication.SetVoters{Voters: v, Self: votes})
+	n.replicator.mu.Lock()
+	defer n.replicator.mu.Unlock()
+	n.replicator.voters, n.replicator.votes = v, votes
+	n.replicator.stepLocked(replication.SetVoters{Voters: v, Self: votes})
 }
 
 // sendControl queues a message of the voters' consensus for a peer. Delivery is not guaranteed.
 func (n *Node) sendControl(to string, message []byte) {
-	n.replica.mu.Lock()
-	defer n.replica.mu.Unlock()
-	if s := n.replica.byName[to]; s != nil {
-		n.replica.stepLocked(replication.SendControl{Peer: s.id, Message: message})
+	n.replicator.mu.Lock()
+	defer n.replicator.mu.Unlock()
+	if s := n.replicator.byName[to]; s != nil {
+		n.replicator.stepLocked(replication.SendControl{Peer: s.id, Message: message})
 	}
 }
 
 // takeCaughtUp returns the peers that this node has durably caught up with since the last call.
-func (r *replica) takeCaughtUp() []replication.CaughtUp {
+func (r *replicator) takeCaughtUp() []replication.CaughtUp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	list := r.caughtUp
@@ -268,7 +268,7 @@ func (r *replica) takeCaughtUp() []replication.CaughtUp {
 	return list
 }
 
-func (r *replica) connected(name string) bool {
+func (r *replicator) connected(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.byName[name] != nil
@@ -276,7 +276,7 @@ func (r *replica) connected(name string) bool {
 
 // publish makes the current staleness visible to checks, and marks the table as complete once the node has caught up.
 // r.mu must be held.
-func (r *replica) publish() {
+func (r *replicator) publish() {
 	// Compare clocks at once: writes wait for that, and the peer may soon be gone.
 	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
 		m.measureLead()
@@ -286,9 +286,9 @@ func (r *replica) publish() {
 	}
 	// The peers' fingerprint keys must be adopted first, or this node could write records under a key that they have
 	// removed.
-	if !r.n.complete.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.triedOffered() &&
+	if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.triedOffered() &&
 		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.alone() || r.n.cfg.Cluster.StartAlone) {
-		r.n.completed()
+		r.n.setCaughtUp()
 	}
 	if r.n.cfg.Cluster == nil {
 		return
@@ -297,7 +297,7 @@ func (r *replica) publish() {
 }
 
 // refreshView calls publish outside a step of the state machine, for when another condition of readiness has changed.
-func (r *replica) refreshView() {
+func (r *replicator) refreshView() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core != nil && !r.ended {
@@ -306,26 +306,26 @@ func (r *replica) refreshView() {
 }
 
 // recovered reports whether a repaired journal can be trusted again: the node has caught up with a peer, or has none.
-func (r *replica) recovered() bool {
+func (r *replicator) recovered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.n.members == nil || r.core != nil && r.core.Leveled() || r.alone()
 }
 
 // durable returns the durable version vector: for each origin index, the number up to which all records are on disk.
-func (r *replica) durable() []uint64 {
+func (r *replicator) durable() []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.DurableVector()
 }
 
 // alone reports whether this node is the only voter. mu must be held.
-func (r *replica) alone() bool {
+func (r *replicator) alone() bool {
 	return r.votes && len(r.voters.Names) == 1
 }
 
 // single is [replica.alone] for callers that do not hold mu.
-func (r *replica) single() bool {
+func (r *replicator) single() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.alone()
@@ -333,7 +333,7 @@ func (r *replica) single() bool {
 
 // reissues rewrites records that have no valid dot (origin and sequence number) as writes of this node, so that they
 // can be replicated. It runs until ctx ends. If the write of a merged record fails, the state machine asks again.
-func (r *replica) reissues(ctx context.Context) error {
+func (r *replicator) reissues(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():

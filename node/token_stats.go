@@ -17,10 +17,10 @@ const (
 	shareTimeout = time.Second
 )
 
-// evidence is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
+// tokenStats is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
 // from other nodes. Reports cannot be verified, so one from a limited credential (which may not revoke every user) can
 // cause warnings for anybody, but those that make a logout report an error only for that credential's own writes.
-type evidence struct {
+type tokenStats struct {
 	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
 	all     *revocation.Seen
 	// The kinds of tokens that checks and rotations have brought since the last tick.
@@ -36,7 +36,7 @@ type reporter struct {
 }
 
 // of returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if necessary.
-func (e *evidence) of(name string) *revocation.Seen {
+func (e *tokenStats) of(name string) *revocation.Seen {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r := reporter{name, revocation.NewSeen()}
@@ -52,7 +52,7 @@ func (e *evidence) of(name string) *revocation.Seen {
 
 // confirms reports whether finding holds for evidence that the writer by can rely on: e.trusted, or the reports of by
 // itself. by may be nil.
-func (e *evidence) confirms(by *Writer, finding func(*revocation.Seen) bool) bool {
+func (e *tokenStats) confirms(by *Writer, finding func(*revocation.Seen) bool) bool {
 	if finding(e.trusted) {
 		return true
 	}
@@ -116,7 +116,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 		}
 		next := make(map[string]state, len(lastReport))
 		var calls sync.WaitGroup
-		for name, id := range m.n.replica.peerSessions() {
+		for name, id := range m.n.replicator.peerSessions() {
 			next[name] = state{id, trusted, all}
 			if next[name] != lastReport[name] {
 				calls.Go(func() { m.share(ctx, name) })
@@ -139,7 +139,7 @@ func (m *membership) share(ctx context.Context, name string) {
 }
 
 // peerSessions returns the sessions with other nodes, by name.
-func (r *replica) peerSessions() map[string]replication.PeerID {
+func (r *replicator) peerSessions() map[string]replication.PeerID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ids := make(map[string]replication.PeerID, len(r.byName))

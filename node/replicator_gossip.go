@@ -54,12 +54,12 @@ func (m *membership) gossipLoop(ctx context.Context) error {
 			}
 			m.gossip.Broadcast(messages...)
 		case message := <-m.datagrams.in:
-			m.n.replica.receiveDatagram(message)
+			m.n.replicator.receiveDatagram(message)
 		}
 	}
 }
 
-func (r *replica) receiveDatagram(message []byte) {
+func (r *replicator) receiveDatagram(message []byte) {
 	d, err := replication.ParseDatagram(message)
 	if err != nil {
 		return

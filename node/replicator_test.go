@@ -195,7 +195,7 @@ func TestRepairedNode(t *testing.T) {
 func TestOriginIndexAgain(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: t.TempDir()})
 	defer stop()
-	d := &n.replica.origins
+	d := &n.replicator.origins
 	d.add(nil, []uint32{5})
 	d.add([]replication.Origin{{Index: 5, ID: 9, Node: "new"}}, nil)
 	failed := d.take()
@@ -214,7 +214,7 @@ func TestOriginIndexAgain(t *testing.T) {
 // What covers an item of a stream has to be held by as many as what it writes.
 // A commit fails of which the first batch brought an origin that the second one dropped, with another one under its index.
 func TestOriginIndexAgainInOneCommit(t *testing.T) {
-	d := &newReplica(&Node{}).origins
+	d := &newReplicator(&Node{}).origins
 	d.add([]replication.Origin{{Index: 5, ID: 50}}, nil)
 	first := d.take()
 	d.add(nil, []uint32{5})
@@ -275,12 +275,12 @@ func TestSilentStreamDoesNotEnd(t *testing.T) {
 	if err := b.Send(nil); err != nil {
 		t.Fatal(err)
 	}
-	for !n.replica.connected("x") {
+	for !n.replicator.connected("x") {
 		time.Sleep(time.Millisecond) // between polls
 	}
 	clk.Advance(2 * sessionTimeout)
-	n.replica.closeSilent()
-	if n.replica.connected("x") || len(n.Peers()) > 0 {
+	n.replicator.closeSilent()
+	if n.replicator.connected("x") || len(n.Peers()) > 0 {
 		t.Errorf("connected to %v", n.Peers())
 	}
 	select {
@@ -418,7 +418,7 @@ func TestRepairedNodeWroteMore(t *testing.T) {
 			write(fmt.Sprint("z", i), AckLocal)
 		}
 		b := m.nodes["b"]
-		id := b.replica.core.OriginOf(replication.Dot(b.replica.core.Own()[0]))
+		id := b.replicator.core.OriginOf(replication.Dot(b.replicator.core.Own()[0]))
 		m.stops["b"]()
 		if report := damage(t, b.cfg.Dir, 0.7); report.Kept >= 80 || report.Kept < 60 {
 			t.Fatalf("%+v", report)
@@ -452,13 +452,13 @@ func TestRepairedNodeWroteMore(t *testing.T) {
 				}
 				return left["a"] == left["b"]/(run+1)
 			})
-			n.replica.mu.Lock()
-			d, ok := n.replica.core.DotOf(id, 21)
-			if !ok || n.replica.core.Durable(d) {
+			n.replicator.mu.Lock()
+			d, ok := n.replicator.core.DotOf(id, 21)
+			if !ok || n.replicator.core.Durable(d) {
 				t.Errorf("run %d claims what was lost", run)
 			}
-			reissued := n.replica.core.Stats().Reissued
-			n.replica.mu.Unlock()
+			reissued := n.replicator.core.Stats().Reissued
+			n.replicator.mu.Unlock()
 			n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
 				if replication.Dot(dot).Index() == d.Index() && replication.Dot(dot) >= d {
 					t.Errorf("run %d: number %d is still a name", run, replication.Dot(dot).Number())
@@ -479,11 +479,11 @@ func TestFencedAcrossRestart(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	rec := n.table.Record(must(n.table.Plan(deny(t, "j1"), n.Now(), n.Now())).Main())
 	write(t, n, deny(t, "j1"))
-	n.replica.mu.Lock()
-	own, origin := n.replica.core.Own()[0], n.replica.core.Origins()[0]
-	n.replica.mu.Unlock()
+	n.replicator.mu.Lock()
+	own, origin := n.replicator.core.Own()[0], n.replicator.core.Origins()[0]
+	n.replicator.mu.Unlock()
 	origin.Fenced = true
-	n.replica.origins.add([]replication.Origin{origin}, nil)
+	n.replicator.origins.add([]replication.Origin{origin}, nil)
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -491,11 +491,11 @@ func TestFencedAcrossRestart(t *testing.T) {
 	for run := range 3 {
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		wantStatus(t, n, token(t, start, ""), revocation.Revoked)
-		n.replica.mu.Lock()
-		if d, ok := n.replica.core.DotOf(origin.ID, 1); !ok || n.replica.core.Durable(d) {
+		n.replicator.mu.Lock()
+		if d, ok := n.replicator.core.DotOf(origin.ID, 1); !ok || n.replicator.core.Durable(d) {
 			t.Errorf("run %d claims the numbers of somebody else", run)
 		}
-		n.replica.mu.Unlock()
+		n.replicator.mu.Unlock()
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) { // until it has another name
 			if _, dot, _ := n.table.Held(rec, n.Now()); dot != 0 {
 				if replication.Dot(dot).Index() == own.Index() {
@@ -507,7 +507,7 @@ func TestFencedAcrossRestart(t *testing.T) {
 				t.Fatal("it never gets a name")
 			}
 			clk.Advance(time.Millisecond)
-			n.replica.step(replication.Tick{})
+			n.replicator.step(replication.Tick{})
 		}
 		stop()
 	}

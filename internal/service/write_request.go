@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Order is a revocation, a block or an unblock as a caller has asked for it.
-type Order struct {
+// WriteRequest is a revocation, a block or an unblock as a caller has asked for it.
+type WriteRequest struct {
 	revocation.Request // the action, the times, the threshold and the reason
 
 	Target  Target
@@ -25,7 +25,7 @@ type Order struct {
 	Names []string // with Err: the names of the claims in the match, for the audit
 }
 
-// Target says which field of an [Order] names the tokens.
+// Target says which field of an [WriteRequest] names the tokens.
 type Target uint8
 
 // The targets. The zero Target is refused.
@@ -33,7 +33,7 @@ const (
 	ByMatch   Target = iota + 1 // Request.Match; if it has no issuer, the only possible one is added
 	ByWho                       // Who; a missing issuer is added as for ByMatch
 	ByToken                     // Token, which is verified first
-	ByLogout                    // Request, used unchanged; it was built from a verified token or [Logout]
+	ByLogout                    // Request, used unchanged; it was built from a verified token or [ProviderLogout]
 	ByRecords                   // Request.Records
 )
 
@@ -64,40 +64,40 @@ const (
 	KeepJTI
 )
 
-// Logout holds the revocations that a message from an identity provider asks for.
-type Logout struct {
-	Issuer *token.Issuer      // the sender; nil if the message failed verification
-	Claims *revocation.Claims // of the message, if it is a token
-	Orders []Order            // may be empty: most events log nobody out
-	Ends   []int              // the end index in Orders of each event, if the events are independent
-	Ahead  bool               // the provider's clock is so far ahead that the user's newest tokens may stay valid
+// ProviderLogout holds the revocations that a message from an identity provider asks for.
+type ProviderLogout struct {
+	Issuer   *token.Issuer      // the sender; nil if the message failed verification
+	Claims   *revocation.Claims // of the message, if it is a token
+	Requests []WriteRequest     // may be empty: most events log nobody out
+	Ends     []int              // the end index in Orders of each event, if the events are independent
+	Ahead    bool               // the provider's clock is so far ahead that the user's newest tokens may stay valid
 }
 
 // Add appends the orders of another event of the same message.
-func (l *Logout) Add(other Logout) {
-	l.Orders, l.Ahead = append(l.Orders, other.Orders...), l.Ahead || other.Ahead
+func (l *ProviderLogout) Add(other ProviderLogout) {
+	l.Requests, l.Ahead = append(l.Requests, other.Requests...), l.Ahead || other.Ahead
 }
 
-// ErrAhead is the error for a logout with [Logout.Ahead]. The same message takes full effect if it is sent again after
+// ErrAhead is the error for a logout with [ProviderLogout.Ahead]. The same message takes full effect if it is sent again after
 // the node's clock has caught up.
 var ErrAhead = fmt.Errorf("%w: that of the identity provider is too far ahead of it", node.ErrClock)
 
-// LogoutReader converts a verified message into a Logout. now is in Unix milliseconds.
-type LogoutReader func(r *token.Report, p *revocation.Policy, now int64) (Logout, error)
+// ProviderLogoutReader converts a verified message into a Logout. now is in Unix milliseconds.
+type ProviderLogoutReader func(r *token.Report, p *revocation.Policy, now int64) (ProviderLogout, error)
 
 // ReadLogout verifies the signed message of a provider, and reads it as [Checker.ReadEvent] does.
-func (c *Checker) ReadLogout(ctx context.Context, raw string, read LogoutReader) (Logout, error) {
+func (c *Checker) ReadLogout(ctx context.Context, raw string, read ProviderLogoutReader) (ProviderLogout, error) {
 	return c.readSigned(ctx, raw, c.verifier.VerifyReport, read)
 }
 
 // ReadAction is [Checker.ReadLogout] for a Keycloak admin action, a signed message that names no issuer.
-func (c *Checker) ReadAction(ctx context.Context, raw string, read LogoutReader) (Logout, error) {
+func (c *Checker) ReadAction(ctx context.Context, raw string, read ProviderLogoutReader) (ProviderLogout, error) {
 	return c.readSigned(ctx, raw, c.verifier.VerifyAction, read)
 }
 
 func (c *Checker) readSigned(
-	ctx context.Context, raw string, verify func(context.Context, string) (*token.Report, error), read LogoutReader,
-) (Logout, error) {
+	ctx context.Context, raw string, verify func(context.Context, string) (*token.Report, error), read ProviderLogoutReader,
+) (ProviderLogout, error) {
 	report, err := verify(ctx, raw)
 	if errors.Is(err, token.ErrMalformed) {
 		if clean, unclear := revocation.Clean("token", raw); unclear == nil && clean != raw {
@@ -105,9 +105,9 @@ func (c *Checker) readSigned(
 		}
 	}
 	if err != nil {
-		return Logout{}, err
+		return ProviderLogout{}, err
 	}
-	l, err := c.ReadEvent(report.Entry, func(p *revocation.Policy, now int64) (Logout, error) {
+	l, err := c.ReadEvent(report.Entry, func(p *revocation.Policy, now int64) (ProviderLogout, error) {
 		return read(report, p, now)
 	})
 	l.Claims = report.Claims
@@ -116,7 +116,7 @@ func (c *Checker) readSigned(
 
 // ReadEvent calls read with the wall clock to convert a verified message. If that clock is suspect, it also calls read
 // with guarded time (the wall clock with jumps filtered out), and returns [node.ErrClock] if the outcomes differ.
-func (c *Checker) ReadEvent(from *token.Issuer, read func(*revocation.Policy, int64) (Logout, error)) (Logout, error) {
+func (c *Checker) ReadEvent(from *token.Issuer, read func(*revocation.Policy, int64) (ProviderLogout, error)) (ProviderLogout, error) {
 	wall, believed := c.replica.Wall()
 	l, err := read(c.Policy(), wall)
 	if !believed {

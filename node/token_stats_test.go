@@ -56,7 +56,7 @@ func TestNodesShareWhatTheySee(t *testing.T) {
 		a.Check(parsed(t, `{"ID":7,"iat":%d}`, time.Now().Unix()))
 		b := begin("b")
 		m.link("a", "b")
-		m.until("b is ready", func() bool { return b.complete.Load() })
+		m.until("b is ready", func() bool { return b.caughtUp.Load() })
 		if !isVoid(t, b) {
 			t.Error("b is ready, and does not know that the tokens name no user")
 		}

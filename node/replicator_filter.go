@@ -39,10 +39,10 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 		maxAge = filterAge
 	}
 	for {
-		if !n.complete.Load() {
+		if !n.caughtUp.Load() {
 			return nil, ErrNotReady
 		}
-		origins, vector := n.replica.vector()
+		origins, vector := n.replicator.vector()
 		now := n.cfg.Clock.Mono()
 		f := &n.filters
 		f.mu.Lock()
@@ -102,7 +102,7 @@ func behind(f *view.Filtered, origins []replication.Origin, vector []replication
 
 // vector returns this replica's known origins and its durable version vector. A crash can take back the rest, and a
 // client refuses a filter that covers less than its last one.
-func (r *replica) vector() ([]replication.Origin, []replication.VectorEntry) {
+func (r *replicator) vector() ([]replication.Origin, []replication.VectorEntry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {
@@ -119,7 +119,7 @@ func (r *replica) vector() ([]replication.Origin, []replication.VectorEntry) {
 // relative to a majority of the voters and to all of them. The error matches [ErrNotReady]. For revokd's own packages
 // only.
 func (n *Node) Lookup(list []revocation.Fingerprint) (records []revocation.Record, quorum, all time.Duration, err error) {
-	if !n.complete.Load() {
+	if !n.caughtUp.Load() {
 		return nil, 0, 0, ErrNotReady
 	}
 	if f := n.fresh.Load(); f != nil {

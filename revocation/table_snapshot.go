@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 )
 
-// view is a copy-on-write snapshot of a table's metadata: shapes, keys and policy. A check loads it once and walks its
+// snapshot is a copy-on-write snapshot of a table's metadata: shapes, keys and policy. A check loads it once and walks its
 // steps. A writer that needs another shape or class publishes a new view. Only the horizons change in place: the atomic
 // deadlines after which a shape or class has no live record.
-type view struct {
+type snapshot struct {
 	steps   []step
 	shapes  []*shape
 	byID    map[ShapeID]*shape
@@ -19,12 +19,12 @@ type view struct {
 	ring    Ring
 	retired [2]bool // by key slot: the key is about to be removed, and its records are refused
 
-	policy *Policy
-	routes *routes // by issuer
+	policy   *Policy
+	byIssuer *issuerStepsCache // by issuer
 }
 
 // accepts reports whether records under a key may be merged.
-func (v *view) accepts(number uint8) bool { return v.ring.has(number) && !v.retired[number&1] }
+func (v *snapshot) accepts(number uint8) bool { return v.ring.has(number) && !v.retired[number&1] }
 
 // step is one lookup of a check: the records of a shape and a group of classes under one key.
 type step struct {
@@ -135,7 +135,7 @@ func (s *shape) raise(class Class, slot uint8, deadline, unmarked uint32) bool {
 }
 
 // find returns the shape with this definition, or nil. There are few shapes, and most differ in their first name.
-func (v *view) find(s Shape) *shape {
+func (v *snapshot) find(s Shape) *shape {
 	for _, held := range v.shapes {
 		if held.equal(s) {
 			return held
@@ -155,9 +155,9 @@ func raise(a *atomic.Uint32, to uint32) {
 
 // next returns the successor of v, with copies of the given shapes, so that readers of v are not affected. The shapes
 // alone determine the order of the steps, so every replica finds the same rule first.
-func (v *view) next(ring Ring, shapes []*shape) *view {
+func (v *snapshot) next(ring Ring, shapes []*shape) *snapshot {
 	was := v
-	v = &view{
+	v = &snapshot{
 		byID: make(map[ShapeID]*shape, len(shapes)), byIndex: make(map[uint32]*shape, len(shapes)),
 		ring: ring, retired: was.retired, policy: was.policy,
 	}
@@ -202,7 +202,7 @@ func (v *view) next(ring Ring, shapes []*shape) *view {
 		}
 		rest = rest[n:]
 	}
-	v.routes = newRoutes(v, was.routes)
+	v.byIssuer = newIssuerStepsCache(v, was.byIssuer)
 	return v
 }
 
@@ -278,21 +278,21 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 }
 
 // with returns a view in which s replaces the shape with the same id.
-func (v *view) with(s *shape) *view {
+func (v *snapshot) with(s *shape) *snapshot {
 	shapes := slices.DeleteFunc(slices.Clone(v.shapes), func(held *shape) bool { return held.id == s.id })
 	return v.next(v.ring, append(shapes, s))
 }
 
 // under returns a copy of v with the policy p.
-func (v *view) under(p *Policy) *view {
+func (v *snapshot) under(p *Policy) *snapshot {
 	next := *v
 	next.policy = p
-	next.routes = newRoutes(&next, v.routes)
+	next.byIssuer = newIssuerStepsCache(&next, v.byIssuer)
 	return &next
 }
 
 // liveUntil returns the latest deadline of any record under the key in a slot, or 0 if the key has had no records.
-func (v *view) liveUntil(slot uint8) (until uint32) {
+func (v *snapshot) liveUntil(slot uint8) (until uint32) {
 	for _, s := range v.shapes {
 		for _, e := range s.classes {
 			if e.slot == slot {

@@ -1,5 +1,7 @@
 package revocation
 
+import "github.com/revokd/revokd/internal/shared/stepresult"
+
 // result is the effect of a record on the token of a check.
 type result uint8
 
@@ -20,8 +22,17 @@ const (
 // String returns the value for [Step.Result].
 func (r result) String() string {
 	return [...]string{
-		"miss", "revokes", "may_revoke", "kept", "not_below", "lifted", "ended", "unknown_class", "missing_claim",
-		"unusable_claim", "withdrawn",
+		miss:          stepresult.Miss,
+		revokes:       stepresult.Revokes,
+		mayRevoke:     stepresult.MayRevoke,
+		kept:          stepresult.Kept,
+		notBelow:      stepresult.NotBelow,
+		lifted:        stepresult.Lifted,
+		ended:         stepresult.Ended,
+		unknownClass:  stepresult.UnknownClass,
+		missingClaim:  stepresult.MissingClaim,
+		unusableClaim: stepresult.UnusableClaim,
+		withdrawn:     stepresult.Withdrawn,
 	}[r]
 }
 

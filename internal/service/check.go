@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -292,11 +293,11 @@ type Explanation struct {
 // the revocation of a signing key. It is empty if there is no such rule.
 func (e *Explanation) Remedy() string {
 	for _, s := range e.Steps {
-		if s.Result == "may_revoke" && slices.Contains(s.Shape.Names, "token.nokid") {
+		if s.Result == stepresult.MayRevoke && slices.Contains(s.Shape.Names, "token.nokid") {
 			return "a signing key is revoked, and this check does not know the key id of its token: send it. If the " +
 				"revocation is a mistake, an administrator takes it back: revokd withdraw with the same --kid"
 		}
-		if s.Result != "revokes" || !s.Found.Withdrawable() {
+		if s.Result != stepresult.Revokes || !s.Found.Withdrawable() {
 			continue
 		}
 		command := "revokd withdraw with the same --kid"

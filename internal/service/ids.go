@@ -9,6 +9,7 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -97,7 +98,8 @@ func (c *Checker) checkOnTime(tokens []revocation.Claims, now int64, p *revocati
 	for i := range tokens {
 		_, steps := c.replica.Explain(&tokens[i])
 		for _, s := range steps {
-			if s.Result == "revokes" && slices.Contains(s.Shape.Names, "jti") && int64(s.Found.ExpiresAt)*1000 > now {
+			if s.Result == stepresult.Revokes && slices.Contains(s.Shape.Names, "jti") &&
+				int64(s.Found.ExpiresAt)*1000 > now {
 				return revocation.Verdict{Status: revocation.Revoked, Rule: *s.Found}
 			}
 		}

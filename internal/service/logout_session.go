@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -88,7 +89,7 @@ func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 	if r.Cutoff { // repeat a cutoff that has ended c, or whoever holds c could end later logins again and again
 		_, steps := p.writer.node.Explain(c)
 		for _, s := range steps {
-			if s.Result == "revokes" && s.Class == revocation.ClassIssuedBefore {
+			if s.Result == stepresult.Revokes && s.Class == revocation.ClassIssuedBefore {
 				o.IssuedBefore = s.Found.Value
 			}
 		}

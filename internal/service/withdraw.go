@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -34,7 +35,7 @@ func (c *Checker) Advice(e *Explanation) string {
 	}
 	for _, s := range e.Steps {
 		switch _, dated := c.Policy().IssuedAt(e.claims); {
-		case s.Result != "revokes":
+		case s.Result != stepresult.Revokes:
 		case !dated && (s.Class == revocation.ClassIssuedBefore || s.Found.DeniesID()),
 			s.Class == revocation.ClassDeny && c.Policy().TokenRepeats(e.claims):
 			return "new logins with the same claims are refused too, because " + revocation.UndatedAdvice(0) +

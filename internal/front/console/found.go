@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -312,7 +313,7 @@ func (f *finding) collect(a explained) (refused bool) {
 		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyID) {
 			continue
 		}
-		r, revokes := ruleOf(step, a, f.Token != nil), step.GetResult() == "revokes"
+		r, revokes := ruleOf(step, a, f.Token != nil), step.GetResult() == stepresult.Revokes
 		_, answered := f.known[step.GetCompared()]
 		switch {
 		// A cutoff lies at most seconds in the future, so it does not count as rejecting new logins.

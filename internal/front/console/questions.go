@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -150,7 +151,7 @@ func (v *request) askUnseen(f *finding, answers []explained) {
 	for _, a := range answers {
 		for _, step := range a.GetSteps() {
 			claims := f.lacking(step, a)
-			if step.GetResult() != "skipped_missing_claim" || len(claims) == 0 {
+			if step.GetResult() != stepresult.SkippedMissingClaim || len(claims) == 0 {
 				continue
 			}
 			// The block of one user in one tenant, say, is no reason to doubt the other users.

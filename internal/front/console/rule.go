@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -74,8 +75,9 @@ func bearers(claims []string, roles map[string]string) string {
 func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule {
 	found := step.GetFound()
 	r := rule{
-		InForce: step.GetResult() == "revokes" || step.GetResult() == "may_revoke" || !token && step.GetResult() == "not_below",
-		Ends:    refusesLogins(found), Claims: found.GetClaims(), Until: found.GetExpiresAt().AsTime(),
+		InForce: step.GetResult() == stepresult.Revokes || step.GetResult() == stepresult.MayRevoke ||
+			!token && step.GetResult() == stepresult.NotBelow,
+		Ends: refusesLogins(found), Claims: found.GetClaims(), Until: found.GetExpiresAt().AsTime(),
 	}
 	if found.GetReason() != revokdv1.Reason_REASON_UNSPECIFIED {
 		r.Reason = reasonText(found.GetReason())
@@ -128,20 +130,20 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	if slices.Contains(found.GetClaims(), noKeyID) {
 		r.Text = "A key of the issuer was revoked. Tokens that it has signed are refused."
 	}
-	if r.InForce && step.GetResult() == "revokes" {
+	if r.InForce && step.GetResult() == stepresult.Revokes {
 		r.undo = undoOf(step, in.claims)
 	}
 	switch step.GetResult() {
-	case "not_below":
+	case stepresult.NotBelow:
 		if token || r.Ends {
 			r.InForce = false
 			r.Text += " This token is newer."
 		}
-	case "kept":
+	case stepresult.Kept:
 		r.Text += " This token was exempted."
-	case "withdrawn":
+	case stepresult.Withdrawn:
 		r.Text += " That was taken back."
-	case "ended":
+	case stepresult.Ended:
 		r.Text += " That has ended."
 	}
 	return r

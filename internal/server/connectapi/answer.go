@@ -10,6 +10,7 @@ import (
 
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -62,8 +63,8 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 		step := &pb.ExplainResponse_Step{
 			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),
 		}
-		if s.Result == "missing_claim" {
-			step.Result = "skipped_missing_claim"
+		if s.Result == stepresult.MissingClaim {
+			step.Result = stepresult.SkippedMissingClaim
 		}
 		if s.Shape != nil {
 			step.Claims, step.Compared = s.Shape.Names, s.Shape.Compared

@@ -75,7 +75,7 @@ var imports = map[string]string{
 	"internal/admission": "revocation",
 
 	// Meaning: the only packages that know what a token is
-	"revocation": "ttlstore",
+	"revocation": "internal/shared/stepresult ttlstore",
 	"token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore " +
 		"internal/shared/transport/bearer",
 
@@ -96,6 +96,7 @@ var imports = map[string]string{
 	"internal/shared/atomicfile":       "internal/shared/platform",
 	"internal/shared/platform":         "",
 	"internal/shared/jwtpart":          "",
+	"internal/shared/stepresult":       "",
 	"internal/shared/textfile":         "",
 	"internal/stall":                   "",
 	"internal/shared/keyformat":        "internal/shared/textfile",

@@ -56,7 +56,7 @@ func TestWriteLeavesDeadConnection(t *testing.T) {
 			b := &balancer{network: network{to: newServer(t, "127.0.0.1:0").addr}}
 			c := open(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
 			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
-				t.Fatal(err)
+				t.Fatalf("RevokeSubject: %v", err)
 			}
 			b.freeze(test.spared)
 			ctx := t.Context()
@@ -66,7 +66,7 @@ func TestWriteLeavesDeadConnection(t *testing.T) {
 				defer cancel()
 			}
 			if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
-				t.Fatal(err)
+				t.Fatalf("RevokeSubject: %v", err)
 			}
 			want(t, c, "t", revocation.Revoked)
 			if sessions := c.Status().Sessions; test.spared == ofStream && sessions != 1 {
@@ -100,7 +100,7 @@ func TestReplicaFindsWriteAtOneAddress(t *testing.T) {
 	lacks, has := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
 	r, err := open(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("RevokeSubject: %v", err)
 	}
 	var dialed atomic.Int32
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -129,7 +129,7 @@ func TestClientLeavesLonelyNodeAtOneAddress(t *testing.T) {
 	}
 	c, err := Open(t.Context(), Config{Addrs: oneAddress, Dial: dial})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Open: %v", err)
 	}
 	defer c.Close()
 	until(t, c, "on the lonely node", func() bool { return c.Status().Node != "" })
@@ -172,7 +172,7 @@ func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 	}
 	c := open(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, balanceFirst: time.Hour})
 	if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
-		t.Fatal(err)
+		t.Fatalf("RevokeSubject: %v", err)
 	}
 	up.Store(true)
 	until(t, c, "the cluster's revocation", func() bool {

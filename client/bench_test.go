@@ -29,14 +29,14 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	b.Helper()
 	cfg := Config{Addrs: []string{"127.0.0.1:1"}, Mode: mode, MaxStaleness: 24 * time.Hour}
 	if err := cfg.validate(); err != nil {
-		b.Fatal(err)
+		b.Fatalf("validate: %v", err)
 	}
 	before := heapBytes()
 	c = newClient(cfg)
 	c.ring, c.tableConfig = benchKey.ID(), revocation.TableConfig{Ring: revocation.NewRing(benchKey)}
 	table, err := revocation.NewTable(c.tableConfig)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("revocation.NewTable: %v", err)
 	}
 	now := time.Now().UnixMilli()
 	table.Expect(n)
@@ -45,13 +45,13 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	for range n {
 		one.Fingerprint = revocation.Fingerprint{Hi: rng.Uint64(), Lo: rng.Uint64()}
 		if _, err := table.Merge(one, 1, now, false); err != nil {
-			b.Fatal(err)
+			b.Fatalf("Merge: %v", err)
 		}
 	}
 	for i := range 10 {
 		for _, text := range []string{"iss=i,sub=other%d", "iss=i,sid=other%d"} {
 			if _, err := table.Merge(planned(b, table, fmt.Sprintf(text, i), now), 1, now, false); err != nil {
-				b.Fatal(err)
+				b.Fatalf("Merge: %v", err)
 			}
 		}
 	}
@@ -59,13 +59,13 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	if mode == Filter {
 		f, err := view.Filter(b.Context(), table, uint64(benchKey.ID()), nil, nil, now)
 		if err != nil {
-			b.Fatal(err)
+			b.Fatalf("view.Filter: %v", err)
 		}
 		if h, err = c.newFilterData(f); err != nil {
-			b.Fatal(err)
+			b.Fatalf("newFilterData: %v", err)
 		}
 		if err := table.Close(); err != nil {
-			b.Fatal(err)
+			b.Fatalf("Close: %v", err)
 		}
 	} else {
 		_, mapped = table.Size()
@@ -74,7 +74,7 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	c.data.Store(h)
 	c.store = &store{Store: view.Store{Table: h.table}}
 	if c.core, err = c.newCore(replication.Config{}, revocation.DefaultSlack, nil, nil); err != nil {
-		b.Fatal(err)
+		b.Fatalf("newCore: %v", err)
 	}
 	c.now.Store(now)
 	mono := c.elapsed.Mono()
@@ -96,11 +96,11 @@ func planned(b *testing.B, table *revocation.Table, text string, now int64) revo
 	b.Helper()
 	p, err := table.Plan(revocation.Request{Match: match(b, text), ExpiresAt: expiry(text, now)}, now, now)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("Plan: %v", err)
 	}
 	r := p.Revocations[0]
 	if _, err := table.Define(r.Shape, r.ExpiresAt, now, revocation.Unbound); err != nil {
-		b.Fatal(err)
+		b.Fatalf("Define: %v", err)
 	}
 	return benchKey.Record(r)
 }
@@ -120,7 +120,7 @@ func benchTokens(b *testing.B, n int) []*revocation.Claims {
 	for i := range list {
 		c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"user-%d","jti":"id-%032d","sid":"session-%d","iat":%d,"exp":%d}`, i, i, i, now-60, now+3600))
 		if err != nil {
-			b.Fatal(err)
+			b.Fatalf("revocation.ParseClaims: %v", err)
 		}
 		list[i] = c
 	}
@@ -143,7 +143,7 @@ func newSource(b *testing.B, c *Client) *source {
 	b.Helper()
 	table, err := revocation.NewTable(revocation.TableConfig{Key: benchKey})
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("revocation.NewTable: %v", err)
 	}
 	b.Cleanup(func() { _ = table.Close() })
 	digest := benchKey.Digest()
@@ -155,10 +155,10 @@ func newSource(b *testing.B, c *Client) *source {
 		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
 	}, &view.Store{Table: table}, nil, nil)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("replication.New: %v", err)
 	}
 	if s.index, err = s.core.NewOrigin(replication.MakeOrigin(random(), replication.Bulk)); err != nil {
-		b.Fatal(err)
+		b.Fatalf("NewOrigin: %v", err)
 	}
 	s.core.Step(c.clockNow(), replication.SetVoters{Voters: replication.Voters{Number: 1, Hash: 1, Names: []string{"n1"}}, Self: true})
 	s.core.Step(c.clockNow(), replication.Connected{Peer: 1, Client: true})
@@ -177,7 +177,7 @@ func (s *source) write(b testing.TB, n int) {
 	for i := range records {
 		s.one.Fingerprint = revocation.Fingerprint{Hi: s.rng.Uint64(), Lo: s.rng.Uint64()}
 		if _, err := s.table.Merge(s.one, uint64(replication.MakeDot(s.index, s.next+uint64(i))), now, false); err != nil {
-			b.Error(err)
+			b.Errorf("Merge: %v", err)
 		}
 		records[i] = view.Encode(s.one)
 	}
@@ -194,7 +194,7 @@ func (s *source) pump(b testing.TB) {
 		if len(s.buf) > 0 {
 			more = true
 			if err := s.c.receive(s.c.stream, s.buf); err != nil {
-				b.Error(err)
+				b.Errorf("receive: %v", err)
 			}
 		}
 		s.c.mu.Lock()
@@ -352,7 +352,7 @@ func BenchmarkOnRevoked(b *testing.B) {
 		table := c.data.Load().table
 		cutoff := planned(b, table, "iss=i", c.now.Load())
 		if _, err := table.Merge(cutoff, 1, c.now.Load(), false); err != nil {
-			b.Fatal(err)
+			b.Fatalf("Merge: %v", err)
 		}
 		c.mu.Lock()
 		c.changed([]replication.Record{view.Encode(cutoff)})

@@ -37,7 +37,7 @@ func TestOpenWithoutANode(t *testing.T) {
 			cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
 			c, err := Open(t.Context(), cfg)
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("Open: %v", err)
 			}
 			defer c.Close()
 			revoked, lasting := claims(t, "old0"), claims(t, "lasting")
@@ -56,10 +56,10 @@ func TestOpenWithoutANode(t *testing.T) {
 			until(t, c, "the log names the cause", func() bool { return log.count("connection refused") == 1 })
 			n.down.Clear()
 			if _, err := c.RevokeAll(t.Context(), ids(0, 1), nil); err != nil {
-				t.Error(err)
+				t.Errorf("RevokeAll: %v", err)
 			}
 			if err := c.Ready(t.Context()); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Ready: %v", err)
 			}
 			want(t, c, "old0", revocation.Revoked)
 			want(t, c, "good", revocation.Active)
@@ -72,7 +72,7 @@ func TestCloseWithoutANode(t *testing.T) {
 	n.down.Store(threeNodes[0], true)
 	c, err := Open(t.Context(), Config{Addrs: threeNodes[:1], Dial: n.dial, OnUnknown: Allow()})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Open: %v", err)
 	}
 	if err := errors.Join(c.Close(), c.Ready(t.Context())); !errors.Is(err, ErrClosed) {
 		t.Error(err)

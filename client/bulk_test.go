@@ -114,7 +114,7 @@ func TestRevokeAllNotes(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}})
 	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Issuers: map[string]revocation.Settings{"i": {}}}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	items := slices.Collect(ids(0, maxChunk+3))
 	items[1].Match["iss"], items[maxChunk+1].Match["iss"], items[maxChunk+2].Match["iss"] = "e", "e", "e"

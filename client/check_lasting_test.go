@@ -16,7 +16,7 @@ func TestUnknownThatNoRetryEnds(t *testing.T) {
 	c := open(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 	token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 
 	for range 2 {

@@ -59,7 +59,7 @@ func TestCheckBatch(t *testing.T) {
 				}
 			}
 			if err := c.Close(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Close: %v", err)
 			}
 			agree(0)
 		})
@@ -150,7 +150,7 @@ func TestReadyAfterLongCopy(t *testing.T) {
 			defer cancel()
 			for c := range lines {
 				if err := c.Ready(limit); err != nil {
-					t.Fatal(err)
+					t.Fatalf("Ready: %v", err)
 				}
 				want(t, c, "alive", revocation.Active)
 				want(t, c, "old0", revocation.Revoked)

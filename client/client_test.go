@@ -62,13 +62,13 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 	of.Name, of.Durability = "n1", node.DurabilityMemory
 	n, err := node.New(of)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("node.New: %v", err)
 	}
 	verifier, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{{
 		Name: "i", Algorithms: []string{"HS256"}, KeysJSON: []byte(`{"keys":[{"kty":"oct","kid":"k","alg":"HS256","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`),
 	}}})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("token.NewVerifier: %v", err)
 	}
 	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true}
 	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
@@ -77,11 +77,11 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 	}
 	s, err := edge.New(cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("edge.New: %v", err)
 	}
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("net.Listen: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 2)
@@ -101,7 +101,7 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 			}
 		}
 		if err := n.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close: %v", err)
 		}
 	}
 	t.Cleanup(sv.stop)
@@ -113,7 +113,7 @@ func claims(t testing.TB, jti string) *revocation.Claims {
 	now := time.Now()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"alice","jti":%q,"iat":%d,"exp":%d}`, jti, now.Unix()-10, now.Unix()+3600))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -130,11 +130,11 @@ func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.Rou
 	defer cancel()
 	c, err := Open(clientapi.WithHooks(ctx, clientapi.Hooks{Clock: cfg.clock, Transport: wrap}), cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Open: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := c.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close: %v", err)
 		}
 	})
 	if err := c.Ready(ctx); err != nil {
@@ -164,7 +164,7 @@ func TestClient(t *testing.T) {
 	b := open(t, Config{Addrs: []string{s.addr}})
 	want(t, b, "t1", revocation.Revoked)
 	if _, err := a.RevokeSubject(t.Context(), "i", "alice"); err != nil {
-		t.Fatal(err)
+		t.Fatalf("RevokeSubject: %v", err)
 	}
 	want(t, a, "t2", revocation.Revoked)
 }
@@ -295,7 +295,7 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 		if err == nil {
 			_ = c.Ready(ctx) // as far as it has come
 			if err := c.Close(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Close: %v", err)
 			}
 		}
 		cancel()
@@ -376,7 +376,7 @@ func TestCheckWhileClosing(t *testing.T) {
 			})
 		}
 		if err := c.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close: %v", err)
 		}
 		for range 3 { // until the memory has gone
 			runtime.GC()
@@ -400,7 +400,7 @@ func TestCheckWhileClosing(t *testing.T) {
 func TestPolicyWithoutAddress(t *testing.T) {
 	cfg := Config{Addrs: []string{"127.0.0.1:1"}, policyEvery: time.Millisecond}
 	if err := cfg.validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("validate: %v", err)
 	}
 	cfg.Addrs = nil
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -413,15 +413,15 @@ func TestOldTokenEnds(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	if err := open(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Ready: %v", err)
 	}
 	aging := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true, MaxTokenLifetime: time.Hour}}
 	if err := s.node.SetPolicy(t.Context(), aging); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	c := open(t, Config{Addrs: []string{s.addr}})
 	if err := c.Ready(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Ready: %v", err)
 	}
 	claims := new(revocation.Claims)
 	claims.SetIssuedAt(time.Now().Add(-2 * time.Hour).UnixMilli())

@@ -193,7 +193,7 @@ func TestCallsThatGoAlone(t *testing.T) {
 	c, _ := busyClient(t, new(tap))
 	for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
 		if _, err := c.Revoke(t.Context(), tokenID(i), inAnHour, o); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Revoke: %v", err)
 		}
 	}
 	short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)

@@ -35,13 +35,13 @@ func authority(t *testing.T, cluster string) func(pki.Request) pki.Issued {
 	dir := t.TempDir()
 	ca, err := pki.Create(filepath.Join(dir, "ca"), cluster, 0, false, time.Now())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("pki.Create: %v", err)
 	}
 	return func(r pki.Request) pki.Issued {
 		t.Helper()
 		files, err := ca.Issue(dir, r, false, time.Now())
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Issue: %v", err)
 		}
 		return files
 	}
@@ -53,13 +53,13 @@ func TestTLS(t *testing.T) {
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
 	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: clock.System()})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("pki.Load: %v", err)
 	}
 	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.TLS = source.ServerConfig() })
 	with := func(files pki.Issued) Config {
 		cfg, err := LoadTLS(files.Cert, files.Key, files.Root)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("LoadTLS: %v", err)
 		}
 		return Config{Addrs: []string{s.addr}, TLS: cfg}
 	}
@@ -71,7 +71,7 @@ func TestTLS(t *testing.T) {
 	}
 	admin := open(t, with(issue(pki.Request{Role: pki.RoleAdmin, Name: "login"})))
 	if _, err := admin.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Revoke: %v", err)
 	}
 	want(t, admin, "t1", revocation.Revoked)
 	stranger := authority(t, "prod")(pki.Request{Role: pki.RoleAdmin, Name: "login"})
@@ -123,7 +123,7 @@ func TestTokenFile(t *testing.T) {
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
 	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: clock.System()})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("pki.Load: %v", err)
 	}
 	now := time.Now()
 	tokens := []string{bearer.New(), bearer.New()}
@@ -133,24 +133,24 @@ func TestTokenFile(t *testing.T) {
 		for _, token := range tokens {
 			e, err := access.NewEntry(token, "shop", pki.RoleSubscriberWriter, nil, 0, 0, now.Add(time.Hour), now)
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("access.NewEntry: %v", err)
 			}
 			b, err := e.YAML()
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("YAML: %v", err)
 			}
 			text = append(text, b...)
 		}
 		set, err := access.Parse(text, now)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("access.Parse: %v", err)
 		}
 		return set
 	}
 	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.TLS, c.Credentials = source.ServerConfig(), known(tokens[:1]...) })
 	bare, err := LoadTLS("", "", node.Root)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("LoadTLS: %v", err)
 	}
 	path := filepath.Join(t.TempDir(), "token")
 	if _, err := Open(t.Context(), Config{Addrs: []string{s.addr}, TLS: bare, TokenFile: path}); !errors.Is(err, ErrConfig) {
@@ -159,7 +159,7 @@ func TestTokenFile(t *testing.T) {
 	put := func(token string) {
 		t.Helper()
 		if err := os.WriteFile(path, []byte(token+"\n"), 0o600); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.WriteFile: %v", err)
 		}
 	}
 	put(tokens[0])
@@ -167,7 +167,7 @@ func TestTokenFile(t *testing.T) {
 	both := issue(pki.Request{Role: pki.RoleSubscriberWriter, Name: "shop"})
 	shown, err := LoadTLS(both.Cert, both.Key, both.Root)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("LoadTLS: %v", err)
 	}
 	byToken := open(t, Config{Addrs: []string{s.addr}, TLS: bare, TokenFile: path, clock: mono, MinBackoff: time.Millisecond})
 	for id, c := range map[string]*Client{"t2": byToken, "t3": open(t, Config{Addrs: []string{s.addr}, TLS: shown})} {
@@ -181,7 +181,7 @@ func TestTokenFile(t *testing.T) {
 	s.api.Guard.SetCredentials(known(tokens...))
 	put(tokens[1])
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Revoke: %v", err)
 	}
 	mono.by.Store(int64(6 * time.Second))
 	s.api.Guard.SetCredentials(known(tokens[1]))
@@ -211,24 +211,24 @@ func TestRenewedTLS(t *testing.T) {
 	dir := t.TempDir()
 	ca, err := pki.Create(filepath.Join(dir, "ca"), "prod", 0, false, time.Now())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("pki.Create: %v", err)
 	}
 	issue := func(r pki.Request) pki.Issued {
 		t.Helper()
 		files, err := ca.Issue(dir, r, false, time.Now())
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Issue: %v", err)
 		}
 		return files
 	}
 	node, shop := issue(pki.Request{Role: pki.RoleNode, Name: "n1"}), issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"})
 	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: clock.System()})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("pki.Load: %v", err)
 	}
 	cfg, err := LoadTLS(shop.Cert, shop.Key, shop.Root)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("LoadTLS: %v", err)
 	}
 	shown := func() string {
 		t.Helper()
@@ -246,14 +246,14 @@ func TestRenewedTLS(t *testing.T) {
 	}
 	first := shown()
 	if _, err := ca.Renew(dir, 0, time.Now()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Renew: %v", err)
 	}
 	second := shown()
 	if second == first {
 		t.Error("the former certificate is shown")
 	}
 	if err := os.WriteFile(shop.Cert, []byte("half a fi"), 0o600); err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.WriteFile: %v", err)
 	}
 	if got := shown(); got != second {
 		t.Errorf("%s is shown, want %s", got, second)
@@ -392,12 +392,12 @@ func TestReplacedURLFile(t *testing.T) {
 	for range 2 {
 		token := bearer.New()
 		if err := os.WriteFile(path, []byte("http://"+token+"@127.0.0.1:1\n"), 0o600); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.WriteFile: %v", err)
 		}
 		if sender == nil {
 			cfg := Config{clock: fake}
 			if err := cfg.validate(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("validate: %v", err)
 			}
 			sender = cfg.withToken(shownToken{})
 		}

@@ -53,7 +53,7 @@ func TestCheckContext(t *testing.T) {
 	// The text of a series stands for all its runs, and nodes understand it.
 	bulk, err := c.RevokeAll(t.Context(), ids(0, maxChunk+1), nil)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("RevokeAll: %v", err)
 	}
 	if needs, _ := c.after.Read([]string{bulk.Receipt.After}, c.now.Load()); len(needs) == 0 || !(afterReplica{c}).Holds(needs) || !s.node.Holds(t.Context(), []string{bulk.Receipt.After}) || other.node.Holds(t.Context(), []string{bulk.Receipt.After}) {
 		t.Errorf("the text of a series stands for %v", needs)
@@ -195,7 +195,7 @@ func TestCheckNow(t *testing.T) {
 			for i := range 50 {
 				token := claims(t, fmt.Sprint("old", i+1))
 				if err := c.AllowNow(t.Context(), token); err != nil {
-					t.Fatal(err)
+					t.Fatalf("AllowNow: %v", err)
 				}
 				s.revoke(t, logouts(t, i+1, 1)...)
 				if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {

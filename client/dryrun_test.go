@@ -45,7 +45,7 @@ func TestRehearse(t *testing.T) {
 
 	// After the write the same rehearsal has nothing left to do.
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Revoke: %v", err)
 	}
 	again, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends))
 	if err != nil || again.Outcome != "covered" || !again.ShapeLive {

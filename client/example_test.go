@@ -46,7 +46,7 @@ func Example() {
 
 	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdhttp.Protect: %v", err)
 	}
 	service := protect(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		fmt.Println("hello,", revokdauth.User(r.Context()))
@@ -68,7 +68,7 @@ func Example_logout() {
 
 	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdhttp.Protect: %v", err)
 	}
 	logout := protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, err := revokdauth.Logout(r.Context()); err != nil { // or LogoutEverywhere, or LogoutOtherDevices
@@ -107,7 +107,7 @@ func ExampleOpen() {
 	ctx := context.Background()
 	revoked, err := client.Open(ctx, client.Config{Addrs: []string{"127.0.0.1:7950"}, Slog: slog.Default()})
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("client.Open: %v", err)
 	}
 	defer revoked.Close()
 	if err := revoked.Ready(ctx); err != nil { // until the replica is complete, requests get 503
@@ -124,11 +124,11 @@ func ExampleClient_Allow() {
 
 	claims, err := token.ParseUnverified(node.Token(42))
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("token.ParseUnverified: %v", err)
 	}
 	fmt.Println(revoked.Allow(claims))
 	if _, err := revoked.BlockWho(context.Background(), client.User(42)); err != nil {
-		log.Fatal(err)
+		log.Fatalf("BlockWho: %v", err)
 	}
 	fmt.Println(errors.Is(revoked.Allow(claims), client.ErrRevoked))
 	// Output:

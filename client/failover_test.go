@@ -107,7 +107,7 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 			n.frozen.Store(order[0], true)
 		}
 		if _, err := c.RevokeSubject(t.Context(), "i", fmt.Sprint("user", i)); err != nil {
-			t.Fatal(err)
+			t.Fatalf("RevokeSubject: %v", err)
 		}
 	}
 	until(t, c, "the end of the survey", locked(func() bool { return !c.failover.busy }))
@@ -164,7 +164,7 @@ func TestClientLeavesLonelyNode(t *testing.T) {
 	}
 	c, err := Open(t.Context(), Config{Addrs: []string{lonely.addr, healthy.addr}, Dial: dial, MaxStaleness: time.Second})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Open: %v", err)
 	}
 	defer c.Close()
 	until(t, c, "on the lonely node", func() bool { return c.Status().Node == lonely.addr })
@@ -209,7 +209,7 @@ func following(t *testing.T) (c *Client, a, b, other string) {
 	order := c.listed()
 	c.attempt = &connAttempt{addr: order[2], cancel: func() {}}
 	if err := c.initPlaceholder(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("initPlaceholder: %v", err)
 	}
 	return c, order[2], order[0], order[1]
 }
@@ -338,7 +338,7 @@ func TestFollowsRecoveredCluster(t *testing.T) {
 	}
 	c := open(t, Config{Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: log.logger()})
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "lost"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Revoke: %v", err)
 	}
 	away.Store(true)
 	s.stop()

@@ -27,7 +27,7 @@ func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string)
 		n := min(len(list), node.MaxBatch)
 		results, receipt, err := s.node.Write(t.Context(), list[:n], node.WriteOptions{})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 		for _, r := range results {
 			if r.Err != nil {
@@ -46,7 +46,7 @@ func match(t testing.TB, text string) revocation.Match {
 	t.Helper()
 	m, err := revocation.ParseMatch(text)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseMatch: %v", err)
 	}
 	return m
 }
@@ -104,7 +104,7 @@ func TestFilter(t *testing.T) {
 		t.Errorf("%d of 2000 valid tokens were asked about", st.Asks-1)
 	}
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour))); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Revoke: %v", err)
 	}
 	before := c.Status().Filter.Asks
 	want(t, c, "new", revocation.Revoked)
@@ -138,11 +138,11 @@ func TestFilterAnswerDies(t *testing.T) {
 	want(t, c, "t", revocation.Revoked)
 	for range 5 {
 		if _, err := c.Unblock(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Unblock: %v", err)
 		}
 		want(t, c, "t", revocation.Active)
 		if _, err := c.Block(t.Context(), Match{"iss": "i", "sub": "alice"}, ExpiresAt(time.Now().Add(time.Hour))); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Block: %v", err)
 		}
 		want(t, c, "t", revocation.Revoked)
 	}
@@ -230,7 +230,7 @@ func TestFilterLikeFull(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := part.replaceFilter(f); err != nil {
-				t.Fatal(err)
+				t.Fatalf("replaceFilter: %v", err)
 			}
 		}
 		waitCaughtUp(t, full, s)
@@ -240,7 +240,7 @@ func TestFilterLikeFull(t *testing.T) {
 			token, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`,
 				random.IntN(60), random.IntN(60), random.IntN(8), now-random.Int64N(150), now+3600))
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("revocation.ParseClaims: %v", err)
 			}
 			a, b := full.Check(token), part.Check(token)
 			if a.Status != b.Status || a.Cause != b.Cause {
@@ -377,15 +377,15 @@ func TestFilterKeepsPolicy(t *testing.T) {
 	waitCaughtUp(t, c, s)
 	f, err := c.fetchFilter(t.Context(), 0)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("fetchFilter: %v", err)
 	}
 	come := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: time.Minute}}
 	if err := come.Validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Validate: %v", err)
 	}
 	c.data.Load().table.SetPolicy(&come) // after the configuration of the next table was read
 	if err := c.replaceFilter(f); err != nil {
-		t.Fatal(err)
+		t.Fatalf("replaceFilter: %v", err)
 	}
 	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
 		t.Errorf("tokens live for %s", got)

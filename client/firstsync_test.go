@@ -22,7 +22,7 @@ func openOnly(t *testing.T, cfg Config, beforeSession func(context.Context) erro
 	}
 	c, err := Open(clientapi.WithHooks(t.Context(), hooks), cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Open: %v", err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c
@@ -89,12 +89,12 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Addrs: threeNodes}
 	if err := cfg.validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("validate: %v", err)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c, token := newClient(cfg), claims(t, "good")
 		if err := c.initPlaceholder(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("initPlaceholder: %v", err)
 		}
 		c.beginFirstSync()
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)

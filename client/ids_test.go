@@ -36,10 +36,10 @@ func TestIDsOfAnyType(t *testing.T) {
 			t.Errorf("User(%T) is %+v, want %s", test.value, test.who, test.want)
 		}
 		if _, err := c.BlockWho(t.Context(), test.who); err != nil {
-			t.Fatal(err)
+			t.Fatalf("BlockWho: %v", err)
 		}
 		if _, err := c.Block(t.Context(), Match{"team": test.value}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Block: %v", err)
 		}
 		for _, form := range []string{`"sub":%s`, `"sub":%q`, `"sub":"a","team":%s`, `"sub":"a","team":%q`} {
 			if err := c.Allow(tokenWith(t, fmt.Sprintf(form, test.want))); !errors.Is(err, ErrRevoked) {

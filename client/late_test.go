@@ -77,7 +77,7 @@ func TestAbandonedLogout(t *testing.T) {
 		c := open(t, Config{Addrs: threeNodes, Dial: l.dial})
 		running.Go(func() {
 			if _, err := c.LogoutUser(t.Context(), Who{Issuer: "i", User: user}); err != nil {
-				t.Error(err)
+				t.Errorf("LogoutUser: %v", err)
 				return
 			}
 			login := refreshToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
@@ -86,7 +86,7 @@ func TestAbandonedLogout(t *testing.T) {
 			defer l.mu.Unlock()
 			defer l.held.Conn.Close()
 			if _, err := l.held.Conn.Write(l.data); err != nil {
-				t.Error(err)
+				t.Errorf("Write: %v", err)
 			}
 			time.Sleep(time.Second) // in which the node would apply the request
 			claims, err := token.ParseUnverified(login)

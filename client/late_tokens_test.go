@@ -16,7 +16,7 @@ func TestAllowLogsLateTokens(t *testing.T) {
 	s, log := newServer(t, "127.0.0.1:0"), new(logbook)
 	c := open(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sid": "canary"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Revoke: %v", err)
 	}
 
 	for _, step := range []struct{ after, lines int64 }{{-60, 0}, {5, 0}, {30, 1}, {40, 1}} {
@@ -24,7 +24,7 @@ func TestAllowLogsLateTokens(t *testing.T) {
 		payload := fmt.Appendf(nil, `{"iss":"i","sid":"canary","iat":%d,"exp":%d}`, iat, iat+600)
 		token, err := revocation.ParseClaims(payload)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
 		if err := c.AllowContext(t.Context(), token); !errors.Is(err, ErrRevoked) {
 			t.Errorf("AllowContext of a token from %d s after the logout = %v, want ErrRevoked", step.after, err)

@@ -144,7 +144,7 @@ func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
 			c := unopened(t, Config{})
 			c.cfg.Addrs = addrs
 			if err := c.initPlaceholder(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("initPlaceholder: %v", err)
 			}
 			defer c.data.Load().table.Close()
 			var sent atomic.Int32

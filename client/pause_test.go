@@ -19,13 +19,13 @@ func TestLoginAfterPause(t *testing.T) {
 	s := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Clock: clk, Policy: policy})
 	c := open(t, Config{Addrs: []string{s.addr}, clock: clk, Freshness: Any})
 	if err := c.Ready(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Ready: %v", err)
 	}
 	clk.by.Store(int64(8 * time.Hour))
 	for hours, want := range map[int64]revocation.Status{1: revocation.Active, 2: revocation.Unknown} {
 		login, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"ann","exp":%d}`, clk.Now().Unix()+hours*3600))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
 		if there, here := s.node.Check(login), c.Check(login); there.Status != want || here.Status != want {
 			t.Errorf("a token of %d h: the node says %+v, and the replica %+v", hours, there, here)

@@ -29,7 +29,7 @@ func tokenWith(t *testing.T, claims string) *revocation.Claims {
 	claims = strings.ReplaceAll(claims, "$NOW", fmt.Sprint(now))
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{%s,"exp":%d}`, claims, now+7200))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -70,7 +70,7 @@ func TestFirstCheckInformsTheNode(t *testing.T) {
 			}
 			r, err := replica.RevokeWho(t.Context(), Who{User: "7"})
 			if err != nil {
-				t.Error(err)
+				t.Errorf("RevokeWho: %v", err)
 			}
 			if got := noteKinds(r); !slices.Equal(got, c.notes) {
 				t.Errorf("notes %q, want %q", got, c.notes)
@@ -105,7 +105,7 @@ func TestReconnect(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := c.wait(ctx, func() bool { return c.sessions > 1 }); err != nil {
-		t.Fatal(err)
+		t.Fatalf("wait: %v", err)
 	}
 	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Hour {
 		t.Errorf("tokens live for %s", got)
@@ -139,12 +139,12 @@ func TestReportToEarlierNode(t *testing.T) {
 	s, cfg, calls := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour)), Config{}, new(atomic.Int32)
 	cfg.Addrs = []string{s.addr}
 	if err := cfg.validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("validate: %v", err)
 	}
 	c := newClient(cfg) // without runReports, so that only writes report
 	c.http.Transport = withoutReport{c.http.Transport, calls}
 	if err := c.start(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("start: %v", err)
 	}
 	run, stop := context.WithCancel(t.Context())
 	c.stop = stop
@@ -152,12 +152,12 @@ func TestReportToEarlierNode(t *testing.T) {
 	c.ended.Go(func() { c.follow(run) })
 	defer c.Close()
 	if err := c.Ready(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Ready: %v", err)
 	}
 	c.Check(tokenWith(t, `"ID":"7","iat":$NOW`))
 	for i := range 3 {
 		if _, err := c.RevokeWho(t.Context(), Who{User: fmt.Sprint(i)}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("RevokeWho: %v", err)
 		}
 	}
 	if n := calls.Load(); n != 1 {

@@ -79,7 +79,7 @@ func unavailable(kind string) error {
 func unopened(t *testing.T, cfg Config) *Client {
 	cfg.Addrs = []string{"127.0.0.1:1"}
 	if err := cfg.validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("validate: %v", err)
 	}
 	cfg.Addrs = nil
 	return newClient(cfg)
@@ -137,7 +137,7 @@ func TestUnconfirmedWriteGoesOn(t *testing.T) {
 		names := []string{"n1", "n2", "n3"}
 		detail, err := connect.NewErrorDetail(&revokdv1.Receipt{Confirmed: names[:n], Unconfirmed: names[n:]})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("connect.NewErrorDetail: %v", err)
 		}
 		refusal := connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
 		refusal.AddDetail(detail)

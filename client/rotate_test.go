@@ -20,7 +20,7 @@ func refreshToken(t *testing.T, secret string, more jwt.MapClaims) string {
 	token.Header["kid"] = "k"
 	text, err := token.SignedString([]byte(secret))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("SignedString: %v", err)
 	}
 	return text
 }

@@ -57,7 +57,7 @@ func newRowsRig(t *testing.T, policy revocation.Policy, of Config, cfg RowsConfi
 	cfg.Load = r.db.load
 	var err error
 	if r.rows, err = NewRows(r.client, cfg); err != nil {
-		t.Fatal(err)
+		t.Fatalf("NewRows: %v", err)
 	}
 	return r
 }
@@ -78,7 +78,7 @@ func (r *rowsRig) change(version int64, m Match, o ...Option) {
 	r.Helper()
 	r.db.version.Store(version)
 	if _, err := r.client.Revoke(r.Context(), m, o...); err != nil {
-		r.Fatal(err)
+		r.Fatalf("Revoke: %v", err)
 	}
 }
 
@@ -211,7 +211,7 @@ func TestRowsAreBounded(t *testing.T) {
 		callers.Go(func() {
 			for i := range 100 {
 				if _, err := r.rows.Get(t.Context(), fmt.Sprint(i)); err != nil {
-					t.Error(err)
+					t.Errorf("Get: %v", err)
 				}
 			}
 		})
@@ -247,7 +247,7 @@ func TestRowsRefuseClaims(t *testing.T) {
 	}
 	r.db.version.Store(0)
 	if _, err := r.client.RevokeWho(t.Context(), Who{User: "ann"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("RevokeWho: %v", err)
 	}
 	r.get("k", 0)
 	for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {

@@ -12,7 +12,7 @@ import (
 func change(t *testing.T, s *server, c node.KeyChange) {
 	t.Helper()
 	if err := s.node.ChangeKeys(t.Context(), c, 10*time.Second); err != nil {
-		t.Fatal(err)
+		t.Fatalf("ChangeKeys: %v", err)
 	}
 }
 

@@ -66,7 +66,7 @@ func session(t testing.TB, sub, jti string) *revocation.Claims {
 	now := time.Now().Unix()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":%q,"jti":%q,"aud":["x",%q],"iat":%d,"exp":%d}`, sub, jti, "for-"+jti, now-10, now+3600))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -238,11 +238,11 @@ func TestOnRevokedSurvivesCallbacks(t *testing.T) {
 	}
 
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "one"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Revoke: %v", err)
 	}
 	k.until(t, 2*n)
 	if err := c.Close(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Close: %v", err)
 	}
 	if got := log.count("recovered from a panic"); got != n || log.count("canary") != 0 {
 		t.Errorf("%d of %d panics are logged, %d with their value", got, n, log.count("canary"))

@@ -26,7 +26,7 @@ func TestRevokeWho(t *testing.T) {
 		iat := time.Now().Add(-age).Unix()
 		claims, err := revocation.ParseClaims(fmt.Appendf(nil, `{"user_id":%s,"iat":%d,"exp":%d}`, user, iat, iat+3600))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
 		return claims
 	}
@@ -44,11 +44,11 @@ func TestRevokeWho(t *testing.T) {
 	check("another user", token("8", time.Minute), revocation.Active)
 	check("logged in again", token("7", -2*time.Second), revocation.Active)
 	if _, err := c.BlockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("BlockWho: %v", err)
 	}
 	check("blocked", token("8", -2*time.Second), revocation.Revoked)
 	if _, err := c.UnblockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("UnblockWho: %v", err)
 	}
 	check("lifted", token("8", -2*time.Second), revocation.Active)
 }
@@ -61,14 +61,14 @@ func TestPolicyIsRenewed(t *testing.T) {
 	now := time.Now()
 	long, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Unix(), now.Add(10*time.Hour).Unix()))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	for _, step := range []struct {
 		lifetime time.Duration
 		want     revocation.Status
 	}{{time.Hour, revocation.Unknown}, {24 * time.Hour, revocation.Active}} {
 		if err := s.node.SetPolicy(t.Context(), revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: step.lifetime}}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("SetPolicy: %v", err)
 		}
 		for end := time.Now().Add(20 * time.Second); c.Check(long).Status != step.want; time.Sleep(time.Millisecond) { // until the next reading
 			if time.Now().After(end) {
@@ -179,7 +179,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 				open(t, Config{Addrs: []string{s.addr}}) // waits until the node is ready
 				policy := revocation.Policy{Issuers: map[string]revocation.Settings{issuer: {SessionClaim: "family", Skew: test.skew}}}
 				if err := s.node.SetPolicy(t.Context(), policy); err != nil {
-					t.Fatal(err)
+					t.Fatalf("SetPolicy: %v", err)
 				}
 				transport := dropWrite("read")
 				c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, transport.wrap)
@@ -190,7 +190,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 				}
 				token, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":%q,"sub":"7","family":"7","iat":%d,"exp":%d}`, issuer, iat, iat+3600))
 				if err != nil {
-					t.Fatal(err)
+					t.Fatalf("revocation.ParseClaims: %v", err)
 				}
 				if v := c.Check(token); v.Status != revocation.Revoked {
 					t.Errorf("the token is %s", v.Status)
@@ -223,7 +223,7 @@ func TestAttemptAfterADeadNode(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	c := openWrapped(t, Config{Addrs: []string{s.addr}}, dropWrite("dial").wrap)
 	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	if r, err := c.Revoke(t.Context(), Match{"iss": "i", "family": "7"}); err != nil || !r.UsableAfter.IsZero() {
 		t.Errorf("the session is usable after %s: %v", r.UsableAfter, err)

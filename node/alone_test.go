@@ -29,21 +29,21 @@ func TestAlone(t *testing.T) {
 	} {
 		gossip := cluster.Config{Bind: "127.0.0.1:0", PeersFile: filepath.Join(t.TempDir(), "peers")}
 		if err := os.WriteFile(gossip.PeersFile, []byte(test.peers), 0o600); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.WriteFile: %v", err)
 		}
 		n, err := New(Config{
 			Name: "a", Key: revocation.Key{1}, Durability: DurabilityMemory,
 			Cluster: &ClusterConfig{Gossip: gossip, APIAddr: "127.0.0.1:1", BootstrapExpect: test.expect},
 		})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("New: %v", err)
 		}
 		n.members.status.Store(&voters.Status{Config: test.list})
 		if got := n.Alone(); got != test.want {
 			t.Errorf("%s: alone %v", test.name, got)
 		}
 		if err := n.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close: %v", err)
 		}
 	}
 }

@@ -156,13 +156,13 @@ func TestAfterRestore(t *testing.T) {
 		kept := told(t, n, "kept", start)
 		var backup bytes.Buffer
 		if _, err := n.Backup(t.Context(), &backup); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Backup: %v", err)
 		}
 		lost := told(t, n, "lost", start)
 		stop()
 		dir := filepath.Join(t.TempDir(), "journal")
 		if _, err := RestoreJournal(t.Context(), dir, revocation.NewRing(testKey), &backup); err != nil {
-			t.Fatal(err)
+			t.Fatalf("RestoreJournal: %v", err)
 		}
 		n = testNode(t, Config{Dir: dir, Clock: clock})
 		wantAfter(t, n, "kept", start, revocation.Revoked, revocation.CauseNone, kept)
@@ -186,7 +186,7 @@ func TestAfterForgottenOrigin(t *testing.T) {
 	r := revocation.Request{Match: match(t, "iss=i,jti=brief"), ExpiresAt: start.Add(time.Second).UnixMilli()}
 	_, receipt, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	stop()
 	n = testNode(t, Config{Dir: dir, Clock: clock})
@@ -271,7 +271,7 @@ func TestAfterEveryKindOfWrite(t *testing.T) {
 		var err error
 		k.claims, err = revocation.ParseClaims(fmt.Appendf(nil, payload, k.user, issued.Unix(), issued.Unix()+3600))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
 	}
 	known := write(block("unblock"), block("batch"))

@@ -21,7 +21,7 @@ func BenchmarkCheck(b *testing.B) {
 			requests[j] = deny(b, fmt.Sprint(i, ".", j))
 		}
 		if _, _, err := n.Write(b.Context(), requests, WriteOptions{}); err != nil {
-			b.Fatal(err)
+			b.Fatalf("Write: %v", err)
 		}
 	}
 	claims := make([]*revocation.Claims, 1024)
@@ -45,7 +45,7 @@ func BenchmarkCheckAfter(b *testing.B) {
 	r := revocation.Request{Match: match(b, "iss=i,jti=j"), ExpiresAt: start.Add(time.Hour).UnixMilli()}
 	_, receipt, err := n.Write(b.Context(), []revocation.Request{r}, WriteOptions{})
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("Write: %v", err)
 	}
 	c := claimsAt(b, start, "other")
 	for _, tt := range []struct {

@@ -37,7 +37,7 @@ func TestBlockBehindSkew(t *testing.T) {
 		return []revocation.Request{{Match: match(t, "iss=i,sub=alice"), Action: a}}
 	}
 	if _, _, err := m.nodes["a"].Write(t.Context(), request(revocation.Unblock), WriteOptions{Ack: AckLocal}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	done := make(chan error, 1)
 	go func() {
@@ -123,7 +123,7 @@ func TestWriteAfterJumpAlone(t *testing.T) {
 	r := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	plan, err := a.plan(r, nil, a.tick())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("plan: %v", err)
 	}
 	if ahead := time.Until(time.UnixMilli(plan.Main().Value)); ahead > revocation.MaxAheadAbsolute+2*time.Minute {
 		t.Errorf("dated %s ahead", ahead)
@@ -253,7 +253,7 @@ func TestWrongClockRefusesWrites(t *testing.T) {
 		m.link("a", "c")
 		m.until("c agrees with it", func() bool { return !a.members.clockSkewed.Load() })
 		if err := write(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("write: %v", err)
 		}
 	})
 }

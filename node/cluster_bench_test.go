@@ -105,7 +105,7 @@ func reportDelays(b *testing.B, all []time.Duration, suffix string) {
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
+		b.Fatalf("syscall.Getrusage: %v", err)
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
@@ -150,7 +150,7 @@ func BenchmarkPropagation(b *testing.B) {
 				tr := trials[name]
 				tr.written[i/len(five)].Store(int64(time.Since(tr.began)))
 				if _, _, err := m.nodes[name].Write(b.Context(), tr.requests[i/len(five):][:1], WriteOptions{Ack: AckLocal}); err != nil {
-					b.Fatal(err)
+					b.Fatalf("Write: %v", err)
 				}
 			}
 			took := time.Since(began)
@@ -197,7 +197,7 @@ func BenchmarkBulk(b *testing.B) {
 						}
 						single.written[wrote].Store(int64(time.Since(single.began)))
 						if _, _, err := m.nodes["b"].Write(b.Context(), single.requests[wrote:][:1], WriteOptions{Ack: AckLocal}); err != nil {
-							b.Error(err)
+							b.Errorf("Write: %v", err)
 						}
 					}
 				})
@@ -208,7 +208,7 @@ func BenchmarkBulk(b *testing.B) {
 					batch[i] = revocation.Request{Match: match(b, "iss=i,jti=bulk-"+strconv.Itoa(first+i)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 				}
 				if _, _, err := m.nodes["a"].Write(b.Context(), batch, WriteOptions{Ack: AckLocal, Bulk: true}); err != nil {
-					b.Fatal(err)
+					b.Fatalf("Write: %v", err)
 				}
 			}
 			b.ReportMetric(time.Since(began).Seconds(), "s-written")

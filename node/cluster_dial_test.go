@@ -20,7 +20,7 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 		cfg.Cluster = &ClusterConfig{Dial: dial}
 		n, err := New(cfg)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("New: %v", err)
 		}
 		defer n.Close()
 		m, d := n.members, new(dialing)

@@ -92,7 +92,7 @@ func TestAcknowledgedUnderOneList(t *testing.T) {
 		go func() {
 			receipt, err := m.revoke("a", "waits", AckAll, 10*time.Second)
 			if err != nil {
-				t.Error(err)
+				t.Errorf("revoke: %v", err)
 			}
 			done <- receipt
 		}()
@@ -139,7 +139,7 @@ func TestWritesDuringVoterChanges(t *testing.T) {
 	change := func(by string, c VoterChange, list ...string) {
 		t.Helper()
 		if err := m.nodes[by].ChangeVoters(ctx, c, 15*time.Second); err != nil {
-			t.Fatal(err)
+			t.Fatalf("ChangeVoters: %v", err)
 		}
 		mu.Lock()
 		lists = append(lists, list)
@@ -192,7 +192,7 @@ func TestWipedVoter(t *testing.T) {
 		cfg := m.nodes["c"].cfg
 		m.stops["c"]()
 		if err := os.RemoveAll(cfg.Dir); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.RemoveAll: %v", err)
 		}
 		before := m.nodes["a"].Voters().Config
 		m.start("c", cfg)
@@ -238,7 +238,7 @@ func TestAcceptLoss(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := newVoting(t, []string{"a", "b"}, 2)
 		if _, err := m.revoke("a", "both", AckAll, 10*time.Second); err != nil {
-			t.Fatal(err)
+			t.Fatalf("revoke: %v", err)
 		}
 		m.stops["b"]()
 		m.until("b is gone", func() bool { return !m.nodes["a"].replicator.connected("b") })
@@ -255,7 +255,7 @@ func TestAcceptLoss(t *testing.T) {
 			}
 		}
 		if err := a.ChangeVoters(t.Context(), VoterChange{AcceptLoss: "b"}, 0); err != nil {
-			t.Fatal(err)
+			t.Fatalf("ChangeVoters: %v", err)
 		}
 		if st := a.Voters(); len(st.Config.Voters) != 1 || !st.Votes || st.Config.Losses != 1 {
 			t.Errorf("%+v", st)

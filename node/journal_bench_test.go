@@ -43,11 +43,11 @@ func multiply(b *testing.B, dir string, records int) {
 	b.Helper()
 	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: entrySize, KeyID: uint64(testKey.ID())})
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("journal.Open: %v", err)
 	}
 	var one []byte
 	if _, err := j.Replay(b.Context(), func(r []byte) error { one = append([]byte{}, r[:entrySize]...); return nil }, nil); err != nil {
-		b.Fatal(err)
+		b.Fatalf("Replay: %v", err)
 	}
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
@@ -61,7 +61,7 @@ func multiply(b *testing.B, dir string, records int) {
 			_, _ = rng.Read(all[len(all)-entrySize:][:16]) // the fingerprint
 		}
 		if err := j.Append(ctx, &journal.Batch{Records: all}); err != nil {
-			b.Fatal(err)
+			b.Fatalf("Append: %v", err)
 		}
 	}
 	cancel()
@@ -69,7 +69,7 @@ func multiply(b *testing.B, dir string, records int) {
 		b.Fatal(err)
 	}
 	if err := j.Close(); err != nil {
-		b.Fatal(err)
+		b.Fatalf("Close: %v", err)
 	}
 }
 
@@ -78,7 +78,7 @@ func benchNode(b *testing.B, cfg Config) (*Node, func()) {
 	b.Helper()
 	n, err := New(cfg)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("New: %v", err)
 	}
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
@@ -96,7 +96,7 @@ func benchNode(b *testing.B, cfg Config) (*Node, func()) {
 			b.Fatal(err)
 		}
 		if err := n.Close(); err != nil {
-			b.Fatal(err)
+			b.Fatalf("Close: %v", err)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func FuzzDisk(f *testing.F) {
 	r := revocation.Record{Fingerprint: revocation.Fingerprint{Hi: 1, Lo: 2}, Value: start.UnixMilli(), Shape: 3, ExpiresAt: 4, Class: revocation.ClassDeny}
 	b, err := appendEntry(nil, r, 5)
 	if err != nil {
-		f.Fatal(err)
+		f.Fatalf("appendEntry: %v", err)
 	}
 	f.Add(b)
 	f.Add(b[1:])

@@ -44,7 +44,7 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 			}
 			b.Put(metaNode, []byte("a"))
 			if err := m.nodes["a"].journal.Append(t.Context(), b); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Append: %v", err)
 			}
 		}
 		put := func(n *Node, jti string) error {

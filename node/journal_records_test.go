@@ -36,7 +36,7 @@ func diskRefusesPeers(t *testing.T, before int) {
 			t.Helper()
 			r := revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", written)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 			if _, _, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal}); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Write: %v", err)
 			}
 			written++
 			m.until("b has it in memory", func() bool {
@@ -67,11 +67,11 @@ func diskRefusesPeers(t *testing.T, before int) {
 		})
 		copied := t.TempDir()
 		if err := os.CopyFS(copied, os.DirFS(m.nodes["b"].cfg.Dir)); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.CopyFS: %v", err)
 		}
 		m.until("it is made up for", func() bool { put(); return !missed() })
 		if _, _, err := m.nodes["a"].Write(t.Context(), []revocation.Request{{Match: match(t, "iss=i,jti=last"), ExpiresAt: now.Add(time.Hour).UnixMilli()}}, WriteOptions{Ack: AckAll}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 		m.stops["b"]()
 		for _, dir := range []string{copied, m.nodes["b"].cfg.Dir} {
@@ -79,10 +79,10 @@ func diskRefusesPeers(t *testing.T, before int) {
 				Name: "b", Dir: dir, Key: revocation.Key{1}, Clock: newRuntimeClock(), Cluster: &ClusterConfig{},
 			})
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("New: %v", err)
 			}
 			if err := n.start(t.Context()); err != nil {
-				t.Fatal(err)
+				t.Fatalf("start: %v", err)
 			}
 			claimed := uint64(0)
 			for _, v := range n.replicator.core.Vector() {
@@ -97,7 +97,7 @@ func diskRefusesPeers(t *testing.T, before int) {
 				t.Errorf("%d on disk of %d", claimed, written+1)
 			}
 			if err := n.Close(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Close: %v", err)
 			}
 		}
 	})
@@ -142,7 +142,7 @@ func TestFarBehind(t *testing.T) {
 		ended = make(chan error, 1)
 		go func() { ended <- n.Session(ctx, a, SessionPeer{Name: name}) }()
 		if err := b.Send(nil); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Send: %v", err)
 		}
 		return cancel, ended
 	}

@@ -53,7 +53,7 @@ func TestRestart(t *testing.T) {
 		for claims, want := range cases {
 			c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","iat":%d,"exp":%d,%s}`, start.Unix(), start.Add(time.Hour).Unix(), claims))
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("revocation.ParseClaims: %v", err)
 			}
 			c.SetHeaderKID("another")
 			if v := n.Check(c); v.Status != want {
@@ -118,7 +118,7 @@ func TestClockAtRestart(t *testing.T) {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 		write(t, n, deny(t, "j1"))
 		if err := n.runHousekeeping(t.Context()); err != nil {
-			t.Fatal(err)
+			t.Fatalf("runHousekeeping: %v", err)
 		}
 		stop()
 		clk.Jump(wrong)
@@ -135,7 +135,7 @@ func TestClockAtRestart(t *testing.T) {
 			n.tick()
 			n.table.Sweep(n.Now())
 			if err := n.journal.Expire(t.Context(), n.Now()/1000); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Expire: %v", err)
 			}
 			wantStatus(t, n, c, revocation.Revoked)
 			clk.Advance(time.Minute)
@@ -166,10 +166,10 @@ func expire(t *testing.T, n *Node) {
 	n.tick()
 	n.table.Sweep(n.Now())
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	if err := n.journal.Expire(t.Context(), n.Now()/1000); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Expire: %v", err)
 	}
 }
 
@@ -257,7 +257,7 @@ func TestClockBehindDisk(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	stop()
 	clk.Jump(-time.Hour)
@@ -373,7 +373,7 @@ func TestOriginsOnDisk(t *testing.T) {
 	n.tick()
 	for range 2 { // sealed, then sorted by expiry
 		if err := n.journal.Expire(t.Context(), n.Now()/1000); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Expire: %v", err)
 		}
 		clk.Advance(time.Hour)
 		n.tick()
@@ -382,7 +382,7 @@ func TestOriginsOnDisk(t *testing.T) {
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	if got := len(n.journal.Keys(metaOrigin)); got != 0 {
 		t.Fatalf("%d origins without records", got)
@@ -414,7 +414,7 @@ func TestSupersededOnDisk(t *testing.T) {
 	for sub, want := range map[string]revocation.Status{"alice": revocation.Active, "bob": revocation.Revoked} {
 		c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"%s","iat":%d,"exp":%d}`, sub, start.Unix(), start.Add(10*time.Hour).Unix()))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
 		wantStatus(t, n, c, want)
 	}
@@ -442,7 +442,7 @@ func TestEndedBlockOnDisk(t *testing.T) {
 	c := token(t, clk.Now(), "")
 	wantStatus(t, n, c, revocation.Active)
 	if _, err := n.table.Merge(old, 0, n.Now(), false); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Merge: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Active)
 	if until := n.deadline(must(appendEntry(nil, old, 0))); until != int64(old.RetainUntil())+600 {
@@ -459,7 +459,7 @@ func TestSlackIsFixed(t *testing.T) {
 	run := func(slack time.Duration) error {
 		n, err := New(Config{Name: "n1", Key: testKey, Dir: dir, Clock: clk, Slack: slack, Store: ttlstore.Config{Heap: true}})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("New: %v", err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -480,7 +480,7 @@ func TestSlackIsFixed(t *testing.T) {
 		cancel()
 		err = <-done
 		if err := n.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close: %v", err)
 		}
 		return err
 	}
@@ -495,20 +495,20 @@ func TestSlackIsFixed(t *testing.T) {
 	// One that was written before it was noted has the default.
 	dir = t.TempDir()
 	if err := run(0); err != nil {
-		t.Fatal(err)
+		t.Fatalf("run: %v", err)
 	}
 	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: entrySize, KeyID: uint64(testKey.ID())})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("journal.Open: %v", err)
 	}
 	if _, err := j.Replay(t.Context(), func([]byte) error { return nil }, nil); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Replay: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- j.Run(ctx) }()
 	if err := j.Append(t.Context(), &journal.Batch{Meta: []journal.Meta{{Key: metaSlack}}}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Append: %v", err)
 	}
 	cancel()
 	if err := errors.Join(<-ended, j.Close()); err != nil {
@@ -518,7 +518,7 @@ func TestSlackIsFixed(t *testing.T) {
 		t.Errorf("another than the default: %v", err)
 	}
 	if err := run(0); err != nil {
-		t.Error(err)
+		t.Errorf("run: %v", err)
 	}
 }
 

@@ -20,7 +20,7 @@ func claims(t testing.TB, named string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","iat":%d,"exp":%d,%s}`, start.Unix(), start.Add(time.Hour).Unix(), named))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -85,13 +85,13 @@ func TestBackupRefused(t *testing.T) {
 	stop()
 	n, err := New(Config{Name: "n1", Dir: t.TempDir(), Key: testKey, Clock: clocktest.New(start)})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	if _, err := n.Backup(t.Context(), io.Discard); !errors.Is(err, ErrNotReady) {
 		t.Errorf("%v", err)
 	}
 	if err := n.Close(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Close: %v", err)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestDescribeJournal(t *testing.T) {
 			return nil
 		})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("DescribeJournal: %v", err)
 		}
 		return report, list
 	}
@@ -156,12 +156,12 @@ func TestRepairJournal(t *testing.T) {
 	}
 	b, err := os.ReadFile(segments[0])
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.ReadFile: %v", err)
 	}
 	at := bytes.LastIndex(b, []byte("shape/")) // of {iss, jti}, with the first deny
 	b[at] ^= 1
 	if err := os.WriteFile(segments[0], b, 0o600); err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.WriteFile: %v", err)
 	}
 	var damaged *journal.DamageError
 	cfg.Name, cfg.Key, cfg.Store.Heap = "n1", testKey, true
@@ -198,21 +198,21 @@ func TestRepairUnusable(t *testing.T) {
 	record := revocation.Record{Shape: 1, Value: start.UnixMilli(), ExpiresAt: uint32(start.Add(time.Hour).Unix()), Class: revocation.ClassDeny}
 	bytes, err := appendEntry(nil, record, 0)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("appendEntry: %v", err)
 	}
 	if err := n.journal.Append(t.Context(), &journal.Batch{Records: bytes}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Append: %v", err)
 	}
 	stop()
 	broken, err := New(Config{Name: "n1", Dir: dir, Key: testKey, Clock: clk})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	if err := broken.Run(t.Context()); !errors.Is(err, revocation.ErrUnknownShape) {
 		t.Errorf("%v", err)
 	}
 	if err := broken.Close(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Close: %v", err)
 	}
 	if report, err := DescribeJournal(t.Context(), dir, start, nil); err != nil || report.Whole() || report.Unusable != 1 {
 		t.Errorf("%+v, %v", report, err)
@@ -243,7 +243,7 @@ func TestBackupAwaitsRecordsOfPeers(t *testing.T) {
 			fs.hangs.Store("write")
 			_, _, err := b.Write(t.Context(), []revocation.Request{deny(t, "j")}, WriteOptions{Ack: AckLocal})
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("Write: %v", err)
 			}
 			m.until("a has the record", func() bool { return a.Status().Table.Items == 1 })
 			time.AfterFunc(time.Second, func() { fs.thaw <- result })

@@ -210,7 +210,7 @@ func TestNodeWithoutKey(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := newRinged(t, "a", "b", "c")
 		if err := os.Remove(filepath.Dir(m.cfgs["c"].RingFile)); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.Remove: %v", err)
 		}
 		next := revocation.Key{2}
 		err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Add: next}, time.Second)
@@ -243,7 +243,7 @@ func TestNodeWithoutKey(t *testing.T) {
 			t.Fatalf("%s, %v", c.Ring(), c.journal.Keys(metaKey))
 		}
 		if err := os.Mkdir(filepath.Dir(m.cfgs["c"].RingFile), 0o700); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.Mkdir: %v", err)
 		}
 		m.until("it has caught up", func() bool { return c.Check(claimsAt(t, now, "1")).Status == revocation.Revoked })
 		m.alike()
@@ -266,7 +266,7 @@ func TestJoinBehindRotation(t *testing.T) {
 		now := time.Now()
 		for i := range 50 {
 			if err := m.revoke("a", fmt.Sprint(i), time.Hour); err != nil {
-				t.Fatal(err)
+				t.Fatalf("revoke: %v", err)
 			}
 		}
 		m.names = append(m.names, "c")
@@ -348,11 +348,11 @@ func TestNoWriteUnderKeyThatIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.Mkdir: %v", err)
 	}
 	m.alike()
 	if err := m.revoke("c", "1", time.Hour); err != nil {
-		t.Fatal(err)
+		t.Fatalf("revoke: %v", err)
 	}
 	m.until("revoked", func() bool { return m.nodes["a"].Check(claimsAt(t, now, "1")).Status == revocation.Revoked })
 }
@@ -364,7 +364,7 @@ func TestLostAddition(t *testing.T) {
 	for i := range rings {
 		var err error
 		if rings[i], err = revocation.NewRing(cfg.Key).Add(revocation.Key{2, byte(i)}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Add: %v", err)
 		}
 	}
 	if rings[0].Compare(rings[1]) > 0 {
@@ -374,16 +374,16 @@ func TestLostAddition(t *testing.T) {
 	n, stop := runNode(t, cfg)
 	for i, ring := range rings {
 		if err := n.adopt(ring); err != nil {
-			t.Fatal(err)
+			t.Fatalf("adopt: %v", err)
 		}
 		r := revocation.Request{Match: match(t, "iss=i,jti="+strconv.Itoa(i)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 		if _, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 	}
 	var backup bytes.Buffer
 	if _, err := n.Backup(t.Context(), &backup); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Backup: %v", err)
 	}
 	stop()
 	n, stop = runNode(t, cfg)
@@ -394,7 +394,7 @@ func TestLostAddition(t *testing.T) {
 		}
 	}
 	if _, err := RestoreJournal(t.Context(), filepath.Join(t.TempDir(), "restored"), rings[1], &backup); err != nil {
-		t.Fatal(err)
+		t.Fatalf("RestoreJournal: %v", err)
 	}
 }
 
@@ -413,7 +413,7 @@ func TestKeysAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := os.Mkdir(dir, 0o700); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.Mkdir: %v", err)
 		}
 		for moved := n.ring.waits(); n.Ring().Single(); moved = n.ring.waits() {
 			select {
@@ -423,7 +423,7 @@ func TestKeysAgain(t *testing.T) {
 			}
 		}
 		if err := n.ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, 0); err != nil {
-			t.Fatal(err)
+			t.Fatalf("ChangeKeys: %v", err)
 		}
 	})
 }
@@ -471,7 +471,7 @@ func TestKeysRefused(t *testing.T) {
 		m.nodes["c"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 		m.change("a", KeyChange{Add: next})
 		if err := m.revoke("b", "1", time.Hour); err != nil {
-			t.Fatal(err)
+			t.Fatalf("revoke: %v", err)
 		}
 		m.change("a", KeyChange{Use: next.ID()})
 		refused("a", KeyChange{Drop: revocation.Key{1}.ID()}, "may have live records under it for")
@@ -491,13 +491,13 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	next := revocation.Key{2}
 	ring, err := revocation.NewRing(cfg.Key).Add(next)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Add: %v", err)
 	}
 	write := func(r revocation.Ring) {
 		t.Helper()
 		b, _ := r.MarshalBinary()
 		if err := os.WriteFile(cfg.RingFile, b, 0o600); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.WriteFile: %v", err)
 		}
 	}
 	now := time.Now()
@@ -505,7 +505,7 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 		t.Helper()
 		r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(life).UnixMilli()}
 		if _, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 	}
 	n, stop := runNode(t, cfg)
@@ -518,7 +518,7 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 		t.Fatalf("%s", n.Ring())
 	}
 	if err := n.ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, 0); err != nil {
-		t.Fatal(err)
+		t.Fatalf("ChangeKeys: %v", err)
 	}
 	revoke(n, "2", time.Hour)
 	used := n.Ring()
@@ -527,7 +527,7 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	}
 	var backup bytes.Buffer
 	if _, err := n.Backup(t.Context(), &backup); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Backup: %v", err)
 	}
 	stop()
 	n, stop = runNode(t, cfg)
@@ -554,7 +554,7 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	write(older)
 	startsNot(cfg)
 	if err := os.Remove(cfg.RingFile); err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.Remove: %v", err)
 	}
 	startsNot(cfg)
 	write(revocation.NewRing(next)) // of another cluster
@@ -565,7 +565,7 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	restored := cfg
 	restored.Dir = filepath.Join(t.TempDir(), "journal")
 	if _, err := RestoreJournal(t.Context(), restored.Dir, used, bytes.NewReader(backup.Bytes())); err != nil {
-		t.Fatal(err)
+		t.Fatalf("RestoreJournal: %v", err)
 	}
 	n, stop = runNode(t, restored)
 	if v := n.Check(claimsAt(t, now, "2")); v.Status != revocation.Revoked {
@@ -579,7 +579,7 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	// Records of a key that has gone had expired when it went, whatever the time on disk says.
 	gone, err := used.Drop(cfg.Key.ID())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Drop: %v", err)
 	}
 	write(gone)
 	var log lockedLog

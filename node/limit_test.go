@@ -25,7 +25,7 @@ func fillUp(t *testing.T, n *Node) {
 		}
 		results, _, err := n.Write(t.Context(), requests, WriteOptions{})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 		if err := results[MaxBatch-1].Err; errors.Is(err, revocation.ErrFull) {
 			return
@@ -78,7 +78,7 @@ func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
 		o := WriteOptions{Writer: &Writer{Remote: true, Admin: admin}}
 		results, _, err := n.Write(t.Context(), []revocation.Request{r}, o)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 		return results[0].Err
 	}

@@ -124,7 +124,7 @@ func (m *mesh) start(name string, c Config) {
 	}
 	n, err := New(c)
 	if err != nil {
-		m.t.Fatal(err)
+		m.t.Fatalf("New: %v", err)
 	}
 	ctx, cancel := context.WithCancel(m.t.Context())
 	done := make(chan error, 1)
@@ -136,7 +136,7 @@ func (m *mesh) start(name string, c Config) {
 			m.t.Error(err)
 		}
 		if err := n.Close(); err != nil {
-			m.t.Error(err)
+			m.t.Errorf("Close: %v", err)
 		}
 	})
 	if !m.voting {
@@ -184,7 +184,7 @@ func claimsAt(t testing.TB, iat time.Time, jti string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","jti":%q,"iat":%d,"exp":%d}`, jti, iat.Unix(), iat.Add(time.Hour).Unix()))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }

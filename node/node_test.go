@@ -53,7 +53,7 @@ func runNode(t *testing.T, cfg Config) (n *Node, stop func()) {
 	cfg.Store.Heap = true
 	n, err := New(cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -82,7 +82,7 @@ func match(t testing.TB, s string) revocation.Match {
 	t.Helper()
 	m, err := revocation.ParseMatch(s)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseMatch: %v", err)
 	}
 	return m
 }
@@ -96,7 +96,7 @@ func token(t testing.TB, iat time.Time, extra string) *revocation.Claims {
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"alice","jti":"j1","sid":"s1","iat":%d,"exp":%d%s}`,
 		iat.Unix(), iat.Add(time.Hour).Unix(), extra))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -106,7 +106,7 @@ func write(t testing.TB, n *Node, r revocation.Request) Result {
 	t.Helper()
 	results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	if results[0].Err != nil {
 		t.Fatal(results[0].Err)
@@ -161,7 +161,7 @@ func TestWriteBatch(t *testing.T) {
 	bad.ExpiresAt = start.AddDate(2, 0, 0).UnixMilli()
 	results, receipt, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1"), bad, deny(t, "j3")}, WriteOptions{Ack: AckQuorum})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	if results[0].Err != nil || results[2].Err != nil || !errors.Is(results[1].Err, revocation.ErrInvalid) {
 		t.Fatalf("results: %+v", results)
@@ -179,7 +179,7 @@ func TestWriteBatch(t *testing.T) {
 		full[i] = deny(t, strconv.Itoa(i))
 	}
 	if _, _, err := n.Write(t.Context(), full, WriteOptions{}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestEpochOfARun(t *testing.T) {
 	for range 3 {
 		n, err := New(cfg)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("New: %v", err)
 		}
 		epoch := n.Status().Epoch
 		if epoch == 0 || slices.Contains(seen, epoch) || n.meta().Epoch != epoch {
@@ -199,7 +199,7 @@ func TestEpochOfARun(t *testing.T) {
 		}
 		seen = append(seen, epoch)
 		if err := n.Close(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Close: %v", err)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func TestEpochOfARun(t *testing.T) {
 func TestNotReady(t *testing.T) {
 	n, err := New(Config{Name: "n", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start), Store: ttlstore.Config{Heap: true}})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	defer n.Close()
 	if v := n.Check(token(t, start, "")); v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
@@ -260,11 +260,11 @@ func TestBlockOrder(t *testing.T) {
 	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
 	unblock := revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")}
 	if _, _, err := n.Write(t.Context(), []revocation.Request{unblock, block, unblock}, WriteOptions{}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Active)
 	if _, _, err := n.Write(t.Context(), []revocation.Request{block, unblock, block}, WriteOptions{}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Revoked)
 }
@@ -327,7 +327,7 @@ func TestFull(t *testing.T) {
 	for i := range 120 {
 		results, _, err := n.Write(t.Context(), []revocation.Request{deny(t, strconv.Itoa(i))}, WriteOptions{})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 		switch err := results[0].Err; {
 		case errors.Is(err, revocation.ErrFull):
@@ -341,7 +341,7 @@ func TestFull(t *testing.T) {
 	}
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","jti":"0","iat":%d,"exp":%d}`, start.Unix(), start.Add(time.Hour).Unix()))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Revoked)
 	if r := write(t, n, deny(t, "0")); r.Outcome != OutcomeCovered {
@@ -355,7 +355,7 @@ func TestIdempotency(t *testing.T) {
 	cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
 	first, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: "k"})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	clk.Advance(5 * time.Minute)
 	again, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: "k"})
@@ -518,7 +518,7 @@ func TestSuperseded(t *testing.T) {
 		}
 		plan, err := n.plan(requests[1], nil, n.tick())
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("plan: %v", err)
 		}
 		clk.mu.Lock()
 		clk.node, clk.block, clk.times = n, n.table.Record(plan.Main()), times
@@ -581,13 +581,13 @@ func TestWriteTiming(t *testing.T) {
 	r := []revocation.Request{{Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
 	var first, again Timing
 	if _, _, err := n.Write(t.Context(), r, WriteOptions{Timing: &first, IdempotencyKey: "k"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	if !(0 < first.Validated && first.Validated <= first.Durable && first.Durable <= first.Confirmed) {
 		t.Errorf("%+v", first)
 	}
 	if _, _, err := n.Write(t.Context(), r, WriteOptions{Timing: &again, IdempotencyKey: "k"}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	if again.Validated != 0 || again.Durable != 0 || again.Confirmed <= 0 {
 		t.Errorf("a repeated call: %+v", again)

@@ -27,7 +27,7 @@ func serviceKey(t *testing.T, user string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":%q,"iat":%d}`, user, start.AddDate(0, 0, -200).Unix()))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -68,7 +68,7 @@ func TestGoingBack(t *testing.T) {
 				n.table.Sweep(n.Now())
 				n.endLowered(t.Context())
 				if err := n.runHousekeeping(t.Context()); err != nil { // saves the time
-					t.Fatal(err)
+					t.Fatalf("runHousekeeping: %v", err)
 				}
 			}
 			write(t, n, deny(t, "j1"))
@@ -155,7 +155,7 @@ func TestJoinInherits(t *testing.T) {
 			m.link("a", "b")
 			m.until("a takes writes", func() bool { return a.writable() == nil })
 			if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Write: %v", err)
 			}
 			m.until("b has the record", func() bool { return !b.Unused() })
 
@@ -189,7 +189,7 @@ func TestLoweredBesideEarlierRelease(t *testing.T) {
 	n, stop := runNode(t, Config{Policy: withLifetime(tenYears)})
 	defer stop()
 	if err := n.SetPolicy(t.Context(), withLifetime(time.Hour)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	if b, _ := n.PolicyJSON(); !strings.Contains(string(b), `"Ceiling":0,`) {
 		t.Errorf("PolicyJSON = %s, want no ceiling that release 0.4 refuses", b)

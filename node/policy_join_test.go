@@ -76,7 +76,7 @@ func (j *joining) revoke(name string) {
 	j.until(name+" takes writes", func() bool { return n.writable() == nil })
 	_, _, err := n.Write(j.t.Context(), []revocation.Request{deny(j.t, name)}, WriteOptions{Ack: AckLocal})
 	if err != nil {
-		j.t.Fatal(err)
+		j.t.Fatalf("Write: %v", err)
 	}
 }
 

@@ -54,12 +54,12 @@ func TestLimitsOfOthers(t *testing.T) {
 				if c.used {
 					p := *a.Policy() // as if that had been forgotten already
 					if err := a.journal.Append(t.Context(), &journal.Batch{User: &housekeeping{next: &p}}); err != nil {
-						t.Fatal(err)
+						t.Fatalf("Append: %v", err)
 					}
 				}
 				for _, d := range c.a[1:] {
 					if err := a.SetPolicy(t.Context(), lifetime(d)); err != nil {
-						t.Fatal(err)
+						t.Fatalf("SetPolicy: %v", err)
 					}
 				}
 				fails := true
@@ -80,7 +80,7 @@ func TestLimitsOfOthers(t *testing.T) {
 				now := time.Now()
 				week, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Add(-time.Hour).Unix(), now.Add(6*day).Unix()))
 				if err != nil {
-					t.Fatal(err)
+					t.Fatalf("revocation.ParseClaims: %v", err)
 				}
 				if v := b.table.Check(week, b.Now()+day.Milliseconds()); v.Status != c.want {
 					t.Errorf("b says %s (%s), want %s", v.Status, v.Cause, c.want)
@@ -133,7 +133,7 @@ func TestPolicyAcrossRestart(t *testing.T) {
 	long := func(iat time.Time) *revocation.Claims {
 		c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"alice","iat":%d,"exp":%d}`, iat.Unix(), iat.Add(20*time.Hour).Unix()))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
 		return c
 	}
@@ -150,7 +150,7 @@ func TestPolicyAcrossRestart(t *testing.T) {
 	}
 	wantStatus(t, n, long(clk.Now()), revocation.Active)
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: day}) // and it is remembered
@@ -168,14 +168,14 @@ func TestPolicyRefusedByDisk(t *testing.T) {
 	day := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: 25 * time.Hour}}
 	n, err := New(Config{Name: "n1", Key: testKey, Dir: dir, Clock: clk, Policy: day})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	if err := n.start(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("start: %v", err)
 	}
 	n.replayed.Store(true)
 	if err := os.Remove(filepath.Join(dir, "LOCK")); err != nil { // one way to make the journal refuse everything
-		t.Fatal(err)
+		t.Fatalf("os.Remove: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	g, ctx := errgroup.WithContext(ctx)
@@ -204,13 +204,13 @@ func TestSetPolicy(t *testing.T) {
 	}
 	n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Clock: clk})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	if err := n.SetPolicy(t.Context(), lifetime(time.Hour)); !errors.Is(err, ErrNotReady) {
 		t.Errorf("before the journal is read: %v", err)
 	}
 	if err := n.Close(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Close: %v", err)
 	}
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
 	write(t, n, deny(t, "j1"))
@@ -218,7 +218,7 @@ func TestSetPolicy(t *testing.T) {
 		t.Error("a bad policy is taken")
 	}
 	if err := n.SetPolicy(t.Context(), lifetime(time.Hour)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	if got := n.Policy().Default.MaxTokenLifetime; got != time.Hour {
 		t.Errorf("in force: %s", got)
@@ -243,38 +243,38 @@ func TestFirstCorrection(t *testing.T) {
 	}
 	week, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, start.Add(-time.Hour).Unix(), start.Add(6*24*time.Hour).Unix()))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	_, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
 	stop()
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
 	wantStatus(t, n, week, revocation.Active)
 	if err := n.SetPolicy(t.Context(), lifetime(24*time.Hour)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	wantStatus(t, n, week, revocation.Unknown)
 	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	wantStatus(t, n, week, revocation.Active)
 	if err := n.journal.Append(t.Context(), &journal.Batch{Meta: []journal.Meta{{Key: metaVoters, Value: []byte("a cluster keeps its voters there")}}}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Append: %v", err)
 	}
 	lowered := lifetime(24 * time.Hour) // as if its week were over
 	if err := lowered.Validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Validate: %v", err)
 	}
 	n.table.SetPolicy(&lowered)
 	write(t, n, deny(t, "j1"))
 	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	wantStatus(t, n, week, revocation.Active) // until a revocation could have been evicted
 	clk.Advance(25 * time.Hour)
 	n.tick()
 	wantStatus(t, n, week, revocation.Unknown)
 	if err := n.runHousekeeping(t.Context()); err != nil { // saves the time
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
@@ -304,7 +304,7 @@ func TestLargePolicy(t *testing.T) {
 		if stored != nil {
 			p, _ = p.Inherit(stored, n.raisedAt())
 			if err := p.Validate(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Validate: %v", err)
 			}
 			if !same(n.Policy(), succeeded(&p, stored, n.raisedAt())) {
 				t.Errorf("%d issuers: the former limits are not in force", len(p.Issuers))
@@ -334,7 +334,7 @@ func TestLongValues(t *testing.T) {
 		n.putLong(b, "key", bytes.Repeat([]byte("l"), 4*full))
 		n.putLong(b, "key", want)
 		if err := n.journal.Append(t.Context(), b); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Append: %v", err)
 		}
 		if got, _ := n.getLong("key"); !bytes.Equal(got, want) {
 			t.Errorf("%d bytes came back as %d", size, len(got))
@@ -353,7 +353,7 @@ func TestPolicyTooLarge(t *testing.T) {
 
 	n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Policy: huge})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	defer n.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -123,7 +123,7 @@ func claimsOf(t testing.TB, payload string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims([]byte(payload))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -132,7 +132,7 @@ func renewalOf(t testing.TB, n *Node, payload string) Renewal {
 	t.Helper()
 	r, err := n.Policy().Refresh(claimsOf(t, payload), func() []byte { return []byte(payload) })
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Refresh: %v", err)
 	}
 	return Renewal{r, 30 * time.Second}
 }
@@ -479,7 +479,7 @@ func TestRotationAcrossKeys(t *testing.T) {
 			key, stop := revocation.Key{9}, m.while()
 			for _, c := range []KeyChange{{Add: key}, {Use: key.ID()}} {
 				if err := m.node("a").ChangeKeys(t.Context(), c, time.Minute); err != nil {
-					t.Fatal(err)
+					t.Fatalf("ChangeKeys: %v", err)
 				}
 			}
 			stop()
@@ -508,14 +508,14 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 			t.Fatalf("generation %d: %v", generation, err)
 		}
 		if _, err := m.nodes[name].Confirm(t.Context(), receipt.Positions, AckAll, time.Minute); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Confirm: %v", err)
 		}
 	}
 	for i := range rounds {
 		round(m.names[i%3], i, TurnRotated)
 		if i == 2 { // these marks are live when they reach the files by expiry
 			if err := m.nodes["a"].journal.Squeeze(t.Context(), now); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Squeeze: %v", err)
 			}
 		}
 	}

@@ -40,11 +40,11 @@ func fill(b *testing.B, n *Node, records, held int) {
 	one.ExpiresAt = time.Now().Add(time.Hour).UnixMilli()
 	plan, err := n.table.Plan(one, time.Now().UnixMilli(), n.Now())
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("Plan: %v", err)
 	}
 	rec := n.table.Record(plan.Main())
 	if _, err := n.table.Define(plan.Main().Shape, rec.ExpiresAt, n.Now(), revocation.Unbound); err != nil {
-		b.Fatal(err)
+		b.Fatalf("Define: %v", err)
 	}
 	n.table.Expect(held)
 	value, expires := rec.Value, rec.ExpiresAt
@@ -57,11 +57,11 @@ func fill(b *testing.B, n *Node, records, held int) {
 		rec.Value, rec.ExpiresAt = value-int64(number%3_600_000), expires+uint32(number%3600)
 		rec.Fingerprint = revocation.Fingerprint{Hi: i*step + i*0x9e3779b97f4a7c15%step, Lo: i * 0x9e3779b97f4a7c15}
 		if _, err := n.table.Merge(rec, uint64(replication.MakeDot(gone.Index, number)), n.Now(), false); err != nil {
-			b.Fatal(err)
+			b.Fatalf("Merge: %v", err)
 		}
 	}
 	if err := n.replicator.begin([]replication.Origin{gone}, []replication.VectorEntry{{Index: gone.Index, Number: uint64(held)}}, nil); err != nil {
-		b.Fatal(err)
+		b.Fatalf("begin: %v", err)
 	}
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) { // between polls
 		n.replicator.mu.Lock()
@@ -121,7 +121,7 @@ func BenchmarkDifference(b *testing.B) {
 						batch = append(batch, r)
 						if len(batch) == MaxBatch || i == missing-1 {
 							if _, _, err := m.nodes["a"].Write(b.Context(), batch, WriteOptions{Ack: AckLocal, Bulk: true}); err != nil {
-								b.Fatal(err)
+								b.Fatalf("Write: %v", err)
 							}
 							batch = batch[:0]
 						}
@@ -198,16 +198,16 @@ func (f *framed) Close() { _ = f.conn.Close() }
 func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("ecdsa.GenerateKey: %v", err)
 	}
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("x509.CreateCertificate: %v", err)
 	}
 	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("tls.Listen: %v", err)
 	}
 	b.Cleanup(func() { ln.Close() })
 	m.wg.Go(func() {
@@ -217,7 +217,7 @@ func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
 	})
 	conn, err := tls.Dial("tcp", ln.Addr().String(), &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("tls.Dial: %v", err)
 	}
 	m.wg.Go(func() {
 		_ = m.nodes[from].Session(b.Context(), &framed{conn, bufio.NewReaderSize(conn, 64<<10), sent}, SessionPeer{Name: to, Dialed: true})

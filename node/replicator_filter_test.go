@@ -15,7 +15,7 @@ func TestFilter(t *testing.T) {
 	clock := clocktest.New(start)
 	n, err := New(Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clock})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	if _, err := n.Filter(t.Context(), 0); !errors.Is(err, ErrNotReady) {
 		t.Errorf("%v", err)
@@ -40,7 +40,7 @@ func TestFilter(t *testing.T) {
 		t.Fatal(first, err)
 	}
 	if _, _, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	if again, err := n.Filter(t.Context(), 0); err != nil || again != first {
 		t.Errorf("made anew: %v", err)

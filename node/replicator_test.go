@@ -87,7 +87,7 @@ func TestJoinedContent(t *testing.T) {
 					IssuedBefore: now.Add(-time.Duration(i*7+j%5) * time.Second).UnixMilli(), ExpiresAt: now.Add(25*time.Hour + time.Duration(i)*time.Minute).UnixMilli(),
 				}
 				if _, _, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal}); err != nil {
-					t.Error(err)
+					t.Errorf("Write: %v", err)
 				}
 			}
 		})
@@ -125,7 +125,7 @@ func TestComparisonSumsCutoffs(t *testing.T) {
 	a, b := m.nodes["a"], m.nodes["b"]
 	r := revocation.Request{Match: match(t, "iss=i,sub=u"), Cutoff: true, IssuedBefore: time.Now().Add(-2 * time.Hour).UnixMilli()}
 	if _, _, err := a.Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	var rec revocation.Record
 	var dot uint64
@@ -150,7 +150,7 @@ func TestRepairedNode(t *testing.T) {
 		t.Helper()
 		r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 		if _, _, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 	}
 	for i := range 50 {
@@ -162,7 +162,7 @@ func TestRepairedNode(t *testing.T) {
 		{Key: originKey(77), Value: appendOrigin(nil, replication.Origin{ID: 77, Node: "gone"})}, {Key: vectorKey(77), Value: []byte{0, 0, 0, 0, 0, 0, 0, 9}},
 	}}
 	if err := m.nodes["b"].journal.Append(t.Context(), lost); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Append: %v", err)
 	}
 	m.stops["b"]()
 	if report := damage(t, m.nodes["b"].cfg.Dir, 0.5); report.Kept >= 100 {
@@ -181,7 +181,7 @@ func TestRepairedNode(t *testing.T) {
 	}
 	n := m.nodes["b"]
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	if _, ok := n.journal.Get(metaRepaired); ok {
 		t.Error("the vector is never believed again")
@@ -239,7 +239,7 @@ func TestConfirmCovered(t *testing.T) {
 	c := claimsAt(t, time.Now(), "x")
 	r := []revocation.Request{{Match: match(t, "iss=i,jti=x"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
 	if _, _, err := m.nodes["a"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	b := m.nodes["b"]
 	m.until("b has it", func() bool { return b.Check(c).Status == revocation.Revoked })
@@ -273,7 +273,7 @@ func TestSilentStreamDoesNotEnd(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- n.Session(t.Context(), endless{a}, SessionPeer{Name: "x"}) }()
 	if err := b.Send(nil); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Send: %v", err)
 	}
 	for !n.replicator.connected("x") {
 		time.Sleep(time.Millisecond) // between polls
@@ -358,7 +358,7 @@ func TestCoveredByMemory(t *testing.T) {
 		fs.fail.Store(1)
 		r := []revocation.Request{{Match: match(t, "iss=i,jti=x"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
 		if _, _, err := m.nodes["a"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 		c := claimsAt(t, time.Now(), "x")
 		m.until("b has it in memory", func() bool { return m.nodes["b"].Check(c).Status == revocation.Revoked })
@@ -369,7 +369,7 @@ func TestCoveredByMemory(t *testing.T) {
 		}
 		m.until("the disk answers", func() bool { return m.nodes["b"].diskError() == nil })
 		if _, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil { // the disk has been brought up to memory
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 	})
 }
@@ -383,11 +383,11 @@ func damage(t *testing.T, dir string, part float64) RepairReport {
 	}
 	b, err := os.ReadFile(files[0])
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.ReadFile: %v", err)
 	}
 	b[int(float64(len(b))*part)] ^= 0x10
 	if err := os.WriteFile(files[0], b, 0o600); err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.WriteFile: %v", err)
 	}
 	report, err := RepairJournal(t.Context(), dir, time.Now())
 	if err != nil || !report.Repaired {
@@ -407,7 +407,7 @@ func TestRepairedNodeWroteMore(t *testing.T) {
 			t.Helper()
 			r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 			if _, _, err := m.nodes["b"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: level}); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Write: %v", err)
 			}
 		}
 		for i := range 20 {
@@ -430,7 +430,7 @@ func TestRepairedNodeWroteMore(t *testing.T) {
 			m.link("a", "b")
 			m.ready()
 			if err := n.runHousekeeping(t.Context()); err != nil {
-				t.Fatal(err)
+				t.Fatalf("runHousekeeping: %v", err)
 			}
 			if _, ok := n.journal.Get(metaRepaired); ok {
 				t.Fatal("the journal is never believed again")
@@ -485,7 +485,7 @@ func TestFencedAcrossRestart(t *testing.T) {
 	origin.Fenced = true
 	n.replicator.origins.add([]replication.Origin{origin}, nil)
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	stop()
 	for run := range 3 {

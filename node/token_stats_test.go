@@ -14,7 +14,7 @@ func isVoid(t *testing.T, n *Node) bool {
 	t.Helper()
 	place, err := n.Policy().Find(revocation.Who{User: revocation.String("7")})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Find: %v", err)
 	}
 	notes := n.Doubts(place)
 	return len(notes) > 0 && notes[0].Void()

@@ -22,7 +22,7 @@ func BenchmarkWrite(b *testing.B) {
 				for i := range requests {
 					m, err := revocation.NewMatch(map[string]revocation.Value{"iss": revocation.String("i"), "jti": revocation.Int(int64(next))})
 					if err != nil {
-						b.Fatal(err)
+						b.Fatalf("revocation.NewMatch: %v", err)
 					}
 					requests[i], next = revocation.Request{Match: m}, next+1
 				}
@@ -46,7 +46,7 @@ func BenchmarkWriters(b *testing.B) {
 		for pb.Next() {
 			m, err := revocation.NewMatch(map[string]revocation.Value{"iss": revocation.String("i"), "jti": revocation.Int(next.Add(1))})
 			if err != nil {
-				b.Error(err)
+				b.Errorf("revocation.NewMatch: %v", err)
 				return
 			}
 			if results, _, err := n.Write(b.Context(), []revocation.Request{{Match: m}}, WriteOptions{}); err != nil || results[0].Err != nil {

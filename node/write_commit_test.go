@@ -60,7 +60,7 @@ func (s *slowWriter) begin(ctx context.Context, r revocation.Request, o WriteOpt
 func (s *slowWriter) image() string {
 	dir := s.t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(s.cfg.Dir)); err != nil {
-		s.t.Fatal(err)
+		s.t.Fatalf("os.CopyFS: %v", err)
 	}
 	return dir
 }
@@ -69,11 +69,11 @@ func (s *slowWriter) image() string {
 func (s *slowWriter) replayed(dir string) *Node {
 	n, err := New(Config{Name: "a", Dir: dir, Key: testKey, Clock: newRuntimeClock(), Cluster: &ClusterConfig{}})
 	if err != nil {
-		s.t.Fatal(err)
+		s.t.Fatalf("New: %v", err)
 	}
 	s.t.Cleanup(func() { _ = n.Close() })
 	if err := n.start(s.t.Context()); err != nil {
-		s.t.Fatal(err)
+		s.t.Fatalf("start: %v", err)
 	}
 	return n
 }
@@ -321,13 +321,13 @@ func TestRecordBehindGapCoversNothing(t *testing.T) {
 		synctest.Wait()
 		plan, err := a.plan(deny(t, "x"), nil, a.tick())
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("plan: %v", err)
 		}
 		a.replicator.mu.Lock()
 		dot := replication.MakeDot(a.replicator.core.Vector()[0].Index, 5)
 		a.replicator.mu.Unlock()
 		if _, err := a.table.Merge(a.table.Record(plan.Main()), uint64(dot), a.Now(), false); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Merge: %v", err)
 		}
 
 		if err := <-s.begin(t.Context(), deny(t, "x"), WriteOptions{Ack: AckAll}); err != nil {

@@ -17,7 +17,7 @@ func TestRehearse(t *testing.T) {
 		c := new(revocation.Claims)
 		for name, v := range map[string]string{"iss": "i", "sub": sub} {
 			if err := c.Set(name, revocation.String(v)); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Set: %v", err)
 			}
 		}
 		c.SetIssuedAt(n.Now() - 1000)
@@ -26,7 +26,7 @@ func TestRehearse(t *testing.T) {
 	}
 	m, err := revocation.ParseMatch("iss=i,sub=alice")
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseMatch: %v", err)
 	}
 	block := revocation.Request{Action: revocation.Block, Match: m}
 	for i := range 10 {
@@ -70,14 +70,14 @@ func TestRehearse(t *testing.T) {
 	for i := range revocation.MaxLiveShapes {
 		m, err := revocation.ParseMatch(fmt.Sprintf("iss=i,c%d=x", i))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.ParseMatch: %v", err)
 		}
 		if _, _, err := n.Write(t.Context(), []revocation.Request{{Action: revocation.Block, Match: m}}, WriteOptions{}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Write: %v", err)
 		}
 	}
 	if m, err = revocation.ParseMatch("iss=i,other=x"); err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseMatch: %v", err)
 	}
 	if _, err := n.Rehearse(revocation.Request{Action: revocation.Block, Match: m}, nil); !errors.Is(err, revocation.ErrShapes) {
 		t.Error(err)

@@ -20,7 +20,7 @@ func as(t testing.TB, n *Node, by *Writer, r revocation.Request) Result {
 	t.Helper()
 	results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{Writer: by})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	return results[0]
 }
@@ -88,7 +88,7 @@ func TestQuotaAtTheEdge(t *testing.T) {
 	rehearsed := batch[4]
 	for range 10 { // it would take the last place if it took one
 		if _, err := n.Rehearse(rehearsed, w); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Rehearse: %v", err)
 		}
 	}
 	results, _, err := n.Write(t.Context(), batch[:2], WriteOptions{Writer: w})
@@ -123,7 +123,7 @@ func TestQuotaOfTheSameInACall(t *testing.T) {
 		until(match(t, "iss=i,jti=a"), start.Add(300*24*time.Hour)), until(match(t, "iss=i,jti=a"), start.Add(400*24*time.Hour)), deny(t, "a"),
 	}, WriteOptions{Writer: w})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	for i, r := range results {
 		if i == 8 {
@@ -152,10 +152,10 @@ func TestRefusedBlock(t *testing.T) {
 	for _, user := range []string{"alice", "bob"} {
 		plan, err := n.table.Plan(revocation.Request{Match: match(t, "iss=i,sub="+user), Action: revocation.Unblock}, at.UnixMilli(), at.UnixMilli())
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Plan: %v", err)
 		}
 		if _, err := n.table.Merge(n.table.Record(plan.Main()), 1, n.Now(), false); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Merge: %v", err)
 		}
 	}
 	if lost := n.superseded(done); len(lost) != 1 || lost[0].request != 0 {
@@ -312,7 +312,7 @@ func TestQuotaAcrossRestart(t *testing.T) {
 	}
 	killed := t.TempDir() // what is on disk if it ends now
 	if err := os.CopyFS(killed, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.CopyFS: %v", err)
 	}
 	stop()
 	for i, limit := range []int{3, 1, 3} { // it may change

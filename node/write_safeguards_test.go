@@ -26,7 +26,7 @@ func tryWrite(t *testing.T, n *Node, r revocation.Request, o WriteOptions) Resul
 	t.Helper()
 	results, _, err := n.Write(t.Context(), []revocation.Request{r}, o)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write: %v", err)
 	}
 	return results[0]
 }
@@ -148,7 +148,7 @@ func parsed(t *testing.T, payload string, args ...any) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, payload, args...))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
@@ -172,7 +172,7 @@ func TestClaimNotSeen(t *testing.T) {
 	}
 	n.Check(parsed(t, `{"user_id":1,"role":"admin","iat":%d,"exp":%d}`, start.Unix(), start.Unix()+60))
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	department := "claim_not_seen" // after a restart only names that are known everywhere are remembered
 	for range 2 {
@@ -200,7 +200,7 @@ func TestFormNotSeen(t *testing.T) {
 	n, stop := runNode(t, cfg)
 	n.Check(parsed(t, `{"id":1,"tid":"8f1c2f7e-6d7e-4c8c-9f53-0000000000ab","azp":"web","iat":%d}`, start.Unix()))
 	if err := n.runHousekeeping(t.Context()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("runHousekeeping: %v", err)
 	}
 	for range 2 { // a restart forgets nothing of it
 		for text, want := range map[string]string{
@@ -237,7 +237,7 @@ func TestLockout(t *testing.T) {
 	write(t, n, revocation.Request{Match: match(t, "jti=1")}) // that is no matter of times
 	together.Default.LifetimeWithoutIAT = time.Hour
 	if err := n.SetPolicy(t.Context(), together); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetPolicy: %v", err)
 	}
 	if r := write(t, n, everywhere); r.UsableAfter == 0 {
 		t.Errorf("%+v", r)
@@ -316,7 +316,7 @@ func TestWithdrawBesideEarlierNodes(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	if err := allWithdraw([]string{"new"}, []cluster.Member{member("new", cluster.Dead, true)}, false); err != nil {
-		t.Error(err)
+		t.Errorf("allWithdraw: %v", err)
 	}
 	earlier := []cluster.Member{member("0.4", cluster.Alive, true)}
 	if err := allWithdraw(nil, earlier, true); !errors.Is(err, ErrEarlierNode) {

@@ -16,7 +16,7 @@ func attaching(t *testing.T, table *Table, id, value string, now int64) (Plan, [
 	r := Request{Match: match(t, "jti="+id), Attachment: &Attachment{Name: id, Value: value, Group: "g"}}
 	plan, err := table.Spell(r, now, now)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Spell: %v", err)
 	}
 	var records []Record
 	for _, rev := range plan.Revocations {
@@ -33,7 +33,7 @@ func mergeAttached(t *testing.T, table *Table, records []Record) {
 			shape = partShape
 		}
 		if _, err := table.Define(shape, r.ExpiresAt, attachedAt, Unbound); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Define: %v", err)
 		}
 		if _, err := table.Merge(r, 1, attachedAt, false); err != nil || r.Plausible(attachedAt+1000) != nil {
 			t.Fatal(err)

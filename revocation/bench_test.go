@@ -27,21 +27,21 @@ func benchTable(b *testing.B, n, shapes int) *Table {
 	b.Helper()
 	t, err := NewTable(TableConfig{Key: Key{1, 2, 3}, Store: ttlstore.Config{}})
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("NewTable: %v", err)
 	}
 	b.Cleanup(func() { _ = t.Close() })
 	merge := func(m Match) {
 		p, err := t.Plan(Request{Match: m}, benchNow, benchNow)
 		if err != nil {
-			b.Fatal(err)
+			b.Fatalf("Plan: %v", err)
 		}
 		for _, r := range p.Revocations {
 			rec := t.Record(r)
 			if _, err := t.Define(r.Shape, rec.ExpiresAt, benchNow, Admin); err != nil {
-				b.Fatal(err)
+				b.Fatalf("Define: %v", err)
 			}
 			if _, err := t.Merge(rec, 1, benchNow, true); err != nil {
-				b.Fatal(err)
+				b.Fatalf("Merge: %v", err)
 			}
 		}
 	}
@@ -58,7 +58,7 @@ func benchTable(b *testing.B, n, shapes int) *Table {
 		for j := range count {
 			m, err := NewMatch(map[string]Value{"iss": String("https://id.example"), name: String(fmt.Sprintf("%s-%032d", name, j))})
 			if err != nil {
-				b.Fatal(err)
+				b.Fatalf("NewMatch: %v", err)
 			}
 			merge(m)
 		}
@@ -75,7 +75,7 @@ func benchTokens(b *testing.B, n int) []*Claims {
 			`{"iss":"https://id.example","sub":"user-%032d","jti":"id-%034d","sid":"session-%029d","client_id":"web","tenant_id":"acme","iat":%d,"exp":%d}`,
 			i, i, i, benchNow/1000-60, benchNow/1000+3600))
 		if err != nil {
-			b.Fatal(err)
+			b.Fatalf("ParseClaims: %v", err)
 		}
 		c.SetHeaderKID("k1")
 		tokens[i] = c
@@ -174,7 +174,7 @@ func BenchmarkCheck(b *testing.B) {
 				b.ReportAllocs()
 				revoked := new(Claims)
 				if err := revoked.Set("iss", String("https://id.example")); err != nil {
-					b.Fatal(err)
+					b.Fatalf("Set: %v", err)
 				}
 				revoked.SetIssuedAt(benchNow - 60_000)
 				revoked.SetExpiresAt(benchNow + 60_000)
@@ -212,7 +212,7 @@ func BenchmarkCheckTwoKeys(b *testing.B) {
 				for _, l := range t.LiveClasses(benchNow) {
 					l.Key = 1
 					if err := t.Await(l, benchNow); err != nil {
-						b.Fatal(err)
+						b.Fatalf("Await: %v", err)
 					}
 				}
 			}
@@ -291,7 +291,7 @@ func benchRevoked(b *testing.B, n int) []*Claims {
 		c, err := ParseClaims(fmt.Appendf(nil, `{"iss":"https://id.example","sub":"user-%032d","jti":"jti-%032d","sid":"session-%029d","client_id":"web","tenant_id":"acme","iat":%d,"exp":%d}`,
 			i, i*7919%n, i, benchNow/1000-60, benchNow/1000+3600))
 		if err != nil {
-			b.Fatal(err)
+			b.Fatalf("ParseClaims: %v", err)
 		}
 		c.SetHeaderKID("k1")
 		list[i] = c
@@ -348,7 +348,7 @@ func (w *benchWrites) merge(b *testing.B, clock *atomic.Int64, done chan struct{
 		for ; w.written < int(passed.Seconds()*float64(w.rate)); w.written++ {
 			r := Record{Fingerprint: Fingerprint{i * 0x9e3779b97f4a7c15, i}, Shape: shape.ID(), Class: ClassDeny, Value: 1, ExpiresAt: uint32(now/1000) + 1}
 			if _, err := w.table.Merge(r, 1, now, false); err != nil {
-				b.Error(err)
+				b.Errorf("Merge: %v", err)
 				return
 			}
 			i++
@@ -382,11 +382,11 @@ func benchQuantile(h []int, q float64) float64 {
 func BenchmarkInSitu(b *testing.B) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("ecdsa.GenerateKey: %v", err)
 	}
 	raw, err := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{"iss": "https://id.example", "sub": "alice", "jti": "x", "exp": time.Now().Add(time.Hour).Unix()}).SignedString(key)
 	if err != nil {
-		b.Fatal(err)
+		b.Fatalf("SignedString: %v", err)
 	}
 	parser := jwt.NewParser(jwt.WithValidMethods([]string{"ES256"}))
 	keyfunc := func(*jwt.Token) (any, error) { return key.Public(), nil }
@@ -410,7 +410,7 @@ func BenchmarkInSitu(b *testing.B) {
 					var begin time.Duration
 					if early {
 						if _, err := parser.Parse(raw, keyfunc); err != nil { // of the request before: Begin too comes straight after one
-							b.Fatal(err)
+							b.Fatalf("Parse: %v", err)
 						}
 						sink += touch(c)
 						began := time.Now()
@@ -419,7 +419,7 @@ func BenchmarkInSitu(b *testing.B) {
 					}
 					began := time.Now()
 					if _, err := parser.Parse(raw, keyfunc); err != nil {
-						b.Fatal(err)
+						b.Fatalf("Parse: %v", err)
 					}
 					verify := time.Since(began)
 					sink += touch(c)

@@ -11,11 +11,11 @@ func TestLanesAtPageEnds(t *testing.T) {
 	size := os.Getpagesize()
 	all, err := syscall.Mmap(-1, 0, 3*size, syscall.PROT_NONE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("syscall.Mmap: %v", err)
 	}
 	defer syscall.Munmap(all)
 	if err := syscall.Mprotect(all[size:2*size], syscall.PROT_READ|syscall.PROT_WRITE); err != nil {
-		t.Fatal(err)
+		t.Fatalf("syscall.Mprotect: %v", err)
 	}
 	compareKernels(t, all[size:2*size])
 }

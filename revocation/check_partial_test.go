@@ -46,7 +46,7 @@ func TestCheckWith(t *testing.T) {
 		}
 		for _, l := range before.LiveClasses(now) {
 			if err := after.Await(l, now); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Await: %v", err)
 			}
 		}
 		// A block that another one has superseded is forgotten where the two met, and comes back where they did not once the other has expired.
@@ -93,7 +93,7 @@ func TestKeepAnnounced(t *testing.T) {
 	write(t, table, Request{Match: match(t, "iss=a,sub=u")}, t0)
 	keep := Shape{Names: []string{"iss", "jti", "sub"}, Compared: IAT, Keep: true, KeepOf: []string{"iss", "sub"}}
 	if _, err := table.Define(keep, uint32(t0/1000)+3600, t0, Unbound); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Define: %v", err)
 	}
 	wantStatus(t, "the token", table.Check(token(t, t0-minute, map[string]any{"iss": "a", "sub": "u", "jti": "1"}), t0), Revoked)
 }

@@ -47,7 +47,7 @@ func TestObjectEqual(t *testing.T) {
 	const text = `{"s":"x","n":1,"b":true,"z":null,"o":{"l":["a",{}]},"e":[]}`
 	_, o, err := ParseObject([]byte(text))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ParseObject: %v", err)
 	}
 	for _, change := range [][2]string{
 		{`"x"`, `"y"`},
@@ -77,7 +77,7 @@ func TestCopy(t *testing.T) {
 	parse := func() *Claims {
 		c, err := ParseClaims(text)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("ParseClaims: %v", err)
 		}
 		return c
 	}

@@ -129,11 +129,11 @@ func TestSetIsLikeParse(t *testing.T) {
 	set := new(Claims)
 	for name, v := range map[string]Value{"iss": String("i"), "sub": String("u"), "n": Int(5), "b": Bool(true), "iat": Int(1735689600), "exp": Int(1735693200), "/~1x": Int(1), "/o": String("p")} {
 		if err := set.Set(name, v); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Set: %v", err)
 		}
 	}
 	if err := set.SetStrings("aud", "a", "b"); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetStrings: %v", err)
 	}
 	if !reflect.DeepEqual(parsed, set) {
 		t.Errorf("%+v\n%+v", parsed, set)

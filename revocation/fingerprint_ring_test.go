@@ -227,7 +227,7 @@ func TestRingInForce(t *testing.T) {
 	alive := claims(t, fmt.Sprintf(`{"iss":"a","jti":"1","iat":%d,"exp":%d}`, t0/1000, (t0+hour)/1000))
 	table := newTable(t, Policy{})
 	if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, Unbound); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Define: %v", err)
 	}
 	refused := func(what string, number uint8) {
 		t.Helper()
@@ -241,7 +241,7 @@ func TestRingInForce(t *testing.T) {
 	}
 	wantStatus(t, "refused", table.Check(alive, t0), Active)
 	if err := table.SetRing(two, t0); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetRing: %v", err)
 	}
 	if err := table.SetRing(two, t0); !errors.Is(err, ErrKey) {
 		t.Fatalf("the same ring again: %v", err)
@@ -256,10 +256,10 @@ func TestRingInForce(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	if _, err := table.Merge(table.Record(rev), 1, t0, false); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Merge: %v", err)
 	}
 	if err := table.SetRing(inUse, t0); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetRing: %v", err)
 	}
 	if got := table.Record(rev); got.KeyNumber() != 1 || got.Fingerprint == testKey.Record(rev).Fingerprint {
 		t.Fatalf("%+v", got)
@@ -285,7 +285,7 @@ func TestRingInForce(t *testing.T) {
 	longer := rev
 	longer.ExpiresAt += 9 * 3600
 	if err := table.Retire(one, end+1000); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Retire: %v", err)
 	}
 	for _, number := range []uint8{0, 2} {
 		if _, err := table.Merge(under(Ring{keys: [2]ringKey{{key: testKey, number: number}}}, number, longer), 1, end+1000, false); !errors.Is(err, ErrKey) {
@@ -293,7 +293,7 @@ func TestRingInForce(t *testing.T) {
 		}
 	}
 	if _, err := table.Merge(under(inUse, 1, longer), 1, end+1000, false); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Merge: %v", err)
 	}
 	if table.Ring() != inUse {
 		t.Fatalf("%s is in force", table.Ring())
@@ -303,11 +303,11 @@ func TestRingInForce(t *testing.T) {
 		t.Fatalf("%v", err)
 	}
 	if err := table.SetRing(one, end+1000); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetRing: %v", err)
 	}
 	// The number of the key that has gone is not that of one which takes its slot.
 	if err := table.SetRing(added(t, one, Key{7}), end+1000); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetRing: %v", err)
 	}
 	if _, err := table.Merge(testKey.Record(longer), 1, end+1000, false); !errors.Is(err, ErrKey) {
 		t.Fatalf("%v", err)
@@ -359,7 +359,7 @@ func TestTwoKeysLikeOne(t *testing.T) {
 		}
 		for _, l := range before.LiveClasses(now) {
 			if err := after.Await(l, now); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Await: %v", err)
 			}
 		}
 		latest = max(now, min(latest, now+6*hour))
@@ -392,7 +392,7 @@ func TestHistoriesOfTwoKeys(t *testing.T) {
 	planned := func(r Request, at int64) []Revocation {
 		plan, err := newTable(t, Policy{}).Plan(r, at, at)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Plan: %v", err)
 		}
 		return plan.Revocations
 	}
@@ -458,7 +458,7 @@ func TestTiesOfTwoKeys(t *testing.T) {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		if _, err := table.Merge(r, 2, t0, false); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Merge: %v", err)
 		}
 		wantStatus(t, "lifted", table.Check(tok, t0), Active)
 	}
@@ -513,7 +513,7 @@ func TestDoubtOfTwoKeys(t *testing.T) {
 	putUnder(t, table, 0, block(Block, t0), t0)
 	r := block(Unblock, t0+second)
 	if err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 1, Until: uint32(t0/1000) + 3600}, t0); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Await: %v", err)
 	}
 	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
 	wantUnknown(t, "in doubt", table.CheckWith(c, t0, doubtful(under(table.Ring(), 1, r).Fingerprint)), CauseUnanswered)

@@ -30,7 +30,7 @@ func FuzzParseClaims(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if err := compareWithOracle(b); err != nil {
-			t.Fatal(err)
+			t.Fatalf("compareWithOracle: %v", err)
 		}
 		var c *Claims
 		wantAllocated(t, min(len(b), MaxPayloadBytes)+7*MaxActors, func() { c, _ = ParseClaims(b) }) // an actor takes 700 bytes

@@ -80,7 +80,7 @@ func TestBlockBehindAFastClock(t *testing.T) {
 	write(t, b, Request{Action: Block, Match: user}, t0-hour)
 	fromA, err := b.Plan(Request{Action: Unblock, Match: user}, t0+30*second, t0)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Plan: %v", err)
 	}
 	put(t, b, fromA.Main(), t0)
 	wantStatus(t, "reinstated by A", b.Check(c, t0), Active)
@@ -107,7 +107,7 @@ func TestOldBlockDoesNotComeBack(t *testing.T) {
 	user := match(t, "iss=i,sub=u")
 	old, err := table.Plan(Request{Action: Block, Match: user}, t0, t0)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Plan: %v", err)
 	}
 	low := policy(t, Policy{Ceiling: 30 * 24 * time.Hour})
 	table.SetPolicy(low)
@@ -264,7 +264,7 @@ func TestUnusableClaims(t *testing.T) {
 	for _, v := range values {
 		m, err := NewMatch(map[string]Value{"g": v})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("NewMatch: %v", err)
 		}
 		write(t, live, Request{Match: m}, t0)
 	}
@@ -392,11 +392,11 @@ func TestRaisedLifetime(t *testing.T) {
 	// The same at the next start, from what was persisted; and an issuer taken off the list, or put on it, changes nothing.
 	b, err := json.Marshal(table.Policy())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("json.Marshal: %v", err)
 	}
 	var persisted Policy
 	if err := json.Unmarshal(b, &persisted); err != nil {
-		t.Fatal(err)
+		t.Fatalf("json.Unmarshal: %v", err)
 	}
 	table.SetPolicy(policy(t, persisted))
 	raise(Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour}, Issuers: map[string]Settings{"listed": {MaxTokenLifetime: 48 * time.Hour}}}, at+hour)
@@ -612,7 +612,7 @@ func TestShapesExpire(t *testing.T) {
 	shape := func(i int) Shape { return Shape{Names: []string{fmt.Sprint("n", i)}} }
 	for i := range MaxLiveShapes {
 		if _, err := table.Define(shape(i), seconds(t0+hour), t0, Admin); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Define: %v", err)
 		}
 	}
 	last := t0 + hour + ms(DefaultSlack)
@@ -637,18 +637,18 @@ func TestBootIn1970(t *testing.T) {
 	table := newTable(t, Policy{})
 	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=u")}, t0, t0)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Plan: %v", err)
 	}
 	b, err := testKey.Record(plan.Main()).AppendBinary(nil)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("AppendBinary: %v", err)
 	}
 	r, err := ParseRecord(b)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ParseRecord: %v", err)
 	}
 	if _, err := table.Define(plan.Main().Shape, r.ExpiresAt, 0, Unbound); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Define: %v", err)
 	}
 	if d, err := table.Merge(r, 1, 0, false); err != nil || !d.Changed {
 		t.Fatalf("Merge in 1970: %+v, %v", d, err)

@@ -103,7 +103,7 @@ func TestActors(t *testing.T) {
 		table := newTable(t, listed)
 		place, err := table.Policy().Find(c.who)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 		for payload, want := range c.tokens {
@@ -125,7 +125,7 @@ func TestActorClaim(t *testing.T) {
 	for _, who := range []Who{{User: text("planner")}, {Client: text("planner")}} {
 		place, err := table.Policy().Find(who)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 		for payload, want := range map[string]Status{
@@ -147,7 +147,7 @@ func TestActorsOfOwnRoles(t *testing.T) {
 		table := newTable(t, Policy{Together: true, Default: Settings{UserClaim: "uid", ClientClaim: "aud"}})
 		place, err := table.Policy().Find(who)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 		for payload, want := range map[string]Status{
@@ -186,7 +186,7 @@ func TestRulesForActors(t *testing.T) {
 	own := askedBy(t, 'T', payloadOf(`"iss":"https://id.example","sub":"planner"`))
 	place, err := table.Policy().Token(own)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Token: %v", err)
 	}
 	carryOut(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: ends * 1000}, t0)
 	wantStatus(t, "the token", ask(t, table, own, t0), Revoked)
@@ -301,7 +301,7 @@ func TestSetActors(t *testing.T) {
 		token.SetIssuedAt(issued * 1000)
 		token.SetExpiresAt(ends * 1000)
 		if err := c.set(token); err != nil {
-			t.Fatal(err)
+			t.Fatalf("set: %v", err)
 		}
 		wantStatus(t, "act", ask(t, table, token, t0), c.want)
 	}
@@ -339,7 +339,7 @@ func TestActorsAreRemembered(t *testing.T) {
 		}
 		plan, err := table.Spell(Request{Match: m}, t0, t0)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Spell: %v", err)
 		}
 		if caught := sample.Catch(plan, 0); caught.Refused != refused || caught.Unclear != 0 {
 			t.Errorf("%s: %+v, want %d refused", text, caught, refused)
@@ -366,7 +366,7 @@ func TestActorIsFoundByTwoOwnRoles(t *testing.T) {
 	table := newTable(t, Policy{Together: true, Default: Settings{UserClaim: "uid", ClientClaim: "app"}})
 	plan, err := table.Spell(Request{Match: match(t, "uid=planner,app=x")}, t0, t0)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Spell: %v", err)
 	}
 	r := plan.Main()
 	names, ok := table.Ring().Names(r.Shape, 0)

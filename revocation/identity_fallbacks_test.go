@@ -14,7 +14,7 @@ func datedClaims(t *testing.T, claims string) *Claims {
 	t.Helper()
 	c, err := ParseClaims(fmt.Appendf(nil, `{%s,"iat":%d,"exp":%d}`, claims, t0/1000-60, t0/1000+3600))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ParseClaims: %v", err)
 	}
 	return c
 }
@@ -22,7 +22,7 @@ func datedClaims(t *testing.T, claims string) *Claims {
 func TestEveryStandInNamesItsRole(t *testing.T) {
 	page, err := os.ReadFile("../docs/api/who.md")
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.ReadFile: %v", err)
 	}
 	for place, s := range fallbacks {
 		for _, name := range slices.Concat(s.early, s.late) {
@@ -84,11 +84,11 @@ func TestEarlierReplicasFindLateStandIns(t *testing.T) {
 	policy := newTable(t, oneFlag).Policy()
 	keep, err := policy.Keep(datedClaims(t, laptop))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Keep: %v", err)
 	}
 	token, err := policy.Token(datedClaims(t, bare))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Token: %v", err)
 	}
 	for name, c := range map[string]struct {
 		request Request
@@ -106,7 +106,7 @@ func TestEarlierReplicasFindLateStandIns(t *testing.T) {
 		}
 		plan, err := table.SpellFor(seen, c.request, t0, t0)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("SpellFor: %v", err)
 		}
 		if !plan.Main().Match.Contains(c.request.Match) {
 			t.Errorf("%s: the main revocation has changed", name)

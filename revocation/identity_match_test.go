@@ -6,7 +6,7 @@ func TestSingle(t *testing.T) {
 	p := Policy{Issuers: map[string]Settings{"a": {UserClaim: "member", TenantClaim: "id"}, "b": {}}}
 	table, err := NewTable(TableConfig{Policy: p, Key: Key{1}})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("NewTable: %v", err)
 	}
 	defer table.Close()
 	for text, want := range map[string]bool{

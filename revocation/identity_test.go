@@ -101,7 +101,7 @@ func TestRoles(t *testing.T) {
 		table := newTable(t, c.policy)
 		place, err := table.Policy().Find(c.who)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 		for payload, want := range c.tokens {
@@ -155,7 +155,7 @@ func TestTokensWithoutID(t *testing.T) {
 			table := newTable(t, p)
 			place, err := table.Policy().Token(askedBy(t, 'T', payloadOf(c.token)))
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("Token: %v", err)
 			}
 			carryOut(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: ends * 1000}, t0)
 			wantStatus(t, name+": the token "+c.token, ask(t, table, askedBy(t, 'T', payloadOf(c.token)), t0), Revoked)
@@ -178,7 +178,7 @@ func TestKeepTokens(t *testing.T) {
 			policy := table.Policy()
 			keep, err := policy.Keep(askedBy(t, 'T', payloadOf(kept)))
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("Keep: %v", err)
 			}
 			who := Who{User: String("1")}
 			if !policy.Together {
@@ -305,7 +305,7 @@ func TestIssuedAt(t *testing.T) {
 		table := newTable(t, c.policy)
 		place, err := table.Policy().Find(c.who)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 		wantStatus(t, c.name+": login before", ask(t, table, claims(t, payloadOf(c.date(t0/1000-10))), t0+minute), Revoked)
@@ -317,7 +317,7 @@ func TestIssuedAt(t *testing.T) {
 func TestPolicyAsJSON(t *testing.T) {
 	b, err := json.Marshal(policy(t, entra))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("json.Marshal: %v", err)
 	}
 	p, err := ParsePolicy(b)
 	if err != nil || !p.Together || p.Settings("x").Backdated != 5*time.Minute || p.Settings("x").UserClaim != "oid" {
@@ -336,7 +336,7 @@ func TestHintNamesExp(t *testing.T) {
 	} {
 		c, err := ParseClaims([]byte(payload))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("ParseClaims: %v", err)
 		}
 		if got := oneFlag.Hint(c, CauseLifetime); !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", payload, got, want)

@@ -116,7 +116,7 @@ func BenchmarkChanges(b *testing.B) {
 	merge := func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
 			if _, err := table.Merge(records[i%len(records)], 1, t0, false); err != nil {
-				b.Fatal(err)
+				b.Fatalf("Merge: %v", err)
 			}
 		}
 	}

@@ -138,7 +138,7 @@ func (w *leaseWorld) write() {
 		records = append(records, w.table.Record(rev))
 	}
 	if _, err := w.table.StampPlan(plan, records, 0, w.now, w.now); err != nil {
-		w.Fatal(err)
+		w.Fatalf("StampPlan: %v", err)
 	}
 	for i, r := range records {
 		w.late = append(w.late, shaped{r, plan.Revocations[i].Shape})
@@ -150,10 +150,10 @@ func (w *leaseWorld) arrive() {
 	r := w.late[i]
 	w.late = slices.Delete(w.late, i, i+1)
 	if _, err := w.table.Define(r.of, r.RetainUntil(), w.now, Unbound); err != nil {
-		w.Fatal(err)
+		w.Fatalf("Define: %v", err)
 	}
 	if _, err := w.table.Merge(r.Record, 1, w.now, false); err != nil {
-		w.Fatal(err)
+		w.Fatalf("Merge: %v", err)
 	}
 }
 
@@ -242,7 +242,7 @@ func TestLeaseEnds(t *testing.T) {
 	// This token is Active, then Revoked from the end of its keep, and Active again from the end of the cutoff.
 	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=kept"), Keep: []Match{match(t, "sid=s")}}, t0, t0)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Plan: %v", err)
 	}
 	for _, r := range plan.Revocations {
 		r.ExpiresAt = uint32((t0 + 2*minute - ms(DefaultSlack)) / 1000)

@@ -74,13 +74,13 @@ func TestControlCharactersOfOthers(t *testing.T) {
 	s := Shape{Names: []string{"a\x1b"}, Compared: "b\n"}
 	b, err := s.AppendBinary(nil)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("AppendBinary: %v", err)
 	}
 	if read, err := ParseShape(b); err != nil || read.ID() != s.ID() {
 		t.Error(read, err)
 	}
 	if _, err := newTable(t, Policy{}).Define(s, 1, 0, Unbound); err != nil {
-		t.Error(err)
+		t.Errorf("Define: %v", err)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestMatchJSON(t *testing.T) {
 	} {
 		var m Match
 		if err := json.Unmarshal([]byte(text), &m); err != nil {
-			t.Fatal(err)
+			t.Fatalf("json.Unmarshal: %v", err)
 		}
 		if got := claims(t, claim).Lookup(m.Names()[0]); got != String("x") {
 			t.Errorf("%s does not name the claim in %s: %+v", text, claim, got)
@@ -134,7 +134,7 @@ func TestMatchRoundTrip(t *testing.T) {
 		m := drawAnyMatch(t)
 		var again Match
 		if err := json.Unmarshal(must(json.Marshal(m)), &again); err != nil {
-			t.Fatal(err)
+			t.Fatalf("json.Unmarshal: %v", err)
 		}
 		if !equalMatches(m, again) {
 			t.Fatalf("%+v, %+v", m, again)

@@ -68,7 +68,7 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 	refresh := func(p *Policy, c *Claims) *Refresh {
 		r, err := p.Refresh(c, nil)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Refresh: %v", err)
 		}
 		return &r
 	}

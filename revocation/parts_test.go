@@ -483,7 +483,7 @@ func TestEndedBlockWithoutMarkers(t *testing.T) {
 	client := newTable(t, Policy{})
 	for _, l := range table.LiveClasses(t0) {
 		if err := client.Await(l, t0); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Await: %v", err)
 		}
 	}
 	for at, want := range map[int64]Status{t0 + 11*minute: Unknown, t0 + 11*minute + second: Active} {

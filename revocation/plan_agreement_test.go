@@ -30,7 +30,7 @@ func ask(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 	empty.SetPolicy(table.Policy())
 	for _, l := range table.LiveClasses(now) {
 		if err := empty.Await(l, now); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Await: %v", err)
 		}
 	}
 	if with := empty.CheckWith(c, now, elsewhere{table, now}); with.Status != v.Status || with.Cause != v.Cause {
@@ -75,7 +75,7 @@ func who(t testing.TB, p Policy, w Who) Request {
 	t.Helper()
 	place, err := policy(t, p).Find(w)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Find: %v", err)
 	}
 	return Request{Match: place.Match, Also: place.Also}
 }
@@ -125,7 +125,7 @@ func TestKeepUnderVariousIssuers(t *testing.T) {
 		kept := claims(t, payloadOf(c.token))
 		var err error
 		if r.Keep, err = table.Policy().Keep(kept); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Keep: %v", err)
 		}
 		for _, rev := range carryOut(t, table, r, t0).Revocations {
 			b, _ := rev.Shape.AppendBinary(nil)
@@ -193,26 +193,26 @@ func TestSpelledBlocksMeet(t *testing.T) {
 	stamped := func(table *Table, r Request, now int64) []Record {
 		plan, err := table.Spell(r, now, now)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Spell: %v", err)
 		}
 		records := make([]Record, len(plan.Revocations))
 		for i, rev := range plan.Revocations {
 			for _, to := range []*Table{a, b} {
 				if _, err := to.Define(rev.Shape, rev.ExpiresAt, now, Unbound); err != nil {
-					t.Fatal(err)
+					t.Fatalf("Define: %v", err)
 				}
 			}
 			records[i] = table.Record(rev)
 		}
 		if _, err := table.StampPlan(plan, records, 0, now, now); err != nil {
-			t.Fatal(err)
+			t.Fatalf("StampPlan: %v", err)
 		}
 		return records
 	}
 	merge := func(table *Table, records []Record) {
 		for _, r := range records {
 			if _, err := table.Merge(r, 1, t0, false); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Merge: %v", err)
 			}
 		}
 	}

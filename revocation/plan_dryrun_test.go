@@ -45,7 +45,7 @@ func sampleToken(t testing.TB, payload string) *Claims {
 	t.Helper()
 	c, err := ParseClaims([]byte(payload))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ParseClaims: %v", err)
 	}
 	return c
 }
@@ -54,7 +54,7 @@ func matchOfText(t testing.TB, text string) Match {
 	t.Helper()
 	m, err := ParseMatch(text)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ParseMatch: %v", err)
 	}
 	return m
 }
@@ -65,11 +65,11 @@ func planOf(t testing.TB, r Request) Plan {
 	t.Helper()
 	var p Policy
 	if err := p.Validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Validate: %v", err)
 	}
 	plan, err := p.plan(r, clocks{wall: sampleNow, guarded: sampleNow})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("plan: %v", err)
 	}
 	return plan
 }
@@ -153,7 +153,7 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 		}
 		claims, err := ParseClaims([]byte(payload + "}"))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("ParseClaims: %v", err)
 		}
 		values := map[string]Value{"iss": String("i")}
 		for range rapid.IntRange(0, 2).Draw(t, "matched") {
@@ -161,19 +161,19 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 		}
 		m, err := NewMatch(values)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("NewMatch: %v", err)
 		}
 		var policy Policy
 		if err := policy.Validate(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Validate: %v", err)
 		}
 		plan, err := policy.plan(Request{Action: rapid.SampledFrom([]Action{Revoke, Block}).Draw(t, "action"), Match: m}, clocks{wall: sampleNow, guarded: sampleNow})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("plan: %v", err)
 		}
 		table, err := NewTable(TableConfig{Key: Key{1}, Policy: policy, Store: ttlstore.Config{Heap: true, MaxItems: 1000}})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("NewTable: %v", err)
 		}
 		defer table.Close()
 		before := table.Check(claims, sampleNow)
@@ -182,10 +182,10 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 		caught := s.Catch(plan, 0)
 		main := plan.Main()
 		if _, err := table.Define(main.Shape, main.ExpiresAt, sampleNow, Unbound); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Define: %v", err)
 		}
 		if _, err := table.Merge(table.Record(main), 1, sampleNow, false); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Merge: %v", err)
 		}
 		after := table.Check(claims, sampleNow)
 		if (after.Status == Revoked) != (caught.Refused == 1) || (after.Cause == CauseClaim) != (caught.Unclear == 1) {

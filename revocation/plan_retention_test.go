@@ -119,7 +119,7 @@ func TestTokensOfGinJWT(t *testing.T) {
 		n := &replica{Table: newTable(t, policy)}
 		user, err := n.Policy().User(gin("ann", t0))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("User: %v", err)
 		}
 		plan := n.do(t, Request{Match: user}, t0-minute+1)
 		wantStatus(t, "before the logout", n.Check(gin("ann", t0-minute), t0), Revoked)

@@ -52,7 +52,7 @@ func TestEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			plan, err := p.plan(c.Request, clocks{wall: now, guarded: now})
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("plan: %v", err)
 			}
 			got := plan.Main()
 			if len(plan.Revocations) != 1 || plan.AlreadyExpired {
@@ -80,7 +80,7 @@ func TestKeeps(t *testing.T) {
 	user := match(t, "iss=i,sub=u")
 	plan, err := p.plan(Request{Match: user, Keep: []Match{match(t, "iss=i,sid=s"), match(t, "jti=1"), match(t, "family=f")}, IssuedBefore: t0 - second}, clocks{wall: t0, guarded: t0})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("plan: %v", err)
 	}
 	main := plan.Main()
 	var shapes []string
@@ -106,7 +106,7 @@ func TestKeeps(t *testing.T) {
 	}
 	// A session may be cut off but for one token.
 	if _, err := p.plan(Request{Match: match(t, "iss=i,sid=s"), Keep: []Match{match(t, "jti=1")}}, clocks{wall: t0, guarded: t0}); err != nil {
-		t.Error(err)
+		t.Errorf("plan: %v", err)
 	}
 
 	for name, kept := range map[string]string{
@@ -129,7 +129,7 @@ func TestKeeps(t *testing.T) {
 	wantField(t, err, "keep", "too_large")
 	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps)}, clocks{wall: t0, guarded: t0})
 	if err != nil {
-		t.Error(err)
+		t.Errorf("plan: %v", err)
 	}
 }
 

@@ -27,7 +27,7 @@ func sent(t *testing.T, p *Policy, earlierRelease bool) *Policy {
 	t.Helper()
 	b, err := json.Marshal(p)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("json.Marshal: %v", err)
 	}
 	if earlierRelease {
 		b = []byte(strings.ReplaceAll(string(b), `"Lowered"`, `"Unknown"`))

@@ -20,7 +20,7 @@ func TestOtherNames(t *testing.T) {
 		"":                            {UserPool: "app"}, "app": {UserPool: "app"},
 	}}
 	if err := p.Validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Validate: %v", err)
 	}
 	for _, names := range [][]string{
 		{v1 + "t/", v2 + "t/v2.0"},

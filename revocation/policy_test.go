@@ -49,7 +49,7 @@ func TestFormerIssuer(t *testing.T) {
 	next := Policy{Issuers: map[string]Settings{"b": {}}}
 	for _, p := range []*Policy{&old, &next} {
 		if err := p.Validate(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Validate: %v", err)
 		}
 	}
 	next.Succeed(&old, 1_780_000_000_000)
@@ -73,7 +73,7 @@ func TestRaisedSessionLifetime(t *testing.T) {
 	next := Policy{Default: Settings{MaxTokenLifetime: 30 * day}}
 	for _, p := range []*Policy{&old, &next} {
 		if err := p.Validate(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Validate: %v", err)
 		}
 	}
 	next.Succeed(&old, t0)

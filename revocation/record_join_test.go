@@ -94,14 +94,14 @@ func TestDelta(t *testing.T) {
 	table := newTable(t, Policy{})
 	rev := Revocation{Match: match(t, "iss=i,sub=s"), Shape: Shape{Names: []string{"iss", "sub"}, Compared: IAT}, Class: ClassIssuedBefore, Value: t0, ExpiresAt: seconds(t0 + day)}
 	if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, Unbound); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Define: %v", err)
 	}
 	first := testKey.Record(rev)
 	merge := func(r Record, dot uint64) Delta {
 		t.Helper()
 		d, err := table.Merge(r, dot, t0, false)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Merge: %v", err)
 		}
 		return d
 	}

@@ -23,11 +23,11 @@ func refreshOf(t *testing.T, p *Policy, payload string) Refresh {
 	t.Helper()
 	c, err := ParseClaims([]byte(payload))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ParseClaims: %v", err)
 	}
 	r, err := p.Refresh(c, func() []byte { return []byte(payload) })
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Refresh: %v", err)
 	}
 	return r
 }
@@ -50,7 +50,7 @@ func TestMarksConcernNobodyElse(t *testing.T) {
 	const now = 1_800_000_000_000
 	table, err := NewTable(TableConfig{Key: Key{1}})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("NewTable: %v", err)
 	}
 	defer table.Close()
 	payload := fmt.Sprintf(`{"iss":"i","sid":"s","token.family":"s","iat":%d,"exp":%d}`, now/1000, now/1000+600)
@@ -59,7 +59,7 @@ func TestMarksConcernNobodyElse(t *testing.T) {
 		position, _ := changes.Since(changes.Run(), 0)
 		mark := table.PlanMark(&r, Mark{generation + 1, now / 1000}, Record{}, 30*time.Second, now).Main()
 		if _, err := table.Define(mark.Shape, mark.ExpiresAt, now, Unbound); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Define: %v", err)
 		}
 		if _, err := table.Merge(table.Record(mark), 1, now, false); err != nil || mark.ExpiresAt != now/1000+630 {
 			t.Fatalf("%v, until %d", err, mark.ExpiresAt)
@@ -85,7 +85,7 @@ func TestFamilyInAnotherClaim(t *testing.T) {
 	const now = 1_800_000_000_000
 	table, err := NewTable(TableConfig{Key: Key{1}, Policy: Policy{Default: Settings{SessionClaim: "family"}}})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("NewTable: %v", err)
 	}
 	defer table.Close()
 	token := func(claim, value string) Refresh {
@@ -94,7 +94,7 @@ func TestFamilyInAnotherClaim(t *testing.T) {
 	}
 	logout, err := table.Policy().Find(Who{Issuer: String("i"), Session: String("out")})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Find: %v", err)
 	}
 	for _, r := range []Request{table.Policy().EndSession(new(token("family", "reused"))), {Match: logout.Match}} {
 		plan, err := table.Spell(r, now, now)

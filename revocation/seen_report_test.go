@@ -12,7 +12,7 @@ const reportNow = 1_800_000_000_000
 func reportPolicy(t *testing.T, p Policy) *Policy {
 	t.Helper()
 	if err := p.Validate(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Validate: %v", err)
 	}
 	return &p
 }
@@ -21,7 +21,7 @@ func reportClaims(t *testing.T, format string, a ...any) *Claims {
 	t.Helper()
 	c, err := ParseClaims(fmt.Appendf(nil, format, a...))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ParseClaims: %v", err)
 	}
 	return c
 }
@@ -109,7 +109,7 @@ func TestSampler(t *testing.T) {
 		t.Errorf("%v allocations", allocs)
 	}
 	if err := user.Set("A", Int(1)); err != nil { // the caller reuses its claims
-		t.Fatal(err)
+		t.Fatalf("Set: %v", err)
 	}
 	s.Drain(seen, p, reportNow)
 	if got := seen.issuers[""]; !got.has("scope") || !got.has("tenant_id") || !got.has("a") ||

@@ -459,7 +459,7 @@ func drawMatch(t *rapid.T, label string, most int) Match {
 	}
 	m, err := NewMatch(values)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("NewMatch: %v", err)
 	}
 	return m
 }
@@ -486,7 +486,7 @@ func drawRequest(t *rapid.T, now int64) Request {
 			}
 			m, err := NewMatch(values)
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("NewMatch: %v", err)
 			}
 			r.Keep = append(r.Keep, m)
 		}

@@ -10,7 +10,7 @@ func TestFingerprints(t *testing.T) {
 	p := Policy{Issuers: map[string]Settings{"https://a": {}, "https://b": {}}}
 	table := newTable(t, p)
 	if err := table.SetRing(twoKeys(t), t0); err != nil {
-		t.Fatal(err)
+		t.Fatalf("SetRing: %v", err)
 	}
 	for name, c := range map[string]struct {
 		Request
@@ -33,7 +33,7 @@ func TestFingerprints(t *testing.T) {
 		write(t, table, c.Request, t0)
 		plan, err := table.Spell(c.Request, t0, t0)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Spell: %v", err)
 		}
 		found := table.Fingerprints(match(t, c.search))
 		for number, key := range []Key{testKey, otherKey} {

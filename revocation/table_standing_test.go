@@ -66,7 +66,7 @@ func TestStandingRulesAreTakenBack(t *testing.T) {
 					ring, _ := r.Ring().Add(Key{9})
 					ring, _ = ring.Use(Key{9}.ID())
 					if err := r.SetRing(ring, t0); err != nil {
-						t.Fatal(err)
+						t.Fatalf("SetRing: %v", err)
 					}
 				}
 				wantStatus(t, "before", r.Check(login, t0), Revoked)

@@ -69,7 +69,7 @@ func TestNeverEarly(t *testing.T) {
 	for _, slack := range []time.Duration{0, time.Second, 90 * time.Second, 1500 * time.Millisecond} {
 		table, err := NewTable(TableConfig{Key: testKey, Slack: slack, Store: ttlstore.Config{MaxItems: 1000, Heap: true}})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("NewTable: %v", err)
 		}
 		if slack == 0 {
 			slack = DefaultSlack
@@ -89,7 +89,7 @@ func TestNeverEarly(t *testing.T) {
 			t.Errorf("swept %+v, held %+v", stats, table.Stats(last+1))
 		}
 		if err := table.Close(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Close: %v", err)
 		}
 	}
 }
@@ -181,7 +181,7 @@ func TestShapesWithoutLiveRecords(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "sid=s"), ExpiresAt: t0 + second}, t0)
 	if _, err := table.Define(Shape{Names: []string{"announced"}}, seconds(t0+day), t0, Admin); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Define: %v", err)
 	}
 	odd := map[string]any{"sid": 1e30, "announced": 1e30}
 	wantUnknown(t, "live", table.Check(token(t, t0, odd), t0), CauseClaim)
@@ -259,13 +259,13 @@ func compareRecords(a, b Record) int {
 func TestFull(t *testing.T) {
 	table, err := NewTable(TableConfig{Key: testKey, Store: ttlstore.Config{MaxItems: 64, Reserve: 16, Heap: true}})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("NewTable: %v", err)
 	}
 	t.Cleanup(func() { _ = table.Close() })
 	merge := func(i int, value int64, limited bool) error {
 		rev := Revocation{Match: match(t, fmt.Sprint("sub=", i)), Shape: Shape{Names: []string{"sub"}, Compared: IAT}, Class: ClassIssuedBefore, Value: value, ExpiresAt: seconds(t0 + day)}
 		if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, map[bool]Definer{true: Admin}[limited]); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Define: %v", err)
 		}
 		_, err := table.Merge(testKey.Record(rev), 1, t0, limited)
 		return err
@@ -312,7 +312,7 @@ func TestViewsUnderStress(t *testing.T) {
 				_ = c.Set(name, value)
 				m, err := NewMatch(map[string]Value{name: value})
 				if err != nil {
-					t.Error(err)
+					t.Errorf("NewMatch: %v", err)
 					return
 				}
 				rev := Revocation{Match: m, Shape: Shape{Names: []string{name}}, Class: ClassBlock, Value: n, ExpiresAt: seconds(n + minute)}
@@ -320,7 +320,7 @@ func TestViewsUnderStress(t *testing.T) {
 					rev.Shape.Compared, rev.Class = IAT, ClassIssuedBefore
 				}
 				if _, err := table.Define(rev.Shape, rev.ExpiresAt, n, Unbound); err != nil {
-					t.Error(err)
+					t.Errorf("Define: %v", err)
 					return
 				}
 				_, err = table.Merge(testKey.Record(rev), 1, n, false)

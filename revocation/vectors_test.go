@@ -31,7 +31,7 @@ func TestVectors(t *testing.T) {
 	const file = "testdata/vectors.txt"
 	text, err := os.ReadFile(file)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.ReadFile: %v", err)
 	}
 	p := policy(t, Policy{Issuers: map[string]Settings{"ahead": {Skew: 2 * time.Second}, "family": {SessionClaim: "fam"}}})
 	var out bytes.Buffer
@@ -82,7 +82,7 @@ func TestVectors(t *testing.T) {
 	}
 	if *update {
 		if err := os.WriteFile(file, out.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
+			t.Fatalf("os.WriteFile: %v", err)
 		}
 		return
 	}

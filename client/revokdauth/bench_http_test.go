@@ -45,7 +45,7 @@ func BenchmarkMiddleware(b *testing.B) {
 			claims.IssuedAt, claims.ExpiresAt = jwt.NewNumericDate(now), jwt.NewNumericDate(now.Add(time.Hour))
 			raw, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(secret)
 			if err != nil {
-				b.Fatal(err)
+				b.Fatalf("SignedString: %v", err)
 			}
 			headers = append(headers, "Bearer "+raw)
 		}
@@ -61,7 +61,7 @@ func BenchmarkMiddleware(b *testing.B) {
 	protect := func(ok func(context.Context) bool) http.Handler {
 		wrap, err := revokdhttp.Protect(c, revokdauth.Config{Secret: secret, NoKeyID: true})
 		if err != nil {
-			b.Fatal(err)
+			b.Fatalf("revokdhttp.Protect: %v", err)
 		}
 		return wrap(handler(ok))
 	}

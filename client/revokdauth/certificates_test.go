@@ -26,7 +26,7 @@ func TestCertificateMap(t *testing.T) {
 			key, template := ed25519.NewKeyFromSeed(bytes.Repeat([]byte(kid), 32)), new(x509.Certificate)
 			der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("x509.CreateCertificate: %v", err)
 			}
 			text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 			set.body.Store(new(fmt.Sprintf(`{%q:%q}`, kid, text)))

@@ -20,7 +20,7 @@ const fileSecret = "a secret of more than thirty-two bytes"
 func writeSecret(t *testing.T, path, content string) string {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
+		t.Fatalf("os.WriteFile: %v", err)
 	}
 	return path
 }

@@ -283,7 +283,7 @@ func (w *world) randomChange() {
 		p := w.verifiers[0].Policy()
 		p.Default.MaxTokenLifetime = time.Duration(1+r.IntN(120)) * time.Minute
 		if err := w.node.SetPolicy(w.t.Context(), p); err != nil {
-			w.t.Error(err)
+			w.t.Errorf("SetPolicy: %v", err)
 		}
 	case n < 38:
 		w.moveClock(w.clock.Advance, minutes)
@@ -396,7 +396,7 @@ func (w *world) toggleKey(key int) {
 func (w *world) fetchKeys() {
 	for _, v := range w.verifiers {
 		if err := v.Fetch(w.t.Context()); err != nil {
-			w.t.Error(err)
+			w.t.Errorf("Fetch: %v", err)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func Example() {
 
 	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdhttp.Protect: %v", err)
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/me", func(w http.ResponseWriter, r *http.Request) {
@@ -55,13 +55,13 @@ func ExampleCheck() {
 
 	verified, err := jwt.Parse(node.Token(42), func(*jwt.Token) (any, error) { return node.Secret, nil })
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("Parse: %v", err)
 	}
 	ctx, err := revokdauth.Check(context.Background(), node.Client, verified.Raw)
 	fmt.Println(revokdauth.User(ctx), err)
 
 	if _, err := revokdauth.Logout(ctx); err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdauth.Logout: %v", err)
 	}
 	_, err = revokdauth.Check(context.Background(), node.Client, verified.Raw)
 	fmt.Println(errors.Is(err, client.ErrRevoked), revokdhttp.RefusalOf(err).Status)
@@ -80,7 +80,7 @@ func ExampleConfig_require() {
 		Secret: node.Secret, Require: map[string]string{"use": "access"},
 	})
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdauth.New: %v", err)
 	}
 	for _, use := range []string{"access", "renew"} {
 		_, err := v.Verify(context.Background(), node.Token("alice", revokdtest.Claims{"use": use}))
@@ -98,11 +98,11 @@ func ExampleDecode() {
 
 	v, err := revokdauth.New(node.Client, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdauth.New: %v", err)
 	}
 	ctx, err := v.Verify(context.Background(), node.Token("alice", revokdtest.Claims{"roles": []string{"admin"}}))
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("Verify: %v", err)
 	}
 	var claims struct {
 		Roles []string `json:"roles"`

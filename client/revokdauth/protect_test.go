@@ -527,7 +527,7 @@ func TestKeySet(t *testing.T) {
 		c.expect(t, "the new key", second, 200)
 
 		if err := n.Close(); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Close: %v", err)
 		}
 		c.expect(t, "a closed client", second, 503)
 		if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, client.ErrClosed) {

@@ -198,7 +198,7 @@ func TestRefusalsOfNodes(t *testing.T) {
 
 		var code connect.Code
 		if err := code.UnmarshalText([]byte(r.Code)); err != nil {
-			t.Fatal(err)
+			t.Fatalf("UnmarshalText: %v", err)
 		}
 		answer := connect.NewError(code, errors.New(r.Message))
 		if r.Kind != "" {

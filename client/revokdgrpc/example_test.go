@@ -18,14 +18,14 @@ import (
 func ExampleProtect() {
 	revoked, err := client.Open(context.Background(), client.Config{}) // connects to REVOKD_URL
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("client.Open: %v", err)
 	}
 	defer revoked.Close()
 	guard, err := revokdgrpc.Protect(revoked, revokdauth.Config{
 		JWKSURL: "https://login.example/keys", Issuer: "https://login.example", Audience: []string{"shop"},
 	}, "/grpc.health.v1.Health/Check")
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdgrpc.Protect: %v", err)
 	}
 	server := grpc.NewServer(grpc.ChainUnaryInterceptor(guard.Unary), grpc.ChainStreamInterceptor(guard.Stream))
 	defer server.Stop()

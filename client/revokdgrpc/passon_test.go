@@ -44,7 +44,7 @@ func TestAfterTravels(t *testing.T) {
 		}
 		s, err := health.Watch(tt.ctx, &grpc_health_v1.HealthCheckRequest{})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Watch: %v", err)
 		}
 		if _, err := s.Recv(); status.Code(err) != tt.want {
 			t.Errorf("a stream: %v, want %s", err, tt.want)
@@ -65,9 +65,9 @@ func TestAfterOfSkippedStream(t *testing.T) {
 	}
 	s, err := e.serve(t, grpc.WithStreamInterceptor(PassOnStream)).Watch(client.WithAfter(t.Context(), text), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Watch: %v", err)
 	}
 	if _, err := s.Recv(); err != nil {
-		t.Error(err)
+		t.Errorf("Recv: %v", err)
 	}
 }

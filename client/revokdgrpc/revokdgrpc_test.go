@@ -97,7 +97,7 @@ func (e *env) serve(t *testing.T, o ...grpc.DialOption) grpc_health_v1.HealthCli
 	t.Helper()
 	i, err := New(e.cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	outer := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		res, err := handler(ctx, req)
@@ -112,11 +112,11 @@ func (e *env) serve(t *testing.T, o ...grpc.DialOption) grpc_health_v1.HealthCli
 	o = append(o, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))
 	conn, err := grpc.NewClient("passthrough:pipe", o...)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("grpc.NewClient: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := conn.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close: %v", err)
 		}
 		s.Stop()
 		if err := <-ended; err != nil {
@@ -190,10 +190,10 @@ func TestStreamAtMessages(t *testing.T) {
 	}
 	s, err := e.serve(t).Watch(with(t.Context(), "Bearer ok"), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Watch: %v", err)
 	}
 	if _, err := s.Recv(); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Recv: %v", err)
 	}
 	if _, err := s.Recv(); status.Code(err) != codes.Unauthenticated {
 		t.Fatalf("after the revocation: %v", err)
@@ -206,7 +206,7 @@ func TestStreamRefused(t *testing.T) {
 	e.stream = func(grpc_health_v1.Health_WatchServer) error { return errors.New("reached") }
 	s, err := e.serve(t).Watch(with(t.Context(), "Bearer unknown"), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Watch: %v", err)
 	}
 	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
 		t.Fatal(err)
@@ -228,7 +228,7 @@ func TestStreamWatched(t *testing.T) {
 	}
 	s, err := e.serve(t).Watch(with(t.Context(), "Bearer ok"), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Watch: %v", err)
 	}
 	(<-fire)()
 	if _, err := s.Recv(); status.Code(err) != codes.Unauthenticated {
@@ -257,6 +257,6 @@ func TestConfig(t *testing.T) {
 func TestFits(t *testing.T) {
 	var c *client.Client
 	if _, err := New(Config{Allow: c.Allow, OnRevoked: c.OnRevoked, Claims: newEnv().cfg.Claims}); err != nil {
-		t.Error(err)
+		t.Errorf("New: %v", err)
 	}
 }

@@ -18,12 +18,12 @@ import (
 func ExampleProtect() {
 	revoked, err := client.Open(context.Background(), client.Config{}) // connects to REVOKD_URL
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("client.Open: %v", err)
 	}
 	defer revoked.Close()
 	protect, err := revokdhttp.Protect(revoked, revokdauth.Config{Secret: []byte(os.Getenv("JWT_SECRET"))})
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalf("revokdhttp.Protect: %v", err)
 	}
 	http.Handle("GET /me", protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, revokdauth.User(r.Context()))

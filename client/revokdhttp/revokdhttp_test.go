@@ -55,7 +55,7 @@ func wrap(t *testing.T, cfg Config) http.Handler {
 	t.Helper()
 	mw, err := New(cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	return mw(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		jti, _ := FromContext(r.Context()).Lookup("jti").AsString()
@@ -136,7 +136,7 @@ func TestTwoHeaders(t *testing.T) {
 func TestWriterIsNotWrapped(t *testing.T) {
 	mw, err := New(by())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest(http.MethodGet, "/", nil)

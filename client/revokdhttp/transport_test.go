@@ -26,7 +26,7 @@ func TestAfterTravels(t *testing.T) {
 	}
 	protect, err := New(cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	next := httptest.NewServer(protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer next.Close()
@@ -34,7 +34,7 @@ func TestAfterTravels(t *testing.T) {
 	first := httptest.NewServer(protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		call, err := http.NewRequestWithContext(r.Context(), http.MethodGet, next.URL, nil)
 		if err != nil {
-			t.Error(err)
+			t.Errorf("http.NewRequestWithContext: %v", err)
 			return
 		}
 		call.Header.Set("Authorization", r.Header.Get("Authorization"))
@@ -53,7 +53,7 @@ func TestAfterTravels(t *testing.T) {
 	for name, want := range map[string]int{client.HeaderAfter: http.StatusOK, "X-Other": http.StatusServiceUnavailable} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, first.URL, nil)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("http.NewRequestWithContext: %v", err)
 		}
 		r.Header.Set("Authorization", "Bearer ok")
 		r.Header.Set(name, text)
@@ -76,13 +76,13 @@ func TestTransportRepeatsNothing(t *testing.T) {
 	defer s.Close()
 	r, err := http.NewRequestWithContext(client.WithAfter(t.Context(), a, b), http.MethodGet, s.URL, nil)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("http.NewRequestWithContext: %v", err)
 	}
 	r.Header.Add(client.HeaderAfter, a)
 	r.Header.Add(client.HeaderAfter, c)
 	res, err := Transport(nil).RoundTrip(r)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("RoundTrip: %v", err)
 	}
 	res.Body.Close()
 	if !slices.Equal(got, []string{a + ", " + b + ", " + c}) {

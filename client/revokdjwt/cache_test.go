@@ -78,7 +78,7 @@ func TestKeyLeavesItsSet(t *testing.T) {
 	publish := func(p pair) {
 		jwk := must(jwkset.NewJWKFromKey(p.fresh(), jwkset.JWKOptions{Metadata: jwkset.JWKMetadataOptions{KID: "k"}}))
 		if err := store.KeyReplaceAll(ctx, []jwkset.JWK{jwk}); err != nil {
-			t.Fatal(err)
+			t.Fatalf("KeyReplaceAll: %v", err)
 		}
 	}
 	cfg := simple(p)

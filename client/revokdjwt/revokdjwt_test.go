@@ -40,7 +40,7 @@ func newIssuing(t *testing.T) *issuing {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ecdsa.GenerateKey: %v", err)
 	}
 	i := &issuing{key: key}
 	i.cfg = Config{
@@ -64,7 +64,7 @@ func (i *issuing) verifier(t *testing.T) *Verifier {
 	t.Helper()
 	v, err := New(i.cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	return v
 }
@@ -82,7 +82,7 @@ func (i *issuing) mint(t *testing.T, claims jwt.MapClaims) string {
 	tok.Header["kid"] = "k1"
 	raw, err := tok.SignedString(i.key)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("SignedString: %v", err)
 	}
 	return raw
 }
@@ -93,7 +93,7 @@ func (i *issuing) sign(t *testing.T, header, payload string) string {
 	text := base64.RawURLEncoding.EncodeToString([]byte(header)) + "." + base64.RawURLEncoding.EncodeToString([]byte(payload))
 	sig, err := jwt.SigningMethodES256.Sign(text, i.key)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Sign: %v", err)
 	}
 	return text + "." + base64.RawURLEncoding.EncodeToString(sig)
 }
@@ -160,7 +160,7 @@ func TestRefused(t *testing.T) {
 	for _, alg := range []*jwt.SigningMethodHMAC{jwt.SigningMethodHS256} {
 		raw, err := jwt.NewWithClaims(alg, jwt.MapClaims{"iss": issuer, "aud": "web", "exp": exp}).SignedString([]byte("the public key, to an attacker"))
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("SignedString: %v", err)
 		}
 		if _, err := v.Verify(t.Context(), raw); !errors.Is(err, jwt.ErrTokenSignatureInvalid) {
 			t.Errorf("an algorithm that is not listed: %v", err)
@@ -222,7 +222,7 @@ func TestFoundKeyID(t *testing.T) {
 	}
 	got, err := i.verifier(t).Verify(t.Context(), i.sign(t, `{"alg":"ES256"}`, fmt.Sprintf(`{"iss":%q,"exp":%d}`, issuer, now.Unix()+60)))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("Verify: %v", err)
 	}
 	if kid, _ := got.Revocation.Lookup(revocation.HeaderKID).AsString(); kid != "k7" {
 		t.Errorf("key id %q", kid)
@@ -233,7 +233,7 @@ func TestFoundKeyID(t *testing.T) {
 func TestEd25519(t *testing.T) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("ed25519.GenerateKey: %v", err)
 	}
 	for _, listed := range []string{"EdDSA", "Ed25519"} {
 		i := newIssuing(t)
@@ -243,7 +243,7 @@ func TestEd25519(t *testing.T) {
 			tok.Header["alg"] = named
 			raw, err := tok.SignedString(private)
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("SignedString: %v", err)
 			}
 			if _, err := i.verifier(t).Verify(t.Context(), raw); err != nil {
 				t.Errorf("%s, listed %s: %v", named, listed, err)
@@ -322,7 +322,7 @@ func TestPublicKeyIsNoSecret(t *testing.T) {
 	cfg.Algorithms, cfg.Keys = []string{"HS256"}, func(*jwt.Token) (any, error) { return secret, nil }
 	v, err := New(cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("New: %v", err)
 	}
 	const public = "MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE="
 	want := map[string]error{public: jwt.ErrTokenUnverifiable}
@@ -331,7 +331,7 @@ func TestPublicKeyIsNoSecret(t *testing.T) {
 		claims := jwt.MapClaims{"iss": issuer, "exp": now.Unix() + 60}
 		raw, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(secret)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("SignedString: %v", err)
 		}
 		if _, err := v.Verify(t.Context(), raw); !errors.Is(err, want[text]) {
 			t.Errorf("token %d: %v, want %v", n, err, want[text])

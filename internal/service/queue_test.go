@@ -55,21 +55,21 @@ func start(t *testing.T, disk, audits journal.FS) *Writer {
 	t.Helper()
 	dev, err := devissuer.New()
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("devissuer.New: %v", err)
 	}
 	v, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{dev.TokenIssuer()}})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("token.NewVerifier: %v", err)
 	}
 	n, err := node.New(node.Config{
 		Name: "n1", Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk, Key: revocation.Key{1}, Policy: v.Policy(),
 	})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("node.New: %v", err)
 	}
 	log, err := audit.Open(audit.Config{Dir: t.TempDir(), FS: audits})
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("audit.Open: %v", err)
 	}
 	var running errgroup.Group
 	running.Go(func() error { return n.Run(t.Context()) })

@@ -27,17 +27,17 @@ type racing struct {
 func (r *racing) revoke(jti string) {
 	m, err := revocation.ParseMatch("iss=i,jti=" + jti)
 	if err != nil {
-		r.Fatal(err)
+		r.Fatalf("revocation.ParseMatch: %v", err)
 	}
 	plan, err := r.table.Plan(revocation.Request{Match: m}, syncNow, syncNow)
 	if err != nil {
-		r.Fatal(err)
+		r.Fatalf("Plan: %v", err)
 	}
 	if _, err := r.table.Define(plan.Main().Shape, plan.Main().ExpiresAt, syncNow, revocation.Unbound); err != nil {
-		r.Fatal(err)
+		r.Fatalf("Define: %v", err)
 	}
 	if _, err := r.table.Merge(r.table.Record(plan.Main()), 1, syncNow, false); err != nil {
-		r.Fatal(err)
+		r.Fatalf("Merge: %v", err)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestSyncOrder(t *testing.T) {
 			Key: revocation.Key{1}, Store: ttlstore.Config{Heap: true, MaxItems: 1000},
 		})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("revocation.NewTable: %v", err)
 		}
 		t.Cleanup(func() { _ = table.Close() })
 		r := &racing{T: t, table: table, moments: -1}

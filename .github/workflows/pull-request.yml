@@ -24,7 +24,7 @@ jobs:
           - readme
           - test sweeps cached-pass
           - race-core race
-          - tidy lint lint-modules workflows doc-links go-api
+          - tidy columns lint lint-modules workflows doc-links go-api
           - cross-vet arm64 examples embedded
           - known-bugs
           - simulation fuzz

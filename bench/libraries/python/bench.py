@@ -1,4 +1,7 @@
-"""A FastAPI application, with revokd and with a denylist in Redis. bench/scenario_requests.go explains the arguments."""
+"""A FastAPI application, with revokd and with a denylist in Redis.
+
+bench/scenario_requests.go explains the arguments.
+"""
 
 import asyncio
 import os

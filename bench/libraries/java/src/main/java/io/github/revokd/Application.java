@@ -18,7 +18,10 @@ import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 import redis.clients.jedis.RedisClient;
 
-/** Spring Security on Tomcat, with revokd and with a denylist in Redis. bench/scenario_requests.go explains the arguments. */
+/**
+ * Spring Security on Tomcat, with revokd and with a denylist in Redis. bench/scenario_requests.go explains the
+ * arguments.
+ */
 @EnableAutoConfiguration
 @RestController
 public class Application {

@@ -113,6 +113,8 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 		seen[i], err = p.Seen(ctx, name)
 		return err
 	})
+
+	// Refuse while any node still sees the member, or cannot be asked.
 	self := c.Members.cfg.Name
 	var reasons []string
 	listed := false // others may list a member that this node does not know
@@ -136,11 +138,13 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 	if err := refuse(ErrNotForgotten, reasons); err != nil {
 		return nil, err
 	}
+
 	if err := c.Members.Forget(name); err != nil {
 		return nil, err
 	}
 	told = []string{self}
-	for i, err := range c.ask(ctx, others, func(ctx context.Context, _ int, p Peer) error { return p.Forget(ctx, name) }) {
+	forget := func(ctx context.Context, _ int, p Peer) error { return p.Forget(ctx, name) }
+	for i, err := range c.ask(ctx, others, forget) {
 		if err != nil {
 			reasons = append(reasons, fmt.Sprintf("not yet on %s: %s", others[i].Name, err))
 			continue
@@ -299,6 +303,7 @@ func (c *Council) ShareKeys(ctx context.Context) {
 			return
 		case <-t.C:
 		}
+
 		own := c.Keys().IDs
 		if len(own) == 0 || c.Members.cfg.FixedKeys { // no key, or none to pass on
 			continue
@@ -313,8 +318,13 @@ func (c *Council) ShareKeys(ctx context.Context) {
 			if theirs.Err != nil {
 				continue
 			}
-			lacks := slices.DeleteFunc(slices.Clone(own), func(id string) bool { return slices.Contains(theirs.IDs, id) })
-			again := slices.DeleteFunc(slices.Clone(lacks), func(id string) bool { return !slices.Contains(lacked[m.Name], id) })
+
+			lacks := slices.DeleteFunc(slices.Clone(own), func(id string) bool {
+				return slices.Contains(theirs.IDs, id)
+			})
+			again := slices.DeleteFunc(slices.Clone(lacks), func(id string) bool {
+				return !slices.Contains(lacked[m.Name], id)
+			})
 			lacked[m.Name] = lacks
 			if len(lacks) == 0 || len(again) > 0 && c.give(ctx, m, again) {
 				synced[m.Name] = now

@@ -199,11 +199,13 @@ func (f *filter) message(b []byte, d *decoder) bool {
 	if kind == msgUser && f.user && len(b) <= 1+maxMessage {
 		return true
 	}
+
 	body, err := value(bytes.NewReader(b[1:]))
 	if err != nil {
 		f.refused.kind.Add(1)
 		return false
 	}
+
 	switch kind {
 	case msgPing:
 		var p ping
@@ -228,6 +230,7 @@ func (f *filter) message(b []byte, d *decoder) bool {
 		}
 		return f.alive(a.Node, a.Incarnation)
 	}
+
 	f.refused.kind.Add(1)
 	return false
 }
@@ -345,6 +348,7 @@ func value(r bytesReader) ([]byte, error) {
 		}
 		return n
 	}
+
 	for values := int64(1); values > 0 && err == nil; values-- {
 		var head byte
 		if head, err = r.ReadByte(); err != nil {
@@ -352,7 +356,7 @@ func value(r bytesReader) ([]byte, error) {
 		}
 		b = append(b, head)
 		switch {
-		case head <= 0x7f || head >= 0xe0 || head == 0xc0 || head == 0xc2 || head == 0xc3: // small integers, nil and booleans
+		case head <= 0x7f || head >= 0xe0 || head == 0xc0 || head == 0xc2 || head == 0xc3: // fixint, nil, bool
 		case head <= 0x8f:
 			values += 2 * int64(head&0x0f)
 		case head <= 0x9f || head == 0xc1 || head == 0xdc || head == 0xdd:
@@ -377,6 +381,7 @@ func value(r bytesReader) ([]byte, error) {
 			values += 2 * length(2<<(head-0xde))
 		}
 	}
+
 	if err != nil {
 		return nil, err
 	}

@@ -134,13 +134,16 @@ func readKeys(path string) ([][]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
 	if platform.OpenToOthers(info.Mode()) {
-		return nil, fmt.Errorf("%w: others can read %s, which has mode %04o: set 0600 and change the keys", ErrKeyFile, path, info.Mode().Perm())
+		return nil, fmt.Errorf("%w: others can read %s, which has mode %04o: set 0600 and change the keys",
+			ErrKeyFile, path, info.Mode().Perm())
 	}
+
 	content, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {
 		return nil, err
@@ -148,6 +151,7 @@ func readKeys(path string) ([][]byte, error) {
 	if len(content) > maxKeyFile {
 		return nil, fmt.Errorf("%w: %s: too large: at most %d bytes", ErrKeyFile, path, maxKeyFile)
 	}
+
 	var keys [][]byte
 	for line := range bytes.Lines(content) {
 		key, err := base64.StdEncoding.DecodeString(string(bytes.TrimSpace(line)))

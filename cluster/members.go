@@ -72,6 +72,7 @@ func (c *Config) validate() (bind, advertise netip.AddrPort, err error) {
 	refuse := func(format string, args ...any) (netip.AddrPort, netip.AddrPort, error) {
 		return netip.AddrPort{}, netip.AddrPort{}, fmt.Errorf("%w: "+format, append([]any{ErrConfig}, args...)...)
 	}
+
 	if !validName(c.Name) {
 		return refuse("Name %q: must have 1 to %d printable ASCII characters and no slash", c.Name, maxName)
 	}
@@ -93,6 +94,7 @@ func (c *Config) validate() (bind, advertise netip.AddrPort, err error) {
 	if c.RejoinEvery < 0 {
 		return refuse("RejoinEvery is negative")
 	}
+
 	if c.RejoinEvery == 0 {
 		c.RejoinEvery = 2 * time.Second
 	}
@@ -162,6 +164,7 @@ func New(cfg Config) (*Members, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.FixedKeys {
 		cfg.KeyFile = ""
 	}
@@ -171,8 +174,10 @@ func New(cfg Config) (*Members, error) {
 	}
 	loopback := len(keys.all()) == 0
 	if loopback && (!bind.Addr().IsLoopback() || cfg.Advertise != "" && !advertise.Addr().IsLoopback()) {
-		return nil, fmt.Errorf("%w: gossip at %s would not be encrypted: give every node the same gossip key of 32 random bytes, or bind to 127.0.0.1", ErrNoKey, cfg.Bind)
+		return nil, fmt.Errorf("%w: gossip at %s would not be encrypted: give every node the same gossip key of "+
+			"32 random bytes, or bind to 127.0.0.1", ErrNoKey, cfg.Bind)
 	}
+
 	m := &Members{
 		cfg: cfg, bind: bind, advertise: advertise, log: cfg.Logger.Named("cluster"), ring: keys,
 		table:   newTable(cfg.Name, loopback, cfg.Clock),
@@ -181,6 +186,7 @@ func New(cfg Config) (*Members, error) {
 	}
 	m.table.broadcasts.init(cfg.OnMessage)
 	m.lines = newLogLimiter(m.log, cfg.Clock.Mono)
+
 	if err := m.addSeeds(cfg.Seeds); err != nil {
 		return nil, err
 	}

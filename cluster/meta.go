@@ -82,6 +82,7 @@ func (m *Meta) encode() ([]byte, error) {
 	case len(m.Version) > MaxVersion || !printable(m.Version):
 		return nil, fmt.Errorf("%w: version: must have at most %d bytes of printable ASCII", ErrMeta, MaxVersion)
 	}
+
 	b := make([]byte, 0, metaFixed+3+len(m.APIAddr)+len(m.Version))
 	b = append(b, metaFormat, byte(m.State))
 	b = binary.BigEndian.AppendUint64(b, m.Epoch)
@@ -91,6 +92,7 @@ func (m *Meta) encode() ([]byte, error) {
 	b = append(b, m.Certificate[:]...)
 	b = append(append(b, byte(len(m.APIAddr))), m.APIAddr...)
 	b = append(append(b, byte(len(m.Version))), m.Version...)
+
 	var flags byte
 	if m.Joins {
 		flags |= 1
@@ -116,6 +118,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	if b[0] != metaFormat || b[1] == 0 {
 		return Meta{}, fmt.Errorf("%w: format %d, state %d", ErrMeta, b[0], b[1])
 	}
+
 	m.State = State(b[1])
 	m.Epoch = binary.BigEndian.Uint64(b[2:])
 	copy(m.Incarnation[:], b[10:])
@@ -123,6 +126,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	m.Voters = binary.BigEndian.Uint64(b[42:])
 	copy(m.Certificate[:], b[50:])
 	b = b[metaFixed:]
+
 	for _, field := range []struct {
 		into *string
 		max  int
@@ -136,6 +140,7 @@ func decodeMeta(b []byte) (Meta, error) {
 			return Meta{}, fmt.Errorf("%w: string is too long, or not printable ASCII", ErrMeta)
 		}
 	}
+
 	m.Joins = len(b) > 0 && b[0]&1 != 0
 	m.Withdraws = len(b) > 0 && b[0]&2 != 0
 	m.RepeatedIDs = len(b) > 0 && b[0]&4 != 0

@@ -104,6 +104,7 @@ func (m *Members) rejoin(ctx context.Context) {
 			m.taken <- err
 			return
 		}
+
 		// Jitter of ±50% keeps nodes that started together from joining at the same moment.
 		pause := m.cfg.RejoinEvery/2 + rand.N(m.cfg.RejoinEvery)
 		if live, _, _ := m.known(); len(live) > 1 || soon > m.cfg.RejoinEvery {
@@ -114,6 +115,7 @@ func (m *Members) rejoin(ctx context.Context) {
 		if !m.named.Load() {
 			pause = min(pause, nameEvery)
 		}
+
 		wait := time.NewTimer(pause)
 		for waits := true; waits; {
 			select {
@@ -140,6 +142,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	if m.cfg.joinOnce && m.joins.tried.Load() > m.joins.failed.Load() {
 		return true
 	}
+
 	seeds := m.resolve(ctx)
 	live, suspect, left := m.known()
 	var targets []netip.AddrPort
@@ -154,6 +157,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 		return addrs[:min(len(addrs), joinsAtOnce)]
 	}
+
 	targets = append(targets, some(absent(seeds), 0)...)
 	// Half of the picks are the most recently alive peers, so that partitioned nodes get their turn even if many others
 	// are gone for good.
@@ -162,9 +166,11 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	targets = append(targets, some(absent(addresses(suspect)), 0)...)
 	// While membership is changing, exchange the full state with one live member: broadcasts can get lost, and
 	// memberlist's own push/pull is infrequent.
-	if others := slices.DeleteFunc(live, func(p peer) bool { return p.name == m.cfg.Name }); len(others) > 0 && (m.table.unsettled(settleFor) || !m.named.Load()) {
+	others := slices.DeleteFunc(live, func(p peer) bool { return p.name == m.cfg.Name })
+	if len(others) > 0 && (m.table.unsettled(settleFor) || !m.named.Load()) {
 		targets = append(targets, others[rand.N(len(others))].addr)
 	}
+
 	began := max(m.cfg.Clock.Mono(), 1)
 	failed := make(chan error, len(targets))
 	reasons := make([]notready.Reason, len(targets))
@@ -189,6 +195,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	}
 	wg.Wait()
 	m.looked.Store(true)
+
 	// Failed joins are reported only while this node is alone, when the cause may be a wrong key. Otherwise the member
 	// list already shows which peers are down.
 	if live, _, _ := m.known(); len(live) > 1 {
@@ -196,6 +203,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		m.joins.alone = 0
 		return len(targets) > len(failed)
 	}
+
 	reasons = slices.DeleteFunc(reasons, func(r notready.Reason) bool { return r.Message == "" })
 	if r := m.table.lastRefusal(); r.at >= began {
 		reasons = append([]notready.Reason{r.why}, reasons...)
@@ -205,6 +213,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	}
 	reasons = reasons[:min(len(reasons), maxTroubles)]
 	m.troubles.Store(&reasons)
+
 	now := m.cfg.Clock.Mono()
 	if m.joins.alone == 0 {
 		m.joins.alone = began

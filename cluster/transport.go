@@ -308,6 +308,7 @@ func (s *stream) message() ([]byte, error) {
 	if string(arrived) == httpProbe {
 		return nil, io.EOF // no sign of a wrong key, so neither logged nor counted
 	}
+
 	if !s.dialed && s.transport.label != "" {
 		header := make([]byte, 2+len(s.transport.label))
 		if n, err := io.ReadFull(from, header); err != nil {
@@ -322,6 +323,7 @@ func (s *stream) message() ([]byte, error) {
 			return nil, errSealed
 		}
 	}
+
 	if len(s.transport.ring.all()) == 0 {
 		return s.transport.filter.stream(from)
 	}
@@ -338,6 +340,7 @@ func (s *stream) message() ([]byte, error) {
 		s.transport.filter.refused.key.Add(1)
 		return nil, errSealed
 	}
+
 	// The buffer grows with the received data, not with the announced length.
 	var sealed bytes.Buffer
 	if _, err := io.CopyN(&sealed, from, int64(size)); err != nil {

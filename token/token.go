@@ -105,11 +105,13 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	if err != nil {
 		return nil, err
 	}
+
 	// A token without a key id gets the id of the key that has signed it. A revocation may name that key, so for such a
 	// token begin runs after the verification.
 	if begin != nil && p.kid != "" {
 		begin(p.claims)
 	}
+
 	signer := e.kid()
 	if !e.verified {
 		k, err := iss.signer(ctx, p, false)
@@ -128,9 +130,11 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	if signer != nil {
 		p.claims.SetHeaderKID(*signer)
 	}
+
 	if begin != nil && p.kid == "" {
 		begin(p.claims)
 	}
+
 	t := p.token(UserOf(p.claims, iss.userClaim))
 	if e.verified {
 		return t, nil
@@ -229,6 +233,7 @@ func (p *parsed) read(raw string) error {
 	if !ok || !ok2 || head == "" || body == "" || strings.Contains(sig, ".") {
 		return ErrMalformed
 	}
+
 	var err error
 	if p.header == nil || p.header.encoded != head {
 		if err = p.readHeader(head); err != nil {
@@ -236,6 +241,7 @@ func (p *parsed) read(raw string) error {
 		}
 	}
 	p.signed = raw[:len(head)+1+len(body)]
+
 	var room []byte
 	var claims *revocation.Claims
 	if m := p.memory; m != nil {
@@ -251,12 +257,14 @@ func (p *parsed) read(raw string) error {
 	if p.claims, p.members, err = p.object(p.payload, claims, "payload"); err != nil {
 		return err
 	}
+
 	if sig == "" {
 		return ErrUnsigned
 	}
 	if p.signature, err = segment(room, sig); err != nil {
 		return fmt.Errorf("%w: signature", err)
 	}
+
 	if p.hasKID {
 		p.claims.SetHeaderKID(p.kid)
 	}
@@ -342,6 +350,7 @@ func (i *issuer) checkClaims(p *parsed, now int64) error {
 	if len(i.Types) > 0 && !slices.Contains(i.Types, p.typ) {
 		return ErrType
 	}
+
 	// Decoding aud again is slow. It is needed to name the error, and for values that a claim cannot hold.
 	if len(i.Audiences) > 0 && !p.claims.HasAudience(i.Audiences) {
 		aud, err := audiences(p.payload)
@@ -352,6 +361,7 @@ func (i *issuer) checkClaims(p *parsed, now int64) error {
 			return ErrAudience
 		}
 	}
+
 	leeway := i.Leeway.Milliseconds()
 	if err := p.claims.CheckExpiresAt(); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)

@@ -80,6 +80,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	if raw == "" {
 		return ctx, ErrNoToken
 	}
+
 	var e token.Entry
 	v.tokens.Locate(raw, &e)
 	if len(after) > 0 {
@@ -87,11 +88,14 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	}
 	r := &request{Context: ctx, client: v.client}
 	waits := r.waits()
+
+	// A cached token that no record can match is accepted without being parsed.
 	found := e.Find(v.now().UnixMilli())
 	if found && !waits && v.clears(&e) {
 		r.cached = e.Cached()
 		return r, nil
 	}
+
 	t, err := v.tokens.VerifyEntry(ctx, &e)
 	if err == nil {
 		err = v.rules.check(t.Claims) // before Keep, so that the cache has only tokens that pass
@@ -99,12 +103,14 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	if err != nil {
 		return ctx, invalid(err)
 	}
+
 	// The summary is made before the policy is read, so that a change of the user claim in between makes it void.
 	e.Summary = v.host.Summarize(t.Claims, e.Summary)
 	if err := setUser(v.host, t); err != nil {
 		return ctx, err
 	}
 	e.Keep(t)
+
 	if !found && !waits && v.clears(&e) { // nobody has seen the claims, and most handlers do not ask for them
 		r.cached = e.Cached()
 		e.Recycle()

@@ -251,6 +251,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
+
 	var err error
 	hash, e := v.memory.find(raw)
 	seen := e != nil
@@ -259,6 +260,8 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 			return nil, nil, err
 		}
 	}
+
+	// A token that the caller does not keep can be reused by the next call, which saves building it.
 	var t *jwt.Token
 	if !keep {
 		t = e.spare.Swap(nil)
@@ -269,6 +272,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 			return nil, nil, err
 		}
 	}
+
 	keys, err := v.cfg.Keys(t)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: error while executing keyfunc: %w", jwt.ErrTokenUnverifiable, err)
@@ -276,6 +280,8 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	// Keys may have changed the token. Cached results do not apply to a changed token, and it is not reused.
 	sameSignature := e.sameSignature(t)
 	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, lent)
+
+	// Verify the signature, unless a key that is still current has verified this very token.
 	if !sameSignature || !e.key.Load().among(keys) {
 		signer, err := signerOf(t, e.Signed, keys)
 		if err == nil {
@@ -288,17 +294,20 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 			e.key.Store(v.memory.copyKey(signer))
 		}
 	}
+
 	if !sameClaims || !e.valid.has(v.cfg.Now) {
 		if err := v.validate(t.Claims, e.Claims); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	if !seen && e.key.Load() != nil {
 		if sameClaims {
 			e.valid = v.periodOf(t.Claims)
 		}
 		v.memory.add(hash, e)
 	}
+
 	claims := e.Claims.Copy()
 	sameHeader := e.Header.Equal(t.Header)
 	if !sameHeader {
@@ -306,6 +315,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 			claims.SetHeaderKID(kid)
 		}
 	}
+
 	if seen && !keep && sameSignature && sameClaims {
 		if !sameHeader {
 			t.Header = e.Header.Map()

@@ -10,6 +10,26 @@ import (
 	"time"
 )
 
+// Policy configures how requests become revocations and how long tokens may live: the TTL ceiling, and the settings of
+// each issuer.
+type Policy struct {
+	// Ceiling is how far ahead ExpiresAt may be. The default and maximum is 400 days. If it is not set and a lifetime
+	// is longer, it is 50 years.
+	Ceiling time.Duration
+	Default Settings // for issuers that are not listed
+	// Issuers maps exact names of issuers, and patterns, to settings; see [MatchIssuer]. "" stands for tokens without
+	// iss.
+	Issuers map[string]Settings
+	// Together is set if all tokens belong to one trust domain, whatever their iss is. Matches then have no iss.
+	Together bool
+	// Unused is set if no revocation was ever made under this policy, so none can have been evicted.
+	Unused bool
+
+	byName   map[string]*Settings // Issuers by pointer, because checks must not copy them
+	patterns []string             // the patterns among Issuers, longest first
+	groups   [][]string           // the names and patterns that belong to one issuer each; see [Policy.OtherNames]
+}
+
 // Defaults of [Settings].
 const (
 	DefaultMaxTokenLifetime   = 24 * time.Hour
@@ -67,54 +87,7 @@ type Limit struct {
 	MaxSessionLifetime time.Duration // 0, from earlier releases: no limit
 }
 
-// binds reports whether l is stricter than the settings s. A session limit matters only if tokens may outlive it.
-func (l Limit) binds(s Settings) bool {
-	return l.MaxTokenLifetime < s.MaxTokenLifetime || l.MaxSessionLifetime < min(s.MaxSessionLifetime, s.MaxTokenLifetime)
-}
-
-// includes reports whether l makes o redundant.
-func (l Limit) includes(o Limit) bool {
-	return l != o && l.IssuedBefore >= o.IssuedBefore && l.MaxTokenLifetime <= o.MaxTokenLifetime && l.MaxSessionLifetime <= o.MaxSessionLifetime
-}
-
 const maxBackdated = time.Hour
-
-// maxEarlier is the largest length of Settings.Earlier. Beyond it the oldest two limits are merged into one that is as
-// strict as both.
-const maxEarlier = 8
-
-func (s Settings) withDefaults() Settings {
-	if s.MaxTokenLifetime == 0 {
-		s.MaxTokenLifetime = DefaultMaxTokenLifetime
-	}
-	if s.MaxSessionLifetime == 0 {
-		s.MaxSessionLifetime = max(DefaultMaxSessionLifetime, s.MaxTokenLifetime)
-	}
-	if s.SessionClaim == "" {
-		s.SessionClaim = DefaultSessionClaim
-	}
-	return s
-}
-
-// Policy configures how requests become revocations and how long tokens may live: the TTL ceiling, and the settings of
-// each issuer.
-type Policy struct {
-	// Ceiling is how far ahead ExpiresAt may be. The default and maximum is 400 days. If it is not set and a lifetime
-	// is longer, it is 50 years.
-	Ceiling time.Duration
-	Default Settings // for issuers that are not listed
-	// Issuers maps exact names of issuers, and patterns, to settings; see [MatchIssuer]. "" stands for tokens without
-	// iss.
-	Issuers map[string]Settings
-	// Together is set if all tokens belong to one trust domain, whatever their iss is. Matches then have no iss.
-	Together bool
-	// Unused is set if no revocation was ever made under this policy, so none can have been evicted.
-	Unused bool
-
-	byName   map[string]*Settings // Issuers by pointer, because checks must not copy them
-	patterns []string             // the patterns among Issuers, longest first
-	groups   [][]string           // the names and patterns that belong to one issuer each; see [Policy.OtherNames]
-}
 
 // ParsePolicy decodes a policy from JSON, validates it and fills in defaults. Errors match [ErrInvalid].
 func ParsePolicy(b []byte) (Policy, error) {
@@ -154,47 +127,6 @@ func (p *Policy) Validate() error {
 	return p.groupNames()
 }
 
-func (p *Policy) index() {
-	p.byName, p.patterns = make(map[string]*Settings, len(p.Issuers)), nil
-	for iss, s := range p.Issuers {
-		p.byName[iss] = &s
-		if strings.Contains(iss, "*") {
-			p.patterns = append(p.patterns, iss)
-		}
-	}
-	slices.SortFunc(p.patterns, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
-}
-
-// MatchIssuer reports whether an issuer equals a name or fits a pattern. Each * in a pattern matches any characters
-// except a slash.
-func MatchIssuer(pattern, issuer string) bool {
-	for {
-		p, patternRest, more := strings.Cut(pattern, "/")
-		i, issuerRest, also := strings.Cut(issuer, "/")
-		if more != also || !matchPart(p, i) {
-			return false
-		}
-		if !more {
-			return true
-		}
-		pattern, issuer = patternRest, issuerRest
-	}
-}
-
-// matchPart is MatchIssuer for one segment between slashes. It allocates nothing, because checks call it.
-func matchPart(pattern, text string) bool {
-	piece, pattern, more := strings.Cut(pattern, "*")
-	text, fits := strings.CutPrefix(text, piece)
-	for fits && more {
-		piece, pattern, more = strings.Cut(pattern, "*")
-		if !more {
-			return strings.HasSuffix(text, piece)
-		}
-		_, text, fits = strings.Cut(text, piece) // the leftmost match leaves the most for the remaining pieces
-	}
-	return fits && text == ""
-}
-
 func (p *Policy) check(s Settings) (Settings, error) {
 	s = s.withDefaults()
 	bad := func(field, limit string) (Settings, error) {
@@ -222,6 +154,30 @@ func (p *Policy) check(s Settings) (Settings, error) {
 		}
 	}
 	return s, nil
+}
+
+func (s Settings) withDefaults() Settings {
+	if s.MaxTokenLifetime == 0 {
+		s.MaxTokenLifetime = DefaultMaxTokenLifetime
+	}
+	if s.MaxSessionLifetime == 0 {
+		s.MaxSessionLifetime = max(DefaultMaxSessionLifetime, s.MaxTokenLifetime)
+	}
+	if s.SessionClaim == "" {
+		s.SessionClaim = DefaultSessionClaim
+	}
+	return s
+}
+
+func (p *Policy) index() {
+	p.byName, p.patterns = make(map[string]*Settings, len(p.Issuers)), nil
+	for iss, s := range p.Issuers {
+		p.byName[iss] = &s
+		if strings.Contains(iss, "*") {
+			p.patterns = append(p.patterns, iss)
+		}
+	}
+	slices.SortFunc(p.patterns, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
 }
 
 // Settings returns the settings that apply to an issuer.
@@ -268,120 +224,34 @@ func (p *Policy) IssuerNames() []string {
 	return slices.DeleteFunc(names, func(name string) bool { return p.Issuers[name].Former })
 }
 
-// Succeed prepares p to replace the policy old. at is the time of the change in Unix milliseconds, the later of wall
-// and guarded time. Both policies must be validated.
-//
-// Succeed matters when MaxTokenLifetime was raised. Cutoffs from before the change are evicted after the old lifetime,
-// and some are gone already. Tokens issued before the change therefore stay under the old limit: a token that lives
-// longer expires at that age. The same holds for tokens issued up to [MaxAheadAbsolute] after the change,
-// because cutoffs can be that far ahead. Old cutoffs cannot concern later tokens, which may live as long as the new
-// limit allows. Succeed changes no records, and other replicas need only p itself.
-//
-// A caller that stores the policy must pass the stored one as old at its next start.
-func (p *Policy) Succeed(old *Policy, at int64) {
-	if old.Unused {
-		return
-	}
-	issuers := make(map[string]Settings, len(p.Issuers))
-	// an issuer that is no longer listed gets the default settings, with its former limits
-	for iss := range old.Issuers {
-		if s, raised := succeed(old.Settings(iss), p.Settings(iss), at); raised {
-			s.Former = true
-			issuers[iss] = s
+// MatchIssuer reports whether an issuer equals a name or fits a pattern. Each * in a pattern matches any characters
+// except a slash.
+func MatchIssuer(pattern, issuer string) bool {
+	for {
+		p, patternRest, more := strings.Cut(pattern, "/")
+		i, issuerRest, also := strings.Cut(issuer, "/")
+		if more != also || !matchPart(p, i) {
+			return false
 		}
-	}
-	for iss, s := range p.Issuers {
-		issuers[iss], _ = succeed(old.Settings(iss), s, at)
-	}
-	p.Default, _ = succeed(old.Default, p.Default, at)
-	p.Issuers = issuers
-	p.index()
-}
-
-// succeed returns the new settings, is, with Earlier set to the limits that still apply to tokens issued under the old
-// settings, was. It reports whether there are any.
-func succeed(was, is Settings, at int64) (Settings, bool) {
-	if at < was.Lowered.IssuedBefore { // nothing has been written for the lower lifetimes
-		was = was.Retained()
-	}
-	retained := is.Retained() // limits up to these lifetimes count again if they are restored
-
-	var all []Limit
-	for _, l := range slices.Concat(is.Earlier, was.Earlier, []Limit{{at + MaxAheadAbsolute.Milliseconds(), was.MaxTokenLifetime, was.MaxSessionLifetime}}) {
-		if l.MaxSessionLifetime == 0 {
-			l.MaxSessionLifetime = MaxCeiling
+		if !more {
+			return true
 		}
-		if !slices.Contains(all, l) {
-			all = append(all, l)
+		pattern, issuer = patternRest, issuerRest
+	}
+}
+
+// matchPart is MatchIssuer for one segment between slashes. It allocates nothing, because checks call it.
+func matchPart(pattern, text string) bool {
+	piece, pattern, more := strings.Cut(pattern, "*")
+	text, fits := strings.CutPrefix(text, piece)
+	for fits && more {
+		piece, pattern, more = strings.Cut(pattern, "*")
+		if !more {
+			return strings.HasSuffix(text, piece)
 		}
+		_, text, fits = strings.Cut(text, piece) // the leftmost match leaves the most for the remaining pieces
 	}
-	var limits []Limit
-	for _, l := range all {
-		// A limit is obsolete if all its tokens have expired.
-		past := l.IssuedBefore+(retained.MaxTokenLifetime+maxSlack).Milliseconds() < at
-		if !past && l.binds(retained) && !slices.ContainsFunc(all, func(o Limit) bool { return o.includes(l) }) {
-			limits = append(limits, l)
-		}
-	}
-	for len(limits) > maxEarlier {
-		a, b := limits[0], limits[1]
-		limits[1] = Limit{max(a.IssuedBefore, b.IssuedBefore), min(a.MaxTokenLifetime, b.MaxTokenLifetime), min(a.MaxSessionLifetime, b.MaxSessionLifetime)}
-		limits = limits[1:]
-	}
-	is.Earlier = limits
-	return is, len(limits) > 0
-}
-
-// maxTokenLifetime returns how long revocations of the tokens that m can match are kept.
-func (p *Policy) maxTokenLifetime(m Match) time.Duration {
-	return p.longest(m, func(s Settings) time.Duration { return s.Retained().MaxTokenLifetime })
-}
-
-// longest returns the longest lifetime of a token that m can match, under any name of its issuer. The records for all
-// names thus expire together, and a late write is not dropped while one of them still needs it.
-func (p *Policy) longest(m Match, lifetime func(Settings) time.Duration) time.Duration {
-	iss, ok := m.Get("iss")
-	if !ok {
-		return p.largest(m, lifetime)
-	}
-	var d time.Duration
-	for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
-		d = max(d, lifetime(p.Settings(name)))
-		if _, listed := p.Issuers[name]; !listed { // earlier clients ignore patterns and use the default
-			d = max(d, lifetime(p.Default))
-		}
-	}
-	return d
-}
-
-// shortestLifetime returns the smallest MaxTokenLifetime of any issuer, now or before it was raised.
-func (p *Policy) shortestLifetime() time.Duration {
-	ms := p.Default.lifetime(unknownTime)
-	for _, s := range p.byName {
-		ms = min(ms, s.lifetime(unknownTime))
-	}
-	return time.Duration(ms) * time.Millisecond
-}
-
-// largest returns a setting of the issuer that m names, or the largest of all issuers.
-func (p *Policy) largest(m Match, setting func(Settings) time.Duration) time.Duration {
-	if iss, ok := m.Get("iss"); ok {
-		return setting(p.Settings(iss.s))
-	}
-	d := setting(p.Default)
-	for _, s := range p.Issuers {
-		d = max(d, setting(s))
-	}
-	return d
-}
-
-// maxSessionLifetime returns how long revocations of the sessions that m can match are kept.
-func (p *Policy) maxSessionLifetime(m Match) time.Duration {
-	return p.largest(m, func(s Settings) time.Duration { return s.Retained().MaxSessionLifetime })
-}
-
-func (p *Policy) skew(m Match) time.Duration {
-	return p.largest(m, func(s Settings) time.Duration { return s.Skew })
+	return fits && text == ""
 }
 
 // namesToken reports whether a claim names one token.

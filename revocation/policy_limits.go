@@ -1,0 +1,99 @@
+package revocation
+
+import (
+	"fmt"
+	"time"
+)
+
+// Limits for writers. A request beyond them is refused, never adjusted.
+const (
+	MaxAhead         = 5 * time.Second  // how far in the future a writer may set an issued-before cutoff
+	MaxAheadAbsolute = 60 * time.Second // hard limit for any cutoff or block timestamp, after skew is added
+	MaxAheadReported = 55 * time.Second // MaxAhead for a token issuer's own requests; see [Request.Reported]
+)
+
+// MaxCeiling is how long a revocation may last, unless an issuer's lifetime is longer.
+const MaxCeiling = 400 * 24 * time.Hour
+
+// Year is an upper bound for a year, however an issuer counts it: with a leap day and a change of daylight saving time.
+// A multiple of it is thus a limit, and never the exact lifetime of a token. For revokd's own packages only.
+const Year = (366*24 + 1) * time.Hour
+
+// Unlimited is the MaxTokenLifetime of tokens that are valid until they are revoked. They need neither exp nor iat. It
+// is 50 years, because the expiry of a record has 32 bits, and withdrawals rely on later writes expiring later.
+const Unlimited = 50 * Year
+
+// longCeiling is the ceiling of a policy with a lifetime above MaxCeiling.
+const longCeiling = Unlimited + 24*time.Hour
+
+// maxSlack is the largest TableConfig.Slack. maxExpiresAt leaves room to add it within 32 bits.
+const (
+	maxSlack     = 24 * time.Hour
+	maxExpiresAt = ^uint32(0) - uint32(maxSlack/time.Second)
+)
+
+// FormatLifetime returns a lifetime as an operator writes it. For revokd's own packages only.
+func FormatLifetime(d time.Duration) string {
+	switch {
+	case d == Unlimited:
+		return "unlimited"
+	case d > 0 && d%Year == 0:
+		return fmt.Sprintf("%dy", d/Year)
+	}
+	return d.String()
+}
+
+// UsableAfter rounds a cutoff up to a whole second: the first iat that it does not revoke. Both are Unix milliseconds.
+func UsableAfter(cutoff int64) int64 { return (cutoff + 999) / 1000 * 1000 }
+
+// maxTokenLifetime returns how long revocations of the tokens that m can match are kept.
+func (p *Policy) maxTokenLifetime(m Match) time.Duration {
+	return p.longest(m, func(s Settings) time.Duration { return s.Retained().MaxTokenLifetime })
+}
+
+// maxSessionLifetime returns how long revocations of the sessions that m can match are kept.
+func (p *Policy) maxSessionLifetime(m Match) time.Duration {
+	return p.largest(m, func(s Settings) time.Duration { return s.Retained().MaxSessionLifetime })
+}
+
+func (p *Policy) skew(m Match) time.Duration {
+	return p.largest(m, func(s Settings) time.Duration { return s.Skew })
+}
+
+// shortestLifetime returns the smallest MaxTokenLifetime of any issuer, now or before it was raised.
+func (p *Policy) shortestLifetime() time.Duration {
+	ms := p.Default.lifetime(unknownTime)
+	for _, s := range p.byName {
+		ms = min(ms, s.lifetime(unknownTime))
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// longest returns the longest lifetime of a token that m can match, under any name of its issuer. The records for all
+// names thus expire together, and a late write is not dropped while one of them still needs it.
+func (p *Policy) longest(m Match, lifetime func(Settings) time.Duration) time.Duration {
+	iss, ok := m.Get("iss")
+	if !ok {
+		return p.largest(m, lifetime)
+	}
+	var d time.Duration
+	for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
+		d = max(d, lifetime(p.Settings(name)))
+		if _, listed := p.Issuers[name]; !listed { // earlier clients ignore patterns and use the default
+			d = max(d, lifetime(p.Default))
+		}
+	}
+	return d
+}
+
+// largest returns a setting of the issuer that m names, or the largest of all issuers.
+func (p *Policy) largest(m Match, setting func(Settings) time.Duration) time.Duration {
+	if iss, ok := m.Get("iss"); ok {
+		return setting(p.Settings(iss.s))
+	}
+	d := setting(p.Default)
+	for _, s := range p.Issuers {
+		d = max(d, setting(s))
+	}
+	return d
+}

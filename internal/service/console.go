@@ -12,20 +12,6 @@ import (
 
 // The methods of this file are for the console. They need the Checker of a node.
 
-// Claims returns the claims of the token that was explained. They are synthetic for a lookup by ids.
-func (e *Explanation) Claims() *revocation.Claims { return e.claims }
-
-func addClaims(tokens []revocation.Claims, with []revocation.Match) {
-	for i := range tokens {
-		for _, m := range with {
-			for _, name := range m.Names() {
-				value, _ := m.Get(name)
-				_ = tokens[i].Set(name, value) // a match has valid names and no lists
-			}
-		}
-	}
-}
-
 // EachStanding calls fn for each rule that also rejects future logins, such as a block, until fn returns false. It
 // scans the whole table.
 func (c *Checker) EachStanding(fn func(revocation.Standing) bool) { c.node.EachStanding(fn) }

@@ -275,6 +275,16 @@ func (c *Checker) Issuers() (names []string) {
 	return names
 }
 
+// checkSynthetic checks a synthetic token. It bypasses the node's Check, which samples its input to learn what real
+// tokens look like.
+func (c *Checker) checkSynthetic(t *revocation.Claims, p *revocation.Pending) revocation.Verdict {
+	if c.node == nil {
+		return c.replica.CheckAfter(ended, t, Freshness{Synthetic: true}, nil)
+	}
+	c.node.Begin(t, p)
+	return c.node.End(p)
+}
+
 // WriteRequest returns the order that revokes the tokens with these ids.
 func (ids *IDs) WriteRequest() (o WriteRequest) {
 	claim := func(name, text string) {

@@ -33,16 +33,6 @@ type Replica interface {
 	Clears(s revocation.Summary, f Freshness) revocation.Verdict
 }
 
-// checkSynthetic checks a synthetic token. It bypasses the node's Check, which samples its input to learn what real
-// tokens look like.
-func (c *Checker) checkSynthetic(t *revocation.Claims, p *revocation.Pending) revocation.Verdict {
-	if c.node == nil {
-		return c.replica.CheckAfter(ended, t, Freshness{Synthetic: true}, nil)
-	}
-	c.node.Begin(t, p)
-	return c.node.End(p)
-}
-
 // Freshness limits the staleness that a check accepts.
 type Freshness = node.CheckOptions
 

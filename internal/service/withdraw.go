@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 
-	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -26,24 +25,4 @@ func (w *Writer) Withdrawal(ctx context.Context, raw string) WriteRequest {
 		}
 	}
 	return o
-}
-
-// Advice says how to let new logins in, if a rule that rejects this token may reject them too. Otherwise it is empty.
-func (c *Checker) Advice(e *Explanation) string {
-	if advice := e.Remedy(); advice != "" {
-		return advice
-	}
-	for _, s := range e.Steps {
-		switch _, dated := c.Policy().IssuedAt(e.claims); {
-		case s.Result != stepresult.Revokes:
-		case !dated && (s.Class == revocation.ClassIssuedBefore || s.Found.DeniesID()),
-			s.Class == revocation.ClassDeny && c.Policy().TokenRepeats(e.claims):
-			return "new logins with the same claims are refused too, because " + revocation.UndatedAdvice(0) +
-				". Or an administrator lets them in, and the old ones with them: revokd withdraw TOKEN"
-		case s.Found.DeniesID():
-			return "if new logins get the same session id or jti, they are refused too. An administrator lets them " +
-				"in with this token: revokd withdraw TOKEN"
-		}
-	}
-	return ""
 }

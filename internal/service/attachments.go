@@ -9,69 +9,79 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Wanted asks for the attachment (the stored Redis value) of a revocation that a check has found. A connection can
-// reuse one Wanted for many lookups.
+// AttachmentLookup asks for the attachment (the stored Redis value) of a revocation that a check has found. A
+// connection can reuse one AttachmentLookup for many lookups.
 type Wanted struct {
 	revocation.Lookup // Attached fills in Issuers
 
 	Token  *revocation.Claims // the token that was checked; nil for a lookup by ids
 	Caller *access.Caller
 
-	policy *revocation.Policy // the policy whose issuer names are cached in the field names
-	names  []string
-	one    [1]string
+	// These fields back Lookup.Issuers, so that a lookup allocates nothing.
+	policy *revocation.Policy // the policy that names was taken from
+	names  []string           // all issuers of policy
+	one    [1]string          // a single issuer
 }
 
 // Attached returns the value that was stored with a revocation.
-func (c *Checker) Attached(w *Wanted) revocation.Attached {
+func (c *Checker) Attached(lookup *Wanted) revocation.Attached {
+	// Choose the issuers under which the value may be stored.
 	policy := c.replica.Policy()
-	granted, limited := w.Caller.GrantedIssuer()
+	granted, limited := lookup.Caller.GrantedIssuer()
 	switch {
 	case policy.Together:
-		w.Issuers = nil
-	case w.Token != nil:
-		w.one[0], _ = policy.KnownIssuer(w.Token.Issuer())
-		w.Issuers = w.one[:]
+		lookup.Issuers = nil
+	case lookup.Token != nil:
+		lookup.one[0], _ = policy.KnownIssuer(lookup.Token.Issuer())
+		lookup.Issuers = lookup.one[:]
 	case limited:
 		name, _ := granted.AsString()
-		w.one[0], _ = policy.KnownIssuer(name)
-		w.Issuers = w.one[:]
+		lookup.one[0], _ = policy.KnownIssuer(name)
+		lookup.Issuers = lookup.one[:]
 	default:
-		if w.policy != policy {
-			w.policy, w.names = policy, policy.IssuerNames()
+		if lookup.policy != policy {
+			lookup.policy, lookup.names = policy, policy.IssuerNames()
 		}
-		w.Issuers = w.names
+		lookup.Issuers = lookup.names
 	}
-	a := c.replica.Attached(&w.Lookup)
-	if a.Found && !a.Usual || w.Token == nil || w.Rule.Tagged {
-		return a
+
+	attached := c.replica.Attached(&lookup.Lookup)
+	if attached.Found && !attached.Usual || lookup.Token == nil || lookup.Rule.Tagged {
+		return attached
 	}
-	_, steps := c.replica.Explain(w.Token) // a cutoff may have matched before the rule that has the value
+
+	// The check stops at the first rule that revokes the token, such as a cutoff. Another rule may have the value.
+	_, steps := c.replica.Explain(lookup.Token)
 	if i := slices.IndexFunc(steps, func(s revocation.Step) bool { return s.Found != nil && s.Found.Tagged }); i >= 0 {
-		w.Rule = *steps[i].Found
-		return c.replica.Attached(&w.Lookup)
+		lookup.Rule = *steps[i].Found
+		return c.replica.Attached(&lookup.Lookup)
 	}
-	return a
+	return attached
 }
 
-// confine stops a caller whose grant covers only part of an issuer, such as a tenant, from overwriting the Redis values
-// of other callers. Such a caller must revoke by token, and the Redis key must contain that token.
-func confine(o *WriteRequest, r *revocation.Request) error {
-	if r.Attachment == nil || !slices.ContainsFunc(r.Within.Names(), func(name string) bool { return name != "iss" }) {
+// confineAttachment stops a caller whose grant covers only part of an issuer, such as a tenant, from overwriting the
+// Redis values of other callers. Such a caller must revoke by token, and the Redis key must contain that token.
+func confineAttachment(req *WriteRequest, resolved *revocation.Request) error {
+	beyondIssuer := func(name string) bool { return name != "iss" }
+	if resolved.Attachment == nil || !slices.ContainsFunc(resolved.Within.Names(), beyondIssuer) {
 		return nil
 	}
-	if o.Target != ByToken || r.IssuedBefore != 0 || !strings.Contains(r.Attachment.Name, o.Token) {
+	if req.Target != ByToken || resolved.IssuedBefore != 0 || !strings.Contains(resolved.Attachment.Name, req.Token) {
 		return admission.ErrGrant
 	}
-	own := *r.Attachment
-	own.Usual, r.Attachment = "", &own
+
+	// The default value is shared with other keys, so this caller must not set it.
+	own := *resolved.Attachment
+	own.Usual = ""
+	resolved.Attachment = &own
 	return nil
 }
 
 // MaxAttached limits the total bytes of the attachments (Redis values) in one write, so that their records fit in it.
 const MaxAttached = 128 << 10
 
-// Fitting returns how many of the first items fit into one write. size returns the bytes of an item's attachment.
+// CountFitting returns how many of the first items fit into one write, which is at least one unless there are none.
+// size returns the bytes of an item's attachment.
 func Fitting[T any](items []T, size func(*T) int) int {
 	n, room := min(len(items), MaxWrites), MaxAttached
 	for i := range n {

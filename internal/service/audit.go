@@ -24,83 +24,95 @@ func (w *Writer) Ready() error {
 	return refusal.ErrAudit
 }
 
-// auditPatience limits the wait for a write to the audit log. diskPatience replaces it once the journal's disk has
-// failed: the audit log may hang on the same disk, and the caller needs its time for another node.
+// auditTimeout limits the wait for a write to the audit log. auditTimeoutAfterDiskFailure replaces it once the
+// journal's disk has failed: the audit log may hang on the same disk, and the caller needs its time for another node.
 const (
-	auditPatience = 10 * time.Second
-	diskPatience  = 250 * time.Millisecond
+	auditTimeout                 = 10 * time.Second
+	auditTimeoutAfterDiskFailure = 250 * time.Millisecond
 )
 
-// append writes n lines to the audit log, even if ctx is canceled. After an error the caller must not acknowledge the
-// operation.
-func (w *Writer) append(ctx context.Context, n int, line func(i int, e *audit.Event)) error {
+// appendAudit writes n lines to the audit log, even if ctx is canceled. It calls line to fill in each. After an error
+// the caller must not acknowledge the operation.
+func (w *Writer) appendAudit(ctx context.Context, n int, line func(i int, e *audit.Event)) error {
 	if w.cfg.Audit == nil {
 		return nil
 	}
-	patience := auditPatience
+
+	timeout := auditTimeout
 	if w.node.DiskFailed() {
-		patience = diskPatience
+		timeout = auditTimeoutAfterDiskFailure
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
+
 	if err := w.cfg.Audit.AppendEach(ctx, n, line); err != nil && !w.cfg.AuditFailOpen {
 		return refusal.ErrUnaudited
 	}
 	return nil
 }
 
-// record writes an audit line for each order of a job, or one line if the job has no order.
-func (w *Writer) record(ctx context.Context, j *job, event string) error {
-	if errors.Is(j.err, errApart) {
-		return nil // the orders are retried one by one, and audited then
+// auditJob writes an audit line for each write request of a job, or one line if the job has no write request.
+func (w *Writer) auditJob(ctx context.Context, j *job, event string) error {
+	if errors.Is(j.err, errWriteSeparately) {
+		return nil // the write requests are retried one by one, and audited then
 	}
+
 	line := func(i int, e *audit.Event) {
 		if j.calls != nil {
-			begin(e, event, j.calls[i])
+			describeCall(e, event, j.calls[i])
 			e.Item = j.options.FirstItem
 		} else {
-			begin(e, event, j.by)
-			if j.options.FirstItem > 0 && len(j.orders) > 0 {
+			describeCall(e, event, j.by)
+			if j.options.FirstItem > 0 && len(j.requests) > 0 {
 				e.Item = j.options.FirstItem + i
 			}
 		}
-		if len(j.orders) == 0 {
+
+		// A diagnosis has no write requests, for example.
+		if len(j.requests) == 0 {
 			if event == "rehearsal" {
 				e.Outcome = "done"
 			}
-			failed(e, j.err)
+			describeError(e, j.err)
 			return
 		}
-		describe(e, &j.orders[i])
+		describeRequest(e, &j.requests[i])
 		j.describeResult(e, i)
 	}
-	if j.by.Untrusted && len(j.orders) > 0 {
-		return w.recordForUntrusted(ctx, j, line)
+
+	if j.by.Untrusted && len(j.requests) > 0 {
+		return w.auditUntrustedJob(ctx, j, line)
 	}
-	return w.append(ctx, max(1, len(j.orders)), line)
+	return w.appendAudit(ctx, max(1, len(j.requests)), line)
 }
 
-func begin(e *audit.Event, event string, by *Call) {
-	e.Kind, e.Method, e.Request, e.From = event, by.Method, by.ID, by.From
+// describeCall fills in the kind of an audit event, and the fields that say who has called what.
+func describeCall(e *audit.Event, event string, by *Call) {
+	e.Kind = event
+	e.Method = by.Method
+	e.Request = by.ID
+	e.From = by.From
 	if by.Caller != nil {
-		e.Who, e.Role = by.Caller.String(), string(by.Caller.Role)
+		e.Who = by.Caller.String()
+		e.Role = string(by.Caller.Role)
 	}
 }
 
-// describe fills in the fields of an audit event that describe an order. It truncates the comment, because the order
-// may have been refused for its length.
-func describe(e *audit.Event, o *WriteRequest) {
+// describeRequest fills in the fields of an audit event that describe a write request. It truncates the comment,
+// because the write request may have been refused for its length.
+func describeRequest(e *audit.Event, req *WriteRequest) {
 	switch {
-	case o.Target != ByToken && o.Target != ByLogout, o.Reported && o.Scope == ScopeDefault:
+	case req.Target != ByToken && req.Target != ByLogout, req.Reported && req.Scope == ScopeDefault:
 		e.Target = "match"
-	case o.Scope == ScopeSession:
+	case req.Scope == ScopeSession:
 		e.Target = "session"
-	case o.Scope == ScopeUser:
+	case req.Scope == ScopeUser:
 		e.Target = "subject"
 	default:
 		e.Target = "token"
 	}
-	switch o.Action {
+
+	switch req.Action {
 	case revocation.Block:
 		e.Rule = revocation.ClassBlock.String()
 	case revocation.Unblock:
@@ -108,13 +120,14 @@ func describe(e *audit.Event, o *WriteRequest) {
 	case revocation.Withdraw:
 		e.Rule = "withdraw"
 	}
-	e.Comment = cut(o.Comment, MaxComment)
-	if o.Reason != 0 {
-		e.Reason = o.Reason.String()
+
+	e.Comment = truncate(req.Comment, MaxComment)
+	if req.Reason != 0 {
+		e.Reason = req.Reason.String()
 	}
 }
 
-// describeResult fills in the fields of an audit event that describe the result of the i-th order.
+// describeResult fills in the fields of an audit event that describe the result of the i-th write request.
 func (j *job) describeResult(e *audit.Event, i int) {
 	r := &j.results[i]
 	if j.matches != nil {
@@ -122,42 +135,48 @@ func (j *job) describeResult(e *audit.Event, i int) {
 			e.Values = values
 		}
 	}
+
 	binary.BigEndian.PutUint64(e.Match[:8], r.Fingerprint.Hi)
 	binary.BigEndian.PutUint64(e.Match[8:], r.Fingerprint.Lo)
-	e.Also, e.About = hexes(r.Also()), hexes(j.about[i])
+	e.Also = hexStrings(r.Also())
+	e.About = hexStrings(j.about[i])
 	if shape := r.Rule.Shape; shape != nil {
-		e.Rule, e.Expires = r.Rule.Class.String(), int64(r.Rule.ExpiresAt)
+		e.Rule = r.Rule.Class.String()
+		e.Expires = int64(r.Rule.ExpiresAt)
 		e.Claims, e.Compared = shape.Names, shape.Compared
 	} else {
-		e.Claims = claimNames(&j.orders[i])
+		e.Claims = claimNames(&j.requests[i])
 	}
+
 	if e.Kind == "write" && r.Outcome != 0 && r.Outcome != node.OutcomeAlreadyExpired {
-		held(e, &j.receipt)
+		describeReceipt(e, &j.receipt)
 	}
 	e.Outcome = r.Outcome.String()
-	failed(e, cmp.Or(r.Err, j.err))
+	describeError(e, cmp.Or(r.Err, j.err))
 }
 
-func hexes(list []revocation.Fingerprint) (texts []string) {
+func hexStrings(list []revocation.Fingerprint) (texts []string) {
 	for _, f := range list {
 		texts = append(texts, f.Hex())
 	}
 	return texts
 }
 
-// claimNames returns the claim names of an order that produced no rule, for the audit log.
-func claimNames(o *WriteRequest) []string {
+// claimNames returns the claim names of a write request that produced no rule, for the audit log.
+func claimNames(req *WriteRequest) []string {
 	switch {
-	case o.Target == ByWho && o.Who != nil:
-		return whoNames(o.Who)
-	case o.Err == nil || o.Names == nil:
-		return o.Match.Names()
-	case len(o.Names) > revocation.MaxMatchClaims:
+	case req.Target == ByWho && req.Who != nil:
+		return whoNames(req.Who)
+	case req.Err == nil || req.Names == nil:
+		return req.Match.Names()
+	case len(req.Names) > revocation.MaxMatchClaims:
 		return []string{"(too many)"}
 	}
-	names := slices.Sorted(slices.Values(o.Names))
+
+	// The names come from a request that could not be parsed, so they may be of any length.
+	names := slices.Sorted(slices.Values(req.Names))
 	for i, name := range names {
-		names[i] = cut(name, revocation.MaxNameBytes)
+		names[i] = truncate(name, revocation.MaxNameBytes)
 	}
 	return names
 }
@@ -176,26 +195,35 @@ func whoNames(w *revocation.Who) []string {
 	return names
 }
 
-func held(e *audit.Event, r *Receipt) {
-	e.Durability, e.Ack, e.Confirmed = r.Durability.String(), r.Ack.String(), r.Confirmed
+// describeReceipt fills in the fields of an audit event that say which nodes hold the write, and how durably.
+func describeReceipt(e *audit.Event, r *Receipt) {
+	e.Durability = r.Durability.String()
+	e.Ack = r.Ack.String()
+	e.Confirmed = r.Confirmed
 }
 
-// failed records err, unless it is nil, and sets the outcome. "refused" means that nothing has changed, "unconfirmed"
-// that the write is in force here or on its way to the disk, and "failed" that a fault has stopped it.
-func failed(e *audit.Event, err error) {
+// describeError records err, unless it is nil, and sets the outcome. "refused" means that nothing has changed,
+// "unconfirmed" that the write is in force here or on its way to the disk, and "failed" that a fault has stopped it.
+func describeError(e *audit.Event, err error) {
 	if err == nil {
 		return
 	}
 	r := refusal.Of(err)
-	e.Outcome, e.Error, e.Field = "refused", r.Kind, r.Field
+	e.Outcome = "refused"
+	e.Error = r.Kind
+	e.Field = r.Field
+
 	switch {
 	case errors.Is(err, node.ErrAck), errors.Is(err, admission.ErrPending):
 		e.Outcome = "unconfirmed"
-	case errors.Is(err, refusal.ErrAudit), e.Kind == "access":
+	case errors.Is(err, refusal.ErrAudit), e.Kind == "access": // refused before anything was tried
 	case r.Code == refusal.Internal, r.Code == refusal.Unavailable,
 		errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		e.Outcome = "failed"
 	}
 }
 
-func cut(s string, most int) string { return strings.ToValidUTF8(s[:min(len(s), most)], "?") }
+// truncate returns the first maxBytes bytes of s, with invalid UTF-8 replaced by "?".
+func truncate(s string, maxBytes int) string {
+	return strings.ToValidUTF8(s[:min(len(s), maxBytes)], "?")
+}

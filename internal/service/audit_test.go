@@ -9,12 +9,16 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// A write that fewer nodes than asked for have confirmed is in force: the audit must not call it refused.
-func TestAuditOfUnconfirmed(t *testing.T) {
+// A write that too few nodes have confirmed is still in force, so its audit line says "unconfirmed" and not "refused".
+func TestUnconfirmedWriteIsNotAuditedAsRefused(t *testing.T) {
 	err := fmt.Errorf("%w: %w", node.ErrAck, context.DeadlineExceeded)
 	var e audit.Event
-	failed(&e, err)
-	if e.Outcome != "unconfirmed" || e.Error != "ack" {
-		t.Errorf("%+v", e)
+	describeError(&e, err)
+
+	if e.Outcome != "unconfirmed" {
+		t.Errorf("describeError(ErrAck) sets Outcome = %q, want unconfirmed", e.Outcome)
+	}
+	if e.Error != "ack" {
+		t.Errorf("describeError(ErrAck) sets Error = %q, want ack", e.Error)
 	}
 }

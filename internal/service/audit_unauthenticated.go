@@ -18,46 +18,46 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// recordForUntrusted is [Writer.record] for an unauthenticated caller. Only orders that changed something are sure to
-// get an audit line; the others are counted or rate limited.
-func (w *Writer) recordForUntrusted(ctx context.Context, j *job, line func(int, *audit.Event)) error {
-	var changes []int
+// auditUntrustedJob is [Writer.auditJob] for an unauthenticated caller. Only write requests that changed something are
+// sure to get an audit line; the others are counted or rate limited.
+func (w *Writer) auditUntrustedJob(ctx context.Context, j *job, line func(int, *audit.Event)) error {
+	var changed []int
 	for i, r := range j.results {
 		var e audit.Event
 		line(i, &e)
 		switch {
 		case r.Err == nil && (r.Outcome == node.OutcomeCovered || r.Outcome == node.OutcomeAlreadyExpired):
-			w.strangers.count(j.by, r.Outcome.String())
+			w.untrusted.count(j.by, r.Outcome.String())
 		case r.Err != nil, e.Outcome == "refused", j.by.Caller.Idle && r.Outcome == 0:
-			w.recordRefusal(ctx, j.by, &e, cmp.Or(r.Err, j.err))
+			w.auditRateLimited(ctx, j.by, &e, cmp.Or(r.Err, j.err))
 		default:
-			changes = append(changes, i)
+			changed = append(changed, i)
 		}
 	}
-	return w.append(ctx, len(changes), func(i int, e *audit.Event) { line(changes[i], e) })
+	return w.appendAudit(ctx, len(changed), func(i int, e *audit.Event) { line(changed[i], e) })
 }
 
-// Refused audits a request that was refused before it became an order, subject to the rate limit for such lines.
+// Refused audits a request that was refused before it became a write request, subject to the rate limit for such lines.
 func (w *Writer) Refused(ctx context.Context, by Call, err error) {
 	var e audit.Event
-	begin(&e, "access", &by)
-	failed(&e, err)
-	w.recordRefusal(ctx, &by, &e, err)
+	describeCall(&e, "access", &by)
+	describeError(&e, err)
+	w.auditRateLimited(ctx, &by, &e, err)
 }
 
-// Ignored counts a verified provider message that asks for no revocation.
-func (w *Writer) Ignored(by Call) { w.strangers.count(&by, "ignored") }
+// CountIgnored counts a verified provider message that asks for no revocation.
+func (w *Writer) Ignored(by Call) { w.untrusted.count(&by, "ignored") }
 
 // Run writes a summary of the requests that got no audit line of their own: once a minute, and when ctx ends.
 func (w *Writer) Run(ctx context.Context) {
-	tick := time.NewTicker(sumEvery)
+	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			w.sumUp(ctx)
+			w.writeSummary(ctx)
 		case <-ctx.Done():
-			w.sumUp(ctx)
+			w.writeSummary(ctx)
 			return
 		}
 	}
@@ -65,91 +65,107 @@ func (w *Writer) Run(ctx context.Context) {
 
 // The rate limit for audit lines about refused requests, which could otherwise fill the disk.
 const (
-	strangersPerSecond = 10
-	strangersAtOnce    = 100
+	refusalLinesPerSecond = 10
+	refusalLinesBurst     = 100
 )
 
-// sumEvery is the interval between the audit lines that summarize requests.
-const sumEvery = time.Minute
+// summaryInterval is the interval between the audit lines that summarize requests.
+const summaryInterval = time.Minute
 
-type strangers struct {
-	lines     *rate.Limiter
-	unwritten atomic.Uint64 // refusals that the rate limit has dropped since the last line
+// untrustedAudit keeps unauthenticated callers from flooding the audit log. It limits the lines about refusals, and
+// counts the requests that changed nothing for a periodic summary.
+type untrustedAudit struct {
+	lines   *rate.Limiter // limits the lines about refusals
+	dropped atomic.Uint64 // refusals that the rate limit has dropped since the last line
 
-	mu   sync.Mutex
-	idle map[idleKind]idleSum // counts of requests that changed nothing, since the last summary
+	mu        sync.Mutex                      // guards unchanged
+	unchanged map[unchangedKey]unchangedCount // counts of requests that changed nothing, since the last summary
 }
 
-// idleKind groups the requests that changed nothing. Its strings come only from the program and its configuration, so
-// its cardinality is low.
-type idleKind struct{ method, issuer, outcome string }
+// unchangedKey groups the requests that changed nothing. Its strings come only from the program and its configuration,
+// so its cardinality is low.
+type unchangedKey struct{ method, issuer, outcome string }
 
-type idleSum struct {
+// unchangedCount counts the requests with one unchangedKey.
+type unchangedCount struct {
 	count uint64
 	from  string // the address of all these requests; empty if there are several
 }
 
-func (s *strangers) count(by *Call, outcome string) {
-	kind, from := idleKind{by.Method, by.Caller.Provider(), outcome}, access.HostOf(by.From)
+// count adds a request that changed nothing to the next summary.
+func (s *untrustedAudit) count(by *Call, outcome string) {
+	kind := unchangedKey{by.Method, by.Caller.Provider(), outcome}
+	from := access.HostOf(by.From)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.idle == nil {
-		s.idle = map[idleKind]idleSum{}
+	if s.unchanged == nil {
+		s.unchanged = map[unchangedKey]unchangedCount{}
 	}
-	sum := s.idle[kind]
+	sum := s.unchanged[kind]
 	if sum.count > 0 && sum.from != from {
 		from = ""
 	}
-	s.idle[kind] = idleSum{sum.count + 1, from}
+	s.unchanged[kind] = unchangedCount{sum.count + 1, from}
 }
 
-// aboutCredentials lists the kinds of refusals that may indicate an attempted break-in.
-var aboutCredentials = []string{
+// credentialRefusals lists the kinds of refusals that may indicate an attempted break-in.
+var credentialRefusals = []string{
 	"unauthenticated", "attempts", "plaintext", "network", "signature", "unknown_key", "algorithm", "unsigned",
 }
 
-// recordRefusal writes an audit line or, over the rate limit, counts the refusal and logs the count with the next line.
-// Half of the limiter's burst is reserved for bad credentials, so that a flood of other refusals cannot hide them.
-func (w *Writer) recordRefusal(ctx context.Context, by *Call, line *audit.Event, err error) {
-	s := &w.strangers
+// auditRateLimited writes an audit line or, over the rate limit, counts the refusal and logs the count with the next
+// line. Half of the limiter's burst is reserved for bad credentials, so that a flood of other refusals cannot hide
+// them.
+func (w *Writer) auditRateLimited(ctx context.Context, by *Call, line *audit.Event, err error) {
+	s := &w.untrusted
 	if errors.Is(err, token.ErrExpired) {
 		s.count(by, "expired")
 		return
 	}
-	credential := slices.Contains(aboutCredentials, line.Error) || errors.Is(err, refusal.ErrRole)
-	if !credential && s.lines.Tokens() < strangersAtOnce/2 || !s.lines.Allow() {
-		s.unwritten.Add(1)
+
+	aboutCredential := slices.Contains(credentialRefusals, line.Error) || errors.Is(err, refusal.ErrRole)
+	reserved := !aboutCredential && s.lines.Tokens() < refusalLinesBurst/2
+	allowed := !reserved && s.lines.Allow()
+	if !allowed {
+		s.dropped.Add(1)
 		return
 	}
-	w.appendAll(ctx, s.withUnwritten([]audit.Event{*line}))
+	w.auditBestEffort(ctx, s.withDroppedCount([]audit.Event{*line}))
 }
 
-func (s *strangers) withUnwritten(lines []audit.Event) []audit.Event {
-	if n := s.unwritten.Swap(0); n > 0 {
+// withDroppedCount appends a line with the number of refusals that the rate limit has dropped, if there are any, and
+// resets that number.
+func (s *untrustedAudit) withDroppedCount(lines []audit.Event) []audit.Event {
+	if n := s.dropped.Swap(0); n > 0 {
 		return append(lines, audit.Event{Kind: "access", Outcome: "refused", Count: n})
 	}
 	return lines
 }
 
-// appendAll writes audit lines on a best-effort basis. The audit log counts the lines that it loses.
-func (w *Writer) appendAll(ctx context.Context, lines []audit.Event) {
-	_ = w.append(ctx, len(lines), func(i int, e *audit.Event) { *e = lines[i] })
+// auditBestEffort writes audit lines on a best-effort basis. The audit log counts the lines that it loses.
+func (w *Writer) auditBestEffort(ctx context.Context, lines []audit.Event) {
+	_ = w.appendAudit(ctx, len(lines), func(i int, e *audit.Event) { *e = lines[i] })
 }
 
-func (w *Writer) sumUp(ctx context.Context) {
-	s := &w.strangers
+// writeSummary writes one audit line for each group of requests that changed nothing, and resets the counts.
+func (w *Writer) writeSummary(ctx context.Context) {
+	s := &w.untrusted
 	s.mu.Lock()
-	idle := s.idle
-	s.idle = nil
+	unchanged := s.unchanged
+	s.unchanged = nil
 	s.mu.Unlock()
+
 	var lines []audit.Event
-	for _, k := range slices.SortedFunc(maps.Keys(idle), func(a, b idleKind) int {
-		return cmp.Or(cmp.Compare(a.method, b.method), cmp.Compare(a.issuer, b.issuer), cmp.Compare(a.outcome, b.outcome))
+	for _, k := range slices.SortedFunc(maps.Keys(unchanged), func(a, b unchangedKey) int {
+		return cmp.Or(
+			cmp.Compare(a.method, b.method), cmp.Compare(a.issuer, b.issuer), cmp.Compare(a.outcome, b.outcome),
+		)
 	}) {
 		lines = append(lines, audit.Event{
-			Kind: "unchanged", Method: k.method, Who: k.issuer, From: idle[k].from, Outcome: k.outcome,
-			Count: idle[k].count,
+			Kind: "unchanged", Method: k.method, Who: k.issuer, From: unchanged[k].from, Outcome: k.outcome,
+			Count: unchanged[k].count,
 		})
 	}
-	w.appendAll(ctx, s.withUnwritten(lines))
+	w.auditBestEffort(ctx, s.withDroppedCount(lines))
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Checker answers questions. It is also the collector of revokd_checks_total.
+// Checker checks tokens against a [Replica]. It is also the collector of revokd_checks_total.
 type Checker struct {
 	*meter.CounterVec
-	counters [NoToken]*meter.Counter // for the statuses without a cause
+	counters [NoToken]*meter.Counter // by Status, for the statuses that have no cause
 
-	// Sampled is called for each check of a real token, so that a sidecar can pass samples on to a node, which learns
+	// OnSample is called for each check of a real token, so that a sidecar can pass samples on to a node, which learns
 	// from them which claims tokens have. It may be nil, and must be set before any check.
 	Sampled func(Sample)
 	// UserClaim returns the claim that names the users of an issuer, in place of the verifier's setting. Its result may
@@ -27,21 +27,22 @@ type Checker struct {
 	// be set before any check.
 	UserClaim func(issuer string) (claim string, known bool)
 
-	replica  Replica
-	node     *node.Node // nil in a gateway or sidecar, where [Checker.Explain] is not available
-	verifier *token.Verifier
-	log      hclog.Logger
-	loggedAt atomic.Int64 // when logHint last logged, Unix milliseconds
-	late     view.LateTokens
+	replica      Replica
+	node         *node.Node // nil in a gateway or sidecar, where [Checker.Explain] is not available
+	verifier     *token.Verifier
+	log          hclog.Logger
+	hintLoggedAt atomic.Int64    // when logHint last logged, Unix milliseconds
+	lateTokens   view.LateTokens // detects revoked tokens that were issued after their logout
 }
 
 // NewChecker returns a Checker. Hints on how to avoid Unknown verdicts go to log, because a gateway cannot show them.
 func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	c := &Checker{replica: r, verifier: v, log: log, CounterVec: meter.NewCounterVec("revokd_checks_total",
 		"Checks over all protocols, by verdict and the cause of unknown.", "verdict", "cause")}
-	if on, ok := r.(*nodeReplica); ok {
-		c.node = on.Node
+	if local, ok := r.(*nodeReplica); ok {
+		c.node = local.Node
 	}
+
 	for s := range NoToken {
 		c.counters[s] = c.WithLabelValues(s.String(), "")
 	}
@@ -55,114 +56,129 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	return c
 }
 
-// Check answers a question and counts it. ctx limits the wait for keys and for earlier writes.
-func (c *Checker) Check(ctx context.Context, q CheckRequest) (a CheckResult) {
-	if q.IDs != nil {
-		c.checkIDs(ctx, &q, &a)
+// Check reports whether the token of req is accepted, and counts the result. ctx limits the wait for signing keys and
+// for earlier writes.
+//
+// A check has three steps: get the token's claims, look them up in the replica, and turn the outcome into a [Status].
+// Two kinds of checks already have their verdict after the first step: a check by ids, and that of a token which the
+// verifier's cache shows to be Active.
+func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult) {
+	// Get the claims, or else an error or an early verdict.
+	if req.IDs != nil {
+		c.checkIDs(ctx, &req, &res)
 	} else {
-		c.parseOrVerify(ctx, &q, &a)
+		c.parseOrVerify(ctx, &req, &res)
 	}
-	if a.cacheHit() {
-		c.sample(&q, &a)
-	} else if q.IDs == nil && a.Err == nil {
-		now, complete := c.readNow(ctx, &q)
-		if q.NoWait {
-			ctx = ended
+
+	// Look the claims up, unless the first step has decided.
+	if res.cacheHit() {
+		c.sample(&req, &res)
+	} else if req.IDs == nil && res.Err == nil {
+		didFreshRead, caughtUp := c.freshRead(ctx, &req)
+		if req.NoWait {
+			ctx = canceledCtx
 		}
-		a.Verdict = c.replica.CheckAfter(ctx, a.claims, q.Freshness, q.After)
-		// At a gateway the token's holder controls Revokd-After, and some proxies let Unknown pass. So that header must
-		// not turn Revoked into Unknown.
-		if q.Text.Value != "" && a.Verdict.Cause == revocation.CauseAfter {
-			if v := c.replica.CheckAfter(ctx, a.claims, q.Freshness, nil); v.Status == revocation.Revoked {
-				a.Verdict = v
+		res.Verdict = c.replica.CheckAfter(ctx, res.claims, req.Freshness, req.After)
+
+		// At a gateway the token's holder controls Revokd-After, and some proxies let Unknown pass. That header must
+		// not turn Revoked into Unknown, so check again without it.
+		if req.Text.Value != "" && res.Verdict.Cause == revocation.CauseAfter {
+			if v := c.replica.CheckAfter(ctx, res.claims, req.Freshness, nil); v.Status == revocation.Revoked {
+				res.Verdict = v
 			}
 		}
-		if now {
-			a.Verdict = view.AfterRead(a.Verdict, complete)
+
+		if didFreshRead {
+			res.Verdict = view.AfterRead(res.Verdict, caughtUp)
 		}
-		c.sample(&q, &a)
+		c.sample(&req, &res)
 	}
-	a.settle()
-	switch a.Status {
+
+	// Derive the status, and count it.
+	res.setStatus()
+	switch res.Status {
 	case NoToken:
 	case Unknown:
-		c.WithLabelValues(Unknown.String(), a.Cause).Inc()
-		c.logHint(&a)
+		c.WithLabelValues(Unknown.String(), res.Cause).Inc()
+		c.logHint(&res)
 	case Revoked:
 		c.counters[Revoked].Inc()
-		if q.IDs == nil { // a lookup by ids counts as issued now
-			c.noteRevoked(a.claims, a.Verdict.Rule)
+		if req.IDs == nil { // the synthetic token of a check by ids always counts as issued now
+			c.warnIfIssuedAfterLogout(res.claims, res.Verdict.Rule)
 		}
 	default:
-		c.counters[a.Status].Inc()
+		c.counters[res.Status].Inc()
 	}
-	return a
+	return res
 }
 
-// parseOrVerify parses or verifies the token of a question that is not about IDs, and sets a.claims or a.Err. If the cache is
-// enough to find the token Active, it sets a.cached and a.Verdict instead.
-func (c *Checker) parseOrVerify(ctx context.Context, q *CheckRequest, a *CheckResult) {
+// parseOrVerify gets the claims for a request without IDs, and sets res.claims or res.Err. If the verifier's cache
+// shows that the token is Active, it sets res.cached and res.Verdict instead.
+func (c *Checker) parseOrVerify(ctx context.Context, req *CheckRequest, res *CheckResult) {
+	// The shortcut neither parses the token nor waits for writes, so it serves only requests that need neither.
+	var shortcut *cacheShortcut
+	if !req.Parse && len(req.After) == 0 && req.Freshness.Freshness != node.FreshnessNow {
+		shortcut = &cacheShortcut{req.Freshness, res}
+	}
+
 	var t *token.Token
-	var s *shortcut
-	// Only a check of the claims waits for writes.
-	if !q.Parse && len(q.After) == 0 && q.Freshness.Freshness != node.FreshnessNow {
-		s = &shortcut{q.Freshness, a}
-	}
 	switch {
-	case q.Claims != nil:
-		a.claims = q.Claims
-	case q.Text.Value == "":
-		t, a.Err = c.verifyField(ctx, "token", q.Token, s)
-	case q.Text.Verified:
-		a.claims, a.Err = q.Text.parse()
+	case req.Claims != nil:
+		res.claims = req.Claims
+	case req.Text.Value == "":
+		t, res.Err = c.verifyWithShortcut(ctx, "token", req.Token, shortcut)
+	case req.Text.Verified:
+		res.claims, res.Err = req.Text.parse()
 	default:
-		t, a.Err = c.verifyText(ctx, &q.Text, s)
+		t, res.Err = c.verifyText(ctx, &req.Text, shortcut)
 	}
-	if t != nil && a.Err == nil {
-		a.Token, a.claims = t, t.Claims
+	if t != nil && res.Err == nil {
+		res.Token = t
+		res.claims = t.Claims
 	}
 }
 
-// settle derives the status from the error or the verdict.
-func (a *CheckResult) settle() {
-	switch err := a.Err; {
-	case err == nil && a.Verdict.Status == revocation.Active:
-		a.Status = Active
-	case err == nil && a.Verdict.Status == revocation.Revoked:
-		a.Status = Revoked
-	case agedOut(&a.Verdict):
-		a.Status = Expired
+// setStatus derives r.Status and r.Cause from the error or the verdict. The cases that set only a cause leave the
+// status at its zero value, Unknown.
+func (r *CheckResult) setStatus() {
+	switch err := r.Err; {
+	case err == nil && r.Verdict.Status == revocation.Active:
+		r.Status = Active
+	case err == nil && r.Verdict.Status == revocation.Revoked:
+		r.Status = Revoked
+	case expiredByAge(&r.Verdict):
+		r.Status = Expired
 	case err == nil:
-		a.Cause = a.Verdict.Cause.String()
+		r.Cause = r.Verdict.Cause.String()
 	case errors.Is(err, errNoToken):
-		a.Status = NoToken
+		r.Status = NoToken
 	case errors.Is(err, token.ErrExpired):
-		a.Status = Expired
+		r.Status = Expired
 	case errors.Is(err, node.ErrClock):
-		a.Cause = CauseClock
+		r.Cause = CauseClock
 	case errors.Is(err, errUntrusted):
-		a.Cause = CauseUntrusted
+		r.Cause = CauseUntrusted
 	case errors.Is(err, token.ErrKeysUnavailable), errors.Is(err, context.Canceled),
 		errors.Is(err, context.DeadlineExceeded):
-		a.Cause = CauseKeys
+		r.Cause = CauseKeys
 	default:
-		a.Status = Invalid
+		r.Status = Invalid
 	}
 }
 
-// agedOut reports whether an Unknown verdict means that the token has expired. A token without exp passes every
+// expiredByAge reports whether an Unknown verdict means that the token has expired. A token without exp passes every
 // verifier, but ends when it is older than its issuer's maximum lifetime.
-func agedOut(v *revocation.Verdict) bool { return v.Cause == revocation.CauseExpired }
+func expiredByAge(v *revocation.Verdict) bool { return v.Cause == revocation.CauseExpired }
 
-// ended is a canceled context, for calls that must not wait.
-var ended = func() context.Context {
+// canceledCtx is an already canceled context, for calls that must not wait.
+var canceledCtx = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// Clocks returns the wall clock and guarded time (the clock that is protected against jumps) in Unix milliseconds.
-func (c *Checker) Clocks() (wall, guarded int64) {
+// Clocks returns the time of the wall clock and of the jump-filtered clock ([node.Node.Now]), in Unix milliseconds.
+func (c *Checker) Clocks() (wall, filtered int64) {
 	wall, _ = c.replica.Wall()
 	return wall, c.replica.Now()
 }

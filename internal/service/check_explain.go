@@ -9,39 +9,44 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Explain is like [Checker.Check], but lists the lookups, updates no metrics, and ignores q.Freshness unless that asks
-// for a quorum read. It explains q's token, or each synthetic token built from q.IDs. The Checker must be a node's.
-func (c *Checker) Explain(ctx context.Context, q CheckRequest) ([]Explanation, error) {
-	var a CheckResult
+// Explain is like [Checker.Check], but lists the lookups, updates no metrics, and ignores req.Freshness unless that
+// asks for a fresh read. It returns one explanation for req's token, or one for each synthetic token built from
+// req.IDs. The Checker must be a node's.
+func (c *Checker) Explain(ctx context.Context, req CheckRequest) ([]Explanation, error) {
+	var res CheckResult
 	var tokens []revocation.Claims
-	if q.IDs != nil {
-		tokens, a.Err = c.tokensOf(q.IDs)
-		addClaims(tokens, q.With)
+	if req.IDs != nil {
+		tokens, res.Err = c.syntheticTokens(req.IDs)
+		addClaims(tokens, req.With)
 	} else {
-		q.Parse = true
-		c.parseOrVerify(ctx, &q, &a)
-		if a.Err == nil {
-			tokens = append(tokens, *a.claims)
+		req.Parse = true
+		c.parseOrVerify(ctx, &req, &res)
+		if res.Err == nil {
+			tokens = append(tokens, *res.claims)
 		}
 	}
-	now, complete := c.readNow(ctx, &q)
-	if a.Err != nil {
-		return []Explanation{}, a.Err
+
+	// Wait for the writes that the verdicts must include.
+	didFreshRead, caughtUp := c.freshRead(ctx, &req)
+	if res.Err != nil {
+		return []Explanation{}, res.Err
 	}
-	after := c.awaitBarrier(ctx, q.After)
-	list := make([]Explanation, len(tokens))
-	for i := range list {
-		e := &list[i]
+	writes := c.awaitBarrier(ctx, req.After)
+
+	explanations := make([]Explanation, len(tokens))
+	for i := range explanations {
+		e := &explanations[i]
 		v, steps := c.node.Explain(&tokens[i])
-		if now {
-			v = view.AfterRead(v, complete)
+		if didFreshRead {
+			v = view.AfterRead(v, caughtUp)
 		}
-		after.apply(&v)
-		if q.IDs != nil {
-			c.unlessNarrowed(&v, &tokens[i])
+		writes.apply(&v)
+		if req.IDs != nil {
+			c.unknownIfNarrowed(&v, &tokens[i])
 		}
-		e.CheckResult = CheckResult{Verdict: v, Token: a.Token, claims: &tokens[i]}
-		e.settle()
+		e.CheckResult = CheckResult{Verdict: v, Token: res.Token, claims: &tokens[i]}
+		e.setStatus()
+
 		for _, s := range steps {
 			step := Step{Step: s}
 			if receipt, ok := c.node.Held(s); ok {
@@ -50,9 +55,10 @@ func (c *Checker) Explain(ctx context.Context, q CheckRequest) ([]Explanation, e
 			e.Steps = append(e.Steps, step)
 		}
 	}
-	return list, nil
+	return explanations, nil
 }
 
+// addClaims sets the claims of the matches in with on each of the tokens.
 func addClaims(tokens []revocation.Claims, with []revocation.Match) {
 	for i := range tokens {
 		for _, m := range with {
@@ -64,13 +70,13 @@ func addClaims(tokens []revocation.Claims, with []revocation.Match) {
 	}
 }
 
-// Explanation is an answer with a step for every shape (set of claim names) that the check looked up.
+// Explanation is the result of a check, with a step for every [revocation.Shape] that the check looked up.
 type Explanation struct {
 	CheckResult
 	Steps []Step
 }
 
-// Step is the result of the lookup for one shape (set of claim names).
+// Step is the result of the lookup for one shape.
 type Step struct {
 	revocation.Step
 	Held *Receipt // which nodes hold the record that was found; may be nil
@@ -84,6 +90,8 @@ func (c *Checker) Advice(e *Explanation) string {
 	if advice := e.Remedy(); advice != "" {
 		return advice
 	}
+
+	// A rule that is meant for old tokens also rejects new ones if those have no iat, or repeat an id.
 	for _, s := range e.Steps {
 		switch _, dated := c.Policy().IssuedAt(e.claims); {
 		case s.Result != stepresult.Revokes:
@@ -107,6 +115,7 @@ func (e *Explanation) Remedy() string {
 			return "a signing key is revoked, and this check does not know the key id of its token: send it. If the " +
 				"revocation is a mistake, an administrator takes it back: revokd withdraw with the same --kid"
 		}
+
 		if s.Result != stepresult.Revokes || !s.Found.Withdrawable() {
 			continue
 		}

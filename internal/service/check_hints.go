@@ -6,41 +6,49 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Hint says which setting or claim would let the token of an Unknown answer be checked, or has made it expire. It is
-// empty if there is none.
-func (c *Checker) Hint(a *CheckResult) string {
-	if a.Status != Unknown && a.Status != Expired || a.claims == nil {
+// Hint returns advice for an Unknown or Expired result: which setting or claim would let the token be checked, or has
+// made it expire. It returns "" if there is no such advice.
+func (c *Checker) Hint(res *CheckResult) string {
+	if res.Status != Unknown && res.Status != Expired || res.claims == nil {
 		return ""
 	}
-	return c.replica.Policy().Hint(a.claims, a.Verdict.Cause)
+	return c.replica.Policy().Hint(res.claims, res.Verdict.Cause)
 }
 
-// hintEvery is the shortest interval between two log lines of logHint.
-const hintEvery = time.Minute
+// hintLogInterval is the shortest interval between two log lines of logHint.
+const hintLogInterval = time.Minute
 
 // logHint logs the setting that makes a token Unknown. A proxy shows no hint, so its users would be locked out and
 // nobody would know why.
-func (c *Checker) logHint(a *CheckResult) {
-	switch a.Verdict.Cause {
+func (c *Checker) logHint(res *CheckResult) {
+	switch res.Verdict.Cause {
 	case revocation.CauseLifetime, revocation.CauseClaim, revocation.CauseText:
 	default:
 		return // no setting helps
 	}
-	now, last := c.replica.Now(), c.loggedAt.Load()
-	if a.claims == nil || now >= last && now-last < hintEvery.Milliseconds() || !c.loggedAt.CompareAndSwap(last, now) {
+
+	// Log at most once per interval, also among concurrent checks.
+	now, last := c.replica.Now(), c.hintLoggedAt.Load()
+	if res.claims == nil || now >= last && now-last < hintLogInterval.Milliseconds() {
 		return
 	}
-	issuer, known := c.replica.Policy().KnownIssuer(a.claims.Issuer())
+	first := c.hintLoggedAt.CompareAndSwap(last, now)
+	if !first {
+		return
+	}
+
+	issuer, known := c.replica.Policy().KnownIssuer(res.claims.Issuer())
 	if !known {
 		issuer = "" // an unknown issuer is a claim value, which must not be logged
 	}
-	c.log.Warn("tokens cannot be checked", "cause", a.Cause, "issuer", issuer, "hint", c.Hint(a))
+	c.log.Warn("tokens cannot be checked", "cause", res.Cause, "issuer", issuer, "hint", c.Hint(res))
 }
 
-// noteRevoked reports a token that was issued after its logout.
-func (c *Checker) noteRevoked(claims *revocation.Claims, by revocation.Rule) {
-	c.late.Note(c.log, c.replica.Policy(), claims, by, c.replica.Now())
+// warnIfIssuedAfterLogout logs a warning if a revoked token was issued well after the logout that rejects it. That
+// suggests that new logins reuse a revoked session id or jti.
+func (c *Checker) warnIfIssuedAfterLogout(claims *revocation.Claims, rule revocation.Rule) {
+	c.lateTokens.Note(c.log, c.replica.Policy(), claims, rule, c.replica.Now())
 }
 
-// Warnings says what the checks have shown to be wrong with the application's tokens, and what helps.
-func (c *Checker) Warnings() []string { return c.late.Warnings(c.replica.Now()) }
+// Warnings returns the problems that recent checks have found in the application's tokens, with their remedies.
+func (c *Checker) Warnings() []string { return c.lateTokens.Warnings(c.replica.Now()) }

@@ -5,52 +5,54 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// CheckRequest is the input of a check. It gives the token in one of four forms: Claims, IDs, Text, or else Token.
+// CheckRequest is the input of a check. It gives the token in one of four ways: as IDs, Claims, Text or Token. The
+// first of these that is set counts.
 type CheckRequest struct {
-	Claims *revocation.Claims // of a token that the caller has verified
-	IDs    *IDs
+	Claims *revocation.Claims // the claims of a token that the caller has verified
+	IDs    *IDs               // identifies tokens by jti, user or other ids
 	With   []revocation.Match // further claims for the synthetic tokens of IDs; only for [Checker.Explain]
-	Text   Text
-	Token  string // the raw token; may have quotes, spaces or an auth scheme around it
-	// Message is the request message that Claims came from, for [Checker.Sampled]. It may be nil.
+	Text   Text               // a header or cookie that may contain the token
+	Token  string             // the raw token; may have quotes, spaces or an auth scheme around it
+	// Message is the request message that Claims came from, for [Checker.OnSample]. It may be nil.
 	Message any
 
-	Freshness Freshness
-	Read      *Read    // lets the questions of one call share a quorum read; may be nil
-	After     []string // from the Revokd-After header: names the writes that the check must see
-	NoWait    bool     // do not wait for After: the caller has done so with [Checker.Await]
-	Parse     bool     // the caller needs [CheckResult.Token] also if the answer is Active
+	Freshness Freshness // how stale the replica may be
+	Read      *Read     // lets the checks of one call share a fresh read; may be nil
+	After     []string  // consistency tokens from Revokd-After: the writes that the check must see
+	NoWait    bool      // do not wait for After: the caller has done so with [Checker.Await]
+	Parse     bool      // the caller needs [CheckResult.Token] even if the status is Active
 }
 
-// CheckResult is the answer to a [CheckRequest].
+// CheckResult is the result of a [CheckRequest].
 type CheckResult struct {
 	Status  Status
 	Cause   string             // why Status is Unknown
 	Err     error              // why the check ended before the lookup, such as a bad signature
 	Verdict revocation.Verdict // the replica's verdict, if Err is nil
-	// Token is set if the token was verified here and has not expired. An Active answer may lack it, unless
+	// Token is set if the token was verified here and has not expired. An Active result may lack it, unless
 	// [CheckRequest.Parse] is set.
 	Token *token.Token
 
-	claims *revocation.Claims
-	cached token.Cached // in place of Token and claims, if the token was found Active without parsing it
+	claims *revocation.Claims // the claims that were checked; nil after a cache hit, and for a check by IDs
+	cached token.Cached       // replaces Token and claims if the cache showed the token to be Active
 }
 
 // Verified reports whether the token was verified here and has not expired.
-func (a *CheckResult) Verified() bool { return a.Token != nil || a.cacheHit() }
+func (r *CheckResult) Verified() bool { return r.Token != nil || r.cacheHit() }
 
 // User returns [token.Token.User] of a verified token.
-func (a *CheckResult) User() string {
-	if a.cacheHit() {
-		return a.cached.User()
+func (r *CheckResult) User() string {
+	if r.cacheHit() {
+		return r.cached.User()
 	}
-	return a.Token.User
+	return r.Token.User
 }
 
 // IsRefresh reports whether the token calls itself a refresh token. It is false if Err is set.
-func (a *CheckResult) IsRefresh() bool { return a.claims != nil && a.claims.IsRefresh() }
+func (r *CheckResult) IsRefresh() bool { return r.claims != nil && r.claims.IsRefresh() }
 
-func (a *CheckResult) cacheHit() bool { return a.cached.Raw != "" }
+// cacheHit reports whether the verifier's cache showed the token to be Active, so that it was not parsed.
+func (r *CheckResult) cacheHit() bool { return r.cached.Raw != "" }
 
 // Status is the outcome of a check. Only Active means that the token is accepted.
 type Status uint8
@@ -61,10 +63,11 @@ const (
 	Active
 	Revoked
 	Expired
-	Invalid // the token has no valid signature or is not valid yet, or the question is malformed
+	Invalid // the token has no valid signature or is not valid yet, or the request is malformed
 	NoToken // a [Text] contains no token; this is not counted as a check
 )
 
+// String returns the name of the status, which is also its label in the metrics.
 func (s Status) String() string {
 	return [...]string{"unknown", "active", "revoked", "expired", "invalid", "none"}[s]
 }

@@ -8,25 +8,30 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Read caches the result of a fresh read, which waits for all writes that a majority has confirmed. The questions of
-// one call share it, so that the call waits only once. The zero Read has not been made yet.
-type Read struct{ made, complete bool }
+// FreshRead caches the result of a fresh read, which waits for all writes that a majority has confirmed. The checks of
+// one call share it, so that the call waits only once. The zero value is a read that has not been tried yet.
+type Read struct {
+	done     bool // the read has been tried
+	caughtUp bool // it has succeeded
+}
 
-// readNow makes a quorum read if q asks for one, and reports whether that completed. The read brings the replica up to
-// date, so readNow also removes q's staleness limit.
-func (c *Checker) readNow(ctx context.Context, q *CheckRequest) (asked, complete bool) {
-	if q.Freshness.Freshness != node.FreshnessNow {
+// freshRead makes a fresh read if req asks for one. It reports whether req did, and whether the replica has caught up
+// with a majority. The read takes the place of req's staleness limit, so freshRead removes that limit.
+func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, caughtUp bool) {
+	if req.Freshness.Freshness != node.FreshnessNow {
 		return false, false
 	}
-	q.Freshness = Freshness{Freshness: node.FreshnessAny}
-	if q.Read != nil && q.Read.made {
-		return true, q.Read.complete
+
+	req.Freshness = Freshness{Freshness: node.FreshnessAny}
+	if req.Read != nil && req.Read.done {
+		return true, req.Read.caughtUp
 	}
-	complete = c.replica.ReadNow(ctx) == nil
-	if q.Read != nil {
-		*q.Read = Read{true, complete}
+
+	caughtUp = c.replica.ReadNow(ctx) == nil
+	if req.Read != nil {
+		*req.Read = Read{done: true, caughtUp: caughtUp}
 	}
-	return true, complete
+	return true, caughtUp
 }
 
 // Await waits briefly for the writes that the consistency tokens in after name, and reports whether the replica has
@@ -38,7 +43,7 @@ func (c *Checker) Await(ctx context.Context, after []string) bool {
 // barrier enforces the Revokd-After header (read-your-writes) for checks that bypass [Replica.CheckAfter].
 type barrier struct {
 	missing  bool // the replica lacks a write that a consistency token names
-	readable bool // the consistency tokens were within the size limit
+	readable bool // with missing: the consistency tokens were within the size limit
 }
 
 // awaitBarrier waits for the writes that the consistency tokens in after name. Call it before reading the table, so

@@ -16,24 +16,25 @@ import (
 // scans the whole table.
 func (c *Checker) EachStanding(fn func(revocation.Standing) bool) { c.node.EachStanding(fn) }
 
-// Stands reports whether the rule with fingerprint f is in force and also rejects future logins, as a block does.
+// IsStanding reports whether the rule with fingerprint f is in force and also rejects future logins, as a block does.
 func (c *Checker) Stands(f revocation.Fingerprint) bool {
 	_, ok := c.node.Standing(f)
 	return ok
 }
 
-// RulesOut is [node.Node.RulesOut].
+// RulesOut reports whether no rule with these claim names and this [revocation.Class] can match a token of which only
+// some claims are known; see [node.Node.RulesOut].
 func (c *Checker) RulesOut(claims *revocation.Claims, names []string, class revocation.Class) bool {
 	return c.node.RulesOut(claims, names, class)
 }
 
 // NeedsIssuer reports whether the caller's writes must name their issuer.
 func (w *Writer) NeedsIssuer(by *access.Caller) bool {
-	_, err := w.onlyIssuer(by)
+	_, err := w.defaultIssuer(by)
 	return err != nil
 }
 
-// AfterCutoff is [node.Node.AfterCutoff].
+// AfterCutoff predicts whether a new login would be accepted after a cutoff for m; see [node.Node.AfterCutoff].
 func (c *Checker) AfterCutoff(m revocation.Match) revocation.Outlook { return c.node.AfterCutoff(m) }
 
 // Fresh reports whether the node has caught up with a majority within its staleness limit.
@@ -49,6 +50,7 @@ func (c *Checker) SignedOut(id string) bool {
 	var claims revocation.Claims
 	_ = claims.Set("iss", revocation.String(signInIssuer)) // the names are valid
 	_ = claims.Set("jti", revocation.String(id))
+
 	_, steps := c.node.Explain(&claims)
 	for _, s := range steps {
 		if s.Found != nil && s.Found.Class == revocation.ClassDeny && slices.Contains(s.Shape.Names, "jti") {
@@ -60,8 +62,8 @@ func (c *Checker) SignedOut(id string) bool {
 
 // Limits of [Writer.SignOut].
 const (
-	signOutPatience   = 3 * time.Second // how long to wait for the other nodes
-	signOutsOfReaders = 5               // sign-outs per second for each read-only credential
+	signOutAckTimeout = 3 * time.Second // how long to wait for the other nodes
+	readerSignOutRate = 5               // sign-outs per second for each read-only credential
 )
 
 // SignOut revokes a console session for its remaining lifetime, left, and waits for all nodes. Every caller may revoke
@@ -71,20 +73,28 @@ func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Dura
 	if !w.node.Policy().Together {
 		values["iss"] = revocation.String(signInIssuer)
 	}
-	o := WriteRequest{Target: ByLogout}
-	o.Match, o.Err = revocation.NewMatch(values)
-	o.ExpiresAt, o.Reason = max(w.checker.Clocks())+left.Milliseconds(), revocation.ReasonLogout
+	req := WriteRequest{Target: ByLogout}
+	req.Match, req.Err = revocation.NewMatch(values)
+	req.ExpiresAt = max(w.checker.Clocks()) + left.Milliseconds()
+	req.Reason = revocation.ReasonLogout
+
+	// Write with a copy of the caller that has no grants, action limits or quota of its own.
 	if by.Caller != nil {
-		free := *by.Caller
-		free.Grants, free.Actions, free.Records = nil, 0, 0
-		if !free.Has(access.Writers) {
-			free.Rate = signOutsOfReaders
+		unrestricted := *by.Caller
+		unrestricted.Grants = nil
+		unrestricted.Actions = 0
+		unrestricted.Records = 0
+		if !unrestricted.Has(access.Writers) {
+			unrestricted.Rate = readerSignOutRate
 		}
-		by.Caller = &free
+		by.Caller = &unrestricted
 	}
+
 	var options Options
-	options.Ack, options.AckTimeout = node.AckAll, signOutPatience
-	results, receipt, err := w.Write(context.WithoutCancel(ctx), by, []WriteRequest{o}, options) // the tab may close at once
+	options.Ack = node.AckAll
+	options.AckTimeout = signOutAckTimeout
+	// Ignore cancellation, because the browser tab may close at once.
+	results, receipt, err := w.Write(context.WithoutCancel(ctx), by, []WriteRequest{req}, options)
 	if err == nil {
 		err = results[0].Err
 	}

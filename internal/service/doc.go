@@ -1,31 +1,39 @@
 // Package service holds the logic that all protocols share. A protocol package under internal/front parses a request,
-// calls [Checker.Check] or [Writer.Write], and encodes the answer.
+// calls [Checker.Check], [Writer.Write] or [Writer.Logout], and encodes the result.
 //
-// A [Checker] trims a token, verifies it, waits for the writes named in Revokd-After, asks its [Replica] and updates
-// the metrics. A [Writer] makes sure that the audit log works, turns each [WriteRequest] into a request, writes it, traces it
-// and logs it.
+// A [Checker] takes a [CheckRequest]. It verifies the token, waits for the writes that the caller names in the
+// Revokd-After header, looks the claims up in its [Replica], and updates the metrics. A check by [IDs] has no token, so
+// it looks up synthetic tokens that are built from the ids.
+//
+// A [Writer] takes a list of [WriteRequest]. It makes sure that the audit log works, resolves each into a
+// [revocation.Request], writes these on the node, and traces and audits the write. A logout is first planned as such a
+// list. docs/contributing/design.md follows a check and a logout through all packages.
 //
 // # Files
 //
-//   - Checks: check.go, verify.go (signatures), ids.go (lookups by jti or user id), consistency.go (Revokd-After and
-//     fresh reads), replica.go, sync.go (for libraries that cache verdicts) and sample.go.
-//   - Writes: write.go, write_request.go, resolve.go (from an order to a request), queue.go (group commit), logout*.go
-//     (logouts of applications), diagnose*.go (their dry run), rotate.go (refresh tokens) and unauthenticated.go.
-//   - Records of writes: audit.go, tracing.go and failing.go (why logouts fail).
+//   - Checks: check.go (start here), check_request.go, check_hints.go, check_explain.go, verify*.go (signatures),
+//     ids.go (checks by jti or user id), consistency.go (Revokd-After and fresh reads), replica.go, sync.go (for
+//     libraries that cache verdicts) and sample.go.
+//   - Writes: write.go (start here), write_request.go, resolve*.go (from a write request to a request for the node),
+//     nomatch.go and issuers.go (warnings), queue.go (group commit), unauthenticated.go, withdraw.go and rotate.go
+//     (refresh tokens).
+//   - Logouts: logout.go (start here), logout_*.go (what to revoke), diagnose*.go (dry runs) and provider.go (messages
+//     of identity providers).
+//   - Reporting on writes: audit*.go, tracing.go and failing.go (why logouts fail).
 //   - For single protocols: attachments.go (Redis values) and console.go.
 //
 // # What it promises
 //
-//   - A check answers Active only if the replica finds the claims active, and the token has a valid signature or the
-//     caller vouches for it.
-//   - Every order has its line in the audit log before Write returns, even if the order is refused. Unauthenticated
-//     callers are the exception: their refusals are logged up to a rate limit, and [Writer.Run] summarizes their orders
-//     that change nothing.
+//   - A check returns Active only if the replica finds the claims active, and the token has a valid signature or the
+//     caller says that it has verified it.
+//   - Every write request has its line in the audit log before Write returns, even if it is refused. Unauthenticated
+//     callers are the exception: their refusals are logged up to a rate limit, and [Writer.Run] summarizes their
+//     requests that change nothing.
 //   - Errors are meant for package refusal. Neither errors, spans nor the log contain a token or the value of a claim.
 //
 // # Goroutines
 //
-// All types may be used concurrently, except for a [Scratch]. Constructors start nothing. Shared writes have goroutines
-// while orders wait in the queue. They never wait for a client, and they hand the queue to another goroutine before
-// they wait for other nodes or for a slow audit log.
+// All types may be used concurrently, except for a [Scratch]. Constructors start nothing. Group commit
+// ([Options.Shared]) runs goroutines while write requests wait in its queue. They never wait for a client, and they
+// hand the queue to another goroutine before they wait for other nodes or for a slow audit log.
 package service

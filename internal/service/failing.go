@@ -14,16 +14,16 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A wrong key or an exhausted quota makes all logouts fail, but shows only in the answers to them. So the writer
-// watches those.
+// A wrong key or an exhausted quota makes all logouts fail, but only their callers see the errors. This file tracks
+// those errors, so that the operator learns of the cause too.
 
-// Warnings says why logouts fail, and what helps. It leaves out the causes that the readiness shows, and includes
-// [Checker.Warnings].
+// Warnings says why logouts fail, and what helps. It leaves out the causes that already make the node not ready, and
+// includes [Checker.Warnings].
 func (w *Writer) Warnings() (list []string) {
-	found := w.obstacles()
-	for _, cause := range slices.Sorted(maps.Keys(found)) {
-		if found[cause] != "" {
-			list = append(list, "logouts fail: "+found[cause])
+	causes := w.obstacles()
+	for _, cause := range slices.Sorted(maps.Keys(causes)) {
+		if causes[cause] != "" {
+			list = append(list, "logouts fail: "+causes[cause])
 		}
 	}
 	return append(list, w.checker.Warnings()...)
@@ -37,33 +37,36 @@ func (w *Writer) Collect(p *meter.Page) {
 	}
 }
 
-// obstacles is [node.Node.Obstacles] with the causes that only refused requests reveal.
+// obstacles returns the causes of failing logouts from [node.Node.Obstacles], and those that only refused requests
+// reveal. The message is empty for a cause that does not apply.
 func (w *Writer) obstacles() map[string]string {
-	found := w.node.Obstacles()
-	found["limit"] = w.overLimit.describe("the last write was", 1)
-	found["refused"] = w.failedLogouts.describe("the last logouts were", manyLogouts)
-	return found
+	causes := w.node.Obstacles()
+	causes["limit"] = w.overLimit.describe("the last write was", 1)
+	causes["refused"] = w.failedLogouts.describe("the last logouts were", minFailedLogouts)
+	return causes
 }
 
-// noteWrite watches the results of all kinds of writes for the limits that stop a writer until records expire.
-func (w *Writer) noteWrite(err error) {
+// trackLimitRefusal records whether a write of any kind has succeeded, or has hit a limit that lasts until records
+// expire: a quota, or the number of live shapes ([revocation.Shape]). It ignores other errors.
+func (w *Writer) trackLimitRefusal(err error) {
 	if err == nil || errors.Is(err, node.ErrQuota) || errors.Is(err, revocation.ErrShapes) ||
 		errors.Is(err, revocation.ErrWriterShapes) {
 		w.overLimit.note(err)
 	}
 }
 
-// streak counts the refusals since the last success.
-type streak struct{ last atomic.Pointer[refusals] }
+// refusalStreak counts the refusals since the last success. It holds nil if there are none.
+type refusalStreak struct{ last atomic.Pointer[streakState] }
 
-type refusals struct {
+// streakState is the immutable state of a refusalStreak.
+type streakState struct {
 	count int
-	kind  string
-	at    time.Time
+	kind  string    // the kind of the last refusal
+	at    time.Time // the time of the last refusal
 }
 
 // note records the result of a request. Concurrent refusals may count as one.
-func (s *streak) note(err error) {
+func (s *refusalStreak) note(err error) {
 	last := s.last.Load()
 	if err == nil {
 		if last != nil {
@@ -71,32 +74,38 @@ func (s *streak) note(err error) {
 		}
 		return
 	}
+
 	r := refusal.Of(err)
 	if remedies[r.Kind] == "" || r.Kind == "missing" && (r.Field == "token" || r.Field == "who.user") {
-		return // no setting helps, as when a visitor logs out who was not logged in
+		return // no setting helps, for example if a visitor who was not logged in logs out
 	}
-	next := &refusals{1, r.Kind, time.Now()}
-	if last != nil && time.Since(last.at) < streakShown {
+
+	next := &streakState{1, r.Kind, time.Now()}
+	if last != nil && time.Since(last.at) < streakTTL {
 		next.count += last.count
 	}
 	s.last.Store(next)
 }
 
-// describe returns the cause and the remedy of a recent streak of this length or more, or "".
-func (s *streak) describe(what string, least int) string {
+// describe returns the cause and the remedy of a recent streak of at least minCount refusals, or "". The message begins
+// with what.
+func (s *refusalStreak) describe(what string, minCount int) string {
 	r := s.last.Load()
-	if r == nil || r.count < least || time.Since(r.at) >= streakShown {
+	if r == nil || r.count < minCount || time.Since(r.at) >= streakTTL {
 		return ""
 	}
 	return fmt.Sprintf("%s refused with %s: %s", what, r.kind, remedies[r.kind])
 }
 
 const (
-	manyLogouts = 5                // a few may fail for the token alone
-	streakShown = 10 * time.Minute // callers may have moved to another node, so no success would end the streak
+	// minFailedLogouts is how many logouts must fail in a row before a warning. A few may just have a bad token.
+	minFailedLogouts = 5
+	// streakTTL is how long a streak lasts after its last refusal. Callers may have moved to another node, and then no
+	// success would end it.
+	streakTTL = 10 * time.Minute
 )
 
-// remedies has the settings that help, by the kind of refusal.
+// remedies maps a kind of refusal to the settings that help.
 var remedies = map[string]string{
 	"signature": keySettings, "algorithm": keySettings, "unknown_key": keySettings, "keys_unavailable": keySettings,
 	"unknown_issuer": "check --issuer or --issuers", "audience": "check the audiences in --issuers",

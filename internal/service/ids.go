@@ -20,59 +20,67 @@ import (
 type IDs struct {
 	JTI string
 	wire.Roles
-	Issued int64          // Unix milliseconds; 0: now
+	Issued int64          // when the token was issued, in Unix milliseconds; 0 means now
 	Caller *access.Caller // its grants may name the issuer
-	// OnTime makes the check ignore a revocation of the jti that has expired but has not been evicted yet.
+	// IgnoreExpired makes the check ignore a revocation of the jti that has expired but has not been evicted yet.
 	OnTime  bool
 	Scratch *Scratch // required for Check
 }
 
 // Scratch is reusable memory for the checks of one connection. With it, a lookup by jti allocates nothing.
 type Scratch struct {
-	policy *revocation.Policy // the field tokens is valid only for this policy and caller
-	caller *access.Caller
-	tokens []revocation.Claims // one for each issuer
-	at     int64               // the iat of tokens, Unix milliseconds
-	check  revocation.Pending
+	policy   *revocation.Policy // tokens is valid only for this policy and caller
+	caller   *access.Caller
+	tokens   []revocation.Claims // the synthetic tokens, one for each issuer
+	issuedAt int64               // the iat of tokens, Unix milliseconds
+	check    revocation.Pending
 }
 
-func (c *Checker) checkIDs(ctx context.Context, q *CheckRequest, a *CheckResult) {
-	ids := q.IDs
-	after := c.awaitBarrier(ctx, q.After)
+// checkIDs checks the synthetic tokens for req.IDs, and sets res.Verdict or res.Err.
+func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckResult) {
+	ids := req.IDs
+	writes := c.awaitBarrier(ctx, req.After)
+
 	var tokens []revocation.Claims
-	quick := ids.Roles == (wire.Roles{}) && ids.Issued == 0 && isPlain(ids.JTI)
-	if quick {
-		tokens, a.Err = c.tokensOfJTI(ids)
+	fastPath := ids.Roles == (wire.Roles{}) && ids.Issued == 0 && isCleanID(ids.JTI)
+	if fastPath {
+		tokens, res.Err = c.syntheticTokensForJTI(ids)
 	} else {
-		tokens, a.Err = c.tokensOf(ids)
+		tokens, res.Err = c.syntheticTokens(ids)
 	}
-	if a.Err != nil {
+	if res.Err != nil {
 		return
 	}
-	a.Verdict = c.checkAll(tokens, &ids.Scratch.check)
-	// The fast path takes iat from guarded time (the wall clock with jumps filtered out), which lags after a start. Its
-	// tokens may then look older than a user's cutoff, so check again with tokens from tokensOf.
-	if v := &a.Verdict; quick && (v.Cause == revocation.CauseText || v.Rule.Class == revocation.ClassIssuedBefore) {
-		tokens, a.Err = c.tokensOf(ids)
-		if a.Err != nil {
+	res.Verdict = c.checkAll(tokens, &ids.Scratch.check)
+
+	// The fast path takes iat from the jump-filtered clock, which lags after a start. Its tokens may then look older
+	// than a user's cutoff, so check again with the tokens of the slow path.
+	if v := &res.Verdict; fastPath &&
+		(v.Cause == revocation.CauseText || v.Rule.Class == revocation.ClassIssuedBefore) {
+		tokens, res.Err = c.syntheticTokens(ids)
+		if res.Err != nil {
 			return
 		}
-		a.Verdict = c.checkAll(tokens, &ids.Scratch.check)
+		res.Verdict = c.checkAll(tokens, &ids.Scratch.check)
 	}
-	if ids.OnTime && a.Verdict.Status == revocation.Revoked {
-		if now := min(c.Clocks()); int64(a.Verdict.Rule.ExpiresAt)*1000 <= now {
-			a.Verdict = c.checkOnTime(tokens, now, &ids.Scratch.check)
+
+	// A record stays in the table for a while after it has expired.
+	if ids.OnTime && res.Verdict.Status == revocation.Revoked {
+		if now := min(c.Clocks()); int64(res.Verdict.Rule.ExpiresAt)*1000 <= now {
+			res.Verdict = c.checkIgnoringExpired(tokens, now, &ids.Scratch.check)
 		}
 	}
-	after.apply(&a.Verdict)
+	writes.apply(&res.Verdict)
 }
 
 // checkAll checks the synthetic tokens of a lookup by ids, and combines their verdicts into one.
 func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
 	for i := range tokens {
 		next := c.checkSynthetic(&tokens[i], p)
-		c.unlessNarrowed(&next, &tokens[i])
+		c.unknownIfNarrowed(&next, &tokens[i])
+
 		switch {
+		// A revocation of the ids decides at once. One of a whole issuer does not: see the last case.
 		case next.Status == revocation.Revoked && !slices.Equal(next.Rule.Shape.Names, []string{"iss"}):
 			return next
 		case i == 0 || next.Status == revocation.Unknown:
@@ -85,16 +93,19 @@ func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v
 	return v
 }
 
-// unlessNarrowed changes a synthetic token's verdict from Active to Unknown if a credential limited to, say, one tenant
-// may have revoked the real token. That revocation also names the tenant, so a lookup without the tenant misses it.
-func (c *Checker) unlessNarrowed(v *revocation.Verdict, synthetic *revocation.Claims) {
+// unknownIfNarrowed changes a synthetic token's verdict from Active to Unknown if a credential limited to, say, one
+// tenant may have revoked the real token. That revocation also names the tenant, so a lookup without the tenant misses
+// it.
+func (c *Checker) unknownIfNarrowed(v *revocation.Verdict, synthetic *revocation.Claims) {
 	if v.Status == revocation.Active && c.replica.Narrowed(synthetic) {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseText
 	}
 }
 
-// checkOnTime is like checkAll, but ignores revocations of the jti whose TTL has ended by now.
-func (c *Checker) checkOnTime(tokens []revocation.Claims, now int64, p *revocation.Pending) revocation.Verdict {
+// checkIgnoringExpired is like checkAll, but ignores revocations of the jti whose TTL has ended by now.
+func (c *Checker) checkIgnoringExpired(
+	tokens []revocation.Claims, now int64, p *revocation.Pending,
+) revocation.Verdict {
 	for i := range tokens {
 		_, steps := c.replica.Explain(&tokens[i])
 		for _, s := range steps {
@@ -108,8 +119,9 @@ func (c *Checker) checkOnTime(tokens []revocation.Claims, now int64, p *revocati
 	return c.checkAll(tokens, p) // revocations of whole issuers and staleness still apply
 }
 
-// isPlain is a fast test for ids that revocation.Clean would not change. It may miss some.
-func isPlain(id string) bool {
+// isCleanID is a fast test for ids that [revocation.Clean] would not change: ASCII letters, digits, '-' and '_'. It
+// also returns false for some ids that are clean.
+func isCleanID(id string) bool {
 	for _, c := range []byte(id) {
 		if (c|0x20 < 'a' || 'z' < c|0x20) && (c < '0' || '9' < c) && c != '-' && c != '_' {
 			return false
@@ -118,39 +130,45 @@ func isPlain(id string) bool {
 	return id != "" && len(id) <= revocation.MaxValueBytes
 }
 
-// tokensOfJTI is the fast path of tokensOf for a plain jti. It reuses the tokens in ids.Scratch.
-func (c *Checker) tokensOfJTI(ids *IDs) (_ []revocation.Claims, err error) {
+// syntheticTokensForJTI is the fast path of syntheticTokens for a clean jti. It reuses the tokens in ids.Scratch.
+func (c *Checker) syntheticTokensForJTI(ids *IDs) (_ []revocation.Claims, err error) {
 	s, now := ids.Scratch, c.replica.Now()
+
+	// Build the tokens anew if the policy or the caller has changed.
 	if policy := c.replica.Policy(); s.policy != policy || s.caller != ids.Caller {
 		s.policy = nil
-		if s.tokens, err = c.tokensOf(&IDs{JTI: "any", Caller: ids.Caller}); err != nil {
+		if s.tokens, err = c.syntheticTokens(&IDs{JTI: "any", Caller: ids.Caller}); err != nil {
 			return nil, err
 		}
-		s.policy, s.caller, s.at = policy, ids.Caller, 0
+		s.policy = policy
+		s.caller = ids.Caller
+		s.issuedAt = 0
 	}
+
 	for i := range s.tokens {
-		if s.at != now {
+		if s.issuedAt != now {
 			s.tokens[i].SetIssuedAt(now)
-			s.tokens[i].SetExpiresAt(now + restOfLife)
+			s.tokens[i].SetExpiresAt(now + syntheticLifetimeMillis)
 		}
 		if err := s.tokens[i].Set("jti", revocation.String(ids.JTI)); err != nil {
 			return nil, err
 		}
 	}
-	s.at = now
+	s.issuedAt = now
 	return s.tokens, nil
 }
 
-// restOfLife is the remaining lifetime of a synthetic token, in milliseconds. A token without exp would be Unknown.
-const restOfLife = 1000
+// syntheticLifetimeMillis is the remaining lifetime of a synthetic token, in milliseconds. A token without exp would be
+// Unknown.
+const syntheticLifetimeMillis = 1000
 
 // ErrTooOld reports a token that counts as expired because it is older than its issuer's maximum token lifetime.
 var ErrTooOld = refusal.Because(token.ErrExpired,
 	"those of its issuer live no longer, by max_token_lifetime or --token-lifetime")
 
-// tokensOf builds a synthetic token for each issuer and claim layout that ids can refer to. It normalizes the ids as a
-// write does.
-func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
+// syntheticTokens builds a synthetic token for each issuer and claim layout that ids can refer to. It normalizes the
+// ids as a write does.
+func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err error) {
 	who, err := ids.Who()
 	jti := ids.JTI
 	if err == nil && jti != "" {
@@ -159,46 +177,56 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	issuers, err := c.issuersFor(who.Issuer, ids.Caller)
 	if err != nil {
 		return nil, err
 	}
+
 	policy, now := c.replica.Policy(), c.replica.Now()
 	issued := cmp.Or(ids.Issued, max(c.Clocks())) // real tokens are dated by the wall clock, which may be ahead
 	for _, who.Issuer = range issuers {
-		forms := [][]revocation.Match{{{}}}
+		// A jti without further ids needs one token, with no other claims.
+		layouts := [][]revocation.Match{{{}}}
 		if ids.JTI == "" || ids.hasRole() {
-			if forms, err = formsOf(policy, who); err != nil {
+			if layouts, err = claimLayouts(policy, who); err != nil {
 				return nil, err
 			}
 		}
-		for _, form := range forms {
+
+		for _, layout := range layouts {
 			var t revocation.Claims
-			if ids.Issued == 0 || who.User.Kind() == revocation.KindMissing { // else it tells tokens with one jti apart
+			// With both a user and a time of issue, the token is no bare lookup: those two tell apart tokens that share
+			// a jti.
+			if ids.Issued == 0 || who.User.Kind() == revocation.KindMissing {
 				t.SetLookup()
 			}
 			err := errors.Join(t.Set("iss", who.Issuer), t.Set("jti", revocation.String(jti)))
-			for _, m := range form {
+			for _, m := range layout {
 				err = cmp.Or(err, setClaims(&t, m, issued, now))
 			}
 			if err != nil {
 				return nil, err
 			}
-			dated, _ := policy.IssuedAt(&t)
-			if ids.Issued == 0 || now+restOfLife-dated <= policy.Settings(t.Issuer()).MaxTokenLifetime.Milliseconds() {
+
+			// Leave out a token that would be older than its issuer's maximum lifetime.
+			iat, _ := policy.IssuedAt(&t)
+			if ids.Issued == 0 ||
+				now+syntheticLifetimeMillis-iat <= policy.Settings(t.Issuer()).MaxTokenLifetime.Milliseconds() {
 				tokens = append(tokens, t)
 			}
 		}
 	}
+
 	if len(tokens) == 0 {
 		return nil, ErrTooOld
 	}
 	return tokens, nil
 }
 
-// formsOf returns each combination of claims in which a token can carry the ids of who, such as sub or user_id for the
-// user. A match holds only a few claims, so if who has both a tenant and a client, the tenant gets a second match.
-func formsOf(policy *revocation.Policy, who revocation.Who) (forms [][]revocation.Match, err error) {
+// claimLayouts returns each combination of claims in which a token can carry the ids of who, such as sub or user_id for
+// the user. A match holds only a few claims, so if who has both a tenant and a client, the tenant gets a second match.
+func claimLayouts(policy *revocation.Policy, who revocation.Who) (layouts [][]revocation.Match, err error) {
 	var tenant revocation.Place
 	if none := (revocation.Value{}); who.Tenant != none && who.Client != none {
 		if tenant, err = policy.Find(revocation.Who{Issuer: who.Issuer, Tenant: who.Tenant}); err != nil {
@@ -206,21 +234,24 @@ func formsOf(policy *revocation.Policy, who revocation.Who) (forms [][]revocatio
 		}
 		who.Tenant = none
 	}
+
 	place, err := policy.Find(who)
 	for _, m := range append(place.Also, place.Match) {
-		for _, of := range append(tenant.Also, tenant.Match) {
-			forms = append(forms, []revocation.Match{m, of})
+		for _, tenantMatch := range append(tenant.Also, tenant.Match) {
+			layouts = append(layouts, []revocation.Match{m, tenantMatch})
 		}
 	}
-	slices.Reverse(forms) // the usual form comes first
-	return forms, err
+	slices.Reverse(layouts) // the usual layout comes first
+	return layouts, err
 }
 
+// hasRole reports whether ids names a user, session, client or tenant.
 func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }
 
+// setClaims makes t a synthetic token with the claims of m. issued and now are in Unix milliseconds.
 func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) error {
 	t.SetIssuedAt(issued)
-	t.SetExpiresAt(now + restOfLife)
+	t.SetExpiresAt(now + syntheticLifetimeMillis)
 	for _, name := range m.Names() {
 		value, _ := m.Get(name)
 		if err := t.Set(name, value); err != nil {
@@ -244,14 +275,16 @@ func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]
 	if iss, ok := caller.GrantedIssuer(); ok {
 		return []revocation.Value{iss}, nil
 	}
+
 	names := c.Issuers()
-	many := len(names) > maxIssuers || slices.ContainsFunc(names, isPattern)
+	unlistable := len(names) > maxIssuers || slices.ContainsFunc(names, isPattern)
 	switch {
-	case len(names) == 0, many && policy.Together:
+	case len(names) == 0, unlistable && policy.Together:
 		return []revocation.Value{{}}, nil
-	case many:
+	case unlistable:
 		return nil, refusal.Because(refusal.ErrAnyIssuer, "use a credential whose grants name one iss, or whole tokens")
 	}
+
 	values := make([]revocation.Value, len(names))
 	for i, name := range names {
 		values[i] = revocation.String(name)
@@ -259,6 +292,7 @@ func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]
 	return values, nil
 }
 
+// isPattern reports whether a configured issuer name has a wildcard.
 func isPattern(issuer string) bool { return strings.Contains(issuer, "*") }
 
 // Issuers returns the accepted values of iss, or none if every value is accepted.
@@ -279,36 +313,40 @@ func (c *Checker) Issuers() (names []string) {
 // tokens look like.
 func (c *Checker) checkSynthetic(t *revocation.Claims, p *revocation.Pending) revocation.Verdict {
 	if c.node == nil {
-		return c.replica.CheckAfter(ended, t, Freshness{Synthetic: true}, nil)
+		return c.replica.CheckAfter(canceledCtx, t, Freshness{Synthetic: true}, nil)
 	}
 	c.node.Begin(t, p)
 	return c.node.End(p)
 }
 
-// WriteRequest returns the order that revokes the tokens with these ids.
-func (ids *IDs) WriteRequest() (o WriteRequest) {
-	claim := func(name, text string) {
+// WriteRequest returns the write request that revokes the tokens with these ids.
+func (ids *IDs) WriteRequest() (req WriteRequest) {
+	// addClaim adds a claim to the match. After an error it only records the names, for the audit log.
+	addClaim := func(name, text string) {
 		var v revocation.Value
-		if o.Err == nil {
-			v, o.Err = wire.Claim(name, text)
+		if req.Err == nil {
+			v, req.Err = wire.Claim(name, text)
 		}
-		if o.Err != nil {
-			o.Names = append(o.Match.Names(), name)
+		if req.Err != nil {
+			req.Names = append(req.Match.Names(), name)
 		} else {
-			o.Match, o.Err = o.Match.With(name, v)
+			req.Match, req.Err = req.Match.With(name, v)
 		}
 	}
+
 	if ids.Issuer != nil && !ids.hasRole() {
-		claim("iss", *ids.Issuer)
+		addClaim("iss", *ids.Issuer)
 	}
 	if ids.JTI != "" {
-		claim("jti", ids.JTI)
+		addClaim("jti", ids.JTI)
 	}
-	o.Target = ByMatch
-	if o.Err == nil && ids.hasRole() {
+	req.Target = ByMatch
+
+	// Which claims hold a user, session, client or tenant depends on the policy, so the Writer resolves those.
+	if req.Err == nil && ids.hasRole() {
 		who, err := ids.Who()
-		who.Match = o.Match
+		who.Match = req.Match
 		return WriteRequest{Target: ByWho, Who: &who, Err: err}
 	}
-	return o
+	return req
 }

@@ -23,51 +23,59 @@ const (
 	LogoutOtherDevices                    // like LogoutEverywhere, but the request's own session or tokens stay valid
 )
 
-// LogoutRequest is a logout that an application asks for. For logouts sent by an identity provider, see [ProviderLogout].
+// LogoutRequest is a logout that an application asks for. For logouts sent by an identity provider, see
+// [ProviderLogout].
 type LogoutRequest struct {
-	Token        string
+	Token        string          // the raw token of the user who logs out
 	Who          *revocation.Who // instead of Token; only with LogoutEverywhere
 	Scope        LogoutScope
 	RefreshToken string            // may be empty
 	UserClaim    string            // the claim that names the user; empty: the node picks it, as for checks
 	Reason       revocation.Reason // a zero or unknown reason is recorded as "logout"
-	Comment      string
-	Err          error // why the protocol could not parse the request; Logout then refuses and audits it
+	Comment      string            // free text for the audit log
+	Err          error             // why the protocol could not parse the request; Logout then refuses and audits it
 }
 
 // Logout carries out a logout in one durable write. It returns once a newly issued token of the user would be accepted.
 // Unlike [Writer.Write], it returns an error if the logout may miss tokens, or may reject the user's next login by
-// mistake. The revocations that could be made are stored even with such an error. For a user with a standing block, the
+// mistake. The revocations that could be made are stored even with such an error. For a user who is blocked, the
 // result has a note and no UsableAfter.
-func (w *Writer) Logout(ctx context.Context, by Call, l LogoutRequest, o Options) (_ Result, _ Receipt, err error) {
+func (w *Writer) Logout(
+	ctx context.Context, by Call, req LogoutRequest, opts Options,
+) (_ Result, _ Receipt, err error) {
 	defer func() { w.failedLogouts.note(err) }()
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
 	defer cancel()
-	p := w.planLogout(ctx, by.Caller, &l)
-	results, receipt, err := w.Write(ctx, by, p.orders, o)
+
+	// Decide what to revoke, and write it. If the first write request is refused, the logout has failed.
+	plan := w.planLogout(ctx, by.Caller, &req)
+	results, receipt, err := w.Write(ctx, by, plan.requests, opts)
 	if err = cmp.Or(err, results[0].Err); err != nil {
-		if l.UserClaim != "" && errors.Is(err, admission.ErrAction) {
+		if req.UserClaim != "" && errors.Is(err, admission.ErrAction) {
 			err = refusal.Because(err, "if the node does not know that a claim names one user, start it with "+
-				"--user-claim "+l.UserClaim+" (user_claim in an issuers file)")
+				"--user-claim "+req.UserClaim+" (user_claim in an issuers file)")
 		}
 		return Result{}, receipt, refusal.Verbose(err)
 	}
 
-	if p.endsRefresh { // not a note of the plan, because a diagnosis tries the refresh token itself
-		p.notes = append(p.notes, revocation.Note{
+	// The plan itself lacks this note, because [Writer.Diagnose] shares the plan and checks the refresh token directly.
+	if plan.mayRevokeOwnRefresh {
+		plan.notes = append(plan.notes, revocation.Note{
 			Kind: revocation.NoteNeedsRefreshToken,
 			Message: "the refresh token of this device may have been revoked too: pass it to the logout, " +
 				"or give all tokens of a login the same random session id of at least 16 characters",
 		})
 	}
-	result := p.summarize(results)
-	failure := w.failure(p, results, o)
-	// The write is finished, so this wait does not block other writes.
-	err = w.awaitLogin(ctx, max(result.UsableAfter, afterCutoff(&result)))
+	result := plan.summarize(results)
+	failure := w.logoutError(plan, results, opts)
+
+	// Return only when a new login would be accepted. The write is finished, so this wait blocks no other writes.
+	err = w.awaitLogin(ctx, max(result.UsableAfter, roundedCutoff(&result)))
 	return result, receipt, refusal.Verbose(cmp.Or(failure, err))
 }
 
-// summarize merges the results of a logout's orders. It picks the first that changed anything, and adds all notes.
+// summarize merges the results of the plan's write requests into one, with the notes of all. It is based on the first
+// result if that is a cutoff, and otherwise on the first one that changed anything.
 func (p *logoutPlan) summarize(results []Result) Result {
 	r := results[max(0, slices.IndexFunc(results, Changed))]
 	if results[0].Rule.Class == revocation.ClassIssuedBefore { // the caller needs to know the cutoff
@@ -75,6 +83,7 @@ func (p *logoutPlan) summarize(results []Result) Result {
 	} else {
 		r.UsableAfter = p.distinctAfter
 	}
+
 	notes := p.notes
 	for i := range results {
 		for _, n := range results[i].Notes() {
@@ -86,27 +95,31 @@ func (p *logoutPlan) summarize(results []Result) Result {
 	return r.WithNotes(notes)
 }
 
-// failure returns the error of a logout whose orders have these results.
-func (w *Writer) failure(p *logoutPlan, results []Result, o Options) error {
-	return cmp.Or(w.missed(p, results), lockedOut(&results[0], o))
+// logoutError returns the error, if any, of a logout whose write requests have these results.
+func (w *Writer) logoutError(plan *logoutPlan, results []Result, opts Options) error {
+	return cmp.Or(w.missedTokensError(plan, results), lockoutError(&results[0], opts))
 }
 
-// missed returns an error if a logout that was stored may leave tokens valid that it was meant to revoke.
-func (w *Writer) missed(p *logoutPlan, results []Result) error {
+// missedTokensError returns an error if a logout that was stored may leave tokens valid that it was meant to revoke.
+func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 	for i := range results {
 		if err := results[i].Err; err != nil {
 			return err
 		}
 	}
-	if p.err != nil {
-		return p.err
+	if plan.err != nil {
+		return plan.err
 	}
-	if p.byID { // unlike a verified token, a user id may be wrong and match nothing
+
+	// Unlike a verified token, a user id may be wrong and match nothing.
+	if plan.byID {
 		if i := slices.IndexFunc(results[0].Notes(), revocation.Note.Void); i >= 0 {
 			return refusal.Because(refusal.ErrVoid, results[0].Notes()[i].Message)
 		}
 	}
-	for _, c := range p.revoked {
+
+	// Make sure that the write has had its effect on the tokens at hand.
+	for _, c := range plan.mustRevoke {
 		if v, _ := w.node.Explain(c); v.Status == revocation.Active {
 			const why = "a token of the request is still active: repeat the call without its idempotency key"
 			return refusal.Because(refusal.ErrIncomplete, why)
@@ -115,12 +128,13 @@ func (w *Writer) missed(p *logoutPlan, results []Result) error {
 	return nil
 }
 
-// lockedOut returns an error if the node expects the logout's cutoff to reject the user's next login too. It returns
+// lockoutError returns an error if the node expects the logout's cutoff to reject the user's next login too. It returns
 // nil if that is intended: the user is blocked, or the caller has confirmed the lockout.
-func lockedOut(r *Result, o Options) error {
-	if r.UsableAfter != 0 || o.Confirmation != "" {
+func lockoutError(r *Result, opts Options) error {
+	if r.UsableAfter != 0 || opts.Confirmation != "" {
 		return nil
 	}
+
 	var err error
 	for _, n := range r.Notes() {
 		switch n.Kind {
@@ -133,20 +147,20 @@ func lockedOut(r *Result, o Options) error {
 	return err
 }
 
-// afterCutoff returns the cutoff in r, rounded up to a whole second, in Unix milliseconds. It is 0 without a cutoff.
-func afterCutoff(r *Result) int64 {
+// roundedCutoff returns the cutoff in r, rounded up to a whole second, in Unix milliseconds. It is 0 without a cutoff.
+func roundedCutoff(r *Result) int64 {
 	if r.Rule.Class != revocation.ClassIssuedBefore {
 		return 0
 	}
 	return revocation.UsableAfter(r.Rule.Value)
 }
 
-// awaitLogin waits until the wall clock shows at, in Unix milliseconds. It fails at once if ctx would end earlier: a
-// timeout would make the caller retry, and each retry moves the cutoff further ahead.
-func (w *Writer) awaitLogin(ctx context.Context, at int64) error {
+// awaitLogin waits until the wall clock reaches usableAt, in Unix milliseconds. It fails at once if ctx would end
+// earlier: a timeout would make the caller retry, and each retry moves the cutoff further ahead.
+func (w *Writer) awaitLogin(ctx context.Context, usableAt int64) error {
 	wall, _ := w.checker.replica.Wall()
-	wait := time.Duration(at-wall) * time.Millisecond
-	if at <= wall {
+	wait := time.Duration(usableAt-wall) * time.Millisecond
+	if usableAt <= wall {
 		return nil
 	}
 	if end, _ := ctx.Deadline(); time.Until(end) < wait {
@@ -154,6 +168,7 @@ func (w *Writer) awaitLogin(ctx context.Context, at int64) error {
 			"a new login works in %s, and the call's deadline is earlier: allow more time, or lower the issuer's skew",
 			wait))
 	}
+
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {

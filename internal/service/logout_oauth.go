@@ -7,29 +7,33 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// RevokeToken revokes a token as RFC 7009 asks: a refresh token with its session, and any other alone. refresh is the
-// caller's hint, and unreadable says why the protocol could not parse the request.
+// RevokeToken revokes a token as RFC 7009 asks: a refresh token with its session, and any other token alone. refresh is
+// the caller's hint that it is a refresh token. parseErr, if not nil, says why the protocol could not parse the
+// request, which is then refused and audited.
 func (w *Writer) RevokeToken(
-	ctx context.Context, by Call, raw string, refresh bool, unreadable error,
+	ctx context.Context, by Call, raw string, refresh bool, parseErr error,
 ) (Receipt, error) {
 	p := &logoutPlan{writer: w, by: by.Caller, policy: w.node.Policy()}
-	t, err := (*presented)(nil), unreadable
+	var t *requestToken
+	err := parseErr
 	if err == nil {
 		t, err = p.verify(ctx, "token", raw, refresh)
 	}
+
 	switch {
 	case err != nil:
-		p.orders = []WriteRequest{{Target: ByToken, Err: err}}
+		p.requests = []WriteRequest{{Target: ByToken, Err: err}}
 	case t.refresh:
 		p.endSession(t)
 	default:
 		p.endToken(t.Claims)
 		p.endSuccessors(t)
 	}
-	for i := range p.orders {
-		p.orders[i].Reason = revocation.ReasonLogout
+	for i := range p.requests {
+		p.requests[i].Reason = revocation.ReasonLogout
 	}
-	results, receipt, err := w.WriteSigned(ctx, by, p.orders, Options{})
+
+	results, receipt, err := w.WriteSigned(ctx, by, p.requests, Options{})
 	for i := range results {
 		err = cmp.Or(err, results[i].Err)
 	}

@@ -16,94 +16,105 @@ import (
 // noteReasonUnknown is the kind of the note which says that an unknown reason was replaced by "logout".
 const noteReasonUnknown = "reason_unknown"
 
-// logoutPlan turns a [LogoutRequest] into orders.
+// logoutPlan turns a [LogoutRequest] into write requests. Its methods add to the plan, and store nothing.
 type logoutPlan struct {
 	writer *Writer
 	by     *access.Caller
 	policy *revocation.Policy
 
-	orders  []WriteRequest       // at least one; if the first is refused, the logout has failed
-	revoked []*revocation.Claims // the request's tokens that must not be active afterwards
-	byID    bool
-	notes   []revocation.Note
-	err     error // why the logout fails even if all orders are stored
+	requests   []WriteRequest       // at least one; if the first is refused, the logout has failed
+	mustRevoke []*revocation.Claims // the request's tokens that must not be active afterwards
+	byID       bool                 // the logout names a user id instead of a token
+	notes      []revocation.Note    // warnings for the caller
+	err        error                // why the logout fails even if all write requests are stored
 	// distinctAfter is the time, in Unix milliseconds, from which a login yields a token that differs from those
 	// revoked by their hash. It is 0 if no token was revoked by hash.
 	distinctAfter int64
-	// endsRefresh is set if a logout of the other devices may revoke this device's refresh token too.
-	endsRefresh bool
+	// mayRevokeOwnRefresh is set if a logout of the other devices may revoke this device's refresh token too.
+	mayRevokeOwnRefresh bool
 
-	session    revocation.Match     // of the token that endSession has handled last
-	sessionEnd []revocation.Request // what ends that session
+	// A logout may have two tokens of one session, of which only the first names the user. These fields carry what the
+	// first token has shown over to the second.
+	lastSession         revocation.Match     // the session of the previous token
+	lastSessionRequests []revocation.Request // the requests that end that session
 }
 
-func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutRequest) *logoutPlan {
+// planLogout decides what a logout revokes. It always returns a plan: an error becomes a write request with Err set, so
+// that the refusal is audited like any other.
+func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *LogoutRequest) *logoutPlan {
 	p := &logoutPlan{writer: w, by: by, policy: w.node.Policy()}
+
 	switch {
-	case l.Err != nil:
-		p.orders = []WriteRequest{{Target: ByToken, Err: l.Err}}
-	case l.Who != nil:
-		o := userByID(p.policy, l)
-		p.orders, p.byID = []WriteRequest{o}, true
-		if o.Err == nil {
-			p.endSession(p.refreshToken(ctx, l))
+	case logout.Err != nil:
+		p.requests = []WriteRequest{{Target: ByToken, Err: logout.Err}}
+	case logout.Who != nil: // by user id
+		req := logoutByUserID(p.policy, logout)
+		p.requests = []WriteRequest{req}
+		p.byID = true
+		if req.Err == nil {
+			p.endSession(p.refreshToken(ctx, logout))
 		}
-	case l.Scope == LogoutSession:
-		t, err := p.verify(ctx, "token", l.Token, false)
+	case logout.Scope == LogoutSession:
+		t, err := p.verify(ctx, "token", logout.Token, false)
 		if err != nil {
-			p.orders = []WriteRequest{{Target: ByToken, Err: err}}
+			p.requests = []WriteRequest{{Target: ByToken, Err: err}}
 		}
 		p.endSession(t)
-		if t != nil && !t.refresh && l.RefreshToken == "" && w.node.RefreshSurvives(t.Claims) {
+		if t != nil && !t.refresh && logout.RefreshToken == "" && w.node.RefreshSurvives(t.Claims) {
 			p.notes = append(p.notes, revocation.Note{
 				Kind: revocation.NoteNeedsRefreshToken,
 				Message: "the refresh token of this login may stay valid: pass it to the logout, " +
 					"or give all tokens of a login the same random session id",
 			})
 		}
-		p.endSession(p.refreshToken(ctx, l))
-	default:
-		if err := p.endUser(ctx, l); err != nil {
-			p.orders = []WriteRequest{{Target: ByToken, Scope: ScopeUser, Err: err}}
+		p.endSession(p.refreshToken(ctx, logout))
+	default: // everywhere, or other devices
+		if err := p.endUser(ctx, logout); err != nil {
+			p.requests = []WriteRequest{{Target: ByToken, Scope: ScopeUser, Err: err}}
 		}
 	}
-	reason := cmp.Or(l.Reason, revocation.ReasonLogout)
+
+	// Give all write requests the reason and the comment. An unknown reason must not fail a logout.
+	reason := cmp.Or(logout.Reason, revocation.ReasonLogout)
 	if int(reason) >= len(revocation.Reasons()) {
 		reason = revocation.ReasonLogout
 		p.notes = append(p.notes, revocation.Note{
 			Kind: noteReasonUnknown, Message: `the reason is not one of the list, so "logout" was recorded`,
 		})
 	}
-	for i := range p.orders {
-		p.orders[i].Reason, p.orders[i].Comment = reason, l.Comment
+	for i := range p.requests {
+		p.requests[i].Reason = reason
+		p.requests[i].Comment = logout.Comment
 	}
 	return p
 }
 
-// presented is a token of the request. Its signature is valid, but it may have expired.
-type presented struct {
+// requestToken is a token that came with the logout. Its signature is valid, but it may have expired.
+type requestToken struct {
 	*revocation.Claims
 	raw     string
 	refresh bool // the caller or the token says that it is a refresh token
 }
 
-func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool) (*presented, error) {
+// verify verifies the token in the named field of the logout, and adds it to the node's statistics of tokens. An
+// expired token is no error. refresh says that the caller has passed it as a refresh token.
+func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool) (*requestToken, error) {
 	t, err := p.writer.checker.verifyToWrite(ctx, field, raw, awaitRefetch)
 	if t == nil {
 		return nil, err
 	}
 	refresh = refresh || t.Claims.IsRefresh()
 	p.writer.node.SawAs(t.Claims, refresh)
-	return &presented{t.Claims, raw, refresh}, nil
+	return &requestToken{t.Claims, raw, refresh}, nil
 }
 
 // refreshToken returns the request's refresh token, or nil. One that cannot be verified fails the call, but does not
 // stop the rest of the logout.
-func (p *logoutPlan) refreshToken(ctx context.Context, l *LogoutRequest) *presented {
-	if l.RefreshToken == "" {
+func (p *logoutPlan) refreshToken(ctx context.Context, logout *LogoutRequest) *requestToken {
+	if logout.RefreshToken == "" {
 		return nil
 	}
-	t, err := p.verify(ctx, "refresh_token", l.RefreshToken, true)
+	t, err := p.verify(ctx, "refresh_token", logout.RefreshToken, true)
 	if err != nil {
 		p.err = refusal.Because(err, "this concerns the refresh token, and the rest of the logout was stored. Pass a "+
 			"refresh token only if it is a JWT that the node can verify")
@@ -111,56 +122,64 @@ func (p *logoutPlan) refreshToken(ctx context.Context, l *LogoutRequest) *presen
 	return t
 }
 
-// endUser plans the cutoff for the user of the request's token. After an error nothing is to be revoked.
-func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
-	t, err := p.verify(ctx, "token", l.Token, false)
+// endUser plans the cutoff for the user of the logout's token. If it returns an error, the caller must discard the
+// planned write requests.
+func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
+	t, err := p.verify(ctx, "token", logout.Token, false)
 	if err != nil {
 		return err
 	}
 	c := t.Claims
-	user, err := userOf(p.policy, c, l.UserClaim)
+	user, err := userOf(p.policy, c, logout.UserClaim)
 	if err != nil {
 		return err
 	}
-	o := WriteRequest{Target: ByLogout, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
-	if err := narrow(p.by, c, &o.Request); err != nil {
+
+	req := WriteRequest{Target: ByLogout, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
+	if err := narrowToGrants(p.by, c, &req.Request); err != nil {
 		return err
 	}
-	p.orders = []WriteRequest{o}
+	p.requests = []WriteRequest{req}
+
+	// The cutoff also covers the refresh token, if that names the same user.
 	tokens := []*revocation.Claims{c}
-	if refresh := p.refreshToken(ctx, l); refresh != nil {
-		if its, err := userOf(p.policy, refresh.Claims, l.UserClaim); err == nil && sameMatch(its, user) {
+	if refresh := p.refreshToken(ctx, logout); refresh != nil {
+		refreshUser, err := userOf(p.policy, refresh.Claims, logout.UserClaim)
+		if err == nil && sameMatch(refreshUser, user) {
 			tokens = append(tokens, refresh.Claims)
 		} else {
-			p.foreign(c, refresh, l.Scope)
+			p.handleForeignRefresh(c, refresh, logout.Scope)
 		}
 	}
+
+	// Fit the cutoff to the tokens at hand. If a token's time of issue is unknown, a cutoff would reject all later
+	// logins too.
 	for _, c := range tokens {
 		if _, dated := p.policy.IssuedAt(c); !dated {
 			return &node.LockoutError{}
 		}
-		outlast(&p.orders[0].Request, c)
-		if l.Scope == LogoutOtherDevices {
+		extendToExpiryOf(&p.requests[0].Request, c)
+		if logout.Scope == LogoutOtherDevices {
 			p.exempt(c)
 		} else {
-			p.revoked = append(p.revoked, c)
+			p.mustRevoke = append(p.mustRevoke, c)
 		}
-		p.raiseCutoff(0, c, l.Scope)
+		p.raiseCutoff(0, c, logout.Scope)
 	}
 
-	// Only the exemption of a whole session reaches a refresh token that the request lacks.
-	session, noSession := p.policy.Session(c)
-	p.endsRefresh = l.Scope == LogoutOtherDevices && l.RefreshToken == "" && !t.refresh &&
-		(noSession == nil && !p.exempts(session) || p.writer.node.RefreshSurvives(c))
+	// If the logout came without its refresh token, only the exemption of the whole session keeps that token valid.
+	session, sessionErr := p.policy.Session(c)
+	p.mayRevokeOwnRefresh = logout.Scope == LogoutOtherDevices && logout.RefreshToken == "" && !t.refresh &&
+		(sessionErr == nil && !p.exempts(session) || p.writer.node.RefreshSurvives(c))
 	return nil
 }
 
-// foreign handles a refresh token that does not name the same user as c, the request's token. The logout reports an
-// error, and writes no cutoff for the refresh token's user, who may be somebody else.
-func (p *logoutPlan) foreign(c *revocation.Claims, refresh *presented, scope LogoutScope) {
+// handleForeignRefresh handles a refresh token that does not name the same user as c, the request's token. The logout
+// reports an error, and writes no cutoff for the refresh token's user, who may be somebody else.
+func (p *logoutPlan) handleForeignRefresh(c *revocation.Claims, refresh *requestToken, scope LogoutScope) {
 	if scope == LogoutEverywhere {
-		p.session, _ = p.policy.Session(c) // zero without a session
-		p.sessionEnd = p.policy.LogoutSession(c, false)
+		p.lastSession, _ = p.policy.Session(c) // zero without a session
+		p.lastSessionRequests = p.policy.LogoutSession(c, false)
 		p.endSession(refresh)
 	}
 	p.err = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete, "the refresh token does not name "+
@@ -170,34 +189,37 @@ func (p *logoutPlan) foreign(c *revocation.Claims, refresh *presented, scope Log
 
 // exempt exempts a token's session, or the token, from the cutoff.
 func (p *logoutPlan) exempt(c *revocation.Claims) {
-	kept, err := p.policy.LogoutKeep(c)
+	exemptions, err := p.policy.LogoutKeep(c)
 	switch {
 	case err != nil:
-		p.notes = append(p.notes, keepIgnored(refusal.Of(err).Message))
-	case p.writer.revoked(Keep{Kind: KeepToken}, c):
-		p.notes = append(p.notes, keepIgnored(alreadyRevoked))
+		p.notes = append(p.notes, exemptionIgnoredNote(refusal.Of(err).Message))
+	case p.writer.isRevoked(Keep{Kind: KeepToken}, c):
+		p.notes = append(p.notes, exemptionIgnoredNote(alreadyRevoked))
 	default:
 		if p.policy.SessionRepeats(c) {
-			p.noteRepeated("only the tokens of the request were exempted")
+			p.noteRepeatedSession("only the tokens of the request were exempted")
 		}
-		p.orders[0].Keep = append(p.orders[0].Keep, slices.DeleteFunc(kept, p.exempts)...)
+		p.requests[0].Keep = append(p.requests[0].Keep, slices.DeleteFunc(exemptions, p.exempts)...)
 	}
 }
 
 // exempts reports whether the cutoff has the exemption m.
 func (p *logoutPlan) exempts(m revocation.Match) bool {
-	return slices.ContainsFunc(p.orders[0].Keep, func(k revocation.Match) bool { return sameMatch(k, m) })
+	return slices.ContainsFunc(p.requests[0].Keep, func(k revocation.Match) bool { return sameMatch(k, m) })
 }
 
-// raiseCutoff moves the cutoff of order i past c's iat, if the default cutoff would miss c. If the iat is too far ahead to be
-// due to rounding, the issuer's clock is fast and other tokens may escape too, so the logout reports an error instead.
+// raiseCutoff moves the cutoff of p.requests[i] past c's iat, if the default cutoff would miss c. If the iat is too far
+// ahead to be due to rounding, the issuer's clock is fast and other tokens may escape too, so the logout reports an
+// error instead.
 func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope) {
-	wall, believed := p.writer.checker.replica.Wall()
+	wall, trusted := p.writer.checker.replica.Wall()
 	issued, _ := p.policy.IssuedAt(c)
+
 	switch ahead := issued - wall - p.policy.Settings(c.Issuer()).Skew.Milliseconds(); {
-	case ahead < 0, !believed: // without a trusted clock the node refuses the cutoff
+	case ahead < 0, !trusted:
+		// The default cutoff covers c, or the node refuses the cutoff anyway because it does not trust its clock.
 	case ahead <= revocation.MaxRounding.Milliseconds() && issued < wall+revocation.MaxAhead.Milliseconds():
-		p.orders[i].IssuedBefore = max(p.orders[i].IssuedBefore, issued+1)
+		p.requests[i].IssuedBefore = max(p.requests[i].IssuedBefore, issued+1)
 	default:
 		if scope != LogoutOtherDevices {
 			p.endToken(c)
@@ -208,15 +230,15 @@ func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope)
 	}
 }
 
-// outlast sets r.Token to c if c expires later, so that the revocation lasts until both tokens have expired.
-func outlast(r *revocation.Request, c *revocation.Claims) {
-	end := func(c *revocation.Claims) int64 {
+// extendToExpiryOf sets r.Token to c if c expires later, so that the revocation lasts until both tokens have expired.
+func extendToExpiryOf(r *revocation.Request, c *revocation.Claims) {
+	expiry := func(c *revocation.Claims) int64 {
 		if exp, ok := c.ExpiresAt(); ok {
 			return exp
 		}
 		return math.MaxInt64
 	}
-	if r.Token == nil || end(c) > end(r.Token) {
+	if r.Token == nil || expiry(c) > expiry(r.Token) {
 		r.Token = c
 	}
 }

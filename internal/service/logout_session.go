@@ -10,89 +10,112 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// endSession revokes the session of a token, or the token and its successors if it names none. t may be nil.
-func (p *logoutPlan) endSession(t *presented) {
+// endSession plans the revocation of t's session. If t names no session, it plans the revocation of t itself and of
+// its successors from refresh token rotation. It does nothing if t is nil.
+func (p *logoutPlan) endSession(t *requestToken) {
 	if t == nil {
 		return
 	}
 	c := t.Claims
+
 	session, err := p.policy.Session(c)
 	if err != nil {
+		// The token has no usable session id.
 		p.endToken(c)
 		p.endSuccessors(t)
-		p.noteUnreadableSession(c)
+		p.failIfSessionUnreadable(c)
 		return
 	}
-	requests := p.policy.LogoutSession(c, t.refresh)
-	_, nameless := p.policy.User(c)
+
+	// The policy proposes the requests that end the session. Usually that is a deny of the session id, and no case
+	// below applies. For an id that later logins may get again, such as the user's id, it is a cutoff or nothing.
+	ends := p.policy.LogoutSession(c, t.refresh)
+	_, noUserErr := p.policy.User(c)
 	switch {
-	case !p.writer.node.Upgraded(): // earlier releases would miss the session's tokens without a user
-		requests = []revocation.Request{{Match: session}}
+	case !p.writer.node.Upgraded():
+		// With the proposed requests, earlier releases would miss the session's tokens that name no user. Deny the
+		// bare session id instead.
+		ends = []revocation.Request{{Match: session}}
 		if p.policy.SessionRepeats(c) {
-			p.noteRepeated("later logins may be rejected too, because a node or replica runs an earlier release")
+			p.noteRepeatedSession("later logins may be rejected too, because a node or replica runs an earlier release")
 		}
-	case nameless != nil && len(p.sessionEnd) > 0 && sameMatch(session, p.session):
-		// Without the user, only the id could be revoked. The other token of the request has said whose it is.
-		requests = p.sessionEnd
-		if requests[0].Cutoff {
+	case noUserErr != nil && len(p.lastSessionRequests) > 0 && sameMatch(session, p.lastSession):
+		// This token names no user, so on its own it could only have the bare session id revoked. But the logout's
+		// other token has the same session, and has shown whose it is. Reuse that token's requests.
+		ends = p.lastSessionRequests
+		if ends[0].Cutoff {
+			// The plan has that cutoff already. It may miss a token without a user, so revoke this one by itself.
 			p.endToken(c)
 			return
 		}
-	case len(requests) == 0:
+	case len(ends) == 0:
+		// Nothing tells this session from those of other users or of later logins.
 		p.endToken(c)
-		p.noteRepeated("only this token was revoked")
-	case requests[0].Cutoff:
-		p.noteRepeated("the tokens that have it so far were revoked, and those issued later are accepted")
+		p.noteRepeatedSession("only this token was revoked")
+	case ends[0].Cutoff:
+		p.noteRepeatedSession("the tokens that have it so far were revoked, and those issued later are accepted")
 	}
-	p.session, p.sessionEnd, p.revoked = session, requests, append(p.revoked, c)
-	for _, r := range requests {
+
+	p.lastSession = session
+	p.lastSessionRequests = ends
+	p.mustRevoke = append(p.mustRevoke, c)
+	for _, r := range ends {
 		p.addSession(r, c)
 	}
 }
 
-// addSession adds the order for a request that ends the session or the token family of c.
+// addSession adds a write request for r, which ends the session or the refresh token family of c.
 func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
-	o := WriteRequest{Request: r, Target: ByLogout, Scope: ScopeSession}
-	o.Request.Token = c
-	o.Err = narrow(p.by, c, &o.Request)
-	if r.Cutoff { // repeat a cutoff that has ended c, or whoever holds c could end later logins again and again
+	req := WriteRequest{Request: r, Target: ByLogout, Scope: ScopeSession}
+	req.Request.Token = c
+	req.Err = narrowToGrants(p.by, c, &req.Request)
+
+	// If a cutoff has already revoked c, repeat that cutoff instead of making a new one. Otherwise whoever holds c
+	// could log out again and again, and revoke later logins each time.
+	if r.Cutoff {
 		_, steps := p.writer.node.Explain(c)
 		for _, s := range steps {
 			if s.Result == stepresult.Revokes && s.Class == revocation.ClassIssuedBefore {
-				o.IssuedBefore = s.Found.Value
+				req.IssuedBefore = s.Found.Value
 			}
 		}
 	}
-	i := p.add(o)
-	if r.Cutoff && o.IssuedBefore == 0 {
+
+	i := p.add(req)
+	if r.Cutoff && req.IssuedBefore == 0 {
 		p.raiseCutoff(i, c, LogoutSession)
 	}
 }
 
-// endSuccessors revokes the family that a rotation of t has started or would start.
-func (p *logoutPlan) endSuccessors(t *presented) {
+// endSuccessors plans the revocation of the token family that a rotation of t has started or would start.
+func (p *logoutPlan) endSuccessors(t *requestToken) {
 	if r, ok := p.writer.node.EndSuccessors(t.Claims, func() []byte { return payloadOf(t.raw) }, t.refresh); ok {
-		t.refresh = true // it has been rotated, if it does not say so
+		t.refresh = true // only refresh tokens are rotated, whatever this one calls itself
 		p.addSession(r, t.Claims)
 	}
 }
 
-// endToken revokes only the token.
+// endToken plans the revocation of this one token.
 func (p *logoutPlan) endToken(c *revocation.Claims) {
-	o := WriteRequest{Target: ByLogout, Scope: ScopeToken, Request: revocation.Request{Token: c}}
-	o.Err = p.writer.oneToken(c, &o, &o.Request)
+	req := WriteRequest{Target: ByLogout, Scope: ScopeToken, Request: revocation.Request{Token: c}}
+	req.Err = p.writer.resolveSingleToken(c, &req, &req.Request)
 	if p.policy.TokenRepeats(c) {
-		o.Err = refusal.Because(&node.LockoutError{}, "the token has no iat, exp or unique jti, so the next login may "+
-			"get the same one: add iat to the tokens. To reject this token for good, revoke it")
+		req.Err = refusal.Because(&node.LockoutError{}, "the token has no iat, exp or unique jti, so the next login "+
+			"may get the same one: add iat to the tokens. To reject this token for good, revoke it")
 	}
-	if o.Err == nil && p.writer.node.Upgraded() { // earlier releases would miss it in a lookup by jti
-		place := p.policy.LogoutToken(c, revocation.Place{Match: o.Match, Also: o.Also})
-		o.Match, o.Also = place.Match, place.Also
+
+	// Use the policy's matches for a logout only if all nodes and replicas know them. Earlier releases would miss the
+	// revocation in a lookup by jti.
+	if req.Err == nil && p.writer.node.Upgraded() {
+		place := p.policy.LogoutToken(c, revocation.Place{Match: req.Match, Also: req.Also})
+		req.Match, req.Also = place.Match, place.Also
 	}
-	o.Err = cmp.Or(o.Err, narrow(p.by, c, &o.Request))
-	p.revoked = append(p.revoked, c)
-	p.add(o)
-	if _, byHash := o.Match.Get(revocation.TokenSHA256); byHash {
+
+	req.Err = cmp.Or(req.Err, narrowToGrants(p.by, c, &req.Request))
+	p.mustRevoke = append(p.mustRevoke, c)
+	p.add(req)
+
+	if _, byHash := req.Match.Get(revocation.TokenSHA256); byHash {
 		// Without a unique jti, a login within the same second would yield an identical, and thus revoked, token.
 		issued, _ := p.writer.checker.replica.Wall()
 		if _, ok := c.IssuedAt(); ok {
@@ -103,22 +126,23 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 	}
 }
 
-// add adds an order, unless the plan has it already, and returns its index.
-func (p *logoutPlan) add(o WriteRequest) int {
-	same := slices.IndexFunc(p.orders, func(other WriteRequest) bool {
-		return other.Err == nil && other.ExpiresAt == o.ExpiresAt && other.IssuedBefore == o.IssuedBefore &&
-			sameMatch(other.Match, o.Match)
+// add adds a write request, unless the plan has an equivalent one, and returns its index in p.requests.
+func (p *logoutPlan) add(req WriteRequest) int {
+	existing := slices.IndexFunc(p.requests, func(other WriteRequest) bool {
+		return other.Err == nil && other.ExpiresAt == req.ExpiresAt && other.IssuedBefore == req.IssuedBefore &&
+			sameMatch(other.Match, req.Match)
 	})
-	if o.Err == nil && same >= 0 {
-		outlast(&p.orders[same].Request, o.Request.Token)
-		return same
+	if req.Err == nil && existing >= 0 {
+		extendToExpiryOf(&p.requests[existing].Request, req.Request.Token)
+		return existing
 	}
-	p.orders = append(p.orders, o)
-	return len(p.orders) - 1
+	p.requests = append(p.requests, req)
+	return len(p.requests) - 1
 }
 
-// noteUnreadableSession fails the logout if c, which has no usable session id, has a session claim all the same.
-func (p *logoutPlan) noteUnreadableSession(c *revocation.Claims) {
+// failIfSessionUnreadable is called for a token without a usable session id. It makes the logout report an error if the
+// token does have a session claim, for example an object, because that session stays valid.
+func (p *logoutPlan) failIfSessionUnreadable(c *revocation.Claims) {
 	for _, name := range []string{p.policy.Settings(c.Issuer()).SessionClaim, revocation.DefaultSessionClaim} {
 		if v := c.Find(name); v.Kind() != revocation.KindMissing && v != revocation.String("") {
 			p.err = refusal.Because(refusal.ErrIncomplete, "the session claim "+name+" has no single id, so the "+
@@ -128,11 +152,14 @@ func (p *logoutPlan) noteUnreadableSession(c *revocation.Claims) {
 	}
 }
 
-func (p *logoutPlan) noteRepeated(effect string) {
-	p.notes = slices.Compact(append(p.notes, repeatedSession(effect)))
+// noteRepeatedSession adds a [repeatedSessionNote], unless the same note was just added.
+func (p *logoutPlan) noteRepeatedSession(effect string) {
+	p.notes = slices.Compact(append(p.notes, repeatedSessionNote(effect)))
 }
 
-func repeatedSession(effect string) revocation.Note {
+// repeatedSessionNote returns the warning that later logins may get the same session id. effect says what follows from
+// that for this write.
+func repeatedSessionNote(effect string) revocation.Note {
 	return revocation.Note{
 		Kind: revocation.NoteRepeatedSession,
 		Message: "the session id may be a constant or the user's id, so " + effect +

@@ -10,13 +10,14 @@ import (
 
 // userOf returns the match for the user of a token. claim is [LogoutRequest.UserClaim].
 func userOf(p *revocation.Policy, c *revocation.Claims, claim string) (revocation.Match, error) {
-	if nodeDecides(p, c.Issuer(), claim) {
+	if usesNodeUserClaim(p, c.Issuer(), claim) {
 		m, err := p.User(c)
 		if e, ok := errors.AsType[*revocation.FieldError](err); ok {
-			err = noUser(e.Field, e.Kind, e.ValueKind)
+			err = noUserError(e.Field, e.Kind, e.ValueKind)
 		}
 		return m, err
 	}
+
 	values := map[string]revocation.Value{claim: c.Lookup(claim)}
 	if !p.Together {
 		values["iss"] = revocation.String(c.Issuer())
@@ -25,50 +26,57 @@ func userOf(p *revocation.Policy, c *revocation.Claims, claim string) (revocatio
 	case len(claim) > revocation.MaxNameBytes:
 		return revocation.Match{}, refusal.Bad("user_claim", "too_large", "string", "the name of a claim")
 	case v.Kind() == revocation.KindMissing, v == revocation.String(""):
-		return revocation.Match{}, noUser(claim, "missing", "")
+		return revocation.Match{}, noUserError(claim, "missing", "")
 	case v.Kind() != revocation.KindString && v.Kind() != revocation.KindInt:
-		return revocation.Match{}, noUser(claim, "malformed", v.Kind().String())
+		return revocation.Match{}, noUserError(claim, "malformed", v.Kind().String())
 	}
 	return revocation.NewMatch(values)
 }
 
-func noUser(claim, kind, valueKind string) error {
+// noUserError returns the refusal of a token whose user claim is missing or is neither a string nor an integer.
+func noUserError(claim, kind, valueKind string) error {
 	return refusal.Bad(claim, kind, valueKind,
 		"the token names no user by a string or an integer: name the claim with "+
 			"--user-claim (user_claim in an issuers file), or a member of an object as in --user-claim /sub/id")
 }
 
-// nodeDecides reports whether the node's settings, rather than the caller's claim, identify the user. They do if claim
-// is empty, or if the configured user claim is a path inside it, as /sub/id is inside sub.
-func nodeDecides(p *revocation.Policy, issuer, claim string) bool {
+// usesNodeUserClaim reports whether the node's settings, rather than the caller's claim, identify the user. They do if
+// claim is empty, or if the configured user claim is a path inside it, as /sub/id is inside sub.
+func usesNodeUserClaim(p *revocation.Policy, issuer, claim string) bool {
 	return claim == "" || strings.HasPrefix(p.Settings(issuer).UserClaim, "/"+claim+"/")
 }
 
-// userByID returns the order for a logout by id. It refuses one that would revoke more or less than one user's tokens.
-func userByID(p *revocation.Policy, l *LogoutRequest) WriteRequest {
-	who := *l.Who
-	o := WriteRequest{Target: ByWho, Who: &who, Request: revocation.Request{Cutoff: true}}
+// logoutByUserID returns the write request for a logout by user id. It sets Err if the logout would revoke more or less
+// than one user's tokens.
+func logoutByUserID(p *revocation.Policy, logout *LogoutRequest) WriteRequest {
+	who := *logout.Who
+	req := WriteRequest{Target: ByWho, Who: &who, Request: revocation.Request{Cutoff: true}}
 	issuer, named := who.Issuer.AsString()
 	if names := p.IssuerNames(); !named && len(names) == 1 {
 		issuer = names[0]
 	}
+
 	switch {
-	case l.Scope != LogoutEverywhere:
-		o.Err = refusal.Bad("scope", "conflict", "",
+	case logout.Scope != LogoutEverywhere:
+		req.Err = refusal.Bad("scope", "conflict", "",
 			"a user id can only be logged out everywhere: other scopes need a token")
 	case who.User.Kind() == revocation.KindMissing:
-		o.Err = refusal.Bad("who.user", "missing", "string", "must not be empty")
+		req.Err = refusal.Bad("who.user", "missing", "string", "must not be empty")
 	case who.Session.Kind() != revocation.KindMissing:
-		o.Err = refusal.Bad("who.session", "conflict", "", "a logout by user id revokes all sessions: use Revoke for one")
-	case !nodeDecides(p, issuer, l.UserClaim):
-		who.Match, o.Err = who.Match.With(l.UserClaim, who.User)
+		req.Err = refusal.Bad("who.session", "conflict", "",
+			"a logout by user id revokes all sessions: use Revoke for one")
+	case !usesNodeUserClaim(p, issuer, logout.UserClaim):
+		// The caller has named the claim, so match on that claim instead of the node's user claim.
+		who.Match, req.Err = who.Match.With(logout.UserClaim, who.User)
 		who.User = revocation.Value{}
-		if o.Err == nil && who.Client == who.User && who.Tenant == who.User { // all three are unset: use a plain match
-			o.Target, o.Match = ByMatch, who.Match
+		// who.User is now the zero Value. If client and tenant are unset too, a plain match is enough.
+		if req.Err == nil && who.Client == who.User && who.Tenant == who.User {
+			req.Target = ByMatch
+			req.Match = who.Match
 			if named {
-				o.Match, o.Err = o.Match.With("iss", who.Issuer)
+				req.Match, req.Err = req.Match.With("iss", who.Issuer)
 			}
 		}
 	}
-	return o
+	return req
 }

@@ -13,68 +13,76 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// writeQueue implements group commit for single orders. An order that arrives while the queue is idle is written at
-// once. Orders that arrive meanwhile share the next write.
+// writeQueue implements group commit for single write requests. A request that arrives while the queue is idle is
+// written at once. Requests that arrive meanwhile share the next write.
 type writeQueue struct {
 	writer *Writer
 
-	mu      sync.Mutex
-	waiting []*queued
+	mu      sync.Mutex // guards the fields below
+	waiting []*queuedJob
 	writing int // number of goroutines that are draining the queue
 }
 
-// queued is a job with one order, whose caller waits.
-type queued struct {
+// queuedJob is a job with one write request. Its caller waits on done until the job has its result.
+type queuedJob struct {
 	*job
 	done sync.WaitGroup
 }
 
-// write returns when the job has its result. If no write is under way, the caller carries out the next one.
+// write enqueues j and returns when it has its result. If no write is under way, the calling goroutine carries out the
+// next one.
 func (q *writeQueue) write(ctx context.Context, j *job) {
-	mine := &queued{job: j}
-	mine.done.Add(1)
+	queued := &queuedJob{job: j}
+	queued.done.Add(1)
+
 	q.mu.Lock()
-	q.waiting = append(q.waiting, mine)
-	first, full := q.writing == 0, len(q.waiting) == maxUrgent+1
+	q.waiting = append(q.waiting, queued)
+	first := q.writing == 0
+	full := len(q.waiting) == maxUrgent+1 // more jobs wait than one write can take
 	if first || full {
 		q.writing++
 	}
 	q.mu.Unlock()
+
 	switch {
 	case first:
 		runtime.Gosched() // let callers that are about to enqueue join this write
 		if q.writeNext(ctx) {
-			q.passOn(ctx)
+			q.handOff(ctx)
 		}
 	case full:
 		go q.run(ctx)
 	}
-	mine.done.Wait()
+	queued.done.Wait()
 }
 
-// take dequeues up to maxUrgent orders with the same credential, which can share one write. It starts another goroutine
-// for the remaining orders.
-func (q *writeQueue) take(ctx context.Context) []*queued {
+// take dequeues up to maxUrgent write requests with the same credential, which can share one write. It starts another
+// goroutine for the remaining write requests.
+func (q *writeQueue) take(ctx context.Context) []*queuedJob {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	list, n := q.waiting, 0
-	for i, next := range list {
-		a, b := list[0].by.Caller, next.by.Caller
+
+	// Move the jobs that have the same credential as the first one to the front.
+	jobs, n := q.waiting, 0
+	for i, next := range jobs {
+		a, b := jobs[0].by.Caller, next.by.Caller
 		if n < maxUrgent && (a == b || a != nil && b != nil && a.Equal(b)) {
-			list[n], list[i] = next, list[n]
+			jobs[n], jobs[i] = next, jobs[n]
 			n++
 		}
 	}
-	q.waiting = list[n:]
+
+	q.waiting = jobs[n:]
 	if len(q.waiting) > 0 {
 		q.writing++
 		go q.run(ctx)
 	}
-	return list[:n:n]
+	return jobs[:n:n]
 }
 
-// more reports whether orders are waiting. If none is, the calling goroutine stops counting as a writer.
-func (q *writeQueue) more() bool {
+// continueOrRetire reports whether write requests are waiting. If none is, the calling goroutine stops counting as a
+// writer.
+func (q *writeQueue) continueOrRetire() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.waiting) == 0 {
@@ -83,79 +91,93 @@ func (q *writeQueue) more() bool {
 	return len(q.waiting) > 0
 }
 
-// passOn hands the waiting orders, if any, to a new goroutine.
-func (q *writeQueue) passOn(ctx context.Context) {
-	if q.more() {
+// handOff hands the waiting write requests, if any, to a new goroutine.
+func (q *writeQueue) handOff(ctx context.Context) {
+	if q.continueOrRetire() {
 		go q.run(ctx)
 	}
 }
 
+// run drains the queue until it is empty or another goroutine has taken over.
 func (q *writeQueue) run(ctx context.Context) {
-	for q.writeNext(ctx) && q.more() {
+	for q.writeNext(ctx) && q.continueOrRetire() {
 	}
 }
 
 // writeNext performs one shared write. It returns false if it has handed the queue to another goroutine.
-func (q *writeQueue) writeNext(ctx context.Context) (goOn bool) {
-	var over atomic.Bool
-	if list := q.take(ctx); len(list) > 0 {
-		q.writer.writeShared(ctx, list, func() {
-			if !over.Swap(true) {
-				q.passOn(ctx)
+func (q *writeQueue) writeNext(ctx context.Context) (keepDraining bool) {
+	// released makes sure that this goroutine gives up the queue only once: in the callback, which a timer may call at
+	// any moment, or by returning true.
+	var released atomic.Bool
+	if batch := q.take(ctx); len(batch) > 0 {
+		q.writer.writeShared(ctx, batch, func() {
+			wasReleased := released.Swap(true)
+			if !wasReleased {
+				q.handOff(ctx)
 			}
 		})
 	}
-	return !over.Swap(true)
+	return !released.Swap(true)
 }
 
-// slowAudit is how long the audit log may delay the next shared write.
-const slowAudit = 20 * time.Millisecond
+// maxAuditDelay is how long the audit log may delay the next shared write.
+const maxAuditDelay = 20 * time.Millisecond
 
-// errApart ends a shared write that may have failed because of one order. Each order is then written alone.
-var errApart = errors.New("the orders are written apart")
+// errWriteSeparately ends a shared write that may have failed because of one write request. Each write request is then
+// written alone.
+var errWriteSeparately = errors.New("the orders are written apart")
 
-// writeShared carries out orders with the same credential in one write, and gives each its result, even after a panic.
-// It calls passOn before it waits for other nodes, and when the audit log is slow.
-func (w *Writer) writeShared(ctx context.Context, list []*queued, passOn func()) {
-	all := &job{by: list[0].by, calls: make([]*Call, len(list)), orders: make([]WriteRequest, len(list))}
-	all.options = Options{FirstItem: 1, WriteOptions: node.WriteOptions{Ack: node.AckLocal, NoAfter: true}}
-	for i, q := range list {
-		all.calls[i], all.orders[i] = q.by, q.orders[0]
+// writeShared carries out jobs with the same credential in one write, and gives each its result, even after a panic. It
+// calls handOff before it waits for other nodes, and when the audit log is slow, so that the next write can begin.
+func (w *Writer) writeShared(ctx context.Context, batch []*queuedJob, handOff func()) {
+	shared := &job{by: batch[0].by, calls: make([]*Call, len(batch)), requests: make([]WriteRequest, len(batch))}
+	shared.options = Options{FirstItem: 1, WriteOptions: node.WriteOptions{Ack: node.AckLocal, NoAfter: true}}
+	for i, q := range batch {
+		shared.calls[i] = q.by
+		shared.requests[i] = q.requests[0]
 		if q.by.ID == "" {
 			q.by.ID = audit.NewRequestID()
 		}
 	}
-	var slow *time.Timer
+
+	// However the write ends, give each job its result, or retry it alone.
+	var slowAuditTimer *time.Timer
 	defer func() {
-		if slow != nil {
-			slow.Stop()
+		if slowAuditTimer != nil {
+			slowAuditTimer.Stop()
 		}
 		if p := recover(); p != nil {
-			w.cfg.Panicked(all.by.Method, p)
-			all.results, all.err = make([]Result, len(list)), refusal.ErrPanic
+			w.cfg.Panicked(shared.by.Method, p)
+			shared.results = make([]Result, len(batch))
+			shared.err = refusal.ErrPanic
 		}
-		for i, q := range list {
-			if errors.Is(all.err, errApart) {
-				go w.writeShared(ctx, list[i:i+1], func() {})
+
+		for i, q := range batch {
+			if errors.Is(shared.err, errWriteSeparately) {
+				go w.writeShared(ctx, batch[i:i+1], func() {})
 				continue
 			}
-			q.results, q.receipt = all.results[i:i+1], all.receipt
+			q.results = shared.results[i : i+1]
+			q.receipt = shared.receipt
 			if q.results[0].Err == nil {
-				q.err = all.err // a refused order keeps its own error, whatever became of the others
+				q.err = shared.err // a refused write request keeps its own error, whatever became of the others
 			}
 			q.done.Done()
 		}
 	}()
-	w.run(ctx, all, "write", func(ctx context.Context, j *job) error {
+
+	// Write on this node first, and only then wait for the others.
+	w.run(ctx, shared, "write", func(ctx context.Context, j *job) error {
 		err := w.commit(ctx, j)
-		if err != nil && len(list) > 1 && ctx.Err() == nil {
-			return errApart
+		if err != nil && len(batch) > 1 && ctx.Err() == nil {
+			return errWriteSeparately
 		}
 		if err == nil && len(j.receipt.Confirmed)+len(j.receipt.Unconfirmed) > 1 { // there are other nodes
-			passOn()
+			handOff()
 			j.receipt, err = w.node.Confirm(ctx, j.receipt.Positions, node.AckDefault, 0)
 		}
-		slow = time.AfterFunc(slowAudit, passOn)
+		// w.run writes the audit log next.
+		slowAuditTimer = time.AfterFunc(maxAuditDelay, handOff)
 		return err
 	})
 }

@@ -28,6 +28,7 @@ type failingFS struct {
 	full atomic.Bool
 }
 
+// failingFile is a file of a failingFS.
 type failingFile struct {
 	journal.File
 	fs *failingFS
@@ -50,8 +51,8 @@ func (f failingFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// start returns the Writer of a ready node, with its journal and its audit on these file systems.
-func start(t *testing.T, disk, audits journal.FS) *Writer {
+// startWriter returns the Writer of a ready node that keeps its journal on disk and its audit log on auditDisk.
+func startWriter(t *testing.T, disk, auditDisk journal.FS) *Writer {
 	t.Helper()
 	dev, err := devissuer.New()
 	if err != nil {
@@ -61,40 +62,50 @@ func start(t *testing.T, disk, audits journal.FS) *Writer {
 	if err != nil {
 		t.Fatalf("token.NewVerifier: %v", err)
 	}
+
 	n, err := node.New(node.Config{
-		Name: "n1", Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk, Key: revocation.Key{1}, Policy: v.Policy(),
+		Name: "n1", Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk,
+		Key: revocation.Key{1}, Policy: v.Policy(),
 	})
 	if err != nil {
 		t.Fatalf("node.New: %v", err)
 	}
-	log, err := audit.Open(audit.Config{Dir: t.TempDir(), FS: audits})
+	log, err := audit.Open(audit.Config{Dir: t.TempDir(), FS: auditDisk})
 	if err != nil {
 		t.Fatalf("audit.Open: %v", err)
 	}
+
 	var running errgroup.Group
 	running.Go(func() error { return n.Run(t.Context()) })
 	running.Go(func() error { return log.Run(t.Context()) })
 	t.Cleanup(func() {
 		if err := errors.Join(running.Wait(), n.Close()); err != nil {
-			t.Error(err)
+			t.Errorf("stopping the node and the audit log: %v", err)
 		}
 	})
 	for len(n.Ready()) > 0 {
 		time.Sleep(time.Millisecond) // between polls
 	}
+
 	checker := NewChecker(OnNode(n, clock.System()), v, hclog.NewNullLogger())
-	return NewWriter(checker, WriterConfig{Deadline: time.Minute, Audit: log, Panicked: func(_ string, p any) { t.Error(p) }})
+	return NewWriter(checker, WriterConfig{
+		Deadline: time.Minute,
+		Audit:    log,
+		Panicked: func(_ string, p any) { t.Errorf("a shared write panicked: %v", p) },
+	})
 }
 
-// share revokes ids in one write, one for each client, and returns what the clients learn.
-func share(ctx context.Context, w *Writer, until int64, ids ...string) (errs []error) {
-	var list []*queued
+// revokeInSharedWrite revokes each jti in ids for a client of its own, all in one shared write. It returns the error
+// that each client gets.
+func revokeInSharedWrite(ctx context.Context, w *Writer, expiresAt int64, ids ...string) (errs []error) {
+	var list []*queuedJob
 	for _, id := range ids {
-		q := &queued{job: &job{by: new(Call), orders: []WriteRequest{(&IDs{JTI: id}).WriteRequest()}}}
-		q.orders[0].ExpiresAt = until
+		q := &queuedJob{job: &job{by: new(Call), requests: []WriteRequest{(&IDs{JTI: id}).WriteRequest()}}}
+		q.requests[0].ExpiresAt = expiresAt
 		q.done.Add(1)
 		list = append(list, q)
 	}
+
 	w.writeShared(ctx, list, func() {})
 	for _, q := range list {
 		q.done.Wait()
@@ -103,37 +114,62 @@ func share(ctx context.Context, w *Writer, until int64, ids ...string) (errs []e
 	return errs
 }
 
-// Each client learns what became of its own id, although the write that they share has failed.
-func TestSharedWriteFails(t *testing.T) {
-	disk, audits := &failingFS{FS: journal.OS()}, &failingFS{FS: journal.OS()}
-	w, ctx, until := start(t, disk, audits), t.Context(), time.Now().Add(time.Hour).UnixMilli()
-	if errs := share(ctx, w, until, "old"); errs[0] != nil {
-		t.Fatal(errs)
+// When a shared write fails, each client still gets the result of its own request. One client's failure must not be
+// reported to another, nor hide why another's request was refused.
+func TestFailedSharedWriteGivesEachClientItsOwnResult(t *testing.T) {
+	disk, auditDisk := &failingFS{FS: journal.OS()}, &failingFS{FS: journal.OS()}
+	w := startWriter(t, disk, auditDisk)
+	ctx := t.Context()
+	expiresAt := time.Now().Add(time.Hour).UnixMilli()
+
+	// The jti "old" is revoked before anything fails. The jti "undefined" is always refused as invalid.
+	if errs := revokeInSharedWrite(ctx, w, expiresAt, "old"); errs[0] != nil {
+		t.Fatalf("revoking on a healthy disk = %v, want nil", errs[0])
 	}
-	refused := func(err error) bool { return refusal.Of(err).Field == "match.jti" }
+	isBadJTI := func(err error) bool { return refusal.Of(err).Field == "match.jti" }
+
+	// With the journal's disk full, only the request that needs a new record fails for that reason.
 	disk.full.Store(true)
-	errs := share(ctx, w, until, "new", "old", "undefined")
-	if !errors.Is(errs[0], journal.ErrFull) || errs[1] != nil || !refused(errs[2]) {
-		t.Errorf("the disk is full: %v", errs)
+	errs := revokeInSharedWrite(ctx, w, expiresAt, "new", "old", "undefined")
+	if !errors.Is(errs[0], journal.ErrFull) {
+		t.Errorf("disk full: revoking a new jti = %v, want %v", errs[0], journal.ErrFull)
 	}
+	if errs[1] != nil {
+		t.Errorf("disk full: revoking a revoked jti = %v, want nil", errs[1])
+	}
+	if !isBadJTI(errs[2]) {
+		t.Errorf("disk full: revoking an invalid jti = %v, want a refusal of match.jti", errs[2])
+	}
+
+	// With the audit log's disk full, the valid request fails, and the invalid one keeps its own error.
 	disk.full.Store(false)
-	audits.full.Store(true)
-	defer audits.full.Store(false)
-	if errs := share(ctx, w, until, "old", "undefined"); !errors.Is(errs[0], refusal.ErrUnaudited) || !refused(errs[1]) {
-		t.Errorf("the audit cannot be written: %v", errs)
+	auditDisk.full.Store(true)
+	defer auditDisk.full.Store(false)
+	errs = revokeInSharedWrite(ctx, w, expiresAt, "old", "undefined")
+	if !errors.Is(errs[0], refusal.ErrUnaudited) {
+		t.Errorf("audit log full: revoking a revoked jti = %v, want %v", errs[0], refusal.ErrUnaudited)
+	}
+	if !isBadJTI(errs[1]) {
+		t.Errorf("audit log full: revoking an invalid jti = %v, want a refusal of match.jti", errs[1])
 	}
 }
 
-// A stranger whose request has timed out gets no more lines than other strangers.
-func TestStrangersAfterTimeout(t *testing.T) {
-	w := start(t, journal.OS(), journal.OS())
-	const calls = 20 * strangersAtOnce
+// The rate limit on audit lines also applies to unauthenticated calls whose context has ended. Otherwise anybody could
+// fill the disk with requests that time out.
+func TestTimedOutUnauthenticatedCallsAreAuditedWithinRateLimit(t *testing.T) {
+	w := startWriter(t, journal.OS(), journal.OS())
+
+	const calls = 20 * refusalLinesBurst
 	for range calls {
-		if _, _, err := w.Write(ended, Call{Untrusted: true}, []WriteRequest{{Err: refusal.ErrSlow}}, Options{}); err == nil {
-			t.Fatal("no error")
+		_, _, err := w.Write(canceledCtx, Call{Untrusted: true}, []WriteRequest{{Err: refusal.ErrSlow}}, Options{})
+		if err == nil {
+			t.Fatal("Write(canceled context) = nil, want an error")
 		}
 	}
-	if lines := w.cfg.Audit.Stats().Lines; lines < strangersAtOnce/2 || lines >= calls { // half is for credentials
-		t.Errorf("%d lines for %d calls", lines, calls)
+
+	// These refusals may use only half of the burst. The other half is reserved for bad credentials.
+	if lines := w.cfg.Audit.Stats().Lines; lines < refusalLinesBurst/2 || lines >= calls {
+		t.Errorf("the audit log has %d lines, want at least %d and fewer than the %d calls",
+			lines, refusalLinesBurst/2, calls)
 	}
 }

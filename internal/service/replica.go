@@ -9,14 +9,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Replica holds the revocations that a [Checker] asks: a node, or a client that follows the nodes.
+// Replica holds the revocations that a [Checker] looks tokens up in. It is a node, or a client that follows the nodes.
 type Replica interface {
 	// CheckAfter checks verified claims; see [node.Node.CheckAfter].
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
-	// Wall returns the wall clock in Unix milliseconds. If believed is false, that clock may have jumped, and the time
+	// Wall returns the wall clock in Unix milliseconds. If trusted is false, that clock may have jumped, and the time
 	// from Now may be the correct one.
-	Wall() (ms int64, believed bool)
-	// Now returns guarded time, the clock that is protected against jumps, in Unix milliseconds.
+	Wall() (ms int64, trusted bool)
+	// Now returns the time of the jump-filtered clock in Unix milliseconds; see [node.Node.Now].
 	Now() int64
 	// Feed returns the change feed, or [NoFeed]. A Feed stays bound to its table if the replica replaces the table.
 	Feed() Feed
@@ -39,26 +39,29 @@ type Freshness = node.CheckOptions
 // OnNode returns the Replica for a node. c is the clock of the node.
 func OnNode(n *node.Node, c clock.Clock) Replica { return &nodeReplica{Node: n, clock: c} }
 
+// nodeReplica adapts a node to [Replica].
 type nodeReplica struct {
 	*node.Node
-	clock clock.Clock
-	asked atomic.Int64 // caches Node.Wall: its time in milliseconds << 1, with believed in the low bit
+	clock  clock.Clock
+	cached atomic.Int64 // the last result of Node.Wall: milliseconds << 1, with trusted in the low bit
 }
 
-// askEvery is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the node takes four
-// times as long as reading the clock. A clock jump invalidates the cache.
-const askEvery = 100
+// trustCacheMillis is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the node
+// takes four times as long as reading the clock. A clock jump invalidates the cache.
+const trustCacheMillis = 100
 
-func (r *nodeReplica) Wall() (ms int64, believed bool) {
+// Wall reads the clock, and asks the node whether to trust it only if the cached answer is out of date.
+func (r *nodeReplica) Wall() (ms int64, trusted bool) {
 	ms = r.clock.Now().UnixMilli()
-	if asked := r.asked.Load(); asked>>1 <= ms && ms < asked>>1+askEvery {
-		return ms, asked&1 == 1
+	if cached := r.cached.Load(); cached>>1 <= ms && ms < cached>>1+trustCacheMillis {
+		return ms, cached&1 == 1
 	}
-	ms, believed = r.Node.Wall()
-	asked := ms << 1
-	if believed {
-		asked++
+
+	ms, trusted = r.Node.Wall()
+	cached := ms << 1
+	if trusted {
+		cached++
 	}
-	r.asked.Store(asked)
-	return ms, believed
+	r.cached.Store(cached)
+	return ms, trusted
 }

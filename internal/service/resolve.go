@@ -20,86 +20,100 @@ import (
 // MaxComment is the largest size of a comment in bytes.
 const MaxComment = 256
 
-// Resolve validates an order and converts it into a request for the node, within the caller's grants.
-func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *WriteRequest) (revocation.Request, error) {
-	return w.resolveOrder(ctx, by, o, awaitRefetch)
+// Resolve validates a write request and converts it into a request for the node, within the caller's grants. It
+// verifies the tokens, and turns the target and the exemptions into matches.
+func (w *Writer) Resolve(ctx context.Context, by *access.Caller, req *WriteRequest) (revocation.Request, error) {
+	return w.resolveOne(ctx, by, req, awaitRefetch)
 }
 
-func (w *Writer) resolveOrder(
-	ctx context.Context, by *access.Caller, o *WriteRequest, how refetch,
-) (r revocation.Request, err error) {
-	r = o.Request
+// resolveOne is [Writer.Resolve] with a choice of what to do about a wrong signature.
+func (w *Writer) resolveOne(
+	ctx context.Context, by *access.Caller, req *WriteRequest, mode refetchMode,
+) (resolved revocation.Request, err error) {
+	// Validate the request, and find the match for its target.
+	resolved = req.Request
 	switch {
-	case o.Err != nil:
-		err = o.Err
-	case len(o.Comment) > MaxComment:
+	case req.Err != nil:
+		err = req.Err
+	case len(req.Comment) > MaxComment:
 		err = refusal.Bad("comment", "too_large", "string", "at most 256 bytes")
-	case !utf8.ValidString(o.Comment):
+	case !utf8.ValidString(req.Comment):
 		err = refusal.Bad("comment", "malformed", "string", "valid UTF-8")
-	case len(o.Keeps) > revocation.MaxKeeps:
+	case len(req.Keeps) > revocation.MaxKeeps:
 		err = refusal.Bad("keeps", "too_large", "array", "at most 8")
-	case o.Target == ByLogout, o.Target == ByRecords:
-	case o.Target == ByToken:
-		err = w.byToken(ctx, by, o, how, &r)
-	case o.Target != ByMatch && o.Target != ByWho:
+	case req.Target == ByLogout, req.Target == ByRecords: // req.Request is ready to use
+	case req.Target == ByToken:
+		err = w.resolveToken(ctx, by, req, mode, &resolved)
+	case req.Target != ByMatch && req.Target != ByWho:
 		err = refusal.Bad("token", "missing", "", "a token, a match or who")
-	case o.Scope != ScopeDefault:
+	case req.Scope != ScopeDefault:
 		err = refusal.Bad("scope", "conflict", "", "only with a token: a match already says what it covers")
-	case o.Target == ByMatch:
-		err = w.byMatch(by, &r)
+	case req.Target == ByMatch:
+		err = w.resolveMatch(by, &resolved)
 	default:
-		err = w.byWho(by, *o.Who, &r)
+		err = w.resolveWho(by, *req.Who, &resolved)
 	}
-	for i := 0; i < len(o.Keeps) && err == nil; i++ {
-		err = w.keep(ctx, o.Keeps[i], &r)
+
+	for i := 0; i < len(req.Keeps) && err == nil; i++ {
+		err = w.addExemption(ctx, req.Keeps[i], &resolved)
 	}
+
+	// Express the matches in the equivalent forms that the caller's grants use (1 or "1"), and find the grant that
+	// covers the request.
 	if by != nil && !by.Admin {
-		r.Match = by.Respell(r.Match)
-		for i := range r.Also {
-			r.Also[i] = by.Respell(r.Also[i])
+		resolved.Match = by.Respell(resolved.Match)
+		for i := range resolved.Also {
+			resolved.Also[i] = by.Respell(resolved.Also[i])
 		}
-		if i := slices.IndexFunc(by.Grants, r.Match.Contains); i >= 0 {
-			r.Within = by.Grants[i]
+		if i := slices.IndexFunc(by.Grants, resolved.Match.Contains); i >= 0 {
+			resolved.Within = by.Grants[i]
 		}
 		if err == nil {
-			err = confine(o, &r)
+			err = confineAttachment(req, &resolved)
 		}
 	}
-	if r.Action == revocation.Revoke || r.Action == revocation.Block {
-		if note, ok := w.checker.unknownKey(r.Match); ok {
-			r.Notes = append(r.Notes, note)
+
+	// Warn of a revocation that may not reach the tokens it is meant for.
+	if resolved.Action == revocation.Revoke || resolved.Action == revocation.Block {
+		if note, ok := w.checker.unknownKeyNote(resolved.Match); ok {
+			resolved.Notes = append(resolved.Notes, note)
 		}
-		r.Notes = append(r.Notes, w.checker.otherIssuer(o, &r)...)
+		resolved.Notes = append(resolved.Notes, w.checker.otherIssuerNotes(req, &resolved)...)
 	}
-	return r, err
+	return resolved, err
 }
 
-func (w *Writer) byMatch(by *access.Caller, r *revocation.Request) error {
-	if _, ok := r.Match.Get("iss"); ok {
+// resolveMatch adds the default issuer to a match that names none.
+func (w *Writer) resolveMatch(by *access.Caller, resolved *revocation.Request) error {
+	if _, ok := resolved.Match.Get("iss"); ok {
 		return nil
 	}
-	iss, err := w.onlyIssuer(by)
+	iss, err := w.defaultIssuer(by)
 	if err == nil && iss.Kind() != revocation.KindMissing {
-		r.Match, err = r.Match.With("iss", iss)
+		resolved.Match, err = resolved.Match.With("iss", iss)
 	}
 	return err
 }
 
-func (w *Writer) byWho(by *access.Caller, who revocation.Who, r *revocation.Request) (err error) {
+// resolveWho fills in the matches for the ids in who.
+func (w *Writer) resolveWho(by *access.Caller, who revocation.Who, resolved *revocation.Request) (err error) {
 	if who.Issuer.Kind() == revocation.KindMissing {
-		if who.Issuer, err = w.onlyIssuer(by); err != nil {
+		if who.Issuer, err = w.defaultIssuer(by); err != nil {
 			return err
 		}
 	}
 	place, err := w.node.Policy().Find(who)
-	r.Match, r.Also = place.Match, place.Also
+	resolved.Match, resolved.Also = place.Match, place.Also
 	return err
 }
 
-// onlyIssuer returns the issuer for an order that names none. That is the issuer to which the caller's grants are
-// limited, if there is one. Otherwise it is the zero Value if the policy treats all issuers as one or the caller may
-// write for every issuer. Otherwise it is the only configured issuer, by one of its names; several are an error.
-func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
+// defaultIssuer returns the issuer for a write request that names none. It is the first of these that applies:
+//   - the issuer to which the caller's grants are limited, unless the caller is an admin;
+//   - the zero Value, if the policy treats all issuers as one or the caller may write for every issuer;
+//   - the only configured issuer, by one of its names.
+//
+// Otherwise it returns an error that lists the issuers.
+func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 	policy := w.node.Policy()
 	admin := by != nil && by.Role == pki.RoleAdmin
 	if iss, ok := by.GrantedIssuer(); ok && !admin {
@@ -108,10 +122,12 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 	if policy.Together || w.cfg.AnyIssuer || admin {
 		return revocation.Value{}, nil
 	}
+
 	names := policy.IssuerNames()
 	if len(names) > 0 && !slices.ContainsFunc(names, isPattern) && len(policy.OtherNames(names[0])) == len(names)-1 {
 		return revocation.String(names[0]), nil
 	}
+
 	for i, name := range names {
 		names[i] = strconv.Quote(name)
 	}
@@ -121,91 +137,110 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 	return revocation.Value{}, refusal.Because(refusal.ErrAnyIssuer, "one of "+strings.Join(names, ", "))
 }
 
-// byToken fills in the request for a token. An expired token can still revoke its session or its user. If only the
+// resolveToken fills in the request for a token. An expired token can still revoke its session or its user. If only the
 // token itself is to be revoked, the node answers already_expired.
-func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *WriteRequest, how refetch, r *revocation.Request) error {
-	t, err := w.checker.verifyToWrite(ctx, "token", o.Token, how)
+func (w *Writer) resolveToken(
+	ctx context.Context, by *access.Caller, req *WriteRequest, mode refetchMode, resolved *revocation.Request,
+) error {
+	t, err := w.checker.verifyToWrite(ctx, "token", req.Token, mode)
 	if errors.Is(err, token.ErrKind) {
-		return w.byLogoutToken(ctx, by, o, r)
+		return w.resolveLogoutToken(ctx, by, req, resolved)
 	}
 	if t == nil {
 		return err
 	}
-	claims, policy := t.Claims, w.node.Policy()
+
+	claims := t.Claims
+	policy := w.node.Policy()
 	w.node.Saw(claims)
-	r.Token = claims
-	switch o.Scope {
+	resolved.Token = claims
+
+	switch req.Scope {
 	case ScopeSession:
-		r.Match, err = policy.Session(claims)
+		resolved.Match, err = policy.Session(claims)
 		if policy.SessionRepeats(claims) {
-			r.Notes = append(r.Notes, repeatedSession("this may reject later logins too, until revokd withdraw"))
+			resolved.Notes = append(resolved.Notes,
+				repeatedSessionNote("this may reject later logins too, until revokd withdraw"))
 		}
 	case ScopeUser:
-		if _, dated := policy.IssuedAt(claims); !dated && r.Below == nil {
+		if _, dated := policy.IssuedAt(claims); !dated && resolved.Below == nil {
 			return &node.LockoutError{}
 		}
-		r.Match, err = policy.User(claims)
-		r.Cutoff = r.Below == nil
+		resolved.Match, err = policy.User(claims)
+		resolved.Cutoff = resolved.Below == nil
 	default:
-		err = w.oneToken(claims, o, r)
+		err = w.resolveSingleToken(claims, req, resolved)
 	}
 	if err != nil {
 		return err
 	}
-	return narrow(by, claims, r)
+	return narrowToGrants(by, claims, resolved)
 }
 
-// oneToken fills in the request that revokes only this token. The revocation lasts until the token's exp. Without an
-// exp, or with a very distant one, it gets the default TTL, which is based on the maximum token lifetime.
-func (w *Writer) oneToken(c *revocation.Claims, o *WriteRequest, r *revocation.Request) error {
+// resolveSingleToken fills in the request that revokes only this token. The revocation lasts until the token's exp.
+// Without an exp, or with a very distant one, it gets the default TTL, which is based on the maximum token lifetime.
+func (w *Writer) resolveSingleToken(c *revocation.Claims, req *WriteRequest, resolved *revocation.Request) error {
 	const wider = "only with a scope wider than the token"
 	policy, now := w.node.Policy(), w.node.Now()
-	exp, ends := c.ExpiresAt()
-	ends = ends && exp < now+(policy.Ceiling-time.Minute).Milliseconds()
-	if ends && r.ExpiresAt == 0 {
-		r.ExpiresAt = exp
+
+	exp, usesExp := c.ExpiresAt()
+	usesExp = usesExp && exp < now+(policy.Ceiling-time.Minute).Milliseconds()
+	if usesExp && resolved.ExpiresAt == 0 {
+		resolved.ExpiresAt = exp
 	}
+
+	// Refuse what makes no sense for one token, and an expiry after which the token would be valid again.
 	switch {
-	case r.Below != nil:
+	case resolved.Below != nil:
 		return refusal.Bad("below", "conflict", "", wider)
-	case r.IssuedBefore != 0:
+	case resolved.IssuedBefore != 0:
 		return refusal.Bad("issued_before", "conflict", "", wider)
-	case len(o.Keeps) > 0:
+	case len(req.Keeps) > 0:
 		return refusal.Bad("keep", "conflict", "", wider)
-	case ends && r.ExpiresAt < exp:
+	case usesExp && resolved.ExpiresAt < exp:
 		return refusal.Bad("expires_at", "out_of_range", "time", "not before the token's exp")
-	case !ends && r.ExpiresAt != 0 && r.ExpiresAt < now+policy.Settings(c.Issuer()).MaxTokenLifetime.Milliseconds():
+	case !usesExp && resolved.ExpiresAt != 0 &&
+		resolved.ExpiresAt < now+policy.Settings(c.Issuer()).MaxTokenLifetime.Milliseconds():
 		const limit = "not before the token is as old as tokens get: leave it out"
 		return refusal.Bad("expires_at", "out_of_range", "time", limit)
-	case !ends && r.ExpiresAt != 0:
-		r.ExpiresAt = max(r.ExpiresAt, now+policy.Settings(c.Issuer()).Retained().MaxTokenLifetime.Milliseconds())
+	case !usesExp && resolved.ExpiresAt != 0:
+		resolved.ExpiresAt = max(resolved.ExpiresAt,
+			now+policy.Settings(c.Issuer()).Retained().MaxTokenLifetime.Milliseconds())
 	}
+
 	place, err := policy.Token(c)
-	r.Match, r.Also = place.Match, place.Also
+	resolved.Match, resolved.Also = place.Match, place.Also
 	return err
 }
 
-// byLogoutToken fills in the request for a logout token that an identity provider has sent to the caller.
-func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *WriteRequest, r *revocation.Request) error {
-	l, err := w.checker.ReadLogout(ctx, o.Token, w.cfg.LogoutToken)
+// resolveLogoutToken fills in the request for a logout token that an identity provider has sent to the caller.
+func (w *Writer) resolveLogoutToken(
+	ctx context.Context, by *access.Caller, req *WriteRequest, resolved *revocation.Request,
+) error {
+	logout, err := w.checker.ReadLogout(ctx, req.Token, w.cfg.LogoutToken)
 	switch {
 	case err != nil:
 		return refusal.InField("token", err)
-	case r.Below != nil || r.IssuedBefore != 0 || r.ExpiresAt != 0 || len(o.Keeps) > 0 || o.Scope != ScopeDefault:
-		const limit = "a logout token already says what it revokes, so scope, times and exemptions (keeps) are not allowed"
+	case resolved.Below != nil || resolved.IssuedBefore != 0 || resolved.ExpiresAt != 0 ||
+		len(req.Keeps) > 0 || req.Scope != ScopeDefault:
+		const limit = "a logout token already says what it revokes, " +
+			"so scope, times and exemptions (keeps) are not allowed"
 		return refusal.Bad("token", "conflict", "", limit)
-	case l.Ahead:
+	case logout.Ahead:
 		return ErrAhead
 	}
-	*r, o.Scope = l.Requests[0].Request, l.Requests[0].Scope
-	if o.Reason != 0 {
-		r.Reason = o.Reason
+
+	*resolved = logout.Requests[0].Request
+	req.Scope = logout.Requests[0].Scope
+	if req.Reason != 0 {
+		resolved.Reason = req.Reason
 	}
-	return narrow(by, l.Claims, r)
+	return narrowToGrants(by, logout.Claims, resolved)
 }
 
-// narrow restricts the request for a token to the caller's grants.
-func narrow(by *access.Caller, claims *revocation.Claims, r *revocation.Request) (err error) {
+// narrowToGrants restricts the request for a token to the caller's grants. For example, if the caller is limited to one
+// tenant, it adds the token's tenant to the matches.
+func narrowToGrants(by *access.Caller, claims *revocation.Claims, r *revocation.Request) (err error) {
 	if by == nil {
 		return nil
 	}

@@ -7,44 +7,47 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// keep exempts a token or a session from the request's cutoff. An exemption that matches no valid token is ignored with
-// a note, because refusing the logout would leave all other devices logged in.
-func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) error {
+// addExemption exempts a token or a session from the request's cutoff. An exemption that matches no valid token is
+// ignored with a note, because refusing the logout would leave all other devices logged in.
+func (w *Writer) addExemption(ctx context.Context, exemption Keep, r *revocation.Request) error {
 	switch {
-	case k.Kind == 0 || k.Kind > KeepJTI:
+	case exemption.Kind == 0 || exemption.Kind > KeepJTI:
 		return refusal.Bad("keep", "missing", "", "a token, a session or a jti")
 	case r.Below != nil:
 		return refusal.Bad("keep", "not_allowed", "", "only with an iat cutoff")
 	}
+
 	r.Cutoff = true
-	kept, claims, err := w.kept(ctx, k, r.Match)
+	matches, claims, err := w.exemptionMatches(ctx, exemption, r.Match)
 	why := alreadyRevoked
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
 		why = refusal.Of(err).Message
-	case !w.revoked(k, claims):
-		r.Keep = append(r.Keep, kept...)
+	case !w.isRevoked(exemption, claims):
+		r.Keep = append(r.Keep, matches...)
 		return nil
 	}
-	r.Notes = append(r.Notes, keepIgnored(why))
+	r.Notes = append(r.Notes, exemptionIgnoredNote(why))
 	return nil
 }
 
-// kept returns the matches for the exemption k, and the claims of a token that k exempts, synthetic for an id.
-func (w *Writer) kept(
-	ctx context.Context, k Keep, cutoff revocation.Match,
+// exemptionMatches returns the matches for an exemption from the cutoff with the given match. It also returns the
+// claims of an exempted token, which are synthetic if the exemption is an id.
+func (w *Writer) exemptionMatches(
+	ctx context.Context, exemption Keep, cutoff revocation.Match,
 ) ([]revocation.Match, *revocation.Claims, error) {
-	if k.Kind == KeepToken {
-		t, err := w.checker.verify(ctx, "keep.token", k.Value)
+	if exemption.Kind == KeepToken {
+		t, err := w.checker.verify(ctx, "keep.token", exemption.Value)
 		if err != nil {
 			return nil, nil, err
 		}
-		kept, err := w.node.Policy().Keep(t.Claims)
-		return kept, t.Claims, err
+		matches, err := w.node.Policy().Keep(t.Claims)
+		return matches, t.Claims, err
 	}
-	m, err := w.keptByID(k, cutoff)
+
+	m, err := w.exemptionByID(exemption, cutoff)
 	claims := new(revocation.Claims)
 	if err == nil {
 		err = setClaims(claims, m, w.node.Now(), w.node.Now()) // issued now, so that no cutoff applies
@@ -52,9 +55,10 @@ func (w *Writer) kept(
 	return []revocation.Match{m}, claims, err
 }
 
-// keptByID returns the match for a session or a jti, with the issuer of the cutoff.
-func (w *Writer) keptByID(k Keep, cutoff revocation.Match) (revocation.Match, error) {
-	policy, values, name := w.node.Policy(), map[string]revocation.Value{}, "jti"
+// exemptionByID returns the match for a session or a jti, with the issuer of the cutoff.
+func (w *Writer) exemptionByID(exemption Keep, cutoff revocation.Match) (revocation.Match, error) {
+	policy := w.node.Policy()
+	values := map[string]revocation.Value{}
 	iss, hasIssuer := cutoff.Get("iss")
 	issuer, _ := iss.AsString()
 	if hasIssuer {
@@ -63,29 +67,35 @@ func (w *Writer) keptByID(k Keep, cutoff revocation.Match) (revocation.Match, er
 		}
 		values["iss"] = revocation.String(issuer)
 	}
-	if k.Kind == KeepSession {
+
+	name := "jti"
+	if exemption.Kind == KeepSession {
 		name = policy.Settings(issuer).SessionClaim
 	}
-	if k.Value == "" {
+	if exemption.Value == "" {
 		return revocation.Match{}, refusal.InField("keep", refusal.Bad(name, "missing", "", "a value"))
 	}
-	values[name] = revocation.String(k.Value)
+
+	values[name] = revocation.String(exemption.Value)
 	m, err := revocation.NewMatch(values)
 	return m, refusal.InField("keep", err)
 }
 
-// revoked reports whether the target of an exemption is revoked already. It avoids Check, which would sample the claims
-// as a real token's. For a session or a jti the claims are synthetic, and would fail any threshold rule (such as a
-// minimum token version), so only an outright deny counts.
-func (w *Writer) revoked(k Keep, claims *revocation.Claims) bool {
+// isRevoked reports whether the target of an exemption is revoked already. It avoids Check, which would sample the
+// claims as a real token's. For a session or a jti the claims are synthetic, and would fail any threshold rule (such as
+// a minimum token version), so only an outright deny counts.
+func (w *Writer) isRevoked(exemption Keep, claims *revocation.Claims) bool {
 	v, _ := w.node.Explain(claims)
-	return v.Status == revocation.Revoked && (k.Kind == KeepToken || v.Rule.Class == revocation.ClassDeny)
+	return v.Status == revocation.Revoked && (exemption.Kind == KeepToken || v.Rule.Class == revocation.ClassDeny)
 }
 
+// alreadyRevoked is the reason for ignoring the exemption of a token or session that is revoked.
 const alreadyRevoked = "what it names is revoked already"
 
-func keepIgnored(why string) revocation.Note {
+// exemptionIgnoredNote returns the note that a logout was carried out without one of its exemptions.
+func exemptionIgnoredNote(why string) revocation.Note {
 	return revocation.Note{
-		Kind: revocation.NoteKeepIgnored, Message: "the logout was carried out without one of its exemptions: " + why,
+		Kind:    revocation.NoteKeepIgnored,
+		Message: "the logout was carried out without one of its exemptions: " + why,
 	}
 }

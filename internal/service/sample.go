@@ -9,26 +9,28 @@ import (
 )
 
 // Sample describes a checked token that has a valid signature, or claims that the caller vouches for. It is valid only
-// during the call of [Checker.Sampled].
+// during the call of [Checker.OnSample].
 type Sample struct {
 	Message any // see [CheckRequest]; nil if the caller has sent a token
 
 	claims        *revocation.Claims
-	payload, text string
-	cached        token.Cached // in place of the above; parsed only if the sample is taken
+	payload, text string       // the token's JSON payload, or else the raw token
+	cached        token.Cached // replaces the fields above after a cache hit; parsed only if Token is called
 }
 
-func (c *Checker) sample(q *CheckRequest, a *CheckResult) {
+// sample passes the token of a check to [Checker.OnSample], if that is set. It skips claims that came without a
+// Message.
+func (c *Checker) sample(req *CheckRequest, res *CheckResult) {
 	switch {
 	case c.Sampled == nil:
-	case a.cacheHit():
-		c.Sampled(Sample{cached: a.cached})
-	case a.Token != nil:
-		c.Sampled(Sample{claims: a.claims, payload: a.Token.Payload})
-	case q.Claims == nil:
-		c.Sampled(Sample{claims: a.claims, text: q.Text.Value})
-	case q.Message != nil:
-		c.Sampled(Sample{Message: q.Message})
+	case res.cacheHit():
+		c.Sampled(Sample{cached: res.cached})
+	case res.Token != nil:
+		c.Sampled(Sample{claims: res.claims, payload: res.Token.Payload})
+	case req.Claims == nil:
+		c.Sampled(Sample{claims: res.claims, text: req.Text.Value})
+	case req.Message != nil:
+		c.Sampled(Sample{Message: req.Message})
 	}
 }
 
@@ -41,6 +43,7 @@ func (s Sample) Token() (payload []byte, kid string) {
 		}
 		s.claims, s.payload = t.Claims, t.Payload
 	}
+
 	kid, _ = s.claims.Lookup(revocation.HeaderKID).AsString()
 	payload = []byte(s.payload)
 	if s.text != "" {

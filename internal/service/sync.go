@@ -16,7 +16,7 @@ type Feed = clientapi.Feed
 
 func (r *nodeReplica) Feed() Feed { return r.Node }
 
-// NoFeed stands in for a table that does not exist yet.
+// NoFeed is the [Feed] of a replica that has no table yet. It never changes, is never fresh and grants no lease.
 type NoFeed struct{}
 
 var noChanges = revocation.NewChanges()
@@ -35,15 +35,16 @@ type Cursor struct {
 	Position uint64
 }
 
-// Vouched is a token that the caller has verified. It is given by Signed or, if that is empty, by Payload.
+// VerifiedToken is a token that the caller has verified. It is given by Signed or, if that is empty, by Payload.
 type Vouched struct {
 	Signed  string // the token without its signature and the dot before it
 	Payload string
 	KeyID   *string // with Payload; nil if it is not known
 }
 
+// claims parses the token without verifying it.
 func (v *Vouched) claims() (*revocation.Claims, error) {
-	if raw := v.whole(); raw != "" {
+	if raw := v.withDummySignature(); raw != "" {
 		return token.ParseUnverified(raw)
 	}
 	c, err := revocation.ParseClaims([]byte(v.Payload))
@@ -53,27 +54,28 @@ func (v *Vouched) claims() (*revocation.Claims, error) {
 	return c, err
 }
 
-// whole returns Signed with a dummy signature, so that it parses as a token, or "" if Signed is empty. No claim depends
-// on the signature.
-func (v *Vouched) whole() string {
+// withDummySignature returns Signed with a dummy signature, so that it parses as a token, or "" if Signed is empty. No
+// claim depends on the signature.
+func (v *Vouched) withDummySignature() string {
 	if v.Signed == "" {
 		return ""
 	}
 	return v.Signed + ".AA"
 }
 
-// Synced is the result of [Checker.Sync].
+// SyncResult is the result of [Checker.Sync].
 type Synced struct {
-	Cursor
-	Changed  []revocation.Slot
-	FreshFor time.Duration
-	Lagging  bool     // the replica is staler than a healthy one, so the caller should look for another node
-	Cluster  bool     // the node has peers, so the caller's only address may lead to another one
-	Holds    bool     // the replica has the writes that the caller's consistency tokens name
-	Answers  []Leased // one for each token
+	Cursor                     // the position that the result covers; the caller passes it to its next call
+	Changed  []revocation.Slot // the cached verdicts with one of these slots in their lease are no longer valid
+	FreshFor time.Duration     // how much longer the replica stays within its staleness limit
+	Lagging  bool              // the replica is staler than a healthy one, so the caller should look for another node
+	Cluster  bool              // the node has peers, so the caller's only address may lead to another one
+	Holds    bool              // the replica has the writes that the caller's consistency tokens name
+	Answers  []Leased          // one for each token
 }
 
-// Leased is an answer with a lease, which says how long the caller may cache it and which changes invalidate it.
+// LeasedResult is the result of a check with a lease, which says how long the caller may cache it and which changes
+// invalidate it.
 type Leased struct {
 	CheckResult
 	Lease revocation.Lease
@@ -90,32 +92,39 @@ func (c *Checker) NextChange(at Cursor) <-chan struct{} {
 //
 // The order of the steps matters. The feed position is read after Holds and FreshFor, so it includes every write that
 // those two results vouch for. The tokens are checked last, so their verdicts reflect all changes up to that position.
-func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []Vouched) (s Synced) {
+func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []Vouched) (result Synced) {
 	feed := c.replica.Feed()
 	changes := feed.Changes()
-	s.Holds = len(after) == 0 || feed.Holds(ctx, after)
-	s.FreshFor, s.Run = feed.FreshFor(), changes.Run()
+
+	result.Holds = len(after) == 0 || feed.Holds(ctx, after)
+	result.FreshFor = feed.FreshFor()
+	result.Run = changes.Run()
 	limit := feed.MaxStaleness()
-	s.Lagging = limit-s.FreshFor > min(view.MaxHealthyStaleness, limit/2)
-	s.Cluster = c.node != nil && !c.node.Alone()
-	s.Position, s.Changed = changes.Since(from.Run, from.Position)
-	if s.Holds {
+	result.Lagging = limit-result.FreshFor > min(view.MaxHealthyStaleness, limit/2)
+	result.Cluster = c.node != nil && !c.node.Alone()
+
+	result.Position, result.Changed = changes.Since(from.Run, from.Position)
+
+	// The checks need not look for writes that the replica is known to have.
+	if result.Holds {
 		after = nil
 	}
-	s.Answers = make([]Leased, len(tokens))
+	result.Answers = make([]Leased, len(tokens))
 	for i := range tokens {
-		a := &s.Answers[i]
+		res := &result.Answers[i]
 		claims, err := tokens[i].claims()
 		if err != nil {
-			a.Status, a.Err = Invalid, err
+			res.Status = Invalid
+			res.Err = err
 			c.counters[Invalid].Inc()
 			continue
 		}
-		a.CheckResult = c.Check(ctx, CheckRequest{Claims: claims, After: after, NoWait: true})
-		a.Lease = feed.Lease(claims, a.Verdict.Status)
+
+		res.CheckResult = c.Check(ctx, CheckRequest{Claims: claims, After: after, NoWait: true})
+		res.Lease = feed.Lease(claims, res.Verdict.Status)
 		if c.Sampled != nil {
-			c.Sampled(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].whole()})
+			c.Sampled(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].withDummySignature()})
 		}
 	}
-	return s
+	return result
 }

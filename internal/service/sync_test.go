@@ -12,19 +12,22 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
+// syncNow is the fixed time of these tests, in Unix milliseconds.
 const syncNow = 1_800_000_000_000
 
-// racing is a replica in which a revocation arrives at a chosen moment of a call. The moments are just before and just
-// after each question to the replica. The view is fresh, and holds the caller's write, from then on.
-type racing struct {
+// racingReplica is a replica at which a revocation arrives at a chosen moment during a Sync. The moments are just
+// before and just after each call of Holds, FreshFor, CheckAfter and Lease. Only from then on does the replica report
+// that it is fresh and holds the caller's write.
+type racingReplica struct {
 	*testing.T
 	Replica
-	table   *revocation.Table
-	moments int // left until the revocation arrives
-	arrived bool
+	table       *revocation.Table
+	momentsLeft int // how many moments pass before the revocation arrives; negative: it does not
+	arrived     bool
 }
 
-func (r *racing) revoke(jti string) {
+// revoke stores a deny of jti in the table.
+func (r *racingReplica) revoke(jti string) {
 	m, err := revocation.ParseMatch("iss=i,jti=" + jti)
 	if err != nil {
 		r.Fatalf("revocation.ParseMatch: %v", err)
@@ -33,6 +36,7 @@ func (r *racing) revoke(jti string) {
 	if err != nil {
 		r.Fatalf("Plan: %v", err)
 	}
+
 	if _, err := r.table.Define(plan.Main().Shape, plan.Main().ExpiresAt, syncNow, revocation.Unbound); err != nil {
 		r.Fatalf("Define: %v", err)
 	}
@@ -41,29 +45,34 @@ func (r *racing) revoke(jti string) {
 	}
 }
 
-func (r *racing) moment() {
-	r.moments--
-	if r.moments == -1 {
+// passMoment counts one moment, and revokes the jti "j" if that is the chosen one.
+func (r *racingReplica) passMoment() {
+	r.momentsLeft--
+	if r.momentsLeft == -1 {
 		r.revoke("j")
 		r.arrived = true
 	}
 }
 
-func (r *racing) around() func() { r.moment(); return r.moment }
+// around passes the moment before a call to the replica, and returns a function that passes the moment after it.
+func (r *racingReplica) around() func() {
+	r.passMoment()
+	return r.passMoment
+}
 
-func (r *racing) Feed() Feed                   { return r }
-func (r *racing) Wall() (int64, bool)          { return syncNow, true }
-func (r *racing) Now() int64                   { return syncNow }
-func (r *racing) Policy() *revocation.Policy   { return r.table.Policy() }
-func (r *racing) Changes() *revocation.Changes { return r.table.Changes() }
-func (r *racing) MaxStaleness() time.Duration  { return time.Minute }
+func (r *racingReplica) Feed() Feed                   { return r }
+func (r *racingReplica) Wall() (int64, bool)          { return syncNow, true }
+func (r *racingReplica) Now() int64                   { return syncNow }
+func (r *racingReplica) Policy() *revocation.Policy   { return r.table.Policy() }
+func (r *racingReplica) Changes() *revocation.Changes { return r.table.Changes() }
+func (r *racingReplica) MaxStaleness() time.Duration  { return time.Minute }
 
-func (r *racing) Holds(context.Context, []string) bool {
+func (r *racingReplica) Holds(context.Context, []string) bool {
 	defer r.around()()
 	return r.arrived
 }
 
-func (r *racing) FreshFor() time.Duration {
+func (r *racingReplica) FreshFor() time.Duration {
 	defer r.around()()
 	if r.arrived {
 		return time.Minute
@@ -71,21 +80,26 @@ func (r *racing) FreshFor() time.Duration {
 	return 0
 }
 
-func (r *racing) CheckAfter(_ context.Context, c *revocation.Claims, _ Freshness, _ []string) revocation.Verdict {
+func (r *racingReplica) CheckAfter(
+	_ context.Context, c *revocation.Claims, _ Freshness, _ []string,
+) revocation.Verdict {
 	defer r.around()()
 	return r.table.Check(c, syncNow)
 }
 
-func (r *racing) Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease {
+func (r *racingReplica) Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease {
 	defer r.around()()
 	return r.table.Lease(c, verdict, syncNow, syncNow)
 }
 
-// Whenever a record arrives during a call, the answer promises no more than its position covers.
-func TestSyncOrder(t *testing.T) {
+// A revocation that arrives at any moment during Sync must not leave the caller with a cached Active verdict. Either
+// this call or the next one has to report the change, and this one must if it claims to be fresh or to hold the write.
+func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 	tokens := []Vouched{{Payload: `{"iss":"i","jti":"j","iat":1800000000,"exp":1800000600}`}}
 	verdicts := map[Status]int{}
-	for moment, during := 0, true; during; moment++ {
+
+	// Try each moment in turn, until Sync returns before the chosen one.
+	for moment, arrivedDuringSync := 0, true; arrivedDuringSync; moment++ {
 		table, err := revocation.NewTable(revocation.TableConfig{
 			Key: revocation.Key{1}, Store: ttlstore.Config{Heap: true, MaxItems: 1000},
 		})
@@ -93,56 +107,80 @@ func TestSyncOrder(t *testing.T) {
 			t.Fatalf("revocation.NewTable: %v", err)
 		}
 		t.Cleanup(func() { _ = table.Close() })
-		r := &racing{T: t, table: table, moments: -1}
+
+		// The caller caches a verdict. Another revocation makes the shape {iss, jti} live, so that the lease has a slot
+		// for it.
+		r := &racingReplica{T: t, table: table, momentsLeft: -1}
 		r.revoke("other")
 		c := NewChecker(r, nil, hclog.NewNullLogger())
 		before := c.Sync(t.Context(), Cursor{}, nil, tokens)
-		voids := func(s Synced) bool { return slices.Equal(s.Changed, before.Answers[0].Lease.Slots) }
+		invalidates := func(got Synced) bool { return slices.Equal(got.Changed, before.Answers[0].Lease.Slots) }
 
-		r.moments = moment
-		s := c.Sync(t.Context(), before.Cursor, []string{"the revocation"}, tokens)
-		if (s.Holds || s.FreshFor > 0) && !voids(s) {
-			t.Errorf("moment %d: the earlier verdict still counts after %+v", moment, s)
+		// The token is revoked during the second Sync.
+		r.momentsLeft = moment
+		got := c.Sync(t.Context(), before.Cursor, []string{"the revocation"}, tokens)
+		if (got.Holds || got.FreshFor > 0) && !invalidates(got) {
+			t.Errorf("moment %d: Sync = %+v, want Changed to invalidate the cached verdict", moment, got)
 		}
-		a, next := s.Answers[0], c.Sync(t.Context(), s.Cursor, nil, nil)
-		during = r.arrived
-		if during && a.Status == Active && a.Lease.For > 0 && !voids(next) {
-			t.Errorf("moment %d: Active is remembered at position %d, and then comes %+v", moment, s.Position, next)
+
+		// If that Sync has leased an Active verdict, the third must invalidate it.
+		result := got.Answers[0]
+		next := c.Sync(t.Context(), got.Cursor, nil, nil)
+		arrivedDuringSync = r.arrived
+		leasedActive := result.Status == Active && result.Lease.For > 0
+		if arrivedDuringSync && leasedActive && !invalidates(next) {
+			t.Errorf("moment %d: next Sync = %+v, want Changed to invalidate the Active verdict of position %d",
+				moment, next, got.Position)
 		}
-		verdicts[a.Status]++
+		verdicts[result.Status]++
 	}
+
+	// The moments must lie on both sides of the check.
 	if verdicts[Active] < 3 || verdicts[Revoked] < 3 {
-		t.Errorf("the verdicts were %v", verdicts)
+		t.Errorf("verdicts = %v, want at least 3 each of active and revoked", verdicts)
 	}
 }
 
-// A sidecar that no node has answered yet promises nothing, and its followers wait.
-func TestSyncWithoutTable(t *testing.T) {
-	c := NewChecker(fed{feed: NoFeed{}}, nil, hclog.NewNullLogger())
+// A sidecar that has not heard from a node yet has no table. Its Sync claims neither freshness nor any write, and gives
+// the caller a cursor to wait on.
+func TestSyncWithoutTablePromisesNothing(t *testing.T) {
+	c := NewChecker(feedOnlyReplica{feed: NoFeed{}}, nil, hclog.NewNullLogger())
 	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
-	if s.Run == "" || s.Holds || s.FreshFor != 0 || c.NextChange(s.Cursor) == nil {
-		t.Errorf("%+v", s)
+
+	if s.Run == "" {
+		t.Error("Sync().Run is empty, want the id of a run")
+	}
+	if s.Holds {
+		t.Error("Sync().Holds = true, want false")
+	}
+	if s.FreshFor != 0 {
+		t.Errorf("Sync().FreshFor = %v, want 0", s.FreshFor)
+	}
+	if c.NextChange(s.Cursor) == nil {
+		t.Errorf("NextChange(%+v) = nil, want a channel to wait on", s.Cursor)
 	}
 }
 
-// fed is a replica that has only a feed.
-type fed struct {
+// feedOnlyReplica is a replica of which only Feed may be called.
+type feedOnlyReplica struct {
 	Replica
 	feed Feed
 }
 
-func (r fed) Feed() Feed { return r.feed }
+func (r feedOnlyReplica) Feed() Feed { return r.feed }
 
-// aged is a feed of a given staleness.
-type aged struct {
+// staleFeed is a feed with a given staleness (age) and staleness limit.
+type staleFeed struct {
 	NoFeed
 	age, limit time.Duration
 }
 
-func (r aged) FreshFor() time.Duration     { return max(0, r.limit-r.age) }
-func (r aged) MaxStaleness() time.Duration { return r.limit }
+func (r staleFeed) FreshFor() time.Duration     { return max(0, r.limit-r.age) }
+func (r staleFeed) MaxStaleness() time.Duration { return r.limit }
 
-func TestSyncLagging(t *testing.T) {
+// Sync tells the caller to look for another node when the replica is more than 4 s stale, or has used up more than half
+// of its staleness limit.
+func TestSyncReportsLaggingReplica(t *testing.T) {
 	for _, test := range []struct {
 		age, limit time.Duration
 		want       bool
@@ -154,9 +192,9 @@ func TestSyncLagging(t *testing.T) {
 		{time.Second, 2 * time.Second, false},
 		{1001 * time.Millisecond, 2 * time.Second, true},
 	} {
-		c := &Checker{replica: fed{feed: aged{age: test.age, limit: test.limit}}}
+		c := &Checker{replica: feedOnlyReplica{feed: staleFeed{age: test.age, limit: test.limit}}}
 		if got := c.Sync(t.Context(), Cursor{}, nil, nil).Lagging; got != test.want {
-			t.Errorf("staleness %v of %v: Lagging is %v", test.age, test.limit, got)
+			t.Errorf("staleness %v, limit %v: Sync().Lagging = %v, want %v", test.age, test.limit, got, test.want)
 		}
 	}
 }

@@ -22,14 +22,17 @@ func (w *Writer) startSpan(ctx context.Context, by *Call) (_ context.Context, en
 	if w.cfg.Tracer == nil {
 		return ctx, func(error) {}
 	}
+
 	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": by.Trace})
-	name, began := by.Method, time.Now()
+	name := by.Method
+	began := time.Now()
 	attributes := []attribute.KeyValue{attribute.String("revokd.request", by.ID)} // the same id as in the audit log
 	if by.Service != "" {
 		name = by.Service + "/" + by.Method
 		attributes = append(attributes, attribute.String("rpc.system", "connect_rpc"),
 			attribute.String("rpc.service", by.Service), attribute.String("rpc.method", by.Method))
 	}
+
 	ctx, span := w.cfg.Tracer.Start(ctx, name,
 		trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(began), trace.WithAttributes(attributes...))
 	return context.WithValue(ctx, beganKey{}, began), func(err error) {
@@ -42,32 +45,39 @@ func (w *Writer) startSpan(ctx context.Context, by *Call) (_ context.Context, en
 	}
 }
 
-// traceParts makes the node measure the phases of a write, if the trace is sampled. end adds a span for each phase.
-func (w *Writer) traceParts(ctx context.Context, o *node.WriteOptions) (end func(requests int, r *Receipt, err error)) {
+// tracePhases makes the node measure the phases of a write, if the trace is sampled. end adds a span for each phase.
+func (w *Writer) tracePhases(
+	ctx context.Context, opts *node.WriteOptions,
+) (end func(requests int, r *Receipt, err error)) {
 	span := trace.SpanFromContext(ctx)
 	if !span.IsRecording() {
 		return func(int, *Receipt, error) {}
 	}
-	timing, began := new(node.Timing), time.Now()
-	o.Timing = timing
+
+	timing := new(node.Timing)
+	began := time.Now()
+	opts.Timing = timing
 	return func(requests int, r *Receipt, err error) {
-		span.SetAttributes(attribute.Int("revokd.requests", requests), attribute.Int("revokd.confirmed", len(r.Confirmed)),
+		span.SetAttributes(attribute.Int("revokd.requests", requests),
+			attribute.Int("revokd.confirmed", len(r.Confirmed)),
 			attribute.Int("revokd.unconfirmed", len(r.Unconfirmed)))
+
+		// Each phase begins where the one before it has ended. The first unfinished phase gets the error.
 		from, _ := ctx.Value(beganKey{}).(time.Time)
-		for _, part := range []struct {
+		for _, phase := range []struct {
 			name  string
 			ended time.Duration // since began; 0: the phase has not ended
 		}{{"validate", timing.Validated}, {"journal commit", timing.Durable}, {"quorum ack", timing.Confirmed}} {
-			if part.ended == 0 && err == nil {
+			if phase.ended == 0 && err == nil {
 				continue // an earlier call with the same idempotency key has done this phase
 			}
-			_, child := w.cfg.Tracer.Start(ctx, part.name, trace.WithTimestamp(from))
-			if part.ended == 0 {
+			_, child := w.cfg.Tracer.Start(ctx, phase.name, trace.WithTimestamp(from))
+			if phase.ended == 0 {
 				child.SetStatus(codes.Error, string(refusal.Of(err).Code))
 				child.End()
 				return
 			}
-			from = began.Add(part.ended)
+			from = began.Add(phase.ended)
 			child.End(trace.WithTimestamp(from))
 		}
 	}

@@ -10,46 +10,51 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// verify verifies a raw token; errors name the request's field. With [token.ErrExpired] it returns the token too.
+// verify verifies a raw token. field is the name of the request field that holds it, for use in errors. With
+// [token.ErrExpired] it returns the token too.
 func (c *Checker) verify(ctx context.Context, field, raw string) (*token.Token, error) {
-	return c.verifyField(ctx, field, raw, nil)
+	return c.verifyWithShortcut(ctx, field, raw, nil)
 }
 
-// shortcut lets a check end as soon as the cache shows that its token is Active. The functions that take one then fill
-// in the answer, and return neither a token nor an error.
-type shortcut struct {
+// cacheShortcut lets a check end as soon as the verifier's cache shows that its token is Active. A function that takes
+// the shortcut fills in result, and returns neither a token nor an error.
+type cacheShortcut struct {
 	freshness Freshness
-	answer    *CheckResult
+	result    *CheckResult
 }
 
-// verifyField is verify with a shortcut, which may be nil.
-func (c *Checker) verifyField(ctx context.Context, field, raw string, s *shortcut) (*token.Token, error) {
-	t, err := c.verifyByBothClocks(ctx, raw, s)
-	// Trim only after a failure, because most callers send the bare token.
+// verifyWithShortcut is like verify, but may take the shortcut if that is not nil.
+func (c *Checker) verifyWithShortcut(
+	ctx context.Context, field, raw string, shortcut *cacheShortcut,
+) (*token.Token, error) {
+	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
+
+	// Strip quotes, spaces and the auth scheme only after a failure, because most callers send the bare token.
 	if errors.Is(err, token.ErrMalformed) && raw != "" {
-		clean, unclear := revocation.Clean("token", raw)
-		if unclear != nil {
-			return nil, refusal.InField(field, unclear)
+		clean, cleanErr := revocation.Clean("token", raw)
+		if cleanErr != nil {
+			return nil, refusal.InField(field, cleanErr)
 		}
 		if clean != raw {
-			t, err = c.verifyByBothClocks(ctx, clean, s)
+			t, err = c.verifyByBothClocks(ctx, clean, shortcut)
 		}
 	}
 	return t, refusal.InField(field, err)
 }
 
-// verifyByBothClocks verifies a token by the wall clock. If that clock is suspect, it also verifies by guarded time
-// (the wall clock with jumps filtered out), and returns [node.ErrClock] if only one of them finds the token current.
-func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, s *shortcut) (*token.Token, error) {
-	wall, believed := c.replica.Wall()
-	if believed && s != nil {
-		return c.verifyOrClear(ctx, raw, wall, s)
+// verifyByBothClocks verifies a token by the wall clock. If that clock may have jumped, it also verifies by the
+// jump-filtered clock, and returns [node.ErrClock] if the token is valid by only one of them.
+func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, shortcut *cacheShortcut) (*token.Token, error) {
+	wall, trusted := c.replica.Wall()
+	if trusted && shortcut != nil {
+		return c.verifyUnlessCachedActive(ctx, raw, wall, shortcut)
 	}
+
 	t, err := c.verifier.Verify(ctx, raw, wall)
-	if !believed {
-		_, guarded := c.verifier.Verify(ctx, raw, c.replica.Now())
-		// Guarded time lags after a pause, so it does not judge whether a token is from the future.
-		if timely(err) != timely(guarded) && !errors.Is(guarded, token.ErrNotYetValid) {
+	if !trusted {
+		_, filteredErr := c.verifier.Verify(ctx, raw, c.replica.Now())
+		// The jump-filtered clock lags after a pause, so it is not trusted to say that a token is not valid yet.
+		if withinValidity(err) != withinValidity(filteredErr) && !errors.Is(filteredErr, token.ErrNotYetValid) {
 			return nil, node.ErrClock
 		}
 	}
@@ -57,26 +62,35 @@ func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, s *shortcu
 	return t, err
 }
 
-// verifyOrClear takes the shortcut if it can. Otherwise it verifies the token, and caches a summary for the next check.
-func (c *Checker) verifyOrClear(ctx context.Context, raw string, now int64, s *shortcut) (*token.Token, error) {
+// verifyUnlessCachedActive takes the shortcut if it can. Otherwise it verifies the token, and caches a
+// [revocation.Summary] of it for the next check.
+func (c *Checker) verifyUnlessCachedActive(
+	ctx context.Context, raw string, now int64, shortcut *cacheShortcut,
+) (*token.Token, error) {
 	var e token.Entry
 	if c.verifier.Find(raw, now, &e) {
-		if v := c.replica.Clears(e.Summary, s.freshness); v.Status == revocation.Active {
-			s.answer.cached, s.answer.Verdict = e.Cached(), v
+		if v := c.replica.Clears(e.Summary, shortcut.freshness); v.Status == revocation.Active {
+			shortcut.result.cached = e.Cached()
+			shortcut.result.Verdict = v
 			return nil, nil
 		}
 	}
+
 	t, err := c.verifier.VerifyEntry(ctx, &e)
 	if err == nil {
-		if !t.Claims.IsRefresh() { // the shortcut has no claims, which [CheckResult.IsRefresh] needs
+		// A refresh token must never take the shortcut, because [CheckResult.IsRefresh] needs the claims.
+		if !t.Claims.IsRefresh() {
 			e.Summary = c.replica.Summarize(t.Claims, e.Summary)
 		}
-		c.setUser(t) // after the summary, so that a change of the policy in between makes that void
+		// Set the user after the summary is made. If the policy changes in between, that invalidates the summary, so an
+		// outdated user is not served from the cache.
+		c.setUser(t)
 		e.Keep(t)
 	}
 	return t, err
 }
 
+// setUser sets t.User from the claim that [Checker.UserClaim] names, if that function is set. t may be nil.
 func (c *Checker) setUser(t *token.Token) {
 	if t == nil || c.UserClaim == nil {
 		return
@@ -88,40 +102,42 @@ func (c *Checker) setUser(t *token.Token) {
 	}
 }
 
-// timely reports whether err is anything but a failed exp or nbf check.
-func timely(err error) bool {
+// withinValidity reports whether err is anything but a failed exp or nbf check.
+func withinValidity(err error) bool {
 	return !errors.Is(err, token.ErrExpired) && !errors.Is(err, token.ErrNotYetValid)
 }
 
-// verifyToWrite is verify for a token that is to be revoked or spent. A check refuses a wrong signature at once,
-// although the issuer may have replaced its key under the same id. Nobody repeats a write after such a refusal.
-func (c *Checker) verifyToWrite(ctx context.Context, field, raw string, r refetch) (*token.Token, error) {
+// verifyToWrite is like verify, for a token that is to be revoked or spent. A signature may look wrong only because the
+// issuer has replaced its key under the same id. A check refuses such a token at once, but callers do not repeat a
+// refused write, so the token would stay valid. mode says what to do until the key set has been refetched.
+func (c *Checker) verifyToWrite(ctx context.Context, field, raw string, mode refetchMode) (*token.Token, error) {
 	t, err := c.verify(ctx, field, raw)
-	if !errors.Is(err, token.ErrSignature) || r == ignoreRefetch {
+	if !errors.Is(err, token.ErrSignature) || mode == ignoreRefetch {
 		return t, err
 	}
 
-	if r == retryAfterRefetch {
-		ctx = ended
+	if mode == retryAfterRefetch {
+		ctx = canceledCtx
 	}
-	bare, _ := revocation.Clean("token", raw) // verify has parsed it
+	bare, _ := revocation.Clean("token", raw) // cannot fail: verify has parsed it
+	// Unlike Verify, VerifyReport waits for the refetch after a wrong signature.
 	if _, err := c.verifier.VerifyReport(ctx, bare); err != nil {
 		return nil, refusal.InField(field, err)
 	}
 	return c.verify(ctx, field, raw)
 }
 
-// refetch says what a write does about a wrong signature until the key set has been refetched.
-type refetch uint8
+// refetchMode says what a write does about a wrong signature while the key set has not been refetched yet.
+type refetchMode uint8
 
 const (
-	awaitRefetch      refetch = iota
-	retryAfterRefetch         // fail with [token.ErrKeysUnavailable]: one item must not hold up the rest of a batch
-	ignoreRefetch             // refuse the item: a retry would stall a stream at each forged token
+	awaitRefetch      refetchMode = iota // wait for the keys, and verify again
+	retryAfterRefetch                    // fail with [token.ErrKeysUnavailable], so as not to hold up a batch
+	ignoreRefetch                        // refuse the item: a retry would stall a stream at each forged token
 )
 
-// refetchFor returns how a call with so many items deals with a wrong signature.
-func refetchFor(items int, streamed bool) refetch {
+// refetchModeFor returns the mode for a call with the given number of items.
+func refetchModeFor(items int, streamed bool) refetchMode {
 	switch {
 	case streamed:
 		return ignoreRefetch

@@ -14,7 +14,7 @@ import (
 type Text struct {
 	Value string
 	// Found says that the caller has already extracted the token, and Value is that token. Otherwise only a bare token
-	// of a configured issuer is checked, and the answer [NoToken] asks the caller to search Value for one.
+	// of a configured issuer is checked, and the status [NoToken] asks the caller to search Value for one.
 	Found        bool
 	OtherIssuers bool // a token of an issuer that is not configured counts as no token
 	Verified     bool // the caller has verified the token
@@ -26,33 +26,35 @@ var (
 	errUntrusted = errors.New("an untrusted proxy vouches for a token")
 )
 
-// verifyText verifies the token in a Text, after skipping an auth scheme such as "Bearer". Nearly all requests have
-// that form, so a cached token is found without a search.
-func (c *Checker) verifyText(ctx context.Context, text *Text, s *shortcut) (*token.Token, error) {
+// verifyText verifies the token in a Text, after skipping an auth scheme such as "Bearer". Nearly all requests look
+// like that, so a cached token is found without a search.
+func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheShortcut) (*token.Token, error) {
 	raw := text.Value
-	if word, rest, ok := strings.Cut(raw, " "); ok && len(word) <= longestScheme {
+	if word, rest, ok := strings.Cut(raw, " "); ok && len(word) <= maxSchemeLength {
 		raw = rest
 	}
-	t, err := c.verifyByBothClocks(ctx, raw, s)
+
+	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
 	switch {
 	case err == nil:
-	case !text.Found && slices.ContainsFunc(notPlain, func(e error) bool { return errors.Is(err, e) }),
+	case !text.Found && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
 		text.OtherIssuers && errors.Is(err, token.ErrUnknownIssuer):
 		return nil, errNoToken
 	}
 	return t, err
 }
 
-// longestScheme is the length of the longest HTTP auth scheme, with some margin. Any token is longer.
-const longestScheme = 20
+// maxSchemeLength is the length of the longest HTTP auth scheme, with some margin. Any token is longer.
+const maxSchemeLength = 20
 
-// notPlain lists the errors which suggest that a Text is not a bare token. The verifier returns them before the costly
-// signature check.
-var notPlain = []error{
+// notBareTokenErrors lists the errors which suggest that a Text is not a bare token. The verifier returns them before
+// the costly signature check.
+var notBareTokenErrors = []error{
 	token.ErrMalformed, token.ErrTooLarge, token.ErrUnsigned, token.ErrDuplicateClaim, token.ErrUnknownIssuer,
 	token.ErrAlgorithm,
 }
 
+// parse returns the claims of a token that the caller says it has verified.
 func (t *Text) parse() (*revocation.Claims, error) {
 	switch {
 	case !t.Found:

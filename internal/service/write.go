@@ -27,10 +27,10 @@ type (
 	Position = node.Position
 )
 
-// MaxWrites is the largest number of orders in one write.
+// MaxWrites is the largest number of write requests in one write.
 const MaxWrites = node.MaxBatch
 
-// maxUrgent is the most orders that a write can have and still be replicated ahead of bulk writes.
+// maxUrgent is the largest number of requests that a write can have and still be replicated ahead of bulk writes.
 const maxUrgent = 64
 
 // WriterConfig configures a [Writer].
@@ -48,65 +48,73 @@ type WriterConfig struct {
 	Logger        hclog.Logger // nil: no warnings
 }
 
-// Writer carries out orders on a node.
+// Writer carries out write requests on a node, and audits, traces and logs them.
 type Writer struct {
-	cfg       WriterConfig
-	checker   *Checker
-	node      *node.Node
-	queue     writeQueue
-	strangers strangers
-	rotations rotations
-	voidLines *rate.Limiter // limits the warnings of logVoid, so that a bulk load cannot flood the log
-	missLines rate.Sometimes
+	cfg            WriterConfig
+	checker        *Checker
+	node           *node.Node
+	queue          writeQueue     // group commit for [Options.Shared]
+	untrusted      untrustedAudit // limits the audit lines of unauthenticated callers
+	rotations      rotationCounters
+	warnLimiter    *rate.Limiter  // limits warnings about stored writes, so that a bulk load cannot flood the log
+	mayMissWarning rate.Sometimes // limits the warning that a write may miss tokens
 
-	overLimit, failedLogouts streak
+	// The recent refusals behind [Writer.Warnings].
+	overLimit     refusalStreak // of writes, for a quota or the limit on shapes
+	failedLogouts refusalStreak // of logouts, for any cause that a setting can remedy
 }
 
 // NewWriter returns a Writer for the node of a Checker.
 func NewWriter(c *Checker, cfg WriterConfig) *Writer {
-	w := &Writer{cfg: cfg, checker: c, node: c.node, rotations: newRotations()}
-	w.cfg.Logger, w.voidLines = cmp.Or(cfg.Logger, hclog.NewNullLogger()), rate.NewLimiter(rate.Every(time.Second), 10)
-	w.missLines.Interval = time.Minute
-	w.queue.writer, w.strangers.lines = w, rate.NewLimiter(strangersPerSecond, strangersAtOnce)
+	w := &Writer{cfg: cfg, checker: c, node: c.node, rotations: newRotationCounters()}
+	w.cfg.Logger = cmp.Or(cfg.Logger, hclog.NewNullLogger())
+	w.warnLimiter = rate.NewLimiter(rate.Every(time.Second), 10)
+	w.mayMissWarning.Interval = time.Minute
+	w.queue.writer = w
+	w.untrusted.lines = rate.NewLimiter(refusalLinesPerSecond, refusalLinesBurst)
 	return w
 }
 
-// Options of [Writer.Write].
+// Options are the options of [Writer.Write].
 type Options struct {
 	node.WriteOptions // Write sets the fields Writer and Timing itself
 
-	// FirstItem, if not 0, marks the orders as items of a list, and is the 1-based position of the first one. An order
-	// in a list cannot use a confirmation code.
+	// FirstItem, if not 0, marks the write requests as items of a list, and is the 1-based position of the first one. A
+	// write request in a list cannot use a confirmation code.
 	FirstItem int
 	// WaitForRateLimit selects the rate limit for streams, and makes a write over that limit wait instead of failing.
 	WaitForRateLimit bool
-	// Streamed acknowledges the orders when this node holds them. [Writer.Confirm] waits for the other nodes.
+	// Streamed acknowledges the write requests when this node holds them. [Writer.Confirm] waits for the other nodes.
 	Streamed bool
-	// Shared lets a single order join a group commit with other connections. The other options are then ignored.
+	// Shared lets a single write request join a group commit with other connections. The other options are then
+	// ignored.
 	Shared bool
 }
 
 // job is the state of one write in progress.
 type job struct {
-	by      *Call
-	calls   []*Call // of a shared write: one for each order
-	orders  []WriteRequest
-	options Options
+	by       *Call
+	calls    []*Call // only in a shared write: the call of each request
+	requests []WriteRequest
+	options  Options
 
+	// The outcome. results, matches and about are indexed like requests.
 	results []Result
-	matches []revocation.Match               // by the index of the order; nil unless AuditValues is set
-	about   map[int][]revocation.Fingerprint // search keys for the audit log, by the index of the order
+	matches []revocation.Match               // the resolved matches; nil unless AuditValues is set
+	about   map[int][]revocation.Fingerprint // search keys for the audit log
 	receipt Receipt
-	err     error
+	err     error // an error of the whole write
 }
 
-// Write carries out orders in one durable write, and records them in the audit log before it returns. It returns one
-// result for each order, with Err set if that order is refused. After an error nothing is acknowledged. If the error
-// matches [node.ErrAck], the receipt says which nodes have confirmed the write. The receipt is zero if no order reached
-// the node.
-func (w *Writer) Write(ctx context.Context, by Call, orders []WriteRequest, o Options) ([]Result, Receipt, error) {
-	j := &job{by: &by, orders: orders, options: o}
-	if o.Shared && len(orders) == 1 && by.Err == nil {
+// Write carries out requests in one durable write, and records them in the audit log before it returns. It returns one
+// result for each request, with Err set if that request is refused. After an error nothing is acknowledged. If the
+// error matches [node.ErrAck], the receipt says which nodes have confirmed the write. The receipt is zero if no request
+// reached the node.
+func (w *Writer) Write(
+	ctx context.Context, by Call, requests []WriteRequest, opts Options,
+) ([]Result, Receipt, error) {
+	j := &job{by: &by, requests: requests, options: opts}
+	if opts.Shared && len(requests) == 1 && by.Err == nil {
 		w.queue.write(ctx, j)
 	} else {
 		w.run(ctx, j, "write", w.commit)
@@ -114,7 +122,8 @@ func (w *Writer) Write(ctx context.Context, by Call, orders []WriteRequest, o Op
 	return j.results, j.receipt, j.err
 }
 
-// run wraps step, which is a write or a dry run, in the deadline, the trace span and the audit log.
+// run calls step, which is a write or a dry run, within the deadline and a trace span. It then audits the job under the
+// given event kind, even if step panics, and leaves the error in j.err.
 func (w *Writer) run(ctx context.Context, j *job, event string, step func(context.Context, *job) error) {
 	if end, limited := ctx.Deadline(); !limited || time.Until(end) > w.cfg.Deadline {
 		var cancel context.CancelFunc
@@ -124,16 +133,19 @@ func (w *Writer) run(ctx context.Context, j *job, event string, step func(contex
 	if j.by.ID == "" {
 		j.by.ID = audit.NewRequestID()
 	}
+
 	ctx, endSpan := w.startSpan(ctx, j.by)
-	j.results, j.err = make([]Result, len(j.orders)), refusal.ErrPanic // this error remains if step panics
+	j.results = make([]Result, len(j.requests))
+	j.err = refusal.ErrPanic // this error remains if step panics
 	defer func() {
-		j.err = cmp.Or(j.err, w.record(ctx, j, event))
+		j.err = cmp.Or(j.err, w.auditJob(ctx, j, event))
 		if j.err == nil && len(j.results) == 1 && j.options.FirstItem == 0 {
 			endSpan(j.results[0].Err)
 		} else {
 			endSpan(j.err)
 		}
 	}()
+
 	if err := cmp.Or(j.by.Err, w.Ready()); err != nil {
 		j.err = err
 		return
@@ -141,17 +153,23 @@ func (w *Writer) run(ctx context.Context, j *job, event string, step func(contex
 	j.err = step(ctx, j)
 }
 
-// resolve returns the requests for the orders that are not refused. requests[i] comes from j.orders[index[i]].
-func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Request, index []int, err error) {
-	requests, index = make([]revocation.Request, 0, len(j.orders)), make([]int, 0, len(j.orders))
+// resolve resolves the job's write requests, and records those that it refuses in j.results. It returns the others:
+// resolved[i] comes from j.requests[index[i]].
+func (w *Writer) resolve(ctx context.Context, j *job) (resolved []revocation.Request, index []int, err error) {
+	resolved = make([]revocation.Request, 0, len(j.requests))
+	index = make([]int, 0, len(j.requests))
 	if w.cfg.AuditValues {
-		j.matches = make([]revocation.Match, len(j.orders))
+		j.matches = make([]revocation.Match, len(j.requests))
 	}
-	for i := range j.orders {
-		r, err := w.resolveOrder(ctx, j.by.Caller, &j.orders[i], refetchFor(len(j.orders), j.options.Streamed))
+
+	for i := range j.requests {
+		r, err := w.resolveOne(ctx, j.by.Caller, &j.requests[i], refetchModeFor(len(j.requests), j.options.Streamed))
 		j.results[i].Err = err
 		if err == nil {
-			requests, index = append(requests, r), append(index, i)
+			resolved = append(resolved, r)
+			index = append(index, i)
+
+			// Remember what the audit log needs.
 			if j.matches != nil {
 				j.matches[i] = r.Match
 			}
@@ -165,34 +183,41 @@ func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Req
 			return nil, nil, ctx.Err()
 		}
 	}
-	return requests, index, nil
+	return resolved, index, nil
 }
 
-// commit resolves the job's orders and writes them. It is the only caller of [node.Node.Write].
+// commit resolves the job's write requests and writes them. It is the only caller of [node.Node.Write].
 func (w *Writer) commit(ctx context.Context, j *job) error {
-	requests, index, err := w.resolve(ctx, j)
-	if len(requests) == 0 {
+	resolved, index, err := w.resolve(ctx, j)
+	if len(resolved) == 0 {
 		return err
 	}
-	o, list := j.options.WriteOptions, j.options.FirstItem > 0
-	o.Writer, o.Bulk = author(j.by.Caller, j.options.WaitForRateLimit), o.Bulk || len(requests) > maxUrgent
-	if list {
-		o.Confirmation = ""
+
+	opts := j.options.WriteOptions
+	inList := j.options.FirstItem > 0
+	opts.Writer = writerIdentity(j.by.Caller, j.options.WaitForRateLimit)
+	opts.Bulk = opts.Bulk || len(resolved) > maxUrgent
+	if inList {
+		opts.Confirmation = ""
 	}
 	if j.options.Streamed {
-		o.Ack, o.Bulk = node.AckLocal, true
+		opts.Ack = node.AckLocal
+		opts.Bulk = true
 	}
-	endParts := w.traceParts(ctx, &o)
-	results, receipt, err := w.node.Write(ctx, requests, o)
-	endParts(len(requests), &receipt, err)
+
+	endPhases := w.tracePhases(ctx, &opts)
+	results, receipt, err := w.node.Write(ctx, resolved, opts)
+	endPhases(len(resolved), &receipt, err)
+
+	// Give each request its result, and warn the operator of writes that may not do what the caller meant.
 	for i, r := range results {
 		if r.Err != nil {
-			r.Err = w.toConfirm(r.Err, list)
+			r.Err = w.convertConfirmError(r.Err, inList)
 		}
 		j.results[index[i]] = r
-		w.noteWrite(r.Err)
+		w.trackLimitRefusal(r.Err)
 		w.logNoMatch(j.by, r.Notes())
-		if err := lockedOut(&r, Options{}); err != nil && w.voidLines.Allow() {
+		if err := lockoutError(&r, Options{}); err != nil && w.warnLimiter.Allow() {
 			w.cfg.Logger.Warn("a write was stored, but refuses later logins too",
 				"method", j.by.Method, "request", j.by.ID, "hint", refusal.Of(err).Limit)
 		}
@@ -204,37 +229,38 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 // logNoMatch warns of a write that matches no token, or may miss some. Few callers read the notes of a successful call,
 // and OAuth and identity providers get none.
 func (w *Writer) logNoMatch(by *Call, notes []revocation.Note) {
-	if i := slices.IndexFunc(notes, revocation.Note.Void); i >= 0 && w.voidLines.Allow() {
+	if i := slices.IndexFunc(notes, revocation.Note.Void); i >= 0 && w.warnLimiter.Allow() {
 		w.cfg.Logger.Warn("a write was stored, but matches no token",
 			"method", by.Method, "request", by.ID, "kind", notes[i].Kind, "hint", notes[i].Message)
 	} else if j := slices.IndexFunc(notes, revocation.Note.MayMiss); i < 0 && j >= 0 {
-		w.missLines.Do(func() {
+		w.mayMissWarning.Do(func() {
 			w.cfg.Logger.Warn("a write was stored, but may miss tokens",
 				"method", by.Method, "request", by.ID, "kind", notes[j].Kind, "hint", notes[j].Message)
 		})
 	}
 }
 
-// author returns the identity by which the node applies write limits. by is nil if the node requires no credentials,
-// and such a caller counts as an admin.
-func author(by *access.Caller, patient bool) *node.Writer {
-	a := node.Writer{Remote: true, Admin: true}
+// writerIdentity returns the identity by which the node applies write limits. by is nil if the node requires no
+// credentials, and such a caller counts as an admin.
+func writerIdentity(by *access.Caller, waitForRateLimit bool) *node.Writer {
+	identity := node.Writer{Remote: true, Admin: true}
 	if by != nil {
-		a = node.Writer(by.Caller)
+		identity = node.Writer(by.Caller)
 	}
-	a.Stream = patient
-	return &a
+	identity.Stream = waitForRateLimit
+	return &identity
 }
 
-// ConfirmError asks the caller to repeat an order with a confirmation code. It adds the size of the node's table.
+// ConfirmError asks the caller to repeat a write request with a confirmation code. It adds the size of the node's
+// table.
 type ConfirmError struct {
 	*admission.ConfirmError
 	LiveRecords, LiveShapes int
 }
 
-// toConfirm converts a demand for confirmation into a [ConfirmError], or into a plain refusal for an item of a list. It
-// returns other errors unchanged.
-func (w *Writer) toConfirm(err error, list bool) error {
+// convertConfirmError converts a demand for confirmation into a [ConfirmError], or into a plain refusal for an item of
+// a list. It returns other errors unchanged.
+func (w *Writer) convertConfirmError(err error, list bool) error {
 	asked, ok := errors.AsType[*admission.ConfirmError](err)
 	switch {
 	case !ok:
@@ -246,40 +272,44 @@ func (w *Writer) toConfirm(err error, list bool) error {
 	return &ConfirmError{asked, table.Items, table.LiveShapes}
 }
 
-// DryRun is a dry run of Write for one order: it takes the same steps and changes nothing.
-func (w *Writer) DryRun(ctx context.Context, by Call, o WriteRequest) (would node.Rehearsal, err error) {
-	j := &job{by: &by, orders: []WriteRequest{o}}
+// DryRun predicts the result of [Writer.Write] for one request. It takes the same steps, but stores no revocation.
+func (w *Writer) DryRun(ctx context.Context, by Call, req WriteRequest) (predicted node.Rehearsal, err error) {
+	j := &job{by: &by, requests: []WriteRequest{req}}
 	w.run(ctx, j, "rehearsal", func(ctx context.Context, j *job) error {
-		requests, _, err := w.resolve(ctx, j)
-		if len(requests) == 1 {
-			would, err = w.node.Rehearse(requests[0], author(by.Caller, false))
-			j.results[0] = would.Result
+		resolved, _, err := w.resolve(ctx, j)
+		if len(resolved) == 1 {
+			predicted, err = w.node.Rehearse(resolved[0], writerIdentity(by.Caller, false))
+			j.results[0] = predicted.Result
 		}
 		return cmp.Or(err, j.results[0].Err)
 	})
-	return would, j.err
+	return predicted, j.err
 }
 
 // Confirm waits until enough nodes hold the streamed writes of a call, and audits the result. items is the number of
 // those writes.
-func (w *Writer) Confirm(ctx context.Context, by Call, at []Position, items int64, o Options) (Receipt, error) {
-	receipt, err := w.node.Confirm(ctx, at, o.Ack, o.AckTimeout)
-	unaudited := w.append(ctx, 1, func(_ int, e *audit.Event) {
-		begin(e, "receipt", &by)
-		e.Outcome, e.Count = "confirmed", uint64(items)
-		held(e, &receipt)
-		failed(e, err)
+func (w *Writer) Confirm(
+	ctx context.Context, by Call, positions []Position, items int64, opts Options,
+) (Receipt, error) {
+	receipt, err := w.node.Confirm(ctx, positions, opts.Ack, opts.AckTimeout)
+	auditErr := w.appendAudit(ctx, 1, func(_ int, e *audit.Event) {
+		describeCall(e, "receipt", &by)
+		e.Outcome = "confirmed"
+		e.Count = uint64(items)
+		describeReceipt(e, &receipt)
+		describeError(e, err)
 	})
-	return receipt, cmp.Or(err, unaudited)
+	return receipt, cmp.Or(err, auditErr)
 }
 
-// Holders says which nodes hold an earlier write. It returns nil if the write has not arrived at this node.
-func (w *Writer) Holders(ctx context.Context, at []Position) (*Receipt, error) {
-	r, err := w.node.Confirm(ctx, at, node.AckLocal, time.Millisecond)
+// Holders returns a receipt that says which nodes hold the earlier write at positions. It returns nil if the write has
+// not arrived at this node.
+func (w *Writer) Holders(ctx context.Context, positions []Position) (*Receipt, error) {
+	r, err := w.node.Confirm(ctx, positions, node.AckLocal, time.Millisecond)
 	switch {
 	case err != nil && !errors.Is(err, node.ErrAck):
 		return nil, err
-	case len(r.Positions) < len(at):
+	case len(r.Positions) < len(positions):
 		return nil, nil
 	}
 	return &r, nil
@@ -294,14 +324,17 @@ func (w *Writer) Change(ctx context.Context, by Call, c Change, do func(context.
 	ctx, endSpan := w.startSpan(ctx, &by)
 	err = refusal.ErrPanic // this error remains if do panics
 	defer func() {
-		unaudited := w.append(ctx, 1, func(_ int, e *audit.Event) {
-			begin(e, "cluster", &by)
-			e.Change, e.Name, e.Outcome = c.What, cut(c.Name, MaxComment), "done"
-			failed(e, err)
+		auditErr := w.appendAudit(ctx, 1, func(_ int, e *audit.Event) {
+			describeCall(e, "cluster", &by)
+			e.Change = c.What
+			e.Name = truncate(c.Name, MaxComment)
+			e.Outcome = "done"
+			describeError(e, err)
 		})
-		err = cmp.Or(err, unaudited)
+		err = cmp.Or(err, auditErr)
 		endSpan(err)
 	}()
+
 	if refused := cmp.Or(by.Err, w.Ready()); refused != nil {
 		return refused
 	}

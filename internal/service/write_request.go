@@ -4,22 +4,23 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// WriteRequest is a revocation, a block or an unblock as a caller has asked for it.
+// WriteRequest is a revocation, a block or an unblock as a caller has asked for it. [Writer.Resolve] validates it and
+// turns it into a [revocation.Request].
 type WriteRequest struct {
 	revocation.Request // the action, the times, the threshold and the reason
 
-	Target  Target
+	Target  Target          // which field names the tokens
 	Who     *revocation.Who // with ByWho
 	Token   string          // with ByToken
 	Scope   Scope           // with ByToken and ByLogout
-	Keeps   []Keep
-	Comment string
+	Keeps   []Keep          // the tokens and sessions to exempt; Resolve turns them into Request.Keep
+	Comment string          // free text for the audit log
 
-	Err   error    // why the protocol could not parse the order; Write then refuses and audits it
+	Err   error    // why the request could not be parsed or planned; Write then refuses and audits it
 	Names []string // with Err: the names of the claims in the match, for the audit
 }
 
-// Target says which field of an [WriteRequest] names the tokens.
+// Target says which field of a [WriteRequest] names the tokens.
 type Target uint8
 
 // The targets. The zero Target is refused.
@@ -31,7 +32,7 @@ const (
 	ByRecords                   // Request.Records
 )
 
-// Scope says how much an order by token revokes: the token, its session or its user.
+// Scope says how much a write request with a token revokes: the token, its session or its user.
 type Scope uint8
 
 // The scopes.
@@ -42,18 +43,18 @@ const (
 	ScopeUser
 )
 
-// Keep is an exemption: a token or a session that a cutoff does not revoke.
+// Exemption names a token or a session that a cutoff does not revoke.
 type Keep struct {
 	Kind  KeepKind
 	Value string
 }
 
-// KeepKind says what the value of a [Keep] is.
+// ExemptionKind says what the value of an [Exemption] is.
 type KeepKind uint8
 
-// The kinds of exemptions. The zero KeepKind is refused.
+// The kinds of exemptions. The zero ExemptionKind is refused.
 const (
-	KeepToken KeepKind = iota + 1
-	KeepSession
-	KeepJTI
+	KeepToken   KeepKind = iota + 1 // a raw token, which is verified first
+	KeepSession                     // a session id
+	KeepJTI                         // a token id
 )

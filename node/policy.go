@@ -16,19 +16,20 @@ import (
 // for a write, because a start must know how long records were kept. After an error the old policy stays in force. The
 // error matches [ErrNotReady] while the journal is being read. Calls must not overlap.
 func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
-	given := p
+	configured := p // Validate fills in defaults, which must not count as configured
 	if err := p.Validate(); err != nil {
 		return err
 	}
 	if !n.replayed.Load() {
 		return fmt.Errorf("%w: the journal is being read", ErrNotReady)
 	}
+
 	n.settings.Lock()
 	defer n.settings.Unlock()
-	if err := n.checkReload(given); err != nil {
+	if err := n.checkReload(configured); err != nil {
 		return err
 	}
-	return n.replacePolicy(ctx, n.inherit(given, n.Policy(), "the former settings"))
+	return n.replacePolicy(ctx, n.inherit(configured, n.Policy(), "the former settings"))
 }
 
 // replacePolicy puts given, a result of [revocation.Policy.Inherit], in force. The caller holds n.settings.
@@ -37,9 +38,14 @@ func (n *Node) replacePolicy(ctx context.Context, given revocation.Policy) error
 	if err := plain.Validate(); err != nil {
 		return err
 	}
-	held := *n.Policy()
-	plain.Unused, held.Unused = held.Unused, false // see readMeta
-	return n.putInForce(ctx, &housekeeping{next: succeeded(&plain, &held, n.raisedAt()), plain: &plain, given: &given})
+
+	// The new policy takes over whether the node is joining. The old one must not count as unused here, or its limits
+	// would be dropped; see readMeta.
+	current := *n.Policy()
+	plain.Unused = current.Unused
+	current.Unused = false
+	next := withLimitsOf(&plain, &current, n.raisedAt())
+	return n.putInForce(ctx, &housekeeping{next: next, plain: &plain, given: &given})
 }
 
 // putInForce stores the policy of w, if there is a journal, and then applies it. The caller holds n.settings.
@@ -51,6 +57,8 @@ func (n *Node) putInForce(ctx context.Context, w *housekeeping) error {
 		return n.journal.Append(ctx, &journal.Batch{User: w})
 	}
 
+	// Without a journal, apply the policy here. The limits of earlier policies matter only if this node or a peer has
+	// held a record.
 	if w.plain == nil {
 		n.blank.Store(false)
 	} else if n.Unused() {
@@ -63,22 +71,22 @@ func (n *Node) putInForce(ctx context.Context, w *housekeeping) error {
 
 // Unused reports whether this node has never held a record. For revokd's own packages only.
 func (n *Node) Unused() bool {
-	held, _ := n.table.Size()
-	return held == 0 && n.blank.Load()
+	records, _ := n.table.Size()
+	return records == 0 && n.blank.Load()
 }
 
-// raisedWithin is how long the rollout of a new policy to all nodes may take. Meanwhile some nodes still write cutoffs
-// under the old one.
-const raisedWithin = time.Hour
+// policyRolloutTime is how long the rollout of a new policy to all nodes may take. Meanwhile some nodes still write
+// cutoffs under the old one.
+const policyRolloutTime = time.Hour
 
-// raisedAt returns the Unix millisecond until which newly issued tokens keep the old lifetime limits, if the limits are
-// raised now.
+// oldLimitsUntil returns the time, in Unix milliseconds, until which newly issued tokens keep the old lifetime limits
+// if the limits are raised now.
 func (n *Node) raisedAt() int64 {
 	now := max(n.Now(), n.cfg.Clock.Now().UnixMilli())
 	if n.members == nil {
 		return now
 	}
-	return now + (raisedWithin - revocation.MaxAheadAbsolute).Milliseconds()
+	return now + (policyRolloutTime - revocation.MaxAheadAbsolute).Milliseconds()
 }
 
 // clearBlank records, in memory and in the batch, that this node or a peer has held a record.
@@ -91,24 +99,28 @@ func (n *Node) clearBlank(b *journal.Batch) {
 
 // PolicyJSON returns the policy in force as replicas and other nodes get it. For revokd's own packages only.
 func (n *Node) PolicyJSON() ([]byte, error) {
-	unused := n.Unused() // before the policy, which changes before the first write
+	unused := n.Unused() // read this first, because the policy changes before the first write
 	inForce := *n.Policy()
 	inForce.Unused = inForce.Unused || unused
 	if inForce.Ceiling > revocation.MaxCeiling {
-		inForce.Ceiling = 0 // the reader derives it, so releases before 0.5 accept a lowered lifetime at once
+		// The reader derives the ceiling itself. Leaving it out lets releases before 0.5 accept a lowered lifetime at
+		// once.
+		inForce.Ceiling = 0
 	}
 	return json.Marshal(inForce)
 }
 
-// succeeded returns a copy of p that keeps the stricter limits of old for tokens issued until at.
-func succeeded(p, old *revocation.Policy, at int64) *revocation.Policy {
+// withLimitsOf returns a copy of p that keeps the stricter limits of old for tokens issued until at, in Unix
+// milliseconds.
+func withLimitsOf(p, old *revocation.Policy, at int64) *revocation.Policy {
 	next := *p
 	next.Succeed(old, at)
 	return &next
 }
 
-func same(a, b *revocation.Policy) bool {
-	x, err := json.Marshal(a)
-	y, failed := json.Marshal(b)
-	return err == nil && failed == nil && bytes.Equal(x, y)
+// equalPolicies reports whether two policies have the same JSON encoding. Either may be nil.
+func equalPolicies(a, b *revocation.Policy) bool {
+	x, errA := json.Marshal(a)
+	y, errB := json.Marshal(b)
+	return errA == nil && errB == nil && bytes.Equal(x, y)
 }

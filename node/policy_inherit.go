@@ -11,27 +11,33 @@ import (
 
 // This file applies [revocation.Policy.Inherit] at a start, a reload, and when a lowered lifetime is due.
 
-// inherit returns given with the lifetimes that it takes over from old, and logs them. from says whose policy old is.
-func (n *Node) inherit(given revocation.Policy, old *revocation.Policy, from string) revocation.Policy {
-	next, notes := given.Inherit(old, n.raisedAt())
+// inheritLifetimes returns the configured policy with the lifetimes that it takes over from old, and logs those. from
+// names the source of old for the log.
+func (n *Node) inherit(configured revocation.Policy, old *revocation.Policy, from string) revocation.Policy {
+	next, notes := configured.Inherit(old, n.raisedAt())
 	for _, note := range notes {
 		n.log.Warn(note, "from", from)
 	}
 	return next
 }
 
-// endLowered stops writing revocations for a former lifetime when its time is over. It does so at once if a node or
-// replica could not hold them, because lowering the lifetime is a remedy for that.
+// endLoweredLifetimes ends the period after a lifetime was lowered, during which revocations are still kept for the
+// former lifetime. It ends that period early if a node or replica of an earlier release could not hold such long
+// records, because lowering the lifetime is the remedy for that.
 func (n *Node) endLowered(ctx context.Context) {
 	n.settings.Lock()
 	defer n.settings.Unlock()
-	at, held := n.Now(), n.Policy() // peers go by raisedAt, so they have taken the lower lifetime over an hour before
+
+	// Peers count from oldLimitsUntil, an hour ahead, so they have adopted the lower lifetime an hour before this time.
+	at := n.Now()
+	current := n.Policy()
 	if n.table.Long() && !n.Upgraded() {
 		at = math.MaxInt64 / 2
 	}
-	due := func(s revocation.Settings) bool { return s.Lowered.IssuedBefore != 0 && s.Lowered.IssuedBefore <= at }
-	if slices.ContainsFunc(append(slices.Collect(maps.Values(held.Issuers)), held.Default), due) {
-		given, _ := n.given.Load().Inherit(held, at)
-		_ = n.replacePolicy(ctx, given) // Ready reports a failure of the disk, and the next call retries
+
+	isOver := func(s revocation.Settings) bool { return s.Lowered.IssuedBefore != 0 && s.Lowered.IssuedBefore <= at }
+	if slices.ContainsFunc(append(slices.Collect(maps.Values(current.Issuers)), current.Default), isOver) {
+		configured, _ := n.given.Load().Inherit(current, at)
+		_ = n.replacePolicy(ctx, configured) // Ready reports a failure of the disk, and the next call retries
 	}
 }

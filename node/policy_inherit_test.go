@@ -13,7 +13,7 @@ import (
 
 const tenYears = 10 * revocation.Year
 
-// withLifetime returns the policy of --token-lifetime, or with 0 that of a node without the flag.
+// withLifetime returns the policy of a node started with --token-lifetime d, or without that flag if d is 0.
 func withLifetime(d time.Duration) revocation.Policy {
 	s := revocation.Settings{MaxTokenLifetime: d, AgesOut: true}
 	if d == 0 {
@@ -22,7 +22,7 @@ func withLifetime(d time.Duration) revocation.Policy {
 	return revocation.Policy{Together: true, Default: s}
 }
 
-// serviceKey returns a token without exp that is 200 days old at start.
+// serviceKey returns the claims of a long-lived token of user: it has no exp, and is 200 days old at the time start.
 func serviceKey(t *testing.T, user string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":%q,"iat":%d}`, user, start.AddDate(0, 0, -200).Unix()))
@@ -32,14 +32,18 @@ func serviceKey(t *testing.T, user string) *revocation.Claims {
 	return c
 }
 
-func TestGoingBack(t *testing.T) {
+// A token lifetime that was omitted or lowered by mistake can be restored without losing old tokens, because
+// revocations are still kept for the former lifetime: always if it was omitted, and for a week if it was lowered.
+// Revoked tokens stay rejected in every case.
+func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for _, c := range []struct {
 		name          string
-		lifetime, dip time.Duration
-		reload        bool
-		during, after revocation.Status
+		lifetime      time.Duration     // replaces ten years; 0 means omitted
+		period        time.Duration     // how long until ten years are restored
+		reload        bool              // change it with SetPolicy instead of a restart
+		during, after revocation.Status // of an old token that is not revoked
 	}{
 		{"omitted", 0, 30 * day, false, revocation.Active, revocation.Active},
 		{"omitted in a reload", 0, 30 * day, true, revocation.Active, revocation.Active},
@@ -53,16 +57,17 @@ func TestGoingBack(t *testing.T) {
 			cfg := Config{Dir: t.TempDir(), Clock: clk, Policy: withLifetime(tenYears)}
 			n, stop := runNode(t, cfg)
 			defer func() { stop() }()
-			set := func(d time.Duration) {
+
+			setLifetime := func(d time.Duration) {
 				cfg.Policy = withLifetime(d)
 				if !c.reload {
 					stop()
 					n, stop = runNode(t, cfg)
 				} else if err := n.SetPolicy(t.Context(), cfg.Policy); err != nil {
-					t.Fatal(err)
+					t.Fatalf("SetPolicy: %v", err)
 				}
 			}
-			wait := func(d time.Duration) {
+			advance := func(d time.Duration) {
 				clk.Advance(d)
 				n.tick()
 				n.table.Sweep(n.Now())
@@ -73,35 +78,39 @@ func TestGoingBack(t *testing.T) {
 			}
 			write(t, n, deny(t, "j1"))
 
-			set(c.lifetime)
+			// Change the lifetime, and log one user out at the start of the period and one at its end.
+			setLifetime(c.lifetime)
 			wantStatus(t, n, serviceKey(t, "good"), c.during)
 			write(t, n, revocation.Request{Match: match(t, "sub=early")})
-			wait(c.dip)
+			advance(c.period)
 			late := write(t, n, revocation.Request{Match: match(t, "sub=late")})
-			if short := int64(late.Rule.ExpiresAt)*1000 < n.Now()+day.Milliseconds(); short != (c.dip == 8*day) {
-				t.Errorf("after %s a cutoff is kept for the lower lifetime: %v", c.dip, short)
+			gotShort := int64(late.Rule.ExpiresAt)*1000 < n.Now()+day.Milliseconds()
+			if wantShort := c.period == 8*day; gotShort != wantShort {
+				t.Errorf("after %s, a new cutoff expires within a day = %v, want %v", c.period, gotShort, wantShort)
 			}
-			set(c.lifetime) // a second start must not begin the week again
+			setLifetime(c.lifetime) // a second start must not begin the week again
 
-			set(tenYears)
-			wait(300 * day)
+			// Restore the lifetime, and wait until short-lived cutoffs are evicted.
+			setLifetime(tenYears)
+			advance(300 * day)
 			wantStatus(t, n, serviceKey(t, "good"), c.after)
 			for _, user := range []string{"early", "late"} {
 				if v := n.Check(serviceKey(t, user)); v.Status == revocation.Active {
-					t.Errorf("Check accepts the revoked key of %s", user)
+					t.Errorf("Check(revoked token of %s) = %s, want anything else", user, v.Status)
 				}
 			}
 		})
 	}
 }
 
-// An empty node has its peer's records before it has asked for the lifetime. Its own must not become a limit meanwhile.
-func TestJoinInherits(t *testing.T) {
+// An empty node may copy its peer's records before it has learned the peer's token lifetime. Its own, shorter lifetime
+// must not become a limit for the peer meanwhile, and afterwards it keeps revocations as long as the peer does.
+func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		lifetime   time.Duration
+		lifetime   time.Duration // of the empty node b; 0 means omitted
 		durability Durability
-		want       revocation.Status
+		want       revocation.Status // b's verdict on an old token
 	}{
 		{0, DurabilityDisk, revocation.Active},
 		{0, DurabilityMemory, revocation.Active},
@@ -122,26 +131,30 @@ func TestJoinInherits(t *testing.T) {
 				b, _ := n.PolicyJSON()
 				return revocation.ParsePolicy(b)
 			}
+
+			// Node a has a lifetime of ten years. Whatever it learns from b, it must accept old tokens.
 			m.start("a", Config{
 				Name: "a", Key: testKey, Dir: t.TempDir(), Policy: withLifetime(tenYears),
 				Cluster: &ClusterConfig{StartAlone: true},
 			})
 			a := m.nodes["a"]
-			follow := func(b *Node) {
+			pollFromA := func(b *Node) {
 				theirs, err := policyOf(b)
 				if err == nil {
-					err = a.follow(t.Context(), "b", &theirs)
+					err = a.adoptPeerLimits(t.Context(), "b", &theirs)
 				}
 				if err != nil {
-					t.Fatal(err)
+					t.Fatalf("a adopting the limits of b: %v", err)
 				}
-				wantKey(t, a, revocation.Active)
+				wantServiceKeyStatus(t, a, revocation.Active)
 			}
-			answer := make(chan struct{})
+
+			// Node b starts empty, and gets a record from a before it gets a's policy.
+			letAAnswer := make(chan struct{})
 			cfg := Config{Name: "b", Key: testKey, Durability: c.durability, Policy: withLifetime(c.lifetime)}
 			cfg.Cluster = &ClusterConfig{Policy: func(ctx context.Context, _, _ string) (revocation.Policy, error) {
 				select {
-				case <-answer:
+				case <-letAAnswer:
 					return policyOf(a)
 				case <-ctx.Done():
 					return revocation.Policy{}, ctx.Err()
@@ -159,11 +172,12 @@ func TestJoinInherits(t *testing.T) {
 			}
 			m.until("b has the record", func() bool { return !b.Unused() })
 
-			follow(b)
-			close(answer)
+			// Node a polls b before and after b has inherited the lifetime.
+			pollFromA(b)
+			close(letAAnswer)
 			m.ready()
-			follow(b)
-			wantKey(t, b, c.want)
+			pollFromA(b)
+			wantServiceKeyStatus(t, b, c.want)
 			if got := b.Policy().Default.Retained().MaxTokenLifetime; got != tenYears {
 				t.Errorf("b keeps its revocations for %s, want %s", got, tenYears)
 			}
@@ -176,15 +190,17 @@ func TestJoinInherits(t *testing.T) {
 	}
 }
 
-func wantKey(t *testing.T, n *Node, want revocation.Status) {
+// wantServiceKeyStatus fails the test unless n's table gives a service key that is not revoked the status want.
+func wantServiceKeyStatus(t *testing.T, n *Node, want revocation.Status) {
 	t.Helper()
 	if v := n.table.Check(serviceKey(t, "good"), n.Now()); v.Status != want {
-		t.Fatalf("%s says %s (%s) of a service key, want %s", n.cfg.Name, v.Status, v.Cause, want)
+		t.Fatalf("%s: Check(service key) = %s (%s), want %s", n.cfg.Name, v.Status, v.Cause, want)
 	}
 }
 
-// Lowering the lifetime is a remedy for replicas that cannot hold long records, so it takes effect at once beside them.
-func TestLoweredBesideEarlierRelease(t *testing.T) {
+// A lowered lifetime takes effect at once, and not after a week, while a replica of an earlier release is connected.
+// Such a replica cannot hold long records, and lowering the lifetime is the remedy for that.
+func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
 	t.Parallel()
 	n, stop := runNode(t, Config{Policy: withLifetime(tenYears)})
 	defer stop()
@@ -194,6 +210,8 @@ func TestLoweredBesideEarlierRelease(t *testing.T) {
 	if b, _ := n.PolicyJSON(); !strings.Contains(string(b), `"Ceiling":0,`) {
 		t.Errorf("PolicyJSON = %s, want no ceiling that release 0.4 refuses", b)
 	}
+
+	// Pretend that a replica of an earlier release has connected.
 	n.replicator.uniqueOnly.Add(1)
 	n.endLowered(t.Context())
 	if got := n.Policy().Default.Retained().MaxTokenLifetime; got != time.Hour {

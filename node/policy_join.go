@@ -8,18 +8,27 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A node that starts empty in a cluster is joining: its policy is marked Unused, in force and in the journal, so that
-// its lifetimes are no limit for its peers. That ends when it hears from a peer that is not joining and has had
-// records, before it plans a write, or if all writers are gone: see docs/contributing/adr/0001-raised-lifetimes.md.
+// A node that starts empty in a cluster is "joining". Its policy has Unused set, in memory and in the journal, so that
+// its peers do not adopt its token lifetimes as a limit. It stops joining at the first of these events:
+//
+//   - It hears from a peer that is not joining and has had records.
+//   - It is about to plan a write.
+//   - All nodes that have written records are gone.
+//
+// See docs/contributing/adr/0001-raised-lifetimes.md.
 
+// joining reports whether the node's token lifetimes are not yet a limit for its peers.
 func (n *Node) joining() bool { return n.Policy().Unused }
 
-// join lets a joining node inherit from a peer's validated policy, as it otherwise does from its journal. The caller
-// holds n.settings.
-func (n *Node) join(ctx context.Context, name string, theirs *revocation.Policy) error {
-	if same(n.met[name], theirs) { // each poll would begin the week of a lowered lifetime again
+// inheritFromPeer lets a joining node inherit from a peer's validated policy, as it otherwise does from its journal.
+// The caller holds n.settings.
+func (n *Node) inheritFromPeer(ctx context.Context, name string, theirs *revocation.Policy) error {
+	// Inherit from each policy only once. Otherwise every poll would restart the week during which a lowered lifetime
+	// still keeps revocations for the former one.
+	if equalPolicies(n.met[name], theirs) {
 		return nil
 	}
+
 	given := n.inherit(*n.given.Load(), theirs, "node "+name)
 	if theirs.Unused {
 		err := n.replacePolicy(ctx, given)
@@ -34,9 +43,9 @@ func (n *Node) join(ctx context.Context, name string, theirs *revocation.Policy)
 	if err := plain.Validate(); err != nil {
 		return err
 	}
-	next := succeeded(&plain, theirs, n.raisedAt())
-	if !same(next, &plain) {
-		n.log.Warn(lowerElsewhere, "node", name)
+	next := withLimitsOf(&plain, theirs, n.raisedAt())
+	if !equalPolicies(next, &plain) {
+		n.log.Warn(lowerLifetimeWarning, "node", name)
 	}
 	return n.putInForce(ctx, &housekeeping{next: next, given: &given})
 }
@@ -51,19 +60,20 @@ func (n *Node) endJoining(ctx context.Context) error {
 		overdue = n.journal.Overdue()
 	}
 
-	// The lock is held until the batch is done, even if the caller gives up. Otherwise join could follow it, and drop
-	// the limit for a write that has begun in between.
+	// The lock is held until the batch is done, even if the caller gives up. Otherwise inheritFromPeer could run next,
+	// and drop the limit for a write that has begun in between.
 	done := make(chan error, 1)
 	go func() {
 		n.settings.Lock()
 		defer n.settings.Unlock()
 		var err error
-		if next := *n.Policy(); next.Unused { // unless another call was first
+		if next := *n.Policy(); next.Unused { // false if a concurrent call has ended the joining
 			next.Unused = false
 			err = n.putInForce(context.WithoutCancel(ctx), &housekeeping{next: &next, plain: &next})
 		}
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		return err

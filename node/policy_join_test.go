@@ -11,150 +11,162 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// joining is a mesh of a, b and c whose nodes poll each other's policies.
-type joining struct {
+// policyMesh is a mesh of the nodes a, b and c, which poll each other's policies.
+type policyMesh struct {
 	*mesh
 	t       *testing.T
-	dirs    map[string]string
-	running sync.Map    // of *Node by name, for the nodes' goroutines
-	mute    atomic.Bool // a does not send its policy
+	dirs    map[string]string // the data directory of each node
+	running sync.Map          // of *Node by name, for the nodes' goroutines
+	mute    atomic.Bool       // while set, node a does not send its policy
 }
 
-func newJoining(t *testing.T) *joining {
-	j := &joining{t: t, dirs: map[string]string{"a": t.TempDir(), "b": t.TempDir(), "c": t.TempDir()}}
-	j.mesh = &mesh{
+// newPolicyMesh returns a mesh in which no node runs yet. Its nodes are stopped when the test ends.
+func newPolicyMesh(t *testing.T) *policyMesh {
+	m := &policyMesh{t: t, dirs: map[string]string{"a": t.TempDir(), "b": t.TempDir(), "c": t.TempDir()}}
+	m.mesh = &mesh{
 		t: t, names: []string{"a", "b", "c"},
 		nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){},
 	}
 	t.Cleanup(func() {
-		for _, stop := range j.stops {
+		for _, stop := range m.stops {
 			stop()
 		}
-		j.wg.Wait()
+		m.wg.Wait()
 	})
-	return j
+	return m
 }
 
-func (j *joining) policy(_ context.Context, name, _ string) (revocation.Policy, error) {
-	n, ok := j.running.Load(name)
-	if !ok || name == "a" && j.mute.Load() {
+// policy implements [ClusterConfig.Policy]: it returns the policy that the named node would send.
+func (m *policyMesh) policy(_ context.Context, name, _ string) (revocation.Policy, error) {
+	n, ok := m.running.Load(name)
+	if !ok || name == "a" && m.mute.Load() {
 		return revocation.Policy{}, errors.New("no answer")
 	}
 	b, _ := n.(*Node).PolicyJSON()
 	return revocation.ParsePolicy(b)
 }
 
-func (j *joining) stop(name string) {
-	if _, ok := j.running.LoadAndDelete(name); ok {
-		j.stops[name]()
+// stop stops the named node if it is running.
+func (m *policyMesh) stop(name string) {
+	if _, ok := m.running.LoadAndDelete(name); ok {
+		m.stops[name]()
 	}
 }
 
-// run starts or restarts a node and links it to peers. A lifetime of 0 is omitted.
-func (j *joining) run(name string, lifetime time.Duration, peers ...string) {
-	j.stop(name)
-	j.start(name, Config{
-		Name: name, Key: testKey, Dir: j.dirs[name], Policy: withLifetime(lifetime),
-		Cluster: &ClusterConfig{Policy: j.policy},
+// run starts or restarts a node and links it to peers. A lifetime of 0 leaves the setting out.
+func (m *policyMesh) run(name string, lifetime time.Duration, peers ...string) {
+	m.stop(name)
+	m.start(name, Config{
+		Name: name, Key: testKey, Dir: m.dirs[name], Policy: withLifetime(lifetime),
+		Cluster: &ClusterConfig{Policy: m.policy},
 	})
-	j.running.Store(name, j.nodes[name])
+	m.running.Store(name, m.nodes[name])
 	for _, peer := range peers {
-		j.link(name, peer)
+		m.link(name, peer)
 	}
 	time.Sleep(3 * time.Second) // in virtual time: the nodes copy records and ask each other
 }
 
-// seed gives a the data of a single node with a lifetime of ten years.
-func (j *joining) seed() {
-	j.start("a", Config{Name: "a", Key: testKey, Dir: j.dirs["a"], Policy: withLifetime(tenYears)})
-	j.revoke("a")
-	j.stops["a"]()
+// seed fills the directory of node a with the data of a single node that has revoked a token under a lifetime of ten
+// years.
+func (m *policyMesh) seed() {
+	m.start("a", Config{Name: "a", Key: testKey, Dir: m.dirs["a"], Policy: withLifetime(tenYears)})
+	m.revoke("a")
+	m.stops["a"]()
 }
 
-func (j *joining) revoke(name string) {
-	n := j.nodes[name]
-	j.until(name+" takes writes", func() bool { return n.writable() == nil })
-	_, _, err := n.Write(j.t.Context(), []revocation.Request{deny(j.t, name)}, WriteOptions{Ack: AckLocal})
+// revoke waits until the named node takes writes, and revokes a token there.
+func (m *policyMesh) revoke(name string) {
+	n := m.nodes[name]
+	m.until(name+" takes writes", func() bool { return n.writable() == nil })
+	_, _, err := n.Write(m.t.Context(), []revocation.Request{deny(m.t, name)}, WriteOptions{Ack: AckLocal})
 	if err != nil {
-		j.t.Fatalf("Write: %v", err)
+		m.t.Fatalf("Write: %v", err)
 	}
 }
 
-// A default is a limit only if a write may have been planned under it.
-func TestDefaultOfEmptyNode(t *testing.T) {
+// The default token lifetime of a node that starts empty becomes a limit for the cluster only if a write may have been
+// planned under it. Otherwise adding a node without --token-lifetime would reject the old tokens of a cluster with a
+// longer lifetime.
+func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 	t.Parallel()
-	unanswered := func(lifetime time.Duration) func(*joining) {
-		return func(j *joining) {
-			j.seed()
-			j.mute.Store(true)
-			j.run("a", tenYears)
-			j.run("b", 0, "a")
-			j.until("b has the record", func() bool { return !j.nodes["b"].Unused() })
-			time.Sleep(2 * policyWait) // in virtual time: b gives up waiting
-			j.run("b", lifetime, "a")
-			j.run("c", 0, "a", "b")
-			j.mute.Store(false)
+
+	// restartBeforeAnswer returns a history in which b copies a's record, gets no policy from a, and restarts with the
+	// given lifetime.
+	restartBeforeAnswer := func(lifetime time.Duration) func(*policyMesh) {
+		return func(m *policyMesh) {
+			m.seed()
+			m.mute.Store(true)
+			m.run("a", tenYears)
+			m.run("b", 0, "a")
+			m.until("b has the record", func() bool { return !m.nodes["b"].Unused() })
+			time.Sleep(2 * policyWaitTimeout) // in virtual time: b gives up waiting
+			m.run("b", lifetime, "a")
+			m.run("c", 0, "a", "b")
+			m.mute.Store(false)
 		}
 	}
+
 	for _, c := range []struct {
 		name    string
-		history func(*joining)
-		want    revocation.Status
+		history func(*policyMesh)
+		want    revocation.Status // of a 200-day-old token on all nodes: Unknown if the default is a limit
 	}{
-		{"the empty nodes start first", func(j *joining) {
-			j.seed()
-			j.run("b", 0)
-			j.run("c", 0, "b")
-			j.run("a", 0, "b", "c")
+		{"the empty nodes start first", func(m *policyMesh) {
+			m.seed()
+			m.run("b", 0)
+			m.run("c", 0, "b")
+			m.run("a", 0, "b", "c")
 		}, revocation.Active},
-		{"the records come through another empty node", func(j *joining) {
-			j.seed()
-			j.run("b", 0)
-			j.run("c", 0, "b")
-			j.run("a", 0, "b")
+		{"the records come through another empty node", func(m *policyMesh) {
+			m.seed()
+			m.run("b", 0)
+			m.run("c", 0, "b")
+			m.run("a", 0, "b")
 		}, revocation.Active},
-		{"all are empty, and the last states the lifetime", func(j *joining) {
-			j.run("b", 0)
-			j.run("c", 0, "b")
-			j.run("a", tenYears, "b", "c")
-			j.revoke("b")
+		{"all are empty, and the last states the lifetime", func(m *policyMesh) {
+			m.run("b", 0)
+			m.run("c", 0, "b")
+			m.run("a", tenYears, "b", "c")
+			m.revoke("b")
 		}, revocation.Active},
-		{"a restart between the records and the answer", unanswered(0), revocation.Active},
-		{"the same with the lifetime stated", unanswered(tenYears), revocation.Active},
-		{"an empty node has taken a write", func(j *joining) {
-			j.seed()
-			j.run("b", 0)
-			j.run("c", 0, "b")
-			j.revoke("b")
-			j.run("b", 0)
-			j.run("a", tenYears, "b", "c")
+		{"a restart between the records and the answer", restartBeforeAnswer(0), revocation.Active},
+		{"the same with the lifetime stated", restartBeforeAnswer(tenYears), revocation.Active},
+		{"an empty node has taken a write", func(m *policyMesh) {
+			m.seed()
+			m.run("b", 0)
+			m.run("c", 0, "b")
+			m.revoke("b")
+			m.run("b", 0)
+			m.run("a", tenYears, "b", "c")
 		}, revocation.Unknown},
-		{"the only writer is lost before it is asked again", func(j *joining) {
-			j.run("a", 0)
-			j.run("b", 0, "a")
-			j.run("c", 0, "a", "b")
-			j.mute.Store(true)
-			j.revoke("a")
-			j.until("b has the record", func() bool { return !j.nodes["b"].Unused() })
-			j.stop("a")
-			j.run("b", tenYears, "c")
-			j.dirs["a"] = j.t.TempDir()
-			j.mute.Store(false)
-			j.run("a", tenYears, "b", "c")
+		{"the only writer is lost before it is asked again", func(m *policyMesh) {
+			m.run("a", 0)
+			m.run("b", 0, "a")
+			m.run("c", 0, "a", "b")
+			m.mute.Store(true)
+			m.revoke("a")
+			m.until("b has the record", func() bool { return !m.nodes["b"].Unused() })
+			m.stop("a")
+			m.run("b", tenYears, "c")
+			m.dirs["a"] = m.t.TempDir()
+			m.mute.Store(false)
+			m.run("a", tenYears, "b", "c")
 		}, revocation.Unknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			inVirtualTime(t, func(t *testing.T) {
-				j := newJoining(t)
-				c.history(j)
-				time.Sleep(policyEvery + time.Second) // in virtual time: each node polls its peers again
-				for _, n := range j.nodes {
-					wantKey(t, n, c.want)
+				m := newPolicyMesh(t)
+				c.history(m)
+				time.Sleep(policyPollInterval + time.Second) // in virtual time: each node polls its peers again
+				for _, n := range m.nodes {
+					wantServiceKeyStatus(t, n, c.want)
 				}
 
-				j.run("b", 0)
-				wantKey(t, j.nodes["b"], c.want)
+				// The outcome survives a restart.
+				m.run("b", 0)
+				wantServiceKeyStatus(t, m.nodes["b"], c.want)
 			})
 		})
 	}

@@ -12,11 +12,14 @@ import (
 )
 
 const (
-	policyEvery = time.Minute
-	// policyWait is how long a start waits for the policies of other nodes.
-	policyWait = 10 * time.Second
+	// policyPollInterval is how often a node asks each peer for its policy.
+	policyPollInterval = time.Minute
 
-	lowerElsewhere = "another node has or had a lower max_token_lifetime, so older tokens expire by it here too"
+	// policyWaitTimeout is how long a starting or joining node waits for the policies of other nodes.
+	policyWaitTimeout = 10 * time.Second
+
+	// lowerLifetimeWarning is logged when a node adopts a peer's lower limit.
+	lowerLifetimeWarning = "another node has or had a lower max_token_lifetime, so older tokens expire by it here too"
 )
 
 // policiesLoop polls the peers for their policies and applies their token lifetime limits here too, until ctx ends. A
@@ -24,33 +27,48 @@ const (
 // it would accept revoked tokens once their revocation had expired, perhaps even before this node joined. The loop also
 // compares the settings: see settings.go.
 func (m *membership) policiesLoop(ctx context.Context) error {
-	heard := map[string]time.Duration{} // when each peer was last asked; at startup, only peers that answered
-	var since time.Duration             // when the first peer was asked
-	var compared time.Duration          // when the settings were last compared
-	waiting := m.n.cfg.Clock.Mono()     // when a joining node last had no records, no quorum or a silent peer
-	peers := map[string]*settings.Set{} // the last answer of each connected peer
+	// The state of the loop. Times are readings of the monotonic clock.
+	askedAt := map[string]time.Duration{} // when each peer was last asked; at startup, only peers that answered
+	var firstAskedAt time.Duration        // when the first peer was asked
+	var comparedAt time.Duration          // when the settings were last compared
+	waitingSince := m.n.cfg.Clock.Mono()  // when a joining node last had no records, no quorum or a silent peer
+	peers := map[string]*settings.Set{}   // the last answer of each connected peer
 	var sessions map[string]replication.PeerID
+
 	return m.n.every(ctx, sessionsEvery, func() {
-		former := sessions
+		formerSessions := sessions
 		sessions = m.n.replicator.peerSessions()
 		names, _ := m.n.replicator.others()
 		now := m.n.cfg.Clock.Mono()
-		before, due := maps.Clone(peers), now-compared >= compareEvery
-		// A peer can restart with other settings between two ticks, and then only its session shows that.
-		ended := func(name string) bool { return !slices.Contains(names, name) || sessions[name] != former[name] }
-		maps.DeleteFunc(peers, func(name string, _ *settings.Set) bool { return ended(name) })
-		maps.DeleteFunc(heard, func(name string, _ time.Duration) bool { return ended(name) })
-		var differing differences
-		if due { // a peer that seems to differ may have been changed too
-			compared, differing = now, m.compareSettings(peers)
+		formerPeers := maps.Clone(peers)
+		compareDue := now-comparedAt >= compareSettingsInterval
+
+		// Forget the peers whose session has ended. A peer can restart with other settings between two ticks, and then
+		// only its new session shows that.
+		sessionEnded := func(name string) bool {
+			return !slices.Contains(names, name) || sessions[name] != formerSessions[name]
 		}
-		copied := m.n.joining() && !m.n.Unused() // some node has written, and this one does not know under which policy
+		maps.DeleteFunc(peers, func(name string, _ *settings.Set) bool { return sessionEnded(name) })
+		maps.DeleteFunc(askedAt, func(name string, _ time.Duration) bool { return sessionEnded(name) })
+
+		// Compare before asking, so that a peer that seems to differ is asked again: it may have been changed too.
+		var differing differences
+		if compareDue {
+			comparedAt = now
+			differing = m.compareSettings(peers)
+		}
+
+		// Ask the peers that are due. A joining node that has copied records does not know under which policy they were
+		// written, so it asks at every tick.
+		needsWriterPolicy := m.n.joining() && !m.n.Unused()
 		next := make(map[string]time.Duration, len(names))
 		for _, name := range names {
-			at, ok := heard[name]
-			if !ok || copied || now-at >= policyEvery || due && (peers[name] == nil || len(differing[name]) > 0) {
-				theirs := m.ask(ctx, name)
-				at, ok = now, theirs != nil
+			at, ok := askedAt[name]
+			if !ok || needsWriterPolicy || now-at >= policyPollInterval ||
+				compareDue && (peers[name] == nil || len(differing[name]) > 0) {
+				theirs := m.pollPeer(ctx, name)
+				at = now
+				ok = theirs != nil
 				if ok {
 					peers[name] = theirs
 				}
@@ -59,46 +77,55 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 				next[name] = at
 			}
 		}
-		heard = next
-		if !maps.Equal(peers, before) {
+		askedAt = next
+
+		// Publish how the settings differ.
+		if !maps.Equal(peers, formerPeers) {
 			m.publishDifferences(m.compareSettings(peers))
-		} else if due {
+		} else if compareDue {
 			m.publishDifferences(differing)
 		}
-		m.settleNewcomer(ctx)
-		if !copied || len(peers) < len(names) || !m.n.available() {
-			waiting = now
-		} else if now-waiting >= policyWait { // the writers are gone, so this node's lifetimes must stand for theirs
+		m.updateNewcomer(ctx)
+
+		// If a quorum and all connected peers have answered for a while and this node is still joining, the nodes that
+		// wrote the records are gone. This node's lifetimes must then stand for theirs.
+		if !needsWriterPolicy || len(peers) < len(names) || !m.n.available() {
+			waitingSince = now
+		} else if now-waitingSince >= policyWaitTimeout {
 			_ = m.n.endJoining(ctx) // Ready reports a failure of the disk, and the next tick retries
 		}
+
+		// At startup, the policies count as known once all peers have answered, or after the timeout.
 		if m.policiesKnown.Load() || len(names) == 0 {
 			return
 		}
-		if since == 0 {
-			since = max(now, 1)
+		if firstAskedAt == 0 {
+			firstAskedAt = max(now, 1)
 		}
-		all := len(heard) == len(names)
-		if !all && now-since < policyWait {
+		allAnswered := len(askedAt) == len(names)
+		if !allAnswered && now-firstAskedAt < policyWaitTimeout {
 			return
 		}
-		if !all {
-			m.n.log.Warn("some nodes have not sent their token lifetimes; until they do, this node uses its own settings")
+		if !allAnswered {
+			m.n.log.Warn("some nodes have not sent their token lifetimes; " +
+				"until they do, this node uses its own settings")
 		}
 		m.policiesKnown.Store(true)
 		m.n.replicator.refreshView()
 	})
 }
 
-// ask fetches a peer's settings and applies its token lifetimes. It returns nil if that fails. It also exchanges
-// reports on tokens, so that a node that starts has them before it takes a write.
-func (m *membership) ask(ctx context.Context, name string) *settings.Set {
+// pollPeer fetches a peer's settings and applies its token lifetimes. It returns nil if that fails. It also exchanges
+// statistics of tokens, so that a starting node has them before it takes a write.
+func (m *membership) pollPeer(ctx context.Context, name string) *settings.Set {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	var theirs settings.Set
 	var err error
 	theirs.Policy, err = m.cfg.Policy(ctx, name, m.addrOf(name))
 	if err == nil {
-		err = m.n.follow(ctx, name, &theirs.Policy)
+		err = m.n.adoptPeerLimits(ctx, name, &theirs.Policy)
 	}
 	if err == nil && m.cfg.Digests != nil {
 		theirs.Digests, err = m.cfg.Digests(ctx, name, m.addrOf(name))
@@ -107,6 +134,7 @@ func (m *membership) ask(ctx context.Context, name string) *settings.Set {
 		m.n.log.Debug("the policy of another node cannot be used", "node", name, "error", err)
 		return nil
 	}
+
 	if m.cfg.Share != nil {
 		m.share(ctx, name)
 	}
@@ -125,21 +153,24 @@ func (m *membership) addrOf(name string) (addr string) {
 	return addr
 }
 
-// follow adds the token lifetime limits of a peer's validated policy to the policy in force.
-func (n *Node) follow(ctx context.Context, name string, theirs *revocation.Policy) error {
+// adoptPeerLimits adds the token lifetime limits of a peer's validated policy to the policy in force.
+func (n *Node) adoptPeerLimits(ctx context.Context, name string, theirs *revocation.Policy) error {
 	n.settings.Lock()
 	defer n.settings.Unlock()
 	if n.joining() {
-		return n.join(ctx, name, theirs)
+		return n.inheritFromPeer(ctx, name, theirs)
 	}
 
-	held, next := n.table.Policy(), succeeded(n.table.Policy(), theirs, n.raisedAt())
+	current := n.table.Policy()
+	next := withLimitsOf(n.table.Policy(), theirs, n.raisedAt())
+
 	// Skip the update if the limits in force still cover the next two polls. A lasting difference in settings then
 	// costs one write per hour, not one per poll.
-	soon := max(n.Now(), n.cfg.Clock.Now().UnixMilli()) + 2*policyEvery.Milliseconds()
-	if same(held, next) || same(held, succeeded(held, theirs, soon)) {
+	soon := max(n.Now(), n.cfg.Clock.Now().UnixMilli()) + 2*policyPollInterval.Milliseconds()
+	if equalPolicies(current, next) || equalPolicies(current, withLimitsOf(current, theirs, soon)) {
 		return nil
 	}
-	n.log.Warn(lowerElsewhere, "node", name)
+
+	n.log.Warn(lowerLifetimeWarning, "node", name)
 	return n.putInForce(ctx, &housekeeping{next: next})
 }

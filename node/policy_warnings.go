@@ -10,8 +10,8 @@ func (n *Node) LifetimeWarnings() []string {
 	return append(n.seen.all.CutShort(n.Policy(), n.Now()), n.longWarnings()...)
 }
 
-// longWarnings returns the warnings that concern long-lived records: from many restarts, or with lifetimes above 400
-// days.
+// longWarnings returns the warnings that concern long-lived records: too many origins from restarts, and the effects of
+// lifetimes above 400 days.
 func (n *Node) longWarnings() []string {
 	list := n.replicator.originWarnings()
 	if !n.table.Long() {
@@ -25,7 +25,8 @@ func (n *Node) longWarnings() []string {
 	return list
 }
 
-// logLongWarnings logs the result of longWarnings unless it equals last, and returns it.
+// logLongWarnings logs the current warnings of longWarnings as one text, unless that equals last. It returns the text,
+// for the next call.
 func (n *Node) logLongWarnings(last string) string {
 	text := strings.Join(n.longWarnings(), "; ")
 	if text != last && text != "" {

@@ -19,13 +19,15 @@ import (
 // differences only cause warnings, so that a cluster can be changed one node at a time. The exceptions concern the
 // claims that name user, session, client and tenant, because a logout under the wrong name revokes nobody:
 //
-//   - A node does not start if a name that its data was written with is simply missing.
+//   - A node does not start if a claim name that its data was written with is left out of its settings.
 //   - Nodes with different names form no first list of voters.
-//   - A new node is not ready, and takes no writes, while no voter has its names.
+//   - A node that is new to its cluster (a newcomer) is not ready, and takes no writes, while no voter has its names.
 
 const (
-	compareEvery = 5 * time.Second // also how often a peer that differs is asked again
-	changeShown  = 24 * time.Hour  // how long a node warns that it has started with other settings than its data had
+	// compareSettingsInterval is how often the settings are compared, and a peer that differs is asked again.
+	compareSettingsInterval = 5 * time.Second
+	// changeWarningDuration is how long a node warns that it has started with other settings than its data had.
+	changeWarningDuration = 24 * time.Hour
 )
 
 // Digests returns the keyed digests of this node's issuers and keys, or nil without Config.Digests. Whoever also has
@@ -38,13 +40,15 @@ func (n *Node) Digests() map[string]string {
 	return n.cfg.Digests(key[:])
 }
 
+// isRole reports whether d concerns the name of the claim for the user, session, client or tenant.
 func isRole(d settings.Difference) bool { return d.Role }
 
-func isDropped(d settings.Difference) bool { return d.Role && d.Unset }
+// isOmittedRole reports whether d concerns such a claim name, and this node's settings leave it out.
+func isOmittedRole(d settings.Difference) bool { return d.Role && d.Unset }
 
-// refuseDropped returns an error if one of the differences from the data is a claim name that was left out.
-func refuseDropped(list []settings.Difference) error {
-	i := slices.IndexFunc(list, isDropped)
+// refuseOmittedRole returns an error if one of the differences from the data is a claim name that was left out.
+func refuseOmittedRole(list []settings.Difference) error {
+	i := slices.IndexFunc(list, isOmittedRole)
 	if i < 0 {
 		return nil
 	}
@@ -54,23 +58,29 @@ func refuseDropped(list []settings.Difference) error {
 		d.Text("in the data"), d.Setting, d.Theirs, d.Ours)
 }
 
-// compareWithData compares the settings with those in the journal, whose policy is stored. It runs once, at the start.
-func (n *Node) compareWithData(given revocation.Policy, stored *revocation.Policy) error {
+// compareWithData compares the configured settings with those that the journal was written with; stored is the
+// journal's policy. It logs the differences, and returns an error if a claim name was left out. It runs once, at the
+// start.
+func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.Policy) error {
 	if _, newcomer := n.journal.Get(metaNewcomer); newcomer || n.cfg.Digests == nil {
 		return nil // a newcomer has only copied the records of others
 	}
+
 	before := settings.Set{Policy: *stored}
 	if b, ok := n.journal.Get(metaDigests); ok {
 		if err := json.Unmarshal(b, &before.Digests); err != nil {
 			return fmt.Errorf("the digests of the settings in the journal: %w", err)
 		}
 	}
-	list := settings.Compare(settings.Set{Policy: given, Digests: n.Digests()}, before)
-	if _, blank := n.journal.Get(metaBlank); blank { // nothing was written, so only a forgotten name is worth a word
-		list = slices.DeleteFunc(list, func(d settings.Difference) bool { return !isDropped(d) })
-	} else if err := refuseDropped(list); err != nil {
+
+	list := settings.Compare(settings.Set{Policy: configured, Digests: n.Digests()}, before)
+	// If no record was ever written, only a claim name that was left out deserves a warning.
+	if _, blank := n.journal.Get(metaBlank); blank {
+		list = slices.DeleteFunc(list, func(d settings.Difference) bool { return !isOmittedRole(d) })
+	} else if err := refuseOmittedRole(list); err != nil {
 		return err
 	}
+
 	for _, d := range list {
 		n.log.Warn("a setting has changed since the last run", "difference", d.Text("in the data"))
 	}
@@ -78,15 +88,16 @@ func (n *Node) compareWithData(given revocation.Policy, stored *revocation.Polic
 	return nil
 }
 
-// checkReload is compareWithData for a new policy, which must not be validated yet.
+// checkReload returns an error if a reloaded policy leaves out a claim name that is in use, as compareWithData does at
+// the start. next must not be validated yet, because validation fills in the default names.
 func (n *Node) checkReload(next revocation.Policy) error {
 	if n.cfg.Digests == nil || n.Unused() {
 		return nil
 	}
-	return refuseDropped(settings.Compare(settings.Set{Policy: next}, settings.Set{Policy: *n.Policy()}))
+	return refuseOmittedRole(settings.Compare(settings.Set{Policy: next}, settings.Set{Policy: *n.Policy()}))
 }
 
-// unstoredDigests returns the encoded digests, or nil if the journal has them.
+// unstoredDigests returns the encoded [Node.Digests], or nil if the journal already has them or there are none.
 func (n *Node) unstoredDigests() []byte {
 	if n.cfg.Digests == nil {
 		return nil
@@ -100,13 +111,14 @@ func (n *Node) unstoredDigests() []byte {
 
 // changedAtStart returns the differences from the data that are still worth a warning.
 func (n *Node) changedAtStart() []settings.Difference {
-	if list := n.changed.Load(); list != nil && n.cfg.Clock.Mono()-n.started < changeShown {
+	if list := n.changed.Load(); list != nil && n.cfg.Clock.Mono()-n.started < changeWarningDuration {
 		return *list
 	}
 	return nil
 }
 
-// differences has an entry for each connected peer that has sent its settings. It is immutable.
+// differences maps the name of each connected peer that has sent its settings to how they differ from this node's. A
+// published map is never modified.
 type differences map[string][]settings.Difference
 
 // peerDifferences returns the result of the last comparison with the peers. m may be nil.
@@ -130,7 +142,8 @@ func (m *membership) compareSettings(peers map[string]*settings.Set) differences
 	return all
 }
 
-// publishDifferences puts the result of a comparison in force, and logs what is new in it.
+// publishDifferences stores the result of a comparison for peerDifferences, and logs what has changed since the last
+// one.
 func (m *membership) publishDifferences(all differences) {
 	before := *m.differences.Swap(&all)
 	for name, list := range all {
@@ -170,70 +183,77 @@ func (all differences) roles() []settings.Difference {
 	return slices.DeleteFunc(all.list(), func(d settings.Difference) bool { return !d.Role })
 }
 
-// againstVoters returns how the claim names differ from those of the connected voters. agreed is true if one of them
-// has the same names, or if this node is the only voter.
-func (m *membership) againstVoters() (list []settings.Difference, agreed bool) {
-	all, config, of := m.peerDifferences(), m.status.Load().Config, differences{}
+// compareWithVoters returns how the claim names differ from those of the connected voters. agreed is true if one of
+// them has the same names, or if this node is the only voter.
+func (m *membership) compareWithVoters() (list []settings.Difference, agreed bool) {
+	all := m.peerDifferences()
+	config := m.status.Load().Config
+	ofVoters := differences{}
 	for _, v := range config.Voters {
 		theirs, heard := all[v.Name]
 		if heard && !slices.ContainsFunc(theirs, isRole) || v.Name == m.n.cfg.Name && len(config.Voters) == 1 {
 			return nil, true
 		}
-		of[v.Name] = theirs
+		ofVoters[v.Name] = theirs
 	}
-	return of.roles(), false
+	return ofVoters.roles(), false
 }
 
-// heldBack returns the reason why this node, if it is new, must not serve yet, or "". m may be nil.
+// newcomerBlockReason returns the reason why this node, if it is a newcomer, must not serve yet, or "". m may be nil.
 func (m *membership) heldBack() string {
 	if m == nil || !m.newcomer.Load() {
 		return ""
 	}
-	if list, _ := m.againstVoters(); len(list) > 0 {
+	if list, _ := m.compareWithVoters(); len(list) > 0 {
 		return "this new node has other claim names than the voters: " + settings.Names(list)
 	}
-	// A lost connection must not release the node: its view stays fresh for a while, and it would take logouts.
-	if _, marked := m.n.journal.Get(metaNewcomer); marked && !m.status.Load().Config.IsZero() {
+
+	// Losing the connection to the voters must not lift the block: the node counts as fresh for a while longer, and
+	// would take logouts.
+	if _, flagged := m.n.journal.Get(metaNewcomer); flagged && !m.status.Load().Config.IsZero() {
 		return "this new node has other claim names than the voters had, and has not met one with its own since"
 	}
 	return ""
 }
 
-// beginNewcomer finds out whether this node is new to its cluster. A node without a journal never counts as new,
-// because it would at each start, and its claim names could not be changed.
+// initNewcomer finds out whether this node is new to its cluster. A node without a journal never counts as new. It
+// would otherwise do so at every start, and its claim names could never be changed.
 func (m *membership) beginNewcomer() {
 	if j := m.n.journal; j != nil && m.n.cfg.Digests != nil {
-		_, marked := j.Get(metaNewcomer)
+		_, flagged := j.Get(metaNewcomer)
 		_, member := j.Get(metaVoters)
-		m.newcomer.Store(marked || !member && m.n.blank.Load())
+		m.newcomer.Store(flagged || !member && m.n.blank.Load())
 	}
 }
 
-// settleNewcomer ends the state of a newcomer once a voter agrees with it. Until then a difference is noted in the
-// journal, so that a restart does not make the node count as an established one. The next call retries a failed write.
-func (m *membership) settleNewcomer(ctx context.Context) {
+// updateNewcomer ends the newcomer state once a voter has the same claim names. Until then a difference is recorded in
+// the journal, so that a restart does not make the node count as an established one. The next call retries a failed
+// write.
+func (m *membership) updateNewcomer(ctx context.Context) {
 	if !m.newcomer.Load() {
 		return
 	}
-	_, agreed := m.againstVoters()
-	_, marked := m.n.journal.Get(metaNewcomer)
+
+	_, agreed := m.compareWithVoters()
+	_, flagged := m.n.journal.Get(metaNewcomer)
 	b := new(journal.Batch)
 	switch {
-	case agreed && marked:
+	case agreed && flagged:
 		b.Put(metaNewcomer, nil)
-	case !agreed && !marked && len(m.peerDifferences().roles()) > 0:
+	case !agreed && !flagged && len(m.peerDifferences().roles()) > 0:
 		b.Put(metaNewcomer, []byte{1})
 	}
 	if len(b.Meta) > 0 && m.n.journal.Append(ctx, b) != nil {
 		return
 	}
+
 	if len(b.Meta) > 0 && !agreed {
 		m.n.log.Warn("this node is new, and is not ready until a voter has the same claim names")
 	}
 	m.newcomer.Store(!agreed)
 }
 
-// settingsWarnings names the settings that differ, without values and names of nodes.
+// settingsWarnings names the settings that differ. It leaves out their values and the names of nodes.
 func (n *Node) settingsWarnings() (warnings []string) {
 	if list := n.changedAtStart(); len(list) > 0 {
 		warnings = append(warnings, "settings differ from those that the data was written with: "+settings.Names(list))

@@ -4,12 +4,16 @@ import (
 	"math/bits"
 )
 
-// prefix is a SipHash state that has absorbed the claim names of a match and some of its values.
+// hashPrefix is a SipHash state that has absorbed the claim names of a match and some of its values. SipHash absorbs
+// words of 8 bytes, and a value can end in the middle of one, so the state includes the bytes that are left over.
+//
+// Its methods are on the path of every check. They repeat the SipHash rounds instead of sharing a helper, because a
+// function call would take longer than the rounds do.
 type prefix struct {
 	sip
-	rest uint64 // the bytes of the next, incomplete word
-	used uint32 // number of bits in rest
-	size uint32 // bytes of the message so far
+	rest uint64 // the bytes of the next, incomplete word, from the low end
+	used uint32 // the number of bits in rest: a multiple of 8 below 64
+	size uint32 // the length of the message so far, in bytes
 }
 
 // hash returns the hash of scalar claim values, before [tweak] is applied. s has absorbed the claim names.
@@ -21,29 +25,30 @@ func (s sip) hash(values []*Value) Fingerprint {
 	return p.sum()
 }
 
-// asPrefix converts a state from [Key.start], which has absorbed only the names, to a prefix.
+// asPrefix converts a state from [Key.stateAfterNames], which has absorbed only the names, to a hashPrefix.
 func (s sip) asPrefix() prefix { return prefix{sip: s, size: prefixSize} }
 
 // with returns the state after one more value.
 func (p *prefix) with(v *Value) prefix {
 	var q prefix
-	q.v0, q.v1, q.v2, q.v3, q.rest, q.used, q.size = p.take(v)
+	q.v0, q.v1, q.v2, q.v3, q.rest, q.used, q.size = p.absorb(v)
 	return q
 }
 
 // sum returns the fingerprint of the message so far.
 func (p *prefix) sum() Fingerprint { return p.end().fingerprint() }
 
-// end returns the state after the whole message.
+// end absorbs the final word, which has the leftover bytes and the length of the message. It returns the state from
+// which the hash is finalized.
 func (p *prefix) end() sip {
 	s := p.sip
 	s.word(p.rest | uint64(p.size)<<56)
 	return s
 }
 
-// last adds one more value and returns the state after the whole message.
+// endWith is [hashPrefix.with] followed by [hashPrefix.end]: it absorbs v as the last value of the message.
 func (p *prefix) last(v *Value) sip {
-	v0, v1, v2, v3, rest, _, size := p.take(v)
+	v0, v1, v2, v3, rest, _, size := p.absorb(v)
 	rest |= uint64(size) << 56
 	v3 ^= rest
 	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
@@ -51,10 +56,13 @@ func (p *prefix) last(v *Value) sip {
 	return sip{v0 ^ rest, v1, v2, v3}
 }
 
-// highOf fuses [prefix.last] and [sip.high] for a string of at least eight bytes, as most ids are, so that the state
-// stays in registers. It stores the state for [sip.low] in *tail.
+// highOf absorbs text as the last value and returns the high half of the hash. It stores the state for [sip.low] in
+// *tail. text must have at least eight bytes, as most ids do. highOf fuses [hashPrefix.endWith] and [sip.high], so that
+// the state stays in registers.
 func (p *prefix) highOf(text string, tail *sip) uint64 {
 	v0, v1, v2, v3 := p.v0, p.v1, p.v2, p.v3
+
+	// Add three bytes to the incomplete word w: the type, and the length in big-endian order.
 	head := uint64(KindString) | uint64(bits.ReverseBytes16(uint16(len(text))))<<8
 	w, used := p.rest|head<<(p.used&63), p.used+24
 	if used >= 64 {
@@ -64,6 +72,9 @@ func (p *prefix) highOf(text string, tail *sip) uint64 {
 		v0 ^= w
 		w, used = head>>(-p.used&63), used-64
 	}
+
+	// Fill w from the start of text, and absorb all complete words. last is the final word: the bytes that will be left
+	// over, and the length of the message.
 	w |= word(text, 0) << (used & 63)
 	size := p.size + 3 + uint32(len(text))
 	last := word(text, len(text)-8)>>1>>(63-size%8*8) | uint64(size)<<56
@@ -77,10 +88,13 @@ func (p *prefix) highOf(text string, tail *sip) uint64 {
 		}
 		w = word(text, at)
 	}
+
 	v3 ^= last
 	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 	v0 ^= last
+
+	// Finalize, as in sip.high.
 	v2 ^= 0xee
 	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
@@ -90,9 +104,9 @@ func (p *prefix) highOf(text string, tail *sip) uint64 {
 	return v0 ^ v1 ^ v2 ^ v3
 }
 
-// take absorbs a value (type, length, bytes) and returns the fields of the resulting prefix. The SipHash rounds are
-// written out, because a function call would take longer than they do.
-func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32) {
+// absorb adds a value (type, length, bytes) to the message, and returns the fields of the resulting hashPrefix. It does
+// not change p.
+func (p *prefix) absorb(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32) {
 	v0, v1, v2, v3, rest, used = p.v0, p.v1, p.v2, p.v3, p.rest, p.used
 	text := v.s
 	length := len(text)
@@ -100,7 +114,8 @@ func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32)
 		length = 8
 	}
 	size = p.size + 3 + uint32(length)
-	// Three bytes: the type, and the length in big-endian order.
+
+	// Add three bytes: the type, and the length in big-endian order.
 	w := uint64(v.kind) | uint64(length>>8)<<8 | uint64(length&0xff)<<16
 	rest |= w << (used & 63)
 	used += 24
@@ -112,6 +127,8 @@ func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32)
 		used -= 64
 		rest = w >> ((24 - used) & 63)
 	}
+
+	// Add the first eight bytes of the value, or all of a shorter one. They complete at most one word.
 	switch {
 	case v.kind != KindString:
 		w = bits.ReverseBytes64(uint64(v.n))
@@ -136,7 +153,8 @@ func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32)
 	if length <= 8 {
 		return v0, v1, v2, v3, w >> 1 >> ((8*uint32(length) - used - 1) & 63), used, size
 	}
-	// From here on, message words can be read directly from the string.
+
+	// From here on, message words can be read directly from the string. Its last bytes are left over for the next word.
 	at := 8 - int(used/8)
 	for ; at <= length-8; at += 8 {
 		w = word(text, at)

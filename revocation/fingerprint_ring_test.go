@@ -1,9 +1,11 @@
 package revocation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,8 +14,10 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
+// otherKey is the key that tests rotate to from testKey.
 var otherKey = Key{15: 1}
 
+// withKeyAdded returns r after [Ring.Add] of k.
 func added(t testing_, r Ring, k Key) Ring {
 	t.Helper()
 	next, err := r.Add(k)
@@ -23,6 +27,7 @@ func added(t testing_, r Ring, k Key) Ring {
 	return next
 }
 
+// withPrimaryKey returns r after [Ring.Use] of k.
 func used(t testing_, r Ring, k Key) Ring {
 	t.Helper()
 	next, err := r.Use(k.ID())
@@ -32,7 +37,8 @@ func used(t testing_, r Ring, k Key) Ring {
 	return next
 }
 
-func dropped(t testing_, r Ring, k Key) Ring {
+// withKeyDropped returns r after [Ring.Drop] of k.
+func withKeyDropped(t testing_, r Ring, k Key) Ring {
 	t.Helper()
 	next, err := r.Drop(k.ID())
 	if err != nil {
@@ -41,28 +47,30 @@ func dropped(t testing_, r Ring, k Key) Ring {
 	return next
 }
 
-// twoKeys returns the ring of testKey and otherKey, the second one in use.
+// twoKeyRing returns the ring of testKey (number 0) and otherKey (number 1), in which otherKey is primary.
 func twoKeys(t testing_) Ring {
 	t.Helper()
 	return used(t, added(t, NewRing(testKey), otherKey), otherKey)
 }
 
-// under returns a record under the key with a number.
-func under(ring Ring, number uint8, r Revocation) Record {
+// recordUnderKey returns the record of r under the key of ring that has this number.
+func recordUnderKey(ring Ring, number uint8, r Revocation) Record {
 	ring.primary = number
 	return ring.Record(r)
 }
 
-func putUnder(t testing_, table *Table, number uint8, r Revocation, now int64) {
+// putUnderKey stores r in table under the key with this number.
+func putUnderKey(t testing_, table *Table, number uint8, r Revocation, now int64) {
 	t.Helper()
 	if _, err := table.Define(r.Shape, r.ExpiresAt, now, Unbound); err != nil {
 		t.Fatalf("Define %s: %v", r.Shape, err)
 	}
-	if _, err := table.Merge(under(table.Ring(), number, r), 1, now, false); err != nil {
+	if _, err := table.Merge(recordUnderKey(table.Ring(), number, r), 1, now, false); err != nil {
 		t.Fatalf("Merge %s: %v", r.Shape, err)
 	}
 }
 
+// newRingTable returns a table with this key ring, which is closed when the test ends.
 func ringTable(t testing_, ring Ring, p Policy) *Table {
 	t.Helper()
 	table, err := NewTable(TableConfig{Ring: ring, Policy: p, Store: ttlstore.Config{MaxItems: 1 << 16, Heap: true}})
@@ -73,35 +81,77 @@ func ringTable(t testing_, ring Ring, p Policy) *Table {
 	return table
 }
 
-func TestRing(t *testing.T) {
+// A rotation adds a key, makes it primary and drops the old one. The ring keeps its name throughout, and never gives a
+// number to a second key.
+func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	first := NewRing(testKey)
-	if !first.Single() || first.Name() != testKey.ID() || !first.Has(0, testKey.ID()) || first.Had(0) || first.Had(1) {
-		t.Fatalf("%s", first)
+	if !first.Single() {
+		t.Fatal("Single() of a new ring = false, want true")
 	}
-	two := added(t, first, otherKey)
-	if got := two.Keys(); len(got) != 2 || got[0] != (RingKey{testKey.ID(), 0, true}) || got[1] != (RingKey{otherKey.ID(), 1, false}) || two.Single() {
-		t.Fatalf("%+v", got)
+	if first.Name() != testKey.ID() {
+		t.Fatalf("Name() = %s, want %s", first.Name(), testKey.ID())
 	}
-	inUse := used(t, two, otherKey)
-	if got := inUse.Keys(); got[0] != (RingKey{otherKey.ID(), 1, true}) || got[1] != (RingKey{testKey.ID(), 0, false}) {
-		t.Fatalf("%+v", got)
+	if !first.Has(0, testKey.ID()) {
+		t.Fatal("Has(0, the first key) = false, want true")
 	}
-	if back := used(t, inUse, testKey); back.primary != 0 || back.Compare(inUse) <= 0 {
-		t.Fatalf("%s", back)
-	}
-	one := dropped(t, inUse, testKey)
-	if got := one.Keys(); len(got) != 1 || got[0].ID != otherKey.ID() || !one.Had(0) || one.Had(1) || one.Name() != testKey.ID() {
-		t.Fatalf("%+v", got)
+	if first.Had(0) || first.Had(1) {
+		t.Fatalf("Had(0), Had(1) of a new ring = %v, %v, want false, false", first.Had(0), first.Had(1))
 	}
 
-	// Numbers do not come again, whatever was dropped.
-	again := added(t, dropped(t, two, otherKey), Key{7})
-	if again.keys[1].number != 3 || !again.Had(1) || again.Had(2) != true {
-		t.Fatalf("%+v", again.Keys())
+	// An added key is not primary yet.
+	two := added(t, first, otherKey)
+	want := []RingKey{{testKey.ID(), 0, true}, {otherKey.ID(), 1, false}}
+	if got := two.Keys(); !slices.Equal(got, want) {
+		t.Fatalf("Keys() after Add = %+v, want %+v", got, want)
+	}
+	if two.Single() {
+		t.Fatal("Single() after Add = true, want false")
+	}
+
+	// Use makes it primary, and can also switch back.
+	inUse := used(t, two, otherKey)
+	want = []RingKey{{otherKey.ID(), 1, true}, {testKey.ID(), 0, false}}
+	if got := inUse.Keys(); !slices.Equal(got, want) {
+		t.Fatalf("Keys() after Use = %+v, want %+v", got, want)
+	}
+	back := used(t, inUse, testKey)
+	if back.primary != 0 {
+		t.Fatalf("the primary key after switching back = %d, want 0", back.primary)
+	}
+	if back.Compare(inUse) <= 0 {
+		t.Fatalf("Compare(switched back, before) = %d, want it positive", back.Compare(inUse))
+	}
+
+	// The ring remembers a dropped key's number, and keeps its name.
+	one := withKeyDropped(t, inUse, testKey)
+	if got := one.Keys(); len(got) != 1 || got[0].ID != otherKey.ID() {
+		t.Fatalf("Keys() after Drop = %+v, want only %s", got, otherKey.ID())
+	}
+	if !one.Had(0) || one.Had(1) {
+		t.Fatalf("Had(0), Had(1) after Drop = %v, %v, want true, false", one.Had(0), one.Had(1))
+	}
+	if one.Name() != testKey.ID() {
+		t.Fatalf("Name() after Drop = %s, want %s", one.Name(), testKey.ID())
+	}
+
+	// A new key gets the next number that fits the free slot, whichever key was dropped.
+	again := added(t, withKeyDropped(t, two, otherKey), Key{7})
+	if again.keys[1].number != 3 {
+		t.Fatalf("Keys() after replacing key 1 = %+v, want the number 3", again.Keys())
+	}
+	if !again.Had(1) || !again.Had(2) {
+		t.Fatalf("Had(1), Had(2) after replacing key 1 = %v, %v, want true, true", again.Had(1), again.Had(2))
 	}
 	if next := added(t, one, Key{7}); next.keys[0].number != 2 {
-		t.Fatalf("%+v", next.Keys())
+		t.Fatalf("Keys() after replacing key 0 = %+v, want the number 2", next.Keys())
 	}
+}
+
+// Add, Use and Drop refuse a key that does not fit the state of the ring, with a FieldError of the right kind.
+func TestRingRefusesInvalidChanges(t *testing.T) {
+	first := NewRing(testKey)
+	two := added(t, first, otherKey)
+	one := withKeyDropped(t, used(t, two, otherKey), testKey)
 
 	for _, refused := range []struct {
 		what string
@@ -118,63 +168,86 @@ func TestRing(t *testing.T) {
 		{"drop of what is in use", "conflict", func() error { _, err := two.Drop(testKey.ID()); return err }},
 		{"drop of what is not there", "missing", func() error { _, err := first.Drop(otherKey.ID()); return err }},
 	} {
-		wantField(t, refused.do(), "key", refused.kind)
-		_ = refused.what
+		t.Run(refused.what, func(t *testing.T) { wantField(t, refused.do(), "key", refused.kind) })
 	}
 }
 
-// A cluster can have 256 keys, one after the other.
-func TestRingNumbers(t *testing.T) {
+// A cluster can have 256 keys, one after the other. A further one is refused, because its number would not fit a
+// record.
+func TestRingRunsOutOfNumbersAfter256Keys(t *testing.T) {
 	ring := NewRing(testKey)
 	last := testKey
 	for i := 1; i <= maxKeyNumber; i++ {
 		next := Key{1, byte(i), byte(i >> 8)}
-		ring = dropped(t, used(t, added(t, ring, next), next), last)
+		ring = withKeyDropped(t, used(t, added(t, ring, next), next), last)
 		last = next
 	}
 	if keys := ring.Keys(); len(keys) != 1 || keys[0].Number != maxKeyNumber {
-		t.Fatalf("%+v", keys)
+		t.Fatalf("Keys() after all rotations = %+v, want only the number %d", keys, maxKeyNumber)
 	}
 	_, err := ring.Add(Key{2})
 	wantField(t, err, "key", "out_of_range")
 }
 
-// Rings are totally ordered, and what was put to use is larger than whatever was not.
-func TestRingOrder(t *testing.T) {
+// Rings are totally ordered, and one whose primary key has changed is larger than any whose primary key has not. Nodes
+// adopt the larger ring, so they converge and never lose a key that has records.
+func TestRingsAreOrderedFirstByChangesOfThePrimaryKey(t *testing.T) {
 	first := NewRing(testKey)
 	two := added(t, first, otherKey)
 	inUse := used(t, two, otherKey)
-	ascending := []Ring{first, two, dropped(t, two, otherKey), added(t, dropped(t, two, otherKey), Key{7}), inUse, dropped(t, inUse, testKey), used(t, inUse, testKey)}
+	ascending := []Ring{
+		first,
+		two,
+		withKeyDropped(t, two, otherKey),
+		added(t, withKeyDropped(t, two, otherKey), Key{7}),
+		inUse,
+		withKeyDropped(t, inUse, testKey),
+		used(t, inUse, testKey),
+	}
 	for i, a := range ascending {
 		for j, b := range ascending {
-			if got, want := a.Compare(b), 0; i < j && got >= 0 || i > j && got <= 0 || i == j && got != want {
-				t.Errorf("%d and %d: %d", i, j, got)
+			if got, want := a.Compare(b), cmp.Compare(i, j); cmp.Compare(got, 0) != want {
+				t.Errorf("Compare(ring %d, ring %d) = %d, want the sign of %d", i, j, got, want)
 			}
 		}
 	}
-	// Two additions at once.
+
+	// If two nodes add different keys at the same time, one of the rings wins.
 	x, y := added(t, first, Key{1, 1}), added(t, first, Key{1, 2})
 	if x.Compare(y) == 0 || x.Compare(y) != -y.Compare(x) {
-		t.Errorf("%d and %d", x.Compare(y), y.Compare(x))
+		t.Errorf("Compare(x, y), Compare(y, x) = %d, %d, want opposite signs", x.Compare(y), y.Compare(x))
 	}
 }
 
-func TestRingEncoding(t *testing.T) {
-	rings := []Ring{NewRing(testKey), added(t, NewRing(testKey), otherKey), twoKeys(t), dropped(t, twoKeys(t), testKey)}
+// ParseRing returns the ring that MarshalBinary has encoded, and refuses every truncation of it. Printing a ring
+// reveals no key.
+func TestRingSurvivesEncodingAndPrintsNoKey(t *testing.T) {
+	rings := []Ring{
+		NewRing(testKey),
+		added(t, NewRing(testKey), otherKey),
+		twoKeys(t),
+		withKeyDropped(t, twoKeys(t), testKey),
+	}
 	for _, want := range rings {
 		b, _ := want.MarshalBinary()
 		if got, err := ParseRing(b); err != nil || got != want {
-			t.Fatalf("%s, %v; want %s", got, err, want)
+			t.Fatalf("ParseRing = %s, %v, want %s", got, err, want)
 		}
 		for n := range b {
 			if _, err := ParseRing(b[:n]); !errors.Is(err, ErrKey) {
-				t.Fatalf("%d bytes of %d: %v", n, len(b), err)
+				t.Fatalf("ParseRing(%d of %d bytes) = %v, want ErrKey", n, len(b), err)
 			}
 		}
-		if text := fmt.Sprintf("%v %+v %s", want, want, want); strings.Contains(text, fmt.Sprint(otherKey[:])) || strings.Contains(text, "15 0") {
-			t.Errorf("%s tells a key", text)
+
+		text := fmt.Sprintf("%v %+v %s", want, want, want)
+		if strings.Contains(text, fmt.Sprint(otherKey[:])) || strings.Contains(text, "15 0") {
+			t.Errorf("the ring prints as %q, want no bytes of a key", text)
 		}
 	}
+}
+
+// ParseRing refuses an encoding whose fields contradict each other. The offsets are those of the layout at ringVersion.
+func TestParseRingRefusesInconsistentRings(t *testing.T) {
 	good, _ := twoKeys(t).MarshalBinary()
 	for what, change := range map[string]func(b []byte) []byte{
 		"version":           func(b []byte) []byte { b[0] = 2; return b },
@@ -193,134 +266,152 @@ func TestRingEncoding(t *testing.T) {
 		"something behind it": func(b []byte) []byte { return append(b, 0) },
 	} {
 		if got, err := ParseRing(change(append([]byte(nil), good...))); !errors.Is(err, ErrKey) {
-			t.Errorf("%s: %s, %v", what, got, err)
+			t.Errorf("%s: ParseRing = %s, %v, want ErrKey", what, got, err)
 		}
 	}
 }
 
+// FuzzParseRing checks that any input either fails with ErrKey or yields a ring that survives encoding, and that
+// parsing allocates little.
 func FuzzParseRing(f *testing.F) {
 	b, _ := NewRing(testKey).MarshalBinary()
 	f.Add(b)
 	f.Add(b[:len(b)-1])
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r Ring
 		var err error
 		wantAllocated(t, 0, func() { r, err = ParseRing(b) })
 		if err != nil {
 			if !errors.Is(err, ErrKey) || r != (Ring{}) {
-				t.Fatalf("%s, %v", r, err)
+				t.Fatalf("ParseRing = %s, %v, want a zero ring and ErrKey", r, err)
 			}
 			return
 		}
+
 		again, _ := r.MarshalBinary()
 		if back, err := ParseRing(again); err != nil || back != r {
-			t.Fatalf("%s, %v; want %s", back, err, r)
+			t.Fatalf("ParseRing(MarshalBinary) = %s, %v, want %s", back, err, r)
 		}
 	})
 }
 
-// A table takes records of the keys in force, and of no others; a key goes only when all its records have expired.
-func TestRingInForce(t *testing.T) {
+// Through all steps of a key rotation, a table takes records under the keys of its ring and no others. The old key can
+// be dropped only when all its records have expired.
+func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	first := NewRing(testKey)
-	two, inUse := added(t, first, otherKey), twoKeys(t)
-	rev := writtenBy(t, Request{Match: match(t, "iss=a,jti=1"), ExpiresAt: t0 + hour}, t0)
-	alive := claims(t, fmt.Sprintf(`{"iss":"a","jti":"1","iat":%d,"exp":%d}`, t0/1000, (t0+hour)/1000))
+	two := added(t, first, otherKey)
+	inUse := twoKeys(t)
+	rev := plannedRevocation(t, Request{Match: match(t, "iss=a,jti=1"), ExpiresAt: t0 + hour}, t0)
+	revokedToken := claims(t, fmt.Sprintf(`{"iss":"a","jti":"1","iat":%d,"exp":%d}`, t0/1000, (t0+hour)/1000))
 	table := newTable(t, Policy{})
 	if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)
 	}
-	refused := func(what string, number uint8) {
+	wantRefused := func(what string, number uint8) {
 		t.Helper()
-		if _, err := table.Merge(under(inUse, number, rev), 1, t0, false); !errors.Is(err, ErrKey) {
-			t.Fatalf("%s: %v", what, err)
+		if _, err := table.Merge(recordUnderKey(inUse, number, rev), 1, t0, false); !errors.Is(err, ErrKey) {
+			t.Fatalf("Merge(%s) = %v, want ErrKey", what, err)
 		}
 	}
-	refused("a record of a key to come", 1)
-	if err := newTable(t, Policy{}).SetRing(dropped(t, inUse, testKey), 0); err != nil {
-		t.Fatalf("without records, at no time: %v", err)
+
+	// Before the rotation, a record under the new key is refused. An empty table takes any later ring.
+	wantRefused("a record of a key to come", 1)
+	if err := newTable(t, Policy{}).SetRing(withKeyDropped(t, inUse, testKey), 0); err != nil {
+		t.Fatalf("SetRing(without the first key) on an empty table = %v, want nil", err)
 	}
-	wantStatus(t, "refused", table.Check(alive, t0), Active)
+	wantStatus(t, "refused", table.Check(revokedToken, t0), Active)
+
+	// Add the new key. The table takes only later rings of its own cluster, and still writes under the old key.
 	if err := table.SetRing(two, t0); err != nil {
 		t.Fatalf("SetRing: %v", err)
 	}
 	if err := table.SetRing(two, t0); !errors.Is(err, ErrKey) {
-		t.Fatalf("the same ring again: %v", err)
+		t.Fatalf("SetRing(the same ring) = %v, want ErrKey", err)
 	}
 	if err := table.SetRing(first, t0); !errors.Is(err, ErrKey) {
-		t.Fatalf("an older ring: %v", err)
+		t.Fatalf("SetRing(an older ring) = %v, want ErrKey", err)
 	}
 	if err := table.SetRing(used(t, added(t, NewRing(Key{8}), Key{9}), Key{9}), t0); err == nil {
-		t.Fatal("the ring of another cluster")
+		t.Fatal("SetRing(the ring of another cluster) succeeded, want an error")
 	}
 	if got := table.Record(rev); got.KeyNumber() != 0 || got != testKey.Record(rev) {
-		t.Fatalf("%+v", got)
+		t.Fatalf("Record after Add = %+v, want %+v under key 0", got, testKey.Record(rev))
 	}
 	if _, err := table.Merge(table.Record(rev), 1, t0, false); err != nil {
 		t.Fatalf("Merge: %v", err)
 	}
+
+	// Make the new key primary. New records use it, and the old record still revokes.
 	if err := table.SetRing(inUse, t0); err != nil {
 		t.Fatalf("SetRing: %v", err)
 	}
 	if got := table.Record(rev); got.KeyNumber() != 1 || got.Fingerprint == testKey.Record(rev).Fingerprint {
-		t.Fatalf("%+v", got)
+		t.Fatalf("Record after Use = %+v, want key 1 and another fingerprint than under key 0", got)
 	}
-	wantStatus(t, "under the older key", table.Check(alive, t0), Revoked)
+	wantStatus(t, "under the older key", table.Check(revokedToken, t0), Revoked)
 
 	// A forged record with the fingerprint of one under another key is refused.
 	forged := testKey.Record(rev)
 	forged.Flags = 1
 	if _, err := table.Merge(forged, 1, t0, false); !errors.Is(err, ErrRecord) {
-		t.Fatalf("%v", err)
+		t.Fatalf("Merge(a fingerprint of key 0 with the number 1) = %v, want ErrRecord", err)
 	}
 
-	one := dropped(t, inUse, testKey)
-	end := int64(table.LiveUntil(0)) * 1000
-	if want := t0 + hour + DefaultSlack.Milliseconds(); end != want {
-		t.Fatalf("live until %d, want %d", end, want)
+	// The old key cannot be retired until its last record has expired.
+	one := withKeyDropped(t, inUse, testKey)
+	lastLive := int64(table.LiveUntil(0)) * 1000
+	if want := t0 + hour + DefaultSlack.Milliseconds(); lastLive != want {
+		t.Fatalf("LiveUntil(0) = %d ms, want %d", lastLive, want)
 	}
-	if err := table.Retire(one, end); !errors.Is(err, ErrKey) {
-		t.Fatalf("in its last second: %v", err)
+	if err := table.Retire(one, lastLive); !errors.Is(err, ErrKey) {
+		t.Fatalf("Retire in the last second of a record = %v, want ErrKey", err)
 	}
-	wantStatus(t, "kept", table.Check(alive, t0), Revoked)
+	wantStatus(t, "kept", table.Check(revokedToken, t0), Revoked)
+
+	// After Retire the table refuses records under the old key, even after a sweep, although the ring is unchanged.
 	longer := rev
 	longer.ExpiresAt += 9 * 3600
-	if err := table.Retire(one, end+1000); err != nil {
+	if err := table.Retire(one, lastLive+1000); err != nil {
 		t.Fatalf("Retire: %v", err)
 	}
 	for _, number := range []uint8{0, 2} {
-		if _, err := table.Merge(under(Ring{keys: [2]ringKey{{key: testKey, number: number}}}, number, longer), 1, end+1000, false); !errors.Is(err, ErrKey) {
-			t.Fatalf("a record of a key that goes: %v", err)
+		record := recordUnderKey(Ring{keys: [2]ringKey{{key: testKey, number: number}}}, number, longer)
+		if _, err := table.Merge(record, 1, lastLive+1000, false); !errors.Is(err, ErrKey) {
+			t.Fatalf("Merge(under key %d) after Retire = %v, want ErrKey", number, err)
 		}
 	}
-	if _, err := table.Merge(under(inUse, 1, longer), 1, end+1000, false); err != nil {
+	if _, err := table.Merge(recordUnderKey(inUse, 1, longer), 1, lastLive+1000, false); err != nil {
 		t.Fatalf("Merge: %v", err)
 	}
 	if table.Ring() != inUse {
-		t.Fatalf("%s is in force", table.Ring())
+		t.Fatalf("Ring() after Retire = %s, want %s", table.Ring(), inUse)
 	}
-	table.Sweep(end + 1000) // what is about to go stays so
-	if _, err := table.Merge(testKey.Record(longer), 1, end+1000, false); !errors.Is(err, ErrKey) {
-		t.Fatalf("%v", err)
+	table.Sweep(lastLive + 1000)
+	if _, err := table.Merge(testKey.Record(longer), 1, lastLive+1000, false); !errors.Is(err, ErrKey) {
+		t.Fatalf("Merge(under the retired key) after Sweep = %v, want ErrKey", err)
 	}
-	if err := table.SetRing(one, end+1000); err != nil {
+
+	// Drop the old key, and add a third one in its slot. Records of the old key are not mistaken for the third one's.
+	if err := table.SetRing(one, lastLive+1000); err != nil {
 		t.Fatalf("SetRing: %v", err)
 	}
-	// The number of the key that has gone is not that of one which takes its slot.
-	if err := table.SetRing(added(t, one, Key{7}), end+1000); err != nil {
+	if err := table.SetRing(added(t, one, Key{7}), lastLive+1000); err != nil {
 		t.Fatalf("SetRing: %v", err)
 	}
-	if _, err := table.Merge(testKey.Record(longer), 1, end+1000, false); !errors.Is(err, ErrKey) {
-		t.Fatalf("%v", err)
+	if _, err := table.Merge(testKey.Record(longer), 1, lastLive+1000, false); !errors.Is(err, ErrKey) {
+		t.Fatalf("Merge(under the dropped key) = %v, want ErrKey", err)
 	}
-	if _, err := table.Merge(testKey.Record(rev), 1, end+1000, false); err != nil {
-		t.Fatalf("what has expired changes nothing: %v", err)
+	if _, err := table.Merge(testKey.Record(rev), 1, lastLive+1000, false); err != nil {
+		t.Fatalf("Merge(an expired record under the dropped key) = %v, want nil", err)
 	}
 	if got := table.LiveUntil(2); got != 0 {
-		t.Fatalf("live until %d", got)
+		t.Fatalf("LiveUntil(the third key) = %d, want 0", got)
 	}
 }
 
-func writtenBy(t testing_, r Request, now int64) Revocation {
+// plannedRevocation returns the main revocation that a table with the default policy plans for r.
+func plannedRevocation(t testing_, r Request, now int64) Revocation {
 	t.Helper()
 	plan, err := newTable(t, Policy{}).Plan(r, now, now)
 	if err != nil {
@@ -329,64 +420,73 @@ func writtenBy(t testing_, r Request, now int64) Revocation {
 	return plan.Main()
 }
 
-// Random histories answer under two keys, in whatever mixture, as under one: whole, and beside a filter.
-func TestTwoKeysLikeOne(t *testing.T) {
+// Random revocations give the same verdicts if each is stored under either of two keys as if all are under one key.
+// That also holds for a partial table, which must look up some of the records elsewhere.
+func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ring := twoKeys(t)
-		one, two := newTable(t, worldPolicy), ringTable(t, ring, worldPolicy)
-		before, after := ringTable(t, ring, worldPolicy), ringTable(t, ring, worldPolicy)
-		now, latest := t0, int64(math.MaxInt64)
+		oneKey, bothKeys := newTable(t, worldPolicy), ringTable(t, ring, worldPolicy)
+		remote, partial := ringTable(t, ring, worldPolicy), ringTable(t, ring, worldPolicy)
+		now := t0
+		latest := int64(math.MaxInt64) // the last time at which the tables must agree
+
+		// Store each revocation in oneKey, in bothKeys, and in either remote or partial.
 		for range rapid.IntRange(1, 12).Draw(t, "requests") {
 			at := t0 - rapid.Int64Range(0, 2*hour).Draw(t, "made before")
-			plan, err := one.Plan(drawRequest(t, at), at, at)
+			plan, err := oneKey.Plan(drawRequest(t, at), at, at)
 			if err != nil {
 				continue
 			}
 			for _, r := range plan.Revocations {
-				put(t, one, r, now)
+				put(t, oneKey, r, now)
 				number := rapid.Uint8Range(0, 1).Draw(t, "key")
-				putUnder(t, two, number, r, now)
+				putUnderKey(t, bothKeys, number, r, now)
 				if rapid.Bool().Draw(t, "older") {
-					putUnder(t, before, number, r, now)
+					putUnderKey(t, remote, number, r, now)
 				} else {
-					putUnder(t, after, number, r, now)
+					putUnderKey(t, partial, number, r, now)
 				}
 				if r.Class != ClassBlock && r.Class != ClassUnblock {
-					// Of two thresholds of a match under two keys each lasts as long as it must; joined, the larger lasts as long as the longer.
+					// Two thresholds of one match expire separately under two keys. Under one key they are joined, and
+					// the higher one lasts as long as the longer. So compare only until the first expiry.
 					latest = min(latest, int64(r.ExpiresAt)*1000+DefaultSlack.Milliseconds())
 				}
 			}
 		}
-		for _, l := range before.LiveClasses(now) {
-			if err := after.Await(l, now); err != nil {
+		for _, l := range remote.LiveClasses(now) {
+			if err := partial.Await(l, now); err != nil {
 				t.Fatalf("Await: %v", err)
 			}
 		}
+
 		latest = max(now, min(latest, now+6*hour))
 		for range 8 {
 			at := rapid.Int64Range(now, latest).Draw(t, "checked")
 			tok := drawToken(t, at)
 			c := claims(t, tok.payload())
-			want, got := one.Check(c, at), two.Check(c, at)
+			want, got := oneKey.Check(c, at), bothKeys.Check(c, at)
 			if got.Status != want.Status || got.Cause != want.Cause {
-				t.Fatalf("at %d, %s: %s (%s), under one key %s (%s)", at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
+				t.Fatalf("at %d: Check(%s) = %s (%s), want %s (%s) as under one key",
+					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
 			}
-			explained(t, two, c, at, got)
+			explained(t, bothKeys, c, at, got)
+
 			for _, doubts := range []bool{false, true} {
-				got := after.CheckWith(c, at, older{before, at, doubts})
+				got := partial.CheckWith(c, at, older{remote, at, doubts})
 				if doubts && got.Cause == CauseUnanswered {
 					continue
 				}
 				if got.Status != want.Status || got.Cause != want.Cause {
-					t.Fatalf("at %d, in two places (doubts %v), %s: %s (%s), under one key %s (%s)", at-t0, doubts, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
+					t.Fatalf("at %d, doubts %v: CheckWith(%s) = %s (%s), want %s (%s) as under one key",
+						at-t0, doubts, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
 				}
 			}
 		}
 	})
 }
 
-// What belongs together does so under whichever keys it lies.
-func TestHistoriesOfTwoKeys(t *testing.T) {
+// Cutoffs, exemptions and blocks combine across a key rotation as they do under one key.
+func TestRulesCombineAcrossAKeyRotation(t *testing.T) {
 	user := match(t, "iss=a,sub=u")
 	tok := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u", "jti": "1", "sid": "s"})
 	planned := func(r Request, at int64) []Revocation {
@@ -397,14 +497,15 @@ func TestHistoriesOfTwoKeys(t *testing.T) {
 		return plan.Revocations
 	}
 	cutoff := func(at int64) Request { return Request{Match: user, Cutoff: true, IssuedBefore: at} }
-	keep := func(at int64) Request {
+	exempting := func(at int64) Request {
 		r := cutoff(at)
 		r.Keep = []Match{match(t, "iss=a,sid=s")}
 		return r
 	}
 	block := func(action Action) Request { return Request{Match: user, Action: action} }
+
 	type step struct {
-		key uint8
+		key uint8 // 0 is the old key, and 1 the new one
 		Request
 		at int64
 	}
@@ -413,120 +514,155 @@ func TestHistoriesOfTwoKeys(t *testing.T) {
 		steps []step
 		want  Status
 	}{
-		{"a cutoff of before the rotation still catches", []step{{0, cutoff(t0), t0}}, Revoked},
-		{"a keep exempts from the cutoff of its call", []step{{0, keep(t0 - 10*second), t0}}, Active},
-		{"not from a later cutoff under the other key", []step{{0, keep(t0 - 10*second), t0}, {1, cutoff(t0), t0}}, Revoked},
-		{"an earlier cutoff under the other key changes nothing for what was kept", []step{{0, cutoff(t0 - 20*second), t0}, {1, keep(t0 - 10*second), t0}}, Active},
-		{"a block under the older key", []step{{0, block(Block), t0}}, Revoked},
-		{"is lifted under the newer", []step{{0, block(Block), t0}, {1, block(Unblock), t0 + second}}, Active},
-		{"and comes back", []step{{0, block(Block), t0}, {1, block(Unblock), t0 + second}, {1, block(Block), t0 + 2*second}}, Revoked},
-		{"an unblock of a node that had not heard of the newer key", []step{{1, block(Block), t0}, {0, block(Unblock), t0 + second}}, Active},
+		{"a cutoff under the old key still revokes", []step{{0, cutoff(t0), t0}}, Revoked},
+		{"an exemption applies to its own cutoff", []step{{0, exempting(t0 - 10*second), t0}}, Active},
+		{
+			"an exemption does not apply to a later cutoff under the other key",
+			[]step{{0, exempting(t0 - 10*second), t0}, {1, cutoff(t0), t0}},
+			Revoked,
+		},
+		{
+			"an exemption holds against an earlier cutoff under the other key",
+			[]step{{0, cutoff(t0 - 20*second), t0}, {1, exempting(t0 - 10*second), t0}},
+			Active,
+		},
+		{"a block under the old key still revokes", []step{{0, block(Block), t0}}, Revoked},
+		{
+			"an unblock under the new key lifts it",
+			[]step{{0, block(Block), t0}, {1, block(Unblock), t0 + second}},
+			Active,
+		},
+		{
+			"a later block revokes again",
+			[]step{{0, block(Block), t0}, {1, block(Unblock), t0 + second}, {1, block(Block), t0 + 2*second}},
+			Revoked,
+		},
+		{
+			"an unblock from a node that still uses the old key lifts a block",
+			[]step{{1, block(Block), t0}, {0, block(Unblock), t0 + second}},
+			Active,
+		},
 		{"an older unblock lifts nothing", []step{{0, block(Unblock), t0}, {1, block(Block), t0 + second}}, Revoked},
 	} {
 		t.Run(h.name, func(t *testing.T) {
 			table := ringTable(t, twoKeys(t), Policy{})
 			for _, s := range h.steps {
 				for _, r := range planned(s.Request, s.at) {
-					putUnder(t, table, s.key, r, t0)
+					putUnderKey(t, table, s.key, r, t0)
 				}
 			}
 			wantStatus(t, h.name, table.Check(tok, t0+3*second), h.want)
-			wantStatus(t, h.name+", beside a filter of nothing", table.CheckWith(tok, t0+3*second, nothing{}), h.want)
+			wantStatus(t, h.name+", as a partial table", table.CheckWith(tok, t0+3*second, nothing{}), h.want)
 		})
 	}
 }
 
-// At a tie of stamps block wins, whichever key it lies under; and a new stamp lies above those under both.
-func TestTiesOfTwoKeys(t *testing.T) {
+// If a block and an unblock have the same timestamp, the block wins, whichever key each is under. A new unblock gets a
+// timestamp above those under both keys, so that it takes effect even if its node's clock is behind.
+func TestBlockTimestampsAreComparedAcrossKeys(t *testing.T) {
 	tok := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
 	stamped := func(action Action, at int64) Revocation {
-		return writtenBy(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
+		return plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
 	}
+
 	for number := range uint8(2) {
 		table := ringTable(t, twoKeys(t), Policy{})
-		putUnder(t, table, number, stamped(Block, t0), t0)
-		putUnder(t, table, 1-number, stamped(Unblock, t0), t0)
+		putUnderKey(t, table, number, stamped(Block, t0), t0)
+		putUnderKey(t, table, 1-number, stamped(Unblock, t0), t0)
 		wantStatus(t, "at a tie", table.Check(tok, t0), Revoked)
 
-		unblock := stamped(Unblock, t0-hour) // of a clock that is behind
+		unblock := stamped(Unblock, t0-hour) // from a clock that is behind
 		twin, ok := table.Twin(unblock, t0)
 		if !ok || twin.KeyNumber() != 0 {
-			t.Fatalf("%+v, %v", twin, ok)
+			t.Fatalf("Twin = %+v, %v, want a record under key 0", twin, ok)
 		}
 		r, err := table.Stamp(table.Record(unblock), twin, t0, t0)
 		if err != nil || r.Value != t0+1 || r.KeyNumber() != 1 {
-			t.Fatalf("%+v, %v", r, err)
+			t.Fatalf("Stamp = %+v, %v, want the timestamp %d under key 1", r, err, t0+1)
 		}
 		if _, err := table.Merge(r, 2, t0, false); err != nil {
 			t.Fatalf("Merge: %v", err)
 		}
 		wantStatus(t, "lifted", table.Check(tok, t0), Active)
 	}
-	// Without records under the other key there is none to look at.
+
+	// There is no twin to compare with if the other key has no records, or if there is no other key.
 	if _, ok := ringTable(t, twoKeys(t), Policy{}).Twin(stamped(Block, t0), t0); ok {
-		t.Error("a twin of nothing")
+		t.Error("Twin in an empty table = true, want false")
 	}
 	if _, ok := newTable(t, Policy{}).Twin(stamped(Block, t0), t0); ok {
-		t.Error("a twin under no key")
+		t.Error("Twin in a table with one key = true, want false")
 	}
 }
 
-// Records of a second key take no check away from the first.
-func TestManyShapesOfTwoKeys(t *testing.T) {
+// A token stays Active with the largest number of live shapes under both keys. The lookups for the second key must not
+// use up the limit of a check, or a rotation would make tokens Unknown.
+func TestSecondKeyDoesNotCountAgainstTheLookupLimit(t *testing.T) {
 	table := ringTable(t, twoKeys(t), Policy{})
 	payload := map[string]any{"iss": "a"}
 	for i := range MaxLiveShapes {
 		name := fmt.Sprintf("c%02d", i)
 		payload[name] = "x"
+
 		for number := range uint8(2) {
-			r := writtenBy(t, Request{Match: match(t, name+"=y"), Cutoff: true, IssuedBefore: t0}, t0)
-			putUnder(t, table, number, r, t0)
+			r := plannedRevocation(t, Request{Match: match(t, name+"=y"), Cutoff: true, IssuedBefore: t0}, t0)
+			putUnderKey(t, table, number, r, t0)
 		}
 	}
 	wantStatus(t, "64 shapes under both keys", table.Check(token(t, t0-minute, payload), t0), Active)
+
+	// One shape more than MaxLiveShapes does no harm either.
 	for number := range uint8(2) {
-		putUnder(t, table, number, writtenBy(t, Request{Match: match(t, "iss=z,c00=y"), Cutoff: true, IssuedBefore: t0}, t0), t0)
+		r := plannedRevocation(t, Request{Match: match(t, "iss=z,c00=y"), Cutoff: true, IssuedBefore: t0}, t0)
+		putUnderKey(t, table, number, r, t0)
 	}
-	wantStatus(t, "65", table.Check(token(t, t0-minute, payload), t0), Active)
+	wantStatus(t, "65 shapes under both keys", table.Check(token(t, t0-minute, payload), t0), Active)
 }
 
+// A check allocates nothing even if it must combine a block and an unblock that are under different keys.
 func TestCheckOfTwoKeysAllocatesNothing(t *testing.T) {
 	table := ringTable(t, twoKeys(t), Policy{})
 	block := func(action Action, at int64) Revocation {
-		return writtenBy(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
+		return plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
 	}
-	putUnder(t, table, 0, block(Block, t0), t0)
-	putUnder(t, table, 1, block(Unblock, t0+second), t0)
+	putUnderKey(t, table, 0, block(Block, t0), t0)
+	putUnderKey(t, table, 1, block(Unblock, t0+second), t0)
 	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
 	var rest Rest = nothing{}
 	if n := testing.AllocsPerRun(100, func() { table.Check(c, t0); table.CheckWith(c, t0, rest) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Check and CheckWith allocate %v times, want 0", n)
 	}
 }
 
-// A block is not certain while something may lie under the other key that lifts it.
-func TestDoubtOfTwoKeys(t *testing.T) {
+// A partial table that holds a block answers Unknown as long as an unblock under the other key may exist elsewhere, and
+// Revoked once that is ruled out.
+func TestBlockIsUnknownWhileAnUnblockMayExistUnderTheOtherKey(t *testing.T) {
 	table := ringTable(t, twoKeys(t), Policy{})
 	block := func(action Action, at int64) Revocation {
-		return writtenBy(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
+		return plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
 	}
-	putUnder(t, table, 0, block(Block, t0), t0)
+	putUnderKey(t, table, 0, block(Block, t0), t0)
 	r := block(Unblock, t0+second)
-	if err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 1, Until: uint32(t0/1000) + 3600}, t0); err != nil {
+	until := uint32(t0/1000) + 3600
+	if err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 1, Until: until}, t0); err != nil {
 		t.Fatalf("Await: %v", err)
 	}
+
 	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
-	wantUnknown(t, "in doubt", table.CheckWith(c, t0, doubtful(under(table.Ring(), 1, r).Fingerprint)), CauseUnanswered)
-	wantStatus(t, "nothing there", table.CheckWith(c, t0, nothing{}), Revoked)
-	if err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 2, Until: uint32(t0/1000) + 3600}, t0); !errors.Is(err, ErrKey) {
-		t.Errorf("%v", err)
+	maybeUnblocked := doubtfulRest(recordUnderKey(table.Ring(), 1, r).Fingerprint)
+	wantUnknown(t, "an unblock may exist", table.CheckWith(c, t0, maybeUnblocked), CauseUnanswered)
+	wantStatus(t, "no unblock exists", table.CheckWith(c, t0, nothing{}), Revoked)
+
+	err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 2, Until: until}, t0)
+	if !errors.Is(err, ErrKey) {
+		t.Errorf("Await(a key that is not in the ring) = %v, want ErrKey", err)
 	}
 }
 
-// doubtful is a Rest that may hold one record.
-type doubtful Fingerprint
+// doubtfulRest is a [Rest] that may hold the record with this fingerprint, and holds no other.
+type doubtfulRest Fingerprint
 
-func (d doubtful) Held(f Fingerprint) (Record, Holding) {
+func (d doubtfulRest) Held(f Fingerprint) (Record, Holding) {
 	if f == Fingerprint(d) {
 		return Record{}, Doubtful
 	}

@@ -10,9 +10,15 @@ import (
 // the values are hashed again. Tests compare it with github.com/dchest/siphash.
 type sip struct{ v0, v1, v2, v3 uint64 }
 
+// newSip returns the initial state for the key k. The constants are those of the SipHash specification.
 func newSip(k Key) sip {
 	k0, k1 := binary.LittleEndian.Uint64(k[:8]), binary.LittleEndian.Uint64(k[8:])
-	return sip{k0 ^ 0x736f6d6570736575, k1 ^ 0x646f72616e646f6d ^ 0xee, k0 ^ 0x6c7967656e657261, k1 ^ 0x7465646279746573}
+	return sip{
+		k0 ^ 0x736f6d6570736575,
+		k1 ^ 0x646f72616e646f6d ^ 0xee,
+		k0 ^ 0x6c7967656e657261,
+		k1 ^ 0x7465646279746573,
+	}
 }
 
 // after returns the state after a block of 16 bytes.
@@ -22,6 +28,7 @@ func (s sip) after(p [16]byte) sip {
 	return s
 }
 
+// word absorbs one 8-byte word of the message.
 func (s *sip) word(m uint64) {
 	s.v3 ^= m
 	s.v0, s.v1, s.v2, s.v3 = sipRound(s.v0, s.v1, s.v2, s.v3)
@@ -29,7 +36,8 @@ func (s *sip) word(m uint64) {
 	s.v0 ^= m
 }
 
-// sum finishes the hash of a message whose start s has absorbed. words and the final block last are the remainder.
+// sum absorbs the rest of a message and returns its hash. The rest consists of words and the final word last, which has
+// the length of the message in its top byte.
 func (s sip) sum(words []uint64, last uint64) Fingerprint {
 	v0, v1, v2, v3 := s.v0, s.v1, s.v2, s.v3
 	for _, m := range words {
@@ -43,7 +51,7 @@ func (s sip) sum(words []uint64, last uint64) Fingerprint {
 	return s.fingerprint()
 }
 
-// high finalises the first 64 bits of the hash, and returns the state from which low computes the other 64. s must have
+// high finalizes the first 64 bits of the hash, and returns the state from which low computes the other 64. s must have
 // absorbed the whole message.
 func (s sip) high() (uint64, sip) {
 	v0, v1, v2, v3 := s.v0, s.v1, s.v2^0xee, s.v3
@@ -54,6 +62,7 @@ func (s sip) high() (uint64, sip) {
 	return v0 ^ v1 ^ v2 ^ v3, sip{v0, v1, v2, v3}
 }
 
+// low returns the second 64 bits of the hash. s must be the state that [sip.high] has returned.
 func (s sip) low() uint64 {
 	v0, v1, v2, v3 := s.v0, s.v1^0xdd, s.v2, s.v3
 	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
@@ -63,11 +72,13 @@ func (s sip) low() uint64 {
 	return v0 ^ v1 ^ v2 ^ v3
 }
 
+// fingerprint finalizes both halves of the hash. s must have absorbed the whole message.
 func (s sip) fingerprint() Fingerprint {
 	hi, rest := s.high()
 	return Fingerprint{hi, rest.low()}
 }
 
+// sipRound is one SipRound of the specification.
 func sipRound(v0, v1, v2, v3 uint64) (_, _, _, _ uint64) {
 	v0 += v1
 	v2 += v3

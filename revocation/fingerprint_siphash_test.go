@@ -10,11 +10,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The state kept behind the names and the values packed into words must hash as the library hashes their bytes from the start.
-func TestSipHashLikeLibrary(t *testing.T) {
+// Hashing values one by one from a saved state gives the same result as a reference SipHash library gives for the whole
+// message as bytes.
+func TestSipHashAgreesWithReferenceLibrary(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key := Key(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "key"))
 		names := [16]byte(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "names"))
+
+		// Draw values, and encode them in input as Fingerprint documents it.
 		input := names[:]
 		var values []*Value
 		for range rapid.IntRange(0, maxShapeNames).Draw(t, "values") {
@@ -36,40 +39,44 @@ func TestSipHashLikeLibrary(t *testing.T) {
 				input = binary.BigEndian.AppendUint64(input, uint64(v.n))
 			}
 		}
+
 		hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(key[:8]), binary.LittleEndian.Uint64(key[8:]), input)
 		if got := newSip(key).after(names).hash(values); got != (Fingerprint{hi, lo}) {
-			t.Fatalf("hash of %d bytes = %x, the library says %x %x", len(input), got, hi, lo)
+			t.Fatalf("hash of %d bytes = %x, want the library's %x %x", len(input), got, hi, lo)
 		}
 	})
 }
 
-// The short way for strings hashes as the general one does, for every length and every place in a word.
-func TestHighOf(t *testing.T) {
+// highOf, the shortcut for strings, hashes like the general code for every length of the string and every offset within
+// a word.
+func TestFusedStringHashAgreesWithGeneralHash(t *testing.T) {
 	text := strings.Repeat("0123456789abcdefghi", 30)
 	for before := range 8 {
-		first, start := String(text[:before]), newSip(testKey).asPrefix()
+		first := String(text[:before])
+		start := newSip(testKey).asPrefix()
 		p := start.with(&first)
 		for n := 8; n <= MaxValueBytes; n++ {
 			v := String(text[:n])
 			var tail sip
 			hi := p.highOf(v.s, &tail)
 			if got, want := (Fingerprint{hi, tail.low()}), p.last(&v).fingerprint(); got != want {
-				t.Fatalf("%d bytes after %d: %x, want %x", n, before, got, want)
+				t.Fatalf("highOf(%d bytes after a value of %d) = %x, want %x", n, before, got, want)
 			}
 		}
 	}
 }
 
-// The digest of a record is the same PRF under a key of its own.
-func TestDigestLikeLibrary(t *testing.T) {
+// The digest of a record is the SipHash of its bytes, under a key that is derived from the fingerprint key.
+func TestDigestAgreesWithReferenceLibrary(t *testing.T) {
 	key := sha256.Sum256(append([]byte("revokd digest\x00"), testKey[:]...))
 	record := [RecordSize]byte{0: 1, 9: 2, RecordSize - 1: 3}
 	_, lo := siphash.Hash128(binary.LittleEndian.Uint64(key[:8]), binary.LittleEndian.Uint64(key[8:16]), record[:])
 	if got := testKey.Digest()(&record); got != lo {
-		t.Errorf("%x, the library says %x", got, lo)
+		t.Errorf("Digest = %x, want the library's %x", got, lo)
 	}
 }
 
+// BenchmarkSipHash compares this package's hash of an issuer and a user with that of the reference library.
 func BenchmarkSipHash(b *testing.B) {
 	iss, sub := String("https://id.example"), String("user-00000000000000000000000000000001")
 	b.Run("own", func(b *testing.B) {
@@ -79,7 +86,7 @@ func BenchmarkSipHash(b *testing.B) {
 			sink += int(s.hash(values).Lo)
 		}
 	})
-	b.Run("library", func(b *testing.B) { // of bytes that are put together already
+	b.Run("library", func(b *testing.B) { // the library gets the message as ready-made bytes
 		buf := make([]byte, 16+6+len(iss.s)+len(sub.s))
 		for b.Loop() {
 			_, lo := siphash.Hash128(1, 2, buf)

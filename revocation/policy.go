@@ -25,9 +25,10 @@ type Policy struct {
 	// Unused is set if no revocation was ever made under this policy, so none can have been evicted.
 	Unused bool
 
-	byName   map[string]*Settings // Issuers by pointer, because checks must not copy them
+	// Validate derives these fields from Issuers.
+	byName   map[string]*Settings // Issuers by pointer, because a check must not copy the settings
 	patterns []string             // the patterns among Issuers, longest first
-	groups   [][]string           // the names and patterns that belong to one issuer each; see [Policy.OtherNames]
+	groups   [][]string           // each group has the names and patterns of one issuer; see [Policy.OtherNames]
 }
 
 // Defaults of [Settings].
@@ -40,12 +41,12 @@ const (
 // Settings are the settings of an issuer. Zero fields mean the defaults.
 type Settings struct {
 	// MaxTokenLifetime is the longest lifetime of the issuer's tokens, exp - iat. A cutoff is kept that long. A token
-	// with a longer or unknown lifetime is Unknown. Default 24 h; at most [Unlimited].
+	// with a longer or unknown lifetime is Unknown. The default is 24 h, and the maximum is [Unlimited].
 	MaxTokenLifetime time.Duration
 	// MaxSessionLifetime is how long a session stays revoked if the request has no ExpiresAt. Default 30 days.
 	MaxSessionLifetime time.Duration
-	// Skew is how far the clock of the issuer may be ahead. It is added to cutoffs that the node chooses. At most 60 s
-	// less [MaxAhead].
+	// Skew is how far the clock of the issuer may be ahead. It is added to cutoffs that the node chooses. The maximum
+	// is 55 s, which is [MaxAheadAbsolute] minus [MaxAhead].
 	Skew time.Duration
 	// SessionClaim is the claim that names a session, or a family of refresh tokens. Default "sid".
 	SessionClaim string
@@ -54,12 +55,13 @@ type Settings struct {
 	UserClaim, ClientClaim, TenantClaim string
 	// ActorClaim names a claim, besides act, that lists a token's actors as an array of strings. Default: none.
 	ActorClaim string
-	// UserPool is a label. Issuers with the same one are names of one issuer: an id means the same under all of them,
-	// and a write for one applies to all. Patterns pair the issuers for which their * stands for the same text. The
-	// names of Microsoft Entra, Google and Firebase belong together unless they have different labels.
+	// UserPool is a label for issuers that have the same users. Their iss values count as names of one issuer: an id
+	// means the same under all of them, and a write for one applies to all. Patterns pair the issuers for which their *
+	// stands for the same text. The well-known names of Microsoft Entra, of Google and of Firebase are each grouped by
+	// default, unless they have different labels.
 	UserPool string `json:",omitempty"`
-	// LifetimeWithoutIAT is the lifetime of tokens without iat. They count as issued that long before their exp. 0:
-	// unknown. At most MaxTokenLifetime.
+	// LifetimeWithoutIAT is the lifetime of tokens without iat. They count as issued that long before their exp. It is
+	// at most MaxTokenLifetime, and 0 means that the lifetime is unknown.
 	LifetimeWithoutIAT time.Duration
 	// Backdated is how far the issuer sets iat into the past. At most one hour.
 	Backdated time.Duration
@@ -68,8 +70,8 @@ type Settings struct {
 	OneDate bool
 	// AgesOut is like OneDate, and also makes tokens with a longer lifetime expire at that age.
 	AgesOut bool
-	// Earlier has the limits from before MaxTokenLifetime or MaxSessionLifetime was raised. Only [Policy.Succeed] sets
-	// it.
+	// Earlier has the limits from before MaxTokenLifetime or MaxSessionLifetime was raised. They still apply to tokens
+	// issued back then. Only [Policy.Succeed] sets it.
 	Earlier []Limit
 	// Former is set if the issuer is no longer configured, so that only Earlier matters. Only [Policy.Succeed] sets it.
 	Former bool
@@ -80,13 +82,15 @@ type Settings struct {
 	Lowered Limit `json:",omitzero"`
 }
 
-// Limit has the former lifetimes that still apply to tokens issued before a time (Unix milliseconds).
+// Limit holds former lifetimes of an issuer, and the time until which they apply. See [Settings.Earlier] and
+// [Settings.Lowered].
 type Limit struct {
-	IssuedBefore       int64
+	IssuedBefore       int64 // Unix milliseconds
 	MaxTokenLifetime   time.Duration
-	MaxSessionLifetime time.Duration // 0, from earlier releases: no limit
+	MaxSessionLifetime time.Duration // 0 means no limit; earlier releases did not store this field
 }
 
+// maxBackdated is the largest Settings.Backdated.
 const maxBackdated = time.Hour
 
 // ParsePolicy decodes a policy from JSON, validates it and fills in defaults. Errors match [ErrInvalid].
@@ -112,26 +116,30 @@ func (p *Policy) Validate() error {
 	if p.Ceiling < time.Second || p.Ceiling > MaxCeiling && p.Ceiling != longCeiling {
 		return &FieldError{Field: "ceiling", Kind: "out_of_range", ValueKind: "duration", Limit: "1 s to 400 days"}
 	}
+
 	var err error
-	if p.Default, err = p.check(p.Default); err != nil {
+	if p.Default, err = p.validateSettings(p.Default); err != nil {
 		return err
 	}
 	issuers := make(map[string]Settings, len(p.Issuers))
 	for iss, s := range p.Issuers {
-		if issuers[iss], err = p.check(s); err != nil {
+		if issuers[iss], err = p.validateSettings(s); err != nil {
 			return err
 		}
 	}
+
 	p.Issuers = issuers
-	p.index()
+	p.indexIssuers()
 	return p.groupNames()
 }
 
-func (p *Policy) check(s Settings) (Settings, error) {
+// validateSettings returns s with its defaults filled in and its claim names in canonical form, or a *FieldError.
+func (p *Policy) validateSettings(s Settings) (Settings, error) {
 	s = s.withDefaults()
 	bad := func(field, limit string) (Settings, error) {
 		return s, &FieldError{Field: field, Kind: "out_of_range", ValueKind: "duration", Limit: limit}
 	}
+
 	switch {
 	case s.MaxTokenLifetime < time.Second || s.MaxTokenLifetime > min(p.Ceiling, Unlimited):
 		return bad("max_token_lifetime", "1 s to the ceiling")
@@ -144,6 +152,7 @@ func (p *Policy) check(s Settings) (Settings, error) {
 	case s.Backdated < 0 || s.Backdated > maxBackdated:
 		return bad("backdated", "0 to 1 h")
 	}
+
 	for _, name := range []*string{&s.SessionClaim, &s.UserClaim, &s.ClientClaim, &s.TenantClaim, &s.ActorClaim} {
 		if *name == "" {
 			continue
@@ -156,6 +165,7 @@ func (p *Policy) check(s Settings) (Settings, error) {
 	return s, nil
 }
 
+// withDefaults returns s with the default lifetimes and session claim in place of zero values.
 func (s Settings) withDefaults() Settings {
 	if s.MaxTokenLifetime == 0 {
 		s.MaxTokenLifetime = DefaultMaxTokenLifetime
@@ -169,8 +179,10 @@ func (s Settings) withDefaults() Settings {
 	return s
 }
 
-func (p *Policy) index() {
-	p.byName, p.patterns = make(map[string]*Settings, len(p.Issuers)), nil
+// indexIssuers rebuilds p.byName and p.patterns from p.Issuers.
+func (p *Policy) indexIssuers() {
+	p.byName = make(map[string]*Settings, len(p.Issuers))
+	p.patterns = nil
 	for iss, s := range p.Issuers {
 		p.byName[iss] = &s
 		if strings.Contains(iss, "*") {
@@ -188,8 +200,8 @@ func (p *Policy) Settings(issuer string) Settings {
 	return *p.settings(issuer)
 }
 
-// settings returns the settings that apply to an issuer. They must not be changed. byName exists only in a validated
-// policy.
+// settings is like [Policy.Settings], but avoids the copy, so the caller must not change the result. p must be
+// validated.
 func (p *Policy) settings(issuer string) *Settings {
 	if s := p.byName[issuer]; s != nil {
 		return s
@@ -202,7 +214,7 @@ func (p *Policy) settings(issuer string) *Settings {
 	return &p.Default
 }
 
-// listed returns the name or pattern under which an issuer is listed.
+// listedName returns the name or pattern under which an issuer is configured. Former issuers do not count.
 func (p *Policy) listed(issuer string) (name string, ok bool) {
 	if s := p.byName[issuer]; s != nil && !s.Former {
 		return issuer, true
@@ -228,20 +240,20 @@ func (p *Policy) IssuerNames() []string {
 // except a slash.
 func MatchIssuer(pattern, issuer string) bool {
 	for {
-		p, patternRest, more := strings.Cut(pattern, "/")
-		i, issuerRest, also := strings.Cut(issuer, "/")
-		if more != also || !matchPart(p, i) {
+		p, patternRest, patternHasMore := strings.Cut(pattern, "/")
+		i, issuerRest, issuerHasMore := strings.Cut(issuer, "/")
+		if patternHasMore != issuerHasMore || !matchSegment(p, i) {
 			return false
 		}
-		if !more {
+		if !patternHasMore {
 			return true
 		}
 		pattern, issuer = patternRest, issuerRest
 	}
 }
 
-// matchPart is MatchIssuer for one segment between slashes. It allocates nothing, because checks call it.
-func matchPart(pattern, text string) bool {
+// matchSegment is MatchIssuer for one segment between slashes. It allocates nothing, because checks call it.
+func matchSegment(pattern, text string) bool {
 	piece, pattern, more := strings.Cut(pattern, "*")
 	text, fits := strings.CutPrefix(text, piece)
 	for fits && more {
@@ -254,13 +266,13 @@ func matchPart(pattern, text string) bool {
 	return fits && text == ""
 }
 
-// namesToken reports whether a claim names one token.
+// namesToken reports whether the claim with this name identifies a single token.
 func namesToken(name string) bool {
 	return name == "jti" || name == TokenSHA256 || name == tokenTimes || name == tokenMaybe
 }
 
-// namesSession reports whether a claim names a session, or a family of refresh tokens, for the issuer in m or for any
-// issuer.
+// namesSession reports whether the claim with this name identifies a session, or a family of refresh tokens. It uses
+// the settings of the issuer in m, or those of all issuers if m has no iss.
 func (p *Policy) namesSession(m Match, name string) bool {
 	if name == DefaultSessionClaim {
 		return true

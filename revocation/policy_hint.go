@@ -6,22 +6,30 @@ import (
 	"time"
 )
 
+// lifetimeSetting is what messages to the operator call Settings.MaxTokenLifetime.
 const lifetimeSetting = "--token-lifetime (max_token_lifetime in an issuers file)"
 
 // Hint tells the operator how to avoid an Unknown verdict with this cause: which setting to change, or what to send
 // with the check. It is empty if there is no remedy.
 func (p *Policy) Hint(c *Claims, cause Cause) string {
 	s := p.settings(c.Issuer())
+
+	// Find the setting that limits the lifetime of this token.
 	longest, setting := s.MaxTokenLifetime, "max_token_lifetime"
 	if !s.dated(c) && s.LifetimeWithoutIAT > 0 {
 		longest, setting = s.LifetimeWithoutIAT, "lifetime_without_iat"
 	}
-	oldSession := s.MaxSessionLifetime < longest && s.hasSession(c)
+
+	// Revoked sessions may be evicted before the token expires.
+	outlivesSession := s.MaxSessionLifetime < longest && s.hasSession(c)
+
 	switch {
 	case cause == CauseText:
-		return "a token like this one, or a key of its issuer, was revoked: send the token itself, or its key_id or tenant"
+		return "a token like this one, or a key of its issuer, was revoked: " +
+			"send the token itself, or its key_id or tenant"
 	case cause == CauseClaim && c.chain != nil && c.chain.partial:
-		return fmt.Sprintf("the token's act names more than %d actors, or one that is neither an object nor a string", MaxActors)
+		return fmt.Sprintf("the token's act names more than %d actors, or one that is neither an object nor a string",
+			MaxActors)
 	case cause == CauseClaim && c.known[placeUser].nested():
 		return "the token's sub is an object, and a revocation may mean this token: name the member that holds the " +
 			"user id with --user-claim /sub/NAME (user_claim in an issuers file), and log the user out by that id"
@@ -33,10 +41,13 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 		return p.expiredHint(c)
 	case cause != CauseLifetime:
 		return ""
-	case p.forgetsActor(c, s) && c.hasIAT:
-		return "the issuer of an actor in act keeps revocations for a shorter time, so those of the actor may be gone: give both issuers the same max_token_lifetime and max_session_lifetime"
-	case p.forgetsActor(c, s): // Hint lacks the time of the check, so it names both possible causes
-		return fmt.Sprintf("the token may live longer than the %s set for its issuer, or revocations of an actor in act may be gone: give both issuers the same max_token_lifetime, long enough for the token", longest)
+	case p.evictsActorEarly(c, s) && c.hasIAT:
+		return "the issuer of an actor in act keeps revocations for a shorter time, so those of the actor may be " +
+			"gone: give both issuers the same max_token_lifetime and max_session_lifetime"
+	case p.evictsActorEarly(c, s): // Hint lacks the time of the check, so it names both possible causes
+		return fmt.Sprintf("the token may live longer than the %s set for its issuer, or revocations of an "+
+			"actor in act may be gone: give both issuers the same max_token_lifetime, long enough for the token",
+			longest)
 	case c.expKind == "milliseconds":
 		return "the token's exp is in milliseconds, but JWTs use seconds"
 	case c.expKind != "":
@@ -46,12 +57,14 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 	case !c.hasIAT && !c.hasExp:
 		return "the token has neither iat nor exp: add both to your tokens. For keys that are valid until revoked, " +
 			"set " + lifetimeSetting + " to unlimited"
-	case c.hasIAT && c.hasExp && c.exp-c.iat > longest.Milliseconds(), !c.hasIAT && !oldSession:
-		return fmt.Sprintf("the token may live longer than the %s set for its issuer: raise %s of the issuer, or --token-lifetime", FormatLifetime(longest), setting)
-	case !c.hasExp && !oldSession:
+	case c.hasIAT && c.hasExp && c.exp-c.iat > longest.Milliseconds(), !c.hasIAT && !outlivesSession:
+		return fmt.Sprintf("the token may live longer than the %s set for its issuer: "+
+			"raise %s of the issuer, or --token-lifetime", FormatLifetime(longest), setting)
+	case !c.hasExp && !outlivesSession:
 		return "the token has no exp: add exp to your tokens"
-	case oldSession:
-		return fmt.Sprintf("the session may be older than the %s for which revoked sessions are kept: raise max_session_lifetime of the issuer", s.MaxSessionLifetime)
+	case outlivesSession:
+		return fmt.Sprintf("the session may be older than the %s for which revoked sessions are kept: "+
+			"raise max_session_lifetime of the issuer", s.MaxSessionLifetime)
 	}
 	return "the token may live longer than its issuer's tokens may: raise " + lifetimeSetting
 }
@@ -68,26 +81,28 @@ func (p *Policy) expiredHint(c *Claims) string {
 	return hint
 }
 
-// forgetsActor reports whether revocations of one of the token's actors are evicted while the token could still be
+// evictsActorEarly reports whether revocations of one of the token's actors are evicted while the token could still be
 // Active under s, the settings of its own issuer.
-func (p *Policy) forgetsActor(c *Claims, s *Settings) bool {
-	youngest := c.exp
+func (p *Policy) evictsActorEarly(c *Claims, s *Settings) bool {
+	// Check the token at the time when its own lifetime is least likely to be an obstacle.
+	bestTime := c.exp
 	if c.hasIAT {
-		youngest = c.iat
+		bestTime = c.iat
 	}
-	if _, cause := s.checkLifetime(c, youngest, 0, nil); cause == CauseLifetime { // the token is never Active
+	if _, cause := s.checkLifetime(c, bestTime, 0, nil); cause == CauseLifetime { // the token is never Active
 		return false
 	}
+
 	issued := s.earliest(c)
-	own := s.retention(c, issued)
+	ownRetention := s.retention(c, issued)
 	return slices.ContainsFunc(c.actors(), func(a *Claims) bool {
-		its := p.settings(a.Issuer())
-		return its.retention(a, issued) < own || s.ageless(c) && !its.keepsForever(a)
+		actorSettings := p.settings(a.Issuer())
+		return actorSettings.retention(a, issued) < ownRetention || s.ageless(c) && !actorSettings.keepsForever(a)
 	})
 }
 
-// explainLimit names the setting that ends tokens at this age in milliseconds, and the remedy. It returns "" if none
-// does.
+// explainLimit returns a message that names the setting which expires tokens at this age in milliseconds, and the
+// remedy. It returns "" if no setting does.
 func (s *Settings) explainLimit(age int64) string {
 	const day = 24 * time.Hour
 	limit := time.Duration(age) * time.Millisecond
@@ -96,14 +111,16 @@ func (s *Settings) explainLimit(age int64) string {
 		text = fmt.Sprintf("%dd", limit/day)
 	}
 	text = "tokens end at the age of " + text + ", even if their exp is later or missing"
+
 	switch {
 	case limit == s.MaxTokenLifetime && limit < s.Lowered.MaxTokenLifetime:
-		return text + ", because " + lifetimeSetting + " was lowered: " + s.Lowered.wayBack()
+		return text + ", because " + lifetimeSetting + " was lowered: " + s.Lowered.rollbackAdvice()
 	case limit == s.MaxTokenLifetime:
 		return text + ": raise " + lifetimeSetting + ", which may be unlimited, and then issue them again"
 	case limit == s.MaxSessionLifetime:
 		return text + ": raise max_session_lifetime of the issuer, and then issue them again"
 	}
+
 	for _, l := range slices.Backward(s.Earlier) {
 		if limit == l.MaxTokenLifetime || limit == l.MaxSessionLifetime {
 			return text + ", because " + lifetimeSetting + " or max_session_lifetime was that low on some node: " +

@@ -9,21 +9,25 @@ import (
 	"time"
 )
 
-// This file keeps a change of the settings from ending tokens for good. docs/contributing/adr/0001-raised-lifetimes.md
-// says why that is safe.
+// This file protects tokens from a mistake in the settings. A lifetime that is lowered or omitted by accident would
+// otherwise invalidate long-lived tokens for good, even if the operator restored it.
+// docs/contributing/adr/0001-raised-lifetimes.md says why the protection is safe.
 
-// loweredFor is how long revocations are still written for a lifetime after it was lowered.
-const loweredFor = 7 * 24 * time.Hour
+// loweredGracePeriod is how long revocations are still written for the former lifetime after it was lowered.
+const loweredGracePeriod = 7 * 24 * time.Hour
 
-// Inherit returns p with what it takes over from old, the validated policy that it replaces at the time at, in Unix
-// milliseconds: a longer lifetime in place of an omitted one, and [Settings.Lowered]. The notes tell the operator of
-// each. Call it before [Policy.Validate] and [Policy.Succeed]. For revokd's own packages only.
+// Inherit returns a copy of p that takes over two things from old: a longer lifetime in place of an omitted one, and
+// [Settings.Lowered]. old is the validated policy that p replaces at the time at, in Unix milliseconds. The notes tell
+// the operator what was taken over. Call Inherit before [Policy.Validate] and [Policy.Succeed]. For revokd's own
+// packages only.
 func (p *Policy) Inherit(old *Policy, at int64) (next Policy, notes []string) {
-	next, longest := *p, cmp.Or(p.Ceiling, Unlimited)
+	next = *p
+	longest := cmp.Or(p.Ceiling, Unlimited)
 	next.Issuers = maps.Clone(p.Issuers)
+
 	for _, name := range slices.Sorted(maps.Keys(p.Issuers)) {
 		if _, listed := old.listed(name); !listed && !old.Together {
-			continue // none of its tokens was accepted
+			continue // the issuer is new, so none of its tokens was accepted before
 		}
 		s, note := p.Issuers[name].inherit(old.Settings(name), false, longest, at)
 		if s.Omitted { // unlisted issuers get the longest lifetime of all
@@ -43,30 +47,36 @@ func (p *Policy) Inherit(old *Policy, at int64) (next Policy, notes []string) {
 	return next, notes
 }
 
-// inherit is [Policy.Inherit] for one issuer. flags says that a single setting states all lifetimes of s. No lifetime
-// above longest is taken over.
-func (s Settings) inherit(was Settings, flags bool, longest time.Duration, at int64) (Settings, string) {
+// inherit is [Policy.Inherit] for one issuer, whose former settings are old. singleSetting says that all lifetimes of s
+// come from one setting, --token-lifetime. No lifetime above longest is taken over.
+func (s Settings) inherit(old Settings, singleSetting bool, longest time.Duration, at int64) (Settings, string) {
 	var notes []string
-	kept := func(setting string, d time.Duration) time.Duration {
+	takeOver := func(setting string, d time.Duration) time.Duration {
 		notes = append(notes, setting+" is not set, so it stays "+FormatLifetime(d))
 		return min(d, longest)
 	}
-	if s.Omitted && was.MaxTokenLifetime > s.MaxTokenLifetime {
-		s.MaxTokenLifetime = kept(lifetimeSetting, was.MaxTokenLifetime)
-		if flags && was.AgesOut {
-			s.LifetimeWithoutIAT = was.LifetimeWithoutIAT
+
+	// An omitted token lifetime does not lower the former one.
+	if s.Omitted && old.MaxTokenLifetime > s.MaxTokenLifetime {
+		s.MaxTokenLifetime = takeOver(lifetimeSetting, old.MaxTokenLifetime)
+		if singleSetting && old.AgesOut {
+			s.LifetimeWithoutIAT = old.LifetimeWithoutIAT
 		}
 	}
-	// Otherwise the session lifetime has only followed the token lifetime, and does so again.
-	stated := was.MaxSessionLifetime > max(DefaultMaxSessionLifetime, was.MaxTokenLifetime, s.MaxTokenLifetime)
-	if stated && !flags && s.MaxSessionLifetime == 0 {
-		s.MaxSessionLifetime = kept("max_session_lifetime", was.MaxSessionLifetime)
+
+	// Nor does an omitted session lifetime, if the operator had stated the former one. If not, it was derived from the
+	// token lifetime, and will be derived again.
+	wasStated := old.MaxSessionLifetime > max(DefaultMaxSessionLifetime, old.MaxTokenLifetime, s.MaxTokenLifetime)
+	if wasStated && !singleSetting && s.MaxSessionLifetime == 0 {
+		s.MaxSessionLifetime = takeOver("max_session_lifetime", old.MaxSessionLifetime)
 	}
 
-	is, before := s.withDefaults(), Limit{at + loweredFor.Milliseconds(), was.MaxTokenLifetime, was.MaxSessionLifetime}
+	// Record in Lowered the longest of the former lifetimes whose grace period is still running.
+	current := s.withDefaults()
+	replaced := Limit{at + loweredGracePeriod.Milliseconds(), old.MaxTokenLifetime, old.MaxSessionLifetime}
 	s.Lowered = Limit{}
-	for _, l := range []Limit{is.Lowered, was.Lowered, before} {
-		longer := l.MaxTokenLifetime > is.MaxTokenLifetime || l.MaxSessionLifetime > is.MaxSessionLifetime
+	for _, l := range []Limit{current.Lowered, old.Lowered, replaced} {
+		longer := l.MaxTokenLifetime > current.MaxTokenLifetime || l.MaxSessionLifetime > current.MaxSessionLifetime
 		if longer && at < l.IssuedBefore {
 			s.Lowered = Limit{
 				max(s.Lowered.IssuedBefore, l.IssuedBefore),
@@ -76,10 +86,12 @@ func (s Settings) inherit(was Settings, flags bool, longest time.Duration, at in
 		}
 	}
 	if s.Lowered != (Limit{}) {
-		notes = append(notes, "a lifetime was lowered: "+s.Lowered.wayBack())
+		notes = append(notes, "a lifetime was lowered: "+s.Lowered.rollbackAdvice())
 	}
-	// Such a token is dated by its exp. A node cannot tell a corrected setting from tokens that now live shorter.
-	former := cmp.Or(was.LifetimeWithoutIAT, was.MaxTokenLifetime)
+
+	// A token without iat counts as issued LifetimeWithoutIAT before its exp, so a lower value makes it look newer. The
+	// node can only warn, because it cannot tell whether the setting was corrected or new tokens live shorter.
+	former := cmp.Or(old.LifetimeWithoutIAT, old.MaxTokenLifetime)
 	if s.LifetimeWithoutIAT > 0 && s.LifetimeWithoutIAT < former {
 		notes = append(notes, "tokens without iat now count as issued "+FormatLifetime(s.LifetimeWithoutIAT)+
 			" before their exp, so a logout everywhere can miss those that live longer, even if it has rejected them "+
@@ -88,9 +100,9 @@ func (s Settings) inherit(was Settings, flags bool, longest time.Duration, at in
 	return s, strings.Join(notes, "; ")
 }
 
-// wayBack tells the operator until when l, a [Settings.Lowered], can be put in force again without loss. The hour is
-// for the other nodes of a cluster.
-func (l Limit) wayBack() string {
+// rollbackAdvice tells the operator until when the lifetimes in l, a [Settings.Lowered], can be restored without losing
+// tokens. It names a time one hour early, to leave a margin for the other nodes of a cluster.
+func (l Limit) rollbackAdvice() string {
 	return "until " + time.UnixMilli(l.IssuedBefore).Add(-time.Hour).UTC().Format(time.RFC3339) +
 		" revocations are kept as long as before, and going back restores all tokens"
 }

@@ -20,13 +20,15 @@ const MaxCeiling = 400 * 24 * time.Hour
 const Year = (366*24 + 1) * time.Hour
 
 // Unlimited is the MaxTokenLifetime of tokens that are valid until they are revoked. They need neither exp nor iat. It
-// is 50 years, because the expiry of a record has 32 bits, and withdrawals rely on later writes expiring later.
+// is 50 years and not infinite, because the expiry of a record has 32 bits, and because withdrawals rely on a later
+// write expiring later.
 const Unlimited = 50 * Year
 
 // longCeiling is the ceiling of a policy with a lifetime above MaxCeiling.
 const longCeiling = Unlimited + 24*time.Hour
 
-// maxSlack is the largest TableConfig.Slack. maxExpiresAt leaves room to add it within 32 bits.
+// maxSlack is the largest [TableConfig.Slack]. maxExpiresAt is the largest Record.ExpiresAt, which leaves room to add
+// the slack within 32 bits.
 const (
 	maxSlack     = 24 * time.Hour
 	maxExpiresAt = ^uint32(0) - uint32(maxSlack/time.Second)
@@ -53,11 +55,12 @@ func (p *Policy) maxTokenLifetime(m Match) time.Duration {
 
 // maxSessionLifetime returns how long revocations of the sessions that m can match are kept.
 func (p *Policy) maxSessionLifetime(m Match) time.Duration {
-	return p.largest(m, func(s Settings) time.Duration { return s.Retained().MaxSessionLifetime })
+	return p.largestSetting(m, func(s Settings) time.Duration { return s.Retained().MaxSessionLifetime })
 }
 
+// skew returns the Skew of the issuer that m names, or the largest of all issuers if m has no iss.
 func (p *Policy) skew(m Match) time.Duration {
-	return p.largest(m, func(s Settings) time.Duration { return s.Skew })
+	return p.largestSetting(m, func(s Settings) time.Duration { return s.Skew })
 }
 
 // shortestLifetime returns the smallest MaxTokenLifetime of any issuer, now or before it was raised.
@@ -69,12 +72,13 @@ func (p *Policy) shortestLifetime() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// longest returns the longest lifetime of a token that m can match, under any name of its issuer. The records for all
-// names thus expire together, and a late write is not dropped while one of them still needs it.
+// longestLifetime returns the largest value of lifetime among the issuers whose tokens m can match, including the other
+// names of m's issuer. The records for all names thus expire together, and a late write is not dropped while one of the
+// names still needs it.
 func (p *Policy) longest(m Match, lifetime func(Settings) time.Duration) time.Duration {
 	iss, ok := m.Get("iss")
 	if !ok {
-		return p.largest(m, lifetime)
+		return p.largestSetting(m, lifetime)
 	}
 	var d time.Duration
 	for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
@@ -86,8 +90,8 @@ func (p *Policy) longest(m Match, lifetime func(Settings) time.Duration) time.Du
 	return d
 }
 
-// largest returns a setting of the issuer that m names, or the largest of all issuers.
-func (p *Policy) largest(m Match, setting func(Settings) time.Duration) time.Duration {
+// largestSetting returns a setting of the issuer that m names, or the largest of all issuers if m has no iss.
+func (p *Policy) largestSetting(m Match, setting func(Settings) time.Duration) time.Duration {
 	if iss, ok := m.Get("iss"); ok {
 		return setting(p.Settings(iss.s))
 	}

@@ -19,7 +19,7 @@ var providerNames = [][]string{
 // maxPool limits the names in a user pool, because each multiplies the records of a write.
 const maxPool = 256
 
-// groupNames sets p.groups from the user pools of the issuers.
+// groupNames sets p.groups from the user pools of the issuers. It returns a *FieldError for an invalid pool.
 func (p *Policy) groupNames() error {
 	pools := map[string][]string{}
 	for _, name := range p.IssuerNames() {
@@ -31,19 +31,25 @@ func (p *Policy) groupNames() error {
 		if len(pools[s.UserPool]) > maxPool {
 			return &FieldError{Field: "user_pool", Kind: "too_large", Limit: "at most 256 names of one issuer"}
 		}
-		first, stars := pools[s.UserPool][0], strings.Count(name, "*")
+
+		first := pools[s.UserPool][0]
+		stars := strings.Count(name, "*")
 		if name != first &&
 			(stars > 1 || stars != strings.Count(first, "*") || s.ActorClaim != p.Issuers[first].ActorClaim) {
 			const limit = "the issuers of a pool are all exact names or have one * each, and have the same actor_claim"
 			return &FieldError{Field: "user_pool", Kind: "conflict", Limit: limit}
 		}
 	}
-	// The providers come twice, because a pool may have just one of their names, and is entered or left through it.
+
+	// OtherNames goes through the groups once, in order. A pool may have just one of a provider's names. So the
+	// providers come both before the pools, to lead from their other names into a pool, and after them, to lead out of
+	// it.
 	p.groups = slices.Concat(providerNames, slices.SortedFunc(maps.Values(pools), slices.Compare), providerNames)
 	return nil
 }
 
-// tenantIn reports whether an issuer fits a name of the group, and returns what the * of the longest one stands for.
+// tenantIn reports whether an issuer fits a name or pattern of the group, and returns the text that the * stands for.
+// If several patterns fit, the longest one counts.
 func tenantIn(group []string, issuer string) (tenant string, ok bool) {
 	for _, name := range group {
 		before, after, _ := strings.Cut(name, "*")
@@ -62,10 +68,13 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 	if len(p.byName) == 0 {
 		return nil
 	}
-	all, pool := []string{issuer}, p.settings(issuer).UserPool
-	found := map[string]bool{issuer: true} // a write calls this for each name, so a search of all would be cubic
+
+	all := []string{issuer}
+	pool := p.settings(issuer).UserPool
+	// found has the elements of all. A write calls OtherNames for each name, so a linear search would take cubic time.
+	found := map[string]bool{issuer: true}
 	for _, group := range p.groups {
-		if len(group) == 1 { // its pattern may have several *
+		if len(group) == 1 { // there is no other name, and tenantIn cannot handle the several * that this one may have
 			continue
 		}
 		for _, known := range all {
@@ -73,9 +82,11 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 			for i := 0; ok && i < len(group); i++ {
 				name := strings.Replace(group[i], "*", tenant, 1)
 				_, listed := p.listed(name)
-				its := p.settings(name).UserPool
-				if listed && (its == pool || its == "" || pool == "") && !found[name] {
-					all, others, found[name] = append(all, name), append(others, name), true
+				otherPool := p.settings(name).UserPool
+				if listed && (otherPool == pool || otherPool == "" || pool == "") && !found[name] {
+					all = append(all, name)
+					others = append(others, name)
+					found[name] = true
 				}
 			}
 		}
@@ -92,11 +103,12 @@ func (p *Policy) NamesKnown(issuer string) bool {
 	})
 }
 
-// underOtherNames returns m for each other name of its issuer, with the claims that name users, sessions, clients and
-// tenants there.
+// matchesForOtherNames returns a copy of m for each other name of its issuer. Each copy uses the claims that name
+// users, sessions, clients and tenants under that name.
 func (p *Policy) underOtherNames(m Match) (list []Match) {
 	iss, _ := m.Get("iss")
-	// A hash or times come from a token at hand. Under another name the same times would mean another token.
+	// A token's hash or times are derived from one actual token. Under another name of the issuer, the same times would
+	// identify a different token.
 	derived := func(c claim) bool { return c.name != "jti" && namesToken(c.name) }
 	if iss.kind != KindString || slices.ContainsFunc(m.claims, derived) {
 		return nil
@@ -107,15 +119,15 @@ func (p *Policy) underOtherNames(m Match) (list []Match) {
 	return list
 }
 
-// renamed translates m from one name of an issuer to another.
+// translateMatch translates m from one name of an issuer to another.
 func (p *Policy) renamed(m Match, from, to string) Match {
-	ours, theirs := p.settings(from).roles(), p.settings(to).roles()
+	fromRoles, toRoles := p.settings(from).roles(), p.settings(to).roles()
 	other := Match{claims: []claim{{"iss", String(to)}}}
 	for _, c := range m.claims {
-		if role := slices.Index(ours[:], c.name); role >= 0 {
-			// Two conditions must not become one, which would match more tokens.
-			if !slices.Contains(append(m.Names(), other.Names()...), theirs[role]) {
-				c.name = theirs[role]
+		if role := slices.Index(fromRoles[:], c.name); role >= 0 {
+			// Keep the name if the new one is taken. Two conditions would otherwise become one, and match more tokens.
+			if !slices.Contains(append(m.Names(), other.Names()...), toRoles[role]) {
+				c.name = toRoles[role]
 			}
 		}
 		if c.name != "iss" {

@@ -8,7 +8,9 @@ import (
 	"testing"
 )
 
-func TestOtherNames(t *testing.T) {
+// Each name of an issuer leads to all its other names, through user pools, the well-known names of providers, or both.
+// Different pool labels keep names apart.
+func TestOtherNamesFollowUserPoolsAndProviders(t *testing.T) {
 	const v1, v2 = "https://sts.windows.net/", "https://login.microsoftonline.com/"
 	p := Policy{Issuers: map[string]Settings{
 		v1 + "*/": {}, v2 + "*/v2.0": {}, v2 + "own/v2.0": {UserPool: "own"}, "own": {UserPool: "own"},
@@ -22,6 +24,8 @@ func TestOtherNames(t *testing.T) {
 	if err := p.Validate(); err != nil {
 		t.Fatalf("Validate: %v", err)
 	}
+
+	// Each row has all names of one issuer.
 	for _, names := range [][]string{
 		{v1 + "t/", v2 + "t/v2.0"},
 		{v1 + "own/", v2 + "own/v2.0", "own"},
@@ -36,27 +40,29 @@ func TestOtherNames(t *testing.T) {
 		slices.Sort(names)
 		for _, name := range names {
 			if got := slices.Sorted(slices.Values(append(p.OtherNames(name), name))); !slices.Equal(got, names) {
-				t.Errorf("%q has the names %q, want %q", name, got, names)
+				t.Errorf("OtherNames(%q) and the name itself = %q, want %q", name, got, names)
 			}
 		}
 	}
 }
 
-func TestUserPoolRefused(t *testing.T) {
+// Validate refuses a user pool that is too large, or whose names cannot be paired.
+func TestValidateRefusesInvalidUserPools(t *testing.T) {
 	pool := Settings{UserPool: "shop"}
 	large := map[string]Settings{}
 	for i := range maxPool + 1 {
 		large[strconv.Itoa(i)] = pool
 	}
+
 	for _, issuers := range []map[string]Settings{
-		large,
-		{"a": pool, "b/*": pool},
-		{"a/*/*": pool, "b/*/*": pool},
-		{"a": pool, "b": {UserPool: "shop", ActorClaim: "agents"}},
+		large,                          // one name too many
+		{"a": pool, "b/*": pool},       // an exact name and a pattern
+		{"a/*/*": pool, "b/*/*": pool}, // more than one *
+		{"a": pool, "b": {UserPool: "shop", ActorClaim: "agents"}}, // different actor claims
 	} {
 		p := Policy{Issuers: issuers}
 		if err := p.Validate(); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "user_pool") {
-			t.Errorf("%q: %v", p.IssuerNames(), err)
+			t.Errorf("Validate(issuers %q) = %v, want ErrInvalid for user_pool", p.IssuerNames(), err)
 		}
 	}
 }

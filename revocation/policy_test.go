@@ -7,7 +7,9 @@ import (
 	"time"
 )
 
-func TestMatchIssuer(t *testing.T) {
+// A * in an issuer pattern matches any text within one path segment, and never a slash. Matching allocates nothing,
+// because checks do it.
+func TestIssuerPatternsMatchWithinPathSegments(t *testing.T) {
 	for _, c := range []struct {
 		pattern, issuer string
 		want            bool
@@ -25,49 +27,70 @@ func TestMatchIssuer(t *testing.T) {
 		{"", "", true},
 	} {
 		if got := MatchIssuer(c.pattern, c.issuer); got != c.want {
-			t.Errorf("%q fits %q: %v", c.issuer, c.pattern, got)
+			t.Errorf("MatchIssuer(%q, %q) = %v, want %v", c.pattern, c.issuer, got, c.want)
 		}
 	}
-	if n := testing.AllocsPerRun(10, func() { MatchIssuer("https://login.example/*/v2.0", "https://login.example/a/v2.0") }); n > 0 {
-		t.Errorf("%v allocations, in each check", n)
+
+	allocs := testing.AllocsPerRun(10, func() {
+		MatchIssuer("https://login.example/*/v2.0", "https://login.example/a/v2.0")
+	})
+	if allocs > 0 {
+		t.Errorf("MatchIssuer allocates %v times, want 0", allocs)
 	}
+}
+
+// An issuer gets the settings of its exact name, or else of the longest pattern that it fits, or else the defaults.
+func TestSettingsComeFromTheMostSpecificIssuer(t *testing.T) {
 	p := policy(t, Policy{Issuers: map[string]Settings{
 		"https://x.example/*":     {SessionClaim: "short"},
 		"https://x.example/a*":    {SessionClaim: "long"},
 		"https://x.example/exact": {SessionClaim: "exact"},
 	}})
-	for issuer, want := range map[string]string{"https://x.example/b": "short", "https://x.example/ab": "long", "https://x.example/exact": "exact", "other": "sid"} {
+
+	for issuer, want := range map[string]string{
+		"https://x.example/b":     "short",
+		"https://x.example/ab":    "long",
+		"https://x.example/exact": "exact",
+		"other":                   "sid",
+	} {
 		if got := p.Settings(issuer).SessionClaim; got != want {
-			t.Errorf("%s: %s, want %s", issuer, got, want)
+			t.Errorf("Settings(%q).SessionClaim = %q, want %q", issuer, got, want)
 		}
 	}
 }
 
-// An issuer that was taken off the list has left limits behind, and is none that a writer can mean.
-func TestFormerIssuer(t *testing.T) {
-	old := Policy{Issuers: map[string]Settings{"a": {MaxTokenLifetime: time.Hour}, "p*": {MaxTokenLifetime: time.Hour}, "b": {}}}
+// An issuer that is removed from the policy is no longer listed or known to writers. Its older tokens stay under its
+// shorter lifetime, because its revocations were only kept that long.
+func TestRemovedIssuerIsUnknownButKeepsItsLimits(t *testing.T) {
+	old := Policy{Issuers: map[string]Settings{
+		"a":  {MaxTokenLifetime: time.Hour},
+		"p*": {MaxTokenLifetime: time.Hour},
+		"b":  {},
+	}}
 	next := Policy{Issuers: map[string]Settings{"b": {}}}
 	for _, p := range []*Policy{&old, &next} {
 		if err := p.Validate(); err != nil {
 			t.Fatalf("Validate: %v", err)
 		}
 	}
+
 	next.Succeed(&old, 1_780_000_000_000)
 	if names := next.IssuerNames(); !slices.Equal(names, []string{"b"}) {
-		t.Errorf("issuers %q", names)
+		t.Errorf("IssuerNames() = %q, want only b", names)
 	}
 	for _, name := range []string{"a", "a/", "px"} {
 		if _, known := next.KnownIssuer(name); known {
-			t.Errorf("the former issuer %s is known", name)
+			t.Errorf("KnownIssuer(%q) = true, want false for a removed issuer", name)
 		}
 	}
 	if len(next.Settings("a").Earlier) != 1 {
-		t.Error("its older tokens may live as long as those of b")
+		t.Errorf("Settings(a).Earlier = %+v, want one limit", next.Settings("a").Earlier)
 	}
 }
 
-// A session that was revoked while sessions were said to end early is forgotten early, whatever is said later.
-func TestRaisedSessionLifetime(t *testing.T) {
+// A session that was revoked under a lifetime of 7 days is evicted after 7 days, even if the lifetime is raised to 30.
+// Its tokens must then be Unknown, while tokens without a session and tokens from after the raise stay Active.
+func TestRaisedSessionLifetimeDoesNotReviveRevokedSessions(t *testing.T) {
 	const day = 24 * time.Hour
 	old := Policy{Default: Settings{MaxTokenLifetime: 30 * day, MaxSessionLifetime: 7 * day}}
 	next := Policy{Default: Settings{MaxTokenLifetime: 30 * day}}
@@ -77,23 +100,26 @@ func TestRaisedSessionLifetime(t *testing.T) {
 		}
 	}
 	next.Succeed(&old, t0)
+
+	// Revoke the session s under the old policy, and then raise the lifetime. The tokens live for 20 days.
 	table := newTable(t, old)
-	before := fmt.Sprintf(`"iat":%d,"exp":%d`, t0/1000-3600, t0/1000+20*24*3600)
+	oldTimes := fmt.Sprintf(`"iat":%d,"exp":%d`, t0/1000-3600, t0/1000+20*24*3600)
 	carryOut(t, table, Request{Match: match(t, "sid=s")}, t0-second)
 	table.SetPolicy(&next)
+
 	for _, c := range []struct {
 		after   time.Duration
 		payload string
 		want    Status
 	}{
-		{6 * day, `"sid":"s",` + before, Revoked},
-		{8 * day, `"sid":"s",` + before, Unknown},
-		{8 * day, `"sub":"x",` + before, Active},
+		{6 * day, `"sid":"s",` + oldTimes, Revoked},
+		{8 * day, `"sid":"s",` + oldTimes, Unknown},
+		{8 * day, `"sub":"x",` + oldTimes, Active},
 		{8 * day, fmt.Sprintf(`"sid":"t","iat":%d,"exp":%d`, t0/1000+3600, t0/1000+20*24*3600), Active},
 	} {
 		v := table.Check(claims(t, "{"+c.payload+"}"), t0+c.after.Milliseconds())
 		if v.Status != c.want {
-			t.Errorf("%s after %s: %s (%s), want %s", c.payload, c.after, v.Status, v.Cause, c.want)
+			t.Errorf("Check(%s) after %s = %s (%s), want %s", c.payload, c.after, v.Status, v.Cause, c.want)
 		}
 	}
 }

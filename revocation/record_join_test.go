@@ -6,8 +6,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// drawContender draws a record that contends for one key with every other of its group. Few values, so that ties happen.
-func drawContender(group Class) *rapid.Generator[Record] {
+// joinableRecords generates records of one class group that all have the same fingerprint. It often draws from only a
+// few values, so that ties happen.
+func joinableRecords(group Class) *rapid.Generator[Record] {
 	return rapid.Custom(func(t *rapid.T) Record {
 		class := group
 		if group == ClassBlock && rapid.Bool().Draw(t, "lifts") {
@@ -23,33 +24,40 @@ func drawContender(group Class) *rapid.Generator[Record] {
 	})
 }
 
-// Every group of classes, with one that this version does not know.
-var groups = []Class{ClassDeny, ClassIssuedBefore, ClassBelow, ClassBlock, ClassKeep, 77}
+// classGroups has every result of Class.group, and a class that this release does not know.
+var classGroups = []Class{ClassDeny, ClassIssuedBefore, ClassBelow, ClassBlock, ClassKeep, 77}
 
-func TestMergeLaws(t *testing.T) {
-	for _, group := range groups {
+// Join is commutative, associative and idempotent for every class, and Covers is the matching partial order. Nodes rely
+// on this to agree, in whatever order and however often records arrive.
+func TestJoinIsCommutativeAssociativeAndIdempotent(t *testing.T) {
+	for _, group := range classGroups {
 		t.Run(group.String(), func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
-				g := drawContender(group)
+				g := joinableRecords(group)
 				a, b, c := g.Draw(t, "a"), g.Draw(t, "b"), g.Draw(t, "c")
+
 				ab := Join(a, b)
 				if ab != Join(b, a) {
-					t.Fatalf("not commutative: %+v, %+v", ab, Join(b, a))
+					t.Fatalf("Join(a, b) = %+v, want Join(b, a) = %+v", ab, Join(b, a))
 				}
 				if left, right := Join(ab, c), Join(a, Join(b, c)); left != right {
-					t.Fatalf("not associative: %+v, %+v", left, right)
+					t.Fatalf("Join(Join(a, b), c) = %+v, want Join(a, Join(b, c)) = %+v", left, right)
 				}
 				if Join(a, a) != a {
-					t.Fatalf("not idempotent: %+v", Join(a, a))
+					t.Fatalf("Join(a, a) = %+v, want a = %+v", Join(a, a), a)
 				}
-				if !Covers(ab, a) || !Covers(ab, b) || !Covers(a, a) {
-					t.Fatalf("%+v does not cover what it joins", ab)
+
+				if !Covers(ab, a) || !Covers(ab, b) {
+					t.Fatalf("Join(a, b) = %+v, want it to cover both %+v and %+v", ab, a, b)
+				}
+				if !Covers(a, a) {
+					t.Fatalf("Covers(a, a) = false for %+v, want true", a)
 				}
 				if Covers(a, b) && Covers(b, a) && a != b {
-					t.Fatalf("two records cover each other: %+v, %+v", a, b)
+					t.Fatalf("%+v and %+v cover each other, want that only of equal records", a, b)
 				}
 				if Covers(a, b) && Covers(b, c) && !Covers(a, c) {
-					t.Fatal("covers is not transitive")
+					t.Fatal("Covers(a, c) = false, want true because a covers b and b covers c")
 				}
 			})
 		})
@@ -58,41 +66,53 @@ func TestMergeLaws(t *testing.T) {
 
 // A join denies at least what either record did, for at least as long, unless it is an unblock that wins.
 func TestJoinIsNeverLessStrict(t *testing.T) {
-	for _, group := range groups {
+	for _, group := range classGroups {
 		t.Run(group.String(), func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
-				g := drawContender(group)
+				g := joinableRecords(group)
 				a, b := g.Draw(t, "a"), g.Draw(t, "b")
 				j := Join(a, b)
+
 				if group == ClassBlock {
-					// The larger stamp decides, a block at a tie: so a later block is never undone by an older unblock.
+					// The later timestamp wins, and at a tie the block, so an older unblock never lifts a block.
 					newest := a
 					if b.Value > a.Value || b.Value == a.Value && a.Class == ClassUnblock {
 						newest = b
 					}
 					if j.Class != newest.Class || j.Value != newest.Value || j.ExpiresAt < newest.ExpiresAt {
-						t.Fatalf("join %+v, the newest is %+v", j, newest)
+						t.Fatalf("Join = %+v, want the class, the value and at least the expiry of %+v", j, newest)
 					}
 					return
 				}
-				if j.ExpiresAt < a.ExpiresAt || j.ExpiresAt < b.ExpiresAt || j.Class != a.Class {
-					t.Fatalf("join %+v of %+v and %+v", j, a, b)
+
+				if j.ExpiresAt < a.ExpiresAt || j.ExpiresAt < b.ExpiresAt {
+					t.Fatalf("Join expires at %d, want at least %d and %d", j.ExpiresAt, a.ExpiresAt, b.ExpiresAt)
+				}
+				if j.Class != a.Class {
+					t.Fatalf("Join has the class %s, want %s", j.Class, a.Class)
 				}
 				if group != ClassDeny && (j.Value < a.Value || j.Value < b.Value) {
-					t.Fatalf("threshold %d below %d or %d", j.Value, a.Value, b.Value)
+					t.Fatalf("Join has the threshold %d, want at least %d and %d", j.Value, a.Value, b.Value)
 				}
 				if group == ClassDeny && (j.Value > a.Value || j.Value > b.Value) {
-					t.Fatalf("a deny made at %d, not at %d or %d", j.Value, a.Value, b.Value)
+					t.Fatalf("Join of denies has the time %d, want at most %d and %d", j.Value, a.Value, b.Value)
 				}
 			})
 		})
 	}
 }
 
-// What a merge returns is what has to be written and sent: exactly what the table did not have.
-func TestDelta(t *testing.T) {
+// The Delta of a merge says whether the table has changed, and which record and dot it holds now. A node writes and
+// forwards records by it, so a wrong Delta would lose a record or send it forever.
+func TestMergeReturnsExactlyWhatChanged(t *testing.T) {
 	table := newTable(t, Policy{})
-	rev := Revocation{Match: match(t, "iss=i,sub=s"), Shape: Shape{Names: []string{"iss", "sub"}, Compared: IAT}, Class: ClassIssuedBefore, Value: t0, ExpiresAt: seconds(t0 + day)}
+	rev := Revocation{
+		Match:     match(t, "iss=i,sub=s"),
+		Shape:     Shape{Names: []string{"iss", "sub"}, Compared: IAT},
+		Class:     ClassIssuedBefore,
+		Value:     t0,
+		ExpiresAt: seconds(t0 + day),
+	}
 	if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)
 	}
@@ -105,66 +125,77 @@ func TestDelta(t *testing.T) {
 		}
 		return d
 	}
-	if d := merge(first, 1); d != (Delta{Changed: true, Record: first, Dot: 1}) {
-		t.Fatalf("new: %+v", d)
+	wantDelta := func(what string, got, want Delta) {
+		t.Helper()
+		if got != want {
+			t.Fatalf("Merge(%s) = %+v, want %+v", what, got, want)
+		}
 	}
-	if d := merge(first, 2); d != (Delta{Record: first, Dot: 1}) {
-		t.Fatalf("again: %+v", d)
-	}
+
+	// A new record changes the table. A repeated or weaker one does not, and the stored record keeps its dot.
+	wantDelta("a new record", merge(first, 1), Delta{Changed: true, Record: first, Dot: 1})
+	wantDelta("the same record", merge(first, 2), Delta{Record: first, Dot: 1})
 	older := first
 	older.Value -= hour
-	if d := merge(older, 3); d != (Delta{Record: first, Dot: 1}) {
-		t.Fatalf("covered: %+v", d)
-	}
+	wantDelta("an earlier cutoff", merge(older, 3), Delta{Record: first, Dot: 1})
+
+	// A record that is stronger in every respect replaces the stored one.
 	newer := first
 	newer.Value += second
 	newer.ExpiresAt++
-	if d := merge(newer, 4); d != (Delta{Changed: true, Record: newer, Dot: 4}) {
-		t.Fatalf("replaced: %+v", d)
-	}
+	wantDelta("a later cutoff", merge(newer, 4), Delta{Changed: true, Record: newer, Dot: 4})
+
+	// An earlier cutoff that lasts longer yields a third record, which has no dot until it is merged with one.
 	longer := first
 	longer.ExpiresAt += 100
 	both := newer
 	both.ExpiresAt = longer.ExpiresAt
-	if d := merge(longer, 5); d != (Delta{Changed: true, Record: both, Joined: true}) {
-		t.Fatalf("joined: %+v", d)
-	}
-	if d := merge(longer, 5); d != (Delta{Record: both, Loose: true}) {
-		t.Fatalf("a part of what was joined: %+v", d)
-	}
-	if d := merge(both, 7); d != (Delta{Record: both, Dot: 7, Loose: true}) {
-		t.Fatalf("named: %+v", d)
-	}
-	if d := merge(longer, 5); d != (Delta{Record: both, Dot: 7}) {
-		t.Fatalf("a part of what is named: %+v", d)
-	}
+	wantDelta("a longer cutoff", merge(longer, 5), Delta{Changed: true, Record: both, Joined: true})
+	wantDelta("the longer cutoff again", merge(longer, 5), Delta{Record: both, Loose: true})
+	wantDelta("the join with a dot", merge(both, 7), Delta{Record: both, Dot: 7, Loose: true})
+	wantDelta("the longer cutoff after the join got a dot", merge(longer, 5), Delta{Record: both, Dot: 7})
 	if held, dot, ok := table.Held(first, t0); !ok || held != both || dot != 7 {
-		t.Fatalf("held %+v %d %v", held, dot, ok)
+		t.Fatalf("Held = %+v, dot %d, %v, want %+v, dot 7", held, dot, ok, both)
 	}
-	table.Rename(longer, 8, t0) // not what is held
+
+	// Rename changes the dot only if it is given exactly the stored record.
+	table.Rename(longer, 8, t0)
 	if _, dot, _ := table.Held(first, t0); dot != 7 {
-		t.Fatalf("other content got the name %d", dot)
+		t.Fatalf("Held after Rename of another record has the dot %d, want 7", dot)
 	}
 	table.Rename(both, 8, t0)
 	if held, dot, ok := table.Held(first, t0); !ok || held != both || dot != 8 {
-		t.Fatalf("renamed: %+v %d %v", held, dot, ok)
+		t.Fatalf("Held after Rename = %+v, dot %d, %v, want %+v, dot 8", held, dot, ok, both)
 	}
-	// It would go back and forth between nodes that have forgotten it and others that have not yet.
-	rev.Match, rev.Value, rev.ExpiresAt = match(t, "iss=i,sub=past"), t0-day, seconds(t0-hour)
+
+	// An expired record changes nothing. It would otherwise go back and forth between the nodes that have evicted it
+	// and those that have not.
+	rev.Match = match(t, "iss=i,sub=past")
+	rev.Value = t0 - day
+	rev.ExpiresAt = seconds(t0 - hour)
 	past := testKey.Record(rev)
 	if d := merge(past, 6); d.Changed {
-		t.Fatalf("a record whose retention has passed changed something: %+v", d)
+		t.Fatalf("Merge(an expired record) = %+v, want no change", d)
 	}
 }
 
-// What only a forged or damaged record can be is refused and changes nothing.
+// Merge refuses a record whose fields contradict each other, its shape or the stored record, as only a forged or
+// damaged one can. The stored record stays as it is.
 func TestMergeRefusesForgedRecords(t *testing.T) {
 	table := newTable(t, Policy{})
-	deny := Revocation{Match: match(t, "iss=i,jti=1"), Shape: Shape{Names: []string{"iss", "jti"}}, Class: ClassDeny, Value: t0, ExpiresAt: seconds(t0 + day)}
+	deny := Revocation{
+		Match:     match(t, "iss=i,jti=1"),
+		Shape:     Shape{Names: []string{"iss", "jti"}},
+		Class:     ClassDeny,
+		Value:     t0,
+		ExpiresAt: seconds(t0 + day),
+	}
 	cutoff := deny
-	cutoff.Shape.Compared, cutoff.Class = IAT, ClassIssuedBefore
+	cutoff.Shape.Compared = IAT
+	cutoff.Class = ClassIssuedBefore
 	put(t, table, deny, t0)
 	put(t, table, cutoff, t0)
+
 	good := testKey.Record(deny)
 	forge := func(change func(*Record)) Record { r := good; change(&r); return r }
 	for name, r := range map[string]Record{
@@ -180,13 +211,14 @@ func TestMergeRefusesForgedRecords(t *testing.T) {
 		"key of another class":     forge(func(r *Record) { r.Class = ClassBlock }),
 	} {
 		if _, err := table.Merge(r, 1, t0, false); !isErr(err, ErrRecord) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Merge(%s) = %v, want ErrRecord", name, err)
 		}
 	}
 	if _, err := table.Merge(forge(func(r *Record) { r.Shape++ }), 1, t0, false); !isErr(err, ErrUnknownShape) {
-		t.Errorf("a shape that nobody defined: %v", err)
+		t.Errorf("Merge(an undefined shape) = %v, want ErrUnknownShape", err)
 	}
+
 	if held, _, ok := table.Held(good, t0); !ok || held != good {
-		t.Errorf("held %+v %v", held, ok)
+		t.Errorf("Held after the refused merges = %+v, %v, want %+v", held, ok, good)
 	}
 }

@@ -1,26 +1,34 @@
 package revocation
 
-// LogoutSession returns the requests that end the session of c, and hit no other user. It returns none if c has no
-// session, or one that nothing tells from those of other users and later logins. refresh says that c is a refresh
-// token. For revokd's own packages only.
+// LogoutSession returns the requests that end the session of c without affecting another user. It returns none if c has
+// no session, or if its session cannot be told from those of other users and of later logins. refresh says that c is a
+// refresh token. For revokd's own packages only.
 func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 	session, id, err := p.sessionOf(c)
-	user, nameless := p.User(c)
+	user, userErr := p.User(c)
 	_, dated := p.IssuedAt(c)
-	// Where a token names no user, a short session id is often the user's. Only refresh tokens commonly lack the user.
-	repeats := id.repeats() || nameless != nil && dated && !refresh
+
+	// If a token names no user, a short session id is often really the user's id, which the next login has too. Refresh
+	// tokens are the exception, because they commonly lack the user.
+	idMayRepeat := id.repeats() || userErr != nil && dated && !refresh
 	switch {
-	case err != nil, id.repeats() && !dated, id == idConstant && nameless != nil:
+	case err != nil, id.repeats() && !dated, id == idConstant && userErr != nil:
 		return nil
 	case id == idUnique:
 		return []Request{{Match: session}}
 	}
-	r, anonymous := Request{Match: session.with(user), Cutoff: repeats}, session.plus(tokenNoUser, noUser)
-	if nameless == nil && id != idConstant { // with a constant, the tokens without a user may be anybody's
+
+	// Other users may have the same session id, so add the user to the match. If later logins may have it too, use a
+	// cutoff, which accepts them. A second match covers the session's tokens that name no user.
+	r := Request{Match: session.with(user), Cutoff: idMayRepeat}
+	anonymous := session.plus(tokenNoUser, noUser)
+	if userErr == nil && id != idConstant { // with a constant id, the tokens without a user may be anybody's
 		r.Also = []Match{anonymous}
 	}
-	if !repeats {
+	if !idMayRepeat {
 		return []Request{r}
 	}
-	return []Request{r, {Match: anonymous.plus(tokenGiven, givenIDs)}} // a lookup by id counts as issued now
+
+	// A lookup by id counts as issued now and would pass the cutoff, so it needs a request of its own.
+	return []Request{r, {Match: anonymous.plus(tokenGiven, givenIDs)}}
 }

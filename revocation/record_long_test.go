@@ -11,36 +11,42 @@ import (
 	"pgregory.net/rapid"
 )
 
+// leapYear is 366 days in milliseconds.
 const leapYear = 366 * day
 
-func lifetimeOf(ms int64) Policy {
+// policyWithLifetime returns a policy for all issuers under which tokens expire at the age of ms milliseconds.
+func policyWithLifetime(ms int64) Policy {
 	d := time.Duration(ms) * time.Millisecond
 	return Policy{Together: true, Default: Settings{MaxTokenLifetime: d, AgesOut: true}}
 }
 
-// writeAll writes a request, and passes each record through the checks of a peer.
-func writeAll(t testing_, table *Table, r Request, now int64) Plan {
+// writeValidated writes all records of a request, and passes each through the validation that a peer would apply.
+func writeValidated(t testing_, table *Table, r Request, now int64) Plan {
 	t.Helper()
 	plan, err := table.Spell(r, now, now)
 	if err != nil {
-		t.Fatalf("%+v: %v", r, err)
+		t.Fatalf("Spell(%+v): %v", r, err)
 	}
+
 	for _, rev := range plan.Revocations {
 		rec := table.Record(rev)
 		if err := rec.Plausible(now); err != nil {
-			t.Fatalf("%+v: %v", rec, err)
+			t.Fatalf("Plausible(%+v) = %v, want nil", rec, err)
 		}
 		_, _ = table.Define(rev.Shape, rec.RetainUntil(), now, Unbound) // if this fails, so does Merge
 		delta, err := table.Merge(rec, 1, now, false)
 		if held, _, _ := table.Held(rec, now); err != nil || held != delta.Record {
-			t.Fatalf("merged %+v, and got %+v, %v", rec, held, err)
+			t.Fatalf("Merge(%+v) = %v and the table holds %+v, want no error and %+v", rec, err, held, delta.Record)
 		}
 	}
 	return plan
 }
 
-func TestLongRevocations(t *testing.T) {
-	user, iat := match(t, "sub=ann"), fmt.Sprintf(`,"iat":%d`, t0/1000-1)
+// Under a lifetime of ten years or an unlimited one, every kind of revocation still rejects its token a minute before
+// the lifetime ends, whichever of iat and exp the token has.
+func TestRevocationsLastAsLongAsLongLivedTokens(t *testing.T) {
+	user := match(t, "sub=ann")
+	iat := fmt.Sprintf(`,"iat":%d`, t0/1000-1)
 	requests := []Request{
 		{Match: match(t, "jti=j")},
 		{Match: match(t, "sid=s")},
@@ -49,9 +55,10 @@ func TestLongRevocations(t *testing.T) {
 		{Match: user, Below: &Below{"ver", 2}},
 		{Match: user, Keep: []Match{match(t, "sid=other")}},
 	}
+
 	for _, c := range []struct {
-		life  int64
-		times string
+		life  int64  // MaxTokenLifetime in milliseconds
+		times string // further claims of the token
 	}{
 		{10 * leapYear, iat},
 		{10 * leapYear, iat + fmt.Sprintf(`,"exp":%d`, (t0+10*leapYear)/1000-1)},
@@ -61,13 +68,15 @@ func TestLongRevocations(t *testing.T) {
 		{ms(Unlimited), ""},
 	} {
 		for _, r := range requests {
-			table, late := newTable(t, lifetimeOf(c.life)), t0+c.life-minute
+			table := newTable(t, policyWithLifetime(c.life))
+			late := t0 + c.life - minute
 			r.Token = claims(t, `{"sub":"ann","sid":"s","jti":"j","ver":1`+c.times+"}")
 			what := fmt.Sprintf("%v %+v", c, r)
 			wantStatus(t, what, table.Check(r.Token, t0), Active)
 			wantStatus(t, what, table.Check(r.Token, late), Active)
-			if plan := writeAll(t, table, r, t0); outlived(plan) {
-				t.Errorf("%s: %v", what, plan.Notes)
+
+			if plan := writeValidated(t, table, r, t0); outlived(plan) {
+				t.Errorf("%s: Spell has the notes %v, want none of the kind %s", what, plan.Notes, NoteOutlived)
 			}
 			table.Sweep(late)
 			wantStatus(t, what, table.Check(r.Token, late), Revoked)
@@ -75,9 +84,13 @@ func TestLongRevocations(t *testing.T) {
 	}
 }
 
-// What lifts a long rule outlives it, also if the lifetime was lowered in between and the rule arrives again.
-func TestLongRulesStayLifted(t *testing.T) {
-	user, late := match(t, "sub=ann"), t0+20*leapYear
+// The record that lifts a long-lasting rule outlives that rule, even if the lifetime was lowered in between. Otherwise
+// a peer that sends the rule again years later would put it back in force.
+func TestLiftedLongRulesStayLifted(t *testing.T) {
+	user := match(t, "sub=ann")
+	late := t0 + 20*leapYear
+
+	// Each pair is a rule and the request that ends it.
 	for _, pair := range [][2]Request{
 		{{Match: user, Action: Block}, {Match: user, Action: Unblock}},
 		{{Match: user, Action: Block}, {Match: user, Action: Block, ExpiresAt: t0 + day}},
@@ -85,12 +98,15 @@ func TestLongRulesStayLifted(t *testing.T) {
 		{{Match: match(t, "sid=s")}, {Match: match(t, "sid=s"), Action: Withdraw}},
 	} {
 		for _, life := range []int64{ms(Unlimited), day} {
-			table := newTable(t, lifetimeOf(ms(Unlimited)))
+			table := newTable(t, policyWithLifetime(ms(Unlimited)))
 			login := token(t, late, map[string]any{"sub": "ann", "sid": "s", "ver": 1})
-			rule := writeAll(t, table, pair[0], t0).Main()
+			rule := writeValidated(t, table, pair[0], t0).Main()
 			wantStatus(t, "before", table.Check(login, late), Revoked)
-			table.SetPolicy(policy(t, lifetimeOf(life)))
-			writeAll(t, table, pair[1], t0+minute)
+
+			table.SetPolicy(policy(t, policyWithLifetime(life)))
+			writeValidated(t, table, pair[1], t0+minute)
+
+			// Twenty years later, the rule arrives again.
 			table.Sweep(late)
 			put(t, table, rule, late)
 			wantStatus(t, fmt.Sprintf("%+v", pair[1]), table.Check(login, late), Active)
@@ -98,13 +114,15 @@ func TestLongRulesStayLifted(t *testing.T) {
 	}
 }
 
-// A token of unknown age is refused if any of its revocations could be evicted.
-func TestAgelessNeedsUnlimited(t *testing.T) {
+// A token of unknown age is Unknown if any revocation that concerns it, its session or its actor could be evicted. The
+// hint names the cause.
+func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{
 		"all":      {MaxTokenLifetime: Unlimited},
 		"sessions": {MaxTokenLifetime: Unlimited, MaxSessionLifetime: time.Hour},
 		"years":    {MaxTokenLifetime: Unlimited - time.Hour, OneDate: true},
 	}})
+
 	for payload, hint := range map[string]string{
 		`{"iss":"years"}`:                               "to unlimited",
 		`{"iss":"sessions","sid":"s"}`:                  "max_session_lifetime",
@@ -114,32 +132,41 @@ func TestAgelessNeedsUnlimited(t *testing.T) {
 		c := claims(t, payload)
 		wantUnknown(t, payload, table.Check(c, t0), CauseLifetime)
 		if got := table.Policy().Hint(c, CauseLifetime); !strings.Contains(got, hint) {
-			t.Errorf("%s: %s", payload, got)
+			t.Errorf("Hint(%s) = %q, want it to contain %q", payload, got, hint)
 		}
 	}
+
+	// Whoever revokes such a token is warned.
 	r := Request{Match: match(t, "iss=years,jti=j"), Token: claims(t, `{"iss":"years","jti":"j"}`)}
-	if !outlived(writeAll(t, table, r, t0)) {
-		t.Error("no note says that the token outlives its revocation")
+	if !outlived(writeValidated(t, table, r, t0)) {
+		t.Errorf("Spell(a token without iat and exp) has no note of the kind %s, want one", NoteOutlived)
 	}
 }
 
-// After a raise, a revoked token is never Active, and another one is Active up to the former limit and then expired.
-func TestRaiseProperty(t *testing.T) {
+// After the lifetime is raised from one day, a revoked token is never Active. Another token from before the raise is
+// Active for one day and then expired, and a token from after the raise gets the new lifetime.
+func TestRaisedLifetimeAppliesOnlyToNewTokens(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		hours := func(name string, most int64) int64 { return rapid.Int64Range(0, most).Draw(t, name) * hour }
-		was, is := lifetimeOf(day), lifetimeOf(rapid.SampledFrom([]int64{7 * day, ms(Unlimited)}).Draw(t, "lifetime"))
-		was.Default.AgesOut = rapid.Bool().Draw(t, "flag")
-		is.Default.AgesOut = was.Default.AgesOut
+		short := policyWithLifetime(day)
+		long := policyWithLifetime(rapid.SampledFrom([]int64{7 * day, ms(Unlimited)}).Draw(t, "lifetime"))
+		short.Default.AgesOut = rapid.Bool().Draw(t, "flag")
+		long.Default.AgesOut = short.Default.AgesOut
 		login := func(id string, iat int64) *Claims {
 			return token(t, iat, map[string]any{"sub": id, "sid": id, "jti": id, "exp": (iat + 7*day) / 1000})
 		}
-		table, revoked := newTable(t, was), t0+second+hours("revoked", 30)
+
+		// Revoke the login a, and raise the lifetime some time later.
+		table := newTable(t, short)
+		revokedAt := t0 + second + hours("revoked", 30)
 		by := rapid.SampledFrom([]string{"sub=a", "sid=a", "jti=a"}).Draw(t, "by")
-		writeAll(t, table, Request{Match: match(t, by)}, revoked)
-		next, raised := policy(t, is), revoked+hours("raised", 30)
-		next.Succeed(table.Policy(), raised)
+		writeValidated(t, table, Request{Match: match(t, by)}, revokedAt)
+		next := policy(t, long)
+		raisedAt := revokedAt + hours("raised", 30)
+		next.Succeed(table.Policy(), raisedAt)
 		table.SetPolicy(next)
-		now := raised + hours("now", 100)
+
+		now := raisedAt + hours("now", 100)
 		if v := table.Check(login("a", t0), now); v.Status != Revoked {
 			wantUnknown(t, "revoked", v, CauseExpired)
 		}
@@ -148,48 +175,63 @@ func TestRaiseProperty(t *testing.T) {
 		} else {
 			wantUnknown(t, "old", v, CauseExpired)
 		}
-		wantStatus(t, "new", table.Check(login("b", raised+minute), now), Active)
+		wantStatus(t, "new", table.Check(login("b", raisedAt+minute), now), Active)
 	})
 }
 
-func TestRaiseWithoutIAT(t *testing.T) {
-	was, is := lifetimeOf(day), lifetimeOf(7*day)
-	was.Default.LifetimeWithoutIAT, is.Default.LifetimeWithoutIAT = 24*time.Hour, 7*24*time.Hour
-	next := policy(t, is)
-	next.Succeed(policy(t, was), t0)
+// After the lifetime is raised from 1 to 7 days, a token without iat is dated by its exp. It is rejected, with a hint,
+// if it seems to be from before the raise and older than the former limit, or to be from the future.
+func TestRaisedLifetimeRejectsTokensWithoutIATThatMayBeOld(t *testing.T) {
+	short, long := policyWithLifetime(day), policyWithLifetime(7*day)
+	short.Default.LifetimeWithoutIAT = 24 * time.Hour
+	long.Default.LifetimeWithoutIAT = 7 * 24 * time.Hour
+	next := policy(t, long)
+	next.Succeed(policy(t, short), t0)
 	table := newTable(t, *next)
-	for left, want := range map[int64]Cause{
+
+	for untilExp, want := range map[int64]Cause{
 		8 * day: CauseLifetime, 7 * day: CauseNone, 6 * day: CauseNone, 5 * day: CauseExpired, day: CauseNone,
 	} {
-		c := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+left)/1000))
-		if v := table.Check(c, t0); v.Cause != want || want != CauseNone && next.Hint(c, want) == "" {
-			t.Errorf("%d days left: %+v, hint %q", left/day, v, next.Hint(c, want))
+		c := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+untilExp)/1000))
+		if v := table.Check(c, t0); v.Cause != want {
+			t.Errorf("Check(exp in %d days) = %+v, want the cause %q", untilExp/day, v, want)
+		}
+		if want != CauseNone && next.Hint(c, want) == "" {
+			t.Errorf("Hint(exp in %d days, %s) is empty, want a hint", untilExp/day, want)
 		}
 	}
 }
 
-func TestCutShort(t *testing.T) {
-	key := token(t, t0, map[string]any{"exp": (t0 + 10*leapYear) / 1000})
-	standard, unlimited := policy(t, lifetimeOf(90*day)), policy(t, lifetimeOf(ms(Unlimited)))
+// If a lifetime setting ends a token before its exp, Policy.End names the setting, and a node warns of it once and for
+// a limited time. Other tokens cause neither.
+func TestTokensThatEndBeforeTheirExpGetAHintAndAWarning(t *testing.T) {
+	apiKey := token(t, t0, map[string]any{"exp": (t0 + 10*leapYear) / 1000})
+	standard := policy(t, policyWithLifetime(90*day))
+	unlimited := policy(t, policyWithLifetime(ms(Unlimited)))
 	raised := *unlimited
 	raised.Succeed(standard, t0)
+
 	for _, c := range []struct {
 		policy *Policy
 		token  *Claims
 		end    int64
-		hint   string
+		hint   string // a part of the expected hint; empty: no hint
 	}{
-		{standard, key, t0 + 90*day, "90d, even if their exp is later or missing: raise --token-lifetime"},
-		{&raised, key, t0 + 90*day, "issue them again after 2027-01-15T08:01:00Z"},
+		{standard, apiKey, t0 + 90*day, "90d, even if their exp is later or missing: raise --token-lifetime"},
+		{&raised, apiKey, t0 + 90*day, "issue them again after 2027-01-15T08:01:00Z"},
 		{standard, token(t, t0, map[string]any{"exp": (t0 + 90*day) / 1000}), t0 + 90*day, ""},
-		{unlimited, key, t0 + 10*leapYear, ""},
+		{unlimited, apiKey, t0 + 10*leapYear, ""},
 		{&raised, claims(t, `{}`), math.MaxInt64, ""},
 	} {
 		end, hint := c.policy.End(c.token)
-		if end != c.end || !strings.Contains(hint, c.hint) || (hint == "") != (c.hint == "") {
-			t.Errorf("End = %d, %q, want %d, %q", end, hint, c.end, c.hint)
+		if end != c.end {
+			t.Errorf("End = %d, want %d", end, c.end)
 		}
-		// A node warns once, also of a token that only a replica has seen.
+		if !strings.Contains(hint, c.hint) || (hint == "") != (c.hint == "") {
+			t.Errorf("End has the hint %q, want %q", hint, c.hint)
+		}
+
+		// A node warns once, even of a token that only a replica has seen and reports three times.
 		var logged []string
 		replica, node := NewSeen(), NewSeen()
 		node.OnCutShort = func(text string) { logged = append(logged, "some "+text) }
@@ -198,8 +240,14 @@ func TestCutShort(t *testing.T) {
 			node.Merge(c.policy, replica.Report(), t0+i)
 		}
 		shown := node.CutShort(c.policy, t0)
-		if !slices.Equal(shown, logged) || len(shown) != min(len(hint), 1) || node.CutShort(c.policy, t0+2*day) != nil {
-			t.Errorf("%q: logged %q, shown %q", hint, logged, shown)
+		if !slices.Equal(shown, logged) {
+			t.Errorf("CutShort = %q, want what OnCutShort got, %q", shown, logged)
+		}
+		if len(shown) != min(len(hint), 1) {
+			t.Errorf("CutShort = %q for the hint %q, want %d warnings", shown, hint, min(len(hint), 1))
+		}
+		if later := node.CutShort(c.policy, t0+2*day); later != nil {
+			t.Errorf("CutShort two days later = %q, want nil", later)
 		}
 	}
 }

@@ -1,8 +1,8 @@
 package revocation
 
-// Plan is the result of [Table.Plan].
+// Plan lists the revocations that must be written to carry out a [Request]. It is the result of [Table.Plan].
 type Plan struct {
-	// Revocations are in writing order: parts (auxiliary records) come first, and keeps before their cutoff.
+	// Revocations are in writing order: parts (see [Record.IsPart]) come first, and exemptions before their cutoff.
 	Revocations []Revocation
 	// AlreadyExpired is set if the tokens have expired beyond any verifier's leeway, so there is nothing to store.
 	AlreadyExpired bool
@@ -12,8 +12,8 @@ type Plan struct {
 	Effect      string // for a withdrawal: a sentence that says which tokens are accepted again
 }
 
-// Main returns the revocation that was requested. The others are its auxiliary records, exemptions and alternative
-// spellings. Main must not be called on a plan that is AlreadyExpired.
+// Main returns the revocation that was requested. The others are its parts, its exemptions, and copies for equivalent
+// forms of its values, such as 1 and "1". Main must not be called on a plan that is AlreadyExpired.
 func (p Plan) Main() Revocation { return p.Revocations[len(p.Revocations)-1] }
 
 // Revocation is a match, a rule and a deadline. [Table.Plan] makes it and [Key.Record] encodes it.
@@ -25,26 +25,27 @@ type Revocation struct {
 	ExpiresAt uint32
 	Reason    Reason
 
-	part   partRef
-	marked bool    // the plan includes this revocation's wildcard entries: see flagMarked
+	part   partRef // zero unless the revocation is a part
+	marked bool    // the plan includes this revocation's entries in the wildcard index: see flagMarked
 	stored *stored // replaces Match when only the record's fingerprint is known
-	tagged bool    // see flagTagged
+	tagged bool    // Value also identifies a shared attachment value: see flagTagged
 }
 
-// partRef locates a [Revocation] that is a part (auxiliary record) relative to its parent record.
+// partRef locates a [Revocation] that is a part, relative to its parent record.
 type partRef struct {
-	of    Shape // shape of the parent
-	class Class // class group of the parent
+	of    Shape // the shape of the parent
+	class Class // the [Class.group] of the parent
 	path  path  // 0: the revocation is not a part
-	extra bool  // the parent can have any number of such parts: see Incidental
+	extra bool  // the parent can have any number of such parts: see [Revocation.Incidental]
 
 	place Fingerprint // for a part of an attachment: its fingerprint under the primary key
 }
 
-// path identifies a part among those of one parent record. It is XORed into the high half of the parent's fingerprint.
+// partPath identifies a part among those of one parent record. It is XORed into the high half of the parent's
+// fingerprint.
 type path uint64
 
-// stored identifies an existing record by its hash, for a revocation whose claim values are not known.
+// storedRef identifies an existing record by its hash, for a revocation whose claim values are not known.
 type stored struct {
 	base  Fingerprint // the hash of the match
 	flags uint16      // as in [Record]: the number of the key, and flags to set

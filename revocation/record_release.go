@@ -2,11 +2,11 @@
 
 package revocation
 
-// writtenFlags are set in all records that this release makes. The build tag nextversion replaces the declarations in
-// this file.
+// writtenFlags are set in all records that this release makes. Upgrade tests replace the declarations in this file with
+// those in record_release_next.go, by the build tag nextversion.
 const writtenFlags = 0
 
-// denyClass is the class of a plain deny.
+// denyClass returns the class with which a plain deny of a match is written.
 func denyClass(Match) Class { return ClassDeny }
 
 // laterDenies reports whether a class that record.go does not list denies every matching token. This release knows no

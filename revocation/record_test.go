@@ -10,27 +10,48 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestRecordRoundTrip(t *testing.T) {
+// ParseRecord returns exactly the record that AppendBinary has encoded if it is valid, and otherwise an error and a
+// zero record. Bytes before and after the record do not matter.
+func TestValidRecordsSurviveEncoding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := Record{
 			Fingerprint: Fingerprint{rapid.Uint64().Draw(t, "hi"), rapid.Uint64().Draw(t, "lo")},
-			Value:       rapid.Int64().Draw(t, "value"), Shape: ShapeID(rapid.Uint64().Draw(t, "shape")), ExpiresAt: rapid.Uint32().Draw(t, "expires"),
-			Class: Class(rapid.Byte().Draw(t, "class")), Reason: Reason(rapid.Byte().Draw(t, "reason")), Flags: rapid.Uint16().Draw(t, "flags"),
+			Value:       rapid.Int64().Draw(t, "value"),
+			Shape:       ShapeID(rapid.Uint64().Draw(t, "shape")),
+			ExpiresAt:   rapid.Uint32().Draw(t, "expires"),
+			Class:       Class(rapid.Byte().Draw(t, "class")),
+			Reason:      Reason(rapid.Byte().Draw(t, "reason")),
+			Flags:       rapid.Uint16().Draw(t, "flags"),
 		}
+
 		b, err := r.AppendBinary([]byte("before"))
-		if err != nil || len(b) != len("before")+RecordSize || !bytes.HasPrefix(b, []byte("before")) {
-			t.Fatalf("%d bytes, %v", len(b), err)
+		if err != nil {
+			t.Fatalf("AppendBinary: %v", err)
 		}
+		if len(b) != len("before")+RecordSize || !bytes.HasPrefix(b, []byte("before")) {
+			t.Fatalf("AppendBinary(before) = %q, want before and %d more bytes", b, RecordSize)
+		}
+
 		got, err := ParseRecord(append(b[len("before"):], "behind"...))
-		if valid := r.valid() == nil; valid != (err == nil) || valid && got != r || !valid && got != (Record{}) {
-			t.Fatalf("%+v, %v, want %+v", got, err, r)
+		valid := r.valid() == nil
+		if valid != (err == nil) {
+			t.Fatalf("ParseRecord(%+v) error = %v, want an error: %v", r, err, !valid)
+		}
+		if valid && got != r {
+			t.Fatalf("ParseRecord = %+v, want %+v", got, r)
+		}
+		if !valid && got != (Record{}) {
+			t.Fatalf("ParseRecord(invalid %+v) = %+v, want a zero record", r, got)
 		}
 	})
 }
 
-func TestParseRecordRefuses(t *testing.T) {
+// ParseRecord refuses short input and fields that are out of range. It accepts unknown classes, reasons and flags,
+// because a later release may write them.
+func TestParseRecordRefusesOnlyMalformedRecords(t *testing.T) {
 	good := Record{Fingerprint: Fingerprint{1, 2}, Value: t0, Shape: 3, ExpiresAt: 4, Class: ClassDeny}
 	change := func(f func(*Record)) []byte { r := good; f(&r); return must(r.AppendBinary(nil)) }
+
 	for name, b := range map[string][]byte{
 		"nothing": nil, "39 bytes": change(func(*Record) {})[:39],
 		"class 0":      change(func(r *Record) { r.Class = 0 }),
@@ -40,9 +61,10 @@ func TestParseRecordRefuses(t *testing.T) {
 		"microseconds": change(func(r *Record) { r.Value = t0 * 1000 }),
 	} {
 		if _, err := ParseRecord(b); !errors.Is(err, ErrRecord) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("ParseRecord(%s) = %v, want ErrRecord", name, err)
 		}
 	}
+
 	for name, b := range map[string][]byte{
 		"all is well":          change(func(*Record) {}),
 		"room for the slack":   change(func(r *Record) { r.ExpiresAt = maxExpiresAt }),
@@ -51,13 +73,16 @@ func TestParseRecordRefuses(t *testing.T) {
 		"unknown reason, flag": change(func(r *Record) { r.Reason, r.Flags = 255, 1<<15 }),
 	} {
 		if _, err := ParseRecord(b); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("ParseRecord(%s) = %v, want no error", name, err)
 		}
 	}
 }
 
+// drawShape draws a valid shape, which may be that of an exemption.
 func drawShape(t *rapid.T) Shape {
-	name := rapid.SampledFrom([]string{"iss", "sub", "jti", "/a/b", "header.kid", "x", strings.Repeat("n", MaxNameBytes)})
+	name := rapid.SampledFrom([]string{
+		"iss", "sub", "jti", "/a/b", "header.kid", "x", strings.Repeat("n", MaxNameBytes),
+	})
 	names := rapid.SliceOfNDistinct(name, 0, MaxMatchClaims, rapid.ID[string]).Draw(t, "names")
 	slices.Sort(names)
 	s := Shape{Names: names, Compared: rapid.SampledFrom([]string{"", IAT, "ver"}).Draw(t, "compared")}
@@ -68,24 +93,35 @@ func drawShape(t *rapid.T) Shape {
 	return s
 }
 
-func TestShapeRoundTrip(t *testing.T) {
+// ParseShape returns the shape that AppendBinary has encoded, and two shapes have the same id only if they are equal.
+func TestShapesSurviveEncodingAndHaveDistinctIDs(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawShape(t), drawShape(t)
 		def := must(a.AppendBinary(nil))
 		got, err := ParseShape(def)
-		if err != nil || !bytes.Equal(must(got.AppendBinary(nil)), def) || got.String() != a.String() {
-			t.Fatalf("%s, %v, want %s", got, err, a)
+		if err != nil {
+			t.Fatalf("ParseShape(%s): %v", a, err)
 		}
+		if !bytes.Equal(must(got.AppendBinary(nil)), def) || got.String() != a.String() {
+			t.Fatalf("ParseShape = %s, want %s", got, a)
+		}
+
 		if same := a.String() == b.String(); same != (a.ID() == b.ID()) {
-			t.Fatalf("%s has id %x, %s has %x", a, a.ID(), b, b.ID())
+			t.Fatalf("ID(%s) = %x and ID(%s) = %x, want equal ids: %v", a, a.ID(), b, b.ID(), same)
 		}
 	})
 }
 
-func TestParseShapeRefuses(t *testing.T) {
+// ParseShape refuses definitions that are truncated, of a later version, or describe an invalid shape. Table.Define
+// refuses an invalid shape too.
+func TestMalformedShapesAreRefused(t *testing.T) {
 	def := func(s Shape) []byte { return must(s.AppendBinary(nil)) }
 	for name, b := range map[string][]byte{
-		"nothing": nil, "a version to come": {2, 0, 0, 0, 0}, "a flag to come": {1, 2, 0, 0, 0}, "cut short": {1, 0, 0, 0}, "more": {1, 0, 0, 0, 0, 0},
+		"nothing":             nil,
+		"a version to come":   {2, 0, 0, 0, 0},
+		"a flag to come":      {1, 2, 0, 0, 0},
+		"cut short":           {1, 0, 0, 0},
+		"more":                {1, 0, 0, 0, 0, 0},
 		"many names":          {1, 0, 255},
 		"a long name":         {1, 0, 1, 255, 'x'},
 		"the longest":         append([]byte{1, 0, 1, 255}, make([]byte, 300)...), // 1 + 255 overflows a byte
@@ -101,44 +137,56 @@ func TestParseShapeRefuses(t *testing.T) {
 		"keep of, no keep":    def(Shape{Names: []string{"a", "b"}, KeepOf: []string{"a"}, Compared: IAT}),
 	} {
 		if _, err := ParseShape(b); !errors.Is(err, ErrRecord) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("ParseShape(%s) = %v, want ErrRecord", name, err)
 		}
 	}
-	if _, err := newTable(t, Policy{}).Define(Shape{Names: []string{"b", "a"}}, 1, 0, Unbound); !errors.Is(err, ErrRecord) {
-		t.Errorf("Define: %v", err)
+
+	unsorted := Shape{Names: []string{"b", "a"}}
+	if _, err := newTable(t, Policy{}).Define(unsorted, 1, 0, Unbound); !errors.Is(err, ErrRecord) {
+		t.Errorf("Define(names out of order) = %v, want ErrRecord", err)
 	}
 }
 
-func TestReasons(t *testing.T) {
+// Each reason parses from its name and prints as it. An empty name means unspecified, an unknown name is refused, and
+// an unknown number is still printed.
+func TestReasonsParseAndPrintByName(t *testing.T) {
 	for i, name := range Reasons() {
 		r, err := ParseReason(name)
-		if err != nil || r != Reason(i) || r.String() != name {
-			t.Errorf("%q = %d (%s), %v", name, r, r, err)
+		if err != nil || r != Reason(i) {
+			t.Errorf("ParseReason(%q) = %d, %v, want %d", name, r, err, i)
+		}
+		if r.String() != name {
+			t.Errorf("Reason(%d).String() = %q, want %q", r, r, name)
 		}
 	}
+
 	if r, err := ParseReason(""); r != ReasonUnspecified || err != nil {
-		t.Errorf("%v, %v", r, err)
+		t.Errorf("ParseReason of an empty name = %v, %v, want unspecified", r, err)
 	}
 	_, err := ParseReason("because")
 	wantField(t, err, "reason", "malformed")
 	if got := Reason(99).String(); got != "reason 99" {
-		t.Error(got)
+		t.Errorf("Reason(99).String() = %q, want %q", got, "reason 99")
 	}
 }
 
-// The numbers are on disks and wires: they are never given another meaning.
-func TestNumbersOnTheWire(t *testing.T) {
-	for class, name := range map[Class]string{1: "deny", 2: "issued_before", 3: "below", 4: "block", 5: "unblock", 6: "keep", 7: "class 7"} {
+// The numbers of classes and reasons keep their meaning, because they are stored on disk and sent to other releases.
+func TestClassAndReasonNumbersNeverChange(t *testing.T) {
+	for class, name := range map[Class]string{
+		1: "deny", 2: "issued_before", 3: "below", 4: "block", 5: "unblock", 6: "keep", 7: "class 7",
+	} {
 		if class.String() != name {
-			t.Errorf("class %d is %s", class, class)
+			t.Errorf("Class(%d).String() = %q, want %q", class, class, name)
 		}
 	}
+
 	for reason, name := range []string{
-		"unspecified", "logout", "password-changed", "user-deleted", "user-suspended", "token-reused", "credential-stolen",
-		"client-disabled", "tenant-disabled", "key-compromised", "issuer-compromised", "privileges-changed", "administrative", "reinstated",
+		"unspecified", "logout", "password-changed", "user-deleted", "user-suspended", "token-reused",
+		"credential-stolen", "client-disabled", "tenant-disabled", "key-compromised", "issuer-compromised",
+		"privileges-changed", "administrative", "reinstated",
 	} {
 		if Reason(reason).String() != name {
-			t.Errorf("reason %d is %s", reason, Reason(reason))
+			t.Errorf("Reason(%d).String() = %q, want %q", reason, Reason(reason), name)
 		}
 	}
 }

@@ -3,37 +3,44 @@ package revocation
 import "slices"
 
 // Lacking returns a "matches no token" note if place names a user, session, client or tenant by a claim that no token
-// seen so far has had. It returns no note until a token of the issuers concerned has been seen.
+// seen so far has had. It also does so for a user id that cannot occur in the tokens, such as a number where all users
+// are e-mail addresses. It returns no note until a token of the issuers concerned has been seen.
 func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	role, name := s.lacking(p, place.Match)
 	if role < 0 {
 		return Note{}, false
 	}
+
 	var seen []*seenTokens
 	for _, t := range s.of(p, place.Match) {
 		seen = append(seen, t)
 	}
 	for _, m := range place.Also { // no note if one of the alternative matches can match a token
-		if !slices.ContainsFunc(m.claims, func(c claim) bool { return !anyHas(seen, c) }) {
+		if !slices.ContainsFunc(m.claims, func(c claim) bool { return !anyTokenMayMatch(seen, c) }) {
 			return Note{}, false
 		}
 	}
+
+	// Say what is wrong.
 	word := roleWords[role]
 	text := "no token that this node has seen names a " + word + ", in " + name
 	switch {
-	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).onlyEmail):
+	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).usersOnlyInEmailClaim):
 		text = "the tokens that this node has seen name a user only by email, and this id is no e-mail address"
-	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).onlyAddresses):
+	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).allUsersAreEmails):
 		text = "in all tokens that this node has seen the user is an e-mail address, and this id is none"
 	case name == knownClaims[rolePlaces[role]]:
 		text += " or in a claim that stands in for it"
 	}
 	text += ", so this matches none of them. "
-	if names := namesIn(seen); names != "" {
+	if names := claimNameList(seen); names != "" {
 		text += "The tokens have " + names + ". "
 	}
+
+	// Say how to fix it.
 	text += "If a claim holds the " + word + ", "
 	member := "/" + knownClaims[rolePlaces[role]] + "/NAME"
 	if p.Together && (rolePlaces[role] == placeUser || rolePlaces[role] == placeSession) {
@@ -45,16 +52,17 @@ func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 	return Note{NoteVoidClaim, text + ", and repeat the call. A member of an object is named as in " + member}, true
 }
 
-// lacking returns a role that m names by a claim that no token has had, and that claim. role is -1 if there is none.
-// The caller holds s.mu.
+// lackingRole returns a role that m names by a claim that no token has had, and that claim. role is an index in
+// rolePlaces, or -1 if there is none. The caller holds s.mu.
 func (s *Seen) lacking(p *Policy, m Match) (role int, name string) {
-	var room [seenIssuers]*seenTokens // on the stack, because every write comes here
+	var room [maxSeenIssuers]*seenTokens // on the stack, because every write comes here
 	seen := room[:0]
 	for _, t := range s.of(p, m) {
 		seen = append(seen, t)
 	}
+
 	for _, c := range m.claims {
-		if len(seen) == 0 || anyHas(seen, c) {
+		if len(seen) == 0 || anyTokenMayMatch(seen, c) {
 			continue
 		}
 		if role := p.roleNamed(m, c.name); role >= 0 {
@@ -64,33 +72,37 @@ func (s *Seen) lacking(p *Policy, m Match) (role int, name string) {
 	return -1, ""
 }
 
-// anyHas reports whether tokens may have a claim that c can match. That always holds for iss and the reserved claims.
-func anyHas(seen []*seenTokens, c claim) bool {
+// anyTokenMayMatch reports whether tokens may have a claim that c can match. That always holds for iss and the reserved
+// claims.
+func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
 	place := knownIndex(c.name)
 	if place == placeIssuer || place >= placeKey {
 		return true
 	}
+
 	role := slices.Index(rolePlaces[:], place)
 	return slices.ContainsFunc(seen, func(t *seenTokens) bool {
 		switch {
-		case role < 0 || !t.seen: // state loaded from an earlier release lacks seenRole.Named
+		case role < 0 || !t.othersValid: // state loaded from an earlier release lacks seenRole.Named
 			return t.has(c.name)
-		case place == placeUser && t.onlyEmail():
+		case place == placeUser && t.usersOnlyInEmailClaim():
 			return idFormatOf(c.value) == formatEmail
-		case place == placeUser && t.onlyAddresses(): // a text may be an account such as admin, which the sample lacks
+		case place == placeUser && t.allUsersAreEmails():
+			// Rule out only numbers and UUIDs. A string may be an account such as admin, which the sample lacks.
 			return idFormatOf(c.value)&(formatNumber|formatUUID) == 0
 		}
 		return t.Roles[role].Named || len(t.Roles[role].Used) > 0
 	})
 }
 
-// onlyAddresses reports whether all users have been e-mail addresses. Other formats prove nothing: a number can be a
-// name among texts, and tokens of services can have UUIDs beside the numbers of people.
-func (t *seenTokens) onlyAddresses() bool { return t.Forms["sub"] == formatEmail && !t.Rounded }
+// allUsersAreEmails reports whether all user ids have been e-mail addresses. No other format rules an id out: a user
+// name can consist of digits, and tokens of services can have UUIDs while people have numbers.
+func (t *seenTokens) allUsersAreEmails() bool { return t.Forms["sub"] == formatEmail && !t.Rounded }
 
-// onlyEmail reports whether nothing but the claim email has named a user. An id of another format then matches nobody.
-func (t *seenTokens) onlyEmail() bool {
-	return t.onlyAddresses() && slices.Equal(t.Roles[0].Used, []string{"email"}) && !slices.Contains(t.Names, "sub")
+// usersOnlyInEmailClaim reports whether nothing but the claim email has named a user. An id of another format then
+// matches nobody.
+func (t *seenTokens) usersOnlyInEmailClaim() bool {
+	return t.allUsersAreEmails() && slices.Equal(t.Roles[0].Used, []string{"email"}) && !slices.Contains(t.Names, "sub")
 }
 
 // roleNamed returns the role that a claim of m stands for, as an index in rolePlaces, or -1.
@@ -98,42 +110,50 @@ func (p *Policy) roleNamed(m Match, name string) int {
 	if role := slices.Index(rolePlaces[:], knownIndex(name)); role >= 0 {
 		return role
 	}
-	in := func(s *Settings) int {
+
+	// The claim may be one that is configured for m's issuer or, if m has no iss, for any issuer.
+	roleIn := func(s *Settings) int {
 		names := s.roles()
 		return slices.Index(names[:], name)
 	}
 	if iss, named := m.Get("iss"); named || len(p.byName) == 0 {
-		return in(p.settings(iss.s))
+		return roleIn(p.settings(iss.s))
 	}
 	for _, issuer := range p.IssuerNames() {
-		if role := in(p.settings(issuer)); role >= 0 {
+		if role := roleIn(p.settings(issuer)); role >= 0 {
 			return role
 		}
 	}
 	return -1
 }
 
-// Misprinted returns a note if an id in m has been through a floating-point number and may have lost digits, unless
-// tokens have had such ids too. It also returns one if that has happened to the users in tokens, but not to the id.
+// Misprinted returns a note if an id in m has been converted to a floating-point number and may have lost digits,
+// unless tokens have had such ids too. It also returns a note in the opposite case: the user ids in tokens are such
+// numbers, and the id in m is not.
 func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 	const advice = ". Pass the id with all its digits, as a string or an integer, or log out by the token"
 	for _, c := range m.claims {
-		if rounded, others := s.roundedUsers(p, m, c.name); rounded {
-			if printsFloat(c.value) {
+		// The tokens have rounded ids, and the request may have the exact one.
+		if rounded, hasOtherUsers := s.roundedUsers(p, m, c.name); rounded {
+			if isExactFloatText(c.value) {
 				continue
 			}
-			if _, large := largeFloat(c.value); large || !others {
+			if _, large := largeFloat(c.value); large || !hasOtherUsers {
 				return Note{NoteVoidNumber, "in tokens that this node has seen the user is a floating-point " +
 					"number that may have lost digits, and the value of " + c.name + " is no such number, " +
 					"so this matches none of them. Log out by the token, or pass the number " +
 					"as the token has it. Issue ids as strings or integers"}, true
 			}
 		}
-		lost := inexact(c.value)
-		if !lost && !looksRounded(c.value) || !p.namesSomebody(c.name) && p.roleNamed(m, c.name) < 0 || s.floats(p, m) {
+
+		// The request may have a rounded id, and the tokens the exact one.
+		lostDigits := isInexactFloat(c.value)
+		if !lostDigits && !looksRounded(c.value) ||
+			!p.namesSomebody(c.name) && p.roleNamed(m, c.name) < 0 ||
+			s.hasInexactIDs(p, m) {
 			continue
 		}
-		if lost {
+		if lostDigits {
 			return Note{NoteVoidNumber, "the value of " + c.name + " is a floating-point number that may have lost " +
 				"digits, so it matches no token with an integer there" + advice}, true
 		}
@@ -143,7 +163,9 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 	return Note{}, false
 }
 
-func (s *Seen) floats(p *Policy, m Match) bool {
+// hasInexactIDs reports whether tokens of the issuers that m covers have had a string with a float that may have lost
+// digits.
+func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.of(p, m) {
@@ -154,8 +176,8 @@ func (s *Seen) floats(p *Policy, m Match) bool {
 	return false
 }
 
-// roundedUsers reports whether the claim name of m stands for users that have been floats from 2^53 on, and whether
-// there have been other users.
+// roundedUsers reports whether name is the user claim of an issuer of m whose user ids have been floats of at least
+// 2^53, and whether there have been other user ids.
 func (s *Seen) roundedUsers(p *Policy, m Match, name string) (rounded, others bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

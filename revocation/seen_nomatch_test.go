@@ -5,14 +5,19 @@ import (
 	"testing"
 )
 
-func TestVoidLogoutByID(t *testing.T) {
+// A logout by user id gets a "matches no token" note only if the tokens seen rule that id out: by their claims, by the
+// format of their ids, or because their ids are rounded floats. The note makes the logout fail, so a false one is
+// harmful too.
+func TestLogoutByIDNotesWhenItMatchesNoToken(t *testing.T) {
 	t.Parallel()
 	const mail, uuid = `"sub":"a@b.example"`, "7c9e6679-7425-40de-944b-e07fc1f90ae7"
 	const claim, number = NoteVoidClaim, NoteVoidNumber
+
 	for _, c := range []struct {
-		userClaim, tokens string            // tokens are separated by spaces
-		ids               map[string]string // the kind of the void note
-		says              string
+		userClaim string            // Settings.UserClaim
+		tokens    string            // the claims of the tokens seen, separated by spaces
+		ids       map[string]string // for each id that is logged out, the kind of the note; empty: no note
+		says      string            // a part of the note's message
 	}{
 		{"", mail, map[string]string{"578": claim, uuid: claim, "admin": "", "c@d.example": ""}, "e-mail address"},
 		{
@@ -41,10 +46,12 @@ func TestVoidLogoutByID(t *testing.T) {
 		{"", `"sub":{"id":7,"quota":1e30}`, map[string]string{"5": "", "9007199254740993": ""}, ""},
 		{"no", `"sub":"access","no":1e30`, map[string]string{"1e+30": "", "5": number}, ""},
 	} {
-		p, seen := reportPolicy(t, Policy{Together: true, Default: Settings{UserClaim: c.userClaim}}), NewSeen()
+		p := reportPolicy(t, Policy{Together: true, Default: Settings{UserClaim: c.userClaim}})
+		seen := NewSeen()
 		for token := range strings.FieldsSeq(c.tokens) {
-			seen.Add(p, reportClaims(t, "{%s}", token), reportNow)
+			seen.Add(p, claimsf(t, "{%s}", token), reportNow)
 		}
+
 		for id, want := range c.ids {
 			place, _ := p.Find(Who{User: String(id)})
 			note, ok := seen.Lacking(p, place)
@@ -52,14 +59,16 @@ func TestVoidLogoutByID(t *testing.T) {
 				note, _ = seen.Misprinted(p, place.Match)
 			}
 			if note.Kind != want || want != "" && !strings.Contains(note.Message, c.says) {
-				t.Errorf("tokens %s, id %s: %v, want %q with %q", c.tokens, id, note, want, c.says)
+				t.Errorf("tokens %s, id %s: Lacking or Misprinted = %v, want the kind %q with %q",
+					c.tokens, id, note, want, c.says)
 			}
 		}
 	}
 }
 
-// A user who is a float from 2^53 on is found by each way to print the value, and the next float stays active.
-func TestLogoutOfARoundedUser(t *testing.T) {
+// If a token's user id is a float of at least 2^53, a logout by any printed form of that float revokes the token. The
+// user with the next float stays Active.
+func TestLogoutFindsFloatUserIDInEveryPrintedForm(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{
 		"1.2345678901234568e+18", "1.2345678901234568e18", "1.2345678901234568E18", "1.2345678901234568E+18",
@@ -70,13 +79,17 @@ func TestLogoutOfARoundedUser(t *testing.T) {
 			n := &replica{Table: newTable(t, oneFlag)}
 			place, _ := n.Policy().Find(Who{User: String(id)})
 			n.do(t, Request{Match: place.Match}, t0)
+
 			for user, want := range map[string]Status{
 				"1.2345678901234568e18": Revoked, "1234567890123456789.0": Revoked, "1.234567890123457e18": Active,
 				"1e999": Active,
 			} {
 				tok := claims(t, payloadOf(strings.Replace(token, "X", user, 1)))
-				if got := ask(t, n.Table, tok, t0).Status; got != want || n.status(t, tok) != want {
-					t.Errorf("revoked %s, token %s with %s: %s, want %s", id, token, user, got, want)
+				if got := ask(t, n.Table, tok, t0).Status; got != want {
+					t.Errorf("revoked %s: Check(%s with X = %s) = %s, want %s", id, token, user, got, want)
+				}
+				if got := n.status(t, tok); got != want {
+					t.Errorf("revoked %s: replica status(%s with X = %s) = %s, want %s", id, token, user, got, want)
 				}
 			}
 		}

@@ -8,16 +8,17 @@ import (
 	"unicode"
 )
 
-// maxReport is the size of the largest report that [Seen.Merge] reads. A usual one has under 1 KiB for each issuer.
+// maxReport is the size in bytes of the largest report that [Seen.Merge] reads. A usual one has under 1 KiB for each
+// issuer.
 const maxReport = 256 << 10
 
-// reported is the wire form of a seenTokens. It adds the fields that the journal does not store.
-type reported struct {
+// issuerReport is the wire form of a seenTokens. It adds the fields that the journal does not store.
+type issuerReport struct {
 	seenTokens
-	Actors   *reported `json:",omitempty"`
-	Others   []string  `json:",omitempty"`
-	Complete bool      `json:",omitempty"` // see seenTokens.seen
-	Whole    []string  `json:",omitzero"`  // see seenTokens.whole
+	Actors   *issuerReport `json:",omitempty"`
+	Others   []string      `json:",omitempty"` // see seenTokens.others
+	Complete bool          `json:",omitempty"` // see seenTokens.othersValid
+	Whole    []string      `json:",omitzero"`  // see seenTokens.integerClaims
 }
 
 // Report returns s for [Seen.Merge] in another process, or nil if s is empty. It has the names of claims and of
@@ -28,7 +29,8 @@ func (s *Seen) Report() []byte {
 	if len(s.issuers) == 0 {
 		return nil
 	}
-	all := make(map[string]*reported, len(s.issuers))
+
+	all := make(map[string]*issuerReport, len(s.issuers))
 	for name, t := range s.issuers {
 		all[name] = t.report()
 	}
@@ -36,11 +38,18 @@ func (s *Seen) Report() []byte {
 	return b
 }
 
-func (t *seenTokens) report() *reported {
+// report returns the wire form of t, which may be nil.
+func (t *seenTokens) report() *issuerReport {
 	if t == nil {
 		return nil
 	}
-	return &reported{seenTokens: *t, Actors: t.Actors.report(), Others: t.others, Complete: t.seen, Whole: t.whole}
+	return &issuerReport{
+		seenTokens: *t,
+		Actors:     t.Actors.report(),
+		Others:     t.others,
+		Complete:   t.othersValid,
+		Whole:      t.integerClaims,
+	}
 }
 
 // Version returns a number that changes when s learns something that is worth a new report. It is 0 if s is empty.
@@ -58,11 +67,12 @@ func (t *seenTokens) version() uint64 {
 	if t == nil {
 		return 0
 	}
+
 	n := 1 + len(t.Names) + len(t.others) + int(t.Users.Any+t.Users.Many+t.Users.Switched)
-	if t.whole != nil {
-		n += 1 + 2*seenNames - len(t.whole)
+	if t.integerClaims != nil {
+		n += 1 + 2*maxSeenNames - len(t.integerClaims) // this list only shrinks
 	}
-	for _, set := range [...]bool{t.seen, t.Dated, t.Floats, t.Rounded, t.Unrounded} {
+	for _, set := range [...]bool{t.othersValid, t.Dated, t.Floats, t.Rounded, t.Unrounded} {
 		if set {
 			n++
 		}
@@ -79,6 +89,7 @@ func (t *seenTokens) version() uint64 {
 			n++
 		}
 	}
+
 	var until uint64
 	for _, k := range t.Kinds {
 		until += uint64(k.Until)
@@ -89,26 +100,28 @@ func (t *seenTokens) version() uint64 {
 // Merge adds a report to s. A repeated report changes nothing, so nodes can pass reports on. The sender is not trusted:
 // s keeps its limits, and ignores issuers that p does not have and whatever is malformed. now is in Unix milliseconds.
 func (s *Seen) Merge(p *Policy, report []byte, now int64) {
-	var all map[string]*reported
+	var all map[string]*issuerReport
 	if len(report) > maxReport || json.Unmarshal(report, &all) != nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, r := range all {
-		if entry, ok := p.entry(name); !ok || entry != name || r == nil {
+		if entry, ok := p.seenKey(name); !ok || entry != name || r == nil {
 			continue
 		}
-		t := s.entry(name)
+		t := s.ensureEntry(name)
 		if t == nil {
 			continue
 		}
+
 		s.mergeNames(t, r)
 		s.mergeRoles(t, r)
 		s.mergeKinds(t, r, now)
 		s.mergeTimes(t, r, p, name, now)
 		if r.Whole != nil {
-			t.keepWhole(func(name string) bool { return slices.Contains(r.Whole, name) })
+			t.narrowIntegerClaims(func(name string) bool { return slices.Contains(r.Whole, name) })
 		}
 		if r.Actors != nil {
 			if t.Actors == nil {
@@ -124,50 +137,59 @@ func printable(name string) bool {
 	return name != "" && len(name) <= MaxNameBytes && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
-func (s *Seen) mergeNames(t *seenTokens, r *reported) {
-	t.seen = t.seen || r.Complete
-	s.set(&t.Floats, r.Floats)
-	s.set(&t.Rounded, r.Rounded)
-	s.set(&t.Unrounded, r.Unrounded)
+// mergeNames adds the claim names of a report to t, with the formats and lengths of its ids. The caller holds s.mu.
+func (s *Seen) mergeNames(t *seenTokens, r *issuerReport) {
+	t.othersValid = t.othersValid || r.Complete
+	s.setFlag(&t.Floats, r.Floats)
+	s.setFlag(&t.Rounded, r.Rounded)
+	s.setFlag(&t.Unrounded, r.Unrounded)
+
 	for _, name := range slices.Concat(r.Names, r.Others) {
 		if printable(name) {
-			s.learn(t, name)
+			s.addName(t, name)
 		}
 	}
-	for name := range formed {
-		s.form(t, name, r.Forms[name]&allFormats)
-		include(s, &t.Lengths[knownIndex(name)], r.Lengths[knownIndex(name)])
+	for name := range idClaimWords {
+		s.addFormat(t, name, r.Forms[name]&allFormats)
+		addBits(s, &t.Lengths[knownIndex(name)], r.Lengths[knownIndex(name)])
 	}
-	include(s, &t.Users.Any, r.Users.Any&allFormats)
-	include(s, &t.Users.Many, r.Users.Many&allFormats)
-	include(s, &t.Users.Switched, r.Users.Switched&allFormats)
+
+	addBits(s, &t.Users.Any, r.Users.Any&allFormats)
+	addBits(s, &t.Users.Many, r.Users.Many&allFormats)
+	addBits(s, &t.Users.Switched, r.Users.Switched&allFormats)
 }
 
-func (s *Seen) mergeRoles(t *seenTokens, r *reported) {
+// mergeRoles adds to t which claims a report has for each role. It takes only names that this package knows for that
+// role. The caller holds s.mu.
+func (s *Seen) mergeRoles(t *seenTokens, r *issuerReport) {
 	for role, place := range rolePlaces {
 		merge := func(list *[]string, names []string) {
 			for _, name := range names {
 				if to, ok := roleOf(name); ok && to == place || name == knownClaims[place] {
-					s.insert(list, name)
+					s.insertSorted(list, name)
 				}
 			}
 		}
-		s.set(&t.Roles[role].Named, r.Roles[role].Named)
+		s.setFlag(&t.Roles[role].Named, r.Roles[role].Named)
 		merge(&t.Roles[role].Used, r.Roles[role].Used)
 		merge(&t.Roles[role].Beside, r.Roles[role].Beside)
 	}
 }
 
-func (s *Seen) mergeTimes(t *seenTokens, r *reported, p *Policy, issuer string, now int64) {
+// mergeTimes adds what a report says about iat and lifetimes to t, as far as it is plausible. The caller holds s.mu.
+func (s *Seen) mergeTimes(t *seenTokens, r *issuerReport, p *Policy, issuer string, now int64) {
 	longest := p.longestSeen()
-	if r.CutAge > 0 && r.CutSeen > now-cutShown && r.CutSeen < now+cutShown {
-		s.noteCut(t, p.settings(issuer), r.CutAge, r.CutSeen)
+	if r.CutAge > 0 && r.CutSeen > now-cutShortWarningPeriod && r.CutSeen < now+cutShortWarningPeriod {
+		s.recordCutShort(t, p.settings(issuer), r.CutAge, r.CutSeen)
 	}
-	s.set(&t.Dated, r.Dated)
+
+	s.setFlag(&t.Dated, r.Dated)
 	if left := min(r.Undated, longest); left > t.Undated {
-		t.Undated, s.changed = left, true
+		t.Undated = left
+		s.changed = true
 	}
 	if until := r.UndatedUntil; until > t.UndatedUntil && until < now+2*longest.Milliseconds() {
-		t.UndatedUntil, s.changed = until, true
+		t.UndatedUntil = until
+		s.changed = true
 	}
 }

@@ -7,8 +7,10 @@ import (
 	"time"
 )
 
+// reportNow is the time of these tests in Unix milliseconds.
 const reportNow = 1_800_000_000_000
 
+// reportPolicy returns p after validating it.
 func reportPolicy(t *testing.T, p Policy) *Policy {
 	t.Helper()
 	if err := p.Validate(); err != nil {
@@ -17,7 +19,8 @@ func reportPolicy(t *testing.T, p Policy) *Policy {
 	return &p
 }
 
-func reportClaims(t *testing.T, format string, a ...any) *Claims {
+// claimsf parses the claims of a payload that is formatted as by fmt.Sprintf.
+func claimsf(t *testing.T, format string, a ...any) *Claims {
 	t.Helper()
 	c, err := ParseClaims(fmt.Appendf(nil, format, a...))
 	if err != nil {
@@ -26,8 +29,8 @@ func reportClaims(t *testing.T, format string, a ...any) *Claims {
 	return c
 }
 
-// findings returns all that s says about writes for the user 7.
-func findings(s *Seen, p *Policy) string {
+// allFindings returns, as one string, all that s says about writes for the user 7.
+func allFindings(s *Seen, p *Policy) string {
 	place, _ := p.Find(Who{User: String("7")})
 	m := place.Match
 	lacking, _ := s.Lacking(p, place)
@@ -38,8 +41,9 @@ func findings(s *Seen, p *Policy) string {
 		s.belowOutlook(p, m, "ver"))
 }
 
-// A node judges by a report as it would by the tokens, however often the report arrives, and learns no value.
-func TestReportStandsForTheTokens(t *testing.T) {
+// A node that gets a replica's report reaches the same findings as the replica that saw the tokens, however often
+// reports go back and forth. The report contains no value of a claim.
+func TestReportGivesTheSameFindingsWithoutClaimValues(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		settings Settings
@@ -54,29 +58,40 @@ func TestReportStandsForTheTokens(t *testing.T) {
 		{Settings{UserClaim: "ID"}, []string{`"sub":"canary","iat":1`}},
 		{Settings{LifetimeWithoutIAT: 10 * time.Hour}, []string{`"sub":1`}},
 	} {
-		p, replica, node := reportPolicy(t, Policy{Together: true, Default: c.settings}), NewSeen(), NewSeen()
+		p := reportPolicy(t, Policy{Together: true, Default: c.settings})
+		replica, node := NewSeen(), NewSeen()
 		for i := range 20 {
 			for _, token := range c.tokens {
-				replica.Add(p, reportClaims(t, `{"iss":"canary",%s,"exp":%d}`, token, reportNow/1000+60+i), reportNow)
+				replica.Add(p, claimsf(t, `{"iss":"canary",%s,"exp":%d}`, token, reportNow/1000+60+i), reportNow)
 			}
 		}
+
 		for range 2 {
 			node.Merge(p, replica.Report(), reportNow)
 			replica.Merge(p, node.Report(), reportNow)
-			got, want := findings(node, p), findings(replica, p)
-			if got != want || node.Version() != replica.Version() {
-				t.Errorf("%s:\n got %s\nwant %s", c.tokens, got, want)
+			got, want := allFindings(node, p), allFindings(replica, p)
+			if got != want {
+				t.Errorf("%s: the node's findings differ from the replica's:\n got %s\nwant %s", c.tokens, got, want)
+			}
+			if node.Version() != replica.Version() {
+				t.Errorf("%s: the node's Version() = %d, want %d", c.tokens, node.Version(), replica.Version())
 			}
 		}
+
 		if report := string(replica.Report()); strings.Contains(report, "canary") {
-			t.Errorf("a value travels: %s", report)
+			t.Errorf("Report() = %s, want it without the claim value canary", report)
 		}
 	}
 }
 
-func TestReportsAreBounded(t *testing.T) {
+// Reports come from untrusted senders. Merge keeps every list within its limit, and ignores unknown issuers, unknown or
+// unprintable names, and malformed JSON.
+func TestMergeBoundsAndFiltersUntrustedReports(t *testing.T) {
 	t.Parallel()
-	p, s := reportPolicy(t, Policy{Issuers: map[string]Settings{"a": {}, "t*": {}}}), NewSeen()
+	p := reportPolicy(t, Policy{Issuers: map[string]Settings{"a": {}, "t*": {}}})
+	s := NewSeen()
+
+	// Each report invents new names and issuers.
 	for i := range 200 {
 		one := fmt.Sprintf(
 			`{"Names":["n%[1]d","\n",%[2]q],"Others":["o%[1]d"],"Forms":{"f%[1]d":1,"sub":255},`+
@@ -86,19 +101,48 @@ func TestReportsAreBounded(t *testing.T) {
 		s.Merge(p, fmt.Appendf(nil, `{"a":%s,"t%d":{},"other":{},"t*":null}`, one, i), reportNow)
 	}
 	s.Merge(p, []byte(`[`), reportNow)
+
 	a := s.issuers["a"]
-	if len(s.issuers) != 1 || len(a.others) != seenNames || len(a.whole) > 2*seenNames || len(a.Forms) != 1 ||
-		len(a.Roles[0].Used)+len(a.Roles[0].Beside) > 0 || a.Undated > MaxCeiling || a.Actors.Actors != nil ||
-		len(a.Actors.others) != seenNames || strings.Contains(strings.Join(a.others, ""), "\n") {
-		t.Errorf("%s", s.Report())
+	if len(s.issuers) != 1 {
+		t.Fatalf("Seen has %d issuers, want only a: %s", len(s.issuers), s.Report())
+	}
+	if len(a.others) != maxSeenNames {
+		t.Errorf("Seen has %d other claims, want %d", len(a.others), maxSeenNames)
+	}
+	if len(a.integerClaims) > 2*maxSeenNames {
+		t.Errorf("Seen has %d integer claims, want at most %d", len(a.integerClaims), 2*maxSeenNames)
+	}
+	if len(a.Forms) != 1 {
+		t.Errorf("Forms = %v, want only sub", a.Forms)
+	}
+	if len(a.Roles[0].Used)+len(a.Roles[0].Beside) > 0 {
+		t.Errorf("the claims for the user = %+v, want none", a.Roles[0])
+	}
+	if a.Undated > MaxCeiling {
+		t.Errorf("Undated = %s, want at most %s", a.Undated, MaxCeiling)
+	}
+	if a.Actors.Actors != nil {
+		t.Errorf("the actors have the actors %+v, want nil", a.Actors.Actors)
+	}
+	if len(a.Actors.others) != maxSeenNames {
+		t.Errorf("the actors have %d other claims, want %d", len(a.Actors.others), maxSeenNames)
+	}
+	if strings.Contains(strings.Join(a.others, ""), "\n") {
+		t.Errorf("the other claims = %q, want none with a newline", a.others)
 	}
 }
 
-func TestSampler(t *testing.T) {
-	p, seen, s := reportPolicy(t, Policy{Together: true}), NewSeen(), new(Sampler)
-	machine, user := reportClaims(t, `{"scope":"x","act":{"client_id":"y"}}`), reportClaims(t, `{"tid":1,"a":2}`)
+// A Sampler catches a rare kind of token among many of another kind, without allocating. It keeps a copy, so the caller
+// may reuse its claims.
+func TestSamplerCopiesRareTokensWithoutAllocating(t *testing.T) {
+	p := reportPolicy(t, Policy{Together: true})
+	seen := NewSeen()
+	s := new(Sampler)
+	machine := claimsf(t, `{"scope":"x","act":{"client_id":"y"}}`)
+	user := claimsf(t, `{"tid":1,"a":2}`)
+
 	allocs := testing.AllocsPerRun(100, func() {
-		s.held, s.used = 0, 0
+		s.numTokens, s.numOthers = 0, 0
 		s.kinds.Reset()
 		for range 1000 {
 			s.Offer(machine)
@@ -106,21 +150,35 @@ func TestSampler(t *testing.T) {
 		s.Offer(user) // one among many
 	})
 	if allocs != 0 {
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("Offer allocates %v times, want 0", allocs)
 	}
+
 	if err := user.Set("A", Int(1)); err != nil { // the caller reuses its claims
 		t.Fatalf("Set: %v", err)
 	}
 	s.Drain(seen, p, reportNow)
-	if got := seen.issuers[""]; !got.has("scope") || !got.has("tenant_id") || !got.has("a") ||
-		got.has("A") || got.Actors == nil {
-		t.Errorf("%s", seen.Report())
+	got := seen.issuers[""]
+	for _, name := range []string{"scope", "tenant_id", "a"} {
+		if !got.has(name) {
+			t.Errorf("has(%q) after Drain = false, want true: %s", name, seen.Report())
+		}
+	}
+	if got.has("A") {
+		t.Error("has(A) after Drain = true, want false for a claim that was set after Offer")
+	}
+	if got.Actors == nil {
+		t.Error("Actors after Drain = nil, want the actor of the first token")
 	}
 }
 
-func TestPrintedNumber(t *testing.T) {
+// An integer id that a program has printed as a float is recovered if no digit can have been lost. Other text, such as
+// a hexadecimal id or an IP address, is not taken for a float.
+func TestIDsPrintedAsFloatsAreRecoveredOnlyIfExact(t *testing.T) {
 	t.Parallel()
-	const lost, other = -1, -2
+	const (
+		lost  = -1 // a float that may have lost digits
+		other = -2 // not a printed float
+	)
 	for text, want := range map[string]int64{
 		"1.2345678e+07": 12345678, "1.234567e+06": 1234567, "1.2345678e+08": 123456780, "1.2345678E7": 12345678,
 		"1.0E7": 10000000, "42.000000": 42, "%!s(float64=1e+06)": 1000000, "%!s(int=5)": 5, "%!d(float64=5)": 5,
@@ -139,28 +197,31 @@ func TestPrintedNumber(t *testing.T) {
 			n = lost
 		}
 		if n != want {
-			t.Errorf("%q: %d, want %d", text, n, want)
+			t.Errorf("printedNumber(%q) = %d, want %d (%d: lost digits, %d: no float)", text, n, want, lost, other)
 		}
 	}
 }
 
-// A logout by token finds the user that checks find. If there is none, a logout by id is void.
-func TestUserOfAnObjectOrFloat(t *testing.T) {
+// If sub is an object or a float, a logout by token uses the id that checks would read from it. If there is no such id,
+// that logout fails, and a logout by id is told that it matches no token.
+func TestLogoutFindsTheUserInAnObjectOrFloatSub(t *testing.T) {
 	t.Parallel()
 	p := reportPolicy(t, Policy{Together: true})
 	for sub, want := range map[string]Value{
 		`5.0`: Int(5), `{"id":5,"email":"a@b.example"}`: Int(5), `{"email":"a@b.example","id":"u"}`: String("u"),
 		`{"no":5}`: {}, `1.344e30`: String("1.344e30"),
 	} {
-		c, seen := reportClaims(t, `{"sub":%s}`, sub), NewSeen()
+		c := claimsf(t, `{"sub":%s}`, sub)
 		m, err := p.User(c)
 		if got, _ := m.Get("sub"); got != want || (err == nil) != want.names() {
-			t.Errorf("%s: %v, %v", sub, got, err)
+			t.Errorf("User(sub %s) = %v, %v, want %v", sub, got, err, want)
 		}
+
+		seen := NewSeen()
 		seen.Add(p, c, reportNow)
 		place, _ := p.Find(Who{User: String("5")})
-		if _, void := seen.Lacking(p, place); void == want.names() {
-			t.Errorf("%s: void is %v", sub, void)
+		if _, lacking := seen.Lacking(p, place); lacking == want.names() {
+			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !want.names())
 		}
 	}
 }

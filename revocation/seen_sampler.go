@@ -9,21 +9,24 @@ import (
 // Variety recognizes the first token of each kind, so that a sample has the rare kinds too. Tokens are of different
 // kinds if one names a user, session, client or tenant, or has iat, and the other does not. The zero value is ready,
 // and methods may be called concurrently. For revokd's own packages only.
-type Variety struct{ met [tokenKinds]atomic.Bool }
+type Variety struct{ met [varietySize]atomic.Bool }
 
-const tokenKinds = 1 << 10
+// varietySize is the number of kinds that a [Variety] tells apart. It is a power of two.
+const varietySize = 1 << 10
 
 // First reports whether c is the first token of its kind. For all later ones it costs one atomic load.
 func (v *Variety) First(c *Claims) bool {
 	return v.first(kindOf(c))
 }
 
+// firstOfKind is [Variety.First] for a result of varietyIndex.
 func (v *Variety) first(kind int) bool {
-	met := &v.met[kind]
-	return !met.Load() && !met.Swap(true)
+	sampled := &v.met[kind]
+	return !sampled.Load() && !sampled.Swap(true)
 }
 
-// kindOf returns the index of a token's kind in Variety.met.
+// varietyIndex returns the index of a token's kind in Variety.wasSampled. It is a cheap hash, so two kinds may share an
+// index.
 func kindOf(c *Claims) int {
 	bit := func(set bool) int {
 		if set {
@@ -32,14 +35,17 @@ func kindOf(c *Claims) int {
 		return 0
 	}
 	has := func(place int) int { return bit(c.known[place].kind != KindMissing) }
-	// The user's claim and the first byte of the id cheaply tell most formats apart.
+
+	// The user's claim, the length of a UUID and the first byte of the id tell most formats of user ids apart.
 	user := &c.known[placeUser]
 	format := 7*int(c.ranks[placeUser]) + 11*bit(len(user.s) == 36) + 3*bit(user.s == "" || user.s[0] <= '9')
-	format += bits.Len64(uint64(c.exp-c.iat) >> 26) // and so does the magnitude of a lifetime of days or more
-	// The claim count and the issuer's length cheaply tell most issuers apart, and most tokens with an extra claim.
+	// The magnitude of the lifetime tells long-lived tokens apart. 2^26 ms is about 19 hours.
+	format += bits.Len64(uint64(c.exp-c.iat) >> 26)
+
+	// The number of claims and the length of iss tell most issuers apart, and most tokens with an extra claim.
 	kind := (format+len(c.others)+5*len(c.known[placeIssuer].s))<<5 | bit(c.hasIAT)<<4 |
 		has(placeUser)<<3 | has(placeSession)<<2 | has(placeClient)<<1 | has(placeTenant)
-	return kind & (tokenKinds - 1)
+	return kind & (varietySize - 1)
 }
 
 // Reset forgets the kinds, so that those still in use are sampled again.
@@ -56,50 +62,56 @@ func (v *Variety) Reset() {
 type Sampler struct {
 	kinds Variety
 
-	mu     sync.Mutex
-	held   int // elements of tokens in use
-	used   int // elements of others in use
-	tokens [16]Claims
-	chains [16]chain
-	others [512]claim
+	// mu guards the fields below. They are fixed buffers for copies of the sampled tokens.
+	mu        sync.Mutex
+	numTokens int // the number of elements of tokens in use
+	numOthers int // the number of elements of others in use
+	tokens    [16]Claims
+	chains    [16]chain  // chains[i] backs tokens[i].chain
+	others    [512]claim // backs the others of all tokens
 }
 
 // Offer takes c if it is the first of its kind since the last Drain. The caller may change c afterwards.
 func (s *Sampler) Offer(c *Claims) {
 	if s.kinds.first(kindOf(c)) {
-		s.take(c)
+		s.store(c)
 	}
 }
 
 // Kinds returns the kinds of tokens that s has taken since the last Drain, for [Table.Clears].
 func (s *Sampler) Kinds() *Variety { return &s.kinds }
 
-func (s *Sampler) take(c *Claims) {
+// store copies c into the buffers of s, or drops it if they are full.
+func (s *Sampler) store(c *Claims) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.held == len(s.tokens) || len(c.others) > len(s.others)-s.used {
+	if s.numTokens == len(s.tokens) || len(c.others) > len(s.others)-s.numOthers {
 		return
 	}
-	t := &s.tokens[s.held]
+
+	t := &s.tokens[s.numTokens]
 	*t = *c
-	t.others = append(s.others[s.used:s.used], c.others...)
+	t.others = append(s.others[s.numOthers:s.numOthers], c.others...)
 	if c.chain != nil {
-		s.chains[s.held] = *c.chain
-		t.chain = &s.chains[s.held]
+		s.chains[s.numTokens] = *c.chain
+		t.chain = &s.chains[s.numTokens]
 	}
-	s.held, s.used = s.held+1, s.used+len(c.others)
+	s.numTokens++
+	s.numOthers += len(c.others)
 }
 
 // Drain adds the tokens that s holds to seen, and forgets them. now is in Unix milliseconds.
 func (s *Sampler) Drain(seen *Seen, p *Policy, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range s.held {
+	for i := range s.numTokens {
 		seen.Add(p, s.tokens[i].Copy(), now) // Copy detaches the actors from the caller's claims
 	}
-	clear(s.tokens[:s.held])
-	clear(s.chains[:s.held])
-	clear(s.others[:s.used])
-	s.held, s.used = 0, 0
+
+	clear(s.tokens[:s.numTokens])
+	clear(s.chains[:s.numTokens])
+	clear(s.others[:s.numOthers])
+	s.numTokens = 0
+	s.numOthers = 0
 	s.kinds.Reset()
 }

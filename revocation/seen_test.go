@@ -5,13 +5,14 @@ import (
 	"testing"
 )
 
-// What is answered with a write says what it does not do.
-func TestNotes(t *testing.T) {
+// The plan of a write has a note if its issuer is unknown or a pattern, or if an unblock finds no block. The cases run
+// in order on one table.
+func TestWritesNoteUnknownIssuersAndNeedlessUnblocks(t *testing.T) {
 	table := newTable(t, listed)
 	for i, c := range []struct {
 		name, match string
 		action      Action
-		want        []string
+		want        []string // the kinds of the notes
 	}{
 		{"an issuer of the file", "iss=https://id.example,sub=1", Revoke, nil},
 		{"one of a pattern", "iss=https://login.example/a/v2.0,sub=1", Revoke, nil},
@@ -28,16 +29,20 @@ func TestNotes(t *testing.T) {
 			kinds = append(kinds, n.Kind)
 		}
 		if !slices.Equal(kinds, c.want) {
-			t.Errorf("%s: %q, want %q", c.name, kinds, c.want)
+			t.Errorf("%s: the plan has the notes %q, want %q", c.name, kinds, c.want)
 		}
 	}
 }
 
-// A revoked key may sign any iat, so there is no time from which its tokens pass.
-func TestNoTokenOfAKeyPasses(t *testing.T) {
+// The plan that revokes a signing key names no time from which its tokens are accepted, because whoever has the key can
+// sign any iat.
+func TestRevokedKeyHasNoUsableAfter(t *testing.T) {
 	plan := carryOut(t, newTable(t, oneFlag), Request{Match: match(t, "header.kid=k1")}, t0)
 	rules := slices.DeleteFunc(plan.Revocations, func(r Revocation) bool { return r.IsPart() })
-	if plan.UsableAfter != 0 || len(rules) != 2 {
-		t.Errorf("%+v", plan)
+	if plan.UsableAfter != 0 {
+		t.Errorf("UsableAfter = %d, want 0", plan.UsableAfter)
+	}
+	if len(rules) != 2 {
+		t.Errorf("the plan has the rules %+v besides its parts, want 2", rules)
 	}
 }

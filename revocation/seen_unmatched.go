@@ -7,18 +7,20 @@ import (
 )
 
 // Unmatched returns a warning if m is likely to match nothing: no token seen so far had one of its claims or a fallback
-// for it, or the values had another format. If likely is false, the note is zero or a weaker doubt, which is worth
-// telling only to somebody who imports a list.
+// for it, or the values had another format. If likely is false, the note is zero or rests on weaker evidence, such as
+// the length of an id. Such a note is only worth showing to somebody who imports a list of revocations.
 func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var room [seenIssuers]*seenTokens // on the stack, because every write calls Unmatched
+
+	var room [maxSeenIssuers]*seenTokens // on the stack, because every write calls Unmatched
 	seen := room[:0]
 	for _, t := range s.of(p, m) {
 		seen = append(seen, t)
 	}
 	if len(seen) == 0 {
-		return Note{NoteNoTokenSeen, "this node has seen no token yet to compare the ids with" + checkOne}, false
+		return Note{NoteNoTokenSeen, "this node has seen no token yet to compare the ids with" +
+			checkOneIDAdvice}, false
 	}
 
 	for _, c := range m.claims {
@@ -26,56 +28,65 @@ func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 			continue
 		}
 		if slices.ContainsFunc(seen, func(t *seenTokens) bool { return t.has(c.name) }) {
-			if note, ok := formMismatch(seen, c); ok {
+			if note, ok := formatMismatch(seen, c); ok {
 				return note, true
 			}
 			continue
 		}
-		return Note{NoteClaimNotSeen, "no token that this node has seen has the claim " + c.name + ", so this may match nothing. The tokens have " + namesIn(seen)}, true
+		return Note{NoteClaimNotSeen, "no token that this node has seen has the claim " + c.name +
+			", so this may match nothing. The tokens have " + claimNameList(seen)}, true
 	}
-	if note, ok := s.actorless(p, m); ok {
+
+	if note, ok := s.actorMismatch(p, m); ok {
 		return note, true
 	}
 	return lengthMismatch(seen, m), false
 }
 
-const checkOne = ", and an id that is written otherwise than in the token matches nothing. " +
+// checkOneIDAdvice ends the notes for imported lists. It says how to verify that the ids have the right form.
+const checkOneIDAdvice = ", and an id that is written otherwise than in the token matches nothing. " +
 	"To check one id, pass a token that has it to revokd check: the answer must be revoked"
 
-// formed maps the claims whose format is tracked to the word for them in warnings.
-var formed = map[string]string{"sub": "user", "jti": "jti", DefaultSessionClaim: "session", "client_id": "client", "tenant_id": "tenant"}
+// idClaimWords maps the claims whose format is tracked to the word for them in warnings.
+var idClaimWords = map[string]string{
+	"sub": "user", "jti": "jti", DefaultSessionClaim: "session", "client_id": "client", "tenant_id": "tenant",
+}
 
-// formMismatch returns a warning if the value of c has another format than in all tokens seen, for example an e-mail
+// formatMismatch returns a warning if the value of c has another format than in all tokens seen, for example an e-mail
 // address in place of a number.
-func formMismatch(seen []*seenTokens, c claim) (Note, bool) {
-	var forms idFormat
+func formatMismatch(seen []*seenTokens, c claim) (Note, bool) {
+	var formats idFormat
 	for _, t := range seen {
-		forms |= t.Forms[c.name]
+		formats |= t.Forms[c.name]
 	}
 	f := idFormatOf(c.value)
-	if f.among(forms) || c.name != "sub" && f == formatNumber && forms&formatText != 0 { // a hex id can be all digits
+	// A number is plausible among strings, except for a user, because a hexadecimal id can consist of digits only.
+	if f.among(formats) || c.name != "sub" && f == formatNumber && formats&formatText != 0 {
 		return Note{}, false
 	}
-	what := formed[c.name]
-	text := fmt.Sprintf("this %s is %s, but in all tokens that this node has seen the %s is %s, so this may match nothing", what, f, what, forms)
+
+	what := idClaimWords[c.name]
+	text := fmt.Sprintf("this %s is %s, but in all tokens that this node has seen the %s is %s, "+
+		"so this may match nothing", what, f, what, formats)
 	return Note{NoteFormNotSeen, text}, true
 }
 
 // lengthMismatch returns a note if an id in m has a length that no such id in a token had, as when an export has
-// wrapped or shortened it. Short ids are names that people chose, whose lengths say nothing.
+// wrapped or shortened it. It skips a claim that has had short ids: these are names that people chose, and may have any
+// length.
 func lengthMismatch(seen []*seenTokens, m Match) Note {
-	const short = 1<<minUniqueBytes - 1
+	const shortLengths = 1<<minUniqueBytes - 1
 	for _, c := range m.claims {
-		if formed[c.name] == "" {
+		if idClaimWords[c.name] == "" {
 			continue
 		}
 		var lengths uint64
 		for _, t := range seen {
 			lengths |= t.Lengths[knownIndex(c.name)]
 		}
-		if lengths != 0 && lengths&short == 0 && lengthBit(c.value)&^lengths != 0 {
-			return Note{NoteLengthNotSeen, "no token that this node has seen has a " + formed[c.name] +
-				" of this length" + checkOne}
+		if lengths != 0 && lengths&shortLengths == 0 && lengthBit(c.value)&^lengths != 0 {
+			return Note{NoteLengthNotSeen, "no token that this node has seen has a " + idClaimWords[c.name] +
+				" of this length" + checkOneIDAdvice}
 		}
 	}
 	return Note{}
@@ -89,30 +100,33 @@ func lengthBit(v Value) uint64 {
 	return 1 << min(len(v.s), 63)
 }
 
-// actorless returns a warning if m names a user or a client by a claim that no actor (a party in act) has. m would then
-// miss the tokens in which that user or client acts for others. The caller holds s.mu.
-func (s *Seen) actorless(p *Policy, m Match) (Note, bool) {
+// actorMismatch returns a warning if m names a user or a client by a claim that no actor (a party in act) has. m would
+// then miss the tokens in which that user or client acts for others. The caller holds s.mu.
+func (s *Seen) actorMismatch(p *Policy, m Match) (Note, bool) {
 	for _, c := range m.claims {
-		var without []*seenTokens
+		var actors []*seenTokens
 		found := false
 		for issuer, t := range s.of(p, m) {
-			if of := p.settings(issuer); t.Actors != nil && of.namesSomebody(c.name) {
-				without = append(without, t.Actors)
+			if settings := p.settings(issuer); t.Actors != nil && settings.namesUserOrClient(c.name) {
+				actors = append(actors, t.Actors)
 				found = found || t.Actors.has(c.name) ||
-					c.name == of.UserClaim && idFormatOf(c.value).among(t.Actors.Forms["sub"]) || c.name == of.ClientClaim && idFormatOf(c.value).among(t.Actors.Forms["client_id"])
+					c.name == settings.UserClaim && idFormatOf(c.value).among(t.Actors.Forms["sub"]) ||
+					c.name == settings.ClientClaim && idFormatOf(c.value).among(t.Actors.Forms["client_id"])
 			}
 		}
-		if len(without) > 0 && !found {
+
+		if len(actors) > 0 && !found {
 			return Note{NoteActorNotSeen, "no actor in act that this node has seen has the claim " + c.name +
-				", so this may not revoke tokens with which the same user or client acts for others. Revoke these by what actors have: " + namesIn(without)}, true
+				", so this may not revoke tokens with which the same user or client acts for others. " +
+				"Revoke these by what actors have: " + claimNameList(actors)}, true
 		}
 	}
 	return Note{}, false
 }
 
-// namesSomebody reports whether a claim names a user or a client. It leaves out sub and client_id, by which actors are
-// always found.
-func (s *Settings) namesSomebody(name string) bool {
+// namesUserOrClient reports whether a claim names a user or a client. It leaves out sub and client_id, by which actors
+// are always found.
+func (s *Settings) namesUserOrClient(name string) bool {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place == placeUser || place == placeClient
 	}
@@ -120,8 +134,8 @@ func (s *Settings) namesSomebody(name string) bool {
 		(name == s.UserClaim || name == s.ClientClaim || name == "name" || slices.Contains(otherUserClaims, name))
 }
 
-// namesIn lists the claim names in seen for a message, without iss, exp, iat and nbf.
-func namesIn(seen []*seenTokens) string {
+// claimNameList lists up to 12 claim names in seen for a message, without iss, exp, iat and nbf.
+func claimNameList(seen []*seenTokens) string {
 	var have []string
 	for _, t := range seen {
 		for _, name := range slices.Concat(t.Names, t.others) {

@@ -5,8 +5,11 @@ import (
 	"testing"
 )
 
-func TestSurvivorsAmongFormats(t *testing.T) {
+// User ids in a second format cause a warning only if they may belong to the user who logs out, and not if they are
+// evidently those of other users. A peer and a restarted node decide alike.
+func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 	const bob, eve = `"sub":"bob","sid":"b"`, ` "sub":"eve","sid":"e" `
+
 	for _, c := range []struct {
 		name, tokens  string // bob's token comes first, and spaces separate them
 		byToken, byID bool   // whether a logout of bob warns
@@ -17,7 +20,8 @@ func TestSurvivorsAmongFormats(t *testing.T) {
 		{"a session has had both", bob + eve + `"sub":5,"sid":"e"`, true, true},
 		{"another claim", bob + ` "user_id":5`, true, true},
 	} {
-		p, seen, peer, restarted := newTable(t, Policy{Together: true}).Policy(), NewSeen(), NewSeen(), NewSeen()
+		p := newTable(t, Policy{Together: true}).Policy()
+		seen, peer, restarted := NewSeen(), NewSeen(), NewSeen()
 		for token := range strings.FieldsSeq(c.tokens) {
 			seen.Add(p, claims(t, payloadOf(token)), t0)
 		}
@@ -36,11 +40,13 @@ func TestSurvivorsAmongFormats(t *testing.T) {
 	}
 }
 
-// A replica of release 0.5 does not report how many users have a format.
-func TestSurvivorsByAnEarlierReport(t *testing.T) {
-	p, seen, node := newTable(t, Policy{Together: true}).Policy(), NewSeen(), NewSeen()
+// A replica of release 0.5 does not report how many users have a format. The node must then warn, instead of taking the
+// format for that of a single user.
+func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T) {
+	p := newTable(t, Policy{Together: true}).Policy()
+	seen, node := NewSeen(), NewSeen()
 	seen.Add(p, claims(t, payloadOf(`"sub":5`)), t0)
-	seen.issuers[""].Users = userForms{}
+	seen.issuers[""].Users = userFormats{}
 	node.Merge(p, seen.Report(), t0)
 	if node.Survivors(p, &Request{Match: match(t, "sub=bob")}, ClassIssuedBefore, t0) == nil {
 		t.Error("Survivors = nil; want a note")

@@ -26,14 +26,20 @@ type vectorRequest struct {
 	Reason       string `json:"reason"`
 }
 
-// TestVectors reads testdata/vectors.txt, which other implementations may use.
+// The requests in testdata/vectors.txt yield exactly the shapes, record bytes and verdicts that the file lists. Other
+// implementations may test themselves against that file, and a change of the bytes would break stored records.
 func TestVectors(t *testing.T) {
 	const file = "testdata/vectors.txt"
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatalf("os.ReadFile: %v", err)
 	}
-	p := policy(t, Policy{Issuers: map[string]Settings{"ahead": {Skew: 2 * time.Second}, "family": {SessionClaim: "fam"}}})
+	p := policy(t, Policy{Issuers: map[string]Settings{
+		"ahead":  {Skew: 2 * time.Second},
+		"family": {SessionClaim: "fam"},
+	}})
+
+	// Run the file line by line, and write it anew to out, with the results that this version computes.
 	var out bytes.Buffer
 	var table *Table
 	var now int64
@@ -42,10 +48,11 @@ func TestVectors(t *testing.T) {
 		word, rest, _ := strings.Cut(line, " ")
 		switch word {
 		case "shape", "record", "refused", "already_expired":
-			continue // written below, and compared as a whole
+			continue // vectorWrite computes these lines, and they are compared at the end
 		}
 		fmt.Fprintln(&out, line)
 		where := fmt.Sprintf("%s:%d", file, number+1)
+
 		switch word {
 		case "", "#":
 		case "case":
@@ -53,7 +60,7 @@ func TestVectors(t *testing.T) {
 			cases++
 		case "now":
 			if _, err := fmt.Sscan(rest, &now); err != nil {
-				t.Fatalf("%s: %v", where, err)
+				t.Fatalf("%s: reading the time: %v", where, err)
 			}
 		case "write":
 			writes++
@@ -63,7 +70,7 @@ func TestVectors(t *testing.T) {
 			payload, want, ok := strings.Cut(rest, " = ")
 			c, err := ParseClaims([]byte(payload))
 			if !ok || err != nil {
-				t.Fatalf("%s: %v", where, err)
+				t.Fatalf("%s: want a line like token PAYLOAD = VERDICT; ParseClaims: %v", where, err)
 			}
 			v := table.Check(c, now)
 			got := v.Status.String()
@@ -71,15 +78,17 @@ func TestVectors(t *testing.T) {
 				got += " " + v.Cause.String()
 			}
 			if got != want {
-				t.Errorf("%s: %s, want %s", where, got, want)
+				t.Errorf("%s: Check = %s, want %s", where, got, want)
 			}
 		default:
-			t.Fatalf("%s: %q", where, word)
+			t.Fatalf("%s: unknown keyword %q", where, word)
 		}
 	}
+
 	if cases < 15 || tokens < 40 || writes < 25 {
-		t.Errorf("only %d cases, %d tokens and %d writes", cases, tokens, writes)
+		t.Errorf("ran %d cases, %d tokens and %d writes, want at least 15, 40 and 25", cases, tokens, writes)
 	}
+
 	if *update {
 		if err := os.WriteFile(file, out.Bytes(), 0o644); err != nil {
 			t.Fatalf("os.WriteFile: %v", err)
@@ -89,17 +98,17 @@ func TestVectors(t *testing.T) {
 	want := strings.Split(string(text), "\n")
 	for i, got := range strings.Split(out.String(), "\n") {
 		if i >= len(want) || got != want[i] {
-			t.Fatalf("%s:%d: this version makes\n%s", file, i+1, got)
+			t.Fatalf("%s:%d: this version makes the following line, want the one in the file\n%s", file, i+1, got)
 		}
 	}
 }
 
-// vectorWrite carries out a request like a node and writes the lines that follow it.
+// vectorWrite carries out the request of a write line as a node does, and prints its result lines to out.
 func vectorWrite(t *testing.T, out *bytes.Buffer, where string, table *Table, text string, now int64) {
 	t.Helper()
 	var v vectorRequest
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
-		t.Fatalf("%s: %v", where, err)
+		t.Fatalf("%s: json.Unmarshal: %v", where, err)
 	}
 	r := Request{Match: v.Match, Below: v.Below, IssuedBefore: v.IssuedBefore, ExpiresAt: v.ExpiresAt, Keep: v.Keep}
 	switch v.Action {
@@ -109,40 +118,42 @@ func vectorWrite(t *testing.T, out *bytes.Buffer, where string, table *Table, te
 	case "unblock":
 		r.Action = Unblock
 	default:
-		t.Fatalf("%s: action %q", where, v.Action)
+		t.Fatalf("%s: unknown action %q", where, v.Action)
 	}
 	if v.Reason != "" {
 		reason, err := ParseReason(v.Reason)
 		if err != nil {
-			t.Fatalf("%s: %v", where, err)
+			t.Fatalf("%s: ParseReason: %v", where, err)
 		}
 		r.Reason = reason
 	}
+
 	plan, err := table.Plan(r, now, now)
 	if field, ok := errors.AsType[*FieldError](err); ok {
 		fmt.Fprintln(out, "refused", field.Field, field.Kind)
 		return
 	} else if err != nil {
-		t.Fatalf("%s: %v", where, err)
+		t.Fatalf("%s: Plan: %v", where, err)
 	}
 	if plan.AlreadyExpired {
 		fmt.Fprintln(out, "already_expired")
 		return
 	}
+
 	for _, rev := range plan.Revocations {
 		record, err := table.Stamp(testKey.Record(rev), Record{}, now, now)
 		if err != nil {
-			t.Fatalf("%s: %v", where, err)
+			t.Fatalf("%s: Stamp: %v", where, err)
 		}
 		b, err := record.AppendBinary(nil)
 		if err != nil {
-			t.Fatalf("%s: %v", where, err)
+			t.Fatalf("%s: AppendBinary: %v", where, err)
 		}
 		fmt.Fprintf(out, "shape %016x %s\n", uint64(rev.Shape.ID()), rev.Shape)
 		fmt.Fprintf(out, "record %s\n", hex.EncodeToString(b))
 		put(t, table, rev, now)
 		if read, err := ParseRecord(b); err != nil || read != record {
-			t.Fatalf("%s: the record reads as %+v, %v", where, read, err)
+			t.Fatalf("%s: ParseRecord = %+v, %v, want %+v", where, read, err, record)
 		}
 	}
 }

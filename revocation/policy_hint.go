@@ -97,7 +97,8 @@ func (p *Policy) evictsActorEarly(c *Claims, s *Settings) bool {
 	ownRetention := s.retention(c, issued)
 	return slices.ContainsFunc(c.actors(), func(a *Claims) bool {
 		actorSettings := p.settings(a.Issuer())
-		return actorSettings.retention(a, issued) < ownRetention || s.ageless(c) && !actorSettings.keepsForever(a)
+		return actorSettings.retention(a, issued) < ownRetention ||
+			s.ageless(c) && !actorSettings.keepsForever(a)
 	})
 }
 

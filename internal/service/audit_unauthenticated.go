@@ -10,12 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/token"
-	"golang.org/x/time/rate"
 )
 
 // auditUntrustedJob is [Writer.auditJob] for an unauthenticated caller. Only write requests that changed something are

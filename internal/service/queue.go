@@ -106,8 +106,8 @@ func (q *writeQueue) run(ctx context.Context) {
 
 // writeNext performs one shared write. It returns false if it has handed the queue to another goroutine.
 func (q *writeQueue) writeNext(ctx context.Context) (keepDraining bool) {
-	// released makes sure that this goroutine gives up the queue only once: in the callback, which a timer may call at
-	// any moment, or by returning true.
+	// A timer may run the callback at any moment, even after the write. Whoever sets released first decides: the
+	// callback hands the queue off, or this goroutine keeps it.
 	var released atomic.Bool
 	if batch := q.take(ctx); len(batch) > 0 {
 		q.writer.writeShared(ctx, batch, func() {

@@ -6,9 +6,6 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// reserve returns how many records an admin's blocks may add to a node that is full at limit.
-func reserve(limit int) int { return max(limit/10, 1000) }
-
 // newTable returns the node's table, and the number of records at which the node is full. The limit counts records and
 // not bytes, so that it is the same on all nodes, and an eviction makes room at once.
 //
@@ -28,3 +25,6 @@ func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 	asked := cmp.Or(cfg.Store.MaxItems, table.Stats(0).Limit) - cfg.Store.Reserve
 	return table, min(asked, table.Capacity()/11*10), nil // Capacity includes the reserve
 }
+
+// reserve returns how many records an admin's blocks may add to a node that is full at limit.
+func reserve(limit int) int { return max(limit/10, 1000) }

@@ -99,3 +99,9 @@ func (n *Node) FreshFor() time.Duration {
 		return f.Left(n.elapsed.Mono(), n.cfg.MaxStaleness)
 	}
 }
+
+// RulesOut reports whether no rule of a shape and class can match a token of which only some claims are known: see
+// [revocation.Table.RulesOut]. For revokd's own packages only.
+func (n *Node) RulesOut(c *revocation.Claims, names []string, class revocation.Class) bool {
+	return n.table.RulesOut(c, names, class, n.Now())
+}

@@ -147,11 +147,6 @@ func (w *pendingWrite) rotate(r *Renewal, asked int64) (a Rotation) {
 	return a
 }
 
-// EndSuccessors is [revocation.Table.EndSuccessors]. For revokd's own packages only.
-func (n *Node) EndSuccessors(c *revocation.Claims, payload func() []byte, refresh bool) (revocation.Request, bool) {
-	return n.table.EndSuccessors(c, payload, refresh, n.Now())
-}
-
 // stageMark applies the quotas to a session's rotation record and stages it. first says that the session has none yet.
 func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, first bool) error {
 	if err := w.node.canHold(&plan, w.now()); err != nil {
@@ -167,4 +162,9 @@ func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, first bool) e
 		w.staged = append(w.staged, stagedRecord{record: record, shape: rev.Shape})
 	}
 	return err
+}
+
+// EndSuccessors is [revocation.Table.EndSuccessors]. For revokd's own packages only.
+func (n *Node) EndSuccessors(c *revocation.Claims, payload func() []byte, refresh bool) (revocation.Request, bool) {
+	return n.table.EndSuccessors(c, payload, refresh, n.Now())
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -147,4 +148,11 @@ func (r *replicator) peerSessions() map[string]replication.PeerID {
 		ids[name] = s.id
 	}
 	return ids
+}
+
+// putSeen adds the claim names seen in tokens to a batch, if they have changed.
+func (n *Node) putSeen(b *journal.Batch) {
+	if seen, changed := n.seen.trusted.Marshal(); changed {
+		n.putLong(b, metaSeen, seen)
+	}
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/admission"
@@ -81,6 +79,29 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	return done.results, receipt, nil
 }
 
+// writable returns an error if the node cannot carry out requests at the moment.
+func (n *Node) writable() error {
+	if !n.caughtUp.Load() {
+		return ErrNotReady
+	}
+	if why := n.replicator.paused(); why != "" {
+		return fmt.Errorf("%w: %s", ErrNotReady, why)
+	}
+	if n.members == nil {
+		return nil
+	}
+	if why := n.members.heldBack(); why != "" {
+		return fmt.Errorf("%w: %s", ErrNotReady, why)
+	}
+	if n.members.clockSkewed.Load() {
+		return fmt.Errorf("%w: it differs by %s from the median of the other nodes", ErrClock, n.ClockOffset())
+	}
+	if !n.members.agreed() { // the clock is unverified, and peers refuse records dated in their future
+		return fmt.Errorf("%w: since the start it has not agreed with the clock of another node", ErrClock)
+	}
+	return nil
+}
+
 // writeOnce calls write, or returns the result of an earlier call with the same idempotency key.
 func (n *Node) writeOnce(
 	ctx context.Context, requests []revocation.Request, done writeProgress, o WriteOptions,
@@ -120,6 +141,36 @@ func (n *Node) write(
 		n.counts.count(w.done.results)
 	}
 	return w.done, nil
+}
+
+// pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
+type pendingWrite struct {
+	node    *Node
+	reading clock.Reading
+	ticket  admission.Ticket
+	by      *Writer // may be nil
+	code    string  // see [WriteOptions.Confirmation]
+	done    writeProgress
+	plans   []planned
+	records []revocation.Record  // records of all plans
+	staged  []stagedRecord       // records to write
+	encoded []replication.Record // the same, for the journal and the peers
+	lane    replication.Lane
+	ack     Ack             // the acknowledgement level that the caller will wait for
+	renames bool            // the records are in the table already, and only get new sequence numbers
+	relaxes bool            // a record can make a check accept a token that it rejects now
+	first   replication.Dot // of the first staged record
+	durable chan error      // gets the result: see [replica.commit]
+
+	holdsRing bool // holds the read lock ringState.writes
+	sent      bool // handed to the replica, which calls release
+
+	// one is inline storage for the common call with one request and one record, which saves allocations.
+	one struct {
+		plan   [1]planned
+		record [1]revocation.Record
+	}
+	quotas journal.Batch // the counters that the write has changed
 }
 
 // prepare plans the requests, and stages the records that the table does not already cover and that pass admission. A
@@ -165,182 +216,12 @@ func (w *pendingWrite) begin() error {
 	return nil
 }
 
-// commit is [replica.commit] for a write that has a caller.
-func (w *pendingWrite) commit(ctx context.Context) error {
-	// Only now, because the process may have been frozen at any point before it read the clock for the cutoffs.
-	if len(w.staged) > 0 && admission.Late(ctx) {
-		return admission.ErrLate
-	}
-	return w.node.replicator.commit(ctx, w)
-}
-
-// maxStaged is the largest number of records in a write. They must fit into one batch of the journal.
-const maxStaged = 1 << 16
-
-// maxRestamps is how often a block or unblock is rewritten after losing to an opposite one with a later timestamp.
-const maxRestamps = 3
-
-// writeProgress is the outcome of a call of [Node.Write] so far. It carries over when blocks are rewritten.
-type writeProgress struct {
-	results []Result // one for each request; zero: there is none yet
-	needs   []replication.Dot
-	blocks  []planned   // the last block or unblock for each match
-	again   bool        // superseded blocks are being rewritten, and are not counted twice
-	answer  *retryState // nil without an idempotency key
-}
-
-// retryState is the state that a call of Write shares with its retries under the same idempotency key.
-type retryState struct {
-	known atomic.Bool            // the blocks took effect, so a retry must not rewrite them after a later unblock
-	after atomic.Pointer[string] // see [Receipt.After]
-}
-
-// repeat gives a retry the consistency token of the first call. A new one would differ, because the encryption is
-// randomized.
-func (a *retryState) repeat(r *Receipt) {
-	if a == nil {
-		return
-	}
-	if after := r.After; !a.after.CompareAndSwap(nil, &after) {
-		r.After = *a.after.Load()
-	}
-}
-
-func (a *retryState) give() {
-	if a != nil {
-		a.known.Store(true)
-	}
-}
-
-func (a *retryState) given() bool { return a != nil && a.known.Load() }
-
-func newWriteProgress(requests int, refused map[int]error) writeProgress {
-	w := writeProgress{results: make([]Result, requests)}
-	for i, err := range refused {
-		w.results[i].Err = err
-	}
-	return w
-}
-
-// without returns a copy of w in which the lost requests have no result, so that they are written again. It copies
-// because retries may share w.
-func (w writeProgress) without(lost []planned) writeProgress {
-	next := writeProgress{results: slices.Clone(w.results), needs: slices.Clip(w.needs), again: true}
-	if w.answer != nil {
-		next.answer = new(retryState)
-	}
-	for _, b := range lost {
-		next.results[b.request] = Result{}
-	}
-	for _, b := range w.blocks {
-		if next.results[b.request].decided() {
-			next.blocks = append(next.blocks, b)
-		}
-	}
-	return next
-}
-
-// superseded returns the blocks and unblocks that have lost against an opposite one with a later timestamp.
-func (n *Node) superseded(done writeProgress) (lost []planned) {
-	if done.answer.given() {
-		return nil
-	}
-	for _, b := range done.blocks {
-		if n.table.Superseded(b.plan, b.stamp, n.Now()) {
-			lost = append(lost, b)
-		}
-	}
-	return lost
-}
-
-// pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
-type pendingWrite struct {
-	node    *Node
-	reading clock.Reading
-	ticket  admission.Ticket
-	by      *Writer // may be nil
-	code    string  // see [WriteOptions.Confirmation]
-	done    writeProgress
-	plans   []planned
-	records []revocation.Record  // records of all plans
-	staged  []stagedRecord       // records to write
-	encoded []replication.Record // the same, for the journal and the peers
-	lane    replication.Lane
-	ack     Ack             // the acknowledgement level that the caller will wait for
-	renames bool            // the records are in the table already, and only get new sequence numbers
-	relaxes bool            // a record can make a check accept a token that it rejects now
-	first   replication.Dot // of the first staged record
-	durable chan error      // gets the result: see [replica.commit]
-
-	holdsRing bool // holds the read lock ringState.writes
-	sent      bool // handed to the replica, which calls release
-
-	// one is inline storage for the common call with one request and one record, which saves allocations.
-	one struct {
-		plan   [1]planned
-		record [1]revocation.Record
-	}
-	quotas journal.Batch // the counters that the write has changed
-}
-
-// planBuffer holds the plans of a run of requests while they are prepared. Buffers are pooled, because reused memory is
-// likely to be in the CPU cache.
-type planBuffer struct {
-	plans   [revocation.MaxRun]planned
-	records [revocation.MaxRun]revocation.Record
-}
-
-var planBuffers = sync.Pool{New: func() any { return new(planBuffer) }}
-
-func (r *planBuffer) free() {
-	clear(r.plans[:]) // the pool must not keep claim values alive
-	planBuffers.Put(r)
-}
-
-// planned is a request with its plan and records. The last record is the requested one. The others are auxiliary, such
-// as exemptions and other spellings.
-type planned struct {
-	request int // index in the call
-	plan    revocation.Plan
-	records []revocation.Record
-	stamp   int64 // last-writer-wins timestamp of a block or unblock
-}
-
-func (p *planned) main() *revocation.Record { return &p.records[len(p.records)-1] }
-
-// stagedRecord is a record that waits for its commit, with its shape (the claim names that it matches).
-type stagedRecord struct {
-	record revocation.Record
-	shape  revocation.Shape
-}
-
-func (w *pendingWrite) now() int64 { return w.reading.Guarded.UnixMilli() }
-
 func (w *pendingWrite) holdRing() {
 	w.node.ring.writes.RLock()
 	w.holdsRing = true
 }
 
-// release ends a write's reservations and unlocks the key ring, once its records are in the table or have failed.
-func (w *pendingWrite) release(failed bool) {
-	w.ticket.Close(failed)
-	if failed {
-		for i := range w.staged {
-			w.node.table.Withdraw(w.staged[i].shape, w.now())
-		}
-	}
-	if w.holdsRing {
-		w.holdsRing = false
-		w.node.ring.writes.RUnlock()
-	}
-}
-
-// abandon releases a write that will not be committed.
-func (w *pendingWrite) abandon() {
-	if !w.sent {
-		w.release(true)
-	}
-}
+func (w *pendingWrite) now() int64 { return w.reading.Guarded.UnixMilli() }
 
 // plan plans up to revocation.MaxRun requests, starting at first. It ends by prefetching the table's cache lines for
 // all of them.
@@ -427,6 +308,9 @@ func (w *pendingWrite) latestStamp(records []revocation.Record) (latest int64) {
 	return latest
 }
 
+// maxStaged is the largest number of records in a write. They must fit into one batch of the journal.
+const maxStaged = 1 << 16
+
 // admit reserves capacity for the records of a plan, or returns the limit that they would exceed.
 func (w *pendingWrite) admit(p *planned) error {
 	if len(w.staged)+len(p.records) > maxStaged {
@@ -478,90 +362,32 @@ func (w *pendingWrite) accept(p *planned, inForce *revocation.Record, outcome Ou
 	}
 }
 
-// noteBlock remembers a block or unblock, so that Write can check that it has won. It replaces an earlier one of the
-// same call for the same match, in any spelling.
-func (w *pendingWrite) noteBlock(p *planned) {
-	match := p.plan.Main().Match
-	w.done.blocks = slices.DeleteFunc(w.done.blocks, func(o planned) bool {
-		return slices.ContainsFunc(o.plan.Revocations, func(r revocation.Revocation) bool { return r.Match.Contains(match) && match.Contains(r.Match) })
-	})
-	w.done.blocks = append(w.done.blocks, planned{request: p.request, plan: p.plan, stamp: p.stamp})
+// commit is [replica.commit] for a write that has a caller.
+func (w *pendingWrite) commit(ctx context.Context) error {
+	// Only now, because the process may have been frozen at any point before it read the clock for the cutoffs.
+	if len(w.staged) > 0 && admission.Late(ctx) {
+		return admission.ErrLate
+	}
+	return w.node.replicator.commit(ctx, w)
 }
 
-// writable returns an error if the node cannot carry out requests at the moment.
-func (n *Node) writable() error {
-	if !n.caughtUp.Load() {
-		return ErrNotReady
+// release ends a write's reservations and unlocks the key ring, once its records are in the table or have failed.
+func (w *pendingWrite) release(failed bool) {
+	w.ticket.Close(failed)
+	if failed {
+		for i := range w.staged {
+			w.node.table.Withdraw(w.staged[i].shape, w.now())
+		}
 	}
-	if why := n.replicator.paused(); why != "" {
-		return fmt.Errorf("%w: %s", ErrNotReady, why)
+	if w.holdsRing {
+		w.holdsRing = false
+		w.node.ring.writes.RUnlock()
 	}
-	if n.members == nil {
-		return nil
-	}
-	if why := n.members.heldBack(); why != "" {
-		return fmt.Errorf("%w: %s", ErrNotReady, why)
-	}
-	if n.members.clockSkewed.Load() {
-		return fmt.Errorf("%w: it differs by %s from the median of the other nodes", ErrClock, n.ClockOffset())
-	}
-	if !n.members.agreed() { // the clock is unverified, and peers refuse records dated in their future
-		return fmt.Errorf("%w: since the start it has not agreed with the clock of another node", ErrClock)
-	}
-	return nil
 }
 
-// plan turns a request into revocations. It returns an error if the request needs the clock and that cannot be trusted.
-func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
-	wall := reading.Wall
-	switch {
-	case n.datesCutoffs(reading):
-	case needsClock(r):
-		return revocation.Plan{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(reading))
-	default:
-		// The request gives its own times, so the clock only dates the record. Use the jump-filtered time for that.
-		wall = reading.Guarded
+// abandon releases a write that will not be committed.
+func (w *pendingWrite) abandon() {
+	if !w.sent {
+		w.release(true)
 	}
-	plan, err := n.table.SpellFor(n.seen.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
-	if err != nil || plan.AlreadyExpired {
-		return plan, err
-	}
-	if err := n.canHold(&plan, wall.UnixMilli()); err != nil {
-		return plan, err
-	}
-	if r.Action == revocation.Withdraw {
-		return plan, n.canWithdraw(&r, &plan)
-	}
-	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
-
-	ownSession := r.Token != nil && n.Policy().OneSession(r.Match) // may be a token family that no token names yet
-	note, likely := n.seen.all.Unmatched(n.Policy(), r.Match)
-	imported := by != nil && by.Stream && r.Token == nil
-	if !likely && note.Kind != "" && imported {
-		plan.Notes = append(plan.Notes, note)
-	}
-	if likely && !ownSession {
-		plan.Notes = append(plan.Notes, note)
-	} else if r.Action != revocation.Unblock {
-		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
-	}
-	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
-	if n.replicator.earlier.Load() > 0 {
-		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
-	}
-	n.advise(&r, &plan, by)
-	return plan, nil
-}
-
-// datesCutoffs reports whether the wall clock is trusted to say what "now" means in a request.
-func (n *Node) datesCutoffs(r clock.Reading) bool {
-	return wallTrusted(r) && (n.members == nil || !n.members.jumpUnconfirmed())
-}
-
-// needsClock reports whether the meaning of a request depends on the current time.
-func needsClock(r revocation.Request) bool {
-	if r.Action != revocation.Revoke {
-		return true
-	}
-	return r.IssuedBefore == 0 && r.ExpiresAt == 0 || r.IssuedBefore == 0 && r.Cutoff
 }

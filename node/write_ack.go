@@ -10,33 +10,36 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// level resolves the acknowledgement level that a write asked for. The default is a quorum, unless there are known to
-// be fewer than three voters, where a quorum would not survive one failure. r.mu must be held.
-func (r *replicator) level(asked Ack) Ack {
-	switch {
-	case asked != AckDefault:
-		return asked
-	case len(r.voters.Names) >= 3, r.awaitsVoters():
-		return AckQuorum
+// Confirm waits until earlier writes, which were made with [AckLocal], reach an acknowledgement level. positions come
+// from their receipts. A limit of 0 means Config.AckTimeout. If the error matches [ErrAck], the receipt is valid too.
+// Other errors match [ErrNotReady]. For revokd's own packages only.
+func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, limit time.Duration) (Receipt, error) {
+	if !n.caughtUp.Load() {
+		return Receipt{}, ErrNotReady
 	}
-	return AckLocal
+	var needs []replication.Dot
+	n.replicator.mu.Lock()
+	for _, p := range positions {
+		if d, ok := n.replicator.core.DotOf(p.Origin, p.Number); ok { // skip forgotten origins: their records have expired
+			needs = append(needs, d)
+		}
+	}
+	n.replicator.mu.Unlock()
+	receipt, err := n.replicator.confirm(ctx, needs, level, limit)
+	receipt.After = n.consistencyToken(receipt.Positions)
+	return receipt, err
 }
 
-// awaitsVoters reports whether this cluster member has not received a list of voters yet, for example on a new disk.
-// Its cluster may then be of any size. r.mu must be held.
-func (r *replicator) awaitsVoters() bool {
-	return len(r.voters.Names) == 0 && r.n.cfg.Cluster != nil && !r.n.cfg.Cluster.StartAlone
-}
-
-// wait converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
-func (r *replicator) wait(asked Ack) replication.Wait {
-	switch r.level(asked) {
-	case AckAll:
-		return replication.WaitAll
-	case AckQuorum:
-		return replication.WaitMajority
+// Held reports which nodes hold the record that a step of [Node.Explain] found. ok is false if the node is not ready or
+// the record has no sequence number yet. For revokd's own packages only.
+func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
+	if s.Dot == 0 || !n.caughtUp.Load() {
+		return r, false
 	}
-	return replication.WaitSelf
+	n.replicator.mu.Lock()
+	defer n.replicator.mu.Unlock()
+	r, _ = n.replicator.receipt(&ackWaiter{needs: []replication.Dot{replication.Dot(s.Dot)}, level: AckLocal})
+	return r, true
 }
 
 // ackWaiter is a write that waits for acknowledgements from other nodes. replica.mu guards its fields until done is
@@ -101,38 +104,6 @@ func (r *replicator) confirm(ctx context.Context, needs []replication.Dot, asked
 	return receipt, err
 }
 
-// Confirm waits until earlier writes, which were made with [AckLocal], reach an acknowledgement level. positions come
-// from their receipts. A limit of 0 means Config.AckTimeout. If the error matches [ErrAck], the receipt is valid too.
-// Other errors match [ErrNotReady]. For revokd's own packages only.
-func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, limit time.Duration) (Receipt, error) {
-	if !n.caughtUp.Load() {
-		return Receipt{}, ErrNotReady
-	}
-	var needs []replication.Dot
-	n.replicator.mu.Lock()
-	for _, p := range positions {
-		if d, ok := n.replicator.core.DotOf(p.Origin, p.Number); ok { // skip forgotten origins: their records have expired
-			needs = append(needs, d)
-		}
-	}
-	n.replicator.mu.Unlock()
-	receipt, err := n.replicator.confirm(ctx, needs, level, limit)
-	receipt.After = n.consistencyToken(receipt.Positions)
-	return receipt, err
-}
-
-// Held reports which nodes hold the record that a step of [Node.Explain] found. ok is false if the node is not ready or
-// the record has no sequence number yet. For revokd's own packages only.
-func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
-	if s.Dot == 0 || !n.caughtUp.Load() {
-		return r, false
-	}
-	n.replicator.mu.Lock()
-	defer n.replicator.mu.Unlock()
-	r, _ = n.replicator.receipt(&ackWaiter{needs: []replication.Dot{replication.Dot(s.Dot)}, level: AckLocal})
-	return r, true
-}
-
 // latest reduces dots (pairs of origin and sequence number) to the highest one of each origin. Waiting for these is
 // enough, because a node acknowledges an origin's records in order.
 func latest(dots []replication.Dot) []replication.Dot {
@@ -150,12 +121,33 @@ func latest(dots []replication.Dot) []replication.Dot {
 	return last
 }
 
-// inVector reports whether the version vector covers d. If not, d follows a gap, and nobody can acknowledge it until
-// that closes. It never does if the writer has lost the missing records in a crash.
-func (r *replicator) inVector(d replication.Dot) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.core.Reached([]replication.VectorEntry{{Index: d.Index(), Number: d.Number()}})
+// level resolves the acknowledgement level that a write asked for. The default is a quorum, unless there are known to
+// be fewer than three voters, where a quorum would not survive one failure. r.mu must be held.
+func (r *replicator) level(asked Ack) Ack {
+	switch {
+	case asked != AckDefault:
+		return asked
+	case len(r.voters.Names) >= 3, r.awaitsVoters():
+		return AckQuorum
+	}
+	return AckLocal
+}
+
+// awaitsVoters reports whether this cluster member has not received a list of voters yet, for example on a new disk.
+// Its cluster may then be of any size. r.mu must be held.
+func (r *replicator) awaitsVoters() bool {
+	return len(r.voters.Names) == 0 && r.n.cfg.Cluster != nil && !r.n.cfg.Cluster.StartAlone
+}
+
+// wait converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
+func (r *replicator) wait(asked Ack) replication.Wait {
+	switch r.level(asked) {
+	case AckAll:
+		return replication.WaitAll
+	case AckQuorum:
+		return replication.WaitMajority
+	}
+	return replication.WaitSelf
 }
 
 // settle wakes the writes that have reached their acknowledgement level. r.mu must be held.
@@ -168,20 +160,6 @@ func (r *replicator) settle() {
 		}
 		return ok
 	})
-}
-
-// seen reports whether this node holds every record that the named node held when it acknowledged w. This is tracked
-// per node, because the last records of a failed node may never arrive. r.mu must be held.
-func (r *replicator) seen(w *ackWaiter, name string) bool {
-	if w.level <= AckLocal {
-		return true
-	}
-	barrier, ok := w.barriers[name]
-	if !ok {
-		barrier = r.core.Barrier([]string{name})
-		w.barriers[name] = barrier
-	}
-	return r.core.Reached(barrier)
 }
 
 // receipt returns the nodes that hold a write durably, and whether they satisfy its level. r.mu must be held.
@@ -233,4 +211,26 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	ok = held && receipt.Ack >= w.level
 	receipt.Ack = min(receipt.Ack, max(w.level, AckLocal))
 	return receipt, ok
+}
+
+// seen reports whether this node holds every record that the named node held when it acknowledged w. This is tracked
+// per node, because the last records of a failed node may never arrive. r.mu must be held.
+func (r *replicator) seen(w *ackWaiter, name string) bool {
+	if w.level <= AckLocal {
+		return true
+	}
+	barrier, ok := w.barriers[name]
+	if !ok {
+		barrier = r.core.Barrier([]string{name})
+		w.barriers[name] = barrier
+	}
+	return r.core.Reached(barrier)
+}
+
+// inVector reports whether the version vector covers d. If not, d follows a gap, and nobody can acknowledge it until
+// that closes. It never does if the writer has lost the missing records in a crash.
+func (r *replicator) inVector(d replication.Dot) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.Reached([]replication.VectorEntry{{Index: d.Index(), Number: d.Number()}})
 }

@@ -101,6 +101,28 @@ func (r *replicator) writeAhead(w *pendingWrite) {
 	r.n.journal.Flush()
 }
 
+// number gives the records of w consecutive dots. It starts an origin if this run has none in the lane of w. r.mu must
+// be held.
+func (r *replicator) number(w *pendingWrite) error {
+	last := &r.own[w.lane]
+	if r.ended {
+		return ErrNotReady
+	}
+	if *last == 0 || last.Number()+uint64(len(w.staged)) > replication.MaxNumber {
+		if why := r.paused(); why != "" { // reissues do not ask Node.writable
+			return fmt.Errorf("%w: %s", ErrBusy, why)
+		}
+		index, err := r.core.NewOrigin(replication.MakeOrigin(random(), w.lane))
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrBusy, err)
+		}
+		*last = replication.MakeDot(index, 0)
+	}
+	w.first = *last + 1
+	*last += replication.Dot(len(w.staged))
+	return nil
+}
+
 // apply merges the numbered records of w into the table, and hands them to replication, which sends and journals them.
 //
 // r.mu must be held throughout. A peer's record that one of these covers is not journaled, so its version vector must
@@ -187,26 +209,4 @@ func (r *replicator) wakeWriters(token uint64, err error) {
 		r.diskWaiters[0].result <- err
 		r.diskWaiters = r.diskWaiters[1:]
 	}
-}
-
-// number gives the records of w consecutive dots. It starts an origin if this run has none in the lane of w. r.mu must
-// be held.
-func (r *replicator) number(w *pendingWrite) error {
-	last := &r.own[w.lane]
-	if r.ended {
-		return ErrNotReady
-	}
-	if *last == 0 || last.Number()+uint64(len(w.staged)) > replication.MaxNumber {
-		if why := r.paused(); why != "" { // reissues do not ask Node.writable
-			return fmt.Errorf("%w: %s", ErrBusy, why)
-		}
-		index, err := r.core.NewOrigin(replication.MakeOrigin(random(), w.lane))
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrBusy, err)
-		}
-		*last = replication.MakeDot(index, 0)
-	}
-	w.first = *last + 1
-	*last += replication.Dot(len(w.staged))
-	return nil
 }

@@ -8,37 +8,6 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A dry run estimates a request's effect from a sample of recent checks. A token bucket limits the sampling, so that a
-// quiet node samples every check and a busy one a fixed number per tick.
-const (
-	sampledPerTick = 2               // refill of the bucket
-	sampledAtOnce  = 100             // capacity of the bucket
-	sampledChecks  = 4096            // size of the sample, about 2 MiB
-	sampledFor     = 5 * time.Minute // older checks are ignored
-	countedRecords = 1 << 20         // most records that countShape scans before it extrapolates
-)
-
-// dryRuns holds the sample of recent checks for dry runs.
-type dryRuns struct {
-	recent *revocation.Sample
-	due    atomic.Int32 // tokens left in the bucket; near 0 on a busy node
-}
-
-func (r *dryRuns) tick() { r.due.Store(min(max(r.due.Load(), 0)+sampledPerTick, sampledAtOnce)) }
-
-// sampled adds a check to the sample if the bucket has a token. Otherwise it costs two atomic loads of values that
-// rarely change.
-func (n *Node) sampled(c *revocation.Claims, v *revocation.Verdict) {
-	r := &n.dryRuns
-	if r.due.Load() > 0 && r.due.Add(-1) >= 0 {
-		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
-		n.Saw(c)
-		n.lockedOut(c, v)
-	} else if n.seen.kinds.First(c) { // note rare kinds anyway, or their revocations would seem to match nothing
-		n.Saw(c)
-	}
-}
-
 // Rehearsal is the result of a dry run: the effect that a request would have at this moment.
 type Rehearsal struct {
 	Result // the result that [Node.Write] would return
@@ -116,4 +85,35 @@ func (n *Node) countShape(like revocation.Record, now int64) (count int64, estim
 	// Records are ordered by hash, so those scanned are a uniform sample.
 	all, _ := n.table.Size()
 	return int64(float64(count) * float64(all) / float64(seen)), true
+}
+
+// A dry run estimates a request's effect from a sample of recent checks. A token bucket limits the sampling, so that a
+// quiet node samples every check and a busy one a fixed number per tick.
+const (
+	sampledPerTick = 2               // refill of the bucket
+	sampledAtOnce  = 100             // capacity of the bucket
+	sampledChecks  = 4096            // size of the sample, about 2 MiB
+	sampledFor     = 5 * time.Minute // older checks are ignored
+	countedRecords = 1 << 20         // most records that countShape scans before it extrapolates
+)
+
+// dryRuns holds the sample of recent checks for dry runs.
+type dryRuns struct {
+	recent *revocation.Sample
+	due    atomic.Int32 // tokens left in the bucket; near 0 on a busy node
+}
+
+func (r *dryRuns) tick() { r.due.Store(min(max(r.due.Load(), 0)+sampledPerTick, sampledAtOnce)) }
+
+// sampled adds a check to the sample if the bucket has a token. Otherwise it costs two atomic loads of values that
+// rarely change.
+func (n *Node) sampled(c *revocation.Claims, v *revocation.Verdict) {
+	r := &n.dryRuns
+	if r.due.Load() > 0 && r.due.Add(-1) >= 0 {
+		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
+		n.Saw(c)
+		n.lockedOut(c, v)
+	} else if n.seen.kinds.First(c) { // note rare kinds anyway, or their revocations would seem to match nothing
+		n.Saw(c)
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -81,12 +80,5 @@ func (n *Node) lockedOut(c *revocation.Claims, v *revocation.Verdict) {
 		n.log.Warn("the node refuses a token that may be a new login: the token has no iat, and its user was " +
 			"logged out everywhere; add iat to the tokens, start the node with --token-lifetime, " +
 			"or let them in with revokd withdraw")
-	}
-}
-
-// putSeen adds the claim names seen in tokens to a batch, if they have changed.
-func (n *Node) putSeen(b *journal.Batch) {
-	if seen, changed := n.seen.trusted.Marshal(); changed {
-		n.putLong(b, metaSeen, seen)
 	}
 }

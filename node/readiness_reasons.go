@@ -1,0 +1,168 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/internal/notready"
+	"github.com/revokd/revokd/internal/settings"
+)
+
+// waitingFor explains why this node is not available: the first obstacle, with its cause. The message stays the same as
+// long as the cause does.
+func (m *membership) waitingFor() notready.Reason {
+	if m == nil {
+		return notready.Plain("the node is starting")
+	}
+	st := m.status.Load()
+	connected, behind := m.n.replicator.others()
+	first, _ := m.firstVoters()
+	var why []notready.Reason
+	if m.gossip == nil && len(connected) == 0 {
+		why = append(why, notready.Plain("no other node is connected"))
+	}
+	if m.gossip != nil {
+		if at, waits := m.gossip.Rival(); waits {
+			return notready.New(notready.OldAddress, fmt.Sprintf("the members know %s at %s, where nobody answers: "+
+				"this node waits until they have given that address up", m.n.cfg.Name, at))
+		}
+		why = m.unmet(connected, st)
+		if len(why) > 0 && !st.Config.IsZero() {
+			return why[0]
+		}
+	}
+	if awaited := m.awaitedFirst(connected); awaited != "" && st.Config.IsZero() {
+		why = append(why, notready.New(notready.FirstVoterMissing, awaited))
+	}
+	claims := m.peerDifferences().roles()
+	switch {
+	case st.Config.IsZero() && len(claims) > 0:
+		why = append(why, notready.New(notready.ClaimNames,
+			"no voters yet: the nodes have different claim names: "+settings.Names(claims)))
+	case st.Config.IsZero() && len(st.Waits) > 0 && strings.HasPrefix(st.Waits[0], notready.KnownVoters):
+		why = append(why, notready.New(notready.Restored, "no voters yet: "+strings.Join(st.Waits, "; ")))
+	case st.Config.IsZero() && len(st.Waits) > 0:
+		why = append(why, notready.Plain("no voters yet: "+strings.Join(st.Waits, "; ")))
+	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(first, m.n.cfg.Name):
+		why = append(why, notready.Plain(
+			"no voters yet, and this node is not one of the first voters, so it only joins"))
+	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && behind > 0:
+		why = append(why, notready.Plain(fmt.Sprintf(
+			"no voters yet: this node must first have the records of the others: about %d are missing", behind)))
+	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && len(connected) > 0:
+		why = append(why, notready.Plain("no voters yet: the others have not reported yet what they hold"))
+	case st.Config.IsZero() && len(connected) > 0:
+		why = append(why, notready.New(notready.NoFirstVoters,
+			"no voters yet, and this node was not told to form the first list: "+
+				"the nodes of a new cluster need --first-voters with their names"))
+	case st.Config.IsZero():
+	case !m.n.caughtUp.Load() && behind == 0:
+		why = append(why, notready.Plain("this node must catch up with another one"))
+	case !m.n.caughtUp.Load():
+		why = append(why, notready.Plain(
+			fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind)))
+	default:
+		absent := m.absent(connected, st)
+		if len(absent) == 0 {
+			absent = append(absent, notready.Plain("all are connected, but have not reported yet what they hold"))
+		}
+		why = append(why, notready.New(notready.NoQuorum, "no view of a majority of the voters: ").
+			Because(absent, ", "))
+	}
+	if st.Config.IsZero() && m.gossip != nil && len(connected) > 0 { // without a session, unmet has named them
+		why = append(why, m.unreached(connected)...)
+	}
+	return notready.Reason{}.Because(why, "; ")
+}
+
+// unmet explains why no peer is connected. It returns nil if one is.
+func (m *membership) unmet(connected []string, st *voters.Status) []notready.Reason {
+	if len(connected) > 0 {
+		return nil
+	}
+	causes := m.unreached(connected)
+	if len(causes) == 0 {
+		causes = notready.OfGossip(m.gossip)
+	}
+	switch {
+	case len(causes) > 0:
+		return []notready.Reason{notready.Plain("no other node is connected: ").Because(causes, "; ")}
+	case st.Config.IsZero() && st.Before.IsZero() && m.cfg.BootstrapExpect == 0 && len(m.cfg.Gossip.Seeds) == 0:
+		return []notready.Reason{notready.Plain("no other node is known: name one with --join, " +
+			"or use --bootstrap-expect 1 to start a cluster with only this node")}
+	}
+	return []notready.Reason{notready.Plain("no other node is connected: none has been found yet")}
+}
+
+// unreached returns a reason for each member that gossip reaches, but that has no session or has not sent its settings.
+// Those are fetched from the address that it advertises, which may be wrong although it has opened a session itself.
+func (m *membership) unreached(connected []string) (reasons []notready.Reason) {
+	for _, p := range m.gossip.Members() {
+		_, heard := m.peerDifferences()[p.Name]
+		reached := slices.Contains(connected, p.Name) && (heard || m.n.cfg.Digests == nil)
+		if !reached && p.Name != m.n.cfg.Name && p.Status != cluster.Left && p.Status != cluster.Dead {
+			reasons = append(reasons, m.noSession(p))
+		}
+	}
+	return reasons
+}
+
+// noSession returns the reason why there is no session with a member that gossip reaches.
+func (m *membership) noSession(p cluster.Member) notready.Reason {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	why := "it has not been reached yet"
+	if d := m.dials[p.Name]; d != nil && d.err != nil {
+		why = strings.ReplaceAll(d.err.Error(), "\n", " ")
+	}
+	return notready.New(notready.NoStream, fmt.Sprintf("no stream to %s at %s: %s", p.Name, p.Meta.APIAddr, why))
+}
+
+// absent explains, for each voter that does not count towards a quorum, why it does not.
+func (m *membership) absent(connected []string, st *voters.Status) (list []notready.Reason) {
+	status := map[string]cluster.Member{}
+	if m.gossip != nil {
+		for _, p := range m.gossip.Members() {
+			status[p.Name] = p
+		}
+	}
+	for _, v := range st.Config.Voters {
+		p, met := status[v.Name]
+		switch {
+		case v.Name == m.n.cfg.Name && v.Incarnation == voters.Incarnation(m.n.replicator.incarnation) && !v.Silent:
+		case v.Name == m.n.cfg.Name:
+			list = append(list, notready.Plain("this node has other data than before and has to catch up"))
+		case slices.Contains(st.Changed, v.Name):
+			list = append(list, notready.New(notready.DataLost, v.Name+" has lost the data that it voted with", v.Name))
+		case v.Silent && slices.Contains(connected, v.Name):
+			list = append(list, notready.Plain(v.Name+" has other data than before and has to catch up"))
+		case slices.Contains(connected, v.Name):
+		case !met:
+			list = append(list, notready.Plain(v.Name+" has not been seen"))
+		case p.Status == cluster.Alive || p.Status == cluster.Suspect:
+			list = append(list, m.noSession(p))
+		default:
+			list = append(list, notready.Plain(v.Name+" is "+p.Status.String()))
+		}
+	}
+	return list
+}
+
+// others returns the connected peer nodes, and the most records by which this node lags behind any one of them.
+func (r *replicator) others() (names []string, behind uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core == nil {
+		return nil, 0
+	}
+	for _, p := range r.core.Peers() {
+		if !p.Client && p.Incarnation != (replication.Incarnation{}) {
+			names, behind = append(names, p.Name), max(behind, p.Ahead)
+		}
+	}
+	return names, behind
+}

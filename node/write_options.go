@@ -1,0 +1,104 @@
+package node
+
+import (
+	"time"
+
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/clock"
+)
+
+// MaxBatch is the largest number of requests in one call of [Node.Write].
+const MaxBatch = 1000
+
+// WriteOptions are the options of [Node.Write].
+type WriteOptions struct {
+	Ack        Ack
+	AckTimeout time.Duration // limits the wait for other nodes; 0: the value in Config
+	// Bulk marks the write as part of a bulk load. It is replicated at a lower priority than other writes.
+	Bulk bool
+	// IdempotencyKey makes retries safe: for ten minutes, a call with the same key and the same requests returns the
+	// result of the first call. It may be empty.
+	IdempotencyKey string
+	// Writer is the author of the write, with its limits. Nil: no limits apply, as for an admin.
+	Writer *Writer
+	// Confirmation is the code from a [admission.ConfirmError]. A remote caller needs it to deny every token, or every
+	// token of an issuer.
+	Confirmation string
+	// NoAfter leaves [Receipt.After] empty. Making the consistency token takes about as long as planning a revocation.
+	NoAfter bool
+	// Timing, if not nil, receives the times at which the phases of the call ended.
+	Timing *Timing
+}
+
+// Ack is an acknowledgement level: how many voters must hold a write durably before the call returns. A single node is
+// the only voter.
+type Ack uint8
+
+// The acknowledgement levels.
+const (
+	AckDefault Ack = iota // AckQuorum, or AckLocal with fewer than three voters
+	AckLocal
+	AckQuorum
+	AckAll
+)
+
+// String returns the name of the acknowledgement level.
+func (a Ack) String() string {
+	return nameOf(a, "default", "local", "quorum", "all")
+}
+
+// Timing has the times at which the phases of a call of [Node.Write] ended, measured from its start. 0 means that the
+// phase did not run. A retry with a cached idempotency key runs only the last phase.
+type Timing struct {
+	Validated time.Duration // requests were refused or converted to records
+	Durable   time.Duration // the records are on this node's disk, or were already
+	Confirmed time.Duration // enough nodes have acknowledged
+
+	mono  func() time.Duration
+	began time.Duration
+}
+
+func (t *Timing) begin(c clock.Clock) {
+	if t != nil {
+		*t = Timing{mono: c.Mono, began: c.Mono()}
+	}
+}
+
+func (t *Timing) validated() {
+	if t != nil {
+		t.Validated = t.elapsed()
+	}
+}
+
+func (t *Timing) durable() {
+	if t != nil {
+		t.Durable = t.elapsed()
+	}
+}
+
+func (t *Timing) confirmed() {
+	if t != nil {
+		t.Confirmed = t.elapsed()
+	}
+}
+
+func (t *Timing) elapsed() time.Duration { return max(1, t.mono()-t.began) }
+
+// Writer identifies the author of a write and carries its limits: a name, under which the combinations of claim names
+// that it uses are counted, the grants that scope it, and a record quota per grant. For revokd's own packages only.
+type Writer admission.Caller
+
+// QuotaError describes the quota that has refused a request. It matches [ErrQuota] and contains no claim values.
+type QuotaError admission.QuotaError
+
+func (e *QuotaError) Error() string { return (*admission.QuotaError)(e).Error() }
+
+func (e *QuotaError) Unwrap() error { return ErrQuota }
+
+// ErrQuota: the number of live records has reached a quota. The [*QuotaError] says which. Nothing was written. Retry
+// when some records have expired.
+var ErrQuota = admission.ErrQuota
+
+// MaxAccounts is the number of quotas that are counted separately. Further quotas share one counter until an account is
+// free.
+const MaxAccounts = admission.MaxAccounts

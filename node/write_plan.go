@@ -1,0 +1,63 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/revocation"
+)
+
+// plan turns a request into revocations. It returns an error if the request needs the clock and that cannot be trusted.
+func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
+	wall := reading.Wall
+	switch {
+	case n.datesCutoffs(reading):
+	case needsClock(r):
+		return revocation.Plan{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(reading))
+	default:
+		// The request gives its own times, so the clock only dates the record. Use the jump-filtered time for that.
+		wall = reading.Guarded
+	}
+	plan, err := n.table.SpellFor(n.seen.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
+	if err != nil || plan.AlreadyExpired {
+		return plan, err
+	}
+	if err := n.canHold(&plan, wall.UnixMilli()); err != nil {
+		return plan, err
+	}
+	if r.Action == revocation.Withdraw {
+		return plan, n.canWithdraw(&r, &plan)
+	}
+	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
+
+	ownSession := r.Token != nil && n.Policy().OneSession(r.Match) // may be a token family that no token names yet
+	note, likely := n.seen.all.Unmatched(n.Policy(), r.Match)
+	imported := by != nil && by.Stream && r.Token == nil
+	if !likely && note.Kind != "" && imported {
+		plan.Notes = append(plan.Notes, note)
+	}
+	if likely && !ownSession {
+		plan.Notes = append(plan.Notes, note)
+	} else if r.Action != revocation.Unblock {
+		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
+	}
+	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
+	if n.replicator.earlier.Load() > 0 {
+		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
+	}
+	n.advise(&r, &plan, by)
+	return plan, nil
+}
+
+// datesCutoffs reports whether the wall clock is trusted to say what "now" means in a request.
+func (n *Node) datesCutoffs(r clock.Reading) bool {
+	return wallTrusted(r) && (n.members == nil || !n.members.jumpUnconfirmed())
+}
+
+// needsClock reports whether the meaning of a request depends on the current time.
+func needsClock(r revocation.Request) bool {
+	if r.Action != revocation.Revoke {
+		return true
+	}
+	return r.IssuedBefore == 0 && r.ExpiresAt == 0 || r.IssuedBefore == 0 && r.Cutoff
+}

@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 )
 
-// setGuard starts guarded time, the clock for expiry that ignores jumps of the wall clock. highWater is the last time
-// that an earlier run stored on disk.
+// resetClockGuard starts the jump-filtered clock behind [Node.Now] afresh. highWater is the last time that an earlier
+// run stored on disk, or zero.
 func (n *Node) setGuard(highWater time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -25,13 +25,16 @@ func (n *Node) setGuard(highWater time.Time) {
 func (n *Node) tick() clock.Reading {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	before := n.reading
 	n.reading = n.guard.Read()
 	n.now.Store(n.reading.Guarded.UnixMilli())
+
 	if n.members != nil && !n.reading.Trusted {
 		n.members.clockJumped.Store(true)
 	}
 	n.clockOK.Store(wallTrusted(n.reading) && (n.members == nil || !n.members.clockSkewed.Load()))
+
 	if before.String() != n.reading.String() && (before.String() == "ok") != (n.reading.String() == "ok") {
 		level := hclog.Warn
 		if n.reading.String() == "ok" {
@@ -47,8 +50,8 @@ func (n *Node) tick() clock.Reading {
 	return r
 }
 
-// clockProblem describes what is wrong with the wall clock, going by a reading and by the peers' clocks. It returns
-// "ok" if nothing is.
+// clockProblem describes what is wrong with the wall clock, according to r and to the peers' clocks. It returns "ok" if
+// nothing is.
 func (n *Node) clockProblem(r clock.Reading) string {
 	switch offset := n.ClockOffset().Round(100 * time.Millisecond); {
 	case r.String() != "ok":
@@ -63,15 +66,17 @@ func (n *Node) clockProblem(r clock.Reading) string {
 	return "ok"
 }
 
-// clockState describes the current problem of the wall clock, or returns "ok".
+// clockState describes the problem of the wall clock at the last reading, or returns "ok". Unlike clockProblem, it
+// ignores the measured offset from the peers.
 func (n *Node) clockState() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.reading.String()
 }
 
-// Now returns guarded time in Unix milliseconds: the time by which records expire, which ignores jumps of the wall
-// clock. The value is at most a tenth of a second old.
+// Now returns the jump-filtered clock in Unix milliseconds. That clock follows the wall clock in small steps, but goes
+// on by the monotonic clock when the wall clock jumps ahead. Records expire by it, so that a wrong wall clock does not
+// make the node forget them. The value is at most a tenth of a second old.
 func (n *Node) Now() int64 { return n.now.Load() }
 
 // Wall returns the wall clock in Unix milliseconds, against which exp and nbf are checked, as in other verifiers. If
@@ -83,7 +88,7 @@ func (n *Node) Wall() (ms int64, believed bool) {
 }
 
 // compareClocks measures the skew between this node's wall clock and those of its peers. It logs a large skew, and
-// makes the node refuse writes beyond stopOffset.
+// makes the node refuse writes beyond maxClockSkew.
 func (m *membership) compareClocks() {
 	if !m.n.caughtUp.Load() {
 		m.n.replicator.refreshView()
@@ -92,7 +97,7 @@ func (m *membership) compareClocks() {
 	m.measureLead()
 	m.n.replicator.mu.Unlock()
 
-	offsets := []time.Duration{0}
+	offsets := []time.Duration{0} // this node's own clock
 	for _, p := range m.n.Peers() {
 		if p.Timed && !p.Client {
 			offsets = append(offsets, p.Offset)
@@ -102,17 +107,22 @@ func (m *membership) compareClocks() {
 	if !v.known { // without another clock there is nothing to compare
 		return
 	}
+
+	// Log when the skew crosses the threshold of the warning, in either direction.
 	before := time.Duration(m.offset.Swap(int64(v.offset)))
-	if far := v.offset.Abs() > warnOffset; far != (before.Abs() > warnOffset) {
+	if skewed := v.offset.Abs() > warnOffset; skewed != (before.Abs() > warnOffset) {
 		switch {
-		case !far:
+		case !skewed:
 			m.n.log.Info("the wall clock agrees with those of the other nodes")
 		case v.judged:
-			m.n.log.Warn("the wall clock differs from those of the other nodes", "offset", v.offset.String(), "writes_refused_beyond", stopOffset.String())
+			m.n.log.Warn("the wall clock differs from those of the other nodes",
+				"offset", v.offset.String(), "writes_refused_beyond", stopOffset.String())
 		default:
-			m.n.log.Warn("the wall clocks of this node and of another differ, and it is unknown which one is right", "offset", v.offset.String())
+			m.n.log.Warn("the wall clocks of this node and of another differ, and it is unknown which one is right",
+				"offset", v.offset.String())
 		}
 	}
+
 	// Act only on a conclusive comparison. Of two clocks that differ either may be wrong; two that agree are right.
 	if v.judged || v.most {
 		m.clockSkewed.Store(v.offset.Abs() > stopOffset)
@@ -127,18 +137,22 @@ func (m *membership) compareClocks() {
 	}
 }
 
-// measureLead finds out how far the cluster's clocks are at least ahead of this node's. A cutoff by a slow clock would
-// miss the latest tokens in silence, while one that is too late only delays a login. So of two clocks the later counts,
-// and a clock is never put back. Without peers the last result stays, because a partition does not fix the clock.
-// The replica's mu must be held.
+// measureLead finds out by how much the cluster's clocks are at least ahead of this node's, and stores that as the
+// correction that [Node.tick] adds to the wall clock. replicator.mu must be held.
+//
+// A cutoff from a slow clock would silently miss the latest tokens, while one that is too late only delays a login. So
+// of two clocks the later one counts, and the correction is never negative. Without peers the last result stays,
+// because a partition does not fix the clock.
 func (m *membership) measureLead() {
-	r, leads := m.n.replicator, []time.Duration{0}
+	r := m.n.replicator
+	leads := []time.Duration{0} // this node's own clock
 	if r.core == nil {
 		return
 	}
+
 	for _, p := range r.core.Peers() {
 		if p.Timed && !p.Client {
-			leads = append(leads, p.Offset-p.RTT/2-time.Millisecond) // less the error of the measurement
+			leads = append(leads, p.Offset-p.RTT/2-time.Millisecond) // minus the error of the measurement
 		}
 	}
 	if len(leads) == 1 && !r.alone() {
@@ -172,7 +186,10 @@ func judgeClock(offsets []time.Duration) (v clockVerdict) {
 			near++
 		}
 	}
-	v.known, v.judged, v.most = len(offsets) > 1, len(offsets) > 2, 2*near > len(offsets)
+
+	v.known = len(offsets) > 1
+	v.judged = len(offsets) > 2
+	v.most = 2*near > len(offsets)
 	switch {
 	case v.judged:
 		v.offset = offsets[(len(offsets)-1)/2]
@@ -182,9 +199,9 @@ func judgeClock(offsets []time.Duration) (v clockVerdict) {
 	return v
 }
 
-// agreed reports whether the wall clock has agreed with a peer's since the start. With a wrong clock this node would
-// write cutoffs that are too early, or records from the future, which peers refuse. A node that runs alone has no clock
-// to compare with, and passes.
+// clockVerified reports whether the wall clock has agreed with a peer's since the start. With a wrong clock this node
+// would write cutoffs that are too early, or records from the future, which peers refuse. A node that runs alone has no
+// clock to compare with, so the result is true.
 func (m *membership) agreed() bool {
 	return m.clockAgreed.Load() || m.cfg.StartAlone || m.n.replicator.single()
 }
@@ -194,7 +211,7 @@ func (m *membership) jumpUnconfirmed() bool {
 	return m.clockJumped.Load() && !m.cfg.StartAlone && !m.n.replicator.single()
 }
 
-// compare records that the wall clock agrees with the peer's, if it does.
+// noteClockAgreement checks whether the wall clock agrees with that of the peer p, and records it if so.
 func (m *membership) compare(p replication.PeerStats) {
 	if p.Timed && !p.Client && p.Offset.Abs() <= stopOffset {
 		m.clockAgreed.Store(true)

@@ -16,50 +16,66 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// aheadClock is a wall clock that is ahead.
+// aheadClock is a clock whose wall time is 20 seconds ahead.
 type aheadClock struct{ clock.Clock }
 
 func (c aheadClock) Now() time.Time { return c.Clock.Now().Add(20 * time.Second) }
 
-// A block wins over an earlier unblock of a node whose clock is ahead: the later call gets the later stamp.
-func TestBlockBehindSkew(t *testing.T) {
+// A block wins over an earlier unblock, even if that came from a node whose clock is ahead. The later call ends up with
+// the later timestamp.
+func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "b")
 	m.names = []string{"a", "b"}
-	cfg := Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Clock: aheadClock{newRuntimeClock()}, Cluster: &ClusterConfig{}}
+	cfg := Config{
+		Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Clock: aheadClock{newRuntimeClock()},
+		Cluster: &ClusterConfig{},
+	}
 	m.start("a", cfg)
 	m.nodes["b"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 	m.link("a", "b")
 	m.ready()
-	m.until("b has compared its clock", m.nodes["b"].members.clockAgreed.Load) // it was ready before that, as the only voter
+	// b was ready even before it met a, as the only voter.
+	m.until("b has compared its clock", m.nodes["b"].members.clockAgreed.Load)
+
+	// During a partition, a unblocks the user and b then blocks her.
 	m.links["ab"]()
-	m.until("they are apart", func() bool { return !m.nodes["a"].replicator.connected("b") && !m.nodes["b"].replicator.connected("a") })
+	m.until("a and b are partitioned", func() bool {
+		return !m.nodes["a"].replicator.connected("b") && !m.nodes["b"].replicator.connected("a")
+	})
 	request := func(a revocation.Action) []revocation.Request {
 		return []revocation.Request{{Match: match(t, "iss=i,sub=alice"), Action: a}}
 	}
-	if _, _, err := m.nodes["a"].Write(t.Context(), request(revocation.Unblock), WriteOptions{Ack: AckLocal}); err != nil {
+	_, _, err := m.nodes["a"].Write(t.Context(), request(revocation.Unblock), WriteOptions{Ack: AckLocal})
+	if err != nil {
 		t.Fatalf("Write: %v", err)
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, _, err := m.nodes["b"].Write(t.Context(), request(revocation.Block), WriteOptions{Ack: AckAll, AckTimeout: 20 * time.Second})
+		opts := WriteOptions{Ack: AckAll, AckTimeout: 20 * time.Second}
+		_, _, err := m.nodes["b"].Write(t.Context(), request(revocation.Block), opts)
 		done <- err
 	}()
-	m.until("it is blocked on b", func() bool { return m.nodes["b"].Check(token(t, time.Now(), "")).Status == revocation.Revoked })
+	m.until("the user is blocked on b", func() bool {
+		return m.nodes["b"].Check(token(t, time.Now(), "")).Status == revocation.Revoked
+	})
+
+	// The block is still waiting for a when the partition heals.
 	m.link("a", "b")
 	if err := <-done; err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write(the block) = %v, want nil", err)
 	}
 	for _, name := range m.names {
 		if v := m.nodes[name].Check(token(t, time.Now(), "")); v.Status != revocation.Revoked {
-			t.Errorf("%s: %+v", name, v)
+			t.Errorf("Check at %s = %+v, want revoked", name, v)
 		}
 	}
 }
 
-// stepped is a wall clock that can be stepped.
+// adjustableClock is a clock that a test can move. Both fields hold a time.Duration.
 type stepped struct {
 	clock.Clock
-	by, passed atomic.Int64 // what the wall clock was stepped by, and the time that has passed in no time
+	by     atomic.Int64 // added to the wall clock only, like a jump
+	passed atomic.Int64 // added to both clocks, like time that has passed
 }
 
 func (c *stepped) Now() time.Time {
@@ -68,12 +84,14 @@ func (c *stepped) Now() time.Time {
 
 func (c *stepped) Mono() time.Duration { return c.Clock.Mono() + time.Duration(c.passed.Load()) }
 
-// withStepped is a mesh of three whose first node has that clock.
+// newMeshWithClock starts the nodes a, b and c, of which a has the clock c. It links a with each of the others.
 func withStepped(t *testing.T, c *stepped) *mesh {
 	t.Helper()
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "b", "c")
 	m.names = []string{"a", "b", "c"}
-	m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Clock: c, Cluster: &ClusterConfig{}})
+	m.start("a", Config{
+		Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Clock: c, Cluster: &ClusterConfig{},
+	})
 	for _, other := range []string{"b", "c"} {
 		m.nodes[other].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 		m.link("a", other)
@@ -82,9 +100,9 @@ func withStepped(t *testing.T, c *stepped) *mesh {
 	return m
 }
 
-// A node whose wall clock has jumped takes revocations that state their own times, and the others take them from it; it takes records of others, whatever it
-// thinks of their times, for as long as its clock is off from theirs.
-func TestWriteAfterJump(t *testing.T) {
+// A node whose wall clock has jumped still takes revocations that state their own times, and its peers accept them.
+// While its clock is off, it accepts their records whatever it thinks of their times.
+func TestReplicationContinuesAfterClockJump(t *testing.T) {
 	t.Parallel()
 	for _, jump := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
 		t.Run(jump.String(), func(t *testing.T) {
@@ -93,12 +111,19 @@ func TestWriteAfterJump(t *testing.T) {
 				m := withStepped(t, c)
 				write := func(node, jti string) {
 					t.Helper()
-					r := []revocation.Request{{Match: match(t, "iss=i,jti="+jti), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
-					if results, receipt, err := m.nodes[node].Write(t.Context(), r, WriteOptions{Ack: AckAll, AckTimeout: 10 * time.Second}); err != nil || results[0].Err != nil {
-						t.Fatalf("%s: %+v %+v %v", node, results, receipt, err)
+					r := []revocation.Request{
+						{Match: match(t, "iss=i,jti="+jti), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()},
+					}
+					opts := WriteOptions{Ack: AckAll, AckTimeout: 10 * time.Second}
+					results, receipt, err := m.nodes[node].Write(t.Context(), r, opts)
+					if err != nil || results[0].Err != nil {
+						t.Fatalf("Write at %s = %+v, %+v, %v; want success", node, results, receipt, err)
 					}
 				}
-				m.until("the others believe their clocks", func() bool { return m.nodes["b"].clockOK.Load() && m.nodes["c"].clockOK.Load() })
+
+				m.until("b and c trust their clocks", func() bool {
+					return m.nodes["b"].clockOK.Load() && m.nodes["c"].clockOK.Load()
+				})
 				c.by.Store(int64(jump))
 				write("a", "1")
 				m.until("a knows that its clock is off", m.nodes["a"].members.clockSkewed.Load)
@@ -108,15 +133,18 @@ func TestWriteAfterJump(t *testing.T) {
 	}
 }
 
-// A node whose wall clock has jumped and that nobody tells so, because it is cut off, goes on dating what it takes as before, however long ago that was.
-func TestWriteAfterJumpAlone(t *testing.T) {
+// A partitioned node whose wall clock jumps has nobody to confirm the new time. However long that lasts, it does not
+// date records by the jumped clock, and it refuses cutoffs at the current time.
+func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 	c := &stepped{Clock: newRuntimeClock()}
 	m := withStepped(t, c)
 	a := m.nodes["a"]
-	m.until("a believes its clock", a.clockOK.Load)
+	m.until("a trusts its clock", a.clockOK.Load)
 	m.links["ab"]()
 	m.links["ac"]()
-	m.until("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
+	m.until("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
+
+	// Two minutes after the jump, a deny is still not dated two hours ahead.
 	c.by.Store(int64(2 * time.Hour))
 	a.tick()
 	c.passed.Store(int64(2 * time.Minute))
@@ -126,27 +154,32 @@ func TestWriteAfterJumpAlone(t *testing.T) {
 		t.Fatalf("plan: %v", err)
 	}
 	if ahead := time.Until(time.UnixMilli(plan.Main().Value)); ahead > revocation.MaxAheadAbsolute+2*time.Minute {
-		t.Errorf("dated %s ahead", ahead)
+		t.Errorf("the record is dated %s ahead, want at most %s", ahead, revocation.MaxAheadAbsolute+2*time.Minute)
 	}
-	refused := func() {
+
+	wantCutoffRefused := func() {
 		t.Helper()
 		_, err := a.plan(revocation.Request{Match: match(t, "iss=i,sub=alice")}, nil, a.tick())
-		if state := a.Status().Clock; !errors.Is(err, ErrClock) || !strings.Contains(state, "jumped") || !strings.Contains(err.Error(), state) {
-			t.Errorf("a cutoff by a clock that nobody has confirmed: %v, and it says %q", err, state)
+		state := a.Status().Clock
+		if !errors.Is(err, ErrClock) || !strings.Contains(state, "jumped") {
+			t.Errorf("plan(a cutoff) = %v with the clock state %q, want ErrClock and \"jumped\"", err, state)
+		}
+		if !strings.Contains(err.Error(), state) {
+			t.Errorf("plan(a cutoff) = %v, want the clock state %q in it", err, state)
 		}
 	}
-	refused()
-	c.by.Store(0) // it looks right again, and may not be
-	refused()
+	wantCutoffRefused()
+	c.by.Store(0) // the clock seems right again, but nobody confirms that
+	wantCutoffRefused()
 	c.passed.Store(int64(4 * time.Minute))
-	refused()
+	wantCutoffRefused()
 }
 
-// readyLog looks at a node at the moment at which it says that it is ready.
+// readyLog is a log output that inspects a node at the moment when it logs that it is ready.
 type readyLog struct {
 	node  atomic.Pointer[Node]
-	ready atomic.Bool
-	alike atomic.Bool // then
+	ready atomic.Bool // the node has logged that it is ready
+	alike atomic.Bool // its clock had agreed with a peer's by then
 }
 
 func (l *readyLog) Write(b []byte) (int, error) {
@@ -157,49 +190,61 @@ func (l *readyLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A node does not say that it is ready and then refuse writes because nobody has confirmed its clock, when somebody had.
-func TestReadyWithClocks(t *testing.T) {
+// By the time that a node logs that it is ready, it has compared its clock with its peer's. Otherwise it would be ready
+// and yet refuse writes.
+func TestClockIsVerifiedBeforeNodeIsReady(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: testKey})
 	m.names = []string{"a", "b"}
 	logs := map[string]*readyLog{}
 	for _, name := range m.names {
 		logs[name] = &readyLog{}
-		m.start(name, Config{Name: name, Durability: DurabilityMemory, Key: testKey, Cluster: &ClusterConfig{}, Logger: hclog.New(&hclog.LoggerOptions{Output: logs[name]})})
+		m.start(name, Config{
+			Name: name, Durability: DurabilityMemory, Key: testKey, Cluster: &ClusterConfig{},
+			Logger: hclog.New(&hclog.LoggerOptions{Output: logs[name]}),
+		})
 		t.Cleanup(m.stops[name])
 		logs[name].node.Store(m.nodes[name])
 	}
+
 	m.link("a", "b")
 	for name, l := range logs {
 		m.until(name+" is ready", l.ready.Load)
 		if !l.alike.Load() {
-			t.Errorf("%s is ready and does not take writes", name)
+			t.Errorf("%s logged that it is ready before its clock was verified, want that afterwards", name)
 		}
 	}
 }
 
-// A node that has started with a wrong clock, without anything that shows it, writes nothing before it has seen the clocks of others.
-func TestWriteBeforeClocksAgree(t *testing.T) {
+// A node that starts with a wrong clock sees no jump, so it must refuse all writes until a peer's clock agrees with its
+// own. A node with the right clock takes writes meanwhile.
+func TestNodeStartedWithWrongClockRefusesWrites(t *testing.T) {
 	cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
 	c := &stepped{Clock: newRuntimeClock()}
 	c.by.Store(int64(2 * time.Hour))
 	m := withStepped(t, c)
-	stated := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(3 * time.Hour).UnixMilli()}
+
+	withOwnTimes := revocation.Request{
+		Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(3 * time.Hour).UnixMilli(),
+	}
 	for range 20 {
-		for _, r := range []revocation.Request{cutoff[0], stated} {
+		for _, r := range []revocation.Request{cutoff[0], withOwnTimes} {
 			results, _, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal})
 			if !errors.Is(err, ErrClock) && !errors.Is(results[0].Err, ErrClock) {
-				t.Fatalf("%+v %v", results, err)
+				t.Fatalf("Write(with a clock 2 h ahead) = %+v, %v; want ErrClock", results, err)
 			}
 		}
 	}
+
 	m.until("b has compared its clock with c's", m.nodes["b"].members.clockAgreed.Load)
-	if results, _, err := m.nodes["b"].Write(t.Context(), cutoff, WriteOptions{Ack: AckAll, AckTimeout: 10 * time.Second}); err != nil || results[0].Err != nil {
-		t.Fatalf("a node with the right clock: %+v %v", results, err)
+	opts := WriteOptions{Ack: AckAll, AckTimeout: 10 * time.Second}
+	if results, _, err := m.nodes["b"].Write(t.Context(), cutoff, opts); err != nil || results[0].Err != nil {
+		t.Fatalf("Write(with the right clock) = %+v, %v; want success", results, err)
 	}
 }
 
-// Between one clock that is ahead and one that is behind a wrong one is in the middle, and is not believed for it.
-func TestJudgeClock(t *testing.T) {
+// The offset of a clock is measured against the median, or against the only other clock. Being the median does not mean
+// that most clocks agree: a wrong clock may lie between one that is ahead and one that is behind.
+func TestJudgeClockNeedsMajorityNotJustMedian(t *testing.T) {
 	const s, h = time.Second, time.Hour
 	for _, c := range []struct {
 		offsets []time.Duration
@@ -209,63 +254,70 @@ func TestJudgeClock(t *testing.T) {
 		{[]time.Duration{0, 5 * h}, clockVerdict{known: true, offset: 5 * h}},
 		{[]time.Duration{0, -5 * h}, clockVerdict{known: true, offset: -5 * h}},
 		{[]time.Duration{0, s}, clockVerdict{known: true, offset: s, most: true}},
-		{[]time.Duration{0, 0, s}, clockVerdict{true, true, 0, true}},
-		{[]time.Duration{0, -2 * s, 2 * h}, clockVerdict{true, true, 0, true}},
-		{[]time.Duration{0, -30 * s, 2 * h}, clockVerdict{true, true, 0, false}}, // this one is 30 s ahead, another one two hours
-		{[]time.Duration{0, 2 * h, 2 * h}, clockVerdict{true, true, 2 * h, false}},
-		{[]time.Duration{0, 0, 2 * h, 2 * h}, clockVerdict{true, true, 0, false}},
-		{[]time.Duration{0, s, -s, 2 * h, -2 * h}, clockVerdict{true, true, 0, true}},
+		{[]time.Duration{0, 0, s}, clockVerdict{known: true, judged: true, most: true}},
+		{[]time.Duration{0, -2 * s, 2 * h}, clockVerdict{known: true, judged: true, most: true}},
+		// This clock is 30 s ahead of the right one, and the third is two hours ahead of this one.
+		{[]time.Duration{0, -30 * s, 2 * h}, clockVerdict{known: true, judged: true}},
+		{[]time.Duration{0, 2 * h, 2 * h}, clockVerdict{known: true, judged: true, offset: 2 * h}},
+		{[]time.Duration{0, 0, 2 * h, 2 * h}, clockVerdict{known: true, judged: true}},
+		{[]time.Duration{0, s, -s, 2 * h, -2 * h}, clockVerdict{known: true, judged: true, most: true}},
 	} {
 		if got := judgeClock(slices.Clone(c.offsets)); got != c.want {
-			t.Errorf("%v: %+v, want %+v", c.offsets, got, c.want)
+			t.Errorf("judgeClock(%v) = %+v, want %+v", c.offsets, got, c.want)
 		}
 	}
 }
 
-// A node whose clock the others have found to be wrong refuses writes until somebody agrees with it: not only for as long as two others are there to outvote it.
-func TestWrongClockRefusesWrites(t *testing.T) {
+// A node whose clock was outvoted refuses writes until a peer's clock agrees with it. Losing contact with the peers
+// that outvoted it does not end the refusal.
+func TestSkewedNodeRefusesWritesUntilAPeerAgrees(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		c := &stepped{Clock: newRuntimeClock()}
 		m := withStepped(t, c)
 		a := m.nodes["a"]
 		write := func() error {
-			_, _, err := a.Write(t.Context(), []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}, WriteOptions{Ack: AckLocal})
+			cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
+			_, _, err := a.Write(t.Context(), cutoff, WriteOptions{Ack: AckLocal})
 			return err
 		}
-		c.by.Store(int64(-50 * time.Second)) // not a jump by its own past
+
+		c.by.Store(int64(-50 * time.Second)) // too small to count as a jump
 		m.until("a knows that its clock is off", a.members.clockSkewed.Load)
 		wantRefused := func(when string) {
 			t.Helper()
 			a.members.compareClocks()
 			if err := write(); !errors.Is(err, ErrClock) || !strings.Contains(err.Error(), "from the median") {
-				t.Fatalf("%s: %v", when, err)
+				t.Fatalf("Write(%s) = %v, want ErrClock with \"from the median\"", when, err)
 			}
 		}
-		wantRefused("both others are there")
+		wantRefused("with both peers")
 		m.links["ab"]()
-		m.until("b is away", func() bool { return !a.replicator.connected("b") })
-		wantRefused("one of them is there")
+		m.until("b is disconnected", func() bool { return !a.replicator.connected("b") })
+		wantRefused("with one peer")
 		m.links["ac"]()
-		m.until("c is away", func() bool { return !a.replicator.connected("c") })
-		wantRefused("nobody is there")
+		m.until("c is disconnected", func() bool { return !a.replicator.connected("c") })
+		wantRefused("without peers")
+
+		// The clock is corrected, and one peer confirms it.
 		c.by.Store(0)
 		m.link("a", "c")
-		m.until("c agrees with it", func() bool { return !a.members.clockSkewed.Load() })
+		m.until("the clock of c agrees", func() bool { return !a.members.clockSkewed.Load() })
 		if err := write(); err != nil {
-			t.Fatalf("write: %v", err)
+			t.Fatalf("Write(with a confirmed clock) = %v, want nil", err)
 		}
 	})
 }
 
-// A node whose clock is behind dates its cutoffs by those of its peers, from its first write on.
-func TestCutoffOfSlowClock(t *testing.T) {
+// A node whose clock is behind dates its cutoffs by the clocks of its peers, from its first write on and also after a
+// partition. Its own time would miss the latest tokens.
+func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
-		by     time.Duration
-		cut    []string // links
-		status string
+		by     time.Duration // the error of a's clock
+		cut    []string      // the peers that a loses after its first write
+		status string        // the expected Status().Clock
 	}{
 		{"25 s behind", -25 * time.Second, nil, "is 25s behind the other nodes"},
 		{"within the tolerance", -1900 * time.Millisecond, nil, "ok"},
@@ -284,10 +336,10 @@ func TestCutoffOfSlowClock(t *testing.T) {
 					request := []revocation.Request{{Match: match(t, "iss=i,sub="+user)}}
 					results, _, err := a.Write(t.Context(), request, WriteOptions{Ack: AckLocal})
 					if err != nil || results[0].Err != nil {
-						t.Fatal(results, err)
+						t.Fatalf("Write(a logout of %s) = %+v, %v; want success", user, results, err)
 					}
 					if early := time.Now().UnixMilli() - results[0].Rule.Value; early < 0 || early > 10 {
-						t.Errorf("the cutoff of %s is %d ms early", user, early)
+						t.Errorf("the cutoff of %s is %d ms early, want 0 to 10", user, early)
 					}
 				}
 
@@ -302,59 +354,74 @@ func TestCutoffOfSlowClock(t *testing.T) {
 				a.members.compareClocks()
 				logout("later")
 				if got := a.Status().Clock; got != c.status {
-					t.Errorf("the clock %s", got)
+					t.Errorf("Status().Clock = %q, want %q", got, c.status)
 				}
 			})
 		})
 	}
 }
 
-// One clock that is ahead does not move the cutoffs of the others, which would reject new logins.
+// One clock that is ahead does not move the cutoffs of the other nodes. If it did, they would reject new logins.
 func TestFastClockIsOutvoted(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		fast := &stepped{Clock: newRuntimeClock()}
 		fast.by.Store(int64(25 * time.Second))
 		m := withStepped(t, fast)
-		time.Sleep(3 * offsetsEvery)
+		time.Sleep(3 * offsetsEvery) // virtual time, for the nodes to compare their clocks
 		if wall, _ := m.nodes["b"].Wall(); wall != time.Now().UnixMilli() {
-			t.Errorf("b is %d ms ahead", wall-time.Now().UnixMilli())
+			t.Errorf("Wall() at b is %d ms ahead, want 0", wall-time.Now().UnixMilli())
 		}
-		if got := m.nodes["a"].Status().Clock; got != "is 25s ahead of the other nodes" {
-			t.Errorf("the clock %s", got)
+		const want = "is 25s ahead of the other nodes"
+		if got := m.nodes["a"].Status().Clock; got != want {
+			t.Errorf("Status().Clock at a = %q, want %q", got, want)
 		}
 	})
 }
 
-// movedClock is a clock whose wall hand is moved by hand.
+// shiftedWallClock is a clock whose wall time a test can shift. Its monotonic time is not affected.
 type movedClock struct {
 	clock.Clock
-	by atomic.Int64
+	by atomic.Int64 // the shift, a time.Duration
 }
 
 func (c *movedClock) Now() time.Time { return c.Clock.Now().Add(time.Duration(c.by.Load())) }
 
-// A machine that was stopped by its host, so that its monotonic clock stood still, does not take its view for fresh.
-func TestStoppedMachine(t *testing.T) {
+// When a host suspends a machine, the monotonic clock stands still and only the wall clock shows the gap. The node
+// counts that gap as staleness, but does not expire records by it.
+func TestSuspendedMachineBecomesStale(t *testing.T) {
 	clk := &movedClock{Clock: newRuntimeClock()}
-	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond, Clock: clk}, "a", "b", "c")
+	m := newMesh(t, Config{
+		Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond, Clock: clk,
+	}, "a", "b", "c")
 	m.ready()
 	now := time.Now()
 	c := claimsAt(t, now, "x")
 	a := m.nodes["a"]
-	m.until("a's view is fresh", func() bool { return a.Check(c).Status == revocation.Active })
+	m.until("a is fresh", func() bool { return a.Check(c).Status == revocation.Active })
+
 	m.links["ab"]()
 	m.links["ac"]()
-	m.until("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
+	m.until("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
 	if v := a.Check(c); v.Status != revocation.Active {
-		t.Fatalf("within MaxStaleness: %+v", v)
+		t.Fatalf("Check(just after the partition) = %+v, want active", v)
 	}
-	guarded := a.Now()
+
+	// The machine wakes up 31 seconds later.
+	nowBefore := a.Now()
 	clk.by.Store(int64(31 * time.Second))
-	m.until("a's view is old", func() bool { v := a.Check(c); return v.Cause == revocation.CauseStale && v.Age > 30*time.Second })
-	if s := a.Status(); s.QuorumAge < 30*time.Second || a.Now()-guarded > 10_000 {
-		t.Errorf("the view is %s old, and %d ms have passed for what expires", s.QuorumAge, a.Now()-guarded)
+	m.until("a is stale", func() bool {
+		v := a.Check(c)
+		return v.Cause == revocation.CauseStale && v.Age > 30*time.Second
+	})
+	s := a.Status()
+	if s.QuorumAge < 30*time.Second {
+		t.Errorf("QuorumAge = %s, want at least 30s", s.QuorumAge)
 	}
+	if a.Now()-nowBefore > 10_000 {
+		t.Errorf("Now() advanced by %d ms, want at most 10000", a.Now()-nowBefore)
+	}
+
 	m.link("a", "b")
-	m.until("a's view is fresh", func() bool { return a.Check(c).Status == revocation.Active })
+	m.until("a is fresh again", func() bool { return a.Check(c).Status == revocation.Active })
 }

@@ -55,21 +55,21 @@ type ClusterConfig struct {
 }
 
 const (
-	sessionsEvery  = 250 * time.Millisecond
+	sessionsEvery  = 250 * time.Millisecond // how often missing sessions are dialed
 	dialTimeout    = 5 * time.Second
-	dialBackoff    = 250 * time.Millisecond // after the first failure; it doubles up to maxBackoff
+	dialBackoff    = 250 * time.Millisecond // after the first failure; it doubles up to maxDialBackoff
 	maxBackoff     = 2 * time.Second
 	missedAfter    = 3 * time.Second // how long a member may be unreachable before the first warning
-	missedEvery    = time.Minute
-	crossDialWait  = 2 * time.Second // head start of the node with the lesser name when both could dial
+	missedEvery    = time.Minute     // between further warnings
+	crossDialWait  = 2 * time.Second // head start of the node whose name sorts first
 	votersEvery    = 100 * time.Millisecond
 	offsetsEvery   = time.Second
-	refusedEvery   = 10 * time.Second
-	maxVoterQueue  = 1024
-	autoVoterEvery = 5 * time.Second
+	refusedEvery   = 10 * time.Second // how often refused records of peers are logged
+	maxVoterQueue  = 1024             // events that may wait for the voters' state machine
+	autoVoterEvery = 5 * time.Second  // between two proposals of AutoVoters
 
-	// warnOffset is the clock skew, measured against the cluster's median, beyond which the node logs a warning. Beyond
-	// stopOffset it refuses writes.
+	// warnClockSkew is the clock skew, measured against the cluster's median, beyond which the node logs a warning.
+	// Beyond maxClockSkew it refuses writes.
 	warnOffset = 2 * time.Second
 	stopOffset = 30 * time.Second
 )
@@ -77,36 +77,41 @@ const (
 // membership is the node's part in a cluster: gossip, dialing, the list of voters and the comparison of clocks. A
 // single node has none.
 type membership struct {
-	n             *Node
-	cfg           *ClusterConfig
-	gossip        *cluster.Members // nil without gossip
-	datagrams     *datagrams       // nil without gossip
-	machine       *voters.Machine  // consensus on the list of voters; owned by votersLoop after begin
-	changed       chan struct{}    // signalled when gossip changes the member list
-	events        chan voters.Event
-	results       map[uint64]chan error // by proposal id; owned by votersLoop
-	asked         chan proposal
-	nextID        uint64
-	proposed      time.Duration // time when AutoVoters last proposed a voter
-	status        atomic.Pointer[voters.Status]
-	seeds         atomic.Pointer[[]seed] // nil unless SeedsVote is set and the seeds were resolved
-	offset        atomic.Int64           // time.Duration; see Node.ClockOffset
-	lead          atomic.Int64           // time.Duration that Node.tick adds to the wall clock; see measureLead
-	clockSkewed   atomic.Bool            // offset exceeds stopOffset, so writes are refused
-	refused       uint64                 // count of refused peer records at the last log; owned by reportRefused
-	clockAgreed   atomic.Bool            // the wall clock has agreed with a peer's since the start
-	clockJumped   atomic.Bool            // the wall clock has jumped and has not agreed with a peer's since
-	policiesKnown atomic.Bool            // all connected peers have sent their policies, or policyWait has passed
+	n         *Node
+	cfg       *ClusterConfig
+	gossip    *cluster.Members // nil without gossip
+	datagrams *datagrams       // nil without gossip
+
+	// The consensus on the list of voters. After begin, only votersLoop uses the fields that are not channels or
+	// atomic.
+	machine  *voters.Machine
+	changed  chan struct{}                 // signalled when gossip changes the member list
+	events   chan voters.Event             // messages from peers
+	results  map[uint64]chan error         // where to send the result of each open proposal, by id
+	asked    chan proposal                 // from Node.ChangeVoters
+	nextID   uint64                        // the id of the latest proposal
+	proposed time.Duration                 // when AutoVoters last proposed a voter, on the monotonic clock
+	status   atomic.Pointer[voters.Status] // the latest status of the state machine; never nil
+	seeds    atomic.Pointer[[]seed]        // nil unless SeedsVote is set and the seeds were resolved
+
+	offset        atomic.Int64 // time.Duration; see Node.ClockOffset
+	lead          atomic.Int64 // time.Duration that Node.tick adds to the wall clock
+	clockSkewed   atomic.Bool  // the offset exceeds maxClockSkew, so writes are refused
+	refused       uint64       // refused peer records at the last log line; owned by reportRefused
+	clockAgreed   atomic.Bool  // the wall clock has agreed with a peer's since the start
+	clockJumped   atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
+	policiesKnown atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
 
 	joined atomic.Bool // another node has had the same list of voters, or was a member during the last run
 
 	differences atomic.Pointer[differences] // written by policiesLoop
-	newcomer    atomic.Bool                 // the data directory is new, and no voter has had its claim names yet
+	newcomer    atomic.Bool                 // the data directory is new, and no voter has agreed on its claim names
 
-	mu    sync.Mutex
-	dials map[string]*dialing
+	mu    sync.Mutex          // guards dials and its values
+	dials map[string]*dialing // by node name
 }
 
+// newMembership validates the cluster configuration of n and sets up gossip. It starts no goroutine.
 func newMembership(n *Node) (*membership, error) {
 	cfg := *n.cfg.Cluster
 	if err := cfg.validate(); err != nil {
@@ -115,6 +120,7 @@ func newMembership(n *Node) (*membership, error) {
 	if len(cfg.FirstVoters) > 0 && !slices.Contains(cfg.FirstVoters, n.cfg.Name) {
 		cfg.BootstrapExpect = 0 // this node only joins
 	}
+
 	m := &membership{
 		n: n, cfg: &cfg, changed: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
 		results: make(map[uint64]chan error), dials: make(map[string]*dialing), asked: make(chan proposal, 16),
@@ -125,17 +131,23 @@ func newMembership(n *Node) (*membership, error) {
 	if m.cfg.Gossip.Bind == "" {
 		return m, nil
 	}
+
 	g := m.cfg.Gossip
-	g.Name, g.Clock, g.Logger = n.cfg.Name, n.cfg.Clock, n.cfg.Logger
+	g.Name = n.cfg.Name
+	g.Clock = n.cfg.Clock
+	g.Logger = n.cfg.Logger
 	m.datagrams = newDatagrams()
-	g.Meta, g.OnMessage = n.meta, m.datagrams.arrived
+	g.Meta = n.meta
+	g.OnMessage = m.datagrams.arrived
 	g.OnChange = func([]cluster.Member) { m.signal() }
+
 	var err error
 	m.gossip, err = cluster.New(g)
 	m.joined.Store(err == nil && m.gossip.HadPeers())
 	return m, err
 }
 
+// wakeDialer makes sessionsLoop look for missing sessions at once. It never blocks.
 func (m *membership) signal() {
 	select {
 	case m.changed <- struct{}{}:
@@ -143,16 +155,18 @@ func (m *membership) signal() {
 	}
 }
 
-// meta returns the metadata that this node announces through gossip.
+// gossipMeta returns the metadata that this node announces through gossip.
 func (n *Node) meta() cluster.Meta {
 	m := cluster.Meta{
-		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version, Epoch: n.replicator.epoch, Incarnation: n.replicator.incarnation,
+		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version,
+		Epoch: n.replicator.epoch, Incarnation: n.replicator.incarnation,
 		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
 		Joins: n.members.cfg.BootstrapExpect == 0, Withdraws: true, RepeatedIDs: true,
 		EarlierClients: n.replicator.uniqueOnly.Load() > 0,
 	}
 	id := sha256.Sum256(append([]byte("revokd cluster\x00"), n.cfg.Key[:]...))
 	copy(m.Cluster[:], id[:])
+
 	switch {
 	case n.caughtUp.Load():
 		m.State = cluster.Ready
@@ -169,6 +183,7 @@ func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return m.votersLoop(ctx) })
 	g.Go(func() error { return m.n.every(ctx, offsetsEvery, m.compareClocks) })
 	g.Go(func() error { return m.n.every(ctx, refusedEvery, m.reportRefused) })
+
 	if m.cfg.Policy != nil {
 		g.Go(func() error { return m.policiesLoop(ctx) })
 	}
@@ -178,6 +193,7 @@ func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 	if m.cfg.SeedsVote {
 		g.Go(func() error { return m.resolveSeeds(ctx) })
 	}
+
 	if m.gossip != nil {
 		g.Go(func() error { return m.gossip.Run(ctx) })
 		g.Go(func() error { return m.sessionsLoop(ctx) })
@@ -200,7 +216,9 @@ func (n *Node) Alone() bool {
 	if m == nil {
 		return true
 	}
-	// Before there is a list, a caller must not take the node for a member either: it would remember that.
+
+	// A node that bootstraps by itself counts as alone even before it has a list of voters. Otherwise a caller would
+	// take it for a member of a cluster, and remember that.
 	c := m.status.Load().Config
 	return m.cfg.BootstrapExpect == 1 && c.Number <= 1 && c.Losses == 0 && len(c.Voters) <= 1 && !m.joined.Load()
 }

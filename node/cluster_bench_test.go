@@ -15,11 +15,12 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// watched is a session that tells when a message has been taken in: the node then asks for the next one.
+// observedStream counts the bytes sent on a stream, and reports when the node has handled a message. That is when the
+// node asks for the next one.
 type watched struct {
 	Stream
-	taken func()
-	bytes *atomic.Int64 // sent
+	taken func()        // called before each Receive
+	bytes *atomic.Int64 // the number of bytes sent
 }
 
 func (w *watched) Send(b []byte) error {
@@ -32,29 +33,33 @@ func (w *watched) Receive() ([]byte, error) {
 	return w.Stream.Receive()
 }
 
-// trial is revocations of one writer and when they were seen elsewhere.
+// propagationTrial holds the revocations of one writer, and measures when each takes effect on the other nodes.
 type trial struct {
 	requests []revocation.Request
-	claims   []*revocation.Claims
-	written  []atomic.Int64 // when the write began, nanoseconds since the start; 0: not yet
+	claims   []*revocation.Claims // for each request, a token that it revokes
+	written  []atomic.Int64       // when each write began, in nanoseconds since began; 0: not yet
 	began    time.Time
-	mu       sync.Mutex
-	seen     map[string]int // by node
-	delays   map[string][]time.Duration
+	mu       sync.Mutex                 // guards the fields below
+	seen     map[string]int             // by node: how many of the revocations are in force there
+	delays   map[string][]time.Duration // by node: how long each of them took
 }
 
+// newPropagationTrial prepares count revocations whose token ids begin with name.
 func newTrial(t testing.TB, name string, count int) *trial {
 	now := time.Now()
-	tr := &trial{written: make([]atomic.Int64, count), began: now, seen: map[string]int{}, delays: map[string][]time.Duration{}}
+	tr := &trial{
+		written: make([]atomic.Int64, count), began: now, seen: map[string]int{}, delays: map[string][]time.Duration{},
+	}
 	for i := range count {
 		id := fmt.Sprintf("%s-%d", name, i)
-		tr.requests = append(tr.requests, revocation.Request{Match: match(t, "iss=i,jti="+id), ExpiresAt: now.Add(time.Hour).UnixMilli()})
+		request := revocation.Request{Match: match(t, "iss=i,jti="+id), ExpiresAt: now.Add(time.Hour).UnixMilli()}
+		tr.requests = append(tr.requests, request)
 		tr.claims = append(tr.claims, claimsAt(t, now, id))
 	}
 	return tr
 }
 
-// look notes what a node has begun to answer Revoked for.
+// observe records the delay of each revocation that has taken effect on n since the last call.
 func (tr *trial) look(name string, n *Node) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -69,7 +74,8 @@ func (tr *trial) look(name string, n *Node) {
 	tr.seen[name] = i
 }
 
-// everywhere waits until others have seen all, and returns for each revocation how long it took to be visible on the last node.
+// awaitDelays waits until all revocations are in force on the nodes in others. It returns for each revocation how long
+// it took to reach the last of them.
 func (tr *trial) everywhere(t testing.TB, others []string) []time.Duration {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) { // between polls
 		tr.mu.Lock()
@@ -82,9 +88,10 @@ func (tr *trial) everywhere(t testing.TB, others []string) []time.Duration {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("seen %v of %d", tr.seen, len(tr.claims))
+			t.Fatalf("revocations in force after a minute = %v, want %d on each node", tr.seen, len(tr.claims))
 		}
 	}
+
 	all := make([]time.Duration, len(tr.claims))
 	for _, name := range others {
 		for i, d := range tr.delays[name] {
@@ -94,6 +101,7 @@ func (tr *trial) everywhere(t testing.TB, others []string) []time.Duration {
 	return all
 }
 
+// reportDelays reports the median, the p99 and the maximum of the delays. It sorts all.
 func reportDelays(b *testing.B, all []time.Duration, suffix string) {
 	slices.Sort(all)
 	b.ReportMetric(float64(all[len(all)/2].Microseconds())/1000, "p50-ms"+suffix)
@@ -101,7 +109,7 @@ func reportDelays(b *testing.B, all []time.Duration, suffix string) {
 	b.ReportMetric(float64(all[len(all)-1].Microseconds())/1000, "max-ms"+suffix)
 }
 
-// cpuTime is what this process has used: on a machine with other work it says more than the time on the wall.
+// cpuTime returns the CPU time that this process has used. On a busy machine it says more than the elapsed time.
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -112,15 +120,17 @@ func cpuTime(b *testing.B) time.Duration {
 
 var five = []string{"a", "b", "c", "d", "e"}
 
-// watchedMesh is five nodes without disks; look is called on a node after each message that it has taken in.
-func watchedMesh(b *testing.B, cfg Config, look func(name, peer string, n *Node)) (m *mesh, bytes *atomic.Int64) {
-	cfg.Durability, cfg.Key = DurabilityMemory, testKey
+// newObservedMesh starts five nodes without disks. It calls observe on a node after each message that the node has
+// handled, and counts the bytes that all nodes send.
+func watchedMesh(b *testing.B, cfg Config, observe func(name, peer string, n *Node)) (m *mesh, bytes *atomic.Int64) {
+	cfg.Durability = DurabilityMemory
+	cfg.Key = testKey
 	bytes = new(atomic.Int64)
 	var nodes atomic.Pointer[map[string]*Node]
 	m = newWrapped(b, cfg, func(name, peer string, s Stream) Stream {
 		return &watched{Stream: s, bytes: bytes, taken: func() {
 			if list := nodes.Load(); list != nil {
-				look(name, peer, (*list)[name])
+				observe(name, peer, (*list)[name])
 			}
 		}}
 	}, five...)
@@ -129,8 +139,8 @@ func watchedMesh(b *testing.B, cfg Config, look func(name, peer string, n *Node)
 	return m, bytes
 }
 
-// BenchmarkPropagation: single revocations on all five nodes in turn, in one process without disks, from the call until the last node
-// answers Revoked.
+// BenchmarkPropagation measures the time from a write until the last of five nodes answers Revoked. The nodes take
+// turns writing single revocations at a fixed rate. They run in one process without disks.
 func BenchmarkPropagation(b *testing.B) {
 	for _, rate := range []int{100, 1_000, 10_000} {
 		b.Run(fmt.Sprintf("%d", rate), func(b *testing.B) {
@@ -140,23 +150,27 @@ func BenchmarkPropagation(b *testing.B) {
 				trials[name] = newTrial(b, name, count)
 			}
 			m, _ := watchedMesh(b, Config{}, func(name, peer string, n *Node) { trials[peer].look(name, n) })
+
 			b.ResetTimer()
 			began := time.Now()
 			for i := range count * len(five) {
 				if wait := time.Until(began.Add(time.Second * time.Duration(i) / time.Duration(rate))); wait > 0 {
-					time.Sleep(wait) // the rate of the load
+					time.Sleep(wait) // keeps to the rate
 				}
 				name := five[i%len(five)]
 				tr := trials[name]
 				tr.written[i/len(five)].Store(int64(time.Since(tr.began)))
-				if _, _, err := m.nodes[name].Write(b.Context(), tr.requests[i/len(five):][:1], WriteOptions{Ack: AckLocal}); err != nil {
+				request := tr.requests[i/len(five):][:1]
+				if _, _, err := m.nodes[name].Write(b.Context(), request, WriteOptions{Ack: AckLocal}); err != nil {
 					b.Fatalf("Write: %v", err)
 				}
 			}
 			took := time.Since(began)
+
 			var all []time.Duration
 			for _, name := range five {
-				all = append(all, trials[name].everywhere(b, slices.DeleteFunc(slices.Clone(five), func(n string) bool { return n == name }))...)
+				others := slices.DeleteFunc(slices.Clone(five), func(n string) bool { return n == name })
+				all = append(all, trials[name].everywhere(b, others)...)
 			}
 			reportDelays(b, all, "")
 			b.ReportMetric(float64(len(all))/took.Seconds(), "revocations/s")
@@ -164,8 +178,8 @@ func BenchmarkPropagation(b *testing.B) {
 	}
 }
 
-// BenchmarkBulk: a million revocations in batches of a thousand on one node until all five have them, and single ones on another node
-// meanwhile.
+// BenchmarkBulk measures how long a million revocations, written on one node in batches of a thousand, take to reach
+// all five nodes. With beside=true it also measures the delay of single revocations that another node writes meanwhile.
 func BenchmarkBulk(b *testing.B) {
 	count := 1_000_000
 	if testing.Short() {
@@ -180,8 +194,12 @@ func BenchmarkBulk(b *testing.B) {
 					single.look(name, n)
 				}
 			})
+
 			b.ResetTimer()
-			began, used := time.Now(), cpuTime(b)
+			began := time.Now()
+			used := cpuTime(b)
+
+			// Node b writes a single revocation every 2 ms.
 			var writers sync.WaitGroup
 			stop := make(chan struct{})
 			wrote := 0
@@ -196,27 +214,39 @@ func BenchmarkBulk(b *testing.B) {
 						case <-t.C:
 						}
 						single.written[wrote].Store(int64(time.Since(single.began)))
-						if _, _, err := m.nodes["b"].Write(b.Context(), single.requests[wrote:][:1], WriteOptions{Ack: AckLocal}); err != nil {
+						request := single.requests[wrote:][:1]
+						_, _, err := m.nodes["b"].Write(b.Context(), request, WriteOptions{Ack: AckLocal})
+						if err != nil {
 							b.Errorf("Write: %v", err)
 						}
 					}
 				})
 			}
+
+			// Node a writes the bulk.
 			batch := make([]revocation.Request, MaxBatch)
 			for first := 0; first < count; first += MaxBatch {
 				for i := range batch {
-					batch[i] = revocation.Request{Match: match(b, "iss=i,jti=bulk-"+strconv.Itoa(first+i)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
+					batch[i] = revocation.Request{
+						Match:     match(b, "iss=i,jti=bulk-"+strconv.Itoa(first+i)),
+						ExpiresAt: now.Add(time.Hour).UnixMilli(),
+					}
 				}
-				if _, _, err := m.nodes["a"].Write(b.Context(), batch, WriteOptions{Ack: AckLocal, Bulk: true}); err != nil {
+				_, _, err := m.nodes["a"].Write(b.Context(), batch, WriteOptions{Ack: AckLocal, Bulk: true})
+				if err != nil {
 					b.Fatalf("Write: %v", err)
 				}
 			}
 			b.ReportMetric(time.Since(began).Seconds(), "s-written")
 			for _, name := range five {
-				m.until("all there", func() bool { records, _ := m.nodes[name].table.Size(); return records >= count })
+				m.until(name+" has all records", func() bool {
+					records, _ := m.nodes[name].table.Size()
+					return records >= count
+				})
 			}
 			b.ReportMetric(time.Since(began).Seconds(), "s-everywhere")
 			b.ReportMetric((cpuTime(b) - used).Seconds(), "cpu-s")
+
 			close(stop)
 			writers.Wait()
 			if beside {

@@ -12,12 +12,12 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 )
 
-// dialing is the reconnection state for one peer. membership.mu guards it. Times are on the monotonic clock.
+// dialState is the reconnection state for one peer. membership.mu guards it. Times are on the monotonic clock.
 type dialing struct {
 	busy    bool          // a dial or its session is in progress
-	missing time.Duration // when the peer was last seen connected
+	missing time.Duration // when the peer was last seen connected, or else first wanted
 	next    time.Duration // earliest time of the next attempt
-	backoff time.Duration
+	backoff time.Duration // the current pause between attempts, before jitter
 	warned  time.Duration // time of the last warning that there is no session; 0: none since the last session
 	err     error         // of the last attempt
 }
@@ -41,7 +41,7 @@ func (m *membership) sessionsLoop(ctx context.Context) error {
 	}
 }
 
-// living counts the members that may write records: those with an API that have neither left nor died.
+// countWriters counts the members that may write records: those with an API that have neither left nor died.
 func living(members []cluster.Member) (n int) {
 	for _, p := range members {
 		if p.Meta.APIAddr != "" && p.Status != cluster.Left && p.Status != cluster.Dead {
@@ -51,18 +51,20 @@ func living(members []cluster.Member) (n int) {
 	return n
 }
 
-// dialMissing dials the neighbours that have no session. Of two nodes the one with the lesser name dials at once, and
-// the other only after crossDialWait.
+// dialMissing dials the neighbours that have no session. Of two nodes, the one whose name sorts first dials at once,
+// and the other only after crossDialWait.
 func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 	now := m.n.cfg.Clock.Mono()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for name, addr := range m.wanted() {
 		d := m.dials[name]
 		if d == nil {
 			d = &dialing{missing: now}
 			m.dials[name] = d
 		}
+
 		switch {
 		case m.n.replicator.connected(name):
 			d.missing = now
@@ -70,8 +72,8 @@ func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 				d.warned = 0
 				m.n.log.Info("there is a session again", "node", name)
 			}
-		case d.busy || now < d.next:
-		case m.n.cfg.Name > name && now-d.missing < crossDialWait:
+		case d.busy || now < d.next: // an attempt is running, or it is too early for the next
+		case m.n.cfg.Name > name && now-d.missing < crossDialWait: // the peer dials first
 		default:
 			d.busy = true
 			g.Go(func() error {
@@ -82,7 +84,8 @@ func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 	}
 }
 
-// wanted returns the members with which this node needs a session, and their addresses.
+// wantedPeers returns the API addresses, by name, of the members with which this node needs a session. It also forgets
+// the dial state of all others. m.mu must be held.
 func (m *membership) wanted() map[string]string {
 	st := m.status.Load()
 	list := neighbours(m.gossip.Members(), st.Config, m.n.cfg.Name)
@@ -90,6 +93,7 @@ func (m *membership) wanted() map[string]string {
 	for name, addr := range neighbours(m.gossip.Members(), st.Before, m.n.cfg.Name) {
 		list[name] = addr
 	}
+
 	for name := range m.dials {
 		if list[name] == "" && !m.dials[name].busy {
 			delete(m.dials, name)
@@ -106,9 +110,12 @@ func neighbours(members []cluster.Member, config voters.Config, name string) map
 	votes := func(name string) bool {
 		return slices.ContainsFunc(config.Voters, func(v voters.Voter) bool { return v.Name == name })
 	}
+
 	members = slices.DeleteFunc(slices.Clone(members), func(p cluster.Member) bool {
-		return p.Meta.APIAddr == "" || p.Status == cluster.Left || p.Name != name && p.Status == cluster.Dead && !votes(p.Name)
+		return p.Meta.APIAddr == "" || p.Status == cluster.Left ||
+			p.Name != name && p.Status == cluster.Dead && !votes(p.Name)
 	})
+
 	list := make(map[string]string)
 	self := slices.IndexFunc(members, func(p cluster.Member) bool { return p.Name == name })
 	if self < 0 {
@@ -122,18 +129,21 @@ func neighbours(members []cluster.Member, config voters.Config, name string) map
 	return list
 }
 
-// session dials a peer and runs the session until it ends. Then it schedules the next attempt: at once if the dial has
-// timed out, and otherwise with backoff and jitter.
+// dialAndServe dials a peer and runs the session until it ends. Then it schedules the next attempt: at once if the dial
+// has timed out, and otherwise with backoff and jitter.
 func (m *membership) session(ctx context.Context, name, addr string, d *dialing) {
 	began := m.n.cfg.Clock.Mono()
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	stream, err := m.cfg.Dial(dialCtx, name, addr)
-	// The duration tells a timeout better than the error does: unanswered ARP, for one, ends in "no route to host".
+	// A timeout is recognized by its duration, not by its error. For example, an unanswered ARP request ends in "no
+	// route to host".
 	timedOut := err != nil && m.n.cfg.Clock.Mono()-began >= maxBackoff
 	if err == nil {
 		err = m.n.Session(ctx, stream, SessionPeer{Name: name, Dialed: true})
 	}
 	cancel()
+
+	// Schedule the next attempt. After a session that has lasted, the backoff starts over.
 	now := m.n.cfg.Clock.Mono()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -142,17 +152,23 @@ func (m *membership) session(ctx context.Context, name, addr string, d *dialing)
 		d.backoff = dialBackoff
 	}
 	d.err = err
-	d.busy, d.next = false, now+d.backoff/2+time.Duration(random()%uint64(d.backoff/2))
+	d.busy = false
+	d.next = now + d.backoff/2 + time.Duration(random()%uint64(d.backoff/2))
 	if timedOut { // a pause would only delay the recovery from a partition
-		d.backoff, d.next = 0, now
+		d.backoff = 0
+		d.next = now
 		m.signal()
 	}
+
+	// Warn only if the peer has been unreachable for a while, and not after every attempt.
 	switch {
 	case ctx.Err() != nil:
-	case now-d.missing < missedAfter || d.warned != 0 && now-d.warned < missedEvery || m.n.replicator.connected(name):
+	case now-d.missing < missedAfter || d.warned != 0 && now-d.warned < missedEvery ||
+		m.n.replicator.connected(name):
 		m.n.log.Debug("no session", "node", name, "error", err)
 	default:
 		d.warned = now
-		m.n.log.Warn("there is no session with a member, so replication with it is incomplete", "node", name, "address", addr, "for", (now - d.missing).Round(time.Second).String(), "error", err)
+		m.n.log.Warn("there is no session with a member, so replication with it is incomplete",
+			"node", name, "address", addr, "for", (now - d.missing).Round(time.Second).String(), "error", err)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// The pause after a failed dial doubles up to a limit. After a dial that timed out there is no pause, because it would
+// only delay the recovery from a partition.
 func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		var takes time.Duration
@@ -23,7 +25,9 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 			t.Fatalf("New: %v", err)
 		}
 		defer n.Close()
-		m, d := n.members, new(dialing)
+
+		m := n.members
+		d := new(dialing)
 		for i, step := range []struct{ takes, backoff time.Duration }{
 			{0, dialBackoff},
 			{0, 2 * dialBackoff},
@@ -37,11 +41,11 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 			takes = step.takes
 			m.session(t.Context(), "b", "b:7950", d)
 			if pause := d.next - cfg.Clock.Mono(); pause < step.backoff/2 || pause > step.backoff {
-				t.Errorf("dial %d: a pause of %s, want %s to %s", i, pause, step.backoff/2, step.backoff)
+				t.Errorf("dial %d: pause = %s, want %s to %s", i, pause, step.backoff/2, step.backoff)
 			}
 			woken := len(m.changed) > 0
 			if woken != (step.backoff == 0) {
-				t.Errorf("dial %d: the loop is woken: %t", i, woken)
+				t.Errorf("dial %d: dialer woken = %t, want %t", i, woken, step.backoff == 0)
 			}
 			if woken {
 				<-m.changed

@@ -16,14 +16,16 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// This file decides which nodes form the first list of voters. A mere count is not safe: two voters that have lost
-// their disks and any empty node are three as well, and would form a cluster that knows no revocation.
+// This file decides which nodes form the first list of voters. Counting them is not safe. In a cluster of three, two
+// voters that have lost their disks plus any empty node are also three, and would form a new cluster that knows no
+// revocation.
 
 const (
 	resolveEvery   = time.Second
 	resolveTimeout = 2 * time.Second
 )
 
+// validate checks that the settings which name the first voters agree with BootstrapExpect.
 func (c *ClusterConfig) validate() error {
 	switch {
 	case c.SeedsVote && (len(c.FirstVoters) > 0 || c.BootstrapExpect != len(c.Gossip.Seeds)):
@@ -44,8 +46,9 @@ type seed struct {
 	local bool         // one of addrs belongs to this machine
 }
 
-// is reports whether s is the address of a member. wildcard says that the member is this node, and that it listens on
-// all interfaces: a machine's own name often resolves to another address than the one that it advertises.
+// matches reports whether s is the address of the member p. wildcard says that p is this node and listens on all
+// interfaces. Then any local address matches, because a machine's own name often resolves to another address than the
+// one that it advertises.
 func (s *seed) is(p cluster.Member, wildcard bool) bool {
 	apiHost, _, _ := net.SplitHostPort(p.Meta.APIAddr)
 	return p.Addr.Port() == s.port &&
@@ -63,6 +66,7 @@ func (m *membership) resolveSeeds(ctx context.Context) error {
 		}
 		lookups.Wait()
 		m.seeds.Store(&seeds)
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -72,7 +76,8 @@ func (m *membership) resolveSeeds(ctx context.Context) error {
 	return nil
 }
 
-// resolveSeed drops errors: such a seed matches no member, and [Node.Ready] names it.
+// resolveSeed looks up the addresses of a seed given as host:port. It drops errors: a seed that cannot be resolved
+// matches no member, and [Node.Ready] names it.
 func resolveSeed(ctx context.Context, r cluster.Resolver, text string) seed {
 	host, service, _ := net.SplitHostPort(text)
 	port, _ := strconv.ParseUint(service, 10, 16)
@@ -80,14 +85,15 @@ func resolveSeed(ctx context.Context, r cluster.Resolver, text string) seed {
 	if r == nil {
 		r = net.DefaultResolver
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	addrs, _ := r.LookupNetIP(ctx, "ip", host)
-	own, _ := net.InterfaceAddrs()
+	localAddrs, _ := net.InterfaceAddrs()
 	for _, addr := range addrs {
 		addr = addr.Unmap()
 		s.addrs = append(s.addrs, addr)
-		s.local = s.local || addr.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
+		s.local = s.local || addr.IsLoopback() || slices.ContainsFunc(localAddrs, func(a net.Addr) bool {
 			prefix, err := netip.ParsePrefix(a.String())
 			return err == nil && prefix.Addr().Unmap() == addr
 		})
@@ -95,9 +101,10 @@ func resolveSeed(ctx context.Context, r cluster.Resolver, text string) seed {
 	return s
 }
 
-// namesAt returns the names of the members at the seeds, and the seeds that do not stand for exactly one further
-// member. self is the name of this node if it listens on all interfaces, or "".
-func namesAt(seeds []seed, members []cluster.Member, self string) (names, vacant []string) {
+// namesAtSeeds returns the names of the live members at the seeds' addresses. unmatched has the other seeds: those that
+// match no member, several members, or one that an earlier seed has matched. self is the name of this node if it
+// listens on all interfaces, or "".
+func namesAt(seeds []seed, members []cluster.Member, self string) (names, unmatched []string) {
 	for _, s := range seeds {
 		var found []string
 		for _, p := range members {
@@ -106,26 +113,29 @@ func namesAt(seeds []seed, members []cluster.Member, self string) (names, vacant
 			}
 		}
 		if len(found) != 1 || slices.Contains(names, found[0]) {
-			vacant = append(vacant, s.text)
+			unmatched = append(unmatched, s.text)
 			continue
 		}
 		names = append(names, found[0])
 	}
-	return names, vacant
+	return names, unmatched
 }
 
-// named reports whether the configuration says which nodes are the first voters, and not only how many.
+// namesFirstVoters reports whether the configuration says which nodes are the first voters, and not only how many.
 func (c *ClusterConfig) named() bool { return c.SeedsVote || len(c.FirstVoters) > 0 }
 
-// firstVoters returns the names of the first voters, as far as they are known, and the seeds whose node is not.
-func (m *membership) firstVoters() (names, vacant []string) {
+// firstVoters returns the names of the first voters, as far as they are known, and the seeds for which no node is known
+// yet.
+func (m *membership) firstVoters() (names, unmatched []string) {
 	if !m.cfg.SeedsVote {
 		return m.cfg.FirstVoters, nil
 	}
+
 	seeds := m.seeds.Load()
 	if seeds == nil || m.gossip == nil {
 		return nil, m.cfg.Gossip.Seeds
 	}
+
 	self := ""
 	if bind, err := netip.ParseAddrPort(m.cfg.Gossip.Bind); err == nil && bind.Addr().IsUnspecified() {
 		self = m.n.cfg.Name
@@ -133,27 +143,30 @@ func (m *membership) firstVoters() (names, vacant []string) {
 	return namesAt(*seeds, m.gossip.Members(), self)
 }
 
-// bootstrap returns the event that lets the voters' state machine form the first list from some of the connected nodes,
-// seen. It is empty if this node must neither propose nor accept a first list.
-func (m *membership) bootstrap(seen []voters.Voter) voters.Bootstrap {
+// bootstrapEvent returns the event that lets the voters' state machine form the first list. connected has this node and
+// its connected peers. The event is empty if this node must neither propose nor accept a first list.
+func (m *membership) bootstrap(connected []voters.Voter) voters.Bootstrap {
 	names, _ := m.firstVoters()
-	if !m.mayBegin(seen) || m.cfg.named() && !slices.Contains(names, m.n.cfg.Name) {
+	if !m.mayBegin(connected) || m.cfg.named() && !slices.Contains(names, m.n.cfg.Name) {
 		return voters.Bootstrap{}
 	}
+
+	// The candidates are the named nodes or, without names, all that do not merely join.
 	members := m.gossip.Members()
-	seen = slices.DeleteFunc(seen, func(v voters.Voter) bool {
+	connected = slices.DeleteFunc(connected, func(v voters.Voter) bool {
 		if m.cfg.named() {
 			return !slices.Contains(names, v.Name)
 		}
 		return slices.ContainsFunc(members, func(p cluster.Member) bool { return p.Name == v.Name && p.Meta.Joins })
 	})
-	if m.cfg.BootstrapExpect > 1 && !m.agreesWith(seen) {
+	if m.cfg.BootstrapExpect > 1 && !m.agreesWith(connected) {
 		return voters.Bootstrap{}
 	}
-	return voters.Bootstrap{Expect: m.cfg.BootstrapExpect, Seen: seen, Named: m.cfg.named()}
+	return voters.Bootstrap{Expect: m.cfg.BootstrapExpect, Seen: connected, Named: m.cfg.named()}
 }
 
-// awaitedFirst explains which of the named first voters this node waits for, or returns "".
+// missingFirstVoters returns a message that lists the named first voters that this node waits for, or "" if there are
+// none.
 func (m *membership) awaitedFirst(connected []string) string {
 	names, missing := m.firstVoters()
 	missing = slices.Clone(missing)
@@ -165,6 +178,7 @@ func (m *membership) awaitedFirst(connected []string) string {
 	if len(missing) == 0 {
 		return ""
 	}
+
 	why := "all first voters are needed, and these are missing: " + strings.Join(missing, ", ")
 	if m.cfg.SeedsVote {
 		why += " (if they run and advertise other addresses, name them with --first-voters)"

@@ -14,7 +14,7 @@ import (
 // hostsFile resolves host names without DNS. It has no SRV records.
 type hostsFile struct {
 	cluster.Resolver
-	addrs map[string]string
+	addrs map[string]string // by host name: addresses, separated by spaces
 }
 
 func (h hostsFile) LookupNetIP(_ context.Context, _, host string) (addrs []netip.Addr, err error) {
@@ -27,7 +27,9 @@ func (h hostsFile) LookupNetIP(_ context.Context, _, host string) (addrs []netip
 	return addrs, err
 }
 
-func TestNamesAtSeeds(t *testing.T) {
+// A seed names a first voter only if it matches exactly one live member that no earlier seed has matched. It matches by
+// gossip address, by the host of the API, or by any local address if this node listens on all interfaces.
+func TestEachSeedMustMatchExactlyOneMember(t *testing.T) {
 	hosts := hostsFile{addrs: map[string]string{
 		"a": "203.0.113.1", "b": "::ffff:203.0.113.2", "c": "203.0.113.3",
 		"alias": "203.0.113.2", "dead": "203.0.113.5",
@@ -45,7 +47,12 @@ func TestNamesAtSeeds(t *testing.T) {
 		member("n4", "203.0.113.4:7956", "D.example:7950", cluster.Alive),
 		member("n5", "203.0.113.5:7956", "203.0.113.5:7950", cluster.Dead),
 	}
-	for _, c := range []struct{ seeds, self, want string }{
+
+	for _, c := range []struct {
+		seeds string
+		self  string // this node, if it listens on all interfaces
+		want  string // the names found, and the unmatched seeds
+	}{
 		{"a:7956 b:7956 c:7956", "", "[n1 n2 n3] []"},
 		{"a:7956 b:7956 d.example:7956", "", "[n1 n2 n4] []"},
 		{"own:7956 b:7956 c:7956", "n1", "[n1 n2 n3] []"},
@@ -59,7 +66,7 @@ func TestNamesAtSeeds(t *testing.T) {
 			seeds = append(seeds, resolveSeed(t.Context(), hosts, text))
 		}
 		if got := fmt.Sprint(namesAt(seeds, members, c.self)); got != c.want {
-			t.Errorf("%s on %q: %s, want %s", c.seeds, c.self, got, c.want)
+			t.Errorf("namesAtSeeds(%s, self %q) = %s, want %s", c.seeds, c.self, got, c.want)
 		}
 	}
 }

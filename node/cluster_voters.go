@@ -17,9 +17,10 @@ import (
 // ErrVoters: a change of the voters was refused, or is not in force yet. The error message gives the reason.
 var ErrVoters = errors.New("the voters were not changed")
 
+// proposal is a change of the voters on its way from [Node.ChangeVoters] to votersLoop.
 type proposal struct {
-	event  func(id uint64, now int64) voters.Event
-	result chan error
+	event  func(id uint64, now int64) voters.Event // makes the event; now is monotonic time in ms
+	result chan error                              // buffered; gets the outcome once
 }
 
 // Keys of the voters' state in the journal's metadata.
@@ -35,14 +36,17 @@ func (m *membership) begin() error {
 		state, _ = m.n.journal.Get(metaVoters)
 		history, _ = m.n.journal.Get(metaHistory)
 	}
+
 	self := voters.Voter{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}
 	machine, err := voters.Open(self, state, history, random())
 	if err != nil {
 		return fmt.Errorf("the state of the voters in the journal: %w", err)
 	}
 	if before := machine.Status().Before; !before.IsZero() && machine.Config().IsZero() {
-		m.n.log.Warn("the data was restored or repaired: this node votes again when it has caught up with the voters", "voters_before", before.String())
+		m.n.log.Warn("the data was restored or repaired: this node votes again when it has caught up with the voters",
+			"voters_before", before.String())
 	}
+
 	m.machine = machine
 	m.beginNewcomer()
 	m.apply()
@@ -57,17 +61,20 @@ func (m *membership) singleNode() bool {
 	return m.cfg.BootstrapExpect == 1 && alone(m.machine.Config()) && alone(m.machine.Status().Before)
 }
 
-// apply puts the state machine's current list of voters in force, if it has changed.
+// applyVoters puts the state machine's current list of voters in force, if it has changed.
 func (m *membership) apply() {
 	st := m.machine.Status()
 	old := m.status.Swap(&st)
 	if st.Config.IsZero() || old.Hash == st.Hash && old.Votes == st.Votes {
 		return
 	}
+
+	// Losses goes into the high bits, so that a list with more accepted losses always has the higher number.
 	v := replication.Voters{Number: uint64(st.Config.Losses)<<40 + st.Config.Number, Hash: st.Hash}
 	for _, voter := range st.Config.Voters {
 		v.Names = append(v.Names, voter.Name)
 	}
+
 	m.n.setVoters(v, st.Votes)
 	m.n.log.Info("voters", "number", st.Config.Number, "names", v.Names, "this_node_votes", st.Votes)
 	if m.gossip != nil {
@@ -81,13 +88,15 @@ func (m *membership) votersLoop(ctx context.Context) error {
 	t := time.NewTicker(votersEvery)
 	defer t.Stop()
 	now := func() int64 { return m.n.cfg.Clock.Mono().Milliseconds() }
+
 	for {
 		var err error
 		select {
 		case <-ctx.Done():
 			return nil
 		case e := <-m.events:
-			// The message may propose the first list of voters, and judging that needs a current view of the peers.
+			// The message may propose the first list of voters. To judge that, the state machine must know which peers
+			// are connected right now.
 			if m.status.Load().Config.IsZero() {
 				err = m.observePeers(ctx)
 			}
@@ -123,52 +132,62 @@ func (m *membership) observePeers(ctx context.Context) error {
 			return err
 		}
 	}
+
 	// Only peers with a session count, because sessions are authenticated. Gossip proves no identity, and a node that
 	// only gossips could block the bootstrap.
-	seen := []voters.Voter{{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}}
+	connected := []voters.Voter{{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}}
 	for _, p := range m.n.Peers() {
 		if p.Client || p.Incarnation == (replication.Incarnation{}) {
 			continue
 		}
 		v := voters.Voter{Name: p.Name, Incarnation: voters.Incarnation(p.Incarnation)}
-		seen = append(seen, v)
+		connected = append(connected, v)
 		if err := m.step(ctx, voters.PeerSeen{Name: v.Name, Incarnation: v.Incarnation}); err != nil {
 			return err
 		}
 	}
+
 	if m.gossip == nil {
 		return nil
 	}
 	st := m.status.Load()
 	if st.Config.IsZero() && m.cfg.BootstrapExpect > 0 {
-		return m.step(ctx, m.bootstrap(seen))
+		return m.step(ctx, m.bootstrap(connected))
 	}
-	if now := m.n.cfg.Clock.Mono(); m.cfg.AutoVoters && st.Votes && st.Settled && now >= m.proposed+autoVoterEvery {
+
+	// With AutoVoters, propose one ready member at a time.
+	now := m.n.cfg.Clock.Mono()
+	if m.cfg.AutoVoters && st.Votes && st.Settled && now >= m.proposed+autoVoterEvery {
 		for _, p := range m.gossip.Members() {
 			inList := slices.ContainsFunc(st.Config.Voters, func(v voters.Voter) bool { return v.Name == p.Name })
-			if !inList && p.Status == cluster.Alive && p.Meta.State == cluster.Ready && len(st.Config.Voters) < voters.MaxVoters {
+			if !inList && p.Status == cluster.Alive && p.Meta.State == cluster.Ready &&
+				len(st.Config.Voters) < voters.MaxVoters {
 				m.nextID++
 				m.proposed = now
-				return m.step(ctx, voters.Propose{ID: m.nextID, Op: voters.Add, Name: p.Name, Until: (now + autoVoterEvery).Milliseconds()})
+				until := (now + autoVoterEvery).Milliseconds()
+				return m.step(ctx, voters.Propose{ID: m.nextID, Op: voters.Add, Name: p.Name, Until: until})
 			}
 		}
 	}
 	return nil
 }
 
-// mayBegin reports whether a first list of voters may be formed: all seeds have been tried, every member that announces
-// a list of voters is connected, and this node has caught up with its peers. Gossip may lag by seconds, so a node that
-// bootstraps alone must be connected to all members.
-func (m *membership) mayBegin(seen []voters.Voter) bool {
-	if _, waits := m.gossip.Rival(); waits || !m.gossip.Looked() {
+// mayBootstrap reports whether a first list of voters may be formed: all seeds have been tried, every member that
+// announces a list of voters is connected, and this node has caught up with its peers. Gossip may lag by seconds, so a
+// node that bootstraps alone must be connected to all members.
+func (m *membership) mayBegin(connected []voters.Voter) bool {
+	if _, hasRival := m.gossip.Rival(); hasRival || !m.gossip.Looked() {
 		return false
 	}
+
 	for _, p := range m.gossip.Members() {
-		there := p.Status == cluster.Alive || p.Status == cluster.Suspect
-		if there && p.Name != m.n.cfg.Name && (p.Meta.Voters != 0 || m.cfg.BootstrapExpect == 1) && !slices.ContainsFunc(seen, func(v voters.Voter) bool { return v.Name == p.Name }) {
+		alive := p.Status == cluster.Alive || p.Status == cluster.Suspect
+		if alive && p.Name != m.n.cfg.Name && (p.Meta.Voters != 0 || m.cfg.BootstrapExpect == 1) &&
+			!slices.ContainsFunc(connected, func(v voters.Voter) bool { return v.Name == p.Name }) {
 			return false
 		}
 	}
+
 	for _, p := range m.n.Peers() {
 		// The peer is ahead, or has not sent its version vector yet.
 		if !p.Client && (p.Ahead > 0 || p.ViewAge == math.MaxInt64) {
@@ -204,10 +223,12 @@ func (m *membership) step(ctx context.Context, e voters.Event) error {
 // persist makes the voters' state durable. It retries for as long as the disk refuses writes.
 func (m *membership) persist(ctx context.Context, p voters.Persist) error {
 	for m.n.journal != nil {
-		err := m.n.journal.Append(ctx, &journal.Batch{Meta: []journal.Meta{{Key: metaVoters, Value: p.State}, {Key: metaHistory, Value: p.History}}})
+		meta := []journal.Meta{{Key: metaVoters, Value: p.State}, {Key: metaHistory, Value: p.History}}
+		err := m.n.journal.Append(ctx, &journal.Batch{Meta: meta})
 		if err == nil {
 			return nil
 		}
+
 		m.n.log.Warn("the state of the voters is not on disk yet", "error", err)
 		select {
 		case <-ctx.Done():
@@ -230,8 +251,8 @@ func (m *membership) receive(from string, data []byte) {
 // VoterChange is a change of the voters. Exactly one field is set.
 type VoterChange struct{ Add, Remove, AcceptLoss string }
 
-// ChangeVoters proposes a change and returns when it is in force on this node. Errors match [ErrVoters] or
-// [ErrNoCluster]. After a timeout the change may still take effect.
+// ChangeVoters proposes a change and returns when it is in force on this node. limit is the timeout; 0 means 30
+// seconds. Errors match [ErrVoters] or [ErrNoCluster]. After a timeout the change may still take effect.
 func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Duration) error {
 	if n.members == nil {
 		return ErrNoCluster
@@ -239,6 +260,8 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 	if limit <= 0 {
 		limit = 30 * time.Second
 	}
+
+	// Hand the proposal to votersLoop, which owns the state machine.
 	p := proposal{result: make(chan error, 1), event: func(id uint64, now int64) voters.Event {
 		until := now + limit.Milliseconds()
 		switch {
@@ -254,13 +277,15 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrVoters, ctx.Err())
 	}
+
 	select {
 	case err := <-p.result:
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrVoters, err)
 		}
 		if c.AcceptLoss != "" {
-			n.log.Warn("the loss of a voter was accepted: revocations that only this voter had may be lost", "voter", c.AcceptLoss)
+			n.log.Warn("the loss of a voter was accepted: revocations that only this voter had may be lost",
+				"voter", c.AcceptLoss)
 		}
 		return nil
 	case <-ctx.Done():

@@ -15,12 +15,17 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// newVoting is a mesh of nodes with disks of which some have agreed, by themselves, to be the voters.
-func newVoting(t *testing.T, names []string, first int) *mesh {
-	m := &mesh{t: t, names: names, voting: true, nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){}}
+// newVotingMesh starts linked nodes with disks, and waits until the first voterCount of them have made themselves the
+// voters by consensus.
+func newVoting(t *testing.T, names []string, voterCount int) *mesh {
+	m := &mesh{
+		t: t, names: names, voting: true, nodes: map[string]*Node{}, stops: map[string]func(){},
+		links: map[string]func(){},
+	}
 	for _, name := range names {
 		m.start(name, Config{
-			Name: name, Key: revocation.Key{1}, Dir: t.TempDir(), ProbeEvery: 20 * time.Millisecond, AckTimeout: 10 * time.Second, Cluster: &ClusterConfig{},
+			Name: name, Key: revocation.Key{1}, Dir: t.TempDir(), ProbeEvery: 20 * time.Millisecond,
+			AckTimeout: 10 * time.Second, Cluster: &ClusterConfig{},
 		})
 	}
 	t.Cleanup(func() {
@@ -34,89 +39,108 @@ func newVoting(t *testing.T, names []string, first int) *mesh {
 			m.link(a, b)
 		}
 	}
+
+	// Without gossip nothing triggers the bootstrap, so send its event directly.
 	var seen []voters.Voter
-	for _, name := range names[:first] {
-		seen = append(seen, voters.Voter{Name: name, Incarnation: voters.Incarnation(m.nodes[name].replicator.incarnation)})
+	for _, name := range names[:voterCount] {
+		incarnation := voters.Incarnation(m.nodes[name].replicator.incarnation)
+		seen = append(seen, voters.Voter{Name: name, Incarnation: incarnation})
 	}
-	for _, name := range names[:first] {
-		m.nodes[name].members.events <- voters.Bootstrap{Expect: first, Seen: seen}
+	for _, name := range names[:voterCount] {
+		m.nodes[name].members.events <- voters.Bootstrap{Expect: voterCount, Seen: seen}
 	}
 	for _, name := range names {
 		m.until(name+" knows the voters", func() bool {
 			st := m.nodes[name].Voters()
-			return len(st.Config.Voters) == first && st.Votes == slices.Contains(names[:first], name)
+			return len(st.Config.Voters) == voterCount && st.Votes == slices.Contains(names[:voterCount], name)
 		})
 	}
 	m.ready()
 	return m
 }
 
-// revoke writes one revocation and returns who has confirmed it.
+// revoke revokes the token jti at the named node, and waits up to limit for the acknowledgement level.
 func (m *mesh) revoke(name, jti string, level Ack, limit time.Duration) (Receipt, error) {
 	r := revocation.Request{Match: match(m.t, "iss=i,jti="+jti), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
-	_, receipt, err := m.nodes[name].Write(m.t.Context(), []revocation.Request{r}, WriteOptions{Ack: level, AckTimeout: limit})
+	opts := WriteOptions{Ack: level, AckTimeout: limit}
+	_, receipt, err := m.nodes[name].Write(m.t.Context(), []revocation.Request{r}, opts)
 	return receipt, err
 }
 
-// Acknowledgements and views count under one list (guarantees 1, rule 3): who holds a write and follows another list has confirmed nothing, until both follow the same.
-func TestAcknowledgedUnderOneList(t *testing.T) {
+// A peer counts for acknowledgements and for staleness only while it follows the same list of voters as this node, even
+// if it holds the write. See docs/guarantees.md.
+func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond, MaxStaleness: 300 * time.Millisecond}, "a", "b", "c")
+		m := newMesh(t, Config{
+			Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond,
+			MaxStaleness: 300 * time.Millisecond,
+		}, "a", "b", "c")
 		m.ready()
 		other := replication.Voters{Number: 2, Hash: 8, Names: m.names}
-		follow := func(name string) {
+		switchList := func(name string) {
 			m.nodes[name].setVoters(other, true)
 		}
-		follow("c")
+
+		// c follows another list. a and b are still a quorum.
+		switchList("c")
 		m.until("c's acknowledgements do not count on a", func() bool {
 			receipt, err := m.revoke("a", "all", AckAll, 100*time.Millisecond)
-			return errors.Is(err, ErrAck) && receipt.Ack == AckQuorum && slices.Equal(receipt.Confirmed, []string{"a", "b"}) && slices.Equal(receipt.Unconfirmed, []string{"c"})
+			return errors.Is(err, ErrAck) && receipt.Ack == AckQuorum &&
+				slices.Equal(receipt.Confirmed, []string{"a", "b"}) && slices.Equal(receipt.Unconfirmed, []string{"c"})
 		})
-		if receipt, err := m.revoke("a", "two", AckQuorum, 10*time.Second); err != nil || !slices.Equal(receipt.Confirmed, []string{"a", "b"}) {
-			t.Fatalf("two of three under the same list: %+v %v", receipt, err)
+		receipt, err := m.revoke("a", "two", AckQuorum, 10*time.Second)
+		if err != nil || !slices.Equal(receipt.Confirmed, []string{"a", "b"}) {
+			t.Fatalf("revoke(at quorum, without c) = %+v, %v; want a and b to confirm", receipt, err)
 		}
-		follow("b")
+
+		// b follows it too. Now a has no quorum and becomes stale, although its records still reach the others.
+		switchList("b")
 		m.until("a is alone with its list", func() bool {
 			receipt, err := m.revoke("a", "one", AckQuorum, 100*time.Millisecond)
 			return errors.Is(err, ErrAck) && slices.Equal(receipt.Confirmed, []string{"a"})
 		})
 		c := claimsAt(t, time.Now(), "x")
-		m.until("a's view is of too few", func() bool { return m.nodes["a"].Check(c).Cause == revocation.CauseStale })
-		for _, name := range []string{"b", "c"} { // it holds all of it all the same
+		m.until("a is stale", func() bool { return m.nodes["a"].Check(c).Cause == revocation.CauseStale })
+		for _, name := range []string{"b", "c"} {
 			m.until(name+" holds what a wrote", func() bool {
 				return m.nodes[name].Check(claimsAt(t, time.Now(), "one")).Status == revocation.Revoked
 			})
 		}
+
+		// A write that all nodes hold keeps waiting until a follows their list.
 		done := make(chan Receipt, 1)
 		go func() {
 			receipt, err := m.revoke("a", "waits", AckAll, 10*time.Second)
 			if err != nil {
-				t.Errorf("revoke: %v", err)
+				t.Errorf("revoke(at all) = %v, want nil", err)
 			}
 			done <- receipt
 		}()
-		m.until("b holds what waits", func() bool {
+		m.until("b holds the waiting write", func() bool {
 			return m.nodes["b"].Check(claimsAt(t, time.Now(), "waits")).Status == revocation.Revoked
 		})
 		select {
 		case receipt := <-done:
-			t.Fatalf("acknowledged by others' lists: %+v", receipt)
-		case <-time.After(50 * time.Millisecond): // long enough for what is held everywhere to be acknowledged by mistake
+			t.Fatalf("revoke(at all) returned %+v while the lists differ, want it to wait", receipt)
+		case <-time.After(50 * time.Millisecond): // long enough for a wrong acknowledgement to arrive
 		}
-		follow("a")
+		switchList("a")
 		if receipt := <-done; receipt.Ack != AckAll || len(receipt.Confirmed) != 3 {
-			t.Errorf("under the same list again: %+v", receipt)
+			t.Errorf("receipt with the same list again = %+v, want AckAll by 3 nodes", receipt)
 		}
-		m.until("a's view is fresh", func() bool { return m.nodes["a"].Check(c).Status == revocation.Active })
+		m.until("a is fresh", func() bool { return m.nodes["a"].Check(c).Status == revocation.Active })
 	})
 }
 
-// While voters are added and removed under writes, every acknowledgement is one of a majority of a list that was in force, and nothing of it is lost.
-func TestWritesDuringVoterChanges(t *testing.T) {
+// Writes keep succeeding while voters are added and removed. Each is confirmed by a majority of a list that was in
+// force at some time.
+func TestWritesDuringVoterChangesAreConfirmedByAMajority(t *testing.T) {
 	t.Parallel()
 	m := newVoting(t, []string{"a", "b", "c", "d"}, 3)
 	lists := [][]string{{"a", "b", "c"}}
+
+	// Two nodes write all the time.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var mu sync.Mutex
@@ -127,7 +151,7 @@ func TestWritesDuringVoterChanges(t *testing.T) {
 			for i := 0; ctx.Err() == nil; i++ {
 				receipt, err := m.revoke(name, fmt.Sprint(name, i), AckQuorum, 10*time.Second)
 				if err != nil {
-					t.Errorf("%s %d: %+v %v", name, i, receipt, err)
+					t.Errorf("revoke %d at %s = %+v, %v; want success", i, name, receipt, err)
 					return
 				}
 				mu.Lock()
@@ -136,6 +160,9 @@ func TestWritesDuringVoterChanges(t *testing.T) {
 			}
 		})
 	}
+
+	// change makes a change at the node by, and waits until all nodes have the resulting list and more writes have
+	// succeeded.
 	change := func(by string, c VoterChange, list ...string) {
 		t.Helper()
 		if err := m.nodes[by].ChangeVoters(ctx, c, 15*time.Second); err != nil {
@@ -146,7 +173,9 @@ func TestWritesDuringVoterChanges(t *testing.T) {
 		before := len(receipts)
 		mu.Unlock()
 		for _, name := range m.names {
-			m.until(name+" knows the list", func() bool { return len(m.nodes[name].Voters().Config.Voters) == len(list) })
+			m.until(name+" knows the list", func() bool {
+				return len(m.nodes[name].Voters().Config.Voters) == len(list)
+			})
 		}
 		m.until("writes go on", func() bool { mu.Lock(); defer mu.Unlock(); return len(receipts) > before+20 })
 	}
@@ -156,6 +185,7 @@ func TestWritesDuringVoterChanges(t *testing.T) {
 	change("c", VoterChange{Add: "b"}, "a", "b", "c")
 	cancel()
 	wg.Wait()
+
 	for i, r := range receipts {
 		if !slices.ContainsFunc(lists, func(list []string) bool {
 			n := 0
@@ -166,29 +196,35 @@ func TestWritesDuringVoterChanges(t *testing.T) {
 			}
 			return n > len(list)/2
 		}) {
-			t.Fatalf("receipt %d is of no majority: %+v", i, r)
+			t.Fatalf("receipt %d = %+v, want a majority of one of %v", i, r, lists)
 		}
 	}
 	if d := m.nodes["d"].Voters(); d.Votes {
-		t.Errorf("d still votes: %+v", d)
+		t.Errorf("Voters() at d = %+v, want that d does not vote", d)
 	}
 	t.Logf("%d acknowledgements", len(receipts))
 }
 
-// A voter whose disk was lost does not vote again before it has caught up with n - W + 1 others (guarantees 1, rule 4), here two: with one of them it may lack what the other
-// one and its former self have acknowledged.
-func TestWipedVoter(t *testing.T) {
+// A voter that has lost its disk votes again only after it has caught up with enough others to overlap every quorum,
+// here both. One is not enough: it may lack a write that the wiped voter and the other one had acknowledged.
+func TestWipedVoterMustCatchUpBeforeVoting(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newVoting(t, []string{"a", "b", "c"}, 3)
-		// Acknowledged by a and c, while b is away.
+
+		// a and c acknowledge a revocation while b is partitioned.
 		m.links["ab"]()
 		m.links["bc"]()
-		m.until("b is away", func() bool { return !m.nodes["a"].replicator.connected("b") && !m.nodes["c"].replicator.connected("b") })
-		if receipt, err := m.revoke("a", "lost", AckQuorum, 10*time.Second); err != nil || !slices.Equal(receipt.Confirmed, []string{"a", "c"}) {
-			t.Fatalf("%+v %v", receipt, err)
+		m.until("b is partitioned", func() bool {
+			return !m.nodes["a"].replicator.connected("b") && !m.nodes["c"].replicator.connected("b")
+		})
+		receipt, err := m.revoke("a", "lost", AckQuorum, 10*time.Second)
+		if err != nil || !slices.Equal(receipt.Confirmed, []string{"a", "c"}) {
+			t.Fatalf("revoke(without b) = %+v, %v; want a and c to confirm", receipt, err)
 		}
 		acked := time.Now()
+
+		// c loses its disk, and then reaches only b, which lacks the revocation.
 		cfg := m.nodes["c"].cfg
 		m.stops["c"]()
 		if err := os.RemoveAll(cfg.Dir); err != nil {
@@ -198,97 +234,135 @@ func TestWipedVoter(t *testing.T) {
 		m.start("c", cfg)
 		c := m.nodes["c"]
 		m.link("b", "c")
-		m.until("c is level with b", func() bool { return c.caughtUp.Load() })
+		m.until("c has caught up with b", func() bool { return c.caughtUp.Load() })
 		lost := claimsAt(t, time.Now(), "lost")
 		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
-		m.until("more than that has passed", func() bool { return time.Since(acked) > fresh.MaxStaleness })
-		for deadline := time.Now().Add(500 * time.Millisecond); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) { // ten times as long as a vote takes
+		m.until("the revocation is older than the allowed staleness", func() bool {
+			return time.Since(acked) > fresh.MaxStaleness
+		})
+
+		// b and c must not act as a quorum. Watch them for ten times as long as a vote takes.
+		deadline := time.Now().Add(500 * time.Millisecond)
+		for ; time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 			if c.Voters().Votes {
-				t.Fatal("it votes again after it has caught up with one")
+				t.Fatal("c votes after it has caught up with b alone, want it to wait for a")
 			}
 			for _, name := range []string{"b", "c"} {
 				if v := m.nodes[name].CheckFresh(lost, fresh); v.Status == revocation.Active {
-					t.Fatalf("%s calls active what a majority has acknowledged as revoked: %+v", name, v)
+					t.Fatalf("CheckFresh(the revoked token) at %s = %+v, want anything but active", name, v)
 				}
 			}
 		}
-		if receipt, err := m.revoke("b", "minority", AckQuorum, 200*time.Millisecond); !errors.Is(err, ErrAck) || !slices.Equal(receipt.Confirmed, []string{"b"}) {
-			t.Fatalf("acknowledged with a voter that has lost its disk: %+v %v", receipt, err)
+		receipt, err = m.revoke("b", "minority", AckQuorum, 200*time.Millisecond)
+		if !errors.Is(err, ErrAck) || !slices.Equal(receipt.Confirmed, []string{"b"}) {
+			t.Fatalf("revoke(with only b and the wiped c) = %+v, %v; want ErrAck, confirmed by b alone", receipt, err)
 		}
+
+		// Once c reaches a, it gets the revocation and votes under its new incarnation.
 		m.link("a", "c")
 		m.link("a", "b")
 		m.until("c votes again", func() bool { return c.Voters().Votes })
 		if v := c.Check(lost); v.Status != revocation.Revoked {
-			t.Errorf("%+v", v)
+			t.Errorf("Check(the revoked token) at c = %+v, want revoked", v)
 		}
 		m.until("all confirm", func() bool {
 			receipt, err := m.revoke("b", "all", AckAll, time.Second)
 			return err == nil && len(receipt.Confirmed) == 3
 		})
 		after := m.nodes["a"].Voters().Config
-		if after.Number <= before.Number || after.Contains("c", before.Voters[2].Incarnation) || len(after.Voters) != 3 {
-			t.Errorf("before %s, after %s", before, after)
+		if after.Number <= before.Number {
+			t.Errorf("the list has the number %d, want more than %d", after.Number, before.Number)
+		}
+		if after.Contains("c", before.Voters[2].Incarnation) {
+			t.Errorf("voters = %s, want them without the old incarnation of c", after)
+		}
+		if len(after.Voters) != 3 {
+			t.Errorf("voters = %s, want 3", after)
 		}
 	})
 }
 
-// Without a quorum only the statement that a voter is lost goes on, and the receipts say what that is worth from then on.
-func TestAcceptLoss(t *testing.T) {
+// Without a quorum a voter cannot be removed, but its loss can be accepted. The remaining voter then acknowledges
+// writes alone, and the lost one does not vote when it returns.
+func TestAcceptLossRestoresQuorum(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newVoting(t, []string{"a", "b"}, 2)
 		if _, err := m.revoke("a", "both", AckAll, 10*time.Second); err != nil {
 			t.Fatalf("revoke: %v", err)
 		}
+
+		// Without b there is no quorum, for writes or for changes of the list.
 		m.stops["b"]()
 		m.until("b is gone", func() bool { return !m.nodes["a"].replicator.connected("b") })
-		if receipt, err := m.revoke("a", "one", AckQuorum, 100*time.Millisecond); !errors.Is(err, ErrAck) || receipt.Ack != AckLocal {
-			t.Fatalf("%+v %v", receipt, err)
+		receipt, err := m.revoke("a", "one", AckQuorum, 100*time.Millisecond)
+		if !errors.Is(err, ErrAck) || receipt.Ack != AckLocal {
+			t.Fatalf("revoke(without a quorum) = %+v, %v; want AckLocal and ErrAck", receipt, err)
 		}
 		a := m.nodes["a"]
-		if err := a.ChangeVoters(t.Context(), VoterChange{Remove: "b"}, 300*time.Millisecond); !errors.Is(err, ErrVoters) {
-			t.Fatalf("removed without a quorum: %v", err)
+		err = a.ChangeVoters(t.Context(), VoterChange{Remove: "b"}, 300*time.Millisecond)
+		if !errors.Is(err, ErrVoters) {
+			t.Fatalf("ChangeVoters(remove b, without a quorum) = %v, want ErrVoters", err)
 		}
+
+		// The loss of an unknown node or of this node cannot be accepted, but that of b can.
 		for _, name := range []string{"x", "a"} {
 			if err := a.ChangeVoters(t.Context(), VoterChange{AcceptLoss: name}, 0); !errors.Is(err, ErrVoters) {
-				t.Errorf("the loss of %s is accepted: %v", name, err)
+				t.Errorf("ChangeVoters(accept the loss of %s) = %v, want ErrVoters", name, err)
 			}
 		}
 		if err := a.ChangeVoters(t.Context(), VoterChange{AcceptLoss: "b"}, 0); err != nil {
 			t.Fatalf("ChangeVoters: %v", err)
 		}
-		if st := a.Voters(); len(st.Config.Voters) != 1 || !st.Votes || st.Config.Losses != 1 {
-			t.Errorf("%+v", st)
+		st := a.Voters()
+		if len(st.Config.Voters) != 1 {
+			t.Errorf("voters = %s, want one", st.Config)
 		}
-		receipt, err := m.revoke("a", "after", AckQuorum, 10*time.Second)
+		if !st.Votes {
+			t.Error("Votes = false, want true")
+		}
+		if st.Config.Losses != 1 {
+			t.Errorf("Losses = %d, want 1", st.Config.Losses)
+		}
+		receipt, err = m.revoke("a", "after", AckQuorum, 10*time.Second)
 		if err != nil || !slices.Equal(receipt.Confirmed, []string{"a"}) {
-			t.Errorf("%+v %v", receipt, err)
+			t.Errorf("revoke(after the loss) = %+v, %v; want a to confirm alone", receipt, err)
 		}
-		// Who was given up does not vote by its old list when it comes back.
+
+		// When b returns, it gives up its old list.
 		cfg := m.nodes["b"].cfg
 		m.start("b", cfg)
 		m.link("a", "b")
-		m.until("b follows a's list", func() bool { st := m.nodes["b"].Voters(); return len(st.Config.Voters) == 1 && !st.Votes })
+		m.until("b follows a's list", func() bool {
+			st := m.nodes["b"].Voters()
+			return len(st.Config.Voters) == 1 && !st.Votes
+		})
 		m.until("b has what a wrote", func() bool {
 			return m.nodes["b"].Check(claimsAt(t, time.Now(), "after")).Status == revocation.Revoked
 		})
 	})
 }
 
-// A node with a new disk can be level before it has heard of the voters. It must not take itself for a small cluster,
-// because the voters would call a token Active that only this node has revoked.
-func TestDefaultLevelWithoutAListOfVoters(t *testing.T) {
+// A write at the default acknowledgement level waits until the node has a list of voters. A node with a new disk can
+// catch up before it has one. If it acknowledged alone, the voters would call a token Active that only this node has
+// revoked.
+func TestDefaultAckWaitsForAListOfVoters(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 	m.ready()
+
 	m.nodes["a"].setVoters(replication.Voters{}, false)
 	receipt, err := m.revoke("a", "early", AckDefault, 50*time.Millisecond)
-	if !errors.Is(err, ErrAck) || !errors.Is(err, ErrNoVoters) || receipt.Ack != AckLocal {
-		t.Errorf("without a list: %+v, %v", receipt, err)
+	if !errors.Is(err, ErrAck) || !errors.Is(err, ErrNoVoters) {
+		t.Errorf("revoke(without a list) = %v, want ErrAck and ErrNoVoters", err)
+	}
+	if receipt.Ack != AckLocal {
+		t.Errorf("revoke(without a list): Ack = %v, want AckLocal", receipt.Ack)
 	}
 	if receipt, err := m.revoke("a", "local", AckLocal, 0); err != nil || receipt.Ack != AckLocal {
-		t.Errorf("at local: %+v, %v", receipt, err)
+		t.Errorf("revoke(at AckLocal) = %+v, %v; want success", receipt, err)
 	}
 
+	// A waiting write succeeds when the list arrives.
 	var write sync.WaitGroup
 	write.Go(func() { receipt, err = m.revoke("a", "waits", AckDefault, 10*time.Second) })
 	m.until("b holds the write", func() bool {
@@ -296,7 +370,10 @@ func TestDefaultLevelWithoutAListOfVoters(t *testing.T) {
 	})
 	m.nodes["a"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, false)
 	write.Wait()
-	if err != nil || receipt.Ack != AckQuorum || !slices.Equal(receipt.Confirmed, m.names) {
-		t.Errorf("when the list has come: %+v, %v", receipt, err)
+	if err != nil {
+		t.Errorf("revoke(when the list arrives) = %v, want nil", err)
+	}
+	if receipt.Ack != AckQuorum || !slices.Equal(receipt.Confirmed, m.names) {
+		t.Errorf("receipt = %+v, want AckQuorum, confirmed by all nodes", receipt)
 	}
 }

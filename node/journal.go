@@ -22,8 +22,8 @@ import (
 
 // Keys of the journal's metadata.
 const (
-	metaShape  = "shape/"  // + id: the definition of a shape, the claim names of a match
-	metaOrigin = "origin/" // + index: an origin, a writer of sequence numbers; see appendOrigin
+	metaShape  = "shape/"  // + id: the definition of a [revocation.Shape]
+	metaOrigin = "origin/" // + index: an origin; see appendOrigin
 	// metaRepaired exists from a repair until the node has caught up with a peer. Until then the version vector on disk
 	// may cover records that were lost.
 	metaRepaired = "repaired"
@@ -31,17 +31,18 @@ const (
 	metaTime     = "time"             // the last Node.Now, 8 bytes: see clock.GuardConfig.HighWater
 	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; absent in old directories: the default
 	metaQuota    = admission.QuotaKey // + account and bucket: the number of records in it
-	metaPolicy   = "policy"           // the policy in force, JSON, by putLong: see revocation.Policy.Succeed
+	metaPolicy   = "policy"           // the policy in force, JSON, in pieces: see revocation.Policy.Succeed
 	metaDigests  = "digests"          // Node.Digests, JSON; absent in the journals of earlier releases
-	metaNewcomer = "newcomer"         // present while a new node has other claim names than the voters
+	metaNewcomer = "newcomer"         // present while a new node's claim names differ from the voters'
 	metaBlank    = "blank"            // present as long as the node has never held a record
-	metaSeen     = "seen"             // the claim names seen in tokens, by putLong: see revocation.Seen
+	metaSeen     = "seen"             // the claim names seen in tokens, in pieces: see revocation.Seen
 	metaNode     = "node"             // the node's name, once the journal has records or a former owner
 )
 
-// entrySize is the size of a journal entry: a record followed by its dot (origin and sequence number).
+// entrySize is the size of a journal entry: a record followed by its dot.
 const entrySize = revocation.RecordSize + 8
 
+// parseEntry returns the record and the dot of a journal entry.
 func parseEntry(b []byte) (revocation.Record, uint64, error) {
 	if len(b) != entrySize {
 		return revocation.Record{}, 0, errors.New("entry has the wrong length")
@@ -50,11 +51,12 @@ func parseEntry(b []byte) (revocation.Record, uint64, error) {
 	return r, binary.BigEndian.Uint64(b[revocation.RecordSize:]), err
 }
 
-// maxPolicy is the size of the largest stored policy. The rest of a batch is for the other metadata of a housekeeping.
+// maxPolicyBytes is the size of the largest policy that can be stored. It leaves room for the other metadata of a
+// housekeeping batch.
 const maxPolicy = journal.MaxBatch - 512<<10
 
-// putLong adds a value that may exceed [journal.MaxMetaValue] to b, in pieces under key, key/1, key/2 and so on. Up to
-// release 0.5 only the first piece is read, and a policy that is cut short stops the start.
+// putLargeValue adds a value that may exceed [journal.MaxMetaValue] to b, in pieces under key, key/1, key/2 and so on.
+// Releases up to 0.5 read only the first piece, so they fail to start with a policy that has several.
 func (n *Node) putLong(b *journal.Batch, key string, value []byte) {
 	for _, former := range n.journal.Keys(key + "/") {
 		b.Put(former, nil)
@@ -65,12 +67,15 @@ func (n *Node) putLong(b *journal.Batch, key string, value []byte) {
 		b.Put(pieceKey(key, i), piece)
 		i++
 	}
-	if len(value)%journal.MaxMetaValue == 0 { // Keys lacks the pieces of a batch that is not durable yet
+
+	// A reader stops at the first piece that is not full, so no old piece may follow a full last one. The first loop
+	// can miss such a piece, because Keys does not list those of a batch that is not durable yet.
+	if len(value)%journal.MaxMetaValue == 0 {
 		b.Put(pieceKey(key, i), nil)
 	}
 }
 
-// getLong returns a value that putLong has stored. It ends with the first piece that is not full.
+// getLargeValue returns a value that putLargeValue has stored. The value ends with the first piece that is not full.
 func (n *Node) getLong(key string) (value []byte, ok bool) {
 	for i := 0; len(value) == i*journal.MaxMetaValue; i++ {
 		piece, _ := n.journal.Get(pieceKey(key, i))
@@ -79,6 +84,7 @@ func (n *Node) getLong(key string) (value []byte, ok bool) {
 	return value, len(value) > 0
 }
 
+// pieceKey returns the metadata key for piece i of a large value.
 func pieceKey(key string, i int) string {
 	if i == 0 {
 		return key
@@ -86,21 +92,24 @@ func pieceKey(key string, i int) string {
 	return key + "/" + strconv.Itoa(i)
 }
 
+// openJournal opens and locks the data directory. The records are read later, by [Node.start].
 func (n *Node) openJournal() error {
 	j, err := journal.Open(journal.Config{
-		Dir: n.cfg.Dir, FS: n.cfg.FS, Logger: n.cfg.Logger.Named("journal"), RecordSize: entrySize, KeyID: uint64(n.cfg.Key.ID()),
+		Dir: n.cfg.Dir, FS: n.cfg.FS, Logger: n.cfg.Logger.Named("journal"),
+		RecordSize: entrySize, KeyID: uint64(n.cfg.Key.ID()),
 		Deadline: n.deadline, Live: n.live, Assign: n.assign, Committed: n.committed,
 	})
 	if err != nil {
 		return err
 	}
+
 	n.journal = j
 	n.onDisk = onDisk{shapes: make(map[revocation.ShapeID]*definition), keyIDs: make(map[string]bool)}
 	return nil
 }
 
-// deadline returns the last Unix second for which the journal must keep a record. A record that cannot be parsed is
-// kept for ever.
+// entryDeadline returns the last Unix second for which the journal must keep the entry b. An entry that cannot be
+// parsed is kept forever.
 func (n *Node) deadline(b []byte) int64 {
 	r, _, err := parseEntry(b)
 	if err != nil {
@@ -109,22 +118,27 @@ func (n *Node) deadline(b []byte) int64 {
 	return int64(n.deadlineOf(r.RetainUntil()))
 }
 
-// live reports whether the journal still needs the record b. It does not if a later, durable record from the same
-// origin replaces it, or from any origin if b has none. Otherwise b stays until its deadline, because a restart
-// recovers the last sequence number of an earlier release's origin from its records. The records of refresh token
-// rotations are too numerous to keep that long: see markReplaced.
+// entryNeeded reports whether the journal still needs the entry b. An entry can be dropped once a later, durable record
+// from the same origin replaces it, or one from any origin if the entry has no dot.
+//
+// An entry that another origin's record replaces stays until its deadline, because a restart recovers the last sequence
+// number of an earlier release's origin from its records. The exception is a [revocation.Mark]: marks are too numerous
+// to keep that long. See markReplaced.
 func (n *Node) live(b []byte) bool {
-	r, d, err := parseEntry(b)
+	r, rawDot, err := parseEntry(b)
 	if err != nil {
 		return true
 	}
-	held, by, ok := n.table.Held(r, n.Now())
-	dot, holds := replication.Dot(d), replication.Dot(by)
-	if ok && r.IsMark() {
-		return !n.replicator.markReplaced(r, held, dot, holds)
+
+	current, currentRawDot, found := n.table.Held(r, n.Now())
+	dot, currentDot := replication.Dot(rawDot), replication.Dot(currentRawDot)
+	if found && r.IsMark() {
+		return !n.replicator.markReplaced(r, current, dot, currentDot)
 	}
-	later := dot.Index() == holds.Index() && dot < holds || dot == 0 && ok && revocation.Covers(held, r)
-	return !ok || !later || !n.replicator.superseded(r, held, holds)
+
+	replaced := dot.Index() == currentDot.Index() && dot < currentDot || dot == 0 && found &&
+		revocation.Covers(current, r)
+	return !found || !replaced || !n.replicator.superseded(r, current, currentDot)
 }
 
 // deadlineOf adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
@@ -135,33 +149,37 @@ func (n *Node) deadlineOf(until uint32) uint32 {
 	return ^uint32(0)
 }
 
-// onDisk mirrors the journal's metadata, including changes that are being written. The committer owns it.
+// onDisk mirrors the journal's metadata, including changes that are being written. Only the journal's committer
+// goroutine uses it, once the replay has filled it.
 type onDisk struct {
 	shapes map[revocation.ShapeID]*definition
-	keyIDs map[string]bool // the entries under metaKey that are on disk
-	policy []byte
-	time   int64 // the value of Node.Now last stored, Unix milliseconds
-	slack  bool  // metaSlack is stored
-	// distrusted is set if this run ignores the version vector on disk, because the journal was repaired.
+	keyIDs map[string]bool // the entries under metaKeyID that are on disk
+	policy []byte          // the stored policy, as JSON
+	time   int64           // the value of Node.Now last stored, Unix milliseconds
+	slack  bool            // metaSlack is stored
+	// vectorDistrusted is set if this run ignores the version vector on disk, because the journal was repaired.
 	distrusted bool
-	// inherited has the version vector entries for the records of the journal's former owner, a node with another name.
-	// It is nil if there are none, or once they are on disk.
+	// inheritedVector has the version vector entries for the records of the journal's former owner, a node with another
+	// name. It is nil if there are none, or once they are on disk.
 	inherited []replication.VectorEntry
 }
 
-// definition tracks the stored definition of a shape (the claim names of a match). It stays on disk until no journal
-// file can hold a record that needs it. Files keep records for a while after their expiry, and a start with a wrong
-// clock may load them.
+// shapeDefinition tracks the stored definition of a shape, which must stay on disk until no journal file can hold a
+// record that needs it. Files keep records for a while after their expiry, and a start with a wrong clock may load
+// them.
 type definition struct {
-	unused bool  // no file has a record with this shape
-	idle   int64 // since when the table has had no such record, in Unix ms; 0: it has one, or unchecked
+	unused bool // no file has a record with this shape
+	// idleSince is the time, in Unix ms, since which the table has had no record with this shape. It is 0 if the table
+	// has one, or if housekeeping has not looked yet.
+	idle int64
 }
 
-// keepDefinition is how long the definition of a shape (a set of claim names) stays on disk after its last live record.
-// That is longer than any journal file outlives its records, even if the clock goes back by a month.
+// definitionRetention is how long the definition of a shape stays on disk after its last live record. That is longer
+// than any journal file outlives its records, even if the clock goes back by a month.
 const keepDefinition = 33 * 24 * time.Hour
 
-// gone reports whether a definition can be removed. It is called while the table has no record with this shape.
+// removable reports whether the definition can be removed from the disk. It is called while the table has no record
+// with this shape, and the first such call starts the retention period.
 func (d *definition) gone(now int64) bool {
 	if d.idle == 0 || d.idle > now {
 		d.idle = now
@@ -169,16 +187,16 @@ func (d *definition) gone(now int64) bool {
 	return d.unused || now-d.idle >= keepDefinition.Milliseconds()
 }
 
-// holds notes that the journal has a record with this shape (set of claim names), so its definition must stay.
+// noteShapeUsed notes that the journal has a record with this shape, so its definition must stay.
 func (d *onDisk) holds(id revocation.ShapeID) {
-	if held := d.shapes[id]; held != nil {
-		*held = definition{}
+	if def := d.shapes[id]; def != nil {
+		*def = definition{}
 	} else {
 		d.shapes[id] = new(definition)
 	}
 }
 
-// change is the node's side of a journal batch. It is stored in Batch.User, and the committer calls its methods.
+// batchHooks is what the node stores in Batch.User. The journal's committer calls its methods.
 type change interface {
 	// assign is called in commit order before the batch is encoded. It adds the metadata that belongs to the batch.
 	assign(n *Node, b *journal.Batch)
@@ -186,6 +204,7 @@ type change interface {
 	committed(n *Node, b *journal.Batch, err error)
 }
 
+// assignBatch is the journal's Assign callback. It adds metadata to b just before b is written.
 func (n *Node) assign(b *journal.Batch) {
 	if n.onDisk.inherited != nil { // the first batch of any kind makes this node the owner of the journal
 		b.Put(metaNode, []byte(n.cfg.Name))
@@ -198,6 +217,7 @@ func (n *Node) assign(b *journal.Batch) {
 	}
 }
 
+// batchCommitted is the journal's Committed callback. err is nil if b is durable.
 func (n *Node) committed(b *journal.Batch, err error) {
 	if err == nil {
 		n.keptKeyIDs(b)
@@ -208,11 +228,13 @@ func (n *Node) committed(b *journal.Batch, err error) {
 	}
 }
 
-// putShape adds the definition of a shape (a set of claim names) to b, unless b or the disk has it already.
+// putShape adds the definition of a shape to b, unless b or the disk has it already.
 func (n *Node) putShape(b *journal.Batch, id revocation.ShapeID, s revocation.Shape) {
-	if n.onDisk.shapes[id] != nil || slices.ContainsFunc(b.Meta, func(m journal.Meta) bool { return m.Key == shapeKey(id) }) {
+	definesShape := func(m journal.Meta) bool { return m.Key == shapeKey(id) }
+	if n.onDisk.shapes[id] != nil || slices.ContainsFunc(b.Meta, definesShape) {
 		return
 	}
+
 	def, err := s.AppendBinary(nil)
 	if err != nil {
 		return // cannot happen, because the table has validated the shape
@@ -222,7 +244,8 @@ func (n *Node) putShape(b *journal.Batch, id revocation.ShapeID, s revocation.Sh
 
 func shapeKey(id revocation.ShapeID) string { return metaShape + strconv.FormatUint(uint64(id), 16) }
 
-// encodePolicy returns p as the journal stores it. Even a valid policy can be too large, by its former issuers.
+// encodePolicy returns p as the journal stores it. Even a valid policy can be too large, because it also lists removed
+// issuers whose tokens may still be valid.
 func encodePolicy(p *revocation.Policy) ([]byte, error) {
 	b, err := json.Marshal(p)
 	if len(b) > maxPolicy {
@@ -239,6 +262,8 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	if n.journal == nil {
 		return nil
 	}
+
+	// Start the committer, and store the policy and the digests of the settings if they have changed.
 	policy, err := encodePolicy(n.Policy())
 	if err != nil {
 		return err
@@ -250,10 +275,14 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 			n.log.Warn("the policy is not on disk yet", "error", err)
 		}
 	}
+
+	// Store the time and other metadata regularly, even without writes.
 	g.Go(func() error {
 		// The error is dropped, because journal.Err reports it.
 		return n.every(ctx, markEvery, func() { _ = n.runHousekeeping(ctx) })
 	})
+
+	// Store urgent metadata, and retry what the disk has refused.
 	g.Go(func() error {
 		return n.every(ctx, diskRetryEvery, func() {
 			if !n.policyKept.Load() || n.replicator.origins.waits() || n.seen.trusted.Urgent() {
@@ -264,6 +293,8 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 			n.replicator.startBackfill()
 		})
 	})
+
+	// Remove expired records.
 	g.Go(func() error {
 		return n.every(ctx, expireEvery, func() {
 			if err := n.journal.Expire(ctx, n.Now()/1000); err != nil && ctx.Err() == nil {
@@ -271,6 +302,8 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 			}
 		})
 	})
+
+	// Remove replaced marks.
 	compaction := compactor{n: n}
 	g.Go(func() error {
 		return n.every(ctx, cmp.Or(n.cfg.compactEvery, compactEvery), func() { compaction.run(ctx) })

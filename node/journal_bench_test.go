@@ -11,7 +11,8 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// BenchmarkStart: from New to ready, with so many records in the journal and the files in the page cache.
+// BenchmarkStart measures the time from New until the node is ready, for a journal with millions of records whose files
+// are in the page cache.
 func BenchmarkStart(b *testing.B) {
 	for _, records := range []int{1_000_000, 10_000_000} {
 		if testing.Short() && records > 1_000_000 {
@@ -23,12 +24,13 @@ func BenchmarkStart(b *testing.B) {
 			write(b, n, deny(b, "j1"))
 			stop()
 			multiply(b, cfg.Dir, records)
+
 			b.ResetTimer()
 			for range b.N {
 				n, stop := benchNode(b, cfg)
 				b.StopTimer()
 				if got := n.Status().Table.Items; got < records {
-					b.Fatalf("%d records", got)
+					b.Fatalf("the table has %d records, want at least %d", got, records)
 				}
 				stop()
 				b.StartTimer()
@@ -38,17 +40,22 @@ func BenchmarkStart(b *testing.B) {
 	}
 }
 
-// multiply adds records like the one in a journal, each with a fingerprint of its own.
+// addRecordCopies appends copies of the journal's first record to it, each with a random fingerprint.
 func multiply(b *testing.B, dir string, records int) {
 	b.Helper()
 	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: entrySize, KeyID: uint64(testKey.ID())})
 	if err != nil {
 		b.Fatalf("journal.Open: %v", err)
 	}
-	var one []byte
-	if _, err := j.Replay(b.Context(), func(r []byte) error { one = append([]byte{}, r[:entrySize]...); return nil }, nil); err != nil {
+	var template []byte
+	keepFirst := func(r []byte) error {
+		template = append([]byte{}, r[:entrySize]...)
+		return nil
+	}
+	if _, err := j.Replay(b.Context(), keepFirst, nil); err != nil {
 		b.Fatalf("Replay: %v", err)
 	}
+
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
 	go func() { done <- j.Run(ctx) }()
@@ -57,29 +64,31 @@ func multiply(b *testing.B, dir string, records int) {
 	for range records / batch {
 		all := make([]byte, 0, batch*entrySize)
 		for range batch {
-			all = append(all, one...)
+			all = append(all, template...)
 			_, _ = rng.Read(all[len(all)-entrySize:][:16]) // the fingerprint
 		}
 		if err := j.Append(ctx, &journal.Batch{Records: all}); err != nil {
 			b.Fatalf("Append: %v", err)
 		}
 	}
+
 	cancel()
 	if err := <-done; err != nil {
-		b.Fatal(err)
+		b.Fatalf("Run: %v", err)
 	}
 	if err := j.Close(); err != nil {
 		b.Fatalf("Close: %v", err)
 	}
 }
 
-// benchNode returns a node that is ready.
+// benchNode runs a node until it is ready, and returns it with a function that stops and closes it.
 func benchNode(b *testing.B, cfg Config) (*Node, func()) {
 	b.Helper()
 	n, err := New(cfg)
 	if err != nil {
 		b.Fatalf("New: %v", err)
 	}
+
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
@@ -90,10 +99,11 @@ func benchNode(b *testing.B, cfg Config) (*Node, func()) {
 		case <-time.After(time.Millisecond):
 		}
 	}
+
 	return n, func() {
 		cancel()
 		if err := <-done; err != nil {
-			b.Fatal(err)
+			b.Fatalf("Run: %v", err)
 		}
 		if err := n.Close(); err != nil {
 			b.Fatalf("Close: %v", err)

@@ -10,14 +10,19 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// appendEntry appends the journal entry for a record and its dot. It is the inverse of parseEntry.
 func appendEntry(b []byte, r revocation.Record, dot uint64) ([]byte, error) {
 	b, err := r.AppendBinary(b)
 	return binary.BigEndian.AppendUint64(b, dot), err
 }
 
-// FuzzDisk: an entry or an origin in the journal is accepted only as it is written.
+// FuzzDisk checks that a journal entry or an origin that parses is encoded to the same bytes again, that a failed parse
+// returns the zero value, and that parsing allocates little.
 func FuzzDisk(f *testing.F) {
-	r := revocation.Record{Fingerprint: revocation.Fingerprint{Hi: 1, Lo: 2}, Value: start.UnixMilli(), Shape: 3, ExpiresAt: 4, Class: revocation.ClassDeny}
+	r := revocation.Record{
+		Fingerprint: revocation.Fingerprint{Hi: 1, Lo: 2}, Value: start.UnixMilli(), Shape: 3, ExpiresAt: 4,
+		Class: revocation.ClassDeny,
+	}
 	b, err := appendEntry(nil, r, 5)
 	if err != nil {
 		f.Fatalf("appendEntry: %v", err)
@@ -27,6 +32,7 @@ func FuzzDisk(f *testing.F) {
 	f.Add(make([]byte, entrySize))
 	f.Add(appendOrigin(nil, replication.Origin{ID: 1, Sealed: 2, Expires: 3, Node: "n1", Partial: true, Fenced: true}))
 	f.Add(appendOrigin(nil, replication.Origin{ID: 1}))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r revocation.Record
 		var dot uint64
@@ -36,19 +42,21 @@ func FuzzDisk(f *testing.F) {
 			r, dot, err = parseEntry(b)
 			o, errOrigin = parseOrigin(b)
 		})
+
 		if err == nil {
 			if again, err := appendEntry(nil, r, dot); err != nil || !bytes.Equal(again, b) {
-				t.Fatalf("an entry %x becomes %x, %v", b, again, err)
+				t.Fatalf("appendEntry(parseEntry(%x)) = %x, %v; want the same bytes", b, again, err)
 			}
 		} else if r != (revocation.Record{}) {
-			t.Fatalf("%+v, %v", r, err)
+			t.Fatalf("parseEntry = %+v, %v; want the zero record with an error", r, err)
 		}
+
 		if errOrigin == nil {
 			if again := appendOrigin(nil, o); !bytes.Equal(again, b) {
-				t.Fatalf("an origin %x becomes %x", b, again)
+				t.Fatalf("appendOrigin(parseOrigin(%x)) = %x, want the same bytes", b, again)
 			}
 		} else if o != (replication.Origin{}) {
-			t.Fatalf("%+v, %v", o, errOrigin)
+			t.Fatalf("parseOrigin = %+v, %v; want the zero origin with an error", o, errOrigin)
 		}
 	})
 }

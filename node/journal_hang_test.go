@@ -12,11 +12,11 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// hangingFS lets one kind of operation wait for its result from thaw.
+// hangingFS is a file system in which one write or fsync can be made to hang.
 type hangingFS struct {
 	journal.FS
-	hangs atomic.Value // "write" or "fsync"
-	thaw  chan error
+	hangs atomic.Value // the kind of operation that hangs next, once: "write" or "fsync"
+	thaw  chan error   // ends the hanging operation, with this error if it is not nil
 }
 
 func (h *hangingFS) Create(name string) (journal.File, error) {
@@ -24,6 +24,7 @@ func (h *hangingFS) Create(name string) (journal.File, error) {
 	return hangingFile{f, h}, err
 }
 
+// wait blocks if op is the operation that must hang, and returns its result.
 func (h *hangingFS) wait(op string) error {
 	if h.hangs.CompareAndSwap(op, "") {
 		return <-h.thaw
@@ -31,6 +32,7 @@ func (h *hangingFS) wait(op string) error {
 	return nil
 }
 
+// hangingFile is a file of a hangingFS.
 type hangingFile struct {
 	journal.File
 	fs *hangingFS
@@ -45,7 +47,9 @@ func (f hangingFile) WriteAt(b []byte, at int64) (int, error) {
 
 func (f hangingFile) Sync() error { return errors.Join(f.fs.wait("fsync"), f.File.Sync()) }
 
-func TestDiskHangs(t *testing.T) {
+// While a write or fsync hangs, a node refuses writes and confirms none of its peer's, but goes on answering checks.
+// When the operation ends, with or without an error, the node recovers and has lost nothing.
+func TestHungDiskFailsWritesAndRecovers(t *testing.T) {
 	t.Parallel()
 	for _, op := range []string{"write", "fsync"} {
 		for _, writer := range []string{"a", "b"} {
@@ -58,7 +62,8 @@ func TestDiskHangs(t *testing.T) {
 	}
 }
 
-// diskHangs lets an operation on the disk of a hang, for a record of writer, and then end with result.
+// testHungDisk makes op hang on the disk of node a, while it stores a record written at the node writer. The operation
+// later ends with result.
 func diskHangs(t *testing.T, op, writer string, result error) {
 	fs := &hangingFS{FS: journal.OS(), thaw: make(chan error)}
 	cfg := Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: fs, Cluster: &ClusterConfig{}}
@@ -71,36 +76,47 @@ func diskHangs(t *testing.T, op, writer string, result error) {
 	a := m.nodes["a"]
 	m.ready()
 	m.until("a is ready", func() bool { return len(a.Ready()) == 0 })
-	put := func(at, jti string) error {
+	revokeAt := func(at, jti string) error {
 		_, _, err := m.nodes[at].Write(t.Context(), []revocation.Request{deny(t, jti)}, WriteOptions{Ack: AckAll})
 		return err
 	}
 
+	// The write that meets the hang fails: at a because of its disk, at b because a does not confirm it.
 	fs.hangs.Store(op)
 	want := map[string]error{"a": journal.ErrDisk, "b": ErrAck}[writer]
-	if err := put(writer, "waits"); !errors.Is(err, want) {
-		t.Fatalf("the write that waits: %v, want %v", err, want)
+	if err := revokeAt(writer, "waits"); !errors.Is(err, want) {
+		t.Fatalf("Write(at %s, as the disk hangs) = %v, want %v", writer, err, want)
 	}
+
+	// A minute later the disk still hangs.
 	time.Sleep(time.Minute) // virtual time
-	if err := put("a", "refused"); !errors.Is(err, journal.ErrDisk) {
-		t.Errorf("a new write: %v", err)
+	if err := revokeAt("a", "refused"); !errors.Is(err, journal.ErrDisk) {
+		t.Errorf("Write(at a, with a hung disk) = %v, want ErrDisk", err)
 	}
 	s := a.Status()
-	if !strings.Contains(fmt.Sprint(s.WaitingFor), "hung") || s.Journal.Failed == nil || s.Journal.Failures != 1 {
-		t.Errorf("waits for %q; %+v", s.WaitingFor, s.Journal)
+	if !strings.Contains(fmt.Sprint(s.WaitingFor), "hung") {
+		t.Errorf("WaitingFor = %q, want \"hung\" in it", s.WaitingFor)
 	}
-	if err := put("b", "meanwhile"); !errors.Is(err, ErrAck) {
-		t.Errorf("a has confirmed what is not on its disk: %v", err)
+	if s.Journal.Failed == nil {
+		t.Error("Journal.Failed = nil, want an error")
+	}
+	if s.Journal.Failures != 1 {
+		t.Errorf("Journal.Failures = %d, want 1", s.Journal.Failures)
+	}
+	if err := revokeAt("b", "meanwhile"); !errors.Is(err, ErrAck) {
+		t.Errorf("Write(at b) = %v, want ErrAck: a must not confirm what is not on its disk", err)
 	}
 	wantStatus(t, a, claimsAt(t, start, "meanwhile"), revocation.Revoked)
 	wantStatus(t, a, claimsAt(t, start, "other"), revocation.Active)
 
+	// The operation ends, and both nodes take writes again.
 	fs.thaw <- result
 	m.until("a is ready again", func() bool { return len(a.Ready()) == 0 })
-	if err := errors.Join(put("a", "after"), put("b", "last")); err != nil {
-		t.Fatal(err)
+	if err := errors.Join(revokeAt("a", "after"), revokeAt("b", "last")); err != nil {
+		t.Fatalf("Write(after the hang) = %v, want nil", err)
 	}
 
+	// After a restart a has every record, except that of the write that it refused.
 	m.stops["a"]()
 	m.start("a", cfg)
 	for jti, want := range map[string]bool{
@@ -108,7 +124,7 @@ func diskHangs(t *testing.T, op, writer string, result error) {
 	} {
 		for name, n := range m.nodes {
 			if got := n.Check(claimsAt(t, start, jti)).Status; (got == revocation.Revoked) != want {
-				t.Errorf("%s at %s: %s", jti, name, got)
+				t.Errorf("Check(%s) at %s = %s, want revoked: %t", jti, name, got, want)
 			}
 		}
 	}

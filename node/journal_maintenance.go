@@ -13,26 +13,34 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// runHousekeeping writes one housekeeping batch and waits until it is durable.
 func (n *Node) runHousekeeping(ctx context.Context) error {
 	return n.journal.Append(ctx, &journal.Batch{User: new(housekeeping)})
 }
 
 // housekeeping is a journal batch without records. It stores the time, the policy and other pending metadata, and
-// removes the definitions of shapes (sets of claim names) that no record uses any more.
+// removes the definitions of shapes that no record uses any more.
 type housekeeping struct {
-	next *revocation.Policy // the policy that takes effect with the batch; nil: the policy does not change
-	// plain is the new policy without the limits that next inherits from earlier ones. It replaces next if there has
-	// never been a record, because then none can have expired under an earlier policy. It is nil if peers have had
-	// records.
-	plain   *revocation.Policy
-	given   *revocation.Policy // for Node.given, if plain is set
-	policy  []byte
-	time    int64
+	// nextPolicy takes effect when the batch is durable. It is nil if the policy does not change.
+	next *revocation.Policy
+	// policyIfBlank is nextPolicy without the limits that it inherits from earlier policies. It replaces nextPolicy if
+	// there has never been a record, because then none can have expired under an earlier policy. It is nil if peers
+	// have had records.
+	plain *revocation.Policy
+	// configured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
+	given *revocation.Policy
+
+	// The remaining fields say what assign has put into the batch.
+	policy  []byte // the encoded policy; nil if the disk has it already
+	time    int64  // Node.Now; 0 if the time is not stored
 	origins batchOrigins
 }
 
+// assign adds all metadata that has changed to b.
 func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	n.putSeen(b)
+
+	// A new policy needs the limits of earlier ones only if this node or a peer has ever held a record.
 	switch {
 	case w.next == nil:
 	case w.plain == nil:
@@ -40,9 +48,12 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	case n.blank.Load():
 		w.next = w.plain
 	}
+
 	w.origins = n.putOrigins(b)
 	n.gate.Forget(b.Put)
 	n.dropKeyIDs(b)
+
+	// Remove the definitions of shapes that are no longer needed.
 	live := make(map[revocation.ShapeID]bool)
 	for _, s := range n.table.Shapes() {
 		live[s.ID()] = true
@@ -58,23 +69,30 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 			delete(n.onDisk.shapes, id)
 		}
 	}
+
+	// After a repair, the version vector on disk becomes valid again once the node has caught up.
 	if _, repaired := n.journal.Get(metaRepaired); repaired && n.replicator.recovered() {
 		b.Put(metaRepaired, nil)
 		if n.onDisk.distrusted {
 			n.resetVector(b)
 		}
 	}
+
+	// The first housekeeping of a run stores the slack, and whether the node has never held a record.
 	if !n.onDisk.slack {
 		if n.blank.Load() {
 			b.Put(metaBlank, []byte{1})
 		}
 		b.Put(metaSlack, binary.BigEndian.AppendUint32(nil, uint32(n.cfg.Slack/time.Second)))
 	}
+
 	// The time on disk moves backwards only if the clock is trusted.
 	if now > n.onDisk.time || n.clockState() == "ok" {
 		w.time = now
 		b.Put(metaTime, binary.BigEndian.AppendUint64(nil, uint64(now)))
 	}
+
+	// Store the digests of the settings and the policy, if they have changed.
 	if digests := n.unstoredDigests(); digests != nil {
 		b.Put(metaDigests, digests)
 	}
@@ -88,11 +106,13 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	}
 }
 
+// committed updates the node's state to match the disk, or requeues the origins if the batch has failed.
 func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 	if err != nil {
 		n.replicator.origins.requeue(w.origins)
 		return
 	}
+
 	if w.policy != nil {
 		n.onDisk.policy = w.policy
 		n.policyKept.Store(true)
@@ -101,49 +121,53 @@ func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 		n.table.SetPolicy(w.next)
 		n.given.Store(cmp.Or(w.given, n.given.Load()))
 	}
-	n.onDisk.slack, n.onDisk.time = true, max(w.time, n.onDisk.time)
+	n.onDisk.slack = true
+	n.onDisk.time = max(w.time, n.onDisk.time)
 }
-
-// Each refresh token rotation writes a mark (the session's newest generation) that replaces the previous one. Without
-// compaction the journal would grow with the number of rotations instead of the number of sessions.
 
 const (
 	compactEvery = 10 * time.Second
-	compactFloor = 1 << 20 // bytes of garbage below which a rewrite does not pay
+	compactFloor = 1 << 20 // in bytes; with less garbage a rewrite is not worth its cost
 )
 
-// compactor rewrites the journal when about half of it is obsolete rotation records, for a write amplification near 2.
+// compactor rewrites the journal when about half of it is replaced marks, for a write amplification near 2.
+//
+// Each refresh token rotation writes a [revocation.Mark] that replaces the previous one. Without compaction the journal
+// would grow with the number of rotations instead of the number of sessions.
 type compactor struct {
 	n    *Node
-	left int64 // journal size after the last rewrite, including garbage that a rewrite cannot remove
+	left int64 // in bytes, including garbage that a rewrite cannot remove
 }
 
-func (s *compactor) run(ctx context.Context) {
-	n := s.n
+// run rewrites the journal if it has grown to twice its necessary size and the table has marks.
+func (c *compactor) run(ctx context.Context) {
+	n := c.n
 	records, _ := n.table.Size()
 	before := n.journal.Stats()
-	s.left = min(s.left, before.Bytes)
-	if before.Bytes < 2*max(int64(records)*entrySize, s.left)+compactFloor || !n.table.HasMarks(n.Now()) {
+	c.left = min(c.left, before.Bytes)
+	if before.Bytes < 2*max(int64(records)*entrySize, c.left)+compactFloor || !n.table.HasMarks(n.Now()) {
 		return
 	}
+
 	if err := n.journal.Squeeze(ctx, n.Now()/1000); err != nil && ctx.Err() == nil {
 		n.log.Warn("replaced marks of refresh tokens stay on disk", "error", err)
-		s.left = before.Bytes
+		c.left = before.Bytes
 		return
 	}
+
 	// Records written during the rewrite are not counted, because they may all be garbage by now.
 	after := n.journal.Stats()
-	s.left = after.Bytes - int64(after.Records-before.Records)*entrySize
+	c.left = after.Bytes - int64(after.Records-before.Records)*entrySize
 }
 
-// markReplaced reports whether the journal can drop mark, a refresh token rotation record, because the table's record
-// held has a later generation and is on disk. dot and holds are their sequence positions. The last record of each
-// writer stays: see [Node.live].
-func (r *replicator) markReplaced(mark, held revocation.Record, dot, holds replication.Dot) bool {
-	if held.Value <= mark.Value || dot.Number() == replication.MaxNumber {
+// markReplaced reports whether the journal can drop mark, because current, the record in the table, has a later
+// generation and is on disk. The last record of each origin stays, so the record after mark must be durable too: see
+// [Node.entryNeeded].
+func (r *replicator) markReplaced(mark, current revocation.Record, markDot, currentDot replication.Dot) bool {
+	if current.Value <= mark.Value || markDot.Number() == replication.MaxNumber {
 		return false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.core != nil && r.core.Durable(holds) && r.core.Durable(dot+1)
+	return r.core != nil && r.core.Durable(currentDot) && r.core.Durable(markDot+1)
 }

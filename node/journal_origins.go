@@ -16,41 +16,46 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// paused returns the reason why this node may not begin an origin, and so takes no writes, or "".
+// writePauseReason returns why this node may not start a new origin, and so takes no writes. It returns "" if it may.
 func (r *replicator) paused() string {
-	const many = "this node has restarted too often for replication"
+	const restarted = "this node has restarted too often for replication"
 	switch pause := time.Duration(r.pause.Load()); pause {
 	case 0:
 		return ""
 	case math.MaxInt64:
-		return many + ", and takes no writes until older revocations expire: keep it running, " + seeRestarts
+		return restarted + ", and takes no writes until older revocations expire: keep it running, " + seeRestarts
 	default:
-		return fmt.Sprintf("%s, and takes writes after running for %s: keep it running, %s", many, pause, seeRestarts)
+		return fmt.Sprintf("%s, and takes writes after running for %s: keep it running, %s", restarted, pause,
+			seeRestarts)
 	}
 }
 
+// crashLoopAdvice ends the messages about too many restarts.
 const seeRestarts = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
 
-// originWarnings warns long before [replication.Replica.WritePause] stops a node, be it this one or a peer, which may
-// not stay up to say so itself. The alert RevokdManyRestarts has the same thresholds.
+// originWarnings returns a warning long before [replication.Replica.WritePause] stops the writes of a node. It covers
+// the peers too, because a node in a crash loop may not stay up long enough to warn. The alert RevokdManyRestarts has
+// the same thresholds.
 func (r *replicator) originWarnings() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {
 		return nil
 	}
-	most, all := 0, 0
+
+	mostPerNode, total := 0, 0
 	for _, n := range r.core.Nodes() {
-		most, all = max(most, n.Origins), all+n.Origins
+		mostPerNode = max(mostPerNode, n.Origins)
+		total += n.Origins
 	}
-	if most <= replication.MaxOrigins/8 && all <= replication.MaxOrigins/2 {
+	if mostPerNode <= replication.MaxOrigins/8 && total <= replication.MaxOrigins/2 {
 		return nil
 	}
 	return []string{"the live revocations come from many restarts, and a node that keeps restarting will stop taking " +
 		"writes: end any crash loop, " + seeRestarts}
 }
 
-// originQueue holds the changes to origins (the writers of sequence numbers) that the next journal batch must store.
+// originQueue holds the changes to origins that the next journal batch must store.
 type originQueue struct {
 	mu     sync.Mutex
 	latest originChanges // changes that no batch has taken yet
@@ -102,7 +107,7 @@ func (d *originQueue) markUrgent() {
 	d.urgent = true
 }
 
-// waits reports whether urgent changes are waiting for a batch.
+// hasUrgent reports whether urgent changes are waiting for a batch.
 func (d *originQueue) waits() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -121,13 +126,17 @@ func (d *originQueue) requeue(b batchOrigins) {
 func (d *originQueue) take() (b batchOrigins) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	// The common case: nothing has changed.
 	if len(d.latest.origins)+len(d.latest.dropped)+len(d.failed.origins)+len(d.failed.dropped) == 0 {
 		return b
 	}
+
+	// The failed changes are older, so the latest ones go on top of them.
 	all := d.failed
 	all.add(slices.Collect(maps.Keys(d.latest.dropped)), slices.Collect(maps.Values(d.latest.origins)))
 	b = batchOrigins{origins: slices.Collect(maps.Values(all.origins)), dropped: slices.Collect(maps.Keys(all.dropped))}
+
 	for _, c := range []originChanges{d.latest, d.failed} {
 		clear(c.origins)
 		clear(c.dropped)
@@ -140,25 +149,25 @@ func (d *originQueue) take() (b batchOrigins) {
 func (n *Node) resetVector(b *journal.Batch) {
 	durable := n.replicator.durable()
 	for _, key := range n.journal.Keys(metaVector) {
-		var held []byte
+		var value []byte // nil deletes the entry
 		if index, err := indexOf(key, metaVector); err == nil && int(index) < len(durable) && durable[index] > 0 {
-			held = binary.BigEndian.AppendUint64(nil, durable[index])
+			value = binary.BigEndian.AppendUint64(nil, durable[index])
 		}
-		b.Put(key, held)
+		b.Put(key, value)
 	}
 }
 
-// putOrigins moves the queued changes to origins (the writers of sequence numbers) into b, and returns them.
+// putOrigins moves the queued changes to origins into b, and returns them.
 func (n *Node) putOrigins(b *journal.Batch) batchOrigins {
-	o := n.replicator.origins.take()
-	for _, index := range o.dropped {
+	changes := n.replicator.origins.take()
+	for _, index := range changes.dropped {
 		b.Put(originKey(index), nil)
 		b.Put(vectorKey(index), nil)
 	}
-	for _, o := range o.origins {
+	for _, o := range changes.origins {
 		b.Put(originKey(o.Index), appendOrigin(nil, o))
 	}
-	return o
+	return changes
 }
 
 // appendOrigin appends the disk encoding of o: the ID (8 bytes); the flags Partial and Fenced with 62 bits of Sealed (8
@@ -171,25 +180,32 @@ func appendOrigin(b []byte, o replication.Origin) []byte {
 	if o.Fenced {
 		sealed |= originFenced
 	}
+
 	b = binary.BigEndian.AppendUint64(b, uint64(o.ID))
 	b = binary.BigEndian.AppendUint64(b, sealed)
 	b = binary.BigEndian.AppendUint32(b, o.Expires)
 	return append(b, o.Node...)
 }
 
+// The flags of a stored origin. They share a word with Origin.Sealed.
 const (
 	originPartial = 1 << 63
 	originFenced  = 1 << 62
 )
 
+// parseOrigin is the inverse of appendOrigin. It does not set Index, which is in the metadata key.
 func parseOrigin(b []byte) (o replication.Origin, err error) {
 	if len(b) < 21 {
 		return o, errors.New("an origin is too short")
 	}
 	sealed := binary.BigEndian.Uint64(b[8:])
 	return replication.Origin{
-		ID: replication.OriginID(binary.BigEndian.Uint64(b)), Sealed: sealed &^ (originPartial | originFenced), Expires: binary.BigEndian.Uint32(b[16:]), Node: string(b[20:]),
-		Partial: sealed&originPartial != 0, Fenced: sealed&originFenced != 0,
+		ID:      replication.OriginID(binary.BigEndian.Uint64(b)),
+		Sealed:  sealed &^ (originPartial | originFenced),
+		Expires: binary.BigEndian.Uint32(b[16:]),
+		Node:    string(b[20:]),
+		Partial: sealed&originPartial != 0,
+		Fenced:  sealed&originFenced != 0,
 	}, nil
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A node in a crash loop is warned of, then refuses writes, and recovers under its name once it stays up.
+// When a node is in a crash loop, all nodes first warn about it. Later the node refuses writes, because each run that
+// writes adds an origin. It recovers under the same name once it stays up.
 func TestCrashLoopPausesWrites(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
@@ -26,14 +27,19 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 			m.until("a has caught up", m.nodes["a"].available)
 			return m.nodes["a"]
 		}
+
+		// Write one real record, as a template for those of simulated runs.
 		write(t, m.nodes["a"], deny(t, "first"))
 		var record revocation.Record
 		m.nodes["a"].table.Range(revocation.Fingerprint{}, start.UnixMilli(), func(r revocation.Record, _ uint64) bool {
 			record = r
 			return false
 		})
+
 		runs := uint32(1)
-		haveRun := func(total uint32) { // stores earlier runs with a record each, because real ones take too long
+		// simulateRuns stores origins with one record each until a has had total runs. Real restarts would take too
+		// long.
+		simulateRuns := func(total uint32) {
 			b := new(journal.Batch)
 			for ; runs < total; runs++ {
 				id := replication.MakeOrigin(random(), replication.Urgent)
@@ -47,53 +53,62 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 				t.Fatalf("Append: %v", err)
 			}
 		}
-		put := func(n *Node, jti string) error {
+
+		revokeAt := func(n *Node, jti string) error {
 			_, _, err := n.Write(t.Context(), []revocation.Request{deny(t, jti)}, WriteOptions{Ack: AckAll})
 			return err
 		}
-		must := func(err error) {
+		wantSuccess := func(err error) {
 			t.Helper()
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("Write = %v, want nil", err)
 			}
 		}
-		warned := func(want bool) {
+		wantWarning := func(want bool) {
 			t.Helper()
 			for name, n := range m.nodes {
 				for _, list := range [][]string{n.Warnings(), n.LifetimeWarnings()} {
 					if strings.Contains(fmt.Sprint(list), "many restarts") != want {
-						t.Errorf("%s after %d runs: %q", name, runs, list)
+						t.Errorf("warnings of %s after %d runs = %q, want \"many restarts\": %t",
+							name, runs, list, want)
 					}
 				}
 			}
 		}
 
-		haveRun(1024)
+		// The warning begins with the 1025th origin.
+		simulateRuns(1024)
 		a := restart()
-		warned(false)
-		must(put(a, "early"))
-		warned(true)
+		wantWarning(false)
+		wantSuccess(revokeAt(a, "early"))
+		wantWarning(true)
 
-		haveRun(3070)
-		must(put(restart(), "last"))
+		// One more run may write. Later ones must first stay up for a minute.
+		simulateRuns(3070)
+		wantSuccess(revokeAt(restart(), "last"))
 		for range 2 {
 			a = restart()
-			err := put(a, "refused")
-			if why := fmt.Sprint(a.Ready()); !errors.Is(err, ErrNotReady) || !strings.Contains(why, "running for 1m") {
-				t.Fatalf("write: %v; waits for %s", err, why)
+			err := revokeAt(a, "refused")
+			why := fmt.Sprint(a.Ready())
+			if !errors.Is(err, ErrNotReady) {
+				t.Fatalf("Write(in a crash loop) = %v, want ErrNotReady", err)
+			}
+			if !strings.Contains(why, "running for 1m") {
+				t.Fatalf("Ready() = %s, want \"running for 1m\" in it", why)
 			}
 			reissue := &pendingWrite{node: a, lane: replication.Bulk, staged: []stagedRecord{{record: record}}}
 			if err := a.replicator.commit(t.Context(), reissue); !errors.Is(err, ErrBusy) {
-				t.Errorf("a reissue may begin an origin: %v", err)
+				t.Errorf("commit(a reissue) = %v, want ErrBusy: it must not start an origin either", err)
 			}
 		}
-		must(put(m.nodes["b"], "elsewhere")) // needs the acknowledgement of a
+		wantSuccess(revokeAt(m.nodes["b"], "elsewhere")) // needs the acknowledgement of a
 
+		// After that minute the node writes again, and nothing is lost.
 		time.Sleep(time.Minute + time.Second) // virtual time
-		must(put(a, "recovered"))
+		wantSuccess(revokeAt(a, "recovered"))
 		for name, n := range m.nodes {
 			if why := n.Ready(); len(why) > 0 {
-				t.Errorf("%s waits for %q", name, why)
+				t.Errorf("Ready() at %s = %q, want nothing", name, why)
 			}
 			for _, jti := range []string{"early", "last", "elsewhere", "recovered"} {
 				wantStatus(t, n, claimsAt(t, start, jti), revocation.Revoked)

@@ -11,27 +11,30 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// maxUnwritten limits the data that waits for the disk. Beyond it the node applies backpressure: it stops
-// reading from its sessions.
+// maxUnwrittenBytes limits the data that waits for the disk. Beyond it the node applies backpressure: it stops reading
+// from its sessions.
 const maxUnwritten = 64 << 20
 
 // recordWrite is the state of a journal batch with records.
 type recordWrite struct {
-	token    uint64
-	vector   []replication.VectorEntry
-	shapes   []revocation.ShapeID
-	origins  batchOrigins // the changes to origins that the batch stores
-	backfill *backfill    // set if the batch rewrites records that the disk had refused
-	then     func(error)  // called with the result, and with replica.mu held; may be nil
+	token    uint64                    // replication.JournalWrite.Token; 0 if the batch must not count as durable yet
+	vector   []replication.VectorEntry // the version vector entries to store with the records
+	shapes   []revocation.ShapeID      // the shapes of the records, each once
+	origins  batchOrigins              // the changes to origins that the batch stores
+	backfill *backfill                 // set if the batch rewrites records that the disk had refused
+	then     func(error)               // called with the result, with replicator.mu held; may be nil
 }
 
+// assign adds the metadata that a restart needs in order to use the records of b.
 func (w *recordWrite) assign(n *Node, b *journal.Batch) {
 	n.clearBlank(b)
+
 	// Store this node's name as the journal's owner. With neither a name nor a version vector on disk, the next start
 	// would take a peer for the owner, and assume that all of that peer's records are here.
 	if owner, _ := n.journal.Get(metaNode); string(owner) != n.cfg.Name {
 		b.Put(metaNode, []byte(n.cfg.Name))
 	}
+
 	w.origins = n.putOrigins(b)
 	n.putKeyIDs(b)
 	for _, id := range w.shapes {
@@ -53,7 +56,7 @@ func (w *recordWrite) committed(n *Node, b *journal.Batch, err error) {
 	n.replicator.committed(b, err)
 }
 
-// persist writes records to the journal. r.mu must be held.
+// persist queues records for the journal, without waiting for the disk. r.mu must be held.
 func (r *replicator) persist(w *replication.JournalWrite) {
 	r.lastSent = w.Token
 	if r.n.journal == nil {
@@ -63,6 +66,7 @@ func (r *replicator) persist(w *replication.JournalWrite) {
 	if r.missed && r.backfill == nil {
 		return // the backfill will write these records
 	}
+
 	b := newRecordBatch(w)
 	if r.missed {
 		// A backfill is running and may have passed these records, so they are written now. But their version vector is
@@ -70,8 +74,9 @@ func (r *replicator) persist(w *replication.JournalWrite) {
 		for _, v := range w.Vector {
 			r.deferredVector[v.Index] = max(r.deferredVector[v.Index], v.Number)
 		}
-		p := b.User.(*recordWrite)
-		p.token, p.vector = 0, nil
+		state := b.User.(*recordWrite)
+		state.token = 0
+		state.vector = nil
 	}
 	r.enqueue(b)
 }
@@ -87,18 +92,22 @@ func (r *replicator) storableVector(w *recordWrite) []replication.VectorEntry {
 	return w.vector
 }
 
+// newRecordBatch encodes the records of w as a journal batch, whose User is a *recordWrite.
 func newRecordBatch(w *replication.JournalWrite) *journal.Batch {
-	p := &recordWrite{token: w.Token, vector: w.Vector}
-	b := &journal.Batch{Records: make([]byte, 0, len(w.Records)*entrySize), User: p}
-	last := revocation.ShapeID(0)
+	state := &recordWrite{token: w.Token, vector: w.Vector}
+	b := &journal.Batch{Records: make([]byte, 0, len(w.Records)*entrySize), User: state}
+
+	lastShape := revocation.ShapeID(0)
 	for i := range w.Records {
 		rec := &w.Records[i]
 		b.Records = append(b.Records, rec[:]...)
 		b.Records = binary.BigEndian.AppendUint64(b.Records, uint64(w.Dots[i]))
-		if id := revocation.ShapeID(binary.BigEndian.Uint64(rec[24:32])); id != last {
-			last = id
-			if !slices.Contains(p.shapes, id) {
-				p.shapes = append(p.shapes, id)
+
+		// Bytes 24 to 31 of an encoded record are the id of its shape.
+		if id := revocation.ShapeID(binary.BigEndian.Uint64(rec[24:32])); id != lastShape {
+			lastShape = id
+			if !slices.Contains(state.shapes, id) {
+				state.shapes = append(state.shapes, id)
 			}
 		}
 	}
@@ -108,7 +117,7 @@ func newRecordBatch(w *replication.JournalWrite) *journal.Batch {
 // enqueue hands a batch to the journal, behind the backlog if there is one. The journal writes it with its next commit.
 // r.mu must be held.
 func (r *replicator) enqueue(b *journal.Batch) {
-	r.bytes += len(b.Records) + 64
+	r.bytes += len(b.Records) + 64 // 64 for overhead, so that a batch without records counts too
 	r.backlog = append(r.backlog, b)
 	if len(r.backlog) == 1 {
 		r.drainBacklog()
@@ -130,7 +139,7 @@ func (r *replicator) drainBacklog() {
 		b := r.backlog[0]
 		err := r.n.journal.AppendLater(b, func(error) {})
 		if errors.Is(err, journal.ErrBusy) {
-			return // committed tries again
+			return // replicator.committed tries again
 		}
 		r.backlog = r.backlog[1:]
 		if err != nil {
@@ -148,32 +157,39 @@ func (r *replicator) committed(b *journal.Batch, err error) {
 	r.flush()
 }
 
-// done handles the result of a batch of records. r.mu must be held.
+// finishBatch handles the result of a batch of records. r.mu must be held.
 func (r *replicator) done(b *journal.Batch, err error) {
 	w := b.User.(*recordWrite)
-	full := r.bytes > maxUnwritten
+
+	// Release the batch's share of the limit, and wake the readers of sessions that wait for room.
+	wasFull := r.bytes > maxUnwritten
 	r.bytes -= len(b.Records) + 64
-	if full && r.bytes <= maxUnwritten {
+	if wasFull && r.bytes <= maxUnwritten {
 		now := r.n.cfg.Clock.Mono()
 		for _, s := range r.sessions {
 			s.heard = now // this node was not reading, so the peer's silence is no timeout
 		}
 	}
 	r.room.Broadcast()
+
 	if w.then != nil {
 		defer w.then(err)
 	}
+
+	// After a failure the disk lacks records, which only a backfill can supply.
 	if err != nil {
 		r.wakeWriters(r.lastSent, err)
 		r.origins.requeue(w.origins)
 		if !r.missed && !errors.Is(err, journal.ErrClosed) {
 			r.n.log.Warn("the disk refuses records; they are in memory", "error", err)
 		}
-		r.missed, r.backfill = true, nil // a running backfill must start over
+		r.missed = true
+		r.backfill = nil // a running backfill must start over
 		return
 	}
+
 	if w.backfill != nil {
-		if w.backfill == r.backfill {
+		if w.backfill == r.backfill { // otherwise a failure has abandoned that backfill
 			r.continueBackfill(w.backfill)
 		}
 		return
@@ -183,7 +199,8 @@ func (r *replicator) done(b *journal.Batch, err error) {
 	}
 }
 
-// journaled handles that all journal writes up to token are durable. r.mu must be held.
+// markDurable tells the state machine and the waiting writes that all journal writes up to token are durable. r.mu must
+// be held.
 func (r *replicator) journaled(token uint64) {
 	if token > r.lastDurable {
 		r.lastDurable = token
@@ -195,18 +212,18 @@ func (r *replicator) journaled(token uint64) {
 // backfill is the state of the recovery after the disk has refused a batch of records. It scans the table and
 // writes every record that is not known to be durable, and then the version vector as of its start.
 type backfill struct {
-	token  uint64
-	vector []replication.VectorEntry
-	from   revocation.Fingerprint
-	last   bool
+	token  uint64                    // the token of the latest journal write when the backfill began
+	vector []replication.VectorEntry // the version vector at that time
+	from   revocation.Fingerprint    // where the scan of the table continues
+	last   bool                      // the scan has ended, so the chunk being written is the last
 }
 
-// superseded reports whether the journal can drop the record older, because held, its replacement in the table, is on
-// disk. dot is the origin and sequence number of held.
+// superseded reports whether the journal can drop the record older, because current, its replacement in the table, is
+// on disk. dot is the dot of current.
 //
 // A record of this run is journaled whole. A peer's record in the table may be the merge of two records, and the disk
 // may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
-func (r *replicator) superseded(older, held revocation.Record, dot replication.Dot) bool {
+func (r *replicator) superseded(older, current revocation.Record, dot replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil || !r.core.Durable(dot) {
@@ -215,7 +232,8 @@ func (r *replicator) superseded(older, held revocation.Record, dot replication.D
 	if slices.ContainsFunc(r.core.Own(), func(own replication.Dot) bool { return own.Index() == dot.Index() }) {
 		return true
 	}
-	return (held.Class == revocation.ClassBlock || held.Class == revocation.ClassUnblock) && held.Value > older.Value
+	blockOrUnblock := current.Class == revocation.ClassBlock || current.Class == revocation.ClassUnblock
+	return blockOrUnblock && current.Value > older.Value
 }
 
 // startBackfill starts a backfill if the disk lacks records and accepts writes again. r.mu must be held.
@@ -223,15 +241,17 @@ func (r *replicator) startBackfill() {
 	if !r.missed || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
 		return
 	}
-	r.backfill, r.deferredVector = &backfill{token: r.lastSent, vector: r.core.Vector()}, make(map[uint32]uint64)
+	r.backfill = &backfill{token: r.lastSent, vector: r.core.Vector()}
+	r.deferredVector = make(map[uint32]uint64)
 	r.backfillChunk(r.backfill)
 }
 
-// backfillChunk writes the next backfillRecords records, skipping those that are durable already. r.mu must be held.
-func (r *replicator) backfillChunk(m *backfill) {
-	w := replication.JournalWrite{Token: m.token}
+// backfillChunk writes the next backfillChunkRecords records, skipping those that are durable already. r.mu must be
+// held.
+func (r *replicator) backfillChunk(fill *backfill) {
+	w := replication.JournalWrite{Token: fill.token}
 	durable := r.core.DurableVector()
-	next, more := r.n.table.Select(m.from, backfillRecords, r.n.Now(), func(dot uint64) bool {
+	next, more := r.n.table.Select(fill.from, backfillRecords, r.n.Now(), func(dot uint64) bool {
 		d := replication.Dot(dot)
 		return dot == 0 || int(d.Index()) >= len(durable) || d.Number() > durable[d.Index()]
 	}, func(rec revocation.Record, dot uint64) bool {
@@ -239,32 +259,40 @@ func (r *replicator) backfillChunk(m *backfill) {
 		w.Dots = append(w.Dots, replication.Dot(dot))
 		return len(w.Records) < backfillRecords
 	})
-	m.from, m.last = next, !more
-	if m.last {
-		w.Vector = m.vector
+
+	fill.from = next
+	fill.last = !more
+	if fill.last {
+		w.Vector = fill.vector
 	}
+
 	b := newRecordBatch(&w)
-	b.User.(*recordWrite).backfill = m
+	b.User.(*recordWrite).backfill = fill
 	r.enqueue(b)
 	r.n.journal.Flush()
 }
 
+// backfillChunkRecords is the largest number of records in one batch of a backfill.
 const backfillRecords = 4096
 
 // continueBackfill is called when a chunk is on disk. After the last chunk it stores the version vector entries of the
 // records that arrived during the backfill, which are on disk by then. r.mu must be held.
-func (r *replicator) continueBackfill(m *backfill) {
-	if !m.last {
-		r.backfillChunk(m)
+func (r *replicator) continueBackfill(fill *backfill) {
+	if !fill.last {
+		r.backfillChunk(fill)
 		return
 	}
+
 	w := replication.JournalWrite{Token: r.lastSent}
 	for index, number := range r.deferredVector {
 		w.Vector = append(w.Vector, replication.VectorEntry{Index: index, Number: number})
 	}
-	r.missed, r.backfill, r.deferredVector = false, nil, nil
+
+	r.missed = false
+	r.backfill = nil
+	r.deferredVector = nil
 	r.n.log.Info("the disk has all records again")
 	r.enqueue(newRecordBatch(&w))
 	r.n.journal.Flush()
-	r.journaled(m.token)
+	r.journaled(fill.token)
 }

@@ -13,15 +13,17 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A write of the disk that fails in the midst of what a peer sends leaves no hole below the vector on disk, and is made up for while more comes.
-func TestDiskRefusesPeers(t *testing.T) {
+// When a disk write fails amid the records of a peer, the version vector on disk never covers the records that are
+// missing. A backfill writes them while more records arrive.
+func TestBackfillRestoresRefusedPeerRecords(t *testing.T) {
 	t.Parallel()
 	t.Run("the first records", func(t *testing.T) { diskRefusesPeers(t, 0) })
 	t.Run("later records", func(t *testing.T) { diskRefusesPeers(t, 10) })
 }
 
-// diskRefusesPeers lets the disk take some records before it fails.
-func diskRefusesPeers(t *testing.T, before int) {
+// testBackfillOfPeerRecords has node a send records to node b. The disk of b stores the accepted first records, and
+// then fails once.
+func diskRefusesPeers(t *testing.T, accepted int) {
 	inVirtualTime(t, func(t *testing.T) {
 		fs := &failingFS{gate: make(chan struct{})}
 		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
@@ -30,50 +32,65 @@ func diskRefusesPeers(t *testing.T, before int) {
 		m.nodes["b"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 		m.link("a", "b")
 		m.ready()
+
 		now := time.Now()
 		written := 0
-		put := func() {
+		writeNext := func() {
 			t.Helper()
-			r := revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", written)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-			if _, _, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal}); err != nil {
+			r := revocation.Request{
+				Match: match(t, fmt.Sprint("iss=i,jti=", written)), ExpiresAt: now.Add(time.Hour).UnixMilli(),
+			}
+			_, _, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal})
+			if err != nil {
 				t.Fatalf("Write: %v", err)
 			}
 			written++
-			m.until("b has it in memory", func() bool {
+			m.until("b has the record in memory", func() bool {
 				return m.nodes["b"].Check(claimsAt(t, now, fmt.Sprint(written-1))).Status == revocation.Revoked
 			})
 		}
 		b := m.nodes["b"].replicator
-		missed := func() bool {
+		lacksRecords := func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			return b.missed
 		}
-		for range before {
-			put()
+
+		for range accepted {
+			writeNext()
 		}
-		m.until("the disk has them", func() bool { return m.nodes["b"].journal.Stats().QueueBatches == 0 })
+		m.until("the disk of b has the records", func() bool { return m.nodes["b"].journal.Stats().QueueBatches == 0 })
+
+		// One write fails, and twenty more records queue up behind it.
 		fs.fail.Store(1)
-		put()
+		writeNext()
 		m.until("the write that fails has begun", func() bool { return fs.fail.Load() == 0 })
-		for range 20 { // they are behind the one that is refused
-			put()
+		for range 20 {
+			writeNext()
 		}
 		close(fs.gate)
-		m.until("the disk refuses a batch", missed)
-		m.until("it takes others", func() bool {
+		m.until("the disk refuses a batch", lacksRecords)
+		m.until("the disk takes the later batches", func() bool {
 			s := m.nodes["b"].journal.Stats()
 			return m.nodes["b"].diskError() == nil && s.QueueBatches == 0
 		})
+
+		// Copy the directory as a crash would leave it now. Then let the backfill finish under further writes.
 		copied := t.TempDir()
 		if err := os.CopyFS(copied, os.DirFS(m.nodes["b"].cfg.Dir)); err != nil {
 			t.Fatalf("os.CopyFS: %v", err)
 		}
-		m.until("it is made up for", func() bool { put(); return !missed() })
-		if _, _, err := m.nodes["a"].Write(t.Context(), []revocation.Request{{Match: match(t, "iss=i,jti=last"), ExpiresAt: now.Add(time.Hour).UnixMilli()}}, WriteOptions{Ack: AckAll}); err != nil {
+		m.until("the backfill is complete", func() bool {
+			writeNext()
+			return !lacksRecords()
+		})
+		last := []revocation.Request{{Match: match(t, "iss=i,jti=last"), ExpiresAt: now.Add(time.Hour).UnixMilli()}}
+		if _, _, err := m.nodes["a"].Write(t.Context(), last, WriteOptions{Ack: AckAll}); err != nil {
 			t.Fatalf("Write: %v", err)
 		}
 		m.stops["b"]()
+
+		// Both directories have every record that their version vector claims. The final one claims all records.
 		for _, dir := range []string{copied, m.nodes["b"].cfg.Dir} {
 			n, err := New(Config{
 				Name: "b", Dir: dir, Key: revocation.Key{1}, Clock: newRuntimeClock(), Cluster: &ClusterConfig{},
@@ -84,17 +101,18 @@ func diskRefusesPeers(t *testing.T, before int) {
 			if err := n.start(t.Context()); err != nil {
 				t.Fatalf("start: %v", err)
 			}
+
 			claimed := uint64(0)
 			for _, v := range n.replicator.core.Vector() {
 				claimed += v.Number
 			}
 			for i := range int(claimed) {
 				if i < written && n.Check(claimsAt(t, now, fmt.Sprint(i))).Status != revocation.Revoked {
-					t.Errorf("number %d is claimed, up to %d, but not on disk", i+1, claimed)
+					t.Errorf("the version vector covers %d records, but record %d is not on disk", claimed, i+1)
 				}
 			}
 			if dir != copied && claimed != uint64(written)+1 {
-				t.Errorf("%d on disk of %d", claimed, written+1)
+				t.Errorf("the version vector covers %d records, want %d", claimed, written+1)
 			}
 			if err := n.Close(); err != nil {
 				t.Fatalf("Close: %v", err)
@@ -103,17 +121,22 @@ func diskRefusesPeers(t *testing.T, before int) {
 	})
 }
 
-// What the journal's queue had no room for goes there even if no peer sends anything more.
-func TestBacklogMovesByItself(t *testing.T) {
+// A batch for which the journal's queue had no room is written even if no further record arrives.
+func TestBacklogDrainsWithoutNewRecords(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		n, stop := runNode(t, Config{Dir: t.TempDir()})
 		defer stop()
+
+		// Put a batch into the backlog, as enqueue does when the queue is full.
 		r := n.replicator
 		r.mu.Lock()
-		b := newRecordBatch(&replication.JournalWrite{Token: 1, Vector: []replication.VectorEntry{{Index: 9, Number: 1}}})
-		r.backlog, r.bytes = append(r.backlog, b), r.bytes+64
+		vector := []replication.VectorEntry{{Index: 9, Number: 1}}
+		b := newRecordBatch(&replication.JournalWrite{Token: 1, Vector: vector})
+		r.backlog = append(r.backlog, b)
+		r.bytes += 64
 		r.mu.Unlock()
+
 		deadline := time.Now().Add(20 * time.Second)
 		for {
 			r.mu.Lock()
@@ -123,20 +146,21 @@ func TestBacklogMovesByItself(t *testing.T) {
 				return
 			}
 			if time.Now().After(deadline) {
-				t.Fatal("it stays")
+				t.Fatalf("%d bytes are still unwritten after 20 s, want 0", left)
 			}
 			time.Sleep(time.Millisecond) // between polls
 		}
 	})
 }
 
-// While the disk is far behind, a session that ends does not wait for it, and one that goes on is not taken for silent afterwards.
-func TestFarBehind(t *testing.T) {
+// While the disk is far behind, the node stops reading from its sessions. A session that is cancelled then ends without
+// waiting for the disk, and the pause does not count as silence of the other peers.
+func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
 	clk := clocktest.New(start)
 	n, stop := runNode(t, Config{Clock: clk, Cluster: &ClusterConfig{StartAlone: true}})
 	defer stop()
 	r := n.replicator
-	begin := func(name string) (end func(), ended chan error) {
+	openSession := func(name string) (end func(), ended chan error) {
 		a, b := newPipe()
 		ctx, cancel := context.WithCancel(t.Context())
 		ended = make(chan error, 1)
@@ -146,18 +170,25 @@ func TestFarBehind(t *testing.T) {
 		}
 		return cancel, ended
 	}
+
+	// Pretend that the disk is far behind, and open two sessions.
 	r.mu.Lock()
 	r.bytes = maxUnwritten + 100
 	r.mu.Unlock()
-	end, ended := begin("x")
-	endOther, otherEnded := begin("y")
+	end, ended := openSession("x")
+	endOther, otherEnded := openSession("y")
 	defer func() { endOther(); <-otherEnded }()
 	for ok := false; !ok; time.Sleep(time.Millisecond) { // between polls
 		ok = r.connected("x") && r.connected("y")
 	}
-	time.Sleep(10 * time.Millisecond) // most often the readers wait then
+
+	// Session x ends although its reader waits for the disk. The sleep usually lets the readers get that far, which the
+	// test cannot observe.
+	time.Sleep(10 * time.Millisecond)
 	end()
 	<-ended
+
+	// The disk catches up after more than the timeout. Session y must survive.
 	clk.Advance(2 * sessionTimeout)
 	r.mu.Lock()
 	r.done(&journal.Batch{Records: make([]byte, 100), User: new(recordWrite)}, nil)
@@ -166,6 +197,6 @@ func TestFarBehind(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s := r.byName["y"]; s == nil || s.over() {
-		t.Error("it was not listened to, and called silent")
+		t.Error("session y was closed as silent, want it open: the node was not reading from it")
 	}
 }

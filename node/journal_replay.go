@@ -30,16 +30,20 @@ func (n *Node) start(ctx context.Context) error {
 	if n.journal == nil {
 		return n.replicator.begin(nil, nil, nil)
 	}
+
 	began := n.cfg.Clock.Mono()
 	n.mu.Lock()
 	n.reported = began // a short start logs no progress
 	n.mu.Unlock()
+
 	disk := &restored{origins: make(map[uint32]*restoredOrigin)}
-	// meta reads the metadata once: before the first record, or after the replay if there are no records.
-	meta := sync.OnceValue(func() error { return n.readMeta(disk) })
+	// The metadata is read before the first record, or after the replay if there are no records.
+	readMetaOnce := sync.OnceValue(func() error { return n.readMeta(disk) })
+
+	// Merging takes most of the time, and its order does not matter, so every processor gets a goroutine for it.
 	merging, ctx := errgroup.WithContext(ctx)
 	chunks := make(chan []byte)
-	for range runtime.GOMAXPROCS(0) { // merging takes most of the time, and the order does not matter
+	for range runtime.GOMAXPROCS(0) {
 		merging.Go(func() error {
 			for records := range chunks {
 				if err := n.mergeRead(records, disk); err != nil {
@@ -49,9 +53,11 @@ func (n *Node) start(ctx context.Context) error {
 			return nil
 		})
 	}
-	var shape revocation.ShapeID
+
+	// Read the records, note their origins and shapes, and hand them to the merging goroutines.
+	var lastShape revocation.ShapeID
 	stats, err := n.journal.Replay(ctx, func(records []byte) error {
-		if err := meta(); err != nil {
+		if err := readMetaOnce(); err != nil {
 			return err
 		}
 		for chunk := range slices.Chunk(records, readChunk) {
@@ -61,9 +67,9 @@ func (n *Node) start(ctx context.Context) error {
 					return fmt.Errorf("a record in the journal: %w", err)
 				}
 				disk.note(replication.Dot(dot), record.RetainUntil())
-				if record.Shape != shape {
-					shape = record.Shape
-					n.onDisk.holds(shape)
+				if record.Shape != lastShape {
+					lastShape = record.Shape
+					n.onDisk.holds(lastShape)
 				}
 			}
 			select {
@@ -79,19 +85,24 @@ func (n *Node) start(ctx context.Context) error {
 		err = failure // the failed merge has cancelled the replay
 	}
 	if err == nil {
-		err = meta()
+		err = readMetaOnce()
 	}
 	if err != nil {
 		return err
 	}
+
 	if k := disk.keyless.Load(); k > 0 {
-		n.log.Warn("live records are ignored, because their fingerprint key was removed and they cannot be looked up", "records", k)
+		n.log.Warn("live records are ignored, because their fingerprint key was removed and they cannot be looked up",
+			"records", k)
 	}
+
+	// Start the state machines from what was read.
 	if n.members != nil {
 		if err := n.members.begin(); err != nil {
 			return err
 		}
-		// A single node has no peer to fetch lost records from, so it keeps its version vector.
+		// A repair may have lost records that the version vector covers, so they are fetched again. A single node has
+		// no peer to fetch them from, and keeps its version vector.
 		if _, repaired := n.journal.Get(metaRepaired); repaired && !n.members.singleNode() {
 			n.log.Warn("the journal was repaired: missing records come from other nodes")
 			n.onDisk.distrusted = true
@@ -102,15 +113,20 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	n.onDisk.inherited = disk.inherited
-	n.log.Info("journal read", "records", stats.Records, "bytes", stats.Bytes, "cut", stats.Cut, "took", (n.cfg.Clock.Mono() - began).Round(time.Millisecond).String())
+
+	n.log.Info("journal read",
+		"records", stats.Records, "bytes", stats.Bytes, "cut", stats.Cut, "took",
+		(n.cfg.Clock.Mono() - began).Round(time.Millisecond).String())
 	return nil
 }
 
-// readChunk is the number of bytes of replayed records that a merging goroutine takes at a time.
+// replayChunkBytes is the size of the chunks of entries that a merging goroutine takes at a time.
 const readChunk = 1024 * entrySize
 
+// mergeReplayed merges a chunk of journal entries into the table. Several calls run concurrently.
 func (n *Node) mergeRead(records []byte, disk *restored) error {
-	now, ring := n.Now(), n.table.Ring()
+	now := n.Now()
+	ring := n.table.Ring()
 	for i := 0; len(records) > 0; i, records = i+1, records[entrySize:] {
 		if i%revocation.MaxRun == 0 {
 			n.prefetch(records)
@@ -119,6 +135,7 @@ func (n *Node) mergeRead(records []byte, disk *restored) error {
 		if err != nil {
 			return fmt.Errorf("a record in the journal: %w", err)
 		}
+
 		if ring.Had(r.KeyNumber()) {
 			// A key is removed only after all its records have expired. If this record has not, the time on disk lags a
 			// little, or the key file was replaced.
@@ -127,6 +144,7 @@ func (n *Node) mergeRead(records []byte, disk *restored) error {
 			}
 			continue
 		}
+
 		if disk.invalidDot(replication.Dot(dot)) {
 			dot = 0
 		}
@@ -139,16 +157,17 @@ func (n *Node) mergeRead(records []byte, disk *restored) error {
 
 // prefetch prefetches the table's cache lines for the next records, so that their cache misses overlap.
 func (n *Node) prefetch(records []byte) {
-	var room [revocation.MaxRun]revocation.Fingerprint
-	run := room[:min(len(room), len(records)/entrySize)]
-	for i := range run {
-		r, _, _ := parseEntry(records[i*entrySize:][:entrySize]) // mergeRead reports errors
-		run[i] = r.Fingerprint
+	var buf [revocation.MaxRun]revocation.Fingerprint
+	fingerprints := buf[:min(len(buf), len(records)/entrySize)]
+	for i := range fingerprints {
+		r, _, _ := parseEntry(records[i*entrySize:][:entrySize]) // mergeReplayed reports errors
+		fingerprints[i] = r.Fingerprint
 	}
-	n.table.Ahead(run)
+	n.table.Ahead(fingerprints)
 }
 
-// slackOf returns the Config.Slack (retention after expiry) that a journal was written with. ok is false if it is new.
+// storedSlack returns the Config.Slack that a journal was written with. get reads the journal's metadata. ok is false
+// if the journal is new.
 func slackOf(get func(string) ([]byte, bool)) (slack time.Duration, ok bool) {
 	if b, ok := get(metaSlack); ok && len(b) == 4 {
 		return time.Duration(binary.BigEndian.Uint32(b)) * time.Second, true
@@ -165,37 +184,46 @@ func (n *Node) readMeta(disk *restored) error {
 	if slack, ok := slackOf(n.journal.Get); ok && slack/time.Second != n.cfg.Slack/time.Second {
 		return fmt.Errorf("%w: %s, expected %s", ErrSlack, slack, n.cfg.Slack)
 	}
+
 	if b, ok := n.journal.Get(metaTime); ok && len(b) == 8 {
 		n.onDisk.time = int64(binary.BigEndian.Uint64(b))
 		n.setGuard(time.UnixMilli(n.onDisk.time))
 	}
+
+	// Combine the configured policy with the stored one, under which the records were written.
 	if b, ok := n.getLong(metaPolicy); ok {
-		earlier, err := revocation.ParsePolicy(b)
+		stored, err := revocation.ParsePolicy(b)
 		if err != nil {
 			return fmt.Errorf("the policy in the journal: %w", err)
 		}
-		given := n.inherit(n.cfg.Policy, &earlier, "the data")
-		p := given
-		if err := cmp.Or(p.Validate(), n.compareWithData(given, &earlier)); err != nil {
+		configured := n.inherit(n.cfg.Policy, &stored, "the data")
+		p := configured
+		if err := cmp.Or(p.Validate(), n.compareWithData(configured, &stored)); err != nil {
 			return err
 		}
 		n.onDisk.policy = b
-		// A joining node stays so. If it has copied records, its lifetimes are the only guess at those of their
-		// writers, so they leave a limit until a peer knows better.
-		p.Unused, earlier.Unused = earlier.Unused, false
+
+		// A node that was still joining remains so. If it has copied records, its own lifetimes are the only guess at
+		// those of their writers, so the stored lifetimes remain a limit until a peer knows better.
+		p.Unused = stored.Unused
+		stored.Unused = false
 		if _, blank := n.journal.Get(metaBlank); !blank {
-			p.Succeed(&earlier, n.raisedAt())
+			p.Succeed(&stored, n.raisedAt())
 		}
-		n.given.Store(&given)
+		n.given.Store(&configured)
 		n.table.SetPolicy(&p)
 	}
+
 	if b, ok := n.getLong(metaSeen); ok {
 		n.seen.trusted.Unmarshal(b)
 		n.seen.all.Unmarshal(b)
 	}
+
+	// A journal without a stored time is new, so it has never held a record.
 	_, blank := n.journal.Get(metaBlank)
 	_, used := n.journal.Get(metaTime)
 	n.blank.Store(blank || !used)
+
 	for _, key := range n.journal.Keys(metaShape) {
 		b, _ := n.journal.Get(key)
 		s, err := revocation.ParseShape(b)
@@ -207,6 +235,7 @@ func (n *Node) readMeta(disk *restored) error {
 		}
 		n.onDisk.shapes[s.ID()] = &definition{unused: true} // until the replay finds a record with this shape
 	}
+
 	for _, key := range n.journal.Keys(metaQuota) {
 		b, _ := n.journal.Get(key)
 		if err := n.gate.Restore(key, b); err != nil {
@@ -219,11 +248,13 @@ func (n *Node) readMeta(disk *restored) error {
 // reportEvery is the interval at which the log shows the progress of a start.
 const reportEvery = 2 * time.Second
 
+// noteReplayProgress is the progress callback of the replay. It keeps p for status reports, and logs it now and then.
 func (n *Node) progress(p journal.Progress) {
 	if p.Files == 0 && p.Records == 0 {
 		// Presize the table. The journal may have many more expired records than there is memory for.
 		n.table.Expect(min(int(p.BytesTotal/entrySize), n.limit))
 	}
+
 	n.mu.Lock()
 	n.replay = p
 	now := n.cfg.Clock.Mono()
@@ -232,12 +263,13 @@ func (n *Node) progress(p journal.Progress) {
 		n.reported = now
 	}
 	n.mu.Unlock()
+
 	if report {
 		n.log.Info("reading the journal", "progress", p.String())
 	}
 }
 
-// restored collects the state of the origins (the writers of sequence numbers) while the journal is replayed.
+// replayState collects the state of the origins while the journal is replayed.
 type restored struct {
 	origins map[uint32]*restoredOrigin // by index
 
@@ -247,13 +279,15 @@ type restored struct {
 	keyless atomic.Int64 // number of live records whose fingerprint key was removed
 }
 
+// restoredOrigin is an origin as the journal's metadata and records describe it.
 type restoredOrigin struct {
 	replication.Origin
 	held   uint64 // the origin's entry in the version vector
 	last   uint64 // highest sequence number among its replayed records
 	latest uint32 // latest retention time among them, in Unix seconds
-	// numbersInvalid is set if the origin's sequence numbers above held are invalid, or all of them if the origin is fenced
-	// (another process has used it). Their records have been or will be written again under new numbers.
+	// numbersInvalid is set if the origin's sequence numbers above vectorEntry are invalid, or all of them if the
+	// origin is fenced (another process has used it). Their records have been or will be written again under new
+	// numbers.
 	numbersInvalid bool
 }
 
@@ -269,6 +303,7 @@ func (n *Node) readOrigins(disk *restored) error {
 		o.Index = index
 		disk.origins[index] = &restoredOrigin{Origin: o}
 	}
+
 	vector := n.journal.Keys(metaVector)
 	for _, key := range vector {
 		b, _ := n.journal.Get(key)
@@ -280,14 +315,17 @@ func (n *Node) readOrigins(disk *restored) error {
 			o.held = binary.BigEndian.Uint64(b)
 		}
 	}
+
 	_, repaired := n.journal.Get(metaRepaired)
 	disk.owner = n.cfg.Name
 	for _, o := range disk.origins {
-		o.numbersInvalid = o.Fenced || o.Partial && !repaired // after a repair, peers may still supply the missing records
+		// After a repair, peers may still supply the records that a partial origin lacks.
+		o.numbersInvalid = o.Fenced || o.Partial && !repaired
 		if len(vector) == 0 {
 			disk.owner = o.Node // without a version vector, the journal was a single node's
 		}
 	}
+
 	// A backup can be restored under another node name. The owner matters because up to release 0.5 the version
 	// vector omits its origins.
 	if state, ok := n.journal.Get(metaVoters); ok {
@@ -301,53 +339,64 @@ func (n *Node) readOrigins(disk *restored) error {
 	return nil
 }
 
-// invalidDot reports whether a replayed record's dot (origin and sequence number) is void: see restoredOrigin.loose.
+// invalidDot reports whether a replayed record must lose its dot: see restoredOrigin.numbersInvalid.
 func (d *restored) invalidDot(dot replication.Dot) bool {
 	o := d.origins[dot.Index()]
 	return o != nil && o.numbersInvalid && (o.Fenced || dot.Number() > o.held)
 }
 
+// noteRecord updates an origin's highest sequence number and latest retention time with a replayed record.
 func (d *restored) note(dot replication.Dot, until uint32) {
 	if o := d.origins[dot.Index()]; o != nil {
-		o.last, o.latest = max(o.last, dot.Number()), max(o.latest, until)
+		o.last = max(o.last, dot.Number())
+		o.latest = max(o.latest, until)
 	}
 }
 
-// distrust resets the version vector, because a repair may have lost records that it covers. It returns the origins,
-// all now marked Partial.
+// distrustVector resets the version vector, because a repair may have lost records that it covers. It returns the
+// origins, all now marked Partial.
 func (d *restored) distrust() (origins []replication.Origin) {
 	for _, o := range d.origins {
-		o.Partial, o.held = true, 0
+		o.Partial = true
+		o.held = 0
 		origins = append(origins, o.Origin)
 	}
 	return origins
 }
 
-// state returns the arguments of replica.begin. Only the records that the stored version vector covers count as
-// present. The exception are the origins that the journal's owner wrote up to release 0.5, which are not marked Partial
-// and have no entry there: each of their records was on disk before the next one.
-func (d *restored) state(name string, deadline func(uint32) uint32) (origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32) {
+// replicationState returns the arguments of [replicator.begin] for the node with the given name.
+//
+// Only the records that the stored version vector covers count as present. The exception is an origin that the
+// journal's owner wrote with a release up to 0.5. It is not marked Partial and has no entry in the vector, but each of
+// its records was on disk before the next one, so its last record proves all earlier ones.
+func (d *restored) state(name string, deadline func(uint32) uint32) (
+	origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32,
+) {
 	latest = make(map[uint32]uint32)
 	for _, o := range d.origins {
+		// Find the number up to which all records of the origin are present.
 		own := (o.Node == name || o.Node == d.owner) && !o.Partial && !o.Fenced
 		if own {
 			o.held = max(o.held, o.last, o.Sealed)
 		}
-		if o.Fenced { // the entry may count this node's records, where peers have those of its clone
+		if o.Fenced { // the entry may count this node's records, while peers have a clone's under those numbers
 			o.held = 0
 		} else if o.Node == name || o.Node == d.owner { // the run that wrote it has ended
 			o.Sealed = max(o.Sealed, o.held)
 		}
+
 		if o.last == 0 && (own || o.Sealed > 0 && o.held >= o.Sealed) { // all its records have expired
 			o.held = max(1, o.held)
-			o.Sealed, o.Expires = o.held, 1
+			o.Sealed = o.held
+			o.Expires = 1 // a second long ago
 		}
-		here := replication.VectorEntry{Index: o.Index, Number: o.held}
+
+		entry := replication.VectorEntry{Index: o.Index, Number: o.held}
 		if own && o.Node != name {
-			d.inherited = append(d.inherited, here)
+			d.inherited = append(d.inherited, entry)
 		}
 		if o.held > 0 {
-			vector = append(vector, here)
+			vector = append(vector, entry)
 		}
 		if o.latest > 0 {
 			latest[o.Index] = deadline(o.latest)

@@ -16,17 +16,21 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// Every rule is in force after a restart as it was before.
-func TestRestart(t *testing.T) {
+// Every kind of rule gives the same verdicts after a restart as before it. No run reuses a dot of an earlier one.
+func TestEveryRuleSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	clk.Advance(time.Millisecond)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	keep := revocation.Request{Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{match(t, "iss=i,sid=kept")}}
+
+	// Write one rule of each kind.
+	withExemption := revocation.Request{
+		Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{match(t, "iss=i,sid=kept")},
+	}
 	for _, r := range []revocation.Request{
 		deny(t, "denied"),
 		{Match: match(t, "iss=i,sid=gone")},
-		keep,
+		withExemption,
 		{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}},
 		{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")},
 		{Action: revocation.Block, Match: match(t, "iss=i,sub=dave")},
@@ -35,7 +39,8 @@ func TestRestart(t *testing.T) {
 	} {
 		write(t, n, r)
 	}
-	cases := map[string]revocation.Status{
+
+	wantByClaims := map[string]revocation.Status{
 		`"jti":"denied"`:              revocation.Revoked,
 		`"jti":"other"`:               revocation.Active,
 		`"sid":"gone"`:                revocation.Revoked,
@@ -48,49 +53,53 @@ func TestRestart(t *testing.T) {
 		`"sub":"carol"`:               revocation.Revoked,
 		`"sub":"dave"`:                revocation.Active,
 	}
-	check := func(n *Node) {
+	checkVerdicts := func(n *Node) {
 		t.Helper()
-		for claims, want := range cases {
-			c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","iat":%d,"exp":%d,%s}`, start.Unix(), start.Add(time.Hour).Unix(), claims))
+		for claims, want := range wantByClaims {
+			c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","iat":%d,"exp":%d,%s}`,
+				start.Unix(), start.Add(time.Hour).Unix(), claims))
 			if err != nil {
 				t.Fatalf("revocation.ParseClaims: %v", err)
 			}
 			c.SetHeaderKID("another")
 			if v := n.Check(c); v.Status != want {
-				t.Errorf("%s: %s (%s), want %s", claims, v.Status, v.Cause, want)
+				t.Errorf("Check(%s) = %s (%s), want %s", claims, v.Status, v.Cause, want)
 			}
 		}
 	}
-	check(n)
-	before := dots(t, n)
+	checkVerdicts(n)
+	allDots := dots(t, n)
 	stop()
+
+	// Each later run knows the old rules, and adds one record.
 	for range 3 {
 		clk.Advance(time.Minute)
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-		check(n)
+		checkVerdicts(n)
 		if r := write(t, n, deny(t, "denied")); r.Outcome != OutcomeCovered {
-			t.Fatalf("known after the restart: %s", r.Outcome)
+			t.Fatalf("Write(the same deny after a restart) = %s, want %s", r.Outcome, OutcomeCovered)
 		}
 		write(t, n, deny(t, fmt.Sprint("new", clk.Now().Unix())))
 		for dot := range dots(t, n) {
-			before[dot] = true
+			allDots[dot] = true
 		}
 		stop()
 	}
+
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	if got := len(dots(t, n)); got != len(before) {
-		t.Fatalf("%d records have %d dots", got, len(before))
+	if got := len(dots(t, n)); got != len(allDots) {
+		t.Fatalf("the table has %d dots, want the %d that the earlier runs had", got, len(allDots))
 	}
 }
 
-// dots returns the numbers of all records; each stands for one record.
+// tableDots returns the dots of all records in the table. It fails the test unless each record has a dot of its own.
 func dots(t *testing.T, n *Node) map[uint64]bool {
 	t.Helper()
 	seen := make(map[uint64]bool)
 	n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
 		if dot == 0 || seen[dot] {
-			t.Fatalf("dot %d twice, or none", dot)
+			t.Fatalf("a record has the dot %d, want one that is unique and not 0", dot)
 		}
 		seen[dot] = true
 		return true
@@ -98,22 +107,26 @@ func dots(t *testing.T, n *Node) map[uint64]bool {
 	return seen
 }
 
-func TestOpenRefuses(t *testing.T) {
+// A data directory cannot be opened while another node uses it, nor with another fingerprint key.
+func TestNewRefusesLockedDirectoryAndWrongKey(t *testing.T) {
 	dir := t.TempDir()
 	_, stop := runNode(t, Config{Dir: dir})
 	if _, err := New(Config{Name: "n2", Key: testKey, Dir: dir}); !errors.Is(err, journal.ErrLocked) {
-		t.Fatalf("second node: %v", err)
+		t.Fatalf("New(a directory in use) = %v, want ErrLocked", err)
 	}
+
 	stop()
 	if _, err := New(Config{Name: "n1", Key: revocation.Key{9}, Dir: dir}); !errors.Is(err, journal.ErrKeyMismatch) {
-		t.Fatalf("other key: %v", err)
+		t.Fatalf("New(another key) = %v, want ErrKeyMismatch", err)
 	}
 }
 
-// No clock at the restart makes the node forget, and none makes it keep what has expired for ever.
-func TestClockAtRestart(t *testing.T) {
+// A node that restarts with a wrong wall clock reports the problem and keeps its revocations. They still expire once
+// the clock is right and their time has passed.
+func TestWrongClockAtRestartLosesNoRevocation(t *testing.T) {
 	t.Parallel()
-	for _, wrong := range []time.Duration{time.Hour, -time.Hour, 30 * 24 * time.Hour, -30 * 24 * time.Hour, -50 * 365 * 24 * time.Hour} {
+	const day = 24 * time.Hour
+	for _, wrong := range []time.Duration{time.Hour, -time.Hour, 30 * day, -30 * day, -50 * 365 * day} {
 		dir, clk := t.TempDir(), clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 		write(t, n, deny(t, "j1"))
@@ -121,6 +134,8 @@ func TestClockAtRestart(t *testing.T) {
 			t.Fatalf("runHousekeeping: %v", err)
 		}
 		stop()
+
+		// Restart with the wrong clock.
 		clk.Jump(wrong)
 		c := token(t, start, "")
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
@@ -129,9 +144,9 @@ func TestClockAtRestart(t *testing.T) {
 			word = "behind"
 		}
 		if s := n.Status().Clock; !strings.Contains(s, word) && !strings.Contains(s, "not set") {
-			t.Errorf("clock wrong by %s: %s", wrong, s)
+			t.Errorf("clock wrong by %s: Status().Clock = %q, want %q or \"not set\" in it", wrong, s, word)
 		}
-		for range 9 { // within the grace period
+		for range 9 { // minutes; after ten the node would believe the clock
 			n.tick()
 			n.table.Sweep(n.Now())
 			if err := n.journal.Expire(t.Context(), n.Now()/1000); err != nil {
@@ -140,7 +155,9 @@ func TestClockAtRestart(t *testing.T) {
 			wantStatus(t, n, c, revocation.Revoked)
 			clk.Advance(time.Minute)
 		}
-		clk.Jump(-wrong) // somebody sets it right
+
+		// The clock is corrected. The revocation is still in memory, and on disk.
+		clk.Jump(-wrong)
 		n.tick()
 		n.table.Sweep(n.Now())
 		wantStatus(t, n, c, revocation.Revoked)
@@ -148,19 +165,22 @@ func TestClockAtRestart(t *testing.T) {
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		wantStatus(t, n, c, revocation.Revoked)
 		stop()
+
+		// A day later it has expired.
 		clk.Advance(24 * time.Hour)
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-		clk.Advance(11 * time.Minute)
+		clk.Advance(11 * time.Minute) // until the node believes the clock
 		n.tick()
 		n.table.Sweep(n.Now())
 		if items := n.Status().Table.Items; items != 0 {
-			t.Errorf("clock wrong by %s: %d records a day later", wrong, items)
+			t.Errorf("clock wrong by %s: the table has %d records a day later, want 0", wrong, items)
 		}
 		stop()
 	}
 }
 
-// expire does what the sweeper, the housekeeper and the expiry of files do now and then.
+// runExpiry does once what a node does periodically: it reads the clock, sweeps the table, runs the housekeeping, and
+// removes expired records from the disk.
 func expire(t *testing.T, n *Node) {
 	t.Helper()
 	n.tick()
@@ -173,12 +193,12 @@ func expire(t *testing.T, n *Node) {
 	}
 }
 
-// The wall clock steps under a running node, once or to and fro, and nobody sets it right: what is revoked stays so up to
-// the last minute of its hour and slack, in memory and on disk, and goes as soon as the clock allows.
-func TestClockSteps(t *testing.T) {
+// The wall clock of a running node jumps, once or several times, and nobody corrects it. A revocation stays in force
+// for its whole lifetime and slack, and is evicted as soon as the clock allows.
+func TestClockJumpsDoNotExpireRecordsEarly(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
-	for _, steps := range [][]time.Duration{
+	for _, jumps := range [][]time.Duration{
 		{time.Hour},
 		{-time.Hour},
 		{30 * day},
@@ -192,32 +212,37 @@ func TestClockSteps(t *testing.T) {
 		dir, clk := t.TempDir(), clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 		write(t, n, deny(t, "j1"))
+
+		// The clock jumps every seven minutes, until the jumps are used up.
 		wrong := time.Duration(0)
 		for minute := range 70 { // an hour, and 10 minutes of slack
-			if minute%7 == 3 && minute/7 < len(steps) {
-				clk.Jump(steps[minute/7])
-				wrong += steps[minute/7]
+			if minute%7 == 3 && minute/7 < len(jumps) {
+				clk.Jump(jumps[minute/7])
+				wrong += jumps[minute/7]
 			}
 			expire(t, n)
 			if v := n.Check(token(t, start, "")); v.Status != revocation.Revoked {
-				t.Fatalf("steps %v: after %d minutes %s (%s)", steps, minute, v.Status, v.Cause)
+				t.Fatalf("jumps %v: Check after %d minutes = %s (%s), want revoked", jumps, minute, v.Status, v.Cause)
 			}
 			clk.Advance(time.Minute)
 		}
+
+		// A clock that is behind must first make up the difference.
 		clk.Advance(5 * time.Minute)
 		if wrong < 0 {
 			clk.Advance(-wrong)
 		}
 		expire(t, n)
 		if items := n.Status().Table.Items; items != 0 {
-			t.Errorf("steps %v: %d records after their time", steps, items)
+			t.Errorf("jumps %v: the table has %d records after their expiry, want 0", jumps, items)
 		}
 		stop()
 	}
 }
 
-// A machine that starts again and again with a wrong clock, each time for less than the grace period, forgets nothing early.
-func TestRestartsWithWrongClock(t *testing.T) {
+// A node restarts again and again with a wrong clock, and each run is shorter than the ten minutes after which it would
+// believe that clock. Its revocation expires on time, and not earlier.
+func TestRepeatedRestartsWithWrongClockExpireNothingEarly(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	dir, clk := t.TempDir(), clocktest.New(start)
@@ -225,6 +250,8 @@ func TestRestartsWithWrongClock(t *testing.T) {
 	write(t, n, deny(t, "j1"))
 	expire(t, n)
 	stop()
+
+	// Twelve runs of five minutes each.
 	wrong := []time.Duration{time.Hour, 30 * day, -time.Hour, -30 * day, -50 * 365 * day, 12 * time.Hour}
 	for round := range 12 {
 		step := wrong[round%len(wrong)]
@@ -233,7 +260,7 @@ func TestRestartsWithWrongClock(t *testing.T) {
 		for range 5 {
 			expire(t, n)
 			if v := n.Check(token(t, start, "")); v.Status != revocation.Revoked {
-				t.Fatalf("round %d, clock wrong by %s: %s (%s)", round, step, v.Status, v.Cause)
+				t.Fatalf("round %d, clock wrong by %s: Check = %s (%s), want revoked", round, step, v.Status, v.Cause)
 			}
 			clk.Advance(time.Minute)
 		}
@@ -241,57 +268,66 @@ func TestRestartsWithWrongClock(t *testing.T) {
 		stop()
 		clk.Jump(-step)
 	}
-	n, stop = runNode(t, Config{Dir: dir, Clock: clk}) // an hour after the revocation
+
+	// An hour after the revocation it is within its slack. Half an hour later it is gone.
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	expire(t, n)
 	wantStatus(t, n, token(t, start, ""), revocation.Revoked)
 	clk.Advance(30 * time.Minute)
 	expire(t, n)
 	if items := n.Status().Table.Items; items != 0 {
-		t.Errorf("%d records long after their time", items)
+		t.Errorf("the table has %d records long after their expiry, want 0", items)
 	}
 }
 
-// A node whose clock stands before the last time on disk says so and takes no cutoff at "now".
-func TestClockBehindDisk(t *testing.T) {
+// A node whose clock is behind the last time on disk reports that, and refuses a cutoff at the current time. Such a
+// cutoff would miss the latest tokens.
+func TestClockBehindStoredTimeRefusesCutoffs(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
 	stop()
+
 	clk.Jump(-time.Hour)
 	n = testNode(t, Config{Dir: dir, Clock: clk})
 	if s := n.Status().Clock; !strings.Contains(s, "behind") {
-		t.Errorf("clock: %q", s)
+		t.Errorf("Status().Clock = %q, want \"behind\" in it", s)
 	}
-	results, _, err := n.Write(t.Context(), []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}, WriteOptions{})
+	cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
+	results, _, err := n.Write(t.Context(), cutoff, WriteOptions{})
 	if err != nil || !errors.Is(results[0].Err, ErrClock) {
-		t.Fatalf("%v, %+v", err, results)
+		t.Fatalf("Write(a cutoff) = %+v, %v; want a result with ErrClock", results, err)
 	}
 }
 
-// The time on disk is not taken back by a clock that is wrong: the starts after it know better too.
-func TestTimeOnDisk(t *testing.T) {
+// A clock that is behind does not overwrite the time on disk, so later starts still notice that it is wrong.
+func TestWrongClockDoesNotRewindStoredTime(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	expire(t, n)
 	stop()
+
+	// The clock goes back while the node is down.
 	clk.Jump(-30 * 24 * time.Hour)
 	for range 3 {
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		if s := n.Status().Clock; !strings.Contains(s, "behind") {
-			t.Errorf("clock: %s", s)
+			t.Errorf("Status().Clock = %q, want \"behind\" in it", s)
 		}
 		expire(t, n)
-		results, _, err := n.Write(t.Context(), []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}, WriteOptions{})
+		cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
+		results, _, err := n.Write(t.Context(), cutoff, WriteOptions{})
 		if err != nil || !errors.Is(results[0].Err, ErrClock) {
-			t.Errorf("a cutoff 30 days ago: %v, %+v", err, results)
+			t.Errorf("Write(a cutoff) = %+v, %v; want a result with ErrClock", results, err)
 		}
 		stop()
 	}
-	// While the node runs it is the same.
+
+	// The clock goes back while the node runs.
 	clk.Jump(30 * 24 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	clk.Jump(-30 * 24 * time.Hour)
@@ -300,48 +336,58 @@ func TestTimeOnDisk(t *testing.T) {
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	if s := n.Status().Clock; !strings.Contains(s, "behind") {
-		t.Errorf("clock: %s", s)
+		t.Errorf("Status().Clock after a jump in the last run = %q, want \"behind\" in it", s)
 	}
 }
 
-// The definition of a shape goes when no file can hold a record of it any more, and comes back with the next one.
-func TestShapesOnDisk(t *testing.T) {
+// The definition of a shape stays on disk as long as a journal file may hold a record that needs it. Then it is
+// removed, and the next record with that shape stores it again.
+func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	write(t, n, deny(t, "j1"))
-	want := func(count int, when string) {
+	wantShapes := func(count int, when string) {
 		t.Helper()
 		if got := len(n.journal.Keys(metaShape)); got != count {
-			t.Fatalf("%d shapes %s", got, when)
+			t.Fatalf("%s: the journal defines %d shapes, want %d", when, got, count)
 		}
 	}
+
+	// The definition outlives its record.
 	expire(t, n)
-	want(1, "in its time")
+	wantShapes(1, "while the record is live")
 	clk.Advance(4 * time.Hour)
 	expire(t, n)
-	want(1, "after its time, with records in files")
+	wantShapes(1, "after the expiry, while a file still has the record")
 	stop()
-	// A start with a clock that has gone back needs it.
+
+	// A start with a clock that has gone back loads the record again, and needs the definition.
 	clk.Jump(-4 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	wantStatus(t, n, token(t, start, ""), revocation.Revoked)
 	stop()
+
+	// The definition is removed after its retention period.
 	clk.Jump(4 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	expire(t, n)
-	want(1, "after its time")
+	wantShapes(1, "after the expiry and a restart")
 	clk.Advance(keepDefinition)
 	expire(t, n)
-	want(0, "long after its time")
+	wantShapes(0, "after the retention period")
+
+	// A new record stores it again.
 	r := revocation.Request{Match: match(t, "iss=i,jti=j1"), ExpiresAt: clk.Now().Add(time.Hour).UnixMilli()}
 	write(t, n, r)
-	want(1, "after a new record")
+	wantShapes(1, "after a new record")
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	wantStatus(t, n, token(t, clk.Now(), ""), revocation.Revoked)
+
+	// Once no file has that record, the next start removes the definition without waiting.
 	clk.Advance(4 * time.Hour)
-	for range 3 { // closed, sorted, removed
+	for range 3 { // the file is closed, then sorted by expiry, then removed
 		expire(t, n)
 		clk.Advance(2 * time.Hour)
 	}
@@ -350,28 +396,33 @@ func TestShapesOnDisk(t *testing.T) {
 	defer stop()
 	clk.Advance(11 * time.Minute)
 	expire(t, n)
-	want(0, "after a start that met no record of it")
+	wantShapes(0, "after a start that found no record with the shape")
 }
 
-// Origins of runs whose records have gone are forgotten.
-func TestOriginsOnDisk(t *testing.T) {
+// The journal stores an origin for each run that wrote, and forgets it when all its records have left the disk.
+func TestOriginsAreForgottenWithTheirRecords(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
+
+	// Five runs write one record each.
 	for i := range 5 {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-		write(t, n, revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", i)), ExpiresAt: clk.Now().Add(time.Hour).UnixMilli()})
+		expires := clk.Now().Add(time.Hour).UnixMilli()
+		write(t, n, revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", i)), ExpiresAt: expires})
 		stop()
 	}
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	if got := len(n.journal.Keys(metaOrigin)); got != 5 {
-		t.Fatalf("%d origins, want 5", got)
+		t.Fatalf("the journal has %d origins, want 5", got)
 	}
 	stop()
+
+	// The records expire and are removed from the disk.
 	clk.Advance(3 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-	clk.Advance(11 * time.Minute)
+	clk.Advance(11 * time.Minute) // until the node believes the clock
 	n.tick()
-	for range 2 { // sealed, then sorted by expiry
+	for range 2 { // the file is closed, then sorted by expiry
 		if err := n.journal.Expire(t.Context(), n.Now()/1000); err != nil {
 			t.Fatalf("Expire: %v", err)
 		}
@@ -379,21 +430,25 @@ func TestOriginsOnDisk(t *testing.T) {
 		n.tick()
 	}
 	stop()
+
+	// The next start finds no record of the origins.
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
 	if got := len(n.journal.Keys(metaOrigin)); got != 0 {
-		t.Fatalf("%d origins without records", got)
+		t.Fatalf("the journal has %d origins after their records expired, want 0", got)
 	}
 }
 
-// What has been superseded does not stay on disk to its deadline: the space follows what lives.
-func TestSupersededOnDisk(t *testing.T) {
+// Blocks and unblocks that later ones have replaced do not stay on disk until their deadline. The size of the journal
+// follows the live records, not the number of writes.
+func TestSupersededRecordsLeaveTheDisk(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
+
 	for range sweep.Size(t, 100, 500) {
 		clk.Advance(time.Millisecond)
 		n.tick()
@@ -401,18 +456,29 @@ func TestSupersededOnDisk(t *testing.T) {
 		write(t, n, revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")})
 	}
 	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=bob")})
-	for range 4 { // closed, then sorted
+
+	for range 4 { // the file is closed, then sorted by expiry
 		expire(t, n)
 		clk.Advance(time.Hour)
 	}
-	if s := n.Status().Journal; s.Kept != 3 || s.ExpiryFiles == 0 || s.Bytes > 4096 { // two users, and their marker
-		t.Errorf("%+v", s)
+	s := n.Status().Journal
+	if s.Kept != 3 {
+		t.Errorf("Journal.Kept = %d, want 3: the two users and their index entry", s.Kept)
+	}
+	if s.ExpiryFiles == 0 {
+		t.Error("Journal.ExpiryFiles = 0, want at least 1")
+	}
+	if s.Bytes > 4096 {
+		t.Errorf("Journal.Bytes = %d, want at most 4096", s.Bytes)
 	}
 	stop()
+
+	// What is left gives the right verdicts after a restart.
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	for sub, want := range map[string]revocation.Status{"alice": revocation.Active, "bob": revocation.Revoked} {
-		c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"%s","iat":%d,"exp":%d}`, sub, start.Unix(), start.Add(10*time.Hour).Unix()))
+		c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"%s","iat":%d,"exp":%d}`,
+			sub, start.Unix(), start.Add(10*time.Hour).Unix()))
 		if err != nil {
 			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
@@ -420,17 +486,24 @@ func TestSupersededOnDisk(t *testing.T) {
 	}
 }
 
-// A block that has ended stays on disk as what older ones are compared with: one of those that comes back after restarts brings nothing back.
-func TestEndedBlockOnDisk(t *testing.T) {
+// A short block that replaces a long one stays on disk after it has ended. If the long block arrives again after
+// restarts, as it may from a peer, it loses and does not lock the user out again.
+func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
+
+	// Block the user, and then shorten the block to an hour.
 	user := match(t, "iss=i,sub=alice")
 	long := write(t, n, revocation.Request{Action: revocation.Block, Match: user}).Rule
-	old := n.table.Record(revocation.Revocation{Match: user, Shape: *long.Shape, Class: long.Class, Value: long.Value, ExpiresAt: long.ExpiresAt})
+	longRecord := n.table.Record(revocation.Revocation{
+		Match: user, Shape: *long.Shape, Class: long.Class, Value: long.Value, ExpiresAt: long.ExpiresAt,
+	})
 	clk.Advance(time.Second)
 	write(t, n, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: start.Add(time.Hour).UnixMilli()})
-	for range 4 { // closed, then sorted, and swept
+
+	// Four days pass, with restarts, in which the journal's files are closed, sorted and swept.
+	for range 4 {
 		clk.Advance(24 * time.Hour)
 		expire(t, n)
 		stop()
@@ -439,28 +512,40 @@ func TestEndedBlockOnDisk(t *testing.T) {
 		expire(t, n)
 	}
 	defer func() { stop() }()
+
+	// The long block arrives again.
 	c := token(t, clk.Now(), "")
 	wantStatus(t, n, c, revocation.Active)
-	if _, err := n.table.Merge(old, 0, n.Now(), false); err != nil {
+	if _, err := n.table.Merge(longRecord, 0, n.Now(), false); err != nil {
 		t.Fatalf("Merge: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Active)
-	if until := n.deadline(must(appendEntry(nil, old, 0))); until != int64(old.RetainUntil())+600 {
-		t.Errorf("on disk until %d", until)
+
+	const slackSeconds = 600
+	want := int64(longRecord.RetainUntil()) + slackSeconds
+	if until := n.deadline(must(appendEntry(nil, longRecord, 0))); until != want {
+		t.Errorf("entryDeadline(the long block) = %d, want %d", until, want)
 	}
 }
 
+// ignoreErr returns v and drops the error.
 func must[T any](v T, _ error) T { return v }
 
-// The slack is fixed with the directory: another one at a start would make memory and the files by expiry disagree on what has expired.
-func TestSlackIsFixed(t *testing.T) {
+// A data directory keeps the slack that it was created with. With another one, the table and the journal's files, which
+// are sorted by expiry, would disagree on what has expired.
+func TestJournalRefusesAnotherSlack(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
-	run := func(slack time.Duration) error {
-		n, err := New(Config{Name: "n1", Key: testKey, Dir: dir, Clock: clk, Slack: slack, Store: ttlstore.Config{Heap: true}})
+
+	// runWithSlack runs a node in dir until it is ready or has failed, and returns the result of Run.
+	runWithSlack := func(slack time.Duration) error {
+		n, err := New(Config{
+			Name: "n1", Key: testKey, Dir: dir, Clock: clk, Slack: slack, Store: ttlstore.Config{Heap: true},
+		})
 		if err != nil {
 			t.Fatalf("New: %v", err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- n.Run(ctx) }()
@@ -469,7 +554,7 @@ func TestSlackIsFixed(t *testing.T) {
 			case err = <-done:
 				done <- err
 			case <-deadline:
-				t.Fatal("neither ready nor ended")
+				t.Fatal("after 20 s the node is not ready and Run has not returned, want one of them")
 			case <-time.After(time.Millisecond):
 				if len(n.Ready()) > 0 {
 					continue
@@ -477,6 +562,7 @@ func TestSlackIsFixed(t *testing.T) {
 			}
 			break
 		}
+
 		cancel()
 		err = <-done
 		if err := n.Close(); err != nil {
@@ -484,18 +570,22 @@ func TestSlackIsFixed(t *testing.T) {
 		}
 		return err
 	}
+
+	// The first run fixes the slack. 0 stands for the default.
 	for _, c := range []struct {
 		slack   time.Duration
 		refused bool
 	}{{20 * time.Minute, false}, {10 * time.Minute, true}, {0, true}, {time.Hour, true}, {20 * time.Minute, false}} {
-		if err := run(c.slack); errors.Is(err, ErrSlack) != c.refused || !c.refused && err != nil {
-			t.Errorf("slack %s: %v", c.slack, err)
+		if err := runWithSlack(c.slack); errors.Is(err, ErrSlack) != c.refused || !c.refused && err != nil {
+			t.Errorf("Run(slack %s) = %v, want ErrSlack: %t, and no other error", c.slack, err, c.refused)
 		}
 	}
-	// One that was written before it was noted has the default.
+
+	// A directory of an earlier release has no stored slack, and counts as having the default. Make one by deleting the
+	// entry.
 	dir = t.TempDir()
-	if err := run(0); err != nil {
-		t.Fatalf("run: %v", err)
+	if err := runWithSlack(0); err != nil {
+		t.Fatalf("Run(a new directory): %v", err)
 	}
 	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: entrySize, KeyID: uint64(testKey.ID())})
 	if err != nil {
@@ -512,27 +602,32 @@ func TestSlackIsFixed(t *testing.T) {
 	}
 	cancel()
 	if err := errors.Join(<-ended, j.Close()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("stop and close the journal: %v", err)
 	}
-	if err := run(time.Minute); !errors.Is(err, ErrSlack) {
-		t.Errorf("another than the default: %v", err)
+
+	if err := runWithSlack(time.Minute); !errors.Is(err, ErrSlack) {
+		t.Errorf("Run(an old directory, slack 1m) = %v, want ErrSlack", err)
 	}
-	if err := run(0); err != nil {
-		t.Errorf("run: %v", err)
+	if err := runWithSlack(0); err != nil {
+		t.Errorf("Run(an old directory, default slack) = %v, want nil", err)
 	}
 }
 
-// Many writers at once share syncs, and everything that was acknowledged is there after a restart.
-func TestConcurrentDurable(t *testing.T) {
+// Every write that was acknowledged to one of many concurrent writers is there after a restart, although they share
+// fsyncs.
+func TestConcurrentWritesSurviveRestart(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
+
+	const writers, writesEach = 16, 50
 	var wg sync.WaitGroup
-	for w := range 16 {
+	for w := range writers {
 		wg.Go(func() {
-			for i := range 50 {
-				results, receipt, err := n.Write(t.Context(), []revocation.Request{deny(t, fmt.Sprintf("%d-%d", w, i))}, WriteOptions{})
+			for i := range writesEach {
+				request := []revocation.Request{deny(t, fmt.Sprintf("%d-%d", w, i))}
+				results, receipt, err := n.Write(t.Context(), request, WriteOptions{})
 				if err != nil || results[0].Err != nil || receipt.Durability != DurabilityDisk {
-					t.Errorf("%v, %+v, %+v", err, results, receipt)
+					t.Errorf("Write = %+v, %+v, %v; want success with DurabilityDisk", results, receipt, err)
 					return
 				}
 			}
@@ -540,8 +635,9 @@ func TestConcurrentDurable(t *testing.T) {
 	}
 	wg.Wait()
 	stop()
+
 	n = testNode(t, Config{Dir: dir, Clock: clk})
-	if got := n.Status().Table.Items; got != 800 {
-		t.Fatalf("%d records after the restart, want 800", got)
+	if got := n.Status().Table.Items; got != writers*writesEach {
+		t.Fatalf("the table has %d records after the restart, want %d", got, writers*writesEach)
 	}
 }

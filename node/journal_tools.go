@@ -25,6 +25,7 @@ type BackupInfo struct {
 	Bytes   int64
 }
 
+// backupInfo converts the journal's description of a backup, and counts the shapes in its metadata.
 func backupInfo(b journal.BackupInfo) BackupInfo {
 	info := BackupInfo{KeyID: revocation.KeyID(b.KeyID), Records: b.Records, Bytes: b.Bytes}
 	for _, key := range b.Keys {
@@ -60,7 +61,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 	return backupInfo(info), err
 }
 
-// persistAll waits until all records that the replica holds now are on disk. Those of peers are in force earlier.
+// persistAll waits until all records that the version vector covers now are on disk. A backup needs that, because the
+// records of peers are in force before they are durable.
 func (r *replicator) persistAll(ctx context.Context) error {
 	var w pendingWrite
 	r.mu.Lock()
@@ -74,12 +76,13 @@ func (r *replicator) persistAll(ctx context.Context) error {
 // CheckBackup reads and verifies a whole backup. Errors match [journal.ErrBackup] and other errors of
 // [journal.ReadBackup].
 func CheckBackup(r io.Reader) (BackupInfo, error) {
-	info, err := journal.ReadBackup(r, journal.BackupReader{Begin: func(info journal.BackupInfo, _ []journal.Meta) error {
+	checkRecordSize := func(info journal.BackupInfo, _ []journal.Meta) error {
 		if info.RecordSize != entrySize {
 			return fmt.Errorf("%w: %d bytes, expected %d", journal.ErrRecordSize, info.RecordSize, entrySize)
 		}
 		return nil
-	}})
+	}
+	info, err := journal.ReadBackup(r, journal.BackupReader{Begin: checkRecordSize})
 	return backupInfo(info), err
 }
 
@@ -139,16 +142,20 @@ type JournalRecord struct {
 // DescribeJournal reads the journal in a directory without changing it. A node may be using it. now is the time of the
 // wall clock. The callback each, if not nil, gets every readable record, in any order and sometimes twice; an error
 // from it ends the scan. Damage is listed in the report and is not an error.
-func DescribeJournal(ctx context.Context, dir string, now time.Time, each func(JournalRecord) error) (JournalReport, error) {
+func DescribeJournal(
+	ctx context.Context, dir string, now time.Time, each func(JournalRecord) error,
+) (JournalReport, error) {
 	r, err := journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: entrySize})
 	if err != nil {
 		return JournalReport{}, err
 	}
 	defer r.Close()
+
 	report := JournalReport{Dir: dir, KeyID: revocation.KeyID(r.KeyID()), Incarnation: r.Incarnation().String()}
 	shapes := shapesOf(r)
 	slack, _ := slackOf(r.Get)
 	report.Shapes = len(shapes)
+
 	stats, err := r.Records(ctx, func(records []byte) error {
 		for ; len(records) > 0; records = records[entrySize:] {
 			rec, _, err := parseEntry(records[:entrySize])
@@ -166,11 +173,16 @@ func DescribeJournal(ctx context.Context, dir string, now time.Time, each func(J
 		}
 		return nil
 	})
-	report.Files, report.Bytes, report.Torn, report.Records = stats.Files, stats.Bytes, stats.Cut, stats.Records
+
+	report.Files = stats.Files
+	report.Bytes = stats.Bytes
+	report.Torn = stats.Cut
+	report.Records = stats.Records
 	report.Damage = r.Damage()
 	return report, err
 }
 
+// definedShapes returns the ids of the shapes that have a readable definition in the journal.
 func shapesOf(r *journal.Reading) map[revocation.ShapeID]bool {
 	shapes := make(map[revocation.ShapeID]bool)
 	for _, key := range r.Keys(metaShape) {
@@ -183,7 +195,11 @@ func shapesOf(r *journal.Reading) map[revocation.ShapeID]bool {
 }
 
 func describeRecord(r revocation.Record) JournalRecord {
-	d := JournalRecord{Fingerprint: fmt.Sprintf("%016x%016x", r.Fingerprint.Hi, r.Fingerprint.Lo), Rule: r.Class.String(), ExpiresAt: time.Unix(int64(r.ExpiresAt), 0).UTC()}
+	d := JournalRecord{
+		Fingerprint: fmt.Sprintf("%016x%016x", r.Fingerprint.Hi, r.Fingerprint.Lo),
+		Rule:        r.Class.String(),
+		ExpiresAt:   time.Unix(int64(r.ExpiresAt), 0).UTC(),
+	}
 	d.Since, _ = madeAt(r)
 	if r.IsPart() {
 		d.Rule = "part"
@@ -191,10 +207,12 @@ func describeRecord(r revocation.Record) JournalRecord {
 	return d
 }
 
-// madeAt returns the timestamp in a record. The result is false if its rule has none or is unknown to this release.
+// recordTime returns the timestamp in a record. It reports false if the record's rule has no timestamp, or is unknown
+// to this release.
 func madeAt(r revocation.Record) (time.Time, bool) {
 	switch r.Class {
-	case revocation.ClassDeny, revocation.ClassIssuedBefore, revocation.ClassBlock, revocation.ClassUnblock, revocation.ClassKeep:
+	case revocation.ClassDeny, revocation.ClassIssuedBefore, revocation.ClassBlock, revocation.ClassUnblock,
+		revocation.ClassKeep:
 		if !r.IsPart() {
 			return time.UnixMilli(r.Value).UTC(), true
 		}
@@ -202,15 +220,20 @@ func madeAt(r revocation.Record) (time.Time, bool) {
 	return time.Time{}, false
 }
 
+// pastRetention reports whether the retention time of r, including the slack, has passed.
 func expired(r revocation.Record, slack time.Duration, now time.Time) bool {
 	return time.Unix(int64(r.RetainUntil()), 0).Add(slack).Before(now)
 }
 
-func (j *JournalReport) count(r revocation.Record, slack time.Duration, now time.Time, shapes map[revocation.ShapeID]bool) {
+// count adds one record to the report. shapes has the shapes that the journal defines.
+func (j *JournalReport) count(
+	r revocation.Record, slack time.Duration, now time.Time, shapes map[revocation.ShapeID]bool,
+) {
 	if expired(r, slack, now) {
 		j.Expired++
 		return
 	}
+
 	j.Live++
 	if !shapes[r.Shape] {
 		j.Unusable++
@@ -221,6 +244,7 @@ func (j *JournalReport) count(r revocation.Record, slack time.Duration, now time
 	widen(&j.Earliest, &j.Latest, time.Unix(int64(r.ExpiresAt), 0).UTC())
 }
 
+// widenRange extends the range from *from to *to so that it includes t. Zero times stand for an empty range.
 func widen(from, to *time.Time, t time.Time) {
 	if from.IsZero() || t.Before(*from) {
 		*from = t
@@ -249,6 +273,9 @@ func RepairJournal(ctx context.Context, dir string, now time.Time) (RepairReport
 	if err != nil {
 		return report, err
 	}
+
+	// Keep only the records that can be parsed and whose shape is still defined, because nobody could look up the
+	// others. shapes caches whether a shape is defined.
 	shapes := make(map[revocation.ShapeID]bool)
 	done, err := journal.Repair(ctx, journal.RepairConfig{
 		Dir: dir, RecordSize: entrySize, Anyway: before.Unusable > 0, Mark: metaRepaired,
@@ -258,20 +285,24 @@ func RepairJournal(ctx context.Context, dir string, now time.Time) (RepairReport
 				report.Unusable++
 				return false
 			}
-			known, asked := shapes[r.Shape]
-			if !asked {
+
+			defined, cached := shapes[r.Shape]
+			if !cached {
 				def, _ := get(shapeKey(r.Shape))
 				shape, err := revocation.ParseShape(def)
-				known = err == nil && shape.ID() == r.Shape
-				shapes[r.Shape] = known
+				defined = err == nil && shape.ID() == r.Shape
+				shapes[r.Shape] = defined
 			}
-			if slack, _ := slackOf(get); !known && !expired(r, slack, now) {
+			if slack, _ := slackOf(get); !defined && !expired(r, slack, now) {
 				report.Unusable++
 			}
-			return known
+			return defined
 		},
 	})
-	report.Damage, report.Kept, report.Quarantined = done.Damage, done.Kept, done.Quarantined
+
+	report.Damage = done.Damage
+	report.Kept = done.Kept
+	report.Quarantined = done.Quarantined
 	report.Incarnation = done.Incarnation.String()
 	report.Repaired = err == nil && report.Incarnation != before.Incarnation
 	return report, err

@@ -15,47 +15,71 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// claims are those of a token of an hour that names one thing besides.
-func claims(t testing.TB, named string) *revocation.Claims {
+// claimsWith returns the claims of a token of the issuer "i" that is issued at the tests' start time and lives an hour.
+// extra has further JSON members, such as `"sub":"carol"`.
+func claims(t testing.TB, extra string) *revocation.Claims {
 	t.Helper()
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","iat":%d,"exp":%d,%s}`, start.Unix(), start.Add(time.Hour).Unix(), named))
+	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","iat":%d,"exp":%d,%s}`,
+		start.Unix(), start.Add(time.Hour).Unix(), extra))
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
 
-// A backup of a running node, restored elsewhere, denies the same tokens under numbers that were never used.
-func TestBackupRestore(t *testing.T) {
+// A backup of a running node, restored in another directory, revokes the same tokens. The restored node keeps the dots
+// of the records, and has a new incarnation so that it never assigns one twice.
+func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 	clk := clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clk})
 	for i := range 10 {
 		write(t, n, deny(t, fmt.Sprint("j", i)))
 	}
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")}) // and a part; twice
+	// A block also has a part, and both are journaled twice. That makes 12 records in 14 entries.
+	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")})
+
 	var image bytes.Buffer
 	info, err := n.Backup(t.Context(), &image)
-	if err != nil || info.Records != 14 || info.Shapes != 3 || info.KeyID != testKey.ID() || info.Bytes != int64(image.Len()) {
-		t.Fatalf("%+v, %v", info, err)
+	if err != nil {
+		t.Fatalf("Backup: %v", err)
 	}
-	before, incarnation := dots(t, n), n.journal.Incarnation()
+	if info.Records != 14 {
+		t.Fatalf("Backup: Records = %d, want 14", info.Records)
+	}
+	if info.Shapes != 3 {
+		t.Fatalf("Backup: Shapes = %d, want 3", info.Shapes)
+	}
+	if info.KeyID != testKey.ID() {
+		t.Fatalf("Backup: KeyID = %s, want %s", info.KeyID, testKey.ID())
+	}
+	if info.Bytes != int64(image.Len()) {
+		t.Fatalf("Backup: Bytes = %d, want the %d that were written", info.Bytes, image.Len())
+	}
+	before := dots(t, n)
+	incarnation := n.journal.Incarnation()
 	stop()
-	if bytes.Contains(image.Bytes(), []byte("carol")) || bytes.Contains(image.Bytes(), testKey[:]) {
-		t.Error("the backup has a name or the key")
+	if bytes.Contains(image.Bytes(), []byte("carol")) {
+		t.Error("the backup contains a user's name, want only fingerprints")
+	}
+	if bytes.Contains(image.Bytes(), testKey[:]) {
+		t.Error("the backup contains the fingerprint key, want only its id")
 	}
 
+	// The backup is accepted only whole, and only with its key.
 	if checked, err := CheckBackup(bytes.NewReader(image.Bytes())); err != nil || checked != info {
-		t.Errorf("%+v, %v; want %+v", checked, err, info)
+		t.Errorf("CheckBackup = %+v, %v; want %+v", checked, err, info)
 	}
 	if _, err := CheckBackup(bytes.NewReader(image.Bytes()[:image.Len()-1])); !errors.Is(err, journal.ErrBackup) {
-		t.Errorf("%v", err)
+		t.Errorf("CheckBackup(without the last byte) = %v, want ErrBackup", err)
 	}
 	dir := filepath.Join(t.TempDir(), "journal")
-	if _, err := RestoreJournal(t.Context(), dir, revocation.NewRing(revocation.Key{9}), bytes.NewReader(image.Bytes())); !errors.Is(err, journal.ErrKeyMismatch) {
-		t.Errorf("%v", err)
+	_, err = RestoreJournal(t.Context(), dir, revocation.NewRing(revocation.Key{9}), bytes.NewReader(image.Bytes()))
+	if !errors.Is(err, journal.ErrKeyMismatch) {
+		t.Errorf("RestoreJournal(another key) = %v, want ErrKeyMismatch", err)
 	}
-	if restored, err := RestoreJournal(t.Context(), dir, revocation.NewRing(testKey), bytes.NewReader(image.Bytes())); err != nil || restored != info {
-		t.Fatalf("%+v, %v; want %+v", restored, err, info)
+	restored, err := RestoreJournal(t.Context(), dir, revocation.NewRing(testKey), bytes.NewReader(image.Bytes()))
+	if err != nil || restored != info {
+		t.Fatalf("RestoreJournal = %+v, %v; want %+v", restored, err, info)
 	}
 
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
@@ -65,45 +89,57 @@ func TestBackupRestore(t *testing.T) {
 	}
 	wantStatus(t, n, claims(t, `"jti":"j10"`), revocation.Active)
 	wantStatus(t, n, claims(t, `"sub":"carol"`), revocation.Revoked)
+
 	if n.journal.Incarnation() == incarnation {
-		t.Error("the incarnation is the old one")
+		t.Error("the restored journal has the old incarnation, want a new one")
 	}
 	write(t, n, deny(t, "later"))
 	for dot := range dots(t, n) {
 		delete(before, dot)
 	}
-	if len(before) != 0 || len(dots(t, n)) != 13 {
-		t.Errorf("%d records lost their dots, %d dots", len(before), len(dots(t, n)))
+	if len(before) != 0 {
+		t.Errorf("%d records lost their dots in the restore, want 0", len(before))
+	}
+	if len(dots(t, n)) != 13 {
+		t.Errorf("the table has %d dots, want 13: the 12 restored ones and a new one", len(dots(t, n)))
 	}
 }
 
-func TestBackupRefused(t *testing.T) {
+// A node refuses a backup if it has no journal, or has not read it yet.
+func TestBackupNeedsJournalAndReadyNode(t *testing.T) {
 	n, stop := runNode(t, Config{})
 	if _, err := n.Backup(t.Context(), io.Discard); !errors.Is(err, ErrNoJournal) {
-		t.Errorf("%v", err)
+		t.Errorf("Backup(without a journal) = %v, want ErrNoJournal", err)
 	}
 	stop()
+
 	n, err := New(Config{Name: "n1", Dir: t.TempDir(), Key: testKey, Clock: clocktest.New(start)})
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
 	if _, err := n.Backup(t.Context(), io.Discard); !errors.Is(err, ErrNotReady) {
-		t.Errorf("%v", err)
+		t.Errorf("Backup(before Run) = %v, want ErrNotReady", err)
 	}
 	if err := n.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
 }
 
-func TestDescribeJournal(t *testing.T) {
+// The report on a journal counts live and expired records and gives the range of their times, also while a node uses
+// the directory. Errors of the callback and of a wrong directory reach the caller.
+func TestDescribeJournalCountsLiveAndExpiredRecords(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
+
 	short, long := deny(t, "short"), deny(t, "long")
-	short.ExpiresAt, long.ExpiresAt = start.Add(time.Hour).UnixMilli(), start.Add(48*time.Hour).UnixMilli()
+	short.ExpiresAt = start.Add(time.Hour).UnixMilli()
+	long.ExpiresAt = start.Add(48 * time.Hour).UnixMilli()
 	write(t, n, short)
 	clk.Advance(time.Second)
 	write(t, n, long)
-	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}}) // with 3 parts
+	// This rule has three parts, so there are six records in all.
+	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}})
+
 	describe := func(now time.Time) (JournalReport, []JournalRecord) {
 		t.Helper()
 		var list []JournalRecord
@@ -116,33 +152,71 @@ func TestDescribeJournal(t *testing.T) {
 		}
 		return report, list
 	}
-	// While the node runs.
+
+	// While the node runs, all records are live.
 	report, list := describe(start)
-	if !report.Whole() || report.Records != 6 || report.Live != 6 || report.Shapes != 3 || report.KeyID != testKey.ID() || len(list) != 6 {
-		t.Errorf("%+v", report)
+	if !report.Whole() {
+		t.Errorf("Whole() = false for %+v, want true", report)
+	}
+	if report.Records != 6 {
+		t.Errorf("Records = %d, want 6", report.Records)
+	}
+	if report.Live != 6 {
+		t.Errorf("Live = %d, want 6", report.Live)
+	}
+	if report.Shapes != 3 {
+		t.Errorf("Shapes = %d, want 3", report.Shapes)
+	}
+	if report.KeyID != testKey.ID() {
+		t.Errorf("KeyID = %s, want %s", report.KeyID, testKey.ID())
+	}
+	if len(list) != 6 {
+		t.Errorf("the callback got %d records, want 6", len(list))
 	}
 	stop()
+
+	// Two hours later the short revocation has expired.
 	report, list = describe(start.Add(2 * time.Hour))
-	if report.Live != 5 || report.Expired != 1 || !report.Oldest.Equal(start.Add(time.Second)) || !report.Newest.Equal(report.Oldest) ||
-		!report.Latest.Equal(start.Add(48*time.Hour)) || !report.Earliest.Equal(start.Add(time.Second+24*time.Hour)) {
-		t.Errorf("%+v", report)
+	if report.Live != 5 {
+		t.Errorf("Live = %d, want 5", report.Live)
+	}
+	if report.Expired != 1 {
+		t.Errorf("Expired = %d, want 1", report.Expired)
+	}
+	if !report.Oldest.Equal(start.Add(time.Second)) {
+		t.Errorf("Oldest = %s, want a second after %s", report.Oldest, start)
+	}
+	if !report.Newest.Equal(report.Oldest) {
+		t.Errorf("Newest = %s, want %s", report.Newest, report.Oldest)
+	}
+	if !report.Latest.Equal(start.Add(48 * time.Hour)) {
+		t.Errorf("Latest = %s, want 48 h after %s", report.Latest, start)
+	}
+	if !report.Earliest.Equal(start.Add(time.Second + 24*time.Hour)) {
+		t.Errorf("Earliest = %s, want 24 h and a second after %s", report.Earliest, start)
 	}
 	for _, r := range list {
-		if len(r.Fingerprint) != 32 || r.Since.IsZero() != (r.Rule == "below" || r.Rule == "part") {
-			t.Errorf("%+v", r)
+		if len(r.Fingerprint) != 32 {
+			t.Errorf("Fingerprint = %q, want 32 hex digits", r.Fingerprint)
+		}
+		if r.Since.IsZero() != (r.Rule == "below" || r.Rule == "part") {
+			t.Errorf("rule %s: Since = %s, want zero exactly for below and part", r.Rule, r.Since)
 		}
 	}
+
 	failed := errors.New("failed")
-	if _, err := DescribeJournal(t.Context(), dir, start, func(JournalRecord) error { return failed }); !errors.Is(err, failed) {
-		t.Errorf("%v", err)
+	fail := func(JournalRecord) error { return failed }
+	if _, err := DescribeJournal(t.Context(), dir, start, fail); !errors.Is(err, failed) {
+		t.Errorf("DescribeJournal(a failing callback) = %v, want the callback's error", err)
 	}
 	if _, err := DescribeJournal(t.Context(), t.TempDir(), start, nil); !errors.Is(err, journal.ErrNotJournal) {
-		t.Errorf("%v", err)
+		t.Errorf("DescribeJournal(an empty directory) = %v, want ErrNotJournal", err)
 	}
 }
 
-// Damage takes the definition of a shape with it: records that nobody can understand any more are reported, and do not stop the next start.
-func TestRepairJournal(t *testing.T) {
+// If damage destroys the definition of a shape, nobody can look up the records with that shape. A repair reports and
+// drops them, keeps the others, and lets the node start again.
+func TestRepairDropsRecordsOfLostShape(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	cfg := Config{Dir: dir, Clock: clk}
 	n, stop := runNode(t, cfg)
@@ -150,38 +224,83 @@ func TestRepairJournal(t *testing.T) {
 	write(t, n, deny(t, "first"))
 	write(t, n, deny(t, "second"))
 	stop()
+
+	// Flip a bit in the batch that has the first deny and the definition of its shape, {iss, jti}.
 	segments, err := filepath.Glob(dir + "/wal/*.wal")
 	if err != nil || len(segments) != 1 {
-		t.Fatal(segments, err)
+		t.Fatalf("Glob = %v, %v; want one segment", segments, err)
 	}
 	b, err := os.ReadFile(segments[0])
 	if err != nil {
 		t.Fatalf("os.ReadFile: %v", err)
 	}
-	at := bytes.LastIndex(b, []byte("shape/")) // of {iss, jti}, with the first deny
+	at := bytes.LastIndex(b, []byte("shape/"))
 	b[at] ^= 1
 	if err := os.WriteFile(segments[0], b, 0o600); err != nil {
 		t.Fatalf("os.WriteFile: %v", err)
 	}
+
+	// The node refuses to start, and the report shows the same damage.
 	var damaged *journal.DamageError
-	cfg.Name, cfg.Key, cfg.Store.Heap = "n1", testKey, true
+	cfg.Name = "n1"
+	cfg.Key = testKey
+	cfg.Store.Heap = true
 	if n, err := New(cfg); !errors.As(err, &damaged) {
-		t.Fatalf("%v, %v", n, err)
+		t.Fatalf("New(a damaged journal) = %v, %v; want a DamageError", n, err)
 	}
 	report, err := DescribeJournal(t.Context(), dir, start, nil)
-	if err != nil || report.Whole() || len(report.Damage) != 1 || report.Damage[0].Offset != damaged.Damage[0].Offset || report.Unusable != 1 {
-		t.Errorf("%+v, %v", report, err)
+	if err != nil {
+		t.Errorf("DescribeJournal: %v", err)
 	}
+	if report.Whole() {
+		t.Error("Whole() = true for a damaged journal, want false")
+	}
+	if len(report.Damage) != 1 || report.Damage[0].Offset != damaged.Damage[0].Offset {
+		t.Errorf("Damage = %+v, want one at offset %d", report.Damage, damaged.Damage[0].Offset)
+	}
+	if report.Unusable != 1 {
+		t.Errorf("Unusable = %d, want 1: the second deny", report.Unusable)
+	}
+
+	// The repair keeps the four entries of the block, and drops the second deny.
 	repaired, err := RepairJournal(t.Context(), dir, start)
-	if err != nil || !repaired.Repaired || len(repaired.Damage) != 1 || repaired.Kept != 4 || repaired.Unusable != 1 || len(repaired.Quarantined) != 1 || repaired.Incarnation == report.Incarnation {
-		t.Fatalf("%+v, %v", repaired, err)
+	if err != nil {
+		t.Fatalf("RepairJournal: %v", err)
+	}
+	if !repaired.Repaired {
+		t.Fatal("Repaired = false, want true")
+	}
+	if len(repaired.Damage) != 1 {
+		t.Fatalf("Damage = %+v, want one", repaired.Damage)
+	}
+	if repaired.Kept != 4 {
+		t.Fatalf("Kept = %d, want 4", repaired.Kept)
+	}
+	if repaired.Unusable != 1 {
+		t.Fatalf("Unusable = %d, want 1", repaired.Unusable)
+	}
+	if len(repaired.Quarantined) != 1 {
+		t.Fatalf("Quarantined = %q, want one file", repaired.Quarantined)
+	}
+	if repaired.Incarnation == report.Incarnation {
+		t.Fatalf("Incarnation = %s as before the repair, want a new one", repaired.Incarnation)
 	}
 	if report, err := DescribeJournal(t.Context(), dir, start, nil); err != nil || !report.Whole() {
-		t.Errorf("%+v, %v", report, err)
+		t.Errorf("DescribeJournal(after the repair) = %+v, %v; want a whole journal", report, err)
 	}
-	if again, err := RepairJournal(t.Context(), dir, start); err != nil || again.Repaired || len(again.Damage) > 0 || again.Incarnation != repaired.Incarnation {
-		t.Errorf("%+v, %v", again, err)
+
+	// A second repair changes nothing.
+	again, err := RepairJournal(t.Context(), dir, start)
+	if err != nil {
+		t.Errorf("second RepairJournal: %v", err)
 	}
+	if again.Repaired || len(again.Damage) > 0 {
+		t.Errorf("second RepairJournal = %+v, want no damage and no repair", again)
+	}
+	if again.Incarnation != repaired.Incarnation {
+		t.Errorf("second RepairJournal: Incarnation = %s, want %s", again.Incarnation, repaired.Incarnation)
+	}
+
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	wantStatus(t, n, claims(t, `"sub":"carol"`), revocation.Revoked)
@@ -190,36 +309,62 @@ func TestRepairJournal(t *testing.T) {
 	wantStatus(t, n, claims(t, `"jti":"second"`), revocation.Revoked)
 }
 
-// A record that nobody can understand, in a journal without damage, stops the start as well, and a repair helps.
-func TestRepairUnusable(t *testing.T) {
+// A record whose shape has no definition stops the start even if no file is damaged. A repair drops it and keeps the
+// other records.
+func TestRepairDropsRecordOfUndefinedShape(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	write(t, n, deny(t, "kept"))
-	record := revocation.Record{Shape: 1, Value: start.UnixMilli(), ExpiresAt: uint32(start.Add(time.Hour).Unix()), Class: revocation.ClassDeny}
-	bytes, err := appendEntry(nil, record, 0)
+
+	// Append a record with the shape id 1, which is not defined.
+	record := revocation.Record{
+		Shape: 1, Value: start.UnixMilli(), ExpiresAt: uint32(start.Add(time.Hour).Unix()), Class: revocation.ClassDeny,
+	}
+	entry, err := appendEntry(nil, record, 0)
 	if err != nil {
 		t.Fatalf("appendEntry: %v", err)
 	}
-	if err := n.journal.Append(t.Context(), &journal.Batch{Records: bytes}); err != nil {
+	if err := n.journal.Append(t.Context(), &journal.Batch{Records: entry}); err != nil {
 		t.Fatalf("Append: %v", err)
 	}
 	stop()
+
 	broken, err := New(Config{Name: "n1", Dir: dir, Key: testKey, Clock: clk})
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
 	if err := broken.Run(t.Context()); !errors.Is(err, revocation.ErrUnknownShape) {
-		t.Errorf("%v", err)
+		t.Errorf("Run = %v, want ErrUnknownShape", err)
 	}
 	if err := broken.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
-	if report, err := DescribeJournal(t.Context(), dir, start, nil); err != nil || report.Whole() || report.Unusable != 1 {
-		t.Errorf("%+v, %v", report, err)
+
+	report, err := DescribeJournal(t.Context(), dir, start, nil)
+	if err != nil {
+		t.Errorf("DescribeJournal: %v", err)
 	}
-	if report, err := RepairJournal(t.Context(), dir, start); err != nil || !report.Repaired || report.Kept != 1 || report.Unusable != 1 {
-		t.Errorf("%+v, %v", report, err)
+	if report.Whole() {
+		t.Error("Whole() = true, want false")
 	}
+	if report.Unusable != 1 {
+		t.Errorf("DescribeJournal: Unusable = %d, want 1", report.Unusable)
+	}
+
+	repair, err := RepairJournal(t.Context(), dir, start)
+	if err != nil {
+		t.Errorf("RepairJournal: %v", err)
+	}
+	if !repair.Repaired {
+		t.Error("Repaired = false, want true")
+	}
+	if repair.Kept != 1 {
+		t.Errorf("Kept = %d, want 1", repair.Kept)
+	}
+	if repair.Unusable != 1 {
+		t.Errorf("RepairJournal: Unusable = %d, want 1", repair.Unusable)
+	}
+
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	wantStatus(t, n, claims(t, `"jti":"kept"`), revocation.Revoked)
@@ -240,6 +385,7 @@ func TestBackupAwaitsRecordsOfPeers(t *testing.T) {
 			m.ready()
 			m.until("a is ready", func() bool { return len(a.Ready()) == 0 })
 
+			// The record of b reaches the table of a, but its disk write hangs for a second.
 			fs.hangs.Store("write")
 			_, _, err := b.Write(t.Context(), []revocation.Request{deny(t, "j")}, WriteOptions{Ack: AckLocal})
 			if err != nil {

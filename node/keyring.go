@@ -32,8 +32,8 @@ func (e *KeysError) Error() string { return ErrKeys.Error() + ": " + e.Why }
 func (e *KeysError) Is(target error) bool { return target == ErrKeys }
 
 const (
-	// ringEvery is the interval at which a key ring that could not be adopted is retried, and at which peers are told
-	// when the last record under the older key expires.
+	// ringRetryInterval is how often a key ring that could not be adopted is retried. At the same interval the peers
+	// are told if the expiry of the last record under the older key has moved.
 	ringEvery = time.Second
 	// defaultRingTimeout is how long a change waits for the other voters.
 	defaultRingTimeout = 10 * time.Second
@@ -55,8 +55,8 @@ type ringState struct {
 	offered revocation.Ring // the newest ring that a peer has sent
 	tried   revocation.Ring // the last offered ring that this node has tried to use
 	failed  string          // why tried is not in force; it is logged once
-	moved   chan struct{}   // closed when a peer has sent its ring, or when the ring in force has changed
-	wake    chan struct{}
+	moved   chan struct{}   // closed and replaced when a peer has sent its ring, or the ring in force changes
+	wake    chan struct{}   // tells ringLoop that there is an offer
 }
 
 func newRingState() ringState {
@@ -70,6 +70,7 @@ func LoadRing(path string, first revocation.Key) (revocation.Ring, error) {
 	if path == "" {
 		return ring, nil
 	}
+
 	b, err := textfile.ReadBytes(path, maxRingFile)
 	if errors.Is(err, os.ErrNotExist) {
 		return ring, nil
@@ -78,7 +79,8 @@ func LoadRing(path string, first revocation.Key) (revocation.Ring, error) {
 		ring, err = revocation.ParseRing(b)
 	}
 	if err == nil && ring.Name() != first.ID() {
-		err = fmt.Errorf("%w: the file belongs to the cluster whose first key is %s, not %s", revocation.ErrKey, ring.Name(), first.ID())
+		err = fmt.Errorf("%w: the file belongs to the cluster whose first key is %s, not %s",
+			revocation.ErrKey, ring.Name(), first.ID())
 	}
 	if err != nil {
 		return ring, fmt.Errorf("%s: %w", path, err)
@@ -99,8 +101,8 @@ func (n *Node) loadRing() error {
 	return n.table.SetRing(ring, 0) // the time is irrelevant: the table is still empty
 }
 
-// adopt puts a ring in force if it is newer than the current one. The error matches [revocation.ErrKey], or comes from
-// writing the key file; in that case adopt must be called again.
+// adoptRing puts a ring in force if it is newer than the current one. The error matches [revocation.ErrKey], or comes
+// from writing the key file; in that case adoptRing must be called again.
 func (n *Node) adopt(ring revocation.Ring) error {
 	k := &n.ring
 	k.changing.Lock()
@@ -108,10 +110,11 @@ func (n *Node) adopt(ring revocation.Ring) error {
 	return n.adoptLocked(ring)
 }
 
+// adoptRingLocked is adoptRing for callers that hold n.ring.changing.
 func (n *Node) adoptLocked(ring revocation.Ring) error {
-	k := &n.ring
-	if k.attempt.Compare(ring) > 0 { // never go back: the newer ring may be in the key file already
-		ring = k.attempt
+	state := &n.ring
+	if state.attempt.Compare(ring) > 0 { // never go back: the newer ring may be in the key file already
+		ring = state.attempt
 	}
 	switch {
 	case ring.Name() != n.cfg.Key.ID():
@@ -121,19 +124,22 @@ func (n *Node) adoptLocked(ring revocation.Ring) error {
 	case n.journal != nil && n.cfg.RingFile == "":
 		return fmt.Errorf("%w: the node has no file for its keys", revocation.ErrKey)
 	}
+
 	// Writers must wait, because the table may refuse their key between Retire and SetRing.
-	k.writes.Lock()
-	defer k.writes.Unlock()
+	state.writes.Lock()
+	defer state.writes.Unlock()
 	if err := n.table.Retire(ring, n.Now()); err != nil {
 		return err
 	}
-	k.attempt = ring
+
+	state.attempt = ring
 	if n.cfg.RingFile != "" {
 		b, _ := ring.MarshalBinary()
 		if err := atomicfile.Write(n.cfg.RingFile, b); err != nil {
 			return fmt.Errorf("the fingerprint keys cannot be stored: %w", err)
 		}
 	}
+
 	if err := n.table.SetRing(ring, n.Now()); err != nil {
 		return err
 	}
@@ -149,7 +155,7 @@ func (n *Node) announceRing() {
 	n.ring.signal()
 }
 
-// signal wakes the goroutines that wait for a change.
+// notifyChange wakes the goroutines that wait on a channel from nextChange.
 func (k *ringState) signal() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -157,6 +163,7 @@ func (k *ringState) signal() {
 	k.moved = make(chan struct{})
 }
 
+// nextChange returns a channel that is closed when a peer next sends its ring, or when the ring in force changes.
 func (k *ringState) waits() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -186,46 +193,53 @@ func (k *ringState) triedOffered() bool {
 
 // ringLoop adopts the key rings that peers offer and retries failed changes, until ctx ends.
 func (n *Node) ringLoop(ctx context.Context) error {
-	k := &n.ring
+	state := &n.ring
 	t := time.NewTicker(ringEvery)
 	defer t.Stop()
+
 	announced := view.KeysOf(n.table)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-k.wake:
+		case <-state.wake:
 		case <-t.C:
-			if now := view.KeysOf(n.table); now != announced {
-				announced = now
+			if current := view.KeysOf(n.table); current != announced {
+				announced = current
 				n.announceRing()
 			}
 		}
-		k.mu.Lock()
-		offered := k.offered
-		k.mu.Unlock()
+
+		// Try the newest offer. Without one, adoptRing still retries a ring that the disk has refused.
+		state.mu.Lock()
+		offered := state.offered
+		state.mu.Unlock()
 		ring := offered
-		if ring == (revocation.Ring{}) { // no offer, but adopt still retries a ring that the disk has refused
+		if ring == (revocation.Ring{}) {
 			ring = n.table.Ring()
 		}
-		failed := ""
+		failure := ""
 		if err := n.adopt(ring); err != nil {
-			failed = err.Error()
+			failure = err.Error()
 		}
-		k.mu.Lock()
-		again := k.failed == failed
-		k.failed, k.tried = failed, offered
-		k.mu.Unlock()
+
+		state.mu.Lock()
+		alreadyLogged := state.failed == failure
+		state.failed = failure
+		state.tried = offered
+		state.mu.Unlock()
+
 		if !n.caughtUp.Load() {
 			n.replicator.refreshView() // readiness may have been waiting for the keys
 		}
-		if failed != "" && !again {
-			n.log.Warn("the fingerprint keys of the cluster are not in use on this node: it refuses records with a missing key, and becomes stale", "error", failed)
+		if failure != "" && !alreadyLogged {
+			n.log.Warn("the fingerprint keys of the cluster are not in use on this node: "+
+				"it refuses records with a missing key, and becomes stale", "error", failure)
 		}
 	}
 }
 
-// receivedRing handles the ring that a peer has sent; r.mu must be held.
+// receivedRing handles the ring that a peer has sent. r.mu must be held.
 func (r *replicator) receivedRing(m replication.Keys) {
 	s := r.sessions[m.Peer]
 	if s == nil || s.peer.Client {
@@ -251,19 +265,21 @@ func (r *replicator) peerRings() map[string]*view.Keys {
 	return announced
 }
 
-// metaKey is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that records on
+// metaKeyID is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that records on
 // disk use. An entry is written with the first batch that has a record under its key. The first key needs none, because
 // the journal's format stores its id.
 const metaKey = "key/"
 
+// keyEntryName returns the name of the metadata entry for a fingerprint key.
 func keyName(k revocation.RingKey) string {
 	return metaKey + strconv.FormatUint(uint64(k.Number), 10) + "/" + k.ID.String()
 }
 
+// parseKeyEntryName is the inverse of keyEntryName.
 func parseKeyName(name string) (number uint8, id revocation.KeyID, err error) {
-	first, second, ok := strings.Cut(strings.TrimPrefix(name, metaKey), "/")
-	n, err := strconv.ParseUint(first, 10, 8)
-	v, err2 := strconv.ParseUint(second, 16, 64)
+	numberText, idText, ok := strings.Cut(strings.TrimPrefix(name, metaKey), "/")
+	n, err := strconv.ParseUint(numberText, 10, 8)
+	v, err2 := strconv.ParseUint(idText, 16, 64)
 	if !ok || err != nil || err2 != nil {
 		return 0, 0, fmt.Errorf("%w: the journal's list of keys is malformed", revocation.ErrKey)
 	}
@@ -286,17 +302,17 @@ func (n *Node) putKeyIDs(b *journal.Batch) {
 	}
 }
 
-// hasKey reports whether any journal entry has a key number that satisfies is.
-func hasKey(entries []byte, is func(number uint8) bool) bool {
+// anyKeyNumber reports whether the key number of any of the journal entries satisfies match.
+func hasKey(entries []byte, match func(number uint8) bool) bool {
 	for ; len(entries) >= entrySize; entries = entries[entrySize:] {
-		if is(entries[revocation.RecordSize-1]) { // a record's last byte: see revocation.Record.KeyNumber
+		if match(entries[revocation.RecordSize-1]) { // a record's last byte: see revocation.Record.KeyNumber
 			return true
 		}
 	}
 	return false
 }
 
-// keptKeyIDs updates onDisk.keyIDs from a batch that has become durable.
+// noteStoredKeyIDs updates onDisk.keyIDs from a batch that has become durable.
 func (n *Node) keptKeyIDs(b *journal.Batch) {
 	for _, m := range b.Meta {
 		if strings.HasPrefix(m.Key, metaKey) {

@@ -37,53 +37,58 @@ func (n *Node) ChangeKeys(ctx context.Context, c KeyChange, limit time.Duration)
 	if c.New {
 		rand.Read(c.Add[:])
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	next, err := n.changeRing(ctx, c)
 	if err != nil {
 		return err
 	}
-	// The ring is in force here. The other voters must follow.
+
+	// The ring is in force here. Wait until the other voters have it too.
 	for {
-		moved := n.ring.waits()
-		waits := n.withoutRing(next)
+		changed := n.ring.waits()
+		lagging := n.withoutRing(next)
 		switch {
 		case n.table.Ring() != next:
 			return &KeysError{"another change was faster"}
-		case len(waits) == 0:
+		case len(lagging) == 0:
 			return nil
 		}
 		select {
-		case <-moved:
+		case <-changed:
 		case <-ctx.Done():
-			return &KeysError{"the change is in force on this node, but not yet on " + strings.Join(waits, ", ")}
+			return &KeysError{"the change is in force on this node, but not yet on " + strings.Join(lagging, ", ")}
 		}
 	}
 }
 
+// changeRing applies a change on this node as soon as the other nodes have reported the current ring, and returns the
+// new ring.
 func (n *Node) changeRing(ctx context.Context, c KeyChange) (revocation.Ring, error) {
 	for {
-		moved := n.ring.waits()
-		next, waits, err := n.tryRing(c)
-		if err != nil || len(waits) == 0 {
+		changed := n.ring.waits()
+		next, lagging, err := n.tryRing(c)
+		if err != nil || len(lagging) == 0 {
 			return next, err
 		}
 		select { // a peer may have the keys and not have reported that yet
-		case <-moved:
+		case <-changed:
 		case <-ctx.Done():
-			return next, &KeysError{"not connected to this node, or without its keys: " + strings.Join(waits, ", ")}
+			return next, &KeysError{"not connected to this node, or without its keys: " + strings.Join(lagging, ", ")}
 		}
 	}
 }
 
-// tryRing applies a change on this node, or returns the nodes that must first report the current ring.
-func (n *Node) tryRing(c KeyChange) (next revocation.Ring, waits []string, err error) {
-	k := &n.ring
-	k.changing.Lock()
-	defer k.changing.Unlock()
+// tryChangeRing applies a change on this node, or returns the nodes that must first report the current ring.
+func (n *Node) tryRing(c KeyChange) (next revocation.Ring, lagging []string, err error) {
+	state := &n.ring
+	state.changing.Lock()
+	defer state.changing.Unlock()
+
 	base := n.table.Ring()
 	switch {
-	case k.attempt != base:
+	case state.attempt != base:
 		return next, nil, &KeysError{"an earlier change is not on the disk of this node yet"}
 	case c.Add != revocation.Key{}:
 		next, err = base.Add(c.Add)
@@ -95,10 +100,12 @@ func (n *Node) tryRing(c KeyChange) (next revocation.Ring, waits []string, err e
 	if err != nil {
 		return next, nil, err
 	}
-	waits, err = n.ringWaits(base, c.Drop != 0)
-	if err != nil || len(waits) > 0 {
-		return next, waits, err
+
+	lagging, err = n.ringWaits(base, c.Drop != 0)
+	if err != nil || len(lagging) > 0 {
+		return next, lagging, err
 	}
+
 	if err := n.adoptLocked(next); err != nil {
 		n.log.Warn("the fingerprint keys were not changed", "error", err)
 		return next, nil, &KeysError{"this node could not make the change: see its log"}
@@ -106,7 +113,7 @@ func (n *Node) tryRing(c KeyChange) (next revocation.Ring, waits []string, err e
 	return next, nil, nil
 }
 
-// voterNames returns the other voters. ok reports whether this node is a voter.
+// otherVoters returns the names of the voters other than this node. ok reports whether this node is a voter.
 func (n *Node) voterNames() (others []string, ok bool) {
 	r := n.replicator
 	r.mu.Lock()
@@ -119,25 +126,27 @@ func (n *Node) voterNames() (others []string, ok bool) {
 	return others, r.votes
 }
 
-// withoutRing returns the other voters that have not reported having this ring.
+// votersWithoutRing returns the other voters that have not reported having this ring.
 func (n *Node) withoutRing(ring revocation.Ring) (names []string) {
 	announced := n.replicator.peerRings()
 	others, _ := n.voterNames()
 	for _, name := range others {
-		if t := announced[name]; t == nil || t.Ring != ring {
+		if keys := announced[name]; keys == nil || keys.Ring != ring {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// ringWaits returns the nodes that must report their ring before the keys can change. The error says why the keys must
-// not change now.
-func (n *Node) ringWaits(base revocation.Ring, drop bool) (waits []string, err error) {
+// checkRingChange returns the nodes that must report the ring base before the keys can change. The error says why the
+// keys must not change now. drop is set if the change removes a key.
+func (n *Node) ringWaits(base revocation.Ring, drop bool) (lagging []string, err error) {
 	others, votes := n.voterNames()
 	if !votes {
 		return nil, &KeysError{"this node is not a voter: ask one"}
 	}
+
+	// Every voter and every connected node must have the ring. To remove a key, every member must.
 	announced := n.replicator.peerRings()
 	needed := slices.Clone(others)
 	for name := range announced {
@@ -150,25 +159,29 @@ func (n *Node) ringWaits(base revocation.Ring, drop bool) (waits []string, err e
 			}
 		}
 	}
+
 	slices.Sort(needed)
-	live := map[string]uint32{n.cfg.Name: view.KeysOf(n.table).LiveUntil}
+	liveUntil := map[string]uint32{n.cfg.Name: view.KeysOf(n.table).LiveUntil}
 	for _, name := range slices.Compact(needed) {
-		if t := announced[name]; t == nil || t.Ring != base {
-			waits = append(waits, name)
+		if keys := announced[name]; keys == nil || keys.Ring != base {
+			lagging = append(lagging, name)
 		} else {
-			live[name] = t.LiveUntil
+			liveUntil[name] = keys.LiveUntil
 		}
 	}
+
+	// A key can be removed only when no node has live records under it.
 	if drop {
 		// Clocks differ, so a record that has just expired here may still be live elsewhere.
 		now := n.Now()/1000 - int64(n.cfg.Slack/time.Second)
-		for name, until := range live {
+		for name, until := range liveUntil {
 			if until != 0 && int64(until) >= now {
-				return nil, &KeysError{fmt.Sprintf("%s may have live records under it for %s", name, time.Duration(int64(until)-now+1)*time.Second)}
+				remaining := time.Duration(int64(until)-now+1) * time.Second
+				return nil, &KeysError{fmt.Sprintf("%s may have live records under it for %s", name, remaining)}
 			}
 		}
 	}
-	return waits, nil
+	return lagging, nil
 }
 
 // KeyStatus describes a fingerprint key of a node.
@@ -176,8 +189,8 @@ type KeyStatus struct {
 	revocation.RingKey
 	// Records is the number of live records under the key at the last count: see [Node.Recount].
 	Records int
-	// LiveUntil is the time until which there may be live records under the key, including the slack. Zero: there have
-	// been none.
+	// LiveUntil is the time until which there may be live records under the key, including the slack. It is zero if
+	// there have been none.
 	LiveUntil time.Time
 }
 
@@ -191,7 +204,8 @@ func (n *Node) Keys() []KeyStatus {
 			s.LiveUntil = time.Unix(int64(until), 0)
 		}
 		if census != nil {
-			if i := slices.IndexFunc(census.Keys, func(c revocation.KeyCount) bool { return c.Number == k.Number }); i >= 0 {
+			sameKey := func(c revocation.KeyCount) bool { return c.Number == k.Number }
+			if i := slices.IndexFunc(census.Keys, sameKey); i >= 0 {
 				s.Records = census.Keys[i].Records
 			}
 		}

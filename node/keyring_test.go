@@ -23,26 +23,32 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ringed is a mesh whose nodes keep rings, each in a directory of its own.
+// keyringMesh is a mesh whose nodes have disks and key files. Each key file is in a directory of its own, which a test
+// can remove to make writing the file fail.
 type ringed struct {
 	*mesh
-	cfgs map[string]Config
+	cfgs map[string]Config // by name, for restarts
 }
 
+// newKeyringMesh starts linked nodes with short intervals and a short slack, and waits until they have caught up.
 func newRinged(t *testing.T, names ...string) *ringed {
 	m := &ringed{newMesh(t, Config{Key: revocation.Key{1}}), map[string]Config{}}
 	m.names = names
 	for i, name := range names {
 		m.cfgs[name] = Config{
-			Name: name, Key: revocation.Key{1}, Dir: filepath.Join(t.TempDir(), "journal"), RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Cluster: &ClusterConfig{},
-			Slack: time.Second, SweepEvery: 100 * time.Millisecond, ProbeEvery: 20 * time.Millisecond, MaxStaleness: time.Second,
-			compactEvery: time.Hour, // a rewrite in the midst of a test would leave too little waste for the test's own
+			Name: name, Key: revocation.Key{1}, Dir: filepath.Join(t.TempDir(), "journal"),
+			RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Cluster: &ClusterConfig{},
+			Slack: time.Second, SweepEvery: 100 * time.Millisecond,
+			ProbeEvery: 20 * time.Millisecond, MaxStaleness: time.Second,
+			// A background compaction would leave too little garbage for a test that compacts by itself.
+			compactEvery: time.Hour,
 		}
 		m.start(name, m.cfgs[name])
 		for _, other := range names[:i] {
 			m.link(other, name)
 		}
 	}
+
 	t.Cleanup(func() {
 		for _, stop := range m.stops {
 			stop()
@@ -52,6 +58,7 @@ func newRinged(t *testing.T, names ...string) *ringed {
 	return m
 }
 
+// restart restarts a node, links it with all others, and waits until it has caught up.
 func (m *ringed) restart(name string) {
 	m.stops[name]()
 	m.start(name, m.cfgs[name])
@@ -60,22 +67,22 @@ func (m *ringed) restart(name string) {
 			m.link(other, name)
 		}
 	}
-	m.until(name+" is level again", func() bool { return m.nodes[name].caughtUp.Load() })
+	m.until(name+" has caught up again", func() bool { return m.nodes[name].caughtUp.Load() })
 }
 
-// change makes a change on a node that must succeed.
+// changeKeys changes the keys at the named node, which must succeed, and waits until all nodes have the new ring.
 func (m *ringed) change(name string, c KeyChange) {
 	m.t.Helper()
 	if err := m.nodes[name].ChangeKeys(m.t.Context(), c, 20*time.Second); err != nil {
-		m.t.Fatalf("%+v on %s: %v", c, name, err)
+		m.t.Fatalf("ChangeKeys(%+v) at %s = %v, want nil", c, name, err)
 	}
 	m.alike()
 }
 
-// alike waits until all nodes have the same ring.
+// waitSameRing waits until all nodes have the same ring.
 func (m *ringed) alike() {
 	m.t.Helper()
-	m.until("one ring", func() bool {
+	m.until("all nodes have the same ring", func() bool {
 		for _, name := range m.names {
 			if m.nodes[name].Ring() != m.nodes[m.names[0]].Ring() {
 				return false
@@ -85,16 +92,17 @@ func (m *ringed) alike() {
 	})
 }
 
+// revoke revokes the token jti at the named node for the time life, and waits until all nodes have confirmed.
 func (m *ringed) revoke(name, jti string, life time.Duration) error {
 	r := revocation.Request{Match: match(m.t, "iss=i,jti="+jti), ExpiresAt: time.Now().Add(life).UnixMilli()}
 	_, _, err := m.nodes[name].Write(m.t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll})
 	return err
 }
 
-// A cluster rotates its key twice, under writes and restarts. Every acknowledged revocation stays in force on all nodes
-// until it expires, no node refuses to start, and the old keys are dropped in the end. The full sweep runs in real
-// time, where more writes overlap each step.
-func TestRotation(t *testing.T) {
+// A cluster rotates its fingerprint key twice, under writes and restarts. Every acknowledged revocation stays in force
+// on all nodes until it expires, no node refuses to start, and the old keys are dropped in the end. The full sweep runs
+// in real time, where more writes overlap each step.
+func TestKeyRotationKeepsRevocationsInForce(t *testing.T) {
 	t.Parallel()
 	if sweep.Full(t) {
 		rotateUnderWrites(t, time.Millisecond)
@@ -103,7 +111,8 @@ func TestRotation(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) { rotateUnderWrites(t, 100*time.Millisecond) })
 }
 
-// rotateUnderWrites is TestRotation with a pause between the writes of each node, and between checks.
+// rotateUnderWrites rotates the key twice while all nodes write. pause is the time between the writes of each node, and
+// before each round of checks.
 func rotateUnderWrites(t *testing.T, pause time.Duration) {
 	m := newRinged(t, "a", "b", "c")
 	type written struct {
@@ -112,150 +121,172 @@ func rotateUnderWrites(t *testing.T, pause time.Duration) {
 		until time.Time
 	}
 	var mu sync.Mutex
-	var done []written
+	var acknowledged []written
 	var counts [3]int
-	var up [3]chan *Node // a write or a restart takes the node out; a mutex would stop virtual time
+	// A write or a restart takes its node out of the channel, so that they exclude each other. A mutex would stop
+	// virtual time.
+	var idleNode [3]chan *Node
 	for w, name := range m.names {
-		up[w] = make(chan *Node, 1)
-		up[w] <- m.nodes[name]
+		idleNode[w] = make(chan *Node, 1)
+		idleNode[w] <- m.nodes[name]
 	}
+
+	// Each node writes revocations that live for three seconds.
 	ctx, cancel := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	for w := range 3 {
 		writers.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				n := <-up[w]
+				n := <-idleNode[w]
 				jti, life := fmt.Sprintf("w%d-%d", w, i), 3*time.Second
 				until := time.Now().Add(life)
 				r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: until.UnixMilli()}
-				_, _, err := n.Write(ctx, []revocation.Request{r}, WriteOptions{Ack: AckQuorum, AckTimeout: 5 * time.Second})
-				up[w] <- n
+				opts := WriteOptions{Ack: AckQuorum, AckTimeout: 5 * time.Second}
+				_, _, err := n.Write(ctx, []revocation.Request{r}, opts)
+				idleNode[w] <- n
 				if err == nil {
 					mu.Lock()
-					done = append(done, written{jti, time.Now(), until})
+					acknowledged = append(acknowledged, written{jti, time.Now(), until})
 					counts[w]++
 					mu.Unlock()
 				}
-				time.Sleep(pause) // two processors are enough for the rest of the test
+				time.Sleep(pause) // leaves CPU time for the rest of the test
 			}
 		})
 	}
 	stop := sync.OnceFunc(func() { cancel(); writers.Wait() })
 	defer stop()
+
 	restart := func() {
 		w := rand.IntN(3)
-		<-up[w]
-		defer func() { up[w] <- m.nodes[m.names[w]] }()
+		<-idleNode[w]
+		defer func() { idleNode[w] <- m.nodes[m.names[w]] }()
 		m.restart(m.names[w])
 	}
-	// check: no node calls active what was acknowledged longer ago than a view may be old, and is still in force.
-	check := func() {
+
+	// No node may call a token active whose revocation is live and was acknowledged longer ago than MaxStaleness.
+	checkRevocations := func() {
 		t.Helper()
 		time.Sleep(pause) // so that there are writes between any two steps
 		mu.Lock()
-		list := append([]written(nil), done...)
+		list := append([]written(nil), acknowledged...)
 		mu.Unlock()
 		for _, d := range list[max(0, len(list)-1000):] {
 			for _, name := range m.names {
 				before := time.Now()
 				v := m.nodes[name].Check(claimsAt(t, d.until.Add(-time.Minute), d.jti))
 				if before.Sub(d.acked) > time.Second && time.Now().Before(d.until) && v.Status == revocation.Active {
-					t.Fatalf("%s is %v on %s", d.jti, v, name)
+					t.Fatalf("Check(%s) at %s = %v, want anything but active", d.jti, name, v)
 				}
 			}
 		}
 	}
-	last := revocation.Key{1}
+
+	// Add a key, use it, and drop the old one, with a restart of a random node after each step.
+	current := revocation.Key{1}
 	for round := range byte(2) {
 		next := revocation.Key{2, round}
 		m.change(m.names[rand.IntN(3)], KeyChange{Add: next})
 		restart()
-		check()
+		checkRevocations()
 		m.change(m.names[rand.IntN(3)], KeyChange{Use: next.ID()})
 		restart()
-		check()
+		checkRevocations()
 		m.until("the records of the older key have expired", func() bool {
-			check()
-			err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Drop: last.ID()}, time.Second)
+			checkRevocations()
+			err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Drop: current.ID()}, time.Second)
 			if err != nil && !errors.Is(err, ErrKeys) {
-				t.Fatal(err)
+				t.Fatalf("ChangeKeys(drop the old key) = %v, want nil or ErrKeys", err)
 			}
-			return len(m.nodes["a"].Keys()) == 1 // after an error it may be in force there, and elsewhere a little later
+			// Even after an error the change may be in force on a, and reach the others a little later.
+			return len(m.nodes["a"].Keys()) == 1
 		})
 		m.alike()
 		restart()
-		check()
-		last = next
+		checkRevocations()
+		current = next
 	}
+
 	stop()
-	m.until("every node holds the same", func() bool {
+	m.until("all nodes have the same number of records", func() bool {
 		a := m.nodes["a"].Status().Table.Items
 		return a == m.nodes["b"].Status().Table.Items && a == m.nodes["c"].Status().Table.Items
 	})
 	for w, n := range counts {
 		if n == 0 {
-			t.Errorf("%s has written nothing", m.names[w])
+			t.Errorf("%s had no write acknowledged, want at least one", m.names[w])
 		}
 	}
 	for _, name := range m.names {
-		if got := m.nodes[name].Keys(); len(got) != 1 || got[0].ID != last.ID() {
-			t.Errorf("%s: %+v", name, got)
+		if got := m.nodes[name].Keys(); len(got) != 1 || got[0].ID != current.ID() {
+			t.Errorf("Keys() at %s = %+v, want only %s", name, got, current.ID())
 		}
 	}
 }
 
-// A node that cannot keep the cluster's keys takes no record of a key that it lacks, confirms none and calls no token active; when it can, it catches up.
-func TestNodeWithoutKey(t *testing.T) {
+// A node that cannot write its key file neither takes nor confirms records under a new key, and becomes stale instead
+// of calling their tokens active. It catches up once it can write the file.
+func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newRinged(t, "a", "b", "c")
 		if err := os.Remove(filepath.Dir(m.cfgs["c"].RingFile)); err != nil {
 			t.Fatalf("os.Remove: %v", err)
 		}
+
+		// The new key does not reach c, so the cluster refuses to use it.
 		next := revocation.Key{2}
 		err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Add: next}, time.Second)
 		if why := new(KeysError); !errors.As(err, &why) || !strings.HasSuffix(why.Why, "not yet on c") {
-			t.Fatal(err)
+			t.Fatalf("ChangeKeys(add) = %v, want a KeysError that ends in \"not yet on c\"", err)
 		}
 		err = m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, 100*time.Millisecond)
 		if why := new(KeysError); !errors.As(err, &why) || !strings.HasSuffix(why.Why, ": c") {
-			t.Fatal(err)
+			t.Fatalf("ChangeKeys(use) = %v, want a KeysError that names c", err)
 		}
-		// Somebody uses it all the same.
+
+		// Force a and b to use the key anyway.
 		for _, name := range []string{"a", "b"} {
 			ring, err := m.nodes[name].Ring().Use(next.ID())
 			if err == nil {
 				err = m.nodes[name].adopt(ring)
 			}
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("use the new key at %s: %v", name, err)
 			}
 		}
 		now := time.Now()
 		r := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-		_, receipt, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll, AckTimeout: 2 * time.Second})
+		opts := WriteOptions{Ack: AckAll, AckTimeout: 2 * time.Second}
+		_, receipt, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, opts)
 		if !errors.Is(err, ErrAck) || len(receipt.Unconfirmed) != 1 || receipt.Unconfirmed[0] != "c" {
-			t.Fatalf("%+v, %v", receipt, err)
+			t.Fatalf("Write(under the new key) = %+v, %v; want ErrAck with only c unconfirmed", receipt, err)
 		}
 		c := m.nodes["c"]
-		m.until("its view is old", func() bool { return c.Check(claimsAt(t, now, "1")).Cause == revocation.CauseStale })
-		if !c.Ring().Single() || len(c.journal.Keys(metaKey)) != 0 {
-			t.Fatalf("%s, %v", c.Ring(), c.journal.Keys(metaKey))
+		m.until("c is stale", func() bool { return c.Check(claimsAt(t, now, "1")).Cause == revocation.CauseStale })
+		if !c.Ring().Single() {
+			t.Fatalf("Ring() at c = %s, want only the first key", c.Ring())
 		}
+		if len(c.journal.Keys(metaKey)) != 0 {
+			t.Fatalf("the journal of c lists the keys %v, want none", c.journal.Keys(metaKey))
+		}
+
+		// With its directory back, c stores the keys and gets the record for good.
 		if err := os.Mkdir(filepath.Dir(m.cfgs["c"].RingFile), 0o700); err != nil {
 			t.Fatalf("os.Mkdir: %v", err)
 		}
-		m.until("it has caught up", func() bool { return c.Check(claimsAt(t, now, "1")).Status == revocation.Revoked })
+		m.until("c has the record", func() bool { return c.Check(claimsAt(t, now, "1")).Status == revocation.Revoked })
 		m.alike()
 		m.restart("c")
 		if v := m.nodes["c"].Check(claimsAt(t, now, "1")); v.Status != revocation.Revoked {
-			t.Fatal(v)
+			t.Fatalf("Check at c after a restart = %v, want revoked", v)
 		}
 	})
 }
 
-// A node that begins with nothing but the first key, which the others no longer have, gets theirs before their records.
-func TestJoinBehindRotation(t *testing.T) {
+// A new node has only the first key, which the cluster has dropped. It gets the current keys from its peers, and then
+// their records.
+func TestNewNodeJoinsAfterFirstKeyWasDropped(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newRinged(t, "a", "b")
@@ -269,24 +300,31 @@ func TestJoinBehindRotation(t *testing.T) {
 				t.Fatalf("revoke: %v", err)
 			}
 		}
+
+		// c joins.
 		m.names = append(m.names, "c")
 		m.cfgs["c"] = m.cfgs["a"]
 		c := m.cfgs["c"]
-		c.Name, c.Dir, c.RingFile = "c", filepath.Join(t.TempDir(), "journal"), filepath.Join(t.TempDir(), "fingerprint.ring")
+		c.Name = "c"
+		c.Dir = filepath.Join(t.TempDir(), "journal")
+		c.RingFile = filepath.Join(t.TempDir(), "fingerprint.ring")
 		m.cfgs["c"] = c
 		m.start("c", c)
 		m.link("a", "c")
 		m.link("b", "c")
 		m.ready()
 		for i := range 50 {
-			m.until("revoked", func() bool { return m.nodes["c"].Check(claimsAt(t, now, fmt.Sprint(i))).Status == revocation.Revoked })
+			m.until("the token is revoked at c", func() bool {
+				return m.nodes["c"].Check(claimsAt(t, now, fmt.Sprint(i))).Status == revocation.Revoked
+			})
 		}
 		m.alike()
 	})
 }
 
-// Of two additions at once one is everywhere in the end, and the other caller is told.
-func TestTwoAdditions(t *testing.T) {
+// When two nodes add different keys at once, all nodes end up with the same one of them. Only the caller whose key won
+// gets no error.
+func TestOneOfTwoConcurrentKeyAdditionsWins(t *testing.T) {
 	t.Parallel()
 	m := newRinged(t, "a", "b", "c")
 	for round := range byte(5) {
@@ -294,43 +332,54 @@ func TestTwoAdditions(t *testing.T) {
 		var both sync.WaitGroup
 		for i, name := range []string{"a", "b"} {
 			both.Go(func() {
-				errs[i] = m.nodes[name].ChangeKeys(t.Context(), KeyChange{Add: revocation.Key{9, round, byte(i)}}, 20*time.Second)
+				add := KeyChange{Add: revocation.Key{9, round, byte(i)}}
+				errs[i] = m.nodes[name].ChangeKeys(t.Context(), add, 20*time.Second)
 			})
 		}
 		both.Wait()
 		m.alike()
+
 		keys := m.nodes["c"].Keys()
 		if len(keys) != 2 {
-			t.Fatalf("%+v", keys)
+			t.Fatalf("Keys() = %+v, want 2", keys)
 		}
 		for i, err := range errs {
 			if has := keys[1].ID == (revocation.Key{9, round, byte(i)}).ID(); has != (err == nil) {
-				t.Fatalf("%d: %v, and the ring has the other one %v", i, err, !has)
+				t.Fatalf("ChangeKeys %d = %v, and its key is in the ring: %t; want success exactly if it is",
+					i, err, has)
 			}
 		}
 		m.change("c", KeyChange{Drop: keys[1].ID})
 	}
 }
 
-// A node that has been told that its key is gone, and cannot keep the others, makes no record under that: nobody would take it, nor would this node ever get the keys.
-func TestNoWriteUnderKeyThatIsGone(t *testing.T) {
+// A node that knows that its key was dropped, but cannot store the new ring, refuses writes. No peer would accept a
+// record under the old key, and that record would keep the node from ever adopting the ring.
+func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	t.Parallel()
 	m := newRinged(t, "a", "b")
 	next := revocation.Key{2}
 	m.change("a", KeyChange{Add: next})
 	m.change("b", KeyChange{Use: next.ID()})
 	m.change("a", KeyChange{Drop: revocation.Key{1}.ID()})
+
+	// c joins with only the first key. The directory of its key file does not exist yet.
 	dir := filepath.Join(t.TempDir(), "later")
 	m.names = append(m.names, "c")
 	c := m.cfgs["a"]
-	c.Name, c.Dir, c.RingFile = "c", filepath.Join(t.TempDir(), "journal"), filepath.Join(dir, "fingerprint.ring")
+	c.Name = "c"
+	c.Dir = filepath.Join(t.TempDir(), "journal")
+	c.RingFile = filepath.Join(dir, "fingerprint.ring")
 	m.cfgs["c"] = c
 	m.start("c", c)
-	keys, r := &m.nodes["c"].ring, m.nodes["c"].replicator
+
+	// While the lock keeps c from trying the peers' ring, c must not count as caught up.
+	keys := &m.nodes["c"].ring
+	r := m.nodes["c"].replicator
 	keys.changing.Lock()
 	m.link("a", "c")
 	m.link("b", "c")
-	m.until("c is level", func() bool {
+	m.until("c has the records of its peers", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return r.core != nil && r.core.Leveled()
@@ -339,14 +388,20 @@ func TestNoWriteUnderKeyThatIsGone(t *testing.T) {
 	early := m.nodes["c"].caughtUp.Load()
 	keys.changing.Unlock()
 	if early {
-		t.Fatal("it is complete before it has looked at the keys")
+		t.Fatal("c counts as caught up before it has tried the peers' keys, want it to wait")
 	}
-	m.until("c is complete, and has tried", func() bool { return m.nodes["c"].caughtUp.Load() && m.nodes["c"].table.Leaving() })
+
+	m.until("c has caught up and retired its key", func() bool {
+		return m.nodes["c"].caughtUp.Load() && m.nodes["c"].table.Leaving()
+	})
 	now := time.Now()
 	request := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-	if _, _, err := m.nodes["c"].Write(t.Context(), []revocation.Request{request}, WriteOptions{Ack: AckLocal}); !errors.Is(err, ErrNotReady) {
-		t.Fatal(err)
+	_, _, err := m.nodes["c"].Write(t.Context(), []revocation.Request{request}, WriteOptions{Ack: AckLocal})
+	if !errors.Is(err, ErrNotReady) {
+		t.Fatalf("Write(with only a dropped key) = %v, want ErrNotReady", err)
 	}
+
+	// Once c can store the ring, it takes writes.
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatalf("os.Mkdir: %v", err)
 	}
@@ -354,12 +409,20 @@ func TestNoWriteUnderKeyThatIsGone(t *testing.T) {
 	if err := m.revoke("c", "1", time.Hour); err != nil {
 		t.Fatalf("revoke: %v", err)
 	}
-	m.until("revoked", func() bool { return m.nodes["a"].Check(claimsAt(t, now, "1")).Status == revocation.Revoked })
+	m.until("the token is revoked at a", func() bool {
+		return m.nodes["a"].Check(claimsAt(t, now, "1")).Status == revocation.Revoked
+	})
 }
 
-// Of two additions at once one is lost. A node that has had that key in force, and has written, starts again with the other one.
-func TestLostAddition(t *testing.T) {
-	cfg := Config{Key: testKey, Clock: clock.System(), Dir: filepath.Join(t.TempDir(), "journal"), RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Slack: time.Second}
+// Of two keys that are added at once, one loses. A node that wrote records while the losing key was in its ring can
+// still restart, and restore its backup, with the winning ring.
+func TestNodeRestartsAfterItsAddedKeyLost(t *testing.T) {
+	cfg := Config{
+		Key: testKey, Clock: clock.System(), Dir: filepath.Join(t.TempDir(), "journal"),
+		RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Slack: time.Second,
+	}
+
+	// rings[0] loses against rings[1].
 	var rings [2]revocation.Ring
 	for i := range rings {
 		var err error
@@ -370,13 +433,16 @@ func TestLostAddition(t *testing.T) {
 	if rings[0].Compare(rings[1]) > 0 {
 		rings[0], rings[1] = rings[1], rings[0]
 	}
+
 	now := time.Now()
 	n, stop := runNode(t, cfg)
 	for i, ring := range rings {
 		if err := n.adopt(ring); err != nil {
 			t.Fatalf("adopt: %v", err)
 		}
-		r := revocation.Request{Match: match(t, "iss=i,jti="+strconv.Itoa(i)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
+		r := revocation.Request{
+			Match: match(t, "iss=i,jti="+strconv.Itoa(i)), ExpiresAt: now.Add(time.Hour).UnixMilli(),
+		}
 		if _, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{}); err != nil {
 			t.Fatalf("Write: %v", err)
 		}
@@ -386,11 +452,16 @@ func TestLostAddition(t *testing.T) {
 		t.Fatalf("Backup: %v", err)
 	}
 	stop()
+
 	n, stop = runNode(t, cfg)
 	defer stop()
 	for i := range rings {
-		if v := n.Check(claimsAt(t, now, strconv.Itoa(i))); n.Ring() != rings[1] || v.Status != revocation.Revoked {
-			t.Fatalf("%s: %v", n.Ring(), v)
+		v := n.Check(claimsAt(t, now, strconv.Itoa(i)))
+		if n.Ring() != rings[1] {
+			t.Fatalf("Ring() after the restart = %s, want %s", n.Ring(), rings[1])
+		}
+		if v.Status != revocation.Revoked {
+			t.Fatalf("Check(token %d) after the restart = %v, want revoked", i, v)
 		}
 	}
 	if _, err := RestoreJournal(t.Context(), filepath.Join(t.TempDir(), "restored"), rings[1], &backup); err != nil {
@@ -398,8 +469,9 @@ func TestLostAddition(t *testing.T) {
 	}
 }
 
-// A change that the disk refused is tried again, also by a node that nobody tells anything.
-func TestKeysAgain(t *testing.T) {
+// A change of the keys that could not be written to the key file is retried, even on a single node that no peer reminds
+// of it.
+func TestKeyChangeIsRetriedAfterDiskFailure(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "later")
@@ -408,18 +480,25 @@ func TestKeysAgain(t *testing.T) {
 			Dir: filepath.Join(t.TempDir(), "journal"), RingFile: filepath.Join(dir, "fingerprint.ring"),
 		})
 		defer stop()
+
+		// The directory of the key file does not exist yet.
 		next := revocation.Key{2}
-		if err := n.ChangeKeys(t.Context(), KeyChange{Add: next}, 0); !errors.Is(err, ErrKeys) || !n.Ring().Single() {
-			t.Fatal(err)
+		err := n.ChangeKeys(t.Context(), KeyChange{Add: next}, 0)
+		if !errors.Is(err, ErrKeys) {
+			t.Fatalf("ChangeKeys(without the directory) = %v, want ErrKeys", err)
 		}
+		if !n.Ring().Single() {
+			t.Fatalf("Ring() = %s, want only the first key", n.Ring())
+		}
+
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatalf("os.Mkdir: %v", err)
 		}
-		for moved := n.ring.waits(); n.Ring().Single(); moved = n.ring.waits() {
+		for changed := n.ring.waits(); n.Ring().Single(); changed = n.ring.waits() {
 			select {
-			case <-moved:
+			case <-changed:
 			case <-time.After(20 * time.Second):
-				t.Fatal("it was not tried again")
+				t.Fatal("the ring has one key after 20 s, want the change to be retried")
 			}
 		}
 		if err := n.ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, 0); err != nil {
@@ -428,25 +507,28 @@ func TestKeysAgain(t *testing.T) {
 	})
 }
 
-// Of two changes that contradict each other one succeeds at most.
-func TestContradictingKeys(t *testing.T) {
+// When one node starts using a key while another drops it, exactly one of the changes succeeds, and the ring shows that
+// one.
+func TestOneOfTwoConflictingKeyChangesWins(t *testing.T) {
 	t.Parallel()
 	m := newRinged(t, "a", "b", "c")
 	for round := range byte(10) {
 		old, next := m.nodes["c"].Keys()[0].ID, revocation.Key{8, round}
 		m.change("c", KeyChange{Add: next})
+
 		var use, drop error
 		var both sync.WaitGroup
 		both.Go(func() { use = m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, 20*time.Second) })
 		both.Go(func() { drop = m.nodes["b"].ChangeKeys(t.Context(), KeyChange{Drop: next.ID()}, 20*time.Second) })
 		both.Wait()
 		m.alike()
+
 		keys := m.nodes["c"].Keys()
 		switch {
 		case use == nil && drop == nil:
-			t.Fatalf("both: %+v", keys)
+			t.Fatalf("both Use and Drop succeeded, want only one; Keys() = %+v", keys)
 		case use == nil && keys[0].ID != next.ID(), drop == nil && len(keys) != 1, use != nil && drop != nil:
-			t.Fatalf("use %v, drop %v, %+v", use, drop, keys)
+			t.Fatalf("Use = %v, Drop = %v, Keys() = %+v; want one success that the keys reflect", use, drop, keys)
 		}
 		if len(keys) == 2 {
 			m.change("c", KeyChange{Drop: old})
@@ -454,46 +536,62 @@ func TestContradictingKeys(t *testing.T) {
 	}
 }
 
-func TestKeysRefused(t *testing.T) {
+// A change of the keys is refused with its reason: at a node that is no voter, if it drops a key with live records,
+// while a voter is down, or if it changes nothing.
+func TestChangeKeysRefusesUnsafeChanges(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newRinged(t, "a", "b", "c")
 		next := revocation.Key{2}
-		refused := func(name string, c KeyChange, why string) {
+		wantRefused := func(name string, c KeyChange, why string) {
 			t.Helper()
 			err := m.nodes[name].ChangeKeys(t.Context(), c, 300*time.Millisecond)
 			if reason := new(KeysError); !errors.As(err, &reason) || !strings.Contains(reason.Why, why) {
-				t.Fatalf("%v, want %q", err, why)
+				t.Fatalf("ChangeKeys at %s = %v, want a KeysError with %q", name, err, why)
 			}
 		}
+
+		// c is not a voter.
 		m.nodes["c"].setVoters(replication.Voters{Number: 2, Hash: 8, Names: []string{"a", "b"}}, false)
-		refused("c", KeyChange{Add: next}, "not a voter")
+		wantRefused("c", KeyChange{Add: next}, "not a voter")
 		m.nodes["c"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
+
+		// The first key has a live record.
 		m.change("a", KeyChange{Add: next})
 		if err := m.revoke("b", "1", time.Hour); err != nil {
 			t.Fatalf("revoke: %v", err)
 		}
 		m.change("a", KeyChange{Use: next.ID()})
-		refused("a", KeyChange{Drop: revocation.Key{1}.ID()}, "may have live records under it for")
+		wantRefused("a", KeyChange{Drop: revocation.Key{1}.ID()}, "may have live records under it for")
+
+		// A voter is down.
 		m.stops["c"]()
-		m.until("a has noticed", func() bool { return !m.nodes["a"].replicator.connected("c") })
-		refused("a", KeyChange{Use: revocation.Key{1}.ID()}, ": c")
-		if err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, time.Second); !errors.Is(err, revocation.ErrInvalid) {
-			t.Fatal(err)
+		m.until("a has lost its session with c", func() bool { return !m.nodes["a"].replicator.connected("c") })
+		wantRefused("a", KeyChange{Use: revocation.Key{1}.ID()}, ": c")
+
+		// The key is in use already.
+		err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, time.Second)
+		if !errors.Is(err, revocation.ErrInvalid) {
+			t.Fatalf("ChangeKeys(use the key in use) = %v, want ErrInvalid", err)
 		}
 	})
 }
 
-// The two orders in which a crash can leave file and journal, and the one in which none can.
-func TestCrashBetweenFileAndJournal(t *testing.T) {
+// The key file is written before the journal uses a new key, so a crash can leave the file ahead of the journal, and
+// the node then starts. A file that lacks a key of the journal cannot come from a crash, and stops a start or a
+// restore.
+func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Key: testKey, Clock: clock.System(), Dir: filepath.Join(t.TempDir(), "journal"), RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Slack: time.Second}
+	cfg := Config{
+		Key: testKey, Clock: clock.System(), Dir: filepath.Join(t.TempDir(), "journal"),
+		RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Slack: time.Second,
+	}
 	next := revocation.Key{2}
 	ring, err := revocation.NewRing(cfg.Key).Add(next)
 	if err != nil {
 		t.Fatalf("Add: %v", err)
 	}
-	write := func(r revocation.Ring) {
+	writeKeyFile := func(r revocation.Ring) {
 		t.Helper()
 		b, _ := r.MarshalBinary()
 		if err := os.WriteFile(cfg.RingFile, b, 0o600); err != nil {
@@ -508,22 +606,29 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 			t.Fatalf("Write: %v", err)
 		}
 	}
+
 	n, stop := runNode(t, cfg)
 	revoke(n, "1", time.Hour)
 	stop()
 
-	write(ring) // behind the file, before anything else
+	// A crash right after the key file was written.
+	writeKeyFile(ring)
 	n, stop = runNode(t, cfg)
-	if n.Ring() != ring || n.Check(claimsAt(t, now, "1")).Status != revocation.Revoked {
-		t.Fatalf("%s", n.Ring())
+	if n.Ring() != ring {
+		t.Fatalf("Ring() = %s, want that of the file, %s", n.Ring(), ring)
 	}
+	if n.Check(claimsAt(t, now, "1")).Status != revocation.Revoked {
+		t.Fatal("token 1 is not revoked after a start with a newer key file, want revoked")
+	}
+
+	// The journal gets records under both keys.
 	if err := n.ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, 0); err != nil {
 		t.Fatalf("ChangeKeys: %v", err)
 	}
 	revoke(n, "2", time.Hour)
 	used := n.Ring()
 	if info, err := os.Stat(cfg.RingFile); err != nil || !modetest.Has(info, 0o600) {
-		t.Fatal(info, err)
+		t.Fatalf("Stat(the key file) = %v, %v; want mode 0600", info, err)
 	}
 	var backup bytes.Buffer
 	if _, err := n.Backup(t.Context(), &backup); err != nil {
@@ -532,14 +637,18 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	stop()
 	n, stop = runNode(t, cfg)
 	for _, jti := range []string{"1", "2"} {
-		if v := n.Check(claimsAt(t, now, jti)); n.Ring() != used || v.Status != revocation.Revoked {
-			t.Fatalf("%s: %v", n.Ring(), v)
+		v := n.Check(claimsAt(t, now, jti))
+		if n.Ring() != used {
+			t.Fatalf("Ring() after a restart = %s, want %s", n.Ring(), used)
+		}
+		if v.Status != revocation.Revoked {
+			t.Fatalf("Check(token %s) after a restart = %v, want revoked", jti, v)
 		}
 	}
 	stop()
 
-	// An older file, or none, in the place of the one that the journal was written with.
-	startsNot := func(cfg Config) {
+	// The node does not start with an older key file, without one, or with that of another cluster.
+	wantStartRefused := func(cfg Config) {
 		t.Helper()
 		cfg.Name = "n"
 		n, err := New(cfg)
@@ -547,21 +656,21 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 			err = errors.Join(n.Run(t.Context()), n.Close())
 		}
 		if !errors.Is(err, revocation.ErrKey) || !strings.Contains(err.Error(), cfg.RingFile) {
-			t.Fatal(err)
+			t.Fatalf("New and Run = %v, want ErrKey with the path of the key file", err)
 		}
 	}
 	older := revocation.NewRing(cfg.Key)
-	write(older)
-	startsNot(cfg)
+	writeKeyFile(older)
+	wantStartRefused(cfg)
 	if err := os.Remove(cfg.RingFile); err != nil {
 		t.Fatalf("os.Remove: %v", err)
 	}
-	startsNot(cfg)
-	write(revocation.NewRing(next)) // of another cluster
-	startsNot(cfg)
+	wantStartRefused(cfg)
+	writeKeyFile(revocation.NewRing(next)) // of another cluster
+	wantStartRefused(cfg)
 
-	// A backup names its keys, and is of use with the file only.
-	write(used)
+	// A backup lists its keys, and can be restored only with a ring that has them.
+	writeKeyFile(used)
 	restored := cfg
 	restored.Dir = filepath.Join(t.TempDir(), "journal")
 	if _, err := RestoreJournal(t.Context(), restored.Dir, used, bytes.NewReader(backup.Bytes())); err != nil {
@@ -569,36 +678,47 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	}
 	n, stop = runNode(t, restored)
 	if v := n.Check(claimsAt(t, now, "2")); v.Status != revocation.Revoked {
-		t.Fatal(v)
+		t.Fatalf("Check(token 2) after the restore = %v, want revoked", v)
 	}
 	stop()
-	if _, err := RestoreJournal(t.Context(), filepath.Join(t.TempDir(), "journal"), older, bytes.NewReader(backup.Bytes())); !errors.Is(err, revocation.ErrKey) {
-		t.Fatal(err)
+	_, err = RestoreJournal(t.Context(), filepath.Join(t.TempDir(), "journal"), older, bytes.NewReader(backup.Bytes()))
+	if !errors.Is(err, revocation.ErrKey) {
+		t.Fatalf("RestoreJournal(an older ring) = %v, want ErrKey", err)
 	}
 
-	// Records of a key that has gone had expired when it went, whatever the time on disk says.
-	gone, err := used.Drop(cfg.Key.ID())
+	// A key is dropped only after its records have expired. So records under a dropped key are ignored with a warning,
+	// even if they seem live.
+	withoutFirstKey, err := used.Drop(cfg.Key.ID())
 	if err != nil {
 		t.Fatalf("Drop: %v", err)
 	}
-	write(gone)
+	writeKeyFile(withoutFirstKey)
 	var log lockedLog
 	cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
 	n, stop = runNode(t, cfg)
 	defer stop()
 	if !strings.Contains(log.String(), "live records are ignored") || !strings.Contains(log.String(), "records=1") {
-		t.Fatal(log.String())
+		t.Fatalf("log = %q, want a warning that 1 live record is ignored", log.String())
 	}
-	if a, b := n.Check(claimsAt(t, now, "1")), n.Check(claimsAt(t, now, "2")); a.Status != revocation.Active || b.Status != revocation.Revoked {
-		t.Fatal(a, b)
+	a, b := n.Check(claimsAt(t, now, "1")), n.Check(claimsAt(t, now, "2"))
+	if a.Status != revocation.Active {
+		t.Fatalf("Check(token 1, under the dropped key) = %v, want active", a)
+	}
+	if b.Status != revocation.Revoked {
+		t.Fatalf("Check(token 2, under the remaining key) = %v, want revoked", b)
 	}
 }
 
-// Without a file there is no other key: a node with a disk would not find its own records again.
-func TestRingNeedsFile(t *testing.T) {
+// A node with a journal but no key file refuses to add a key. After a restart it could not look up the records under
+// that key.
+func TestChangeKeysNeedsAKeyFile(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: filepath.Join(t.TempDir(), "journal")})
 	defer stop()
-	if err := n.ChangeKeys(t.Context(), KeyChange{Add: revocation.Key{9}}, time.Second); !errors.Is(err, ErrKeys) || !n.Ring().Single() {
-		t.Fatal(err, n.Ring())
+	err := n.ChangeKeys(t.Context(), KeyChange{Add: revocation.Key{9}}, time.Second)
+	if !errors.Is(err, ErrKeys) {
+		t.Fatalf("ChangeKeys(without a key file) = %v, want ErrKeys", err)
+	}
+	if !n.Ring().Single() {
+		t.Fatalf("Ring() = %s, want only the first key", n.Ring())
 	}
 }

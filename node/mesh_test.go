@@ -17,8 +17,8 @@ import (
 )
 
 // inVirtualTime runs a test in a synctest bubble, where timers fire without a real wait. The bubble's clock begins at
-// start. Its nodes need a runtimeClock or a fake one. A goroutine that waits for a mutex stops virtual time, and so
-// does one that never blocks.
+// the tests' fixed start time. Nodes in the bubble need a runtimeClock or a fake clock. Virtual time stands still while
+// a goroutine waits for a mutex, or runs without ever blocking.
 func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -37,7 +37,7 @@ func (runtimeClock) Now() time.Time { return time.Now() }
 
 func (c runtimeClock) Mono() time.Duration { return time.Since(c.booted) }
 
-// pipe is one end of a stream in memory.
+// memoryStream is one end of a [Stream] in memory. Closing either end closes both.
 type pipe struct {
 	in     <-chan []byte
 	out    chan<- []byte
@@ -45,14 +45,17 @@ type pipe struct {
 	once   *sync.Once
 }
 
+// newStreamPair returns the two ends of a new stream.
 func newPipe() (a, b *pipe) {
-	ab, ba, closed, once := make(chan []byte, 16), make(chan []byte, 16), make(chan struct{}), new(sync.Once)
+	ab, ba := make(chan []byte, 16), make(chan []byte, 16)
+	closed := make(chan struct{})
+	once := new(sync.Once)
 	return &pipe{ba, ab, closed, once}, &pipe{ab, ba, closed, once}
 }
 
 func (p *pipe) Send(b []byte) error {
 	select {
-	case <-p.closed: // the next select would choose at random while there is room
+	case <-p.closed: // checked first, because the next select chooses at random while there is room
 		return io.ErrClosedPipe
 	default:
 	}
@@ -75,27 +78,31 @@ func (p *pipe) Receive() ([]byte, error) {
 
 func (p *pipe) Close() { p.once.Do(func() { close(p.closed) }) }
 
-// mesh is a cluster in one process.
+// mesh is a cluster in one process, whose nodes are connected by streams in memory.
 type mesh struct {
 	t     testing.TB
 	names []string
-	wrap  func(node, peer string, s Stream) Stream // nil: none
-	// voting: the nodes agree on the voters by themselves; else all are.
+	wrap  func(node, peer string, s Stream) Stream // wraps each end of each stream; may be nil
+	// voting is set if the nodes agree on the voters by consensus. Otherwise start makes all of names voters.
 	voting bool
 	nodes  map[string]*Node
-	stops  map[string]func()
-	mu     sync.Mutex
-	links  map[string]func()
-	wg     sync.WaitGroup
+	stops  map[string]func() // by name: stops and closes the node; may be called twice
+	mu     sync.Mutex        // guards writes to links
+	links  map[string]func() // cuts a link; the key is the two names passed to link, such as "ab"
+	wg     sync.WaitGroup    // the goroutines of the sessions
 }
 
+// newMesh starts a node with cfg for each name, and links every pair. The nodes stop when the test ends.
 func newMesh(t testing.TB, cfg Config, names ...string) *mesh {
 	return newWrapped(t, cfg, nil, names...)
 }
 
-// newWrapped is newMesh with something around each end of each stream.
+// newWrappedMesh is like newMesh, but passes each end of each stream through wrap.
 func newWrapped(t testing.TB, cfg Config, wrap func(node, peer string, s Stream) Stream, names ...string) *mesh {
-	m := &mesh{t: t, names: names, wrap: wrap, nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){}}
+	m := &mesh{
+		t: t, names: names, wrap: wrap, nodes: map[string]*Node{}, stops: map[string]func(){},
+		links: map[string]func(){},
+	}
 	for _, name := range names {
 		c := cfg
 		c.Name, c.Cluster = name, &ClusterConfig{}
@@ -104,11 +111,13 @@ func newWrapped(t testing.TB, cfg Config, wrap func(node, peer string, s Stream)
 		}
 		m.start(name, c)
 	}
+
 	for i, a := range names {
 		for _, b := range names[i+1:] {
 			m.link(a, b)
 		}
 	}
+
 	t.Cleanup(func() {
 		for _, stop := range m.stops {
 			stop()
@@ -118,6 +127,7 @@ func newWrapped(t testing.TB, cfg Config, wrap func(node, peer string, s Stream)
 	return m
 }
 
+// start runs a node, waits until it has read its journal, and adds it to the mesh without links.
 func (m *mesh) start(name string, c Config) {
 	if _, test := m.t.(*testing.T); test && c.Clock == nil { // benchmarks measure the system's clock too
 		c.Clock = newRuntimeClock()
@@ -126,6 +136,7 @@ func (m *mesh) start(name string, c Config) {
 	if err != nil {
 		m.t.Fatalf("New: %v", err)
 	}
+
 	ctx, cancel := context.WithCancel(m.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
@@ -133,23 +144,26 @@ func (m *mesh) start(name string, c Config) {
 	m.stops[name] = sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
-			m.t.Error(err)
+			m.t.Errorf("Run: %v", err)
 		}
 		if err := n.Close(); err != nil {
 			m.t.Errorf("Close: %v", err)
 		}
 	})
+
 	if !m.voting {
 		n.setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 	}
-	m.until("replayed", func() bool { return n.replayed.Load() })
+	m.until(name+" has read its journal", func() bool { return n.replayed.Load() })
 }
 
+// link opens a session between two nodes, as if a had dialed b.
 func (m *mesh) link(a, b string) {
 	p, q := newPipe()
 	m.mu.Lock()
 	m.links[a+b] = p.Close
 	m.mu.Unlock()
+
 	var x, y Stream = p, q
 	if m.wrap != nil {
 		x, y = m.wrap(a, b, x), m.wrap(b, a, y)
@@ -159,6 +173,8 @@ func (m *mesh) link(a, b string) {
 	m.wg.Go(func() { _ = nb.Session(m.t.Context(), y, SessionPeer{Name: a}) })
 }
 
+// waitUntil polls ok until it is true. After 20 seconds it logs the state of all nodes and fails the test. what
+// describes the awaited condition.
 func (m *mesh) until(what string, ok func() bool) {
 	m.t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
@@ -167,32 +183,35 @@ func (m *mesh) until(what string, ok func() bool) {
 			for name, n := range m.nodes {
 				m.t.Logf("%s: ready %v, %+v, %+v", name, n.Ready(), n.Status().Replication, n.Peers())
 			}
-			m.t.Fatalf("never: %s", what)
+			m.t.Fatalf("timed out waiting until %s", what)
 		}
 		time.Sleep(time.Millisecond) // between polls
 	}
 }
 
+// waitCaughtUp waits until all nodes have caught up.
 func (m *mesh) ready() {
 	m.t.Helper()
 	for _, name := range m.names {
-		m.until(name+" is level", func() bool { return m.nodes[name].caughtUp.Load() })
+		m.until(name+" has caught up", func() bool { return m.nodes[name].caughtUp.Load() })
 	}
 }
 
+// claimsAt returns the claims of a token of the issuer "i" with the given id, which is issued at iat and lives an hour.
 func claimsAt(t testing.TB, iat time.Time, jti string) *revocation.Claims {
 	t.Helper()
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","jti":%q,"iat":%d,"exp":%d}`, jti, iat.Unix(), iat.Add(time.Hour).Unix()))
+	payload := fmt.Appendf(nil, `{"iss":"i","jti":%q,"iat":%d,"exp":%d}`, jti, iat.Unix(), iat.Add(time.Hour).Unix())
+	c, err := revocation.ParseClaims(payload)
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
 
-// failingFS is a slow file system that refuses writes on demand, so many times, each when the gate is open. It is not durable.
+// failingFS is a file system whose writes fail on demand. Its Sync is slow and makes nothing durable.
 type failingFS struct {
-	fail atomic.Int32
-	gate chan struct{}
+	fail atomic.Int32  // how many of the next writes fail with errInjected
+	gate chan struct{} // a failing write blocks until this is closed
 }
 
 func (f *failingFS) open(name string, flag int) (journal.File, error) {
@@ -236,6 +255,7 @@ func (f *failingFS) Lock(name string, create bool) (journal.Lock, error) {
 	return l.(journal.Lock), nil
 }
 
+// failingFile is a file of a failingFS.
 type failingFile struct {
 	*os.File
 	fs *failingFS
@@ -250,7 +270,7 @@ func (f failingFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 func (f failingFile) Sync() error {
-	time.Sleep(5 * time.Millisecond) // so that there is always something new while it writes
+	time.Sleep(5 * time.Millisecond) // a slow fsync, so that new batches queue up behind each commit
 	return nil
 }
 

@@ -18,7 +18,7 @@ import (
 // replicator drives the replication state machine: it feeds it events and carries out its outputs on the sessions, the
 // journal and the waiting calls.
 type replicator struct {
-	earlier     atomic.Int32 // number of sessions with clients of an earlier release
+	earlier     atomic.Int32 // number of sessions with [SessionPeer.Earlier]
 	uniqueOnly  atomic.Int32 // number of sessions with [SessionPeer.UniqueIDsOnly]
 	n           *Node
 	incarnation replication.Incarnation // of the data directory
@@ -26,23 +26,23 @@ type replicator struct {
 
 	// mu guards the fields below. It is taken before the journal's locks, never after. No code blocks while holding it.
 	mu           sync.Mutex
-	core         *replication.Replica // nil until the journal has been read
-	sessions     map[replication.PeerID]*session
-	byName       map[string]*session // sessions with nodes, not with clients
-	lastPeer     replication.PeerID
-	ackWaiters   []*ackWaiter
-	afterWaiters []*afterWaiter
-	readsDone    chan struct{} // closed when more quorum reads complete; nil while none is awaited
-	voters       replication.Voters
-	votes        bool
-	caughtUp     []replication.CaughtUp // peers that this node has durably caught up with; see takeCaughtUp
-	own          [2]replication.Dot     // the last dot that this run has given, by lane; 0: it has no origin there
+	core         *replication.Replica            // nil until the journal has been read
+	sessions     map[replication.PeerID]*session // with nodes and with clients
+	byName       map[string]*session             // sessions with nodes, not with clients
+	lastPeer     replication.PeerID              // the id of the newest session
+	ackWaiters   []*ackWaiter                    // writes that wait for the acknowledgements of peers
+	afterWaiters []*afterWaiter                  // checks that wait for the records of a consistency token
+	readsDone    chan struct{}                   // closed when more quorum reads complete; nil while none is awaited
+	voters       replication.Voters              // the list in force
+	votes        bool                            // this node, with its present data directory, is a voter
+	caughtUp     []replication.CaughtUp          // peers that this node has durably caught up with; see takeCaughtUp
+	own          [2]replication.Dot              // the last dot that this run has assigned, by lane; 0: no origin yet
 
 	// Records on their way to the disk, in the order of their write tokens: see journal_records.go.
-	backlog        []*journal.Batch // batches for which the journal's queue had no room
-	bytes          int              // size of the backlog and of unfinished batches in the journal
-	room           *sync.Cond       // signalled when bytes falls or the replica ends
-	ended          bool
+	backlog        []*journal.Batch  // batches for which the journal's queue had no room
+	bytes          int               // size of the backlog and of unfinished batches in the journal
+	room           *sync.Cond        // signalled when unwrittenBytes falls, or the replicator or a session ends
+	ended          bool              // run has returned
 	held           atomic.Int64      // upper bound on this node's own live records; read without mu
 	missed         bool              // the disk has refused a batch, so it lacks records that are in memory
 	backfill       *backfill         // set while the missing records are written
@@ -51,13 +51,13 @@ type replicator struct {
 	lastDurable    uint64            // the token up to which all writes are durable
 	diskWaiters    []diskWaiter      // in the order of their tokens
 
-	toReissue    []replication.Record // records that need a new sequence number: see reissues
-	reissueReady chan struct{}
+	toReissue    []replication.Record // records that need a new dot: see reissueLoop
+	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
 
-	armed time.Duration // time of the next tick
-	timer *time.Timer   // fires at armed; nil until run begins
+	armed time.Duration // on the clock Node.elapsed
+	timer *time.Timer   // fires at nextTick; nil until run begins
 
-	origins originQueue
+	origins originQueue  // has its own lock
 	pause   atomic.Int64 // the latest result of replication.Replica.WritePause; read without mu
 }
 
@@ -77,7 +77,9 @@ func newReplicator(n *Node) *replicator {
 
 // begin creates the state machine from the origins and the version vector on disk. latest has the deadline of each
 // origin's longest-lived record.
-func (r *replicator) begin(origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32) error {
+func (r *replicator) begin(
+	origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32,
+) error {
 	digest := r.n.cfg.Key.Digest()
 	core, err := replication.New(replication.Config{
 		Name: r.n.cfg.Name, Incarnation: r.incarnation, Boot: r.epoch, KeyID: uint64(r.n.cfg.Key.ID()),
@@ -97,6 +99,7 @@ func (r *replicator) begin(origins []replication.Origin, vector []replication.Ve
 	for index, second := range latest {
 		core.Seen(index, second)
 	}
+
 	r.mu.Lock()
 	r.core = core
 	r.mu.Unlock()
@@ -105,12 +108,14 @@ func (r *replicator) begin(origins []replication.Origin, vector []replication.Ve
 	return nil
 }
 
+// random returns a cryptographically random number.
 func random() uint64 {
 	var b [8]byte
 	rand.Read(b[:])
 	return binary.BigEndian.Uint64(b[:])
 }
 
+// now reads the three clocks that the state machine uses.
 func (r *replicator) now() replication.Now {
 	return replication.Now{Mono: r.n.elapsed.Mono(), Wall: r.n.cfg.Clock.Now().UnixMilli(), Guarded: r.n.Now()}
 }
@@ -123,13 +128,17 @@ func (r *replicator) step(e replication.Event) {
 	r.flush() // metadata may have filled the journal's queue and left a backlog
 }
 
+// stepLocked passes an event to the state machine and carries out its outputs. r.mu must be held.
 func (r *replicator) stepLocked(e replication.Event) {
-	if r.core == nil || r.ended { // once the replica has ended, the table may be closed
+	if r.core == nil || r.ended { // once the replicator has ended, the table may be closed
 		return
 	}
+
 	out := r.core.Step(r.now(), e)
 	r.held.Store(int64(r.core.Held()))
 	r.pause.Store(int64(r.core.WritePause()))
+
+	// Send what is due, on sessions and by gossip.
 	for _, id := range out.Wake {
 		if s := r.sessions[id]; s != nil {
 			s.signal()
@@ -144,6 +153,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 	if out.Relay != nil {
 		r.n.members.gossip.Relay(out.Relay.Node(), out.Relay.Bytes())
 	}
+
 	if len(out.Origins) > 0 || len(out.Dropped) > 0 {
 		r.origins.add(out.Origins, out.Dropped)
 		for _, index := range out.Dropped {
@@ -165,34 +175,43 @@ func (r *replicator) stepLocked(e replication.Event) {
 	for _, m := range out.Keys {
 		r.receivedRing(m)
 	}
+
+	// The code below may step the state machine again, which overwrites out. So copy the rest of it first.
 	control := slices.Clone(out.Control)
-	writes := slices.Clone(out.Journal)              // copied, because the code below may step again
+	writes := slices.Clone(out.Journal)
 	r.caughtUp = append(r.caughtUp, out.CaughtUp...) // one entry for each peer and configuration
-	views, acks, fence, reads := out.Views, out.Acks, out.Fence, out.Reads
-	sync := out.Sync
+	stalenessChanged := out.Views
+	acksChanged := out.Acks
+	fenced := out.Fence
+	readsCompleted := out.Reads
+	needsSync := out.Sync
+
 	for i := range writes {
 		r.persist(&writes[i])
 	}
-	if sync && r.n.journal != nil {
+	if needsSync && r.n.journal != nil {
 		r.n.journal.Flush()
 	}
-	if fence {
+	if fenced { // another process has used this run's origins, so later writes start new ones
 		r.own = [2]replication.Dot{}
 		r.origins.markUrgent()
 	}
-	if views {
+
+	// Publish the new state, and wake the calls that wait for it.
+	if stalenessChanged {
 		r.publish()
 	}
 	if len(writes) > 0 && len(r.afterWaiters) > 0 { // a step that merges peers' records also emits a journal write
 		r.release()
 	}
-	if reads && r.readsDone != nil {
+	if readsCompleted && r.readsDone != nil {
 		close(r.readsDone)
 		r.readsDone = nil
 	}
-	if acks || views {
+	if acksChanged || stalenessChanged {
 		r.settle()
 	}
+
 	for _, c := range control {
 		if m := r.n.members; m != nil {
 			m.receive(c.Name, c.Message)
@@ -203,7 +222,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 	}
 }
 
-// arm sets the time of the next tick. mu must be held.
+// scheduleTick sets the time of the next tick. r.mu must be held.
 func (r *replicator) arm(at time.Duration) {
 	if r.timer != nil {
 		r.armed = at
@@ -222,11 +241,13 @@ func (r *replicator) run(ctx context.Context) error {
 			s.fail(context.Canceled)
 		}
 	}()
+
 	t := time.NewTimer(0)
 	defer t.Stop()
 	r.mu.Lock()
 	r.timer = t
 	r.mu.Unlock()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -268,14 +289,15 @@ func (r *replicator) takeCaughtUp() []replication.CaughtUp {
 	return list
 }
 
+// connected reports whether this node has a session with the named node.
 func (r *replicator) connected(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.byName[name] != nil
 }
 
-// publish makes the current staleness visible to checks, and marks the table as complete once the node has caught up.
-// r.mu must be held.
+// publishStaleness makes the current staleness visible to checks, and marks the node as caught up once it is. r.mu must
+// be held.
 func (r *replicator) publish() {
 	// Compare clocks at once: writes wait for that, and the peer may soon be gone.
 	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
@@ -284,19 +306,22 @@ func (r *replicator) publish() {
 			m.compare(p)
 		}
 	}
-	// The peers' fingerprint keys must be adopted first, or this node could write records under a key that they have
-	// removed.
+
+	// The node counts as caught up only after it has tried to adopt the peers' fingerprint keys. Otherwise it could
+	// write records under a key that they have removed.
 	if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.triedOffered() &&
 		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.alone() || r.n.cfg.Cluster.StartAlone) {
 		r.n.setCaughtUp()
 	}
+
 	if r.n.cfg.Cluster == nil {
 		return
 	}
 	r.n.fresh.Store(view.NewFreshness(r.core.FreshSince()))
 }
 
-// refreshView calls publish outside a step of the state machine, for when another condition of readiness has changed.
+// refreshStaleness calls publishStaleness outside a step of the state machine. It is called when another condition of
+// readiness has changed.
 func (r *replicator) refreshView() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -305,34 +330,36 @@ func (r *replicator) refreshView() {
 	}
 }
 
-// recovered reports whether a repaired journal can be trusted again: the node has caught up with a peer, or has none.
+// recoveredFromRepair reports whether a repaired journal can be trusted again: the node has caught up with a peer, or
+// has none.
 func (r *replicator) recovered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.n.members == nil || r.core != nil && r.core.Leveled() || r.alone()
 }
 
-// durable returns the durable version vector: for each origin index, the number up to which all records are on disk.
+// durableVector returns the durable version vector: for each origin index, the number up to which all records are on
+// disk.
 func (r *replicator) durable() []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.DurableVector()
 }
 
-// alone reports whether this node is the only voter. mu must be held.
+// isOnlyVoterLocked reports whether this node is the only voter. r.mu must be held.
 func (r *replicator) alone() bool {
 	return r.votes && len(r.voters.Names) == 1
 }
 
-// single is [replica.alone] for callers that do not hold mu.
+// isOnlyVoter is [replicator.isOnlyVoterLocked] for callers that do not hold r.mu.
 func (r *replicator) single() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.alone()
 }
 
-// reissues rewrites records that have no valid dot (origin and sequence number) as writes of this node, so that they
-// can be replicated. It runs until ctx ends. If the write of a merged record fails, the state machine asks again.
+// reissueLoop writes records that have no valid dot again, as writes of this node, so that they can be replicated. It
+// runs until ctx ends. If the write of a merged record fails, the state machine asks again.
 func (r *replicator) reissues(ctx context.Context) error {
 	for {
 		select {
@@ -340,10 +367,12 @@ func (r *replicator) reissues(ctx context.Context) error {
 			return nil
 		case <-r.reissueReady:
 		}
+
 		r.mu.Lock()
 		list := r.toReissue
 		r.toReissue = nil
 		r.mu.Unlock()
+
 		for records := range slices.Chunk(list, MaxBatch) {
 			w := &pendingWrite{node: r.n, lane: replication.Bulk, ack: AckLocal, renames: true}
 			for _, rec := range records {

@@ -22,7 +22,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// store is how many records the nodes of these benchmarks hold.
+// benchRecordCount returns how many records the nodes of these benchmarks hold.
 func storeSize() int {
 	if testing.Short() {
 		return 1_000_000
@@ -30,10 +30,12 @@ func storeSize() int {
 	return 10_000_000
 }
 
-// The origin of the records that nodes hold from the beginning: its node is not there any more.
+// departedOrigin is the origin of the records that the nodes hold from the beginning. Its node has left the cluster.
 var gone = replication.Origin{Index: 1, ID: replication.MakeOrigin(42, replication.Bulk), Node: "gone"}
 
-// fill gives a node without disk the first held of records numbered in no order of their keys, as a start from a journal would: its log is empty.
+// preload puts records of departedOrigin into a node without a disk, as a start from a journal would, so its
+// replication log stays empty. The origin has written records in all, of which the node gets the first held. Their
+// sequence numbers are unrelated to the order of their fingerprints.
 func fill(b *testing.B, n *Node, records, held int) {
 	b.Helper()
 	one := deny(b, "x")
@@ -46,39 +48,52 @@ func fill(b *testing.B, n *Node, records, held int) {
 	if _, err := n.table.Define(plan.Main().Shape, rec.ExpiresAt, n.Now(), revocation.Unbound); err != nil {
 		b.Fatalf("Define: %v", err)
 	}
+
 	n.table.Expect(held)
-	value, expires := rec.Value, rec.ExpiresAt
+	value := rec.Value
+	expires := rec.ExpiresAt
 	step := ^uint64(0) / uint64(records)
 	for i := range uint64(records) {
-		number := i*999_999_937%uint64(records) + 1 // a prime: every number once
+		number := i*999_999_937%uint64(records) + 1 // the factor is prime, so every number occurs once
 		if number > uint64(held) {
 			continue
 		}
-		rec.Value, rec.ExpiresAt = value-int64(number%3_600_000), expires+uint32(number%3600)
+		rec.Value = value - int64(number%3_600_000)
+		rec.ExpiresAt = expires + uint32(number%3600)
 		rec.Fingerprint = revocation.Fingerprint{Hi: i*step + i*0x9e3779b97f4a7c15%step, Lo: i * 0x9e3779b97f4a7c15}
-		if _, err := n.table.Merge(rec, uint64(replication.MakeDot(gone.Index, number)), n.Now(), false); err != nil {
+		dot := uint64(replication.MakeDot(gone.Index, number))
+		if _, err := n.table.Merge(rec, dot, n.Now(), false); err != nil {
 			b.Fatalf("Merge: %v", err)
 		}
 	}
-	if err := n.replicator.begin([]replication.Origin{gone}, []replication.VectorEntry{{Index: gone.Index, Number: uint64(held)}}, nil); err != nil {
+
+	vector := []replication.VectorEntry{{Index: gone.Index, Number: uint64(held)}}
+	if err := n.replicator.begin([]replication.Origin{gone}, vector, nil); err != nil {
 		b.Fatalf("begin: %v", err)
 	}
+
+	// Wait until the state machine has finished the work that it does in steps after a start.
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) { // between polls
 		n.replicator.mu.Lock()
 		quiet := n.replicator.core.Deadline()-n.cfg.Clock.Mono() > 50*time.Millisecond
 		n.replicator.mu.Unlock()
-		if quiet { // what a start does in pieces is done
+		if quiet {
 			return
 		}
 	}
-	b.Fatal("a node does not come to rest")
+	b.Fatal("the state machine is still busy after a minute, want it idle")
 }
 
-// apart is a mesh without links.
+// newUnlinkedMesh starts nodes without disks, links or anti-entropy.
 func apart(b *testing.B, wrap func(node, peer string, s Stream) Stream, names ...string) *mesh {
-	m := &mesh{t: b, names: names, wrap: wrap, nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){}}
+	m := &mesh{
+		t: b, names: names, wrap: wrap, nodes: map[string]*Node{}, stops: map[string]func(){},
+		links: map[string]func(){},
+	}
 	for _, name := range names {
-		m.start(name, Config{Name: name, Durability: DurabilityMemory, Key: testKey, Cluster: &ClusterConfig{}, AuditEvery: -1})
+		m.start(name, Config{
+			Name: name, Durability: DurabilityMemory, Key: testKey, Cluster: &ClusterConfig{}, AuditEvery: -1,
+		})
 	}
 	b.Cleanup(func() {
 		for _, name := range names {
@@ -89,8 +104,9 @@ func apart(b *testing.B, wrap func(node, peer string, s Stream) Stream, names ..
 	return m
 }
 
-// BenchmarkDifference: a node that lacks some of ten million records is connected to two that have them, in one process without disks. From the log: the
-// two have written them since they started. By scan: they have just started.
+// BenchmarkDifference measures how a node that lacks some of ten million records catches up with two nodes that have
+// them, in one process without disks. With "log" the missing records are in the peers' replication logs. With "scan"
+// the peers have just started, and must scan their tables.
 func BenchmarkDifference(b *testing.B) {
 	for _, missing := range []int{100, 1_000_000} {
 		if missing > storeSize()/10 {
@@ -105,6 +121,8 @@ func BenchmarkDifference(b *testing.B) {
 					}
 					return &watched{Stream: s, bytes: &bytes, taken: func() {}}
 				}, "a", "b", "c")
+
+				// Give a and b the records that c lacks.
 				records := storeSize()
 				want := records
 				if way == "log" {
@@ -120,7 +138,8 @@ func BenchmarkDifference(b *testing.B) {
 						r.ExpiresAt = time.Now().Add(time.Hour).UnixMilli()
 						batch = append(batch, r)
 						if len(batch) == MaxBatch || i == missing-1 {
-							if _, _, err := m.nodes["a"].Write(b.Context(), batch, WriteOptions{Ack: AckLocal, Bulk: true}); err != nil {
+							_, _, err := m.nodes["a"].Write(b.Context(), batch, WriteOptions{Ack: AckLocal, Bulk: true})
+							if err != nil {
 								b.Fatalf("Write: %v", err)
 							}
 							batch = batch[:0]
@@ -135,6 +154,7 @@ func BenchmarkDifference(b *testing.B) {
 				}
 				size := func(name string) int { n, _ := m.nodes[name].table.Size(); return n }
 				m.until("b has all", func() bool { return size("b") == want })
+
 				b.ResetTimer()
 				used := cpuTime(b)
 				m.link("a", "c")
@@ -143,6 +163,7 @@ func BenchmarkDifference(b *testing.B) {
 				b.StopTimer()
 				b.ReportMetric(float64(b.Elapsed().Microseconds())/1000, "ms-level")
 				b.ReportMetric((cpuTime(b)-used).Seconds()*1000, "cpu-ms")
+
 				m.until("c's vector has all", func() bool {
 					m.nodes["c"].replicator.mu.Lock()
 					defer m.nodes["c"].replicator.mu.Unlock()
@@ -159,14 +180,14 @@ func BenchmarkDifference(b *testing.B) {
 	}
 }
 
-// ready2 waits until some nodes are ready.
+// waitNodesCaughtUp waits until the named nodes have caught up.
 func (m *mesh) ready2(b *testing.B, names ...string) {
 	for _, name := range names {
-		m.until(name+" is level", func() bool { return m.nodes[name].caughtUp.Load() })
+		m.until(name+" has caught up", func() bool { return m.nodes[name].caughtUp.Load() })
 	}
 }
 
-// framed is a stream over a connection: messages with their lengths before them.
+// framedStream is a [Stream] over a connection. Each message is preceded by its length.
 type framed struct {
 	conn net.Conn
 	in   *bufio.Reader
@@ -194,7 +215,7 @@ func (f *framed) Receive() ([]byte, error) {
 
 func (f *framed) Close() { _ = f.conn.Close() }
 
-// linkTLS is link over a connection with TLS on a loopback address.
+// linkTLS is like link, but uses a TLS connection on a loopback address. It adds the bytes of all messages to sent.
 func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -205,31 +226,39 @@ func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
 	if err != nil {
 		b.Fatalf("x509.CreateCertificate: %v", err)
 	}
-	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
+
+	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+	})
 	if err != nil {
 		b.Fatalf("tls.Listen: %v", err)
 	}
 	b.Cleanup(func() { ln.Close() })
 	m.wg.Go(func() {
 		if conn, err := ln.Accept(); err == nil {
-			_ = m.nodes[to].Session(b.Context(), &framed{conn, bufio.NewReaderSize(conn, 64<<10), sent}, SessionPeer{Name: from})
+			stream := &framed{conn, bufio.NewReaderSize(conn, 64<<10), sent}
+			_ = m.nodes[to].Session(b.Context(), stream, SessionPeer{Name: from})
 		}
 	})
+
 	conn, err := tls.Dial("tcp", ln.Addr().String(), &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		b.Fatalf("tls.Dial: %v", err)
 	}
 	m.wg.Go(func() {
-		_ = m.nodes[from].Session(b.Context(), &framed{conn, bufio.NewReaderSize(conn, 64<<10), sent}, SessionPeer{Name: to, Dialed: true})
+		stream := &framed{conn, bufio.NewReaderSize(conn, 64<<10), sent}
+		_ = m.nodes[from].Session(b.Context(), stream, SessionPeer{Name: to, Dialed: true})
 	})
 }
 
-// BenchmarkBootstrap: an empty node is connected to three that have ten million records, over TLS, in one process without disks.
+// BenchmarkBootstrap measures how an empty node copies ten million records from three nodes over TLS, in one process
+// without disks.
 func BenchmarkBootstrap(b *testing.B) {
 	m := apart(b, nil, "a", "b", "c", "d")
 	for _, name := range []string{"a", "b", "c"} {
 		fill(b, m.nodes[name], storeSize(), storeSize())
 	}
+
 	var sent atomic.Int64
 	b.ResetTimer()
 	used := cpuTime(b)

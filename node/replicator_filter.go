@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	// filterAge is how long a Bloom filter may be reused. Building one scans the whole table, so the node spends at
-	// most 1/filterPause of its time building filters, even if callers ask for fresher ones.
-	filterAge   = 30 * time.Second
+	// maxFilterAge is how long a Bloom filter may be reused.
+	filterAge = 30 * time.Second
+	// Building a filter scans the whole table. So a filter is reused for at least filterReuseFactor times as long as
+	// its build took, even if callers ask for fresher ones.
 	filterPause = 10
-	// A filter is rebuilt early once it lacks more than filterBehind records plus 1/filterShare of its size.
+	// A filter is rebuilt early once it lacks more than filterLagRecords records plus 1/filterLagDivisor of its size.
 	filterBehind = 1 << 16
 	filterShare  = 16
 )
 
-// filters caches the latest Bloom filter of the table. Concurrent callers share one build.
+// filterCache caches the latest Bloom filter of the table. Concurrent callers share one build.
 type filters struct {
-	mu   sync.Mutex
-	made *view.Filtered
-	at   time.Duration // when the build of made began, on the monotonic clock
-	took time.Duration
-	// busy is closed when the build in progress ends. It is nil if there is none.
+	mu   sync.Mutex     // guards the fields below
+	made *view.Filtered // nil if there is none
+	at   time.Duration  // when the build of filter began, on the monotonic clock
+	took time.Duration  // how long that build took
+	// building is closed when the build in progress ends. It is nil if there is none.
 	busy chan struct{}
 }
 
@@ -38,39 +39,50 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 	if maxAge <= 0 || maxAge > filterAge {
 		maxAge = filterAge
 	}
+
 	for {
 		if !n.caughtUp.Load() {
 			return nil, ErrNotReady
 		}
 		origins, vector := n.replicator.vector()
 		now := n.cfg.Clock.Mono()
+
+		// Return the cached filter if it is fresh enough, or too recent to be built again.
 		f := &n.filters
 		f.mu.Lock()
-		if f.made != nil && (now-f.at < filterPause*f.took || now-f.at < maxAge && !behind(f.made, origins, vector)) {
-			made := f.made
+		if f.made != nil && (now-f.at < filterPause*f.took ||
+			now-f.at < maxAge && !behind(f.made, origins, vector)) {
+			filter := f.made
 			f.mu.Unlock()
-			return made, nil
+			return filter, nil
 		}
-		if busy := f.busy; busy != nil {
+
+		// If another caller is building a filter, wait for that one.
+		if building := f.busy; building != nil {
 			f.mu.Unlock()
 			select {
-			case <-busy: // look again: the build may have been cancelled
+			case <-building: // look again: the build may have been cancelled
 				continue
 			case <-ctx.Done():
 				return nil, ctx.Err()
 			}
 		}
+
+		// Build the filter without the lock.
 		f.busy = make(chan struct{})
 		f.mu.Unlock()
-		made, err := view.Filter(ctx, n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
+		filter, err := view.Filter(ctx, n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
+
 		f.mu.Lock()
 		if err == nil {
-			f.made, f.at, f.took = made, now, n.cfg.Clock.Mono()-now
+			f.made = filter
+			f.at = now
+			f.took = n.cfg.Clock.Mono() - now
 		}
 		close(f.busy)
 		f.busy = nil
 		f.mu.Unlock()
-		return made, err
+		return filter, err
 	}
 }
 
@@ -83,25 +95,26 @@ func (f *filters) sweep(now time.Duration) {
 	}
 }
 
-// behind reports whether so many records were written since f was built that it should be rebuilt.
+// filterLags reports whether so many records were written since f was built that it should be rebuilt.
 func behind(f *view.Filtered, origins []replication.Origin, vector []replication.VectorEntry) bool {
-	has := make(map[replication.OriginID]uint64, len(f.Origins))
+	covered := make(map[replication.OriginID]uint64, len(f.Origins))
 	for _, o := range f.Origins {
-		has[o.ID] = o.Number
+		covered[o.ID] = o.Number
 	}
 	ids := make(map[uint32]replication.OriginID, len(origins))
 	for _, o := range origins {
 		ids[o.Index] = o.ID
 	}
-	news := uint64(0)
+
+	missing := uint64(0)
 	for _, v := range vector {
-		news += v.Number - min(v.Number, has[ids[v.Index]])
+		missing += v.Number - min(v.Number, covered[ids[v.Index]])
 	}
-	return news > filterBehind+f.Filter.Meta().Count/filterShare
+	return missing > filterBehind+f.Filter.Meta().Count/filterShare
 }
 
-// vector returns this replica's known origins and its durable version vector. A crash can take back the rest, and a
-// client refuses a filter that covers less than its last one.
+// originsAndDurableVector returns the known origins and the durable version vector. Records that are not durable are
+// left out, because a crash can lose them, and a client refuses a filter that covers less than its last one.
 func (r *replicator) vector() ([]replication.Origin, []replication.VectorEntry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,14 +131,18 @@ func (r *replicator) vector() ([]replication.Origin, []replication.VectorEntry) 
 // Lookup returns the records with the given fingerprints. quorum and all are the node's staleness before the lookup,
 // relative to a majority of the voters and to all of them. The error matches [ErrNotReady]. For revokd's own packages
 // only.
-func (n *Node) Lookup(list []revocation.Fingerprint) (records []revocation.Record, quorum, all time.Duration, err error) {
+func (n *Node) Lookup(
+	list []revocation.Fingerprint,
+) (records []revocation.Record, quorum, all time.Duration, err error) {
 	if !n.caughtUp.Load() {
 		return nil, 0, 0, ErrNotReady
 	}
+
 	if f := n.fresh.Load(); f != nil {
 		now := n.elapsed.Mono()
 		quorum, all = f.Age(now, false), f.Age(now, true)
 	}
+
 	now := n.Now()
 	for _, f := range list {
 		if r, ok := n.table.Get(f, now); ok {

@@ -10,58 +10,71 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A filter is made once for many, and anew when it is too old for who asks; nothing is given before the node is ready.
-func TestFilter(t *testing.T) {
+// Filter returns the cached filter until it exceeds the caller's age limit, and the sweep frees an old one. Filter and
+// Lookup fail until the node is ready.
+func TestFilterIsCachedUntilTooOldForTheCaller(t *testing.T) {
 	clock := clocktest.New(start)
 	n, err := New(Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clock})
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
 	if _, err := n.Filter(t.Context(), 0); !errors.Is(err, ErrNotReady) {
-		t.Errorf("%v", err)
+		t.Errorf("Filter(before Run) = %v, want ErrNotReady", err)
 	}
 	if _, _, _, err := n.Lookup(nil); !errors.Is(err, ErrNotReady) {
-		t.Errorf("%v", err)
+		t.Errorf("Lookup(before Run) = %v, want ErrNotReady", err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
 	defer func() {
 		cancel()
 		if err := errors.Join(<-done, n.Close()); err != nil {
-			t.Error(err)
+			t.Errorf("Run and Close: %v", err)
 		}
 	}()
 	for len(n.Ready()) > 0 {
 		time.Sleep(time.Millisecond) // between polls
 	}
+
+	// The first filter is reused despite a write, as long as it is young enough.
 	first, err := n.Filter(t.Context(), 0)
 	if err != nil || first.Filter.Meta().Count != 0 {
-		t.Fatal(first, err)
+		t.Fatalf("Filter(an empty table) = %+v, %v; want an empty filter", first, err)
 	}
 	if _, _, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
 		t.Fatalf("Write: %v", err)
 	}
 	if again, err := n.Filter(t.Context(), 0); err != nil || again != first {
-		t.Errorf("made anew: %v", err)
+		t.Errorf("Filter(default age) = %p, %v; want the cached filter %p", again, err, first)
 	}
 	clock.Advance(2 * time.Second)
 	if again, err := n.Filter(t.Context(), 3*time.Second); err != nil || again != first {
-		t.Errorf("made anew: %v", err)
+		t.Errorf("Filter(3 s, after 2 s) = %p, %v; want the cached filter %p", again, err, first)
 	}
+
+	// A caller with a lower limit gets a new filter, which has the write.
 	second, err := n.Filter(t.Context(), time.Second)
-	if err != nil || second == first || second.Filter.Meta().Count != 1 {
-		t.Fatalf("%+v %v", second, err)
+	if err != nil {
+		t.Fatalf("Filter(1 s, after 2 s): %v", err)
+	}
+	if second == first {
+		t.Fatal("Filter(1 s, after 2 s) returned the cached filter, want a new one")
+	}
+	if second.Filter.Meta().Count != 1 {
+		t.Fatalf("the new filter has %d records, want 1", second.Filter.Meta().Count)
 	}
 	total := uint64(0)
 	for _, o := range second.Origins {
 		total += o.Number
 	}
 	if total != 1 {
-		t.Errorf("the vector covers %d records", total)
+		t.Errorf("the filter's version vector covers %d records, want 1", total)
 	}
+
 	n.filters.sweep(clock.Mono() + filterAge)
 	if n.filters.made != nil {
-		t.Error("an old filter is kept")
+		t.Error("sweep kept a filter of the maximum age, want it dropped")
 	}
 }

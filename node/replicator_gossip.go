@@ -7,11 +7,12 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// datagrams are the queues between the replica, gossipLoop and memberlist. A full queue drops, as the network may.
+// datagramQueues connects the replicator and memberlist with gossipLoop, which signs and verifies datagrams. A full
+// queue drops datagrams, which is harmless because the network may drop them too.
 type datagrams struct {
-	key ed25519.PrivateKey // of this run
-	out chan []*replication.Datagram
-	in  chan []byte
+	key ed25519.PrivateKey           // signs the datagrams of this run
+	out chan []*replication.Datagram // rounds of datagrams to sign and send
+	in  chan []byte                  // received messages that are not verified yet
 }
 
 func newDatagrams() *datagrams {
@@ -19,6 +20,7 @@ func newDatagrams() *datagrams {
 	return &datagrams{key: key, out: make(chan []*replication.Datagram, 128), in: make(chan []byte, 512)}
 }
 
+// send queues one round of datagrams for the network. It never blocks.
 func (q *datagrams) send(round []*replication.Datagram) {
 	select {
 	case q.out <- round:
@@ -26,6 +28,7 @@ func (q *datagrams) send(round []*replication.Datagram) {
 	}
 }
 
+// receive queues a message from the network. It never blocks.
 func (q *datagrams) arrived(message []byte) {
 	select {
 	case q.in <- message:
@@ -33,7 +36,7 @@ func (q *datagrams) arrived(message []byte) {
 	}
 }
 
-// signer returns the public key for this node's datagrams, or nil if it has no gossip.
+// datagramPublicKey returns the public key for this node's datagrams, or nil if it has no gossip.
 func (n *Node) signer() ed25519.PublicKey {
 	if n.Gossip() == nil {
 		return nil
@@ -59,17 +62,21 @@ func (m *membership) gossipLoop(ctx context.Context) error {
 	}
 }
 
+// receiveDatagram passes a datagram to the state machine if a known node has signed it, and drops it otherwise.
 func (r *replicator) receiveDatagram(message []byte) {
 	d, err := replication.ParseDatagram(message)
 	if err != nil {
 		return
 	}
+
 	var key ed25519.PublicKey
 	r.mu.Lock()
 	if r.core != nil && r.bytes <= maxUnwritten { // sessions pause too while the disk is that far behind
 		key = r.core.Signer(d)
 	}
 	r.mu.Unlock()
+
+	// Verifying is slow, so it happens without the lock.
 	valid := d.Verify(key)
 	if valid {
 		r.step(replication.Gossiped{Datagram: d})

@@ -16,8 +16,8 @@ import (
 // ErrSession: the session cannot begin, or a newer session with the same node has replaced it.
 var ErrSession = errors.New("the session is not wanted")
 
-// Stream carries whole messages between two replicas, in order. Send and Receive are each called by one goroutine at a
-// time. Close makes both return.
+// Stream carries whole messages, in order, between a node and another node or a client replica. Send and Receive are
+// each called by one goroutine at a time. Close makes both return.
 type Stream interface {
 	Send(message []byte) error
 	Receive() (message []byte, err error)
@@ -41,7 +41,7 @@ type SessionPeer struct {
 const (
 	// maxClients is the largest number of client replicas that follow this node.
 	maxClients = 4096
-	// idleBuffer is the largest buffer that an idle session keeps. There may be thousands of clients.
+	// maxIdleBufferBytes is the largest send buffer that an idle session keeps. There may be thousands of clients.
 	idleBuffer = 8 << 10
 	// sessionTimeout is how long a peer may be silent before its session is closed. Each side sends a message at least
 	// once a second.
@@ -53,15 +53,16 @@ type session struct {
 	id     replication.PeerID
 	peer   SessionPeer
 	stream Stream
-	wake   chan struct{}
-	ended  chan struct{}
-	once   sync.Once
-	err    error
+	wake   chan struct{} // tells sendLoop that there may be something to send
+	ended  chan struct{} // closed when the session has ended
+	once   sync.Once     // makes only the first call of fail count
+	err    error         // why the session has ended; set before ended is closed
 	began  time.Duration // on the monotonic clock
-	heard  time.Duration // monotonic time of the last message; guarded by replica.mu
-	keys   *view.Keys    // the peer's latest key ring, or nil; guarded by replica.mu
+	heard  time.Duration // monotonic time of the last message; guarded by replicator.mu
+	keys   *view.Keys    // the peer's latest key ring, or nil; guarded by replicator.mu
 }
 
+// wakeSender makes the session's sendLoop look for messages to send. It never blocks.
 func (s *session) signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -87,9 +88,9 @@ func (s *session) over() bool {
 	}
 }
 
-// Session exchanges records with another replica over a stream until one of them ends it. It returns the reason and
-// closes the stream. There is at most one session per peer node. If two nodes dial each other at once, the connection
-// opened by the node with the lesser name wins.
+// Session exchanges records with another node or a client replica over a stream, until either side ends it. It returns
+// the reason and closes the stream. There is at most one session per peer node. If two nodes dial each other at once,
+// the connection opened by the node whose name sorts first wins.
 func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) error {
 	s, err := n.replicator.open(stream, peer)
 	if err != nil {
@@ -103,6 +104,7 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 		defer n.replicator.mu.Unlock()
 		n.replicator.room.Broadcast() // wake the session's reader if it waits for the disk
 	})()
+
 	var writer sync.WaitGroup
 	writer.Go(func() { n.replicator.write(s) })
 	n.replicator.read(s)
@@ -110,9 +112,11 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 	return s.err
 }
 
+// openSession registers a session and tells the state machine, or returns why the session is refused.
 func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	switch {
 	case r.core == nil || r.ended:
 		return nil, fmt.Errorf("%w: %w", ErrSession, ErrNotReady)
@@ -123,6 +127,8 @@ func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
 	case !peer.Client && peer.Name == r.n.cfg.Name:
 		return nil, fmt.Errorf("%w: the peer has the same name as this node", ErrSession)
 	}
+
+	// There is one session per node. If both nodes have dialed, the one whose name sorts first keeps its connection.
 	if old := r.byName[peer.Name]; old != nil && !peer.Client {
 		if peer.Dialed != old.peer.Dialed && peer.Dialed != (r.n.cfg.Name < peer.Name) {
 			return nil, fmt.Errorf("%w: there is one already", ErrSession)
@@ -132,9 +138,14 @@ func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
 		r.forget(old)
 		r.room.Broadcast()
 	}
+
 	r.lastPeer++
-	s := &session{id: r.lastPeer, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}), heard: r.n.cfg.Clock.Mono()}
-	s.began, r.sessions[s.id] = s.heard, s
+	s := &session{
+		id: r.lastPeer, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}),
+		heard: r.n.cfg.Clock.Mono(),
+	}
+	s.began = s.heard
+	r.sessions[s.id] = s
 	if !peer.Client {
 		r.byName[peer.Name] = s
 	}
@@ -142,23 +153,27 @@ func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
 		r.countUniqueOnly(1)
 	}
 	if peer.Earlier && r.earlier.Add(1) == 1 {
-		r.n.log.Warn("a client of an earlier release is connected: it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
+		r.n.log.Warn("a client of an earlier release is connected: "+
+			"it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
 	}
+
 	r.stepLocked(replication.Connected{Peer: s.id, Name: peer.Name, Client: peer.Client})
 	return s, nil
 }
 
+// closeSession unregisters a session that has ended.
 func (r *replicator) close(s *session) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.forget(s)
 }
 
-// forget unregisters a session and tells the state machine. r.mu must be held.
+// unregister removes a session and tells the state machine, unless that has happened already. r.mu must be held.
 func (r *replicator) forget(s *session) {
 	if r.sessions[s.id] != s {
 		return
 	}
+
 	delete(r.sessions, s.id)
 	if s.peer.UniqueIDsOnly {
 		r.countUniqueOnly(-1)
@@ -172,7 +187,7 @@ func (r *replicator) forget(s *session) {
 	r.stepLocked(replication.Disconnected{Peer: s.id})
 }
 
-// write sends messages until the session ends.
+// sendLoop sends messages until the session ends.
 func (r *replicator) write(s *session) {
 	var b []byte
 	for {
@@ -181,6 +196,8 @@ func (r *replicator) write(s *session) {
 			return
 		case <-s.wake:
 		}
+
+		// Send until the state machine has nothing more for this peer.
 		for {
 			r.mu.Lock()
 			b = b[:0]
@@ -196,13 +213,14 @@ func (r *replicator) write(s *session) {
 				return
 			}
 		}
+
 		if cap(b) > idleBuffer {
 			b = nil
 		}
 	}
 }
 
-// read handles messages until the session ends. It pauses while more than maxUnwritten wait for the disk.
+// receiveLoop handles messages until the session ends. It pauses while more than maxUnwrittenBytes wait for the disk.
 func (r *replicator) read(s *session) {
 	for {
 		message, err := s.stream.Receive()
@@ -210,6 +228,7 @@ func (r *replicator) read(s *session) {
 			s.fail(err)
 			return
 		}
+
 		r.mu.Lock()
 		for r.bytes > maxUnwritten && !r.ended && !s.over() {
 			r.room.Wait()
@@ -222,11 +241,13 @@ func (r *replicator) read(s *session) {
 	}
 }
 
-// closeSilent ends the sessions that have exceeded sessionTimeout, because a partition causes no read error.
+// closeSilentSessions ends the sessions whose peers have been silent for longer than sessionTimeout. It is needed
+// because a partition causes no read error.
 func (r *replicator) closeSilent() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.n.cfg.Clock.Mono()
+
 	for _, s := range r.sessions {
 		if now-s.heard > sessionTimeout && r.bytes <= maxUnwritten {
 			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
@@ -276,6 +297,7 @@ func (n *Node) Followers() []Follower {
 		list = append(list, f)
 	}
 	r.mu.Unlock()
+
 	slices.SortFunc(list, func(a, b Follower) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Address, b.Address))
 	})

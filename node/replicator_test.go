@@ -18,65 +18,92 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestReplication(t *testing.T) {
+// When a write at AckAll returns, its token is revoked on every node, whichever node took the write. Other tokens stay
+// active.
+func TestWriteAckedByAllIsInForceEverywhere(t *testing.T) {
 	t.Parallel()
 	for _, durability := range []Durability{DurabilityMemory, DurabilityDisk} {
 		t.Run(durability.String(), func(t *testing.T) {
 			m := newMesh(t, Config{Durability: durability, Key: revocation.Key{1}}, "a", "b", "c")
 			m.ready()
+
 			now := time.Now()
 			for i := range sweep.Size(t, 60, 200) {
 				name := m.names[i%3]
-				r := revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", i)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-				_, receipt, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll})
+				r := revocation.Request{
+					Match: match(t, fmt.Sprint("iss=i,jti=", i)), ExpiresAt: now.Add(time.Hour).UnixMilli(),
+				}
+				opts := WriteOptions{Ack: AckAll}
+				_, receipt, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, opts)
 				if err != nil || receipt.Ack != AckAll || len(receipt.Confirmed) != 3 {
-					t.Fatalf("%d: %+v %v", i, receipt, err)
+					t.Fatalf("Write %d = %+v, %v; want AckAll by 3 nodes", i, receipt, err)
 				}
 				for _, other := range m.names {
 					c := claimsAt(t, now, fmt.Sprint(i))
 					if v := m.nodes[other].Check(c); v.Status != revocation.Revoked {
-						t.Fatalf("%d is %v on %s", i, v, other)
+						t.Fatalf("Check(token %d) at %s = %v, want revoked", i, other, v)
 					}
 				}
 			}
+
 			for _, name := range m.names {
-				if v := m.nodes[name].CheckFresh(claimsAt(t, now, "x"), CheckOptions{Freshness: FreshnessAll}); v.Status != revocation.Active {
-					t.Fatalf("%s: %+v", name, v)
+				v := m.nodes[name].CheckFresh(claimsAt(t, now, "x"), CheckOptions{Freshness: FreshnessAll})
+				if v.Status != revocation.Active {
+					t.Fatalf("CheckFresh(another token) at %s = %+v, want active", name, v)
 				}
 			}
 		})
 	}
 }
 
-// A minority cannot acknowledge at quorum, says so, and its view grows old; what it wrote arrives when the link is back.
-func TestMinority(t *testing.T) {
+// A node that is partitioned from the majority applies a write but reports that it has no quorum, and becomes stale.
+// Its write reaches all nodes once one link is back.
+func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond}, "a", "b", "c")
+		m := newMesh(t, Config{
+			Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond,
+		}, "a", "b", "c")
 		m.ready()
 		now := time.Now()
+
+		// Partition a.
 		m.links["ab"]()
 		m.links["ac"]()
 		r := revocation.Request{Match: match(t, "iss=i,jti=lonely"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-		results, receipt, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{AckTimeout: 50 * time.Millisecond})
-		if !errors.Is(err, ErrAck) || results[0].Outcome != OutcomeRevoked || receipt.Ack != AckLocal || len(receipt.Unconfirmed) != 2 {
-			t.Fatalf("%+v %+v %v", results, receipt, err)
+		opts := WriteOptions{AckTimeout: 50 * time.Millisecond}
+		results, receipt, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, opts)
+		if !errors.Is(err, ErrAck) {
+			t.Fatalf("Write(without a quorum) = %v, want ErrAck", err)
+		}
+		if results[0].Outcome != OutcomeRevoked {
+			t.Fatalf("Outcome = %s, want %s", results[0].Outcome, OutcomeRevoked)
+		}
+		if receipt.Ack != AckLocal || len(receipt.Unconfirmed) != 2 {
+			t.Fatalf("receipt = %+v, want AckLocal with 2 unconfirmed nodes", receipt)
 		}
 		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "other")
-		m.until("a's view grows old", func() bool { return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale })
-		m.until("the majority's view is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
+		m.until("a is stale", func() bool { return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale })
+		m.until("b is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
+
+		// One link is enough for the write to spread, and for a to be fresh again.
 		m.link("a", "b")
 		c = claimsAt(t, now, "lonely")
-		m.until("c learns it through b", func() bool { return m.nodes["c"].Check(c).Status == revocation.Revoked })
-		m.until("a's view is fresh", func() bool { return m.nodes["a"].CheckFresh(claimsAt(t, now, "j1"), fresh).Status == revocation.Active })
+		m.until("c gets the write through b", func() bool { return m.nodes["c"].Check(c).Status == revocation.Revoked })
+		m.until("a is fresh", func() bool {
+			return m.nodes["a"].CheckFresh(claimsAt(t, now, "j1"), fresh).Status == revocation.Active
+		})
 	})
 }
 
-// Cutoffs that were moved on several nodes at once join to content that nobody wrote; it gets a name and is the same everywhere.
-func TestJoinedContent(t *testing.T) {
+// Cutoffs for the same user that several nodes write at once merge into a record that none of them wrote. That record
+// gets a dot of its own, and all nodes end up with the same records.
+func TestConcurrentCutoffsConverge(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 	m.ready()
+
+	// Each node writes different cutoffs and expiry times for the same 50 users.
 	now := time.Now()
 	var wg sync.WaitGroup
 	for i, name := range m.names {
@@ -84,27 +111,30 @@ func TestJoinedContent(t *testing.T) {
 			for j := range 50 {
 				r := revocation.Request{
 					Match: match(t, fmt.Sprint("iss=i,sub=u", j)), Cutoff: true,
-					IssuedBefore: now.Add(-time.Duration(i*7+j%5) * time.Second).UnixMilli(), ExpiresAt: now.Add(25*time.Hour + time.Duration(i)*time.Minute).UnixMilli(),
+					IssuedBefore: now.Add(-time.Duration(i*7+j%5) * time.Second).UnixMilli(),
+					ExpiresAt:    now.Add(25*time.Hour + time.Duration(i)*time.Minute).UnixMilli(),
 				}
-				if _, _, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal}); err != nil {
+				_, _, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal})
+				if err != nil {
 					t.Errorf("Write: %v", err)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	m.until("all have the same", func() bool {
+
+	m.until("all nodes have the same records, each with a dot", func() bool {
 		var all []map[revocation.Record]bool
 		for _, name := range m.names {
 			set := map[revocation.Record]bool{}
 			n := m.nodes[name]
-			unnamed := false
+			lacksDot := false
 			n.table.Range(revocation.Fingerprint{}, n.Now(), func(r revocation.Record, dot uint64) bool {
 				set[r] = true
-				unnamed = unnamed || dot == 0
+				lacksDot = lacksDot || dot == 0
 				return true
 			})
-			if len(set) != 2*50+1 || unnamed { // each cutoff has a part, and all share a marker
+			if len(set) != 2*50+1 || lacksDot { // each cutoff has a part, and all share an index entry
 				return false
 			}
 			all = append(all, set)
@@ -118,15 +148,22 @@ func TestJoinedContent(t *testing.T) {
 	})
 }
 
-// The sums of a comparison are over all of a record: a cutoff that lies higher on one node, though both have it under one name, comes to the other one.
-func TestComparisonSumsCutoffs(t *testing.T) {
-	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, AuditEvery: 20 * time.Millisecond}, "a", "b")
+// Anti-entropy compares the whole content of records, not only their dots. If two nodes hold different cutoffs under
+// the same dot, the later cutoff reaches the other node.
+func TestAntiEntropyRepairsCutoffUnderSameDot(t *testing.T) {
+	m := newMesh(t, Config{
+		Durability: DurabilityMemory, Key: revocation.Key{1}, AuditEvery: 20 * time.Millisecond,
+	}, "a", "b")
 	m.ready()
 	a, b := m.nodes["a"], m.nodes["b"]
-	r := revocation.Request{Match: match(t, "iss=i,sub=u"), Cutoff: true, IssuedBefore: time.Now().Add(-2 * time.Hour).UnixMilli()}
+	r := revocation.Request{
+		Match: match(t, "iss=i,sub=u"), Cutoff: true, IssuedBefore: time.Now().Add(-2 * time.Hour).UnixMilli(),
+	}
 	if _, _, err := a.Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll}); err != nil {
 		t.Fatalf("Write: %v", err)
 	}
+
+	// Raise the cutoff in the table of a, bypassing replication.
 	var rec revocation.Record
 	var dot uint64
 	a.table.Range(revocation.Fingerprint{}, a.Now(), func(r revocation.Record, d uint64) bool {
@@ -135,13 +172,18 @@ func TestComparisonSumsCutoffs(t *testing.T) {
 	})
 	rec.Value += time.Hour.Milliseconds()
 	if d, err := a.table.Merge(rec, dot, a.Now(), false); err != nil || !d.Changed {
-		t.Fatalf("%+v, %v", d, err)
+		t.Fatalf("Merge(a later cutoff) = %+v, %v; want a change", d, err)
 	}
-	m.until("b has the higher cutoff", func() bool { held, _, ok := b.table.Held(rec, b.Now()); return ok && held.Value == rec.Value })
+
+	m.until("b has the later cutoff", func() bool {
+		held, _, ok := b.table.Held(rec, b.Now())
+		return ok && held.Value == rec.Value
+	})
 }
 
-// A journal that was repaired lacks records that its vector covers: they are fetched anew.
-func TestRepairedNode(t *testing.T) {
+// A repaired journal lacks records that its version vector covers. The node fetches them from a peer again, and
+// afterwards stores a version vector that claims only what it has.
+func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
 	m.ready()
@@ -149,7 +191,8 @@ func TestRepairedNode(t *testing.T) {
 	write := func(name, jti string) {
 		t.Helper()
 		r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-		if _, _, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll}); err != nil {
+		_, _, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll})
+		if err != nil {
 			t.Fatalf("Write: %v", err)
 		}
 	}
@@ -157,16 +200,20 @@ func TestRepairedNode(t *testing.T) {
 		write("a", fmt.Sprint("x", i))
 		write("b", fmt.Sprint("y", i))
 	}
-	// And something that nobody can bring back now.
+
+	// The version vector of b also claims 9 records of an origin that no peer can supply.
 	lost := &journal.Batch{Meta: []journal.Meta{
-		{Key: originKey(77), Value: appendOrigin(nil, replication.Origin{ID: 77, Node: "gone"})}, {Key: vectorKey(77), Value: []byte{0, 0, 0, 0, 0, 0, 0, 9}},
+		{Key: originKey(77), Value: appendOrigin(nil, replication.Origin{ID: 77, Node: "gone"})},
+		{Key: vectorKey(77), Value: []byte{0, 0, 0, 0, 0, 0, 0, 9}},
 	}}
 	if err := m.nodes["b"].journal.Append(t.Context(), lost); err != nil {
 		t.Fatalf("Append: %v", err)
 	}
+
+	// Damage and repair the journal of b, and start it again.
 	m.stops["b"]()
 	if report := damage(t, m.nodes["b"].cfg.Dir, 0.5); report.Kept >= 100 {
-		t.Fatalf("%+v", report)
+		t.Fatalf("RepairJournal = %+v, want fewer than 100 records kept", report)
 	}
 	cfg := m.nodes["b"].cfg
 	m.start("b", cfg)
@@ -175,65 +222,81 @@ func TestRepairedNode(t *testing.T) {
 	for i := range 50 {
 		for _, jti := range []string{fmt.Sprint("x", i), fmt.Sprint("y", i)} {
 			if v := m.nodes["b"].Check(claimsAt(t, now, jti)); v.Status != revocation.Revoked {
-				t.Fatalf("%s: %+v", jti, v)
+				t.Fatalf("Check(%s) at the repaired node = %+v, want revoked", jti, v)
 			}
 		}
 	}
+
+	// The next housekeeping ends the repair.
 	n := m.nodes["b"]
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
 	if _, ok := n.journal.Get(metaRepaired); ok {
-		t.Error("the vector is never believed again")
+		t.Error("the journal still has metaRepaired after the node caught up, want it removed")
 	}
 	if b, ok := n.journal.Get(vectorKey(77)); ok {
-		t.Errorf("the vector on disk claims %x of what was lost", b)
+		t.Errorf("the stored version vector has %x for the lost origin, want no entry", b)
 	}
 }
 
-// The index of an origin that was dropped may be that of another one before a batch has said so, or after one has failed to.
-func TestOriginIndexAgain(t *testing.T) {
+// A new origin may reuse the index of a dropped one before the drop is on disk, even across a failed batch. The next
+// batch deletes the old entries first, and then stores the latest state of the new origin.
+func TestReusedOriginIndexIsStoredAfterTheDrop(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: t.TempDir()})
 	defer stop()
-	d := &n.replicator.origins
-	d.add(nil, []uint32{5})
-	d.add([]replication.Origin{{Index: 5, ID: 9, Node: "new"}}, nil)
-	failed := d.take()
-	d.add([]replication.Origin{{Index: 5, ID: 9, Node: "new", Sealed: 3}}, nil)
-	d.requeue(failed)
+
+	queue := &n.replicator.origins
+	queue.add(nil, []uint32{5})
+	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new"}}, nil)
+	failed := queue.take()
+	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new", Sealed: 3}}, nil)
+	queue.requeue(failed)
+
 	b := new(journal.Batch)
 	n.putOrigins(b)
-	if len(b.Meta) != 3 || b.Meta[0].Value != nil || b.Meta[1].Key != vectorKey(5) || b.Meta[1].Value != nil {
-		t.Fatalf("%q", b.Meta)
+	if len(b.Meta) != 3 {
+		t.Fatalf("putOrigins added %q, want 3 entries", b.Meta)
+	}
+	if b.Meta[0].Value != nil {
+		t.Fatalf("the first entry = %q, want the deletion of the old origin", b.Meta[0])
+	}
+	if b.Meta[1].Key != vectorKey(5) || b.Meta[1].Value != nil {
+		t.Fatalf("the second entry = %q, want the deletion of its version vector entry", b.Meta[1])
 	}
 	if o, err := parseOrigin(b.Meta[2].Value); err != nil || o.Sealed != 3 {
-		t.Errorf("%+v %v", o, err)
+		t.Errorf("parseOrigin(the third entry) = %+v, %v; want Sealed 3", o, err)
 	}
 }
 
-// What covers an item of a stream has to be held by as many as what it writes.
-// A commit fails of which the first batch brought an origin that the second one dropped, with another one under its index.
-func TestOriginIndexAgainInOneCommit(t *testing.T) {
-	d := &newReplicator(&Node{}).origins
-	d.add([]replication.Origin{{Index: 5, ID: 50}}, nil)
-	first := d.take()
-	d.add(nil, []uint32{5})
-	d.add([]replication.Origin{{Index: 5, ID: 52}}, nil)
-	second := d.take()
-	d.requeue(first)
-	d.requeue(second)
-	b := d.take()
+// Two batches fail in one commit. The first stored an origin, and the second dropped it and reused its index. The retry
+// stores the drop and only the new origin.
+func TestRequeuedBatchesKeepOnlyTheNewOriginOfAnIndex(t *testing.T) {
+	queue := &newReplicator(&Node{}).origins
+	queue.add([]replication.Origin{{Index: 5, ID: 50}}, nil)
+	first := queue.take()
+	queue.add(nil, []uint32{5})
+	queue.add([]replication.Origin{{Index: 5, ID: 52}}, nil)
+	second := queue.take()
+
+	queue.requeue(first)
+	queue.requeue(second)
+	b := queue.take()
 	if len(b.dropped) != 1 || b.dropped[0] != 5 {
-		t.Errorf("dropped %v, want 5", b.dropped)
+		t.Errorf("take: dropped = %v, want only index 5", b.dropped)
 	}
 	if len(b.origins) != 1 || b.origins[0].ID != 52 {
-		t.Errorf("origins %v, want only 52", b.origins)
+		t.Errorf("take: origins = %v, want only id 52", b.origins)
 	}
 }
 
-func TestConfirmCovered(t *testing.T) {
+// A write that another node's record covers writes nothing itself. Confirming it then needs as many nodes to hold that
+// record as if the write had made it.
+func TestConfirmWaitsForTheCoveringRecord(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 	m.ready()
+
+	// a writes while c is partitioned, and b repeats the write.
 	m.links["ac"]()
 	m.links["bc"]()
 	c := claimsAt(t, time.Now(), "x")
@@ -242,33 +305,39 @@ func TestConfirmCovered(t *testing.T) {
 		t.Fatalf("Write: %v", err)
 	}
 	b := m.nodes["b"]
-	m.until("b has it", func() bool { return b.Check(c).Status == revocation.Revoked })
+	m.until("b has the record", func() bool { return b.Check(c).Status == revocation.Revoked })
 	results, receipt, err := b.Write(t.Context(), r, WriteOptions{Ack: AckLocal})
 	if err != nil || results[0].Outcome != OutcomeCovered {
-		t.Fatal(results, err)
+		t.Fatalf("Write(the same request at b) = %+v, %v; want covered", results, err)
 	}
+
+	// a and b are a quorum, but c is missing.
 	receipt, err = b.Confirm(t.Context(), receipt.Positions, AckQuorum, 0)
-	if err != nil || receipt.Ack != AckQuorum { // a has it
-		t.Fatalf("%+v %v", receipt, err)
+	if err != nil || receipt.Ack != AckQuorum {
+		t.Fatalf("Confirm(AckQuorum) = %+v, %v; want AckQuorum", receipt, err)
 	}
 	receipt, err = b.Confirm(t.Context(), receipt.Positions, AckAll, 20*time.Millisecond)
 	if !errors.Is(err, ErrAck) || len(receipt.Unconfirmed) != 1 {
-		t.Fatalf("%+v %v", receipt, err)
+		t.Fatalf("Confirm(AckAll, without c) = %+v, %v; want ErrAck and 1 unconfirmed node", receipt, err)
 	}
+
 	m.link("b", "c")
 	receipt, err = b.Confirm(t.Context(), receipt.Positions, AckAll, 0)
 	if err != nil || receipt.Ack != AckAll {
-		t.Fatalf("%+v %v", receipt, err)
+		t.Fatalf("Confirm(AckAll, with c) = %+v, %v; want AckAll", receipt, err)
 	}
 }
 
+// errInjected is the error of a disk that a test makes fail.
 var errInjected = errors.New("injected")
 
-// Of a session whose peer is silent nothing is left, though its stream does not end: what is written to a cut link may wait for minutes.
-func TestSilentStreamDoesNotEnd(t *testing.T) {
+// A session whose peer is silent is unregistered at once, even if its stream does not end. A write to a broken link can
+// block for minutes.
+func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 	clk := clocktest.New(start)
 	n, stop := runNode(t, Config{Clock: clk, Cluster: &ClusterConfig{StartAlone: true}})
 	defer stop()
+
 	a, b := newPipe()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Session(t.Context(), endless{a}, SessionPeer{Name: "x"}) }()
@@ -278,33 +347,39 @@ func TestSilentStreamDoesNotEnd(t *testing.T) {
 	for !n.replicator.connected("x") {
 		time.Sleep(time.Millisecond) // between polls
 	}
+
 	clk.Advance(2 * sessionTimeout)
 	n.replicator.closeSilent()
 	if n.replicator.connected("x") || len(n.Peers()) > 0 {
-		t.Errorf("connected to %v", n.Peers())
+		t.Errorf("x is still connected after the timeout (Peers() = %v), want no peers", n.Peers())
 	}
 	select {
 	case err := <-ended:
-		t.Error("the stream has ended:", err)
+		t.Errorf("Session returned %v, want it to block until its stream ends", err)
 	default:
 	}
+
 	a.Close()
 	if err := <-ended; !errors.Is(err, ErrSession) {
-		t.Error(err)
+		t.Errorf("Session = %v, want ErrSession", err)
 	}
 }
 
-// endless is a stream that does not end when it is closed.
+// unclosableStream is a stream that ignores Close.
 type endless struct{ Stream }
 
 func (endless) Close() {}
 
-// In a large cluster everybody has few sessions, all of them mutual, and one with each voter; everybody is reached in a few steps.
-func TestNeighbours(t *testing.T) {
+// In a large cluster each node wants few sessions, which are mutual and include every voter, even a dead one. Every
+// node is still reached in three hops. A small cluster is fully connected.
+func TestNeighboursAreFewMutualAndReachEveryone(t *testing.T) {
 	t.Parallel()
 	var members []cluster.Member
 	for i := range 200 {
-		members = append(members, cluster.Member{Name: fmt.Sprintf("n%03d", i), Status: cluster.Alive, Meta: cluster.Meta{APIAddr: "a", State: cluster.Ready}})
+		members = append(members, cluster.Member{
+			Name: fmt.Sprintf("n%03d", i), Status: cluster.Alive,
+			Meta: cluster.Meta{APIAddr: "a", State: cluster.Ready},
+		})
 	}
 	members[7].Status = cluster.Dead
 	members[100].Status = cluster.Dead
@@ -313,40 +388,45 @@ func TestNeighbours(t *testing.T) {
 	for _, m := range members {
 		wanted[m.Name] = neighbours(members, config, m.Name)
 	}
-	steps := map[string]int{"n000": 0}
+
+	// Search breadth first from n000.
+	hops := map[string]int{"n000": 0}
 	for queue := []string{"n000"}; len(queue) > 0; queue = queue[1:] {
 		list := wanted[queue[0]]
 		if len(list) > 20 && queue[0] != "n003" && queue[0] != "n100" {
-			t.Fatalf("%s has %d sessions", queue[0], len(list))
+			t.Fatalf("%s has %d neighbours, want at most 20", queue[0], len(list))
 		}
 		if queue[0] != "n003" && list["n003"] == "" || queue[0] != "n100" && list["n100"] == "" {
-			t.Fatalf("%s has no session with a voter", queue[0])
+			t.Fatalf("neighbours(%s) = %v, want both voters among them", queue[0], list)
 		}
 		for name := range list {
 			if wanted[name][queue[0]] == "" {
-				t.Fatalf("%s wants %s and not the other way round", queue[0], name)
+				t.Fatalf("%s is a neighbour of %s but not the reverse, want both", name, queue[0])
 			}
-			if _, seen := steps[name]; !seen {
-				steps[name] = steps[queue[0]] + 1
+			if _, seen := hops[name]; !seen {
+				hops[name] = hops[queue[0]] + 1
 				queue = append(queue, name)
 			}
 		}
 	}
-	for name, n := range steps {
+
+	for name, n := range hops {
 		if n > 3 {
-			t.Fatalf("%s is %d steps away", name, n)
+			t.Fatalf("%s is %d hops away, want at most 3", name, n)
 		}
 	}
-	if len(steps) != 199 {
-		t.Fatalf("%d members are reached, want all but the dead one that does not vote", len(steps))
+	if len(hops) != 199 {
+		t.Fatalf("%d members are reached, want all but the dead one that does not vote", len(hops))
 	}
+
 	if list := neighbours(members[:10], voters.Config{}, "n001"); len(list) != 8 {
-		t.Fatalf("a small cluster: %d sessions", len(list))
+		t.Fatalf("neighbours(in a cluster of 10) has %d members, want the 8 other live ones", len(list))
 	}
 }
 
-// What a peer sent and the disk does not have yet covers a write, and does not acknowledge it.
-func TestCoveredByMemory(t *testing.T) {
+// A peer's record that is only in memory covers a write, but the write does not succeed until that record is on this
+// node's disk.
+func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		fs := &failingFS{gate: make(chan struct{})}
@@ -355,49 +435,56 @@ func TestCoveredByMemory(t *testing.T) {
 		m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
 		m.link("a", "b")
 		m.ready()
+
+		// The record of a reaches the table of b, whose disk write hangs and then fails.
 		fs.fail.Store(1)
 		r := []revocation.Request{{Match: match(t, "iss=i,jti=x"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
 		if _, _, err := m.nodes["a"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
 			t.Fatalf("Write: %v", err)
 		}
 		c := claimsAt(t, time.Now(), "x")
-		m.until("b has it in memory", func() bool { return m.nodes["b"].Check(c).Status == revocation.Revoked })
+		m.until("b has the record in memory", func() bool { return m.nodes["b"].Check(c).Status == revocation.Revoked })
 		_, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
 		close(fs.gate)
-		if !errors.Is(err, journal.ErrDisk) { // ErrAck would say that it is durable here
-			t.Fatal(err)
+		if !errors.Is(err, journal.ErrDisk) { // ErrAck would claim that the record is durable here
+			t.Fatalf("Write(covered by a record that is not on disk) = %v, want ErrDisk", err)
 		}
-		m.until("the disk answers", func() bool { return m.nodes["b"].diskError() == nil })
-		if _, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil { // the disk has been brought up to memory
-			t.Fatalf("Write: %v", err)
+
+		// Once the disk works again, the record is backfilled and the same write succeeds.
+		m.until("the disk works again", func() bool { return m.nodes["b"].diskError() == nil })
+		if _, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
+			t.Fatalf("Write(after the disk recovered) = %v, want nil", err)
 		}
 	})
 }
 
-// damage repairs a stopped node's journal of whose last file one frame was damaged, the one behind a part of its length.
-func damage(t *testing.T, dir string, part float64) RepairReport {
+// damageAndRepair flips a bit in the first write-ahead file of a stopped node, at the given fraction of its length, and
+// repairs the journal.
+func damage(t *testing.T, dir string, fraction float64) RepairReport {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "wal", "*.wal"))
 	if err != nil || len(files) == 0 {
-		t.Fatal(files, err)
+		t.Fatalf("Glob = %v, %v; want at least one file", files, err)
 	}
 	b, err := os.ReadFile(files[0])
 	if err != nil {
 		t.Fatalf("os.ReadFile: %v", err)
 	}
-	b[int(float64(len(b))*part)] ^= 0x10
+	b[int(float64(len(b))*fraction)] ^= 0x10
 	if err := os.WriteFile(files[0], b, 0o600); err != nil {
 		t.Fatalf("os.WriteFile: %v", err)
 	}
+
 	report, err := RepairJournal(t.Context(), dir, time.Now())
 	if err != nil || !report.Repaired {
-		t.Fatalf("%+v %v", report, err)
+		t.Fatalf("RepairJournal = %+v, %v; want a repair", report, err)
 	}
 	return report
 }
 
-// What a repaired node wrote itself and nobody else has is not claimed as a whole, in that run and later ones, and what is left of it reaches the others.
-func TestRepairedNodeWroteMore(t *testing.T) {
+// A repair loses some of a node's own records that no peer has. The node never claims to hold that range of sequence
+// numbers, in this run or later ones. The surviving records get new dots once, and reach the peer.
+func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
@@ -406,10 +493,13 @@ func TestRepairedNodeWroteMore(t *testing.T) {
 		write := func(jti string, level Ack) {
 			t.Helper()
 			r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-			if _, _, err := m.nodes["b"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: level}); err != nil {
+			_, _, err := m.nodes["b"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: level})
+			if err != nil {
 				t.Fatalf("Write: %v", err)
 			}
 		}
+
+		// Records 1 to 20 of b reach a, and the next 60 do not. The damage falls among these.
 		for i := range 20 {
 			write(fmt.Sprint("y", i), AckAll)
 		}
@@ -421,9 +511,10 @@ func TestRepairedNodeWroteMore(t *testing.T) {
 		id := b.replicator.core.OriginOf(replication.Dot(b.replicator.core.Own()[0]))
 		m.stops["b"]()
 		if report := damage(t, b.cfg.Dir, 0.7); report.Kept >= 80 || report.Kept < 60 {
-			t.Fatalf("%+v", report)
+			t.Fatalf("RepairJournal = %+v, want 60 to 79 records kept", report)
 		}
-		left := map[string]int{}
+
+		survivors := map[string]int{} // by node; the count of b adds up over the runs
 		for run := range 3 {
 			m.start("b", b.cfg)
 			n := m.nodes["b"]
@@ -433,54 +524,62 @@ func TestRepairedNodeWroteMore(t *testing.T) {
 				t.Fatalf("runHousekeeping: %v", err)
 			}
 			if _, ok := n.journal.Get(metaRepaired); ok {
-				t.Fatal("the journal is never believed again")
+				t.Fatal("the journal still has metaRepaired after the node caught up, want it removed")
 			}
+
 			for i := range 60 {
 				if n.Check(claimsAt(t, now, fmt.Sprint("z", i))).Status == revocation.Revoked {
-					left["b"]++
+					survivors["b"]++
 				}
 			}
-			if run == 0 && (left["b"] == 60 || left["b"] < 40) {
-				t.Fatalf("the repair has left %d", left["b"])
+			if run == 0 && (survivors["b"] == 60 || survivors["b"] < 40) {
+				t.Fatalf("%d of the 60 unreplicated records survived the repair, want 40 to 59", survivors["b"])
 			}
-			m.until("a has what was left", func() bool {
-				left["a"] = 0
+			m.until("a has the surviving records", func() bool {
+				survivors["a"] = 0
 				for i := range 60 {
 					if m.nodes["a"].Check(claimsAt(t, now, fmt.Sprint("z", i))).Status == revocation.Revoked {
-						left["a"]++
+						survivors["a"]++
 					}
 				}
-				return left["a"] == left["b"]/(run+1)
+				return survivors["a"] == survivors["b"]/(run+1)
 			})
+
+			// No number from 21 on counts as durable, or is still the dot of a record.
 			n.replicator.mu.Lock()
 			d, ok := n.replicator.core.DotOf(id, 21)
 			if !ok || n.replicator.core.Durable(d) {
-				t.Errorf("run %d claims what was lost", run)
+				t.Errorf("run %d: record 21 is known: %t, want it known and not durable", run, ok)
 			}
 			reissued := n.replicator.core.Stats().Reissued
 			n.replicator.mu.Unlock()
 			n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
 				if replication.Dot(dot).Index() == d.Index() && replication.Dot(dot) >= d {
-					t.Errorf("run %d: number %d is still a name", run, replication.Dot(dot).Number())
+					t.Errorf("run %d: a record still has the number %d, want a new dot",
+						run, replication.Dot(dot).Number())
 				}
 				return true
 			})
 			if run > 0 && reissued > 0 {
-				t.Errorf("run %d writes %d records again that have a name", run, reissued)
+				t.Errorf("run %d reissued %d records, want 0: the first run gave them dots", run, reissued)
 			}
 			m.stops["b"]()
 		}
 	})
 }
 
-// The names that somebody else has used say nothing after a restart either, and what this node wrote under them has others.
-func TestFencedAcrossRestart(t *testing.T) {
+// An origin is fenced when another process has used it, so its sequence numbers are ambiguous. They stay invalid after
+// restarts, and this node's records from that origin get new dots.
+func TestFencedOriginStaysInvalidAcrossRestarts(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	rec := n.table.Record(must(n.table.Plan(deny(t, "j1"), n.Now(), n.Now())).Main())
 	write(t, n, deny(t, "j1"))
+
+	// Store the origin of that record as fenced.
 	n.replicator.mu.Lock()
-	own, origin := n.replicator.core.Own()[0], n.replicator.core.Origins()[0]
+	own := n.replicator.core.Own()[0]
+	origin := n.replicator.core.Origins()[0]
 	n.replicator.mu.Unlock()
 	origin.Fenced = true
 	n.replicator.origins.add([]replication.Origin{origin}, nil)
@@ -488,23 +587,27 @@ func TestFencedAcrossRestart(t *testing.T) {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
 	stop()
+
 	for run := range 3 {
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		wantStatus(t, n, token(t, start, ""), revocation.Revoked)
 		n.replicator.mu.Lock()
 		if d, ok := n.replicator.core.DotOf(origin.ID, 1); !ok || n.replicator.core.Durable(d) {
-			t.Errorf("run %d claims the numbers of somebody else", run)
+			t.Errorf("run %d: record 1 of the fenced origin is known: %t, want it known and not durable", run, ok)
 		}
 		n.replicator.mu.Unlock()
-		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) { // until it has another name
+
+		// Poll until the record has been reissued.
+		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 			if _, dot, _ := n.table.Held(rec, n.Now()); dot != 0 {
 				if replication.Dot(dot).Index() == own.Index() {
-					t.Errorf("run %d: the name is still %d:%d", run, own.Index(), own.Number())
+					t.Errorf("run %d: the record is still in the origin of %d:%d, want a new one",
+						run, own.Index(), own.Number())
 				}
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Fatal("it never gets a name")
+				t.Fatal("the record has no dot after 10 s, want it reissued")
 			}
 			clk.Advance(time.Millisecond)
 			n.replicator.step(replication.Tick{})

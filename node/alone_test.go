@@ -10,13 +10,16 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestAlone(t *testing.T) {
+// A cluster node counts as alone only if it bootstraps a cluster by itself and no other node has ever been part of
+// that. It does not become alone by losing its peers.
+func TestAloneOnlyIfNoOtherNodeEverJoined(t *testing.T) {
 	one, two := []voters.Voter{{Name: "a"}}, []voters.Voter{{Name: "a"}, {Name: "b"}}
 	for _, test := range []struct {
-		name, peers string
-		expect      int
-		list        voters.Config
-		want        bool
+		name   string
+		peers  string        // the contents of the peers file
+		expect int           // ClusterConfig.BootstrapExpect
+		list   voters.Config // the list of voters in force
+		want   bool
 	}{
 		{"it is starting", "", 1, voters.Config{}, true},
 		{"it has bootstrapped", "", 1, voters.Config{Number: 1, Voters: one}, true},
@@ -38,9 +41,10 @@ func TestAlone(t *testing.T) {
 		if err != nil {
 			t.Fatalf("New: %v", err)
 		}
+
 		n.members.status.Store(&voters.Status{Config: test.list})
 		if got := n.Alone(); got != test.want {
-			t.Errorf("%s: alone %v", test.name, got)
+			t.Errorf("%s: Alone() = %v, want %v", test.name, got, test.want)
 		}
 		if err := n.Close(); err != nil {
 			t.Errorf("Close: %v", err)

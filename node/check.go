@@ -15,9 +15,9 @@ type Freshness uint8
 // The freshness levels.
 const (
 	FreshnessDefault Freshness = iota // the same as FreshnessQuorum
-	FreshnessAny
-	FreshnessQuorum
-	FreshnessAll
+	FreshnessAny                      // none: the node may be stale
+	FreshnessQuorum                   // a majority of the voters
+	FreshnessAll                      // all voters
 	// FreshnessNow makes the check begin with a quorum read: see [Node.ReadNow]. If that fails, a token that would be
 	// Active is Unknown with the cause [revocation.CauseStale].
 	FreshnessNow
@@ -26,7 +26,7 @@ const (
 // CheckOptions set the consistency that a check requires.
 type CheckOptions struct {
 	Freshness    Freshness
-	MaxStaleness time.Duration // 0: the default
+	MaxStaleness time.Duration // how long ago that sync may be; 0: Config.MaxStaleness
 	// Synthetic says that the claims do not come from a real token, so the node must not sample them for its warnings
 	// and dry runs. For revokd's own packages only.
 	Synthetic bool
@@ -75,7 +75,8 @@ func (n *Node) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.S
 	return v, steps
 }
 
-// applyStaleness turns Active into Unknown if the table is incomplete or too stale. Revoked stays Revoked.
+// applyStaleness turns Active into Unknown if the node has not caught up or is too stale. Revoked stays Revoked. f must
+// have been loaded before the table was read.
 func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o CheckOptions) {
 	if !n.caughtUp.Load() {
 		view.NotReady(v)

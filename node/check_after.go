@@ -11,11 +11,13 @@ import (
 // CheckAfter is [Node.CheckFresh] with read-your-writes consistency. after holds consistency tokens, the values of the
 // header Revokd-After: see [Receipt.After].
 //
-// The verdict reflects the writes that the tokens name, including unblocks and exemptions. If they have not been
-// replicated here yet, CheckAfter waits for half a second, or half of the time that ctx has left if that is less. After
-// that the verdict is Unknown, with the cause [revocation.CauseAfter]. A token that is denied by its id is Revoked at
+// The verdict reflects the writes that the consistency tokens name, including unblocks and exemptions. If they have not
+// been replicated here yet, CheckAfter waits for half a second, or half of the time that ctx has left if that is less.
+// After that the verdict is Unknown, with the cause [revocation.CauseAfter]. If c is denied by its id, it is Revoked at
 // once. Consistency tokens that this cluster did not issue are ignored.
-func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOptions, after []string) revocation.Verdict {
+func (n *Node) CheckAfter(
+	ctx context.Context, c *revocation.Claims, o CheckOptions, after []string,
+) revocation.Verdict {
 	if o.Freshness == FreshnessNow {
 		err := n.ReadNow(ctx)
 		return view.AfterRead(n.CheckAfter(ctx, c, CheckOptions{Freshness: FreshnessAny}, after), err == nil)
@@ -23,6 +25,7 @@ func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOpti
 	if len(after) == 0 {
 		return n.CheckFresh(c, o)
 	}
+
 	needs, readable := n.after.Read(after, n.Now())
 	v, _ := n.after.Check(ctx, n.replicator, needs, readable, func() revocation.Verdict { return n.CheckFresh(c, o) })
 	return v
@@ -43,11 +46,11 @@ func (n *Node) consistencyToken(list []Position) string {
 	return n.after.Text(positions, n.Now())
 }
 
-// afterWaiter is a check that waits for the writes named in its consistency tokens. replica.mu guards it until done is
-// closed.
+// afterWaiter is a check that waits for the writes named in its consistency tokens. replicator.mu guards it until done
+// is closed.
 type afterWaiter struct {
-	needs []view.Position
-	done  chan struct{}
+	needs []view.Position // the positions of those writes
+	done  chan struct{}   // closed when this node has reached all of them
 }
 
 // Holds reports whether this node has every record up to these positions.
@@ -74,18 +77,21 @@ func (r *replicator) Reach(ctx context.Context, needs []view.Position) bool {
 	}
 	r.afterWaiters = append(r.afterWaiters, w)
 	r.mu.Unlock()
+
 	select {
 	case <-w.done:
 		return true
 	case <-ctx.Done():
 	}
+
+	// The records may have arrived just as ctx ended, so look once more.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(x *afterWaiter) bool { return x == w })
 	return view.Reached(r.core, needs)
 }
 
-// release wakes the checks whose awaited records have arrived. r.mu must be held.
+// wakeAfterWaiters wakes the checks whose awaited records have arrived. r.mu must be held.
 func (r *replicator) release() {
 	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(w *afterWaiter) bool {
 		ok := view.Reached(r.core, w.needs)

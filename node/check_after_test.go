@@ -13,65 +13,83 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// told writes a revocation on a node and returns the text of its receipt.
+// revokeLocally revokes a jti on n without waiting for other nodes, and returns the consistency token of the write.
 func told(t *testing.T, n *Node, jti string, now time.Time) string {
 	t.Helper()
 	r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 	results, receipt, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal})
 	if err != nil || results[0].Err != nil || receipt.After == "" {
-		t.Fatalf("%+v %+v %v", results, receipt, err)
+		t.Fatalf("Write(%s) = %+v, %+v, %v; want a receipt with a consistency token", jti, results, receipt, err)
 	}
 	return receipt.After
 }
 
-func wantAfter(t *testing.T, n *Node, jti string, now time.Time, want revocation.Status, cause revocation.Cause, after ...string) {
+// wantCheckAfter fails the test unless CheckAfter, with the consistency tokens after, gives this status and cause to a
+// token with this jti that was issued at now.
+func wantAfter(
+	t *testing.T, n *Node, jti string, now time.Time, want revocation.Status, cause revocation.Cause, after ...string,
+) {
 	t.Helper()
-	if v := n.CheckAfter(t.Context(), claimsAt(t, now, jti), CheckOptions{}, after); v.Status != want || v.Cause != cause {
-		t.Errorf("%s on %s is %s %s, want %s %s", jti, n.cfg.Name, v.Status, v.Cause, want, cause)
+	v := n.CheckAfter(t.Context(), claimsAt(t, now, jti), CheckOptions{}, after)
+	if v.Status != want || v.Cause != cause {
+		t.Errorf("CheckAfter(%s) on %s = %s (%s), want %s (%s)", jti, n.cfg.Name, v.Status, v.Cause, want, cause)
 	}
 }
 
-// Retries get one text, and a call that does not want it changes nothing for them.
-func TestNoAfter(t *testing.T) {
+// All retries with one idempotency key get the same consistency token. A call with NoAfter gets none, and does not
+// change what the others get.
+func TestRetriesShareOneConsistencyToken(t *testing.T) {
 	t.Parallel()
 	n := testNode(t, Config{})
-	write := func(no bool) Receipt {
+	retry := func(noAfter bool) Receipt {
 		t.Helper()
-		_, receipt, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{IdempotencyKey: "k", NoAfter: no})
+		o := WriteOptions{IdempotencyKey: "k", NoAfter: noAfter}
+		_, receipt, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, o)
 		if err != nil || len(receipt.Positions) != 1 {
-			t.Fatalf("%+v %v", receipt, err)
+			t.Fatalf("Write = %+v, %v; want a receipt with one position", receipt, err)
 		}
 		return receipt
 	}
-	if r := write(true); r.After != "" {
-		t.Errorf("After is %q", r.After)
+
+	if r := retry(true); r.After != "" {
+		t.Errorf("After of a first call with NoAfter = %q, want none", r.After)
 	}
-	if first, again, without := write(false).After, write(false).After, write(true).After; first == "" || again != first || without != "" {
-		t.Errorf("%q, then %q, and without %q", first, again, without)
+	first := retry(false).After
+	again := retry(false).After
+	if first == "" || again != first {
+		t.Errorf("After of two retries = %q and %q, want the same token", first, again)
+	}
+	if without := retry(true).After; without != "" {
+		t.Errorf("After of a retry with NoAfter = %q, want none", without)
 	}
 }
 
-// The caller of a check knows of a revocation that has not come to this node: it is no longer Active, and neither is any other token.
-func TestCheckAfter(t *testing.T) {
+// A node that lacks the write which a consistency token names answers Unknown instead of Active, for any token. It
+// gives real verdicts again when the write arrives.
+func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 		m.ready()
 		now := time.Now()
 		a, b := m.nodes["a"], m.nodes["b"]
+
+		// b gets one revocation. Then a is partitioned, and writes another.
 		known := told(t, a, "known", now)
 		m.until("b has it", func() bool { return b.Holds(t.Context(), []string{known}) })
 		m.links["ab"]()
 		m.links["ac"]()
 		after := told(t, a, "secret", now)
 		again := told(t, a, "secret", now) // covered by the first
-		for _, text := range []string{after, again, known + ", " + after} {
-			wantAfter(t, b, "secret", now, revocation.Unknown, revocation.CauseAfter, text)
-			wantAfter(t, b, "other", now, revocation.Unknown, revocation.CauseAfter, text)
-			wantAfter(t, b, "known", now, revocation.Revoked, revocation.CauseNone, text)
-			wantAfter(t, a, "secret", now, revocation.Revoked, revocation.CauseNone, text)
-			wantAfter(t, a, "other", now, revocation.Active, revocation.CauseNone, text)
+		for _, consistencyToken := range []string{after, again, known + ", " + after} {
+			wantAfter(t, b, "secret", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
+			wantAfter(t, b, "other", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
+			wantAfter(t, b, "known", now, revocation.Revoked, revocation.CauseNone, consistencyToken)
+			wantAfter(t, a, "secret", now, revocation.Revoked, revocation.CauseNone, consistencyToken)
+			wantAfter(t, a, "other", now, revocation.Active, revocation.CauseNone, consistencyToken)
 		}
+
+		// Without a valid consistency token for the missing write, b cannot know of it.
 		wantAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone)
 		wantAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone, known, "nonsense", "1"+after)
 
@@ -86,33 +104,41 @@ func TestCheckAfter(t *testing.T) {
 		})
 		m.link("a", "b")
 		if !<-reached {
-			t.Error("the wait ended without the record")
+			t.Error("Reach = false after the partition healed, want true")
 		}
 		wantAfter(t, b, "secret", now, revocation.Revoked, revocation.CauseNone, after)
 		wantAfter(t, b, "other", now, revocation.Active, revocation.CauseNone, after)
 	})
 }
 
-// Some callers accept what only an old view speaks against. They must hear that a write is missing.
-func TestAfterInOldView(t *testing.T) {
+// A node that is stale and also lacks the named write gives CauseAfter, not CauseStale. Some callers accept a token if
+// the only problem is staleness, and they must learn that a write is missing.
+func TestMissingWriteIsReportedBeforeStaleness(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond}, "a", "b", "c")
 		m.ready()
-		now, a := time.Now(), m.nodes["a"]
+		now := time.Now()
+		a := m.nodes["a"]
+
+		// b writes while a is partitioned.
 		m.links["ab"]()
 		m.links["ac"]()
 		after := []string{told(t, m.nodes["b"], "secret", now)}
-		fresh, c := CheckOptions{MaxStaleness: 100 * time.Millisecond}, claimsAt(t, now, "secret")
-		m.until("a's view is old", func() bool { return a.CheckFresh(c, fresh).Cause == revocation.CauseStale })
-		if v := a.CheckAfter(t.Context(), c, fresh, after); v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
-			t.Errorf("%s %s", v.Status, v.Cause)
+		strict := CheckOptions{MaxStaleness: 100 * time.Millisecond}
+		c := claimsAt(t, now, "secret")
+		m.until("a is stale", func() bool { return a.CheckFresh(c, strict).Cause == revocation.CauseStale })
+
+		v := a.CheckAfter(t.Context(), c, strict, after)
+		if v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
+			t.Errorf("CheckAfter = %s (%s), want Unknown with CauseAfter", v.Status, v.Cause)
 		}
 	})
 }
 
-// A node that is started again, and one that copies its table because no log has the records any more, know what the texts of the earlier run mean.
-func TestAfterEarlierRun(t *testing.T) {
+// A consistency token stays valid across a restart of the cluster. That also holds on a new node, which has to copy the
+// table because no replication log has the records any more.
+func TestConsistencyTokenSurvivesRestarts(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
@@ -123,6 +149,8 @@ func TestAfterEarlierRun(t *testing.T) {
 			after = told(t, m.nodes["a"], fmt.Sprint("x", i), now)
 		}
 		m.until("b has it", func() bool { return m.nodes["b"].Holds(t.Context(), []string{after}) })
+
+		// Restart both nodes, and add a third.
 		for _, name := range m.names {
 			m.stops[name]()
 		}
@@ -134,21 +162,23 @@ func TestAfterEarlierRun(t *testing.T) {
 		m.names = append(m.names, "c")
 		m.start("c", Config{Name: "c", Cluster: &ClusterConfig{}, Key: revocation.Key{1}, Durability: DurabilityMemory})
 		m.link("a", "c")
-		m.until("c is level", func() bool { return m.nodes["c"].caughtUp.Load() })
+		m.until("c has caught up", func() bool { return m.nodes["c"].caughtUp.Load() })
+
 		for _, name := range m.names {
 			n := m.nodes[name]
 			if !n.Holds(t.Context(), []string{after}) {
-				t.Errorf("%s does not hold what was written before the start", name)
+				t.Errorf("Holds(a write from before the restart) on %s = false, want true", name)
 			}
 			if v := n.Check(claimsAt(t, now, "x19")); v.Status != revocation.Revoked {
-				t.Errorf("%s: %+v", name, v)
+				t.Errorf("Check(the last revoked token) on %s = %+v, want Revoked", name, v)
 			}
 		}
 	})
 }
 
-// A revocation that is newer than the backup a node was restored from is lost, and whoever knows of it is told so, for an hour.
-func TestAfterRestore(t *testing.T) {
+// A restore loses the revocations that are newer than the backup. A caller with the consistency token of such a write
+// gets Unknown, until that token expires after an hour.
+func TestCheckAfterDetectsWriteLostInRestore(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		clock := clocktest.New(start)
@@ -160,6 +190,7 @@ func TestAfterRestore(t *testing.T) {
 		}
 		lost := told(t, n, "lost", start)
 		stop()
+
 		dir := filepath.Join(t.TempDir(), "journal")
 		if _, err := RestoreJournal(t.Context(), dir, revocation.NewRing(testKey), &backup); err != nil {
 			t.Fatalf("RestoreJournal: %v", err)
@@ -169,16 +200,21 @@ func TestAfterRestore(t *testing.T) {
 		wantAfter(t, n, "other", start, revocation.Active, revocation.CauseNone, kept)
 		wantAfter(t, n, "lost", start, revocation.Unknown, revocation.CauseAfter, lost)
 		wantAfter(t, n, "lost", start, revocation.Active, revocation.CauseNone)
+
+		// The consistency tokens of new writes work.
 		written := told(t, n, "written", start)
 		wantAfter(t, n, "other", start, revocation.Active, revocation.CauseNone, written)
+
+		// The consistency token of the lost write expires.
 		clock.Advance(time.Hour + 2*time.Second)
 		n.tick()
 		wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, lost)
 	})
 }
 
-// When an origin is forgotten, with all its records, its texts have long ceased to count.
-func TestAfterForgottenOrigin(t *testing.T) {
+// A consistency token expires before the node forgets the origin that it names. Otherwise the node would take the write
+// for one that it lacks, and answer Unknown.
+func TestConsistencyTokenExpiresBeforeItsOrigin(t *testing.T) {
 	t.Parallel()
 	clock := clocktest.New(start)
 	dir := filepath.Join(t.TempDir(), "journal")
@@ -188,6 +224,8 @@ func TestAfterForgottenOrigin(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Write: %v", err)
 	}
+
+	// After a restart the origin gets no more records, so it is forgotten in time.
 	stop()
 	n = testNode(t, Config{Dir: dir, Clock: clock})
 	forgotten := func() bool {
@@ -195,9 +233,10 @@ func TestAfterForgottenOrigin(t *testing.T) {
 		defer n.replicator.mu.Unlock()
 		return !n.replicator.core.ReachedOrigin(receipt.Positions[0].Origin, 1)
 	}
+
 	for passed := time.Duration(0); !forgotten(); passed += 10 * time.Minute {
 		if passed > 4*time.Hour {
-			t.Fatal("the origin is never forgotten")
+			t.Fatal("the node still knows the origin after four hours, want it forgotten")
 		}
 		wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
 		clock.Advance(10 * time.Minute)
@@ -207,8 +246,8 @@ func TestAfterForgottenOrigin(t *testing.T) {
 	wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
 }
 
-// The texts do not depend on the fingerprint keys in use.
-func TestAfterNewKey(t *testing.T) {
+// Consistency tokens from before and after a rotation of the fingerprint key are valid on all nodes.
+func TestConsistencyTokenSurvivesKeyRotation(t *testing.T) {
 	t.Parallel()
 	m := newRinged(t, "a", "b")
 	now := time.Now()
@@ -216,20 +255,22 @@ func TestAfterNewKey(t *testing.T) {
 	m.change("a", KeyChange{New: true})
 	m.change("b", KeyChange{Use: m.nodes["a"].Ring().Keys()[1].ID})
 	after := told(t, m.nodes["b"], "after", now)
+
 	for _, name := range m.names {
 		n := m.nodes[name]
 		m.until(name+" has both", func() bool { return n.Holds(t.Context(), []string{before, after}) })
 		needs, ok := n.after.Read([]string{before, after}, n.Now())
 		if !ok || len(needs) != 2 {
-			t.Errorf("%s reads %v in the texts of both keys", name, needs)
+			t.Errorf("Read(both consistency tokens) on %s = %v, %v; want two positions", name, needs, ok)
 		}
 		wantAfter(t, n, "before", now, revocation.Revoked, revocation.CauseNone, before, after)
 		wantAfter(t, n, "after", now, revocation.Revoked, revocation.CauseNone, before, after)
 	}
 }
 
-// The text of every kind of write keeps a node that lacks the write from giving the verdict of before.
-func TestAfterEveryKindOfWrite(t *testing.T) {
+// With the consistency token of any kind of write, a node that lacks the write answers Unknown instead of its old
+// verdict. That includes the writes that make a token Active again.
+func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 	m.ready()
@@ -239,10 +280,11 @@ func TestAfterEveryKindOfWrite(t *testing.T) {
 		t.Helper()
 		results, receipt, err := a.Write(t.Context(), requests, WriteOptions{Ack: AckLocal})
 		if err != nil || results[0].Err != nil || receipt.After == "" {
-			t.Fatalf("%+v %+v %v", results, receipt, err)
+			t.Fatalf("Write = %+v, %+v, %v; want a receipt with a consistency token", results, receipt, err)
 		}
 		return []string{receipt.After}
 	}
+
 	type request = revocation.Request
 	user := func(name string) revocation.Match { return match(t, "iss=i,sub="+name) }
 	block := func(name string) request { return request{Action: revocation.Block, Match: user(name)} }
@@ -250,9 +292,9 @@ func TestAfterEveryKindOfWrite(t *testing.T) {
 	kinds := []struct {
 		user   string
 		write  []request
-		want   revocation.Status
-		claims *revocation.Claims
-		texts  [][]string
+		want   revocation.Status  // the verdict on the user's token after the write
+		claims *revocation.Claims // the user's token; filled in below
+		afters [][]string         // the consistency tokens of the write and of its repetition; filled in below
 	}{
 		{user: "cutoff", write: []request{{Match: user("cutoff")}}, want: revocation.Revoked},
 		{user: "block", write: []request{block("block")}, want: revocation.Revoked},
@@ -274,28 +316,33 @@ func TestAfterEveryKindOfWrite(t *testing.T) {
 			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
 	}
+
+	// b gets the blocks that two of the writes will lift. Then a is partitioned.
 	known := write(block("unblock"), block("batch"))
 	m.until("b has the blocks", func() bool { return b.Holds(t.Context(), known) })
 	m.links["ab"]()
 	m.links["ac"]()
 
-	hurried, cancel := context.WithCancel(t.Context())
+	// a takes the writes. The checks on b get a canceled context, so that they do not wait.
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for i := range kinds {
 		k := &kinds[i]
-		k.texts = [][]string{write(k.write...), write(k.write...)} // the table may cover the second one
-		for _, text := range k.texts {
-			if v := b.CheckAfter(hurried, k.claims, CheckOptions{}, text); v.Cause != revocation.CauseAfter {
-				t.Errorf("%s, on a node without the write: %s %s", k.user, v.Status, v.Cause)
+		k.afters = [][]string{write(k.write...), write(k.write...)} // the table may cover the second one
+		for _, after := range k.afters {
+			if v := b.CheckAfter(canceled, k.claims, CheckOptions{}, after); v.Cause != revocation.CauseAfter {
+				t.Errorf("CheckAfter(%s) without the write = %s (%s), want CauseAfter", k.user, v.Status, v.Cause)
 			}
 		}
 	}
+
+	// Once b has the writes, it gives the new verdicts.
 	m.link("a", "b")
 	for _, k := range kinds {
-		m.until("b has the write", func() bool { return b.Holds(t.Context(), k.texts[1]) })
-		for _, text := range k.texts {
-			if v := b.CheckAfter(t.Context(), k.claims, CheckOptions{}, text); v.Status != k.want {
-				t.Errorf("%s: %s %s, want %s", k.user, v.Status, v.Cause, k.want)
+		m.until("b has the write", func() bool { return b.Holds(t.Context(), k.afters[1]) })
+		for _, after := range k.afters {
+			if v := b.CheckAfter(t.Context(), k.claims, CheckOptions{}, after); v.Status != k.want {
+				t.Errorf("CheckAfter(%s) with the write = %s (%s), want %s", k.user, v.Status, v.Cause, k.want)
 			}
 		}
 	}

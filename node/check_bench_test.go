@@ -11,10 +11,14 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// BenchmarkCheck: checks of tokens that are not revoked, with a hundred thousand revocations live.
+// BenchmarkCheck measures checks of tokens that are not revoked, with 100 000 live revocations.
 func BenchmarkCheck(b *testing.B) {
-	n, stop := benchNode(b, Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start), Store: ttlstore.Config{MaxItems: 1 << 20}})
+	n, stop := benchNode(b, Config{
+		Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start),
+		Store: ttlstore.Config{MaxItems: 1 << 20},
+	})
 	defer stop()
+
 	for i := range 100 {
 		requests := make([]revocation.Request, MaxBatch)
 		for j := range requests {
@@ -28,19 +32,24 @@ func BenchmarkCheck(b *testing.B) {
 	for i := range claims {
 		claims[i] = claimsAt(b, start, fmt.Sprint("other", i))
 	}
+
 	b.ReportAllocs()
 	i := 0
 	for b.Loop() {
 		if v := n.Check(claims[i%len(claims)]); v.Status == revocation.Revoked {
-			b.Fatal(v)
+			b.Fatalf("Check = %+v, want not revoked", v)
 		}
 		i++
 	}
 }
 
-// BenchmarkCheckAfter: the same question of a caller who names no revocation, one that the node has, and something that is none.
+// BenchmarkCheckAfter measures a check without a consistency token, with one for a write that the node has, and with an
+// invalid one.
 func BenchmarkCheckAfter(b *testing.B) {
-	n, stop := benchNode(b, Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start), Store: ttlstore.Config{MaxItems: 1 << 20}})
+	n, stop := benchNode(b, Config{
+		Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start),
+		Store: ttlstore.Config{MaxItems: 1 << 20},
+	})
 	defer stop()
 	r := revocation.Request{Match: match(b, "iss=i,jti=j"), ExpiresAt: start.Add(time.Hour).UnixMilli()}
 	_, receipt, err := n.Write(b.Context(), []revocation.Request{r}, WriteOptions{})
@@ -48,6 +57,7 @@ func BenchmarkCheckAfter(b *testing.B) {
 		b.Fatalf("Write: %v", err)
 	}
 	c := claimsAt(b, start, "other")
+
 	for _, tt := range []struct {
 		name  string
 		after []string
@@ -56,7 +66,7 @@ func BenchmarkCheckAfter(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				if v := n.CheckAfter(b.Context(), c, CheckOptions{}, tt.after); v.Status != revocation.Active {
-					b.Fatal(v)
+					b.Fatalf("CheckAfter = %+v, want Active", v)
 				}
 			}
 		})

@@ -22,10 +22,12 @@ func (n *Node) ReadNow(ctx context.Context) error {
 	if n.members == nil {
 		return nil
 	}
+
 	read, next := n.replicator.beginRead()
 	if next == nil {
 		return nil
 	}
+
 	ctx, cancel := clock.Within(ctx, n.cfg.AckTimeout/2)
 	defer cancel()
 	for ; next != nil; next = n.replicator.awaitRead(read) {
@@ -43,7 +45,7 @@ func (r *replicator) beginRead() (read uint64, next <-chan struct{}) {
 	r.mu.Lock()
 	if r.ended {
 		r.mu.Unlock()
-		return 0, make(chan struct{}) // never closed: a stopped replica completes no read
+		return 0, make(chan struct{}) // never closed: a stopped replicator completes no read
 	}
 	r.stepLocked(replication.BeginRead{})
 	read, _ = r.core.Reads()

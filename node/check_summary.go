@@ -9,11 +9,12 @@ func (n *Node) Summarize(c *revocation.Claims, s revocation.Summary) revocation.
 	return s
 }
 
-// Clears is [Node.CheckFresh] for a cached token that has not been parsed. Only an Active verdict counts. After any
-// other the caller must check the claims. For revokd's own packages only.
+// Clears is [Node.CheckFresh] for a cached token that has not been parsed, and of which only the summary is known. Only
+// an Active verdict is final. After any other the caller must parse the token and check its claims.
+// For revokd's own packages only.
 func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdict) {
 	f := n.fresh.Load() // loaded first, so that the table is at least as fresh as f says
-	// A check that is due for the sample needs the claims too.
+	// While the sample for dry runs wants more checks, the caller has to take the path that has the claims.
 	if o.Freshness == FreshnessNow || n.dryRuns.due.Load() > 0 || !n.table.Clears(&s, n.now.Load(), &n.seen.kinds) {
 		return v
 	}

@@ -41,8 +41,8 @@ type Config struct {
 	// RingFile is the file that stores the fingerprint keys once a second key was added. It has mode 0600 and is
 	// replaced atomically. Without it keys cannot be rotated, unless Durability is memory.
 	RingFile string
-	Policy   revocation.Policy
-	Slack    time.Duration // see revocation.TableConfig; fixed for the life of Dir: see ErrSlack
+	Policy   revocation.Policy // what is known about the issuers and their tokens
+	Slack    time.Duration     // see [revocation.TableConfig.Slack]; fixed for the life of Dir: see [ErrSlack]
 	// Store limits the memory. The node is full at MaxItems-Reserve records, or earlier if MaxBytes requires it. It
 	// then refuses writes, except for an admin's blocks, and still accepts its peers' records.
 	Store ttlstore.Config
@@ -71,7 +71,7 @@ type Config struct {
 	IssuerRecords int
 	AuditEvery    time.Duration // interval of anti-entropy with a peer; default 60 s, negative: never
 
-	compactEvery time.Duration // overrides the constant of that name, for tests
+	compactEvery time.Duration // the interval of the journal's compactor, for tests; 0: the default
 }
 
 const (
@@ -84,11 +84,12 @@ const (
 const (
 	defaultSweep   = 10 * time.Second
 	tickEvery      = 100 * time.Millisecond // advances Node.Now, the clock for expiry
-	markEvery      = 30 * time.Second       // stores Node.Now in the journal
+	markEvery      = 30 * time.Second       // stores Node.Now and other metadata in the journal
 	expireEvery    = time.Minute            // removes expired records from the journal
 	diskRetryEvery = time.Second            // retries writes that the disk has refused
 )
 
+// validate checks the configuration and fills in the defaults.
 func (c *Config) validate() error {
 	switch {
 	case c.Name == "" || len(c.Name) > 128:
@@ -99,9 +100,13 @@ func (c *Config) validate() error {
 		return fmt.Errorf("dir: %w: required, unless durability is memory", revocation.ErrInvalid)
 	case c.Durability > DurabilityMemory:
 		return fmt.Errorf("durability: %w: disk or memory", revocation.ErrInvalid)
-	case c.SweepEvery < 0 || c.MaxStaleness < 0 || c.AckTimeout < 0 || c.ProbeEvery < 0 || c.NodeRecords < 0 || c.NodeRate < 0 || c.IssuerRecords < 0:
-		return fmt.Errorf("sweep interval, staleness, ack timeout, probe interval, limits of a node: %w: must not be negative", revocation.ErrInvalid)
+	case c.SweepEvery < 0 || c.MaxStaleness < 0 || c.AckTimeout < 0 || c.ProbeEvery < 0 ||
+		c.NodeRecords < 0 || c.NodeRate < 0 || c.IssuerRecords < 0:
+		return fmt.Errorf(
+			"sweep interval, staleness, ack timeout, probe interval, limits of a node: %w: must not be negative",
+			revocation.ErrInvalid)
 	}
+
 	if c.MaxStaleness == 0 {
 		c.MaxStaleness = defaultStaleness
 	}

@@ -10,16 +10,16 @@ import (
 // Lagging reports whether the node is staler than a healthy one, so that its callers are better off elsewhere. For
 // revokd's own packages only.
 func (n *Node) Lagging() bool {
-	left := n.FreshFor()
-	return n.members != nil && (left == 0 || n.cfg.MaxStaleness-left > view.MaxHealthyStaleness)
+	freshFor := n.FreshFor()
+	return n.members != nil && (freshFor == 0 || n.cfg.MaxStaleness-freshFor > view.MaxHealthyStaleness)
 }
 
-// Draining reports whether a load balancer should avoid the node, although it may still be ready. For revokd's own
-// packages only.
+// Draining reports whether a load balancer should avoid the node, although it may still be ready.
+// For revokd's own packages only.
 //
-// If all nodes drain, a balancer without a fallback loses the time up to MaxStaleness in which they would still give
-// verdicts. So a node does not drain if too many voters have left, or if its operator has raised MaxStaleness to ride
-// out outages.
+// A lagging node still gives verdicts until it is as stale as MaxStaleness. If all nodes drained, a balancer without a
+// fallback would fail requests during that time. So a node does not drain if too many voters have left for a quorum
+// without it, or if its operator has raised MaxStaleness to ride out outages.
 func (n *Node) Draining() bool {
 	return n.Lagging() && n.cfg.MaxStaleness <= defaultStaleness && n.members.quorumElsewhere()
 }
@@ -32,7 +32,8 @@ func (m *membership) quorumElsewhere() bool {
 		members = m.gossip.Members()
 	}
 
-	config, running := m.status.Load().Config, 0
+	config := m.status.Load().Config
+	running := 0
 	for _, v := range config.Voters {
 		left := slices.ContainsFunc(members, func(p cluster.Member) bool {
 			return p.Name == v.Name && p.Status == cluster.Left

@@ -9,8 +9,8 @@ import (
 // newTable returns the node's table, and the number of records at which the node is full. The limit counts records and
 // not bytes, so that it is the same on all nodes, and an eviction makes room at once.
 //
-// The table itself takes more: the blocks in the reserve, and the records that peers have admitted at the same time.
-// Refusing those would make this node stale.
+// The table has room beyond that limit: for an admin's blocks, and for records that peers have admitted at the same
+// time as this node. Refusing the latter would make this node stale.
 func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 	store := cfg.Store
 	if store.MaxItems > 0 {
@@ -22,9 +22,11 @@ func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
+
+	// The memory must also hold the reserve, which is a tenth of the limit.
 	asked := cmp.Or(cfg.Store.MaxItems, table.Stats(0).Limit) - cfg.Store.Reserve
-	return table, min(asked, table.Capacity()/11*10), nil // Capacity includes the reserve
+	return table, min(asked, table.Capacity()/11*10), nil
 }
 
-// reserve returns how many records an admin's blocks may add to a node that is full at limit.
+// adminReserve returns how many records an admin's blocks may add to a node that is full at limit.
 func reserve(limit int) int { return max(limit/10, 1000) }

@@ -23,6 +23,7 @@ func fillUp(t *testing.T, n *Node) {
 			requests[i] = deny(t, strconv.Itoa(id))
 			requests[i].ExpiresAt = start.Add(time.Minute + time.Duration(id%2)*time.Hour).UnixMilli()
 		}
+
 		results, _, err := n.Write(t.Context(), requests, WriteOptions{})
 		if err != nil {
 			t.Fatalf("Write: %v", err)
@@ -30,12 +31,13 @@ func fillUp(t *testing.T, n *Node) {
 		if err := results[MaxBatch-1].Err; errors.Is(err, revocation.ErrFull) {
 			return
 		} else if err != nil {
-			t.Fatal(err)
+			t.Fatalf("error of the last request = %v, want none or ErrFull", err)
 		}
 	}
 }
 
-func TestEvictionEndsFullness(t *testing.T) {
+// A full node names the flag whose limit it has reached. It takes writes again as soon as expired records are evicted.
+func TestFullNodeNamesItsLimitAndRecoversOnExpiry(t *testing.T) {
 	for setting, cfg := range map[string]Config{
 		"--max-memory":       {Store: ttlstore.Config{MaxBytes: 16 << 20}},
 		"--max-records":      {Store: ttlstore.Config{MaxItems: 500}},
@@ -45,29 +47,34 @@ func TestEvictionEndsFullness(t *testing.T) {
 			clk := clocktest.New(start)
 			cfg.Clock, cfg.SweepEvery = clk, 10*time.Millisecond
 			n := testNode(t, cfg)
+
 			fillUp(t, n)
-			for range 3 { // the count of the node's own records catches up
+			for range 3 { // the replicator updates its count of the node's own records on ticks
 				clk.Advance(6 * time.Second)
 				n.replicator.step(replication.Tick{})
 			}
 			if got := n.Obstacles()["full"]; !strings.Contains(got, setting) {
-				t.Errorf("a full node says %q", got)
+				t.Errorf("the obstacle of a full node is %q, want it to name %s", got, setting)
 			}
 			if st := n.Status().Table; cfg.NodeRecords == 0 && st.Items != st.Limit {
 				t.Errorf("full at %d records, but the status shows a limit of %d", st.Items, st.Limit)
 			}
+
+			// Half of the records expire.
 			clk.Advance(20 * time.Minute)
 			n.tick()
 			n.table.Sweep(n.Now())
 			n.replicator.step(replication.Tick{})
 			if got := n.Obstacles()["full"]; got != "" {
-				t.Errorf("after the eviction: %s", got)
+				t.Errorf("the obstacle after the eviction is %q, want none", got)
 			}
 			write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
 		})
 	}
 }
 
+// A full node still takes an admin's blocks and unblocks, up to a reserve, so that an attacker can be locked out. They
+// survive a restart.
 func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), Store: ttlstore.Config{MaxItems: 100}}
 	n, stop := runNode(t, cfg)
@@ -82,21 +89,25 @@ func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
 		}
 		return results[0].Err
 	}
+
 	if err := try(revocation.Block, "alice", false); !errors.Is(err, revocation.ErrFull) {
-		t.Errorf("a writer's block: %v", err)
+		t.Errorf("Write(a writer's block) = %v, want ErrFull", err)
 	}
 	if err := try(revocation.Revoke, "alice", true); !errors.Is(err, revocation.ErrFull) {
-		t.Errorf("an admin's logout: %v", err)
+		t.Errorf("Write(an admin's logout) = %v, want ErrFull", err)
 	}
 	if err := errors.Join(try(revocation.Block, "alice", true), try(revocation.Unblock, "bob", true)); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Write(an admin's block and unblock) = %v, want no error", err)
 	}
-	// The reserve ends before the table does, so no admitted record fails on the disk's side of the commit.
+
+	// Use up the reserve of 1000 records. It ends before the table is full, so no admitted record fails in the commit.
 	for i := 0; try(revocation.Block, "user"+strconv.Itoa(i), true) == nil; i++ {
 	}
 	if items := n.Status().Table.Items; items < 1100 || items > 1110 {
-		t.Errorf("the reserve ends at %d records", items)
+		t.Errorf("the table has %d records when the reserve ends, want 1100 to 1110", items)
 	}
+
+	// alice is still blocked after a restart.
 	stop()
 	n, stop = runNode(t, cfg)
 	defer stop()

@@ -39,11 +39,11 @@ var (
 	ErrAck = errors.New("not enough nodes have confirmed the write in time")
 	// ErrNoVoters comes together with [ErrAck] if this node has no list of voters yet. [Node.Ready] says why.
 	ErrNoVoters = errors.New("this node has no list of voters yet")
-	// ErrSlack: the journal was written with another Config.Slack, the time for which expired records are retained. It
-	// cannot change, because records are sorted into files by their expiry time plus the slack.
+	// ErrSlack: the journal was written with another Config.Slack. The slack cannot change, because records are sorted
+	// into files by their expiry time plus the slack.
 	ErrSlack = errors.New("the journal was written with another slack")
-	// ErrSuperseded: the block or unblock is not in force. A concurrent opposite call had a later timestamp, each time
-	// that it was written before its deadline. Read the current state and decide again.
+	// ErrSuperseded: the block or unblock is not in force. Each time that the node wrote it, a concurrent opposite call
+	// had a later timestamp, until the attempts or the deadline ran out. Read the current state and decide again.
 	ErrSuperseded = errors.New("opposite calls for the same match keep winning")
 	// ErrIdempotencyConflict: the idempotency key was used for another request.
 	ErrIdempotencyConflict = errors.New("the idempotency key was used for another request")
@@ -58,44 +58,47 @@ type Node struct {
 	journal     *journal.Journal // nil with DurabilityMemory
 	idempotency *idempotencyCache
 	ring        ringState
-	started     time.Duration // on the monotonic clock
+	started     time.Duration // when New ran, on the monotonic clock
 
-	now        atomic.Int64 // the jump-filtered wall clock in Unix ms; see Node.Now
+	now        atomic.Int64 // the value of Node.Now
 	replayed   atomic.Bool  // the journal has been read
 	caughtUp   atomic.Bool  // the journal was read and, in a cluster, the node has caught up once
 	clockOK    atomic.Bool  // the wall clock is trusted to validate the times in peers' records
 	policyKept atomic.Bool  // the policy in force is on disk
 	counts     writeCounts
-	gate       *admission.Gate
+	gate       *admission.Gate // enforces the rights, rate limits and quotas of writers
 	census     census
 
 	dryRuns dryRuns
 
-	seen          tokenStats // the claim names seen in valid tokens, for warnings to writers
-	warnedLockout atomic.Bool
+	seen          tokenStats  // what valid tokens look like, for warnings to writers
+	warnedLockout atomic.Bool // warnIfLockedOut has logged its warning
 	blank         atomic.Bool // the node has never held a record
 	settings      sync.Mutex  // held while the policy is replaced
 
-	given atomic.Pointer[revocation.Policy] // the configured policy with what it has inherited; not validated
-	met   map[string]*revocation.Policy     // the peers' policies that Node.join has inherited from; under settings
+	// givenPolicy is the configured policy with what it has inherited from the journal or from peers. It has not been
+	// validated.
+	given atomic.Pointer[revocation.Policy]
+	// inheritedFrom has the policies that Node.join has inherited from, by the name of the peer. policyMu guards it.
+	met map[string]*revocation.Policy
 
-	changed atomic.Pointer[[]settings.Difference] // from the settings in the journal, at the start; may be nil
+	// changedSettings lists the settings that differed from those in the journal at the start. It may be nil.
+	changed atomic.Pointer[[]settings.Difference]
 
 	filters    filters
 	replicator *replicator
-	members    *membership // nil on a single node
-	fresh      atomic.Pointer[view.Freshness]
-	elapsed    *clock.Elapsed // clock for staleness and for the timers of replication
-	after      *view.After
+	members    *membership                    // nil on a single node
+	fresh      atomic.Pointer[view.Freshness] // when the node last synced with the voters; nil on a single node
+	elapsed    *clock.Elapsed                 // the clock for staleness and for the timers of replication
+	after      *view.After                    // encodes and decodes consistency tokens
 
 	onDisk onDisk // owned by the committer of the journal; Run fills it before that starts
 
-	mu      sync.Mutex // guards the fields below
-	guard   *clock.Guard
-	reading clock.Reading
-	// replay is the progress of reading the journal, and reported the monotonic time at which that was last logged.
-	replay   journal.Progress
-	reported time.Duration
+	mu       sync.Mutex       // guards the fields below
+	guard    *clock.Guard     // filters the jumps out of the wall clock
+	reading  clock.Reading    // the latest reading of guard
+	replay   journal.Progress // how much of the journal has been read
+	reported time.Duration    // when that progress was last logged, on the monotonic clock
 }
 
 // New checks the configuration, opens the journal and takes the lock of its directory. It starts no goroutine and reads
@@ -109,10 +112,19 @@ func New(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, log: cfg.Logger.Named("node"), table: table, started: cfg.Clock.Mono(), elapsed: clock.NewElapsed(cfg.Clock), after: view.NewAfter(cfg.Key)}
+
+	n := &Node{
+		cfg:     cfg,
+		log:     cfg.Logger.Named("node"),
+		table:   table,
+		started: cfg.Clock.Mono(),
+		elapsed: clock.NewElapsed(cfg.Clock),
+		after:   view.NewAfter(cfg.Key),
+	}
 	n.limit = limit
 	n.given.Store(&cfg.Policy)
 	n.met = map[string]*revocation.Policy{}
+
 	// By default the quota of a node refuses nothing that the table has room for.
 	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
@@ -122,6 +134,7 @@ func New(cfg Config) (*Node, error) {
 		// Peers refuse all records beyond NodeRate, so refresh token rotations leave half of it to logouts.
 		Rotations: max(1, cmp.Or(cfg.NodeRate, replication.DefaultNodeRate)/2),
 	})
+
 	n.idempotency = newIdempotencyCache()
 	n.ring = newRingState()
 	n.dryRuns.recent = revocation.NewSample(sampledChecks)
@@ -130,6 +143,7 @@ func New(cfg Config) (*Node, error) {
 	n.dryRuns.due.Store(sampledAtOnce)
 	n.replicator = newReplicator(n)
 	n.setGuard(time.Time{})
+
 	if cfg.Durability == DurabilityMemory {
 		n.blank.Store(true)
 		rand.Read(n.replicator.incarnation[:])
@@ -142,6 +156,7 @@ func New(cfg Config) (*Node, error) {
 	if err := n.loadRing(); err != nil { // read the key file only after openJournal has locked the directory
 		return nil, errors.Join(err, n.Close())
 	}
+
 	if cfg.Cluster != nil {
 		if n.members, err = newMembership(n); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -155,6 +170,8 @@ func New(cfg Config) (*Node, error) {
 // writes fail and checks continue.
 func (n *Node) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
+
+	// The clock ticks from the beginning, also while the journal is read.
 	g.Go(func() error {
 		return n.every(ctx, tickEvery, func() {
 			n.tick()
@@ -163,6 +180,8 @@ func (n *Node) Run(ctx context.Context) error {
 			n.seen.rotated.Reset()
 		})
 	})
+
+	// Everything else starts once the journal has been read.
 	g.Go(func() error {
 		if err := n.start(ctx); err != nil {
 			return err
@@ -176,24 +195,29 @@ func (n *Node) Run(ctx context.Context) error {
 		if err := n.runJournal(ctx, g); err != nil {
 			return err
 		}
+
 		var logged availabilityLog
 		g.Go(func() error { return n.every(ctx, time.Second, func() { n.logAvailability(&logged) }) })
+
 		if n.members == nil {
-			// Client replicas need a list of voters.
+			// A single node is its own only voter, because client replicas need a list of voters.
 			n.setVoters(replication.Voters{Number: 1, Hash: random() | 1, Names: []string{n.cfg.Name}}, true)
 			n.setCaughtUp()
 		} else {
 			n.replicator.refreshView()
 			n.members.run(ctx, g)
 		}
+
 		g.Go(func() error { return n.replicator.run(ctx) })
 		g.Go(func() error { return n.replicator.reissues(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
 		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLowered(ctx) }) })
+
+		// This goroutine goes on as the sweeper.
 		warned := n.logLongWarnings("")
 		return n.every(ctx, n.cfg.SweepEvery, func() {
 			warned = n.logLongWarnings(warned)
-			if held, _ := n.table.Size(); held > 0 {
+			if records, _ := n.table.Size(); records > 0 {
 				n.blank.Store(false)
 			}
 			n.table.Sweep(n.Now())
@@ -203,6 +227,7 @@ func (n *Node) Run(ctx context.Context) error {
 			n.filters.sweep(n.cfg.Clock.Mono())
 		})
 	})
+
 	err := g.Wait()
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		err = nil
@@ -220,6 +245,7 @@ func (n *Node) Close() error {
 	return err
 }
 
+// every calls fn at each interval until ctx ends. It always returns nil, which suits an errgroup.
 func (n *Node) every(ctx context.Context, interval time.Duration, fn func()) error {
 	t := time.NewTicker(interval)
 	defer t.Stop()
@@ -249,7 +275,7 @@ func (n *Node) Secret(purpose string) (secret [32]byte) {
 	return secret
 }
 
-// Slack returns how long records are kept after their ExpiresAt.
+// Slack returns how long records are kept after their ExpiresAt: see [revocation.TableConfig.Slack].
 func (n *Node) Slack() time.Duration { return n.cfg.Slack }
 
 // Replayed reports whether the journal has been read. The node may still be waiting for peers: see [Node.Ready]. For

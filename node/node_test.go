@@ -19,17 +19,18 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
+// TestMain runs the tests, and fails if they leave goroutines behind.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the tests create hundreds of nodes, and few are alive at a time
 	os.Exit(leaktest.Run(m))
 }
 
 var (
-	testKey = revocation.Key{1, 2, 3}
-	start   = time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
+	testKey = revocation.Key{1, 2, 3}                      // the fingerprint key of the nodes
+	start   = time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC) // the time at which fake clocks and virtual time begin
 )
 
-// testNode runs a node until the test ends.
+// testNode is runNode for a node that runs until the test ends.
 func testNode(t *testing.T, cfg Config) *Node {
 	t.Helper()
 	n, stop := runNode(t, cfg)
@@ -37,7 +38,8 @@ func testNode(t *testing.T, cfg Config) *Node {
 	return n
 }
 
-// runNode runs a node until stop is called.
+// runNode starts a node and waits until it has caught up. The node runs until stop is called. It always has testKey. By
+// default it is named n1, has no disk, and has a fake clock that stands at start.
 func runNode(t *testing.T, cfg Config) (n *Node, stop func()) {
 	t.Helper()
 	if cfg.Name == "" {
@@ -51,10 +53,12 @@ func runNode(t *testing.T, cfg Config) (n *Node, stop func()) {
 		cfg.Clock = clocktest.New(start)
 	}
 	cfg.Store.Heap = true
+
 	n, err := New(cfg)
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
@@ -67,6 +71,7 @@ func runNode(t *testing.T, cfg Config) (n *Node, stop func()) {
 		case <-time.After(time.Millisecond):
 		}
 	}
+
 	return n, sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -78,6 +83,7 @@ func runNode(t *testing.T, cfg Config) (n *Node, stop func()) {
 	})
 }
 
+// match parses a match such as "iss=i,sub=alice".
 func match(t testing.TB, s string) revocation.Match {
 	t.Helper()
 	m, err := revocation.ParseMatch(s)
@@ -87,21 +93,22 @@ func match(t testing.TB, s string) revocation.Match {
 	return m
 }
 
-// token returns the claims of a token issued at iat that lives an hour.
+// aliceToken returns the claims of a token of alice, with jti j1 and sid s1, that was issued at iat and lives an hour.
+// extra has further members of the JSON object, or is empty.
 func token(t testing.TB, iat time.Time, extra string) *revocation.Claims {
 	t.Helper()
 	if extra != "" {
 		extra = "," + extra
 	}
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"alice","jti":"j1","sid":"s1","iat":%d,"exp":%d%s}`,
-		iat.Unix(), iat.Add(time.Hour).Unix(), extra))
+	const payload = `{"iss":"i","sub":"alice","jti":"j1","sid":"s1","iat":%d,"exp":%d%s}`
+	c, err := revocation.ParseClaims(fmt.Appendf(nil, payload, iat.Unix(), iat.Add(time.Hour).Unix(), extra))
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
 
-// write carries out one request that must not fail.
+// mustWrite carries out one request, and ends the test if that fails or is refused.
 func write(t testing.TB, n *Node, r revocation.Request) Result {
 	t.Helper()
 	results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
@@ -109,69 +116,96 @@ func write(t testing.TB, n *Node, r revocation.Request) Result {
 		t.Fatalf("Write: %v", err)
 	}
 	if results[0].Err != nil {
-		t.Fatal(results[0].Err)
+		t.Fatalf("Write refused the request: %v", results[0].Err)
 	}
 	return results[0]
 }
 
+// wantStatus ends the test unless a check of c on n has the given status.
 func wantStatus(t testing.TB, n *Node, c *revocation.Claims, want revocation.Status) {
 	t.Helper()
 	if v := n.Check(c); v.Status != want {
-		t.Fatalf("verdict %s (%s), want %s", v.Status, v.Cause, want)
+		t.Fatalf("Check = %s (%s), want %s", v.Status, v.Cause, want)
 	}
 }
 
+// deny returns a request that revokes the token of issuer i with this jti, until an hour after start.
 func deny(t testing.TB, jti string) revocation.Request {
 	return revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: start.Add(time.Hour).UnixMilli()}
 }
 
-func TestWriteThenCheck(t *testing.T) {
+// Once a revocation is written, Check, Begin with End, and Explain all report the token as revoked. The status counts
+// each write by its outcome.
+func TestWriteIsSeenByEveryKindOfCheck(t *testing.T) {
 	n := testNode(t, Config{})
 	c := token(t, start.Add(-time.Minute), "")
 	wantStatus(t, n, c, revocation.Active)
+
+	// The first write revokes the token, and the same write again is covered by it.
 	if r := write(t, n, deny(t, "j1")); r.Outcome != OutcomeRevoked || r.Rule.Class != revocation.ClassDeny {
-		t.Fatalf("outcome %s, rule %s", r.Outcome, r.Rule.Class)
+		t.Fatalf("Write = %s with class %s, want revoked with class deny", r.Outcome, r.Rule.Class)
 	}
 	wantStatus(t, n, c, revocation.Revoked)
 	if r := write(t, n, deny(t, "j1")); r.Outcome != OutcomeCovered {
-		t.Fatalf("again: %s, want covered", r.Outcome)
+		t.Fatalf("Write(the same again) = %s, want covered", r.Outcome)
 	}
+
+	// The other ways to check agree.
 	var p revocation.Pending
 	n.Begin(c, &p)
 	if v := n.End(&p); v.Status != revocation.Revoked || v.Rule.Class != revocation.ClassDeny {
-		t.Fatalf("begun and ended: %s", v.Status)
+		t.Fatalf("End = %s with class %s, want revoked with class deny", v.Status, v.Rule.Class)
 	}
 	v, steps := n.Explain(c)
 	if v.Status != revocation.Revoked || len(steps) == 0 {
-		t.Fatalf("explain: %s with %d steps", v.Status, len(steps))
+		t.Fatalf("Explain = %s with %d steps, want revoked with at least one", v.Status, len(steps))
 	}
-	past := revocation.Request{Match: match(t, "iss=i,jti=old"), ExpiresAt: start.Add(-revocation.DefaultSlack).UnixMilli()}
+
+	// Nothing is stored for a token that has long expired.
+	past := deny(t, "old")
+	past.ExpiresAt = start.Add(-revocation.DefaultSlack).UnixMilli()
 	if r := write(t, n, past); r.Outcome != OutcomeAlreadyExpired {
-		t.Fatalf("past: %s", r.Outcome)
+		t.Fatalf("Write(an expired token) = %s, want already_expired", r.Outcome)
 	}
-	if s := n.Status(); s.Writes.Revoked != 1 || s.Writes.Covered != 1 || s.Writes.AlreadyExpired != 1 || s.Table.Items != 1 {
-		t.Fatalf("status: %+v, %d items", s.Writes, s.Table.Items)
+
+	s := n.Status()
+	if s.Writes.Revoked != 1 || s.Writes.Covered != 1 || s.Writes.AlreadyExpired != 1 {
+		t.Fatalf("Status().Writes = %+v, want one each of Revoked, Covered and AlreadyExpired", s.Writes)
+	}
+	if s.Table.Items != 1 {
+		t.Fatalf("Status().Table.Items = %d, want 1", s.Table.Items)
 	}
 }
 
-// A bad item does not stop the good ones of its call, and changes nothing.
-func TestWriteBatch(t *testing.T) {
+// An invalid request is refused without stopping the other requests of its call. A call as a whole is refused if it has
+// no requests or more than MaxBatch.
+func TestBatchRefusesOnlyItsInvalidRequests(t *testing.T) {
 	n := testNode(t, Config{})
 	bad := deny(t, "j2")
-	bad.ExpiresAt = start.AddDate(2, 0, 0).UnixMilli()
-	results, receipt, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1"), bad, deny(t, "j3")}, WriteOptions{Ack: AckQuorum})
+	bad.ExpiresAt = start.AddDate(2, 0, 0).UnixMilli() // too far in the future
+	batch := []revocation.Request{deny(t, "j1"), bad, deny(t, "j3")}
+	results, receipt, err := n.Write(t.Context(), batch, WriteOptions{Ack: AckQuorum})
 	if err != nil {
 		t.Fatalf("Write: %v", err)
 	}
-	if results[0].Err != nil || results[2].Err != nil || !errors.Is(results[1].Err, revocation.ErrInvalid) {
-		t.Fatalf("results: %+v", results)
+	if results[0].Err != nil || results[2].Err != nil {
+		t.Fatalf("Write = %+v, want no error for the first and the third request", results)
 	}
-	if receipt.Durability != DurabilityMemory || receipt.Ack != AckQuorum || len(receipt.Confirmed) != 1 {
-		t.Fatalf("receipt: %+v", receipt)
+	if !errors.Is(results[1].Err, revocation.ErrInvalid) {
+		t.Fatalf("error of the invalid request = %v, want ErrInvalid", results[1].Err)
 	}
+	if receipt.Durability != DurabilityMemory {
+		t.Fatalf("receipt.Durability = %s, want memory", receipt.Durability)
+	}
+	if receipt.Ack != AckQuorum || len(receipt.Confirmed) != 1 {
+		t.Fatalf("receipt = %+v, want a quorum of one node", receipt)
+	}
+
+	// The limits of the size of a call.
 	for _, size := range []int{0, MaxBatch + 1} {
-		if _, _, err := n.Write(t.Context(), make([]revocation.Request, size), WriteOptions{}); !errors.Is(err, ErrTooMany) {
-			t.Fatalf("%d requests: %v", size, err)
+		_, _, err := n.Write(t.Context(), make([]revocation.Request, size), WriteOptions{})
+		if !errors.Is(err, ErrTooMany) {
+			t.Fatalf("Write(%d requests) = %v, want ErrTooMany", size, err)
 		}
 	}
 	full := make([]revocation.Request, MaxBatch)
@@ -179,49 +213,62 @@ func TestWriteBatch(t *testing.T) {
 		full[i] = deny(t, strconv.Itoa(i))
 	}
 	if _, _, err := n.Write(t.Context(), full, WriteOptions{}); err != nil {
-		t.Fatalf("Write: %v", err)
+		t.Fatalf("Write(MaxBatch requests) = %v, want no error", err)
 	}
 }
 
-// Before the journal has been read nothing is Active and nothing is written.
-// Each start has an epoch of its own, also on the same directory, and tells it in its status and in gossip.
-func TestEpochOfARun(t *testing.T) {
-	cfg := Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Cluster: &ClusterConfig{}, Store: ttlstore.Config{Heap: true}}
+// Each start of a node has an epoch of its own, even on the same directory. The status and gossip show the same one.
+func TestEachStartHasANewEpoch(t *testing.T) {
+	cfg := Config{
+		Name: "n1", Key: testKey, Dir: t.TempDir(), Cluster: &ClusterConfig{}, Store: ttlstore.Config{Heap: true},
+	}
 	var seen []uint64
 	for range 3 {
 		n, err := New(cfg)
 		if err != nil {
 			t.Fatalf("New: %v", err)
 		}
+
 		epoch := n.Status().Epoch
-		if epoch == 0 || slices.Contains(seen, epoch) || n.meta().Epoch != epoch {
-			t.Errorf("epoch %x after %x, %x in gossip", epoch, seen, n.meta().Epoch)
+		if epoch == 0 || slices.Contains(seen, epoch) {
+			t.Errorf("Status().Epoch = %x, want neither 0 nor one of the earlier %x", epoch, seen)
+		}
+		if n.meta().Epoch != epoch {
+			t.Errorf("epoch in gossip = %x, want %x as in the status", n.meta().Epoch, epoch)
 		}
 		seen = append(seen, epoch)
+
 		if err := n.Close(); err != nil {
 			t.Fatalf("Close: %v", err)
 		}
 	}
 }
 
-func TestNotReady(t *testing.T) {
-	n, err := New(Config{Name: "n", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start), Store: ttlstore.Config{Heap: true}})
+// Until Run has read the journal, a node answers no check with Active, refuses writes, and says why.
+func TestNodeIsNotReadyBeforeRun(t *testing.T) {
+	n, err := New(Config{
+		Name: "n", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start),
+		Store: ttlstore.Config{Heap: true},
+	})
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
 	defer n.Close()
+
 	if v := n.Check(token(t, start, "")); v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
-		t.Fatalf("verdict %s (%s)", v.Status, v.Cause)
+		t.Fatalf("Check = %s (%s), want Unknown with CauseNotReady", v.Status, v.Cause)
 	}
-	if _, _, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); !errors.Is(err, ErrNotReady) {
-		t.Fatalf("write: %v", err)
+	_, _, err = n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{})
+	if !errors.Is(err, ErrNotReady) {
+		t.Fatalf("Write = %v, want ErrNotReady", err)
 	}
 	if len(n.Ready()) != 1 {
-		t.Fatalf("ready: %q", n.Ready())
+		t.Fatalf("Ready() = %q, want one reason", n.Ready())
 	}
 }
 
-func TestConfig(t *testing.T) {
+// New returns ErrInvalid for a configuration with one missing or invalid field.
+func TestNewRefusesInvalidConfig(t *testing.T) {
 	good := Config{Name: "n", Key: testKey, Durability: DurabilityMemory}
 	for name, change := range map[string]func(*Config){
 		"no name":        func(c *Config) { c.Name = "" },
@@ -235,30 +282,34 @@ func TestConfig(t *testing.T) {
 		c := good
 		change(&c)
 		if _, err := New(c); !errors.Is(err, revocation.ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("New(%s) = %v, want ErrInvalid", name, err)
 		}
 	}
 }
 
-// In one millisecond, and with a clock that goes back, the later call wins.
-func TestBlockOrder(t *testing.T) {
+// Of a block and an unblock the later one wins, even within one millisecond, after the clock has gone back, or within
+// one call.
+func TestLaterBlockOrUnblockWins(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
 	c := token(t, start, "")
+	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
+	unblock := revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")}
+
+	// The clock stands still, except for one jump back.
 	for i := range 20 {
-		write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
+		write(t, n, block)
 		wantStatus(t, n, c, revocation.Revoked)
 		if i == 10 {
 			clk.Jump(-20 * time.Second)
 		}
-		if r := write(t, n, revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")}); r.Outcome != OutcomeUnblocked {
-			t.Fatalf("round %d: %s", i, r.Outcome)
+		if r := write(t, n, unblock); r.Outcome != OutcomeUnblocked {
+			t.Fatalf("round %d: Write(unblock) = %s, want unblocked", i, r.Outcome)
 		}
 		wantStatus(t, n, c, revocation.Active)
 	}
-	// The same within one call.
-	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
-	unblock := revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")}
+
+	// Within one call, the last request wins.
 	if _, _, err := n.Write(t.Context(), []revocation.Request{unblock, block, unblock}, WriteOptions{}); err != nil {
 		t.Fatalf("Write: %v", err)
 	}
@@ -269,60 +320,75 @@ func TestBlockOrder(t *testing.T) {
 	wantStatus(t, n, c, revocation.Revoked)
 }
 
-// After a jump, or on a machine without a clock, a cutoff at "now" would miss what it is meant for.
-func TestClockRefusesCutoffs(t *testing.T) {
+// After a jump of the clock, or with a clock that was never set, the node refuses requests that depend on "now". A
+// cutoff at the wrong time would miss the tokens that it is meant for.
+func TestUntrustedClockRefusesRequestsForNow(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
 	cutoff := revocation.Request{Match: match(t, "iss=i,sub=alice")}
 	write(t, n, cutoff)
-	refused := func(r revocation.Request) {
+	wantErrClock := func(r revocation.Request) {
 		t.Helper()
 		results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
 		if err != nil || !errors.Is(results[0].Err, ErrClock) {
-			t.Fatalf("after a jump: %v, %+v", err, results)
+			t.Fatalf("Write = %+v, %v; want a result with ErrClock", results, err)
 		}
 	}
+
+	// Right after a jump, only a request that states its own times is carried out.
 	clk.Jump(-2 * time.Hour)
-	refused(cutoff)
-	refused(revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
-	refused(revocation.Request{Match: match(t, "iss=i,sid=s1")})
-	write(t, n, deny(t, "j9")) // states its own time
+	wantErrClock(cutoff)
+	wantErrClock(revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
+	wantErrClock(revocation.Request{Match: match(t, "iss=i,sid=s1")})
+	write(t, n, deny(t, "j9"))
+
+	// Two minutes later the clock is trusted again.
 	clk.Advance(2 * time.Minute)
 	write(t, n, cutoff)
 
+	// A clock that shows 1970 was never set.
 	n = testNode(t, Config{Clock: clocktest.New(time.Unix(1000, 0))})
-	refused(cutoff)
+	wantErrClock(cutoff)
 }
 
-// A wall clock that jumps ahead makes nothing expire; when it comes back the table is as it was.
-func TestJumpForgetsNothing(t *testing.T) {
+// A wall clock that jumps ahead makes no record expire, so revoked tokens are still revoked when it comes back.
+func TestClockJumpExpiresNoRecord(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
 	write(t, n, deny(t, "j1"))
 	c := token(t, start, "")
+
 	for _, jump := range []time.Duration{2 * time.Hour, 30 * 24 * time.Hour} {
 		clk.Jump(jump)
 		n.tick()
 		n.table.Sweep(n.Now())
 		wantStatus(t, n, c, revocation.Revoked)
+
 		// A revocation whose token looks expired by the wall clock alone is stored.
 		if r := write(t, n, deny(t, "during"+jump.String())); r.Outcome != OutcomeRevoked {
-			t.Fatalf("during a jump of %s: %s", jump, r.Outcome)
+			t.Fatalf("Write during a jump of %s = %s, want revoked", jump, r.Outcome)
 		}
+
 		clk.Jump(-jump)
 		n.tick()
 		wantStatus(t, n, c, revocation.Revoked)
 	}
+
+	// When the time really passes, the records do expire.
 	clk.Advance(time.Hour + revocation.DefaultSlack + 10*time.Second)
 	n.tick()
 	n.table.Sweep(n.Now())
 	if items := n.Status().Table.Items; items != 0 {
-		t.Fatalf("%d items after their time", items)
+		t.Fatalf("the table has %d records after their expiry, want 0", items)
 	}
 }
 
-func TestFull(t *testing.T) {
+// A full node refuses new revocations with ErrFull. It goes on enforcing those that it has, and accepts a write that
+// they cover.
+func TestFullNodeRefusesOnlyNewRecords(t *testing.T) {
 	n := testNode(t, Config{Store: ttlstore.Config{MaxItems: 100, Reserve: 10}})
+
+	// There is room for 90 records, so 30 of 120 writes are refused.
 	var full int
 	for i := range 120 {
 		results, _, err := n.Write(t.Context(), []revocation.Request{deny(t, strconv.Itoa(i))}, WriteOptions{})
@@ -333,23 +399,28 @@ func TestFull(t *testing.T) {
 		case errors.Is(err, revocation.ErrFull):
 			full++
 		case err != nil:
-			t.Fatal(err)
+			t.Fatalf("Write(request %d) = %v, want no error or ErrFull", i, err)
 		}
 	}
 	if full != 30 {
 		t.Fatalf("%d writes refused, want 30", full)
 	}
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","jti":"0","iat":%d,"exp":%d}`, start.Unix(), start.Add(time.Hour).Unix()))
+
+	// The first revocation was not evicted to make room.
+	const payload = `{"iss":"i","jti":"0","iat":%d,"exp":%d}`
+	c, err := revocation.ParseClaims(fmt.Appendf(nil, payload, start.Unix(), start.Add(time.Hour).Unix()))
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Revoked)
 	if r := write(t, n, deny(t, "0")); r.Outcome != OutcomeCovered {
-		t.Fatalf("covered write at the limit: %s", r.Outcome)
+		t.Fatalf("Write(the first request again) = %s, want covered", r.Outcome)
 	}
 }
 
-func TestIdempotency(t *testing.T) {
+// For ten minutes, a retry with the same idempotency key gets the first result. Otherwise it would move the cutoff, and
+// revoke a login that was made in between.
+func TestRetryWithIdempotencyKeyDoesNotMoveCutoff(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
 	cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
@@ -357,92 +428,115 @@ func TestIdempotency(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Write: %v", err)
 	}
+
+	// A retry after five minutes leaves a login from the second minute valid.
 	clk.Advance(5 * time.Minute)
 	again, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: "k"})
 	if err != nil || again[0].Rule.Value != first[0].Rule.Value || again[0].Outcome != OutcomeRevoked {
-		t.Fatalf("retry: %v, %+v; first %+v", err, again, first)
+		t.Fatalf("Write(retry) = %+v, %v; want the first result %+v", again, err, first)
 	}
 	wantStatus(t, n, token(t, start.Add(2*time.Minute), ""), revocation.Active)
+
+	// The key cannot be used for another request.
 	other := []revocation.Request{{Match: match(t, "iss=i,sub=bob")}}
-	if _, _, err := n.Write(t.Context(), other, WriteOptions{IdempotencyKey: "k"}); !errors.Is(err, ErrIdempotencyConflict) {
-		t.Fatalf("other request: %v", err)
+	_, _, err = n.Write(t.Context(), other, WriteOptions{IdempotencyKey: "k"})
+	if !errors.Is(err, ErrIdempotencyConflict) {
+		t.Fatalf("Write(another request, the same key) = %v, want ErrIdempotencyConflict", err)
 	}
+
+	// After more than ten minutes the key is forgotten.
 	clk.Advance(6 * time.Minute)
 	later, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: "k"})
 	if err != nil || later[0].Rule.Value <= first[0].Rule.Value {
-		t.Fatalf("after ten minutes: %v, %+v", err, later)
+		t.Fatalf("Write(after 11 minutes) = %+v, %v; want a cutoff later than %d", later, err, first[0].Rule.Value)
 	}
+
 	long := make([]byte, maxKey+1)
-	if _, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: string(long)}); !errors.Is(err, revocation.ErrInvalid) {
-		t.Fatalf("long key: %v", err)
+	_, _, err = n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: string(long)})
+	if !errors.Is(err, revocation.ErrInvalid) {
+		t.Fatalf("Write(a key that is too long) = %v, want ErrInvalid", err)
 	}
 }
 
-func TestCalls(t *testing.T) {
+// The idempotency cache forgets a call that fails, and lets a waiting caller take over. When it is full of successful
+// calls, it refuses new keys instead of evicting a result early.
+func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 	c := newIdempotencyCache()
 	c.limit = 3
-	one := make([]revocation.Request, 1)
-	ok := func() (writeProgress, error) { return writeProgress{results: []Result{{Outcome: OutcomeRevoked}}}, nil }
-	failed := errors.New("failed")
+	oneRequest := make([]revocation.Request, 1)
+	succeed := func() (writeProgress, error) { return writeProgress{results: []Result{{Outcome: OutcomeRevoked}}}, nil }
+	errFailed := errors.New("failed")
+	fail := func() (writeProgress, error) { return writeProgress{}, errFailed }
 
-	// A call that failed is forgotten, also when it panicked.
-	if _, err := c.do(t.Context(), 0, "a", one, func() (writeProgress, error) { return writeProgress{}, failed }); !errors.Is(err, failed) {
-		t.Fatal(err)
+	// A call that fails or panics is forgotten.
+	if _, err := c.do(t.Context(), 0, "a", oneRequest, fail); !errors.Is(err, errFailed) {
+		t.Fatalf("do(a failing call) = %v, want its error", err)
 	}
 	func() {
 		defer func() { _ = recover() }()
-		_, _ = c.do(t.Context(), 0, "a", one, func() (writeProgress, error) { panic("x") })
+		_, _ = c.do(t.Context(), 0, "a", oneRequest, func() (writeProgress, error) { panic("x") })
 	}()
 	if len(c.byKey) != 0 || c.order.Len() != 0 || c.held != 0 {
-		t.Fatalf("left behind: %d keys, %d in order, %d results", len(c.byKey), c.order.Len(), c.held)
+		t.Fatalf("the cache has %d keys, %d calls and %d results, want none", len(c.byKey), c.order.Len(), c.held)
 	}
 
-	// Others wait for the first; the next takes over when it fails.
+	// Callers with the same key wait for the first call. When that fails, one of them takes over.
 	entered, release := make(chan struct{}), make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_, _ = c.do(t.Context(), 0, "b", one, func() (writeProgress, error) { close(entered); <-release; return writeProgress{}, failed })
+		_, _ = c.do(t.Context(), 0, "b", oneRequest, func() (writeProgress, error) {
+			close(entered)
+			<-release
+			return fail()
+		})
 	})
 	<-entered
 	var calls int
 	wg.Go(func() {
-		if _, err := c.do(t.Context(), 0, "b", one, func() (writeProgress, error) { calls++; return ok() }); err != nil {
-			t.Error(err)
+		countAndSucceed := func() (writeProgress, error) {
+			calls++
+			return succeed()
+		}
+		if _, err := c.do(t.Context(), 0, "b", oneRequest, countAndSucceed); err != nil {
+			t.Errorf("do(a caller that waits) = %v, want no error", err)
 		}
 	})
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := c.do(canceled, 0, "b", one, ok); !errors.Is(err, context.Canceled) && err != nil {
-		t.Errorf("a waiting caller that goes away: %v", err)
+	if _, err := c.do(canceled, 0, "b", oneRequest, succeed); !errors.Is(err, context.Canceled) && err != nil {
+		t.Errorf("do(a caller that gives up) = %v, want context.Canceled or no error", err)
 	}
 	close(release)
 	wg.Wait()
 	if calls > 1 {
-		t.Fatalf("%d calls took over", calls)
+		t.Fatalf("%d calls took over, want at most 1", calls)
 	}
 
-	// The limit counts results and is loud; room returns after ten minutes.
+	// With b, c and d the cache is full, and stays so for ten minutes.
 	for _, key := range []string{"c", "d"} {
-		if _, err := c.do(t.Context(), 0, key, one, ok); err != nil {
-			t.Fatal(err)
+		if _, err := c.do(t.Context(), 0, key, oneRequest, succeed); err != nil {
+			t.Fatalf("do(%s) = %v, want no error", key, err)
 		}
 	}
-	if _, err := c.do(t.Context(), idempotencyTTL, "e", one, ok); !errors.Is(err, ErrBusy) {
-		t.Fatalf("beyond the limit: %v", err)
+	if _, err := c.do(t.Context(), idempotencyTTL, "e", oneRequest, succeed); !errors.Is(err, ErrBusy) {
+		t.Fatalf("do(a fourth key) = %v, want ErrBusy", err)
 	}
-	if _, err := c.do(t.Context(), idempotencyTTL+1, "e", one, ok); err != nil {
-		t.Fatalf("after ten minutes: %v", err)
+	if _, err := c.do(t.Context(), idempotencyTTL+1, "e", oneRequest, succeed); err != nil {
+		t.Fatalf("do(a fourth key, after ten minutes) = %v, want no error", err)
 	}
+
 	c.sweep(3 * idempotencyTTL)
 	if c.held != 0 || c.order.Len() != 0 {
-		t.Fatalf("%d results held after the sweep", c.held)
+		t.Fatalf("after the sweep the cache has %d results of %d calls, want none", c.held, c.order.Len())
 	}
 }
 
-// Writers and checks run beside each other; what was acknowledged is seen at once.
-func TestConcurrent(t *testing.T) {
+// A check sees a write as soon as that has returned, while other writes, checks and sweeps run concurrently. No
+// reservation is left at the end.
+func TestAcknowledgedWriteIsSeenUnderConcurrency(t *testing.T) {
 	n := testNode(t, Config{Clock: clock.System()})
 	now := time.Now()
+
 	var wg sync.WaitGroup
 	for w := range 4 {
 		wg.Go(func() {
@@ -451,12 +545,14 @@ func TestConcurrent(t *testing.T) {
 				r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 				results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
 				if err != nil || results[0].Err != nil {
-					t.Errorf("write: %v, %+v", err, results)
+					t.Errorf("Write(%s) = %+v, %v; want no error", jti, results, err)
 					return
 				}
-				c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","jti":%q,"iat":%d,"exp":%d}`, jti, now.Unix(), now.Add(time.Hour).Unix()))
+
+				const payload = `{"iss":"i","jti":%q,"iat":%d,"exp":%d}`
+				c, err := revocation.ParseClaims(fmt.Appendf(nil, payload, jti, now.Unix(), now.Add(time.Hour).Unix()))
 				if err != nil || n.Check(c).Status != revocation.Revoked {
-					t.Errorf("%s: acknowledged and not seen (%v)", jti, err)
+					t.Errorf("Check(%s) after its write is not Revoked (error of ParseClaims: %v)", jti, err)
 					return
 				}
 				if i%50 == 0 {
@@ -466,11 +562,13 @@ func TestConcurrent(t *testing.T) {
 		})
 	}
 	wg.Wait()
+
 	if pending := n.gate.Pending(); pending != 0 {
-		t.Fatalf("%d records are pending at the end", pending)
+		t.Fatalf("gate.Pending() at the end = %d, want 0", pending)
 	}
 }
 
+// Check, Begin and End allocate nothing, because they run for every request of an application.
 func TestCheckAllocatesNothing(t *testing.T) {
 	n := testNode(t, Config{})
 	write(t, n, deny(t, "j1"))
@@ -478,41 +576,43 @@ func TestCheckAllocatesNothing(t *testing.T) {
 	c := token(t, start, "")
 	var p revocation.Pending
 	if allocs := testing.AllocsPerRun(100, func() { n.Check(c); n.Begin(c, &p); n.End(&p) }); allocs != 0 {
-		t.Fatalf("%v allocations in a check", allocs)
+		t.Fatalf("Check, Begin and End allocate %v times, want 0", allocs)
 	}
 }
 
-// contender lifts a block with a later stamp, so many times, as a node does whose clock is ahead. It is a clock,
-// because a write reads that after its merge.
+// unblockingClock plays another node whose clock is ahead: it overrides a block with an unblock that has a later
+// timestamp. It is a clock only to get a hook, because a write reads the clock after it has merged its records.
 type contender struct {
 	clock.Clock
 	mu    sync.Mutex
 	node  *Node
-	block revocation.Record
-	times int
+	block revocation.Record // the block to override
+	times int               // how many more times to do so
 }
 
 func (c *contender) Mono() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.times > 0 {
-		if lift, _, ok := c.node.table.Held(c.block, c.node.Now()); ok && lift.Class == revocation.ClassBlock {
+		if stored, _, ok := c.node.table.Held(c.block, c.node.Now()); ok && stored.Class == revocation.ClassBlock {
 			c.times--
-			lift.Class, lift.Value = revocation.ClassUnblock, lift.Value+1
-			_, _ = c.node.table.Merge(lift, 1, c.node.Now(), false)
+			stored.Class = revocation.ClassUnblock
+			stored.Value++
+			_, _ = c.node.table.Merge(stored, 1, c.node.Now(), false)
 		}
 	}
 	return c.Clock.Mono()
 }
 
-// What keeps losing is never acknowledged as in force, and what goes with it in a call stays what it was.
-func TestSuperseded(t *testing.T) {
-	for times := range maxRestamps + 3 {
+// A block that loses to a concurrent unblock is written again, up to maxRewrites times. If it still loses, it gets
+// ErrSuperseded instead of an acknowledgement. The other requests of its call are not affected.
+func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
+	for losses := range maxRestamps + 3 {
 		clk := &contender{Clock: clocktest.New(start)}
 		n := testNode(t, Config{Clock: clk})
 		requests := []revocation.Request{
 			{Match: match(t, "iss=i,sub=bob")},
-			{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")},
+			{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}, // the block that loses
 			{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")},
 			{Action: revocation.Unblock, Match: match(t, "iss=i,sub=carol")},
 		}
@@ -521,75 +621,94 @@ func TestSuperseded(t *testing.T) {
 			t.Fatalf("plan: %v", err)
 		}
 		clk.mu.Lock()
-		clk.node, clk.block, clk.times = n, n.table.Record(plan.Main()), times
+		clk.node = n
+		clk.block = n.table.Record(plan.Main())
+		clk.times = losses
 		clk.mu.Unlock()
 
 		o := WriteOptions{IdempotencyKey: "k"}
 		results, receipt, err := n.Write(t.Context(), requests, o)
 		if err != nil || len(receipt.Positions) != 1 {
-			t.Fatalf("%d: %+v %v", times, receipt, err)
+			t.Fatalf("%d losses: Write = %+v, %v; want a receipt with one position", losses, receipt, err)
 		}
 		if r := results[0]; r.Outcome != OutcomeRevoked || r.Rule.Value != start.UnixMilli() {
-			t.Errorf("%d: the cutoff beside it: %+v", times, r)
+			t.Errorf("%d losses: result for bob = %+v, want revoked with a cutoff at the start", losses, r)
 		}
+		if results[3].Outcome != OutcomeUnblocked {
+			t.Errorf("%d losses: result of carol's unblock = %+v, want unblocked", losses, results[3])
+		}
+
 		c := token(t, start.Add(time.Second), "")
-		if times <= maxRestamps {
-			if results[1].Err != nil || results[1].Outcome != OutcomeRevoked || results[2].Outcome != OutcomeRevoked || results[3].Outcome != OutcomeUnblocked {
-				t.Errorf("%d: %+v", times, results)
+		if losses <= maxRestamps {
+			if results[1].Err != nil || results[1].Outcome != OutcomeRevoked {
+				t.Errorf("%d losses: result of alice's block = %+v, want revoked", losses, results[1])
+			}
+			if results[2].Outcome != OutcomeRevoked {
+				t.Errorf("%d losses: result of carol's block = %+v, want revoked", losses, results[2])
 			}
 			wantStatus(t, n, c, revocation.Revoked)
 		} else {
-			if !errors.Is(results[1].Err, ErrSuperseded) || results[1].Outcome != 0 || results[3].Outcome != OutcomeUnblocked {
-				t.Errorf("%d: %+v", times, results)
+			if !errors.Is(results[1].Err, ErrSuperseded) || results[1].Outcome != 0 {
+				t.Errorf("%d losses: result of alice's block = %+v, want ErrSuperseded", losses, results[1])
 			}
 			wantStatus(t, n, c, revocation.Active)
+
+			// The failure is not cached, so a retry with the same key gets a new timestamp and wins.
 			results, _, err = n.Write(t.Context(), requests, o)
-			if err != nil || results[1].Err != nil { // a retry stamps anew
-				t.Errorf("%d: again: %+v %v", times, results, err)
+			if err != nil || results[1].Err != nil {
+				t.Errorf("%d losses: Write(retry) = %+v, %v; want no error for alice's block", losses, results, err)
 			}
 		}
+
 		if v := n.Check(claims(t, `"sub":"carol"`)); v.Status != revocation.Active {
-			t.Errorf("%d: what was blocked and unblocked in one call is %s", times, v.Status)
+			t.Errorf("%d losses: Check(carol, blocked and unblocked in one call) = %s, want Active", losses, v.Status)
 		}
 	}
 }
 
-// A retry of a block that was acknowledged does not undo the unblock behind it.
-func TestRetryBehindUnblock(t *testing.T) {
+// A retry of an acknowledged block, with the same idempotency key, does not undo an unblock that came after the block.
+func TestRetriedBlockDoesNotUndoLaterUnblock(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
 	block := []revocation.Request{{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}}
+
+	// The block and its first retry are each followed by an unblock.
 	for range 2 {
 		results, _, err := n.Write(t.Context(), block, WriteOptions{IdempotencyKey: "k"})
 		if err != nil || results[0].Outcome != OutcomeRevoked {
-			t.Fatal(results, err)
+			t.Fatalf("Write(block) = %+v, %v; want revoked", results, err)
 		}
 		clk.Advance(time.Second)
 		write(t, n, revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")})
 	}
 	wantStatus(t, n, token(t, start.Add(time.Second), ""), revocation.Active)
+
+	// The last retry gets the cached result, and alice stays unblocked.
 	results, _, err := n.Write(t.Context(), block, WriteOptions{IdempotencyKey: "k"})
 	if err != nil || results[0].Outcome != OutcomeRevoked {
-		t.Fatal(results, err)
+		t.Fatalf("Write(retry of the block) = %+v, %v; want revoked", results, err)
 	}
 	wantStatus(t, n, token(t, start.Add(time.Second), ""), revocation.Active)
 }
 
-// Whoever asks is told when the parts of a write ended, in order; what an earlier call has done is not among them.
-func TestWriteTiming(t *testing.T) {
+// WriteOptions.Timing receives the ends of the phases of a write, in order. A retry that gets a cached result runs only
+// the last phase.
+func TestTimingHasThePhasesThatRan(t *testing.T) {
 	n := testNode(t, Config{Clock: clock.System()})
 	r := []revocation.Request{{Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
+
 	var first, again Timing
 	if _, _, err := n.Write(t.Context(), r, WriteOptions{Timing: &first, IdempotencyKey: "k"}); err != nil {
 		t.Fatalf("Write: %v", err)
 	}
 	if !(0 < first.Validated && first.Validated <= first.Durable && first.Durable <= first.Confirmed) {
-		t.Errorf("%+v", first)
+		t.Errorf("Timing = %+v, want 0 < Validated <= Durable <= Confirmed", first)
 	}
+
 	if _, _, err := n.Write(t.Context(), r, WriteOptions{Timing: &again, IdempotencyKey: "k"}); err != nil {
 		t.Fatalf("Write: %v", err)
 	}
 	if again.Validated != 0 || again.Durable != 0 || again.Confirmed <= 0 {
-		t.Errorf("a repeated call: %+v", again)
+		t.Errorf("Timing of the retry = %+v, want only Confirmed to be set", again)
 	}
 }

@@ -15,22 +15,26 @@ func (n *Node) Obstacles() map[string]string {
 	if !n.caughtUp.Load() { // Ready says why
 		return found
 	}
+
 	if err := n.gate.Full(); err != nil {
 		found["full"] = "the " + err.Error() + ". An admin can still block users"
 	}
 	if errors.Is(n.writable(), ErrClock) || !n.datesCutoffs(n.tick()) {
 		found["clock"] = "the wall clock has jumped, or has not agreed with those of the other nodes: check NTP"
 	}
-	// A view gets as old as ProbeEvery between two probes.
+
+	// Even a healthy node becomes as stale as ProbeEvery between two probes, so the limit allows for that.
 	if f := n.fresh.Load(); n.members != nil && f != nil &&
 		f.Age(n.elapsed.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
 		found["quorum"] = "there is no quorum: start the voters that revokd members shows as down, " +
 			"or run revokd voters accept-loss if they are lost"
-		// A node that gossips is not lost, and giving it up would split the cluster.
+		// Do not suggest accept-loss for a voter that still gossips: it is not lost, and giving it up would split the
+		// cluster. Nor does accept-loss help before there are voters.
 		if why := n.members.waitingFor(); why.Code == notready.NoStream || n.Voters().Config.IsZero() {
 			found["quorum"] = "there is no quorum: " + why.Message
 		}
 	}
+
 	if list := n.members.peerDifferences().roles(); len(list) > 0 {
 		found["claims"] = "some nodes log out by the wrong claim: give all the same " + settings.Names(list)
 	}

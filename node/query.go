@@ -36,8 +36,8 @@ func (n *Node) AfterCutoff(m revocation.Match) revocation.Outlook {
 	return n.seen.all.Outlook(n.Policy(), revocation.Revocation{Match: m, Class: revocation.ClassIssuedBefore}, n.Now())
 }
 
-// Doubts returns the notes that say why the ids in place match no token, or may match none. For revokd's own packages
-// only.
+// Doubts returns the notes that say why a revocation for the ids in the given [revocation.Place] would match no token,
+// or might match none. For revokd's own packages only.
 func (n *Node) Doubts(place revocation.Place) []revocation.Note {
 	notes := n.noMatchNotes(&revocation.Request{Match: place.Match, Also: place.Also}, nil)
 	if note, ok := n.seen.all.Unmatched(n.Policy(), place.Match); ok && len(notes) == 0 && len(place.Also) == 0 {

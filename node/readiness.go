@@ -8,37 +8,42 @@ import (
 	"github.com/revokd/revokd/internal/stall"
 )
 
-// Ready returns the reasons why the node is not ready, or nothing if it is. On a ready node, checks with default
-// options can answer Active. Known revocations are reported as Revoked even before that.
+// Ready returns the reasons why the node is NOT ready, so an empty result means that it is ready. On a ready node,
+// checks with default options can answer Active. Known revocations are reported as Revoked even before that.
 func (n *Node) Ready() []string { return notready.Messages(n.notReady()) }
 
+// The server gets the reasons with their codes through this hook, so that they need not be part of the public API.
 func init() { notready.OfNode = func(n any) []notready.Reason { return n.(*Node).notReady() } }
 
-func (n *Node) notReady() (waiting []notready.Reason) {
+// notReady returns the reasons behind [Node.Ready].
+func (n *Node) notReady() (reasons []notready.Reason) {
 	switch {
 	case !n.replayed.Load():
 		n.mu.Lock()
-		waiting = append(waiting, notready.Plain("the journal is being read: "+n.replay.String()))
+		reasons = append(reasons, notready.Plain("the journal is being read: "+n.replay.String()))
 		n.mu.Unlock()
 	case !n.available():
-		waiting = append(waiting, n.members.waitingFor())
+		reasons = append(reasons, n.members.waitingFor())
 	}
+
+	// A node that answers checks is still not ready if it cannot take writes.
 	if why := n.members.heldBack(); why != "" {
-		waiting = append(waiting, notready.New(notready.NewNodeClaimNames, why))
+		reasons = append(reasons, notready.New(notready.NewNodeClaimNames, why))
 	}
 	if why := n.replicator.paused(); why != "" {
-		waiting = append(waiting, notready.Plain(why))
+		reasons = append(reasons, notready.Plain(why))
 	}
+
 	if err := n.diskError(); errors.Is(err, stall.ErrOverdue) {
-		waiting = append(waiting, notready.Plain("the disk hangs: "+stall.ErrOverdue.Error()+
+		reasons = append(reasons, notready.Plain("the disk hangs: "+stall.ErrOverdue.Error()+
 			"; the node recovers when the disk of --data-dir answers"))
 	} else if err != nil {
-		waiting = append(waiting, notready.Plain("the disk refuses writes: "+err.Error()+
+		reasons = append(reasons, notready.Plain("the disk refuses writes: "+err.Error()+
 			"; free space in --data-dir, or repair the disk and restart"))
 	} else if n.journal != nil && n.replayed.Load() && !n.policyKept.Load() {
-		waiting = append(waiting, notready.Plain("the policy in force is not on disk yet"))
+		reasons = append(reasons, notready.Plain("the policy in force is not on disk yet"))
 	}
-	return waiting
+	return reasons
 }
 
 // DiskFailed reports whether the journal's disk refuses writes or hangs. For revokd's own packages only.
@@ -53,7 +58,7 @@ func (n *Node) available() bool {
 	return n.members == nil || f != nil && f.Age(n.elapsed.Mono(), false) <= n.cfg.MaxStaleness
 }
 
-// setCaughtUp marks the table as complete. From then on a check that finds no record may answer Active.
+// setCaughtUp records that the node has caught up. From then on a check that finds no record may answer Active.
 func (n *Node) setCaughtUp() {
 	if n.caughtUp.CompareAndSwap(false, true) {
 		if n.members != nil && n.members.gossip != nil {
@@ -68,34 +73,36 @@ const startupGrace = 10 * time.Second
 
 // availabilityLog is the state that logAvailability keeps in order to log each change only once.
 type availabilityLog struct {
-	before bool // the node has been available at some time since the start
-	lost   bool // the current outage has been logged
-	since  time.Duration
-	paused string // the last result of replica.paused
+	before bool          // the node has been available at some time since the start
+	lost   bool          // the current outage has been logged
+	since  time.Duration // when that was logged, on the monotonic clock
+	paused string        // why writes were paused at the last call; empty if they were not
 }
 
 // logAvailability logs when checks start to return Unknown, with the reason, and when they recover. It does the same
 // for a pause of writes.
-func (n *Node) logAvailability(a *availabilityLog) {
-	now, answers := n.cfg.Clock.Mono(), n.available()
+func (n *Node) logAvailability(state *availabilityLog) {
+	now := n.cfg.Clock.Mono()
+	available := n.available()
 	switch {
-	case answers && a.lost:
-		n.log.Info("checks get real answers again", "after", (now - a.since).Round(time.Second).String())
-		a.lost = false
-	case !answers && !a.lost && (a.before || now >= n.started+startupGrace):
+	case available && state.lost:
+		n.log.Info("checks get real answers again", "after", (now - state.since).Round(time.Second).String())
+		state.lost = false
+	case !available && !state.lost && (state.before || now >= n.started+startupGrace):
 		n.log.Warn("checks are answered Unknown, except for known revocations",
 			"because", n.members.waitingFor().Message)
-		a.lost, a.since = true, now
+		state.lost = true
+		state.since = now
 	}
-	a.before = a.before || answers
+	state.before = state.before || available
 
 	paused := n.replicator.paused()
 	switch paused {
-	case a.paused:
+	case state.paused:
 	case "":
 		n.log.Info("writes are accepted again")
 	default:
 		n.log.Warn("writes are refused", "because", paused)
 	}
-	a.paused = paused
+	state.paused = paused
 }

@@ -12,15 +12,18 @@ import (
 	"github.com/revokd/revokd/internal/settings"
 )
 
-// waitingFor explains why this node is not available: the first obstacle, with its cause. The message stays the same as
-// long as the cause does.
+// whyUnavailable explains why checks on this node cannot answer Active: the first obstacle, with its cause. The message
+// stays the same as long as the cause does. m may be nil.
 func (m *membership) waitingFor() notready.Reason {
 	if m == nil {
 		return notready.Plain("the node is starting")
 	}
+
 	st := m.status.Load()
 	connected, behind := m.n.replicator.others()
-	first, _ := m.firstVoters()
+	firstVoters, _ := m.firstVoters()
+
+	// First come the problems with reaching other nodes. A zero st.Config means that there is no list of voters yet.
 	var why []notready.Reason
 	if m.gossip == nil && len(connected) == 0 {
 		why = append(why, notready.Plain("no other node is connected"))
@@ -38,16 +41,18 @@ func (m *membership) waitingFor() notready.Reason {
 	if awaited := m.awaitedFirst(connected); awaited != "" && st.Config.IsZero() {
 		why = append(why, notready.New(notready.FirstVoterMissing, awaited))
 	}
-	claims := m.peerDifferences().roles()
+
+	// Then comes what the node lacks: a list of voters, the records of the others, or a quorum.
+	differentClaims := m.peerDifferences().roles()
 	switch {
-	case st.Config.IsZero() && len(claims) > 0:
+	case st.Config.IsZero() && len(differentClaims) > 0:
 		why = append(why, notready.New(notready.ClaimNames,
-			"no voters yet: the nodes have different claim names: "+settings.Names(claims)))
+			"no voters yet: the nodes have different claim names: "+settings.Names(differentClaims)))
 	case st.Config.IsZero() && len(st.Waits) > 0 && strings.HasPrefix(st.Waits[0], notready.KnownVoters):
 		why = append(why, notready.New(notready.Restored, "no voters yet: "+strings.Join(st.Waits, "; ")))
 	case st.Config.IsZero() && len(st.Waits) > 0:
 		why = append(why, notready.Plain("no voters yet: "+strings.Join(st.Waits, "; ")))
-	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(first, m.n.cfg.Name):
+	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(firstVoters, m.n.cfg.Name):
 		why = append(why, notready.Plain(
 			"no voters yet, and this node is not one of the first voters, so it only joins"))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && behind > 0:
@@ -59,7 +64,7 @@ func (m *membership) waitingFor() notready.Reason {
 		why = append(why, notready.New(notready.NoFirstVoters,
 			"no voters yet, and this node was not told to form the first list: "+
 				"the nodes of a new cluster need --first-voters with their names"))
-	case st.Config.IsZero():
+	case st.Config.IsZero(): // no node is connected, which why says already
 	case !m.n.caughtUp.Load() && behind == 0:
 		why = append(why, notready.Plain("this node must catch up with another one"))
 	case !m.n.caughtUp.Load():
@@ -73,17 +78,20 @@ func (m *membership) waitingFor() notready.Reason {
 		why = append(why, notready.New(notready.NoQuorum, "no view of a majority of the voters: ").
 			Because(absent, ", "))
 	}
-	if st.Config.IsZero() && m.gossip != nil && len(connected) > 0 { // without a session, unmet has named them
+
+	// If no node is connected at all, whyNoPeer has named the unreached members already.
+	if st.Config.IsZero() && m.gossip != nil && len(connected) > 0 {
 		why = append(why, m.unreached(connected)...)
 	}
 	return notready.Reason{}.Because(why, "; ")
 }
 
-// unmet explains why no peer is connected. It returns nil if one is.
+// whyNoPeer explains why no peer is connected. It returns nil if one is.
 func (m *membership) unmet(connected []string, st *voters.Status) []notready.Reason {
 	if len(connected) > 0 {
 		return nil
 	}
+
 	causes := m.unreached(connected)
 	if len(causes) == 0 {
 		causes = notready.OfGossip(m.gossip)
@@ -98,12 +106,13 @@ func (m *membership) unmet(connected []string, st *voters.Status) []notready.Rea
 	return []notready.Reason{notready.Plain("no other node is connected: none has been found yet")}
 }
 
-// unreached returns a reason for each member that gossip reaches, but that has no session or has not sent its settings.
-// Those are fetched from the address that it advertises, which may be wrong although it has opened a session itself.
+// unreachedMembers returns a reason for each member that gossip reaches, but that has no session or has not sent its
+// settings. A session alone does not prove that the member's advertised address is right, because the member may have
+// dialed this node. The settings do, because they are fetched from that address.
 func (m *membership) unreached(connected []string) (reasons []notready.Reason) {
 	for _, p := range m.gossip.Members() {
-		_, heard := m.peerDifferences()[p.Name]
-		reached := slices.Contains(connected, p.Name) && (heard || m.n.cfg.Digests == nil)
+		_, hasSettings := m.peerDifferences()[p.Name]
+		reached := slices.Contains(connected, p.Name) && (hasSettings || m.n.cfg.Digests == nil)
 		if !reached && p.Name != m.n.cfg.Name && p.Status != cluster.Left && p.Status != cluster.Dead {
 			reasons = append(reasons, m.noSession(p))
 		}
@@ -111,7 +120,7 @@ func (m *membership) unreached(connected []string) (reasons []notready.Reason) {
 	return reasons
 }
 
-// noSession returns the reason why there is no session with a member that gossip reaches.
+// whyNoSession returns the reason why there is no session with a member that gossip reaches.
 func (m *membership) noSession(p cluster.Member) notready.Reason {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -122,46 +131,52 @@ func (m *membership) noSession(p cluster.Member) notready.Reason {
 	return notready.New(notready.NoStream, fmt.Sprintf("no stream to %s at %s: %s", p.Name, p.Meta.APIAddr, why))
 }
 
-// absent explains, for each voter that does not count towards a quorum, why it does not.
-func (m *membership) absent(connected []string, st *voters.Status) (list []notready.Reason) {
-	status := map[string]cluster.Member{}
+// absentVoters explains, for each voter that does not count towards a quorum, why it does not.
+func (m *membership) absent(connected []string, st *voters.Status) (reasons []notready.Reason) {
+	members := map[string]cluster.Member{}
 	if m.gossip != nil {
 		for _, p := range m.gossip.Members() {
-			status[p.Name] = p
+			members[p.Name] = p
 		}
 	}
+
 	for _, v := range st.Config.Voters {
-		p, met := status[v.Name]
+		p, known := members[v.Name]
 		switch {
 		case v.Name == m.n.cfg.Name && v.Incarnation == voters.Incarnation(m.n.replicator.incarnation) && !v.Silent:
+		// This node counts.
 		case v.Name == m.n.cfg.Name:
-			list = append(list, notready.Plain("this node has other data than before and has to catch up"))
+			reasons = append(reasons, notready.Plain("this node has other data than before and has to catch up"))
 		case slices.Contains(st.Changed, v.Name):
-			list = append(list, notready.New(notready.DataLost, v.Name+" has lost the data that it voted with", v.Name))
+			reasons = append(reasons,
+				notready.New(notready.DataLost, v.Name+" has lost the data that it voted with", v.Name))
 		case v.Silent && slices.Contains(connected, v.Name):
-			list = append(list, notready.Plain(v.Name+" has other data than before and has to catch up"))
+			reasons = append(reasons, notready.Plain(v.Name+" has other data than before and has to catch up"))
 		case slices.Contains(connected, v.Name):
-		case !met:
-			list = append(list, notready.Plain(v.Name+" has not been seen"))
+		// A connected voter counts.
+		case !known:
+			reasons = append(reasons, notready.Plain(v.Name+" has not been seen"))
 		case p.Status == cluster.Alive || p.Status == cluster.Suspect:
-			list = append(list, m.noSession(p))
+			reasons = append(reasons, m.noSession(p))
 		default:
-			list = append(list, notready.Plain(v.Name+" is "+p.Status.String()))
+			reasons = append(reasons, notready.Plain(v.Name+" is "+p.Status.String()))
 		}
 	}
-	return list
+	return reasons
 }
 
-// others returns the connected peer nodes, and the most records by which this node lags behind any one of them.
+// connectedNodes returns the connected peer nodes, and the most records by which this node lags behind any one of them.
 func (r *replicator) others() (names []string, behind uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {
 		return nil, 0
 	}
+
 	for _, p := range r.core.Peers() {
 		if !p.Client && p.Incarnation != (replication.Incarnation{}) {
-			names, behind = append(names, p.Name), max(behind, p.Ahead)
+			names = append(names, p.Name)
+			behind = max(behind, p.Ahead)
 		}
 	}
 	return names, behind

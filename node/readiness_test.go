@@ -5,7 +5,9 @@ import (
 	"testing"
 )
 
-func TestVotersWarnings(t *testing.T) {
+// A cluster warns if the failure of one more voter would lose the quorum. A single voter does not warn, and neither
+// does a cluster that has lost its quorum already.
+func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		voters, down int
@@ -15,7 +17,7 @@ func TestVotersWarnings(t *testing.T) {
 		{2, 0, "two voters acknowledge a write from one disk"},
 		{3, 0, ""},
 		{3, 1, "one more failure loses the quorum: only 2 of 3"},
-		{3, 2, ""}, // it is lost already
+		{3, 2, ""}, // the quorum is lost already
 		{4, 1, "one more failure loses the quorum: only 3 of 4"},
 		{5, 1, ""},
 	} {

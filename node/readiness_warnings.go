@@ -14,15 +14,16 @@ func (n *Node) Warnings() []string {
 	return slices.Concat(n.members.votersWarnings(), n.replicator.originWarnings(), n.settingsWarnings())
 }
 
-// votersWarnings warns if the quorum depends on each voter that is left. A single node gets no warning, because that is
-// a choice, and neither does a lost quorum, which [Node.Obstacles] reports.
+// votersWarnings warns if the failure of one more voter would lose the quorum. A cluster of one node gets no warning,
+// because that is the operator's choice. Neither does a quorum that is lost already, which [Node.Obstacles] reports.
 func (m *membership) votersWarnings() []string {
 	if m == nil {
 		return nil
 	}
 	st := m.status.Load()
 	connected, _ := m.n.replicator.others()
-	voters, absent := len(st.Config.Voters), len(m.absent(connected, st))
+	voters := len(st.Config.Voters)
+	absent := len(m.absent(connected, st))
 
 	switch {
 	case voters == 1 && m.nodes() > 1:
@@ -39,7 +40,7 @@ func (m *membership) votersWarnings() []string {
 	return nil
 }
 
-// nodes counts the members that have not left.
+// countMembers returns the number of members that have not left.
 func (m *membership) nodes() int {
 	if m.gossip == nil {
 		return 0

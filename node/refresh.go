@@ -28,7 +28,7 @@ const (
 	TurnRotated              // the token is spent now
 	TurnRepeated             // it was spent within the grace period
 	TurnReused               // it was spent before the grace period: reuse is detected
-	TurnRevoked
+	TurnRevoked              // the token is revoked, so it has no successor
 )
 
 func (t Turn) String() string {
@@ -42,19 +42,19 @@ type Next struct {
 	AuthTime   uint32 // Unix seconds
 }
 
-// Rotation is the answer to a [Renewal].
+// Rotation is the result of a [Renewal].
 type Rotation struct {
 	Turn    Turn
-	Next    Next               // with TurnRotated and TurnRepeated
-	Verdict revocation.Verdict // of the token
-	Err     error              // a quota or the memory has no room for a new session's record
+	Next    Next               // set with TurnRotated and TurnRepeated
+	Verdict revocation.Verdict // the verdict on the presented token
+	Err     error              // the mark was refused, for example by a quota or for lack of memory
 }
 
-// Rotate spends 1 to [MaxBatch] refresh tokens, with one quorum read and one write. Each session has one record, its
-// mark, which holds the newest generation. For each [TurnReused] the caller must write [revocation.Policy.EndSession].
-// The writer by may be nil.
+// Rotate spends 1 to [MaxBatch] refresh tokens, with one quorum read and one write. It tells spent tokens from new ones
+// by the [revocation.Mark] of their session. For each [TurnReused] the caller must write
+// [revocation.Policy.EndSession]. The writer by may be nil.
 //
-// Rotate waits for a quorum of acknowledgements. If it gets none in time, the answers are still valid and the receipt
+// Rotate waits for a quorum of acknowledgements. If it gets none in time, the results are still valid and the receipt
 // shows the level reached, because an error would spend the tokens and give no successors. After an error of the disk
 // or of ctx the tokens may be spent. Other errors spend nothing: those of [Node.ReadNow], of a rate limit, [ErrClock],
 // [ErrBusy] and [ErrTooMany].
@@ -62,11 +62,12 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	if len(list) == 0 || len(list) > MaxBatch {
 		return nil, Receipt{}, ErrTooMany
 	}
-	began, believed := n.Wall() // read first, so that waiting does not use up the grace period
+
+	began, clockTrusted := n.Wall() // read first, so that waiting does not use up the grace period
 	if err := n.writable(); err != nil {
 		return nil, Receipt{}, err
 	}
-	if !believed {
+	if !clockTrusted {
 		return nil, Receipt{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(n.tick()))
 	}
 	if err := n.gate.EnterRotations((*admission.Caller)(by), len(list)); err != nil {
@@ -75,86 +76,101 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	if err := n.endJoining(ctx); err != nil {
 		return nil, Receipt{}, err
 	}
+
+	// The quorum read brings in the marks and logouts that other nodes have acknowledged.
 	if err := n.ReadNow(ctx); err != nil {
 		return nil, Receipt{}, err
 	}
 	if err := ctx.Err(); err != nil { // the caller may have retried on another node long ago
 		return nil, Receipt{}, err
 	}
-	// Rotation records are replicated at bulk priority, so that logouts overtake them.
+
+	// Marks are replicated at bulk priority, so that logouts overtake them.
 	w := &pendingWrite{node: n, lane: replication.Bulk, ticket: n.gate.Ticket((*admission.Caller)(by), false)}
 	w.ack = AckQuorum
 	defer w.abandon()
 	if err := w.begin(); err != nil {
 		return nil, Receipt{}, err
 	}
-	answers := make([]Rotation, len(list))
+	results := make([]Rotation, len(list))
 	for i := range list {
-		answers[i] = w.rotate(&list[i], began/1000)
+		results[i] = w.rotate(&list[i], began/1000)
 	}
+
 	if len(w.staged) == 0 {
 		w.abandon() // release the key ring before waiting for other nodes
 	}
 	if err := w.commit(ctx); err != nil || len(w.done.needs) == 0 {
-		return answers, Receipt{}, err
+		return results, Receipt{}, err
 	}
+
 	receipt, err := n.replicator.confirm(ctx, w.done.needs, AckQuorum, 0)
 	if err != nil && !errors.Is(err, ErrAck) {
 		return nil, Receipt{}, err
 	}
 	receipt.After = n.consistencyToken(receipt.Positions)
-	return answers, receipt, nil
+	return results, receipt, nil
 }
 
-// rotate decides the outcome for one token and stages its mark, the record of the session's newest generation. asked is
-// the Unix second in which the call began. Concurrent calls may both write the same generation; the merge then keeps
-// the earlier time.
-func (w *pendingWrite) rotate(r *Renewal, asked int64) (a Rotation) {
+// rotate decides the outcome for one token and stages the mark of its session. callSecond is the Unix second in which
+// the call began. Concurrent calls may both write the same generation; the merge then keeps the earlier time.
+func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 	if w.node.seen.rotated.First(r.Claims) {
 		w.node.SawAs(r.Claims, true)
 	}
-	table, now := w.node.table, w.now()
-	held, dot := table.HeldMark(&r.Refresh, now)
-	mark, grace := revocation.MarkOf(held.Value), int64((r.Grace+time.Second-1)/time.Second)
+
+	// Compare the token's generation with the mark. A stored class of 0 means that the session has no mark yet.
+	table := w.node.table
+	now := w.now()
+	stored, dot := table.HeldMark(&r.Refresh, now)
+	mark := revocation.MarkOf(stored.Value)
+	grace := int64((r.Grace + time.Second - 1) / time.Second)
 	switch {
-	case held.Class == 0 || r.Generation >= mark.Generation:
-		a.Turn, mark = TurnRotated, revocation.Mark{Generation: r.Generation + 1, Second: uint32(w.reading.Wall.Unix())}
+	case stored.Class == 0 || r.Generation >= mark.Generation:
+		result.Turn = TurnRotated
+		mark = revocation.Mark{Generation: r.Generation + 1, Second: uint32(w.reading.Wall.Unix())}
 	case r.Generation < mark.Generation-1,
-		asked-int64(mark.Second) > grace:
-		a.Turn = TurnReused
+		callSecond-int64(mark.Second) > grace:
+		// The token's successor has been spent too, or the grace period is over.
+		result.Turn = TurnReused
 	default:
-		a.Turn = TurnRepeated
+		result.Turn = TurnRepeated
 	}
-	// Check after AuthTime, so that the check sees every logout that the successor's auth_time was chosen to pass.
+
+	// AuthTime moves the successor's auth_time past the cutoffs in the table. The token is checked afterwards, so that
+	// a logout which arrives in between revokes it, instead of being skipped by the successor.
 	authTime := table.AuthTime(&r.Refresh, mark, now)
-	a.Verdict = table.CheckRefresh(&r.Refresh, now)
+	result.Verdict = table.CheckRefresh(&r.Refresh, now)
 	switch {
-	case a.Verdict.Status == revocation.Revoked:
-		return Rotation{Turn: TurnRevoked, Verdict: a.Verdict}
-	case a.Verdict.Status != revocation.Active:
-		return Rotation{Turn: TurnUnknown, Verdict: a.Verdict}
-	case a.Turn == TurnReused:
-		return a
-	// Without a dot that can be awaited, the record is rewritten.
-	case a.Turn == TurnRepeated && dot != 0 && w.node.replicator.inVector(replication.Dot(dot)):
+	case result.Verdict.Status == revocation.Revoked:
+		return Rotation{Turn: TurnRevoked, Verdict: result.Verdict}
+	case result.Verdict.Status != revocation.Active:
+		return Rotation{Turn: TurnUnknown, Verdict: result.Verdict}
+	case result.Turn == TurnReused:
+		return result
+	case result.Turn == TurnRepeated && dot != 0 && w.node.replicator.inVector(replication.Dot(dot)):
+		// A repeat waits for the stored mark. If no node can acknowledge that mark, the default case writes it again.
 		w.done.needs = append(w.done.needs, replication.Dot(dot))
 	default:
-		if err := w.stageMark(table.PlanMark(&r.Refresh, mark, held, r.Grace, now), r, held.Class == 0); err != nil {
+		plan := table.PlanMark(&r.Refresh, mark, stored, r.Grace, now)
+		if err := w.stageMark(plan, r, stored.Class == 0); err != nil {
 			return Rotation{Err: err}
 		}
 	}
-	a.Next = Next{r.Session, mark.Generation, authTime}
-	return a
+
+	result.Next = Next{r.Session, mark.Generation, authTime}
+	return result
 }
 
-// stageMark applies the quotas to a session's rotation record and stages it. first says that the session has none yet.
-func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, first bool) error {
+// stageMark applies the quotas to a session's mark and stages it. isFirst says that the session has no mark yet.
+func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, isFirst bool) error {
 	if err := w.node.canHold(&plan, w.now()); err != nil {
 		return err
 	}
+
 	rev := &plan.Revocations[0]
 	record := w.node.table.Record(*rev)
-	err := w.ticket.AdmitMark(rev, record, r.Claims, first, w.now())
+	err := w.ticket.AdmitMark(rev, record, r.Claims, isFirst, w.now())
 	if quota, ok := errors.AsType[*admission.QuotaError](err); ok {
 		return (*QuotaError)(quota)
 	}

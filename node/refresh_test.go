@@ -17,15 +17,15 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// rotating is three voters with one clock, which moves only when the test says so.
+// rotationCluster is a cluster of the voters a, b and c for tests of refresh tokens. They share one fake clock.
 type rotating struct {
 	*mesh
 	clock *clocktest.Fake
-	mute  atomic.Bool // what c sends after its first mark is lost
-	ids   atomic.Int64
+	mute  atomic.Bool  // if set, c's messages are dropped once c has a mark
+	ids   atomic.Int64 // the number in the jti of the last token issued
 }
 
-// lossy is a stream of c.
+// lossyStream is one of c's streams. It drops what c sends if rotationCluster.mute says so.
 type lossy struct {
 	Stream
 	m *rotating
@@ -38,6 +38,8 @@ func (s lossy) Send(b []byte) error {
 	return s.Stream.Send(b)
 }
 
+// newRotationCluster starts a rotationCluster and waits until it is ready. Each function in change may edit the
+// configuration of its nodes.
 func newRotating(t *testing.T, change ...func(*Config)) *rotating {
 	m := &rotating{clock: clocktest.New(start)}
 	cfg := Config{
@@ -47,6 +49,7 @@ func newRotating(t *testing.T, change ...func(*Config)) *rotating {
 	for _, c := range change {
 		c(&cfg)
 	}
+
 	m.mesh = newWrapped(t, cfg, func(node, _ string, s Stream) Stream {
 		if node == "c" {
 			return lossy{s, m}
@@ -57,9 +60,11 @@ func newRotating(t *testing.T, change ...func(*Config)) *rotating {
 	return m
 }
 
+// node returns the node with this name.
 func (m *rotating) node(name string) *Node { return m.nodes[name] }
 
-// while lets the clock run for the timers of replication until the result is called. It stays within a second.
+// runClock advances the fake clock in small steps until stop is called, so that the timers of replication fire. The
+// steps slow down, so that the clock advances by less than a second in all.
 func (m *rotating) while() (stop func()) {
 	ctx, cancel := context.WithCancel(m.t.Context())
 	var running sync.WaitGroup
@@ -75,7 +80,8 @@ func (m *rotating) while() (stop func()) {
 	return func() { cancel(); running.Wait() }
 }
 
-// at sets the clock to a second after the start. Sessions would count as silent, so they end and begin again.
+// advanceTo sets the clock to that many seconds after start. The sessions between the nodes would time out, so it
+// closes them first and opens them again afterwards.
 func (m *rotating) at(second int) {
 	m.t.Helper()
 	var linked []string
@@ -86,39 +92,50 @@ func (m *rotating) at(second int) {
 			}
 		}
 	}
+
 	m.cut(linked...)
 	m.clock.Advance(max(0, start.Add(time.Duration(second)*time.Second).Sub(m.clock.Now())))
 	m.heal(linked...)
 }
 
+// cut closes the sessions between pairs of nodes, such as "ac" for a and c, and waits until both ends have noticed.
 func (m *rotating) cut(links ...string) {
 	for _, l := range links {
 		m.links[l]()
 		a, b := l[:1], l[1:]
-		m.until("cut", func() bool { return !m.nodes[a].replicator.connected(b) && !m.nodes[b].replicator.connected(a) })
+		m.until("cut", func() bool {
+			return !m.nodes[a].replicator.connected(b) && !m.nodes[b].replicator.connected(a)
+		})
 	}
 }
 
+// heal undoes cut.
 func (m *rotating) heal(links ...string) {
 	for _, l := range links {
 		a, b := l[:1], l[1:]
 		m.link(a, b)
-		m.until("healed", func() bool { return m.nodes[a].replicator.connected(b) && m.nodes[b].replicator.connected(a) })
+		m.until("healed", func() bool {
+			return m.nodes[a].replicator.connected(b) && m.nodes[b].replicator.connected(a)
+		})
 	}
 }
 
-// issue returns the payload of a token of alice that is issued now.
+// issue returns the payload of a token of alice that is issued now, with a new jti. claims has further members of the
+// JSON object, each after a comma.
 func (m *rotating) issue(claims string) string {
 	now := m.clock.Now().Unix()
 	return fmt.Sprintf(`{"iss":"i","sub":"alice","jti":"j%d","iat":%d,"exp":%d%s}`, m.ids.Add(1), now, now+3600, claims)
 }
 
+// login returns the payload of the first refresh token of a session.
 func (m *rotating) login(sid string) string { return m.issue(fmt.Sprintf(`,"sid":%q`, sid)) }
 
+// successor returns the payload of the refresh token that an issuer would make from the result of a rotation.
 func (m *rotating) successor(n Next) string {
 	return m.issue(fmt.Sprintf(`,"sid":%q,"gen":%d,"auth_time":%d`, n.Session, n.Generation, n.AuthTime))
 }
 
+// claimsOf parses the payload of a token.
 func claimsOf(t testing.TB, payload string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims([]byte(payload))
@@ -128,6 +145,7 @@ func claimsOf(t testing.TB, payload string) *revocation.Claims {
 	return c
 }
 
+// renewalOf returns the request to rotate the token with this payload, with a grace period of 30 s.
 func renewalOf(t testing.TB, n *Node, payload string) Renewal {
 	t.Helper()
 	r, err := n.Policy().Refresh(claimsOf(t, payload), func() []byte { return []byte(payload) })
@@ -137,65 +155,77 @@ func renewalOf(t testing.TB, n *Node, payload string) Renewal {
 	return Renewal{r, 30 * time.Second}
 }
 
-// call rotates a token as the service does.
+// tryRotate presents a token to the named node. Like the service, it ends the session if the token was reused.
 func (m *rotating) call(ctx context.Context, name, payload string) (Rotation, Receipt, error) {
 	n := m.nodes[name]
 	r := renewalOf(m.t, n, payload)
-	answers, receipt, err := n.Rotate(ctx, []Renewal{r}, nil)
+	results, receipt, err := n.Rotate(ctx, []Renewal{r}, nil)
 	if err != nil {
 		return Rotation{}, receipt, err
 	}
-	if answers[0].Turn == TurnReused {
+
+	if results[0].Turn == TurnReused {
 		_, receipt, err = n.Write(ctx, []revocation.Request{n.Policy().EndSession(&r.Refresh)}, WriteOptions{})
 	}
-	return answers[0], receipt, errors.Join(err, answers[0].Err)
+	return results[0], receipt, errors.Join(err, results[0].Err)
 }
 
-// rotate expects a turn, and returns the next token.
+// rotate presents a token to the named node, and ends the test unless the outcome is want and a quorum has acknowledged
+// what was written. It returns the payload of the successor, and the claims that the node chose for it.
 func (m *rotating) rotate(name, payload string, want Turn) (string, Next) {
 	m.t.Helper()
 	defer m.while()()
-	a, receipt, err := m.call(m.t.Context(), name, payload)
-	if err != nil || a.Turn != want || want != TurnRevoked && receipt.Ack != AckQuorum {
-		m.t.Fatalf("at %s: %s, %+v, %+v, %v, want %s", name, a.Turn, a.Verdict, receipt, err, want)
+	result, receipt, err := m.call(m.t.Context(), name, payload)
+	if err != nil || result.Turn != want {
+		m.t.Fatalf("Rotate on %s = %s (%+v), %v; want %s", name, result.Turn, result.Verdict, err, want)
 	}
-	return m.successor(a.Next), a.Next
+	if want != TurnRevoked && receipt.Ack != AckQuorum {
+		m.t.Fatalf("Rotate on %s has the receipt %+v, want a quorum", name, receipt)
+	}
+	return m.successor(result.Next), result.Next
 }
 
+// wantNoMajority ends the test unless a rotation on the named node fails for lack of a majority.
 func (m *rotating) unavailable(name, payload string) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 40*time.Millisecond)
 	defer cancel()
 	if a, _, err := m.call(ctx, name, payload); !errors.Is(err, ErrNoMajority) {
-		m.t.Fatalf("at %s: %s, %v", name, a.Turn, err)
+		m.t.Fatalf("Rotate on %s = %s, %v; want ErrNoMajority", name, a.Turn, err)
 	}
 }
 
+// write carries out a request on the named node.
 func (m *rotating) write(name string, r revocation.Request) {
 	m.t.Helper()
 	defer m.while()()
 	write(m.t, m.nodes[name], r)
 }
 
+// check ends the test unless a check of the token on the named node, after a quorum read, has the given status.
 func (m *rotating) check(name, payload string, want revocation.Status) {
 	m.t.Helper()
 	defer m.while()()
 	if v := m.nodes[name].CheckFresh(claimsOf(m.t, payload), CheckOptions{Freshness: FreshnessNow}); v.Status != want {
-		m.t.Fatalf("at %s: %s (%s), want %s", name, v.Status, v.Cause, want)
+		m.t.Fatalf("CheckFresh on %s = %s (%s), want %s", name, v.Status, v.Cause, want)
 	}
 }
 
-// atOnce shows a token to all nodes at the same time, and returns the three next ones.
+// rotateOnAll presents the first token of a session to all nodes concurrently, and returns the three successors. Each
+// call must succeed with generation 1.
 func (m *rotating) atOnce(payload string) []string {
 	defer m.while()()
 	next := make([]string, len(m.names))
 	var calls sync.WaitGroup
 	for i, name := range m.names {
 		calls.Go(func() {
-			a, _, err := m.call(m.t.Context(), name, payload)
-			next[i] = m.successor(a.Next)
-			if err != nil || a.Turn != TurnRotated && a.Turn != TurnRepeated || a.Next.Generation != 1 {
-				m.t.Errorf("at %s: %+v, %v", name, a, err)
+			result, _, err := m.call(m.t.Context(), name, payload)
+			next[i] = m.successor(result.Next)
+			if err != nil || result.Turn != TurnRotated && result.Turn != TurnRepeated {
+				m.t.Errorf("Rotate on %s = %+v, %v; want rotated or repeated", name, result, err)
+			}
+			if result.Next.Generation != 1 {
+				m.t.Errorf("Rotate on %s gives generation %d, want 1", name, result.Next.Generation)
 			}
 		})
 	}
@@ -203,12 +233,15 @@ func (m *rotating) atOnce(payload string) []string {
 	return next
 }
 
-// rotationVectors are the binding examples of rotation, by their numbers. 15 is in internal/front/rpc, 16 in package
-// revocation, and 18 below and in TestPromisedRotation. Each begins with r0, the token of a login with the session s.
+// rotationVectors are the numbered test vectors that specify the rotation of refresh tokens. Vector 15 is in
+// internal/front/rpc, 16 in package revocation, and 18 in TestMarksSurviveKeyRotation and TestPromisedRotation.
+//
+// Each begins with r0, the refresh token of a login with the session s. r1 is its successor, and r2 that of r1. The
+// grace period is 30 s.
 var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 	"01 the first rotation": func(t *testing.T, m *rotating, r0 string) {
 		if _, next := m.rotate("a", r0, TurnRotated); next != (Next{"s", 1, uint32(start.Unix())}) {
-			t.Errorf("%+v", next)
+			t.Errorf("Next = %+v, want session s, generation 1 and the time of the login", next)
 		}
 	},
 	"02 a repeat does not move the mark": func(t *testing.T, m *rotating, r0 string) {
@@ -216,13 +249,13 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		for _, second := range []int{20, 30} {
 			m.at(second)
 			if _, next := m.rotate("c", r0, TurnRepeated); next != first {
-				t.Errorf("%+v, at first %+v", next, first)
+				t.Errorf("Next of a repeat = %+v, want %+v as at first", next, first)
 			}
 		}
 		m.at(31)
 		m.rotate("a", r0, TurnReused)
 	},
-	"03 callers overlap": func(_ *testing.T, m *rotating, r0 string) {
+	"03 each successor of concurrent rotations works": func(_ *testing.T, m *rotating, r0 string) {
 		for i := range m.names {
 			m.rotate("a", m.atOnce(r0)[i], TurnRotated)
 			r0 = m.login(fmt.Sprint("s", i))
@@ -234,7 +267,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		m.rotate("c", r0, TurnReused)
 		m.rotate("a", r1, TurnRevoked)
 	},
-	"05 two behind": func(_ *testing.T, m *rotating, r0 string) {
+	"05 a token two generations old has no grace period": func(_ *testing.T, m *rotating, r0 string) {
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		m.at(1)
 		r2, _ := m.rotate("a", r1, TurnRotated)
@@ -242,8 +275,9 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		m.rotate("c", r0, TurnReused)
 		m.check("a", r2, revocation.Revoked)
 	},
-	"06 twins part": func(_ *testing.T, m *rotating, r0 string) {
-		other, r1 := m.login("other"), m.atOnce(r0)
+	"06 only one of two concurrent successors can be spent": func(_ *testing.T, m *rotating, r0 string) {
+		other := m.login("other")
+		r1 := m.atOnce(r0)
 		m.at(900)
 		m.rotate("a", r1[0], TurnRotated)
 		m.at(1000)
@@ -257,14 +291,14 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		m.heal("ac", "bc")
 		m.rotate("c", r0, TurnRotated)
 	},
-	"08 a node that was away knows the mark": func(_ *testing.T, m *rotating, r0 string) {
+	"08 a node that was partitioned knows the mark": func(_ *testing.T, m *rotating, r0 string) {
 		m.cut("ac", "bc")
 		m.rotate("a", r0, TurnRotated)
 		m.at(600)
 		m.heal("bc")
 		m.rotate("c", r0, TurnReused)
 	},
-	"09 a node that was away knows the logout": func(t *testing.T, m *rotating, r0 string) {
+	"09 a node that was partitioned knows the logout": func(t *testing.T, m *rotating, r0 string) {
 		m.at(1)
 		m.cut("ac", "bc")
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice")})
@@ -273,6 +307,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		m.rotate("c", r0, TurnRevoked)
 	},
 	"10 the majority is lost after the read": func(t *testing.T, m *rotating, r0 string) {
+		// c completes the quorum read and writes the mark, but no other node hears of that.
 		m.mute.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var a Rotation
@@ -284,14 +319,16 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		cancel()
 		call.Wait()
 		if err != nil || a.Turn != TurnRotated || receipt.Ack != AckLocal {
-			t.Fatalf("%+v, %+v, %v", a, receipt, err)
+			t.Fatalf("Rotate = %+v, %+v, %v; want rotated with AckLocal", a, receipt, err)
 		}
+
+		// The successor works when the nodes are connected again.
 		m.cut("ac", "bc")
 		m.mute.Store(false)
 		m.heal("ac", "bc")
 		m.rotate("a", m.successor(a.Next), TurnRotated)
 	},
-	"11 a late cutoff": func(t *testing.T, m *rotating, r0 string) {
+	"11 a cutoff after the login revokes later successors": func(t *testing.T, m *rotating, r0 string) {
 		m.at(10)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		m.at(20)
@@ -299,14 +336,16 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		m.check("a", r1, revocation.Active)
 		m.rotate("a", r1, TurnRevoked)
 	},
-	"12 a kept session": func(t *testing.T, m *rotating, r0 string) {
+	"12 an exempted session goes on": func(t *testing.T, m *rotating, r0 string) {
 		r1, first := m.rotate("a", r0, TurnRotated)
 		m.at(5)
-		m.write("b", revocation.Request{Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{match(t, "sid=s")}})
+		m.write("b", revocation.Request{
+			Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{match(t, "sid=s")},
+		})
 		r2, next := m.rotate("c", r1, TurnRotated)
 		m.rotate("a", r2, TurnRotated)
 		if next.AuthTime != first.AuthTime {
-			t.Errorf("%+v, at first %+v", next, first)
+			t.Errorf("AuthTime after the cutoff = %d, want %d as at first", next.AuthTime, first.AuthTime)
 		}
 	},
 	"13 a logout ends the grace period": func(t *testing.T, m *rotating, r0 string) {
@@ -319,10 +358,10 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 	"14 a token ahead of the mark": func(t *testing.T, m *rotating, _ string) {
 		m.rotate("a", m.issue(`,"sid":"s","gen":2`), TurnRotated)
 		if _, next := m.rotate("b", m.issue(`,"sid":"s","gen":7`), TurnRotated); next.Generation != 8 {
-			t.Errorf("%+v", next)
+			t.Errorf("Next after generation 7 = %+v, want generation 8", next)
 		}
 	},
-	"17 one record": func(t *testing.T, m *rotating, r0 string) {
+	"17 a session has one record however often it rotates": func(t *testing.T, m *rotating, r0 string) {
 		token := r0
 		for i := range 61 {
 			token, _ = m.rotate(m.names[i%3], token, TurnRotated)
@@ -330,7 +369,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		for _, name := range m.names {
 			m.check(name, r0, revocation.Active)
 			if records, _ := m.node(name).table.Size(); records != 1 {
-				t.Errorf("%s has %d records", name, records)
+				t.Errorf("%s has %d records, want 1", name, records)
 			}
 		}
 	},
@@ -338,14 +377,14 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		r0 := m.issue("")
 		r1, first := m.rotate("a", r0, TurnRotated)
 		if _, next := m.rotate("b", r0, TurnRepeated); next != first || len(first.Session) != 22 {
-			t.Errorf("%+v, at first %+v", next, first)
+			t.Errorf("Next of a repeat = %+v, want %+v as at first, with a session id of 22 characters", next, first)
 		}
 		m.at(900)
 		m.rotate("c", r0, TurnReused)
 		m.rotate("a", r1, TurnRevoked)
 		m.rotate("a", r0, TurnRevoked)
 	},
-	"20 a cached row": func(t *testing.T, m *rotating, _ string) {
+	"20 a cutoff revokes a cached row but not a new one": func(t *testing.T, m *rotating, _ string) {
 		m.at(10)
 		row := m.issue("")
 		m.at(20)
@@ -354,12 +393,13 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		m.at(22)
 		m.check("c", m.issue(""), revocation.Active)
 	},
-	// The rest is no vector.
-	"a token that is kept by its jti has successors": func(t *testing.T, m *rotating, _ string) {
+
+	// The remaining cases are not numbered vectors.
+	"a token that is exempted by its jti has successors": func(t *testing.T, m *rotating, _ string) {
 		r0 := m.issue("")
 		m.at(5)
-		kept := match(t, fmt.Sprint("jti=j", m.ids.Load()))
-		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{kept}})
+		exempt := match(t, fmt.Sprint("jti=j", m.ids.Load()))
+		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{exempt}})
 		m.at(10)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		r2, _ := m.rotate("a", r1, TurnRotated)
@@ -384,21 +424,24 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 	},
 }
 
-func TestFreshReadWithoutAMajority(t *testing.T) {
+// On a node that is partitioned from the majority, ReadNow fails, and a check with FreshnessNow answers Unknown.
+func TestQuorumReadFailsWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	m := newRotating(t)
 	m.cut("ac", "bc")
 	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Millisecond)
 	defer cancel()
+
 	if err := m.node("c").ReadNow(ctx); !errors.Is(err, ErrNoMajority) {
-		t.Error(err)
+		t.Errorf("ReadNow = %v, want ErrNoMajority", err)
 	}
 	v := m.node("c").CheckAfter(ctx, claimsOf(t, m.login("s")), CheckOptions{Freshness: FreshnessNow}, nil)
 	if v.Status != revocation.Unknown || v.Cause != revocation.CauseStale {
-		t.Errorf("%+v", v)
+		t.Errorf("CheckAfter(FreshnessNow) = %+v, want Unknown with CauseStale", v)
 	}
 }
 
+// The rotation of refresh tokens on three nodes behaves as each of rotationVectors specifies.
 func TestRotationVectors(t *testing.T) {
 	t.Parallel()
 	for name, vector := range rotationVectors {
@@ -410,11 +453,14 @@ func TestRotationVectors(t *testing.T) {
 	}
 }
 
-// A renewal may overtake a logout, but then its successor is refused.
-func TestRenewalsThatOverlapALogout(t *testing.T) {
+// A rotation that runs concurrently with a logout may succeed, but then its successor is revoked. Otherwise a session
+// could outlive the logout by refreshing at the right moment.
+func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 	t.Parallel()
 	clock := clocktest.New(start)
-	n, m := testNode(t, Config{Clock: clock}), &rotating{clock: clock}
+	n := testNode(t, Config{Clock: clock})
+	m := &rotating{clock: clock} // only to issue tokens
+
 	for range 20 {
 		clock.Advance(2 * time.Second)
 		list := make([]Renewal, 200)
@@ -422,27 +468,30 @@ func TestRenewalsThatOverlapALogout(t *testing.T) {
 			list[i] = renewalOf(t, n, m.issue(""))
 		}
 		clock.Advance(2 * time.Second)
+
 		var logout sync.WaitGroup
 		logout.Go(func() { write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")}) })
-		answers, _, err := n.Rotate(t.Context(), list, nil)
+		results, _, err := n.Rotate(t.Context(), list, nil)
 		logout.Wait()
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Rotate: %v", err)
 		}
-		for _, a := range answers {
-			if a.Turn != TurnRotated {
+
+		for _, result := range results {
+			if result.Turn != TurnRotated {
 				continue
 			}
-			next := renewalOf(t, n, m.successor(a.Next))
+			next := renewalOf(t, n, m.successor(result.Next))
 			if v := n.table.CheckRefresh(&next.Refresh, n.Now()); v.Status != revocation.Revoked {
-				t.Fatalf("%+v has outlived the logout", a.Next)
+				t.Fatalf("CheckRefresh(the successor %+v) = %s, want Revoked by the logout", result.Next, v.Status)
 			}
 		}
 	}
 }
 
-// Vector 18: a mark under the former fingerprint key counts.
-func TestRotationAcrossKeys(t *testing.T) {
+// A mark that was written under the former fingerprint key still counts after a key rotation. This is vector 18. It
+// repeats four of rotationVectors, by their numbers, with a new key after the first rotation.
+func TestMarksSurviveKeyRotation(t *testing.T) {
 	t.Parallel()
 	for name, then := range map[string]func(m *rotating, r0, r1 string){
 		"02": func(m *rotating, r0, _ string) {
@@ -476,19 +525,23 @@ func TestRotationAcrossKeys(t *testing.T) {
 			m := newRotating(t)
 			r0 := m.login("s")
 			r1, _ := m.rotate("a", r0, TurnRotated)
-			key, stop := revocation.Key{9}, m.while()
+
+			key := revocation.Key{9}
+			stop := m.while()
 			for _, c := range []KeyChange{{Add: key}, {Use: key.ID()}} {
 				if err := m.node("a").ChangeKeys(t.Context(), c, time.Minute); err != nil {
 					t.Fatalf("ChangeKeys: %v", err)
 				}
 			}
 			stop()
+
 			then(m, r0, r1)
 		})
 	}
 }
 
-// Marks leave the journal when they are replaced, whichever node has written them, and a start loses nothing.
+// Compaction removes replaced marks from the journal, whichever node has written them, so its size depends on the
+// sessions and not on their rotations. A restart afterwards loses nothing.
 func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 	t.Parallel()
 	const sessions, rounds = 1000, 36
@@ -496,51 +549,63 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 	now := time.Now().Unix()
 	list := make([]Renewal, sessions)
 	for i := range list {
-		list[i] = renewalOf(t, m.nodes["a"], fmt.Sprintf(`{"iss":"i","sid":"s%d","iat":%d,"exp":%d}`, i, now, now+3600))
+		payload := fmt.Sprintf(`{"iss":"i","sid":"s%d","iat":%d,"exp":%d}`, i, now, now+3600)
+		list[i] = renewalOf(t, m.nodes["a"], payload)
 	}
-	round := func(name string, generation int, want Turn) {
+
+	// rotateAll presents one generation of every session to the named node, and waits until all nodes have the marks.
+	rotateAll := func(name string, generation int, want Turn) {
 		t.Helper()
 		for i := range list {
 			list[i].Generation = int32(generation)
 		}
-		answers, receipt, err := m.nodes[name].Rotate(t.Context(), list, nil)
-		if err != nil || slices.ContainsFunc(answers, func(a Rotation) bool { return a.Turn != want }) {
-			t.Fatalf("generation %d: %v", generation, err)
+		results, receipt, err := m.nodes[name].Rotate(t.Context(), list, nil)
+		if err != nil || slices.ContainsFunc(results, func(a Rotation) bool { return a.Turn != want }) {
+			t.Fatalf("Rotate(generation %d) on %s: error %v; want none, and %s for all", generation, name, err, want)
 		}
 		if _, err := m.nodes[name].Confirm(t.Context(), receipt.Positions, AckAll, time.Minute); err != nil {
 			t.Fatalf("Confirm: %v", err)
 		}
 	}
+
 	for i := range rounds {
-		round(m.names[i%3], i, TurnRotated)
-		if i == 2 { // these marks are live when they reach the files by expiry
+		rotateAll(m.names[i%3], i, TurnRotated)
+		if i == 2 { // move some marks to the journal's files by expiry while they are still live
 			if err := m.nodes["a"].journal.Squeeze(t.Context(), now); err != nil {
 				t.Fatalf("Squeeze: %v", err)
 			}
 		}
 	}
+
 	for _, name := range m.names {
 		(&compactor{n: m.nodes[name]}).run(t.Context())
-		if stats := m.nodes[name].journal.Stats(); stats.Bytes > sessions*entrySize*3/2+64<<10 { // and the reserve
-			t.Errorf("%s: %d bytes for %d sessions", name, stats.Bytes, sessions)
+		const maxBytes = sessions*entrySize*3/2 + 64<<10 // one and a half entries per session, and the reserve
+		if stats := m.nodes[name].journal.Stats(); stats.Bytes > maxBytes {
+			t.Errorf("the journal of %s has %d bytes, want at most %d", name, stats.Bytes, maxBytes)
 		}
+
+		// The node restarts without connections, so all that it knows is from its disk.
 		before := m.nodes[name].replicator.durable()
 		m.stops[name]()
-		m.start(name, m.cfgs[name]) // without sessions, so all that it knows is from its disk
+		m.start(name, m.cfgs[name])
 		n := m.nodes[name]
-		if records, _ := n.table.Size(); records != sessions || !slices.Equal(n.replicator.durable(), before) {
-			t.Errorf("%s: %d records, vector %v, before %v", name, records, n.replicator.durable(), before)
+		if records, _ := n.table.Size(); records != sessions {
+			t.Errorf("%s has %d records after the restart, want %d", name, records, sessions)
 		}
-		if held, _ := n.table.HeldMark(&list[0].Refresh, now*1000); revocation.MarkOf(held.Value).Generation != rounds {
-			t.Errorf("%s: %+v", name, revocation.MarkOf(held.Value))
+		if !slices.Equal(n.replicator.durable(), before) {
+			t.Errorf("version vector of %s after the restart = %v, want %v", name, n.replicator.durable(), before)
+		}
+		if mark, _ := n.table.HeldMark(&list[0].Refresh, now*1000); revocation.MarkOf(mark.Value).Generation != rounds {
+			t.Errorf("mark on %s = %+v, want generation %d", name, revocation.MarkOf(mark.Value), rounds)
 		}
 		m.restart(name)
 	}
-	round("a", rounds-2, TurnReused)
-	round("b", rounds, TurnRotated)
+
+	rotateAll("a", rounds-2, TurnReused)
+	rotateAll("b", rounds, TurnRotated)
 }
 
-// Rotations use up nothing that a logout needs.
+// When rotations have reached a rate limit, a quota or the limit of the memory, a logout is still carried out.
 func TestRotationsLeaveRoomForLogouts(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -567,19 +632,24 @@ func TestRotationsLeaveRoomForLogouts(t *testing.T) {
 				}
 				return answers[0].Err
 			}
+
+			// Rotate new sessions until the limit is reached.
 			var err error
 			for i := 0; err == nil && i < 2000; i++ {
 				err = rotate(i, 0)
 			}
 			if !errors.Is(err, c.want) {
-				t.Fatalf("%v, want %v", err, c.want)
+				t.Fatalf("the last Rotate = %v, want %v", err, c.want)
 			}
+
+			// A session that has a mark needs no new record, so only a rate limit may refuse it.
 			if err := rotate(0, 1); err != nil && !strings.Contains(name, "rate") {
-				t.Errorf("a session that has its mark: %v", err)
+				t.Errorf("Rotate(a session that has a mark) = %v, want no error", err)
 			}
+
 			results, _, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{Writer: &c.by})
 			if err != nil || results[0].Outcome != OutcomeRevoked {
-				t.Errorf("the logout: %+v, %v", results, err)
+				t.Errorf("Write(a logout) = %+v, %v; want revoked", results, err)
 			}
 		})
 	}

@@ -17,11 +17,11 @@ const MaxNodeStats = 64
 // Status describes a node.
 type Status struct {
 	Name, Version string
-	Epoch         uint64 // changes with each start
-	Ready         bool
-	WaitingFor    []string
+	Epoch         uint64   // changes with each start
+	Ready         bool     // WaitingFor is empty
+	WaitingFor    []string // the result of [Node.Ready]
 	Durability    Durability
-	Wall, Guarded time.Time
+	Wall, Guarded time.Time             // the wall clock, and the jump-filtered clock of [Node.Now]
 	Clock         string                // "ok", or a description of the problem
 	Table         revocation.TableStats // its Limit is the number of records at which the node is full
 	Uptime        time.Duration
@@ -46,14 +46,26 @@ type Status struct {
 func (n *Node) Status() Status {
 	waiting := n.Ready()
 	n.mu.Lock()
-	r := n.reading
+	reading := n.reading
 	n.mu.Unlock()
 	s := Status{
-		Name: n.cfg.Name, Version: n.cfg.Version, Epoch: n.replicator.epoch, Ready: len(waiting) == 0, WaitingFor: waiting, Durability: n.cfg.Durability,
-		Wall: n.cfg.Clock.Now(), Guarded: r.Guarded, Clock: n.clockProblem(r),
-		Table: n.table.Stats(n.Now()), Uptime: n.cfg.Clock.Mono() - n.started, KeyID: n.cfg.Key.ID(), Keys: n.Keys(), Writes: n.counts.stats(),
+		Name:           n.cfg.Name,
+		Version:        n.cfg.Version,
+		Epoch:          n.replicator.epoch,
+		Ready:          len(waiting) == 0,
+		WaitingFor:     waiting,
+		Durability:     n.cfg.Durability,
+		Wall:           n.cfg.Clock.Now(),
+		Guarded:        reading.Guarded,
+		Clock:          n.clockProblem(reading),
+		Table:          n.table.Stats(n.Now()),
+		Uptime:         n.cfg.Clock.Mono() - n.started,
+		KeyID:          n.cfg.Key.ID(),
+		Keys:           n.Keys(),
+		Writes:         n.counts.stats(),
 		EarlierClients: int(n.replicator.earlier.Load()),
 	}
+
 	s.Table.Limit = n.limit
 	if c := n.census.last.Load(); c != nil {
 		s.Census = *c
@@ -66,7 +78,7 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// describe fills in the fields of a status that concern replication. They are empty until the journal has been read.
+// fillStatus fills in the fields of s that concern replication. They are empty until the journal has been read.
 func (r *replicator) describe(s *Status) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,13 +86,19 @@ func (r *replicator) describe(s *Status) {
 	if r.core == nil {
 		return
 	}
+
 	s.Replication = r.core.Stats()
 	s.Nodes = r.core.Nodes()
 	slices.SortFunc(s.Nodes, func(a, b replication.NodeStats) int {
-		return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(b.Refused, a.Refused), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(
+			cmp.Compare(b.Records, a.Records), cmp.Compare(b.Refused, a.Refused), cmp.Compare(a.Name, b.Name))
 	})
 	s.Nodes = s.Nodes[:min(len(s.Nodes), MaxNodeStats)]
-	s.Voters, s.VotersNumber, s.Votes = slices.Clone(r.voters.Names), r.voters.Number&(1<<40-1), r.votes
+
+	s.Voters = slices.Clone(r.voters.Names)
+	s.VotersNumber = r.voters.Number & (1<<40 - 1) // the bits above count the accepted losses of a quorum
+	s.Votes = r.votes
+
 	if f := r.n.fresh.Load(); f != nil {
 		now := r.n.elapsed.Mono()
 		s.QuorumAge, s.AllAge = f.Age(now, false), f.Age(now, true)
@@ -93,14 +111,14 @@ func (r *replicator) describe(s *Status) {
 // has only the rate of the last census. For revokd's own packages only.
 func (n *Node) FilterWrong() float64 { return n.table.FilterWrong() }
 
-// Peer describes a session with another replica.
+// Peer describes a session with another node or with a client replica.
 type Peer struct {
 	replication.PeerStats
 	ViewAge  time.Duration // staleness relative to this peer; the largest Duration if never synced
 	AuditAge time.Duration // time since anti-entropy last found no difference; the largest Duration if never
 }
 
-// Peers describes the sessions with other replicas.
+// Peers describes the sessions with other nodes and with client replicas.
 func (n *Node) Peers() []Peer {
 	r := n.replicator
 	r.mu.Lock()
@@ -108,6 +126,7 @@ func (n *Node) Peers() []Peer {
 	if r.core == nil {
 		return nil
 	}
+
 	now := n.elapsed.Mono()
 	since := func(at time.Duration) time.Duration {
 		if at <= 0 {
@@ -115,6 +134,7 @@ func (n *Node) Peers() []Peer {
 		}
 		return now - at
 	}
+
 	var list []Peer
 	for _, p := range r.core.Peers() {
 		list = append(list, Peer{PeerStats: p, ViewAge: since(p.View), AuditAge: since(p.Audit)})

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// lockedLog is a buffer for a log, which the test may read while the node writes to it.
 type lockedLog struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -30,38 +31,54 @@ func (l *lockedLog) String() string {
 	return l.b.String()
 }
 
-// What ends within a week is counted every ten minutes and logged at most once a day.
-func TestBlocksEndingSoon(t *testing.T) {
+// Blocks that expire within a week are counted every ten minutes, and logged at most once a day. The log does not name
+// the blocked users.
+func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
 	var log lockedLog
 	c := clocktest.New(start)
 	n := testNode(t, Config{Clock: c, SweepEvery: time.Hour, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=canary"), ExpiresAt: start.Add(48 * time.Hour).UnixMilli()})
-	check := func(what string, soon, warnings int) {
+	block := func(user string, d time.Duration) {
+		t.Helper()
+		m := match(t, "iss=i,sub="+user)
+		write(t, n, revocation.Request{Action: revocation.Block, Match: m, ExpiresAt: start.Add(d).UnixMilli()})
+	}
+	check := func(when string, soon, warnings int) {
 		t.Helper()
 		n.count()
-		if got := n.Status().Census.BlocksEnding; got != soon || strings.Count(log.String(), "blocks expire soon") != warnings {
-			t.Errorf("%s: %d end soon, want %d; log %s", what, got, soon, log.String())
+		if got := n.Status().Census.BlocksEnding; got != soon {
+			t.Errorf("%s: Census.BlocksEnding = %d, want %d", when, got, soon)
+		}
+		if got := strings.Count(log.String(), "blocks expire soon"); got != warnings {
+			t.Errorf("%s: the log has %d warnings, want %d:\n%s", when, got, warnings, log.String())
 		}
 	}
+
+	block("canary", 48*time.Hour)
 	check("at once", 1, 1)
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=another"), ExpiresAt: start.Add(time.Hour).UnixMilli()})
-	check("before it is time", 1, 1)
+
+	// A second block is counted only by the next census.
+	block("another", time.Hour)
+	check("right after the second block", 1, 1)
 	c.Advance(censusEvery - time.Second)
 	n.tick()
-	check("still", 1, 1)
+	check("a second before the next census", 1, 1)
 	c.Advance(time.Second)
 	n.tick()
 	check("ten minutes later", 2, 1)
+
+	// A day later the second block has expired, and the first is logged again.
 	c.Advance(24 * time.Hour)
 	n.tick()
 	check("a day later", 1, 2)
+
 	if strings.Contains(log.String(), "canary") {
-		t.Error("the log names somebody")
+		t.Error("the log names the blocked user, want no claim values in it")
 	}
 }
 
-// Who asks for the keys is told what is live now; whoever asks again and again makes no work.
-func TestRecount(t *testing.T) {
+// Recount brings the record counts of the keys up to date, but scans the table at most once a second, so that repeated
+// calls cause no load.
+func TestRecountScansAtMostOnceASecond(t *testing.T) {
 	c := clocktest.New(start)
 	n := testNode(t, Config{Clock: c, SweepEvery: time.Hour})
 	live := func() int {
@@ -69,17 +86,19 @@ func TestRecount(t *testing.T) {
 		return n.Keys()[0].Records
 	}
 	if got := live(); got != 0 {
-		t.Errorf("%d live, nothing was written", got)
+		t.Errorf("records of an empty node = %d, want 0", got)
 	}
-	for _, sub := range []string{"a", "b", "c"} {
-		write(t, n, revocation.Request{Match: match(t, "iss=i,sid="+sub)})
+
+	for _, sid := range []string{"a", "b", "c"} {
+		write(t, n, revocation.Request{Match: match(t, "iss=i,sid="+sid)})
 	}
 	if got := live(); got != 0 {
-		t.Errorf("%d live: counted again at once", got)
+		t.Errorf("records within the same second = %d, want the cached 0", got)
 	}
+
 	c.Advance(recountEvery)
 	n.tick()
 	if got := live(); got != 3 {
-		t.Errorf("%d live, three were written", got)
+		t.Errorf("records a second later = %d, want 3", got)
 	}
 }

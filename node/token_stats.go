@@ -12,55 +12,61 @@ import (
 )
 
 const (
-	// maxReporters is the number of limited credentials (those that may not revoke every user) whose reports on tokens
-	// are stored separately. The least recently heard one is evicted.
+	// maxReporters is the number of limited credentials whose reports are stored separately: see tokenStats. The one
+	// that has not reported for the longest time is evicted.
 	maxReporters = 64
-	shareTimeout = time.Second
+	shareTimeout = time.Second // for one exchange of reports with another node
 )
 
 // tokenStats is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
-// from other nodes. Reports cannot be verified, so one from a limited credential (which may not revoke every user) can
-// cause warnings for anybody, but those that make a logout report an error only for that credential's own writes.
+// from other nodes.
+//
+// Reports cannot be verified, and a limited credential, one that may not revoke every user, must not be able to make
+// the logouts of others fail. So its reports can cause warnings for any writer, but the notes that make a logout report
+// an error only for its own writes.
 type tokenStats struct {
 	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
-	all     *revocation.Seen
-	// The kinds of tokens that checks and rotations have brought since the last tick.
+	all     *revocation.Seen // with those reports
+	// The kinds of tokens that were checked, and that were rotated, since the last tick. The first token of each kind
+	// is always added to the statistics.
 	kinds, rotated revocation.Variety
 
-	mu        sync.Mutex
+	mu        sync.Mutex // guards reporters
 	reporters []reporter // one per limited credential, the most recently heard last
 }
 
+// reporter is a limited credential with what it has reported.
 type reporter struct {
-	name string
+	name string // its Writer.ID
 	seen *revocation.Seen
 }
 
-// of returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if necessary.
-func (e *tokenStats) of(name string) *revocation.Seen {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+// reportedBy returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if
+// necessary.
+func (s *tokenStats) of(name string) *revocation.Seen {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	r := reporter{name, revocation.NewSeen()}
-	if i := slices.IndexFunc(e.reporters, func(r reporter) bool { return r.name == name }); i >= 0 {
-		r = e.reporters[i]
-		e.reporters = slices.Delete(e.reporters, i, i+1)
-	} else if len(e.reporters) == maxReporters {
-		e.reporters = slices.Delete(e.reporters, 0, 1)
+	if i := slices.IndexFunc(s.reporters, func(r reporter) bool { return r.name == name }); i >= 0 {
+		r = s.reporters[i]
+		s.reporters = slices.Delete(s.reporters, i, i+1)
+	} else if len(s.reporters) == maxReporters {
+		s.reporters = slices.Delete(s.reporters, 0, 1)
 	}
-	e.reporters = append(e.reporters, r)
+	s.reporters = append(s.reporters, r)
 	return r.seen
 }
 
-// confirms reports whether finding holds for evidence that the writer by can rely on: e.trusted, or the reports of by
-// itself. by may be nil.
-func (e *tokenStats) confirms(by *Writer, finding func(*revocation.Seen) bool) bool {
-	if finding(e.trusted) {
+// confirms reports whether finding is true of statistics that the writer by can rely on: s.trusted, or the writer's own
+// reports. by may be nil.
+func (s *tokenStats) confirms(by *Writer, finding func(*revocation.Seen) bool) bool {
+	if finding(s.trusted) {
 		return true
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	own := func(r reporter) bool { return r.name == by.ID && finding(r.seen) }
-	return by != nil && slices.ContainsFunc(e.reporters, own)
+	return by != nil && slices.ContainsFunc(s.reporters, own)
 }
 
 // Saw shows the node the claims of a token with a valid signature, so that it can warn of revocations that would match
@@ -69,7 +75,8 @@ func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, false) }
 
 // SawAs is [Node.Saw]. refresh says that c was presented as a refresh token. For revokd's own packages only.
 func (n *Node) SawAs(c *revocation.Claims, refresh bool) {
-	policy, now := n.Policy(), n.cfg.Clock.Now().UnixMilli() // by guarded time, which may lag, tokens would seem ahead
+	policy := n.Policy()
+	now := n.cfg.Clock.Now().UnixMilli() // not Node.Now, which may lag, so that new tokens would seem to be ahead
 	n.seen.trusted.AddAs(policy, c, refresh, now)
 	n.seen.all.AddAs(policy, c, refresh, now)
 }
@@ -93,7 +100,9 @@ func (n *Node) Report() Report { return Report{n.seen.trusted.Report(), n.seen.a
 // Learn takes the report of a node or a client replica. limited is the [Writer.ID] of the sender's credential if that
 // may not revoke every user, and otherwise empty. For revokd's own packages only.
 func (n *Node) Learn(r Report, limited string) {
-	policy, now, to := n.Policy(), n.Now(), n.seen.trusted
+	policy := n.Policy()
+	now := n.Now()
+	to := n.seen.trusted
 	if limited != "" {
 		to = n.seen.of(limited)
 	}
@@ -103,8 +112,10 @@ func (n *Node) Learn(r Report, limited string) {
 }
 
 // shareLoop exchanges reports on tokens with the connected nodes whenever this node has learned something, because any
-// node may take the next write. It runs until ctx ends. The next exchange, or [membership.ask], repairs a failed one.
+// node may take the next write. It runs until ctx ends. A failed exchange is not retried: the next one makes up for it,
+// as does the periodic poll of the peers' policies.
 func (m *membership) shareLoop(ctx context.Context) error {
+	// A node gets a report when its session is new, or when the version of either statistic has changed.
 	type state struct {
 		session      replication.PeerID
 		trusted, all uint64
@@ -115,6 +126,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 		if all == 0 {
 			return
 		}
+
 		next := make(map[string]state, len(lastReport))
 		var calls sync.WaitGroup
 		for name, id := range m.n.replicator.peerSessions() {
@@ -128,6 +140,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 	})
 }
 
+// share sends this node's report to the named node, and learns from the report that comes back.
 func (m *membership) share(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
 	defer cancel()
@@ -150,7 +163,7 @@ func (r *replicator) peerSessions() map[string]replication.PeerID {
 	return ids
 }
 
-// putSeen adds the claim names seen in tokens to a batch, if they have changed.
+// putSeen adds the trusted token statistics to a batch of the journal, if they have changed.
 func (n *Node) putSeen(b *journal.Batch) {
 	if seen, changed := n.seen.trusted.Marshal(); changed {
 		n.putLong(b, metaSeen, seen)

@@ -10,6 +10,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// logoutMatchesNoToken reports whether n, going by the tokens that it knows of, says that a logout of user 7 would
+// match no token.
 func isVoid(t *testing.T, n *Node) bool {
 	t.Helper()
 	place, err := n.Policy().Find(revocation.Who{User: revocation.String("7")})
@@ -20,8 +22,9 @@ func isVoid(t *testing.T, n *Node) bool {
 	return len(notes) > 0 && notes[0].Void()
 }
 
-// A node that has seen no check judges by those of the others: from its start, and as they learn more.
-func TestNodesShareWhatTheySee(t *testing.T) {
+// A node that has checked no token itself goes by the tokens that the other nodes have seen: as soon as it is ready,
+// and as they see more. Any node may take the next logout, and has to warn if that matches no token.
+func TestNodesShareTokenStatistics(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := &mesh{
 			t: t, names: []string{"a", "b"},
@@ -33,9 +36,10 @@ func TestNodesShareWhatTheySee(t *testing.T) {
 			}
 			m.wg.Wait()
 		})
+
 		var nodes sync.Map
 		peer := func(name string) *Node { n, _ := nodes.Load(name); return n.(*Node) }
-		begin := func(name string) *Node {
+		startNode := func(name string) *Node {
 			m.start(name, Config{
 				Name: name, Key: testKey, Durability: DurabilityMemory, Policy: revocation.Policy{Together: true},
 				Cluster: &ClusterConfig{
@@ -52,41 +56,51 @@ func TestNodesShareWhatTheySee(t *testing.T) {
 			nodes.Store(name, m.nodes[name])
 			return m.nodes[name]
 		}
-		a := begin("a")
+
+		// a sees a token without a user before b joins.
+		a := startNode("a")
 		a.Check(parsed(t, `{"ID":7,"iat":%d}`, time.Now().Unix()))
-		b := begin("b")
+		b := startNode("b")
 		m.link("a", "b")
 		m.until("b is ready", func() bool { return b.caughtUp.Load() })
 		if !isVoid(t, b) {
-			t.Error("b is ready, and does not know that the tokens name no user")
+			t.Error("b is ready and expects a logout to match, want it to know that the tokens name no user")
 		}
+
+		// a sees a token with a user later.
 		a.Check(parsed(t, `{"sub":7,"iat":%d}`, time.Now().Unix()))
 		time.Sleep(time.Second) // virtual time, in which a shares what it has seen
 		if isVoid(t, b) {
-			t.Error("b does not know that some tokens name a user")
+			t.Error("b says that a logout matches no token, want it to know that some tokens name a user")
 		}
 	})
 }
 
-// The sample of a busy node misses most checks, but not the first token with a user.
-func TestRareTokenIsSeen(t *testing.T) {
+// A busy node samples few of its checks, but still notices the first token of a new kind. Otherwise it would report
+// that a valid logout matches no token.
+func TestBusyNodeSeesRareKindOfToken(t *testing.T) {
 	n := oneFlagNode(t, 0)
-	machine := parsed(t, `{"scope":"x","iat":%d}`, start.Unix())
+	withoutUser := parsed(t, `{"scope":"x","iat":%d}`, start.Unix())
 	for range 10 * sampledAtOnce {
-		n.Check(machine)
+		n.Check(withoutUser)
 	}
 	n.Check(parsed(t, `{"scope":"x","sub":1,"iat":%d}`, start.Unix()))
 	if isVoid(t, n) {
-		t.Error("a logout counts as void")
+		t.Error("the node says that a logout matches no token, although it has checked a token with a user")
 	}
 }
 
-func TestReportersAreBounded(t *testing.T) {
+// The node stores the reports of at most maxReporters limited credentials, and passes none of them on as trusted.
+func TestLimitedReportersAreBoundedAndUntrusted(t *testing.T) {
 	n := oneFlagNode(t, 0)
 	for i := range 3 * maxReporters {
 		n.Learn(Report{Seen: []byte(`{"":{}}`)}, fmt.Sprint(i))
 	}
-	if len(n.seen.reporters) != maxReporters || n.Report().Seen != nil {
-		t.Errorf("%d reporters, trusted: %s", len(n.seen.reporters), n.Report().Seen)
+
+	if len(n.seen.reporters) != maxReporters {
+		t.Errorf("the node has %d reporters, want %d", len(n.seen.reporters), maxReporters)
+	}
+	if n.Report().Seen != nil {
+		t.Errorf("Report().Seen = %s, want nil", n.Report().Seen)
 	}
 }

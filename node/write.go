@@ -1,5 +1,16 @@
 package node
 
+// This file has the steps of a write, such as a logout, in the order in which they run:
+//
+//  1. plan turns each request into records, or refuses it.
+//  2. cover finds out whether the table already has records that deny at least as much.
+//  3. admit reserves room for the new records, and accept stages them.
+//  4. commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
+//  5. confirm waits until enough other nodes have them on disk (write_ack.go).
+//
+// Node.Write runs the steps once. Only a block or unblock that has lost to a concurrent opposite one takes them again
+// (write_progress.go).
+
 import (
 	"context"
 	"errors"
@@ -27,56 +38,66 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	if err := n.writable(); err != nil {
 		return nil, Receipt{}, err
 	}
+
+	// Check the caller's rights and rate limits. That may refuse single requests, or the whole call.
 	o.Timing.begin(n.cfg.Clock)
 	refused, err := n.gate.Enter(ctx, (*admission.Caller)(o.Writer), requests, o.Confirmation)
 	if err != nil {
 		return nil, Receipt{}, err
 	}
-	done := newWriteProgress(len(requests), refused)
+
+	progress := newWriteProgress(len(requests), refused)
 	if o.IdempotencyKey != "" {
-		done.answer = new(retryState)
+		progress.answer = new(retryState)
 	}
 	if len(refused) == len(requests) { // all refused, so there is nothing to cache for an idempotency key
-		n.counts.count(done.results)
-		return done.results, Receipt{}, nil
+		n.counts.count(progress.results)
+		return progress.results, Receipt{}, nil
 	}
 
 	var receipt Receipt
 	var lost []planned
-	for try := range 1 + maxRestamps {
-		next, err := n.writeOnce(ctx, requests, done, o)
-		if try > 0 && errors.Is(err, admission.ErrLate) {
-			break // the opposite call may have followed a retry of this one at another node
+	for attempt := range 1 + maxRestamps {
+		next, err := n.writeOnce(ctx, requests, progress, o)
+		if attempt > 0 && errors.Is(err, admission.ErrLate) {
+			// The caller's deadline has passed. It may have retried at another node and then made the opposite
+			// call itself, which a rewrite would undo.
+			break
 		}
 		if err != nil {
 			n.counts.failed.Add(uint64(len(requests)))
 			return nil, Receipt{}, err
 		}
-		done = next
-		receipt, err = n.replicator.confirm(ctx, done.needs, o.Ack, o.AckTimeout)
+		progress = next
+
+		// The records are durable here. Wait for the other nodes.
+		receipt, err = n.replicator.confirm(ctx, progress.needs, o.Ack, o.AckTimeout)
 		if !o.NoAfter {
 			receipt.After = n.consistencyToken(receipt.Positions)
-			done.answer.repeat(&receipt)
+			progress.answer.repeat(&receipt)
 		}
 		if err != nil {
-			return done.results, receipt, err
+			return progress.results, receipt, err
 		}
 		o.Timing.confirmed()
-		lost = n.superseded(done)
+
+		lost = n.superseded(progress)
 		if len(lost) == 0 {
-			done.answer.give()
-			return done.results, receipt, nil
+			progress.answer.give()
+			return progress.results, receipt, nil
 		}
+
 		// An opposite block or unblock has a later timestamp, because another node's clock is ahead. The later call
 		// must win, so the request is written again with a higher timestamp.
 		n.idempotency.forgetKey(o.IdempotencyKey)
-		done = done.without(lost)
+		progress = progress.without(lost)
 	}
 
+	// The attempts or the time have run out, and these requests are still not in force.
 	for _, b := range lost {
-		done.results[b.request] = Result{Err: ErrSuperseded}
+		progress.results[b.request] = Result{Err: ErrSuperseded}
 	}
-	return done.results, receipt, nil
+	return progress.results, receipt, nil
 }
 
 // writable returns an error if the node cannot carry out requests at the moment.
@@ -87,6 +108,7 @@ func (n *Node) writable() error {
 	if why := n.replicator.paused(); why != "" {
 		return fmt.Errorf("%w: %s", ErrNotReady, why)
 	}
+
 	if n.members == nil {
 		return nil
 	}
@@ -104,40 +126,48 @@ func (n *Node) writable() error {
 
 // writeOnce calls write, or returns the result of an earlier call with the same idempotency key.
 func (n *Node) writeOnce(
-	ctx context.Context, requests []revocation.Request, done writeProgress, o WriteOptions,
+	ctx context.Context, requests []revocation.Request, progress writeProgress, o WriteOptions,
 ) (writeProgress, error) {
 	if o.IdempotencyKey == "" {
-		return n.write(ctx, requests, done, o)
+		return n.write(ctx, requests, progress, o)
 	}
-	first, options := done, o // copied, so that only calls with a key pay for the closure's allocations
+
+	// The closure captures copies, so that only calls with a key pay for moving them to the heap.
+	captured, options := progress, o
 	return n.idempotency.do(ctx, n.cfg.Clock.Mono(), o.IdempotencyKey, requests, func() (writeProgress, error) {
-		return n.write(ctx, requests, first, options)
+		return n.write(ctx, requests, captured, options)
 	})
 }
 
-// write carries out the requests that have no result in done yet: it prepares their records, merges them into the
+// write carries out the requests that have no result in progress yet: it prepares their records, merges them into the
 // table and makes them durable here. Waiting for other nodes is left to Write.
 func (n *Node) write(
-	ctx context.Context, requests []revocation.Request, done writeProgress, o WriteOptions,
+	ctx context.Context, requests []revocation.Request, progress writeProgress, o WriteOptions,
 ) (writeProgress, error) {
 	if err := n.endJoining(ctx); err != nil {
 		return writeProgress{}, err
 	}
-	w := &pendingWrite{node: n, done: done, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
-	w.by, w.code, w.ack = o.Writer, o.Confirmation, o.Ack
+
+	w := &pendingWrite{node: n, done: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
+	w.by = o.Writer
+	w.code = o.Confirmation
+	w.ack = o.Ack
 	if o.Bulk {
 		w.lane = replication.Bulk
 	}
 	defer w.abandon()
+
 	if err := w.prepare(requests); err != nil {
 		return writeProgress{}, err
 	}
 	o.Timing.validated()
+
 	if err := w.commit(ctx); err != nil {
 		return writeProgress{}, err
 	}
 	o.Timing.durable()
-	if !done.again {
+
+	if !progress.again {
 		n.counts.count(w.done.results)
 	}
 	return w.done, nil
@@ -146,31 +176,31 @@ func (n *Node) write(
 // pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
 type pendingWrite struct {
 	node    *Node
-	reading clock.Reading
-	ticket  admission.Ticket
-	by      *Writer // may be nil
-	code    string  // see [WriteOptions.Confirmation]
+	reading clock.Reading    // taken once, so that all requests of the call have the same "now"
+	ticket  admission.Ticket // the room that is reserved for the staged records, until release
+	by      *Writer          // may be nil
+	code    string           // see [WriteOptions.Confirmation]
 	done    writeProgress
-	plans   []planned
-	records []revocation.Record  // records of all plans
-	staged  []stagedRecord       // records to write
-	encoded []replication.Record // the same, for the journal and the peers
-	lane    replication.Lane
-	ack     Ack             // the acknowledgement level that the caller will wait for
-	renames bool            // the records are in the table already, and only get new sequence numbers
-	relaxes bool            // a record can make a check accept a token that it rejects now
-	first   replication.Dot // of the first staged record
-	durable chan error      // gets the result: see [replica.commit]
+	plans   []planned            // the group of up to revocation.MaxRun requests that is being prepared
+	records []revocation.Record  // the records of those plans
+	staged  []stagedRecord       // the admitted records of all groups, which commit writes
+	encoded []replication.Record // staged, encoded for the journal and the peers
+	lane    replication.Lane     // the priority of replication: urgent or bulk
+	ack     Ack                  // the acknowledgement level that the caller will wait for
+	renames bool                 // the records are in the table already, and only get new sequence numbers
+	relaxes bool                 // a record can make a check accept a token that it rejects now
+	first   replication.Dot      // the dot of staged[0]; the other records have the following ones
+	durable chan error           // receives the result of the commit once: see [replicator.commit]
 
-	holdsRing bool // holds the read lock ringState.writes
-	sent      bool // handed to the replica, which calls release
+	holdsRing bool // the write holds the read lock ringState.writes
+	sent      bool // the replicator has taken the write over, and will call release
 
-	// one is inline storage for the common call with one request and one record, which saves allocations.
+	// inline is the storage of plans and records for the common call with one request, which saves allocations.
 	one struct {
 		plan   [1]planned
 		record [1]revocation.Record
 	}
-	quotas journal.Batch // the counters that the write has changed
+	quotas journal.Batch // the quota counters that the write has changed
 }
 
 // prepare plans the requests, and stages the records that the table does not already cover and that pass admission. A
@@ -179,23 +209,26 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 	if err := w.begin(); err != nil {
 		return err
 	}
-	// Allocated apart from w: results point into it, and must not keep w's claim values alive.
+
+	// staged has no inline storage in w: results point into it, and must not keep w's claim values alive.
 	w.staged = make([]stagedRecord, 0, len(requests))
 	if len(requests) == 1 {
 		w.plans, w.records = w.one.plan[:0], w.one.record[:0]
 	} else {
-		room := planBuffers.Get().(*planBuffer)
-		defer room.free()
-		w.plans, w.records = room.plans[:0], room.records[:0]
+		buffer := planBuffers.Get().(*planBuffer)
+		defer buffer.free()
+		w.plans, w.records = buffer.plans[:0], buffer.records[:0]
 	}
+
+	// Requests are planned in groups, so that the cache misses of their table lookups overlap.
 	for first := 0; first < len(requests); first += revocation.MaxRun {
 		w.plan(requests, first)
 		for i := range w.plans {
 			p := &w.plans[i]
-			if held, covered, err := w.cover(p); err != nil {
+			if stored, covered, err := w.cover(p); err != nil {
 				w.done.results[p.request].Err = err
 			} else if covered {
-				w.accept(p, &held, OutcomeCovered)
+				w.accept(p, &stored, OutcomeCovered)
 			} else if err := w.admit(p); err != nil {
 				w.done.results[p.request].Err = err
 			} else {
@@ -216,24 +249,29 @@ func (w *pendingWrite) begin() error {
 	return nil
 }
 
+// holdRing keeps the fingerprint keys from changing until release is called.
 func (w *pendingWrite) holdRing() {
 	w.node.ring.writes.RLock()
 	w.holdsRing = true
 }
 
+// now returns the time of the write in Unix milliseconds, by the jump-filtered clock: see [Node.Now].
 func (w *pendingWrite) now() int64 { return w.reading.Guarded.UnixMilli() }
 
-// plan plans up to revocation.MaxRun requests, starting at first. It ends by prefetching the table's cache lines for
-// all of them.
+// plan fills w.plans and w.records from up to revocation.MaxRun requests, starting at first. A request that is refused
+// or has already expired gets its result here, and no plan. Last, plan prefetches the table's cache lines for the
+// plans.
 func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 	table := w.node.table
 	w.plans, w.records = w.plans[:0], w.records[:0]
-	var ahead [revocation.MaxRun]revocation.Fingerprint
+
+	var prefetch [revocation.MaxRun]revocation.Fingerprint
 	for i := first; i < min(first+revocation.MaxRun, len(requests)); i++ {
 		result := &w.done.results[i]
 		if result.decided() {
 			continue
 		}
+
 		w.plans = append(w.plans, planned{request: i})
 		last := len(w.plans) - 1
 		p := &w.plans[last]
@@ -248,60 +286,70 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 			w.plans = w.plans[:last]
 			continue
 		}
+
 		from := len(w.records)
 		for _, rev := range p.plan.Revocations {
 			w.records = append(w.records, table.Record(rev))
 		}
 		p.records = w.records[from:]
-		ahead[last] = p.main().Fingerprint
+		prefetch[last] = p.main().Fingerprint
 	}
-	table.Ahead(ahead[:len(w.plans)])
+
+	table.Ahead(prefetch[:len(w.plans)])
 }
 
 // cover reports whether the table already covers the plan, so that writing it would change nothing, and returns the
 // table's record for the request. It first gives a block or unblock its timestamp.
-func (w *pendingWrite) cover(p *planned) (held revocation.Record, covered bool, err error) {
+func (w *pendingWrite) cover(p *planned) (stored revocation.Record, covered bool, err error) {
 	table := w.node.table
-	if p.stamp, err = table.StampPlan(p.plan, p.records, w.latestStamp(p.records), w.now(), w.reading.Wall.UnixMilli()); err != nil {
-		return held, false, err
+	p.stamp, err = table.StampPlan(p.plan, p.records, w.latestStamp(p.records), w.now(), w.reading.Wall.UnixMilli())
+	if err != nil {
+		return stored, false, err
 	}
-	// A part (an auxiliary record, which many revocations can share) is not written again if the table has it. The
-	// write must still wait until other nodes acknowledge that existing record.
-	var dots []replication.Dot
-	left, all := 0, true
+
+	// Many revocations can share a part (see [revocation.Record.IsPart]), so a part that the table has is dropped from
+	// the plan. The write must still wait until other nodes acknowledge that existing record.
+	var coveringDots []replication.Dot
+	remaining := 0 // the records that stay in the plan are moved to its front
+	allCovered := true
 	for i, r := range p.records {
 		rev := &p.plan.Revocations[i]
 		var dot uint64
-		held, dot, covered = table.Covering(*rev, r, w.now())
+		stored, dot, covered = table.Covering(*rev, r, w.now())
 		covered = covered && w.node.replicator.inVector(replication.Dot(dot))
-		all = all && covered
+		allCovered = allCovered && covered
+
 		if covered && rev.IsPart() {
 			w.done.needs = append(w.done.needs, replication.Dot(dot))
 			continue
-		} else if all {
-			dots = append(dots, replication.Dot(dot))
+		} else if allCovered {
+			coveringDots = append(coveringDots, replication.Dot(dot))
 		}
-		if left < i {
-			p.records[left], p.plan.Revocations[left] = r, *rev
+
+		if remaining < i {
+			p.records[remaining], p.plan.Revocations[remaining] = r, *rev
 		}
-		left++
+		remaining++
 	}
-	p.records, p.plan.Revocations = p.records[:left], p.plan.Revocations[:left]
-	if all {
-		w.done.needs = append(w.done.needs, dots...)
+	p.records, p.plan.Revocations = p.records[:remaining], p.plan.Revocations[:remaining]
+
+	// A covered write stores nothing, but waits until the records that cover it are acknowledged.
+	if allCovered {
+		w.done.needs = append(w.done.needs, coveringDots...)
 	}
-	return held, all, nil
+	return stored, allCovered, nil
 }
 
-// latestStamp returns the highest timestamp that earlier requests of the call have given to these records, because the
-// table does not have them yet.
+// latestStamp returns the highest timestamp that earlier blocks or unblocks of the same call have given to these
+// records, or 0. The table does not have those timestamps yet, and the later request must win.
 func (w *pendingWrite) latestStamp(records []revocation.Record) (latest int64) {
 	if !records[len(records)-1].Stamped() {
 		return 0
 	}
 	for i := range w.staged {
 		r := &w.staged[i].record
-		if r.Stamped() && slices.ContainsFunc(records, func(o revocation.Record) bool { return o.Fingerprint == r.Fingerprint }) {
+		sameFingerprint := func(o revocation.Record) bool { return o.Fingerprint == r.Fingerprint }
+		if r.Stamped() && slices.ContainsFunc(records, sameFingerprint) {
 			latest = max(latest, r.Value)
 		}
 	}
@@ -316,9 +364,11 @@ func (w *pendingWrite) admit(p *planned) error {
 	if len(w.staged)+len(p.records) > maxStaged {
 		return &revocation.FieldError{
 			Field: "items", Kind: "too_large", ValueKind: "array",
-			Limit: "at most 65 536 records in a call, including exemptions and auxiliary records: send this item again",
+			Limit: "at most 65 536 records in a call, including exemptions and auxiliary records: " +
+				"send this item again",
 		}
 	}
+
 	err := w.ticket.Admit(&p.plan, p.records, w.now())
 	if quota, ok := errors.AsType[*admission.QuotaError](err); ok {
 		return (*QuotaError)(quota)
@@ -332,12 +382,19 @@ func (w *pendingWrite) accept(p *planned, inForce *revocation.Record, outcome Ou
 	main := p.main()
 	result := &w.done.results[p.request]
 	*result = Result{
-		Outcome: outcome, UsableAfter: p.plan.UsableAfter, Fingerprint: main.Fingerprint, also: p.also(),
-		Rule: revocation.Rule{Class: main.Class, Reason: main.Reason, ExpiresAt: inForce.ExpiresAt, Value: inForce.Value},
+		Outcome:     outcome,
+		UsableAfter: p.plan.UsableAfter,
+		Fingerprint: main.Fingerprint,
+		also:        p.also(),
+		Rule: revocation.Rule{
+			Class: main.Class, Reason: main.Reason, ExpiresAt: inForce.ExpiresAt, Value: inForce.Value,
+		},
 	}
+
 	if outcome == OutcomeCovered {
 		shape := p.plan.Main().Shape
 		result.Rule.Shape = &shape
+		// The cutoff in force may be later than the requested one, and a new login must pass that too.
 		if inForce.Class == revocation.ClassIssuedBefore && result.UsableAfter != 0 {
 			result.UsableAfter = max(result.UsableAfter, revocation.UsableAfter(inForce.Value))
 		}
@@ -346,13 +403,16 @@ func (w *pendingWrite) accept(p *planned, inForce *revocation.Record, outcome Ou
 			w.staged = append(w.staged, stagedRecord{record: r, shape: p.plan.Revocations[i].Shape})
 		}
 		result.Rule.Shape = &w.staged[len(w.staged)-1].shape
-		w.relaxes = w.relaxes || main.Stamped() || p.plan.Effect != "" // a block, too, can replace a longer one
+
+		// Not only unblocks and withdrawals relax a rule: a block can replace a longer one.
+		w.relaxes = w.relaxes || main.Stamped() || p.plan.Effect != ""
 		if main.Class == revocation.ClassUnblock {
 			result.Outcome = OutcomeUnblocked
 		} else if p.plan.Effect != "" {
 			result.Outcome = OutcomeWithdrawn
 		}
 	}
+
 	if len(p.plan.Notes) > 0 {
 		notes := p.plan.Notes
 		result.notes = &notes
@@ -362,9 +422,11 @@ func (w *pendingWrite) accept(p *planned, inForce *revocation.Record, outcome Ou
 	}
 }
 
-// commit is [replica.commit] for a write that has a caller.
+// commit calls [replicator.commit], unless there are records to write and the caller's deadline for beginning the write
+// has passed.
 func (w *pendingWrite) commit(ctx context.Context) error {
-	// Only now, because the process may have been frozen at any point before it read the clock for the cutoffs.
+	// The deadline is checked this late because the process may have been frozen at any point before it read the clock.
+	// The cutoffs would then revoke logins that the user made after the caller had given up.
 	if len(w.staged) > 0 && admission.Late(ctx) {
 		return admission.ErrLate
 	}
@@ -385,7 +447,7 @@ func (w *pendingWrite) release(failed bool) {
 	}
 }
 
-// abandon releases a write that will not be committed.
+// abandon releases the write as failed, unless the replicator has taken it over. So it can be deferred.
 func (w *pendingWrite) abandon() {
 	if !w.sent {
 		w.release(true)

@@ -20,11 +20,13 @@ func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, lim
 	var needs []replication.Dot
 	n.replicator.mu.Lock()
 	for _, p := range positions {
-		if d, ok := n.replicator.core.DotOf(p.Origin, p.Number); ok { // skip forgotten origins: their records have expired
+		// An origin that the node has forgotten is skipped, because its records have expired.
+		if d, ok := n.replicator.core.DotOf(p.Origin, p.Number); ok {
 			needs = append(needs, d)
 		}
 	}
 	n.replicator.mu.Unlock()
+
 	receipt, err := n.replicator.confirm(ctx, needs, level, limit)
 	receipt.After = n.consistencyToken(receipt.Positions)
 	return receipt, err
@@ -42,52 +44,60 @@ func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
 	return r, true
 }
 
-// ackWaiter is a write that waits for acknowledgements from other nodes. replica.mu guards its fields until done is
+// ackWaiter is a write that waits for acknowledgements from other nodes. replicator.mu guards its fields until done is
 // closed.
 type ackWaiter struct {
-	needs []replication.Dot
+	needs []replication.Dot // the last record of each origin that must be acknowledged
 	// barriers maps each node that has acknowledged to its version vector at that moment. The acknowledgement counts
 	// only once this node has caught up with that vector.
 	barriers map[string][]replication.VectorEntry
-	level    Ack
-	done     chan struct{}
-	receipt  Receipt // valid once done is closed
+	level    Ack           // never AckDefault
+	done     chan struct{} // closed when the level is reached
+	receipt  Receipt       // valid once done is closed
 }
 
-// confirm waits until the records with these dots (origin and sequence number) are durable on as many voters as the
-// level requires, and until this replica has caught up with those voters. A limit of 0 means Config.AckTimeout.
-func (r *replicator) confirm(ctx context.Context, needs []replication.Dot, asked Ack, limit time.Duration) (Receipt, error) {
+// confirm waits until the records with these dots are durable on as many voters as the level requires, and until this
+// node has caught up with those voters. A limit of 0 means Config.AckTimeout. The receipt is valid even with an error.
+func (r *replicator) confirm(
+	ctx context.Context, needs []replication.Dot, asked Ack, limit time.Duration,
+) (Receipt, error) {
 	if limit == 0 {
 		limit = r.n.cfg.AckTimeout
 	}
+
+	// The level may have been reached already, as it always has with AckLocal.
 	r.mu.Lock()
-	first := ackWaiter{needs: latest(needs), level: r.level(asked)}
-	if first.level > AckLocal {
-		first.barriers = make(map[string][]replication.VectorEntry)
+	onStack := ackWaiter{needs: latest(needs), level: r.level(asked)}
+	if onStack.level > AckLocal {
+		onStack.barriers = make(map[string][]replication.VectorEntry)
 	}
-	receipt, ok := r.receipt(&first)
+	receipt, ok := r.receipt(&onStack)
 	if ok {
 		r.mu.Unlock()
 		return receipt, nil
 	}
+
 	w := new(ackWaiter) // a copy, so that only calls that wait allocate
-	*w = first
+	*w = onStack
 	w.done = make(chan struct{})
 	r.ackWaiters = append(r.ackWaiters, w)
 	for _, d := range w.needs {
 		r.stepLocked(replication.Await{Dot: d, For: r.wait(w.level)})
 	}
 	r.mu.Unlock()
-	t := time.NewTimer(limit)
-	defer t.Stop()
+
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
 	var err error
 	select {
 	case <-w.done:
-	case <-t.C:
+	case <-timer.C:
 		err = fmt.Errorf("%w: %s", ErrAck, limit)
 	case <-ctx.Done():
 		err = fmt.Errorf("%w: %w", ErrAck, ctx.Err())
 	}
+
+	// Under the lock, either the level has been reached by now or the waiter is removed.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.settle()
@@ -97,6 +107,7 @@ func (r *replicator) confirm(ctx context.Context, needs []replication.Dot, asked
 	default:
 		r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(x *ackWaiter) bool { return x == w })
 	}
+
 	if len(r.voters.Names) == 0 {
 		err = fmt.Errorf("%w: %w", err, ErrNoVoters)
 	}
@@ -104,12 +115,13 @@ func (r *replicator) confirm(ctx context.Context, needs []replication.Dot, asked
 	return receipt, err
 }
 
-// latest reduces dots (pairs of origin and sequence number) to the highest one of each origin. Waiting for these is
-// enough, because a node acknowledges an origin's records in order.
+// lastPerOrigin reduces dots to the highest one of each origin. Waiting for these is enough, because a node
+// acknowledges an origin's records in order.
 func latest(dots []replication.Dot) []replication.Dot {
 	if len(dots) < 2 {
 		return dots
 	}
+
 	dots = slices.Clone(dots) // the idempotency cache may share the slice
 	slices.Sort(dots)
 	last := dots[:0]
@@ -121,8 +133,9 @@ func latest(dots []replication.Dot) []replication.Dot {
 	return last
 }
 
-// level resolves the acknowledgement level that a write asked for. The default is a quorum, unless there are known to
-// be fewer than three voters, where a quorum would not survive one failure. r.mu must be held.
+// resolveAck returns the acknowledgement level for a write that asked for the given one. The default is a quorum,
+// unless there are known to be fewer than three voters, where a quorum would not survive one failure. r.mu must be
+// held.
 func (r *replicator) level(asked Ack) Ack {
 	switch {
 	case asked != AckDefault:
@@ -139,7 +152,7 @@ func (r *replicator) awaitsVoters() bool {
 	return len(r.voters.Names) == 0 && r.n.cfg.Cluster != nil && !r.n.cfg.Cluster.StartAlone
 }
 
-// wait converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
+// waitForAck converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
 func (r *replicator) wait(asked Ack) replication.Wait {
 	switch r.level(asked) {
 	case AckAll:
@@ -150,7 +163,7 @@ func (r *replicator) wait(asked Ack) replication.Wait {
 	return replication.WaitSelf
 }
 
-// settle wakes the writes that have reached their acknowledgement level. r.mu must be held.
+// wakeAckWaiters wakes the writes that have reached their acknowledgement level. r.mu must be held.
 func (r *replicator) settle() {
 	r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(w *ackWaiter) bool {
 		receipt, ok := r.receipt(w)
@@ -165,12 +178,13 @@ func (r *replicator) settle() {
 // receipt returns the nodes that hold a write durably, and whether they satisfy its level. r.mu must be held.
 func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	receipt = Receipt{Durability: r.n.cfg.Durability, Ack: AckLocal}
-	held := true // the write is durable on this node
-	counts := make(map[string]int)
+
+	durableHere := true
+	acked := make(map[string]int) // by node, how many of w.needs it has acknowledged
 	for _, d := range w.needs {
-		held = held && r.core.Durable(d)
+		durableHere = durableHere && r.core.Durable(d)
 		for _, name := range r.core.Confirmed(d.Index(), d.Number()) {
-			counts[name]++
+			acked[name]++
 		}
 	}
 	for _, d := range w.needs {
@@ -182,39 +196,42 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 		receipt.Ack, receipt.Confirmed = w.level, []string{r.n.cfg.Name}
 		return receipt, true
 	}
-	voting := 0
+
+	// The receipt lists the voters and this node. This node counts towards the level only if it votes.
+	confirmedVoters := 0
 	names := r.voters.Names
 	if !slices.Contains(names, r.n.cfg.Name) {
 		names = append([]string{r.n.cfg.Name}, names...)
 	}
 	for _, name := range names {
 		self := name == r.n.cfg.Name
-		if counts[name] < len(w.needs) {
+		if acked[name] < len(w.needs) {
 			delete(w.barriers, name) // the node may have crashed, and lost records that its barrier has
 		}
-		confirmed := self && held || !self && counts[name] == len(w.needs) && r.seen(w, name)
+		confirmed := self && durableHere || !self && acked[name] == len(w.needs) && r.seen(w, name)
 		if !confirmed {
 			receipt.Unconfirmed = append(receipt.Unconfirmed, name)
 			continue
 		}
 		receipt.Confirmed = append(receipt.Confirmed, name)
 		if !self || r.votes {
-			voting++
+			confirmedVoters++
 		}
 	}
+
 	switch n := len(r.voters.Names); {
-	case n > 0 && voting == n:
+	case n > 0 && confirmedVoters == n:
 		receipt.Ack = AckAll
-	case n > 0 && voting >= r.voters.Majority():
+	case n > 0 && confirmedVoters >= r.voters.Majority():
 		receipt.Ack = AckQuorum
 	}
-	ok = held && receipt.Ack >= w.level
-	receipt.Ack = min(receipt.Ack, max(w.level, AckLocal))
+	ok = durableHere && receipt.Ack >= w.level
+	receipt.Ack = min(receipt.Ack, max(w.level, AckLocal)) // a receipt shows no more than was asked for
 	return receipt, ok
 }
 
-// seen reports whether this node holds every record that the named node held when it acknowledged w. This is tracked
-// per node, because the last records of a failed node may never arrive. r.mu must be held.
+// caughtUpWith reports whether this node holds every record that the named node held when it acknowledged w. This is
+// tracked per node, because the last records of a failed node may never arrive. r.mu must be held.
 func (r *replicator) seen(w *ackWaiter, name string) bool {
 	if w.level <= AckLocal {
 		return true
@@ -227,8 +244,8 @@ func (r *replicator) seen(w *ackWaiter, name string) bool {
 	return r.core.Reached(barrier)
 }
 
-// inVector reports whether the version vector covers d. If not, d follows a gap, and nobody can acknowledge it until
-// that closes. It never does if the writer has lost the missing records in a crash.
+// inVector reports whether the version vector covers d. If not, earlier records of d's origin are missing, and no node
+// can acknowledge d until they arrive. They never do if the node that wrote them has lost them in a crash.
 func (r *replicator) inVector(d replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,25 +6,26 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// planned is a request with its plan and records. The last record is the requested one. The others are auxiliary, such
-// as exemptions and other spellings.
+// plannedRequest is a request with its plan and records. The last record is the requested one. The others are
+// auxiliary, such as exemptions and equivalent forms of the match (1 and "1").
 type planned struct {
 	request int // index in the call
 	plan    revocation.Plan
-	records []revocation.Record
-	stamp   int64 // last-writer-wins timestamp of a block or unblock
+	records []revocation.Record // records[i] is the encoding of plan.Revocations[i]
+	stamp   int64               // last-writer-wins timestamp of a block or unblock
 }
 
+// mainRecord returns the record that the request asked for.
 func (p *planned) main() *revocation.Record { return &p.records[len(p.records)-1] }
 
-// stagedRecord is a record that waits for its commit, with its shape (the claim names that it matches).
+// stagedRecord is a record that waits for its commit, with the [revocation.Shape] that the table needs to look it up.
 type stagedRecord struct {
 	record revocation.Record
 	shape  revocation.Shape
 }
 
-// planBuffer holds the plans of a run of requests while they are prepared. Buffers are pooled, because reused memory is
-// likely to be in the CPU cache.
+// planBuffer holds the plans of a group of requests while they are prepared. Buffers are pooled, because reused memory
+// is likely to be in the CPU cache.
 type planBuffer struct {
 	plans   [revocation.MaxRun]planned
 	records [revocation.MaxRun]revocation.Record
@@ -32,7 +33,8 @@ type planBuffer struct {
 
 var planBuffers = sync.Pool{New: func() any { return new(planBuffer) }}
 
-func (r *planBuffer) free() {
-	clear(r.plans[:]) // the pool must not keep claim values alive
-	planBuffers.Put(r)
+// free returns the buffer to the pool.
+func (b *planBuffer) free() {
+	clear(b.plans[:]) // the pool must not keep claim values alive
+	planBuffers.Put(b)
 }

@@ -17,15 +17,18 @@ import (
 // records that cover the other requests, are durable on this node. After an error that matches [admission.ErrPending]
 // they may be in force. After any other, nothing has happened.
 func (r *replicator) commit(ctx context.Context, w *pendingWrite) error {
-	w.encoded, w.durable = make([]replication.Record, len(w.staged)), make(chan error, 1)
+	w.encoded = make([]replication.Record, len(w.staged))
+	w.durable = make(chan error, 1)
 	for i := range w.staged {
 		if _, err := w.staged[i].record.AppendBinary(w.encoded[i][:0]); err != nil {
 			return err
 		}
 	}
+
+	// If the disk hangs, the call fails instead of waiting, so that the caller can turn to another node.
 	var overdue <-chan struct{}
 	if j := r.n.journal; j != nil {
-		overdue = j.Overdue() // the caller is better off at another node
+		overdue = j.Overdue()
 	}
 	if err := r.submit(ctx, w); err != nil {
 		return err
@@ -35,13 +38,14 @@ func (r *replicator) commit(ctx context.Context, w *pendingWrite) error {
 	select {
 	case err = <-w.durable:
 	case <-overdue:
-		err = cmp.Or(r.n.journal.Err(), journal.ErrDisk) // the hang may just have ended
+		err = cmp.Or(r.n.journal.Err(), journal.ErrDisk) // Err is nil if the hang has just ended
 	case <-ctx.Done():
 		err = ctx.Err()
-		if len(w.durable) > 0 { // both are ready, as always without a journal
+		if len(w.durable) > 0 { // prefer a result that is ready too, as it always is without a journal
 			err = <-w.durable
 		}
 	}
+
 	if errors.Is(err, journal.ErrClosed) {
 		err = fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
@@ -51,7 +55,8 @@ func (r *replicator) commit(ctx context.Context, w *pendingWrite) error {
 	return nil
 }
 
-// submit refuses w, or starts it. Then the replica releases w, and sends the result to w.durable.
+// submit starts the commit of w, or returns an error and leaves w without effect. Once it has started, the result
+// arrives on w.durable. If w has staged records, the replicator also takes over the call of w.release.
 func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,6 +79,7 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 		r.writeAhead(w)
 		return nil
 	}
+
 	if err := r.number(w); err != nil {
 		return err
 	}
@@ -101,15 +107,16 @@ func (r *replicator) writeAhead(w *pendingWrite) {
 	r.n.journal.Flush()
 }
 
-// number gives the records of w consecutive dots. It starts an origin if this run has none in the lane of w. r.mu must
-// be held.
+// assignDots gives the records of w consecutive dots. It starts a new origin if this run has none in the lane of w, or
+// if that has too few sequence numbers left. r.mu must be held.
 func (r *replicator) number(w *pendingWrite) error {
 	last := &r.own[w.lane]
 	if r.ended {
 		return ErrNotReady
 	}
+
 	if *last == 0 || last.Number()+uint64(len(w.staged)) > replication.MaxNumber {
-		if why := r.paused(); why != "" { // reissues do not ask Node.writable
+		if why := r.paused(); why != "" { // checked again, because reissues do not call Node.writable
 			return fmt.Errorf("%w: %s", ErrBusy, why)
 		}
 		index, err := r.core.NewOrigin(replication.MakeOrigin(random(), w.lane))
@@ -118,6 +125,7 @@ func (r *replicator) number(w *pendingWrite) error {
 		}
 		*last = replication.MakeDot(index, 0)
 	}
+
 	w.first = *last + 1
 	*last += replication.Dot(len(w.staged))
 	return nil
@@ -125,44 +133,54 @@ func (r *replicator) number(w *pendingWrite) error {
 
 // apply merges the numbered records of w into the table, and hands them to replication, which sends and journals them.
 //
-// r.mu must be held throughout. A peer's record that one of these covers is not journaled, so its version vector must
-// not get ahead of them in the journal.
+// r.mu must be held throughout. A peer's record that one of these records covers is not journaled. If such a record
+// were processed in between, the version vector on disk could claim it before the covering record is there.
 func (r *replicator) apply(w *pendingWrite) {
-	n, now := r.n, r.n.Now()
-	e := replication.Written{Index: w.first.Index(), First: w.first.Number(), Records: w.encoded, Wait: r.wait(w.ack)}
-	var failed error
+	n := r.n
+	now := r.n.Now()
+	event := replication.Written{
+		Index: w.first.Index(), First: w.first.Number(), Records: w.encoded, Wait: r.wait(w.ack),
+	}
+
+	var mergeErr error
 	for i := range w.staged {
 		if i%revocation.MaxRun == 0 && len(w.staged) > 1 {
 			n.prefetchStaged(w.staged[i:])
 		}
-		staged, dot := &w.staged[i], uint64(w.first)+uint64(i)
+
+		staged := &w.staged[i]
+		dot := uint64(w.first) + uint64(i)
 		if _, err := n.table.Define(staged.shape, staged.record.RetainUntil(), now, revocation.Unbound); err != nil {
-			failed = err
+			mergeErr = err
 			continue
 		}
 		delta, err := n.table.Merge(staged.record, dot, now, false) // admission has checked the limits
 		if err != nil {
-			failed = err
+			mergeErr = err
 		}
+
+		// The stored record is now a mix of the old and the new one, so it needs a dot of its own.
 		if delta.Joined {
-			e.Unnamed = append(e.Unnamed, e.Records[i])
+			event.Unnamed = append(event.Unnamed, event.Records[i])
 		}
+		// A merge that changes nothing may leave the old dot, which a reissued record must lose.
 		if w.renames && !delta.Changed && delta.Dot != dot {
 			n.table.Rename(staged.record, dot, now)
 		}
 	}
 
+	// The quota counters go to disk together with the records.
 	if n.journal != nil {
 		w.ticket.Save(w.quotas.Put)
 	}
 	if len(w.quotas.Meta) > 0 {
 		_ = n.journal.AppendLater(&w.quotas, func(error) {}) // the next write stores these counters again
 	}
-	r.stepLocked(e)
+	r.stepLocked(event)
 	w.release(false)
 
-	if failed != nil { // journaled, but not in the table
-		w.durable <- failed
+	if mergeErr != nil { // journaled, but not in the table
+		w.durable <- mergeErr
 		return
 	}
 	w.done.needs = append(w.done.needs, w.first+replication.Dot(len(w.staged)-1)) // acks are cumulative
@@ -171,22 +189,22 @@ func (r *replicator) apply(w *pendingWrite) {
 
 // prefetchStaged prefetches the table's cache lines for the next records, so that their cache misses overlap.
 func (n *Node) prefetchStaged(next []stagedRecord) {
-	var room [revocation.MaxRun]revocation.Fingerprint
-	run := room[:min(len(room), len(next))]
-	for i := range run {
-		run[i] = next[i].record.Fingerprint
+	var buffer [revocation.MaxRun]revocation.Fingerprint
+	group := buffer[:min(len(buffer), len(next))]
+	for i := range group {
+		group[i] = next[i].record.Fingerprint
 	}
-	n.table.Ahead(run)
+	n.table.Ahead(group)
 }
 
 // diskWaiter is a write that waits until the journal writes up to token are durable.
 type diskWaiter struct {
-	token  uint64
-	result chan<- error
+	token  uint64       // a replication.JournalWrite.Token
+	result chan<- error // the write's pendingWrite.durable
 }
 
-// awaitDisk arranges that w.durable gets nil when all that w needs is durable here, or else the error of the disk. r.mu
-// must be held.
+// awaitDisk arranges that w.durable receives nil once all records that w needs are durable here, or else the error of
+// the disk. It does not block. r.mu must be held.
 func (r *replicator) awaitDisk(w *pendingWrite) {
 	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
 	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.done.needs, pending) {

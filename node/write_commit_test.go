@@ -16,14 +16,16 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// slowWriter is a cluster in virtual time whose node a has a disk that the test can hold.
+// slowDiskCluster is a cluster of the nodes a and b in virtual time. The test can make the disk of a hang. b has no
+// disk.
 type slowWriter struct {
 	*mesh
 	t   *testing.T
-	fs  *hangingFS
-	cfg Config
+	fs  *hangingFS // the disk of a
+	cfg Config     // the configuration of a
 }
 
+// withSlowDisk runs test as a subtest with a new slowDiskCluster, once that is ready.
 func withSlowWriter(t *testing.T, name string, test func(*testing.T, *slowWriter)) {
 	t.Run(name, func(t *testing.T) {
 		inVirtualTime(t, func(t *testing.T) {
@@ -31,20 +33,24 @@ func withSlowWriter(t *testing.T, name string, test func(*testing.T, *slowWriter
 			s.cfg = Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: s.fs, Cluster: &ClusterConfig{}}
 			s.mesh = newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")
 			defer close(s.fs.thaw)
+
 			s.names = []string{"a", "b"}
 			s.start("a", s.cfg)
 			s.nodes["b"].setVoters(s.nodes["a"].replicator.voters, true)
 			s.link("a", "b")
 			s.ready()
 			s.until("a is ready", func() bool { return len(s.nodes["a"].Ready()) == 0 })
+
 			test(t, s)
 		})
 	})
 }
 
-// begin starts a write at a, and returns when nothing more happens without the disk.
+// startWrite starts a write at a, and returns once it has finished or is blocked. The channel receives the error of the
+// call or of its request.
 func (s *slowWriter) begin(ctx context.Context, r revocation.Request, o WriteOptions) <-chan error {
-	a, result := s.nodes["a"], make(chan error, 1)
+	a := s.nodes["a"]
+	result := make(chan error, 1)
 	go func() {
 		results, _, err := a.Write(ctx, []revocation.Request{r}, o)
 		if err == nil {
@@ -56,7 +62,7 @@ func (s *slowWriter) begin(ctx context.Context, r revocation.Request, o WriteOpt
 	return result
 }
 
-// image returns the directory of a as a power loss would leave it now.
+// copyDisk returns a copy of a's data directory, as a crash at this moment would leave it.
 func (s *slowWriter) image() string {
 	dir := s.t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(s.cfg.Dir)); err != nil {
@@ -65,7 +71,7 @@ func (s *slowWriter) image() string {
 	return dir
 }
 
-// replayed returns a node that has read dir and has met no peer.
+// replay returns a node that has read the journal in dir and has met no peer, so it knows only what is on that disk.
 func (s *slowWriter) replayed(dir string) *Node {
 	n, err := New(Config{Name: "a", Dir: dir, Key: testKey, Clock: newRuntimeClock(), Cluster: &ClusterConfig{}})
 	if err != nil {
@@ -78,135 +84,154 @@ func (s *slowWriter) replayed(dir string) *Node {
 	return n
 }
 
+// wantEverywhere fails the test unless a check of c has the given status on both nodes.
 func (s *slowWriter) wantEverywhere(c *revocation.Claims, want revocation.Status) {
 	s.t.Helper()
 	for name, n := range s.nodes {
 		if got := n.Check(c).Status; got != want {
-			s.t.Errorf("at %s: %s, want %s", name, got, want)
+			s.t.Errorf("Check on %s = %s, want %s", name, got, want)
 		}
 	}
 }
 
-// A revocation is in force everywhere while the disk writes. No caller hears of it before, not even as "covered".
-func TestEnforcedBeforeDurable(t *testing.T) {
+// A revocation is in force on all nodes while the disk still writes it. But no call returns before the disk has
+// answered, not even a duplicate that the pending record covers.
+func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 	t.Parallel()
 	for _, op := range []string{"write", "fsync"} {
 		for _, result := range []error{nil, errInjected} {
 			withSlowWriter(t, fmt.Sprint(op, " ends with ", result), func(t *testing.T, s *slowWriter) {
+				// Four calls write the same revocation while the disk hangs.
 				s.fs.hangs.Store(op)
 				var calls []<-chan error
 				for _, level := range []Ack{AckLocal, AckLocal, AckQuorum, AckAll} {
-					calls = append(calls, s.begin(t.Context(), deny(t, "x"), WriteOptions{Ack: level, AckTimeout: 1}))
+					o := WriteOptions{Ack: level, AckTimeout: 1}
+					calls = append(calls, s.begin(t.Context(), deny(t, "x"), o))
 				}
 				s.wantEverywhere(claimsAt(t, start, "x"), revocation.Revoked)
-				time.Sleep(time.Second) // virtual time
+				time.Sleep(time.Second) // virtual time, in which a call that does not wait would return
 				for i, call := range calls {
 					if len(call) > 0 {
-						t.Fatalf("call %d has returned: %v", i, <-call)
+						t.Fatalf("call %d returned %v while the disk hangs, want it to wait", i, <-call)
 					}
 				}
 
+				// The disk answers, and all calls get its result.
 				s.fs.thaw <- result
 				synctest.Wait()
 				for i, call := range calls {
 					if len(call) == 0 {
-						t.Fatalf("call %d still waits", i)
+						t.Fatalf("call %d still waits after the disk has answered", i)
 					}
 					err := <-call
 					pending := errors.Is(err, journal.ErrDisk) && errors.Is(err, admission.ErrPending)
-					if result == nil && err != nil || result != nil && !pending {
-						t.Errorf("call %d: %v", i, err)
+					if result == nil && err != nil {
+						t.Errorf("call %d = %v, want no error", i, err)
+					}
+					if result != nil && !pending {
+						t.Errorf("call %d = %v, want ErrDisk and ErrPending", i, err)
 					}
 				}
 
+				// A retry succeeds at once, and then the record is on disk, even if the first attempt failed.
 				began := time.Now()
 				wantDone(t, "the retry", as(t, s.nodes["a"], nil, deny(t, "x")), OutcomeCovered)
 				if waited := time.Since(began); waited > 0 {
-					t.Errorf("the retry has waited %s for a timer", waited)
+					t.Errorf("the retry waited %s for a timer, want no wait", waited)
 				}
 				if s.replayed(s.image()).Check(claimsAt(t, start, "x")).Status != revocation.Revoked {
-					t.Error("acknowledged, but not on disk")
+					t.Error("the revocation was acknowledged, but is not on disk")
 				}
 			})
 		}
 	}
 }
 
-// A node that crashes between sending and writing gets its record back from a peer.
-func TestCrashAfterSending(t *testing.T) {
+// A node that crashes after it has sent a record, but before it has written it, gets the record back from its peer. A
+// retry of the write then makes it durable.
+func TestCrashedNodeGetsItsUnsyncedRecordBack(t *testing.T) {
 	t.Parallel()
 	for before := range 3 {
 		withSlowWriter(t, fmt.Sprint(before, " writes before"), func(t *testing.T, s *slowWriter) {
 			for i := range before {
 				write(t, s.nodes["a"], deny(t, fmt.Sprint(i)))
 			}
+
+			// Copy the disk while the write hangs.
 			s.fs.hangs.Store("write")
 			s.begin(t.Context(), deny(t, "lost"), WriteOptions{})
 			crashed := s.image()
 			if s.replayed(s.image()).Check(claimsAt(t, start, "lost")).Status == revocation.Revoked {
-				t.Fatal("the crash has lost nothing")
+				t.Fatal("the copy of the disk has the record, but the test needs it to be lost")
 			}
 			s.fs.thaw <- nil
 			s.stops["a"]()
 
+			// Restart a from that copy.
 			s.cfg.Dir = crashed
 			s.start("a", s.cfg)
 			s.link("a", "b")
 			s.until("a has caught up", s.nodes["a"].available)
 			s.wantEverywhere(claimsAt(t, start, "lost"), revocation.Revoked)
+
 			if err := <-s.begin(t.Context(), deny(t, "lost"), WriteOptions{Ack: AckAll}); err != nil {
-				t.Fatal(err)
+				t.Fatalf("Write(retry) = %v, want no error", err)
 			}
 			if s.replayed(s.image()).Check(claimsAt(t, start, "lost")).Status != revocation.Revoked {
-				t.Error("acknowledged, but not on disk")
+				t.Error("the revocation was acknowledged, but is not on disk")
 			}
 		})
 	}
 }
 
-// A record on disk says nothing about the earlier ones of its origin, because their write may have failed.
-func TestGapInOwnRecords(t *testing.T) {
+// After a restart, the version vector ends before the first of the node's own records that is missing on disk. A later
+// record on disk proves nothing about the earlier ones, because their write may have failed.
+func TestVersionVectorStopsAtGapInOwnRecords(t *testing.T) {
 	t.Parallel()
 	withSlowWriter(t, "crash before the backfill", func(t *testing.T, s *slowWriter) {
+		// The disk takes records 1 and 3, and refuses record 2.
 		write(t, s.nodes["a"], deny(t, "1"))
 		s.fs.hangs.Store("write")
 		s.begin(t.Context(), deny(t, "2"), WriteOptions{})
 		behind := s.begin(t.Context(), deny(t, "3"), WriteOptions{})
 		s.fs.thaw <- errInjected
 		if err := <-behind; !errors.Is(err, journal.ErrDisk) {
-			t.Errorf("the write behind the failed one: %v", err)
+			t.Errorf("Write(queued behind the failed one) = %v, want ErrDisk", err)
 		}
 		synctest.Wait()
 
 		n := s.replayed(s.image())
 		for jti, want := range map[string]bool{"1": true, "2": false, "3": true} {
 			if got := n.Check(claimsAt(t, start, jti)).Status; (got == revocation.Revoked) != want {
-				t.Fatalf("%s is %s on disk", jti, got)
+				t.Fatalf("Check(%s) after the restart = %s, want revoked: %v", jti, got, want)
 			}
 		}
 		if v := n.replicator.core.Vector(); len(v) != 1 || v[0].Number != 1 {
-			t.Errorf("the version vector after the restart is %v", v)
+			t.Errorf("version vector after the restart = %v, want one origin at number 1", v)
 		}
 	})
 }
 
-// What relaxes a rule is in force nowhere before it is durable, and then even if its caller has left.
+// A write that relaxes a rule is in force on no node before it is durable. Once it is durable it takes effect, even if
+// its caller has given up.
 func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 	t.Parallel()
-	alice, key := match(t, "iss=i,sub=alice"), match(t, "iss=i,jti=1")
+	alice := match(t, "iss=i,sub=alice")
+	tokenID := match(t, "iss=i,jti=1")
 	block := revocation.Request{Action: revocation.Block, Match: alice}
-	brief := block
-	brief.ExpiresAt = start.Add(time.Minute).UnixMilli()
+	shortBlock := block
+	shortBlock.ExpiresAt = start.Add(time.Minute).UnixMilli()
+
 	for name, c := range map[string]struct{ rule, relaxation revocation.Request }{
 		"unblock":       {block, revocation.Request{Action: revocation.Unblock, Match: alice}},
-		"shorter block": {block, brief},
-		"withdrawal":    {deny(t, "1"), revocation.Request{Action: revocation.Withdraw, Match: key}},
+		"shorter block": {block, shortBlock},
+		"withdrawal":    {deny(t, "1"), revocation.Request{Action: revocation.Withdraw, Match: tokenID}},
 	} {
 		for _, result := range []error{nil, errInjected} {
 			withSlowWriter(t, fmt.Sprint(name, ", the fsync ends with ", result), func(t *testing.T, s *slowWriter) {
 				write(t, s.nodes["a"], c.rule)
-				time.Sleep(time.Second) // virtual time
-				held := func() string {
+				time.Sleep(time.Second) // virtual time, so that the rule is replicated and is older than the relaxation
+				allRecords := func() string {
 					var all []revocation.Record
 					for _, name := range s.names {
 						s.nodes[name].table.Range(revocation.Fingerprint{}, start.UnixMilli(),
@@ -217,32 +242,36 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 					}
 					return fmt.Sprint(all)
 				}
-				before := held()
+				before := allRecords()
 
+				// While the fsync hangs, nothing changes, and the caller gives up.
 				s.fs.hangs.Store("fsync")
 				ctx, cancel := context.WithCancel(t.Context())
 				call := s.begin(ctx, c.relaxation, WriteOptions{})
-				if held() != before {
-					t.Error("in force before it is durable")
+				if allRecords() != before {
+					t.Error("the tables changed before the write was durable, want no change")
 				}
 				cancel()
 				if err := <-call; !errors.Is(err, admission.ErrPending) {
-					t.Errorf("the caller that has left gets %v", err)
+					t.Errorf("Write(canceled) = %v, want ErrPending", err)
 				}
+
+				// The write takes effect only if the fsync succeeds.
 				s.fs.thaw <- result
 				synctest.Wait()
-				if changed := held() != before; changed != (result == nil) {
-					t.Errorf("in force afterwards: %v", changed)
+				if changed := allRecords() != before; changed != (result == nil) {
+					t.Errorf("the tables changed after the fsync: %v, want %v", changed, result == nil)
 				}
 			})
 		}
 	}
 }
 
-// ErrBusy still means that nothing has happened.
+// A write that is refused with ErrBusy, because the queue of the disk is full, takes effect on no node, not even later.
 func TestBusyWriteHasNoEffect(t *testing.T) {
 	t.Parallel()
 	withSlowWriter(t, "a full queue", func(t *testing.T, s *slowWriter) {
+		// Fill the queue of the hanging disk.
 		r := s.nodes["a"].replicator
 		s.fs.hangs.Store("write")
 		s.begin(t.Context(), deny(t, "first"), WriteOptions{})
@@ -254,15 +283,17 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 
 		err := <-s.begin(t.Context(), deny(t, "refused"), WriteOptions{})
 		if !errors.Is(err, ErrBusy) || errors.Is(err, admission.ErrPending) {
-			t.Errorf("got %v", err)
+			t.Errorf("Write = %v, want ErrBusy without ErrPending", err)
 		}
+
 		s.fs.thaw <- nil
 		synctest.Wait()
 		s.wantEverywhere(claimsAt(t, start, "refused"), revocation.Active)
 	})
 }
 
-// A client refuses a filter that covers less than its last one, so a filter must not claim what a crash can take back.
+// The filter for client replicas claims to cover only the records that are durable. A crash could take the others back,
+// and a client refuses a filter that covers less than its last one.
 func TestFilterCoversOnlyDurableRecords(t *testing.T) {
 	t.Parallel()
 	withSlowWriter(t, "during an fsync", func(t *testing.T, s *slowWriter) {
@@ -272,22 +303,23 @@ func TestFilterCoversOnlyDurableRecords(t *testing.T) {
 
 		f, err := s.nodes["a"].Filter(t.Context(), 0)
 		if err != nil || len(f.Origins) != 1 || f.Origins[0].Number != 1 {
-			t.Errorf("%+v, %v", f, err)
+			t.Errorf("Filter = %+v, %v; want one origin at number 1", f, err)
 		}
 	})
 }
 
-// A slow attempt whose caller has turned to another node must not undo what that caller did next.
-func TestLateWriteIsNotRestamped(t *testing.T) {
+// A slow block or unblock that has lost to an opposite one is rewritten only before its deadline. After that its caller
+// may have turned to another node, and a rewrite would undo what the caller did next.
+func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 	t.Parallel()
 	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
 	unblock := revocation.Request{Action: revocation.Unblock, Match: block.Match}
 	for _, c := range []struct {
 		name       string
-		slow, next revocation.Request
-		late       bool
-		err        error
-		want       revocation.Status
+		slow, next revocation.Request // slow hangs on a, while b takes next
+		late       bool               // the deadline of slow passes meanwhile
+		err        error              // the result of slow
+		want       revocation.Status  // alice's status in the end
 	}{
 		{"a late block", block, unblock, true, ErrSuperseded, revocation.Active},
 		{"a late unblock", unblock, block, true, ErrSuperseded, revocation.Revoked},
@@ -298,13 +330,13 @@ func TestLateWriteIsNotRestamped(t *testing.T) {
 			s.fs.hangs.Store("fsync")
 			call := s.begin(admission.WithLate(t.Context(), late.Load), c.slow, WriteOptions{})
 			late.Store(c.late)
-			time.Sleep(time.Second) // virtual time
+			time.Sleep(time.Second) // virtual time, so that next gets a later timestamp
 			write(t, s.nodes["b"], c.next)
 			synctest.Wait()
 
 			s.fs.thaw <- nil
 			if err := <-call; !errors.Is(err, c.err) {
-				t.Errorf("got %v, want %v", err, c.err)
+				t.Errorf("the slow Write = %v, want %v", err, c.err)
 			}
 			synctest.Wait()
 			s.wantEverywhere(claims(t, `"sub":"alice"`), c.want)
@@ -312,13 +344,16 @@ func TestLateWriteIsNotRestamped(t *testing.T) {
 	}
 }
 
-// No node can confirm a record behind a gap that a crashed writer has left, so it must not cover a retry.
+// A record whose predecessors were lost in a crash can never be acknowledged. So it must not cover a retry of its
+// write, which would then wait in vain.
 func TestRecordBehindGapCoversNothing(t *testing.T) {
 	t.Parallel()
 	withSlowWriter(t, "a retry", func(t *testing.T, s *slowWriter) {
 		a := s.nodes["a"]
 		write(t, s.nodes["b"], deny(t, "before the gap"))
 		synctest.Wait()
+
+		// Give a the record number 5 of b's origin, of which it has only number 1.
 		plan, err := a.plan(deny(t, "x"), nil, a.tick())
 		if err != nil {
 			t.Fatalf("plan: %v", err)
@@ -331,7 +366,7 @@ func TestRecordBehindGapCoversNothing(t *testing.T) {
 		}
 
 		if err := <-s.begin(t.Context(), deny(t, "x"), WriteOptions{Ack: AckAll}); err != nil {
-			t.Error(err)
+			t.Errorf("Write(the same revocation, AckAll) = %v, want no error", err)
 		}
 	})
 }

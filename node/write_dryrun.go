@@ -12,9 +12,9 @@ import (
 type Rehearsal struct {
 	Result // the result that [Node.Write] would return
 
-	ShapeLive bool // some live revocation already matches on the same set of claim names
-	// ShapeRecords is the number of live records with the same claim names and rule. In a large table it is estimated
-	// from a sample.
+	ShapeLive bool // some live revocation already has the same [revocation.Shape]
+	// ShapeRecords is the number of live records with the same shape and [revocation.Class]. In a large table it is
+	// estimated from a sample.
 	ShapeRecords          int64
 	ShapeRecordsEstimated bool
 	// Checks says how the request would affect the checks that [Node.CheckFresh] answered in the last five minutes.
@@ -31,11 +31,14 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 	if err != nil {
 		return Rehearsal{}, err
 	}
+
 	out := Rehearsal{Result: w.done.results[0]}
 	if out.Err != nil || out.Outcome == OutcomeAlreadyExpired {
 		return Rehearsal{Result: Result{Outcome: out.Outcome}}, out.Err
 	}
-	p, now := &w.plans[0], w.now()
+
+	p := &w.plans[0]
+	now := w.now()
 	out.Checks = n.dryRuns.recent.Catch(p.plan, now-sampledFor.Milliseconds())
 	out.ShapeLive, _ = n.table.Admits(p.plan.Main().Shape, now, revocation.Admin)
 	if out.ShapeLive {
@@ -70,50 +73,54 @@ func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 	return w, err
 }
 
-// countShape returns the number of live records with the same shape and rule as the given one.
+// countShape returns the number of live records with the same shape and class as like. In a large table it extrapolates
+// from the first maxScannedRecords.
 func (n *Node) countShape(like revocation.Record, now int64) (count int64, estimated bool) {
-	seen := int64(0)
+	scanned := int64(0)
 	_, more := n.table.Each(revocation.Fingerprint{}, countedRecords, now, func(r revocation.Record, _ uint64) {
-		seen++
+		scanned++
 		if r.Shape == like.Shape && r.Class == like.Class {
 			count++
 		}
 	})
-	if !more || seen == 0 {
+	if !more || scanned == 0 {
 		return count, false
 	}
+
 	// Records are ordered by hash, so those scanned are a uniform sample.
-	all, _ := n.table.Size()
-	return int64(float64(count) * float64(all) / float64(seen)), true
+	total, _ := n.table.Size()
+	return int64(float64(count) * float64(total) / float64(scanned)), true
 }
 
 // A dry run estimates a request's effect from a sample of recent checks. A token bucket limits the sampling, so that a
 // quiet node samples every check and a busy one a fixed number per tick.
 const (
-	sampledPerTick = 2               // refill of the bucket
-	sampledAtOnce  = 100             // capacity of the bucket
-	sampledChecks  = 4096            // size of the sample, about 2 MiB
+	sampledPerTick = 2               // checks per tick: the refill of the bucket
+	sampledAtOnce  = 100             // checks in a burst: the capacity of the bucket
+	sampledChecks  = 4096            // checks in the sample, which take about 2 MiB
 	sampledFor     = 5 * time.Minute // older checks are ignored
-	countedRecords = 1 << 20         // most records that countShape scans before it extrapolates
+	countedRecords = 1 << 20         // how far countShape scans before it extrapolates
 )
 
 // dryRuns holds the sample of recent checks for dry runs.
 type dryRuns struct {
 	recent *revocation.Sample
-	due    atomic.Int32 // tokens left in the bucket; near 0 on a busy node
+	due    atomic.Int32 // how many more checks may be sampled now; near 0 on a busy node
 }
 
+// refill adds one tick's share to the bucket. Concurrent checks can leave the budget negative, which counts as 0.
 func (r *dryRuns) tick() { r.due.Store(min(max(r.due.Load(), 0)+sampledPerTick, sampledAtOnce)) }
 
-// sampled adds a check to the sample if the bucket has a token. Otherwise it costs two atomic loads of values that
-// rarely change.
+// sampleCheck adds a check to the sample and to the token statistics, unless the bucket is empty. In that case it
+// usually costs only two atomic loads of values that rarely change.
 func (n *Node) sampled(c *revocation.Claims, v *revocation.Verdict) {
 	r := &n.dryRuns
 	if r.due.Load() > 0 && r.due.Add(-1) >= 0 {
 		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
 		n.Saw(c)
 		n.lockedOut(c, v)
-	} else if n.seen.kinds.First(c) { // note rare kinds anyway, or their revocations would seem to match nothing
+	} else if n.seen.kinds.First(c) {
+		// The sample would miss a rare kind of token, and revocations of it would then seem to match nothing.
 		n.Saw(c)
 	}
 }

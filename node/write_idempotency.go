@@ -19,8 +19,8 @@ import (
 // idempotencyTTL is how long the result of a call with an idempotency key is cached.
 const idempotencyTTL = 10 * time.Minute
 
-// maxCalls is the capacity of the idempotency cache, in results. When it is full, calls with a key are refused: if a
-// result were evicted early, a retry would be written again with a later cutoff.
+// maxCachedResults is the capacity of the idempotency cache. When it is full, calls with a key are refused: if a result
+// were evicted early, a retry would be written again with a later cutoff.
 const maxCalls = 1 << 18
 
 // maxKey is the maximum length of an idempotency key in bytes.
@@ -28,20 +28,20 @@ const maxKey = 64
 
 // idempotencyCache holds the results of writes by their idempotency keys. It stores only HMACs of keys and requests.
 type idempotencyCache struct {
-	secret [32]byte
-	limit  int
+	secret [32]byte // the key of the HMACs; random
+	limit  int      // the capacity in results
 
-	mu    sync.Mutex
+	mu    sync.Mutex // guards the fields below
 	byKey map[[32]byte]*call
-	order *list.List // elements are *call, in the order of expiry
-	held  int        // number of results
+	order *list.List // the calls of byKey, in the order of expiry
+	held  int        // the sum of the calls' sizes; at most limit
 }
 
-// call is a call with an idempotency key. Its results are valid once done is closed.
+// cachedCall is a call of [Node.Write] with an idempotency key. Its results and err are valid once done is closed.
 type call struct {
-	key      [32]byte
-	requests [32]byte
-	size     int
+	key      [32]byte      // the HMAC of the idempotency key
+	requests [32]byte      // the HMAC of the requests, to detect a key that is reused for others
+	size     int           // the number of requests, and so of results
 	expires  time.Duration // on the monotonic clock
 	done     chan struct{}
 	results  writeProgress
@@ -72,83 +72,94 @@ func (c *idempotencyCache) do(
 			Field: "idempotency_key", Kind: "too_large", ValueKind: "string", Limit: "at most 64 bytes",
 		}
 	}
-	b, err := json.Marshal(requests)
+
+	encoded, err := json.Marshal(requests)
 	if err != nil {
 		return writeProgress{}, fmt.Errorf("encode requests: %w", err)
 	}
-	id, sum := c.hash([]byte(key)), c.hash(b)
+	keyHash, requestsHash := c.hash([]byte(key)), c.hash(encoded)
+
 	for {
-		mine, held, err := c.claim(id, sum, len(requests), now)
+		claimed, existing, err := c.claim(keyHash, requestsHash, len(requests), now)
 		if err != nil {
 			return writeProgress{}, err
 		}
-		if mine != nil {
-			return c.execute(mine, fn)
+		if claimed != nil {
+			return c.execute(claimed, fn)
 		}
+
 		select {
-		case <-held.done:
+		case <-existing.done:
 		case <-ctx.Done():
 			return writeProgress{}, fmt.Errorf("%w: %w", ctx.Err(), admission.ErrPending)
 		}
-		if held.err == nil {
-			return held.results, nil
+		if existing.err == nil {
+			return existing.results, nil
 		}
 		// The first call has failed, perhaps because its context was cancelled. This call takes over.
 	}
 }
 
-// claim registers a call that the caller must execute (mine), or returns the existing call with this key (held).
-func (c *idempotencyCache) claim(id, sum [32]byte, size int, now time.Duration) (mine, held *call, err error) {
+// claim returns the existing call with this key. If there is none, it registers a new call and returns it as claimed,
+// and the caller must execute it.
+func (c *idempotencyCache) claim(
+	keyHash, requestsHash [32]byte, size int, now time.Duration,
+) (claimed, existing *call, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.expire(now)
-	held = c.byKey[id]
-	if held != nil {
-		if held.requests != sum {
+
+	existing = c.byKey[keyHash]
+	if existing != nil {
+		if existing.requests != requestsHash {
 			return nil, nil, ErrIdempotencyConflict
 		}
-		return nil, held, nil
+		return nil, existing, nil
 	}
+
 	if c.held+size > c.limit {
-		return nil, nil, fmt.Errorf("%w: at most %d answers for idempotency keys are kept, for ten minutes", ErrBusy, c.limit)
+		return nil, nil, fmt.Errorf(
+			"%w: at most %d answers for idempotency keys are kept, for ten minutes", ErrBusy, c.limit)
 	}
-	mine = &call{key: id, requests: sum, size: size, expires: now + idempotencyTTL, done: make(chan struct{})}
-	c.byKey[id] = mine
-	mine.place = c.order.PushBack(mine)
+	claimed = &call{
+		key: keyHash, requests: requestsHash, size: size, expires: now + idempotencyTTL, done: make(chan struct{}),
+	}
+	c.byKey[keyHash] = claimed
+	claimed.place = c.order.PushBack(claimed)
 	c.held += size
-	return mine, nil, nil
+	return claimed, nil, nil
 }
 
 // errInterrupted is the error that waiting callers see if the function of a call has panicked.
 var errInterrupted = errors.New("the call was interrupted")
 
 // execute runs fn for a claimed call and publishes the result to the callers that wait for it.
-func (c *idempotencyCache) execute(mine *call, fn func() (writeProgress, error)) (writeProgress, error) {
-	mine.err = errInterrupted
+func (c *idempotencyCache) execute(claimed *call, fn func() (writeProgress, error)) (writeProgress, error) {
+	claimed.err = errInterrupted // stays if fn panics
 	defer func() {
 		// A request for a confirmation code is not cached: the caller will retry with the code and the same key.
-		r := mine.results.results
-		if mine.err != nil || len(r) == 1 && errors.Is(r[0].Err, admission.ErrWithdrawal) {
+		r := claimed.results.results
+		if claimed.err != nil || len(r) == 1 && errors.Is(r[0].Err, admission.ErrWithdrawal) {
 			c.mu.Lock()
-			c.forget(mine)
+			c.forget(claimed)
 			c.mu.Unlock()
 		}
-		close(mine.done)
+		close(claimed.done)
 	}()
-	mine.results, mine.err = fn()
-	return mine.results, mine.err
+	claimed.results, claimed.err = fn()
+	return claimed.results, claimed.err
 }
 
 // forgetKey removes the call with a key, so that it can be repeated.
 func (c *idempotencyCache) forgetKey(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if held := c.byKey[c.hash([]byte(key))]; key != "" && held != nil {
-		c.forget(held)
+	if existing := c.byKey[c.hash([]byte(key))]; key != "" && existing != nil {
+		c.forget(existing)
 	}
 }
 
-// forget removes a call. mu must be held.
+// forget removes a call, unless a later one has taken its key. c.mu must be held.
 func (c *idempotencyCache) forget(x *call) {
 	if c.byKey[x.key] == x {
 		delete(c.byKey, x.key)
@@ -157,12 +168,14 @@ func (c *idempotencyCache) forget(x *call) {
 	}
 }
 
+// sweep removes the calls that have expired.
 func (c *idempotencyCache) sweep(now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.expire(now)
 }
 
+// expire is sweep for a caller that holds c.mu.
 func (c *idempotencyCache) expire(now time.Duration) {
 	for e := c.order.Front(); e != nil && e.Value.(*call).expires < now; e = c.order.Front() {
 		c.forget(e.Value.(*call))

@@ -37,9 +37,9 @@ type Ack uint8
 // The acknowledgement levels.
 const (
 	AckDefault Ack = iota // AckQuorum, or AckLocal with fewer than three voters
-	AckLocal
-	AckQuorum
-	AckAll
+	AckLocal              // this node
+	AckQuorum             // a majority of the voters
+	AckAll                // all voters
 )
 
 // String returns the name of the acknowledgement level.
@@ -54,10 +54,11 @@ type Timing struct {
 	Durable   time.Duration // the records are on this node's disk, or were already
 	Confirmed time.Duration // enough nodes have acknowledged
 
-	mono  func() time.Duration
-	began time.Duration
+	mono  func() time.Duration // reads the monotonic clock
+	began time.Duration        // the start of the call on that clock
 }
 
+// begin resets t and starts the measurement. Like the methods that end a phase, it does nothing if t is nil.
 func (t *Timing) begin(c clock.Clock) {
 	if t != nil {
 		*t = Timing{mono: c.Mono, began: c.Mono()}
@@ -82,10 +83,12 @@ func (t *Timing) confirmed() {
 	}
 }
 
+// elapsed returns the time since begin. It is never 0, which would mean that a phase did not run.
 func (t *Timing) elapsed() time.Duration { return max(1, t.mono()-t.began) }
 
-// Writer identifies the author of a write and carries its limits: a name, under which the combinations of claim names
-// that it uses are counted, the grants that scope it, and a record quota per grant. For revokd's own packages only.
+// Writer identifies the author of a write and carries its limits: the name under which its shapes are counted (see
+// [revocation.Shape]), the grants that say what it may revoke, and a quota of records per grant.
+// For revokd's own packages only.
 type Writer admission.Caller
 
 // QuotaError describes the quota that has refused a request. It matches [ErrQuota] and contains no claim values.
@@ -99,6 +102,6 @@ func (e *QuotaError) Unwrap() error { return ErrQuota }
 // when some records have expired.
 var ErrQuota = admission.ErrQuota
 
-// MaxAccounts is the number of quotas that are counted separately. Further quotas share one counter until an account is
-// free.
+// MaxAccounts is the number of quotas that have a counter of their own. Further quotas share one counter until one of
+// those becomes free.
 const MaxAccounts = admission.MaxAccounts

@@ -7,7 +7,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// plan turns a request into revocations. It returns an error if the request needs the clock and that cannot be trusted.
+// plan turns a request into revocations, with notes for the writer. It refuses a request that is invalid, that needs
+// the wall clock while that is not trusted, or that a node of an earlier release would not apply. by may be nil.
 func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
 	wall := reading.Wall
 	switch {
@@ -18,6 +19,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		// The request gives its own times, so the clock only dates the record. Use the jump-filtered time for that.
 		wall = reading.Guarded
 	}
+
 	plan, err := n.table.SpellFor(n.seen.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
@@ -28,28 +30,36 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if r.Action == revocation.Withdraw {
 		return plan, n.canWithdraw(&r, &plan)
 	}
+
 	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
 
-	ownSession := r.Token != nil && n.Policy().OneSession(r.Match) // may be a token family that no token names yet
-	note, likely := n.seen.all.Unmatched(n.Policy(), r.Match)
-	imported := by != nil && by.Stream && r.Token == nil
-	if !likely && note.Kind != "" && imported {
+	// Warn if the request is likely to match no token, or else if it may miss some kind of token. A session that was
+	// taken from a token is real, even if it is a family of refresh tokens that no token names yet. Only an import of
+	// bare ids is also told of weaker doubts.
+	sessionFromToken := r.Token != nil && n.Policy().OneSession(r.Match)
+	note, likelyUnmatched := n.seen.all.Unmatched(n.Policy(), r.Match)
+	isImport := by != nil && by.Stream && r.Token == nil
+	if !likelyUnmatched && note.Kind != "" && isImport {
 		plan.Notes = append(plan.Notes, note)
 	}
-	if likely && !ownSession {
+	if likelyUnmatched && !sessionFromToken {
 		plan.Notes = append(plan.Notes, note)
 	} else if r.Action != revocation.Unblock {
 		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
 	}
 	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
+
 	if n.replicator.earlier.Load() > 0 {
-		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
+		plan.Notes = append(plan.Notes, revocation.Note{
+			Kind:    revocation.NoteEarlierClient,
+			Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation",
+		})
 	}
 	n.advise(&r, &plan, by)
 	return plan, nil
 }
 
-// datesCutoffs reports whether the wall clock is trusted to say what "now" means in a request.
+// canDateCutoffs reports whether the wall clock is trusted to say what "now" means in a request.
 func (n *Node) datesCutoffs(r clock.Reading) bool {
 	return wallTrusted(r) && (n.members == nil || !n.members.jumpUnconfirmed())
 }

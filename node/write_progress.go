@@ -8,15 +8,18 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// writeProgress is the outcome of a call of [Node.Write] so far. It carries over when blocks are rewritten.
+// writeProgress is the outcome of a call of [Node.Write] so far. It carries over from one attempt to the next when
+// blocks or unblocks have to be rewritten.
 type writeProgress struct {
-	results []Result // one for each request; zero: there is none yet
-	needs   []replication.Dot
-	blocks  []planned   // the last block or unblock for each match
-	again   bool        // superseded blocks are being rewritten, and are not counted twice
-	answer  *retryState // nil without an idempotency key
+	results []Result          // one for each request; zero while the request is still to be carried out
+	needs   []replication.Dot // the records that must be acknowledged before the call returns
+	blocks  []planned         // the call's last block or unblock for each match
+	again   bool              // this is not the first attempt, so the requests have been counted in WriteStats
+	answer  *retryState       // nil without an idempotency key
 }
 
+// newWriteProgress returns the progress of a call with that many requests. refused has the errors of those that were
+// refused already, by index.
 func newWriteProgress(requests int, refused map[int]error) writeProgress {
 	w := writeProgress{results: make([]Result, requests)}
 	for i, err := range refused {
@@ -26,21 +29,23 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 }
 
 // noteBlock remembers a block or unblock, so that Write can check that it has won. It replaces an earlier one of the
-// same call for the same match, in any spelling.
+// same call for the same match, or for an equivalent form of it (1 and "1").
 func (w *pendingWrite) noteBlock(p *planned) {
 	match := p.plan.Main().Match
 	w.done.blocks = slices.DeleteFunc(w.done.blocks, func(o planned) bool {
-		return slices.ContainsFunc(o.plan.Revocations, func(r revocation.Revocation) bool { return r.Match.Contains(match) && match.Contains(r.Match) })
+		return slices.ContainsFunc(o.plan.Revocations, func(r revocation.Revocation) bool {
+			return r.Match.Contains(match) && match.Contains(r.Match)
+		})
 	})
 	w.done.blocks = append(w.done.blocks, planned{request: p.request, plan: p.plan, stamp: p.stamp})
 }
 
 // superseded returns the blocks and unblocks that have lost against an opposite one with a later timestamp.
-func (n *Node) superseded(done writeProgress) (lost []planned) {
-	if done.answer.given() {
+func (n *Node) superseded(progress writeProgress) (lost []planned) {
+	if progress.answer.given() {
 		return nil
 	}
-	for _, b := range done.blocks {
+	for _, b := range progress.blocks {
 		if n.table.Superseded(b.plan, b.stamp, n.Now()) {
 			lost = append(lost, b)
 		}
@@ -48,7 +53,7 @@ func (n *Node) superseded(done writeProgress) (lost []planned) {
 	return lost
 }
 
-// maxRestamps is how often a block or unblock is rewritten after losing to an opposite one with a later timestamp.
+// maxRewrites is how often a block or unblock is written again after losing to an opposite one with a later timestamp.
 const maxRestamps = 3
 
 // without returns a copy of w in which the lost requests have no result, so that they are written again. It copies
@@ -58,6 +63,7 @@ func (w writeProgress) without(lost []planned) writeProgress {
 	if w.answer != nil {
 		next.answer = new(retryState)
 	}
+
 	for _, b := range lost {
 		next.results[b.request] = Result{}
 	}
@@ -71,25 +77,29 @@ func (w writeProgress) without(lost []planned) writeProgress {
 
 // retryState is the state that a call of Write shares with its retries under the same idempotency key.
 type retryState struct {
-	known atomic.Bool            // the blocks took effect, so a retry must not rewrite them after a later unblock
-	after atomic.Pointer[string] // see [Receipt.After]
+	// succeeded is set once a call has found its blocks and unblocks in force. A retry must not rewrite them after
+	// that, or it would undo an opposite call that the caller has made since.
+	known atomic.Bool
+	after atomic.Pointer[string] // the consistency token that all retries return: see [Receipt.After]
 }
 
-// repeat gives a retry the consistency token of the first call. A new one would differ, because the encryption is
-// randomized.
-func (a *retryState) repeat(r *Receipt) {
-	if a == nil {
+// reuseToken stores the consistency token of the first call, and puts it into the receipt of a retry. A new token would
+// differ, because the encryption is randomized. s may be nil.
+func (s *retryState) repeat(r *Receipt) {
+	if s == nil {
 		return
 	}
-	if after := r.After; !a.after.CompareAndSwap(nil, &after) {
-		r.After = *a.after.Load()
+	if after := r.After; !s.after.CompareAndSwap(nil, &after) {
+		r.After = *s.after.Load()
 	}
 }
 
-func (a *retryState) give() {
-	if a != nil {
-		a.known.Store(true)
+// setSucceeded records that a call has succeeded. s may be nil.
+func (s *retryState) give() {
+	if s != nil {
+		s.known.Store(true)
 	}
 }
 
-func (a *retryState) given() bool { return a != nil && a.known.Load() }
+// hasSucceeded reports whether a call with the same idempotency key has succeeded. s may be nil.
+func (s *retryState) given() bool { return s != nil && s.known.Load() }

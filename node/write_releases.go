@@ -24,33 +24,37 @@ func (e *EarlierNodeError) Error() string {
 
 func (e *EarlierNodeError) Unwrap() error { return ErrEarlierNode }
 
-// canWithdraw returns an error unless all nodes support this withdrawal. It warns if the next login may fail.
+// checkWithdrawal returns an error unless all nodes support this withdrawal. It also adds a note to plan if the cutoff
+// that the withdrawal leaves behind may reject the next login.
 func (n *Node) canWithdraw(r *revocation.Request, plan *revocation.Plan) error {
-	ofID := plan.UsableAfter != 0 // only the withdrawal of a session or jti leaves a cutoff
-	if ofID && r.Token == nil {
+	ofSessionOrJTI := plan.UsableAfter != 0 // only the withdrawal of a session or jti leaves a cutoff
+	if ofSessionOrJTI && r.Token == nil {
 		cutoff := revocation.Revocation{Match: plan.Main().Match, Class: revocation.ClassIssuedBefore}
-		next := n.seen.all.Outlook(n.Policy(), cutoff, n.Now())
-		if next.Note.Kind != "" {
-			plan.Notes = append(plan.Notes, next.Note)
+		nextLogin := n.seen.all.Outlook(n.Policy(), cutoff, n.Now())
+		if nextLogin.Note.Kind != "" {
+			plan.Notes = append(plan.Notes, nextLogin.Note)
 		}
 	}
+
 	gossip := n.Gossip()
 	if gossip == nil {
 		return nil
 	}
 	voters, _ := n.voterNames()
-	return allWithdraw(voters, gossip.Members(), ofID)
+	return allWithdraw(voters, gossip.Members(), ofSessionOrJTI)
 }
 
-// allWithdraw returns an error unless the other voters and all live members have announced support for withdrawals
-// through gossip. For a dead voter its last announcement counts. ofID asks for those of a session or a jti.
-func allWithdraw(voters []string, members []cluster.Member, ofID bool) error {
+// checkWithdrawalSupport returns an error unless the other voters and all live members have announced support for
+// withdrawals through gossip. For a dead voter its last announcement counts. ofSessionOrJTI also requires support for
+// withdrawing a session or a jti, which came in a later release. The function modifies voters.
+func allWithdraw(voters []string, members []cluster.Member, ofSessionOrJTI bool) error {
+	// voters becomes the list of the nodes that are not known to support the withdrawal.
 	for _, m := range members {
-		can := m.Meta.Withdraws && (!ofID || m.Meta.RepeatedIDs)
+		supports := m.Meta.Withdraws && (!ofSessionOrJTI || m.Meta.RepeatedIDs)
 		switch i := slices.Index(voters, m.Name); {
-		case can && i >= 0:
+		case supports && i >= 0:
 			voters = slices.Delete(voters, i, i+1)
-		case !can && i < 0 && (m.Status == cluster.Alive || m.Status == cluster.Suspect):
+		case !supports && i < 0 && (m.Status == cluster.Alive || m.Status == cluster.Suspect):
 			voters = append(voters, m.Name)
 		}
 	}
@@ -77,10 +81,11 @@ func (n *Node) Upgraded() bool {
 
 // earlierReleases names the voters and live members, and the replicas, that are known to run a release before 0.5.
 func (n *Node) earlierReleases() (nodes, replicas []string) {
-	const of = "the Go services and sidecars that follow "
+	const replicasOf = "the Go services and sidecars that follow "
 	if n.replicator.uniqueOnly.Load() > 0 {
-		replicas = append(replicas, of+n.cfg.Name)
+		replicas = append(replicas, replicasOf+n.cfg.Name)
 	}
+
 	gossip := n.Gossip()
 	if gossip == nil {
 		return nil, replicas
@@ -92,20 +97,22 @@ func (n *Node) earlierReleases() (nodes, replicas []string) {
 				nodes = append(nodes, m.Name)
 			}
 		} else if live && m.Meta.EarlierClients && m.Name != n.cfg.Name {
-			replicas = append(replicas, of+m.Name)
+			replicas = append(replicas, replicasOf+m.Name)
 		}
 	}
 	return nodes, replicas
 }
 
-// canHold returns an error if a node or replica is known that would refuse a record of plan for its distant expiry. It
-// would accept the tokens until it counts as stale. Replicas of earlier releases refuse only blocks.
+// checkLongExpiry returns an error if a record of plan expires so far in the future that a known node or replica of an
+// earlier release would refuse it. That node or replica would accept the revoked tokens until it counts as stale.
+// Replicas of earlier releases refuse only blocks.
 func (n *Node) canHold(plan *revocation.Plan, wall int64) error {
 	limit := wall + (revocation.MaxCeiling + revocation.MaxAheadAbsolute).Milliseconds()
-	long := func(r revocation.Revocation) bool { return int64(r.ExpiresAt-1)*1000 >= limit }
-	if !n.table.Long() || !slices.ContainsFunc(plan.Revocations, long) {
+	beyondLimit := func(r revocation.Revocation) bool { return int64(r.ExpiresAt-1)*1000 >= limit }
+	if !n.table.Long() || !slices.ContainsFunc(plan.Revocations, beyondLimit) {
 		return nil
 	}
+
 	names, replicas := n.earlierReleases()
 	if plan.Main().Class == revocation.ClassBlock {
 		names = append(names, replicas...)

@@ -10,18 +10,21 @@ import (
 // Result is the answer to one request.
 type Result struct {
 	Outcome     Outcome
-	Rule        revocation.Rule        // the rule in force now, or the one that was withdrawn; zero if nothing was stored
+	Rule        revocation.Rule        // the rule in force now, or the withdrawn one; zero if nothing was stored
 	Fingerprint revocation.Fingerprint // fingerprint of the requested revocation; zero if there is none
-	UsableAfter int64                  // tokens issued from this Unix ms on pass; 0 without a cutoff
+	// UsableAfter is a time in Unix milliseconds. Tokens issued at or after it are accepted. It is 0 without a cutoff,
+	// or if the node cannot promise that a new login is accepted.
+	UsableAfter int64
 	// Err is set if the request was refused and has changed nothing, or is not in force ([ErrSuperseded]). The other
 	// requests of the call are not affected. Err matches an error of package revocation, or one of this package such as
 	// [ErrClock] or [ErrQuota].
 	Err error
 
 	notes *[]revocation.Note        // a pointer, so that Result stays comparable
-	also  *[]revocation.Fingerprint // a pointer for the same reason
+	also  *[]revocation.Fingerprint // see [Result.Also]; a pointer for the same reason
 }
 
+// decided reports whether the request has been carried out or refused.
 func (r *Result) decided() bool { return r.Outcome != 0 || r.Err != nil }
 
 // Notes returns advice and warnings for the writer.
@@ -39,8 +42,8 @@ func (r Result) WithNotes(notes []revocation.Note) Result {
 	return r
 }
 
-// Also returns the fingerprints of the records for other spellings of the match (such as 1 and "1"), if the request has
-// written a rule that rejects later logins. For revokd's own packages only.
+// Also returns the fingerprints of the records for equivalent forms of the match (such as 1 and "1"), if the request
+// has written a rule that rejects later logins. For revokd's own packages only.
 func (r Result) Also() []revocation.Fingerprint {
 	if r.also == nil {
 		return nil
@@ -48,7 +51,7 @@ func (r Result) Also() []revocation.Fingerprint {
 	return *r.also
 }
 
-// also returns the value for [Result.Also].
+// equivalentFingerprints returns the value for [Result.Also].
 func (p *planned) also() *[]revocation.Fingerprint {
 	var list []revocation.Fingerprint
 	for i, r := range p.records[:len(p.records)-1] {
@@ -68,7 +71,7 @@ type Outcome uint8
 // The outcomes. The zero Outcome accompanies an error.
 const (
 	OutcomeRevoked        Outcome = 1 + iota // the revocation was stored
-	OutcomeCovered                           // an earlier revocation already denies at least as much for at least as long
+	OutcomeCovered                           // an earlier revocation denies at least as much for at least as long
 	OutcomeAlreadyExpired                    // all matching tokens have expired, so nothing was stored
 	OutcomeUnblocked                         // the unblock was stored
 	OutcomeWithdrawn                         // the withdrawal was stored
@@ -89,9 +92,9 @@ func nameOf[T ~uint8](at T, names ...string) string {
 // Receipt says which nodes hold a write.
 type Receipt struct {
 	Durability  Durability
-	Ack         Ack // the acknowledgement level that was reached
-	Confirmed   []string
-	Unconfirmed []string
+	Ack         Ack      // the acknowledgement level that was reached
+	Confirmed   []string // the names of the nodes that are known to hold the write
+	Unconfirmed []string // the names of the other voters
 	// Positions identify the write: a replica that has reached all of them holds it.
 	Positions []Position
 	// After is the consistency token for the header Revokd-After: see [Node.CheckAfter]. It is empty if nothing was
@@ -99,7 +102,7 @@ type Receipt struct {
 	After string
 }
 
-// Position is a sequence number in the log of one origin, which is one run of one node.
+// Position identifies a record by its origin and its sequence number there. The package comment explains origins.
 type Position struct {
 	Origin replication.OriginID
 	Number uint64
@@ -113,6 +116,7 @@ type WriteStats struct {
 	Failed                                      uint64 // failures of the disk, full queues and ended contexts
 }
 
+// writeCounts has the counters behind [WriteStats].
 type writeCounts struct {
 	by     [OutcomeWithdrawn + 1]atomic.Uint64 // indexed by Outcome; 0: refused
 	failed atomic.Uint64
@@ -120,9 +124,13 @@ type writeCounts struct {
 
 func (c *writeCounts) stats() WriteStats {
 	return WriteStats{
-		Revoked: c.by[OutcomeRevoked].Load(), Covered: c.by[OutcomeCovered].Load(), AlreadyExpired: c.by[OutcomeAlreadyExpired].Load(),
-		Unblocked: c.by[OutcomeUnblocked].Load(), Withdrawn: c.by[OutcomeWithdrawn].Load(),
-		Refused: c.by[0].Load(), Failed: c.failed.Load(),
+		Revoked:        c.by[OutcomeRevoked].Load(),
+		Covered:        c.by[OutcomeCovered].Load(),
+		AlreadyExpired: c.by[OutcomeAlreadyExpired].Load(),
+		Unblocked:      c.by[OutcomeUnblocked].Load(),
+		Withdrawn:      c.by[OutcomeWithdrawn].Load(),
+		Refused:        c.by[0].Load(),
+		Failed:         c.failed.Load(),
 	}
 }
 

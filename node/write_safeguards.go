@@ -35,14 +35,20 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 	if r.Action != revocation.Revoke && r.Action != revocation.Block || r.Token != nil {
 		return nil
 	}
-	policy, place := n.Policy(), revocation.Place{Match: r.Match, Also: r.Also}
-	lacks := func(s *revocation.Seen) bool {
+
+	// A note that the request matches no token makes a logout report an error, so it needs evidence that the writer
+	// can rely on: see tokenStats.
+	policy := n.Policy()
+	place := revocation.Place{Match: r.Match, Also: r.Also}
+	lacksClaim := func(s *revocation.Seen) bool {
 		_, ok := s.Lacking(policy, place)
 		return ok
 	}
-	if note, ok := n.seen.all.Lacking(policy, place); ok && n.seen.confirms(by, lacks) {
+	if note, ok := n.seen.all.Lacking(policy, place); ok && n.seen.confirms(by, lacksClaim) {
 		notes = append(notes, note)
 	}
+
+	// An id that has been through a floating-point number may have lost digits.
 	misprinted := func(s *revocation.Seen) bool {
 		note, _ := s.Misprinted(policy, r.Match)
 		return note.Void()
@@ -53,25 +59,32 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 	return notes
 }
 
-// advise adds notes to a plan, based on the tokens that the node has seen. It never refuses: users choose which tokens
-// those are, and a refusal would leave the tokens of others valid.
+// advise adds notes to a plan and corrects its UsableAfter, based on the tokens that the node has seen and on the other
+// rules in force. It never refuses the request: anybody can influence which tokens the node sees, and a refusal would
+// leave the tokens of others valid.
 func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) {
-	policy, main, now := n.Policy(), plan.Main(), n.Now()
+	policy := n.Policy()
+	main := plan.Main()
+	now := n.Now()
 	if note, ok := n.seen.all.SeveralFor(policy, r); ok {
 		plan.Notes = append(plan.Notes, note)
 	}
-	next := n.seen.all.Outlook(policy, main, now)
-	if next.Note.Kind != "" {
-		plan.Notes = append(plan.Notes, next.Note)
+
+	// Promise no time for the next login if the cutoff may reject that login too.
+	nextLogin := n.seen.all.Outlook(policy, main, now)
+	if nextLogin.Note.Kind != "" {
+		plan.Notes = append(plan.Notes, nextLogin.Note)
 	}
 	doubtful := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
-	if next.Doubtful && n.seen.confirms(by, doubtful) {
+	if nextLogin.Doubtful && n.seen.confirms(by, doubtful) {
 		plan.UsableAfter = 0
 	}
+
 	n.table.Passes(plan, now)
 }
 
-// lockedOut warns once if a cutoff rejects a token without an issue time, which may be a new login.
+// warnIfLockedOut logs a warning, once per run, if a cutoff has rejected a token without an issue time. Such a token
+// may be a new login.
 func (n *Node) lockedOut(c *revocation.Claims, v *revocation.Verdict) {
 	if v.Status != revocation.Revoked || v.Rule.Class != revocation.ClassIssuedBefore {
 		return

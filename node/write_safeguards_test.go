@@ -15,13 +15,17 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// oneFlagNode returns a node whose tokens without iat are stated to live that long.
+// nodeWithStatedLifetime returns a node whose policy states that tokens without iat live that long, as --token-lifetime
+// does. 0 states nothing.
 func oneFlagNode(t *testing.T, stated time.Duration) *Node {
 	t.Helper()
 	settings := revocation.Settings{AgesOut: true, MaxTokenLifetime: 30 * 24 * time.Hour, LifetimeWithoutIAT: stated}
-	return testNode(t, Config{Clock: clocktest.New(start), Policy: revocation.Policy{Together: true, Default: settings}})
+	return testNode(t, Config{
+		Clock: clocktest.New(start), Policy: revocation.Policy{Together: true, Default: settings},
+	})
 }
 
+// tryWrite carries out one request and returns its result, which may be a refusal.
 func tryWrite(t *testing.T, n *Node, r revocation.Request, o WriteOptions) Result {
 	t.Helper()
 	results, _, err := n.Write(t.Context(), []revocation.Request{r}, o)
@@ -31,62 +35,74 @@ func tryWrite(t *testing.T, n *Node, r revocation.Request, o WriteOptions) Resul
 	return results[0]
 }
 
-func TestBelowAndTheNextLogin(t *testing.T) {
-	const stamp = `"ver":"a3bb189e-8bf9-3888-9912-ace4e6543002"`
-	const some = "some or all tokens that this node has seen do not"
+// A revocation of the tokens below a version is always carried out. It has the note needs_version unless all tokens
+// seen have that claim as an integer, because the next login might be rejected too.
+func TestThresholdWarnsIfTokensLackItsClaim(t *testing.T) {
+	const uuidVersion = `"ver":"a3bb189e-8bf9-3888-9912-ace4e6543002"`
+	const someLackIt = "some or all tokens that this node has seen do not"
 	for _, c := range []struct {
-		seen []string
-		says string
+		seen []string // the claims of the tokens that the node has seen, besides sub and iat
+		says string   // a part of the note; empty: no note needs_version
 	}{
 		{[]string{`"ver":1`, `"ver":"1"`, `"ver":1.0`}, ""},
 		{nil, "has seen no token"},
-		{[]string{`"ver":1`, `"type":"refresh"`}, some},
-		{[]string{`"type":"refresh"`, `"ver":1`}, some},
-		{[]string{`"ver":1`, stamp}, some},
+		{[]string{`"ver":1`, `"type":"refresh"`}, someLackIt},
+		{[]string{`"type":"refresh"`, `"ver":1`}, someLackIt},
+		{[]string{`"ver":1`, uuidVersion}, someLackIt},
 		{[]string{`"tokenVersion":1,"role":"x"`}, "They have sub, role, tokenVersion"},
-		{slices.Repeat([]string{`"role":"x"`}, 100), some},
-		{[]string{stamp}, some},
-		{[]string{`"ver":1.5`}, some},
+		{slices.Repeat([]string{`"role":"x"`}, 100), someLackIt},
+		{[]string{uuidVersion}, someLackIt},
+		{[]string{`"ver":1.5`}, someLackIt},
 	} {
 		n := oneFlagNode(t, 0)
 		for _, claims := range c.seen {
 			n.Saw(parsed(t, `{"sub":8,%s,"iat":%d}`, claims, start.Unix()))
 		}
+
 		below := &revocation.Below{Claim: "ver", Value: 2}
 		r := tryWrite(t, n, revocation.Request{Match: match(t, "sub=8"), Below: below}, WriteOptions{})
-		if r.Outcome != OutcomeRevoked || (noteKinds(r.Notes()) == "needs_version") != (c.says != "") ||
-			!strings.Contains(fmt.Sprint(r.Notes()), c.says) {
-			t.Errorf("Write after %s = %+v, %v; want revoked, and a note with %q", c.seen, r, r.Notes(), c.says)
+		if r.Outcome != OutcomeRevoked {
+			t.Errorf("Write after %s = %+v, want revoked", c.seen, r)
+		}
+		if (noteKinds(r.Notes()) == "needs_version") != (c.says != "") {
+			t.Errorf("Write after %s has the notes %v, want needs_version: %v", c.seen, r.Notes(), c.says != "")
+		}
+		if !strings.Contains(fmt.Sprint(r.Notes()), c.says) {
+			t.Errorf("Write after %s has the notes %v, want one with %q", c.seen, r.Notes(), c.says)
 		}
 	}
 }
 
-// Tokens with little time left may be old ones, which anybody can send, so they do not change the answer.
-func TestCutoffAndTheNextLogin(t *testing.T) {
+// If the lifetime of tokens without iat is stated, a cutoff promises a time for the next login, whatever tokens the
+// node has seen. Tokens with little time left may just be old ones, which anybody can send, so they must not change the
+// result.
+func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 	const month = 30 * 24 * time.Hour
+	// spread returns count remaining lifetimes, which begin at first and are step apart.
 	spread := func(count int, first, step time.Duration) (left []time.Duration) {
 		for i := range count {
 			left = append(left, first+time.Duration(i)*step)
 		}
 		return left
 	}
-	both := append(spread(20, 15*time.Minute, time.Second), spread(20, month, -time.Hour)...)
+	twoLifetimes := append(spread(20, 15*time.Minute, time.Second), spread(20, month, -time.Hour)...)
+
 	for name, c := range map[string]struct {
-		stated  time.Duration
-		dated   bool
-		undated []time.Duration // what the tokens had left
-		want    string
+		stated  time.Duration   // the lifetime that the policy states; 0: none
+		dated   bool            // the node has seen a token with iat
+		undated []time.Duration // the time left on each token without iat that it has seen
+		want    string          // "promised" if the result has UsableAfter, and the kinds of its notes
 	}{
 		"iat":                        {month, true, nil, "promised"},
 		"no token":                   {month, false, nil, "promised needs_iat"},
 		"one lifetime, all ages":     {month, false, spread(700, time.Hour, time.Hour), "promised needs_iat"},
 		"one old token, asked often": {month, false, spread(100, time.Minute, 0), "promised needs_iat"},
 		"one of each lifetime":       {month, false, []time.Duration{15 * time.Minute, month}, "promised needs_iat"},
-		"two lifetimes":              {month, false, both, "promised needs_iat"},
-		"stated too long":            {month, false, both[:20], "promised needs_iat"},
-		"iat is being added":         {month, true, both, "promised needs_iat"},
-		"some have iat":              {0, true, both[:1], "promised needs_iat"},
-		"nothing stated":             {0, false, both[:1], "needs_iat"},
+		"two lifetimes":              {month, false, twoLifetimes, "promised needs_iat"},
+		"stated too long":            {month, false, twoLifetimes[:20], "promised needs_iat"},
+		"iat is being added":         {month, true, twoLifetimes, "promised needs_iat"},
+		"some have iat":              {0, true, twoLifetimes[:1], "promised needs_iat"},
+		"nothing stated":             {0, false, twoLifetimes[:1], "needs_iat"},
 	} {
 		n := oneFlagNode(t, c.stated)
 		if c.dated {
@@ -95,6 +111,7 @@ func TestCutoffAndTheNextLogin(t *testing.T) {
 		for _, left := range c.undated {
 			n.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Add(left).Unix()))
 		}
+
 		r := tryWrite(t, n, revocation.Request{Match: match(t, "sub=1")}, WriteOptions{})
 		got := noteKinds(r.Notes())
 		if r.Outcome != OutcomeRevoked {
@@ -103,13 +120,14 @@ func TestCutoffAndTheNextLogin(t *testing.T) {
 			got = strings.TrimSpace("promised " + got)
 		}
 		if got != c.want {
-			t.Errorf("%s: %s, want %s", name, got, c.want)
+			t.Errorf("%s: Write = %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-// usable_after holds against the other rules for the same tokens too.
-func TestUsableAfterAmongOtherRules(t *testing.T) {
+// The UsableAfter of a cutoff takes the other rules for the same tokens into account. A later cutoff raises it. A block
+// or a revoked session clears it, and adds the note still_blocked.
+func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	n := oneFlagNode(t, 0)
 	n.Saw(parsed(t, `{"sub":1,"sid":"s","client_id":"web","ver":1,"iat":%d}`, start.Unix()))
 	write(t, n, revocation.Request{Match: match(t, "sub=1"), Action: revocation.Block})
@@ -117,33 +135,46 @@ func TestUsableAfterAmongOtherRules(t *testing.T) {
 	write(t, n, revocation.Request{Match: match(t, "sub=2"), Below: &revocation.Below{Claim: "ver", Value: 2}})
 	later := write(t, n, revocation.Request{Match: match(t, "client_id=web"), IssuedBefore: n.Now() + 4000}).UsableAfter
 	now := write(t, n, revocation.Request{Match: match(t, "sub=3")}).UsableAfter
-	for text, want := range map[string]int64{"sub=1": 0, "sub=1,client_id=app": 0, "sid=s": 0, "sub=2": now, "sub=3,client_id=web": later} {
+
+	for text, want := range map[string]int64{
+		"sub=1":               0, // blocked
+		"sub=1,client_id=app": 0,
+		"sid=s":               0,     // revoked
+		"sub=2":               now,   // a new login can pass the threshold
+		"sub=3,client_id=web": later, // the client has a later cutoff
+	} {
 		r := write(t, n, revocation.Request{Match: match(t, text), Cutoff: true})
 		if r.UsableAfter != want || (noteKinds(r.Notes()) == "still_blocked") != (want == 0) {
-			t.Errorf("%s: usable after %d, want %d; %+v", text, r.UsableAfter, want, r.Notes())
+			t.Errorf("Write(%s): UsableAfter = %d with the notes %+v; want %d, and still_blocked only with 0",
+				text, r.UsableAfter, r.Notes(), want)
 		}
 	}
 }
 
-// A cutoff for everybody takes one confirmation, whatever the tokens look like. A code that is not needed does no harm.
+// A cutoff that may reject the next login needs no confirmation for that reason: a cutoff for everybody takes only its
+// usual one. A confirmation code that is not needed does no harm.
 func TestLockoutNeedsNoConfirmation(t *testing.T) {
 	n := oneFlagNode(t, 0)
 	n.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
 	o := WriteOptions{Writer: &Writer{Remote: true, Admin: true, ID: "a"}}
 	asked, ok := errors.AsType[*admission.ConfirmError](tryWrite(t, n, revocation.Request{}, o).Err)
 	if !ok {
-		t.Fatal("Write for everybody asks for no confirmation")
+		t.Fatal("Write for everybody asks for no confirmation, want a ConfirmError")
 	}
 
 	o.Confirmation = asked.Code
 	for _, request := range []revocation.Request{{Match: match(t, "sub=1")}, {}} {
 		r := tryWrite(t, n, request, o)
-		if r.Outcome != OutcomeRevoked || r.UsableAfter != 0 || noteKinds(r.Notes()) != "needs_iat" {
-			t.Errorf("Write(%v) = %+v, %v; want revoked, with needs_iat", request.Match.Names(), r, r.Notes())
+		if r.Outcome != OutcomeRevoked {
+			t.Errorf("Write(%v) = %+v, want revoked", request.Match.Names(), r)
+		}
+		if r.UsableAfter != 0 || noteKinds(r.Notes()) != "needs_iat" {
+			t.Errorf("Write(%v) = %+v, %v; want no UsableAfter, and needs_iat", request.Match.Names(), r, r.Notes())
 		}
 	}
 }
 
+// parseClaimsf formats a JSON payload as fmt.Sprintf does, and parses it.
 func parsed(t *testing.T, payload string, args ...any) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, payload, args...))
@@ -153,6 +184,7 @@ func parsed(t *testing.T, payload string, args ...any) *revocation.Claims {
 	return c
 }
 
+// noteKinds returns the kinds of the notes, separated by spaces.
 func noteKinds(notes []revocation.Note) string {
 	var kinds []string
 	for _, n := range notes {
@@ -161,28 +193,34 @@ func noteKinds(notes []revocation.Note) string {
 	return strings.Join(kinds, " ")
 }
 
-// A revocation by a claim that no token has is carried out, and the answer says so. It knows what
-// tokens look like after a restart too.
-func TestClaimNotSeen(t *testing.T) {
-	dir, clk := t.TempDir(), clocktest.New(start)
-	cfg := Config{Dir: dir, Clock: clk, Policy: revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}}
+// A revocation by a claim that no token has had is carried out, with a note that lists the claims that tokens do have.
+// The node still knows those after a restart.
+func TestWriteWarnsOfClaimThatNoTokenHas(t *testing.T) {
+	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
+	cfg := Config{Dir: t.TempDir(), Clock: clocktest.New(start), Policy: policy}
 	n, stop := runNode(t, cfg)
 	if r := write(t, n, revocation.Request{Match: match(t, "department=x")}); noteKinds(r.Notes()) != "needs_iat" {
-		t.Errorf("no token seen: %+v", r.Notes())
+		t.Errorf("notes before any token was seen = %+v, want only needs_iat", r.Notes())
 	}
+
+	// The node sees a token, and stores its statistics.
 	n.Check(parsed(t, `{"user_id":1,"role":"admin","iat":%d,"exp":%d}`, start.Unix(), start.Unix()+60))
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
-	department := "claim_not_seen" // after a restart only names that are known everywhere are remembered
+
+	// Write before and after a restart. A restarted node warns only of well-known claims, which department is not.
+	department := "claim_not_seen"
 	for range 2 {
 		for text, want := range map[string]string{
 			"department=x": department, "sub=1": "", "role=admin": "",
 			"client_id=web": "claim_not_seen void_claim", "jti=7": "claim_not_seen",
 		} {
 			r := write(t, n, revocation.Request{Match: match(t, text)})
-			if got := noteKinds(r.Notes()); got != want || want != "" && !strings.Contains(r.Notes()[0].Message, "user_id") {
-				t.Errorf("%s: %+v, want %q", text, r.Notes(), want)
+			if got := noteKinds(r.Notes()); got != want {
+				t.Errorf("Write(%s) has the notes %+v, want the kinds %q", text, r.Notes(), want)
+			} else if want != "" && !strings.Contains(r.Notes()[0].Message, "user_id") {
+				t.Errorf("Write(%s) has the notes %+v, want the first to name user_id", text, r.Notes())
 			}
 		}
 		stop()
@@ -192,88 +230,112 @@ func TestClaimNotSeen(t *testing.T) {
 	stop()
 }
 
-// A user who is named by another value than the tokens have is revoked, and the answer says that
-// this may match nothing.
-func TestFormNotSeen(t *testing.T) {
-	dir, clk := t.TempDir(), clocktest.New(start)
-	cfg := Config{Dir: dir, Clock: clk, Policy: revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}}
+// A revocation for an id in another format than tokens have, such as an email address where they have numbers, is
+// carried out with a note that it may match nothing. The node still knows the formats after a restart.
+func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
+	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
+	cfg := Config{Dir: t.TempDir(), Clock: clocktest.New(start), Policy: policy}
 	n, stop := runNode(t, cfg)
 	n.Check(parsed(t, `{"id":1,"tid":"8f1c2f7e-6d7e-4c8c-9f53-0000000000ab","azp":"web","iat":%d}`, start.Unix()))
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
-	for range 2 { // a restart forgets nothing of it
+
+	// Write before and after a restart. want is a part of the note, or empty for no note.
+	for range 2 {
 		for text, want := range map[string]string{
-			"sub=2": "", "sub:=2": "", "sub=ann@example.com": "this user is an e-mail address", "sub=ann": "the user is a number", "sub=8f1c2f7e-6d7e-4c8c-9f53-0000000000ab": "is a UUID",
-			"tenant_id=8F1C2F7E-6D7E-4C8C-9F53-0000000000AC": "", "tenant_id=acme": "the tenant is a UUID", "client_id=app": "", "client_id=7": "",
+			"sub=2":               "",
+			"sub:=2":              "",
+			"sub=ann@example.com": "this user is an e-mail address",
+			"sub=ann":             "the user is a number",
+			"sub=8f1c2f7e-6d7e-4c8c-9f53-0000000000ab":       "is a UUID",
+			"tenant_id=8F1C2F7E-6D7E-4C8C-9F53-0000000000AC": "",
+			"tenant_id=acme": "the tenant is a UUID",
+			"client_id=app":  "",
+			"client_id=7":    "",
 		} {
 			notes := write(t, n, revocation.Request{Match: match(t, text)}).Notes()
-			if want == "" && len(notes) > 0 || want != "" && (noteKinds(notes) != "form_not_seen" || !strings.Contains(notes[0].Message, want)) {
-				t.Errorf("%s: %+v, want %q", text, notes, want)
+			if want == "" && len(notes) > 0 {
+				t.Errorf("Write(%s) has the notes %+v, want none", text, notes)
+			}
+			if want != "" && (noteKinds(notes) != "form_not_seen" || !strings.Contains(notes[0].Message, want)) {
+				t.Errorf("Write(%s) has the notes %+v, want form_not_seen with %q", text, notes, want)
 			}
 		}
 		stop()
 		n, stop = runNode(t, cfg)
 	}
+
+	// If tokens have an email claim, a second note suggests revoking by that.
 	n.Check(parsed(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
 	notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes()
 	if noteKinds(notes) != "form_not_seen several_claims" ||
 		!strings.Contains(notes[1].Message, "--match email=VALUE") {
-		t.Errorf("%+v", notes)
+		t.Errorf("notes = %+v, want form_not_seen, and several_claims that suggests the email claim", notes)
 	}
 	stop()
 }
 
-// Tokens without iat all look as if they were issued before every cutoff: "log out everywhere" is
-// stored, and promises no new login until somebody says how long they live.
-func TestLockout(t *testing.T) {
+// Tokens without iat all look as if they were issued before every cutoff. So "log out everywhere" is stored, but
+// promises no time for the next login until the policy states how long those tokens live.
+func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	everywhere := revocation.Request{Match: match(t, "sub=1")}
-	together := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
-	n := testNode(t, Config{Policy: together, Clock: clocktest.New(start)})
+	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
+	n := testNode(t, Config{Policy: policy, Clock: clocktest.New(start)})
+
 	n.Check(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
 	if r := write(t, n, everywhere); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
 		t.Fatalf("Write = %+v, %v; want no UsableAfter, and a note with the lifetime seen", r, r.Notes())
 	}
-	write(t, n, revocation.Request{Match: match(t, "jti=1")}) // that is no matter of times
-	together.Default.LifetimeWithoutIAT = time.Hour
-	if err := n.SetPolicy(t.Context(), together); err != nil {
+	write(t, n, revocation.Request{Match: match(t, "jti=1")}) // a revocation by id needs no iat
+
+	policy.Default.LifetimeWithoutIAT = time.Hour
+	if err := n.SetPolicy(t.Context(), policy); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
 	if r := write(t, n, everywhere); r.UsableAfter == 0 {
-		t.Errorf("%+v", r)
+		t.Errorf("Write with a stated lifetime = %+v, want a UsableAfter", r)
 	}
-	dated := testNode(t, Config{Clock: clocktest.New(start)})
-	dated.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
-	dated.Saw(parsed(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
-	write(t, dated, everywhere)
+
+	// The logout is also carried out if only some tokens have iat.
+	mixed := testNode(t, Config{Clock: clocktest.New(start)})
+	mixed.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
+	mixed.Saw(parsed(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
+	write(t, mixed, everywhere)
 }
 
-// A cutoff for all issuers meets the logins of each.
-func TestLockoutOfOneIssuer(t *testing.T) {
+// A cutoff promises no time for the next login if it applies to an issuer whose tokens have no iat and no stated
+// lifetime, here b. A cutoff without iss applies to all issuers.
+func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 	for _, c := range []struct {
 		match  string
 		stated time.Duration // how long the tokens of b live
-		locks  bool
+		locks  bool          // the next login may be rejected, so UsableAfter is 0
 	}{
 		{"sub=1", 0, true},
 		{"sub=1", time.Hour, false},
 		{"iss=a,sub=1", 0, false},
 		{"iss=b,sub=1", 0, true},
 	} {
-		n := testNode(t, Config{Clock: clocktest.New(start), Policy: revocation.Policy{Issuers: map[string]revocation.Settings{
+		policy := revocation.Policy{Issuers: map[string]revocation.Settings{
 			"a": {OneDate: true}, "b": {OneDate: true, LifetimeWithoutIAT: c.stated},
-		}}})
+		}}
+		n := testNode(t, Config{Clock: clocktest.New(start), Policy: policy})
 		n.Saw(parsed(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
 		n.Saw(parsed(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800))
+
 		if r := write(t, n, revocation.Request{Match: match(t, c.match)}); (r.UsableAfter == 0) != c.locks {
 			t.Errorf("Write(%s), stated %s: UsableAfter = %d; want 0: %v", c.match, c.stated, r.UsableAfter, c.locks)
 		}
 	}
 }
 
-// An import is told when its ids could not be compared with tokens, or have another length than generated ones.
-func TestNotesOfAnImport(t *testing.T) {
+// An import gets a note if the node has seen no token to compare its ids with, or if they have another length than the
+// generated ids in tokens. Single writes get no such note. A node that knows the tokens only from a peer's report does
+// the same.
+func TestImportWarnsOfUnverifiedOrUnusualIDs(t *testing.T) {
 	const id = "65f1c2a9e1b7d4c3a9e21043"
+	// seen is the sub and jti of a token that the node has seen, and want the kind of the note for an import.
 	for _, c := range []struct{ seen, match, want string }{
 		{"", "jti=" + id, "no_token_seen"},
 		{id, "sub=75f1c2a9e1b7d4c3a9e21044", ""},
@@ -287,6 +349,7 @@ func TestNotesOfAnImport(t *testing.T) {
 			n.Saw(parsed(t, `{"sub":%[1]q,"jti":%[1]q,"iat":%d}`, c.seen, start.Unix()))
 		}
 		peer.Learn(n.Report(), "")
+
 		for _, n := range []*Node{n, peer} {
 			for stream, want := range map[bool]string{true: c.want, false: ""} {
 				o := WriteOptions{Writer: &Writer{Admin: true, Stream: stream}}
@@ -300,10 +363,13 @@ func TestNotesOfAnImport(t *testing.T) {
 	}
 }
 
-func TestWithdrawBesideEarlierNodes(t *testing.T) {
+// A withdrawal is refused unless every voter and every live member is known to support it, and the error names the
+// others. A node of an earlier release would keep enforcing the withdrawn rule.
+func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 	member := func(name string, status cluster.Status, withdraws bool) cluster.Member {
 		return cluster.Member{Name: name, Status: status, Meta: cluster.Meta{Withdraws: withdraws}}
 	}
+
 	err := allWithdraw([]string{"new", "new and dead", "old", "old and dead", "never seen"}, []cluster.Member{
 		member("this", cluster.Alive, true), member("new", cluster.Alive, true),
 		member("new and dead", cluster.Dead, true), member("old", cluster.Alive, false),
@@ -311,44 +377,54 @@ func TestWithdrawBesideEarlierNodes(t *testing.T) {
 		member("old and gone", cluster.Left, false),
 	}, false)
 	e, ok := errors.AsType[*EarlierNodeError](err)
-	if want := []string{"old", "old and dead", "never seen", "old without a vote"}; !errors.Is(err, ErrEarlierNode) ||
-		!ok || !slices.Equal(e.Names, want) {
-		t.Errorf("%v", err)
+	if !errors.Is(err, ErrEarlierNode) || !ok {
+		t.Errorf("checkWithdrawalSupport(mixed releases) = %v, want an EarlierNodeError", err)
+	} else if want := []string{"old", "old and dead", "never seen", "old without a vote"}; !slices.Equal(e.Names, want) {
+		t.Errorf("EarlierNodeError.Names = %q, want %q", e.Names, want)
 	}
-	if err := allWithdraw([]string{"new"}, []cluster.Member{member("new", cluster.Dead, true)}, false); err != nil {
-		t.Errorf("allWithdraw: %v", err)
+
+	// The last announcement of a dead voter counts.
+	dead := []cluster.Member{member("new", cluster.Dead, true)}
+	if err := allWithdraw([]string{"new"}, dead, false); err != nil {
+		t.Errorf("checkWithdrawalSupport(a dead voter with support) = %v, want no error", err)
 	}
+
+	// Release 0.4 supports withdrawals, but not those of a session.
 	earlier := []cluster.Member{member("0.4", cluster.Alive, true)}
 	if err := allWithdraw(nil, earlier, true); !errors.Is(err, ErrEarlierNode) {
-		t.Errorf("the withdrawal of a session: %v", err)
+		t.Errorf("checkWithdrawalSupport(a session, with a node of 0.4) = %v, want ErrEarlierNode", err)
 	}
 }
 
-// A node that lacks a withdrawal has the withdrawn record in force. A revocation there must not count as covered.
-func TestRevocationOnANodeThatLacksTheWithdrawal(t *testing.T) {
+// A node that has not received a withdrawal still has the withdrawn rule in force. A new revocation there must not
+// count as covered by that rule, or it would be lost when the withdrawal arrives.
+func TestRevocationSurvivesConcurrentWithdrawal(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: testKey}, "a", "b")
 	m.ready()
-	do := func(on string, action revocation.Action, threshold int64, ack Ack, want Outcome) {
+	writeThreshold := func(on string, action revocation.Action, threshold int64, ack Ack, want Outcome) {
 		t.Helper()
 		below := &revocation.Below{Claim: "ver", Value: threshold}
 		r := revocation.Request{Action: action, Match: match(t, "iss=i,sub=u"), Below: below}
 		results, _, err := m.nodes[on].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: ack})
 		if err != nil || results[0].Outcome != want {
-			t.Fatalf("%+v, %v", results, err)
+			t.Fatalf("Write(threshold %d) on %s = %+v, %v; want %s", threshold, on, results, err, want)
 		}
 	}
 	status := func(on string, version int64) revocation.Status {
 		c := claimsAt(t, time.Now(), "j")
 		if err := errors.Join(c.Set("sub", revocation.String("u")), c.Set("ver", revocation.Int(version))); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Set: %v", err)
 		}
 		return m.nodes[on].table.Check(c, m.nodes[on].Now()).Status
 	}
-	do("a", revocation.Revoke, 7000, AckAll, OutcomeRevoked)
+
+	// Both nodes have a threshold that is far too high. During a partition a withdraws it, and b writes lower ones.
+	writeThreshold("a", revocation.Revoke, 7000, AckAll, OutcomeRevoked)
 	m.links["ab"]()
-	do("a", revocation.Withdraw, 2, AckLocal, OutcomeWithdrawn)
-	do("b", revocation.Revoke, 5, AckLocal, OutcomeRevoked)
-	do("b", revocation.Revoke, 4, AckLocal, OutcomeRevoked)
+	writeThreshold("a", revocation.Withdraw, 2, AckLocal, OutcomeWithdrawn)
+	writeThreshold("b", revocation.Revoke, 5, AckLocal, OutcomeRevoked)
+	writeThreshold("b", revocation.Revoke, 4, AckLocal, OutcomeRevoked)
+
 	m.link("a", "b")
 	for _, name := range m.names {
 		m.until("5 is the threshold on "+name, func() bool {
@@ -357,8 +433,9 @@ func TestRevocationOnANodeThatLacksTheWithdrawal(t *testing.T) {
 	}
 }
 
-// Parts and spellings multiply the records of a request. The items that fit into a batch are carried out.
-func TestTooManyRecordsInACall(t *testing.T) {
+// Exemptions, parts and equivalent forms multiply the records of a request, so a call can exceed one batch of the
+// journal. The requests that fit are carried out, and the others are refused.
+func TestCallWithTooManyRecordsIsCarriedOutInPart(t *testing.T) {
 	t.Parallel()
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Store: ttlstore.Config{MaxItems: 1 << 17}})
 	defer stop()
@@ -369,8 +446,15 @@ func TestTooManyRecordsInACall(t *testing.T) {
 			requests[i].Keep = append(requests[i].Keep, match(t, fmt.Sprint("sid=", k)))
 		}
 	}
+
 	results, _, err := n.Write(t.Context(), requests, WriteOptions{})
-	if err != nil || results[0].Outcome != OutcomeRevoked || !errors.Is(results[MaxBatch-1].Err, revocation.ErrInvalid) {
-		t.Errorf("%v", err)
+	if err != nil {
+		t.Fatalf("Write: %v", err)
+	}
+	if results[0].Outcome != OutcomeRevoked {
+		t.Errorf("result of the first request = %+v, want revoked", results[0])
+	}
+	if !errors.Is(results[MaxBatch-1].Err, revocation.ErrInvalid) {
+		t.Errorf("result of the last request = %+v, want ErrInvalid", results[MaxBatch-1])
 	}
 }

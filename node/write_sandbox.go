@@ -7,10 +7,11 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// Sandbox is a dry run whose effect can be checked. For revokd's own packages only.
+// Sandbox is a dry run that keeps its records in a scratch table, so that tokens can be checked against them.
+// For revokd's own packages only.
 type Sandbox struct {
 	// Node stands in for the real node while requests are planned and tokens explained, and can do nothing else. It has
-	// the real node's settings and peers, a copy of what that knows about tokens, and a table of its own.
+	// the real node's settings and peers, a copy of its token statistics, and a table of its own.
 	Node *Node
 
 	real *Node
@@ -25,6 +26,7 @@ func (n *Node) Sandbox() (*Sandbox, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Node{cfg: n.cfg, log: hclog.NewNullLogger(), table: table, replicator: n.replicator, members: n.members}
 	s.now.Store(n.Now())
 	s.caughtUp.Store(true)
@@ -42,7 +44,9 @@ func (s *Sandbox) Write(r revocation.Request, by *Writer) (Result, error) {
 	if err != nil {
 		return result, err
 	}
-	table, now := s.Node.table, s.Node.Now()
+
+	table := s.Node.table
+	now := s.Node.Now()
 	plan, err := s.Node.plan(r, by, s.real.tick())
 	for _, rev := range plan.Revocations {
 		record := table.Record(rev)
@@ -53,6 +57,7 @@ func (s *Sandbox) Write(r revocation.Request, by *Writer) (Result, error) {
 			_, err = table.Merge(record, 0, now, false)
 		}
 	}
+
 	result.UsableAfter = plan.UsableAfter
 	return result.WithNotes(plan.Notes), err
 }

@@ -58,9 +58,9 @@ func (n *Node) clockProblem(r clock.Reading) string {
 		return r.String()
 	case !r.Trusted || n.members != nil && n.members.jumpUnconfirmed():
 		return "has jumped, and seems right again, but no other clock has confirmed that"
-	case offset > warnOffset:
+	case offset > warnClockSkew:
 		return "is " + offset.String() + " behind the other nodes"
-	case offset < -warnOffset:
+	case offset < -warnClockSkew:
 		return "is " + offset.Abs().String() + " ahead of the other nodes"
 	}
 	return "ok"
@@ -104,19 +104,19 @@ func (m *membership) compareClocks() {
 		}
 	}
 	v := judgeClock(offsets)
-	if !v.known { // without another clock there is nothing to compare
+	if !v.hasPeer { // without another clock there is nothing to compare
 		return
 	}
 
 	// Log when the skew crosses the threshold of the warning, in either direction.
 	before := time.Duration(m.offset.Swap(int64(v.offset)))
-	if skewed := v.offset.Abs() > warnOffset; skewed != (before.Abs() > warnOffset) {
+	if skewed := v.offset.Abs() > warnClockSkew; skewed != (before.Abs() > warnClockSkew) {
 		switch {
 		case !skewed:
 			m.n.log.Info("the wall clock agrees with those of the other nodes")
-		case v.judged:
+		case v.hasMedian:
 			m.n.log.Warn("the wall clock differs from those of the other nodes",
-				"offset", v.offset.String(), "writes_refused_beyond", stopOffset.String())
+				"offset", v.offset.String(), "writes_refused_beyond", maxClockSkew.String())
 		default:
 			m.n.log.Warn("the wall clocks of this node and of another differ, and it is unknown which one is right",
 				"offset", v.offset.String())
@@ -124,13 +124,13 @@ func (m *membership) compareClocks() {
 	}
 
 	// Act only on a conclusive comparison. Of two clocks that differ either may be wrong; two that agree are right.
-	if v.judged || v.most {
-		m.clockSkewed.Store(v.offset.Abs() > stopOffset)
+	if v.hasMedian || v.majorityAgrees {
+		m.clockSkewed.Store(v.offset.Abs() > maxClockSkew)
 		m.n.mu.Lock()
 		m.n.guard.Ahead(-v.offset)
 		m.n.mu.Unlock()
 	}
-	if v.judged && v.most {
+	if v.hasMedian && v.majorityAgrees {
 		m.n.mu.Lock()
 		m.n.guard.Confirm()
 		m.n.mu.Unlock()
@@ -155,13 +155,13 @@ func (m *membership) measureLead() {
 			leads = append(leads, p.Offset-p.RTT/2-time.Millisecond) // minus the error of the measurement
 		}
 	}
-	if len(leads) == 1 && !r.alone() {
+	if len(leads) == 1 && !r.isOnlyVoterLocked() {
 		return
 	}
 
 	slices.Sort(leads)
 	lead := leads[len(leads)/2]
-	if lead < 0 || lead > stopOffset { // peers would refuse records from so far in their future
+	if lead < 0 || lead > maxClockSkew { // peers would refuse records from so far in their future
 		lead = 0
 	}
 	m.lead.Store(int64(lead))
@@ -169,10 +169,10 @@ func (m *membership) measureLead() {
 
 // clockVerdict is the result of comparing this node's wall clock with those of its peers.
 type clockVerdict struct {
-	known  bool          // there is another clock
-	judged bool          // there are at least three clocks, so their median counts as the true time
-	offset time.Duration // how far the median, or the only other clock, is ahead of this one
-	most   bool          // more than half of the clocks agree with this one
+	hasPeer        bool          // there is another clock
+	hasMedian      bool          // there are at least three clocks, so their median counts as the true time
+	offset         time.Duration // how far the median, or the only other clock, is ahead of this one
+	majorityAgrees bool          // more than half of the clocks agree with this one
 }
 
 // judgeClock evaluates the offsets of all clocks from this node's, including its own offset of 0. A median of 0 does
@@ -182,18 +182,18 @@ func judgeClock(offsets []time.Duration) (v clockVerdict) {
 	slices.Sort(offsets)
 	near := 0
 	for _, o := range offsets {
-		if o.Abs() <= warnOffset {
+		if o.Abs() <= warnClockSkew {
 			near++
 		}
 	}
 
-	v.known = len(offsets) > 1
-	v.judged = len(offsets) > 2
-	v.most = 2*near > len(offsets)
+	v.hasPeer = len(offsets) > 1
+	v.hasMedian = len(offsets) > 2
+	v.majorityAgrees = 2*near > len(offsets)
 	switch {
-	case v.judged:
+	case v.hasMedian:
 		v.offset = offsets[(len(offsets)-1)/2]
-	case v.known:
+	case v.hasPeer:
 		v.offset = offsets[0] + offsets[1] // one offset is this node's own 0, so the sum is the other
 	}
 	return v
@@ -203,17 +203,17 @@ func judgeClock(offsets []time.Duration) (v clockVerdict) {
 // would write cutoffs that are too early, or records from the future, which peers refuse. A node that runs alone has no
 // clock to compare with, so the result is true.
 func (m *membership) agreed() bool {
-	return m.clockAgreed.Load() || m.cfg.StartAlone || m.n.replicator.single()
+	return m.clockAgreed.Load() || m.cfg.StartAlone || m.n.replicator.isOnlyVoter()
 }
 
 // jumpUnconfirmed reports whether the wall clock has jumped and has not agreed with a peer's since.
 func (m *membership) jumpUnconfirmed() bool {
-	return m.clockJumped.Load() && !m.cfg.StartAlone && !m.n.replicator.single()
+	return m.clockJumped.Load() && !m.cfg.StartAlone && !m.n.replicator.isOnlyVoter()
 }
 
 // noteClockAgreement checks whether the wall clock agrees with that of the peer p, and records it if so.
-func (m *membership) compare(p replication.PeerStats) {
-	if p.Timed && !p.Client && p.Offset.Abs() <= stopOffset {
+func (m *membership) noteClockAgreement(p replication.PeerStats) {
+	if p.Timed && !p.Client && p.Offset.Abs() <= maxClockSkew {
 		m.clockAgreed.Store(true)
 		m.clockJumped.Store(false)
 	}

@@ -72,20 +72,22 @@ func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 }
 
 // adjustableClock is a clock that a test can move. Both fields hold a time.Duration.
-type stepped struct {
+type adjustableClock struct {
 	clock.Clock
-	by     atomic.Int64 // added to the wall clock only, like a jump
-	passed atomic.Int64 // added to both clocks, like time that has passed
+	wallOffset atomic.Int64 // added to the wall clock only, like a jump
+	passed     atomic.Int64 // added to both clocks, like time that has passed
 }
 
-func (c *stepped) Now() time.Time {
-	return c.Clock.Now().Add(time.Duration(c.by.Load() + c.passed.Load()))
+func (c *adjustableClock) Now() time.Time {
+	return c.Clock.Now().Add(time.Duration(c.wallOffset.Load() + c.passed.Load()))
 }
 
-func (c *stepped) Mono() time.Duration { return c.Clock.Mono() + time.Duration(c.passed.Load()) }
+func (c *adjustableClock) Mono() time.Duration {
+	return c.Clock.Mono() + time.Duration(c.passed.Load())
+}
 
 // newMeshWithClock starts the nodes a, b and c, of which a has the clock c. It links a with each of the others.
-func withStepped(t *testing.T, c *stepped) *mesh {
+func newMeshWithClock(t *testing.T, c *adjustableClock) *mesh {
 	t.Helper()
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "b", "c")
 	m.names = []string{"a", "b", "c"}
@@ -107,8 +109,8 @@ func TestReplicationContinuesAfterClockJump(t *testing.T) {
 	for _, jump := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
 		t.Run(jump.String(), func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
-				c := &stepped{Clock: newRuntimeClock()}
-				m := withStepped(t, c)
+				c := &adjustableClock{Clock: newRuntimeClock()}
+				m := newMeshWithClock(t, c)
 				write := func(node, jti string) {
 					t.Helper()
 					r := []revocation.Request{
@@ -124,7 +126,7 @@ func TestReplicationContinuesAfterClockJump(t *testing.T) {
 				m.until("b and c trust their clocks", func() bool {
 					return m.nodes["b"].clockOK.Load() && m.nodes["c"].clockOK.Load()
 				})
-				c.by.Store(int64(jump))
+				c.wallOffset.Store(int64(jump))
 				write("a", "1")
 				m.until("a knows that its clock is off", m.nodes["a"].members.clockSkewed.Load)
 				write("b", "2")
@@ -136,8 +138,8 @@ func TestReplicationContinuesAfterClockJump(t *testing.T) {
 // A partitioned node whose wall clock jumps has nobody to confirm the new time. However long that lasts, it does not
 // date records by the jumped clock, and it refuses cutoffs at the current time.
 func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
-	c := &stepped{Clock: newRuntimeClock()}
-	m := withStepped(t, c)
+	c := &adjustableClock{Clock: newRuntimeClock()}
+	m := newMeshWithClock(t, c)
 	a := m.nodes["a"]
 	m.until("a trusts its clock", a.clockOK.Load)
 	m.links["ab"]()
@@ -145,7 +147,7 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 	m.until("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
 
 	// Two minutes after the jump, a deny is still not dated two hours ahead.
-	c.by.Store(int64(2 * time.Hour))
+	c.wallOffset.Store(int64(2 * time.Hour))
 	a.tick()
 	c.passed.Store(int64(2 * time.Minute))
 	r := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
@@ -169,7 +171,7 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 		}
 	}
 	wantCutoffRefused()
-	c.by.Store(0) // the clock seems right again, but nobody confirms that
+	c.wallOffset.Store(0) // the clock seems right again, but nobody confirms that
 	wantCutoffRefused()
 	c.passed.Store(int64(4 * time.Minute))
 	wantCutoffRefused()
@@ -177,14 +179,14 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 
 // readyLog is a log output that inspects a node at the moment when it logs that it is ready.
 type readyLog struct {
-	node  atomic.Pointer[Node]
-	ready atomic.Bool // the node has logged that it is ready
-	alike atomic.Bool // its clock had agreed with a peer's by then
+	node        atomic.Pointer[Node]
+	ready       atomic.Bool // the node has logged that it is ready
+	clockAgreed atomic.Bool // its clock had agreed with a peer's by then
 }
 
 func (l *readyLog) Write(b []byte) (int, error) {
 	if n := l.node.Load(); n != nil && bytes.Contains(b, []byte(": ready: ")) {
-		l.alike.Store(n.members.clockAgreed.Load())
+		l.clockAgreed.Store(n.members.clockAgreed.Load())
 		l.ready.Store(true)
 	}
 	return len(b), nil
@@ -209,7 +211,7 @@ func TestClockIsVerifiedBeforeNodeIsReady(t *testing.T) {
 	m.link("a", "b")
 	for name, l := range logs {
 		m.until(name+" is ready", l.ready.Load)
-		if !l.alike.Load() {
+		if !l.clockAgreed.Load() {
 			t.Errorf("%s logged that it is ready before its clock was verified, want that afterwards", name)
 		}
 	}
@@ -219,9 +221,9 @@ func TestClockIsVerifiedBeforeNodeIsReady(t *testing.T) {
 // own. A node with the right clock takes writes meanwhile.
 func TestNodeStartedWithWrongClockRefusesWrites(t *testing.T) {
 	cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
-	c := &stepped{Clock: newRuntimeClock()}
-	c.by.Store(int64(2 * time.Hour))
-	m := withStepped(t, c)
+	c := &adjustableClock{Clock: newRuntimeClock()}
+	c.wallOffset.Store(int64(2 * time.Hour))
+	m := newMeshWithClock(t, c)
 
 	withOwnTimes := revocation.Request{
 		Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(3 * time.Hour).UnixMilli(),
@@ -250,17 +252,17 @@ func TestJudgeClockNeedsMajorityNotJustMedian(t *testing.T) {
 		offsets []time.Duration
 		want    clockVerdict
 	}{
-		{[]time.Duration{0}, clockVerdict{most: true}},
-		{[]time.Duration{0, 5 * h}, clockVerdict{known: true, offset: 5 * h}},
-		{[]time.Duration{0, -5 * h}, clockVerdict{known: true, offset: -5 * h}},
-		{[]time.Duration{0, s}, clockVerdict{known: true, offset: s, most: true}},
-		{[]time.Duration{0, 0, s}, clockVerdict{known: true, judged: true, most: true}},
-		{[]time.Duration{0, -2 * s, 2 * h}, clockVerdict{known: true, judged: true, most: true}},
+		{[]time.Duration{0}, clockVerdict{majorityAgrees: true}},
+		{[]time.Duration{0, 5 * h}, clockVerdict{hasPeer: true, offset: 5 * h}},
+		{[]time.Duration{0, -5 * h}, clockVerdict{hasPeer: true, offset: -5 * h}},
+		{[]time.Duration{0, s}, clockVerdict{hasPeer: true, offset: s, majorityAgrees: true}},
+		{[]time.Duration{0, 0, s}, clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true}},
+		{[]time.Duration{0, -2 * s, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true}},
 		// This clock is 30 s ahead of the right one, and the third is two hours ahead of this one.
-		{[]time.Duration{0, -30 * s, 2 * h}, clockVerdict{known: true, judged: true}},
-		{[]time.Duration{0, 2 * h, 2 * h}, clockVerdict{known: true, judged: true, offset: 2 * h}},
-		{[]time.Duration{0, 0, 2 * h, 2 * h}, clockVerdict{known: true, judged: true}},
-		{[]time.Duration{0, s, -s, 2 * h, -2 * h}, clockVerdict{known: true, judged: true, most: true}},
+		{[]time.Duration{0, -30 * s, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true}},
+		{[]time.Duration{0, 2 * h, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true, offset: 2 * h}},
+		{[]time.Duration{0, 0, 2 * h, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true}},
+		{[]time.Duration{0, s, -s, 2 * h, -2 * h}, clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true}},
 	} {
 		if got := judgeClock(slices.Clone(c.offsets)); got != c.want {
 			t.Errorf("judgeClock(%v) = %+v, want %+v", c.offsets, got, c.want)
@@ -273,8 +275,8 @@ func TestJudgeClockNeedsMajorityNotJustMedian(t *testing.T) {
 func TestSkewedNodeRefusesWritesUntilAPeerAgrees(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		c := &stepped{Clock: newRuntimeClock()}
-		m := withStepped(t, c)
+		c := &adjustableClock{Clock: newRuntimeClock()}
+		m := newMeshWithClock(t, c)
 		a := m.nodes["a"]
 		write := func() error {
 			cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
@@ -282,7 +284,7 @@ func TestSkewedNodeRefusesWritesUntilAPeerAgrees(t *testing.T) {
 			return err
 		}
 
-		c.by.Store(int64(-50 * time.Second)) // too small to count as a jump
+		c.wallOffset.Store(int64(-50 * time.Second)) // too small to count as a jump
 		m.until("a knows that its clock is off", a.members.clockSkewed.Load)
 		wantRefused := func(when string) {
 			t.Helper()
@@ -300,7 +302,7 @@ func TestSkewedNodeRefusesWritesUntilAPeerAgrees(t *testing.T) {
 		wantRefused("without peers")
 
 		// The clock is corrected, and one peer confirms it.
-		c.by.Store(0)
+		c.wallOffset.Store(0)
 		m.link("a", "c")
 		m.until("the clock of c agrees", func() bool { return !a.members.clockSkewed.Load() })
 		if err := write(); err != nil {
@@ -327,9 +329,9 @@ func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
-				slow := &stepped{Clock: newRuntimeClock()}
-				slow.by.Store(int64(c.by))
-				m := withStepped(t, slow)
+				slow := &adjustableClock{Clock: newRuntimeClock()}
+				slow.wallOffset.Store(int64(c.by))
+				m := newMeshWithClock(t, slow)
 				a := m.nodes["a"]
 				logout := func(user string) {
 					t.Helper()
@@ -365,10 +367,10 @@ func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 func TestFastClockIsOutvoted(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		fast := &stepped{Clock: newRuntimeClock()}
-		fast.by.Store(int64(25 * time.Second))
-		m := withStepped(t, fast)
-		time.Sleep(3 * offsetsEvery) // virtual time, for the nodes to compare their clocks
+		fast := &adjustableClock{Clock: newRuntimeClock()}
+		fast.wallOffset.Store(int64(25 * time.Second))
+		m := newMeshWithClock(t, fast)
+		time.Sleep(3 * clockCompareInterval) // virtual time, for the nodes to compare their clocks
 		if wall, _ := m.nodes["b"].Wall(); wall != time.Now().UnixMilli() {
 			t.Errorf("Wall() at b is %d ms ahead, want 0", wall-time.Now().UnixMilli())
 		}

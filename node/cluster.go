@@ -55,23 +55,23 @@ type ClusterConfig struct {
 }
 
 const (
-	sessionsEvery  = 250 * time.Millisecond // how often missing sessions are dialed
-	dialTimeout    = 5 * time.Second
-	dialBackoff    = 250 * time.Millisecond // after the first failure; it doubles up to maxDialBackoff
-	maxBackoff     = 2 * time.Second
-	missedAfter    = 3 * time.Second // how long a member may be unreachable before the first warning
-	missedEvery    = time.Minute     // between further warnings
-	crossDialWait  = 2 * time.Second // head start of the node whose name sorts first
-	votersEvery    = 100 * time.Millisecond
-	offsetsEvery   = time.Second
-	refusedEvery   = 10 * time.Second // how often refused records of peers are logged
-	maxVoterQueue  = 1024             // events that may wait for the voters' state machine
-	autoVoterEvery = 5 * time.Second  // between two proposals of AutoVoters
+	sessionsEvery         = 250 * time.Millisecond // how often missing sessions are dialed
+	dialTimeout           = 5 * time.Second
+	minDialBackoff        = 250 * time.Millisecond // after the first failure; it doubles up to maxDialBackoff
+	maxDialBackoff        = 2 * time.Second
+	noSessionWarnDelay    = 3 * time.Second // how long a member may be unreachable before the first warning
+	noSessionWarnInterval = time.Minute     // between further warnings
+	crossDialWait         = 2 * time.Second // head start of the node whose name sorts first
+	votersTickInterval    = 100 * time.Millisecond
+	clockCompareInterval  = time.Second
+	refusedLogInterval    = 10 * time.Second // how often refused records of peers are logged
+	maxVoterQueue         = 1024             // events that may wait for the voters' state machine
+	autoVoterInterval     = 5 * time.Second  // between two proposals of AutoVoters
 
 	// warnClockSkew is the clock skew, measured against the cluster's median, beyond which the node logs a warning.
 	// Beyond maxClockSkew it refuses writes.
-	warnOffset = 2 * time.Second
-	stopOffset = 30 * time.Second
+	warnClockSkew = 2 * time.Second
+	maxClockSkew  = 30 * time.Second
 )
 
 // membership is the node's part in a cluster: gossip, dialing, the list of voters and the comparison of clocks. A
@@ -80,12 +80,11 @@ type membership struct {
 	n         *Node
 	cfg       *ClusterConfig
 	gossip    *cluster.Members // nil without gossip
-	datagrams *datagrams       // nil without gossip
+	datagrams *datagramQueues  // nil without gossip
 
-	// The consensus on the list of voters. After begin, only votersLoop uses the fields that are not channels or
-	// atomic.
-	machine  *voters.Machine
-	changed  chan struct{}                 // signalled when gossip changes the member list
+	// Once begin has returned, only votersLoop uses machine, results, lastProposalID and lastAutoProposal.
+	machine  *voters.Machine               // the consensus on the list of voters
+	changed  chan struct{}                 // wakes sessionsLoop, as when gossip changes the member list
 	events   chan voters.Event             // messages from peers
 	results  map[uint64]chan error         // where to send the result of each open proposal, by id
 	asked    chan proposal                 // from Node.ChangeVoters
@@ -107,8 +106,8 @@ type membership struct {
 	differences atomic.Pointer[differences] // written by policiesLoop
 	newcomer    atomic.Bool                 // the data directory is new, and no voter has agreed on its claim names
 
-	mu    sync.Mutex          // guards dials and its values
-	dials map[string]*dialing // by node name
+	mu    sync.Mutex            // guards dials and its values
+	dials map[string]*dialState // by node name
 }
 
 // newMembership validates the cluster configuration of n and sets up gossip. It starts no goroutine.
@@ -123,7 +122,7 @@ func newMembership(n *Node) (*membership, error) {
 
 	m := &membership{
 		n: n, cfg: &cfg, changed: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
-		results: make(map[uint64]chan error), dials: make(map[string]*dialing), asked: make(chan proposal, 16),
+		results: make(map[uint64]chan error), dials: make(map[string]*dialState), asked: make(chan proposal, 16),
 	}
 	m.status.Store(&voters.Status{})
 	m.differences.Store(new(differences))
@@ -136,10 +135,10 @@ func newMembership(n *Node) (*membership, error) {
 	g.Name = n.cfg.Name
 	g.Clock = n.cfg.Clock
 	g.Logger = n.cfg.Logger
-	m.datagrams = newDatagrams()
+	m.datagrams = newDatagramQueues()
 	g.Meta = n.meta
-	g.OnMessage = m.datagrams.arrived
-	g.OnChange = func([]cluster.Member) { m.signal() }
+	g.OnMessage = m.datagrams.receive
+	g.OnChange = func([]cluster.Member) { m.wakeDialer() }
 
 	var err error
 	m.gossip, err = cluster.New(g)
@@ -148,7 +147,7 @@ func newMembership(n *Node) (*membership, error) {
 }
 
 // wakeDialer makes sessionsLoop look for missing sessions at once. It never blocks.
-func (m *membership) signal() {
+func (m *membership) wakeDialer() {
 	select {
 	case m.changed <- struct{}{}:
 	default:
@@ -181,8 +180,8 @@ func (n *Node) meta() cluster.Meta {
 // run starts the goroutines of a cluster member in g. They end with ctx.
 func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return m.votersLoop(ctx) })
-	g.Go(func() error { return m.n.every(ctx, offsetsEvery, m.compareClocks) })
-	g.Go(func() error { return m.n.every(ctx, refusedEvery, m.reportRefused) })
+	g.Go(func() error { return m.n.every(ctx, clockCompareInterval, m.compareClocks) })
+	g.Go(func() error { return m.n.every(ctx, refusedLogInterval, m.reportRefused) })
 
 	if m.cfg.Policy != nil {
 		g.Go(func() error { return m.policiesLoop(ctx) })
@@ -227,7 +226,8 @@ func (n *Node) Alone() bool {
 func (m *membership) reportRefused() {
 	s := m.n.Status().Replication
 	if s.Refused != m.refused {
-		m.n.log.Warn("records of other nodes are refused", "records", s.Refused-m.refused, "the_last", s.LastRefused)
+		m.n.log.Warn("records of other nodes are refused",
+			"records", s.Refused-m.refused, "the_last", s.LastRefused)
 	}
 	m.refused = s.Refused
 }

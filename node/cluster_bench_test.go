@@ -17,24 +17,24 @@ import (
 
 // observedStream counts the bytes sent on a stream, and reports when the node has handled a message. That is when the
 // node asks for the next one.
-type watched struct {
+type observedStream struct {
 	Stream
-	taken func()        // called before each Receive
-	bytes *atomic.Int64 // the number of bytes sent
+	onHandled func()        // called before each Receive
+	bytes     *atomic.Int64 // the number of bytes sent
 }
 
-func (w *watched) Send(b []byte) error {
+func (w *observedStream) Send(b []byte) error {
 	w.bytes.Add(int64(len(b)))
 	return w.Stream.Send(b)
 }
 
-func (w *watched) Receive() ([]byte, error) {
-	w.taken()
+func (w *observedStream) Receive() ([]byte, error) {
+	w.onHandled()
 	return w.Stream.Receive()
 }
 
 // propagationTrial holds the revocations of one writer, and measures when each takes effect on the other nodes.
-type trial struct {
+type propagationTrial struct {
 	requests []revocation.Request
 	claims   []*revocation.Claims // for each request, a token that it revokes
 	written  []atomic.Int64       // when each write began, in nanoseconds since began; 0: not yet
@@ -45,9 +45,9 @@ type trial struct {
 }
 
 // newPropagationTrial prepares count revocations whose token ids begin with name.
-func newTrial(t testing.TB, name string, count int) *trial {
+func newPropagationTrial(t testing.TB, name string, count int) *propagationTrial {
 	now := time.Now()
-	tr := &trial{
+	tr := &propagationTrial{
 		written: make([]atomic.Int64, count), began: now, seen: map[string]int{}, delays: map[string][]time.Duration{},
 	}
 	for i := range count {
@@ -60,7 +60,7 @@ func newTrial(t testing.TB, name string, count int) *trial {
 }
 
 // observe records the delay of each revocation that has taken effect on n since the last call.
-func (tr *trial) look(name string, n *Node) {
+func (tr *propagationTrial) observe(name string, n *Node) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	i := tr.seen[name]
@@ -76,7 +76,7 @@ func (tr *trial) look(name string, n *Node) {
 
 // awaitDelays waits until all revocations are in force on the nodes in others. It returns for each revocation how long
 // it took to reach the last of them.
-func (tr *trial) everywhere(t testing.TB, others []string) []time.Duration {
+func (tr *propagationTrial) awaitDelays(t testing.TB, others []string) []time.Duration {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) { // between polls
 		tr.mu.Lock()
 		ok := true
@@ -118,22 +118,24 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-var five = []string{"a", "b", "c", "d", "e"}
+var fiveNodes = []string{"a", "b", "c", "d", "e"}
 
 // newObservedMesh starts five nodes without disks. It calls observe on a node after each message that the node has
 // handled, and counts the bytes that all nodes send.
-func watchedMesh(b *testing.B, cfg Config, observe func(name, peer string, n *Node)) (m *mesh, bytes *atomic.Int64) {
+func newObservedMesh(
+	b *testing.B, cfg Config, observe func(name, peer string, n *Node),
+) (m *mesh, bytes *atomic.Int64) {
 	cfg.Durability = DurabilityMemory
 	cfg.Key = testKey
 	bytes = new(atomic.Int64)
 	var nodes atomic.Pointer[map[string]*Node]
 	m = newWrapped(b, cfg, func(name, peer string, s Stream) Stream {
-		return &watched{Stream: s, bytes: bytes, taken: func() {
+		return &observedStream{Stream: s, bytes: bytes, onHandled: func() {
 			if list := nodes.Load(); list != nil {
 				observe(name, peer, (*list)[name])
 			}
 		}}
-	}, five...)
+	}, fiveNodes...)
 	m.ready()
 	nodes.Store(&m.nodes)
 	return m, bytes
@@ -144,23 +146,23 @@ func watchedMesh(b *testing.B, cfg Config, observe func(name, peer string, n *No
 func BenchmarkPropagation(b *testing.B) {
 	for _, rate := range []int{100, 1_000, 10_000} {
 		b.Run(fmt.Sprintf("%d", rate), func(b *testing.B) {
-			trials := map[string]*trial{}
-			count := max(100, min(rate*3, 20_000)) / len(five)
-			for _, name := range five {
-				trials[name] = newTrial(b, name, count)
+			trials := map[string]*propagationTrial{}
+			count := max(100, min(rate*3, 20_000)) / len(fiveNodes)
+			for _, name := range fiveNodes {
+				trials[name] = newPropagationTrial(b, name, count)
 			}
-			m, _ := watchedMesh(b, Config{}, func(name, peer string, n *Node) { trials[peer].look(name, n) })
+			m, _ := newObservedMesh(b, Config{}, func(name, peer string, n *Node) { trials[peer].observe(name, n) })
 
 			b.ResetTimer()
 			began := time.Now()
-			for i := range count * len(five) {
+			for i := range count * len(fiveNodes) {
 				if wait := time.Until(began.Add(time.Second * time.Duration(i) / time.Duration(rate))); wait > 0 {
 					time.Sleep(wait) // keeps to the rate
 				}
-				name := five[i%len(five)]
+				name := fiveNodes[i%len(fiveNodes)]
 				tr := trials[name]
-				tr.written[i/len(five)].Store(int64(time.Since(tr.began)))
-				request := tr.requests[i/len(five):][:1]
+				tr.written[i/len(fiveNodes)].Store(int64(time.Since(tr.began)))
+				request := tr.requests[i/len(fiveNodes):][:1]
 				if _, _, err := m.nodes[name].Write(b.Context(), request, WriteOptions{Ack: AckLocal}); err != nil {
 					b.Fatalf("Write: %v", err)
 				}
@@ -168,9 +170,9 @@ func BenchmarkPropagation(b *testing.B) {
 			took := time.Since(began)
 
 			var all []time.Duration
-			for _, name := range five {
-				others := slices.DeleteFunc(slices.Clone(five), func(n string) bool { return n == name })
-				all = append(all, trials[name].everywhere(b, others)...)
+			for _, name := range fiveNodes {
+				others := slices.DeleteFunc(slices.Clone(fiveNodes), func(n string) bool { return n == name })
+				all = append(all, trials[name].awaitDelays(b, others)...)
 			}
 			reportDelays(b, all, "")
 			b.ReportMetric(float64(len(all))/took.Seconds(), "revocations/s")
@@ -188,10 +190,10 @@ func BenchmarkBulk(b *testing.B) {
 	for _, beside := range []bool{false, true} {
 		b.Run(fmt.Sprintf("beside=%v", beside), func(b *testing.B) {
 			now := time.Now()
-			single := newTrial(b, "single", 20_000)
-			m, _ := watchedMesh(b, Config{}, func(name, peer string, n *Node) {
+			single := newPropagationTrial(b, "single", 20_000)
+			m, _ := newObservedMesh(b, Config{}, func(name, peer string, n *Node) {
 				if peer == "b" {
-					single.look(name, n)
+					single.observe(name, n)
 				}
 			})
 
@@ -238,7 +240,7 @@ func BenchmarkBulk(b *testing.B) {
 				}
 			}
 			b.ReportMetric(time.Since(began).Seconds(), "s-written")
-			for _, name := range five {
+			for _, name := range fiveNodes {
 				m.until(name+" has all records", func() bool {
 					records, _ := m.nodes[name].table.Size()
 					return records >= count
@@ -253,7 +255,7 @@ func BenchmarkBulk(b *testing.B) {
 				single.mu.Lock()
 				single.claims = single.claims[:wrote]
 				single.mu.Unlock()
-				reportDelays(b, single.everywhere(b, []string{"a", "c", "d", "e"}), "-single")
+				reportDelays(b, single.awaitDelays(b, []string{"a", "c", "d", "e"}), "-single")
 			}
 		})
 	}

@@ -13,13 +13,13 @@ import (
 )
 
 // dialState is the reconnection state for one peer. membership.mu guards it. Times are on the monotonic clock.
-type dialing struct {
-	busy    bool          // a dial or its session is in progress
-	missing time.Duration // when the peer was last seen connected, or else first wanted
-	next    time.Duration // earliest time of the next attempt
-	backoff time.Duration // the current pause between attempts, before jitter
-	warned  time.Duration // time of the last warning that there is no session; 0: none since the last session
-	err     error         // of the last attempt
+type dialState struct {
+	busy          bool          // a dial or its session is in progress
+	lastConnected time.Duration // when the peer was last seen connected, or else first wanted
+	nextAttempt   time.Duration // earliest time of the next attempt
+	backoff       time.Duration // the current pause between attempts, before jitter
+	lastWarning   time.Duration // time of the last warning that there is no session; 0: none since the last session
+	err           error         // of the last attempt
 }
 
 // sessionsLoop keeps replication sessions open with this node's neighbours, until ctx ends.
@@ -31,7 +31,7 @@ func (m *membership) sessionsLoop(ctx context.Context) error {
 		if m.gossip.Named() { // do not dial until gossip has ruled out another node with this name
 			m.dialMissing(ctx, g)
 		}
-		m.n.replicator.step(replication.SetMembers{Count: living(m.gossip.Members())})
+		m.n.replicator.step(replication.SetMembers{Count: countWriters(m.gossip.Members())})
 		select {
 		case <-ctx.Done():
 			return g.Wait()
@@ -42,7 +42,7 @@ func (m *membership) sessionsLoop(ctx context.Context) error {
 }
 
 // countWriters counts the members that may write records: those with an API that have neither left nor died.
-func living(members []cluster.Member) (n int) {
+func countWriters(members []cluster.Member) (n int) {
 	for _, p := range members {
 		if p.Meta.APIAddr != "" && p.Status != cluster.Left && p.Status != cluster.Dead {
 			n++
@@ -58,26 +58,26 @@ func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	for name, addr := range m.wanted() {
+	for name, addr := range m.wantedPeers() {
 		d := m.dials[name]
 		if d == nil {
-			d = &dialing{missing: now}
+			d = &dialState{lastConnected: now}
 			m.dials[name] = d
 		}
 
 		switch {
 		case m.n.replicator.connected(name):
-			d.missing = now
-			if d.warned != 0 {
-				d.warned = 0
+			d.lastConnected = now
+			if d.lastWarning != 0 {
+				d.lastWarning = 0
 				m.n.log.Info("there is a session again", "node", name)
 			}
-		case d.busy || now < d.next: // an attempt is running, or it is too early for the next
-		case m.n.cfg.Name > name && now-d.missing < crossDialWait: // the peer dials first
+		case d.busy || now < d.nextAttempt: // an attempt is running, or it is too early for the next
+		case m.n.cfg.Name > name && now-d.lastConnected < crossDialWait: // the peer dials first
 		default:
 			d.busy = true
 			g.Go(func() error {
-				m.session(ctx, name, addr, d)
+				m.dialAndServe(ctx, name, addr, d)
 				return nil
 			})
 		}
@@ -86,7 +86,7 @@ func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 
 // wantedPeers returns the API addresses, by name, of the members with which this node needs a session. It also forgets
 // the dial state of all others. m.mu must be held.
-func (m *membership) wanted() map[string]string {
+func (m *membership) wantedPeers() map[string]string {
 	st := m.status.Load()
 	list := neighbours(m.gossip.Members(), st.Config, m.n.cfg.Name)
 	// After a restore from a backup, also dial the former voters: only they know if the restored list is current.
@@ -131,13 +131,13 @@ func neighbours(members []cluster.Member, config voters.Config, name string) map
 
 // dialAndServe dials a peer and runs the session until it ends. Then it schedules the next attempt: at once if the dial
 // has timed out, and otherwise with backoff and jitter.
-func (m *membership) session(ctx context.Context, name, addr string, d *dialing) {
+func (m *membership) dialAndServe(ctx context.Context, name, addr string, d *dialState) {
 	began := m.n.cfg.Clock.Mono()
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	stream, err := m.cfg.Dial(dialCtx, name, addr)
 	// A timeout is recognized by its duration, not by its error. For example, an unanswered ARP request ends in "no
 	// route to host".
-	timedOut := err != nil && m.n.cfg.Clock.Mono()-began >= maxBackoff
+	timedOut := err != nil && m.n.cfg.Clock.Mono()-began >= maxDialBackoff
 	if err == nil {
 		err = m.n.Session(ctx, stream, SessionPeer{Name: name, Dialed: true})
 	}
@@ -147,28 +147,28 @@ func (m *membership) session(ctx context.Context, name, addr string, d *dialing)
 	now := m.n.cfg.Clock.Mono()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	d.backoff = min(max(2*d.backoff, dialBackoff), maxBackoff)
+	d.backoff = min(max(2*d.backoff, minDialBackoff), maxDialBackoff)
 	if now-began > sessionTimeout {
-		d.backoff = dialBackoff
+		d.backoff = minDialBackoff
 	}
 	d.err = err
 	d.busy = false
-	d.next = now + d.backoff/2 + time.Duration(random()%uint64(d.backoff/2))
+	d.nextAttempt = now + d.backoff/2 + time.Duration(random()%uint64(d.backoff/2))
 	if timedOut { // a pause would only delay the recovery from a partition
 		d.backoff = 0
-		d.next = now
-		m.signal()
+		d.nextAttempt = now
+		m.wakeDialer()
 	}
 
 	// Warn only if the peer has been unreachable for a while, and not after every attempt.
 	switch {
 	case ctx.Err() != nil:
-	case now-d.missing < missedAfter || d.warned != 0 && now-d.warned < missedEvery ||
+	case now-d.lastConnected < noSessionWarnDelay || d.lastWarning != 0 && now-d.lastWarning < noSessionWarnInterval ||
 		m.n.replicator.connected(name):
 		m.n.log.Debug("no session", "node", name, "error", err)
 	default:
-		d.warned = now
+		d.lastWarning = now
 		m.n.log.Warn("there is no session with a member, so replication with it is incomplete",
-			"node", name, "address", addr, "for", (now - d.missing).Round(time.Second).String(), "error", err)
+			"node", name, "address", addr, "for", (now - d.lastConnected).Round(time.Second).String(), "error", err)
 	}
 }

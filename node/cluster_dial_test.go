@@ -27,20 +27,20 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 		defer n.Close()
 
 		m := n.members
-		d := new(dialing)
+		d := new(dialState)
 		for i, step := range []struct{ takes, backoff time.Duration }{
-			{0, dialBackoff},
-			{0, 2 * dialBackoff},
-			{0, 4 * dialBackoff},
-			{0, maxBackoff},
-			{0, maxBackoff},
+			{0, minDialBackoff},
+			{0, 2 * minDialBackoff},
+			{0, 4 * minDialBackoff},
+			{0, maxDialBackoff},
+			{0, maxDialBackoff},
 			{3 * time.Second, 0},
 			{dialTimeout, 0},
-			{0, dialBackoff},
+			{0, minDialBackoff},
 		} {
 			takes = step.takes
-			m.session(t.Context(), "b", "b:7950", d)
-			if pause := d.next - cfg.Clock.Mono(); pause < step.backoff/2 || pause > step.backoff {
+			m.dialAndServe(t.Context(), "b", "b:7950", d)
+			if pause := d.nextAttempt - cfg.Clock.Mono(); pause < step.backoff/2 || pause > step.backoff {
 				t.Errorf("dial %d: pause = %s, want %s to %s", i, pause, step.backoff/2, step.backoff)
 			}
 			woken := len(m.changed) > 0

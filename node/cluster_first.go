@@ -21,8 +21,8 @@ import (
 // revocation.
 
 const (
-	resolveEvery   = time.Second
-	resolveTimeout = 2 * time.Second
+	seedResolveInterval = time.Second
+	seedResolveTimeout  = 2 * time.Second
 )
 
 // validate checks that the settings which name the first voters agree with BootstrapExpect.
@@ -49,7 +49,7 @@ type seed struct {
 // matches reports whether s is the address of the member p. wildcard says that p is this node and listens on all
 // interfaces. Then any local address matches, because a machine's own name often resolves to another address than the
 // one that it advertises.
-func (s *seed) is(p cluster.Member, wildcard bool) bool {
+func (s *seed) matches(p cluster.Member, wildcard bool) bool {
 	apiHost, _, _ := net.SplitHostPort(p.Meta.APIAddr)
 	return p.Addr.Port() == s.port &&
 		(slices.Contains(s.addrs, p.Addr.Addr()) || strings.EqualFold(apiHost, s.host) || wildcard && s.local)
@@ -70,7 +70,7 @@ func (m *membership) resolveSeeds(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(resolveEvery):
+		case <-time.After(seedResolveInterval):
 		}
 	}
 	return nil
@@ -86,7 +86,7 @@ func resolveSeed(ctx context.Context, r cluster.Resolver, text string) seed {
 		r = net.DefaultResolver
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, seedResolveTimeout)
 	defer cancel()
 	addrs, _ := r.LookupNetIP(ctx, "ip", host)
 	localAddrs, _ := net.InterfaceAddrs()
@@ -104,11 +104,11 @@ func resolveSeed(ctx context.Context, r cluster.Resolver, text string) seed {
 // namesAtSeeds returns the names of the live members at the seeds' addresses. unmatched has the other seeds: those that
 // match no member, several members, or one that an earlier seed has matched. self is the name of this node if it
 // listens on all interfaces, or "".
-func namesAt(seeds []seed, members []cluster.Member, self string) (names, unmatched []string) {
+func namesAtSeeds(seeds []seed, members []cluster.Member, self string) (names, unmatched []string) {
 	for _, s := range seeds {
 		var found []string
 		for _, p := range members {
-			if (p.Status == cluster.Alive || p.Status == cluster.Suspect) && s.is(p, p.Name == self) {
+			if (p.Status == cluster.Alive || p.Status == cluster.Suspect) && s.matches(p, p.Name == self) {
 				found = append(found, p.Name)
 			}
 		}
@@ -140,14 +140,14 @@ func (m *membership) firstVoters() (names, unmatched []string) {
 	if bind, err := netip.ParseAddrPort(m.cfg.Gossip.Bind); err == nil && bind.Addr().IsUnspecified() {
 		self = m.n.cfg.Name
 	}
-	return namesAt(*seeds, m.gossip.Members(), self)
+	return namesAtSeeds(*seeds, m.gossip.Members(), self)
 }
 
 // bootstrapEvent returns the event that lets the voters' state machine form the first list. connected has this node and
 // its connected peers. The event is empty if this node must neither propose nor accept a first list.
-func (m *membership) bootstrap(connected []voters.Voter) voters.Bootstrap {
+func (m *membership) bootstrapEvent(connected []voters.Voter) voters.Bootstrap {
 	names, _ := m.firstVoters()
-	if !m.mayBegin(connected) || m.cfg.named() && !slices.Contains(names, m.n.cfg.Name) {
+	if !m.mayBootstrap(connected) || m.cfg.named() && !slices.Contains(names, m.n.cfg.Name) {
 		return voters.Bootstrap{}
 	}
 

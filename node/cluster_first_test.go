@@ -65,7 +65,7 @@ func TestEachSeedMustMatchExactlyOneMember(t *testing.T) {
 		for text := range strings.FieldsSeq(c.seeds) {
 			seeds = append(seeds, resolveSeed(t.Context(), hosts, text))
 		}
-		if got := fmt.Sprint(namesAt(seeds, members, c.self)); got != c.want {
+		if got := fmt.Sprint(namesAtSeeds(seeds, members, c.self)); got != c.want {
 			t.Errorf("namesAtSeeds(%s, self %q) = %s, want %s", c.seeds, c.self, got, c.want)
 		}
 	}

@@ -49,7 +49,7 @@ func (m *membership) begin() error {
 
 	m.machine = machine
 	m.beginNewcomer()
-	m.apply()
+	m.applyVoters()
 	return nil
 }
 
@@ -62,7 +62,7 @@ func (m *membership) singleNode() bool {
 }
 
 // applyVoters puts the state machine's current list of voters in force, if it has changed.
-func (m *membership) apply() {
+func (m *membership) applyVoters() {
 	st := m.machine.Status()
 	old := m.status.Swap(&st)
 	if st.Config.IsZero() || old.Hash == st.Hash && old.Votes == st.Votes {
@@ -85,7 +85,7 @@ func (m *membership) apply() {
 // votersLoop feeds events to the voters' state machine and carries out its outputs in order, until ctx ends. State that
 // must be durable is on disk before any later output takes effect.
 func (m *membership) votersLoop(ctx context.Context) error {
-	t := time.NewTicker(votersEvery)
+	t := time.NewTicker(votersTickInterval)
 	defer t.Stop()
 	now := func() int64 { return m.n.cfg.Clock.Mono().Milliseconds() }
 
@@ -152,19 +152,19 @@ func (m *membership) observePeers(ctx context.Context) error {
 	}
 	st := m.status.Load()
 	if st.Config.IsZero() && m.cfg.BootstrapExpect > 0 {
-		return m.step(ctx, m.bootstrap(connected))
+		return m.step(ctx, m.bootstrapEvent(connected))
 	}
 
 	// With AutoVoters, propose one ready member at a time.
 	now := m.n.cfg.Clock.Mono()
-	if m.cfg.AutoVoters && st.Votes && st.Settled && now >= m.proposed+autoVoterEvery {
+	if m.cfg.AutoVoters && st.Votes && st.Settled && now >= m.proposed+autoVoterInterval {
 		for _, p := range m.gossip.Members() {
 			inList := slices.ContainsFunc(st.Config.Voters, func(v voters.Voter) bool { return v.Name == p.Name })
 			if !inList && p.Status == cluster.Alive && p.Meta.State == cluster.Ready &&
 				len(st.Config.Voters) < voters.MaxVoters {
 				m.nextID++
 				m.proposed = now
-				until := (now + autoVoterEvery).Milliseconds()
+				until := (now + autoVoterInterval).Milliseconds()
 				return m.step(ctx, voters.Propose{ID: m.nextID, Op: voters.Add, Name: p.Name, Until: until})
 			}
 		}
@@ -175,7 +175,7 @@ func (m *membership) observePeers(ctx context.Context) error {
 // mayBootstrap reports whether a first list of voters may be formed: all seeds have been tried, every member that
 // announces a list of voters is connected, and this node has caught up with its peers. Gossip may lag by seconds, so a
 // node that bootstraps alone must be connected to all members.
-func (m *membership) mayBegin(connected []voters.Voter) bool {
+func (m *membership) mayBootstrap(connected []voters.Voter) bool {
 	if _, hasRival := m.gossip.Rival(); hasRival || !m.gossip.Looked() {
 		return false
 	}
@@ -208,7 +208,7 @@ func (m *membership) step(ctx context.Context, e voters.Event) error {
 		case voters.Send:
 			m.n.sendControl(out.To, out.Data)
 		case voters.Adopted:
-			m.apply()
+			m.applyVoters()
 		case voters.Result:
 			if result := m.results[out.ID]; result != nil {
 				delete(m.results, out.ID)
@@ -216,7 +216,7 @@ func (m *membership) step(ctx context.Context, e voters.Event) error {
 			}
 		}
 	}
-	m.apply()
+	m.applyVoters()
 	return nil
 }
 

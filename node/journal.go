@@ -53,7 +53,7 @@ func parseEntry(b []byte) (revocation.Record, uint64, error) {
 
 // maxPolicyBytes is the size of the largest policy that can be stored. It leaves room for the other metadata of a
 // housekeeping batch.
-const maxPolicy = journal.MaxBatch - 512<<10
+const maxPolicyBytes = journal.MaxBatch - 512<<10
 
 // putLargeValue adds a value that may exceed [journal.MaxMetaValue] to b, in pieces under key, key/1, key/2 and so on.
 // Releases up to 0.5 read only the first piece, so they fail to start with a policy that has several.
@@ -97,20 +97,20 @@ func (n *Node) openJournal() error {
 	j, err := journal.Open(journal.Config{
 		Dir: n.cfg.Dir, FS: n.cfg.FS, Logger: n.cfg.Logger.Named("journal"),
 		RecordSize: entrySize, KeyID: uint64(n.cfg.Key.ID()),
-		Deadline: n.deadline, Live: n.live, Assign: n.assign, Committed: n.committed,
+		Deadline: n.entryDeadline, Live: n.entryNeeded, Assign: n.assignBatch, Committed: n.batchCommitted,
 	})
 	if err != nil {
 		return err
 	}
 
 	n.journal = j
-	n.onDisk = onDisk{shapes: make(map[revocation.ShapeID]*definition), keyIDs: make(map[string]bool)}
+	n.onDisk = onDisk{shapes: make(map[revocation.ShapeID]*shapeDefinition), keyIDs: make(map[string]bool)}
 	return nil
 }
 
 // entryDeadline returns the last Unix second for which the journal must keep the entry b. An entry that cannot be
 // parsed is kept forever.
-func (n *Node) deadline(b []byte) int64 {
+func (n *Node) entryDeadline(b []byte) int64 {
 	r, _, err := parseEntry(b)
 	if err != nil {
 		return 1<<63 - 1
@@ -124,7 +124,7 @@ func (n *Node) deadline(b []byte) int64 {
 // An entry that another origin's record replaces stays until its deadline, because a restart recovers the last sequence
 // number of an earlier release's origin from its records. The exception is a [revocation.Mark]: marks are too numerous
 // to keep that long. See markReplaced.
-func (n *Node) live(b []byte) bool {
+func (n *Node) entryNeeded(b []byte) bool {
 	r, rawDot, err := parseEntry(b)
 	if err != nil {
 		return true
@@ -152,52 +152,52 @@ func (n *Node) deadlineOf(until uint32) uint32 {
 // onDisk mirrors the journal's metadata, including changes that are being written. Only the journal's committer
 // goroutine uses it, once the replay has filled it.
 type onDisk struct {
-	shapes map[revocation.ShapeID]*definition
-	keyIDs map[string]bool // the entries under metaKeyID that are on disk
-	policy []byte          // the stored policy, as JSON
-	time   int64           // the value of Node.Now last stored, Unix milliseconds
-	slack  bool            // metaSlack is stored
+	shapes      map[revocation.ShapeID]*shapeDefinition
+	keyIDs      map[string]bool // the entries under metaKeyID that are on disk
+	policy      []byte          // the stored policy, as JSON
+	time        int64           // the value of Node.Now last stored, Unix milliseconds
+	slackStored bool            // metaSlack is stored
 	// vectorDistrusted is set if this run ignores the version vector on disk, because the journal was repaired.
-	distrusted bool
+	vectorDistrusted bool
 	// inheritedVector has the version vector entries for the records of the journal's former owner, a node with another
 	// name. It is nil if there are none, or once they are on disk.
-	inherited []replication.VectorEntry
+	inheritedVector []replication.VectorEntry
 }
 
 // shapeDefinition tracks the stored definition of a shape, which must stay on disk until no journal file can hold a
 // record that needs it. Files keep records for a while after their expiry, and a start with a wrong clock may load
 // them.
-type definition struct {
+type shapeDefinition struct {
 	unused bool // no file has a record with this shape
 	// idleSince is the time, in Unix ms, since which the table has had no record with this shape. It is 0 if the table
 	// has one, or if housekeeping has not looked yet.
-	idle int64
+	idleSince int64
 }
 
 // definitionRetention is how long the definition of a shape stays on disk after its last live record. That is longer
 // than any journal file outlives its records, even if the clock goes back by a month.
-const keepDefinition = 33 * 24 * time.Hour
+const definitionRetention = 33 * 24 * time.Hour
 
 // removable reports whether the definition can be removed from the disk. It is called while the table has no record
 // with this shape, and the first such call starts the retention period.
-func (d *definition) gone(now int64) bool {
-	if d.idle == 0 || d.idle > now {
-		d.idle = now
+func (d *shapeDefinition) removable(now int64) bool {
+	if d.idleSince == 0 || d.idleSince > now {
+		d.idleSince = now
 	}
-	return d.unused || now-d.idle >= keepDefinition.Milliseconds()
+	return d.unused || now-d.idleSince >= definitionRetention.Milliseconds()
 }
 
 // noteShapeUsed notes that the journal has a record with this shape, so its definition must stay.
-func (d *onDisk) holds(id revocation.ShapeID) {
+func (d *onDisk) noteShapeUsed(id revocation.ShapeID) {
 	if def := d.shapes[id]; def != nil {
-		*def = definition{}
+		*def = shapeDefinition{}
 	} else {
-		d.shapes[id] = new(definition)
+		d.shapes[id] = new(shapeDefinition)
 	}
 }
 
 // batchHooks is what the node stores in Batch.User. The journal's committer calls its methods.
-type change interface {
+type batchHooks interface {
 	// assign is called in commit order before the batch is encoded. It adds the metadata that belongs to the batch.
 	assign(n *Node, b *journal.Batch)
 	// committed is called in the same order when the batch is durable or has failed.
@@ -205,25 +205,25 @@ type change interface {
 }
 
 // assignBatch is the journal's Assign callback. It adds metadata to b just before b is written.
-func (n *Node) assign(b *journal.Batch) {
-	if n.onDisk.inherited != nil { // the first batch of any kind makes this node the owner of the journal
+func (n *Node) assignBatch(b *journal.Batch) {
+	if n.onDisk.inheritedVector != nil { // the first batch of any kind makes this node the owner of the journal
 		b.Put(metaNode, []byte(n.cfg.Name))
-		for _, v := range n.onDisk.inherited {
+		for _, v := range n.onDisk.inheritedVector {
 			b.Put(vectorKey(v.Index), binary.BigEndian.AppendUint64(nil, v.Number))
 		}
 	}
-	if c, ok := b.User.(change); ok {
+	if c, ok := b.User.(batchHooks); ok {
 		c.assign(n, b)
 	}
 }
 
 // batchCommitted is the journal's Committed callback. err is nil if b is durable.
-func (n *Node) committed(b *journal.Batch, err error) {
+func (n *Node) batchCommitted(b *journal.Batch, err error) {
 	if err == nil {
-		n.keptKeyIDs(b)
-		n.onDisk.inherited = nil
+		n.noteStoredKeyIDs(b)
+		n.onDisk.inheritedVector = nil
 	}
-	if c, ok := b.User.(change); ok {
+	if c, ok := b.User.(batchHooks); ok {
 		c.committed(n, b, err)
 	}
 }
@@ -248,9 +248,9 @@ func shapeKey(id revocation.ShapeID) string { return metaShape + strconv.FormatU
 // issuers whose tokens may still be valid.
 func encodePolicy(p *revocation.Policy) ([]byte, error) {
 	b, err := json.Marshal(p)
-	if len(b) > maxPolicy {
+	if len(b) > maxPolicyBytes {
 		return nil, fmt.Errorf("the settings of the issuers are too large: %d bytes, at most %d, including removed "+
-			"issuers whose tokens may still live: replace fewer issuers at a time", len(b), maxPolicy)
+			"issuers whose tokens may still live: replace fewer issuers at a time", len(b), maxPolicyBytes)
 	}
 	return b, err
 }
@@ -285,7 +285,7 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	// Store urgent metadata, and retry what the disk has refused.
 	g.Go(func() error {
 		return n.every(ctx, diskRetryEvery, func() {
-			if !n.policyKept.Load() || n.replicator.origins.waits() || n.seen.trusted.Urgent() {
+			if !n.policyKept.Load() || n.replicator.origins.hasUrgent() || n.seen.trusted.Urgent() {
 				_ = n.runHousekeeping(ctx) // Ready reports a failure, and the next tick retries
 			}
 			n.replicator.mu.Lock()

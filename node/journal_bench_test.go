@@ -23,7 +23,7 @@ func BenchmarkStart(b *testing.B) {
 			n, stop := benchNode(b, cfg)
 			write(b, n, deny(b, "j1"))
 			stop()
-			multiply(b, cfg.Dir, records)
+			addRecordCopies(b, cfg.Dir, records)
 
 			b.ResetTimer()
 			for range b.N {
@@ -41,7 +41,7 @@ func BenchmarkStart(b *testing.B) {
 }
 
 // addRecordCopies appends copies of the journal's first record to it, each with a random fingerprint.
-func multiply(b *testing.B, dir string, records int) {
+func addRecordCopies(b *testing.B, dir string, records int) {
 	b.Helper()
 	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: entrySize, KeyID: uint64(testKey.ID())})
 	if err != nil {

@@ -55,7 +55,7 @@ func TestHungDiskFailsWritesAndRecovers(t *testing.T) {
 		for _, writer := range []string{"a", "b"} {
 			for _, result := range []error{nil, errInjected} {
 				t.Run(fmt.Sprintf("%s, written at %s, ends with %v", op, writer, result), func(t *testing.T) {
-					inVirtualTime(t, func(t *testing.T) { diskHangs(t, op, writer, result) })
+					inVirtualTime(t, func(t *testing.T) { testHungDisk(t, op, writer, result) })
 				})
 			}
 		}
@@ -64,7 +64,7 @@ func TestHungDiskFailsWritesAndRecovers(t *testing.T) {
 
 // testHungDisk makes op hang on the disk of node a, while it stores a record written at the node writer. The operation
 // later ends with result.
-func diskHangs(t *testing.T, op, writer string, result error) {
+func testHungDisk(t *testing.T, op, writer string, result error) {
 	fs := &hangingFS{FS: journal.OS(), thaw: make(chan error)}
 	cfg := Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: fs, Cluster: &ClusterConfig{}}
 	m := newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")

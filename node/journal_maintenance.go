@@ -31,9 +31,9 @@ type housekeeping struct {
 	given *revocation.Policy
 
 	// The remaining fields say what assign has put into the batch.
-	policy  []byte // the encoded policy; nil if the disk has it already
-	time    int64  // Node.Now; 0 if the time is not stored
-	origins batchOrigins
+	storedPolicy []byte // the encoded policy; nil if the disk has it already
+	storedTime   int64  // Node.Now; 0 if the time is not stored
+	origins      batchOrigins
 }
 
 // assign adds all metadata that has changed to b.
@@ -61,8 +61,8 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	now := n.Now()
 	for id, def := range n.onDisk.shapes {
 		if live[id] {
-			def.idle = 0
-		} else if def.gone(now) {
+			def.idleSince = 0
+		} else if def.removable(now) {
 			b.Put(shapeKey(id), nil)
 			// Forget it now, so that the next write with this shape stores the definition whether or not this batch
 			// succeeds.
@@ -71,15 +71,15 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	}
 
 	// After a repair, the version vector on disk becomes valid again once the node has caught up.
-	if _, repaired := n.journal.Get(metaRepaired); repaired && n.replicator.recovered() {
+	if _, repaired := n.journal.Get(metaRepaired); repaired && n.replicator.recoveredFromRepair() {
 		b.Put(metaRepaired, nil)
-		if n.onDisk.distrusted {
+		if n.onDisk.vectorDistrusted {
 			n.resetVector(b)
 		}
 	}
 
 	// The first housekeeping of a run stores the slack, and whether the node has never held a record.
-	if !n.onDisk.slack {
+	if !n.onDisk.slackStored {
 		if n.blank.Load() {
 			b.Put(metaBlank, []byte{1})
 		}
@@ -88,7 +88,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 
 	// The time on disk moves backwards only if the clock is trusted.
 	if now > n.onDisk.time || n.clockState() == "ok" {
-		w.time = now
+		w.storedTime = now
 		b.Put(metaTime, binary.BigEndian.AppendUint64(nil, uint64(now)))
 	}
 
@@ -102,7 +102,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	}
 	if policy, err := json.Marshal(inForce); err == nil && !bytes.Equal(policy, n.onDisk.policy) {
 		n.putLong(b, metaPolicy, policy)
-		w.policy = policy
+		w.storedPolicy = policy
 	}
 }
 
@@ -113,21 +113,21 @@ func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 		return
 	}
 
-	if w.policy != nil {
-		n.onDisk.policy = w.policy
+	if w.storedPolicy != nil {
+		n.onDisk.policy = w.storedPolicy
 		n.policyKept.Store(true)
 	}
 	if w.next != nil { // applied here, in commit order, so that no later batch stores the old policy
 		n.table.SetPolicy(w.next)
 		n.given.Store(cmp.Or(w.given, n.given.Load()))
 	}
-	n.onDisk.slack = true
-	n.onDisk.time = max(w.time, n.onDisk.time)
+	n.onDisk.slackStored = true
+	n.onDisk.time = max(w.storedTime, n.onDisk.time)
 }
 
 const (
-	compactEvery = 10 * time.Second
-	compactFloor = 1 << 20 // in bytes; with less garbage a rewrite is not worth its cost
+	compactEvery      = 10 * time.Second
+	minCompactGarbage = 1 << 20 // in bytes; with less garbage a rewrite is not worth its cost
 )
 
 // compactor rewrites the journal when about half of it is replaced marks, for a write amplification near 2.
@@ -135,8 +135,8 @@ const (
 // Each refresh token rotation writes a [revocation.Mark] that replaces the previous one. Without compaction the journal
 // would grow with the number of rotations instead of the number of sessions.
 type compactor struct {
-	n    *Node
-	left int64 // in bytes, including garbage that a rewrite cannot remove
+	n                *Node
+	sizeAfterRewrite int64 // in bytes, including garbage that a rewrite cannot remove
 }
 
 // run rewrites the journal if it has grown to twice its necessary size and the table has marks.
@@ -144,20 +144,21 @@ func (c *compactor) run(ctx context.Context) {
 	n := c.n
 	records, _ := n.table.Size()
 	before := n.journal.Stats()
-	c.left = min(c.left, before.Bytes)
-	if before.Bytes < 2*max(int64(records)*entrySize, c.left)+compactFloor || !n.table.HasMarks(n.Now()) {
+	c.sizeAfterRewrite = min(c.sizeAfterRewrite, before.Bytes)
+	if before.Bytes < 2*max(int64(records)*entrySize, c.sizeAfterRewrite)+minCompactGarbage ||
+		!n.table.HasMarks(n.Now()) {
 		return
 	}
 
 	if err := n.journal.Squeeze(ctx, n.Now()/1000); err != nil && ctx.Err() == nil {
 		n.log.Warn("replaced marks of refresh tokens stay on disk", "error", err)
-		c.left = before.Bytes
+		c.sizeAfterRewrite = before.Bytes
 		return
 	}
 
 	// Records written during the rewrite are not counted, because they may all be garbage by now.
 	after := n.journal.Stats()
-	c.left = after.Bytes - int64(after.Records-before.Records)*entrySize
+	c.sizeAfterRewrite = after.Bytes - int64(after.Records-before.Records)*entrySize
 }
 
 // markReplaced reports whether the journal can drop mark, because current, the record in the table, has a later

@@ -23,15 +23,15 @@ func (r *replicator) paused() string {
 	case 0:
 		return ""
 	case math.MaxInt64:
-		return restarted + ", and takes no writes until older revocations expire: keep it running, " + seeRestarts
+		return restarted + ", and takes no writes until older revocations expire: keep it running, " + crashLoopAdvice
 	default:
 		return fmt.Sprintf("%s, and takes writes after running for %s: keep it running, %s", restarted, pause,
-			seeRestarts)
+			crashLoopAdvice)
 	}
 }
 
 // crashLoopAdvice ends the messages about too many restarts.
-const seeRestarts = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
+const crashLoopAdvice = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
 
 // originWarnings returns a warning long before [replication.Replica.WritePause] stops the writes of a node. It covers
 // the peers too, because a node in a crash loop may not stay up long enough to warn. The alert RevokdManyRestarts has
@@ -52,7 +52,7 @@ func (r *replicator) originWarnings() []string {
 		return nil
 	}
 	return []string{"the live revocations come from many restarts, and a node that keeps restarting will stop taking " +
-		"writes: end any crash loop, " + seeRestarts}
+		"writes: end any crash loop, " + crashLoopAdvice}
 }
 
 // originQueue holds the changes to origins that the next journal batch must store.
@@ -108,7 +108,7 @@ func (d *originQueue) markUrgent() {
 }
 
 // hasUrgent reports whether urgent changes are waiting for a batch.
-func (d *originQueue) waits() bool {
+func (d *originQueue) hasUrgent() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.urgent && len(d.latest.origins)+len(d.failed.origins) > 0
@@ -150,7 +150,8 @@ func (n *Node) resetVector(b *journal.Batch) {
 	durable := n.replicator.durable()
 	for _, key := range n.journal.Keys(metaVector) {
 		var value []byte // nil deletes the entry
-		if index, err := indexOf(key, metaVector); err == nil && int(index) < len(durable) && durable[index] > 0 {
+		index, err := parseOriginIndex(key, metaVector)
+		if err == nil && int(index) < len(durable) && durable[index] > 0 {
 			value = binary.BigEndian.AppendUint64(nil, durable[index])
 		}
 		b.Put(key, value)
@@ -213,8 +214,8 @@ func originKey(index uint32) string { return metaOrigin + strconv.FormatUint(uin
 
 func vectorKey(index uint32) string { return metaVector + strconv.FormatUint(uint64(index), 10) }
 
-// indexOf returns the index in an originKey or vectorKey.
-func indexOf(key, prefix string) (uint32, error) {
+// parseOriginIndex returns the index in an originKey or vectorKey.
+func parseOriginIndex(key, prefix string) (uint32, error) {
 	index, err := strconv.ParseUint(strings.TrimPrefix(key, prefix), 10, 24)
 	return uint32(index), err
 }

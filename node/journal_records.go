@@ -13,7 +13,7 @@ import (
 
 // maxUnwrittenBytes limits the data that waits for the disk. Beyond it the node applies backpressure: it stops reading
 // from its sessions.
-const maxUnwritten = 64 << 20
+const maxUnwrittenBytes = 64 << 20
 
 // recordWrite is the state of a journal batch with records.
 type recordWrite struct {
@@ -50,7 +50,7 @@ func (w *recordWrite) assign(n *Node, b *journal.Batch) {
 func (w *recordWrite) committed(n *Node, b *journal.Batch, err error) {
 	if err == nil {
 		for _, id := range w.shapes {
-			n.onDisk.holds(id)
+			n.onDisk.noteShapeUsed(id)
 		}
 	}
 	n.replicator.committed(b, err)
@@ -60,7 +60,7 @@ func (w *recordWrite) committed(n *Node, b *journal.Batch, err error) {
 func (r *replicator) persist(w *replication.JournalWrite) {
 	r.lastSent = w.Token
 	if r.n.journal == nil {
-		r.journaled(w.Token)
+		r.markDurable(w.Token)
 		return
 	}
 	if r.missed && r.backfill == nil {
@@ -143,7 +143,7 @@ func (r *replicator) drainBacklog() {
 		}
 		r.backlog = r.backlog[1:]
 		if err != nil {
-			r.done(b, err)
+			r.finishBatch(b, err)
 		}
 	}
 	r.backlog = nil
@@ -153,21 +153,21 @@ func (r *replicator) drainBacklog() {
 func (r *replicator) committed(b *journal.Batch, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.done(b, err)
+	r.finishBatch(b, err)
 	r.flush()
 }
 
 // finishBatch handles the result of a batch of records. r.mu must be held.
-func (r *replicator) done(b *journal.Batch, err error) {
+func (r *replicator) finishBatch(b *journal.Batch, err error) {
 	w := b.User.(*recordWrite)
 
 	// Release the batch's share of the limit, and wake the readers of sessions that wait for room.
-	wasFull := r.bytes > maxUnwritten
+	wasFull := r.bytes > maxUnwrittenBytes
 	r.bytes -= len(b.Records) + 64
-	if wasFull && r.bytes <= maxUnwritten {
+	if wasFull && r.bytes <= maxUnwrittenBytes {
 		now := r.n.cfg.Clock.Mono()
 		for _, s := range r.sessions {
-			s.heard = now // this node was not reading, so the peer's silence is no timeout
+			s.lastHeard = now // this node was not reading, so the peer's silence is no timeout
 		}
 	}
 	r.room.Broadcast()
@@ -195,13 +195,13 @@ func (r *replicator) done(b *journal.Batch, err error) {
 		return
 	}
 	if !r.missed {
-		r.journaled(w.token)
+		r.markDurable(w.token)
 	}
 }
 
 // markDurable tells the state machine and the waiting writes that all journal writes up to token are durable. r.mu must
 // be held.
-func (r *replicator) journaled(token uint64) {
+func (r *replicator) markDurable(token uint64) {
 	if token > r.lastDurable {
 		r.lastDurable = token
 		r.stepLocked(replication.Journaled{Token: token})
@@ -212,10 +212,10 @@ func (r *replicator) journaled(token uint64) {
 // backfill is the state of the recovery after the disk has refused a batch of records. It scans the table and
 // writes every record that is not known to be durable, and then the version vector as of its start.
 type backfill struct {
-	token  uint64                    // the token of the latest journal write when the backfill began
-	vector []replication.VectorEntry // the version vector at that time
-	from   revocation.Fingerprint    // where the scan of the table continues
-	last   bool                      // the scan has ended, so the chunk being written is the last
+	token    uint64                    // the token of the latest journal write when the backfill began
+	vector   []replication.VectorEntry // the version vector at that time
+	resumeAt revocation.Fingerprint    // where the scan of the table continues
+	scanDone bool                      // the scan has ended, so the chunk being written is the last
 }
 
 // superseded reports whether the journal can drop the record older, because current, its replacement in the table, is
@@ -251,18 +251,18 @@ func (r *replicator) startBackfill() {
 func (r *replicator) backfillChunk(fill *backfill) {
 	w := replication.JournalWrite{Token: fill.token}
 	durable := r.core.DurableVector()
-	next, more := r.n.table.Select(fill.from, backfillRecords, r.n.Now(), func(dot uint64) bool {
+	next, more := r.n.table.Select(fill.resumeAt, backfillChunkRecords, r.n.Now(), func(dot uint64) bool {
 		d := replication.Dot(dot)
 		return dot == 0 || int(d.Index()) >= len(durable) || d.Number() > durable[d.Index()]
 	}, func(rec revocation.Record, dot uint64) bool {
 		w.Records = append(w.Records, view.Encode(rec))
 		w.Dots = append(w.Dots, replication.Dot(dot))
-		return len(w.Records) < backfillRecords
+		return len(w.Records) < backfillChunkRecords
 	})
 
-	fill.from = next
-	fill.last = !more
-	if fill.last {
+	fill.resumeAt = next
+	fill.scanDone = !more
+	if fill.scanDone {
 		w.Vector = fill.vector
 	}
 
@@ -273,12 +273,12 @@ func (r *replicator) backfillChunk(fill *backfill) {
 }
 
 // backfillChunkRecords is the largest number of records in one batch of a backfill.
-const backfillRecords = 4096
+const backfillChunkRecords = 4096
 
 // continueBackfill is called when a chunk is on disk. After the last chunk it stores the version vector entries of the
 // records that arrived during the backfill, which are on disk by then. r.mu must be held.
 func (r *replicator) continueBackfill(fill *backfill) {
-	if !fill.last {
+	if !fill.scanDone {
 		r.backfillChunk(fill)
 		return
 	}
@@ -294,5 +294,5 @@ func (r *replicator) continueBackfill(fill *backfill) {
 	r.n.log.Info("the disk has all records again")
 	r.enqueue(newRecordBatch(&w))
 	r.n.journal.Flush()
-	r.journaled(fill.token)
+	r.markDurable(fill.token)
 }

@@ -17,13 +17,13 @@ import (
 // missing. A backfill writes them while more records arrive.
 func TestBackfillRestoresRefusedPeerRecords(t *testing.T) {
 	t.Parallel()
-	t.Run("the first records", func(t *testing.T) { diskRefusesPeers(t, 0) })
-	t.Run("later records", func(t *testing.T) { diskRefusesPeers(t, 10) })
+	t.Run("the first records", func(t *testing.T) { testBackfillOfPeerRecords(t, 0) })
+	t.Run("later records", func(t *testing.T) { testBackfillOfPeerRecords(t, 10) })
 }
 
 // testBackfillOfPeerRecords has node a send records to node b. The disk of b stores the accepted first records, and
 // then fails once.
-func diskRefusesPeers(t *testing.T, accepted int) {
+func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 	inVirtualTime(t, func(t *testing.T) {
 		fs := &failingFS{gate: make(chan struct{})}
 		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
@@ -59,7 +59,9 @@ func diskRefusesPeers(t *testing.T, accepted int) {
 		for range accepted {
 			writeNext()
 		}
-		m.until("the disk of b has the records", func() bool { return m.nodes["b"].journal.Stats().QueueBatches == 0 })
+		m.until("the disk of b has the records", func() bool {
+			return m.nodes["b"].journal.Stats().QueueBatches == 0
+		})
 
 		// One write fails, and twenty more records queue up behind it.
 		fs.fail.Store(1)
@@ -173,7 +175,7 @@ func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
 
 	// Pretend that the disk is far behind, and open two sessions.
 	r.mu.Lock()
-	r.bytes = maxUnwritten + 100
+	r.bytes = maxUnwrittenBytes + 100
 	r.mu.Unlock()
 	end, ended := openSession("x")
 	endOther, otherEnded := openSession("y")
@@ -191,12 +193,12 @@ func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
 	// The disk catches up after more than the timeout. Session y must survive.
 	clk.Advance(2 * sessionTimeout)
 	r.mu.Lock()
-	r.done(&journal.Batch{Records: make([]byte, 100), User: new(recordWrite)}, nil)
+	r.finishBatch(&journal.Batch{Records: make([]byte, 100), User: new(recordWrite)}, nil)
 	r.mu.Unlock()
-	r.closeSilent()
+	r.closeSilentSessions()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s := r.byName["y"]; s == nil || s.over() {
+	if s := r.byName["y"]; s == nil || s.hasEnded() {
 		t.Error("session y was closed as silent, want it open: the node was not reading from it")
 	}
 }

@@ -36,7 +36,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.reported = began // a short start logs no progress
 	n.mu.Unlock()
 
-	disk := &restored{origins: make(map[uint32]*restoredOrigin)}
+	disk := &replayState{origins: make(map[uint32]*restoredOrigin)}
 	// The metadata is read before the first record, or after the replay if there are no records.
 	readMetaOnce := sync.OnceValue(func() error { return n.readMeta(disk) })
 
@@ -46,7 +46,7 @@ func (n *Node) start(ctx context.Context) error {
 	for range runtime.GOMAXPROCS(0) {
 		merging.Go(func() error {
 			for records := range chunks {
-				if err := n.mergeRead(records, disk); err != nil {
+				if err := n.mergeReplayed(records, disk); err != nil {
 					return err
 				}
 			}
@@ -60,16 +60,16 @@ func (n *Node) start(ctx context.Context) error {
 		if err := readMetaOnce(); err != nil {
 			return err
 		}
-		for chunk := range slices.Chunk(records, readChunk) {
+		for chunk := range slices.Chunk(records, replayChunkBytes) {
 			for r := chunk; len(r) > 0; r = r[entrySize:] {
 				record, dot, err := parseEntry(r[:entrySize])
 				if err != nil {
 					return fmt.Errorf("a record in the journal: %w", err)
 				}
-				disk.note(replication.Dot(dot), record.RetainUntil())
+				disk.noteRecord(replication.Dot(dot), record.RetainUntil())
 				if record.Shape != lastShape {
 					lastShape = record.Shape
-					n.onDisk.holds(lastShape)
+					n.onDisk.noteShapeUsed(lastShape)
 				}
 			}
 			select {
@@ -79,7 +79,7 @@ func (n *Node) start(ctx context.Context) error {
 			}
 		}
 		return nil
-	}, n.progress)
+	}, n.noteReplayProgress)
 	close(chunks)
 	if failure := merging.Wait(); failure != nil {
 		err = failure // the failed merge has cancelled the replay
@@ -91,7 +91,7 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 
-	if k := disk.keyless.Load(); k > 0 {
+	if k := disk.recordsWithoutKey.Load(); k > 0 {
 		n.log.Warn("live records are ignored, because their fingerprint key was removed and they cannot be looked up",
 			"records", k)
 	}
@@ -105,14 +105,14 @@ func (n *Node) start(ctx context.Context) error {
 		// no peer to fetch them from, and keeps its version vector.
 		if _, repaired := n.journal.Get(metaRepaired); repaired && !n.members.singleNode() {
 			n.log.Warn("the journal was repaired: missing records come from other nodes")
-			n.onDisk.distrusted = true
-			n.replicator.origins.add(disk.distrust(), nil) // on disk by the time metaRepaired is removed
+			n.onDisk.vectorDistrusted = true
+			n.replicator.origins.add(disk.distrustVector(), nil) // on disk by the time metaRepaired is removed
 		}
 	}
-	if err := n.replicator.begin(disk.state(n.cfg.Name, n.deadlineOf)); err != nil {
+	if err := n.replicator.begin(disk.replicationState(n.cfg.Name, n.deadlineOf)); err != nil {
 		return err
 	}
-	n.onDisk.inherited = disk.inherited
+	n.onDisk.inheritedVector = disk.inheritedVector
 
 	n.log.Info("journal read",
 		"records", stats.Records, "bytes", stats.Bytes, "cut", stats.Cut, "took",
@@ -121,10 +121,10 @@ func (n *Node) start(ctx context.Context) error {
 }
 
 // replayChunkBytes is the size of the chunks of entries that a merging goroutine takes at a time.
-const readChunk = 1024 * entrySize
+const replayChunkBytes = 1024 * entrySize
 
 // mergeReplayed merges a chunk of journal entries into the table. Several calls run concurrently.
-func (n *Node) mergeRead(records []byte, disk *restored) error {
+func (n *Node) mergeReplayed(records []byte, disk *replayState) error {
 	now := n.Now()
 	ring := n.table.Ring()
 	for i := 0; len(records) > 0; i, records = i+1, records[entrySize:] {
@@ -140,7 +140,7 @@ func (n *Node) mergeRead(records []byte, disk *restored) error {
 			// A key is removed only after all its records have expired. If this record has not, the time on disk lags a
 			// little, or the key file was replaced.
 			if int64(r.RetainUntil()) > now/1000 {
-				disk.keyless.Add(1)
+				disk.recordsWithoutKey.Add(1)
 			}
 			continue
 		}
@@ -168,7 +168,7 @@ func (n *Node) prefetch(records []byte) {
 
 // storedSlack returns the Config.Slack that a journal was written with. get reads the journal's metadata. ok is false
 // if the journal is new.
-func slackOf(get func(string) ([]byte, bool)) (slack time.Duration, ok bool) {
+func storedSlack(get func(string) ([]byte, bool)) (slack time.Duration, ok bool) {
 	if b, ok := get(metaSlack); ok && len(b) == 4 {
 		return time.Duration(binary.BigEndian.Uint32(b)) * time.Second, true
 	}
@@ -177,11 +177,11 @@ func slackOf(get func(string) ([]byte, bool)) (slack time.Duration, ok bool) {
 }
 
 // readMeta reads the metadata: time, policy, shapes, quotas and origins.
-func (n *Node) readMeta(disk *restored) error {
+func (n *Node) readMeta(disk *replayState) error {
 	if err := n.checkKeyIDs(); err != nil {
 		return err
 	}
-	if slack, ok := slackOf(n.journal.Get); ok && slack/time.Second != n.cfg.Slack/time.Second {
+	if slack, ok := storedSlack(n.journal.Get); ok && slack/time.Second != n.cfg.Slack/time.Second {
 		return fmt.Errorf("%w: %s, expected %s", ErrSlack, slack, n.cfg.Slack)
 	}
 
@@ -233,7 +233,7 @@ func (n *Node) readMeta(disk *restored) error {
 		if err != nil {
 			return fmt.Errorf("a shape in the journal: %w", err)
 		}
-		n.onDisk.shapes[s.ID()] = &definition{unused: true} // until the replay finds a record with this shape
+		n.onDisk.shapes[s.ID()] = &shapeDefinition{unused: true} // until the replay finds a record with this shape
 	}
 
 	for _, key := range n.journal.Keys(metaQuota) {
@@ -245,11 +245,11 @@ func (n *Node) readMeta(disk *restored) error {
 	return n.readOrigins(disk)
 }
 
-// reportEvery is the interval at which the log shows the progress of a start.
-const reportEvery = 2 * time.Second
+// progressLogInterval is the interval at which the log shows the progress of a start.
+const progressLogInterval = 2 * time.Second
 
 // noteReplayProgress is the progress callback of the replay. It keeps p for status reports, and logs it now and then.
-func (n *Node) progress(p journal.Progress) {
+func (n *Node) noteReplayProgress(p journal.Progress) {
 	if p.Files == 0 && p.Records == 0 {
 		// Presize the table. The journal may have many more expired records than there is memory for.
 		n.table.Expect(min(int(p.BytesTotal/entrySize), n.limit))
@@ -258,7 +258,7 @@ func (n *Node) progress(p journal.Progress) {
 	n.mu.Lock()
 	n.replay = p
 	now := n.cfg.Clock.Mono()
-	report := now-n.reported >= reportEvery
+	report := now-n.reported >= progressLogInterval
 	if report {
 		n.reported = now
 	}
@@ -270,21 +270,21 @@ func (n *Node) progress(p journal.Progress) {
 }
 
 // replayState collects the state of the origins while the journal is replayed.
-type restored struct {
+type replayState struct {
 	origins map[uint32]*restoredOrigin // by index
 
-	owner     string                    // the last node that has used this journal
-	inherited []replication.VectorEntry // version vector of the owner's records, if it is not this node
+	owner           string                    // the last node that has used this journal
+	inheritedVector []replication.VectorEntry // version vector of the owner's records, if it is not this node
 
-	keyless atomic.Int64 // number of live records whose fingerprint key was removed
+	recordsWithoutKey atomic.Int64 // number of live records whose fingerprint key was removed
 }
 
 // restoredOrigin is an origin as the journal's metadata and records describe it.
 type restoredOrigin struct {
 	replication.Origin
-	held   uint64 // the origin's entry in the version vector
-	last   uint64 // highest sequence number among its replayed records
-	latest uint32 // latest retention time among them, in Unix seconds
+	vectorEntry   uint64 // the origin's entry in the version vector
+	highestNumber uint64 // highest sequence number among its replayed records
+	retainUntil   uint32 // latest retention time among them, in Unix seconds
 	// numbersInvalid is set if the origin's sequence numbers above vectorEntry are invalid, or all of them if the
 	// origin is fenced (another process has used it). Their records have been or will be written again under new
 	// numbers.
@@ -292,10 +292,10 @@ type restoredOrigin struct {
 }
 
 // readOrigins loads the origins and the version vector from the journal's metadata, and finds the journal's owner.
-func (n *Node) readOrigins(disk *restored) error {
+func (n *Node) readOrigins(disk *replayState) error {
 	for _, key := range n.journal.Keys(metaOrigin) {
 		b, _ := n.journal.Get(key)
-		index, err := indexOf(key, metaOrigin)
+		index, err := parseOriginIndex(key, metaOrigin)
 		o, malformed := parseOrigin(b)
 		if err := errors.Join(err, malformed); err != nil {
 			return fmt.Errorf("an origin in the journal: %w", err)
@@ -307,12 +307,12 @@ func (n *Node) readOrigins(disk *restored) error {
 	vector := n.journal.Keys(metaVector)
 	for _, key := range vector {
 		b, _ := n.journal.Get(key)
-		index, err := indexOf(key, metaVector)
+		index, err := parseOriginIndex(key, metaVector)
 		if err != nil || len(b) != 8 {
 			return errors.New("a version vector in the journal is malformed")
 		}
 		if o := disk.origins[index]; o != nil {
-			o.held = binary.BigEndian.Uint64(b)
+			o.vectorEntry = binary.BigEndian.Uint64(b)
 		}
 	}
 
@@ -340,25 +340,25 @@ func (n *Node) readOrigins(disk *restored) error {
 }
 
 // invalidDot reports whether a replayed record must lose its dot: see restoredOrigin.numbersInvalid.
-func (d *restored) invalidDot(dot replication.Dot) bool {
+func (d *replayState) invalidDot(dot replication.Dot) bool {
 	o := d.origins[dot.Index()]
-	return o != nil && o.numbersInvalid && (o.Fenced || dot.Number() > o.held)
+	return o != nil && o.numbersInvalid && (o.Fenced || dot.Number() > o.vectorEntry)
 }
 
 // noteRecord updates an origin's highest sequence number and latest retention time with a replayed record.
-func (d *restored) note(dot replication.Dot, until uint32) {
+func (d *replayState) noteRecord(dot replication.Dot, until uint32) {
 	if o := d.origins[dot.Index()]; o != nil {
-		o.last = max(o.last, dot.Number())
-		o.latest = max(o.latest, until)
+		o.highestNumber = max(o.highestNumber, dot.Number())
+		o.retainUntil = max(o.retainUntil, until)
 	}
 }
 
 // distrustVector resets the version vector, because a repair may have lost records that it covers. It returns the
 // origins, all now marked Partial.
-func (d *restored) distrust() (origins []replication.Origin) {
+func (d *replayState) distrustVector() (origins []replication.Origin) {
 	for _, o := range d.origins {
 		o.Partial = true
-		o.held = 0
+		o.vectorEntry = 0
 		origins = append(origins, o.Origin)
 	}
 	return origins
@@ -369,7 +369,7 @@ func (d *restored) distrust() (origins []replication.Origin) {
 // Only the records that the stored version vector covers count as present. The exception is an origin that the
 // journal's owner wrote with a release up to 0.5. It is not marked Partial and has no entry in the vector, but each of
 // its records was on disk before the next one, so its last record proves all earlier ones.
-func (d *restored) state(name string, deadline func(uint32) uint32) (
+func (d *replayState) replicationState(name string, deadline func(uint32) uint32) (
 	origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32,
 ) {
 	latest = make(map[uint32]uint32)
@@ -377,29 +377,29 @@ func (d *restored) state(name string, deadline func(uint32) uint32) (
 		// Find the number up to which all records of the origin are present.
 		own := (o.Node == name || o.Node == d.owner) && !o.Partial && !o.Fenced
 		if own {
-			o.held = max(o.held, o.last, o.Sealed)
+			o.vectorEntry = max(o.vectorEntry, o.highestNumber, o.Sealed)
 		}
 		if o.Fenced { // the entry may count this node's records, while peers have a clone's under those numbers
-			o.held = 0
+			o.vectorEntry = 0
 		} else if o.Node == name || o.Node == d.owner { // the run that wrote it has ended
-			o.Sealed = max(o.Sealed, o.held)
+			o.Sealed = max(o.Sealed, o.vectorEntry)
 		}
 
-		if o.last == 0 && (own || o.Sealed > 0 && o.held >= o.Sealed) { // all its records have expired
-			o.held = max(1, o.held)
-			o.Sealed = o.held
+		if o.highestNumber == 0 && (own || o.Sealed > 0 && o.vectorEntry >= o.Sealed) { // all its records have expired
+			o.vectorEntry = max(1, o.vectorEntry)
+			o.Sealed = o.vectorEntry
 			o.Expires = 1 // a second long ago
 		}
 
-		entry := replication.VectorEntry{Index: o.Index, Number: o.held}
+		entry := replication.VectorEntry{Index: o.Index, Number: o.vectorEntry}
 		if own && o.Node != name {
-			d.inherited = append(d.inherited, entry)
+			d.inheritedVector = append(d.inheritedVector, entry)
 		}
-		if o.held > 0 {
+		if o.vectorEntry > 0 {
 			vector = append(vector, entry)
 		}
-		if o.latest > 0 {
-			latest[o.Index] = deadline(o.latest)
+		if o.retainUntil > 0 {
+			latest[o.Index] = deadline(o.retainUntil)
 		}
 		origins = append(origins, o.Origin)
 	}

@@ -373,7 +373,7 @@ func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	expire(t, n)
 	wantShapes(1, "after the expiry and a restart")
-	clk.Advance(keepDefinition)
+	clk.Advance(definitionRetention)
 	expire(t, n)
 	wantShapes(0, "after the retention period")
 
@@ -523,7 +523,7 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 
 	const slackSeconds = 600
 	want := int64(longRecord.RetainUntil()) + slackSeconds
-	if until := n.deadline(must(appendEntry(nil, longRecord, 0))); until != want {
+	if until := n.entryDeadline(must(appendEntry(nil, longRecord, 0))); until != want {
 		t.Errorf("entryDeadline(the long block) = %d, want %d", until, want)
 	}
 }

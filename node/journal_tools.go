@@ -94,7 +94,7 @@ func RestoreJournal(ctx context.Context, dir string, ring revocation.Ring, r io.
 		Dir: dir, RecordSize: entrySize, KeyID: uint64(ring.Name()),
 		Check: func(meta []journal.Meta) error {
 			for _, m := range meta {
-				if err := checkKeyName(m.Key, ring); err != nil {
+				if err := checkKeyEntry(m.Key, ring); err != nil {
 					return err
 				}
 			}
@@ -152,8 +152,8 @@ func DescribeJournal(
 	defer r.Close()
 
 	report := JournalReport{Dir: dir, KeyID: revocation.KeyID(r.KeyID()), Incarnation: r.Incarnation().String()}
-	shapes := shapesOf(r)
-	slack, _ := slackOf(r.Get)
+	shapes := definedShapes(r)
+	slack, _ := storedSlack(r.Get)
 	report.Shapes = len(shapes)
 
 	stats, err := r.Records(ctx, func(records []byte) error {
@@ -183,7 +183,7 @@ func DescribeJournal(
 }
 
 // definedShapes returns the ids of the shapes that have a readable definition in the journal.
-func shapesOf(r *journal.Reading) map[revocation.ShapeID]bool {
+func definedShapes(r *journal.Reading) map[revocation.ShapeID]bool {
 	shapes := make(map[revocation.ShapeID]bool)
 	for _, key := range r.Keys(metaShape) {
 		def, _ := r.Get(key)
@@ -200,7 +200,7 @@ func describeRecord(r revocation.Record) JournalRecord {
 		Rule:        r.Class.String(),
 		ExpiresAt:   time.Unix(int64(r.ExpiresAt), 0).UTC(),
 	}
-	d.Since, _ = madeAt(r)
+	d.Since, _ = recordTime(r)
 	if r.IsPart() {
 		d.Rule = "part"
 	}
@@ -209,7 +209,7 @@ func describeRecord(r revocation.Record) JournalRecord {
 
 // recordTime returns the timestamp in a record. It reports false if the record's rule has no timestamp, or is unknown
 // to this release.
-func madeAt(r revocation.Record) (time.Time, bool) {
+func recordTime(r revocation.Record) (time.Time, bool) {
 	switch r.Class {
 	case revocation.ClassDeny, revocation.ClassIssuedBefore, revocation.ClassBlock, revocation.ClassUnblock,
 		revocation.ClassKeep:
@@ -221,7 +221,7 @@ func madeAt(r revocation.Record) (time.Time, bool) {
 }
 
 // pastRetention reports whether the retention time of r, including the slack, has passed.
-func expired(r revocation.Record, slack time.Duration, now time.Time) bool {
+func pastRetention(r revocation.Record, slack time.Duration, now time.Time) bool {
 	return time.Unix(int64(r.RetainUntil()), 0).Add(slack).Before(now)
 }
 
@@ -229,7 +229,7 @@ func expired(r revocation.Record, slack time.Duration, now time.Time) bool {
 func (j *JournalReport) count(
 	r revocation.Record, slack time.Duration, now time.Time, shapes map[revocation.ShapeID]bool,
 ) {
-	if expired(r, slack, now) {
+	if pastRetention(r, slack, now) {
 		j.Expired++
 		return
 	}
@@ -238,14 +238,14 @@ func (j *JournalReport) count(
 	if !shapes[r.Shape] {
 		j.Unusable++
 	}
-	if made, ok := madeAt(r); ok {
-		widen(&j.Oldest, &j.Newest, made)
+	if made, ok := recordTime(r); ok {
+		widenRange(&j.Oldest, &j.Newest, made)
 	}
-	widen(&j.Earliest, &j.Latest, time.Unix(int64(r.ExpiresAt), 0).UTC())
+	widenRange(&j.Earliest, &j.Latest, time.Unix(int64(r.ExpiresAt), 0).UTC())
 }
 
 // widenRange extends the range from *from to *to so that it includes t. Zero times stand for an empty range.
-func widen(from, to *time.Time, t time.Time) {
+func widenRange(from, to *time.Time, t time.Time) {
 	if from.IsZero() || t.Before(*from) {
 		*from = t
 	}
@@ -293,7 +293,7 @@ func RepairJournal(ctx context.Context, dir string, now time.Time) (RepairReport
 				defined = err == nil && shape.ID() == r.Shape
 				shapes[r.Shape] = defined
 			}
-			if slack, _ := slackOf(get); !defined && !expired(r, slack, now) {
+			if slack, _ := storedSlack(get); !defined && !pastRetention(r, slack, now) {
 				report.Unusable++
 			}
 			return defined

@@ -394,9 +394,11 @@ func TestBackupAwaitsRecordsOfPeers(t *testing.T) {
 			m.until("a has the record", func() bool { return a.Status().Table.Items == 1 })
 			time.AfterFunc(time.Second, func() { fs.thaw <- result })
 			info, err := a.Backup(t.Context(), io.Discard)
-			if result == nil && (err != nil || info.Records != 1) || result != nil && !errors.Is(err, ErrNotReady) {
-				t.Errorf("the write ends with %v: Backup = %d records, %v; want the record or ErrNotReady",
-					result, info.Records, err)
+			if result == nil && (err != nil || info.Records != 1) {
+				t.Errorf("Backup(the disk write succeeds) = %d records, %v; want 1 record", info.Records, err)
+			}
+			if result != nil && !errors.Is(err, ErrNotReady) {
+				t.Errorf("Backup(the disk write fails) = %v, want ErrNotReady", err)
 			}
 		})
 	}

@@ -34,10 +34,10 @@ func (e *KeysError) Is(target error) bool { return target == ErrKeys }
 const (
 	// ringRetryInterval is how often a key ring that could not be adopted is retried. At the same interval the peers
 	// are told if the expiry of the last record under the older key has moved.
-	ringEvery = time.Second
+	ringRetryInterval = time.Second
 	// defaultRingTimeout is how long a change waits for the other voters.
 	defaultRingTimeout = 10 * time.Second
-	maxRingFile        = 4096
+	maxRingFileBytes   = 4096
 )
 
 // ringState coordinates changes to the ring of fingerprint keys. The steps always run in this order: refuse records
@@ -51,16 +51,16 @@ type ringState struct {
 	changing sync.Mutex      // serializes changes, from writing the file to updating the table
 	attempt  revocation.Ring // the newest ring that may be in the file; guarded by changing
 
-	mu      sync.Mutex      // guards the fields below; not held across calls
-	offered revocation.Ring // the newest ring that a peer has sent
-	tried   revocation.Ring // the last offered ring that this node has tried to use
-	failed  string          // why tried is not in force; it is logged once
-	moved   chan struct{}   // closed and replaced when a peer has sent its ring, or the ring in force changes
-	wake    chan struct{}   // tells ringLoop that there is an offer
+	mu          sync.Mutex      // guards the fields below; not held across calls
+	offered     revocation.Ring // the newest ring that a peer has sent
+	tried       revocation.Ring // the last offered ring that this node has tried to use
+	lastFailure string          // why tried is not in force; it is logged once
+	changed     chan struct{}   // closed and replaced when a peer has sent its ring, or the ring in force changes
+	wake        chan struct{}   // tells ringLoop that there is an offer
 }
 
 func newRingState() ringState {
-	return ringState{moved: make(chan struct{}), wake: make(chan struct{}, 1)}
+	return ringState{changed: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
 // LoadRing reads the file with a node's fingerprint keys. If it does not exist, the ring has only the first key. If it
@@ -71,7 +71,7 @@ func LoadRing(path string, first revocation.Key) (revocation.Ring, error) {
 		return ring, nil
 	}
 
-	b, err := textfile.ReadBytes(path, maxRingFile)
+	b, err := textfile.ReadBytes(path, maxRingFileBytes)
 	if errors.Is(err, os.ErrNotExist) {
 		return ring, nil
 	}
@@ -103,15 +103,15 @@ func (n *Node) loadRing() error {
 
 // adoptRing puts a ring in force if it is newer than the current one. The error matches [revocation.ErrKey], or comes
 // from writing the key file; in that case adoptRing must be called again.
-func (n *Node) adopt(ring revocation.Ring) error {
+func (n *Node) adoptRing(ring revocation.Ring) error {
 	k := &n.ring
 	k.changing.Lock()
 	defer k.changing.Unlock()
-	return n.adoptLocked(ring)
+	return n.adoptRingLocked(ring)
 }
 
 // adoptRingLocked is adoptRing for callers that hold n.ring.changing.
-func (n *Node) adoptLocked(ring revocation.Ring) error {
+func (n *Node) adoptRingLocked(ring revocation.Ring) error {
 	state := &n.ring
 	if state.attempt.Compare(ring) > 0 { // never go back: the newer ring may be in the key file already
 		ring = state.attempt
@@ -152,22 +152,22 @@ func (n *Node) adoptLocked(ring revocation.Ring) error {
 func (n *Node) announceRing() {
 	announced := view.KeysOf(n.table)
 	n.replicator.step(replication.SetKeys{Keys: announced.Append(nil), Several: !announced.Ring.Single()})
-	n.ring.signal()
+	n.ring.notifyChange()
 }
 
 // notifyChange wakes the goroutines that wait on a channel from nextChange.
-func (k *ringState) signal() {
+func (k *ringState) notifyChange() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	close(k.moved)
-	k.moved = make(chan struct{})
+	close(k.changed)
+	k.changed = make(chan struct{})
 }
 
 // nextChange returns a channel that is closed when a peer next sends its ring, or when the ring in force changes.
-func (k *ringState) waits() <-chan struct{} {
+func (k *ringState) nextChange() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.moved
+	return k.changed
 }
 
 // offer notes a ring that a peer has sent, and wakes ringLoop to adopt it.
@@ -177,7 +177,7 @@ func (k *ringState) offer(ring revocation.Ring) {
 		k.offered = ring
 	}
 	k.mu.Unlock()
-	k.signal()
+	k.notifyChange()
 	select {
 	case k.wake <- struct{}{}:
 	default:
@@ -194,7 +194,7 @@ func (k *ringState) triedOffered() bool {
 // ringLoop adopts the key rings that peers offer and retries failed changes, until ctx ends.
 func (n *Node) ringLoop(ctx context.Context) error {
 	state := &n.ring
-	t := time.NewTicker(ringEvery)
+	t := time.NewTicker(ringRetryInterval)
 	defer t.Stop()
 
 	announced := view.KeysOf(n.table)
@@ -219,13 +219,13 @@ func (n *Node) ringLoop(ctx context.Context) error {
 			ring = n.table.Ring()
 		}
 		failure := ""
-		if err := n.adopt(ring); err != nil {
+		if err := n.adoptRing(ring); err != nil {
 			failure = err.Error()
 		}
 
 		state.mu.Lock()
-		alreadyLogged := state.failed == failure
-		state.failed = failure
+		alreadyLogged := state.lastFailure == failure
+		state.lastFailure = failure
 		state.tried = offered
 		state.mu.Unlock()
 
@@ -268,16 +268,16 @@ func (r *replicator) peerRings() map[string]*view.Keys {
 // metaKeyID is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that records on
 // disk use. An entry is written with the first batch that has a record under its key. The first key needs none, because
 // the journal's format stores its id.
-const metaKey = "key/"
+const metaKeyID = "key/"
 
 // keyEntryName returns the name of the metadata entry for a fingerprint key.
-func keyName(k revocation.RingKey) string {
-	return metaKey + strconv.FormatUint(uint64(k.Number), 10) + "/" + k.ID.String()
+func keyEntryName(k revocation.RingKey) string {
+	return metaKeyID + strconv.FormatUint(uint64(k.Number), 10) + "/" + k.ID.String()
 }
 
 // parseKeyEntryName is the inverse of keyEntryName.
-func parseKeyName(name string) (number uint8, id revocation.KeyID, err error) {
-	numberText, idText, ok := strings.Cut(strings.TrimPrefix(name, metaKey), "/")
+func parseKeyEntryName(name string) (number uint8, id revocation.KeyID, err error) {
+	numberText, idText, ok := strings.Cut(strings.TrimPrefix(name, metaKeyID), "/")
 	n, err := strconv.ParseUint(numberText, 10, 8)
 	v, err2 := strconv.ParseUint(idText, 16, 64)
 	if !ok || err != nil || err2 != nil {
@@ -289,21 +289,21 @@ func parseKeyName(name string) (number uint8, id revocation.KeyID, err error) {
 // putKeyIDs adds the ids of the keys that a batch's records use, unless they are on disk. Keys without records are left
 // out: such a key may yet lose against a concurrently added one, and its entry would then stop the next start.
 func (n *Node) putKeyIDs(b *journal.Batch) {
-	if !hasKey(b.Records, func(number uint8) bool { return number > 0 }) { // the first key needs no entry
+	if !anyKeyNumber(b.Records, func(number uint8) bool { return number > 0 }) { // the first key needs no entry
 		return
 	}
 	for _, k := range n.table.Ring().Keys() {
-		if k.Number == 0 || !hasKey(b.Records, func(number uint8) bool { return number == k.Number }) {
+		if k.Number == 0 || !anyKeyNumber(b.Records, func(number uint8) bool { return number == k.Number }) {
 			continue
 		}
-		if name := keyName(k); !n.onDisk.keyIDs[name] {
+		if name := keyEntryName(k); !n.onDisk.keyIDs[name] {
 			b.Put(name, []byte{1})
 		}
 	}
 }
 
 // anyKeyNumber reports whether the key number of any of the journal entries satisfies match.
-func hasKey(entries []byte, match func(number uint8) bool) bool {
+func anyKeyNumber(entries []byte, match func(number uint8) bool) bool {
 	for ; len(entries) >= entrySize; entries = entries[entrySize:] {
 		if match(entries[revocation.RecordSize-1]) { // a record's last byte: see revocation.Record.KeyNumber
 			return true
@@ -313,9 +313,9 @@ func hasKey(entries []byte, match func(number uint8) bool) bool {
 }
 
 // noteStoredKeyIDs updates onDisk.keyIDs from a batch that has become durable.
-func (n *Node) keptKeyIDs(b *journal.Batch) {
+func (n *Node) noteStoredKeyIDs(b *journal.Batch) {
 	for _, m := range b.Meta {
-		if strings.HasPrefix(m.Key, metaKey) {
+		if strings.HasPrefix(m.Key, metaKeyID) {
 			if len(m.Value) > 0 {
 				n.onDisk.keyIDs[m.Key] = true
 			} else {
@@ -329,7 +329,7 @@ func (n *Node) keptKeyIDs(b *journal.Batch) {
 func (n *Node) dropKeyIDs(b *journal.Batch) {
 	ring := n.table.Ring()
 	for name := range n.onDisk.keyIDs {
-		if number, id, err := parseKeyName(name); err == nil && !ring.Has(number, id) {
+		if number, id, err := parseKeyEntryName(name); err == nil && !ring.Has(number, id) {
 			b.Put(name, nil)
 		}
 	}
@@ -338,8 +338,8 @@ func (n *Node) dropKeyIDs(b *journal.Batch) {
 // checkKeyIDs returns an error if the journal may hold records under a key that the ring lacks.
 func (n *Node) checkKeyIDs() error {
 	ring := n.table.Ring()
-	for _, name := range n.journal.Keys(metaKey) {
-		if err := checkKeyName(name, ring); err != nil {
+	for _, name := range n.journal.Keys(metaKeyID) {
+		if err := checkKeyEntry(name, ring); err != nil {
 			return fmt.Errorf("%w: restore %s, or copy that of another node", err, n.cfg.RingFile)
 		}
 		n.onDisk.keyIDs[name] = true
@@ -347,13 +347,13 @@ func (n *Node) checkKeyIDs() error {
 	return nil
 }
 
-// checkKeyName returns an error if a metadata entry names a fingerprint key that the ring lacks and that was not
+// checkKeyEntry returns an error if a metadata entry names a fingerprint key that the ring lacks and that was not
 // removed. The journal may then have records under that key.
-func checkKeyName(name string, ring revocation.Ring) error {
-	if !strings.HasPrefix(name, metaKey) {
+func checkKeyEntry(name string, ring revocation.Ring) error {
+	if !strings.HasPrefix(name, metaKeyID) {
 		return nil
 	}
-	number, id, err := parseKeyName(name)
+	number, id, err := parseKeyEntryName(name)
 	if err == nil && !ring.Has(number, id) && !ring.Had(number) {
 		err = fmt.Errorf("%w: there are records of key %s", revocation.ErrKey, id)
 	}

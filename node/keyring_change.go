@@ -47,8 +47,8 @@ func (n *Node) ChangeKeys(ctx context.Context, c KeyChange, limit time.Duration)
 
 	// The ring is in force here. Wait until the other voters have it too.
 	for {
-		changed := n.ring.waits()
-		lagging := n.withoutRing(next)
+		changed := n.ring.nextChange()
+		lagging := n.votersWithoutRing(next)
 		switch {
 		case n.table.Ring() != next:
 			return &KeysError{"another change was faster"}
@@ -67,8 +67,8 @@ func (n *Node) ChangeKeys(ctx context.Context, c KeyChange, limit time.Duration)
 // new ring.
 func (n *Node) changeRing(ctx context.Context, c KeyChange) (revocation.Ring, error) {
 	for {
-		changed := n.ring.waits()
-		next, lagging, err := n.tryRing(c)
+		changed := n.ring.nextChange()
+		next, lagging, err := n.tryChangeRing(c)
 		if err != nil || len(lagging) == 0 {
 			return next, err
 		}
@@ -81,7 +81,7 @@ func (n *Node) changeRing(ctx context.Context, c KeyChange) (revocation.Ring, er
 }
 
 // tryChangeRing applies a change on this node, or returns the nodes that must first report the current ring.
-func (n *Node) tryRing(c KeyChange) (next revocation.Ring, lagging []string, err error) {
+func (n *Node) tryChangeRing(c KeyChange) (next revocation.Ring, lagging []string, err error) {
 	state := &n.ring
 	state.changing.Lock()
 	defer state.changing.Unlock()
@@ -101,12 +101,12 @@ func (n *Node) tryRing(c KeyChange) (next revocation.Ring, lagging []string, err
 		return next, nil, err
 	}
 
-	lagging, err = n.ringWaits(base, c.Drop != 0)
+	lagging, err = n.checkRingChange(base, c.Drop != 0)
 	if err != nil || len(lagging) > 0 {
 		return next, lagging, err
 	}
 
-	if err := n.adoptLocked(next); err != nil {
+	if err := n.adoptRingLocked(next); err != nil {
 		n.log.Warn("the fingerprint keys were not changed", "error", err)
 		return next, nil, &KeysError{"this node could not make the change: see its log"}
 	}
@@ -127,7 +127,7 @@ func (n *Node) voterNames() (others []string, ok bool) {
 }
 
 // votersWithoutRing returns the other voters that have not reported having this ring.
-func (n *Node) withoutRing(ring revocation.Ring) (names []string) {
+func (n *Node) votersWithoutRing(ring revocation.Ring) (names []string) {
 	announced := n.replicator.peerRings()
 	others, _ := n.voterNames()
 	for _, name := range others {
@@ -140,7 +140,7 @@ func (n *Node) withoutRing(ring revocation.Ring) (names []string) {
 
 // checkRingChange returns the nodes that must report the ring base before the keys can change. The error says why the
 // keys must not change now. drop is set if the change removes a key.
-func (n *Node) ringWaits(base revocation.Ring, drop bool) (lagging []string, err error) {
+func (n *Node) checkRingChange(base revocation.Ring, drop bool) (lagging []string, err error) {
 	others, votes := n.voterNames()
 	if !votes {
 		return nil, &KeysError{"this node is not a voter: ask one"}

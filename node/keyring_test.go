@@ -25,14 +25,14 @@ import (
 
 // keyringMesh is a mesh whose nodes have disks and key files. Each key file is in a directory of its own, which a test
 // can remove to make writing the file fail.
-type ringed struct {
+type keyringMesh struct {
 	*mesh
 	cfgs map[string]Config // by name, for restarts
 }
 
 // newKeyringMesh starts linked nodes with short intervals and a short slack, and waits until they have caught up.
-func newRinged(t *testing.T, names ...string) *ringed {
-	m := &ringed{newMesh(t, Config{Key: revocation.Key{1}}), map[string]Config{}}
+func newRinged(t *testing.T, names ...string) *keyringMesh {
+	m := &keyringMesh{newMesh(t, Config{Key: revocation.Key{1}}), map[string]Config{}}
 	m.names = names
 	for i, name := range names {
 		m.cfgs[name] = Config{
@@ -59,7 +59,7 @@ func newRinged(t *testing.T, names ...string) *ringed {
 }
 
 // restart restarts a node, links it with all others, and waits until it has caught up.
-func (m *ringed) restart(name string) {
+func (m *keyringMesh) restart(name string) {
 	m.stops[name]()
 	m.start(name, m.cfgs[name])
 	for _, other := range m.names {
@@ -71,16 +71,16 @@ func (m *ringed) restart(name string) {
 }
 
 // changeKeys changes the keys at the named node, which must succeed, and waits until all nodes have the new ring.
-func (m *ringed) change(name string, c KeyChange) {
+func (m *keyringMesh) change(name string, c KeyChange) {
 	m.t.Helper()
 	if err := m.nodes[name].ChangeKeys(m.t.Context(), c, 20*time.Second); err != nil {
 		m.t.Fatalf("ChangeKeys(%+v) at %s = %v, want nil", c, name, err)
 	}
-	m.alike()
+	m.waitSameRing()
 }
 
 // waitSameRing waits until all nodes have the same ring.
-func (m *ringed) alike() {
+func (m *keyringMesh) waitSameRing() {
 	m.t.Helper()
 	m.until("all nodes have the same ring", func() bool {
 		for _, name := range m.names {
@@ -93,7 +93,7 @@ func (m *ringed) alike() {
 }
 
 // revoke revokes the token jti at the named node for the time life, and waits until all nodes have confirmed.
-func (m *ringed) revoke(name, jti string, life time.Duration) error {
+func (m *keyringMesh) revoke(name, jti string, life time.Duration) error {
 	r := revocation.Request{Match: match(m.t, "iss=i,jti="+jti), ExpiresAt: time.Now().Add(life).UnixMilli()}
 	_, _, err := m.nodes[name].Write(m.t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll})
 	return err
@@ -201,7 +201,7 @@ func rotateUnderWrites(t *testing.T, pause time.Duration) {
 			// Even after an error the change may be in force on a, and reach the others a little later.
 			return len(m.nodes["a"].Keys()) == 1
 		})
-		m.alike()
+		m.waitSameRing()
 		restart()
 		checkRevocations()
 		current = next
@@ -249,7 +249,7 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 		for _, name := range []string{"a", "b"} {
 			ring, err := m.nodes[name].Ring().Use(next.ID())
 			if err == nil {
-				err = m.nodes[name].adopt(ring)
+				err = m.nodes[name].adoptRing(ring)
 			}
 			if err != nil {
 				t.Fatalf("use the new key at %s: %v", name, err)
@@ -267,16 +267,18 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 		if !c.Ring().Single() {
 			t.Fatalf("Ring() at c = %s, want only the first key", c.Ring())
 		}
-		if len(c.journal.Keys(metaKey)) != 0 {
-			t.Fatalf("the journal of c lists the keys %v, want none", c.journal.Keys(metaKey))
+		if len(c.journal.Keys(metaKeyID)) != 0 {
+			t.Fatalf("the journal of c lists the keys %v, want none", c.journal.Keys(metaKeyID))
 		}
 
 		// With its directory back, c stores the keys and gets the record for good.
 		if err := os.Mkdir(filepath.Dir(m.cfgs["c"].RingFile), 0o700); err != nil {
 			t.Fatalf("os.Mkdir: %v", err)
 		}
-		m.until("c has the record", func() bool { return c.Check(claimsAt(t, now, "1")).Status == revocation.Revoked })
-		m.alike()
+		m.until("c has the record", func() bool {
+			return c.Check(claimsAt(t, now, "1")).Status == revocation.Revoked
+		})
+		m.waitSameRing()
 		m.restart("c")
 		if v := m.nodes["c"].Check(claimsAt(t, now, "1")); v.Status != revocation.Revoked {
 			t.Fatalf("Check at c after a restart = %v, want revoked", v)
@@ -318,7 +320,7 @@ func TestNewNodeJoinsAfterFirstKeyWasDropped(t *testing.T) {
 				return m.nodes["c"].Check(claimsAt(t, now, fmt.Sprint(i))).Status == revocation.Revoked
 			})
 		}
-		m.alike()
+		m.waitSameRing()
 	})
 }
 
@@ -337,7 +339,7 @@ func TestOneOfTwoConcurrentKeyAdditionsWins(t *testing.T) {
 			})
 		}
 		both.Wait()
-		m.alike()
+		m.waitSameRing()
 
 		keys := m.nodes["c"].Keys()
 		if len(keys) != 2 {
@@ -405,7 +407,7 @@ func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatalf("os.Mkdir: %v", err)
 	}
-	m.alike()
+	m.waitSameRing()
 	if err := m.revoke("c", "1", time.Hour); err != nil {
 		t.Fatalf("revoke: %v", err)
 	}
@@ -437,7 +439,7 @@ func TestNodeRestartsAfterItsAddedKeyLost(t *testing.T) {
 	now := time.Now()
 	n, stop := runNode(t, cfg)
 	for i, ring := range rings {
-		if err := n.adopt(ring); err != nil {
+		if err := n.adoptRing(ring); err != nil {
 			t.Fatalf("adopt: %v", err)
 		}
 		r := revocation.Request{
@@ -494,7 +496,7 @@ func TestKeyChangeIsRetriedAfterDiskFailure(t *testing.T) {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatalf("os.Mkdir: %v", err)
 		}
-		for changed := n.ring.waits(); n.Ring().Single(); changed = n.ring.waits() {
+		for changed := n.ring.nextChange(); n.Ring().Single(); changed = n.ring.nextChange() {
 			select {
 			case <-changed:
 			case <-time.After(20 * time.Second):
@@ -521,7 +523,7 @@ func TestOneOfTwoConflictingKeyChangesWins(t *testing.T) {
 		both.Go(func() { use = m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, 20*time.Second) })
 		both.Go(func() { drop = m.nodes["b"].ChangeKeys(t.Context(), KeyChange{Drop: next.ID()}, 20*time.Second) })
 		both.Wait()
-		m.alike()
+		m.waitSameRing()
 
 		keys := m.nodes["c"].Keys()
 		switch {

@@ -54,7 +54,7 @@ type replicator struct {
 	toReissue    []replication.Record // records that need a new dot: see reissueLoop
 	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
 
-	armed time.Duration // on the clock Node.elapsed
+	armed time.Duration // time of the next tick, on the clock Node.elapsed
 	timer *time.Timer   // fires at nextTick; nil until run begins
 
 	origins originQueue  // has its own lock
@@ -86,7 +86,7 @@ func (r *replicator) begin(
 		Digest:       func(rec *replication.Record) uint64 { return digest((*[revocation.RecordSize]byte)(rec)) },
 		Deadline:     func(rec *replication.Record) uint32 { return r.n.deadlineOf(view.RetainUntil(rec)) },
 		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
-		Signer:       r.n.signer(),
+		Signer:       r.n.datagramPublicKey(),
 		Random:       random,
 		ProbeEvery:   r.n.cfg.ProbeEvery,
 		AuditEvery:   r.n.cfg.AuditEvery,
@@ -141,7 +141,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 	// Send what is due, on sessions and by gossip.
 	for _, id := range out.Wake {
 		if s := r.sessions[id]; s != nil {
-			s.signal()
+			s.wakeSender()
 		}
 	}
 	if out.Signers {
@@ -199,7 +199,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 
 	// Publish the new state, and wake the calls that wait for it.
 	if stalenessChanged {
-		r.publish()
+		r.publishStaleness()
 	}
 	if len(writes) > 0 && len(r.afterWaiters) > 0 { // a step that merges peers' records also emits a journal write
 		r.release()
@@ -218,12 +218,12 @@ func (r *replicator) stepLocked(e replication.Event) {
 		}
 	}
 	if next := r.core.Deadline(); next < r.armed {
-		r.arm(next)
+		r.scheduleTick(next)
 	}
 }
 
 // scheduleTick sets the time of the next tick. r.mu must be held.
-func (r *replicator) arm(at time.Duration) {
+func (r *replicator) scheduleTick(at time.Duration) {
 	if r.timer != nil {
 		r.armed = at
 		r.timer.Reset(max(at-r.n.elapsed.Mono(), time.Millisecond))
@@ -254,10 +254,10 @@ func (r *replicator) run(ctx context.Context) error {
 			return nil
 		case <-t.C:
 			r.step(replication.Tick{})
-			r.closeSilent()
+			r.closeSilentSessions()
 		}
 		r.mu.Lock()
-		r.arm(r.core.Deadline())
+		r.scheduleTick(r.core.Deadline())
 		r.mu.Unlock()
 	}
 }
@@ -298,19 +298,19 @@ func (r *replicator) connected(name string) bool {
 
 // publishStaleness makes the current staleness visible to checks, and marks the node as caught up once it is. r.mu must
 // be held.
-func (r *replicator) publish() {
+func (r *replicator) publishStaleness() {
 	// Compare clocks at once: writes wait for that, and the peer may soon be gone.
 	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
 		m.measureLead()
 		for _, p := range r.core.Peers() {
-			m.compare(p)
+			m.noteClockAgreement(p)
 		}
 	}
 
 	// The node counts as caught up only after it has tried to adopt the peers' fingerprint keys. Otherwise it could
 	// write records under a key that they have removed.
 	if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.triedOffered() &&
-		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.alone() || r.n.cfg.Cluster.StartAlone) {
+		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.isOnlyVoterLocked() || r.n.cfg.Cluster.StartAlone) {
 		r.n.setCaughtUp()
 	}
 
@@ -326,16 +326,16 @@ func (r *replicator) refreshView() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core != nil && !r.ended {
-		r.publish()
+		r.publishStaleness()
 	}
 }
 
 // recoveredFromRepair reports whether a repaired journal can be trusted again: the node has caught up with a peer, or
 // has none.
-func (r *replicator) recovered() bool {
+func (r *replicator) recoveredFromRepair() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.n.members == nil || r.core != nil && r.core.Leveled() || r.alone()
+	return r.n.members == nil || r.core != nil && r.core.Leveled() || r.isOnlyVoterLocked()
 }
 
 // durableVector returns the durable version vector: for each origin index, the number up to which all records are on
@@ -347,15 +347,15 @@ func (r *replicator) durable() []uint64 {
 }
 
 // isOnlyVoterLocked reports whether this node is the only voter. r.mu must be held.
-func (r *replicator) alone() bool {
+func (r *replicator) isOnlyVoterLocked() bool {
 	return r.votes && len(r.voters.Names) == 1
 }
 
 // isOnlyVoter is [replicator.isOnlyVoterLocked] for callers that do not hold r.mu.
-func (r *replicator) single() bool {
+func (r *replicator) isOnlyVoter() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.alone()
+	return r.isOnlyVoterLocked()
 }
 
 // reissueLoop writes records that have no valid dot again, as writes of this node, so that they can be replicated. It

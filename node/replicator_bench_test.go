@@ -23,7 +23,7 @@ import (
 )
 
 // benchRecordCount returns how many records the nodes of these benchmarks hold.
-func storeSize() int {
+func benchRecordCount() int {
 	if testing.Short() {
 		return 1_000_000
 	}
@@ -31,12 +31,12 @@ func storeSize() int {
 }
 
 // departedOrigin is the origin of the records that the nodes hold from the beginning. Its node has left the cluster.
-var gone = replication.Origin{Index: 1, ID: replication.MakeOrigin(42, replication.Bulk), Node: "gone"}
+var departedOrigin = replication.Origin{Index: 1, ID: replication.MakeOrigin(42, replication.Bulk), Node: "gone"}
 
 // preload puts records of departedOrigin into a node without a disk, as a start from a journal would, so its
 // replication log stays empty. The origin has written records in all, of which the node gets the first held. Their
 // sequence numbers are unrelated to the order of their fingerprints.
-func fill(b *testing.B, n *Node, records, held int) {
+func preload(b *testing.B, n *Node, records, held int) {
 	b.Helper()
 	one := deny(b, "x")
 	one.ExpiresAt = time.Now().Add(time.Hour).UnixMilli()
@@ -61,14 +61,14 @@ func fill(b *testing.B, n *Node, records, held int) {
 		rec.Value = value - int64(number%3_600_000)
 		rec.ExpiresAt = expires + uint32(number%3600)
 		rec.Fingerprint = revocation.Fingerprint{Hi: i*step + i*0x9e3779b97f4a7c15%step, Lo: i * 0x9e3779b97f4a7c15}
-		dot := uint64(replication.MakeDot(gone.Index, number))
+		dot := uint64(replication.MakeDot(departedOrigin.Index, number))
 		if _, err := n.table.Merge(rec, dot, n.Now(), false); err != nil {
 			b.Fatalf("Merge: %v", err)
 		}
 	}
 
-	vector := []replication.VectorEntry{{Index: gone.Index, Number: uint64(held)}}
-	if err := n.replicator.begin([]replication.Origin{gone}, vector, nil); err != nil {
+	vector := []replication.VectorEntry{{Index: departedOrigin.Index, Number: uint64(held)}}
+	if err := n.replicator.begin([]replication.Origin{departedOrigin}, vector, nil); err != nil {
 		b.Fatalf("begin: %v", err)
 	}
 
@@ -85,7 +85,7 @@ func fill(b *testing.B, n *Node, records, held int) {
 }
 
 // newUnlinkedMesh starts nodes without disks, links or anti-entropy.
-func apart(b *testing.B, wrap func(node, peer string, s Stream) Stream, names ...string) *mesh {
+func newUnlinkedMesh(b *testing.B, wrap func(node, peer string, s Stream) Stream, names ...string) *mesh {
 	m := &mesh{
 		t: b, names: names, wrap: wrap, nodes: map[string]*Node{}, stops: map[string]func(){},
 		links: map[string]func(){},
@@ -109,28 +109,28 @@ func apart(b *testing.B, wrap func(node, peer string, s Stream) Stream, names ..
 // the peers have just started, and must scan their tables.
 func BenchmarkDifference(b *testing.B) {
 	for _, missing := range []int{100, 1_000_000} {
-		if missing > storeSize()/10 {
-			missing = storeSize() / 10
+		if missing > benchRecordCount()/10 {
+			missing = benchRecordCount() / 10
 		}
 		for _, way := range []string{"log", "scan"} {
 			b.Run(fmt.Sprintf("missing=%d/%s", missing, way), func(b *testing.B) {
 				var bytes atomic.Int64
-				m := apart(b, func(node, peer string, s Stream) Stream {
+				m := newUnlinkedMesh(b, func(node, peer string, s Stream) Stream {
 					if node != "c" && peer != "c" {
 						return s
 					}
-					return &watched{Stream: s, bytes: &bytes, taken: func() {}}
+					return &observedStream{Stream: s, bytes: &bytes, onHandled: func() {}}
 				}, "a", "b", "c")
 
 				// Give a and b the records that c lacks.
-				records := storeSize()
+				records := benchRecordCount()
 				want := records
 				if way == "log" {
 					for _, name := range m.names {
-						fill(b, m.nodes[name], records, records)
+						preload(b, m.nodes[name], records, records)
 					}
 					m.link("a", "b")
-					m.ready2(b, "a", "b")
+					m.waitNodesCaughtUp(b, "a", "b")
 					want += missing
 					batch := make([]revocation.Request, 0, MaxBatch)
 					for i := range missing {
@@ -147,9 +147,9 @@ func BenchmarkDifference(b *testing.B) {
 					}
 				} else {
 					for _, name := range []string{"a", "b"} {
-						fill(b, m.nodes[name], records, records)
+						preload(b, m.nodes[name], records, records)
 					}
-					fill(b, m.nodes["c"], records, records-missing)
+					preload(b, m.nodes["c"], records, records-missing)
 					m.link("a", "b")
 				}
 				size := func(name string) int { n, _ := m.nodes[name].table.Size(); return n }
@@ -181,20 +181,20 @@ func BenchmarkDifference(b *testing.B) {
 }
 
 // waitNodesCaughtUp waits until the named nodes have caught up.
-func (m *mesh) ready2(b *testing.B, names ...string) {
+func (m *mesh) waitNodesCaughtUp(b *testing.B, names ...string) {
 	for _, name := range names {
 		m.until(name+" has caught up", func() bool { return m.nodes[name].caughtUp.Load() })
 	}
 }
 
 // framedStream is a [Stream] over a connection. Each message is preceded by its length.
-type framed struct {
+type framedStream struct {
 	conn net.Conn
 	in   *bufio.Reader
 	sent *atomic.Int64
 }
 
-func (f *framed) Send(b []byte) error {
+func (f *framedStream) Send(b []byte) error {
 	f.sent.Add(int64(len(b)))
 	if _, err := f.conn.Write(binary.BigEndian.AppendUint32(make([]byte, 0, 4), uint32(len(b)))); err != nil {
 		return err
@@ -203,7 +203,7 @@ func (f *framed) Send(b []byte) error {
 	return err
 }
 
-func (f *framed) Receive() ([]byte, error) {
+func (f *framedStream) Receive() ([]byte, error) {
 	var length [4]byte
 	if _, err := io.ReadFull(f.in, length[:]); err != nil {
 		return nil, err
@@ -213,7 +213,7 @@ func (f *framed) Receive() ([]byte, error) {
 	return b, err
 }
 
-func (f *framed) Close() { _ = f.conn.Close() }
+func (f *framedStream) Close() { _ = f.conn.Close() }
 
 // linkTLS is like link, but uses a TLS connection on a loopback address. It adds the bytes of all messages to sent.
 func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
@@ -236,7 +236,7 @@ func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
 	b.Cleanup(func() { ln.Close() })
 	m.wg.Go(func() {
 		if conn, err := ln.Accept(); err == nil {
-			stream := &framed{conn, bufio.NewReaderSize(conn, 64<<10), sent}
+			stream := &framedStream{conn, bufio.NewReaderSize(conn, 64<<10), sent}
 			_ = m.nodes[to].Session(b.Context(), stream, SessionPeer{Name: from})
 		}
 	})
@@ -246,7 +246,7 @@ func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
 		b.Fatalf("tls.Dial: %v", err)
 	}
 	m.wg.Go(func() {
-		stream := &framed{conn, bufio.NewReaderSize(conn, 64<<10), sent}
+		stream := &framedStream{conn, bufio.NewReaderSize(conn, 64<<10), sent}
 		_ = m.nodes[from].Session(b.Context(), stream, SessionPeer{Name: to, Dialed: true})
 	})
 }
@@ -254,9 +254,9 @@ func (m *mesh) linkTLS(b *testing.B, from, to string, sent *atomic.Int64) {
 // BenchmarkBootstrap measures how an empty node copies ten million records from three nodes over TLS, in one process
 // without disks.
 func BenchmarkBootstrap(b *testing.B) {
-	m := apart(b, nil, "a", "b", "c", "d")
+	m := newUnlinkedMesh(b, nil, "a", "b", "c", "d")
 	for _, name := range []string{"a", "b", "c"} {
-		fill(b, m.nodes[name], storeSize(), storeSize())
+		preload(b, m.nodes[name], benchRecordCount(), benchRecordCount())
 	}
 
 	var sent atomic.Int64
@@ -265,9 +265,9 @@ func BenchmarkBootstrap(b *testing.B) {
 	for _, name := range []string{"a", "b", "c"} {
 		m.linkTLS(b, name, "d", &sent)
 	}
-	m.until("d has all", func() bool { n, _ := m.nodes["d"].table.Size(); return n == storeSize() })
+	m.until("d has all", func() bool { n, _ := m.nodes["d"].table.Size(); return n == benchRecordCount() })
 	b.StopTimer()
 	b.ReportMetric(b.Elapsed().Seconds(), "s-level")
 	b.ReportMetric((cpuTime(b) - used).Seconds(), "cpu-s")
-	b.ReportMetric(float64(sent.Load())/float64(storeSize()), "bytes/record")
+	b.ReportMetric(float64(sent.Load())/float64(benchRecordCount()), "bytes/record")
 }

@@ -12,23 +12,23 @@ import (
 
 const (
 	// maxFilterAge is how long a Bloom filter may be reused.
-	filterAge = 30 * time.Second
+	maxFilterAge = 30 * time.Second
 	// Building a filter scans the whole table. So a filter is reused for at least filterReuseFactor times as long as
 	// its build took, even if callers ask for fresher ones.
-	filterPause = 10
+	filterReuseFactor = 10
 	// A filter is rebuilt early once it lacks more than filterLagRecords records plus 1/filterLagDivisor of its size.
-	filterBehind = 1 << 16
-	filterShare  = 16
+	filterLagRecords = 1 << 16
+	filterLagDivisor = 16
 )
 
 // filterCache caches the latest Bloom filter of the table. Concurrent callers share one build.
 type filters struct {
-	mu   sync.Mutex     // guards the fields below
-	made *view.Filtered // nil if there is none
-	at   time.Duration  // when the build of filter began, on the monotonic clock
-	took time.Duration  // how long that build took
+	mu        sync.Mutex     // guards the fields below
+	filter    *view.Filtered // nil if there is none
+	builtAt   time.Duration  // when the build of filter began, on the monotonic clock
+	buildTime time.Duration  // how long that build took
 	// building is closed when the build in progress ends. It is nil if there is none.
-	busy chan struct{}
+	building chan struct{}
 }
 
 // Filter returns a Bloom filter of all live records, with the version vector from which a client replica continues. The
@@ -36,29 +36,29 @@ type filters struct {
 // Callers share the filter and must not change it. Errors match [ErrNotReady], or are those of ctx. For revokd's own
 // packages only.
 func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
-	if maxAge <= 0 || maxAge > filterAge {
-		maxAge = filterAge
+	if maxAge <= 0 || maxAge > maxFilterAge {
+		maxAge = maxFilterAge
 	}
 
 	for {
 		if !n.caughtUp.Load() {
 			return nil, ErrNotReady
 		}
-		origins, vector := n.replicator.vector()
+		origins, vector := n.replicator.originsAndDurableVector()
 		now := n.cfg.Clock.Mono()
 
 		// Return the cached filter if it is fresh enough, or too recent to be built again.
 		f := &n.filters
 		f.mu.Lock()
-		if f.made != nil && (now-f.at < filterPause*f.took ||
-			now-f.at < maxAge && !behind(f.made, origins, vector)) {
-			filter := f.made
+		if f.filter != nil && (now-f.builtAt < filterReuseFactor*f.buildTime ||
+			now-f.builtAt < maxAge && !filterLags(f.filter, origins, vector)) {
+			filter := f.filter
 			f.mu.Unlock()
 			return filter, nil
 		}
 
 		// If another caller is building a filter, wait for that one.
-		if building := f.busy; building != nil {
+		if building := f.building; building != nil {
 			f.mu.Unlock()
 			select {
 			case <-building: // look again: the build may have been cancelled
@@ -69,18 +69,18 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 		}
 
 		// Build the filter without the lock.
-		f.busy = make(chan struct{})
+		f.building = make(chan struct{})
 		f.mu.Unlock()
 		filter, err := view.Filter(ctx, n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
 
 		f.mu.Lock()
 		if err == nil {
-			f.made = filter
-			f.at = now
-			f.took = n.cfg.Clock.Mono() - now
+			f.filter = filter
+			f.builtAt = now
+			f.buildTime = n.cfg.Clock.Mono() - now
 		}
-		close(f.busy)
-		f.busy = nil
+		close(f.building)
+		f.building = nil
 		f.mu.Unlock()
 		return filter, err
 	}
@@ -90,13 +90,13 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 func (f *filters) sweep(now time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if now-f.at >= filterAge {
-		f.made = nil
+	if now-f.builtAt >= maxFilterAge {
+		f.filter = nil
 	}
 }
 
 // filterLags reports whether so many records were written since f was built that it should be rebuilt.
-func behind(f *view.Filtered, origins []replication.Origin, vector []replication.VectorEntry) bool {
+func filterLags(f *view.Filtered, origins []replication.Origin, vector []replication.VectorEntry) bool {
 	covered := make(map[replication.OriginID]uint64, len(f.Origins))
 	for _, o := range f.Origins {
 		covered[o.ID] = o.Number
@@ -110,12 +110,12 @@ func behind(f *view.Filtered, origins []replication.Origin, vector []replication
 	for _, v := range vector {
 		missing += v.Number - min(v.Number, covered[ids[v.Index]])
 	}
-	return missing > filterBehind+f.Filter.Meta().Count/filterShare
+	return missing > filterLagRecords+f.Filter.Meta().Count/filterLagDivisor
 }
 
 // originsAndDurableVector returns the known origins and the durable version vector. Records that are not durable are
 // left out, because a crash can lose them, and a client refuses a filter that covers less than its last one.
-func (r *replicator) vector() ([]replication.Origin, []replication.VectorEntry) {
+func (r *replicator) originsAndDurableVector() ([]replication.Origin, []replication.VectorEntry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {

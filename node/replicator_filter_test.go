@@ -73,8 +73,8 @@ func TestFilterIsCachedUntilTooOldForTheCaller(t *testing.T) {
 		t.Errorf("the filter's version vector covers %d records, want 1", total)
 	}
 
-	n.filters.sweep(clock.Mono() + filterAge)
-	if n.filters.made != nil {
+	n.filters.sweep(clock.Mono() + maxFilterAge)
+	if n.filters.filter != nil {
 		t.Error("sweep kept a filter of the maximum age, want it dropped")
 	}
 }

@@ -9,19 +9,19 @@ import (
 
 // datagramQueues connects the replicator and memberlist with gossipLoop, which signs and verifies datagrams. A full
 // queue drops datagrams, which is harmless because the network may drop them too.
-type datagrams struct {
+type datagramQueues struct {
 	key ed25519.PrivateKey           // signs the datagrams of this run
 	out chan []*replication.Datagram // rounds of datagrams to sign and send
 	in  chan []byte                  // received messages that are not verified yet
 }
 
-func newDatagrams() *datagrams {
+func newDatagramQueues() *datagramQueues {
 	_, key, _ := ed25519.GenerateKey(nil) // crypto/rand never fails
-	return &datagrams{key: key, out: make(chan []*replication.Datagram, 128), in: make(chan []byte, 512)}
+	return &datagramQueues{key: key, out: make(chan []*replication.Datagram, 128), in: make(chan []byte, 512)}
 }
 
 // send queues one round of datagrams for the network. It never blocks.
-func (q *datagrams) send(round []*replication.Datagram) {
+func (q *datagramQueues) send(round []*replication.Datagram) {
 	select {
 	case q.out <- round:
 	default:
@@ -29,7 +29,7 @@ func (q *datagrams) send(round []*replication.Datagram) {
 }
 
 // receive queues a message from the network. It never blocks.
-func (q *datagrams) arrived(message []byte) {
+func (q *datagramQueues) receive(message []byte) {
 	select {
 	case q.in <- message:
 	default:
@@ -37,7 +37,7 @@ func (q *datagrams) arrived(message []byte) {
 }
 
 // datagramPublicKey returns the public key for this node's datagrams, or nil if it has no gossip.
-func (n *Node) signer() ed25519.PublicKey {
+func (n *Node) datagramPublicKey() ed25519.PublicKey {
 	if n.Gossip() == nil {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (r *replicator) receiveDatagram(message []byte) {
 
 	var key ed25519.PublicKey
 	r.mu.Lock()
-	if r.core != nil && r.bytes <= maxUnwritten { // sessions pause too while the disk is that far behind
+	if r.core != nil && r.bytes <= maxUnwrittenBytes { // sessions pause too while the disk is that far behind
 		key = r.core.Signer(d)
 	}
 	r.mu.Unlock()

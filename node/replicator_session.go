@@ -42,7 +42,7 @@ const (
 	// maxClients is the largest number of client replicas that follow this node.
 	maxClients = 4096
 	// maxIdleBufferBytes is the largest send buffer that an idle session keeps. There may be thousands of clients.
-	idleBuffer = 8 << 10
+	maxIdleBufferBytes = 8 << 10
 	// sessionTimeout is how long a peer may be silent before its session is closed. Each side sends a message at least
 	// once a second.
 	sessionTimeout = 5 * time.Second
@@ -50,20 +50,20 @@ const (
 
 // session is a replication connection with a peer node or a client replica.
 type session struct {
-	id     replication.PeerID
-	peer   SessionPeer
-	stream Stream
-	wake   chan struct{} // tells sendLoop that there may be something to send
-	ended  chan struct{} // closed when the session has ended
-	once   sync.Once     // makes only the first call of fail count
-	err    error         // why the session has ended; set before ended is closed
-	began  time.Duration // on the monotonic clock
-	heard  time.Duration // monotonic time of the last message; guarded by replicator.mu
-	keys   *view.Keys    // the peer's latest key ring, or nil; guarded by replicator.mu
+	id        replication.PeerID
+	peer      SessionPeer
+	stream    Stream
+	wake      chan struct{} // tells sendLoop that there may be something to send
+	ended     chan struct{} // closed when the session has ended
+	once      sync.Once     // makes only the first call of fail count
+	err       error         // why the session has ended; set before ended is closed
+	began     time.Duration // on the monotonic clock
+	lastHeard time.Duration // monotonic time of the last message; guarded by replicator.mu
+	keys      *view.Keys    // the peer's latest key ring, or nil; guarded by replicator.mu
 }
 
 // wakeSender makes the session's sendLoop look for messages to send. It never blocks.
-func (s *session) signal() {
+func (s *session) wakeSender() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -79,7 +79,7 @@ func (s *session) fail(err error) {
 	})
 }
 
-func (s *session) over() bool {
+func (s *session) hasEnded() bool {
 	select {
 	case <-s.ended:
 		return true
@@ -92,12 +92,12 @@ func (s *session) over() bool {
 // the reason and closes the stream. There is at most one session per peer node. If two nodes dial each other at once,
 // the connection opened by the node whose name sorts first wins.
 func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) error {
-	s, err := n.replicator.open(stream, peer)
+	s, err := n.replicator.openSession(stream, peer)
 	if err != nil {
 		stream.Close()
 		return err
 	}
-	defer n.replicator.close(s)
+	defer n.replicator.closeSession(s)
 	defer context.AfterFunc(ctx, func() {
 		s.fail(ctx.Err())
 		n.replicator.mu.Lock()
@@ -106,14 +106,14 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 	})()
 
 	var writer sync.WaitGroup
-	writer.Go(func() { n.replicator.write(s) })
-	n.replicator.read(s)
+	writer.Go(func() { n.replicator.sendLoop(s) })
+	n.replicator.receiveLoop(s)
 	writer.Wait()
 	return s.err
 }
 
 // openSession registers a session and tells the state machine, or returns why the session is refused.
-func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
+func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -135,16 +135,16 @@ func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
 		}
 		// The old session is dead, or the peer would not have opened a new one.
 		old.fail(fmt.Errorf("%w: replaced by a newer one", ErrSession))
-		r.forget(old)
+		r.unregister(old)
 		r.room.Broadcast()
 	}
 
 	r.lastPeer++
 	s := &session{
 		id: r.lastPeer, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}),
-		heard: r.n.cfg.Clock.Mono(),
+		lastHeard: r.n.cfg.Clock.Mono(),
 	}
-	s.began = s.heard
+	s.began = s.lastHeard
 	r.sessions[s.id] = s
 	if !peer.Client {
 		r.byName[peer.Name] = s
@@ -162,14 +162,14 @@ func (r *replicator) open(stream Stream, peer SessionPeer) (*session, error) {
 }
 
 // closeSession unregisters a session that has ended.
-func (r *replicator) close(s *session) {
+func (r *replicator) closeSession(s *session) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.forget(s)
+	r.unregister(s)
 }
 
 // unregister removes a session and tells the state machine, unless that has happened already. r.mu must be held.
-func (r *replicator) forget(s *session) {
+func (r *replicator) unregister(s *session) {
 	if r.sessions[s.id] != s {
 		return
 	}
@@ -188,7 +188,7 @@ func (r *replicator) forget(s *session) {
 }
 
 // sendLoop sends messages until the session ends.
-func (r *replicator) write(s *session) {
+func (r *replicator) sendLoop(s *session) {
 	var b []byte
 	for {
 		select {
@@ -214,14 +214,14 @@ func (r *replicator) write(s *session) {
 			}
 		}
 
-		if cap(b) > idleBuffer {
+		if cap(b) > maxIdleBufferBytes {
 			b = nil
 		}
 	}
 }
 
 // receiveLoop handles messages until the session ends. It pauses while more than maxUnwrittenBytes wait for the disk.
-func (r *replicator) read(s *session) {
+func (r *replicator) receiveLoop(s *session) {
 	for {
 		message, err := s.stream.Receive()
 		if err != nil {
@@ -230,10 +230,10 @@ func (r *replicator) read(s *session) {
 		}
 
 		r.mu.Lock()
-		for r.bytes > maxUnwritten && !r.ended && !s.over() {
+		for r.bytes > maxUnwrittenBytes && !r.ended && !s.hasEnded() {
 			r.room.Wait()
 		}
-		s.heard = r.n.cfg.Clock.Mono()
+		s.lastHeard = r.n.cfg.Clock.Mono()
 		if r.sessions[s.id] == s {
 			r.stepLocked(replication.Received{Peer: s.id, Message: message})
 		}
@@ -243,17 +243,17 @@ func (r *replicator) read(s *session) {
 
 // closeSilentSessions ends the sessions whose peers have been silent for longer than sessionTimeout. It is needed
 // because a partition causes no read error.
-func (r *replicator) closeSilent() {
+func (r *replicator) closeSilentSessions() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.n.cfg.Clock.Mono()
 
 	for _, s := range r.sessions {
-		if now-s.heard > sessionTimeout && r.bytes <= maxUnwritten {
+		if now-s.lastHeard > sessionTimeout && r.bytes <= maxUnwrittenBytes {
 			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
 			// Unregister now: the stream may block much longer, and other nodes' reports about the peer count towards
 			// freshness only while there is no session with it.
-			r.forget(s)
+			r.unregister(s)
 		}
 	}
 }
@@ -291,7 +291,7 @@ func (n *Node) Followers() []Follower {
 		f := Follower{SessionPeer: s.peer, Connected: now - s.began, ViewAge: view.Oldest}
 		if stream, ok := s.stream.(AgedStream); ok {
 			if age, ok := stream.ViewAge(); ok {
-				f.ViewAge = age + now - s.heard
+				f.ViewAge = age + now - s.lastHeard
 			}
 		}
 		list = append(list, f)

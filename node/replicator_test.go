@@ -84,13 +84,17 @@ func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 		}
 		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "other")
-		m.until("a is stale", func() bool { return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale })
+		m.until("a is stale", func() bool {
+			return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale
+		})
 		m.until("b is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
 
 		// One link is enough for the write to spread, and for a to be fresh again.
 		m.link("a", "b")
 		c = claimsAt(t, now, "lonely")
-		m.until("c gets the write through b", func() bool { return m.nodes["c"].Check(c).Status == revocation.Revoked })
+		m.until("c gets the write through b", func() bool {
+			return m.nodes["c"].Check(c).Status == revocation.Revoked
+		})
 		m.until("a is fresh", func() bool {
 			return m.nodes["a"].CheckFresh(claimsAt(t, now, "j1"), fresh).Status == revocation.Active
 		})
@@ -212,7 +216,7 @@ func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 
 	// Damage and repair the journal of b, and start it again.
 	m.stops["b"]()
-	if report := damage(t, m.nodes["b"].cfg.Dir, 0.5); report.Kept >= 100 {
+	if report := damageAndRepair(t, m.nodes["b"].cfg.Dir, 0.5); report.Kept >= 100 {
 		t.Fatalf("RepairJournal = %+v, want fewer than 100 records kept", report)
 	}
 	cfg := m.nodes["b"].cfg
@@ -340,7 +344,7 @@ func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 
 	a, b := newPipe()
 	ended := make(chan error, 1)
-	go func() { ended <- n.Session(t.Context(), endless{a}, SessionPeer{Name: "x"}) }()
+	go func() { ended <- n.Session(t.Context(), unclosableStream{a}, SessionPeer{Name: "x"}) }()
 	if err := b.Send(nil); err != nil {
 		t.Fatalf("Send: %v", err)
 	}
@@ -349,7 +353,7 @@ func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 	}
 
 	clk.Advance(2 * sessionTimeout)
-	n.replicator.closeSilent()
+	n.replicator.closeSilentSessions()
 	if n.replicator.connected("x") || len(n.Peers()) > 0 {
 		t.Errorf("x is still connected after the timeout (Peers() = %v), want no peers", n.Peers())
 	}
@@ -366,9 +370,9 @@ func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 }
 
 // unclosableStream is a stream that ignores Close.
-type endless struct{ Stream }
+type unclosableStream struct{ Stream }
 
-func (endless) Close() {}
+func (unclosableStream) Close() {}
 
 // In a large cluster each node wants few sessions, which are mutual and include every voter, even a dead one. Every
 // node is still reached in three hops. A small cluster is fully connected.
@@ -443,7 +447,9 @@ func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 			t.Fatalf("Write: %v", err)
 		}
 		c := claimsAt(t, time.Now(), "x")
-		m.until("b has the record in memory", func() bool { return m.nodes["b"].Check(c).Status == revocation.Revoked })
+		m.until("b has the record in memory", func() bool {
+			return m.nodes["b"].Check(c).Status == revocation.Revoked
+		})
 		_, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
 		close(fs.gate)
 		if !errors.Is(err, journal.ErrDisk) { // ErrAck would claim that the record is durable here
@@ -460,7 +466,7 @@ func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 
 // damageAndRepair flips a bit in the first write-ahead file of a stopped node, at the given fraction of its length, and
 // repairs the journal.
-func damage(t *testing.T, dir string, fraction float64) RepairReport {
+func damageAndRepair(t *testing.T, dir string, fraction float64) RepairReport {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "wal", "*.wal"))
 	if err != nil || len(files) == 0 {
@@ -510,7 +516,7 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 		b := m.nodes["b"]
 		id := b.replicator.core.OriginOf(replication.Dot(b.replicator.core.Own()[0]))
 		m.stops["b"]()
-		if report := damage(t, b.cfg.Dir, 0.7); report.Kept >= 80 || report.Kept < 60 {
+		if report := damageAndRepair(t, b.cfg.Dir, 0.7); report.Kept >= 80 || report.Kept < 60 {
 			t.Fatalf("RepairJournal = %+v, want 60 to 79 records kept", report)
 		}
 

@@ -45,7 +45,7 @@ func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Ve
 	n.table.CheckInto(c, n.now.Load(), &v)
 	n.applyStaleness(&v, f, o)
 	if !o.Synthetic {
-		n.sampled(c, &v)
+		n.sampleCheck(c, &v)
 	}
 	return v
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // revokeLocally revokes a jti on n without waiting for other nodes, and returns the consistency token of the write.
-func told(t *testing.T, n *Node, jti string, now time.Time) string {
+func revokeLocally(t *testing.T, n *Node, jti string, now time.Time) string {
 	t.Helper()
 	r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 	results, receipt, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal})
@@ -26,7 +26,7 @@ func told(t *testing.T, n *Node, jti string, now time.Time) string {
 
 // wantCheckAfter fails the test unless CheckAfter, with the consistency tokens after, gives this status and cause to a
 // token with this jti that was issued at now.
-func wantAfter(
+func wantCheckAfter(
 	t *testing.T, n *Node, jti string, now time.Time, want revocation.Status, cause revocation.Cause, after ...string,
 ) {
 	t.Helper()
@@ -75,23 +75,23 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 		a, b := m.nodes["a"], m.nodes["b"]
 
 		// b gets one revocation. Then a is partitioned, and writes another.
-		known := told(t, a, "known", now)
+		known := revokeLocally(t, a, "known", now)
 		m.until("b has it", func() bool { return b.Holds(t.Context(), []string{known}) })
 		m.links["ab"]()
 		m.links["ac"]()
-		after := told(t, a, "secret", now)
-		again := told(t, a, "secret", now) // covered by the first
+		after := revokeLocally(t, a, "secret", now)
+		again := revokeLocally(t, a, "secret", now) // covered by the first
 		for _, consistencyToken := range []string{after, again, known + ", " + after} {
-			wantAfter(t, b, "secret", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
-			wantAfter(t, b, "other", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
-			wantAfter(t, b, "known", now, revocation.Revoked, revocation.CauseNone, consistencyToken)
-			wantAfter(t, a, "secret", now, revocation.Revoked, revocation.CauseNone, consistencyToken)
-			wantAfter(t, a, "other", now, revocation.Active, revocation.CauseNone, consistencyToken)
+			wantCheckAfter(t, b, "secret", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
+			wantCheckAfter(t, b, "other", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
+			wantCheckAfter(t, b, "known", now, revocation.Revoked, revocation.CauseNone, consistencyToken)
+			wantCheckAfter(t, a, "secret", now, revocation.Revoked, revocation.CauseNone, consistencyToken)
+			wantCheckAfter(t, a, "other", now, revocation.Active, revocation.CauseNone, consistencyToken)
 		}
 
 		// Without a valid consistency token for the missing write, b cannot know of it.
-		wantAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone)
-		wantAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone, known, "nonsense", "1"+after)
+		wantCheckAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone)
+		wantCheckAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone, known, "nonsense", "1"+after)
 
 		// A check that waits gets its answer when the record comes.
 		needs, _ := b.after.Read([]string{after}, b.Now())
@@ -106,8 +106,8 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 		if !<-reached {
 			t.Error("Reach = false after the partition healed, want true")
 		}
-		wantAfter(t, b, "secret", now, revocation.Revoked, revocation.CauseNone, after)
-		wantAfter(t, b, "other", now, revocation.Active, revocation.CauseNone, after)
+		wantCheckAfter(t, b, "secret", now, revocation.Revoked, revocation.CauseNone, after)
+		wantCheckAfter(t, b, "other", now, revocation.Active, revocation.CauseNone, after)
 	})
 }
 
@@ -124,7 +124,7 @@ func TestMissingWriteIsReportedBeforeStaleness(t *testing.T) {
 		// b writes while a is partitioned.
 		m.links["ab"]()
 		m.links["ac"]()
-		after := []string{told(t, m.nodes["b"], "secret", now)}
+		after := []string{revokeLocally(t, m.nodes["b"], "secret", now)}
 		strict := CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "secret")
 		m.until("a is stale", func() bool { return a.CheckFresh(c, strict).Cause == revocation.CauseStale })
@@ -146,7 +146,7 @@ func TestConsistencyTokenSurvivesRestarts(t *testing.T) {
 		now := time.Now()
 		var after string
 		for i := range 20 {
-			after = told(t, m.nodes["a"], fmt.Sprint("x", i), now)
+			after = revokeLocally(t, m.nodes["a"], fmt.Sprint("x", i), now)
 		}
 		m.until("b has it", func() bool { return m.nodes["b"].Holds(t.Context(), []string{after}) })
 
@@ -183,12 +183,12 @@ func TestCheckAfterDetectsWriteLostInRestore(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		clock := clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: filepath.Join(t.TempDir(), "journal"), Clock: clock})
-		kept := told(t, n, "kept", start)
+		kept := revokeLocally(t, n, "kept", start)
 		var backup bytes.Buffer
 		if _, err := n.Backup(t.Context(), &backup); err != nil {
 			t.Fatalf("Backup: %v", err)
 		}
-		lost := told(t, n, "lost", start)
+		lost := revokeLocally(t, n, "lost", start)
 		stop()
 
 		dir := filepath.Join(t.TempDir(), "journal")
@@ -196,19 +196,19 @@ func TestCheckAfterDetectsWriteLostInRestore(t *testing.T) {
 			t.Fatalf("RestoreJournal: %v", err)
 		}
 		n = testNode(t, Config{Dir: dir, Clock: clock})
-		wantAfter(t, n, "kept", start, revocation.Revoked, revocation.CauseNone, kept)
-		wantAfter(t, n, "other", start, revocation.Active, revocation.CauseNone, kept)
-		wantAfter(t, n, "lost", start, revocation.Unknown, revocation.CauseAfter, lost)
-		wantAfter(t, n, "lost", start, revocation.Active, revocation.CauseNone)
+		wantCheckAfter(t, n, "kept", start, revocation.Revoked, revocation.CauseNone, kept)
+		wantCheckAfter(t, n, "other", start, revocation.Active, revocation.CauseNone, kept)
+		wantCheckAfter(t, n, "lost", start, revocation.Unknown, revocation.CauseAfter, lost)
+		wantCheckAfter(t, n, "lost", start, revocation.Active, revocation.CauseNone)
 
 		// The consistency tokens of new writes work.
-		written := told(t, n, "written", start)
-		wantAfter(t, n, "other", start, revocation.Active, revocation.CauseNone, written)
+		written := revokeLocally(t, n, "written", start)
+		wantCheckAfter(t, n, "other", start, revocation.Active, revocation.CauseNone, written)
 
 		// The consistency token of the lost write expires.
 		clock.Advance(time.Hour + 2*time.Second)
 		n.tick()
-		wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, lost)
+		wantCheckAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, lost)
 	})
 }
 
@@ -238,12 +238,12 @@ func TestConsistencyTokenExpiresBeforeItsOrigin(t *testing.T) {
 		if passed > 4*time.Hour {
 			t.Fatal("the node still knows the origin after four hours, want it forgotten")
 		}
-		wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
+		wantCheckAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
 		clock.Advance(10 * time.Minute)
 		n.tick()
 		n.replicator.step(replication.Tick{})
 	}
-	wantAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
+	wantCheckAfter(t, n, "other", clock.Now(), revocation.Active, revocation.CauseNone, receipt.After)
 }
 
 // Consistency tokens from before and after a rotation of the fingerprint key are valid on all nodes.
@@ -251,10 +251,10 @@ func TestConsistencyTokenSurvivesKeyRotation(t *testing.T) {
 	t.Parallel()
 	m := newRinged(t, "a", "b")
 	now := time.Now()
-	before := told(t, m.nodes["a"], "before", now)
+	before := revokeLocally(t, m.nodes["a"], "before", now)
 	m.change("a", KeyChange{New: true})
 	m.change("b", KeyChange{Use: m.nodes["a"].Ring().Keys()[1].ID})
-	after := told(t, m.nodes["b"], "after", now)
+	after := revokeLocally(t, m.nodes["b"], "after", now)
 
 	for _, name := range m.names {
 		n := m.nodes[name]
@@ -263,8 +263,8 @@ func TestConsistencyTokenSurvivesKeyRotation(t *testing.T) {
 		if !ok || len(needs) != 2 {
 			t.Errorf("Read(both consistency tokens) on %s = %v, %v; want two positions", name, needs, ok)
 		}
-		wantAfter(t, n, "before", now, revocation.Revoked, revocation.CauseNone, before, after)
-		wantAfter(t, n, "after", now, revocation.Revoked, revocation.CauseNone, before, after)
+		wantCheckAfter(t, n, "before", now, revocation.Revoked, revocation.CauseNone, before, after)
+		wantCheckAfter(t, n, "after", now, revocation.Revoked, revocation.CauseNone, before, after)
 	}
 }
 

@@ -82,11 +82,11 @@ const (
 
 // Intervals of background work.
 const (
-	defaultSweep   = 10 * time.Second
-	tickEvery      = 100 * time.Millisecond // advances Node.Now, the clock for expiry
-	markEvery      = 30 * time.Second       // stores Node.Now and other metadata in the journal
-	expireEvery    = time.Minute            // removes expired records from the journal
-	diskRetryEvery = time.Second            // retries writes that the disk has refused
+	defaultSweepInterval = 10 * time.Second
+	tickInterval         = 100 * time.Millisecond // advances Node.Now, the clock for expiry
+	markEvery            = 30 * time.Second       // stores Node.Now and other metadata in the journal
+	expireEvery          = time.Minute            // removes expired records from the journal
+	diskRetryEvery       = time.Second            // retries writes that the disk has refused
 )
 
 // validate checks the configuration and fills in the defaults.
@@ -117,7 +117,7 @@ func (c *Config) validate() error {
 		c.ProbeEvery = min(max(c.MaxStaleness/15, 50*time.Millisecond), maxProbeEvery)
 	}
 	if c.SweepEvery == 0 {
-		c.SweepEvery = defaultSweep
+		c.SweepEvery = defaultSweepInterval
 	}
 	if c.Slack == 0 {
 		c.Slack = revocation.DefaultSlack

@@ -14,7 +14,7 @@ import (
 func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 	store := cfg.Store
 	if store.MaxItems > 0 {
-		store.MaxItems += 2 * reserve(store.MaxItems)
+		store.MaxItems += 2 * adminReserve(store.MaxItems)
 	}
 	table, err := revocation.NewTable(revocation.TableConfig{
 		Key: cfg.Key, Slack: cfg.Slack, Store: store, Policy: cfg.Policy, Wall: cfg.wall,
@@ -29,4 +29,4 @@ func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 }
 
 // adminReserve returns how many records an admin's blocks may add to a node that is full at limit.
-func reserve(limit int) int { return max(limit/10, 1000) }
+func adminReserve(limit int) int { return max(limit/10, 1000) }

@@ -129,7 +129,7 @@ func New(cfg Config) (*Node, error) {
 	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
 		Table: table, Key: cfg.Key, Now: cfg.Clock.Now, Deadline: n.deadlineOf,
-		Records: limit, Reserve: reserve(limit), OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
+		Records: limit, Reserve: adminReserve(limit), OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
 		Own: func() int { return int(n.replicator.held.Load()) },
 		// Peers refuse all records beyond NodeRate, so refresh token rotations leave half of it to logouts.
 		Rotations: max(1, cmp.Or(cfg.NodeRate, replication.DefaultNodeRate)/2),
@@ -137,10 +137,10 @@ func New(cfg Config) (*Node, error) {
 
 	n.idempotency = newIdempotencyCache()
 	n.ring = newRingState()
-	n.dryRuns.recent = revocation.NewSample(sampledChecks)
+	n.dryRuns.recent = revocation.NewSample(sampleSize)
 	n.seen.trusted, n.seen.all = revocation.NewSeen(), revocation.NewSeen()
 	n.seen.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
-	n.dryRuns.due.Store(sampledAtOnce)
+	n.dryRuns.budget.Store(sampleBurst)
 	n.replicator = newReplicator(n)
 	n.setGuard(time.Time{})
 
@@ -173,11 +173,11 @@ func (n *Node) Run(ctx context.Context) error {
 
 	// The clock ticks from the beginning, also while the journal is read.
 	g.Go(func() error {
-		return n.every(ctx, tickEvery, func() {
+		return n.every(ctx, tickInterval, func() {
 			n.tick()
-			n.dryRuns.tick()
-			n.seen.kinds.Reset()
-			n.seen.rotated.Reset()
+			n.dryRuns.refill()
+			n.seen.checkedKinds.Reset()
+			n.seen.rotatedKinds.Reset()
 		})
 	})
 
@@ -221,7 +221,7 @@ func (n *Node) Run(ctx context.Context) error {
 				n.blank.Store(false)
 			}
 			n.table.Sweep(n.Now())
-			n.count()
+			n.refreshCensus()
 			n.idempotency.sweep(n.cfg.Clock.Mono())
 			n.gate.Sweep(uint32(n.Now() / 1000))
 			n.filters.sweep(n.cfg.Clock.Mono())

@@ -451,7 +451,7 @@ func TestRetryWithIdempotencyKeyDoesNotMoveCutoff(t *testing.T) {
 		t.Fatalf("Write(after 11 minutes) = %+v, %v; want a cutoff later than %d", later, err, first[0].Rule.Value)
 	}
 
-	long := make([]byte, maxKey+1)
+	long := make([]byte, maxIdempotencyKeyLen+1)
 	_, _, err = n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: string(long)})
 	if !errors.Is(err, revocation.ErrInvalid) {
 		t.Fatalf("Write(a key that is too long) = %v, want ErrInvalid", err)
@@ -476,8 +476,8 @@ func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 		defer func() { _ = recover() }()
 		_, _ = c.do(t.Context(), 0, "a", oneRequest, func() (writeProgress, error) { panic("x") })
 	}()
-	if len(c.byKey) != 0 || c.order.Len() != 0 || c.held != 0 {
-		t.Fatalf("the cache has %d keys, %d calls and %d results, want none", len(c.byKey), c.order.Len(), c.held)
+	if len(c.byKey) != 0 || c.order.Len() != 0 || c.resultCount != 0 {
+		t.Fatalf("the cache has %d keys, %d calls and %d results, want none", len(c.byKey), c.order.Len(), c.resultCount)
 	}
 
 	// Callers with the same key wait for the first call. When that fails, one of them takes over.
@@ -526,8 +526,8 @@ func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 	}
 
 	c.sweep(3 * idempotencyTTL)
-	if c.held != 0 || c.order.Len() != 0 {
-		t.Fatalf("after the sweep the cache has %d results of %d calls, want none", c.held, c.order.Len())
+	if c.resultCount != 0 || c.order.Len() != 0 {
+		t.Fatalf("after the sweep the cache has %d results of %d calls, want none", c.resultCount, c.order.Len())
 	}
 }
 
@@ -582,20 +582,20 @@ func TestCheckAllocatesNothing(t *testing.T) {
 
 // unblockingClock plays another node whose clock is ahead: it overrides a block with an unblock that has a later
 // timestamp. It is a clock only to get a hook, because a write reads the clock after it has merged its records.
-type contender struct {
+type unblockingClock struct {
 	clock.Clock
-	mu    sync.Mutex
-	node  *Node
-	block revocation.Record // the block to override
-	times int               // how many more times to do so
+	mu        sync.Mutex
+	node      *Node
+	block     revocation.Record // the block to override
+	remaining int               // how many more times to do so
 }
 
-func (c *contender) Mono() time.Duration {
+func (c *unblockingClock) Mono() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.times > 0 {
+	if c.remaining > 0 {
 		if stored, _, ok := c.node.table.Held(c.block, c.node.Now()); ok && stored.Class == revocation.ClassBlock {
-			c.times--
+			c.remaining--
 			stored.Class = revocation.ClassUnblock
 			stored.Value++
 			_, _ = c.node.table.Merge(stored, 1, c.node.Now(), false)
@@ -607,8 +607,8 @@ func (c *contender) Mono() time.Duration {
 // A block that loses to a concurrent unblock is written again, up to maxRewrites times. If it still loses, it gets
 // ErrSuperseded instead of an acknowledgement. The other requests of its call are not affected.
 func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
-	for losses := range maxRestamps + 3 {
-		clk := &contender{Clock: clocktest.New(start)}
+	for losses := range maxRewrites + 3 {
+		clk := &unblockingClock{Clock: clocktest.New(start)}
 		n := testNode(t, Config{Clock: clk})
 		requests := []revocation.Request{
 			{Match: match(t, "iss=i,sub=bob")},
@@ -623,7 +623,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 		clk.mu.Lock()
 		clk.node = n
 		clk.block = n.table.Record(plan.Main())
-		clk.times = losses
+		clk.remaining = losses
 		clk.mu.Unlock()
 
 		o := WriteOptions{IdempotencyKey: "k"}
@@ -639,7 +639,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 		}
 
 		c := token(t, start.Add(time.Second), "")
-		if losses <= maxRestamps {
+		if losses <= maxRewrites {
 			if results[1].Err != nil || results[1].Outcome != OutcomeRevoked {
 				t.Errorf("%d losses: result of alice's block = %+v, want revoked", losses, results[1])
 			}

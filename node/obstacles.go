@@ -19,7 +19,7 @@ func (n *Node) Obstacles() map[string]string {
 	if err := n.gate.Full(); err != nil {
 		found["full"] = "the " + err.Error() + ". An admin can still block users"
 	}
-	if errors.Is(n.writable(), ErrClock) || !n.datesCutoffs(n.tick()) {
+	if errors.Is(n.writable(), ErrClock) || !n.canDateCutoffs(n.tick()) {
 		found["clock"] = "the wall clock has jumped, or has not agreed with those of the other nodes: check NTP"
 	}
 
@@ -30,7 +30,7 @@ func (n *Node) Obstacles() map[string]string {
 			"or run revokd voters accept-loss if they are lost"
 		// Do not suggest accept-loss for a voter that still gossips: it is not lost, and giving it up would split the
 		// cluster. Nor does accept-loss help before there are voters.
-		if why := n.members.waitingFor(); why.Code == notready.NoStream || n.Voters().Config.IsZero() {
+		if why := n.members.whyUnavailable(); why.Code == notready.NoStream || n.Voters().Config.IsZero() {
 			found["quorum"] = "there is no quorum: " + why.Message
 		}
 	}

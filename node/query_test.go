@@ -42,14 +42,14 @@ func TestWriteIsInChangeFeedOnceNodeHoldsIt(t *testing.T) {
 	now := time.Now()
 	for name, n := range m.nodes {
 		// The first revocation makes the shape live, so that a lease names a slot for it.
-		first := told(t, m.nodes["a"], "first", now)
+		first := revokeLocally(t, m.nodes["a"], "first", now)
 		m.until("the shape is known", func() bool { return n.Holds(t.Context(), []string{first}) })
 		changes := n.Changes()
 		position, _ := changes.Since("", 0)
 		lease := n.Lease(claimsAt(t, now, name), revocation.Active)
 
 		// Revoke the leased token. The feed must name its slot, or slot 0, which stands for all verdicts.
-		after := told(t, m.nodes["a"], name, now)
+		after := revokeLocally(t, m.nodes["a"], name, now)
 		m.until("the write is there", func() bool { return n.Holds(t.Context(), []string{after}) })
 		_, changed := changes.Since(changes.Run(), position)
 		if len(lease.Slots) != 1 {

@@ -23,7 +23,7 @@ func (n *Node) notReady() (reasons []notready.Reason) {
 		reasons = append(reasons, notready.Plain("the journal is being read: "+n.replay.String()))
 		n.mu.Unlock()
 	case !n.available():
-		reasons = append(reasons, n.members.waitingFor())
+		reasons = append(reasons, n.members.whyUnavailable())
 	}
 
 	// A node that answers checks is still not ready if it cannot take writes.
@@ -73,10 +73,10 @@ const startupGrace = 10 * time.Second
 
 // availabilityLog is the state that logAvailability keeps in order to log each change only once.
 type availabilityLog struct {
-	before bool          // the node has been available at some time since the start
-	lost   bool          // the current outage has been logged
-	since  time.Duration // when that was logged, on the monotonic clock
-	paused string        // why writes were paused at the last call; empty if they were not
+	wasAvailable bool          // the node has been available at some time since the start
+	outageLogged bool          // the current outage has been logged
+	outageSince  time.Duration // when that was logged, on the monotonic clock
+	pauseReason  string        // why writes were paused at the last call; empty if they were not
 }
 
 // logAvailability logs when checks start to return Unknown, with the reason, and when they recover. It does the same
@@ -85,24 +85,24 @@ func (n *Node) logAvailability(state *availabilityLog) {
 	now := n.cfg.Clock.Mono()
 	available := n.available()
 	switch {
-	case available && state.lost:
-		n.log.Info("checks get real answers again", "after", (now - state.since).Round(time.Second).String())
-		state.lost = false
-	case !available && !state.lost && (state.before || now >= n.started+startupGrace):
+	case available && state.outageLogged:
+		n.log.Info("checks get real answers again", "after", (now - state.outageSince).Round(time.Second).String())
+		state.outageLogged = false
+	case !available && !state.outageLogged && (state.wasAvailable || now >= n.started+startupGrace):
 		n.log.Warn("checks are answered Unknown, except for known revocations",
-			"because", n.members.waitingFor().Message)
-		state.lost = true
-		state.since = now
+			"because", n.members.whyUnavailable().Message)
+		state.outageLogged = true
+		state.outageSince = now
 	}
-	state.before = state.before || available
+	state.wasAvailable = state.wasAvailable || available
 
 	paused := n.replicator.paused()
 	switch paused {
-	case state.paused:
+	case state.pauseReason:
 	case "":
 		n.log.Info("writes are accepted again")
 	default:
 		n.log.Warn("writes are refused", "because", paused)
 	}
-	state.paused = paused
+	state.pauseReason = paused
 }

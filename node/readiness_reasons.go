@@ -14,7 +14,7 @@ import (
 
 // whyUnavailable explains why checks on this node cannot answer Active: the first obstacle, with its cause. The message
 // stays the same as long as the cause does. m may be nil.
-func (m *membership) waitingFor() notready.Reason {
+func (m *membership) whyUnavailable() notready.Reason {
 	if m == nil {
 		return notready.Plain("the node is starting")
 	}
@@ -33,7 +33,7 @@ func (m *membership) waitingFor() notready.Reason {
 			return notready.New(notready.OldAddress, fmt.Sprintf("the members know %s at %s, where nobody answers: "+
 				"this node waits until they have given that address up", m.n.cfg.Name, at))
 		}
-		why = m.unmet(connected, st)
+		why = m.whyNoPeer(connected, st)
 		if len(why) > 0 && !st.Config.IsZero() {
 			return why[0]
 		}
@@ -71,7 +71,7 @@ func (m *membership) waitingFor() notready.Reason {
 		why = append(why, notready.Plain(
 			fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind)))
 	default:
-		absent := m.absent(connected, st)
+		absent := m.absentVoters(connected, st)
 		if len(absent) == 0 {
 			absent = append(absent, notready.Plain("all are connected, but have not reported yet what they hold"))
 		}
@@ -81,18 +81,18 @@ func (m *membership) waitingFor() notready.Reason {
 
 	// If no node is connected at all, whyNoPeer has named the unreached members already.
 	if st.Config.IsZero() && m.gossip != nil && len(connected) > 0 {
-		why = append(why, m.unreached(connected)...)
+		why = append(why, m.unreachedMembers(connected)...)
 	}
 	return notready.Reason{}.Because(why, "; ")
 }
 
 // whyNoPeer explains why no peer is connected. It returns nil if one is.
-func (m *membership) unmet(connected []string, st *voters.Status) []notready.Reason {
+func (m *membership) whyNoPeer(connected []string, st *voters.Status) []notready.Reason {
 	if len(connected) > 0 {
 		return nil
 	}
 
-	causes := m.unreached(connected)
+	causes := m.unreachedMembers(connected)
 	if len(causes) == 0 {
 		causes = notready.OfGossip(m.gossip)
 	}
@@ -109,19 +109,19 @@ func (m *membership) unmet(connected []string, st *voters.Status) []notready.Rea
 // unreachedMembers returns a reason for each member that gossip reaches, but that has no session or has not sent its
 // settings. A session alone does not prove that the member's advertised address is right, because the member may have
 // dialed this node. The settings do, because they are fetched from that address.
-func (m *membership) unreached(connected []string) (reasons []notready.Reason) {
+func (m *membership) unreachedMembers(connected []string) (reasons []notready.Reason) {
 	for _, p := range m.gossip.Members() {
 		_, hasSettings := m.peerDifferences()[p.Name]
 		reached := slices.Contains(connected, p.Name) && (hasSettings || m.n.cfg.Digests == nil)
 		if !reached && p.Name != m.n.cfg.Name && p.Status != cluster.Left && p.Status != cluster.Dead {
-			reasons = append(reasons, m.noSession(p))
+			reasons = append(reasons, m.whyNoSession(p))
 		}
 	}
 	return reasons
 }
 
 // whyNoSession returns the reason why there is no session with a member that gossip reaches.
-func (m *membership) noSession(p cluster.Member) notready.Reason {
+func (m *membership) whyNoSession(p cluster.Member) notready.Reason {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	why := "it has not been reached yet"
@@ -132,7 +132,7 @@ func (m *membership) noSession(p cluster.Member) notready.Reason {
 }
 
 // absentVoters explains, for each voter that does not count towards a quorum, why it does not.
-func (m *membership) absent(connected []string, st *voters.Status) (reasons []notready.Reason) {
+func (m *membership) absentVoters(connected []string, st *voters.Status) (reasons []notready.Reason) {
 	members := map[string]cluster.Member{}
 	if m.gossip != nil {
 		for _, p := range m.gossip.Members() {
@@ -157,7 +157,7 @@ func (m *membership) absent(connected []string, st *voters.Status) (reasons []no
 		case !known:
 			reasons = append(reasons, notready.Plain(v.Name+" has not been seen"))
 		case p.Status == cluster.Alive || p.Status == cluster.Suspect:
-			reasons = append(reasons, m.noSession(p))
+			reasons = append(reasons, m.whyNoSession(p))
 		default:
 			reasons = append(reasons, notready.Plain(v.Name+" is "+p.Status.String()))
 		}

@@ -23,12 +23,12 @@ func (m *membership) votersWarnings() []string {
 	st := m.status.Load()
 	connected, _ := m.n.replicator.others()
 	voters := len(st.Config.Voters)
-	absent := len(m.absent(connected, st))
+	absent := len(m.absentVoters(connected, st))
 
 	switch {
-	case voters == 1 && m.nodes() > 1:
+	case voters == 1 && m.countMembers() > 1:
 		return []string{fmt.Sprintf("only one of %d nodes votes, so the cluster fails with that node: "+
-			"add the others with revokd voters add", m.nodes())}
+			"add the others with revokd voters add", m.countMembers())}
 	case voters == 2:
 		return []string{"two voters acknowledge a write from one disk, and lose the quorum if either fails: " +
 			"add a third with revokd voters add"}
@@ -41,7 +41,7 @@ func (m *membership) votersWarnings() []string {
 }
 
 // countMembers returns the number of members that have not left.
-func (m *membership) nodes() int {
+func (m *membership) countMembers() int {
 	if m.gossip == nil {
 		return 0
 	}

@@ -18,20 +18,20 @@ import (
 )
 
 // rotationCluster is a cluster of the voters a, b and c for tests of refresh tokens. They share one fake clock.
-type rotating struct {
+type rotationCluster struct {
 	*mesh
-	clock *clocktest.Fake
-	mute  atomic.Bool  // if set, c's messages are dropped once c has a mark
-	ids   atomic.Int64 // the number in the jti of the last token issued
+	clock  *clocktest.Fake
+	mute   atomic.Bool  // if set, c's messages are dropped once c has a mark
+	lastID atomic.Int64 // the number in the jti of the last token issued
 }
 
 // lossyStream is one of c's streams. It drops what c sends if rotationCluster.mute says so.
-type lossy struct {
+type lossyStream struct {
 	Stream
-	m *rotating
+	m *rotationCluster
 }
 
-func (s lossy) Send(b []byte) error {
+func (s lossyStream) Send(b []byte) error {
 	if s.m.mute.Load() && s.m.node("c").table.HasMarks(start.UnixMilli()) {
 		return nil
 	}
@@ -40,8 +40,8 @@ func (s lossy) Send(b []byte) error {
 
 // newRotationCluster starts a rotationCluster and waits until it is ready. Each function in change may edit the
 // configuration of its nodes.
-func newRotating(t *testing.T, change ...func(*Config)) *rotating {
-	m := &rotating{clock: clocktest.New(start)}
+func newRotationCluster(t *testing.T, change ...func(*Config)) *rotationCluster {
+	m := &rotationCluster{clock: clocktest.New(start)}
 	cfg := Config{
 		Durability: DurabilityMemory, Key: testKey, Clock: m.clock, AckTimeout: 40 * time.Second,
 		Store: ttlstore.Config{Heap: true},
@@ -52,7 +52,7 @@ func newRotating(t *testing.T, change ...func(*Config)) *rotating {
 
 	m.mesh = newWrapped(t, cfg, func(node, _ string, s Stream) Stream {
 		if node == "c" {
-			return lossy{s, m}
+			return lossyStream{s, m}
 		}
 		return s
 	}, "a", "b", "c")
@@ -61,11 +61,11 @@ func newRotating(t *testing.T, change ...func(*Config)) *rotating {
 }
 
 // node returns the node with this name.
-func (m *rotating) node(name string) *Node { return m.nodes[name] }
+func (m *rotationCluster) node(name string) *Node { return m.nodes[name] }
 
 // runClock advances the fake clock in small steps until stop is called, so that the timers of replication fire. The
 // steps slow down, so that the clock advances by less than a second in all.
-func (m *rotating) while() (stop func()) {
+func (m *rotationCluster) runClock() (stop func()) {
 	ctx, cancel := context.WithCancel(m.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -82,7 +82,7 @@ func (m *rotating) while() (stop func()) {
 
 // advanceTo sets the clock to that many seconds after start. The sessions between the nodes would time out, so it
 // closes them first and opens them again afterwards.
-func (m *rotating) at(second int) {
+func (m *rotationCluster) advanceTo(second int) {
 	m.t.Helper()
 	var linked []string
 	for i, a := range m.names {
@@ -99,7 +99,7 @@ func (m *rotating) at(second int) {
 }
 
 // cut closes the sessions between pairs of nodes, such as "ac" for a and c, and waits until both ends have noticed.
-func (m *rotating) cut(links ...string) {
+func (m *rotationCluster) cut(links ...string) {
 	for _, l := range links {
 		m.links[l]()
 		a, b := l[:1], l[1:]
@@ -110,7 +110,7 @@ func (m *rotating) cut(links ...string) {
 }
 
 // heal undoes cut.
-func (m *rotating) heal(links ...string) {
+func (m *rotationCluster) heal(links ...string) {
 	for _, l := range links {
 		a, b := l[:1], l[1:]
 		m.link(a, b)
@@ -122,16 +122,16 @@ func (m *rotating) heal(links ...string) {
 
 // issue returns the payload of a token of alice that is issued now, with a new jti. claims has further members of the
 // JSON object, each after a comma.
-func (m *rotating) issue(claims string) string {
+func (m *rotationCluster) issue(claims string) string {
 	now := m.clock.Now().Unix()
-	return fmt.Sprintf(`{"iss":"i","sub":"alice","jti":"j%d","iat":%d,"exp":%d%s}`, m.ids.Add(1), now, now+3600, claims)
+	return fmt.Sprintf(`{"iss":"i","sub":"alice","jti":"j%d","iat":%d,"exp":%d%s}`, m.lastID.Add(1), now, now+3600, claims)
 }
 
 // login returns the payload of the first refresh token of a session.
-func (m *rotating) login(sid string) string { return m.issue(fmt.Sprintf(`,"sid":%q`, sid)) }
+func (m *rotationCluster) login(sid string) string { return m.issue(fmt.Sprintf(`,"sid":%q`, sid)) }
 
 // successor returns the payload of the refresh token that an issuer would make from the result of a rotation.
-func (m *rotating) successor(n Next) string {
+func (m *rotationCluster) successor(n Next) string {
 	return m.issue(fmt.Sprintf(`,"sid":%q,"gen":%d,"auth_time":%d`, n.Session, n.Generation, n.AuthTime))
 }
 
@@ -156,7 +156,7 @@ func renewalOf(t testing.TB, n *Node, payload string) Renewal {
 }
 
 // tryRotate presents a token to the named node. Like the service, it ends the session if the token was reused.
-func (m *rotating) call(ctx context.Context, name, payload string) (Rotation, Receipt, error) {
+func (m *rotationCluster) tryRotate(ctx context.Context, name, payload string) (Rotation, Receipt, error) {
 	n := m.nodes[name]
 	r := renewalOf(m.t, n, payload)
 	results, receipt, err := n.Rotate(ctx, []Renewal{r}, nil)
@@ -172,10 +172,10 @@ func (m *rotating) call(ctx context.Context, name, payload string) (Rotation, Re
 
 // rotate presents a token to the named node, and ends the test unless the outcome is want and a quorum has acknowledged
 // what was written. It returns the payload of the successor, and the claims that the node chose for it.
-func (m *rotating) rotate(name, payload string, want Turn) (string, Next) {
+func (m *rotationCluster) rotate(name, payload string, want Turn) (string, Next) {
 	m.t.Helper()
-	defer m.while()()
-	result, receipt, err := m.call(m.t.Context(), name, payload)
+	defer m.runClock()()
+	result, receipt, err := m.tryRotate(m.t.Context(), name, payload)
 	if err != nil || result.Turn != want {
 		m.t.Fatalf("Rotate on %s = %s (%+v), %v; want %s", name, result.Turn, result.Verdict, err, want)
 	}
@@ -186,26 +186,26 @@ func (m *rotating) rotate(name, payload string, want Turn) (string, Next) {
 }
 
 // wantNoMajority ends the test unless a rotation on the named node fails for lack of a majority.
-func (m *rotating) unavailable(name, payload string) {
+func (m *rotationCluster) wantNoMajority(name, payload string) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 40*time.Millisecond)
 	defer cancel()
-	if a, _, err := m.call(ctx, name, payload); !errors.Is(err, ErrNoMajority) {
+	if a, _, err := m.tryRotate(ctx, name, payload); !errors.Is(err, ErrNoMajority) {
 		m.t.Fatalf("Rotate on %s = %s, %v; want ErrNoMajority", name, a.Turn, err)
 	}
 }
 
 // write carries out a request on the named node.
-func (m *rotating) write(name string, r revocation.Request) {
+func (m *rotationCluster) write(name string, r revocation.Request) {
 	m.t.Helper()
-	defer m.while()()
+	defer m.runClock()()
 	write(m.t, m.nodes[name], r)
 }
 
 // check ends the test unless a check of the token on the named node, after a quorum read, has the given status.
-func (m *rotating) check(name, payload string, want revocation.Status) {
+func (m *rotationCluster) check(name, payload string, want revocation.Status) {
 	m.t.Helper()
-	defer m.while()()
+	defer m.runClock()()
 	if v := m.nodes[name].CheckFresh(claimsOf(m.t, payload), CheckOptions{Freshness: FreshnessNow}); v.Status != want {
 		m.t.Fatalf("CheckFresh on %s = %s (%s), want %s", name, v.Status, v.Cause, want)
 	}
@@ -213,13 +213,13 @@ func (m *rotating) check(name, payload string, want revocation.Status) {
 
 // rotateOnAll presents the first token of a session to all nodes concurrently, and returns the three successors. Each
 // call must succeed with generation 1.
-func (m *rotating) atOnce(payload string) []string {
-	defer m.while()()
+func (m *rotationCluster) rotateOnAll(payload string) []string {
+	defer m.runClock()()
 	next := make([]string, len(m.names))
 	var calls sync.WaitGroup
 	for i, name := range m.names {
 		calls.Go(func() {
-			result, _, err := m.call(m.t.Context(), name, payload)
+			result, _, err := m.tryRotate(m.t.Context(), name, payload)
 			next[i] = m.successor(result.Next)
 			if err != nil || result.Turn != TurnRotated && result.Turn != TurnRepeated {
 				m.t.Errorf("Rotate on %s = %+v, %v; want rotated or repeated", name, result, err)
@@ -238,75 +238,75 @@ func (m *rotating) atOnce(payload string) []string {
 //
 // Each begins with r0, the refresh token of a login with the session s. r1 is its successor, and r2 that of r1. The
 // grace period is 30 s.
-var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
-	"01 the first rotation": func(t *testing.T, m *rotating, r0 string) {
+var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 string){
+	"01 the first rotation": func(t *testing.T, m *rotationCluster, r0 string) {
 		if _, next := m.rotate("a", r0, TurnRotated); next != (Next{"s", 1, uint32(start.Unix())}) {
 			t.Errorf("Next = %+v, want session s, generation 1 and the time of the login", next)
 		}
 	},
-	"02 a repeat does not move the mark": func(t *testing.T, m *rotating, r0 string) {
+	"02 a repeat does not move the mark": func(t *testing.T, m *rotationCluster, r0 string) {
 		_, first := m.rotate("a", r0, TurnRotated)
 		for _, second := range []int{20, 30} {
-			m.at(second)
+			m.advanceTo(second)
 			if _, next := m.rotate("c", r0, TurnRepeated); next != first {
 				t.Errorf("Next of a repeat = %+v, want %+v as at first", next, first)
 			}
 		}
-		m.at(31)
+		m.advanceTo(31)
 		m.rotate("a", r0, TurnReused)
 	},
-	"03 each successor of concurrent rotations works": func(_ *testing.T, m *rotating, r0 string) {
+	"03 each successor of concurrent rotations works": func(_ *testing.T, m *rotationCluster, r0 string) {
 		for i := range m.names {
-			m.rotate("a", m.atOnce(r0)[i], TurnRotated)
+			m.rotate("a", m.rotateOnAll(r0)[i], TurnRotated)
 			r0 = m.login(fmt.Sprint("s", i))
 		}
 	},
-	"04 a reuse ends the session": func(_ *testing.T, m *rotating, r0 string) {
+	"04 a reuse ends the session": func(_ *testing.T, m *rotationCluster, r0 string) {
 		r1, _ := m.rotate("a", r0, TurnRotated)
-		m.at(900)
+		m.advanceTo(900)
 		m.rotate("c", r0, TurnReused)
 		m.rotate("a", r1, TurnRevoked)
 	},
-	"05 a token two generations old has no grace period": func(_ *testing.T, m *rotating, r0 string) {
+	"05 a token two generations old has no grace period": func(_ *testing.T, m *rotationCluster, r0 string) {
 		r1, _ := m.rotate("a", r0, TurnRotated)
-		m.at(1)
+		m.advanceTo(1)
 		r2, _ := m.rotate("a", r1, TurnRotated)
-		m.at(2)
+		m.advanceTo(2)
 		m.rotate("c", r0, TurnReused)
 		m.check("a", r2, revocation.Revoked)
 	},
-	"06 only one of two concurrent successors can be spent": func(_ *testing.T, m *rotating, r0 string) {
+	"06 only one of two concurrent successors can be spent": func(_ *testing.T, m *rotationCluster, r0 string) {
 		other := m.login("other")
-		r1 := m.atOnce(r0)
-		m.at(900)
+		r1 := m.rotateOnAll(r0)
+		m.advanceTo(900)
 		m.rotate("a", r1[0], TurnRotated)
-		m.at(1000)
+		m.advanceTo(1000)
 		m.rotate("c", r1[1], TurnReused)
 		m.check("a", other, revocation.Active)
 	},
-	"07 a minority spends nothing": func(_ *testing.T, m *rotating, r0 string) {
+	"07 a minority spends nothing": func(_ *testing.T, m *rotationCluster, r0 string) {
 		m.cut("ac", "bc")
-		m.unavailable("c", r0)
-		m.at(600)
+		m.wantNoMajority("c", r0)
+		m.advanceTo(600)
 		m.heal("ac", "bc")
 		m.rotate("c", r0, TurnRotated)
 	},
-	"08 a node that was partitioned knows the mark": func(_ *testing.T, m *rotating, r0 string) {
+	"08 a node that was partitioned knows the mark": func(_ *testing.T, m *rotationCluster, r0 string) {
 		m.cut("ac", "bc")
 		m.rotate("a", r0, TurnRotated)
-		m.at(600)
+		m.advanceTo(600)
 		m.heal("bc")
 		m.rotate("c", r0, TurnReused)
 	},
-	"09 a node that was partitioned knows the logout": func(t *testing.T, m *rotating, r0 string) {
-		m.at(1)
+	"09 a node that was partitioned knows the logout": func(t *testing.T, m *rotationCluster, r0 string) {
+		m.advanceTo(1)
 		m.cut("ac", "bc")
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice")})
-		m.unavailable("c", r0)
+		m.wantNoMajority("c", r0)
 		m.heal("bc")
 		m.rotate("c", r0, TurnRevoked)
 	},
-	"10 the majority is lost after the read": func(t *testing.T, m *rotating, r0 string) {
+	"10 the majority is lost after the read": func(t *testing.T, m *rotationCluster, r0 string) {
 		// c completes the quorum read and writes the mark, but no other node hears of that.
 		m.mute.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -314,7 +314,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		var receipt Receipt
 		var err error
 		var call sync.WaitGroup
-		call.Go(func() { a, receipt, err = m.call(ctx, "c", r0) })
+		call.Go(func() { a, receipt, err = m.tryRotate(ctx, "c", r0) })
 		m.until("c has written", func() bool { records, _ := m.node("c").table.Size(); return records == 1 })
 		cancel()
 		call.Wait()
@@ -328,17 +328,17 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 		m.heal("ac", "bc")
 		m.rotate("a", m.successor(a.Next), TurnRotated)
 	},
-	"11 a cutoff after the login revokes later successors": func(t *testing.T, m *rotating, r0 string) {
-		m.at(10)
+	"11 a cutoff after the login revokes later successors": func(t *testing.T, m *rotationCluster, r0 string) {
+		m.advanceTo(10)
 		r1, _ := m.rotate("a", r0, TurnRotated)
-		m.at(20)
+		m.advanceTo(20)
 		m.write("b", revocation.Request{Match: match(t, "iss=i,sub=alice"), IssuedBefore: start.UnixMilli() + 5000})
 		m.check("a", r1, revocation.Active)
 		m.rotate("a", r1, TurnRevoked)
 	},
-	"12 an exempted session goes on": func(t *testing.T, m *rotating, r0 string) {
+	"12 an exempted session goes on": func(t *testing.T, m *rotationCluster, r0 string) {
 		r1, first := m.rotate("a", r0, TurnRotated)
-		m.at(5)
+		m.advanceTo(5)
 		m.write("b", revocation.Request{
 			Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{match(t, "sid=s")},
 		})
@@ -348,20 +348,20 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 			t.Errorf("AuthTime after the cutoff = %d, want %d as at first", next.AuthTime, first.AuthTime)
 		}
 	},
-	"13 a logout ends the grace period": func(t *testing.T, m *rotating, r0 string) {
+	"13 a logout ends the grace period": func(t *testing.T, m *rotationCluster, r0 string) {
 		m.rotate("a", r0, TurnRotated)
-		m.at(5)
+		m.advanceTo(5)
 		m.write("b", revocation.Request{Match: match(t, "iss=i,sid=s")})
-		m.at(6)
+		m.advanceTo(6)
 		m.rotate("c", r0, TurnRevoked)
 	},
-	"14 a token ahead of the mark": func(t *testing.T, m *rotating, _ string) {
+	"14 a token ahead of the mark": func(t *testing.T, m *rotationCluster, _ string) {
 		m.rotate("a", m.issue(`,"sid":"s","gen":2`), TurnRotated)
 		if _, next := m.rotate("b", m.issue(`,"sid":"s","gen":7`), TurnRotated); next.Generation != 8 {
 			t.Errorf("Next after generation 7 = %+v, want generation 8", next)
 		}
 	},
-	"17 a session has one record however often it rotates": func(t *testing.T, m *rotating, r0 string) {
+	"17 a session has one record however often it rotates": func(t *testing.T, m *rotationCluster, r0 string) {
 		token := r0
 		for i := range 61 {
 			token, _ = m.rotate(m.names[i%3], token, TurnRotated)
@@ -373,48 +373,48 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 			}
 		}
 	},
-	"19 a token without a session": func(t *testing.T, m *rotating, _ string) {
+	"19 a token without a session": func(t *testing.T, m *rotationCluster, _ string) {
 		r0 := m.issue("")
 		r1, first := m.rotate("a", r0, TurnRotated)
 		if _, next := m.rotate("b", r0, TurnRepeated); next != first || len(first.Session) != 22 {
 			t.Errorf("Next of a repeat = %+v, want %+v as at first, with a session id of 22 characters", next, first)
 		}
-		m.at(900)
+		m.advanceTo(900)
 		m.rotate("c", r0, TurnReused)
 		m.rotate("a", r1, TurnRevoked)
 		m.rotate("a", r0, TurnRevoked)
 	},
-	"20 a cutoff revokes a cached row but not a new one": func(t *testing.T, m *rotating, _ string) {
-		m.at(10)
+	"20 a cutoff revokes a cached row but not a new one": func(t *testing.T, m *rotationCluster, _ string) {
+		m.advanceTo(10)
 		row := m.issue("")
-		m.at(20)
+		m.advanceTo(20)
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice")})
 		m.check("c", row, revocation.Revoked)
-		m.at(22)
+		m.advanceTo(22)
 		m.check("c", m.issue(""), revocation.Active)
 	},
 
 	// The remaining cases are not numbered vectors.
-	"a token that is exempted by its jti has successors": func(t *testing.T, m *rotating, _ string) {
+	"a token that is exempted by its jti has successors": func(t *testing.T, m *rotationCluster, _ string) {
 		r0 := m.issue("")
-		m.at(5)
-		exempt := match(t, fmt.Sprint("jti=j", m.ids.Load()))
+		m.advanceTo(5)
+		exempt := match(t, fmt.Sprint("jti=j", m.lastID.Load()))
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{exempt}})
-		m.at(10)
+		m.advanceTo(10)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		r2, _ := m.rotate("a", r1, TurnRotated)
-		m.at(15)
+		m.advanceTo(15)
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice")})
 		m.rotate("a", r2, TurnRevoked)
 	},
-	"a login in the second of a cutoff has successors": func(t *testing.T, m *rotating, _ string) {
-		m.at(1)
+	"a login in the second of a cutoff has successors": func(t *testing.T, m *rotationCluster, _ string) {
+		m.advanceTo(1)
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice"), IssuedBefore: start.UnixMilli() + 500})
 		r0 := fmt.Sprintf(`{"iss":"i","sub":"alice","sid":"s","iat":%d.7,"exp":%d}`, start.Unix(), start.Unix()+600)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		m.rotate("a", r1, TurnRotated)
 	},
-	"a session that is a number": func(t *testing.T, m *rotating, _ string) {
+	"a session that is a number": func(t *testing.T, m *rotationCluster, _ string) {
 		r0 := m.issue(`,"session_id":42`)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		r2, _ := m.rotate("a", r1, TurnRotated)
@@ -427,7 +427,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotating, r0 string){
 // On a node that is partitioned from the majority, ReadNow fails, and a check with FreshnessNow answers Unknown.
 func TestQuorumReadFailsWithoutAMajority(t *testing.T) {
 	t.Parallel()
-	m := newRotating(t)
+	m := newRotationCluster(t)
 	m.cut("ac", "bc")
 	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Millisecond)
 	defer cancel()
@@ -447,7 +447,7 @@ func TestRotationVectors(t *testing.T) {
 	for name, vector := range rotationVectors {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newRotating(t)
+			m := newRotationCluster(t)
 			vector(t, m, m.login("s"))
 		})
 	}
@@ -459,7 +459,7 @@ func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 	t.Parallel()
 	clock := clocktest.New(start)
 	n := testNode(t, Config{Clock: clock})
-	m := &rotating{clock: clock} // only to issue tokens
+	m := &rotationCluster{clock: clock} // only to issue tokens
 
 	for range 20 {
 		clock.Advance(2 * time.Second)
@@ -493,41 +493,41 @@ func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 // repeats four of rotationVectors, by their numbers, with a new key after the first rotation.
 func TestMarksSurviveKeyRotation(t *testing.T) {
 	t.Parallel()
-	for name, then := range map[string]func(m *rotating, r0, r1 string){
-		"02": func(m *rotating, r0, _ string) {
-			m.at(30)
+	for name, then := range map[string]func(m *rotationCluster, r0, r1 string){
+		"02": func(m *rotationCluster, r0, _ string) {
+			m.advanceTo(30)
 			m.rotate("c", r0, TurnRepeated)
-			m.at(31)
+			m.advanceTo(31)
 			m.rotate("a", r0, TurnReused)
 		},
-		"04": func(m *rotating, r0, r1 string) {
-			m.at(900)
+		"04": func(m *rotationCluster, r0, r1 string) {
+			m.advanceTo(900)
 			m.rotate("c", r0, TurnReused)
 			m.rotate("a", r1, TurnRevoked)
 		},
-		"05": func(m *rotating, r0, r1 string) {
+		"05": func(m *rotationCluster, r0, r1 string) {
 			r2, _ := m.rotate("a", r1, TurnRotated)
 			m.rotate("c", r1, TurnRepeated)
 			m.rotate("c", r0, TurnReused)
 			m.check("a", r2, revocation.Revoked)
 		},
-		"08": func(m *rotating, _, r1 string) {
+		"08": func(m *rotationCluster, _, r1 string) {
 			m.cut("ac", "bc")
 			m.rotate("a", r1, TurnRotated)
-			m.unavailable("c", r1)
-			m.at(600)
+			m.wantNoMajority("c", r1)
+			m.advanceTo(600)
 			m.heal("bc")
 			m.rotate("c", r1, TurnReused)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := newRotating(t)
+			m := newRotationCluster(t)
 			r0 := m.login("s")
 			r1, _ := m.rotate("a", r0, TurnRotated)
 
 			key := revocation.Key{9}
-			stop := m.while()
+			stop := m.runClock()
 			for _, c := range []KeyChange{{Add: key}, {Use: key.ID()}} {
 				if err := m.node("a").ChangeKeys(t.Context(), c, time.Minute); err != nil {
 					t.Fatalf("ChangeKeys: %v", err)

@@ -74,12 +74,12 @@ func (n *Node) Status() Status {
 		j := n.journal.Stats()
 		s.Journal, s.JournalDir = &j, n.cfg.Dir
 	}
-	n.replicator.describe(&s)
+	n.replicator.fillStatus(&s)
 	return s
 }
 
 // fillStatus fills in the fields of s that concern replication. They are empty until the journal has been read.
-func (r *replicator) describe(s *Status) {
+func (r *replicator) fillStatus(s *Status) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s.QuorumAge, s.AllAge = view.Oldest, view.Oldest

@@ -9,38 +9,38 @@ import (
 )
 
 const (
-	censusEvery  = 10 * time.Minute   // between two counts of the records, unless their number has doubled
-	recountEvery = time.Second        // the shortest interval between two counts by Recount
-	endingSoon   = 7 * 24 * time.Hour // a block that expires within this time causes a warning
-	endingWarn   = 24 * time.Hour     // between two such warnings
+	censusInterval        = 10 * time.Minute   // between two counts of the records, unless their number has doubled
+	minRecountInterval    = time.Second        // the shortest interval between two counts by Recount
+	expiryWarningWindow   = 7 * 24 * time.Hour // a block that expires within this time causes a warning
+	expiryWarningInterval = 24 * time.Hour     // between two such warnings
 )
 
 // census caches the statistics from the last scan of the whole table.
 type census struct {
 	last atomic.Pointer[revocation.Census] // nil before the first count
 
-	mu              sync.Mutex    // guards the fields below; held during a count
-	counted, warned time.Duration // the last count and warning, on the monotonic clock; 0: never
-	records         int           // number of records at the last count
+	mu                  sync.Mutex    // guards the fields below; held during a count
+	countedAt, warnedAt time.Duration // the last count and warning, on the monotonic clock; 0: never
+	records             int           // number of records at the last count
 }
 
 // refreshCensus scans the table if the census is out of date, and warns of blocks that expire soon. The sweeper calls
 // it.
-func (n *Node) count() {
+func (n *Node) refreshCensus() {
 	cache := &n.census
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 
-	maxAge := censusEvery
+	maxAge := censusInterval
 	if records, _ := n.table.Size(); records > 2*cache.records {
 		maxAge = 0
 	}
-	c := n.countLocked(maxAge)
+	c := n.censusLocked(maxAge)
 
-	if mono := n.cfg.Clock.Mono(); c.BlocksEnding > 0 && (cache.warned == 0 || mono-cache.warned >= endingWarn) {
-		cache.warned = max(mono, 1)
+	if mono := n.cfg.Clock.Mono(); c.BlocksEnding > 0 && (cache.warnedAt == 0 || mono-cache.warnedAt >= expiryWarningInterval) {
+		cache.warnedAt = max(mono, 1)
 		n.log.Warn("blocks expire soon, and their tokens will be accepted again; renew those that should continue",
-			"blocks", c.BlocksEnding, "within", endingSoon.String())
+			"blocks", c.BlocksEnding, "within", expiryWarningWindow.String())
 	}
 }
 
@@ -49,21 +49,21 @@ func (n *Node) count() {
 func (n *Node) Recount() {
 	n.census.mu.Lock()
 	defer n.census.mu.Unlock()
-	n.countLocked(recountEvery)
+	n.censusLocked(minRecountInterval)
 }
 
 // censusLocked returns a census that is younger than maxAge, and scans the table if necessary. n.census.mu must be
 // held.
-func (n *Node) countLocked(maxAge time.Duration) *revocation.Census {
+func (n *Node) censusLocked(maxAge time.Duration) *revocation.Census {
 	cache := &n.census
 	mono := n.cfg.Clock.Mono()
-	if last := cache.last.Load(); last != nil && mono-cache.counted < maxAge {
+	if last := cache.last.Load(); last != nil && mono-cache.countedAt < maxAge {
 		return last
 	}
 
 	now := n.Now()
-	c := n.table.Census(now, now+endingSoon.Milliseconds())
-	cache.counted = mono
+	c := n.table.Census(now, now+expiryWarningWindow.Milliseconds())
+	cache.countedAt = mono
 	cache.records, _ = n.table.Size()
 	cache.last.Store(&c)
 	return &c

@@ -44,7 +44,7 @@ func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
 	}
 	check := func(when string, soon, warnings int) {
 		t.Helper()
-		n.count()
+		n.refreshCensus()
 		if got := n.Status().Census.BlocksEnding; got != soon {
 			t.Errorf("%s: Census.BlocksEnding = %d, want %d", when, got, soon)
 		}
@@ -59,7 +59,7 @@ func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
 	// A second block is counted only by the next census.
 	block("another", time.Hour)
 	check("right after the second block", 1, 1)
-	c.Advance(censusEvery - time.Second)
+	c.Advance(censusInterval - time.Second)
 	n.tick()
 	check("a second before the next census", 1, 1)
 	c.Advance(time.Second)
@@ -96,7 +96,7 @@ func TestRecountScansAtMostOnceASecond(t *testing.T) {
 		t.Errorf("records within the same second = %d, want the cached 0", got)
 	}
 
-	c.Advance(recountEvery)
+	c.Advance(minRecountInterval)
 	n.tick()
 	if got := live(); got != 3 {
 		t.Errorf("records a second later = %d, want 3", got)

@@ -27,9 +27,9 @@ const (
 type tokenStats struct {
 	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
 	all     *revocation.Seen // with those reports
-	// The kinds of tokens that were checked, and that were rotated, since the last tick. The first token of each kind
+	// The checkedKinds of tokens that were checked, and that were rotated, since the last tick. The first token of each kind
 	// is always added to the statistics.
-	kinds, rotated revocation.Variety
+	checkedKinds, rotatedKinds revocation.Variety
 
 	mu        sync.Mutex // guards reporters
 	reporters []reporter // one per limited credential, the most recently heard last
@@ -43,7 +43,7 @@ type reporter struct {
 
 // reportedBy returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if
 // necessary.
-func (s *tokenStats) of(name string) *revocation.Seen {
+func (s *tokenStats) reportedBy(name string) *revocation.Seen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := reporter{name, revocation.NewSeen()}
@@ -104,7 +104,7 @@ func (n *Node) Learn(r Report, limited string) {
 	now := n.Now()
 	to := n.seen.trusted
 	if limited != "" {
-		to = n.seen.of(limited)
+		to = n.seen.reportedBy(limited)
 	}
 	n.seen.all.Merge(policy, r.Seen, now)
 	n.seen.all.Merge(policy, r.Hearsay, now)
@@ -121,7 +121,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 		trusted, all uint64
 	}
 	var lastReport map[string]state
-	return m.n.every(ctx, tickEvery, func() {
+	return m.n.every(ctx, tickInterval, func() {
 		trusted, all := m.n.seen.trusted.Version(), m.n.seen.all.Version()
 		if all == 0 {
 			return

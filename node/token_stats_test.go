@@ -12,7 +12,7 @@ import (
 
 // logoutMatchesNoToken reports whether n, going by the tokens that it knows of, says that a logout of user 7 would
 // match no token.
-func isVoid(t *testing.T, n *Node) bool {
+func logoutMatchesNoToken(t *testing.T, n *Node) bool {
 	t.Helper()
 	place, err := n.Policy().Find(revocation.Who{User: revocation.String("7")})
 	if err != nil {
@@ -59,18 +59,18 @@ func TestNodesShareTokenStatistics(t *testing.T) {
 
 		// a sees a token without a user before b joins.
 		a := startNode("a")
-		a.Check(parsed(t, `{"ID":7,"iat":%d}`, time.Now().Unix()))
+		a.Check(parseClaimsf(t, `{"ID":7,"iat":%d}`, time.Now().Unix()))
 		b := startNode("b")
 		m.link("a", "b")
 		m.until("b is ready", func() bool { return b.caughtUp.Load() })
-		if !isVoid(t, b) {
+		if !logoutMatchesNoToken(t, b) {
 			t.Error("b is ready and expects a logout to match, want it to know that the tokens name no user")
 		}
 
 		// a sees a token with a user later.
-		a.Check(parsed(t, `{"sub":7,"iat":%d}`, time.Now().Unix()))
+		a.Check(parseClaimsf(t, `{"sub":7,"iat":%d}`, time.Now().Unix()))
 		time.Sleep(time.Second) // virtual time, in which a shares what it has seen
-		if isVoid(t, b) {
+		if logoutMatchesNoToken(t, b) {
 			t.Error("b says that a logout matches no token, want it to know that some tokens name a user")
 		}
 	})
@@ -79,20 +79,20 @@ func TestNodesShareTokenStatistics(t *testing.T) {
 // A busy node samples few of its checks, but still notices the first token of a new kind. Otherwise it would report
 // that a valid logout matches no token.
 func TestBusyNodeSeesRareKindOfToken(t *testing.T) {
-	n := oneFlagNode(t, 0)
-	withoutUser := parsed(t, `{"scope":"x","iat":%d}`, start.Unix())
-	for range 10 * sampledAtOnce {
+	n := nodeWithStatedLifetime(t, 0)
+	withoutUser := parseClaimsf(t, `{"scope":"x","iat":%d}`, start.Unix())
+	for range 10 * sampleBurst {
 		n.Check(withoutUser)
 	}
-	n.Check(parsed(t, `{"scope":"x","sub":1,"iat":%d}`, start.Unix()))
-	if isVoid(t, n) {
+	n.Check(parseClaimsf(t, `{"scope":"x","sub":1,"iat":%d}`, start.Unix()))
+	if logoutMatchesNoToken(t, n) {
 		t.Error("the node says that a logout matches no token, although it has checked a token with a user")
 	}
 }
 
 // The node stores the reports of at most maxReporters limited credentials, and passes none of them on as trusted.
 func TestLimitedReportersAreBoundedAndUntrusted(t *testing.T) {
-	n := oneFlagNode(t, 0)
+	n := nodeWithStatedLifetime(t, 0)
 	for i := range 3 * maxReporters {
 		n.Learn(Report{Seen: []byte(`{"":{}}`)}, fmt.Sprint(i))
 	}

@@ -48,7 +48,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 
 	progress := newWriteProgress(len(requests), refused)
 	if o.IdempotencyKey != "" {
-		progress.answer = new(retryState)
+		progress.retry = new(retryState)
 	}
 	if len(refused) == len(requests) { // all refused, so there is nothing to cache for an idempotency key
 		n.counts.count(progress.results)
@@ -56,8 +56,8 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	}
 
 	var receipt Receipt
-	var lost []planned
-	for attempt := range 1 + maxRestamps {
+	var lost []plannedRequest
+	for attempt := range 1 + maxRewrites {
 		next, err := n.writeOnce(ctx, requests, progress, o)
 		if attempt > 0 && errors.Is(err, admission.ErrLate) {
 			// The caller's deadline has passed. It may have retried at another node and then made the opposite
@@ -74,7 +74,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		receipt, err = n.replicator.confirm(ctx, progress.needs, o.Ack, o.AckTimeout)
 		if !o.NoAfter {
 			receipt.After = n.consistencyToken(receipt.Positions)
-			progress.answer.repeat(&receipt)
+			progress.retry.reuseToken(&receipt)
 		}
 		if err != nil {
 			return progress.results, receipt, err
@@ -83,7 +83,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 
 		lost = n.superseded(progress)
 		if len(lost) == 0 {
-			progress.answer.give()
+			progress.retry.setSucceeded()
 			return progress.results, receipt, nil
 		}
 
@@ -148,9 +148,9 @@ func (n *Node) write(
 		return writeProgress{}, err
 	}
 
-	w := &pendingWrite{node: n, done: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
-	w.by = o.Writer
-	w.code = o.Confirmation
+	w := &pendingWrite{node: n, progress: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
+	w.writer = o.Writer
+	w.confirmation = o.Confirmation
 	w.ack = o.Ack
 	if o.Bulk {
 		w.lane = replication.Bulk
@@ -167,37 +167,37 @@ func (n *Node) write(
 	}
 	o.Timing.durable()
 
-	if !progress.again {
-		n.counts.count(w.done.results)
+	if !progress.isRewrite {
+		n.counts.count(w.progress.results)
 	}
-	return w.done, nil
+	return w.progress, nil
 }
 
 // pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
 type pendingWrite struct {
-	node    *Node
-	reading clock.Reading    // taken once, so that all requests of the call have the same "now"
-	ticket  admission.Ticket // the room that is reserved for the staged records, until release
-	by      *Writer          // may be nil
-	code    string           // see [WriteOptions.Confirmation]
-	done    writeProgress
-	plans   []planned            // the group of up to revocation.MaxRun requests that is being prepared
-	records []revocation.Record  // the records of those plans
-	staged  []stagedRecord       // the admitted records of all groups, which commit writes
-	encoded []replication.Record // staged, encoded for the journal and the peers
-	lane    replication.Lane     // the priority of replication: urgent or bulk
-	ack     Ack                  // the acknowledgement level that the caller will wait for
-	renames bool                 // the records are in the table already, and only get new sequence numbers
-	relaxes bool                 // a record can make a check accept a token that it rejects now
-	first   replication.Dot      // the dot of staged[0]; the other records have the following ones
-	durable chan error           // receives the result of the commit once: see [replicator.commit]
+	node         *Node
+	reading      clock.Reading    // taken once, so that all requests of the call have the same "now"
+	ticket       admission.Ticket // the room that is reserved for the staged records, until release
+	writer       *Writer          // may be nil
+	confirmation string           // see [WriteOptions.Confirmation]
+	progress     writeProgress
+	plans        []plannedRequest     // the group of up to revocation.MaxRun requests that is being prepared
+	records      []revocation.Record  // the records of those plans
+	staged       []stagedRecord       // the admitted records of all groups, which commit writes
+	encoded      []replication.Record // staged, encoded for the journal and the peers
+	lane         replication.Lane     // the priority of replication: urgent or bulk
+	ack          Ack                  // the acknowledgement level that the caller will wait for
+	renames      bool                 // the records are in the table already, and only get new sequence numbers
+	relaxes      bool                 // a record can make a check accept a token that it rejects now
+	firstDot     replication.Dot      // the dot of staged[0]; the other records have the following ones
+	durable      chan error           // receives the result of the commit once: see [replicator.commit]
 
-	holdsRing bool // the write holds the read lock ringState.writes
-	sent      bool // the replicator has taken the write over, and will call release
+	holdsRing  bool // the write holds the read lock ringState.writes
+	handedOver bool // the replicator has taken the write over, and will call release
 
 	// inline is the storage of plans and records for the common call with one request, which saves allocations.
-	one struct {
-		plan   [1]planned
+	inline struct {
+		plan   [1]plannedRequest
 		record [1]revocation.Record
 	}
 	quotas journal.Batch // the quota counters that the write has changed
@@ -213,7 +213,7 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 	// staged has no inline storage in w: results point into it, and must not keep w's claim values alive.
 	w.staged = make([]stagedRecord, 0, len(requests))
 	if len(requests) == 1 {
-		w.plans, w.records = w.one.plan[:0], w.one.record[:0]
+		w.plans, w.records = w.inline.plan[:0], w.inline.record[:0]
 	} else {
 		buffer := planBuffers.Get().(*planBuffer)
 		defer buffer.free()
@@ -226,13 +226,13 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 		for i := range w.plans {
 			p := &w.plans[i]
 			if stored, covered, err := w.cover(p); err != nil {
-				w.done.results[p.request].Err = err
+				w.progress.results[p.request].Err = err
 			} else if covered {
 				w.accept(p, &stored, OutcomeCovered)
 			} else if err := w.admit(p); err != nil {
-				w.done.results[p.request].Err = err
+				w.progress.results[p.request].Err = err
 			} else {
-				w.accept(p, p.main(), OutcomeRevoked)
+				w.accept(p, p.mainRecord(), OutcomeRevoked)
 			}
 		}
 	}
@@ -267,20 +267,20 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 
 	var prefetch [revocation.MaxRun]revocation.Fingerprint
 	for i := first; i < min(first+revocation.MaxRun, len(requests)); i++ {
-		result := &w.done.results[i]
+		result := &w.progress.results[i]
 		if result.decided() {
 			continue
 		}
 
-		w.plans = append(w.plans, planned{request: i})
+		w.plans = append(w.plans, plannedRequest{request: i})
 		last := len(w.plans) - 1
 		p := &w.plans[last]
-		p.plan, result.Err = w.node.plan(requests[i], w.by, w.reading)
+		p.plan, result.Err = w.node.plan(requests[i], w.writer, w.reading)
 		if p.plan.AlreadyExpired {
 			result.Outcome = OutcomeAlreadyExpired
 		}
 		if result.Err == nil && p.plan.Effect != "" {
-			result.Err = w.ticket.ConfirmWithdrawal(&requests[i], p.plan.Effect, w.code)
+			result.Err = w.ticket.ConfirmWithdrawal(&requests[i], p.plan.Effect, w.confirmation)
 		}
 		if result.decided() {
 			w.plans = w.plans[:last]
@@ -292,7 +292,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 			w.records = append(w.records, table.Record(rev))
 		}
 		p.records = w.records[from:]
-		prefetch[last] = p.main().Fingerprint
+		prefetch[last] = p.mainRecord().Fingerprint
 	}
 
 	table.Ahead(prefetch[:len(w.plans)])
@@ -300,7 +300,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 
 // cover reports whether the table already covers the plan, so that writing it would change nothing, and returns the
 // table's record for the request. It first gives a block or unblock its timestamp.
-func (w *pendingWrite) cover(p *planned) (stored revocation.Record, covered bool, err error) {
+func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, covered bool, err error) {
 	table := w.node.table
 	p.stamp, err = table.StampPlan(p.plan, p.records, w.latestStamp(p.records), w.now(), w.reading.Wall.UnixMilli())
 	if err != nil {
@@ -320,7 +320,7 @@ func (w *pendingWrite) cover(p *planned) (stored revocation.Record, covered bool
 		allCovered = allCovered && covered
 
 		if covered && rev.IsPart() {
-			w.done.needs = append(w.done.needs, replication.Dot(dot))
+			w.progress.needs = append(w.progress.needs, replication.Dot(dot))
 			continue
 		} else if allCovered {
 			coveringDots = append(coveringDots, replication.Dot(dot))
@@ -335,7 +335,7 @@ func (w *pendingWrite) cover(p *planned) (stored revocation.Record, covered bool
 
 	// A covered write stores nothing, but waits until the records that cover it are acknowledged.
 	if allCovered {
-		w.done.needs = append(w.done.needs, coveringDots...)
+		w.progress.needs = append(w.progress.needs, coveringDots...)
 	}
 	return stored, allCovered, nil
 }
@@ -360,7 +360,7 @@ func (w *pendingWrite) latestStamp(records []revocation.Record) (latest int64) {
 const maxStaged = 1 << 16
 
 // admit reserves capacity for the records of a plan, or returns the limit that they would exceed.
-func (w *pendingWrite) admit(p *planned) error {
+func (w *pendingWrite) admit(p *plannedRequest) error {
 	if len(w.staged)+len(p.records) > maxStaged {
 		return &revocation.FieldError{
 			Field: "items", Kind: "too_large", ValueKind: "array",
@@ -378,14 +378,14 @@ func (w *pendingWrite) admit(p *planned) error {
 
 // accept stores the result of a plan, and stages its records unless it is covered. inForce is the record that the table
 // holds or will hold.
-func (w *pendingWrite) accept(p *planned, inForce *revocation.Record, outcome Outcome) {
-	main := p.main()
-	result := &w.done.results[p.request]
+func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, outcome Outcome) {
+	main := p.mainRecord()
+	result := &w.progress.results[p.request]
 	*result = Result{
 		Outcome:     outcome,
 		UsableAfter: p.plan.UsableAfter,
 		Fingerprint: main.Fingerprint,
-		also:        p.also(),
+		equivalents: p.equivalentFingerprints(),
 		Rule: revocation.Rule{
 			Class: main.Class, Reason: main.Reason, ExpiresAt: inForce.ExpiresAt, Value: inForce.Value,
 		},
@@ -449,7 +449,7 @@ func (w *pendingWrite) release(failed bool) {
 
 // abandon releases the write as failed, unless the replicator has taken it over. So it can be deferred.
 func (w *pendingWrite) abandon() {
-	if !w.sent {
+	if !w.handedOver {
 		w.release(true)
 	}
 }

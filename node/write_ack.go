@@ -67,7 +67,7 @@ func (r *replicator) confirm(
 
 	// The level may have been reached already, as it always has with AckLocal.
 	r.mu.Lock()
-	onStack := ackWaiter{needs: latest(needs), level: r.level(asked)}
+	onStack := ackWaiter{needs: lastPerOrigin(needs), level: r.resolveAck(asked)}
 	if onStack.level > AckLocal {
 		onStack.barriers = make(map[string][]replication.VectorEntry)
 	}
@@ -82,7 +82,7 @@ func (r *replicator) confirm(
 	w.done = make(chan struct{})
 	r.ackWaiters = append(r.ackWaiters, w)
 	for _, d := range w.needs {
-		r.stepLocked(replication.Await{Dot: d, For: r.wait(w.level)})
+		r.stepLocked(replication.Await{Dot: d, For: r.waitForAck(w.level)})
 	}
 	r.mu.Unlock()
 
@@ -117,7 +117,7 @@ func (r *replicator) confirm(
 
 // lastPerOrigin reduces dots to the highest one of each origin. Waiting for these is enough, because a node
 // acknowledges an origin's records in order.
-func latest(dots []replication.Dot) []replication.Dot {
+func lastPerOrigin(dots []replication.Dot) []replication.Dot {
 	if len(dots) < 2 {
 		return dots
 	}
@@ -136,7 +136,7 @@ func latest(dots []replication.Dot) []replication.Dot {
 // resolveAck returns the acknowledgement level for a write that asked for the given one. The default is a quorum,
 // unless there are known to be fewer than three voters, where a quorum would not survive one failure. r.mu must be
 // held.
-func (r *replicator) level(asked Ack) Ack {
+func (r *replicator) resolveAck(asked Ack) Ack {
 	switch {
 	case asked != AckDefault:
 		return asked
@@ -153,8 +153,8 @@ func (r *replicator) awaitsVoters() bool {
 }
 
 // waitForAck converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
-func (r *replicator) wait(asked Ack) replication.Wait {
-	switch r.level(asked) {
+func (r *replicator) waitForAck(asked Ack) replication.Wait {
+	switch r.resolveAck(asked) {
 	case AckAll:
 		return replication.WaitAll
 	case AckQuorum:
@@ -208,7 +208,7 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 		if acked[name] < len(w.needs) {
 			delete(w.barriers, name) // the node may have crashed, and lost records that its barrier has
 		}
-		confirmed := self && durableHere || !self && acked[name] == len(w.needs) && r.seen(w, name)
+		confirmed := self && durableHere || !self && acked[name] == len(w.needs) && r.caughtUpWith(w, name)
 		if !confirmed {
 			receipt.Unconfirmed = append(receipt.Unconfirmed, name)
 			continue
@@ -232,7 +232,7 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 
 // caughtUpWith reports whether this node holds every record that the named node held when it acknowledged w. This is
 // tracked per node, because the last records of a failed node may never arrive. r.mu must be held.
-func (r *replicator) seen(w *ackWaiter, name string) bool {
+func (r *replicator) caughtUpWith(w *ackWaiter, name string) bool {
 	if w.level <= AckLocal {
 		return true
 	}

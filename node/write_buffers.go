@@ -8,7 +8,7 @@ import (
 
 // plannedRequest is a request with its plan and records. The last record is the requested one. The others are
 // auxiliary, such as exemptions and equivalent forms of the match (1 and "1").
-type planned struct {
+type plannedRequest struct {
 	request int // index in the call
 	plan    revocation.Plan
 	records []revocation.Record // records[i] is the encoding of plan.Revocations[i]
@@ -16,7 +16,7 @@ type planned struct {
 }
 
 // mainRecord returns the record that the request asked for.
-func (p *planned) main() *revocation.Record { return &p.records[len(p.records)-1] }
+func (p *plannedRequest) mainRecord() *revocation.Record { return &p.records[len(p.records)-1] }
 
 // stagedRecord is a record that waits for its commit, with the [revocation.Shape] that the table needs to look it up.
 type stagedRecord struct {
@@ -27,7 +27,7 @@ type stagedRecord struct {
 // planBuffer holds the plans of a group of requests while they are prepared. Buffers are pooled, because reused memory
 // is likely to be in the CPU cache.
 type planBuffer struct {
-	plans   [revocation.MaxRun]planned
+	plans   [revocation.MaxRun]plannedRequest
 	records [revocation.MaxRun]revocation.Record
 }
 

@@ -75,15 +75,15 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 	case len(r.backlog) > 0:
 		return fmt.Errorf("%w: %w", ErrBusy, journal.ErrBusy)
 	case w.relaxes:
-		w.sent = true
+		w.handedOver = true
 		r.writeAhead(w)
 		return nil
 	}
 
-	if err := r.number(w); err != nil {
+	if err := r.assignDots(w); err != nil {
 		return err
 	}
-	w.sent = true
+	w.handedOver = true
 	r.apply(w)
 	return nil
 }
@@ -94,7 +94,7 @@ func (r *replicator) writeAhead(w *pendingWrite) {
 	b := newRecordBatch(&replication.JournalWrite{Records: w.encoded, Dots: make([]replication.Dot, len(w.staged))})
 	b.User.(*recordWrite).then = func(err error) {
 		if err == nil {
-			err = r.number(w)
+			err = r.assignDots(w)
 		}
 		if err != nil {
 			w.release(true)
@@ -109,7 +109,7 @@ func (r *replicator) writeAhead(w *pendingWrite) {
 
 // assignDots gives the records of w consecutive dots. It starts a new origin if this run has none in the lane of w, or
 // if that has too few sequence numbers left. r.mu must be held.
-func (r *replicator) number(w *pendingWrite) error {
+func (r *replicator) assignDots(w *pendingWrite) error {
 	last := &r.own[w.lane]
 	if r.ended {
 		return ErrNotReady
@@ -126,7 +126,7 @@ func (r *replicator) number(w *pendingWrite) error {
 		*last = replication.MakeDot(index, 0)
 	}
 
-	w.first = *last + 1
+	w.firstDot = *last + 1
 	*last += replication.Dot(len(w.staged))
 	return nil
 }
@@ -139,7 +139,7 @@ func (r *replicator) apply(w *pendingWrite) {
 	n := r.n
 	now := r.n.Now()
 	event := replication.Written{
-		Index: w.first.Index(), First: w.first.Number(), Records: w.encoded, Wait: r.wait(w.ack),
+		Index: w.firstDot.Index(), First: w.firstDot.Number(), Records: w.encoded, Wait: r.waitForAck(w.ack),
 	}
 
 	var mergeErr error
@@ -149,7 +149,7 @@ func (r *replicator) apply(w *pendingWrite) {
 		}
 
 		staged := &w.staged[i]
-		dot := uint64(w.first) + uint64(i)
+		dot := uint64(w.firstDot) + uint64(i)
 		if _, err := n.table.Define(staged.shape, staged.record.RetainUntil(), now, revocation.Unbound); err != nil {
 			mergeErr = err
 			continue
@@ -183,7 +183,7 @@ func (r *replicator) apply(w *pendingWrite) {
 		w.durable <- mergeErr
 		return
 	}
-	w.done.needs = append(w.done.needs, w.first+replication.Dot(len(w.staged)-1)) // acks are cumulative
+	w.progress.needs = append(w.progress.needs, w.firstDot+replication.Dot(len(w.staged)-1)) // acks are cumulative
 	r.awaitDisk(w)
 }
 
@@ -207,7 +207,7 @@ type diskWaiter struct {
 // the disk. It does not block. r.mu must be held.
 func (r *replicator) awaitDisk(w *pendingWrite) {
 	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
-	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.done.needs, pending) {
+	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.progress.needs, pending) {
 		w.durable <- nil
 		return
 	}

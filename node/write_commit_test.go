@@ -18,7 +18,7 @@ import (
 
 // slowDiskCluster is a cluster of the nodes a and b in virtual time. The test can make the disk of a hang. b has no
 // disk.
-type slowWriter struct {
+type slowDiskCluster struct {
 	*mesh
 	t   *testing.T
 	fs  *hangingFS // the disk of a
@@ -26,10 +26,10 @@ type slowWriter struct {
 }
 
 // withSlowDisk runs test as a subtest with a new slowDiskCluster, once that is ready.
-func withSlowWriter(t *testing.T, name string, test func(*testing.T, *slowWriter)) {
+func withSlowDisk(t *testing.T, name string, test func(*testing.T, *slowDiskCluster)) {
 	t.Run(name, func(t *testing.T) {
 		inVirtualTime(t, func(t *testing.T) {
-			s := &slowWriter{t: t, fs: &hangingFS{FS: journal.OS(), thaw: make(chan error)}}
+			s := &slowDiskCluster{t: t, fs: &hangingFS{FS: journal.OS(), thaw: make(chan error)}}
 			s.cfg = Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: s.fs, Cluster: &ClusterConfig{}}
 			s.mesh = newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")
 			defer close(s.fs.thaw)
@@ -48,7 +48,7 @@ func withSlowWriter(t *testing.T, name string, test func(*testing.T, *slowWriter
 
 // startWrite starts a write at a, and returns once it has finished or is blocked. The channel receives the error of the
 // call or of its request.
-func (s *slowWriter) begin(ctx context.Context, r revocation.Request, o WriteOptions) <-chan error {
+func (s *slowDiskCluster) startWrite(ctx context.Context, r revocation.Request, o WriteOptions) <-chan error {
 	a := s.nodes["a"]
 	result := make(chan error, 1)
 	go func() {
@@ -63,7 +63,7 @@ func (s *slowWriter) begin(ctx context.Context, r revocation.Request, o WriteOpt
 }
 
 // copyDisk returns a copy of a's data directory, as a crash at this moment would leave it.
-func (s *slowWriter) image() string {
+func (s *slowDiskCluster) copyDisk() string {
 	dir := s.t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(s.cfg.Dir)); err != nil {
 		s.t.Fatalf("os.CopyFS: %v", err)
@@ -72,7 +72,7 @@ func (s *slowWriter) image() string {
 }
 
 // replay returns a node that has read the journal in dir and has met no peer, so it knows only what is on that disk.
-func (s *slowWriter) replayed(dir string) *Node {
+func (s *slowDiskCluster) replay(dir string) *Node {
 	n, err := New(Config{Name: "a", Dir: dir, Key: testKey, Clock: newRuntimeClock(), Cluster: &ClusterConfig{}})
 	if err != nil {
 		s.t.Fatalf("New: %v", err)
@@ -85,7 +85,7 @@ func (s *slowWriter) replayed(dir string) *Node {
 }
 
 // wantEverywhere fails the test unless a check of c has the given status on both nodes.
-func (s *slowWriter) wantEverywhere(c *revocation.Claims, want revocation.Status) {
+func (s *slowDiskCluster) wantEverywhere(c *revocation.Claims, want revocation.Status) {
 	s.t.Helper()
 	for name, n := range s.nodes {
 		if got := n.Check(c).Status; got != want {
@@ -100,13 +100,13 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 	t.Parallel()
 	for _, op := range []string{"write", "fsync"} {
 		for _, result := range []error{nil, errInjected} {
-			withSlowWriter(t, fmt.Sprint(op, " ends with ", result), func(t *testing.T, s *slowWriter) {
+			withSlowDisk(t, fmt.Sprint(op, " ends with ", result), func(t *testing.T, s *slowDiskCluster) {
 				// Four calls write the same revocation while the disk hangs.
 				s.fs.hangs.Store(op)
 				var calls []<-chan error
 				for _, level := range []Ack{AckLocal, AckLocal, AckQuorum, AckAll} {
 					o := WriteOptions{Ack: level, AckTimeout: 1}
-					calls = append(calls, s.begin(t.Context(), deny(t, "x"), o))
+					calls = append(calls, s.startWrite(t.Context(), deny(t, "x"), o))
 				}
 				s.wantEverywhere(claimsAt(t, start, "x"), revocation.Revoked)
 				time.Sleep(time.Second) // virtual time, in which a call that does not wait would return
@@ -135,11 +135,11 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 
 				// A retry succeeds at once, and then the record is on disk, even if the first attempt failed.
 				began := time.Now()
-				wantDone(t, "the retry", as(t, s.nodes["a"], nil, deny(t, "x")), OutcomeCovered)
+				wantOutcome(t, "the retry", writeAs(t, s.nodes["a"], nil, deny(t, "x")), OutcomeCovered)
 				if waited := time.Since(began); waited > 0 {
 					t.Errorf("the retry waited %s for a timer, want no wait", waited)
 				}
-				if s.replayed(s.image()).Check(claimsAt(t, start, "x")).Status != revocation.Revoked {
+				if s.replay(s.copyDisk()).Check(claimsAt(t, start, "x")).Status != revocation.Revoked {
 					t.Error("the revocation was acknowledged, but is not on disk")
 				}
 			})
@@ -152,16 +152,16 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 func TestCrashedNodeGetsItsUnsyncedRecordBack(t *testing.T) {
 	t.Parallel()
 	for before := range 3 {
-		withSlowWriter(t, fmt.Sprint(before, " writes before"), func(t *testing.T, s *slowWriter) {
+		withSlowDisk(t, fmt.Sprint(before, " writes before"), func(t *testing.T, s *slowDiskCluster) {
 			for i := range before {
 				write(t, s.nodes["a"], deny(t, fmt.Sprint(i)))
 			}
 
 			// Copy the disk while the write hangs.
 			s.fs.hangs.Store("write")
-			s.begin(t.Context(), deny(t, "lost"), WriteOptions{})
-			crashed := s.image()
-			if s.replayed(s.image()).Check(claimsAt(t, start, "lost")).Status == revocation.Revoked {
+			s.startWrite(t.Context(), deny(t, "lost"), WriteOptions{})
+			crashed := s.copyDisk()
+			if s.replay(s.copyDisk()).Check(claimsAt(t, start, "lost")).Status == revocation.Revoked {
 				t.Fatal("the copy of the disk has the record, but the test needs it to be lost")
 			}
 			s.fs.thaw <- nil
@@ -174,10 +174,10 @@ func TestCrashedNodeGetsItsUnsyncedRecordBack(t *testing.T) {
 			s.until("a has caught up", s.nodes["a"].available)
 			s.wantEverywhere(claimsAt(t, start, "lost"), revocation.Revoked)
 
-			if err := <-s.begin(t.Context(), deny(t, "lost"), WriteOptions{Ack: AckAll}); err != nil {
+			if err := <-s.startWrite(t.Context(), deny(t, "lost"), WriteOptions{Ack: AckAll}); err != nil {
 				t.Fatalf("Write(retry) = %v, want no error", err)
 			}
-			if s.replayed(s.image()).Check(claimsAt(t, start, "lost")).Status != revocation.Revoked {
+			if s.replay(s.copyDisk()).Check(claimsAt(t, start, "lost")).Status != revocation.Revoked {
 				t.Error("the revocation was acknowledged, but is not on disk")
 			}
 		})
@@ -188,19 +188,19 @@ func TestCrashedNodeGetsItsUnsyncedRecordBack(t *testing.T) {
 // record on disk proves nothing about the earlier ones, because their write may have failed.
 func TestVersionVectorStopsAtGapInOwnRecords(t *testing.T) {
 	t.Parallel()
-	withSlowWriter(t, "crash before the backfill", func(t *testing.T, s *slowWriter) {
+	withSlowDisk(t, "crash before the backfill", func(t *testing.T, s *slowDiskCluster) {
 		// The disk takes records 1 and 3, and refuses record 2.
 		write(t, s.nodes["a"], deny(t, "1"))
 		s.fs.hangs.Store("write")
-		s.begin(t.Context(), deny(t, "2"), WriteOptions{})
-		behind := s.begin(t.Context(), deny(t, "3"), WriteOptions{})
+		s.startWrite(t.Context(), deny(t, "2"), WriteOptions{})
+		behind := s.startWrite(t.Context(), deny(t, "3"), WriteOptions{})
 		s.fs.thaw <- errInjected
 		if err := <-behind; !errors.Is(err, journal.ErrDisk) {
 			t.Errorf("Write(queued behind the failed one) = %v, want ErrDisk", err)
 		}
 		synctest.Wait()
 
-		n := s.replayed(s.image())
+		n := s.replay(s.copyDisk())
 		for jti, want := range map[string]bool{"1": true, "2": false, "3": true} {
 			if got := n.Check(claimsAt(t, start, jti)).Status; (got == revocation.Revoked) != want {
 				t.Fatalf("Check(%s) after the restart = %s, want revoked: %v", jti, got, want)
@@ -228,7 +228,7 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 		"withdrawal":    {deny(t, "1"), revocation.Request{Action: revocation.Withdraw, Match: tokenID}},
 	} {
 		for _, result := range []error{nil, errInjected} {
-			withSlowWriter(t, fmt.Sprint(name, ", the fsync ends with ", result), func(t *testing.T, s *slowWriter) {
+			withSlowDisk(t, fmt.Sprint(name, ", the fsync ends with ", result), func(t *testing.T, s *slowDiskCluster) {
 				write(t, s.nodes["a"], c.rule)
 				time.Sleep(time.Second) // virtual time, so that the rule is replicated and is older than the relaxation
 				allRecords := func() string {
@@ -247,7 +247,7 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 				// While the fsync hangs, nothing changes, and the caller gives up.
 				s.fs.hangs.Store("fsync")
 				ctx, cancel := context.WithCancel(t.Context())
-				call := s.begin(ctx, c.relaxation, WriteOptions{})
+				call := s.startWrite(ctx, c.relaxation, WriteOptions{})
 				if allRecords() != before {
 					t.Error("the tables changed before the write was durable, want no change")
 				}
@@ -270,18 +270,18 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 // A write that is refused with ErrBusy, because the queue of the disk is full, takes effect on no node, not even later.
 func TestBusyWriteHasNoEffect(t *testing.T) {
 	t.Parallel()
-	withSlowWriter(t, "a full queue", func(t *testing.T, s *slowWriter) {
+	withSlowDisk(t, "a full queue", func(t *testing.T, s *slowDiskCluster) {
 		// Fill the queue of the hanging disk.
 		r := s.nodes["a"].replicator
 		s.fs.hangs.Store("write")
-		s.begin(t.Context(), deny(t, "first"), WriteOptions{})
+		s.startWrite(t.Context(), deny(t, "first"), WriteOptions{})
 		r.mu.Lock()
 		for len(r.backlog) == 0 {
 			r.enqueue(newRecordBatch(new(replication.JournalWrite)))
 		}
 		r.mu.Unlock()
 
-		err := <-s.begin(t.Context(), deny(t, "refused"), WriteOptions{})
+		err := <-s.startWrite(t.Context(), deny(t, "refused"), WriteOptions{})
 		if !errors.Is(err, ErrBusy) || errors.Is(err, admission.ErrPending) {
 			t.Errorf("Write = %v, want ErrBusy without ErrPending", err)
 		}
@@ -296,10 +296,10 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 // and a client refuses a filter that covers less than its last one.
 func TestFilterCoversOnlyDurableRecords(t *testing.T) {
 	t.Parallel()
-	withSlowWriter(t, "during an fsync", func(t *testing.T, s *slowWriter) {
+	withSlowDisk(t, "during an fsync", func(t *testing.T, s *slowDiskCluster) {
 		write(t, s.nodes["a"], deny(t, "durable"))
 		s.fs.hangs.Store("fsync")
-		s.begin(t.Context(), deny(t, "sent"), WriteOptions{})
+		s.startWrite(t.Context(), deny(t, "sent"), WriteOptions{})
 
 		f, err := s.nodes["a"].Filter(t.Context(), 0)
 		if err != nil || len(f.Origins) != 1 || f.Origins[0].Number != 1 {
@@ -325,10 +325,10 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 		{"a late unblock", unblock, block, true, ErrSuperseded, revocation.Revoked},
 		{"a block whose caller waits", block, unblock, false, nil, revocation.Revoked},
 	} {
-		withSlowWriter(t, c.name, func(t *testing.T, s *slowWriter) {
+		withSlowDisk(t, c.name, func(t *testing.T, s *slowDiskCluster) {
 			var late atomic.Bool
 			s.fs.hangs.Store("fsync")
-			call := s.begin(admission.WithLate(t.Context(), late.Load), c.slow, WriteOptions{})
+			call := s.startWrite(admission.WithLate(t.Context(), late.Load), c.slow, WriteOptions{})
 			late.Store(c.late)
 			time.Sleep(time.Second) // virtual time, so that next gets a later timestamp
 			write(t, s.nodes["b"], c.next)
@@ -348,7 +348,7 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 // write, which would then wait in vain.
 func TestRecordBehindGapCoversNothing(t *testing.T) {
 	t.Parallel()
-	withSlowWriter(t, "a retry", func(t *testing.T, s *slowWriter) {
+	withSlowDisk(t, "a retry", func(t *testing.T, s *slowDiskCluster) {
 		a := s.nodes["a"]
 		write(t, s.nodes["b"], deny(t, "before the gap"))
 		synctest.Wait()
@@ -365,7 +365,7 @@ func TestRecordBehindGapCoversNothing(t *testing.T) {
 			t.Fatalf("Merge: %v", err)
 		}
 
-		if err := <-s.begin(t.Context(), deny(t, "x"), WriteOptions{Ack: AckAll}); err != nil {
+		if err := <-s.startWrite(t.Context(), deny(t, "x"), WriteOptions{Ack: AckAll}); err != nil {
 			t.Errorf("Write(the same revocation, AckAll) = %v, want no error", err)
 		}
 	})

@@ -32,17 +32,17 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 		return Rehearsal{}, err
 	}
 
-	out := Rehearsal{Result: w.done.results[0]}
+	out := Rehearsal{Result: w.progress.results[0]}
 	if out.Err != nil || out.Outcome == OutcomeAlreadyExpired {
 		return Rehearsal{Result: Result{Outcome: out.Outcome}}, out.Err
 	}
 
 	p := &w.plans[0]
 	now := w.now()
-	out.Checks = n.dryRuns.recent.Catch(p.plan, now-sampledFor.Milliseconds())
+	out.Checks = n.dryRuns.recent.Catch(p.plan, now-sampleMaxAge.Milliseconds())
 	out.ShapeLive, _ = n.table.Admits(p.plan.Main().Shape, now, revocation.Admin)
 	if out.ShapeLive {
-		out.ShapeRecords, out.ShapeRecordsEstimated = n.countShape(*p.main(), now)
+		out.ShapeRecords, out.ShapeRecordsEstimated = n.countShape(*p.mainRecord(), now)
 	}
 	return out, nil
 }
@@ -55,14 +55,14 @@ func (n *Node) Foresee(r revocation.Request, by *Writer) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return w.done.results[0], w.done.results[0].Err
+	return w.progress.results[0], w.progress.results[0].Err
 }
 
 // dryRun takes the steps of a write up to the commit. The caller must call abandon on the result, even after an
 // error.
 func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
-	w := &pendingWrite{node: n, done: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true)}
-	w.by = by
+	w := &pendingWrite{node: n, progress: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true)}
+	w.writer = by
 	err := n.writable()
 	if err == nil {
 		err = n.gate.Rehearse((*admission.Caller)(by), &r)
@@ -77,7 +77,7 @@ func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 // from the first maxScannedRecords.
 func (n *Node) countShape(like revocation.Record, now int64) (count int64, estimated bool) {
 	scanned := int64(0)
-	_, more := n.table.Each(revocation.Fingerprint{}, countedRecords, now, func(r revocation.Record, _ uint64) {
+	_, more := n.table.Each(revocation.Fingerprint{}, maxScannedRecords, now, func(r revocation.Record, _ uint64) {
 		scanned++
 		if r.Shape == like.Shape && r.Class == like.Class {
 			count++
@@ -95,31 +95,31 @@ func (n *Node) countShape(like revocation.Record, now int64) (count int64, estim
 // A dry run estimates a request's effect from a sample of recent checks. A token bucket limits the sampling, so that a
 // quiet node samples every check and a busy one a fixed number per tick.
 const (
-	sampledPerTick = 2               // checks per tick: the refill of the bucket
-	sampledAtOnce  = 100             // checks in a burst: the capacity of the bucket
-	sampledChecks  = 4096            // checks in the sample, which take about 2 MiB
-	sampledFor     = 5 * time.Minute // older checks are ignored
-	countedRecords = 1 << 20         // how far countShape scans before it extrapolates
+	sampleRefill      = 2               // checks per tick: the refill of the bucket
+	sampleBurst       = 100             // checks in a burst: the capacity of the bucket
+	sampleSize        = 4096            // checks in the sample, which take about 2 MiB
+	sampleMaxAge      = 5 * time.Minute // older checks are ignored
+	maxScannedRecords = 1 << 20         // how far countShape scans before it extrapolates
 )
 
 // dryRuns holds the sample of recent checks for dry runs.
 type dryRuns struct {
 	recent *revocation.Sample
-	due    atomic.Int32 // how many more checks may be sampled now; near 0 on a busy node
+	budget atomic.Int32 // how many more checks may be sampled now; near 0 on a busy node
 }
 
 // refill adds one tick's share to the bucket. Concurrent checks can leave the budget negative, which counts as 0.
-func (r *dryRuns) tick() { r.due.Store(min(max(r.due.Load(), 0)+sampledPerTick, sampledAtOnce)) }
+func (r *dryRuns) refill() { r.budget.Store(min(max(r.budget.Load(), 0)+sampleRefill, sampleBurst)) }
 
 // sampleCheck adds a check to the sample and to the token statistics, unless the bucket is empty. In that case it
 // usually costs only two atomic loads of values that rarely change.
-func (n *Node) sampled(c *revocation.Claims, v *revocation.Verdict) {
+func (n *Node) sampleCheck(c *revocation.Claims, v *revocation.Verdict) {
 	r := &n.dryRuns
-	if r.due.Load() > 0 && r.due.Add(-1) >= 0 {
+	if r.budget.Load() > 0 && r.budget.Add(-1) >= 0 {
 		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
 		n.Saw(c)
-		n.lockedOut(c, v)
-	} else if n.seen.kinds.First(c) {
+		n.warnIfLockedOut(c, v)
+	} else if n.seen.checkedKinds.First(c) {
 		// The sample would miss a rare kind of token, and revocations of it would then seem to match nothing.
 		n.Saw(c)
 	}

@@ -128,8 +128,8 @@ func TestBusyNodeSamplesFewChecks(t *testing.T) {
 
 	blockAll := revocation.Plan{Revocations: []revocation.Revocation{{Class: revocation.ClassBlock}}}
 	got := n.dryRuns.recent.Catch(blockAll, 0)
-	if got.Checks < sampledAtOnce || got.Checks > 500 {
-		t.Errorf("the sample has %d checks, want %d to 500", got.Checks, sampledAtOnce)
+	if got.Checks < sampleBurst || got.Checks > 500 {
+		t.Errorf("the sample has %d checks, want %d to 500", got.Checks, sampleBurst)
 	}
 }
 

@@ -21,36 +21,36 @@ const idempotencyTTL = 10 * time.Minute
 
 // maxCachedResults is the capacity of the idempotency cache. When it is full, calls with a key are refused: if a result
 // were evicted early, a retry would be written again with a later cutoff.
-const maxCalls = 1 << 18
+const maxCachedResults = 1 << 18
 
-// maxKey is the maximum length of an idempotency key in bytes.
-const maxKey = 64
+// maxIdempotencyKeyLen is the maximum length of an idempotency key in bytes.
+const maxIdempotencyKeyLen = 64
 
 // idempotencyCache holds the results of writes by their idempotency keys. It stores only HMACs of keys and requests.
 type idempotencyCache struct {
 	secret [32]byte // the key of the HMACs; random
 	limit  int      // the capacity in results
 
-	mu    sync.Mutex // guards the fields below
-	byKey map[[32]byte]*call
-	order *list.List // the calls of byKey, in the order of expiry
-	held  int        // the sum of the calls' sizes; at most limit
+	mu          sync.Mutex // guards the fields below
+	byKey       map[[32]byte]*cachedCall
+	order       *list.List // the calls of byKey, in the order of expiry
+	resultCount int        // the sum of the calls' sizes; at most limit
 }
 
 // cachedCall is a call of [Node.Write] with an idempotency key. Its results and err are valid once done is closed.
-type call struct {
-	key      [32]byte      // the HMAC of the idempotency key
-	requests [32]byte      // the HMAC of the requests, to detect a key that is reused for others
-	size     int           // the number of requests, and so of results
-	expires  time.Duration // on the monotonic clock
-	done     chan struct{}
-	results  writeProgress
-	err      error
-	place    *list.Element // in idempotencyCache.order
+type cachedCall struct {
+	keyHash      [32]byte      // the HMAC of the idempotency key
+	requestsHash [32]byte      // the HMAC of the requests, to detect a key that is reused for others
+	size         int           // the number of requests, and so of results
+	expires      time.Duration // on the monotonic clock
+	done         chan struct{}
+	results      writeProgress
+	err          error
+	element      *list.Element // in idempotencyCache.order
 }
 
 func newIdempotencyCache() *idempotencyCache {
-	c := &idempotencyCache{byKey: make(map[[32]byte]*call), order: list.New(), limit: maxCalls}
+	c := &idempotencyCache{byKey: make(map[[32]byte]*cachedCall), order: list.New(), limit: maxCachedResults}
 	rand.Read(c.secret[:])
 	return c
 }
@@ -67,7 +67,7 @@ func (c *idempotencyCache) hash(b []byte) (sum [32]byte) {
 func (c *idempotencyCache) do(
 	ctx context.Context, now time.Duration, key string, requests []revocation.Request, fn func() (writeProgress, error),
 ) (writeProgress, error) {
-	if len(key) > maxKey {
+	if len(key) > maxIdempotencyKeyLen {
 		return writeProgress{}, &revocation.FieldError{
 			Field: "idempotency_key", Kind: "too_large", ValueKind: "string", Limit: "at most 64 bytes",
 		}
@@ -104,29 +104,29 @@ func (c *idempotencyCache) do(
 // and the caller must execute it.
 func (c *idempotencyCache) claim(
 	keyHash, requestsHash [32]byte, size int, now time.Duration,
-) (claimed, existing *call, err error) {
+) (claimed, existing *cachedCall, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.expire(now)
 
 	existing = c.byKey[keyHash]
 	if existing != nil {
-		if existing.requests != requestsHash {
+		if existing.requestsHash != requestsHash {
 			return nil, nil, ErrIdempotencyConflict
 		}
 		return nil, existing, nil
 	}
 
-	if c.held+size > c.limit {
+	if c.resultCount+size > c.limit {
 		return nil, nil, fmt.Errorf(
 			"%w: at most %d answers for idempotency keys are kept, for ten minutes", ErrBusy, c.limit)
 	}
-	claimed = &call{
-		key: keyHash, requests: requestsHash, size: size, expires: now + idempotencyTTL, done: make(chan struct{}),
+	claimed = &cachedCall{
+		keyHash: keyHash, requestsHash: requestsHash, size: size, expires: now + idempotencyTTL, done: make(chan struct{}),
 	}
 	c.byKey[keyHash] = claimed
-	claimed.place = c.order.PushBack(claimed)
-	c.held += size
+	claimed.element = c.order.PushBack(claimed)
+	c.resultCount += size
 	return claimed, nil, nil
 }
 
@@ -134,7 +134,7 @@ func (c *idempotencyCache) claim(
 var errInterrupted = errors.New("the call was interrupted")
 
 // execute runs fn for a claimed call and publishes the result to the callers that wait for it.
-func (c *idempotencyCache) execute(claimed *call, fn func() (writeProgress, error)) (writeProgress, error) {
+func (c *idempotencyCache) execute(claimed *cachedCall, fn func() (writeProgress, error)) (writeProgress, error) {
 	claimed.err = errInterrupted // stays if fn panics
 	defer func() {
 		// A request for a confirmation code is not cached: the caller will retry with the code and the same key.
@@ -160,11 +160,11 @@ func (c *idempotencyCache) forgetKey(key string) {
 }
 
 // forget removes a call, unless a later one has taken its key. c.mu must be held.
-func (c *idempotencyCache) forget(x *call) {
-	if c.byKey[x.key] == x {
-		delete(c.byKey, x.key)
-		c.order.Remove(x.place)
-		c.held -= x.size
+func (c *idempotencyCache) forget(x *cachedCall) {
+	if c.byKey[x.keyHash] == x {
+		delete(c.byKey, x.keyHash)
+		c.order.Remove(x.element)
+		c.resultCount -= x.size
 	}
 }
 
@@ -177,7 +177,7 @@ func (c *idempotencyCache) sweep(now time.Duration) {
 
 // expire is sweep for a caller that holds c.mu.
 func (c *idempotencyCache) expire(now time.Duration) {
-	for e := c.order.Front(); e != nil && e.Value.(*call).expires < now; e = c.order.Front() {
-		c.forget(e.Value.(*call))
+	for e := c.order.Front(); e != nil && e.Value.(*cachedCall).expires < now; e = c.order.Front() {
+		c.forget(e.Value.(*cachedCall))
 	}
 }

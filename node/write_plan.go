@@ -12,7 +12,7 @@ import (
 func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
 	wall := reading.Wall
 	switch {
-	case n.datesCutoffs(reading):
+	case n.canDateCutoffs(reading):
 	case needsClock(r):
 		return revocation.Plan{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(reading))
 	default:
@@ -24,11 +24,11 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
-	if err := n.canHold(&plan, wall.UnixMilli()); err != nil {
+	if err := n.checkLongExpiry(&plan, wall.UnixMilli()); err != nil {
 		return plan, err
 	}
 	if r.Action == revocation.Withdraw {
-		return plan, n.canWithdraw(&r, &plan)
+		return plan, n.checkWithdrawal(&r, &plan)
 	}
 
 	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
@@ -60,7 +60,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 }
 
 // canDateCutoffs reports whether the wall clock is trusted to say what "now" means in a request.
-func (n *Node) datesCutoffs(r clock.Reading) bool {
+func (n *Node) canDateCutoffs(r clock.Reading) bool {
 	return wallTrusted(r) && (n.members == nil || !n.members.jumpUnconfirmed())
 }
 

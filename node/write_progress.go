@@ -11,11 +11,11 @@ import (
 // writeProgress is the outcome of a call of [Node.Write] so far. It carries over from one attempt to the next when
 // blocks or unblocks have to be rewritten.
 type writeProgress struct {
-	results []Result          // one for each request; zero while the request is still to be carried out
-	needs   []replication.Dot // the records that must be acknowledged before the call returns
-	blocks  []planned         // the call's last block or unblock for each match
-	again   bool              // this is not the first attempt, so the requests have been counted in WriteStats
-	answer  *retryState       // nil without an idempotency key
+	results   []Result          // one for each request; zero while the request is still to be carried out
+	needs     []replication.Dot // the records that must be acknowledged before the call returns
+	blocks    []plannedRequest  // the call's last block or unblock for each match
+	isRewrite bool              // this is not the first attempt, so the requests have been counted in WriteStats
+	retry     *retryState       // nil without an idempotency key
 }
 
 // newWriteProgress returns the progress of a call with that many requests. refused has the errors of those that were
@@ -30,19 +30,19 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 
 // noteBlock remembers a block or unblock, so that Write can check that it has won. It replaces an earlier one of the
 // same call for the same match, or for an equivalent form of it (1 and "1").
-func (w *pendingWrite) noteBlock(p *planned) {
+func (w *pendingWrite) noteBlock(p *plannedRequest) {
 	match := p.plan.Main().Match
-	w.done.blocks = slices.DeleteFunc(w.done.blocks, func(o planned) bool {
+	w.progress.blocks = slices.DeleteFunc(w.progress.blocks, func(o plannedRequest) bool {
 		return slices.ContainsFunc(o.plan.Revocations, func(r revocation.Revocation) bool {
 			return r.Match.Contains(match) && match.Contains(r.Match)
 		})
 	})
-	w.done.blocks = append(w.done.blocks, planned{request: p.request, plan: p.plan, stamp: p.stamp})
+	w.progress.blocks = append(w.progress.blocks, plannedRequest{request: p.request, plan: p.plan, stamp: p.stamp})
 }
 
 // superseded returns the blocks and unblocks that have lost against an opposite one with a later timestamp.
-func (n *Node) superseded(progress writeProgress) (lost []planned) {
-	if progress.answer.given() {
+func (n *Node) superseded(progress writeProgress) (lost []plannedRequest) {
+	if progress.retry.hasSucceeded() {
 		return nil
 	}
 	for _, b := range progress.blocks {
@@ -54,14 +54,14 @@ func (n *Node) superseded(progress writeProgress) (lost []planned) {
 }
 
 // maxRewrites is how often a block or unblock is written again after losing to an opposite one with a later timestamp.
-const maxRestamps = 3
+const maxRewrites = 3
 
 // without returns a copy of w in which the lost requests have no result, so that they are written again. It copies
 // because retries may share w.
-func (w writeProgress) without(lost []planned) writeProgress {
-	next := writeProgress{results: slices.Clone(w.results), needs: slices.Clip(w.needs), again: true}
-	if w.answer != nil {
-		next.answer = new(retryState)
+func (w writeProgress) without(lost []plannedRequest) writeProgress {
+	next := writeProgress{results: slices.Clone(w.results), needs: slices.Clip(w.needs), isRewrite: true}
+	if w.retry != nil {
+		next.retry = new(retryState)
 	}
 
 	for _, b := range lost {
@@ -79,13 +79,13 @@ func (w writeProgress) without(lost []planned) writeProgress {
 type retryState struct {
 	// succeeded is set once a call has found its blocks and unblocks in force. A retry must not rewrite them after
 	// that, or it would undo an opposite call that the caller has made since.
-	known atomic.Bool
-	after atomic.Pointer[string] // the consistency token that all retries return: see [Receipt.After]
+	succeeded atomic.Bool
+	after     atomic.Pointer[string] // the consistency token that all retries return: see [Receipt.After]
 }
 
 // reuseToken stores the consistency token of the first call, and puts it into the receipt of a retry. A new token would
 // differ, because the encryption is randomized. s may be nil.
-func (s *retryState) repeat(r *Receipt) {
+func (s *retryState) reuseToken(r *Receipt) {
 	if s == nil {
 		return
 	}
@@ -95,11 +95,11 @@ func (s *retryState) repeat(r *Receipt) {
 }
 
 // setSucceeded records that a call has succeeded. s may be nil.
-func (s *retryState) give() {
+func (s *retryState) setSucceeded() {
 	if s != nil {
-		s.known.Store(true)
+		s.succeeded.Store(true)
 	}
 }
 
 // hasSucceeded reports whether a call with the same idempotency key has succeeded. s may be nil.
-func (s *retryState) given() bool { return s != nil && s.known.Load() }
+func (s *retryState) hasSucceeded() bool { return s != nil && s.succeeded.Load() }

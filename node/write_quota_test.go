@@ -17,7 +17,7 @@ import (
 
 // writeAs carries out one request on behalf of a writer, and returns its result, which may be a refusal. A nil writer
 // has no limits, like an admin.
-func as(t testing.TB, n *Node, by *Writer, r revocation.Request) Result {
+func writeAs(t testing.TB, n *Node, by *Writer, r revocation.Request) Result {
 	t.Helper()
 	results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{Writer: by})
 	if err != nil {
@@ -28,7 +28,7 @@ func as(t testing.TB, n *Node, by *Writer, r revocation.Request) Result {
 
 // wantOverQuota fails the test unless r was refused by the quota with these claim names and this limit. The names "iss"
 // stand for the quota of an issuer, and any others for that of a grant.
-func wantQuota(t testing.TB, what string, r Result, claims string, limit int) {
+func wantOverQuota(t testing.TB, what string, r Result, claims string, limit int) {
 	t.Helper()
 	q, ok := errors.AsType[*QuotaError](r.Err)
 	if !ok || !errors.Is(r.Err, ErrQuota) {
@@ -44,7 +44,7 @@ func wantQuota(t testing.TB, what string, r Result, claims string, limit int) {
 }
 
 // wantOutcome fails the test unless a request was carried out with the given outcome.
-func wantDone(t testing.TB, what string, r Result, want Outcome) {
+func wantOutcome(t testing.TB, what string, r Result, want Outcome) {
 	t.Helper()
 	if r.Err != nil || r.Outcome != want {
 		t.Errorf("Write(%s) = %s, %v; want %s", what, r.Outcome, r.Err, want)
@@ -52,7 +52,7 @@ func wantDone(t testing.TB, what string, r Result, want Outcome) {
 }
 
 // revokeUntil returns a request that revokes m until the given time.
-func until(m revocation.Match, at time.Time) revocation.Request {
+func revokeUntil(m revocation.Match, at time.Time) revocation.Request {
 	return revocation.Request{Match: m, ExpiresAt: at.UnixMilli()}
 }
 
@@ -64,20 +64,20 @@ func TestIssuerQuotaLimitsLiveRecordsOfAllWriters(t *testing.T) {
 	w1, w2 := &Writer{Name: "w1"}, &Writer{Name: "w2"}
 
 	// Two writers use up the quota.
-	wantDone(t, "the first", as(t, n, w1, deny(t, "a")), OutcomeRevoked)
-	wantDone(t, "the second", as(t, n, w1, deny(t, "b")), OutcomeRevoked)
-	wantDone(t, "the third, of another writer", as(t, n, w2, deny(t, "c")), OutcomeRevoked)
-	wantQuota(t, "one more", as(t, n, w1, deny(t, "d")), "iss", 3)
-	wantQuota(t, "one more, of another writer", as(t, n, w2, deny(t, "d")), "iss", 3)
-	wantDone(t, "the first again", as(t, n, w1, deny(t, "a")), OutcomeCovered)
-	wantDone(t, "another issuer", as(t, n, w1, until(match(t, "iss=j,jti=d"), start.Add(time.Hour))), OutcomeRevoked)
+	wantOutcome(t, "the first", writeAs(t, n, w1, deny(t, "a")), OutcomeRevoked)
+	wantOutcome(t, "the second", writeAs(t, n, w1, deny(t, "b")), OutcomeRevoked)
+	wantOutcome(t, "the third, of another writer", writeAs(t, n, w2, deny(t, "c")), OutcomeRevoked)
+	wantOverQuota(t, "one more", writeAs(t, n, w1, deny(t, "d")), "iss", 3)
+	wantOverQuota(t, "one more, of another writer", writeAs(t, n, w2, deny(t, "d")), "iss", 3)
+	wantOutcome(t, "the first again", writeAs(t, n, w1, deny(t, "a")), OutcomeCovered)
+	wantOutcome(t, "another issuer", writeAs(t, n, w1, revokeUntil(match(t, "iss=j,jti=d"), start.Add(time.Hour))), OutcomeRevoked)
 	if _, err := n.Rehearse(deny(t, "d"), w1); !errors.Is(err, ErrQuota) {
 		t.Errorf("Rehearse(one more) = %v, want ErrQuota", err)
 	}
 
 	// An admin is not limited, and all accepted revocations are in force.
-	wantDone(t, "an admin", as(t, n, nil, deny(t, "d")), OutcomeRevoked)
-	wantDone(t, "an admin, again", as(t, n, nil, deny(t, "e")), OutcomeRevoked)
+	wantOutcome(t, "an admin", writeAs(t, n, nil, deny(t, "d")), OutcomeRevoked)
+	wantOutcome(t, "an admin, again", writeAs(t, n, nil, deny(t, "e")), OutcomeRevoked)
 	for _, jti := range []string{"a", "b", "c", "d", "e"} {
 		wantStatus(t, n, claimsAt(t, start, jti), revocation.Revoked)
 	}
@@ -86,11 +86,11 @@ func TestIssuerQuotaLimitsLiveRecordsOfAllWriters(t *testing.T) {
 	live := time.Hour + revocation.DefaultSlack
 	clk.Advance(live - time.Second)
 	n.tick()
-	r := until(match(t, "iss=i,jti=f"), clk.Now().Add(time.Hour))
-	wantQuota(t, "just before the records expire", as(t, n, w1, r), "iss", 3)
+	r := revokeUntil(match(t, "iss=i,jti=f"), clk.Now().Add(time.Hour))
+	wantOverQuota(t, "just before the records expire", writeAs(t, n, w1, r), "iss", 3)
 	clk.Advance(live/8 + 2*time.Second)
 	n.tick()
-	wantDone(t, "after the records have expired", as(t, n, w1, r), OutcomeRevoked)
+	wantOutcome(t, "after the records have expired", writeAs(t, n, w1, r), OutcomeRevoked)
 }
 
 // Of a batch, only the requests beyond the quota are refused. A request with several records gets all of them or none.
@@ -119,7 +119,7 @@ func TestQuotaRefusesOnlyTheRequestsBeyondIt(t *testing.T) {
 	withExemption := revocation.Request{
 		Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{match(t, "iss=i,sid=s")}, Cutoff: true,
 	}
-	wantQuota(t, "two records where one is left", as(t, n, w, keep), "iss", 3)
+	wantOverQuota(t, "two records where one is left", writeAs(t, n, w, withExemption), "iss", 3)
 
 	// Of the whole batch, two are covered, one fits, and two are refused.
 	results, _, err = n.Write(t.Context(), batch, WriteOptions{Writer: w})
@@ -131,8 +131,8 @@ func TestQuotaRefusesOnlyTheRequestsBeyondIt(t *testing.T) {
 			t.Fatalf("result %d of the batch = %+v, want %s", i, results[i], want)
 		}
 	}
-	wantQuota(t, "the fourth", results[3], "iss", 3)
-	wantQuota(t, "the fifth", results[4], "iss", 3)
+	wantOverQuota(t, "the fourth", results[3], "iss", 3)
+	wantOverQuota(t, "the fifth", results[4], "iss", 3)
 	if all, _ := n.table.Size(); all != 3 {
 		t.Errorf("the table has %d records, want 3", all)
 	}
@@ -152,8 +152,8 @@ func TestDuplicatesInOneCallCountOnceAgainstQuota(t *testing.T) {
 		{Match: alice, Action: revocation.Block}, // the third
 		{Match: alice, Action: revocation.Unblock},
 		{Match: alice, Action: revocation.Block},
-		until(match(t, "iss=i,jti=a"), start.Add(300*24*time.Hour)), // counts as the fourth
-		until(match(t, "iss=i,jti=a"), start.Add(400*24*time.Hour)), // would count as the fifth
+		revokeUntil(match(t, "iss=i,jti=a"), start.Add(300*24*time.Hour)), // counts as the fourth
+		revokeUntil(match(t, "iss=i,jti=a"), start.Add(400*24*time.Hour)), // would count as the fifth
 		deny(t, "a"),
 	}, WriteOptions{Writer: w})
 	if err != nil {
@@ -163,12 +163,12 @@ func TestDuplicatesInOneCallCountOnceAgainstQuota(t *testing.T) {
 	const overQuota = 8 // the index of the request for 400 days
 	for i, r := range results {
 		if i == overQuota {
-			wantQuota(t, "a fifth record", r, "iss", 4)
+			wantOverQuota(t, "a fifth record", r, "iss", 4)
 		} else if r.Err != nil {
 			t.Errorf("error of request %d = %v, want none", i, r.Err)
 		}
 	}
-	wantQuota(t, "another token", as(t, n, w, deny(t, "b")), "iss", 4)
+	wantOverQuota(t, "another token", writeAs(t, n, w, deny(t, "b")), "iss", 4)
 }
 
 // A block that a quota has refused is not among those that are rewritten after losing to an unblock, so its caller
@@ -187,7 +187,7 @@ func TestRefusedBlockIsNotReportedSuperseded(t *testing.T) {
 	if err != nil || progress.results[0].Err != nil {
 		t.Fatalf("write = %+v, %v; want no error for the first block", progress.results, err)
 	}
-	wantQuota(t, "the second", progress.results[1], "iss", 1)
+	wantOverQuota(t, "the second", progress.results[1], "iss", 1)
 
 	// Later unblocks for both users arrive, as if from another node.
 	at := clk.Now().Add(time.Second)
@@ -214,7 +214,7 @@ func TestRepeatedLogoutUsesBoundedQuota(t *testing.T) {
 	w := &Writer{Name: "w"}
 	logout := revocation.Request{Match: match(t, "iss=i,sub=alice"), Cutoff: true}
 	for range 600 {
-		wantDone(t, "logout", as(t, n, w, logout), OutcomeRevoked)
+		wantOutcome(t, "logout", writeAs(t, n, w, logout), OutcomeRevoked)
 		clk.Advance(revocation.DefaultMaxTokenLifetime / 100)
 		n.tick()
 	}
@@ -225,22 +225,22 @@ func TestRequestRefusedForItsShapeUsesNoQuota(t *testing.T) {
 	n := testNode(t, Config{IssuerRecords: revocation.WriterShapes + 1})
 	w := &Writer{Name: "w"}
 	withShape := func(i int, user string) revocation.Request {
-		return until(match(t, fmt.Sprintf("iss=i,c%d=%s", i, user)), start.Add(25*time.Hour))
+		return revokeUntil(match(t, fmt.Sprintf("iss=i,c%d=%s", i, user)), start.Add(25*time.Hour))
 	}
 
 	// Use all of the writer's shapes, which leaves room for one more record.
 	for i := range revocation.WriterShapes {
-		wantDone(t, "a new shape", as(t, n, w, withShape(i, "x")), OutcomeRevoked)
+		wantOutcome(t, "a new shape", writeAs(t, n, w, withShape(i, "x")), OutcomeRevoked)
 	}
 	for range 3 {
-		if r := as(t, n, w, withShape(revocation.WriterShapes, "x")); !errors.Is(r.Err, revocation.ErrWriterShapes) {
+		if r := writeAs(t, n, w, withShape(revocation.WriterShapes, "x")); !errors.Is(r.Err, revocation.ErrWriterShapes) {
 			t.Errorf("Write(one shape too many) = %+v, want ErrWriterShapes", r)
 		}
 	}
 
 	// That room is still there.
-	wantDone(t, "a shape that is live", as(t, n, w, withShape(0, "y")), OutcomeRevoked)
-	wantQuota(t, "beyond the quota", as(t, n, w, withShape(0, "z")), "iss", revocation.WriterShapes+1)
+	wantOutcome(t, "a shape that is live", writeAs(t, n, w, withShape(0, "y")), OutcomeRevoked)
+	wantOverQuota(t, "beyond the quota", writeAs(t, n, w, withShape(0, "z")), "iss", revocation.WriterShapes+1)
 }
 
 // A write that fails frees the shapes that it has reserved, also if it fails because only some of its shapes fit.
@@ -258,7 +258,7 @@ func testFailedWriteFreesItsShapes(t *testing.T) {
 	withShape := func(i int) revocation.Request {
 		return revocation.Request{Match: match(t, fmt.Sprintf("iss=i,c%d=x", i)), Cutoff: true}
 	}
-	wantDone(t, "a shape with a record", as(t, n, w, withShape(0)), OutcomeRevoked)
+	wantOutcome(t, "a shape with a record", writeAs(t, n, w, withShape(0)), OutcomeRevoked)
 
 	// While the disk hangs, writes with many new shapes fail.
 	fs.hangs.Store("write")
@@ -282,18 +282,18 @@ func testFailedWriteFreesItsShapes(t *testing.T) {
 		if i == 0 {
 			want = OutcomeCovered
 		}
-		wantDone(t, "a shape within the limit", as(t, n, w, withShape(i)), want)
+		wantOutcome(t, "a shape within the limit", writeAs(t, n, w, withShape(i)), want)
 	}
 
 	// A cutoff with an exemption needs two shapes. It is refused, and leaves the last one free.
 	withExemption := withShape(revocation.WriterShapes)
 	withExemption.Keep = []revocation.Match{match(t, "jti=1")}
 	for range 2 {
-		if r := as(t, n, w, withExemption); !errors.Is(r.Err, revocation.ErrWriterShapes) {
+		if r := writeAs(t, n, w, withExemption); !errors.Is(r.Err, revocation.ErrWriterShapes) {
 			t.Errorf("Write(two shapes where one is left) = %+v, want ErrWriterShapes", r)
 		}
 	}
-	wantDone(t, "the last shape", as(t, n, w, withShape(revocation.WriterShapes)), OutcomeRevoked)
+	wantOutcome(t, "the last shape", writeAs(t, n, w, withShape(revocation.WriterShapes)), OutcomeRevoked)
 }
 
 // A record that is written again counts once against the quota: for example that of a user who is blocked and unblocked
@@ -307,16 +307,16 @@ func TestRewrittenRecordCountsOnceAgainstQuota(t *testing.T) {
 	cutoff := revocation.Request{Match: match(t, "iss=i,sub=bob"), Cutoff: true}
 
 	for range 20 {
-		wantDone(t, "block", as(t, n, w, block), OutcomeRevoked)
-		wantDone(t, "unblock", as(t, n, w, unblock), OutcomeUnblocked)
-		wantDone(t, "cutoff", as(t, n, w, cutoff), OutcomeRevoked)
+		wantOutcome(t, "block", writeAs(t, n, w, block), OutcomeRevoked)
+		wantOutcome(t, "unblock", writeAs(t, n, w, unblock), OutcomeUnblocked)
+		wantOutcome(t, "cutoff", writeAs(t, n, w, cutoff), OutcomeRevoked)
 		clk.Advance(time.Second)
 		n.tick()
 	}
-	wantQuota(t, "a third record", as(t, n, w, deny(t, "j")), "iss", 2)
+	wantOverQuota(t, "a third record", writeAs(t, n, w, deny(t, "j")), "iss", 2)
 
 	// A much later expiry counts again. Otherwise a writer could turn short records into long ones for free.
-	wantQuota(t, "a longer cutoff", as(t, n, w, until(cutoff.Match, clk.Now().Add(300*24*time.Hour))), "iss", 2)
+	wantOverQuota(t, "a longer cutoff", writeAs(t, n, w, revokeUntil(cutoff.Match, clk.Now().Add(300*24*time.Hour))), "iss", 2)
 }
 
 // Writers with the same grant share one count of records, and each is refused at its own limit. A writer without a
@@ -328,32 +328,32 @@ func TestWritersOfOneGrantShareItsQuota(t *testing.T) {
 	w2 := &Writer{Name: "w2", Records: 3, Grants: []revocation.Match{tenant}}
 	unlimited := &Writer{Name: "free", Grants: []revocation.Match{tenant}}
 	wholeIssuer := &Writer{Name: "wide", Records: 1, Grants: []revocation.Match{issuer}}
-	revoke := func(m string) revocation.Request { return until(match(t, m), start.Add(time.Hour)) }
+	revoke := func(m string) revocation.Request { return revokeUntil(match(t, m), start.Add(time.Hour)) }
 	acme := func(jti string) revocation.Request { return revoke("iss=i,tenant_id=acme,jti=" + jti) }
 
 	// The grant for the tenant.
-	wantDone(t, "no quota", as(t, n, unlimited, acme("a")), OutcomeRevoked)
-	wantDone(t, "no quota", as(t, n, unlimited, acme("b")), OutcomeRevoked)
-	wantDone(t, "the first", as(t, n, w1, acme("c")), OutcomeRevoked)
-	wantDone(t, "the second", as(t, n, w1, acme("d")), OutcomeRevoked)
-	wantQuota(t, "the third", as(t, n, w1, acme("e")), "iss,tenant_id", 2)
-	wantDone(t, "the third, with a limit of three", as(t, n, w2, acme("e")), OutcomeRevoked)
-	wantQuota(t, "the fourth", as(t, n, w2, acme("f")), "iss,tenant_id", 3)
+	wantOutcome(t, "no quota", writeAs(t, n, unlimited, acme("a")), OutcomeRevoked)
+	wantOutcome(t, "no quota", writeAs(t, n, unlimited, acme("b")), OutcomeRevoked)
+	wantOutcome(t, "the first", writeAs(t, n, w1, acme("c")), OutcomeRevoked)
+	wantOutcome(t, "the second", writeAs(t, n, w1, acme("d")), OutcomeRevoked)
+	wantOverQuota(t, "the third", writeAs(t, n, w1, acme("e")), "iss,tenant_id", 2)
+	wantOutcome(t, "the third, with a limit of three", writeAs(t, n, w2, acme("e")), OutcomeRevoked)
+	wantOverQuota(t, "the fourth", writeAs(t, n, w2, acme("f")), "iss,tenant_id", 3)
 
 	// The second grant of w1.
-	wantDone(t, "the other grant", as(t, n, w1, revoke("iss=j,jti=a")), OutcomeRevoked)
-	wantDone(t, "the other grant", as(t, n, w1, revoke("iss=j,jti=b")), OutcomeRevoked)
-	if r := as(t, n, w1, revoke("iss=j,jti=c")); !errors.Is(r.Err, ErrQuota) {
+	wantOutcome(t, "the other grant", writeAs(t, n, w1, revoke("iss=j,jti=a")), OutcomeRevoked)
+	wantOutcome(t, "the other grant", writeAs(t, n, w1, revoke("iss=j,jti=b")), OutcomeRevoked)
+	if r := writeAs(t, n, w1, revoke("iss=j,jti=c")); !errors.Is(r.Err, ErrQuota) {
 		t.Errorf("Write(beyond the other grant) = %+v, want ErrQuota", r)
 	}
 
 	// A grant that is listed twice counts a record once.
 	twice := &Writer{Name: "twice", Records: 1, Grants: []revocation.Match{match(t, "iss=k"), match(t, "iss=k")}}
-	wantDone(t, "a grant that is there twice", as(t, n, twice, revoke("iss=k,jti=a")), OutcomeRevoked)
+	wantOutcome(t, "a grant that is there twice", writeAs(t, n, twice, revoke("iss=k,jti=a")), OutcomeRevoked)
 
 	// The tenant's records do not count under a grant for the whole issuer.
-	wantDone(t, "the grant of the issuer", as(t, n, wholeIssuer, revoke("iss=i,jti=x")), OutcomeRevoked)
-	if r := as(t, n, wholeIssuer, revoke("iss=i,jti=y")); !errors.Is(r.Err, ErrQuota) {
+	wantOutcome(t, "the grant of the issuer", writeAs(t, n, wholeIssuer, revoke("iss=i,jti=x")), OutcomeRevoked)
+	if r := writeAs(t, n, wholeIssuer, revoke("iss=i,jti=y")); !errors.Is(r.Err, ErrQuota) {
 		t.Errorf("Write(beyond the grant of the issuer) = %+v, want ErrQuota", r)
 	}
 }
@@ -367,13 +367,13 @@ func TestReplicatedRecordsIgnoreQuotas(t *testing.T) {
 
 	// a writes 20 revocations with 20 shapes. Each also has an entry in the wildcard index, which makes 40 records.
 	for i := range 20 {
-		as(t, m.nodes["a"], nil, until(match(t, fmt.Sprintf("iss=i,c%d=x,jti=y", i)), at))
+		writeAs(t, m.nodes["a"], nil, revokeUntil(match(t, fmt.Sprintf("iss=i,c%d=x,jti=y", i)), at))
 	}
 	m.until("b has them", func() bool { all, _ := m.nodes["b"].table.Size(); return all == 40 })
 
 	// b's quota of one record is still free.
-	wantDone(t, "the first on b", as(t, m.nodes["b"], w, until(match(t, "iss=i,jti=a"), at)), OutcomeRevoked)
-	wantQuota(t, "the second on b", as(t, m.nodes["b"], w, until(match(t, "iss=i,jti=b"), at)), "iss", 1)
+	wantOutcome(t, "the first on b", writeAs(t, m.nodes["b"], w, revokeUntil(match(t, "iss=i,jti=a"), at)), OutcomeRevoked)
+	wantOverQuota(t, "the second on b", writeAs(t, m.nodes["b"], w, revokeUntil(match(t, "iss=i,jti=b"), at)), "iss", 1)
 }
 
 // The counts of quotas are stored with the records, so a restart or a crash resets none, and they leave the disk when
@@ -387,7 +387,7 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 	// Use up the quotas of the issuer and of the grant.
 	n, stop := runNode(t, cfg)
 	for _, jti := range []string{"a", "b", "c"} {
-		wantDone(t, jti, as(t, n, w, deny(t, jti)), OutcomeRevoked)
+		wantOutcome(t, jti, writeAs(t, n, w, deny(t, jti)), OutcomeRevoked)
 	}
 	if keys := n.journal.Keys(metaQuota); len(keys) != 2 || strings.Contains(strings.Join(keys, " "), "iss") {
 		t.Errorf("quota keys on disk = %q, want two that contain no claims", keys)
@@ -403,7 +403,7 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 		cfg.IssuerRecords = limit
 		cfg.Dir = []string{dir, dir, killed}[i]
 		n, stop = runNode(t, cfg)
-		wantQuota(t, "after a restart", as(t, n, w, deny(t, "d")), "iss", limit)
+		wantOverQuota(t, "after a restart", writeAs(t, n, w, deny(t, "d")), "iss", limit)
 		for _, jti := range []string{"a", "b", "c"} {
 			wantStatus(t, n, claimsAt(t, start, jti), revocation.Revoked)
 		}
@@ -414,8 +414,8 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 	cfg.IssuerRecords = 4
 	n, stop = runNode(t, cfg)
 	w.Records = 4
-	wantDone(t, "after a restart", as(t, n, w, deny(t, "d")), OutcomeRevoked)
-	wantQuota(t, "after a restart", as(t, n, w, deny(t, "e")), "iss", 4)
+	wantOutcome(t, "after a restart", writeAs(t, n, w, deny(t, "d")), OutcomeRevoked)
+	wantOverQuota(t, "after a restart", writeAs(t, n, w, deny(t, "e")), "iss", 4)
 
 	// The counts expire with the records.
 	clk.Advance(2 * time.Hour)
@@ -435,7 +435,7 @@ func TestWriteThatDiskRefusedStillCountsAgainstQuota(t *testing.T) {
 	close(fs.gate)
 	n := testNode(t, Config{Dir: t.TempDir(), FS: fs, IssuerRecords: 2})
 	w := &Writer{Name: "w"}
-	wantDone(t, "the first", as(t, n, w, deny(t, "a")), OutcomeRevoked)
+	wantOutcome(t, "the first", writeAs(t, n, w, deny(t, "a")), OutcomeRevoked)
 
 	// c is beyond the quota. The disk refuses b, which is an error of the whole call.
 	fs.fail.Store(1)
@@ -444,8 +444,8 @@ func TestWriteThatDiskRefusedStillCountsAgainstQuota(t *testing.T) {
 		t.Fatalf("Write on a failing disk = %v, want ErrDisk", err)
 	}
 
-	wantQuota(t, "a third record", as(t, n, w, deny(t, "d")), "iss", 2)
-	wantDone(t, "the retry of b", as(t, n, w, deny(t, "b")), OutcomeCovered)
+	wantOverQuota(t, "a third record", writeAs(t, n, w, deny(t, "d")), "iss", 2)
+	wantOutcome(t, "the retry of b", writeAs(t, n, w, deny(t, "b")), OutcomeCovered)
 }
 
 // A write whose caller has given up may or may not take effect. It counts against the quota exactly if it does.
@@ -455,10 +455,10 @@ func TestCanceledWriteCountsOnlyIfInForce(t *testing.T) {
 	cancel()
 	w := &Writer{Name: "w"}
 	_, _, err := n.Write(ctx, []revocation.Request{deny(t, "a")}, WriteOptions{Writer: w})
-	as(t, n, nil, deny(t, "barrier")) // when this returns, the earlier write has been decided
+	writeAs(t, n, nil, deny(t, "barrier")) // when this returns, the earlier write has been decided
 
 	inForce := n.Check(claimsAt(t, start, "a")).Status == revocation.Revoked
-	r := as(t, n, w, deny(t, "b"))
+	r := writeAs(t, n, w, deny(t, "b"))
 	if inForce != errors.Is(r.Err, ErrQuota) {
 		t.Errorf("canceled Write = %v, in force: %v; next Write = %v, want ErrQuota exactly if the first is in force",
 			err, inForce, r.Err)

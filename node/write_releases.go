@@ -26,7 +26,7 @@ func (e *EarlierNodeError) Unwrap() error { return ErrEarlierNode }
 
 // checkWithdrawal returns an error unless all nodes support this withdrawal. It also adds a note to plan if the cutoff
 // that the withdrawal leaves behind may reject the next login.
-func (n *Node) canWithdraw(r *revocation.Request, plan *revocation.Plan) error {
+func (n *Node) checkWithdrawal(r *revocation.Request, plan *revocation.Plan) error {
 	ofSessionOrJTI := plan.UsableAfter != 0 // only the withdrawal of a session or jti leaves a cutoff
 	if ofSessionOrJTI && r.Token == nil {
 		cutoff := revocation.Revocation{Match: plan.Main().Match, Class: revocation.ClassIssuedBefore}
@@ -41,13 +41,13 @@ func (n *Node) canWithdraw(r *revocation.Request, plan *revocation.Plan) error {
 		return nil
 	}
 	voters, _ := n.voterNames()
-	return allWithdraw(voters, gossip.Members(), ofSessionOrJTI)
+	return checkWithdrawalSupport(voters, gossip.Members(), ofSessionOrJTI)
 }
 
 // checkWithdrawalSupport returns an error unless the other voters and all live members have announced support for
 // withdrawals through gossip. For a dead voter its last announcement counts. ofSessionOrJTI also requires support for
 // withdrawing a session or a jti, which came in a later release. The function modifies voters.
-func allWithdraw(voters []string, members []cluster.Member, ofSessionOrJTI bool) error {
+func checkWithdrawalSupport(voters []string, members []cluster.Member, ofSessionOrJTI bool) error {
 	// voters becomes the list of the nodes that are not known to support the withdrawal.
 	for _, m := range members {
 		supports := m.Meta.Withdraws && (!ofSessionOrJTI || m.Meta.RepeatedIDs)
@@ -106,7 +106,7 @@ func (n *Node) earlierReleases() (nodes, replicas []string) {
 // checkLongExpiry returns an error if a record of plan expires so far in the future that a known node or replica of an
 // earlier release would refuse it. That node or replica would accept the revoked tokens until it counts as stale.
 // Replicas of earlier releases refuse only blocks.
-func (n *Node) canHold(plan *revocation.Plan, wall int64) error {
+func (n *Node) checkLongExpiry(plan *revocation.Plan, wall int64) error {
 	limit := wall + (revocation.MaxCeiling + revocation.MaxAheadAbsolute).Milliseconds()
 	beyondLimit := func(r revocation.Revocation) bool { return int64(r.ExpiresAt-1)*1000 >= limit }
 	if !n.table.Long() || !slices.ContainsFunc(plan.Revocations, beyondLimit) {

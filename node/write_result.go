@@ -20,8 +20,8 @@ type Result struct {
 	// [ErrClock] or [ErrQuota].
 	Err error
 
-	notes *[]revocation.Note        // a pointer, so that Result stays comparable
-	also  *[]revocation.Fingerprint // see [Result.Also]; a pointer for the same reason
+	notes       *[]revocation.Note        // a pointer, so that Result stays comparable
+	equivalents *[]revocation.Fingerprint // see [Result.Also]; a pointer for the same reason
 }
 
 // decided reports whether the request has been carried out or refused.
@@ -45,14 +45,14 @@ func (r Result) WithNotes(notes []revocation.Note) Result {
 // Also returns the fingerprints of the records for equivalent forms of the match (such as 1 and "1"), if the request
 // has written a rule that rejects later logins. For revokd's own packages only.
 func (r Result) Also() []revocation.Fingerprint {
-	if r.also == nil {
+	if r.equivalents == nil {
 		return nil
 	}
-	return *r.also
+	return *r.equivalents
 }
 
 // equivalentFingerprints returns the value for [Result.Also].
-func (p *planned) also() *[]revocation.Fingerprint {
+func (p *plannedRequest) equivalentFingerprints() *[]revocation.Fingerprint {
 	var list []revocation.Fingerprint
 	for i, r := range p.records[:len(p.records)-1] {
 		if p.plan.Revocations[i].Stands() {
@@ -118,24 +118,24 @@ type WriteStats struct {
 
 // writeCounts has the counters behind [WriteStats].
 type writeCounts struct {
-	by     [OutcomeWithdrawn + 1]atomic.Uint64 // indexed by Outcome; 0: refused
-	failed atomic.Uint64
+	byOutcome [OutcomeWithdrawn + 1]atomic.Uint64 // indexed by Outcome; 0: refused
+	failed    atomic.Uint64
 }
 
 func (c *writeCounts) stats() WriteStats {
 	return WriteStats{
-		Revoked:        c.by[OutcomeRevoked].Load(),
-		Covered:        c.by[OutcomeCovered].Load(),
-		AlreadyExpired: c.by[OutcomeAlreadyExpired].Load(),
-		Unblocked:      c.by[OutcomeUnblocked].Load(),
-		Withdrawn:      c.by[OutcomeWithdrawn].Load(),
-		Refused:        c.by[0].Load(),
+		Revoked:        c.byOutcome[OutcomeRevoked].Load(),
+		Covered:        c.byOutcome[OutcomeCovered].Load(),
+		AlreadyExpired: c.byOutcome[OutcomeAlreadyExpired].Load(),
+		Unblocked:      c.byOutcome[OutcomeUnblocked].Load(),
+		Withdrawn:      c.byOutcome[OutcomeWithdrawn].Load(),
+		Refused:        c.byOutcome[0].Load(),
 		Failed:         c.failed.Load(),
 	}
 }
 
 func (c *writeCounts) count(results []Result) {
 	for _, r := range results {
-		c.by[r.Outcome].Add(1)
+		c.byOutcome[r.Outcome].Add(1)
 	}
 }

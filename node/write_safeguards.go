@@ -85,7 +85,7 @@ func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) 
 
 // warnIfLockedOut logs a warning, once per run, if a cutoff has rejected a token without an issue time. Such a token
 // may be a new login.
-func (n *Node) lockedOut(c *revocation.Claims, v *revocation.Verdict) {
+func (n *Node) warnIfLockedOut(c *revocation.Claims, v *revocation.Verdict) {
 	if v.Status != revocation.Revoked || v.Rule.Class != revocation.ClassIssuedBefore {
 		return
 	}

@@ -17,7 +17,7 @@ import (
 
 // nodeWithStatedLifetime returns a node whose policy states that tokens without iat live that long, as --token-lifetime
 // does. 0 states nothing.
-func oneFlagNode(t *testing.T, stated time.Duration) *Node {
+func nodeWithStatedLifetime(t *testing.T, stated time.Duration) *Node {
 	t.Helper()
 	settings := revocation.Settings{AgesOut: true, MaxTokenLifetime: 30 * 24 * time.Hour, LifetimeWithoutIAT: stated}
 	return testNode(t, Config{
@@ -54,9 +54,9 @@ func TestThresholdWarnsIfTokensLackItsClaim(t *testing.T) {
 		{[]string{uuidVersion}, someLackIt},
 		{[]string{`"ver":1.5`}, someLackIt},
 	} {
-		n := oneFlagNode(t, 0)
+		n := nodeWithStatedLifetime(t, 0)
 		for _, claims := range c.seen {
-			n.Saw(parsed(t, `{"sub":8,%s,"iat":%d}`, claims, start.Unix()))
+			n.Saw(parseClaimsf(t, `{"sub":8,%s,"iat":%d}`, claims, start.Unix()))
 		}
 
 		below := &revocation.Below{Claim: "ver", Value: 2}
@@ -104,12 +104,12 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 		"some have iat":              {0, true, twoLifetimes[:1], "promised needs_iat"},
 		"nothing stated":             {0, false, twoLifetimes[:1], "needs_iat"},
 	} {
-		n := oneFlagNode(t, c.stated)
+		n := nodeWithStatedLifetime(t, c.stated)
 		if c.dated {
-			n.Saw(parsed(t, `{"sub":1,"iat":%d}`, start.Unix()))
+			n.Saw(parseClaimsf(t, `{"sub":1,"iat":%d}`, start.Unix()))
 		}
 		for _, left := range c.undated {
-			n.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Add(left).Unix()))
+			n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Add(left).Unix()))
 		}
 
 		r := tryWrite(t, n, revocation.Request{Match: match(t, "sub=1")}, WriteOptions{})
@@ -128,8 +128,8 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 // The UsableAfter of a cutoff takes the other rules for the same tokens into account. A later cutoff raises it. A block
 // or a revoked session clears it, and adds the note still_blocked.
 func TestUsableAfterAccountsForOtherRules(t *testing.T) {
-	n := oneFlagNode(t, 0)
-	n.Saw(parsed(t, `{"sub":1,"sid":"s","client_id":"web","ver":1,"iat":%d}`, start.Unix()))
+	n := nodeWithStatedLifetime(t, 0)
+	n.Saw(parseClaimsf(t, `{"sub":1,"sid":"s","client_id":"web","ver":1,"iat":%d}`, start.Unix()))
 	write(t, n, revocation.Request{Match: match(t, "sub=1"), Action: revocation.Block})
 	write(t, n, revocation.Request{Match: match(t, "sid=s")})
 	write(t, n, revocation.Request{Match: match(t, "sub=2"), Below: &revocation.Below{Claim: "ver", Value: 2}})
@@ -154,8 +154,8 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 // A cutoff that may reject the next login needs no confirmation for that reason: a cutoff for everybody takes only its
 // usual one. A confirmation code that is not needed does no harm.
 func TestLockoutNeedsNoConfirmation(t *testing.T) {
-	n := oneFlagNode(t, 0)
-	n.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
+	n := nodeWithStatedLifetime(t, 0)
+	n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
 	o := WriteOptions{Writer: &Writer{Remote: true, Admin: true, ID: "a"}}
 	asked, ok := errors.AsType[*admission.ConfirmError](tryWrite(t, n, revocation.Request{}, o).Err)
 	if !ok {
@@ -175,7 +175,7 @@ func TestLockoutNeedsNoConfirmation(t *testing.T) {
 }
 
 // parseClaimsf formats a JSON payload as fmt.Sprintf does, and parses it.
-func parsed(t *testing.T, payload string, args ...any) *revocation.Claims {
+func parseClaimsf(t *testing.T, payload string, args ...any) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, payload, args...))
 	if err != nil {
@@ -204,7 +204,7 @@ func TestWriteWarnsOfClaimThatNoTokenHas(t *testing.T) {
 	}
 
 	// The node sees a token, and stores its statistics.
-	n.Check(parsed(t, `{"user_id":1,"role":"admin","iat":%d,"exp":%d}`, start.Unix(), start.Unix()+60))
+	n.Check(parseClaimsf(t, `{"user_id":1,"role":"admin","iat":%d,"exp":%d}`, start.Unix(), start.Unix()+60))
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
@@ -236,7 +236,7 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	cfg := Config{Dir: t.TempDir(), Clock: clocktest.New(start), Policy: policy}
 	n, stop := runNode(t, cfg)
-	n.Check(parsed(t, `{"id":1,"tid":"8f1c2f7e-6d7e-4c8c-9f53-0000000000ab","azp":"web","iat":%d}`, start.Unix()))
+	n.Check(parseClaimsf(t, `{"id":1,"tid":"8f1c2f7e-6d7e-4c8c-9f53-0000000000ab","azp":"web","iat":%d}`, start.Unix()))
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
@@ -267,7 +267,7 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 	}
 
 	// If tokens have an email claim, a second note suggests revoking by that.
-	n.Check(parsed(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
+	n.Check(parseClaimsf(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
 	notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes()
 	if noteKinds(notes) != "form_not_seen several_claims" ||
 		!strings.Contains(notes[1].Message, "--match email=VALUE") {
@@ -283,7 +283,7 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	n := testNode(t, Config{Policy: policy, Clock: clocktest.New(start)})
 
-	n.Check(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
+	n.Check(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
 	if r := write(t, n, everywhere); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
 		t.Fatalf("Write = %+v, %v; want no UsableAfter, and a note with the lifetime seen", r, r.Notes())
 	}
@@ -299,8 +299,8 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 
 	// The logout is also carried out if only some tokens have iat.
 	mixed := testNode(t, Config{Clock: clocktest.New(start)})
-	mixed.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
-	mixed.Saw(parsed(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
+	mixed.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
+	mixed.Saw(parseClaimsf(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
 	write(t, mixed, everywhere)
 }
 
@@ -321,8 +321,8 @@ func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 			"a": {OneDate: true}, "b": {OneDate: true, LifetimeWithoutIAT: c.stated},
 		}}
 		n := testNode(t, Config{Clock: clocktest.New(start), Policy: policy})
-		n.Saw(parsed(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
-		n.Saw(parsed(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800))
+		n.Saw(parseClaimsf(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
+		n.Saw(parseClaimsf(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800))
 
 		if r := write(t, n, revocation.Request{Match: match(t, c.match)}); (r.UsableAfter == 0) != c.locks {
 			t.Errorf("Write(%s), stated %s: UsableAfter = %d; want 0: %v", c.match, c.stated, r.UsableAfter, c.locks)
@@ -344,9 +344,9 @@ func TestImportWarnsOfUnverifiedOrUnusualIDs(t *testing.T) {
 		{id, "sub=" + id[:20], "length_not_seen"},
 		{"ann", "sub=alexander", ""},
 	} {
-		n, peer := oneFlagNode(t, 0), oneFlagNode(t, 0)
+		n, peer := nodeWithStatedLifetime(t, 0), nodeWithStatedLifetime(t, 0)
 		if c.seen != "" {
-			n.Saw(parsed(t, `{"sub":%[1]q,"jti":%[1]q,"iat":%d}`, c.seen, start.Unix()))
+			n.Saw(parseClaimsf(t, `{"sub":%[1]q,"jti":%[1]q,"iat":%d}`, c.seen, start.Unix()))
 		}
 		peer.Learn(n.Report(), "")
 
@@ -370,7 +370,7 @@ func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 		return cluster.Member{Name: name, Status: status, Meta: cluster.Meta{Withdraws: withdraws}}
 	}
 
-	err := allWithdraw([]string{"new", "new and dead", "old", "old and dead", "never seen"}, []cluster.Member{
+	err := checkWithdrawalSupport([]string{"new", "new and dead", "old", "old and dead", "never seen"}, []cluster.Member{
 		member("this", cluster.Alive, true), member("new", cluster.Alive, true),
 		member("new and dead", cluster.Dead, true), member("old", cluster.Alive, false),
 		member("old and dead", cluster.Dead, false), member("old without a vote", cluster.Suspect, false),
@@ -385,13 +385,13 @@ func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 
 	// The last announcement of a dead voter counts.
 	dead := []cluster.Member{member("new", cluster.Dead, true)}
-	if err := allWithdraw([]string{"new"}, dead, false); err != nil {
+	if err := checkWithdrawalSupport([]string{"new"}, dead, false); err != nil {
 		t.Errorf("checkWithdrawalSupport(a dead voter with support) = %v, want no error", err)
 	}
 
 	// Release 0.4 supports withdrawals, but not those of a session.
 	earlier := []cluster.Member{member("0.4", cluster.Alive, true)}
-	if err := allWithdraw(nil, earlier, true); !errors.Is(err, ErrEarlierNode) {
+	if err := checkWithdrawalSupport(nil, earlier, true); !errors.Is(err, ErrEarlierNode) {
 		t.Errorf("checkWithdrawalSupport(a session, with a node of 0.4) = %v, want ErrEarlierNode", err)
 	}
 }

@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
+// attachedAt is the time of the tests in this file, in Unix milliseconds.
 const attachedAt = 1_793_620_800_000
 
-// attaching plans a deny of an id with a value, and returns its records.
+// planAttachment plans the deny of a jti with an attached value in the group "g", and returns the plan and its records.
 func attaching(t *testing.T, table *Table, id, value string, now int64) (Plan, []Record) {
 	t.Helper()
 	r := Request{Match: match(t, "jti="+id), Attachment: &Attachment{Name: id, Value: value, Group: "g"}}
@@ -25,6 +26,7 @@ func attaching(t *testing.T, table *Table, id, value string, now int64) (Plan, [
 	return plan, records
 }
 
+// mergeAttached stores records from planAttachment in table, and checks that another node would accept their times.
 func mergeAttached(t *testing.T, table *Table, records []Record) {
 	t.Helper()
 	for _, r := range records {
@@ -35,84 +37,105 @@ func mergeAttached(t *testing.T, table *Table, records []Record) {
 		if _, err := table.Define(shape, r.ExpiresAt, attachedAt, Unbound); err != nil {
 			t.Fatalf("Define: %v", err)
 		}
-		if _, err := table.Merge(r, 1, attachedAt, false); err != nil || r.Plausible(attachedAt+1000) != nil {
-			t.Fatal(err)
+		if _, err := table.Merge(r, 1, attachedAt, false); err != nil {
+			t.Fatalf("Merge: %v", err)
+		}
+		if err := r.Plausible(attachedAt + 1000); err != nil {
+			t.Fatalf("Plausible(%+v) = %v, want no error", r, err)
 		}
 	}
 }
 
-// Nodes that do not see each other write values. In whatever order the records arrive, each name has its own value, or
-// is known to have lost it. No record shows a value.
+// Nodes that do not see each other write attachments, and their records are merged in random order. Each name then has
+// its last value or reports it as lost, and never has another name's value. No record contains plain text.
 func TestAttachmentsOfSeveralNodes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
+
+	// Each node writes 4 values, three times in a row each so that they become shared. Two ids are written twice.
 	var all []Record
-	values, lost := map[string][]string{}, 0
+	values := map[string][]string{} // for each id, in the order of writing
 	for node := range 60 {
 		table := newTable(t, Policy{})
 		for i := range 12 {
 			id, value := fmt.Sprint(node, "-", i%10), fmt.Sprint("a secret of ", node, "-", i/3)
 			_, records := attaching(t, table, id, value, attachedAt+rng.Int64N(1000))
 			mergeAttached(t, table, records)
-			all, values[id] = append(all, records...), append(values[id], value)
+			all = append(all, records...)
+			values[id] = append(values[id], value)
 		}
 	}
+
 	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	table := newTable(t, Policy{})
 	mergeAttached(t, table, all)
 	for _, r := range all {
 		if bytes.Contains(binary.BigEndian.AppendUint64(nil, uint64(r.Value)), []byte("secr")) {
-			t.Fatal("a record shows its value")
+			t.Fatalf("record %+v contains plain text, want it encrypted", r)
 		}
 	}
+
+	lost := 0
 	for id, written := range values {
 		plan, _ := attaching(t, table, id, "", attachedAt)
 		deny, _ := table.Get(table.Record(plan.Main()).Fingerprint, attachedAt)
-		a := table.Attached(&Lookup{Name: id, Group: "g", Rule: Rule{Value: deny.Value, Tagged: deny.tagged()}}, attachedAt)
+		rule := Rule{Value: deny.Value, Tagged: deny.tagged()}
+		a := table.Attached(&Lookup{Name: id, Group: "g", Rule: rule}, attachedAt)
 		if a.Lost && !a.Found {
 			lost++
 		} else if string(a.Value) != written[len(written)-1] {
-			t.Errorf("%s has %q, and was given %q", id, a.Value, written)
+			t.Errorf("Attached(%s) = %q, want the last of %q", id, a.Value, written)
 		}
 	}
-	if lost == 0 || lost > len(values)/4 { // 240 shared values meet in 1000 tags
-		t.Errorf("%d of %d values are lost", lost, len(values))
+
+	// 240 shared values compete for 1000 tags, so a few must collide.
+	if lost == 0 || lost > len(values)/4 {
+		t.Errorf("%d of %d values are lost, want at least one and at most a quarter", lost, len(values))
 	}
 }
 
-// A reader that remembers its last value gets the same answers as a new one, while the records of other nodes arrive.
+// A lookup with a LastRead cache gets the same result as one without, even when another node's value takes the tag of
+// the cached one.
 func TestLastRead(t *testing.T) {
 	table, last := newTable(t, Policy{}), new(LastRead)
-	ask := func(l Lookup) Attached {
+
+	// lookUp reads a value with and without the cache, and compares the results.
+	lookUp := func(l Lookup) Attached {
 		t.Helper()
 		want := table.Attached(&l, attachedAt)
 		l.Last = last
 		got := table.Attached(&l, attachedAt)
 		if got.Found != want.Found || got.Lost != want.Lost || !bytes.Equal(got.Value, want.Value) {
-			t.Fatalf("%s: %+v, want %+v", l.Name, got, want)
+			t.Fatalf("Attached(%s) with the cache = %+v, want %+v as without", l.Name, got, want)
 		}
 		return got
 	}
+
 	var shared []Lookup
-	rivals := 0
+	collisions := 0
 	for node := range 150 {
 		other := newTable(t, Policy{})
 		id, value := fmt.Sprint("id", node), fmt.Sprint("value of ", node)
-		attaching(t, other, "first", value, attachedAt) // the second one is shared
+		attaching(t, other, "first", value, attachedAt) // a value is shared from its second write on
 		plan, records := attaching(t, other, id, value, attachedAt)
 		l := Lookup{Name: id, Group: "g", Rule: Rule{Value: plan.Main().Value, Tagged: true}}
-		before := ask(l).Found // the value of another node has the tag, and is remembered now
+
+		// If an earlier node's value has the same tag, this lookup caches it, and the merge makes the two collide.
+		before := lookUp(l).Found
 		mergeAttached(t, table, records)
-		if after := ask(l); before && after.Lost {
-			rivals++
+
+		// Neither a repeated lookup nor one in another group may get a stale result.
+		if after := lookUp(l); before && after.Lost {
+			collisions++
 		}
-		ask(l)
-		ask(Lookup{Name: id, Group: "h", Rule: l.Rule})
+		lookUp(l)
+		lookUp(Lookup{Name: id, Group: "h", Rule: l.Rule})
 		shared = append(shared, l)
 	}
+
 	for _, l := range shared {
-		ask(l)
+		lookUp(l)
 	}
-	if rivals == 0 {
-		t.Error("no remembered value got a rival")
+	if collisions == 0 {
+		t.Error("no cached value collided with a later one, want at least one such case")
 	}
 }

@@ -7,8 +7,8 @@ import (
 
 // Limits of a [Lease].
 const (
-	LongestLease = 5 * time.Minute
-	MaxSlots     = 64 // most hashes computed for one token; beyond that its verdict is not cached
+	LongestLease = 5 * time.Minute // longest time for which a verdict may be cached
+	MaxSlots     = 64              // most hashes computed for one token; beyond that its verdict is not cached
 )
 
 // Lease says how long a verdict may be cached, unless [Everything] or one of the slots changes. The zero Lease forbids
@@ -19,8 +19,7 @@ type Lease struct {
 }
 
 // Lease returns how long a verdict may be cached. The caller must have read the position of [Table.Changes] before the
-// check. wall is the wall clock, and now the same without forward jumps, in milliseconds. For revokd's own packages
-// only.
+// check. wall is the wall clock and now the jump-filtered clock, in Unix milliseconds. For revokd's own packages only.
 func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 	left := LongestLease.Milliseconds()
 	if c.hasExp {
@@ -29,17 +28,20 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 	if left <= 0 || verdict == Unknown {
 		return Lease{}
 	}
-	// Time alone changes a verdict in two ways. A token that grows too old stays so, and comparing the verdicts at both
-	// ends of the lease detects that. Expiring records can flip a verdict back and forth, so the lease ends when the
-	// first of them expires.
-	ends := firstEnd{table: t, now: now, at: now + left}
-	if t.CheckWith(c, now, &ends).Status != verdict {
+
+	// Time alone changes a verdict in two ways. First, expiring records can flip it back and forth, so the lease ends
+	// when the first of them expires.
+	observer := firstEnd{table: t, now: now, at: now + left}
+	if t.CheckWith(c, now, &observer).Status != verdict {
 		return Lease{}
 	}
-	left = ends.at - now
+	left = observer.at - now
+
+	// Second, the token can grow too old. It then stays so, and it is enough to check the last moment of the lease.
 	for left > 0 && t.Check(c, now+left-1).Status != verdict {
 		left /= 2
 	}
+
 	slots, ok := t.slots(c, unixSeconds(now))
 	if !ok || left <= 0 {
 		return Lease{}
@@ -47,66 +49,75 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 	return Lease{time.Duration(left) * time.Millisecond, slots}
 }
 
-// firstEnd is a [Rest] that has no records and only observes a check. It lowers at to the first time at which a record
-// that the check reads expires.
+// expiryObserver is a [Rest] that has no records and only observes a check, to learn when the first of the records that
+// the check reads will expire.
 type firstEnd struct {
-	table   *Table
-	now, at int64
+	table *Table
+	now   int64 // time of the check, in Unix milliseconds
+	at    int64 // the earliest expiry so far, in Unix milliseconds; starts as the end of the lease
 }
 
+// Held notes when the table's record for f stops having an effect. It always reports the record as Absent.
 func (e *firstEnd) Held(f Fingerprint) (Record, Holding) {
 	if !e.table.store.Filter().MayHave(f.Hi) {
 		return Record{}, Absent
 	}
+
 	if r, ok := e.table.Get(f, e.now); ok {
-		last := e.table.deadline(r.RetainUntil())
+		lastSecond := e.table.deadline(r.RetainUntil())
 		if r.Class == ClassBlock && r.ExpiresAt >= unixSeconds(e.now) {
-			last = r.ExpiresAt
+			lastSecond = r.ExpiresAt
 		}
-		e.at = min(e.at, (int64(last)+1)*1000)
+		e.at = min(e.at, (int64(lastSecond)+1)*1000)
 	}
 	return Record{}, Absent
 }
 
-// slots returns the invalidation buckets ([Slot]) of all records that a check of the token could ever read. ok is false
-// if there are too many, or if a record under another slot could change the verdict.
+// slots returns the slots of all records that a check of the token could ever read. ok is false if there are too many,
+// or if a record under another slot could change the verdict.
 func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 	l := slotList{view: t.snapshot.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
 	ok = l.addAll(c)
-	for _, a := range c.actors() {
-		named := a // an actor without iss has its token's issuer
-		if a.known[placeIssuer].kind == KindMissing {
-			named = c
+
+	for _, actor := range c.actors() {
+		issuerFrom := actor // an actor without iss has its token's issuer
+		if actor.known[placeIssuer].kind == KindMissing {
+			issuerFrom = c
 		}
-		ok = ok && l.addAll(a.under(l.view.policy.settings(named.Issuer())))
+		ok = ok && l.addAll(actor.under(l.view.policy.settings(issuerFrom.Issuer())))
 	}
+
 	slices.Sort(l.slots)
 	return slices.Compact(l.slots), ok
 }
 
+// slotCollector collects the slots of one token and its actors.
 type slotList struct {
 	view    *snapshot
 	changes *Changes
-	now     uint32
-	hashes  int
-	slots   []Slot
+	now     uint32 // Unix seconds
+	hashes  int    // computed so far; limited by MaxSlots
+	slots   []Slot // unsorted, and may have duplicates
 }
 
-// addAll adds the slots of a token or an actor for every shape that has ever had a record. It can skip other shapes,
-// because the first record of a shape invalidates all verdicts. It cannot skip a shape whose records have expired,
-// because the next record invalidates only its own slot.
+// addToken adds the slots of a token or an actor for every shape that has ever had a record. It returns false if the
+// verdict must not be cached.
+//
+// It can skip other shapes, because the first record of a shape invalidates all verdicts. It cannot skip a shape whose
+// records have expired, because the next record invalidates only its own slot.
 func (l *slotList) addAll(c *Claims) bool {
-	var last []string // shapes with the same names are adjacent, and have the same slots
+	var lastNames []string // shapes with the same names are adjacent, and have the same slots
 	for _, s := range l.view.shapes {
 		if s.Keep || len(s.classes) == 0 || c.token() != nil && !c.canMatchActor(s.names) {
 			continue
 		}
-		if !slices.Equal(last, s.Names) && !l.add(s, c) {
+		if !slices.Equal(lastNames, s.Names) && !l.add(s, c) {
 			return false
 		}
-		last = s.Names
-		for _, k := range s.keeps {
-			if !l.add(k, c) {
+		lastNames = s.Names
+
+		for _, exemptionShape := range s.keeps {
+			if !l.add(exemptionShape, c) {
 				return false
 			}
 		}
@@ -121,17 +132,21 @@ func (l *slotList) add(s *shape, c *Claims) bool {
 		if l.view.ring.keys[key].key == (Key{}) {
 			continue
 		}
+
+		// An array claim has one hash for each element. The first round learns how many there are.
 		step := newStep(s, key)
 		for i, n := int32(0), int32(1); i < n; i++ {
 			state, elems, outcome := step.hash(c, i)
 			if outcome == KindMissing || elems == 0 {
 				return true
 			}
+
 			// If a claim has no hash (an object, say), a record of this shape in any slot can make the token Unknown,
-			// so do not cache. Keeps (exemptions) cannot: they just do not apply.
+			// so do not cache. An exemption cannot have that effect: it just does not apply.
 			if outcome == KindUnusable && !s.Keep {
 				return false
 			}
+
 			l.hashes++
 			if l.hashes > MaxSlots {
 				return false

@@ -9,8 +9,8 @@ import (
 )
 
 // Slot is a hash bucket of tokens, the unit of cache invalidation. A library that caches verdicts drops those whose
-// slots have changed, and so needs neither the fingerprint key nor any rule about claims. docs/contributing/sync.md has the
-// protocol. For revokd's own packages only.
+// slots have changed, and so needs neither the fingerprint key nor any rule about claims. docs/contributing/sync.md has
+// the protocol. For revokd's own packages only.
 type Slot uint32
 
 const (
@@ -29,14 +29,14 @@ const (
 // either a verdict reflects a change, or the change is logged after the verdict's position. For revokd's own packages
 // only.
 type Changes struct {
-	run    string
-	secret uint64
+	run    string // random id of this log: see [Changes.Run]
+	secret uint64 // mixed into every slot, so that a slot does not reveal a fingerprint
 
 	mu       sync.Mutex
-	position uint64
-	read     uint64        // the latest position that Since has returned
-	grown    chan struct{} // closed at the next change; nil while nobody waits
-	ring     [MaxChanges]Slot
+	position uint64           // how many changes have been logged
+	read     uint64           // the latest position that Since has returned
+	grown    chan struct{}    // closed at the next change; nil while nobody waits
+	ring     [MaxChanges]Slot // change number n, counted from 0, is at n%MaxChanges
 }
 
 // NewChanges returns an empty log that belongs to no table. For revokd's own packages only.
@@ -58,19 +58,22 @@ func (t *Table) Changes() *Changes {
 // Run returns the random id of the log. The positions and slots of one log mean nothing in another.
 func (c *Changes) Run() string { return c.run }
 
-// slot returns the [Slot] for the low half of the hash of a match. A record and its auxiliary records derive from the
-// same hash, and so share a slot.
+// slot returns the [Slot] for the low half of the hash of a match. A record and its parts derive from the same hash,
+// and so share a slot.
 func (c *Changes) slot(low uint64) Slot { return max(1, Slot(mix(low^c.secret)>>(64-SlotBits))) }
 
+// add logs a change to s, and wakes the readers that wait for one.
 func (c *Changes) add(s Slot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	// One write often logs the same slot several times in a row. Skip the repeat, unless a reader has already consumed
 	// the last entry and would miss this change.
 	unread := c.read < c.position
 	if unread && c.ring[(c.position-1)%MaxChanges] == s {
 		return
 	}
+
 	c.ring[c.position%MaxChanges] = s
 	c.position++
 	if c.grown != nil {
@@ -92,6 +95,7 @@ func (c *Changes) Since(run string, position uint64) (current uint64, changed []
 		}
 	}
 	c.mu.Unlock()
+
 	slices.Sort(changed)
 	if lost || len(changed) > 0 && changed[0] == Everything {
 		return current, []Slot{Everything}
@@ -113,12 +117,14 @@ func (c *Changes) Next(run string, position uint64) <-chan struct{} {
 	return c.grown
 }
 
-// merged logs the slot of a record that checks can now see. It does so even if the table had the record: the writer
+// logMerge logs the slot of a record that checks can now see. It does so even if the table had the record: the writer
 // that stored it may not have logged it yet, and the caller is about to acknowledge the record.
 func (c *Changes) merged(r *Record, s *shape) {
 	if r.IsMark() { // rotation state changes no verdict
 		return
 	}
+
+	// Undo the tweak of the shape and class, to get the hash of the match. The low half of a part has no tweak.
 	low := r.Fingerprint.Lo
 	if !r.IsPart() {
 		low ^= s.findClass(r.Class.group(), r.KeyNumber()&1).tweak.Lo
@@ -126,8 +132,8 @@ func (c *Changes) merged(r *Record, s *shape) {
 	c.add(c.slot(low))
 }
 
-// invalidateAll invalidates all cached verdicts, after a new view has changed the slots or verdicts of tokens. The
-// caller holds t.mu, so no other writer can use the view and acknowledge a record first.
+// invalidateAll invalidates all cached verdicts, after a new snapshot has changed the slots or verdicts of tokens. The
+// caller holds t.mu, so no other writer can use the snapshot and acknowledge a record first.
 func (t *Table) invalidateAll() {
 	if c := t.changes.Load(); c != nil {
 		c.add(Everything)

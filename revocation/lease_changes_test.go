@@ -6,18 +6,22 @@ import (
 	"testing"
 )
 
+// onlyEverything is what Changes.Since returns to invalidate all cached verdicts.
 var everything = []Slot{Everything}
 
-// A reader that the list cannot serve must forget all, and must not wait.
+// If the log cannot tell a reader what has changed since its position, Since returns Everything and Next does not let
+// the reader wait.
 func TestChangesLost(t *testing.T) {
+	// A full ring buffer still has all changes.
 	c := NewChanges()
 	for s := range Slot(MaxChanges) {
 		c.add(s + 1)
 	}
 	if at, changed := c.Since(c.Run(), 0); at != MaxChanges || len(changed) != MaxChanges {
-		t.Fatalf("a full ring: position %d with %d slots", at, len(changed))
+		t.Fatalf("Since(0) of a full ring = position %d, %d slots, want %d of each", at, len(changed), MaxChanges)
 	}
-	c.add(7)
+
+	c.add(7) // overwrites the first change
 	for name, from := range map[string]struct {
 		run      string
 		position uint64
@@ -27,54 +31,66 @@ func TestChangesLost(t *testing.T) {
 		"first call":  {"", MaxChanges + 1},
 		"other run":   {NewChanges().Run(), MaxChanges + 1},
 	} {
-		if at, changed := c.Since(from.run, from.position); at != MaxChanges+1 || !slices.Equal(changed, everything) {
-			t.Errorf("%s: position %d with %d slots", name, at, len(changed))
+		at, changed := c.Since(from.run, from.position)
+		if at != MaxChanges+1 {
+			t.Errorf("%s: Since() = position %d, want %d", name, at, MaxChanges+1)
+		}
+		if !slices.Equal(changed, everything) {
+			t.Errorf("%s: Since() = %d slots, want only Everything", name, len(changed))
 		}
 		if c.Next(from.run, from.position) != nil {
-			t.Errorf("%s: the reader waits", name)
+			t.Errorf("%s: Next() = a channel, want nil", name)
 		}
 	}
 }
 
+// A change wakes a waiting reader. Consecutive changes to one slot are logged once, and Since returns each slot once.
 func TestChangesWake(t *testing.T) {
 	c := NewChanges()
 	next := c.Next(c.Run(), 0)
 	select {
 	case <-next:
-		t.Fatal("woken without a change")
+		t.Fatal("the channel of Next is closed before any change, want it open")
 	default:
 	}
+
 	for _, s := range []Slot{9, 9, 9, 4, 9} {
 		c.add(s)
 	}
 	<-next
 	if at, changed := c.Since(c.Run(), 0); at != 3 || !slices.Equal(changed, []Slot{4, 9}) {
-		t.Errorf("position %d with %v", at, changed)
+		t.Errorf("Since(0) = %d, %v, want 3, [4 9]", at, changed)
 	}
 }
 
-// Two writers bring the same record. The first has stored it and is stopped before it adds the slot. The second must
-// not return without it.
+// Merging a record that the table already has still logs its slot. The first writer may have stalled between storing
+// and logging, and the second must not acknowledge the record while libraries still cache Active.
 func TestChangesOfRepeatedRecord(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "iss=i,jti=other")}, t0)
-	l, c := newLibrary(table), token(t, t0, map[string]any{"iss": "i", "jti": "j"})
+	l := newLibrary(table)
+	c := token(t, t0, map[string]any{"iss": "i", "jti": "j"})
 	l.check(c, t0)
+
+	// The first writer stores the record without logging it, so the library keeps its verdict.
 	changes := table.changes.Swap(nil)
 	plan := write(t, table, Request{Match: match(t, "iss=i,jti=j")}, t0)
 	table.changes.Store(changes)
 	if status, hit := l.check(c, t0); status != Active || !hit {
-		t.Fatalf("before the slot: %s, from memory: %v", status, hit)
+		t.Fatalf("check(before the slot is logged) = %s, cached: %t, want active from the cache", status, hit)
 	}
+
+	// The second writer brings the same record.
 	if put(t, table, plan.Main(), t0).Changed {
-		t.Fatal("the record was new")
+		t.Fatal("Merge(the same record again) changed the table, want no change")
 	}
 	if status, _ := l.check(c, t0); status != Revoked {
-		t.Errorf("after the second writer: %s", status)
+		t.Errorf("check(after the second writer) = %s, want %s", status, Revoked)
 	}
 }
 
-// A table that nobody follows keeps no list, and a reader cannot tell from a slot whom a record of another run means.
+// A table keeps no log until somebody asks for it. Each log assigns its own slots, so a slot does not tell a reader
+// which token a change in another run was about.
 func TestChangesBeginLate(t *testing.T) {
 	var slots [][]Slot
 	for range 2 {
@@ -83,29 +99,40 @@ func TestChangesBeginLate(t *testing.T) {
 			write(t, table, Request{Match: match(t, m)}, t0)
 		}
 		if table.changes.Load() != nil {
-			t.Fatal("there is a list")
+			t.Fatal("the table has a log before the first call of Changes, want none")
 		}
+
 		c := token(t, t0, map[string]any{"iss": "i", "jti": "j", "sid": "s", "sub": "u"})
 		slots = append(slots, table.Lease(c, Active, t0, t0).Slots)
 	}
-	if len(slots[0]) < 2 || slices.Equal(slots[0], slots[1]) {
-		t.Errorf("the slots in two runs: %v", slots)
+
+	if len(slots[0]) < 2 {
+		t.Errorf("Lease().Slots = %v, want at least 2", slots[0])
+	}
+	if slices.Equal(slots[0], slots[1]) {
+		t.Errorf("Lease().Slots = %v in both runs, want different ones", slots[0])
 	}
 }
 
+// Adding a fingerprint key invalidates all cached verdicts, because records under the new key have other slots.
 func TestChangesOfKeys(t *testing.T) {
 	table := newTable(t, Policy{})
 	c := table.Changes()
+
 	ring, err := table.Ring().Add(Key{7})
-	if err != nil || table.SetRing(ring, t0) != nil {
-		t.Fatal("no second key: ", err)
+	if err != nil {
+		t.Fatalf("Ring.Add: %v", err)
 	}
+	if err := table.SetRing(ring, t0); err != nil {
+		t.Fatalf("SetRing: %v", err)
+	}
+
 	if _, changed := c.Since(c.Run(), 0); !slices.Equal(changed, everything) {
-		t.Errorf("changed: %v", changed)
+		t.Errorf("Since(0) = %v, want only Everything", changed)
 	}
 }
 
-// BenchmarkChanges shows what a follower costs a merge, and what a lease costs beside a check.
+// BenchmarkChanges measures a merge without and with an invalidation log, and the computation of a lease.
 func BenchmarkChanges(b *testing.B) {
 	table := newTable(b, Policy{})
 	var records []Record
@@ -113,6 +140,7 @@ func BenchmarkChanges(b *testing.B) {
 		plan := write(b, table, Request{Match: match(b, fmt.Sprint("iss=i,jti=", i))}, t0)
 		records = append(records, table.Record(plan.Main()))
 	}
+
 	merge := func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
 			if _, err := table.Merge(records[i%len(records)], 1, t0, false); err != nil {
@@ -123,6 +151,7 @@ func BenchmarkChanges(b *testing.B) {
 	b.Run("merge", merge)
 	table.Changes()
 	b.Run("merge followed", merge)
+
 	write(b, table, Request{Match: match(b, "iss=i,sid=x")}, t0)
 	write(b, table, Request{Match: match(b, "iss=i,sub=x")}, t0)
 	c := token(b, t0, map[string]any{"iss": "i", "jti": "j", "sid": "s", "sub": "u"})

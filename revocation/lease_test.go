@@ -9,26 +9,29 @@ import (
 	"time"
 )
 
-// library remembers verdicts by the rules of docs/contributing/sync.md.
+// cachingLibrary caches verdicts as a client library does, by the rules of docs/contributing/sync.md.
 type library struct {
 	table    *Table
 	run      string
 	position uint64
-	changed  map[Slot]uint64
+	changed  map[Slot]uint64 // the position at which each slot was last seen to change
 	verdicts map[*Claims]remembered
 }
 
+// cachedVerdict is an entry in the cache of a cachingLibrary.
 type remembered struct {
 	status   Status
-	position uint64
-	end      int64
+	position uint64 // of the invalidation log, before the check
+	end      int64  // of the lease, in Unix milliseconds
 	slots    []Slot
 }
 
+// newCachingLibrary returns a library with an empty cache.
 func newLibrary(table *Table) *library {
 	return &library{table: table, changed: map[Slot]uint64{}, verdicts: map[*Claims]remembered{}}
 }
 
+// readChanges catches up with the table's invalidation log.
 func (l *library) follow() {
 	var changed []Slot
 	l.position, changed = l.table.Changes().Since(l.run, l.position)
@@ -38,33 +41,39 @@ func (l *library) follow() {
 	}
 }
 
-// check returns a verdict, and whether it comes from memory.
+// check returns a verdict, and whether it comes from the cache.
 func (l *library) check(c *Claims, now int64) (status Status, hit bool) {
 	l.follow()
 	v := l.verdicts[c]
 	if now < v.end && !slices.ContainsFunc(v.slots, func(s Slot) bool { return l.changed[s] > v.position }) {
 		return v.status, true
 	}
+
 	status = l.table.Check(c, now).Status
 	lease := l.table.Lease(c, status, now, now)
 	l.verdicts[c] = remembered{status, l.position, now + ms(lease.For), append(lease.Slots, Everything)}
 	return status, false
 }
 
-// leaseWorld is a table with random tokens and writes. Few values and short lives make them meet often.
+// leaseSimulation is a table with random tokens and writes. It uses few values and short lifetimes, so that writes
+// often hit tokens and records often expire.
 type leaseWorld struct {
 	*testing.T
 	*rand.Rand
 	table  *Table
 	now    int64
 	tokens []*Claims
-	late   []shaped // records that are still on their way
-	kinds  []int    // of the writes in this world; few kinds revoke few tokens
+	late   []shaped // records that are planned but not merged yet
+	kinds  []int    // the cases of request that this run uses; with all of them, most tokens would be revoked
 }
 
+// oneOf returns a random element of list.
 func (w *leaseWorld) of(list ...string) string { return list[w.IntN(len(list))] }
-func (w *leaseWorld) id(prefix string) string  { return fmt.Sprint(prefix, w.IntN(3)) }
 
+// id returns one of three ids with the given prefix.
+func (w *leaseWorld) id(prefix string) string { return fmt.Sprint(prefix, w.IntN(3)) }
+
+// policy returns a random policy with lifetimes of a few minutes.
 func (w *leaseWorld) policy() Policy {
 	return Policy{Default: Settings{
 		MaxTokenLifetime: time.Duration(4+8*w.IntN(2)) * time.Minute, MaxSessionLifetime: 12 * time.Minute,
@@ -72,12 +81,15 @@ func (w *leaseWorld) policy() Policy {
 	}}
 }
 
+// newToken returns a random recent token. Some have no exp, actors, a claim that cannot be compared, or more array
+// elements than a lease has slots.
 func (w *leaseWorld) newToken() *Claims {
 	iat := w.now - w.Int64N(90)*second
 	payload := map[string]any{
 		"iss": "i", "sub": w.id("u"), "sid": w.id("s"), "jti": w.id(w.id("j")), "ver": w.IntN(3), "org": w.id("o"),
 		"groups": []string{w.id("g"), w.id("g")}, "exp": (iat + (3+w.Int64N(8))*minute) / 1000,
 	}
+
 	switch w.IntN(12) {
 	case 0, 1:
 		payload["exp"] = nil
@@ -92,47 +104,52 @@ func (w *leaseWorld) newToken() *Claims {
 		}
 		payload["groups"] = append(groups, w.id("g"))
 	}
+
 	c := token(w, iat, payload)
 	c.SetHeaderKID(w.id("k"))
 	return c
 }
 
+// writeKinds is the number of cases in request.
 const writeKinds = 7
 
+// request returns a random request of one of w.kinds.
 func (w *leaseWorld) request() (r Request) {
 	named := func(text string) Match { return match(w, "iss=i,"+text) }
+
 	switch w.kinds[w.IntN(len(w.kinds))] {
-	case 0:
+	case 0: // deny a token or session
 		r.Match = named(w.of("jti="+w.id(w.id("j")), "sid="+w.id("s")))
-	case 1:
+	case 1: // cut off a group, an organization or one of its users
 		r.Match = named(w.of("groups="+w.id("g"), "org="+w.id("o"), "org="+w.id("o")+",sub="+w.id("u")))
-	case 2:
+	case 2: // cut off a user in the past, with up to two exemptions
 		r.Match, r.IssuedBefore = named("sub="+w.id("u")), w.now-w.Int64N(60)*second
 		for range w.IntN(3) {
 			r.Keep = append(r.Keep, match(w, w.of("sid="+w.id("s"), "jti="+w.id(w.id("j")))))
 		}
-	case 3:
+	case 3: // block or unblock
 		r.Action, r.Match = Block+Action(w.IntN(2)), named(w.of("sub="+w.id("u"), "org="+w.id("o")))
 		if r.Action == Block {
 			r.ExpiresAt = w.now + (5+w.Int64N(200))*second
 		}
-	case 4:
+	case 4: // revoke a signing key, or withdraw that
 		r.Action, r.Match = Withdraw*Action(w.IntN(2)), named(HeaderKID+"="+w.id("k"))
-	case 5:
+	case 5: // set a minimum version, or withdraw down to one
 		r.Action, r.Match = Withdraw*Action(w.IntN(2)), named("sub="+w.id("u"))
 		r.Below = &Below{"ver", 1 + w.Int64N(2)}
-	case 6:
+	case 6: // cut off a user now
 		r.Match = named("sub=" + w.id("u"))
 	}
 	return r
 }
 
-// write plans a request. Its records arrive one by one, and in any order.
+// write plans a random request and queues its records, which deliverRecord merges one by one and in any order.
 func (w *leaseWorld) write() {
 	plan, err := w.table.Spell(w.request(), w.now, w.now)
 	if err != nil || plan.AlreadyExpired { // such as a withdrawal of nothing
 		return
 	}
+
 	var records []Record
 	for _, rev := range plan.Revocations {
 		records = append(records, w.table.Record(rev))
@@ -140,11 +157,13 @@ func (w *leaseWorld) write() {
 	if _, err := w.table.StampPlan(plan, records, 0, w.now, w.now); err != nil {
 		w.Fatalf("StampPlan: %v", err)
 	}
+
 	for i, r := range records {
 		w.late = append(w.late, shaped{r, plan.Revocations[i].Shape})
 	}
 }
 
+// deliverRecord merges a random one of the queued records.
 func (w *leaseWorld) arrive() {
 	i := w.IntN(len(w.late))
 	r := w.late[i]
@@ -171,10 +190,11 @@ func (w *leaseWorld) rotate() {
 		err = w.table.SetRing(next, w.now)
 	}
 	if err != nil {
-		w.Fatal(err)
+		w.Fatalf("rotating the fingerprint key: %v", err)
 	}
 }
 
+// step makes one random change: to the records, the tokens, the time, the policy or the fingerprint keys.
 func (w *leaseWorld) step() {
 	switch n := w.IntN(100); {
 	case len(w.late) > 0 && w.IntN(10) < 8:
@@ -198,40 +218,63 @@ func (w *leaseWorld) step() {
 	}
 }
 
-// After every single record, and at every time, a remembered verdict is the one that the table would give.
+// A library that obeys leases and the invalidation log always returns the verdict that the table would give. The test
+// compares the two after every merged record and every step of time in random simulations.
 func TestLeaseModel(t *testing.T) {
-	hits, turned := map[Status]int{}, map[[2]Status]int{}
+	hits := map[Status]int{}       // cache hits, by verdict
+	flipped := map[[2]Status]int{} // verdicts that changed during their lease, by old and new status
 	for seed := range uint64(30) {
 		w := &leaseWorld{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
-		w.table, w.kinds = newTable(t, w.policy()), w.Perm(writeKinds)[:1+w.IntN(3)]
+		w.table = newTable(t, w.policy())
+		w.kinds = w.Perm(writeKinds)[:1+w.IntN(3)]
 		for range 10 {
 			w.tokens = append(w.tokens, w.newToken())
 		}
+
 		l := newLibrary(w.table)
 		for step := range 500 {
 			w.step()
-			maps.DeleteFunc(l.verdicts, func(c *Claims, _ remembered) bool { return !slices.Contains(w.tokens, c) })
+			maps.DeleteFunc(l.verdicts, func(c *Claims, _ remembered) bool {
+				return !slices.Contains(w.tokens, c)
+			})
 			for i, c := range w.tokens {
 				before, known := l.verdicts[c]
 				got, hit := l.check(c, w.now)
 				if want := w.table.Check(c, w.now); got != want.Status {
-					t.Fatalf("seed %d, step %d, token %d: %s is remembered, and the table says %+v", seed, step, i, got, want)
+					t.Fatalf("seed %d, step %d: check(token %d) = %s, want the table's verdict %+v",
+						seed, step, i, got, want)
 				}
 				if hit {
 					hits[got]++
 				} else if known && w.now < before.end && before.status != got {
-					turned[[2]Status{before.status, got}]++
+					flipped[[2]Status{before.status, got}]++
 				}
 			}
 		}
 	}
-	t.Logf("answers from memory: %v; verdicts that a change has turned: %v", hits, turned)
-	if hits[Active] < 10_000 || hits[Revoked] < 5000 || hits[Unknown] > 0 ||
-		turned[[2]Status{Active, Revoked}] < 200 || turned[[2]Status{Revoked, Active}] < 50 {
-		t.Error("the worlds have not tried enough")
+
+	t.Logf("cache hits: %v; verdicts that changed during their lease: %v", hits, flipped)
+	if hits[Unknown] > 0 {
+		t.Errorf("%d cache hits were Unknown, want none", hits[Unknown])
+	}
+
+	// The comparison proves little unless the simulations have used the cache and invalidated it often.
+	if hits[Active] < 10_000 {
+		t.Errorf("%d cache hits were Active, want at least 10000", hits[Active])
+	}
+	if hits[Revoked] < 5000 {
+		t.Errorf("%d cache hits were Revoked, want at least 5000", hits[Revoked])
+	}
+	if n := flipped[[2]Status{Active, Revoked}]; n < 200 {
+		t.Errorf("%d cached verdicts changed from Active to Revoked, want at least 200", n)
+	}
+	if n := flipped[[2]Status{Revoked, Active}]; n < 50 {
+		t.Errorf("%d cached verdicts changed from Revoked to Active, want at least 50", n)
 	}
 }
 
+// A lease ends after five minutes, at the token's exp, or when a record that decides the verdict expires, whichever
+// comes first. An Unknown or outdated verdict gets no lease.
 func TestLeaseEnds(t *testing.T) {
 	table := newTable(t, Policy{})
 	user := func(name string, exp int64) *Claims {
@@ -239,7 +282,7 @@ func TestLeaseEnds(t *testing.T) {
 	}
 	write(t, table, Request{Action: Block, Match: match(t, "iss=i,sub=blocked"), ExpiresAt: t0 + 20*second}, t0)
 
-	// This token is Active, then Revoked from the end of its keep, and Active again from the end of the cutoff.
+	// The user "kept" is Active, then Revoked once its exemption expires, and Active again once the cutoff expires.
 	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=kept"), Keep: []Match{match(t, "sid=s")}}, t0, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
@@ -254,10 +297,11 @@ func TestLeaseEnds(t *testing.T) {
 	wantStatus(t, "between the two ends", table.Check(user("kept", t0+hour/2), t0+90*second), Revoked)
 
 	for _, c := range []struct {
-		name       string
-		token      *Claims
-		verdict    Status
-		wall, want int64
+		name    string
+		token   *Claims
+		verdict Status
+		wall    int64 // the wall clock; the jump-filtered clock is always t0
+		want    int64 // length of the lease, in milliseconds
 	}{
 		{"usual", user("u", t0+hour/2), Active, t0, 5 * minute},
 		{"exp", user("u", t0+minute), Active, t0, minute},
@@ -269,7 +313,7 @@ func TestLeaseEnds(t *testing.T) {
 		{"keep", user("kept", t0+hour/2), Active, t0, 61 * second},
 	} {
 		if got := table.Lease(c.token, c.verdict, c.wall, t0); ms(got.For) != c.want {
-			t.Errorf("%s: %s, want %d ms", c.name, got.For, c.want)
+			t.Errorf("%s: Lease().For = %s, want %d ms", c.name, got.For, c.want)
 		}
 	}
 }

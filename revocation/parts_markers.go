@@ -5,67 +5,72 @@ import (
 	"slices"
 )
 
-// A fingerprint needs the values of all claims of a shape, but a check may lack one: the token's value cannot be
-// compared (it is an object, say), or a lookup by jti or user id omits the tenant that a scoped credential has added to
-// the match. A marker is a wildcard entry for these cases: a part (see parts.go) under the hash of the match with a
-// placeholder for such claims. If there is no marker, the other claims rule out every record.
+// This file implements the wildcard index. A fingerprint needs the values of all claims of a shape, but a check may
+// lack one: the token's value cannot be compared (it is an object, say), or a lookup by jti or user id omits the tenant
+// that a scoped credential has added to the match. For these cases a write adds index entries. An index entry is a part
+// (see parts.go) under the hash of the match with a wildcard in place of such claims. If a check finds no entry, its
+// other claims rule out every record.
 //
 // For example, a credential that is scoped to tenant t logs out alice at time 200. With ? for a value that cannot be
 // compared and - for a missing one, the write includes:
 //
 //	 iss  sub    tenant_id
 //	{a,   alice, t}                                the cutoff, 200
-//	{a,   alice, ?} --- pathMarker                 read by Pending.noteUncomparable
-//	{a,   ?,     t} --- pathMarker
-//	{a,   ?,     ?} --- pathMarker
+//	{a,   alice, ?} --- pathWildcard               read by Pending.noteUncomparable
+//	{a,   ?,     t} --- pathWildcard
+//	{a,   ?,     ?} --- pathWildcard
 //	{a,   alice, -} --- pathStamps --- 0 [200]     read by Table.Narrowed
 //
-// A token of alice whose tenant_id is an object finds the first marker, and is checked by the values in that object:
-// see check_readings.go. The same token of bob finds no marker, and is Active. A lookup of alice without a tenant finds
-// the last marker, and learns that her tokens from before time 200 may be revoked.
+// A token of alice whose tenant_id is an object finds the first entry, and is checked by the values in that object: see
+// check_readings.go. The same token of bob finds no entry, and is Active. A lookup of alice without a tenant finds the
+// last entry, and learns that her tokens from before time 200 may be revoked.
 
-// flagMarked is set in a record that was written with markers (wildcard entries) for tokens whose claim is an object, a
-// float or too long. Earlier releases write no markers.
+// flagWildcardIndexed is set in a record that was written with index entries for tokens whose claim is an object, a
+// float or too long. Earlier releases write no index entries.
 const flagMarked = 1 << 8
 
-// openable returns a bit mask of the names that a marker may replace by a wildcard for claims that cannot be compared.
-// It excludes the issuer, reserved claims, and token and session ids. Those ids are strings in practice, and their
-// revocations are the most frequent.
-func openable(names []string) (set uint) {
+// wildcardMask returns a bit mask of the names that an index entry may replace by the wildcard for values that cannot
+// be compared. It excludes the issuer, reserved claims, and token and session ids. Those ids are strings in practice,
+// and their revocations are the most frequent.
+func openable(names []string) (mask uint) {
 	for i, name := range names {
 		switch place := knownIndex(name); {
 		case place == placeIssuer, place == placeID, place == placeSession, place >= placeKey:
 		default:
-			set |= 1 << i
+			mask |= 1 << i
 		}
 	}
-	return set
+	return mask
 }
 
-// markable reports whether records with these claim names get markers (wildcard entries) for tokens in which one of the
+// needsWildcardIndex reports whether records with these claim names get index entries for tokens in which one of the
 // claims is an object, a float or too long.
 func markable(names []string) bool { return len(names) > 1 && openable(names) != 0 }
 
-// leftOpen returns a copy of r in which the claims in the bit mask set have the wildcard value placeholder.
-func (r *Revocation) leftOpen(set uint, placeholder Value) *Revocation {
-	open := *r
-	open.Match.claims = slices.Clone(r.Match.claims)
-	for i := range open.Match.claims {
-		if set&(1<<i) != 0 {
-			open.Match.claims[i].value = placeholder
+// withWildcards returns a copy of r in which the claims selected by the bit mask have the value wildcard.
+func (r *Revocation) leftOpen(mask uint, wildcard Value) *Revocation {
+	entry := *r
+	entry.Match.claims = slices.Clone(r.Match.claims)
+	for i := range entry.Match.claims {
+		if mask&(1<<i) != 0 {
+			entry.Match.claims[i].value = wildcard
 		}
 	}
-	return &open
+	return &entry
 }
 
-// appendMarkers appends the markers (wildcard entries) of rev. within has the claims that the writer's credential is
+// appendIndexEntries appends the wildcard index entries of rev. scope has the claims that the writer's credential is
 // scoped to.
 func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Match, wall int64) []Revocation {
-	if rev.stored != nil { // only the hash is known; the existing markers last as long as the record
+	if rev.stored != nil { // only the hash is known; the existing entries last as long as the record
 		return list
 	}
+
+	// Sets of claims are bit masks over names. No entry has wildcards for all claims, since it would match every token.
 	names := rev.Shape.Names
 	all := uint(1)<<len(names) - 1
+
+	// Add an entry for each non-empty subset of the claims that a token may have in a form that cannot be compared.
 	rev.marked = markable(names) && rev.Class != ClassUnblock
 	if rev.marked {
 		may := openable(names)
@@ -75,6 +80,8 @@ func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Ma
 			}
 		}
 	}
+
+	// Add an entry for each non-empty subset of the claims that a lookup by id may lack.
 	var granted uint
 	for i, name := range names {
 		_, ok := within.Get(name)
@@ -95,39 +102,45 @@ func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Ma
 	return list
 }
 
-// appendNarrowed appends the marker for lookups that lack the claims in the bit mask set. Writers with different scopes
-// share the marker, so each block has its own id in it, which only the matching unblock lifts.
-func (r *partReader) appendNarrowed(list []Revocation, rev *Revocation, set uint, wall int64) []Revocation {
-	open := rev.leftOpen(set, missing)
+// appendScopeEntry appends the index entry for lookups that lack the claims selected by the bit mask. [Table.Narrowed]
+// reads it.
+func (r *partReader) appendNarrowed(list []Revocation, rev *Revocation, mask uint, wall int64) []Revocation {
+	entry := rev.leftOpen(mask, missing)
 	switch rev.Class {
 	case ClassIssuedBefore:
-		return open.appendNumber(list, pathStamps, 0, rev.Value)
+		return entry.appendNumber(list, pathStamps, 0, rev.Value)
 	case ClassBlock, ClassUnblock:
 	default:
-		r.outliveWithdrawal(open)
-		return open.appendNumber(list, pathStamps, 0, 0)
+		r.outliveWithdrawal(entry)
+		return entry.appendNumber(list, pathStamps, 0, 0)
 	}
-	of, id, stamp := r.check.snapshot.parents(open), idOf(rev.Match), int64(noPart)
-	at := open.appendNumber(nil, pathStamps, id, 0)[0].part.path
-	for _, under := range of {
-		stamp = max(stamp, r.time(under, at))
+
+	// Writers with different scopes share the entry, so each block has its own id in it, which only the matching
+	// unblock lifts. Find the time at which this block was last written.
+	of := r.check.snapshot.parents(entry)
+	id := idOf(rev.Match)
+	stamp := int64(noPart)
+	at := entry.appendNumber(nil, pathStamps, id, 0)[0].part.path // the leaf for id
+	for _, underKey := range of {
+		stamp = max(stamp, r.time(underKey, at))
 	}
+
 	switch {
 	case rev.Class == ClassBlock:
 		stamp = max(wall, stamp+1, r.lifted(&of, id))
-		list = append(list, open.partAt(pathBlock.to(id).to(uint64(stamp)), stamp, false))
-		return open.appendNumber(list, pathStamps, id, stamp)
-	case stamp != noPart:
-		return append(list, open.lift(r.check.table, id, stamp+1, wall))
+		list = append(list, entry.partAt(pathBlock.to(id).to(uint64(stamp)), stamp, false))
+		return entry.appendNumber(list, pathStamps, id, stamp)
+	case stamp != noPart: // an unblock, and there is a block to lift
+		return append(list, entry.lift(r.check.table, id, stamp+1, wall))
 	}
 	return list
 }
 
-// blocked reports whether a marker lists a block that is neither lifted nor expired. It also returns true if the lookup
-// limit is reached.
+// hasBlockInForce reports whether an index entry lists a block that is neither lifted nor expired. It also returns true
+// if the lookup limit is reached.
 func (r *partReader) blocked(of *parents, slot uint8) bool {
-	for n := iterateTrie(of[slot], pathStamps, 0); ; {
-		id, stamp, ok := n.next(r)
+	for it := iterateTrie(of[slot], pathStamps, 0); ; {
+		id, stamp, ok := it.next(r)
 		if !ok {
 			return r.exhausted()
 		}
@@ -137,62 +150,79 @@ func (r *partReader) blocked(of *parents, slot uint8) bool {
 	}
 }
 
-// noteUncomparable handles a step whose claim has no hash in this token, such as an object. It sets p.cause, so that
-// [Pending.reread] decides, unless there is no marker (wildcard entry) and hence no record for the other claims.
+// noteUncomparable handles a step for which the token has a claim that cannot be hashed, such as an object. It sets
+// p.cause, so that [Pending.reread] decides, unless the wildcard index shows that no record matches the other claims.
 func (p *Pending) noteUncomparable(s *step) {
 	if p.cause == CauseClaim {
 		return
 	}
-	var room [maxShapeNames]*Value
-	values, open := s.shape.values(p.claims, p.elem, &room), uint(0)
+
+	var buf [maxShapeNames]*Value
+	values := s.shape.values(p.claims, p.elem, &buf)
+	wildcards := uint(0)
 	for i, v := range values {
 		if !v.scalar() {
-			values[i], open = &unusable, open|1<<i
+			values[i] = &unusable
+			wildcards |= 1 << i
 		}
 	}
+
+	// The index proves nothing if it has no entries for this set of wildcards, or if some live record was written
+	// without entries.
 	e := s.shape.findClass(s.class, s.slot)
-	if open&^s.shape.openable != 0 || bits.OnesCount(open) == len(values) || e.unmarked.Load() >= p.now {
+	if wildcards&^s.shape.openable != 0 || bits.OnesCount(wildcards) == len(values) || e.unmarked.Load() >= p.now {
 		p.cause = CauseClaim
 		return
 	}
+
 	reader := partReader{check: p}
 	if reader.time(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathMarker) != noPart {
-		p.cause, p.undecided = CauseClaim, p.undecided || reader.uncertain
+		p.cause = CauseClaim
+		p.undecided = p.undecided || reader.uncertain
 	}
 }
 
 // Narrowed reports whether a scoped credential may have revoked a token of which only some claims are known. Such a
-// revocation also has the claims of the scope, such as the tenant, so [Table.Check] cannot find it. now is guarded time
-// in milliseconds. For revokd's own packages only.
+// revocation also has the claims of the scope, such as the tenant, so [Table.Check] cannot find it. now is the
+// jump-filtered time in Unix milliseconds. For revokd's own packages only.
 func (t *Table) Narrowed(c *Claims, now int64) bool {
-	v, sec := t.snapshot.Load(), unixSeconds(now)
-	if v.parts == nil {
+	snap := t.snapshot.Load()
+	nowSeconds := unixSeconds(now)
+	if snap.parts == nil {
 		return false
 	}
-	for i := range v.steps {
-		s := &v.steps[i]
-		if s.horizon.Load() < sec {
+
+	for i := range snap.steps {
+		s := &snap.steps[i]
+		if s.horizon.Load() < nowSeconds {
 			continue
 		}
-		var room [maxShapeNames]*Value
-		values, known, open := s.shape.values(c, 0, &room), 0, 0
+
+		// Put a wildcard in place of each claim that c lacks. Without any, Check finds the record itself. Without a
+		// known claim, there is no index entry.
+		var buf [maxShapeNames]*Value
+		values := s.shape.values(c, 0, &buf)
+		known, wildcards := 0, 0
 		for j, value := range values {
 			switch iss := s.shape.names[j].known == placeIssuer; {
 			case !value.scalar(), iss && c.known[placeIssuer].kind == KindMissing:
 				values[j] = &missing
-				open++
-			case !iss || v.policy.Together:
+				wildcards++
+			case !iss || snap.policy.Together:
 				known++
 			}
 		}
-		if known == 0 || open == 0 {
+		if known == 0 || wildcards == 0 {
 			continue
 		}
-		p := Pending{table: t, snapshot: v, filter: t.store.Filter(), now: sec}
-		reader, of := partReader{check: &p}, v.parentsOf(&s.shape.starts, values, s.tweak)
+
+		// Read the entry that appendScopeEntry writes for this class.
+		p := Pending{table: t, snapshot: snap, filter: t.store.Filter(), now: nowSeconds}
+		reader := partReader{check: &p}
+		of := snap.parentsOf(&s.shape.starts, values, s.tweak)
 		switch s.class {
 		case ClassIssuedBefore:
-			if reader.time(of[s.slot], pathStamps.to(0)) > max(v.policy.settings(c.Issuer()).issued(c), noPart) {
+			if reader.time(of[s.slot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issued(c), noPart) {
 				return true
 			}
 		case ClassBlock:
@@ -205,7 +235,7 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 				continue
 			}
 			cutoff, ok := reader.reopened(of[s.slot], expires)
-			if !ok || v.policy.settings(c.Issuer()).issued(c) < cutoff {
+			if !ok || snap.policy.settings(c.Issuer()).issued(c) < cutoff {
 				return true
 			}
 		}

@@ -6,37 +6,44 @@ import (
 	"strings"
 )
 
-// The deny of a session or a jti rejects new logins if the issuer repeats the id. Its withdrawal reopens the id: the
-// deny then acts as a cutoff at the time of the withdrawal.
+// This file withdraws the deny of a session or a jti. Such a deny rejects new logins if the issuer uses the id again.
+// Its withdrawal reopens the id: the deny then acts as a cutoff at the time of the withdrawal.
 //
-// Such denies are the bulk of all records, so they have no stamps as in parts_withdraw.go. A merge keeps their earliest
-// time and their latest expiry, and the expiry serves as their version. The part pathReopened has the cutoff, and the
-// expiry that the withdrawal has seen. If the record lives longer, it was written again and counts in full.
+// These denies are the bulk of all records, so their writes store no timestamps as in parts_withdraw.go. Instead the
+// expiry serves as their version, because a merge keeps the latest one (and the earliest time). The part pathReopened
+// has the cutoff, and the expiry that the deny had when it was withdrawn. If the deny now expires later, it was written
+// again and counts in full.
 //
 // A cutoff, too, rejects new tokens if they are undated: they have no time of issue, like personal keys without iat.
-// Nothing tells them from old ones, so the part pathUndated admits them all, and leaves the rule as it is for dated
-// tokens. It has the value and the expiry that the withdrawal has seen. A later write raises one of them.
+// New undated tokens cannot be told from old ones, so the part pathUndated admits them all, and leaves the rule as it
+// is for dated tokens. It has the value and the expiry that the rule had when it was withdrawn. A later write raises
+// one of them, and so ends the withdrawal.
 
-// flagReopened is set in a record that may have these parts, so that checks of other records need not look.
+// flagReopened is set in a record that may have the parts pathReopened or pathUndated, so that checks of other records
+// need not look for them.
 const flagReopened = 1 << 9
 
 // DeniesID reports whether the rule denies a session or a jti that later logins can have too. [Withdraw] turns it into
 // a cutoff. For revokd's own packages only.
 func (r Rule) DeniesID() bool { return r.Shape != nil && reopenable(r.Shape, r.Class) }
 
+// isReopenable reports whether rules of this shape and class deny an id that a later login can have too. That excludes
+// signing keys, and rules that pin one token by its hash or its times.
 func reopenable(s *Shape, c Class) bool {
 	return c == ClassDeny && !withdrawable(s, c) && !slices.ContainsFunc(s.Names, func(name string) bool {
 		return name != "jti" && namesToken(name) || name == IAT || name == "exp"
 	})
 }
 
-// reopened returns the cutoff that has replaced a deny, or its marker, with this expiry. ok is false if there is none.
+// reopenedCutoff returns the cutoff that has replaced a deny, or its wildcard index entry, whose expiry is expires. ok
+// is false if the deny was never withdrawn, or was written again afterwards.
 func (r *partReader) reopened(of parent, expires uint32) (cutoff int64, ok bool) {
-	cutoff, seen := r.part(of, pathReopened)
-	return cutoff, expires <= seen
+	cutoff, withdrawnExpiry := r.part(of, pathReopened)
+	return cutoff, expires <= withdrawnExpiry
 }
 
-// evaluateReopened is [Pending.evaluate] for a deny with flagReopened. If the withdrawal holds, it makes r the cutoff.
+// evaluateReopened is [Pending.evaluate] for a deny with flagReopened. If the deny is withdrawn but the token is older
+// than the withdrawal, it changes r into that cutoff, for the verdict to report.
 func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result {
 	reader := partReader{check: p}
 	cutoff, ok := reader.reopened(p.parents(q)[q.step.slot], r.ExpiresAt)
@@ -54,20 +61,21 @@ func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result 
 
 // admitsUndated reports whether rec has been withdrawn for undated tokens, and not been written again.
 func (r *partReader) admitsUndated(of parent, rec *Record) bool {
-	value, seen := r.part(of, pathUndated)
-	return rec.Value <= value && rec.ExpiresAt <= seen
+	withdrawnValue, withdrawnExpiry := r.part(of, pathUndated)
+	return rec.Value <= withdrawnValue && rec.ExpiresAt <= withdrawnExpiry
 }
 
-// outliveWithdrawal makes a new deny or cutoff, or a marker, expire later than the one that was withdrawn.
+// outliveWithdrawal makes a new deny, cutoff or wildcard index entry expire later than the one that was withdrawn, so
+// that the withdrawal does not apply to it.
 func (r *partReader) outliveWithdrawal(rev *Revocation) {
 	for _, of := range r.check.snapshot.parents(rev) {
-		_, seen := r.part(of, pathReopened)
-		rev.ExpiresAt = max(rev.ExpiresAt, seen+1)
+		_, withdrawnExpiry := r.part(of, pathReopened)
+		rev.ExpiresAt = max(rev.ExpiresAt, withdrawnExpiry+1)
 	}
 }
 
-// denyAgain makes the denies and cutoffs of a plan count in spite of earlier withdrawals. token is that of the request,
-// or nil.
+// overrideWithdrawals raises the expiry of the plan's denies and cutoffs, so that they count in spite of earlier
+// withdrawals. token is that of the request, or nil.
 func (t *Table) denyAgain(plan *Plan, token *Claims, now int64) {
 	for i := range plan.Revocations {
 		rev := &plan.Revocations[i]
@@ -78,19 +86,26 @@ func (t *Table) denyAgain(plan *Plan, token *Claims, now int64) {
 			continue
 		}
 
-		// A token that is newer than its deny may be in use thanks to a withdrawal that has not arrived here.
-		held, _, _ := t.Covering(*rev, t.Record(*rev), now)
-		if held.ExpiresAt > rev.ExpiresAt && t.Policy().settings(token.Issuer()).issued(token) > held.Value {
-			rev.ExpiresAt = held.ExpiresAt + 1
+		// If the token is newer than its stored deny, another node may have withdrawn that deny without this node
+		// knowing yet. Outlive the stored deny, and with it any such withdrawal.
+		existing, _, _ := t.Covering(*rev, t.Record(*rev), now)
+		if existing.ExpiresAt > rev.ExpiresAt &&
+			t.Policy().settings(token.Issuer()).issued(token) > existing.Value {
+			rev.ExpiresAt = existing.ExpiresAt + 1
 		}
 	}
 }
 
 // planReopening plans the withdrawal of all rules that reject a new login with the claims of r.Token, or else with
-// those of the request. It searches the live shapes, because releases, credentials and logouts each write other ones.
+// those of the request. It searches all live shapes, because the shape of such a rule depends on the release, the
+// credential and the kind of logout that wrote it.
 func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
-	p, reader := t.Policy(), t.reader(now)
-	l, cutoff := p.loginOf(r, plan.Main()), wall+p.skew(r.Match).Milliseconds()
+	p := t.Policy()
+	reader := t.reader(now)
+	l := p.loginOf(r, plan.Main())
+
+	// The cutoff that replaces the denies is at the current time, and must still revoke the token of the request.
+	cutoff := wall + p.skew(r.Match).Milliseconds()
 	issued := l.settings.issued(l.claims)
 	if issued > max(cutoff, wall+MaxAhead.Milliseconds()) {
 		return &FieldError{Field: "token", Kind: "not_allowed", Limit: "one with an iat in the past, " +
@@ -98,6 +113,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	}
 	cutoff = max(cutoff, issued+1)
 
+	// Find the rules to withdraw, shape by shape.
 	var parts, rules []Revocation
 	var shapes []string
 	for _, s := range reader.check.snapshot.shapes {
@@ -107,6 +123,9 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 		if i < 0 {
 			continue
 		}
+
+		// If the request lacks a claim of this shape, such as the tenant, its rules cannot be looked up. Refuse the
+		// request if one of them may still reject the login.
 		matches, lacking := l.matches(s)
 		if lacking != nil && r.Token == nil && l.names(s, lacking) &&
 			!t.RulesOut(claimsOf(matches[0]), s.Names, s.classes[i].class, now) {
@@ -116,8 +135,10 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 		if lacking != nil {
 			continue
 		}
+
 		for _, rule := range reader.rulesOf(matches, s.Shape, s.classes[i].class, l.undated) {
-			parts, rules = reader.appendReopening(parts, &rule, cutoff), append(rules, rule)
+			parts = reader.appendReopening(parts, &rule, cutoff)
+			rules = append(rules, rule)
 			if l.undated {
 				parts = append(parts, rule.partAt(pathUndated, rule.Value, false))
 			}
@@ -128,25 +149,32 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 		return ErrNoRule
 	}
 
-	slices.Reverse(rules) // companions, whose reserved claims sort last, must not be Plan.Main
-	plan.Revocations, plan.UsableAfter = append(parts, rules...), UsableAfter(cutoff)
+	// Shapes with reserved claims sort last. Their rules only accompany others, and must not become Plan.Main.
+	slices.Reverse(rules)
+	plan.Revocations = append(parts, rules...)
+	plan.UsableAfter = UsableAfter(cutoff)
+
+	// Tell the caller which tokens are accepted again.
 	accepted := "that match the rule for " + strings.Join(slices.Compact(shapes), " or ") +
 		" are accepted again, unless another rule refuses them. "
 	plan.Effect = "new tokens " + accepted + "Older tokens stay revoked, but a lookup by id alone counts as a new token"
 	if l.undated {
-		plan.UsableAfter, plan.Effect = 0, "all tokens without iat "+accepted+
-			"That includes the old ones, which cannot be told from new ones: revoke those one by one first. "+
-			"An iat in milliseconds, as a string or out of range counts as none. "+
+		plan.UsableAfter = 0
+		plan.Effect = "all tokens without iat " + accepted +
+			"That includes the old ones, which cannot be told from new ones: revoke those one by one first. " +
+			"An iat in milliseconds, as a string or out of range counts as none. " +
 			"Older tokens with iat in seconds stay revoked, except in a check by claims that leaves iat out"
 	}
-	if slices.ContainsFunc(rules, func(r Revocation) bool { return r.Reason == ReasonTokenReused }) { // the Mark stays
+	// A withdrawal does not remove the Mark of a refresh token family.
+	if slices.ContainsFunc(rules, func(r Revocation) bool { return r.Reason == ReasonTokenReused }) {
 		plan.Effect += ". Rotate takes a new login with the same id for a reuse and revokes it again: use unique ids"
 	}
 	plan.Notes = append(plan.Notes, Note{NoteWithdrawn, plan.Effect})
 	return nil
 }
 
-// describeShape names the claims of s for an administrator, who does not know those that only nodes write.
+// describeShape lists the claims of s in a message for an administrator. It leaves out the reserved claims that only
+// nodes write.
 func describeShape(s *Shape) string {
 	switch names := slices.DeleteFunc(slices.Clone(s.Names), NodeClaim); {
 	case len(names) > 0:
@@ -157,20 +185,22 @@ func describeShape(s *Shape) string {
 	return "everything"
 }
 
-// rulesOf returns the rules for all spellings of the matches, each under the fingerprint key that it has. It leaves out
-// those that are withdrawn already, for undated tokens or else for dated ones.
+// rulesToReopen returns the stored rules for all equivalent forms of the matches, each under the fingerprint key that
+// it is stored with. It leaves out rules that are withdrawn already. If undated is set, a rule counts as withdrawn only
+// if it also admits undated tokens.
 func (r *partReader) rulesOf(matches []Match, shape Shape, class Class, undated bool) (list []Revocation) {
 	for _, m := range matches {
 		for _, m := range r.check.snapshot.policy.spellings(nil, m) {
 			for _, of := range r.check.snapshot.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
-				held, found := r.check.table.Get(of.base.xor(shape.Tweak(class)), int64(r.check.now)*1000)
-				_, done := r.reopened(of, held.ExpiresAt)
-				done = done && (!undated || r.admitsUndated(of, &held))
+				rec, found := r.check.table.Get(of.base.xor(shape.Tweak(class)), int64(r.check.now)*1000)
+				_, isWithdrawn := r.reopened(of, rec.ExpiresAt)
+				isWithdrawn = isWithdrawn && (!undated || r.admitsUndated(of, &rec))
+
 				listed := slices.ContainsFunc(list, func(o Revocation) bool { return o.stored.base == of.base })
-				if found && !listed && (!done || held.Flags&flagReopened == 0) {
+				if found && !listed && (!isWithdrawn || rec.Flags&flagReopened == 0) {
 					list = append(list, Revocation{
-						Match: m, Shape: shape, Class: class, Value: held.Value, ExpiresAt: held.ExpiresAt,
-						Reason: held.Reason, stored: &stored{of.base, held.Flags | flagReopened},
+						Match: m, Shape: shape, Class: class, Value: rec.Value, ExpiresAt: rec.ExpiresAt,
+						Reason: rec.Reason, stored: &stored{of.base, rec.Flags | flagReopened},
 					})
 				}
 			}
@@ -179,35 +209,41 @@ func (r *partReader) rulesOf(matches []Match, shape Shape, class Class, undated 
 	return list
 }
 
-// appendReopening appends the part that withdraws rule, and one for each marker that a scoped credential has left.
+// appendReopening appends the part that withdraws rule, and one for each wildcard index entry that a scoped credential
+// has written for it.
 func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff int64) []Revocation {
 	key := uint8(rule.stored.flags)
 	cutoff = max(cutoff, rule.Value+1) // the deny may come from a node whose clock is ahead
-	for set := uint(1); set < 1<<len(rule.Shape.Names); set++ {
-		open := rule.leftOpen(set, missing)
-		open.stored = nil
-		of := r.check.snapshot.parents(open)[key&1]
+
+	// The writer's scope is not known, so look for an entry under every subset of the claims.
+	for subset := uint(1); subset < 1<<len(rule.Shape.Names); subset++ {
+		entry := rule.leftOpen(subset, missing)
+		entry.stored = nil
+		of := r.check.snapshot.parents(entry)[key&1]
 		if time, expires := r.part(of, pathStamps.to(0)); time != noPart {
-			open.stored, open.ExpiresAt = &stored{of.base, uint16(key)}, expires
-			list = append(list, open.partAt(pathReopened, cutoff, false))
+			entry.stored = &stored{of.base, uint16(key)}
+			entry.ExpiresAt = expires
+			list = append(list, entry.partAt(pathReopened, cutoff, false))
 		}
 	}
 	return append(list, rule.partAt(pathReopened, cutoff, false))
 }
 
-// login is what a withdrawal knows about the tokens that are rejected.
+// rejectedLogin is what a withdrawal knows about the tokens that it is to admit again.
 type login struct {
-	claims   *Claims
-	settings *Settings
-	family   string // the session id by which Rotate denies them; may be empty
-	undated  bool   // they have no time of issue
-	repeats  bool   // see [Policy.TokenRepeats]
-	cutoff   *Shape // of the request's match, if that names a cutoff and no token
+	claims   *Claims   // of the request's token, or else of its matches
+	settings *Settings // of the tokens' issuer
+	family   string    // the session id by which Rotate denies the tokens; may be empty
+	undated  bool      // the tokens have no time of issue
+	repeats  bool      // see [Policy.TokenRepeats]
+	cutoff   *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
 }
 
-// loginOf returns the login that r names. main is what a revocation of r.Match would write.
+// rejectedLoginOf returns the login that the withdrawal r is about. main is what a revocation of r.Match would write.
 func (p *Policy) loginOf(r *Request, main Revocation) login {
 	c := cmp.Or(r.Token, claimsOf(append(slices.Clip(r.Also), r.Match)...))
+
+	// Supply a missing issuer: the empty one for a token, and for a match the only configured one.
 	if names := p.IssuerNames(); c.known[placeIssuer].kind == KindMissing {
 		c = c.Copy()
 		if r.Token != nil {
@@ -216,6 +252,8 @@ func (p *Policy) loginOf(r *Request, main Revocation) login {
 			c.set("iss", String(names[0]))
 		}
 	}
+
+	// The family of a token without a session is derived from the token, so a match alone does not tell it.
 	refresh, _ := p.Refresh(c, func() []byte { return nil }) // after an error there is no family
 	if refresh.nameless && r.Token == nil {
 		refresh.Session = ""
@@ -223,18 +261,21 @@ func (p *Policy) loginOf(r *Request, main Revocation) login {
 
 	l := login{claims: c, settings: p.settings(c.Issuer()), family: refresh.Session}
 	if r.Token != nil {
-		l.undated, l.repeats = l.settings.issued(c) == unknownTime, p.TokenRepeats(c)
+		l.undated = l.settings.issued(c) == unknownTime
+		l.repeats = p.TokenRepeats(c)
 	} else if main.Class == ClassIssuedBefore {
-		l.undated, l.cutoff = true, &main.Shape
+		l.undated = true
+		l.cutoff = &main.Shape
 	}
 	return l
 }
 
-// withdraws reports whether the withdrawal concerns the rules of this shape and class that match the login.
+// shouldWithdraw reports whether rules of this shape and class are to be withdrawn if they match the login.
 func (l *login) withdraws(s *Shape, c Class) bool {
 	switch {
 	case l.cutoff != nil: // the withdrawal for a user must leave the cutoffs of the tenant and the issuer alone
-		return c == ClassIssuedBefore && !shadow(s, c) && narrowness(s) == narrowness(l.cutoff)
+		return c == ClassIssuedBefore && !shadow(s, c) &&
+			narrowness(s) == narrowness(l.cutoff)
 	case c == ClassIssuedBefore:
 		return l.undated && !shadow(s, c)
 	}
@@ -246,6 +287,7 @@ func narrowness(s *Shape) int {
 	return len(slices.DeleteFunc(slices.Clone(s.Names), func(name string) bool { return name == "iss" }))
 }
 
+// claimsFromMatches returns the claims of a token that has the values of all the matches.
 func claimsOf(matches ...Match) *Claims {
 	c := new(Claims)
 	for _, m := range matches {
@@ -256,15 +298,18 @@ func claimsOf(matches ...Match) *Claims {
 	return c
 }
 
+// isSessionClaim reports whether name is sid or the session claim that is configured for the login's issuer.
 func (l *login) isSession(name string) bool {
 	return name == DefaultSessionClaim || name == l.settings.SessionClaim
 }
 
-// names reports whether the login has the ids that s names, although it lacks some claims of s. For a cutoff, all
-// claims but the issuer count as ids.
+// hasIDsOf reports whether s names an id, and none of its ids is among the claims that the login lacks. An id is a jti
+// or a session. For a cutoff, all claims but the issuer count as ids.
 func (l *login) names(s *shape, lacking []string) bool {
-	id := func(name string) bool { return name == "jti" || l.isSession(name) || l.cutoff != nil && name != "iss" }
-	return slices.ContainsFunc(s.Names, id) && !slices.ContainsFunc(lacking, id)
+	isID := func(name string) bool {
+		return name == "jti" || l.isSession(name) || l.cutoff != nil && name != "iss"
+	}
+	return slices.ContainsFunc(s.Names, isID) && !slices.ContainsFunc(lacking, isID)
 }
 
 // matches returns every combination of the login's values for the claims of s, and the claims that it lacks.
@@ -286,7 +331,8 @@ func (l *login) matches(s *shape) (list []Match, lacking []string) {
 	return list, lacking
 }
 
-// values returns the values by which any kind of check can find a rule for the login.
+// values returns all values of the claim n under which a rule for the login may be stored. Checks by token, by claims
+// and by id each look up different ones.
 func (l *login) values(n *claimName) []Value {
 	c := l.claims
 	v := c.value(n)
@@ -305,7 +351,7 @@ func (l *login) values(n *claimName) []Value {
 		return slices.Clone(c.elements(v))
 	case v.kind == KindUnusable:
 		return c.readings(n, l.settings).certain
-	case v.kind == KindMissing && late(place, rank): // see Seen.addLiteralCopies
+	case v.kind == KindMissing && late(place, rank): // see Seen.addFallbackCopies
 		return []Value{c.known[place]}
 	}
 	return []Value{*v}

@@ -8,57 +8,78 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Denies with any expiry and withdrawals alternate on two nodes, which may write under different keys.
+// Withdrawing the deny of a session or jti turns it into a cutoff, and a later deny counts in full again, whatever its
+// expiry. The test alternates both at random on two nodes, which may write under different fingerprint keys.
 func TestReopenInTurns(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, id := twoReplicas(t), rapid.SampledFrom([]string{"sid", "jti"}).Draw(t, "claim")
-		m, denied, cutoff := match(t, "iss=a,"+id+"=41"), false, int64(0)
+		nodes := twoReplicas(t)
+		id := rapid.SampledFrom([]string{"sid", "jti"}).Draw(t, "claim")
+		m := match(t, "iss=a,"+id+"=41")
+
+		// The model: whether a deny is in force, and the time of the last withdrawal.
+		denied, cutoff := false, int64(0)
 		for now := int64(t0); now < t0+2400; now += 300 {
-			on := rapid.IntRange(0, 1).Draw(t, "node")
+			writer := rapid.IntRange(0, 1).Draw(t, "node")
 			if rapid.Bool().Draw(t, "denies") {
 				expires := rapid.SampledFrom([]int64{0, t0 + hour, t0 + 2*hour}).Draw(t, "expiry")
-				nodes[on].do(t, Request{Match: m, ExpiresAt: expires}, now)
+				nodes[writer].do(t, Request{Match: m, ExpiresAt: expires}, now)
 				denied = true
 			} else {
-				_, err := nodes[on].try(t, Request{Action: Withdraw, Match: m}, now)
-				if denied && err != nil || !denied && !errors.Is(err, ErrNoRule) {
-					t.Fatalf("denied: %t, withdrawal: %v", denied, err)
+				_, err := nodes[writer].try(t, Request{Action: Withdraw, Match: m}, now)
+				if denied && err != nil {
+					t.Fatalf("Spell(withdraw a deny) = %v, want no error", err)
+				}
+				if !denied && !errors.Is(err, ErrNoRule) {
+					t.Fatalf("Spell(withdraw without a deny) = %v, want ErrNoRule", err)
 				}
 				if denied {
-					denied, cutoff = false, now
+					denied = false
+					cutoff = now
 				}
 			}
-			nodes[1-on].learn(t, nodes[on], rapid.Uint64().Draw(t, "order"))
+
+			// The other node must agree with the model.
+			nodes[1-writer].learn(t, nodes[writer], rapid.Uint64().Draw(t, "order"))
 			for _, iat := range []int64{now - 301, now - 1, now} {
 				want := Active
 				if denied || iat < cutoff {
 					want = Revoked
 				}
-				if got := nodes[1-on].status(t, token(t, iat, map[string]any{"iss": "a", id: "41"})); got != want {
-					t.Fatalf("a token of %d at %d is %s", iat-t0, now-t0, got)
+				c := token(t, iat, map[string]any{"iss": "a", id: "41"})
+				if got := nodes[1-writer].status(t, c); got != want {
+					t.Fatalf("Check(iat t0%+d) after the write at t0%+d = %s, want %s", iat-t0, now-t0, got, want)
 				}
 			}
 		}
 	})
 }
 
+// A new deny wins over a withdrawal that its node has not seen yet. Otherwise a logout during a partition would be
+// lost.
 func TestReopenLosesToConcurrentDeny(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes, m := twoReplicas(t), match(t, "iss=a,jti=x")
 		later := token(t, t0+1500, map[string]any{"iss": "a", "jti": "x"})
+
+		// Both nodes have the deny, but only node 0 has its withdrawal.
 		nodes[0].do(t, Request{Match: m}, t0)
 		nodes[1].learn(t, nodes[0], 0)
 		nodes[0].do(t, Request{Action: Withdraw, Match: m}, t0+1000)
+
+		// Node 1 denies the id again.
 		again := Request{Match: m}
 		if rapid.Bool().Draw(t, "by token") { // expires before the first deny
 			again.Token, again.ExpiresAt = later, later.exp
 		}
 		nodes[1].do(t, again, t0+2000)
+
 		nodes[0].learn(t, nodes[1], 0)
 		wantStatus(t, "the later token", nodes[0].Check(later, t0), Revoked)
 	})
 }
 
+// A withdrawal finds all denies that reject a login, whether a logout, a detected reuse or a plain request wrote them,
+// and whether it is given a token or ids. Afterwards the old token stays revoked and the next one is accepted.
 func TestReopenFindsEveryDeny(t *testing.T) {
 	const none = "" // only the token names the rule
 	logout := func(p *Policy, c *Claims) []Request { return p.LogoutSession(c, false) }
@@ -73,11 +94,12 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 		return &r
 	}
 	reuse := func(p *Policy, c *Claims) []Request { return []Request{p.EndSession(refresh(p, c))} }
+
 	for name, c := range map[string]struct {
-		sessionClaim string
-		payload      map[string]any
-		writes       func(*Policy, *Claims) []Request
-		ids          string
+		sessionClaim string                           // configured for the issuer
+		payload      map[string]any                   // of the tokens, besides iss and sub
+		writes       func(*Policy, *Claims) []Request // what revokes the old token
+		ids          string                           // the match of a withdrawal without a token
 	}{
 		"short id":     {"", map[string]any{"sid": 77}, logout, "iss=a,sid=77,sub=ann"},
 		"repeated id":  {"", map[string]any{"sid": "ann"}, logout, "iss=a,sid=ann"},
@@ -93,129 +115,167 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 			if !byToken && c.ids == none {
 				continue
 			}
+
+			// Revoke the old token.
 			c.payload["iss"], c.payload["sub"] = "a", "ann"
 			old, next := token(t, t0-1, c.payload), token(t, t0+1000, c.payload)
-			n, seen := &replica{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}, NewSeen()
+			n := &replica{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}
+			seen := NewSeen()
 			seen.Add(n.Policy(), old, t0)
 			for _, r := range c.writes(n.Policy(), old) {
 				plan, err := n.SpellFor(seen, r, t0, t0)
 				if err != nil {
-					t.Fatal(name, err)
+					t.Fatalf("%s: SpellFor: %v", name, err)
 				}
 				for _, rev := range plan.Revocations {
 					n.merge(t, shaped{n.Record(rev), rev.Shape})
 				}
 			}
-			written, r := n.log, Request{Action: Withdraw, Match: match(t, "iss=a,sub=ann"), Token: old}
+			written := n.log
+
+			// Withdraw that.
+			r := Request{Action: Withdraw, Match: match(t, "iss=a,sub=ann"), Token: old}
 			if !byToken {
 				r.Match, r.Token = match(t, c.ids), nil
 			}
 			effect := n.do(t, r, t0+1000).Effect
 			if strings.Contains(effect, "Rotate") != strings.HasPrefix(name, "family") {
-				t.Errorf("%s: %s", name, effect)
+				t.Errorf("%s: Effect = %q, want a warning about Rotate for a family only", name, effect)
 			}
+
+			// Every deny is flagged and keeps its expiry, and none is listed as a standing rule any more.
 			for _, w := range written {
-				held, _ := n.Get(w.Fingerprint, t0)
-				if w.Class == ClassDeny && (held.Flags&flagReopened == 0 || held.ExpiresAt != w.ExpiresAt) {
-					t.Errorf("%s, by token %t: %s is %+v", name, byToken, w.of, held)
+				got, _ := n.Get(w.Fingerprint, t0)
+				if w.Class == ClassDeny && (got.Flags&flagReopened == 0 || got.ExpiresAt != w.ExpiresAt) {
+					t.Errorf("%s, by token %t: the deny of %s = %+v, want flagReopened and ExpiresAt %d",
+						name, byToken, w.of, got, w.ExpiresAt)
 				}
 			}
 			wantStatus(t, name+": old", n.CheckRefresh(refresh(n.Policy(), old), t0), Revoked)
 			wantStatus(t, name+": next", n.CheckRefresh(refresh(n.Policy(), next), t0), Active)
 			n.EachStanding(t0, func(s Standing) bool {
-				t.Errorf("%s: %s is listed", name, s.Shape)
+				t.Errorf("%s: EachStanding lists %s, want no rule", name, s.Shape)
 				return true
 			})
 		}
 	}
 }
 
+// The withdrawal of a deny that a tenant's credential wrote must name that tenant. It then also applies to lookups
+// without a tenant, but does not hide a later deny by another tenant.
 func TestReopenScopedDeny(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
 	deny := func(tenant string, expires int64) {
 		scope := match(t, "tenant_id="+tenant)
 		n.do(t, Request{Match: scope.with(match(t, "iss=a,sid=s")), Within: scope, ExpiresAt: expires}, t0)
 	}
-	lookup := func(iat int64) bool { return n.Narrowed(token(t, iat, map[string]any{"iss": "a", "sid": "s"}), t0) }
+	narrowed := func(iat int64) bool { return n.Narrowed(token(t, iat, map[string]any{"iss": "a", "sid": "s"}), t0) }
+
 	deny("x", 0)
 	n.do(t, Request{Match: match(t, "iss=a,sid=s")}, t0)
 	_, err := n.try(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s")}, t0+1000)
 	wantField(t, err, "match.tenant_id", "missing")
+
 	n.do(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s,tenant_id=x")}, t0+1000)
-	if !lookup(t0+999) || lookup(t0+1000) {
-		t.Error("the marker has not become a cutoff")
+	if !narrowed(t0 + 999) {
+		t.Error("Narrowed(issued before the withdrawal) = false, want true")
 	}
+	if narrowed(t0 + 1000) {
+		t.Error("Narrowed(issued at the withdrawal) = true, want false")
+	}
+
 	deny("y", t0+hour)
-	if !lookup(t0 + 1000) {
-		t.Error("the withdrawal hides a later deny by another tenant")
+	if !narrowed(t0 + 1000) {
+		t.Error("Narrowed(after a later deny by another tenant) = false, want true")
 	}
 }
 
+// Reopening an id tells new logins from old ones by iat. So a withdrawal by a token whose iat is in the future is
+// refused, and after a withdrawal by id a token without iat stays revoked.
 func TestReopenNeedsTheTimeOfIssue(t *testing.T) {
 	n, m := &replica{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	n.do(t, Request{Match: m}, t0)
+
 	_, err := n.try(t, Request{Action: Withdraw, Match: m, Token: token(t, t0+30_000, map[string]any{"sid": "s"})}, t0)
 	wantField(t, err, "token", "not_allowed")
+
 	n.do(t, Request{Action: Withdraw, Match: m}, t0)
 	wantStatus(t, "without iat", n.Check(token(t, t0, map[string]any{"sid": "s", "iat": nil}), t0), Revoked)
 }
 
+// acceptsUndated is a policy that accepts tokens with exp but without iat.
 var takesUndated = Policy{Default: Settings{OneDate: true}}
 
-// undated returns the claims of a token without iat.
+// undatedToken returns the claims of a token without iat. more has further JSON members, each with a leading comma.
 func undated(t testing_, user, more string) *Claims {
 	return claims(t, `{"iss":"a","exp":`+milliseconds(t0+hour)+`,"sub":"`+user+`"`+more+`}`)
 }
 
-// Cutoffs of any date and withdrawals alternate on two nodes, which may write under different keys.
+// Withdrawing a user's cutoff admits tokens without iat until the next cutoff, even a backdated one, and changes
+// nothing for tokens with iat. The test alternates both at random on two nodes, which may write under different
+// fingerprint keys.
 func TestAdmitUndatedInTurns(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, m, key := twoReplicas(t), match(t, "iss=a,sub=41"), undated(t, "41", `,"jti":"k"`)
+		nodes := twoReplicas(t)
+		m := match(t, "iss=a,sub=41")
+		withoutIAT := undated(t, "41", `,"jti":"k"`)
 		for i, n := range nodes {
 			nodes[i] = &replica{Table: ringTable(t, n.Ring(), takesUndated)}
 		}
+
+		// The model: whether tokens without iat are revoked, and the latest cutoff.
 		denied, cutoff := false, int64(0)
 		for now := int64(t0); now < t0+2400; now += 300 {
-			on := rapid.IntRange(0, 1).Draw(t, "node")
+			writer := rapid.IntRange(0, 1).Draw(t, "node")
 			if rapid.Bool().Draw(t, "revokes") {
 				at := now - rapid.SampledFrom([]int64{0, 600, minute}).Draw(t, "age")
-				nodes[on].do(t, Request{Match: m, IssuedBefore: at}, now)
-				denied, cutoff = true, max(cutoff, at)
+				nodes[writer].do(t, Request{Match: m, IssuedBefore: at}, now)
+				denied = true
+				cutoff = max(cutoff, at)
 			} else {
-				token := rapid.SampledFrom([]*Claims{nil, key}).Draw(t, "token")
-				_, err := nodes[on].try(t, Request{Action: Withdraw, Match: m, Token: token}, now)
-				if denied && err != nil || !denied && !errors.Is(err, ErrNoRule) {
-					t.Fatalf("denied: %t, withdrawal: %v", denied, err)
+				token := rapid.SampledFrom([]*Claims{nil, withoutIAT}).Draw(t, "token")
+				_, err := nodes[writer].try(t, Request{Action: Withdraw, Match: m, Token: token}, now)
+				if denied && err != nil {
+					t.Fatalf("Spell(withdraw a cutoff) = %v, want no error", err)
+				}
+				if !denied && !errors.Is(err, ErrNoRule) {
+					t.Fatalf("Spell(withdraw without a new cutoff) = %v, want ErrNoRule", err)
 				}
 				denied = false
 			}
 
-			nodes[1-on].learn(t, nodes[on], rapid.Uint64().Draw(t, "order"))
-			if got := nodes[1-on].status(t, key); got == Unknown || (got == Revoked) != denied {
-				t.Fatalf("the key at %d is %s, want revoked: %t", now-t0, got, denied)
+			// The other node must agree with the model.
+			nodes[1-writer].learn(t, nodes[writer], rapid.Uint64().Draw(t, "order"))
+			if got := nodes[1-writer].status(t, withoutIAT); got == Unknown || (got == Revoked) != denied {
+				t.Fatalf("Check(without iat) after the write at t0%+d = %s, want revoked: %t", now-t0, got, denied)
 			}
 			for _, iat := range []int64{now - 2*minute, now - 301, now - 1, now} {
-				got := nodes[1-on].status(t, token(t, iat, map[string]any{"iss": "a", "sub": "41"}))
+				got := nodes[1-writer].status(t, token(t, iat, map[string]any{"iss": "a", "sub": "41"}))
 				if got == Unknown || (got == Revoked) != (iat < cutoff) {
-					t.Fatalf("a token of %d at %d is %s, and the cutoff is %d", iat-t0, now-t0, got, cutoff-t0)
+					t.Fatalf("Check(iat t0%+d) after the write at t0%+d = %s, want revoked before t0%+d, else active",
+						iat-t0, now-t0, got, cutoff-t0)
 				}
 			}
 		}
 	})
 }
 
-// The other node has not heard of the withdrawal, or runs a release that does not know it.
+// A logout revokes tokens without iat again even if its node has not heard of the withdrawal, or runs a release that
+// does not know such withdrawals.
 func TestAdmitUndatedLosesToConcurrentLogout(t *testing.T) {
 	here, there := &replica{Table: newTable(t, takesUndated)}, &replica{Table: newTable(t, takesUndated)}
 	m := match(t, "iss=a,sub=ann")
 	here.do(t, Request{Match: m}, t0+1)
 	there.learn(t, here, 0)
+
 	here.do(t, Request{Action: Withdraw, Match: m}, t0+5)
 	there.do(t, Request{Match: m}, t0+2) // in the same second, so the expiry stays
 	here.learn(t, there, 0)
-	wantStatus(t, "the key", here.Check(undated(t, "ann", ""), t0), Revoked)
+	wantStatus(t, "the token without iat", here.Check(undated(t, "ann", ""), t0), Revoked)
 }
 
+// Admitting one user's tokens without iat does not lift the rules for a single token, another user, a tenant, a client
+// or the issuer.
 func TestAdmitUndatedLeavesOtherRules(t *testing.T) {
 	const id = `,"jti":"6f1c2a9e1b7d4c3a"`
 	for rule, rejected := range map[string]*Claims{
@@ -229,6 +289,7 @@ func TestAdmitUndatedLeavesOtherRules(t *testing.T) {
 			if token != nil && rule == "iss=a" { // a token names all rules that reject it
 				continue
 			}
+
 			n, m := &replica{Table: newTable(t, takesUndated)}, match(t, "iss=a,sub=ann")
 			n.do(t, Request{Match: match(t, rule)}, t0)
 			n.do(t, Request{Match: m}, t0)
@@ -238,22 +299,27 @@ func TestAdmitUndatedLeavesOtherRules(t *testing.T) {
 	}
 }
 
+// Both the withdrawal of a deny and a new deny after it invalidate cached verdicts, and only in the slot of that
+// session.
 func TestReopenEndsLeases(t *testing.T) {
 	n, m := &replica{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	c := token(t, t0+1000, map[string]any{"sid": "s"})
-	n.do(t, Request{Match: match(t, "sub=other")}, t0) // the first part ends all leases
+	n.do(t, Request{Match: match(t, "sub=other")}, t0) // a table's first part invalidates all slots, so write it now
 	n.do(t, Request{Match: m}, t0)
+
 	for _, action := range []Action{Withdraw, Revoke} {
 		position, _ := n.Changes().Since("", 0)
 		lease := n.Lease(c, n.Check(c, t0).Status, t0, t0)
 		n.do(t, Request{Action: action, Match: m}, t0+1000)
 		_, changed := n.Changes().Since(n.Changes().Run(), position)
 		if len(changed) != 1 || len(lease.Slots) != 1 || changed[0] != lease.Slots[0] {
-			t.Errorf("action %d has changed %v, and the lease has %v", action, changed, lease.Slots)
+			t.Errorf("Since(before action %d) = %v, want the lease's single slot, %v", action, changed, lease.Slots)
 		}
 	}
 }
 
+// A withdrawal that omits the issuer of a stored cutoff is refused with an error that asks for it, and not with
+// ErrNoRule.
 func TestAdmitUndatedAsksForTheIssuer(t *testing.T) {
 	n := &replica{Table: newTable(t, takesUndated)}
 	n.do(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)

@@ -5,27 +5,37 @@ import (
 	"slices"
 )
 
-// RulesOut reports whether the claims that c has prove that no rule with these claim names and of this class matches,
-// whatever values the missing claims have. It reads the markers of parts_markers.go. now is guarded time in
-// milliseconds. For revokd's own packages only.
+// RulesOut reports whether the claims in c prove that no rule with these claim names and of this class matches,
+// whatever values the missing claims have. It reads the wildcard index (see parts_wildcards.go). now is the
+// jump-filtered time in Unix milliseconds. For revokd's own packages only.
 func (t *Table) RulesOut(c *Claims, names []string, class Class, now int64) bool {
-	v, sec := t.snapshot.Load(), unixSeconds(now)
-	for i := range v.steps {
-		s := &v.steps[i]
-		if s.horizon.Load() < sec || s.class != class.group() || !slices.Equal(s.shape.Names, names) {
+	snap := t.snapshot.Load()
+	nowSeconds := unixSeconds(now)
+	for i := range snap.steps {
+		s := &snap.steps[i]
+		if s.horizon.Load() < nowSeconds || s.class != class.group() || !slices.Equal(s.shape.Names, names) {
 			continue
 		}
-		var room [maxShapeNames]*Value
-		values, open := s.shape.values(c, 0, &room), uint(0)
+
+		// Put a wildcard in place of each claim that is missing or cannot be compared.
+		var buf [maxShapeNames]*Value
+		values := s.shape.values(c, 0, &buf)
+		wildcards := uint(0)
 		for j, value := range values {
 			if !value.scalar() {
-				values[j], open = &unusable, open|1<<j
+				values[j] = &unusable
+				wildcards |= 1 << j
 			}
 		}
-		if v.parts == nil || open == 0 || open&^s.shape.openable != 0 || bits.OnesCount(open) == len(values) ||
-			s.shape.findClass(s.class, s.slot).unmarked.Load() >= sec {
+
+		// The index proves nothing if it has no entries for this set of wildcards, or if some live record was written
+		// without entries.
+		if snap.parts == nil || wildcards == 0 || wildcards&^s.shape.openable != 0 ||
+			bits.OnesCount(wildcards) == len(values) ||
+			s.shape.findClass(s.class, s.slot).unmarked.Load() >= nowSeconds {
 			return false
 		}
+
 		reader := t.reader(now)
 		if reader.time(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathMarker) != noPart {
 			return false

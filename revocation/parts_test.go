@@ -7,21 +7,24 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 )
 
-// replica is a table with everything that it has merged, so that a test can pass that on in any order.
+// testNode is a table with a log of everything that it has merged, so that a test can replicate that in any order.
 type replica struct {
 	*Table
 	log []shaped
 }
 
+// shapedRecord is a record with its shape, which a table must know before it can merge the record.
 type shaped struct {
 	Record
 	of Shape
 }
 
+// merge stores a record and appends it to the log.
 func (r *replica) merge(t testing_, s shaped) {
 	t.Helper()
 	if _, err := r.Define(s.of, s.RetainUntil(), t0, Unbound); err != nil {
@@ -33,56 +36,63 @@ func (r *replica) merge(t testing_, s shaped) {
 	r.log = append(r.log, s)
 }
 
-// try carries out a request as a node does.
-func (r *replica) try(t testing_, q Request, now int64) (Plan, error) {
+// tryWrite plans a request and stores its records, as a node does. It returns the error of the planner.
+func (r *replica) try(t testing_, req Request, now int64) (Plan, error) {
 	t.Helper()
-	plan, err := r.Spell(q, now, now)
+	plan, err := r.Spell(req, now, now)
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
+
 	var records []Record
 	for _, rev := range plan.Revocations {
 		records = append(records, r.Record(rev))
 		if ring := r.Ring(); rev.stored == nil && ring.Record(rev) != r.Record(rev) {
-			t.Fatalf("the ring and the table make different records of %+v", rev)
+			t.Fatalf("Ring.Record(%+v) = %+v, want %+v as from Table.Record", rev, ring.Record(rev), r.Record(rev))
 		}
 	}
 	if _, err := r.StampPlan(plan, records, 0, now, now); err != nil {
 		t.Fatalf("StampPlan: %v", err)
 	}
+
 	for i, rec := range records {
 		r.merge(t, shaped{rec, plan.Revocations[i].Shape})
 	}
 	return plan, nil
 }
 
-func (r *replica) do(t testing_, q Request, now int64) Plan {
+// mustWrite is like tryWrite, but fails the test if the request is refused.
+func (r *replica) do(t testing_, req Request, now int64) Plan {
 	t.Helper()
-	plan, err := r.try(t, q, now)
+	plan, err := r.try(t, req, now)
 	if err != nil {
-		t.Fatalf("%+v: %v", q, err)
+		t.Fatalf("Spell(%+v) = %v, want no error", req, err)
 	}
 	return plan
 }
 
+// syncFrom merges the records that from has and r lacks, in a random order that seed determines.
 func (r *replica) learn(t testing_, from *replica, seed uint64) {
 	for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(len(from.log)) {
-		if s := from.log[i]; !slices.ContainsFunc(r.log, func(o shaped) bool { return o.Record == s.Record }) {
+		s := from.log[i]
+		if !slices.ContainsFunc(r.log, func(o shaped) bool { return o.Record == s.Record }) {
 			r.merge(t, s)
 		}
 	}
 }
 
-// asker is the Rest of a client with a filter: it learns the records that a check has asked for, round by round.
+// filterClient is the Rest of a client that has only a Bloom filter. A record is Doubtful until the client has fetched
+// it, which it does between two rounds of a check.
 type asker struct {
-	table          *Table
-	known, missing map[Fingerprint]bool
+	table   *Table
+	known   map[Fingerprint]bool // fetched already
+	missing map[Fingerprint]bool // needed by a check before they were fetched
 }
 
 func (a *asker) Held(f Fingerprint) (Record, Holding) {
 	r, ok := a.table.Get(f, t0)
 	switch {
-	case !ok && f.Hi%64 != 0: // the filter is wrong about the others
+	case !ok && f.Hi%64 != 0: // the filter has a false positive for one in 64 absent records
 		return Record{}, Absent
 	case !a.known[f]:
 		a.missing[f] = true
@@ -93,15 +103,19 @@ func (a *asker) Held(f Fingerprint) (Record, Holding) {
 	return Record{}, Absent
 }
 
-// status is the verdict of a replica. A client with a filter must reach the same one in its three rounds.
+// status returns the node's verdict for c at t0. It fails the test unless a client with only a filter reaches the same
+// verdict within three rounds.
 func (r *replica) status(t testing_, c *Claims) Status {
 	t.Helper()
-	want, client := r.Check(c, t0), ringTable(t, r.Ring(), *r.Policy())
+	want := r.Check(c, t0)
+
+	client := ringTable(t, r.Ring(), *r.Policy())
 	for _, l := range r.LiveClasses(t0) {
 		if err := client.Await(l, t0); err != nil {
 			t.Fatalf("Await: %v", err)
 		}
 	}
+
 	a := &asker{table: r.Table, known: map[Fingerprint]bool{}, missing: map[Fingerprint]bool{}}
 	got := client.CheckWith(c, t0, a)
 	for round := 1; round < 3 && got.Cause == CauseUnanswered; round++ {
@@ -110,13 +124,16 @@ func (r *replica) status(t testing_, c *Claims) Status {
 		}
 		got = client.CheckWith(c, t0, a)
 	}
+
 	if got.Status != want.Status || got.Cause != want.Cause {
-		t.Fatalf("the table says %s (%s), a filter %s (%s)", want.Status, want.Cause, got.Status, got.Cause)
+		t.Fatalf("CheckWith(a filter) = %s (%s), want %s (%s) as from Check",
+			got.Status, got.Cause, want.Status, want.Cause)
 	}
 	return want.Status
 }
 
-// twoReplicas returns replicas that write under different keys of one ring, or under the same.
+// twoNodes returns two nodes that have the same two fingerprint keys. A random draw decides whether they write under
+// the same one.
 func twoReplicas(t *rapid.T) [2]*replica {
 	first := added(t, NewRing(testKey), otherKey)
 	other := first
@@ -126,13 +143,16 @@ func twoReplicas(t *rapid.T) [2]*replica {
 	return [2]*replica{{Table: ringTable(t, first, Policy{})}, {Table: ringTable(t, other, Policy{})}}
 }
 
-// Each cutoff is judged by itself, whatever the dates, the nodes and the order of arrival.
+// A token is exempt only if every cutoff since its issue exempts it. That holds for any times of the cutoffs, on
+// whichever node they are written and in whichever order their records arrive.
 func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type cutoff struct {
 			at    int64
-			keeps []string
+			keeps []string // its exemptions
 		}
+
+		// Write random cutoffs on two nodes that are connected only some of the time.
 		var all []cutoff
 		nodes := twoReplicas(t)
 		names := rapid.SampledFrom([]string{"sid=a", "sid=b", "jti=x", "jti=y"})
@@ -153,9 +173,12 @@ func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
 			}
 		}
 		nodes[0].learn(t, nodes[1], rapid.Uint64().Draw(t, "order"))
+
+		// Compare the verdicts of random tokens with a model that applies each cutoff by itself.
 		for range 4 {
 			iat := t0 - rapid.Int64Range(0, 4).Draw(t, "token's age")*minute
-			sid, jti := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "sid"), rapid.SampledFrom([]string{"x", "y"}).Draw(t, "jti")
+			sid := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "sid")
+			jti := rapid.SampledFrom([]string{"x", "y"}).Draw(t, "jti")
 			want := Active
 			for _, c := range all {
 				if iat < c.at && !slices.Contains(c.keeps, "sid="+sid) && !slices.Contains(c.keeps, "jti="+jti) {
@@ -164,18 +187,21 @@ func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
 			}
 			c := token(t, iat, map[string]any{"iss": "i", "sub": "u", "sid": sid, "jti": jti})
 			if got := nodes[0].status(t, c); got != want {
-				t.Fatalf("%s, want %s", got, want)
+				t.Fatalf("Check(iat %d, sid %s, jti %s) = %s, want %s after the cutoffs %v",
+					iat, sid, jti, got, want, all)
 			}
 		}
 	})
 }
 
-// Table.Plan writes what earlier releases wrote.
+// A cutoff from a release without parts still counts after a newer write for the same user. A session stays exempt only
+// if both cutoffs exempt it.
 func TestKeepAfterACutoffWithoutParts(t *testing.T) {
 	user, session := match(t, "iss=i,sub=u"), []Match{match(t, "sid=a")}
 	old := token(t, t0-hour/2, map[string]any{"iss": "i", "sub": "u", "sid": "a"})
+
 	for name, c := range map[string]struct {
-		earlier, now Request
+		earlier, now Request // written without parts, and a minute later with parts
 		want         Status
 	}{
 		"a keep revives nothing": {Request{}, Request{Keep: session}, Revoked},
@@ -184,83 +210,108 @@ func TestKeepAfterACutoffWithoutParts(t *testing.T) {
 	} {
 		n := &replica{Table: newTable(t, Policy{})}
 		c.earlier.Match, c.now.Match = user, user
-		write(t, n.Table, c.earlier, t0-minute)
+		write(t, n.Table, c.earlier, t0-minute) // write uses Table.Plan, which adds no parts
 		n.do(t, c.now, t0)
 		if got := n.status(t, old); got != c.want {
-			t.Errorf("%s: %s, want %s", name, got, c.want)
+			t.Errorf("%s: Check(an old token of the session) = %s, want %s", name, got, c.want)
 		}
 	}
 }
 
-// A withdrawal takes back the thresholds that its node has seen, above the one that it states. All others count.
+// A withdrawal takes back the thresholds that its node has seen, down to the one that it states. Thresholds that are
+// written later count, even on a node that has not seen the withdrawal.
 func TestWithdrawThresholds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, user := twoReplicas(t), match(t, "iss=i,sub=u")
+		nodes := twoReplicas(t)
+		user := match(t, "iss=i,sub=u")
 		values := rapid.SampledFrom([]int64{1, 2, 15, 16, 17, 4096, 1 << 62})
-		var counts []int64
+
+		var inForce []int64 // the model: the thresholds that should count
 		now := t0 - minute
 		for range rapid.IntRange(1, 8).Draw(t, "steps") {
 			now += second
-			n, value := rapid.IntRange(0, 1).Draw(t, "node"), values.Draw(t, "value")
+			n := rapid.IntRange(0, 1).Draw(t, "node")
+			value := values.Draw(t, "value")
 			if rapid.IntRange(0, 2).Draw(t, "withdraws") > 0 { // perhaps on a node that lacks the last withdrawal
 				nodes[n].do(t, Request{Match: user, Below: &Below{"ver", value}}, now)
-				counts = append(counts, value)
+				inForce = append(inForce, value)
 				continue
 			}
+
+			// Withdraw on a node that has seen all writes. That must fail if no threshold is above the stated one.
 			if rapid.Bool().Draw(t, "none remains") {
 				value = NoThreshold
 			}
 			nodes[n].learn(t, nodes[1-n], 0)
 			_, err := nodes[n].try(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", value}}, now)
-			if found := len(counts) > 0 && slices.Max(counts) > value; found != (err == nil) || !found && err != ErrNoRule {
-				t.Fatalf("%v, with %v in force", err, counts)
+			wantOK := len(inForce) > 0 && slices.Max(inForce) > value
+			if wantOK && err != nil {
+				t.Fatalf("Spell(withdraw to %d) with %v in force = %v, want no error", value, inForce, err)
+			}
+			if !wantOK && err != ErrNoRule {
+				t.Fatalf("Spell(withdraw to %d) with %v in force = %v, want ErrNoRule", value, inForce, err)
 			}
 			if err == nil {
-				counts = slices.DeleteFunc([]int64{value}, func(n int64) bool { return n == NoThreshold })
+				inForce = slices.DeleteFunc([]int64{value}, func(n int64) bool { return n == NoThreshold })
 			}
 		}
+
 		nodes[0].learn(t, nodes[1], rapid.Uint64().Draw(t, "order"))
 		for _, ver := range []any{nil, 0, 1, 2, 15, 16, 17, 4095, 4096, 1 << 62} {
 			want := Active
-			if n, ok := ver.(int); len(counts) > 0 && (!ok || int64(n) < slices.Max(counts)) {
+			if n, ok := ver.(int); len(inForce) > 0 && (!ok || int64(n) < slices.Max(inForce)) {
 				want = Revoked
 			}
-			if got := nodes[0].status(t, token(t, t0, map[string]any{"iss": "i", "sub": "u", "ver": ver})); got != want {
-				t.Fatalf("version %v: %s, with %v in force", ver, got, counts)
+			c := token(t, t0, map[string]any{"iss": "i", "sub": "u", "ver": ver})
+			if got := nodes[0].status(t, c); got != want {
+				t.Fatalf("Check(version %v) with %v in force = %s, want %s", ver, inForce, got, want)
 			}
 		}
 	})
 }
 
+// A withdrawal does not take back a threshold that its node has not seen, even an earlier one.
 func TestWithdrawSparesAnUnseenThreshold(t *testing.T) {
-	a, b, user := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}, match(t, "sub=u")
+	a, b := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}
+	user := match(t, "sub=u")
+
+	// b writes the threshold 8, and a writes 7000 by mistake. Writing 7 does not correct that, and a note says so.
 	b.do(t, Request{Match: user, Below: &Below{"ver", 8}}, t0-2*second)
 	a.do(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0-second)
-	if notes := a.do(t, Request{Match: user, Below: &Below{"ver", 7}}, t0).Notes; len(notes) != 1 ||
-		notes[0].Kind != NoteHigherThreshold {
-		t.Errorf("the notes of a lower threshold: %v", notes)
+	notes := a.do(t, Request{Match: user, Below: &Below{"ver", 7}}, t0).Notes
+	if len(notes) != 1 || notes[0].Kind != NoteHigherThreshold {
+		t.Errorf("Notes of a lower threshold = %v, want one NoteHigherThreshold", notes)
 	}
+
+	// a withdraws down to 7, and only then learns of 8.
 	a.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 7}}, t0)
 	a.learn(t, b, 0)
 	for ver, want := range map[int]Status{7: Revoked, 8: Active} {
 		if got := a.status(t, token(t, t0, map[string]any{"sub": "u", "ver": ver})); got != want {
-			t.Errorf("version %d: %s", ver, got)
+			t.Errorf("Check(version %d) = %s, want %s", ver, got, want)
 		}
 	}
 }
 
+// An exemption from one signing key's cutoff does not apply to a check without a key id, because the token may be
+// signed by another revoked key.
 func TestKeepBesideAnotherKey(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
 	n.do(t, Request{Match: match(t, "iss=i,header.kid=k1")}, t0-second)
 	n.do(t, Request{Match: match(t, "iss=i,header.kid=k2"), Keep: []Match{match(t, "sid=s")}}, t0)
-	wantUnknown(t, "without a key id", n.Check(token(t, t0-minute, map[string]any{"iss": "i", "sid": "s"}), t0), CauseText)
+
+	c := token(t, t0-minute, map[string]any{"iss": "i", "sid": "s"})
+	wantUnknown(t, "without a key id", n.Check(c, t0), CauseText)
 }
 
+// A revocation finds its tokens if a UUID is in another case, or if the id is in an array under a fallback claim. A
+// fallback claim does not count if the token has sub.
 func TestIDsAsOthersWriteThem(t *testing.T) {
 	const uuid = "0a1b2c3d-0000-4000-8000-00000000000a"
 	for _, c := range []struct {
-		revoked, token string
-		want           Status
+		revoked string // the match of the revocation
+		token   string // claims of the checked token
+		want    Status
 	}{
 		{"jti=" + strings.ToUpper(uuid), `"jti":"` + uuid + `"`, Revoked},
 		{"sid=" + strings.ToUpper(uuid), `"sid":"` + uuid + `"`, Revoked},
@@ -277,6 +328,8 @@ func TestIDsAsOthersWriteThem(t *testing.T) {
 	}
 }
 
+// Withdrawing the revocation of a signing key accepts that key's tokens again, and leaves other rules alone. Checks
+// without a key id stay Unknown as long as any key is revoked.
 func TestWithdrawKey(t *testing.T) {
 	a, b := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}
 	key := func(kid string) Match { return match(t, "iss=i,header.kid="+kid) }
@@ -287,51 +340,63 @@ func TestWithdrawKey(t *testing.T) {
 			c.SetHeaderKID(kid)
 		}
 		if got := a.status(t, c); got != status {
-			t.Errorf("%s: %s, want %s", what, got, status)
+			t.Errorf("%s: Check(sub %q, key id %q) = %s, want %s", what, sub, kid, got, status)
 		}
 	}
 	asksForKeyID := func(p Plan) bool {
 		return slices.ContainsFunc(p.Notes, func(n Note) bool { return n.Kind == NoteKeyIDNeeded })
 	}
+
+	// Revoke two keys and a user.
 	a.do(t, Request{Match: key("k1")}, t0-9*second)
 	a.do(t, Request{Match: key("k2")}, t0-8*second)
 	a.do(t, Request{Match: match(t, "iss=i,sub=gone")}, t0-7*second)
 	b.learn(t, a, 0)
+
+	// Withdraw the first key.
 	if !asksForKeyID(a.do(t, Request{Action: Withdraw, Match: key("k1")}, t0-6*second)) {
-		t.Error("no note says that the other key still needs key ids")
+		t.Error("the withdrawal of k1 has no NoteKeyIDNeeded, want one because k2 is still revoked")
 	}
 	want("withdrawn", "u", "k1", Active)
 	want("the other key", "u", "k2", Revoked)
 	want("ended by another rule", "gone", "k1", Revoked)
 	want("without a key id", "u", "", Unknown)
 	if _, err := a.try(t, Request{Action: Withdraw, Match: key("k1")}, t0); !errors.Is(err, ErrNoRule) {
-		t.Errorf("a second withdrawal: %v", err)
+		t.Errorf("Spell(withdraw k1 again) = %v, want ErrNoRule", err)
 	}
+
+	// Withdraw the second key.
 	if asksForKeyID(a.do(t, Request{Action: Withdraw, Match: key("k2")}, t0-5*second)) {
-		t.Error("a note says that key ids are needed")
+		t.Error("the withdrawal of k2 has a NoteKeyIDNeeded, want none because no key is revoked")
 	}
 	want("without a key id, when no key is revoked", "u", "", Active)
 
-	b.do(t, Request{Match: key("k1")}, t0-20*second) // the node lacks the withdrawal, and its clock is behind
+	// A new revocation counts, even from a node that lacks the withdrawal and whose clock is behind.
+	b.do(t, Request{Match: key("k1")}, t0-20*second)
 	a.learn(t, b, 0)
 	want("revoked again", "u", "k1", Revoked)
 	want("revoked again, without a key id", "u", "", Unknown)
 
-	write(t, a.Table, Request{Match: key("k3")}, t0-second) // by an earlier release
+	// A revocation by a release without parts can be withdrawn too.
+	write(t, a.Table, Request{Match: key("k3")}, t0-second)
 	a.do(t, Request{Action: Withdraw, Match: key("k3")}, t0)
 	want("a revocation without a stamp", "u", "k3", Active)
 }
 
-// The record of an earlier release does not say for which keys it stands.
+// A token.nokid record from a release without parts does not say which signing keys it stands for. So checks without a
+// key id stay Unknown after another key is revoked and withdrawn.
 func TestWithdrawKeyBesideOneWithoutParts(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
-	shadow, _ := n.Policy().withoutKey(Request{Match: match(t, "iss=i,header.kid=old")})
-	write(t, n.Table, Request{Match: shadow, Cutoff: true}, t0-minute)
+	noKeyID, _ := n.Policy().withoutKey(Request{Match: match(t, "iss=i,header.kid=old")})
+	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-minute)
 	n.do(t, Request{Match: match(t, "iss=i,header.kid=new")}, t0-second)
 	n.do(t, Request{Action: Withdraw, Match: match(t, "iss=i,header.kid=new")}, t0)
-	wantUnknown(t, "without a key id", n.Check(token(t, t0-hour/2, map[string]any{"iss": "i"}), t0), CauseText)
+
+	c := token(t, t0-hour/2, map[string]any{"iss": "i"})
+	wantUnknown(t, "without a key id", n.Check(c, t0), CauseText)
 }
 
+// The deny of one specific token cannot be withdrawn. Only rules that also reject later logins can.
 func TestWithdrawOnlyRulesForLaterTokens(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
 	for _, text := range []string{"iss=i,jti=1,exp:=1", "iss=i,token.sha256=" + strings.Repeat("a", 64)} {
@@ -341,6 +406,8 @@ func TestWithdrawOnlyRulesForLaterTokens(t *testing.T) {
 	}
 }
 
+// A threshold that was written while the clock was a day ahead does not prevent a later, higher threshold from being
+// written and enforced.
 func TestStampFromAClockThatWasAhead(t *testing.T) {
 	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "sub=u")
 	n.do(t, Request{Match: user, Below: &Below{"ver", 2}}, t0+day)
@@ -348,15 +415,21 @@ func TestStampFromAClockThatWasAhead(t *testing.T) {
 	wantStatus(t, "version 2", n.Check(token(t, t0, map[string]any{"sub": "u", "ver": 2}), t0), Revoked)
 }
 
-// The withdrawn threshold stays in its record, whose life each later revocation lengthens.
+// A withdrawal lasts as long as the record that it applies to. The withdrawn threshold stays in that record, and each
+// later revocation extends the record's life, here far beyond the 400 days of the first tombstone.
 func TestWithdrawalOutlivesItsRule(t *testing.T) {
-	n, user := &replica{Table: newTable(t, Policy{Default: Settings{MaxTokenLifetime: 200 * 24 * 3600e9}})}, match(t, "sub=u")
+	n := &replica{Table: newTable(t, Policy{Default: Settings{MaxTokenLifetime: 200 * 24 * time.Hour}})}
+	user := match(t, "sub=u")
 	n.do(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0)
 	n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
 	plan := n.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
-	if !strings.Contains(plan.Effect, "from 2 to 6999 are accepted again") || !strings.Contains(plan.Effect, "thresholds 3, 7000") {
-		t.Errorf("the effect: %s", plan.Effect)
+	for _, want := range []string{"from 2 to 6999 are accepted again", "thresholds 3, 7000"} {
+		if !strings.Contains(plan.Effect, want) {
+			t.Errorf("Effect = %q, want it to contain %q", plan.Effect, want)
+		}
 	}
+
+	// Keep the record alive with the threshold 3. The threshold 7000 must never come back.
 	for now := t0; now < t0+900*day; now += 150 * day {
 		n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, now)
 		later := now + 149*day
@@ -365,13 +438,15 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 	}
 }
 
-// A claim that cannot be compared matters only if the other claims of a record fit.
+// A claim that cannot be compared, such as a rounded number, makes a token Unknown only if its other claims match some
+// record. The wildcard index rules out the other records.
 func TestOtherClaimsExclude(t *testing.T) {
 	for _, r := range []Request{{Action: Block}, {}, {Below: &Below{"ver", 2}}} {
 		n := &replica{Table: newTable(t, Policy{})}
 		r.Match = match(t, "iss=a,tenant_id=acme,groups=contractors")
 		n.do(t, r, t0)
 		n.do(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)
+
 		for _, c := range []struct {
 			iss, sub, tenant, groups any
 			want                     Status
@@ -390,75 +465,91 @@ func TestOtherClaimsExclude(t *testing.T) {
 		} {
 			payload := map[string]any{"iss": c.iss, "sub": c.sub, "tenant_id": c.tenant, "groups": c.groups}
 			if got := n.status(t, token(t, t0-minute, payload)); got != c.want {
-				t.Errorf("%+v, %v: %s, want %s", r, payload, got, c.want)
+				t.Errorf("Check(%v) after %+v = %s, want %s", payload, r, got, c.want)
 			}
 		}
-		// A record of an earlier release has no markers, so it may concern anybody.
+
+		// A record of an earlier release has no index entries, so it may match any such token.
 		write(t, n.Table, Request{Match: match(t, "iss=a,sid=bea")}, t0)
 		if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "b", "sid": rounded})); got != Unknown {
-			t.Errorf("beside a record without markers: %s", got)
+			t.Errorf("Check(beside a record without index entries) = %s, want %s", got, Unknown)
 		}
 	}
 }
 
+// Narrowed tells a lookup without a tenant that a credential scoped to some tenant may have revoked the token. It
+// follows denies, cutoffs, blocks and unblocks.
 func TestNarrowed(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
-	by := func(tenant string, action Action, text string) {
-		grant := "iss=i,tenant_id=" + tenant
-		n.do(t, Request{Action: action, Match: match(t, grant+text), Within: match(t, grant)}, t0-minute)
+	writeAs := func(tenant string, action Action, text string) {
+		scope := "iss=i,tenant_id=" + tenant
+		n.do(t, Request{Action: action, Match: match(t, scope+text), Within: match(t, scope)}, t0-minute)
 	}
-	want := func(payload string, age int64, narrowed bool) {
+	wantNarrowed := func(payload string, age int64, want bool) {
 		t.Helper()
 		c := claims(t, fmt.Sprintf(`{%s,"iat":%d,"exp":%d}`, payload, (t0-age)/1000, t0/1000+1))
-		if got := n.Narrowed(c, t0); got != narrowed {
-			t.Errorf("%s, %d ms old: %v", payload, age, got)
+		if got := n.Narrowed(c, t0); got != want {
+			t.Errorf("Narrowed(%s, %d ms old) = %t, want %t", payload, age, got, want)
 		}
 	}
-	by("acme", Revoke, ",jti=1")
-	by("acme", Revoke, ",sub=ann")
-	by("acme", Revoke, "")
-	want(`"iss":"i","jti":"1"`, 0, true)
-	want(`"iss":"i","jti":"2"`, hour, false)
-	want(`"iss":"other","jti":"1"`, 0, false)
-	want(`"iss":"i","jti":"1","tenant_id":"zeta"`, 0, false)
-	want(`"iss":"i","sub":"ann"`, hour, true)
-	want(`"iss":"i","sub":"ann"`, 0, false)
 
-	by("acme", Block, ",sub=7")
-	by("zeta", Block, ",sub=7")
-	by("zeta", Unblock, ",sub=7")
-	want(`"iss":"i","sub":7`, 0, true)
+	// The tenant acme revokes a token, a user and all of its own tokens.
+	writeAs("acme", Revoke, ",jti=1")
+	writeAs("acme", Revoke, ",sub=ann")
+	writeAs("acme", Revoke, "")
+	wantNarrowed(`"iss":"i","jti":"1"`, 0, true)
+	wantNarrowed(`"iss":"i","jti":"2"`, hour, false)
+	wantNarrowed(`"iss":"other","jti":"1"`, 0, false)
+	wantNarrowed(`"iss":"i","jti":"1","tenant_id":"zeta"`, 0, false)
+	wantNarrowed(`"iss":"i","sub":"ann"`, hour, true)
+	wantNarrowed(`"iss":"i","sub":"ann"`, 0, false)
+
+	// Two tenants block the same user. Each unblock lifts only its own tenant's block.
+	writeAs("acme", Block, ",sub=7")
+	writeAs("zeta", Block, ",sub=7")
+	writeAs("zeta", Unblock, ",sub=7")
+	wantNarrowed(`"iss":"i","sub":7`, 0, true)
 	n.do(t, Request{Action: Unblock, Match: match(t, "iss=i,tenant_id=acme,sub=7")}, t0-minute) // by an admin
-	want(`"iss":"i","sub":7`, 0, false)
-	by("zeta", Block, ",sub=7")
-	want(`"iss":"i","sub":"7"`, 0, true)
+	wantNarrowed(`"iss":"i","sub":7`, 0, false)
+	writeAs("zeta", Block, ",sub=7")
+	wantNarrowed(`"iss":"i","sub":"7"`, 0, true)
 
-	grant := match(t, "iss=i,tenant_id=zeta")
-	n.do(t, Request{Action: Block, Match: match(t, "iss=i,tenant_id=zeta,sub=7"), Within: grant, ExpiresAt: t0 + hour}, t0)
-	if c := claims(t, `{"iss":"i","sub":7}`); !n.Narrowed(c, t0) || n.Narrowed(c, t0+2*hour) {
-		t.Error("a block that was shortened")
+	// A block that is shortened to an hour stops counting when it expires.
+	scope := match(t, "iss=i,tenant_id=zeta")
+	blocked := match(t, "iss=i,tenant_id=zeta,sub=7")
+	n.do(t, Request{Action: Block, Match: blocked, Within: scope, ExpiresAt: t0 + hour}, t0)
+	c := claims(t, `{"iss":"i","sub":7}`)
+	if !n.Narrowed(c, t0) {
+		t.Error("Narrowed(during the shortened block) = false, want true")
+	}
+	if n.Narrowed(c, t0+2*hour) {
+		t.Error("Narrowed(after the shortened block) = true, want false")
 	}
 
-	n = &replica{Table: newTable(t, oneFlag)} // questions have no issuer here
+	// If all issuers belong together, a lookup may lack the issuer too.
+	n = &replica{Table: newTable(t, oneFlag)}
 	n.do(t, Request{Match: match(t, "iss=i,jti=1")}, t0)
-	want(`"jti":"1"`, 0, true)
-	want(`"jti":"2"`, 0, false)
+	wantNarrowed(`"jti":"1"`, 0, true)
+	wantNarrowed(`"jti":"2"`, 0, false)
 }
 
+// Check and Narrowed allocate nothing when they read parts: those of exemptions, withdrawals and the wildcard index.
 func TestPartsAllocateNothing(t *testing.T) {
 	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u")
 	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}}, t0)
 	n.do(t, Request{Match: user, Below: &Below{"ver", 9}}, t0)
 	n.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
 	n.do(t, Request{Match: match(t, "iss=other,g=x,jti=1"), Within: match(t, "g=x")}, t0)
+
 	c := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "a", "ver": 2, "g": 1.5, "jti": "1"})
 	wantStatus(t, "the token", n.Check(c, t0), Active)
 	if allocs := testing.AllocsPerRun(20, func() { n.Check(c, t0); n.Narrowed(c, t0) }); allocs != 0 {
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("Check and Narrowed make %v allocations, want 0", allocs)
 	}
 }
 
-// Journals have these fingerprints, so they must never change.
+// The fingerprints and values of parts never change, because journals store them. The test compares a checksum over the
+// records of several kinds of writes.
 func TestFormatOfParts(t *testing.T) {
 	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u,tenant_id=acme")
 	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}, Within: match(t, "tenant_id=acme")}, t0)
@@ -466,26 +557,32 @@ func TestFormatOfParts(t *testing.T) {
 	n.do(t, Request{Match: match(t, "iss=i,header.kid=k")}, t0)
 	n.do(t, Request{Match: user, Below: &Below{"ver", 300}}, t0)
 	n.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
+
 	var sum uint64
 	records := content(n.Table, t0)
 	for _, r := range records {
 		sum = mix(sum^r.Fingerprint.Hi) + r.Fingerprint.Lo + uint64(r.Shape) + uint64(r.Value)
 	}
-	if got := fmt.Sprintf("%d %016x", len(records), sum); got != "45 fca1e0b1c0716763" {
-		t.Errorf("records and their sum: %s", got)
+	const want = "45 fca1e0b1c0716763"
+	if got := fmt.Sprintf("%d %016x", len(records), sum); got != want {
+		t.Errorf("number of records and their checksum = %s, want %s", got, want)
 	}
 }
 
-// A block of an earlier release has no markers. After its end, a client with a filter knows that it concerns nobody.
+// A block of an earlier release has no wildcard index entries, so it makes every token Unknown whose claim cannot be
+// compared. That ends with the block and the slack, for a client with only a filter as for the table.
 func TestEndedBlockWithoutMarkers(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Action: Block, Match: match(t, "iss=a,g=x"), ExpiresAt: t0 + minute}, t0)
+
 	client := newTable(t, Policy{})
 	for _, l := range table.LiveClasses(t0) {
 		if err := client.Await(l, t0); err != nil {
 			t.Fatalf("Await: %v", err)
 		}
 	}
+
+	// The block lasts one minute, and the slack is ten.
 	for at, want := range map[int64]Status{t0 + 11*minute: Unknown, t0 + 11*minute + second: Active} {
 		c := token(t, at, map[string]any{"iss": "b", "g": 1e30})
 		wantStatus(t, "the table", table.Check(c, at), want)
@@ -493,40 +590,56 @@ func TestEndedBlockWithoutMarkers(t *testing.T) {
 	}
 }
 
-// A release without parts writes only the record. What it revokes after a withdrawal counts.
+// A revocation that a release without parts writes after a withdrawal counts, although it leaves no timestamp. It
+// survives a later write with parts, and can be withdrawn in turn.
 func TestEarlierReleaseAfterAWithdrawal(t *testing.T) {
 	user, key := match(t, "iss=i,sub=u"), match(t, "iss=i,header.kid=k")
 	below := func(a Action, n int64) Request { return Request{Action: a, Match: user, Below: &Below{"ver", n}} }
-	for name, c := range map[string]struct{ mistake, withdrawal, earlier, later Request }{
+
+	for name, c := range map[string]struct {
+		mistake, withdrawal Request
+		earlier             Request // written by the earlier release, without parts
+		later               Request // written with parts after that
+	}{
 		"a threshold":  {below(Revoke, 7000), below(Withdraw, 7), below(Revoke, 9), below(Revoke, 8)},
 		"none remains": {below(Revoke, 7000), below(Withdraw, NoThreshold), below(Revoke, 9), below(Revoke, 1)},
 		"a key": {
 			Request{Match: key}, Request{Action: Withdraw, Match: key}, Request{Match: key}, Request{Match: key},
 		},
 	} {
-		for _, stamped := range []bool{true, false} {
+		for _, mistakeHasParts := range []bool{true, false} {
 			n := &replica{Table: newTable(t, Policy{})}
 			tok := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "ver": 8})
 			tok.SetHeaderKID("k")
+
+			// want checks the verdict of the token, and that EachStanding lists a rule exactly if it is revoked.
 			want := func(after string, status Status) {
 				t.Helper()
 				listed := false
 				n.EachStanding(t0, func(s Standing) bool { listed = listed || s.Value > 8; return true })
-				if got := n.status(t, tok); got != status || listed != (status == Revoked) {
-					t.Errorf("%s, stamped %v, after %s: %s, listed %v", name, stamped, after, got, listed)
+				if got := n.status(t, tok); got != status {
+					t.Errorf("%s, mistake has parts: %t: Check(after %s) = %s, want %s",
+						name, mistakeHasParts, after, got, status)
+				}
+				if listed != (status == Revoked) {
+					t.Errorf("%s, mistake has parts: %t: EachStanding(after %s) lists the rule: %t, want %t",
+						name, mistakeHasParts, after, listed, !listed)
 				}
 			}
-			if stamped {
+
+			if mistakeHasParts {
 				n.do(t, c.mistake, t0-9*second)
 			} else {
 				write(t, n.Table, c.mistake, t0-9*second)
 			}
 			n.do(t, c.withdrawal, t0-8*second)
 			want("the withdrawal", Active)
+
 			write(t, n.Table, c.earlier, t0-7*second)
 			want("the earlier release", Revoked)
 			n.do(t, c.withdrawal, t0-6*second)
 			want("a second withdrawal", Active)
+
 			write(t, n.Table, c.earlier, t0-5*second)
 			n.do(t, c.later, t0-4*second)
 			want("a later write", Revoked)
@@ -536,25 +649,30 @@ func TestEarlierReleaseAfterAWithdrawal(t *testing.T) {
 	}
 }
 
+// If a release without parts revokes a signing key after a withdrawal, checks without a key id are Unknown again.
 func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
 	n, key := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,header.kid=k")
 	n.do(t, Request{Match: key}, t0-3*second)
 	n.do(t, Request{Action: Withdraw, Match: key}, t0-2*second)
-	shadow, _ := n.Policy().withoutKey(Request{Match: key})
-	write(t, n.Table, Request{Match: shadow, Cutoff: true}, t0-second)
+
+	noKeyID, _ := n.Policy().withoutKey(Request{Match: key})
+	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-second)
 	if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "i"})); got != Unknown {
-		t.Errorf("without a key id: %s", got)
+		t.Errorf("Check(without a key id) = %s, want %s", got, Unknown)
 	}
 }
 
-// Commit cbd89d5 withdraws a record without stamps by one tombstone with the time 0.
+// A withdrawal in the format of commit cbd89d5 is honored, and a later revocation overrides it. That commit withdraws a
+// record without timestamps by a single tombstone with the time 0.
 func TestWithdrawalOfThePromisedRelease(t *testing.T) {
 	n, key := &replica{Table: newTable(t, Policy{})}, Request{Match: match(t, "iss=i,header.kid=k")}
 	tok := token(t, t0-minute, map[string]any{"iss": "i"})
 	tok.SetHeaderKID("k")
+
 	rule := write(t, n.Table, key, t0-3*second).Main()
 	put(t, n.Table, rule.lift(n.Table, 0, 0, t0-2*second), t0)
 	wantStatus(t, "withdrawn", n.Check(tok, t0), Active)
+
 	write(t, n.Table, key, t0-second)
 	wantStatus(t, "revoked again", n.Check(tok, t0), Revoked)
 }

@@ -32,21 +32,23 @@ func (r Rule) Withdrawable() bool { return r.Shape != nil && withdrawable(r.Shap
 
 func (r *Revocation) withdrawable() bool { return withdrawable(&r.Shape, r.Class) }
 
+// withdrawable reports whether rules of this shape and class are thresholds or denies of a signing key.
 func withdrawable(s *Shape, c Class) bool {
 	return c == ClassBelow ||
 		c == ClassDeny && slices.Contains(s.Names, HeaderKID) && !slices.ContainsFunc(s.Names, namesToken)
 }
 
-// shadow reports whether r is a shadow: the token.nokid record that accompanies the revocation of a signing key, for
-// checks that do not know their key id. All signing keys share one shadow, so its pathStamps trie has a number for
-// each.
+// isNoKIDRule reports whether r is the token.nokid rule that accompanies the revocation of a signing key, for checks
+// that do not know their key id. All signing keys share that one record, so its pathStamps trie has a number for each
+// key.
 func (r *Revocation) shadow() bool { return shadow(&r.Shape, r.Class) }
 
+// isNoKIDRule is [Revocation.isNoKIDRule] for a shape and a class.
 func shadow(s *Shape, c Class) bool {
 	return c.group() != ClassBlock && slices.Contains(s.Names, tokenNoKID)
 }
 
-// number returns the key of r in its pathStamps trie: the threshold, or 0 for other rules.
+// trieNumber returns the number of r in its pathStamps trie: the threshold, or 0 for other rules.
 func (r *Revocation) number() uint64 {
 	if r.Class != ClassBelow {
 		return 0
@@ -54,13 +56,14 @@ func (r *Revocation) number() uint64 {
 	return uint64(max(r.Value, 0))
 }
 
-// keyNumber returns the number of m's signing key in the pathStamps trie of a shadow (token.nokid record).
+// signingKeyTrieNumber returns the number of m's signing key in the pathStamps trie of a token.nokid rule.
 func keyNumber(m Match) uint64 {
 	kid, _ := m.Get(HeaderKID)
 	return idOf(Match{claims: []claim{{HeaderKID, kid}}})
 }
 
-// stamps returns the timestamps of the latest write and of the latest withdrawal of the rules. Each may be noPart.
+// latestStamps returns the timestamps of the latest write and of the latest withdrawal of the rules. Each may be
+// noPart.
 func (r *partReader) stamps(rules []Revocation) (latest, lifted int64) {
 	latest, lifted = noPart, noPart
 	for i := range rules {
@@ -73,7 +76,7 @@ func (r *partReader) stamps(rules []Revocation) (latest, lifted int64) {
 	return latest, lifted
 }
 
-// stamp returns the timestamp for a new revocation. It is late enough that no known withdrawal lifts it, nor a
+// nextStamp returns the timestamp for a new revocation. It is late enough that no known withdrawal lifts it, nor a
 // concurrent withdrawal of the known writes on another node. An earlier write from a clock that ran far ahead causes an
 // error only once it has been withdrawn.
 func (r *partReader) stamp(rules []Revocation, wall int64) (int64, error) {
@@ -85,7 +88,7 @@ func (r *partReader) stamp(rules []Revocation, wall int64) (int64, error) {
 	return max(wall, lifted, min(latest+1, limit)), nil
 }
 
-// appendStamp appends the parts (auxiliary records) that remember this write of a withdrawable rule.
+// appendStamp appends the parts that remember this write of a withdrawable rule.
 func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
 	of := r.check.snapshot.parents(rule)
 	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
@@ -98,20 +101,20 @@ func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int6
 	return rule.appendNumber(list, pathStamps, rule.number(), stamp)
 }
 
-// appendShadow appends the parts of a shadow (token.nokid record). The number 0 is for revocations that cannot be
-// withdrawn.
-func (r *partReader) appendShadow(list []Revocation, rule *Revocation, of *Request, stamp int64) []Revocation {
+// appendNoKIDParts appends the parts of a token.nokid rule that was planned for req. They record which signing key was
+// revoked. Revocations that cannot be withdrawn, such as cutoffs, get the number 0 in place of the key's.
+func (r *partReader) appendShadow(list []Revocation, rule *Revocation, req *Request, stamp int64) []Revocation {
 	if earlier, ok := r.heldUnstamped(rule); ok {
 		list = earlier.appendNumber(list, pathStamps, 0, stamp)
 	}
-	if of.IssuedBefore != 0 || of.Cutoff || len(of.Keep) > 0 {
+	if req.IssuedBefore != 0 || req.Cutoff || len(req.Keep) > 0 {
 		return rule.appendNumber(list, pathStamps, 0, stamp)
 	}
-	return rule.appendNumber(list, pathStamps, keyNumber(of.Match), stamp)
+	return rule.appendNumber(list, pathStamps, keyNumber(req.Match), stamp)
 }
 
-// lift returns the tombstone part that withdraws the writes of number before stamp. It lasts as long as any record of t
-// can, to outlive them.
+// tombstone returns the part that withdraws the writes of number before stamp. It lasts as long as any record of t can,
+// so that it outlives those writes.
 func (r *Revocation) lift(t *Table, number uint64, stamp, wall int64) Revocation {
 	p := r.partAt(pathLifted.to(number), stamp, false)
 	p.ExpiresAt = seconds(wall + ceiling(t.flags()).Milliseconds())
@@ -124,15 +127,16 @@ func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
 		_, expires := r.part(of[slot], pathStamps.to(digits))
 		until = max(until, expires)
 	}
-	for _, under := range of {
-		_, expires := r.part(under, pathWithdrawn)
+	for _, underKey := range of {
+		_, expires := r.part(underKey, pathWithdrawn)
 		until = max(until, expires)
 	}
 	return until
 }
 
-// unstamped reports whether rec, stored under the key in slot, includes a write by an older release, which leaves no
-// timestamp in pathStamps, that no withdrawal has seen.
+// hasUnstampedWrite reports whether a release without parts has written rec, and no withdrawal has seen that write.
+// Such a write leaves no timestamp in pathStamps, and shows only in a later expiry. slot is that of rec's fingerprint
+// key.
 func (r *partReader) unstamped(rec *Record, of *parents, slot uint8) bool {
 	until := r.stampedUntil(of, slot)
 	if until == 0 && r.lifted(of, 0) == 0 {
@@ -140,20 +144,23 @@ func (r *partReader) unstamped(rec *Record, of *parents, slot uint8) bool {
 		// expiry minus MaxCeiling, and a record written before then expires at most one token lifetime later.
 		_, first := r.part(of[0], pathLifted.to(0))
 		_, second := r.part(of[1], pathLifted.to(0))
-		until = max(first, second) - uint32(max(0, MaxCeiling-r.check.snapshot.policy.shortestLifetime())/time.Second)
+		until = max(first, second) -
+			uint32(max(0, MaxCeiling-r.check.snapshot.policy.shortestLifetime())/time.Second)
 	}
 	return rec.ExpiresAt > until
 }
 
-// heldUnstamped returns the stored record for rule if it is [partReader.unstamped].
+// storedUnstamped returns the stored record for rule, if [partReader.hasUnstampedWrite] is true of it.
 func (r *partReader) heldUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
-	t, of := r.check.table, r.check.snapshot.parents(rule)
-	held, ok := t.Get(t.Record(*rule).Fingerprint, int64(r.check.now)*1000)
-	if !ok || !r.unstamped(&held, &of, held.KeyNumber()&1) {
+	t := r.check.table
+	of := r.check.snapshot.parents(rule)
+	rec, ok := t.Get(t.Record(*rule).Fingerprint, int64(r.check.now)*1000)
+	if !ok || !r.unstamped(&rec, &of, rec.KeyNumber()&1) {
 		return earlier, false
 	}
+
 	earlier = *rule
-	earlier.Value, earlier.ExpiresAt = held.Value, held.ExpiresAt
+	earlier.Value, earlier.ExpiresAt = rec.Value, rec.ExpiresAt
 	return earlier, true
 }
 
@@ -163,12 +170,14 @@ func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
 	if r.lifted(of, 0) == noPart || r.unstamped(rec, of, slot) && !r.uncertain {
 		return true
 	}
-	for n := iterateTrie(of[slot], pathStamps, 0); ; {
-		number, time, ok := n.next(r)
+
+	// The first number that was written after its last withdrawal is the largest one in force.
+	for it := iterateTrie(of[slot], pathStamps, 0); ; {
+		number, time, ok := it.next(r)
 		switch {
 		case !ok:
 			return false
-		case time < r.lifted(of, number):
+		case time < r.lifted(of, number): // withdrawn
 		case r.uncertain: // keep walking, so that the [Rest] learns all needed records in one pass
 		case rec.Class == ClassBelow:
 			rec.Value = min(rec.Value, int64(number))
@@ -179,22 +188,26 @@ func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
 	}
 }
 
-// withdrawn reports whether withdrawals keep r from revoking the token. If sure is false, the answer may be wrong.
-func (p *Pending) withdrawn(r *Record, q *probe) (passes, sure bool) {
-	s, undated := q.step.shape, p.issued == unknownTime && r.Flags&flagReopened != 0
+// isWithdrawn reports whether the token is accepted in spite of r, because r was withdrawn in full or down to a
+// threshold that the token reaches. If sure is false, the result may be wrong.
+func (p *Pending) withdrawn(r *Record, q *probe) (accepted, sure bool) {
+	s := q.step.shape
+	undated := p.issued == unknownTime && r.Flags&flagReopened != 0
 	if p.snapshot.parts == nil || !s.slowDeny && r.Class != ClassBelow && !undated {
 		return false, true
 	}
-	reader, of := partReader{check: p}, p.parents(q)
+
+	reader := partReader{check: p}
+	of := p.parents(q)
 	switch {
 	case undated:
-		passes = reader.admitsUndated(of[q.step.slot], r)
+		accepted = reader.admitsUndated(of[q.step.slot], r)
 	case shadow(&s.Shape, r.Class):
-		passes = reader.allLifted(&of, q.step.slot) && !reader.unstamped(r, &of, q.step.slot)
+		accepted = reader.allLifted(&of, q.step.slot) && !reader.unstamped(r, &of, q.step.slot)
 	case withdrawable(&s.Shape, r.Class):
-		passes = !reader.inForce(r, &of, q.step.slot) || effect(r, s, p.claims, p.issued, p.now) != revokes
+		accepted = !reader.inForce(r, &of, q.step.slot) || effect(r, s, p.claims, p.issued, p.now) != revokes
 	}
-	return passes, !reader.uncertain && !reader.exhausted()
+	return accepted, !reader.uncertain && !reader.exhausted()
 }
 
 // planWithdrawal turns the plan of a revocation into that of its withdrawal. The plan repeats the stored records
@@ -208,29 +221,39 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 		const limit = "a rule that rejects new logins, and not that of a single token"
 		return &FieldError{Field: "match", Kind: "not_allowed", Limit: limit}
 	}
+
+	// The withdrawal must be later than all writes that this node has seen.
 	reader := t.reader(now)
 	latest, lifted := reader.stamps(plan.Revocations)
-	stamp := max(latest+1, lifted, 1) // 0 identifies withdrawals by an older release: see unstamped
+	stamp := max(latest+1, lifted, 1) // 0 identifies withdrawals by an older release: see hasUnstampedWrite
 	if stamp > wall+MaxAheadAbsolute.Milliseconds() {
 		return errStamp()
 	}
+
 	var parts, rules []Revocation
 	var thresholds []int64
 	for _, rule := range plan.Revocations {
+		// Other signing keys share the token.nokid rule, so lift only this key's number, and only if no threshold
+		// remains.
 		if rule.shadow() {
 			if r.Below == nil || r.Below.Value == NoThreshold {
 				parts = append(parts, rule.lift(t, keyNumber(r.Match), stamp, wall))
 			}
 			continue
 		}
-		remains := rule.Value
-		held, stamped := reader.held(&rule, remains)
-		if len(held) > 0 && rule.Class == ClassBelow && remains != NoThreshold {
-			rule.Value = min(remains, held[0]) // each spelling of an id has its own record, which may be lower
+
+		// Write the threshold that remains again, with the new timestamp.
+		remaining := rule.Value
+		inForce, stamped := reader.held(&rule, remaining)
+		if len(inForce) > 0 && rule.Class == ClassBelow && remaining != NoThreshold {
+			rule.Value = min(remaining, inForce[0]) // each equivalent form of an id has its own record, which may be lower
 			parts = rule.appendNumber(parts, pathStamps, rule.number(), stamp)
 		}
-		if len(held) > 0 {
-			rule.Value, thresholds = held[0], append(append(thresholds, held...), stamped...)
+
+		// Add a tombstone for each larger threshold, and note the expiry of a write that has left no timestamp.
+		if len(inForce) > 0 {
+			rule.Value = inForce[0]
+			thresholds = append(append(thresholds, inForce...), stamped...)
 			for _, threshold := range stamped {
 				parts = append(parts, rule.partAt(pathLifted.to(uint64(threshold)), stamp, false))
 			}
@@ -241,8 +264,12 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			parts = reader.appendMarkers(parts, &rule, Match{}, wall)
 			rules = append(rules, rule)
 		}
+
+		// The tombstone for 0 tells checks to read the trie.
 		parts = append(parts, rule.lift(t, 0, stamp, wall))
 	}
+
+	// Only the thresholds above the remaining one are taken back.
 	if r.Below != nil {
 		thresholds = slices.DeleteFunc(thresholds, func(n int64) bool { return n <= r.Below.Value })
 	}
@@ -252,7 +279,9 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	case len(thresholds) == 0:
 		return ErrNoRule
 	}
-	plan.Revocations, plan.Effect = append(parts, rules...), withdrawalEffect(r, thresholds)
+
+	plan.Revocations = append(parts, rules...)
+	plan.Effect = withdrawalEffect(r, thresholds)
 	plan.Notes = append(plan.Notes, Note{NoteWithdrawn, plan.Effect})
 	if r.Below == nil && reader.otherKeys(parts) {
 		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks without the token or its key_id stay unknown " +
@@ -261,22 +290,30 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	return nil
 }
 
-// held returns the values of the rule's records that are still in force, the largest first, and the thresholds in its
-// trie that exceed above and are not withdrawn. It copies the records' expiry and reason to *rule.
+// valuesInForce reads the stored records of rule under both fingerprint keys. values has the values of those that are
+// still in force, the largest first. stamped has the thresholds in their tries that exceed above and are not withdrawn.
+// It also copies the records' expiry and reason to *rule.
 func (r *partReader) held(rule *Revocation, above int64) (values, stamped []int64) {
-	t, now, of := r.check.table, int64(r.check.now)*1000, r.check.snapshot.parents(rule)
+	t := r.check.table
+	now := int64(r.check.now) * 1000
+	of := r.check.snapshot.parents(rule)
 	twin, _ := t.Twin(*rule, now)
+
 	rule.ExpiresAt = 0
-	for _, under := range [...]Record{t.Record(*rule), twin} {
-		rec, ok := t.Get(under.Fingerprint, now)
+	for _, underKey := range [...]Record{t.Record(*rule), twin} {
+		rec, ok := t.Get(underKey.Fingerprint, now)
 		slot := rec.KeyNumber() & 1
 		if !ok || !r.inForce(&rec, &of, slot) {
 			continue
 		}
-		values, rule.ExpiresAt = append(values, rec.Value), max(rule.ExpiresAt, rec.ExpiresAt)
+
+		values = append(values, rec.Value)
+		rule.ExpiresAt = max(rule.ExpiresAt, rec.ExpiresAt)
 		rule.Reason = rec.Reason
-		for n := iterateTrie(of[slot], pathStamps, 0); rec.Class == ClassBelow; {
-			number, time, ok := n.next(r)
+
+		// Only a threshold has numbers to collect.
+		for it := iterateTrie(of[slot], pathStamps, 0); rec.Class == ClassBelow; {
+			number, time, ok := it.next(r)
 			if !ok || int64(number) <= above {
 				break
 			}
@@ -285,50 +322,56 @@ func (r *partReader) held(rule *Revocation, above int64) (values, stamped []int6
 			}
 		}
 	}
+
 	slices.Sort(values)
 	slices.Reverse(values)
 	return values, stamped
 }
 
-// warn adds the warnings for a withdrawable rule to plan.
+// addWithdrawableNotes adds the warnings for a rule that can be withdrawn: that checks need key ids once a signing key
+// is revoked, or that a higher threshold stays in force.
 func (r *partReader) warn(plan *Plan) {
 	rule := plan.Main()
 	if !rule.withdrawable() {
 		return
 	}
+
 	if rule.Class == ClassDeny {
-		without := "older tokens of all keys are unknown, and new tokens of this key are accepted"
+		consequence := "older tokens of all keys are unknown, and new tokens of this key are accepted"
 		if !slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return r.shadow() }) {
-			without = "all tokens of this key are accepted, because the revocation names no issuer"
+			consequence = "all tokens of this key are accepted, because the revocation names no issuer"
 		}
 		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks by claims must now send key_id: without it " +
-			without + ". revokd withdraw takes a mistake back"})
-	} else if held, _ := r.held(&rule, math.MaxInt64); len(held) > 0 && held[0] > rule.Value {
+			consequence + ". revokd withdraw takes a mistake back"})
+	} else if inForce, _ := r.held(&rule, math.MaxInt64); len(inForce) > 0 && inForce[0] > rule.Value {
 		plan.Notes = append(plan.Notes, Note{NoteHigherThreshold, fmt.Sprintf(
-			"the threshold %d stays in force. If it is a mistake, revokd withdraw takes it back", held[0])})
+			"the threshold %d stays in force. If it is a mistake, revokd withdraw takes it back", inForce[0])})
 	}
 }
 
-// otherKeys reports whether a shadow (token.nokid record) stays in force after the withdrawal in parts, because another
-// signing key is revoked or an earlier release wrote the shadow.
+// noKIDRuleRemains reports whether a token.nokid rule stays in force after the withdrawal in parts, because another
+// signing key is revoked or an earlier release wrote the rule.
 func (r *partReader) otherKeys(parts []Revocation) bool {
 	for i := range parts {
-		lift := &parts[i]
-		if !shadow(&lift.part.of, lift.part.class) {
+		tombstone := &parts[i]
+		if !shadow(&tombstone.part.of, tombstone.part.class) {
 			continue
 		}
-		of := r.check.snapshot.parents(lift)
-		rule := Revocation{Match: lift.Match, Shape: lift.part.of, Class: lift.part.class}
+
+		of := r.check.snapshot.parents(tombstone)
+		rule := Revocation{Match: tombstone.Match, Shape: tombstone.part.of, Class: tombstone.part.class}
 		if _, ok := r.heldUnstamped(&rule); ok {
 			return true
 		}
+
+		// Look for a key that neither this withdrawal nor an earlier one has lifted.
 		for slot := range of {
-			for n := iterateTrie(of[slot], pathStamps, 0); ; {
-				number, time, ok := n.next(r)
+			for it := iterateTrie(of[slot], pathStamps, 0); ; {
+				number, time, ok := it.next(r)
 				if !ok {
 					break
 				}
-				if pathLifted.to(number) != lift.part.path && time >= r.lifted(&of, number) {
+				if pathLifted.to(number) != tombstone.part.path && time >= r.lifted(&of, number) {
 					return true
 				}
 			}
@@ -346,18 +389,21 @@ func withdrawalEffect(r *Request, thresholds []int64) string {
 	if r.Below == nil {
 		return "tokens that are signed with this key are accepted again, old and new ones" + unless
 	}
+
 	slices.Sort(thresholds)
 	thresholds = slices.Compact(thresholds)
 	top := thresholds[len(thresholds)-1]
 	text := fmt.Sprintf("matching tokens whose claim %s is below %d, missing or not an integer are accepted again%s",
 		r.Below.Claim, top, unless)
 	if r.Below.Value != NoThreshold {
-		text = fmt.Sprintf("matching tokens whose claim %s is from %d to %d are accepted again%s; those below %[2]d stay revoked",
+		text = fmt.Sprintf(
+			"matching tokens whose claim %s is from %d to %d are accepted again%s; those below %[2]d stay revoked",
 			r.Below.Claim, r.Below.Value, top-1, unless)
 	}
 	if len(thresholds) == 1 {
 		return text
 	}
+
 	var shown []string
 	for _, n := range thresholds[max(0, len(thresholds)-maxShown):] {
 		shown = append(shown, strconv.FormatInt(n, 10))

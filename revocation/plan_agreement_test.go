@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// elsewhere holds the records of another table, as a node does for a client that has only a filter.
+// remoteRecords is a Rest that serves the records of another table, as a node does for a client that has only a filter.
 type elsewhere struct {
 	table *Table
 	now   int64
@@ -20,12 +20,12 @@ func (e elsewhere) Held(f Fingerprint) (Record, Holding) {
 	return Record{}, Absent
 }
 
-// ask checks a token in every way that there is, and fails the test if they disagree: with the records of a table, with records that
-// are elsewhere, step by step, and by the index of those who wait for a revocation.
+// checkAllWays returns the verdict of Table.Check, and fails the test if another way to check the token disagrees.
 func ask(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 	t.Helper()
 	v := table.Check(c, now)
 
+	// A client without records of its own must reach the same verdict with those of the table.
 	empty := newTable(t, *table.Policy())
 	empty.SetPolicy(table.Policy())
 	for _, l := range table.LiveClasses(now) {
@@ -33,30 +33,39 @@ func ask(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 			t.Fatalf("Await: %v", err)
 		}
 	}
-	if with := empty.CheckWith(c, now, elsewhere{table, now}); with.Status != v.Status || with.Cause != v.Cause {
-		t.Errorf("Check: %s (%s), with a filter: %s (%s)", v.Status, v.Cause, with.Status, with.Cause)
+	with := empty.CheckWith(c, now, elsewhere{table, now})
+	if with.Status != v.Status || with.Cause != v.Cause {
+		t.Errorf("CheckWith(remote records) = %s (%s), want %s (%s) as from Check",
+			with.Status, with.Cause, v.Status, v.Cause)
 	}
 
+	// Explain must agree, and show a revoking step exactly if the token is revoked.
 	explained, steps := table.Explain(c, now)
 	revokes := slices.ContainsFunc(steps, func(s Step) bool { return s.Result == "revokes" })
-	if explained.Status != v.Status || revokes != (v.Status == Revoked) {
-		t.Errorf("Check: %s, explained: %s by %+v", v.Status, explained.Status, steps)
+	if explained.Status != v.Status {
+		t.Errorf("Explain() = %s by %+v, want %s as from Check", explained.Status, steps, v.Status)
+	}
+	if revokes != (v.Status == Revoked) {
+		t.Errorf("Explain() has the steps %+v, want a revoking one only for Revoked; Check says %s", steps, v.Status)
 	}
 
 	if v.Status != Revoked {
 		return v
 	}
+
+	// Callers that wait for a token's revocation find records by Names.AppendBases. That must lead to the rule too.
 	names, _ := table.Ring().Names(*v.Rule.Shape, 0)
 	if !slices.ContainsFunc(names.AppendBases(nil, c), func(base Fingerprint) bool {
 		r, ok := table.Get(base.Xor(v.Rule.Shape.Tweak(v.Rule.Class)), now)
 		return ok && r.Class == v.Rule.Class
 	}) {
-		t.Errorf("revoked by %s, which the index does not find", v.Rule.Shape)
+		t.Errorf("AppendBases() leads to no record of %s, want the one that revoked the token", v.Rule.Shape)
 	}
 	return v
 }
 
-// rehearsed carries out a request and fails the test if a rehearsal has foreseen something else for a token.
+// verdictAfterWrite writes r to a new table and returns the verdict for c. It fails the test if a dry run of r predicts
+// something else.
 func rehearsed(t testing.TB, p Policy, r Request, c *Claims, now int64) Verdict {
 	t.Helper()
 	table := newTable(t, p)
@@ -66,21 +75,23 @@ func rehearsed(t testing.TB, p Policy, r Request, c *Claims, now int64) Verdict 
 	caught := s.Catch(carryOut(t, table, r, now), 0)
 	after := ask(t, table, c, now)
 	if (after.Status == Revoked) != (caught.Refused == 1) {
-		t.Errorf("after it the token is %s (%s), the rehearsal said %+v", after.Status, after.Cause, caught)
+		t.Errorf("Catch() = %+v, want Refused = 1 exactly if the write revokes the token; it is %s (%s)",
+			caught, after.Status, after.Cause)
 	}
 	return after
 }
 
+// requestFor returns the request that revokes the user or session w under the policy p.
 func who(t testing.TB, p Policy, w Who) Request {
 	t.Helper()
-	place, err := policy(t, p).Find(w)
+	found, err := policy(t, p).Find(w)
 	if err != nil {
 		t.Fatalf("Find: %v", err)
 	}
-	return Request{Match: place.Match, Also: place.Also}
+	return Request{Match: found.Match, Also: found.Also}
 }
 
-// Issuers of a file whose tokens differ in all that can be stated.
+// mixedIssuers has issuers that differ in their user and session claims, token lifetimes and backdating.
 var various = Policy{Default: Settings{MaxTokenLifetime: 7 * 24 * time.Hour}, Issuers: map[string]Settings{
 	"https://id.example":           {OneDate: true, SessionClaim: "login_id"},
 	"https://entra.example":        {OneDate: true, UserClaim: "oid", Backdated: 5 * time.Minute},
@@ -88,8 +99,11 @@ var various = Policy{Default: Settings{MaxTokenLifetime: 7 * 24 * time.Hour}, Is
 	"":                             {OneDate: true},
 }}
 
+// Revoking a user or session by its role reaches the tokens of every issuer, whichever claim the issuer uses for that
+// role. A trailing slash in the issuer's name does not matter.
 func TestVariousIssuers(t *testing.T) {
-	earlier, later := fmt.Sprintf(`,"iat":%d`, t0/1000-400), fmt.Sprintf(`,"iat":%d`, t0/1000+60)
+	earlier := fmt.Sprintf(`,"iat":%d`, t0/1000-400) // before the cutoff, even if backdated by 5 minutes
+	later := fmt.Sprintf(`,"iat":%d`, t0/1000+60)
 	for _, c := range []struct {
 		who     Who
 		payload string
@@ -100,74 +114,114 @@ func TestVariousIssuers(t *testing.T) {
 		{Who{User: text("1")}, `"user_id":1`, Revoked},
 		{Who{Session: text("s")}, `"iss":"https://id.example","login_id":"s"` + later, Revoked},
 		{Who{Session: text("s")}, `"session_id":"s"` + later, Revoked},
-		{Who{Issuer: String("https://entra.example/"), User: text("1")}, `"iss":"https://entra.example","oid":"1","sub":"p"` + earlier, Revoked},
-		{Who{Issuer: String("https://id.example/"), Session: text("s")}, `"iss":"https://id.example","login_id":"s"` + later, Revoked},
+		{
+			Who{Issuer: String("https://entra.example/"), User: text("1")},
+			`"iss":"https://entra.example","oid":"1","sub":"p"` + earlier,
+			Revoked,
+		},
+		{
+			Who{Issuer: String("https://id.example/"), Session: text("s")},
+			`"iss":"https://id.example","login_id":"s"` + later,
+			Revoked,
+		},
 	} {
-		if v := rehearsed(t, various, who(t, various, c.who), claims(t, payloadOf(c.payload)), t0); v.Status != c.want {
-			t.Errorf("%+v: %s: %s (%s), want %s", c.who, c.payload, v.Status, v.Cause, c.want)
+		v := rehearsed(t, various, who(t, various, c.who), claims(t, payloadOf(c.payload)), t0)
+		if v.Status != c.want {
+			t.Errorf("Check(%s) after revoking %+v = %s (%s), want %s", c.payload, c.who, v.Status, v.Cause, c.want)
 		}
 	}
 }
 
-// A kept token stays, whatever names it and whatever the cutoff names.
+// Policy.Keep exempts exactly the given token from a cutoff, whether the token is identified by its session or only by
+// its times. A similar token is still revoked.
 func TestKeepUnderVariousIssuers(t *testing.T) {
-	for _, c := range []struct{ match, token, other string }{
-		{"", `"iss":"https://entra.example","oid":"1","sub":"p","iat":1799999000`, `"iss":"https://entra.example","oid":"1","sub":"q","iat":1799999000`},
+	for _, c := range []struct {
+		match string // of the cutoff; if empty, the user "1"
+		token string // the exempt token
+		other string // a token that is not exempt
+	}{
+		{
+			"",
+			`"iss":"https://entra.example","oid":"1","sub":"p","iat":1799999000`,
+			`"iss":"https://entra.example","oid":"1","sub":"q","iat":1799999000`,
+		},
 		{"", `"iss":"https://id.example","sub":"1"`, `"iss":"https://id.example","sub":"1","jti":"x"`},
 		{"", `"iss":"https://id.example","sub":"1","login_id":7`, `"iss":"https://id.example","sub":"1","login_id":8`},
-		{"a=1,b=1,c=1", `"iss":"https://id.example","sub":"1","a":1,"b":1,"c":1`, `"iss":"https://id.example","sub":"2","a":1,"b":1,"c":1`},
+		{
+			"a=1,b=1,c=1",
+			`"iss":"https://id.example","sub":"1","a":1,"b":1,"c":1`,
+			`"iss":"https://id.example","sub":"2","a":1,"b":1,"c":1`,
+		},
 	} {
 		table := newTable(t, various)
 		r := who(t, various, Who{User: text("1")})
 		if c.match != "" {
 			r = Request{Match: match(t, c.match)}
 		}
-		kept := claims(t, payloadOf(c.token))
+
+		exempt := claims(t, payloadOf(c.token))
 		var err error
-		if r.Keep, err = table.Policy().Keep(kept); err != nil {
+		r.Keep, err = table.Policy().Keep(exempt)
+		if err != nil {
 			t.Fatalf("Keep: %v", err)
 		}
+
+		// A restarted node must be able to parse every shape that the write has defined.
 		for _, rev := range carryOut(t, table, r, t0).Revocations {
 			b, _ := rev.Shape.AppendBinary(nil)
 			if _, err := ParseShape(b); err != nil {
-				t.Errorf("%s: the next start cannot read %s", c.token, rev.Shape)
+				t.Errorf("%s: ParseShape(%s) = %v, want no error", c.token, rev.Shape, err)
 			}
 		}
-		wantStatus(t, "kept "+c.token, ask(t, table, kept, t0), Active)
+
+		wantStatus(t, "kept "+c.token, ask(t, table, exempt, t0), Active)
 		wantStatus(t, "not kept "+c.other, ask(t, table, claims(t, payloadOf(c.other)), t0), Revoked)
 	}
 }
 
-// Whatever is done to a key, a check that does not say which key it was does not call its tokens active.
+// Under any rule for a signing key, a check that does not know its token's key id is Unknown, never Active. With the
+// key id, only the tokens of that key are revoked.
 func TestKeyActionsWithoutKeyID(t *testing.T) {
 	key := match(t, "iss=https://id.example,header.kid=k1")
 	for name, r := range map[string]Request{
-		"revoke": {Match: key}, "block": {Action: Block, Match: key}, "below": {Match: key, Below: &Below{Claim: "ver", Value: 7}},
+		"revoke":        {Match: key},
+		"block":         {Action: Block, Match: key},
+		"below":         {Match: key, Below: &Below{Claim: "ver", Value: 7}},
 		"issued before": {Match: key, IssuedBefore: t0 - second},
 	} {
 		table := newTable(t, listed)
 		carryOut(t, table, r, t0)
+
 		c := claims(t, payloadOf(`"iss":"https://id.example","sub":"x"`))
 		wantStatus(t, name, ask(t, table, c, t0+minute), Unknown)
 		c.SetHeaderKID("k2")
 		wantStatus(t, name+", another key", ask(t, table, c, t0+minute), Active)
 		c.SetHeaderKID("k1")
 		wantStatus(t, name+", this key", ask(t, table, c, t0+minute), Revoked)
+
+		// Without a key id, a block affects only tokens from before it, and only until the unblock.
 		if r.Action == Block {
-			wantStatus(t, "a login after the block", ask(t, table, claims(t, payloadOf(`"iss":"https://id.example","iat":`+fmt.Sprint(t0/1000+30))), t0+minute), Active)
+			login := claims(t, payloadOf(`"iss":"https://id.example","iat":`+fmt.Sprint(t0/1000+30)))
+			wantStatus(t, "a login after the block", ask(t, table, login, t0+minute), Active)
 			r.Action = Unblock
 			carryOut(t, table, r, t0+second)
-			wantStatus(t, "unblocked", ask(t, table, claims(t, payloadOf(`"iss":"https://id.example","sub":"x"`)), t0+minute), Active)
+			old := claims(t, payloadOf(`"iss":"https://id.example","sub":"x"`))
+			wantStatus(t, "unblocked", ask(t, table, old, t0+minute), Active)
 		}
 	}
 }
 
-// A revocation outlives all tokens that a check would judge, also where that goes by what is not listed.
+// A token without iat is Unknown if its exp shows that it could outlive its revocation. Otherwise it would be accepted
+// again once the record is evicted.
 func TestForgottenOnlyWhenNoTokenIsJudged(t *testing.T) {
 	days := func(n int64) int64 { return n * 24 * 3600 }
 	now := t0 / 1000
-	stated := Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour, LifetimeWithoutIAT: 30 * time.Minute, OneDate: true}}
-	session := Policy{Default: Settings{MaxTokenLifetime: 90 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true}, Together: true}
+	stated := Policy{Default: Settings{
+		MaxTokenLifetime: 24 * time.Hour, LifetimeWithoutIAT: 30 * time.Minute, OneDate: true,
+	}}
+	session := Policy{Together: true, Default: Settings{
+		MaxTokenLifetime: 90 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true,
+	}}
 	for _, c := range []struct {
 		name    string
 		policy  Policy
@@ -181,20 +235,30 @@ func TestForgottenOnlyWhenNoTokenIsJudged(t *testing.T) {
 	} {
 		wantStatus(t, c.name, ask(t, newTable(t, c.policy), claims(t, payloadOf(c.payload)), t0), c.want)
 	}
+}
+
+// A cutoff for an issuer that matches a pattern is kept for the default token lifetime, even if the pattern has a
+// shorter one. Released clients check the tokens of such an issuer by the default.
+func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
+	const defaultLifetime = 7 * day / second
 	plan := carryOut(t, newTable(t, various), Request{Match: match(t, "iss=https://login.example/a/v2.0,sub=x")}, t0)
-	if left := int64(plan.Main().ExpiresAt) - now; left < days(7) {
-		t.Errorf("a cutoff for an issuer of a pattern is kept for %d s: released clients judge its tokens by the default", left)
+	if left := int64(plan.Main().ExpiresAt) - t0/1000; left < defaultLifetime {
+		t.Errorf("the cutoff is kept for %d s, want at least %d s", left, defaultLifetime)
 	}
 }
 
-// Blocks and unblocks of two nodes, in two spellings, end the same for both.
+// One node blocks the user "1", and another then blocks or unblocks the user 1. Once they have exchanged their records,
+// the later write decides on both nodes, for both forms of the id.
 func TestSpelledBlocksMeet(t *testing.T) {
 	a, b := newTable(t, oneFlag), newTable(t, oneFlag)
-	stamped := func(table *Table, r Request, now int64) []Record {
+
+	// planRecords returns the timestamped records of a write on table, and defines their shapes on both nodes.
+	planRecords := func(table *Table, r Request, now int64) []Record {
 		plan, err := table.Spell(r, now, now)
 		if err != nil {
 			t.Fatalf("Spell: %v", err)
 		}
+
 		records := make([]Record, len(plan.Revocations))
 		for i, rev := range plan.Revocations {
 			for _, to := range []*Table{a, b} {
@@ -204,6 +268,7 @@ func TestSpelledBlocksMeet(t *testing.T) {
 			}
 			records[i] = table.Record(rev)
 		}
+
 		if _, err := table.StampPlan(plan, records, 0, now, now); err != nil {
 			t.Fatalf("StampPlan: %v", err)
 		}
@@ -216,14 +281,17 @@ func TestSpelledBlocksMeet(t *testing.T) {
 			}
 		}
 	}
+
 	for i, action := range []Action{Unblock, Block} {
+		// Each node writes without knowing of the other, and then they exchange their records.
 		now := t0 + int64(i)*minute
-		one := stamped(a, Request{Action: Block, Match: match(t, "sub=1")}, now)
-		merge(a, one)
-		two := stamped(b, Request{Action: action, Match: match(t, "sub:=1")}, now+1)
-		merge(b, two)
-		merge(a, two)
-		merge(b, one)
+		fromA := planRecords(a, Request{Action: Block, Match: match(t, "sub=1")}, now)
+		merge(a, fromA)
+		fromB := planRecords(b, Request{Action: action, Match: match(t, "sub:=1")}, now+1)
+		merge(b, fromB)
+		merge(a, fromB)
+		merge(b, fromA)
+
 		for _, payload := range []string{`"sub":1`, `"sub":"1"`} {
 			want := Revoked
 			if action == Unblock {
@@ -235,7 +303,8 @@ func TestSpelledBlocksMeet(t *testing.T) {
 	}
 }
 
-// What the other tables of identities leave out.
+// A write reaches the intended tokens and no others in these less common cases, such as an issuer with a trailing
+// slash, a version as a string or a long array claim. Where the result may surprise the caller, the plan has a note.
 func TestOtherIdentities(t *testing.T) {
 	now := t0 / 1000
 	a, shop := String("https://id.example"), String("https://shop.example")
@@ -244,19 +313,23 @@ func TestOtherIdentities(t *testing.T) {
 	below.Below = &Below{Claim: "tokenVersion", Value: 3}
 	blocked, unblocked := who(t, listed, Who{User: text("1")}), who(t, listed, Who{Issuer: String(""), User: text("1")})
 	blocked.Action, unblocked.Action = Block, Unblock
+
 	for _, c := range []struct {
 		name   string
 		policy Policy
 		writes []Request
-		at     int64 // of the check
-		tokens map[string]Status
-		note   string // of the last write
+		at     int64             // time of the checks
+		tokens map[string]Status // the wanted verdict for each payload
+		note   string            // kind of the only note of the last write; empty: not checked
 	}{
 		{
 			"an issuer is named after a start with one flag", oneFlag,
 			[]Request{who(t, oneFlag, Who{Issuer: shop, User: text("1")})},
 			t0,
-			map[string]Status{`"iss":"https://shop.example/api/login","sub":"1"`: Active, `"iss":"https://shop.example","sub":"1"`: Revoked},
+			map[string]Status{
+				`"iss":"https://shop.example/api/login","sub":"1"`: Active,
+				`"iss":"https://shop.example","sub":"1"`:           Revoked,
+			},
 			NoteIssuerNamed,
 		},
 		{
@@ -266,22 +339,37 @@ func TestOtherIdentities(t *testing.T) {
 			map[string]Status{`"iss":"https://id.example","sub":"ann"`: Revoked},
 			NoteIssuerTaken,
 		},
-		{"unblocked for one issuer only", listed, []Request{blocked, unblocked}, t0, map[string]Status{`"sub":1`: Revoked}, NoteStillBlocked},
+		{
+			"unblocked for one issuer only", listed,
+			[]Request{blocked, unblocked},
+			t0,
+			map[string]Status{`"sub":1`: Revoked},
+			NoteStillBlocked,
+		},
 		{"below a version", oneFlag, []Request{below}, t0, map[string]Status{
-			`"id":1,"tokenVersion":3`: Active, `"id":1,"tokenVersion":2`: Revoked, `"id":1`: Revoked, `"id":1,"tokenVersion":"3"`: Active,
+			`"id":1,"tokenVersion":3`:   Active,
+			`"id":1,"tokenVersion":2`:   Revoked,
+			`"id":1`:                    Revoked,
+			`"id":1,"tokenVersion":"3"`: Active,
 		}, ""},
 		{
 			"a session on day 31", year,
 			[]Request{who(t, year, Who{Session: text("s1")})},
 			t0 + 31*day,
-			map[string]Status{fmt.Sprintf(`"sid":"s1","exp":%d`, now+300*24*3600): Revoked, fmt.Sprintf(`"sid":"s2","exp":%d`, now+300*24*3600): Active},
+			map[string]Status{
+				fmt.Sprintf(`"sid":"s1","exp":%d`, now+300*24*3600): Revoked,
+				fmt.Sprintf(`"sid":"s2","exp":%d`, now+300*24*3600): Active,
+			},
 			"",
 		},
 		{
 			"a long list", listed,
 			[]Request{{Match: match(t, "iss=,roles=x")}},
 			t0,
-			map[string]Status{`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17]`: Active, `"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,"x"]`: Revoked},
+			map[string]Status{
+				`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17]`:  Active,
+				`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,"x"]`: Revoked,
+			},
 			"",
 		},
 		{
@@ -291,25 +379,43 @@ func TestOtherIdentities(t *testing.T) {
 			map[string]Status{`"iss":"https://id.example"`: Unknown, `"iss":"https://shop.example"`: Active},
 			"",
 		},
-		{"a user of one issuer", listed, []Request{who(t, listed, Who{Issuer: a, User: text("1")})}, t0, map[string]Status{`"user_id":1`: Active}, ""},
+		{
+			"a user of one issuer", listed,
+			[]Request{who(t, listed, Who{Issuer: a, User: text("1")})},
+			t0,
+			map[string]Status{`"user_id":1`: Active},
+			"",
+		},
 	} {
 		table := newTable(t, c.policy)
 		var plan Plan
 		for i, r := range c.writes {
 			plan = carryOut(t, table, r, t0+int64(i))
 		}
-		if kinds := fmt.Sprint(plan.Notes); c.note != "" && (len(plan.Notes) != 1 || plan.Notes[0].Kind != c.note) {
-			t.Errorf("%s: notes %s, want %s", c.name, kinds, c.note)
+
+		if c.note != "" && (len(plan.Notes) != 1 || plan.Notes[0].Kind != c.note) {
+			t.Errorf("%s: Notes = %v, want one of the kind %s", c.name, plan.Notes, c.note)
 		}
 		for payload, want := range c.tokens {
 			wantStatus(t, c.name+": "+payload, ask(t, table, claims(t, payloadOf(payload)), c.at), want)
 		}
 	}
-	// An earlier release has named issuer and sub.
+}
+
+// A record that names issuer and user, as an earlier release wrote it, still revokes when all issuers belong
+// together.
+func TestRecordWithIssuerAppliesWhenIssuersBelongTogether(t *testing.T) {
 	table := newTable(t, oneFlag)
 	write(t, table, Request{Match: match(t, "iss=https://a.example,sub=1")}, t0)
-	wantStatus(t, "a record of an earlier release", ask(t, table, claims(t, payloadOf(`"iss":"https://a.example","sub":"1"`)), t0), Revoked)
-	// Six names are what nodes of an earlier release can read.
-	_, err := newTable(t, various).Spell(Request{Match: match(t, "a=1,b=1,c=1,d=1"), Keep: []Match{match(t, "iss=i,sub=1,token.times:=1")}}, t0, t0)
+
+	c := claims(t, payloadOf(`"iss":"https://a.example","sub":"1"`))
+	wantStatus(t, "a record of an earlier release", ask(t, table, c, t0), Revoked)
+}
+
+// An exemption is refused if it has more than six claims together with its cutoff, because nodes of an earlier
+// release cannot read such a shape.
+func TestSpellRefusesExemptionWithTooManyClaims(t *testing.T) {
+	r := Request{Match: match(t, "a=1,b=1,c=1,d=1"), Keep: []Match{match(t, "iss=i,sub=1,token.times:=1")}}
+	_, err := newTable(t, various).Spell(r, t0, t0)
 	wantField(t, err, "keep", "not_allowed")
 }

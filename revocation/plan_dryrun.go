@@ -20,18 +20,18 @@ type Sample struct {
 
 	mu   sync.Mutex
 	rows []sampled // a ring buffer once it is full
-	next int
+	next int       // the index in checks that the next check is written to
 }
 
 // sampled is one remembered check, with its claims as hashes.
 type sampled struct {
-	at     int64 // Unix milliseconds
-	issued int64 // unknownTime if the time is unknown
-	status Status
-	cut    bool // the check had more claims than are kept
-	n      uint8
-	names  [sampleClaims]uint32
-	values [sampleClaims]uint64
+	at     int64                // time of the check, in Unix milliseconds
+	issued int64                // the token's time of issue in Unix milliseconds, or unknownTime
+	status Status               // the verdict of the check
+	cut    bool                 // the token had more than maxSampledClaims claims, and the rest were dropped
+	n      uint8                // how many elements of names and values are in use
+	names  [sampleClaims]uint32 // from [Sample.hashName]
+	values [sampleClaims]uint64 // from [Sample.hashClaim]
 }
 
 // NewSample returns a Sample that keeps the given number of checks. For revokd's own packages only.
@@ -51,6 +51,8 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 		return
 	}
 	defer s.mu.Unlock()
+
+	// Take the next entry of the ring buffer.
 	if len(s.rows) < cap(s.rows) {
 		s.rows = s.rows[:len(s.rows)+1]
 	}
@@ -59,14 +61,21 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 	if s.next == cap(s.rows) {
 		s.next = 0
 	}
-	r.at, r.issued, r.status, r.cut, r.n = now, p.settings(c.Issuer()).issued(c), verdict, false, 0
+
+	r.at = now
+	r.issued = p.settings(c.Issuer()).issued(c)
+	r.status = verdict
+	r.cut = false
+	r.n = 0
 	for i := range c.known {
 		s.addClaim(r, c, knownClaims[i], c.at(int8(i)))
 	}
 	for i := range c.others {
 		s.addClaim(r, c, c.others[i].name, &c.others[i].value)
 	}
-	for _, a := range c.actors() { // an actor's claims count as further values of the token's claims
+
+	// The claims of an actor count as further values of the token's claims.
+	for _, a := range c.actors() {
 		a = a.under(p.settings(a.Issuer()))
 		for i := range a.known {
 			if a.known[i] != c.known[i] {
@@ -97,14 +106,17 @@ func (s *Sample) addClaim(r *sampled, c *Claims, name string, v *Value) {
 	}
 }
 
+// hashName returns the keyed hash of a claim's name.
 func (s *Sample) name(name string) uint32 {
 	n := Value{kind: KindString, s: name}
 	return uint32(s.start.hash([]*Value{&n}).Lo)
 }
 
-// value hashes a claim's name and value. Values that no rule can match, such as objects and fractions, all hash alike.
+// hashClaim returns the keyed hash of a claim's name and value. Values that no rule can match, such as objects and
+// fractions, all hash alike.
 func (s *Sample) value(name string, v *Value) uint64 {
-	n, w := Value{kind: KindString, s: name}, *v
+	n := Value{kind: KindString, s: name}
+	w := *v
 	if w.kind == KindUnusable {
 		w = Value{kind: KindUnusable}
 	}
@@ -120,31 +132,35 @@ type Caught struct {
 	Unclear int   // undecided, because the rule compares a claim other than iat or the claim was not kept
 }
 
-// Catch is a dry run: it counts how the revocations of a plan would have affected the checks since a time in Unix
-// milliseconds.
+// Catch is a dry run: it counts how the revocations of p would have affected the remembered checks. It ignores checks
+// from before since, in Unix milliseconds.
 func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 	if len(p.Revocations) == 0 {
 		return c
 	}
+
 	sampleRules := s.sampleRules(p)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for i := range s.rows {
-		r := &s.rows[i]
-		if r.at < since {
+		check := &s.rows[i]
+		if check.at < since {
 			continue
 		}
 		c.Checks++
-		if c.Since == 0 || r.at < c.Since {
-			c.Since = r.at
+		if c.Since == 0 || check.at < c.Since {
+			c.Since = check.at
 		}
+
 		refused, unclear := false, false
 		for i := range sampleRules {
-			matches, clear := sampleRules[i].catches(r)
-			refused, unclear = refused || matches && clear, unclear || !clear
+			matches, decided := sampleRules[i].catches(check)
+			refused = refused || matches && decided
+			unclear = unclear || !decided
 		}
 		switch {
-		case r.status == Revoked && (refused || unclear):
+		case check.status == Revoked && (refused || unclear):
 			c.Already++
 		case refused:
 			c.Refused++
@@ -155,54 +171,58 @@ func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 	return c
 }
 
-// sampleRule is a revocation with its claims and its keeps (exemptions) hashed like those in a [Sample].
+// sampleRule is a revocation whose claims and exemptions are hashed like the claims in a [Sample].
 type sampleRule struct {
 	Revocation
-	rule      []claimHash
-	keeps     [][]claimHash
-	compared  uint32
-	ambiguous bool
+	rule      []claimHash   // the claims of the match
+	keeps     [][]claimHash // the claims of each exemption
+	compared  uint32        // hash of the name of the claim that the rule compares
+	ambiguous bool          // the match can hit the wrong token, so a hit decides nothing
 }
 
-// sampleRules returns the revocations of a plan that can revoke a token, each with its keeps.
+// sampleRules returns the revocations of a plan that can revoke a token, each with its exemptions.
 func (s *Sample) sampleRules(p Plan) (list []sampleRule) {
-	var keeps [][]claimHash
+	var exemptions [][]claimHash // in a plan, the exemptions come right before their cutoff
 	for _, r := range p.Revocations {
 		if r.IsPart() {
 			continue
 		}
 		if r.Class == ClassKeep {
-			keeps = append(keeps, s.rule(r))
+			exemptions = append(exemptions, s.rule(r))
 			continue
 		}
 		if r.Class.Revokes() {
-			list = append(list, sampleRule{r, s.rule(r), keeps, s.name(r.Shape.Compared), ambiguous(r.Shape.Names)})
+			list = append(list,
+				sampleRule{r, s.rule(r), exemptions, s.name(r.Shape.Compared), ambiguous(r.Shape.Names)})
 		}
-		keeps = nil
+		exemptions = nil
 	}
 	return list
 }
 
-// catches reports whether a revocation would have affected a check. clear is false if that is undecided.
-func (n *sampleRule) catches(r *sampled) (matches, clear bool) {
-	matches, clear = r.match(n.rule)
-	byTime := n.Class == ClassIssuedBefore || n.Class == ClassBlock && n.ambiguous
+// wouldRevoke reports whether the rule would have revoked the token of check. decided is false if the sample does not
+// have enough information to tell.
+func (rule *sampleRule) catches(check *sampled) (matches, decided bool) {
+	matches, decided = check.match(rule.rule)
+	comparesIssueTime := rule.Class == ClassIssuedBefore || rule.Class == ClassBlock && rule.ambiguous
 	switch {
-	case clear && !matches:
+	case decided && !matches:
 		return false, true
-	case byTime && r.issued >= n.Value && (clear || r.cut):
+	case comparesIssueTime && check.issued >= rule.Value && (decided || check.cut):
 		return false, true // too new for the rule; but an object or fraction claim is Unknown at any age
-	case n.Class == ClassBelow:
-		clear = clear && !r.cut && !slices.Contains(r.names[:r.n], n.compared) // a token without the claim is revoked
+	case rule.Class == ClassBelow:
+		// A hash cannot be compared with a threshold. Only a token without the claim is known to be revoked.
+		decided = decided && !check.cut && !slices.Contains(check.names[:check.n], rule.compared)
 	}
-	for _, k := range n.keeps {
-		if kept, known := r.match(k); kept {
-			return false, clear
+
+	for _, exemption := range rule.keeps {
+		if exempt, known := check.match(exemption); exempt {
+			return false, decided
 		} else if !known {
-			clear = false
+			decided = false
 		}
 	}
-	return matches, clear && !n.ambiguous
+	return matches, decided && !rule.ambiguous
 }
 
 // claimHash has the hashes for one claim of a match: of its name, of its value, and of the placeholder for values that
@@ -212,28 +232,30 @@ type claimHash struct {
 	value, unusable uint64
 }
 
+// hashMatch returns the hashes of the claims in r's match.
 func (s *Sample) rule(r Revocation) []claimHash {
-	prints := make([]claimHash, len(r.Match.claims))
+	hashes := make([]claimHash, len(r.Match.claims))
 	for i := range r.Match.claims {
 		c := &r.Match.claims[i]
-		prints[i] = claimHash{s.name(c.name), s.value(c.name, &c.value), s.value(c.name, &unusable)}
+		hashes[i] = claimHash{s.name(c.name), s.value(c.name, &c.value), s.value(c.name, &unusable)}
 	}
-	return prints
+	return hashes
 }
 
-// match reports whether a check had all claims of a rule. clear is false if that is undecided.
-func (r *sampled) match(rule []claimHash) (matches, clear bool) {
-	matches, clear = true, true
-	for _, p := range rule {
+// hasClaims reports whether the token had all claims of a rule, with the same values. decided is false if the sample
+// does not have enough information to tell.
+func (check *sampled) match(rule []claimHash) (matches, decided bool) {
+	matches, decided = true, true
+	for _, want := range rule {
 		switch {
-		case slices.Contains(r.values[:r.n], p.value):
-		case r.cut || slices.Contains(r.values[:r.n], p.unusable):
-			matches, clear = false, false
-		case slices.Contains(r.names[:r.n], p.name):
+		case slices.Contains(check.values[:check.n], want.value):
+		case check.cut || slices.Contains(check.values[:check.n], want.unusable):
+			matches, decided = false, false
+		case slices.Contains(check.names[:check.n], want.name):
 			matches = false // keep looking: another claim may still make the result undecided
 		default:
 			return false, true // a token without the claim cannot match
 		}
 	}
-	return matches, clear
+	return matches, decided
 }

@@ -11,36 +11,44 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
+// A Sample keeps only its latest checks, each of a bounded size. Adding a check allocates nothing and stores no claim
+// value in the clear.
 func TestSampleIsBounded(t *testing.T) {
 	if n := unsafe.Sizeof(sampled{}); n > sampleSize {
-		t.Errorf("%d bytes for a check", n)
+		t.Errorf("Sizeof(sampledCheck) = %d, want at most %d", n, sampleSize)
 	}
+
+	// AddFor takes the name of a known claim from its index.
 	for i, name := range knownClaims {
 		if knownIndex(name) != i {
-			t.Errorf("%s is not at %d", name, i)
+			t.Errorf("knownIndex(%q) = %d, want %d", name, knownIndex(name), i)
 		}
 	}
+
+	// Of 25 checks at the times 1000 to 1024, the last 10 remain.
 	s := NewSample(10)
 	for i := range 25 {
 		c := sampleToken(t, `{"iss":"i","sub":"alice","iat":1}`)
 		s.Add(c, Active, int64(1000+i))
 	}
 	plan := planOf(t, Request{Action: Block, Match: matchOfText(t, "iss=i,sub=alice")})
-	if c := s.Catch(plan, 0); c != (Caught{Checks: 10, Since: 1015, Refused: 10}) {
-		t.Errorf("%+v", c)
+	if got, want := s.Catch(plan, 0), (Caught{Checks: 10, Since: 1015, Refused: 10}); got != want {
+		t.Errorf("Catch(since 0) = %+v, want %+v", got, want)
 	}
 	if c := s.Catch(plan, 1020); c.Checks != 5 || c.Refused != 5 {
-		t.Errorf("%+v", c)
+		t.Errorf("Catch(since 1020) = %+v, want 5 checks, all refused", c)
 	}
+
 	c := sampleToken(t, `{"iss":"i","sub":"alice","aud":["a","b","c"],"x":{"y":1},"iat":1}`)
 	if n := testing.AllocsPerRun(100, func() { s.Add(c, Active, 5000) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Add makes %v allocations, want 0", n)
 	}
 	if text := fmt.Sprintf("%+v", s.rows); strings.Contains(text, "alice") {
-		t.Error("a value is kept")
+		t.Error(`the sample contains "alice", want only hashes of claim values`)
 	}
 }
 
+// sampleToken parses a JSON payload.
 func sampleToken(t testing.TB, payload string) *Claims {
 	t.Helper()
 	c, err := ParseClaims([]byte(payload))
@@ -50,6 +58,7 @@ func sampleToken(t testing.TB, payload string) *Claims {
 	return c
 }
 
+// matchOfText parses a match such as "iss=i,sub=alice".
 func matchOfText(t testing.TB, text string) Match {
 	t.Helper()
 	m, err := ParseMatch(text)
@@ -59,8 +68,10 @@ func matchOfText(t testing.TB, text string) Match {
 	return m
 }
 
+// sampleNow is the time of the tests in this file, in Unix milliseconds.
 const sampleNow = 1_800_000_000_000
 
+// planOf plans r under the default policy at sampleNow.
 func planOf(t testing.TB, r Request) Plan {
 	t.Helper()
 	var p Policy
@@ -74,6 +85,8 @@ func planOf(t testing.TB, r Request) Plan {
 	return plan
 }
 
+// A dry run counts a remembered check as refused, already revoked, unclear or unaffected, according to the planned
+// rule. It says unclear where the hashes in the sample cannot decide.
 func TestSampleCatches(t *testing.T) {
 	old, young := fmt.Sprint(sampleNow/1000-100), fmt.Sprint(sampleNow/1000+100)
 	many := `{"iss":"i","sub":"alice","iat":` + old
@@ -81,42 +94,93 @@ func TestSampleCatches(t *testing.T) {
 		many += fmt.Sprintf(`,"c%d":%d`, i, i)
 	}
 	many += "}"
+
 	cutoff := Request{Match: matchOfText(t, "iss=i,sub=alice")}
-	keep := cutoff
-	keep.Keep = []Match{matchOfText(t, "iss=i,sid=s1")}
+	withExemption := cutoff
+	withExemption.Keep = []Match{matchOfText(t, "iss=i,sid=s1")}
 	below := cutoff
 	below.Below = &Below{Claim: "ver", Value: 7}
+
 	for _, tc := range []struct {
 		name    string
 		r       Request
 		payload string
-		status  Status
+		status  Status // the verdict of the remembered check
 		want    string // refused, already, unclear or empty
 	}{
 		{"another subject", cutoff, `{"iss":"i","sub":"bob","iat":` + old + `}`, Active, ""},
-		{"another type", Request{Action: Block, Match: matchOfText(t, "iss=i,sub:=1")}, `{"iss":"i","sub":"1"}`, Active, ""},
+		{
+			"another type",
+			Request{Action: Block, Match: matchOfText(t, "iss=i,sub:=1")},
+			`{"iss":"i","sub":"1"}`,
+			Active,
+			"",
+		},
 		{"before the cutoff", cutoff, `{"iss":"i","sub":"alice","iat":` + old + `}`, Active, "refused"},
 		{"unknown before", cutoff, `{"iss":"i","sub":"alice","iat":` + old + `}`, Unknown, "refused"},
 		{"revoked before", cutoff, `{"iss":"i","sub":"alice","iat":` + old + `}`, Revoked, "already"},
 		{"after the cutoff", cutoff, `{"iss":"i","sub":"alice","iat":` + young + `}`, Active, ""},
 		{"without iat", cutoff, `{"iss":"i","sub":"alice"}`, Active, "refused"},
-		{"a block catches all", Request{Action: Block, Match: matchOfText(t, "iss=i,sub=alice")}, `{"iss":"i","sub":"alice","iat":` + young + `}`, Active, "refused"},
-		{"an unblock none", Request{Action: Unblock, Match: matchOfText(t, "iss=i,sub=alice")}, `{"iss":"i","sub":"alice","iat":` + young + `}`, Active, ""},
+		{
+			"a block catches all",
+			Request{Action: Block, Match: matchOfText(t, "iss=i,sub=alice")},
+			`{"iss":"i","sub":"alice","iat":` + young + `}`,
+			Active,
+			"refused",
+		},
+		{
+			"an unblock none",
+			Request{Action: Unblock, Match: matchOfText(t, "iss=i,sub=alice")},
+			`{"iss":"i","sub":"alice","iat":` + young + `}`,
+			Active,
+			"",
+		},
 		{"everything", Request{}, `{"iss":"x","iat":` + old + `}`, Active, "refused"},
-		{"an element", Request{Match: matchOfText(t, "iss=i,aud=b")}, `{"iss":"i","aud":["a","b"],"iat":` + old + `}`, Active, "refused"},
-		{"no element", Request{Match: matchOfText(t, "iss=i,aud=c")}, `{"iss":"i","aud":["a","b"],"iat":` + old + `}`, Active, ""},
-		{"a pointer", Request{Match: matchOfText(t, "iss=i,/act/sub=x")}, `{"iss":"i","act":{"sub":"x"},"iat":` + old + `}`, Active, "refused"},
-		{"unusable", Request{Match: matchOfText(t, "iss=i,x=1")}, `{"iss":"i","x":1.5,"iat":` + old + `}`, Active, "unclear"},
-		{"kept", keep, `{"iss":"i","sub":"alice","sid":"s1","iat":` + old + `}`, Active, ""},
-		{"not kept", keep, `{"iss":"i","sub":"alice","sid":"s2","iat":` + old + `}`, Active, "refused"},
+		{
+			"an element",
+			Request{Match: matchOfText(t, "iss=i,aud=b")},
+			`{"iss":"i","aud":["a","b"],"iat":` + old + `}`,
+			Active,
+			"refused",
+		},
+		{
+			"no element",
+			Request{Match: matchOfText(t, "iss=i,aud=c")},
+			`{"iss":"i","aud":["a","b"],"iat":` + old + `}`,
+			Active,
+			"",
+		},
+		{
+			"a pointer",
+			Request{Match: matchOfText(t, "iss=i,/act/sub=x")},
+			`{"iss":"i","act":{"sub":"x"},"iat":` + old + `}`,
+			Active,
+			"refused",
+		},
+		{
+			"unusable",
+			Request{Match: matchOfText(t, "iss=i,x=1")},
+			`{"iss":"i","x":1.5,"iat":` + old + `}`,
+			Active,
+			"unclear",
+		},
+		{"kept", withExemption, `{"iss":"i","sub":"alice","sid":"s1","iat":` + old + `}`, Active, ""},
+		{"not kept", withExemption, `{"iss":"i","sub":"alice","sid":"s2","iat":` + old + `}`, Active, "refused"},
 		{"a version", below, `{"iss":"i","sub":"alice","ver":6,"iat":` + old + `}`, Active, "unclear"},
 		{"no version", below, `{"iss":"i","sub":"alice","iat":` + old + `}`, Active, "refused"},
 		{"more claims than are kept", Request{Match: matchOfText(t, "iss=i,c29:=29")}, many, Active, "unclear"},
-		{"more claims than are kept, and another issuer", Request{Match: matchOfText(t, "iss=j,sub=alice")}, many, Active, "unclear"},
+		{
+			"more claims than are kept, and another issuer",
+			Request{Match: matchOfText(t, "iss=j,sub=alice")},
+			many,
+			Active,
+			"unclear",
+		},
 	} {
 		s := NewSample(4)
 		s.Add(sampleToken(t, tc.payload), tc.status, sampleNow)
 		got := s.Catch(planOf(t, tc.r), 0)
+
 		want := Caught{Checks: 1, Since: sampleNow}
 		switch tc.want {
 		case "refused":
@@ -127,17 +191,19 @@ func TestSampleCatches(t *testing.T) {
 			want.Unclear = 1
 		}
 		if got != want {
-			t.Errorf("%s: %+v, want %q", tc.name, got, tc.want)
+			t.Errorf("%s: Catch() = %+v, want %+v", tc.name, got, want)
 		}
 	}
+
 	if c := NewSample(4).Catch(Plan{AlreadyExpired: true}, 0); c != (Caught{}) {
-		t.Errorf("%+v", c)
+		t.Errorf("Catch(an expired plan) = %+v, want all counts zero", c)
 	}
 }
 
-// What the sample says of a check is what the table says of it once the revocation has been made.
+// For random tokens and rules, a dry run predicts the verdict that the table gives once the revocation is stored.
 func TestSampleAgreesWithTheTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
+		// Draw a token.
 		name := rapid.SampledFrom([]string{"a", "b", "c"})
 		value := rapid.SampledFrom([]string{`"x"`, `"y"`, `1`, `true`, `["x","y"]`, `{"z":1e30}`, `1e30`})
 		payload := fmt.Sprintf(`{"iss":"i","exp":%d`, sampleNow/1000+60)
@@ -155,9 +221,12 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 		if err != nil {
 			t.Fatalf("ParseClaims: %v", err)
 		}
+
+		// Draw a match, and plan its revocation or block.
 		values := map[string]Value{"iss": String("i")}
 		for range rapid.IntRange(0, 2).Draw(t, "matched") {
-			values[name.Draw(t, "match")] = rapid.SampledFrom([]Value{String("x"), String("y"), Int(1), Bool(true)}).Draw(t, "matched value")
+			choices := []Value{String("x"), String("y"), Int(1), Bool(true)}
+			values[name.Draw(t, "match")] = rapid.SampledFrom(choices).Draw(t, "matched value")
 		}
 		m, err := NewMatch(values)
 		if err != nil {
@@ -167,11 +236,15 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 		if err := policy.Validate(); err != nil {
 			t.Fatalf("Validate: %v", err)
 		}
-		plan, err := policy.plan(Request{Action: rapid.SampledFrom([]Action{Revoke, Block}).Draw(t, "action"), Match: m}, clocks{wall: sampleNow, guarded: sampleNow})
+		action := rapid.SampledFrom([]Action{Revoke, Block}).Draw(t, "action")
+		plan, err := policy.plan(Request{Action: action, Match: m}, clocks{wall: sampleNow, guarded: sampleNow})
 		if err != nil {
 			t.Fatalf("plan: %v", err)
 		}
-		table, err := NewTable(TableConfig{Key: Key{1}, Policy: policy, Store: ttlstore.Config{Heap: true, MaxItems: 1000}})
+
+		// Make the dry run on a check of the token.
+		store := ttlstore.Config{Heap: true, MaxItems: 1000}
+		table, err := NewTable(TableConfig{Key: Key{1}, Policy: policy, Store: store})
 		if err != nil {
 			t.Fatalf("NewTable: %v", err)
 		}
@@ -180,6 +253,8 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 		s := NewSample(1)
 		s.Add(claims, before.Status, sampleNow)
 		caught := s.Catch(plan, 0)
+
+		// Store the revocation, and compare.
 		main := plan.Main()
 		if _, err := table.Define(main.Shape, main.ExpiresAt, sampleNow, Unbound); err != nil {
 			t.Fatalf("Define: %v", err)
@@ -188,15 +263,22 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 			t.Fatalf("Merge: %v", err)
 		}
 		after := table.Check(claims, sampleNow)
-		if (after.Status == Revoked) != (caught.Refused == 1) || (after.Cause == CauseClaim) != (caught.Unclear == 1) {
-			t.Errorf("%s: the table says %+v, the sample %+v", payload, after, caught)
+		if (after.Status == Revoked) != (caught.Refused == 1) {
+			t.Errorf("%s: Catch() = %+v, want Refused = 1 exactly if Check says Revoked; it says %+v",
+				payload, caught, after)
+		}
+		if (after.Cause == CauseClaim) != (caught.Unclear == 1) {
+			t.Errorf("%s: Catch() = %+v, want Unclear = 1 exactly if Check has CauseClaim; it says %+v",
+				payload, caught, after)
 		}
 	})
 }
 
+// BenchmarkSampleAdd measures what it costs to remember the check of a typical token.
 func BenchmarkSampleAdd(b *testing.B) {
 	s := NewSample(4096)
-	c := sampleToken(b, `{"iss":"https://id.example","sub":"alice","jti":"0123456789abcdef","sid":"s","client_id":"web","aud":["a","b"],"iat":1800000000,"exp":1800003600}`)
+	c := sampleToken(b, `{"iss":"https://id.example","sub":"alice","jti":"0123456789abcdef","sid":"s",`+
+		`"client_id":"web","aud":["a","b"],"iat":1800000000,"exp":1800003600}`)
 	b.ReportAllocs()
 	for b.Loop() {
 		s.Add(c, Active, sampleNow)

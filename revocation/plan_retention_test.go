@@ -7,64 +7,86 @@ import (
 	"time"
 )
 
+// hasOutlivedNote reports whether p warns that a token may outlive its revocation.
 func outlived(p Plan) bool {
 	return slices.ContainsFunc(p.Notes, func(n Note) bool { return n.Kind == NoteOutlived })
 }
 
-// A revoked token is never accepted later, unless the write has said so. It says so only if that is true.
+// A revoked token is accepted again later if and only if the write has warned of that with NoteOutlived. The test
+// revokes tokens with unusual time claims, and checks each twice a day for 600 days.
 func TestRevokedTokenNeverComesBack(t *testing.T) {
 	stated := oneFlag
 	stated.Default.LifetimeWithoutIAT = 90 * 24 * time.Hour
 	policies := map[string]Policy{"default": oneFlag, "stated": stated, "file": {Default: Settings{OneDate: true}}}
-	in := func(days int64) int64 { return (t0 + days*day) / 1000 }
+	inDays := func(days int64) int64 { return (t0 + days*day) / 1000 }
+
 	for name, policy := range policies {
 		for _, times := range []string{
-			fmt.Sprintf(`"exp":%d`, in(1)), fmt.Sprintf(`"exp":%d`, in(200)), fmt.Sprintf(`"exp":%d`, in(450)),
-			fmt.Sprintf(`"exp":%d`, in(500)), fmt.Sprintf(`"nbf":0,"exp":%d`, in(500)),
-			fmt.Sprintf(`"nbf":%d,"exp":%d`, in(0), in(500)), fmt.Sprintf(`"nbf":%d,"exp":%d`, in(150), in(200)),
-			fmt.Sprintf(`"iat":%d,"exp":%d`, in(-1), in(500)), fmt.Sprintf(`"orig_iat":%d,"exp":%d`, in(-1), in(500)),
-			fmt.Sprintf(`"iat":%d`, in(30)), fmt.Sprintf(`"iat":%d`, in(450)),
+			fmt.Sprintf(`"exp":%d`, inDays(1)),
+			fmt.Sprintf(`"exp":%d`, inDays(200)),
+			fmt.Sprintf(`"exp":%d`, inDays(450)),
+			fmt.Sprintf(`"exp":%d`, inDays(500)), fmt.Sprintf(`"nbf":0,"exp":%d`, inDays(500)),
+			fmt.Sprintf(`"nbf":%d,"exp":%d`, inDays(0), inDays(500)),
+			fmt.Sprintf(`"nbf":%d,"exp":%d`, inDays(150), inDays(200)),
+			fmt.Sprintf(`"iat":%d,"exp":%d`, inDays(-1), inDays(500)),
+			fmt.Sprintf(`"orig_iat":%d,"exp":%d`, inDays(-1), inDays(500)),
+			fmt.Sprintf(`"iat":%d`, inDays(30)), fmt.Sprintf(`"iat":%d`, inDays(450)),
 		} {
 			c := claims(t, `{"sub":"u","jti":"j","sid":"s",`+times+`}`)
 			for _, target := range []string{"jti=j", "sid=s", "sub=u"} {
 				if iat, ok := c.IssuedAt(); ok && iat > t0 && target == "sub=u" {
 					continue // no cutoff revokes a token from the future
 				}
+
 				n := &replica{Table: newTable(t, policy)}
-				plan, back := n.do(t, Request{Match: match(t, target), Token: c}, t0), false
+				plan := n.do(t, Request{Match: match(t, target), Token: c}, t0)
+				acceptedAgain := false
 				for now := t0; now < t0+600*day; now += day / 2 {
-					exp, ends := c.ExpiresAt()
-					back = back || (!ends || now < exp) && n.Check(c, now).Status == Active
+					exp, hasExp := c.ExpiresAt()
+					acceptedAgain = acceptedAgain || (!hasExp || now < exp) && n.Check(c, now).Status == Active
 				}
-				if back != outlived(plan) {
-					t.Errorf("%s, %s, %s: accepted again: %v, notes: %v", name, times, target, back, plan.Notes)
+
+				if acceptedAgain != outlived(plan) {
+					t.Errorf("%s, %s, %s: Notes = %v, want a NoteOutlived: %t",
+						name, times, target, plan.Notes, acceptedAgain)
 				}
-				if exp, ends := c.ExpiresAt(); back && ends && exp <= t0+400*day && target != "sub=u" {
-					t.Errorf("%s, %s, %s: not kept until exp", name, times, target)
+
+				// The deny of a token or session is extended to the token's exp, up to the ceiling of 400 days.
+				exp, hasExp := c.ExpiresAt()
+				if acceptedAgain && hasExp && exp <= t0+400*day && target != "sub=u" {
+					t.Errorf("%s, %s, %s: Check() = active before exp, want revoked until then", name, times, target)
 				}
-				if int64(plan.Main().ExpiresAt) > in(400) {
-					t.Errorf("%s, %s, %s: kept beyond the ceiling", name, times, target)
+				if int64(plan.Main().ExpiresAt) > inDays(400) {
+					t.Errorf("%s, %s, %s: ExpiresAt = %d, want at most the ceiling, %d",
+						name, times, target, plan.Main().ExpiresAt, inDays(400))
 				}
 			}
 		}
 	}
 }
 
+// An expiry that the caller states is not extended, even if the token lives longer. The plan warns instead.
 func TestStatedEndBeforeTheToken(t *testing.T) {
-	n, c := &replica{Table: newTable(t, oneFlag)}, token(t, t0, map[string]any{"sid": "s"})
+	n := &replica{Table: newTable(t, oneFlag)}
+	c := token(t, t0, map[string]any{"sid": "s"}) // lives for an hour
+
 	plan := n.do(t, Request{Match: match(t, "sid=s"), Token: c, ExpiresAt: t0 + minute}, t0)
-	if !outlived(plan) || plan.Main().ExpiresAt != seconds(t0+minute) {
-		t.Errorf("ends at %d, notes: %v", plan.Main().ExpiresAt, plan.Notes)
+	if !outlived(plan) {
+		t.Errorf("Notes = %v, want a NoteOutlived", plan.Notes)
+	}
+	if got, want := plan.Main().ExpiresAt, seconds(t0+minute); got != want {
+		t.Errorf("ExpiresAt = %d, want the stated %d", got, want)
 	}
 }
 
-// A write by id has no token, so it goes by those that the node has seen.
+// A write by id has no token to look at. It warns if the node has seen tokens without iat that would outlive the
+// revocation.
 func TestSeenTokensOutlive(t *testing.T) {
 	for _, c := range []struct {
-		iat  any
-		days int64
+		iat  any   // of the token that the node has seen; nil: it has none
+		days int64 // until that token expires
 		r    Request
-		want bool
+		want bool // whether the plan has a NoteOutlived
 	}{
 		{nil, 500, Request{Match: match(t, "sub=u")}, true},
 		{nil, 500, Request{Match: match(t, "sid=s"), ExpiresAt: t0 + 400*day}, true},
@@ -77,19 +99,27 @@ func TestSeenTokensOutlive(t *testing.T) {
 		table, seen := newTable(t, oneFlag), NewSeen()
 		seen.Add(table.Policy(),
 			token(t, t0, map[string]any{"sub": "u", "iat": c.iat, "exp": (t0 + c.days*day) / 1000}), t0)
-		if plan, err := table.SpellFor(seen, c.r, t0, t0); err != nil || outlived(plan) != c.want {
-			t.Errorf("%+v: %v, notes: %v", c, err, plan.Notes)
+
+		plan, err := table.SpellFor(seen, c.r, t0, t0)
+		if err != nil {
+			t.Errorf("%+v: SpellFor() = %v, want no error", c, err)
+		}
+		if outlived(plan) != c.want {
+			t.Errorf("%+v: Notes = %v, want a NoteOutlived: %t", c, plan.Notes, c.want)
 		}
 	}
 }
 
+// A token without iat is not rejected as too old because of its nbf, or an orig_iat of a few days ago: issuers keep
+// both through renewals. Only a very old orig_iat makes it Unknown.
 func TestAgeWithoutIAT(t *testing.T) {
 	short := oneFlag
 	short.Default.MaxTokenLifetime, short.Default.LifetimeWithoutIAT = time.Hour, time.Hour
+
 	for _, c := range []struct {
 		policy Policy
 		claim  string
-		age    int64
+		age    int64 // how long ago the time in that claim is, in milliseconds
 		want   Status
 	}{
 		{oneFlag, "nbf", 400 * day, Active}, // nbf tells no age: it may be a constant, or be kept through renewals
@@ -105,16 +135,18 @@ func TestAgeWithoutIAT(t *testing.T) {
 	} {
 		tok := token(t, t0, map[string]any{"iat": nil, c.claim: (t0 - c.age) / 1000, "exp": t0/1000 + 1})
 		if v := newTable(t, c.policy).Check(tok, t0); v.Status != c.want {
-			t.Errorf("%s %d days ago: %s (%s)", c.claim, c.age/day, v.Status, v.Cause)
+			t.Errorf("Check(%s %d days ago) = %s (%s), want %s", c.claim, c.age/day, v.Status, v.Cause, c.want)
 		}
 	}
 }
 
-// gin-jwt v2.10.3 writes exp and orig_iat at each login and renewal, and looks for the user in identity.
+// A logout revokes the earlier tokens of gin-jwt v2.10.3, and accepts the next login. That library writes no iat: it
+// writes exp and orig_iat at each login and renewal, and has the user in the claim identity.
 func TestTokensOfGinJWT(t *testing.T) {
 	gin := func(user string, at int64) *Claims {
 		return claims(t, fmt.Sprintf(`{"exp":%d,"identity":%q,"orig_iat":%d}`, (at+hour)/1000, user, at/1000))
 	}
+
 	for _, policy := range []Policy{oneFlag, {Default: Settings{OneDate: true}}} {
 		n := &replica{Table: newTable(t, policy)}
 		user, err := n.Policy().User(gin("ann", t0))
@@ -127,23 +159,33 @@ func TestTokensOfGinJWT(t *testing.T) {
 		wantStatus(t, "another user", n.Check(gin("bob", t0-minute), t0), Active)
 	}
 
-	// Stored records name a token without jti by its times, without orig_iat.
-	if got, want := gin("ann", t0).times, claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+hour)/1000)).times; got != want {
+	// Stored records name a token without jti by its times. orig_iat must not change that name.
+	got := gin("ann", t0).times
+	want := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+hour)/1000)).times
+	if got != want {
 		t.Errorf("token.times is %d, want %d", got.n, want.n)
 	}
+}
+
+// orig_iat is the time of issue only if the token has no iat, in whichever order the two are parsed or set.
+func TestIssuedAtFallsBackToOrigIAT(t *testing.T) {
+	// The values are Unix milliseconds, and 0 means that there is no time of issue.
 	for payload, want := range map[string]int64{
 		`{"iat":2,"orig_iat":1}`: 2000, `{"orig_iat":1,"iat":2}`: 2000, `{"orig_iat":1.5,"iat":null}`: 1500,
 		`{"orig_iat":1,"iat":"2"}`: 0, `{"orig_iat":"1"}`: 0, `{"orig_iat":1800000000000}`: 0,
 	} {
 		if got, ok := claims(t, payload).IssuedAt(); got != want || ok != (want != 0) {
-			t.Errorf("%s: issued at %d, %v", payload, got, ok)
+			t.Errorf("IssuedAt(%s) = %d, %t, want %d, %t", payload, got, ok, want, want != 0)
 		}
 	}
+
 	var set Claims
 	for i, name := range []string{"orig_iat", "iat"} {
-		err := set.Set(name, Int(int64(i+1)))
-		if got, _ := set.IssuedAt(); err != nil || got != int64(i+1)*1000 {
-			t.Errorf("after setting %s: issued at %d, %v", name, got, err)
+		if err := set.Set(name, Int(int64(i+1))); err != nil {
+			t.Errorf("Set(%q) = %v, want no error", name, err)
+		}
+		if got, _ := set.IssuedAt(); got != int64(i+1)*1000 {
+			t.Errorf("IssuedAt() after setting %s = %d, want %d", name, got, (i+1)*1000)
 		}
 	}
 }

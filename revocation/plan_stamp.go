@@ -4,15 +4,16 @@ package revocation
 // clock skew. twin is the same record under the other fingerprint key, or zero. A timestamp more than
 // [MaxAheadAbsolute] ahead of wall (Unix milliseconds) is refused with a *FieldError. For revokd's own packages only.
 func (t *Table) Stamp(r, twin Record, now, wall int64) (Record, error) {
-	held, _, _ := t.Held(r, now)
+	existing, _, _ := t.Held(r, now)
 	if twin.Class != 0 {
 		other, _, _ := t.Held(twin, now)
-		held.Value = max(held.Value, other.Value)
+		existing.Value = max(existing.Value, other.Value)
 	}
-	if held.Value < r.Value {
+	if existing.Value < r.Value {
 		return r, nil
 	}
-	r.Value = held.Value + 1
+
+	r.Value = existing.Value + 1
 	if r.Value > wall+MaxAheadAbsolute.Milliseconds() {
 		return r, errStamp()
 	}
@@ -22,31 +23,41 @@ func (t *Table) Stamp(r, twin Record, now, wall int64) (Record, error) {
 	return r, nil
 }
 
+// errStampTooFarAhead returns the error for a write that would need a timestamp more than [MaxAheadAbsolute] ahead of
+// the wall clock to win over a stored one.
 func errStamp() error {
-	return &FieldError{Field: "stamp", Kind: "out_of_range", ValueKind: "time", Limit: "at most 60 s ahead: the clock of this node is behind"}
+	return &FieldError{
+		Field: "stamp", Kind: "out_of_range", ValueKind: "time",
+		Limit: "at most 60 s ahead: the clock of this node is behind",
+	}
 }
 
-// StampPlan gives all records of a block or unblock one timestamp and returns it. It is larger than above and than the
-// stored timestamps under both fingerprint keys. Other plans do not change. Errors are those of [Table.Stamp]. For
+// StampPlan gives all records of a block or unblock one timestamp and returns it. The timestamp is larger than the
+// argument above, and than the stored timestamps under both fingerprint keys. records[i] must be the encoding of
+// p.Revocations[i]. For other plans StampPlan changes nothing and returns 0. Errors are those of [Table.Stamp]. For
 // revokd's own packages only.
 func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int64, error) {
 	main := &records[len(records)-1]
 	if !main.Stamped() {
 		return 0, nil
 	}
+
+	// Find the latest timestamp that this write must exceed.
 	latest := above
 	for i, r := range records {
-		if !r.Stamped() { // a part (auxiliary record)
+		if !r.Stamped() { // a part
 			continue
 		}
 		twin, _ := t.Twin(p.Revocations[i], now)
 		for _, r := range [2]Record{r, twin} {
 			if r.Class != 0 {
-				held, _, _ := t.Held(r, now)
-				latest = max(latest, held.Value)
+				existing, _, _ := t.Held(r, now)
+				latest = max(latest, existing.Value)
 			}
 		}
 	}
+
+	// The records have the wall clock as their timestamp. Raise it if that is not late enough.
 	if latest >= main.Value {
 		latest++
 		if latest > wall+MaxAheadAbsolute.Milliseconds() {
@@ -75,7 +86,7 @@ func (t *Table) Superseded(p Plan, stamp, now int64) bool {
 			if !r.Stamped() {
 				continue
 			}
-			if held, _, ok := t.Held(r, now); ok && held.Class != rev.Class && held.Value >= stamp {
+			if existing, _, ok := t.Held(r, now); ok && existing.Class != rev.Class && existing.Value >= stamp {
 				return true
 			}
 		}
@@ -83,19 +94,21 @@ func (t *Table) Superseded(p Plan, stamp, now int64) bool {
 	return false
 }
 
-// Covering returns the stored record for rev, whose encoding is r, and its dot (replication id). covers reports that
-// writing r would change nothing. In that case the record may be the one under the other fingerprint key. For revokd's
-// own packages only.
-func (t *Table) Covering(rev Revocation, r Record, now int64) (held Record, dot uint64, covers bool) {
-	held, dot, _ = t.Held(r, now)
-	if dot != 0 && Covers(held, r) {
-		return held, dot, true
+// Covering returns the stored record for rev, whose encoding is r, and the dot by which replication identifies it.
+// covers reports that writing r would change nothing. In that case the record may be the one under the other
+// fingerprint key. For revokd's own packages only.
+func (t *Table) Covering(rev Revocation, r Record, now int64) (existing Record, dot uint64, covers bool) {
+	existing, dot, _ = t.Held(r, now)
+	if dot != 0 && Covers(existing, r) {
+		return existing, dot, true
 	}
+
+	// During a key rotation, the record may be stored under the other key.
 	if twin, ok := t.Twin(rev, now); ok {
 		r.Fingerprint, r.Flags = twin.Fingerprint, twin.Flags
 		if other, otherDot, ok := t.Held(r, now); ok && otherDot != 0 && Covers(other, r) {
 			return other, otherDot, true
 		}
 	}
-	return held, dot, false
+	return existing, dot, false
 }

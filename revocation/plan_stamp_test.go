@@ -24,14 +24,18 @@ func exchange(t testing_, a, b *Table, now int64) {
 	}
 }
 
-// A block that was replaced by a shorter one does not come back when that has ended, from whoever never saw it.
+// A long block that was replaced by a shorter one does not come back after the shorter one has ended, even from a node
+// that never saw the replacement.
 func TestReplacedBlockStaysReplaced(t *testing.T) {
 	a, b := newTable(t, Policy{}), newTable(t, Policy{})
 	user := match(t, "iss=i,sub=s")
+
+	// Both nodes have the block of 30 days. Only a learns that it is shortened to an hour.
 	write(t, a, Request{Action: Block, Match: user, ExpiresAt: t0 + 30*day}, t0)
 	exchange(t, a, b, t0)
 	write(t, a, Request{Action: Block, Match: user, ExpiresAt: t0 + hour}, t0+second)
 
+	// A day later they disagree, until they exchange their records.
 	now := t0 + day
 	tok := token(t, now, map[string]any{"iss": "i", "sub": "s"})
 	a.Sweep(now)
@@ -43,12 +47,14 @@ func TestReplacedBlockStaysReplaced(t *testing.T) {
 	wantStatus(t, "where it was never seen, after the exchange", b.Check(tok, now), Active)
 }
 
-// Whatever two replicas were asked to block and unblock, and whenever they swept and saw each other: after an exchange both hold the call with the latest stamp.
+// After any sequence of blocks, unblocks, sweeps and exchanges on two tables, a final exchange leaves both with the
+// verdict of the latest block or unblock.
 func TestBlocksConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		tables := []*Table{newTable(t, Policy{}), newTable(t, Policy{})}
 		user := match(t, "iss=i,sub=s")
 		rev := Revocation{Match: user, Shape: Shape{Names: []string{"iss", "sub"}}}
+
 		var latest Record
 		now := t0
 		for range rapid.IntRange(1, 20).Draw(t, "steps") {
@@ -70,6 +76,7 @@ func TestBlocksConverge(t *testing.T) {
 			put(t, table, rev, now)
 			latest = testKey.Record(rev)
 		}
+
 		exchange(t, tables[0], tables[1], now)
 		if latest.Class == 0 {
 			return
@@ -85,46 +92,58 @@ func TestBlocksConverge(t *testing.T) {
 	})
 }
 
-// The table gives back what it was given, whatever it makes of the deadline and the stamp meanwhile.
+// The table returns a block or unblock exactly as it was merged, although it retains the record beyond its ExpiresAt.
+// It evicts the record once RetainUntil and the slack have passed.
 func TestBlocksAsGiven(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := newTable(t, Policy{})
 		rev := Revocation{Match: match(t, "iss=i,sub=s"), Shape: Shape{Names: []string{"iss", "sub"}}}
 		rev.Class = rapid.SampledFrom([]Class{ClassBlock, ClassUnblock}).Draw(t, "class")
-		rev.Value = rapid.OneOf(rapid.Int64Range(t0-30*day, t0+30*day), rapid.Int64Range(t0, maxStamp)).Draw(t, "stamp")
+		stamps := rapid.OneOf(rapid.Int64Range(t0-30*day, t0+30*day), rapid.Int64Range(t0, maxStamp))
+		rev.Value = stamps.Draw(t, "stamp")
 		rev.ExpiresAt = rapid.Uint32Range(seconds(t0), unblockExpiry(rev.Value)).Draw(t, "expires")
+
 		want := testKey.Record(rev)
 		put(t, table, rev, t0)
-		if held, dot, ok := table.Held(want, t0); !ok || held != want || dot != 1 {
-			t.Fatalf("held %+v %d %v, want %+v", held, dot, ok, want)
+		got, dot, ok := table.Held(want, t0)
+		if !ok || got != want {
+			t.Fatalf("Held() = %+v, %t, want %+v", got, ok, want)
 		}
+		if dot != 1 {
+			t.Fatalf("Held() has the dot %d, want 1", dot)
+		}
+
 		last := int64(want.RetainUntil()) + int64(table.slack)
 		if _, _, ok := table.Held(want, last*1000+999); !ok {
-			t.Fatal("gone in its last second")
+			t.Fatal("Held(in the record's last second) found nothing, want the record")
 		}
 		if _, _, ok := table.Held(want, last*1000+1000); ok {
-			t.Fatal("there after its last second")
+			t.Fatal("Held(after the record's last second) found the record, want nothing")
 		}
 	})
 }
 
-// What no writer can have made: a block that outlives what older ones are compared with, and a stamp whose retention has no number.
+// A block is invalid if it expires after its record would be evicted. An unblock is invalid if its timestamp is so late
+// that the time of its eviction does not fit into a record. No writer makes either.
 func TestRefusedBlocks(t *testing.T) {
 	r := Record{Class: ClassBlock, Value: t0, ExpiresAt: unblockExpiry(t0), Shape: 1}
 	if err := r.valid(); err != nil {
-		t.Errorf("the longest block: %v", err)
+		t.Errorf("valid(the longest block) = %v, want no error", err)
 	}
 	r.ExpiresAt++
 	if err := r.valid(); !isErr(err, ErrRecord) {
-		t.Errorf("a longer one: %v", err)
+		t.Errorf("valid(a block that is 1 s longer) = %v, want ErrRecord", err)
 	}
-	r.Class, r.Value, r.ExpiresAt = ClassUnblock, maxStamp, unblockExpiry(maxStamp)
+
+	r.Class = ClassUnblock
+	r.Value = maxStamp
+	r.ExpiresAt = unblockExpiry(maxStamp)
 	if err := r.valid(); err != nil {
-		t.Errorf("the latest stamp: %v", err)
+		t.Errorf("valid(the latest unblock) = %v, want no error", err)
 	}
 	r.Value++
 	if err := r.valid(); !isErr(err, ErrRecord) {
-		t.Errorf("a later one: %v", err)
+		t.Errorf("valid(an unblock that is 1 ms later) = %v, want ErrRecord", err)
 	}
 }
 

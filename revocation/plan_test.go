@@ -7,47 +7,126 @@ import (
 	"time"
 )
 
-// The table of events in the design: what each becomes, and until when it is kept.
+// Each kind of request is planned as one revocation with the right shape, rule, value and expiry. The match decides
+// between a deny and a cutoff, and the issuer's settings decide how long the record is kept.
 func TestEvents(t *testing.T) {
 	p := policy(t, Policy{Issuers: map[string]Settings{
-		"i": {MaxTokenLifetime: 2 * time.Hour, MaxSessionLifetime: 5 * time.Hour, Skew: 2 * time.Second, SessionClaim: "family"},
+		"i": {
+			MaxTokenLifetime:   2 * time.Hour,
+			MaxSessionLifetime: 5 * time.Hour,
+			Skew:               2 * time.Second,
+			SessionClaim:       "family",
+		},
 	}})
 	now := t0 + 300 // in mid-second
 	exp := now + 20*minute
+
 	type want struct {
 		shape   string
 		class   Class
-		value   int64
-		expires int64
+		value   int64 // Revocation.Value
+		expires int64 // Unix milliseconds
 	}
 	for name, c := range map[string]struct {
 		Request
 		want
 	}{
-		"one token":                  {Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: exp}, want{"{iss,jti}", ClassDeny, now, exp}},
-		"one token, exp unknown":     {Request{Match: match(t, "iss=i,jti=1")}, want{"{iss,jti}", ClassDeny, now, now + 2*hour}},
-		"one token of any issuer":    {Request{Match: match(t, "jti=1")}, want{"{jti}", ClassDeny, now, now + day}},
-		"token without jti":          {Request{Match: match(t, "token.sha256="+strings.Repeat("0a", 32)), ExpiresAt: exp}, want{"{token.sha256}", ClassDeny, now, exp}},
-		"token in a session":         {Request{Match: match(t, "iss=i,jti=1,sid=s")}, want{"{iss,jti,sid}", ClassDeny, now, now + 2*hour}},
-		"session":                    {Request{Match: match(t, "iss=i,sid=s")}, want{"{iss,sid}", ClassDeny, now, now + 5*hour}},
-		"session, end known":         {Request{Match: match(t, "iss=i,sid=s"), ExpiresAt: exp}, want{"{iss,sid}", ClassDeny, now, exp}},
-		"refresh family reused":      {Request{Match: match(t, "iss=i,family=f"), Reason: ReasonTokenReused}, want{"{family,iss}", ClassDeny, now, now + 5*hour}},
-		"session elsewhere":          {Request{Match: match(t, "iss=j,sid=s")}, want{"{iss,sid}", ClassDeny, now, now + 30*day}},
-		"family claim elsewhere":     {Request{Match: match(t, "iss=j,family=f")}, want{"{family,iss}<iat", ClassIssuedBefore, now, now + day}},
-		"all devices":                {Request{Match: match(t, "iss=i,sub=u")}, want{"{iss,sub}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour}},
-		"since a stated time":        {Request{Match: match(t, "iss=i,sub=u"), IssuedBefore: now - hour}, want{"{iss,sub}<iat", ClassIssuedBefore, now - hour, now + hour}},
-		"session by a cutoff":        {Request{Match: match(t, "iss=i,sid=s"), Cutoff: true}, want{"{iss,sid}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour}},
-		"token version":              {Request{Match: match(t, "iss=i,sub=u"), Below: &Below{"ver", 7}}, want{"{iss,sub}<ver", ClassBelow, 7, now + 2*hour}},
-		"client":                     {Request{Match: match(t, "client_id=c")}, want{"{client_id}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + day}},
-		"tenant":                     {Request{Match: match(t, "tenant_id=x,iss=j")}, want{"{iss,tenant_id}<iat", ClassIssuedBefore, now, now + day}},
-		"issuer":                     {Request{Match: match(t, "iss=i")}, want{"{iss}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour}},
-		"everything":                 {Request{}, want{"{}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + day}},
-		"signing key":                {Request{Match: match(t, "iss=i,header.kid=k")}, want{"{header.kid,iss}", ClassDeny, now, now + 2*hour}},
-		"signing key, longer":        {Request{Match: match(t, "iss=i,header.kid=k"), ExpiresAt: now + day}, want{"{header.kid,iss}", ClassDeny, now, now + day}},
-		"suspended":                  {Request{Action: Block, Match: match(t, "iss=i,sub=u")}, want{"{iss,sub}", ClassBlock, now, now + 400*day}},
-		"suspended for a while":      {Request{Action: Block, Match: match(t, "iss=i,sub=u"), ExpiresAt: exp}, want{"{iss,sub}", ClassBlock, now, exp}},
-		"reinstated":                 {Request{Action: Unblock, Match: match(t, "iss=i,sub=u")}, want{"{iss,sub}", ClassUnblock, now, now + 400*day + minute}},
-		"all devices, kept for long": {Request{Match: match(t, "iss=i,sub=u"), ExpiresAt: now + 3*day}, want{"{iss,sub}<iat", ClassIssuedBefore, now + 2*second, now + 3*day}},
+		"one token": {
+			Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: exp},
+			want{"{iss,jti}", ClassDeny, now, exp},
+		},
+		"one token, exp unknown": {
+			Request{Match: match(t, "iss=i,jti=1")},
+			want{"{iss,jti}", ClassDeny, now, now + 2*hour},
+		},
+		"one token of any issuer": {
+			Request{Match: match(t, "jti=1")},
+			want{"{jti}", ClassDeny, now, now + day},
+		},
+		"token without jti": {
+			Request{Match: match(t, "token.sha256="+strings.Repeat("0a", 32)), ExpiresAt: exp},
+			want{"{token.sha256}", ClassDeny, now, exp},
+		},
+		"token in a session": {
+			Request{Match: match(t, "iss=i,jti=1,sid=s")},
+			want{"{iss,jti,sid}", ClassDeny, now, now + 2*hour},
+		},
+		"session": {
+			Request{Match: match(t, "iss=i,sid=s")},
+			want{"{iss,sid}", ClassDeny, now, now + 5*hour},
+		},
+		"session, end known": {
+			Request{Match: match(t, "iss=i,sid=s"), ExpiresAt: exp},
+			want{"{iss,sid}", ClassDeny, now, exp},
+		},
+		"refresh family reused": {
+			Request{Match: match(t, "iss=i,family=f"), Reason: ReasonTokenReused},
+			want{"{family,iss}", ClassDeny, now, now + 5*hour},
+		},
+		"session elsewhere": {
+			Request{Match: match(t, "iss=j,sid=s")},
+			want{"{iss,sid}", ClassDeny, now, now + 30*day},
+		},
+		"family claim elsewhere": {
+			Request{Match: match(t, "iss=j,family=f")},
+			want{"{family,iss}<iat", ClassIssuedBefore, now, now + day},
+		},
+		"all devices": {
+			Request{Match: match(t, "iss=i,sub=u")},
+			want{"{iss,sub}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour},
+		},
+		"since a stated time": {
+			Request{Match: match(t, "iss=i,sub=u"), IssuedBefore: now - hour},
+			want{"{iss,sub}<iat", ClassIssuedBefore, now - hour, now + hour},
+		},
+		"session by a cutoff": {
+			Request{Match: match(t, "iss=i,sid=s"), Cutoff: true},
+			want{"{iss,sid}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour},
+		},
+		"token version": {
+			Request{Match: match(t, "iss=i,sub=u"), Below: &Below{"ver", 7}},
+			want{"{iss,sub}<ver", ClassBelow, 7, now + 2*hour},
+		},
+		"client": {
+			Request{Match: match(t, "client_id=c")},
+			want{"{client_id}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + day},
+		},
+		"tenant": {
+			Request{Match: match(t, "tenant_id=x,iss=j")},
+			want{"{iss,tenant_id}<iat", ClassIssuedBefore, now, now + day},
+		},
+		"issuer": {
+			Request{Match: match(t, "iss=i")},
+			want{"{iss}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour},
+		},
+		"everything": {
+			Request{},
+			want{"{}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + day},
+		},
+		"signing key": {
+			Request{Match: match(t, "iss=i,header.kid=k")},
+			want{"{header.kid,iss}", ClassDeny, now, now + 2*hour},
+		},
+		"signing key, longer": {
+			Request{Match: match(t, "iss=i,header.kid=k"), ExpiresAt: now + day},
+			want{"{header.kid,iss}", ClassDeny, now, now + day},
+		},
+		"suspended": {
+			Request{Action: Block, Match: match(t, "iss=i,sub=u")},
+			want{"{iss,sub}", ClassBlock, now, now + 400*day},
+		},
+		"suspended for a while": {
+			Request{Action: Block, Match: match(t, "iss=i,sub=u"), ExpiresAt: exp},
+			want{"{iss,sub}", ClassBlock, now, exp},
+		},
+		"reinstated": {
+			Request{Action: Unblock, Match: match(t, "iss=i,sub=u")},
+			want{"{iss,sub}", ClassUnblock, now, now + 400*day + minute},
+		},
+		"all devices, kept for long": {
+			Request{Match: match(t, "iss=i,sub=u"), ExpiresAt: now + 3*day},
+			want{"{iss,sub}<iat", ClassIssuedBefore, now + 2*second, now + 3*day},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			plan, err := p.plan(c.Request, clocks{wall: now, guarded: now})
@@ -56,60 +135,105 @@ func TestEvents(t *testing.T) {
 			}
 			got := plan.Main()
 			if len(plan.Revocations) != 1 || plan.AlreadyExpired {
-				t.Fatalf("%+v", plan)
+				t.Fatalf("plan = %+v, want one revocation and not AlreadyExpired", plan)
 			}
-			if w := (want{got.Shape.String(), got.Class, got.Value, int64(got.ExpiresAt) * 1000}); w.shape != c.shape || w.class != c.class || w.value != c.value {
-				t.Errorf("%+v, want %+v", w, c.want)
+
+			if shape := got.Shape.String(); shape != c.shape {
+				t.Errorf("Main().Shape = %s, want %s", shape, c.shape)
+			}
+			if got.Class != c.class {
+				t.Errorf("Main().Class = %s, want %s", got.Class, c.class)
+			}
+			if got.Value != c.value {
+				t.Errorf("Main().Value = %d, want %d", got.Value, c.value)
 			}
 			if got.ExpiresAt != seconds(c.expires) {
-				t.Errorf("kept until now %+d ms, want %+d ms", int64(got.ExpiresAt)*1000-now, c.expires-now)
+				t.Errorf("Main().ExpiresAt = now %+d ms, want now %+d ms", int64(got.ExpiresAt)*1000-now, c.expires-now)
 			}
-			if got.Reason != c.Reason || !slices.Equal(got.Match.Names(), got.Shape.Names) {
-				t.Errorf("%+v", got)
+			if got.Reason != c.Reason {
+				t.Errorf("Main().Reason = %s, want %s", got.Reason, c.Reason)
 			}
-			if after := plan.UsableAfter; (after != 0) != (c.class == ClassIssuedBefore) || after%1000 != 0 || after != 0 && (after < c.value || after >= c.value+second) {
-				t.Errorf("usable after %d", after)
+			if !slices.Equal(got.Match.Names(), got.Shape.Names) {
+				t.Errorf("Main().Match.Names() = %q, want those of the shape, %q", got.Match.Names(), got.Shape.Names)
+			}
+
+			// Only a cutoff has UsableAfter: the cutoff, rounded up to a whole second.
+			after := plan.UsableAfter
+			if (after != 0) != (c.class == ClassIssuedBefore) {
+				t.Errorf("UsableAfter = %d for a %s, want it set for a cutoff only", after, c.class)
+			}
+			if after%1000 != 0 {
+				t.Errorf("UsableAfter = %d, want a whole second", after)
+			}
+			if after != 0 && (after < c.value || after >= c.value+second) {
+				t.Errorf("UsableAfter = %d, want less than a second after the cutoff %d", after, c.value)
 			}
 		})
 	}
 }
 
-// "All other devices": the keeps come first, carry the cutoff and expire with it.
+// In a plan for "log out all other devices", the exemptions come before their cutoff, carry its time and expire with
+// it.
 func TestKeeps(t *testing.T) {
 	p := policy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
 	user := match(t, "iss=i,sub=u")
-	plan, err := p.plan(Request{Match: user, Keep: []Match{match(t, "iss=i,sid=s"), match(t, "jti=1"), match(t, "family=f")}, IssuedBefore: t0 - second}, clocks{wall: t0, guarded: t0})
+	plan, err := p.plan(Request{
+		Match:        user,
+		Keep:         []Match{match(t, "iss=i,sid=s"), match(t, "jti=1"), match(t, "family=f")},
+		IssuedBefore: t0 - second,
+	}, clocks{wall: t0, guarded: t0})
 	if err != nil {
 		t.Fatalf("plan: %v", err)
 	}
+
 	main := plan.Main()
 	var shapes []string
 	for _, k := range plan.Revocations[:len(plan.Revocations)-1] {
-		if k.Class != ClassKeep || k.Value != main.Value || k.ExpiresAt != main.ExpiresAt {
-			t.Errorf("keep %+v of %+v", k, main)
+		if k.Class != ClassKeep {
+			t.Errorf("class of %s = %s, want %s", k.Shape, k.Class, ClassKeep)
 		}
-		for _, c := range user.claims { // so a writer who is granted the deny is granted the keep
+		if k.Value != main.Value {
+			t.Errorf("Value of %s = %d, want the cutoff's %d", k.Shape, k.Value, main.Value)
+		}
+		if k.ExpiresAt != main.ExpiresAt {
+			t.Errorf("ExpiresAt of %s = %d, want the cutoff's %d", k.Shape, k.ExpiresAt, main.ExpiresAt)
+		}
+
+		// An exemption has all claims of the cutoff, so a credential that may write the cutoff may write it too.
+		for _, c := range user.claims {
 			if v, ok := k.Match.Get(c.name); !ok || v != c.value {
-				t.Errorf("keep without %s", c.name)
+				t.Errorf("Match.Get(%q) of %s = %v, %t, want %v", c.name, k.Shape, v, ok, c.value)
 			}
 		}
 		if _, err := ParseShape(must(k.Shape.AppendBinary(nil))); err != nil {
-			t.Errorf("shape %s: %v", k.Shape, err)
+			t.Errorf("ParseShape(%s) = %v, want no error", k.Shape, err)
 		}
 		shapes = append(shapes, k.Shape.String())
 	}
-	if want := []string{"{iss,sid,sub}<iat keep of {iss,sub}", "{iss,jti,sub}<iat keep of {iss,sub}", "{family,iss,sub}<iat keep of {iss,sub}"}; !slices.Equal(shapes, want) {
-		t.Errorf("%q", shapes)
+
+	want := []string{
+		"{iss,sid,sub}<iat keep of {iss,sub}",
+		"{iss,jti,sub}<iat keep of {iss,sub}",
+		"{family,iss,sub}<iat keep of {iss,sub}",
+	}
+	if !slices.Equal(shapes, want) {
+		t.Errorf("shapes of the exemptions = %q, want %q", shapes, want)
 	}
 	if main.Class != ClassIssuedBefore || main.Value != t0-second {
-		t.Errorf("%+v", main)
+		t.Errorf("Main() = %+v, want a cutoff at %d", main, t0-second)
 	}
-	// A session may be cut off but for one token.
-	if _, err := p.plan(Request{Match: match(t, "iss=i,sid=s"), Keep: []Match{match(t, "jti=1")}}, clocks{wall: t0, guarded: t0}); err != nil {
-		t.Errorf("plan: %v", err)
-	}
+}
 
-	for name, kept := range map[string]string{
+// An exemption must name exactly one token or session among those that the cutoff revokes, and a request may have
+// at most MaxKeeps of them.
+func TestPlanValidatesExemptions(t *testing.T) {
+	p := policy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
+	user := match(t, "iss=i,sub=u")
+	session := match(t, "iss=i,sid=s")
+	now := clocks{wall: t0, guarded: t0}
+
+	// The cutoff of a user cannot exempt any of these.
+	for name, exempted := range map[string]string{
 		"a user":                "iss=i,sub=u",
 		"another user":          "sub=v,jti=1",
 		"everything":            "",
@@ -120,19 +244,27 @@ func TestKeeps(t *testing.T) {
 		"a family elsewhere":    "grant=f",
 		"a token and a session": "jti=1,sid=s",
 	} {
-		_, err := p.plan(Request{Match: user, Keep: []Match{match(t, kept)}}, clocks{wall: t0, guarded: t0})
+		_, err := p.plan(Request{Match: user, Keep: []Match{match(t, exempted)}}, now)
 		t.Run(name, func(t *testing.T) { wantField(t, err, "keep", "not_allowed") })
 	}
-	_, err = p.plan(Request{Match: match(t, "iss=i,sid=s"), Keep: []Match{match(t, "iss=i,sid=s")}}, clocks{wall: t0, guarded: t0})
+
+	// The cutoff of a session can exempt one token, but not the session itself.
+	if _, err := p.plan(Request{Match: session, Keep: []Match{match(t, "jti=1")}}, now); err != nil {
+		t.Errorf("plan(a session except one token) = %v, want no error", err)
+	}
+	_, err := p.plan(Request{Match: session, Keep: []Match{session}}, now)
 	wantField(t, err, "keep", "not_allowed")
-	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps+1)}, clocks{wall: t0, guarded: t0})
+
+	// MaxKeeps is the limit.
+	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps+1)}, now)
 	wantField(t, err, "keep", "too_large")
-	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps)}, clocks{wall: t0, guarded: t0})
+	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps)}, now)
 	if err != nil {
-		t.Errorf("plan: %v", err)
+		t.Errorf("plan(MaxKeeps exemptions) = %v, want no error", err)
 	}
 }
 
+// must returns v, and panics if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -140,76 +272,113 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// The bounds, at each edge. Out of range is refused with the field and the limit, never clamped.
+// A request that is just within a limit is planned, and one just beyond it is refused with an error that names the
+// field. A value is never clamped, because a shortened expiry would let a revoked token be accepted.
 func TestBounds(t *testing.T) {
 	p := policy(t, Policy{Ceiling: 100 * 24 * time.Hour})
 	user, tok, key := match(t, "iss=i,sub=u"), match(t, "iss=i,jti=1"), match(t, "iss=i,header.kid=k")
 	below := &Below{Claim: "ver", Value: 1}
 	now := t0 + 1
+
 	for name, c := range map[string]struct {
-		ok, bad Request
-		field   string
-		kind    string
+		ok, bad     Request // just within the limit, and just beyond it
+		field, kind string  // of the error for bad
 	}{
 		"cutoff ahead": {
-			Request{Match: user, IssuedBefore: now + 5*second}, Request{Match: user, IssuedBefore: now + 5*second + 1}, "issued_before", "out_of_range",
+			Request{Match: user, IssuedBefore: now + 5*second},
+			Request{Match: user, IssuedBefore: now + 5*second + 1},
+			"issued_before", "out_of_range",
 		},
 		"cutoff in seconds": {
-			Request{Match: user, IssuedBefore: now}, Request{Match: user, IssuedBefore: now / 1000}, "issued_before", "out_of_range",
+			Request{Match: user, IssuedBefore: now},
+			Request{Match: user, IssuedBefore: now / 1000},
+			"issued_before", "out_of_range",
 		},
 		"negative cutoff": {
-			Request{Match: user, IssuedBefore: now}, Request{Match: user, IssuedBefore: -1}, "issued_before", "out_of_range",
+			Request{Match: user, IssuedBefore: now},
+			Request{Match: user, IssuedBefore: -1},
+			"issued_before", "out_of_range",
 		},
 		"beyond the ceiling": {
-			Request{Match: tok, ExpiresAt: now + 100*day}, Request{Match: tok, ExpiresAt: now + 100*day + 1}, "expires_at", "out_of_range",
+			Request{Match: tok, ExpiresAt: now + 100*day},
+			Request{Match: tok, ExpiresAt: now + 100*day + 1},
+			"expires_at", "out_of_range",
 		},
 		"block beyond the ceiling": {
-			Request{Action: Block, Match: user, ExpiresAt: now + 100*day}, Request{Action: Block, Match: user, ExpiresAt: now + 100*day + 1}, "expires_at", "out_of_range",
+			Request{Action: Block, Match: user, ExpiresAt: now + 100*day},
+			Request{Action: Block, Match: user, ExpiresAt: now + 100*day + 1},
+			"expires_at", "out_of_range",
 		},
 		"exp in milliseconds": {
-			Request{Match: tok, ExpiresAt: now + hour}, Request{Match: tok, ExpiresAt: (now + hour) * 1000}, "expires_at", "out_of_range",
+			Request{Match: tok, ExpiresAt: now + hour},
+			Request{Match: tok, ExpiresAt: (now + hour) * 1000},
+			"expires_at", "out_of_range",
 		},
 		"exp in seconds": {
-			Request{Match: tok, ExpiresAt: now + hour}, Request{Match: tok, ExpiresAt: (now + hour) / 1000}, "expires_at", "out_of_range",
+			Request{Match: tok, ExpiresAt: now + hour},
+			Request{Match: tok, ExpiresAt: (now + hour) / 1000},
+			"expires_at", "out_of_range",
 		},
 		"cutoff kept too short": {
-			Request{Match: user, IssuedBefore: now, ExpiresAt: now + day}, Request{Match: user, IssuedBefore: now, ExpiresAt: now + day - 1}, "expires_at", "out_of_range",
+			Request{Match: user, IssuedBefore: now, ExpiresAt: now + day},
+			Request{Match: user, IssuedBefore: now, ExpiresAt: now + day - 1},
+			"expires_at", "out_of_range",
 		},
 		"version kept too short": {
-			Request{Match: user, Below: below, ExpiresAt: now + day}, Request{Match: user, Below: below, ExpiresAt: now + day - 1}, "expires_at", "out_of_range",
+			Request{Match: user, Below: below, ExpiresAt: now + day},
+			Request{Match: user, Below: below, ExpiresAt: now + day - 1},
+			"expires_at", "out_of_range",
 		},
 		"signing key kept too short": {
-			Request{Match: key, ExpiresAt: now + day}, Request{Match: key, ExpiresAt: now + day - 1}, "expires_at", "out_of_range",
+			Request{Match: key, ExpiresAt: now + day},
+			Request{Match: key, ExpiresAt: now + day - 1},
+			"expires_at", "out_of_range",
 		},
 		"below and a cutoff": {
-			Request{Match: user, Below: below}, Request{Match: user, Below: below, IssuedBefore: now}, "below", "conflict",
+			Request{Match: user, Below: below},
+			Request{Match: user, Below: below, IssuedBefore: now},
+			"below", "conflict",
 		},
 		"below and a cutoff at now": {
 			Request{Match: user, Below: below}, Request{Match: user, Below: below, Cutoff: true}, "below", "conflict",
 		},
 		"below iat": {
-			Request{Match: user, Below: below}, Request{Match: user, Below: &Below{Claim: "iat"}}, "below", "not_allowed",
+			Request{Match: user, Below: below},
+			Request{Match: user, Below: &Below{Claim: "iat"}},
+			"below", "not_allowed",
 		},
 		"below nothing": {
 			Request{Match: user, Below: below}, Request{Match: user, Below: &Below{}}, "claim name", "missing",
 		},
 		"below what nobody can read": {
-			Request{Match: user, Below: below}, Request{Match: user, Below: &Below{Claim: "ver\r"}}, "claim name", "malformed",
+			Request{Match: user, Below: below},
+			Request{Match: user, Below: &Below{Claim: "ver\r"}},
+			"claim name", "malformed",
 		},
 		"below with a keep": {
-			Request{Match: user, Below: below}, Request{Match: user, Below: below, Keep: []Match{tok}}, "keep", "not_allowed",
+			Request{Match: user, Below: below},
+			Request{Match: user, Below: below, Keep: []Match{tok}},
+			"keep", "not_allowed",
 		},
 		"block with a cutoff": {
-			Request{Action: Block, Match: user}, Request{Action: Block, Match: user, IssuedBefore: now}, "match", "conflict",
+			Request{Action: Block, Match: user},
+			Request{Action: Block, Match: user, IssuedBefore: now},
+			"match", "conflict",
 		},
 		"unblock with a keep": {
-			Request{Action: Unblock, Match: user}, Request{Action: Unblock, Match: user, Keep: []Match{tok}}, "match", "conflict",
+			Request{Action: Unblock, Match: user},
+			Request{Action: Unblock, Match: user, Keep: []Match{tok}},
+			"match", "conflict",
 		},
 		"unblock that expires": {
-			Request{Action: Unblock, Match: user}, Request{Action: Unblock, Match: user, ExpiresAt: now + day}, "expires_at", "not_allowed",
+			Request{Action: Unblock, Match: user},
+			Request{Action: Unblock, Match: user, ExpiresAt: now + day},
+			"expires_at", "not_allowed",
 		},
 		"reason": {
-			Request{Match: user, Reason: reasonCount - 1}, Request{Match: user, Reason: reasonCount}, "reason", "out_of_range",
+			Request{Match: user, Reason: reasonCount - 1},
+			Request{Match: user, Reason: reasonCount},
+			"reason", "out_of_range",
 		},
 		"action": {
 			Request{Action: Unblock, Match: user}, Request{Action: Unblock + 1, Match: user}, "action", "out_of_range",
@@ -217,89 +386,128 @@ func TestBounds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if plan, err := p.plan(c.ok, clocks{wall: now, guarded: now}); err != nil || plan.AlreadyExpired {
-				t.Errorf("at the edge: %+v, %v", plan, err)
+				t.Errorf("plan(within the limit) = %+v, %v, want revocations and no error", plan, err)
 			}
 			plan, err := p.plan(c.bad, clocks{wall: now, guarded: now})
 			wantField(t, err, c.field, c.kind)
 			if len(plan.Revocations) > 0 {
-				t.Errorf("refused, and yet %+v", plan)
+				t.Errorf("plan(beyond the limit) = %+v, want no revocations", plan)
 			}
 		})
 	}
+
+	// The error for a time in the wrong unit says so.
 	_, err := p.plan(Request{Match: tok, ExpiresAt: (now + hour) * 1000}, clocks{wall: now, guarded: now})
 	if err == nil || !strings.Contains(err.Error(), "milliseconds") {
-		t.Errorf("milliseconds are not named: %v", err)
+		t.Errorf("plan(ExpiresAt times 1000) = %v, want an error that mentions milliseconds", err)
 	}
+
+	// A clock whose time does not fit into a record is refused too.
 	for name, wall := range map[string]int64{"before 1970": -1, "where 32 bits end": (1 << 32) * 1000} {
 		_, err := p.plan(Request{Match: user}, clocks{wall: wall, guarded: wall})
 		t.Run(name, func(t *testing.T) { wantField(t, err, "now", "out_of_range") })
 	}
 }
 
+// A request whose tokens have all expired is reported as AlreadyExpired and stores nothing. One millisecond earlier it
+// is still planned.
 func TestAlreadyExpired(t *testing.T) {
 	p := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
+	now := clocks{wall: t0, guarded: t0}
+
 	for name, c := range map[string]struct{ gone, alive Request }{
-		"token":   {Request{Match: match(t, "jti=1"), ExpiresAt: t0}, Request{Match: match(t, "jti=1"), ExpiresAt: t0 + 1}},
-		"session": {Request{Match: match(t, "sid=1"), ExpiresAt: t0}, Request{Match: match(t, "sid=1"), ExpiresAt: t0 + 1}},
-		"cutoff":  {Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour}, Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour + 1}},
+		"token": {
+			Request{Match: match(t, "jti=1"), ExpiresAt: t0},
+			Request{Match: match(t, "jti=1"), ExpiresAt: t0 + 1},
+		},
+		"session": {
+			Request{Match: match(t, "sid=1"), ExpiresAt: t0},
+			Request{Match: match(t, "sid=1"), ExpiresAt: t0 + 1},
+		},
+		"cutoff": {
+			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour},
+			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour + 1},
+		},
 		"keep": {
 			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour, Keep: []Match{match(t, "jti=1")}},
 			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour + 1, Keep: []Match{match(t, "jti=1")}},
 		},
-		"block": {Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0}, Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0 + 1}},
+		"block": {
+			Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0},
+			Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0 + 1},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if plan, err := p.plan(c.gone, clocks{wall: t0, guarded: t0}); err != nil || !plan.AlreadyExpired || len(plan.Revocations) != 0 {
-				t.Errorf("gone: %+v, %v", plan, err)
+			plan, err := p.plan(c.gone, now)
+			if err != nil {
+				t.Errorf("plan(expired) = %v, want no error", err)
 			}
-			if plan, err := p.plan(c.alive, clocks{wall: t0, guarded: t0}); err != nil || plan.AlreadyExpired || len(plan.Revocations) == 0 {
-				t.Errorf("alive: %+v, %v", plan, err)
+			if !plan.AlreadyExpired || len(plan.Revocations) != 0 {
+				t.Errorf("plan(expired) = %+v, want AlreadyExpired and no revocations", plan)
+			}
+
+			plan, err = p.plan(c.alive, now)
+			if err != nil {
+				t.Errorf("plan(1 ms left) = %v, want no error", err)
+			}
+			if plan.AlreadyExpired || len(plan.Revocations) == 0 {
+				t.Errorf("plan(1 ms left) = %+v, want revocations and not AlreadyExpired", plan)
 			}
 		})
 	}
 }
 
-// What is new is at the wall clock and bounded by it; what has expired must have by both; what is kept is kept by the later.
+// When the wall clock and the jump-filtered clock disagree, cutoffs and timestamps come from the wall clock. Expiries
+// count from the later of the two, so that neither clock evicts a record early.
 func TestTwoClocks(t *testing.T) {
 	p := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 2 * time.Hour}})
 	user, tok := match(t, "sub=u"), match(t, "jti=1")
-	for name, c := range map[string]struct{ wall, guarded int64 }{"wall ahead": {t0 + day, t0}, "wall behind": {t0 - day, t0}} {
+	for name, c := range map[string]struct{ wall, filtered int64 }{
+		"wall ahead":  {t0 + day, t0},
+		"wall behind": {t0 - day, t0},
+	} {
 		t.Run(name, func(t *testing.T) {
+			now := clocks{wall: c.wall, guarded: c.filtered}
 			plan := func(r Request) Revocation {
 				t.Helper()
-				plan, err := p.plan(r, clocks{wall: c.wall, guarded: c.guarded})
+				plan, err := p.plan(r, now)
 				if err != nil || plan.AlreadyExpired {
-					t.Fatalf("%+v: %+v, %v", r, plan, err)
+					t.Fatalf("plan(%+v) = %+v, %v, want revocations and no error", r, plan, err)
 				}
 				return plan.Main()
 			}
-			later := max(c.wall, c.guarded)
-			for what, got := range map[string][2]int64{
-				"cutoff":      {plan(Request{Match: user}).Value, c.wall},
-				"its expiry":  {int64(plan(Request{Match: user}).ExpiresAt) * 1000, later + hour},
-				"block":       {plan(Request{Action: Block, Match: user}).Value, c.wall},
-				"unblock":     {plan(Request{Action: Unblock, Match: user}).Value, c.wall},
-				"deny":        {plan(Request{Match: tok}).Value, c.wall},
-				"its expiry ": {int64(plan(Request{Match: tok}).ExpiresAt) * 1000, later + hour},
-				"session":     {int64(plan(Request{Match: match(t, "sid=s")}).ExpiresAt) * 1000, later + 2*hour},
-				"version":     {int64(plan(Request{Match: user, Below: &Below{"ver", 1}}).ExpiresAt) * 1000, later + hour},
-				"key":         {int64(plan(Request{Match: match(t, "header.kid=k")}).ExpiresAt) * 1000, later + hour},
+			expiry := func(r Request) int64 { return int64(plan(r).ExpiresAt) * 1000 }
+
+			later := max(c.wall, c.filtered)
+			for what, at := range map[string]struct{ got, want int64 }{
+				"time of a cutoff":    {plan(Request{Match: user}).Value, c.wall},
+				"time of a block":     {plan(Request{Action: Block, Match: user}).Value, c.wall},
+				"time of an unblock":  {plan(Request{Action: Unblock, Match: user}).Value, c.wall},
+				"time of a deny":      {plan(Request{Match: tok}).Value, c.wall},
+				"expiry of a cutoff":  {expiry(Request{Match: user}), later + hour},
+				"expiry of a deny":    {expiry(Request{Match: tok}), later + hour},
+				"expiry of a session": {expiry(Request{Match: match(t, "sid=s")}), later + 2*hour},
+				"expiry of a version": {expiry(Request{Match: user, Below: &Below{"ver", 1}}), later + hour},
+				"expiry of a key":     {expiry(Request{Match: match(t, "header.kid=k")}), later + hour},
 			} {
-				if got[0] != got[1] {
-					t.Errorf("%s: %+d ms, want %+d ms", what, got[0]-t0, got[1]-t0)
+				if at.got != at.want {
+					t.Errorf("%s = t0 %+d ms, want t0 %+d ms", what, at.got-t0, at.want-t0)
 				}
 			}
-			if _, err := p.plan(Request{Match: user, IssuedBefore: c.wall + 5*second}, clocks{wall: c.wall, guarded: c.guarded}); err != nil {
-				t.Errorf("5 s ahead of the wall clock: %v", err)
+
+			// A stated cutoff may be up to 5 s ahead of the wall clock.
+			if _, err := p.plan(Request{Match: user, IssuedBefore: c.wall + 5*second}, now); err != nil {
+				t.Errorf("plan(cutoff 5 s ahead of the wall clock) = %v, want no error", err)
 			}
-			_, err := p.plan(Request{Match: user, IssuedBefore: c.wall + 5*second + 1}, clocks{wall: c.wall, guarded: c.guarded})
+			_, err := p.plan(Request{Match: user, IssuedBefore: c.wall + 5*second + 1}, now)
 			wantField(t, err, "issued_before", "out_of_range")
 		})
 	}
 }
 
-// The same second: a whole-second iat counts as the start of its second, so a cutoff in mid-second also catches a token issued
-// later in that second. usable_after says from when on a new token passes; a fractional iat passes at once.
+// An iat in whole seconds counts as the start of its second, so a cutoff in mid-second also revokes a token that is
+// issued later in that second. UsableAfter is the first whole second whose tokens are accepted. A fractional iat is
+// accepted from the cutoff on.
 func TestSameSecond(t *testing.T) {
 	for name, c := range map[string]struct{ cutoff, usable int64 }{
 		"mid-second":   {t0 + 500, t0 + second},
@@ -311,8 +519,9 @@ func TestSameSecond(t *testing.T) {
 			table := newTable(t, Policy{})
 			plan := write(t, table, Request{Match: match(t, "sub=u"), IssuedBefore: c.cutoff}, t0+999)
 			if plan.UsableAfter != c.usable {
-				t.Errorf("usable after %d ms, want %d ms", plan.UsableAfter-t0, c.usable-t0)
+				t.Errorf("UsableAfter = t0 %+d ms, want t0 %+d ms", plan.UsableAfter-t0, c.usable-t0)
 			}
+
 			check := func(iat int64) Status {
 				return table.Check(token(t, iat, map[string]any{"sub": "u"}), t0+999).Status
 			}
@@ -327,53 +536,84 @@ func TestSameSecond(t *testing.T) {
 				t0 + second + second: Active,
 			} {
 				if got := check(iat); got != want {
-					t.Errorf("iat %+d ms: %s, want %s", iat-t0, got, want)
+					t.Errorf("Check(iat t0 %+d ms) = %s, want %s", iat-t0, got, want)
 				}
 			}
 		})
 	}
 }
 
+// Validate and NewTable refuse a policy with a setting that is out of range, and name the field.
 func TestPolicyBounds(t *testing.T) {
 	for name, c := range map[string]struct {
 		field string
 		p     Policy
 	}{
-		"ceiling":            {"ceiling", Policy{Ceiling: MaxCeiling + 1}},
-		"negative ceiling":   {"ceiling", Policy{Ceiling: -1}},
-		"lifetime":           {"max_token_lifetime", Policy{Ceiling: time.Hour, Default: Settings{MaxTokenLifetime: time.Hour + 1}}},
-		"negative lifetime":  {"max_token_lifetime", Policy{Default: Settings{MaxTokenLifetime: -1}}},
-		"session":            {"max_session_lifetime", Policy{Default: Settings{MaxSessionLifetime: Unlimited + 1}}},
-		"skew":               {"issuer_skew", Policy{Default: Settings{Skew: 55*time.Second + 1}}},
-		"negative skew":      {"issuer_skew", Policy{Default: Settings{Skew: -1}}},
-		"session claim":      {"claim name", Policy{Default: Settings{SessionClaim: "/a~"}}},
-		"skew of an issuer":  {"issuer_skew", Policy{Issuers: map[string]Settings{"i": {Skew: time.Minute}}}},
-		"claim of an issuer": {"claim name", Policy{Issuers: map[string]Settings{"i": {SessionClaim: strings.Repeat("x", MaxNameBytes+1)}}}},
+		"ceiling":          {"ceiling", Policy{Ceiling: MaxCeiling + 1}},
+		"negative ceiling": {"ceiling", Policy{Ceiling: -1}},
+		"lifetime": {
+			"max_token_lifetime",
+			Policy{Ceiling: time.Hour, Default: Settings{MaxTokenLifetime: time.Hour + 1}},
+		},
+		"negative lifetime": {"max_token_lifetime", Policy{Default: Settings{MaxTokenLifetime: -1}}},
+		"session":           {"max_session_lifetime", Policy{Default: Settings{MaxSessionLifetime: Unlimited + 1}}},
+		"skew":              {"issuer_skew", Policy{Default: Settings{Skew: 55*time.Second + 1}}},
+		"negative skew":     {"issuer_skew", Policy{Default: Settings{Skew: -1}}},
+		"session claim":     {"claim name", Policy{Default: Settings{SessionClaim: "/a~"}}},
+		"skew of an issuer": {"issuer_skew", Policy{Issuers: map[string]Settings{"i": {Skew: time.Minute}}}},
+		"claim of an issuer": {
+			"claim name",
+			Policy{Issuers: map[string]Settings{"i": {SessionClaim: strings.Repeat("x", MaxNameBytes+1)}}},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := c.p.Validate()
 			if c.field == "claim name" {
 				if !isErr(err, ErrInvalid) {
-					t.Fatal(err)
+					t.Fatalf("Validate() = %v, want ErrInvalid", err)
 				}
 				return
 			}
 			wantField(t, err, c.field, "out_of_range")
 			if _, err := NewTable(TableConfig{Policy: c.p}); !isErr(err, ErrInvalid) {
-				t.Errorf("NewTable: %v", err)
+				t.Errorf("NewTable() = %v, want ErrInvalid", err)
 			}
 		})
 	}
-	p := policy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {Skew: 55 * time.Second}}})
+}
+
+// Validate fills in the default settings, for listed and unlisted issuers alike.
+func TestPolicyValidateFillsInDefaults(t *testing.T) {
+	p := policy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {Skew: 55 * time.Second}}}) // the largest skew
+
 	want := Settings{MaxTokenLifetime: 24 * time.Hour, MaxSessionLifetime: 30 * 24 * time.Hour, SessionClaim: "sid"}
-	for _, got := range []Settings{p.Default, p.Settings("z"), p.Settings("not listed")} {
-		if got.MaxTokenLifetime != want.MaxTokenLifetime || got.MaxSessionLifetime != want.MaxSessionLifetime || got.SessionClaim != want.SessionClaim || got.Skew != 0 {
-			t.Errorf("defaults %+v", got)
+	for name, got := range map[string]Settings{
+		"default": p.Default, "listed issuer": p.Settings("z"), "unlisted issuer": p.Settings("not listed"),
+	} {
+		if got.MaxTokenLifetime != want.MaxTokenLifetime {
+			t.Errorf("%s: MaxTokenLifetime = %s, want %s", name, got.MaxTokenLifetime, want.MaxTokenLifetime)
+		}
+		if got.MaxSessionLifetime != want.MaxSessionLifetime {
+			t.Errorf("%s: MaxSessionLifetime = %s, want %s", name, got.MaxSessionLifetime, want.MaxSessionLifetime)
+		}
+		if got.SessionClaim != want.SessionClaim {
+			t.Errorf("%s: SessionClaim = %q, want %q", name, got.SessionClaim, want.SessionClaim)
+		}
+		if got.Skew != 0 {
+			t.Errorf("%s: Skew = %s, want 0", name, got.Skew)
 		}
 	}
-	if p.Ceiling != MaxCeiling || !slices.Equal(p.IssuerNames(), []string{"a", "z"}) {
-		t.Errorf("%+v", p)
+
+	if p.Ceiling != MaxCeiling {
+		t.Errorf("Ceiling = %s, want %s", p.Ceiling, MaxCeiling)
 	}
+	if !slices.Equal(p.IssuerNames(), []string{"a", "z"}) {
+		t.Errorf("IssuerNames() = %q, want a and z, sorted", p.IssuerNames())
+	}
+}
+
+// NewTable refuses a slack that is negative or longer than a day.
+func TestNewTableRefusesSlackOutOfRange(t *testing.T) {
 	for _, slack := range []time.Duration{-1, 24*time.Hour + 1} {
 		_, err := NewTable(TableConfig{Slack: slack})
 		wantField(t, err, "slack", "out_of_range")

@@ -21,7 +21,7 @@ type Lookup struct {
 // Its zero value is ready for use. Only one lookup at a time may use it, and the next one may overwrite
 // [Attached.Value]. For revokd's own packages only.
 type LastRead struct {
-	view         *snapshot // under which the value was read; nil if nothing is cached
+	snapshot     *snapshot // under which the value was read; nil if nothing is cached
 	issuers      []string  // of the lookup that found the value
 	group, value []byte    // the group of that lookup, and the value
 	tag, head    int64     // the value's tag, and the head that selected its version
@@ -52,13 +52,13 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 
 	r := t.attachedReader(v, now)
 	if l.Cutoff {
-		return r.latest(l.Name, l.Issuers, pathTime, l.Buffer)
+		return r.currentValue(l.Name, l.Issuers, pathCutoffValue, l.Buffer)
 	}
 
 	// For a deny, the name's own value comes first, and then the shared value whose tag the deny has.
-	a := r.latest(l.Name, l.Issuers, pathOwn, l.Buffer)
+	a := r.currentValue(l.Name, l.Issuers, pathDenyValue, l.Buffer)
 	if a.head == 0 && l.Rule.Tagged {
-		a = r.tagged(l)
+		a = r.taggedValue(l)
 	}
 	if a.Found {
 		return a
@@ -66,19 +66,19 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 
 	// Fall back to the group's default. The low bits of its head are the tag of a shared value.
 	lost := a.Lost
-	a = r.latest(l.Group, l.Issuers, pathUsual, nil)
+	a = r.currentValue(l.Group, l.Issuers, pathDefault, nil)
 	if a.head != 0 {
-		a = r.shared(l.Group, l.Issuers, a.head%(1<<versionBits), l.Buffer)
+		a = r.sharedValue(l.Group, l.Issuers, a.head%(1<<versionBits), l.Buffer)
 	}
 	return Attached{Value: a.Value, Found: a.Found, Usual: a.Found, Lost: lost}
 }
 
 // attachedReader reads the parts that store attachments, under one snapshot and at one time.
 type attachedReader struct {
-	table  *Table
-	view   *snapshot
-	filter *ttlstore.Filter
-	now    uint32 // Unix seconds
+	table    *Table
+	snapshot *snapshot
+	filter   *ttlstore.Filter
+	now      uint32 // Unix seconds
 }
 
 func (t *Table) attachedReader(v *snapshot, now int64) attachedReader {
@@ -88,7 +88,7 @@ func (t *Table) attachedReader(v *snapshot, now int64) attachedReader {
 // get returns the value and the expiry, in Unix seconds, of the part at a path. ok is false if there is no such part.
 func (r *attachedReader) get(ns *namespace, at path) (value int64, until uint32, ok bool) {
 	var it ttlstore.Item
-	if f := ns.at(at); !r.filter.MayHave(f.Hi) || !r.table.store.Read(f.key(), r.now, &it) {
+	if f := ns.fingerprint(at); !r.filter.MayHave(f.Hi) || !r.table.store.Read(f.key(), r.now, &it) {
 		return 0, 0, false
 	}
 	return int64(it.Data[0]), it.Deadline - r.table.slack, true
@@ -97,17 +97,17 @@ func (r *attachedReader) get(ns *namespace, at path) (value int64, until uint32,
 // highestHead returns the highest head at a path, with the latest expiry of any head there. It searches under both
 // fingerprint keys, in the namespace of unscoped writers and in those of the issuers. It stores the namespace of that
 // head in *in. The head is 0 if there is none.
-func (r *attachedReader) highest(name string, issuers []string, at path, in *namespace) (a Attached) {
-	if r.view.parts == nil {
+func (r *attachedReader) highestHead(name string, issuers []string, at path, in *namespace) (a Attached) {
+	if r.snapshot.parts == nil {
 		return a
 	}
 
-	for slot := range r.view.parts.starts {
-		if r.view.ring.keys[slot].key == (Key{}) {
+	for slot := range r.snapshot.parts.starts {
+		if r.snapshot.ring.keys[slot].key == (Key{}) {
 			continue
 		}
 
-		ns := namespaceOf(&r.view.parts.starts[slot], name)
+		ns := namespaceOf(&r.snapshot.parts.starts[slot], name)
 		for i := 0; ; i++ {
 			if head, until, ok := r.get(&ns, at); ok {
 				a.ExpiresAt = max(a.ExpiresAt, until)
@@ -119,7 +119,7 @@ func (r *attachedReader) highest(name string, issuers []string, at path, in *nam
 			if i == len(issuers) {
 				break
 			}
-			ns = ns.of(issuers[i])
+			ns = ns.forIssuer(issuers[i])
 		}
 	}
 	return a
@@ -127,12 +127,12 @@ func (r *attachedReader) highest(name string, issuers []string, at path, in *nam
 
 // currentValue returns the current version of the value that is stored for name itself. For pathDefault it returns only
 // the head, which refers to a shared value.
-func (r *attachedReader) latest(name string, issuers []string, at path, buffer []byte) Attached {
+func (r *attachedReader) currentValue(name string, issuers []string, at path, buffer []byte) Attached {
 	var ns namespace
-	a := r.highest(name, issuers, at, &ns)
+	a := r.highestHead(name, issuers, at, &ns)
 	a.Stamp = a.head >> versionBits
-	if a.head != 0 && at != pathUsual {
-		a.Value, a.Found = r.pieces(&ns, at, a.head, buffer)
+	if a.head != 0 && at != pathDefault {
+		a.Value, a.Found = r.readPieces(&ns, at, a.head, buffer)
 		a.Lost = !a.Found
 	}
 	return a
@@ -140,14 +140,14 @@ func (r *attachedReader) latest(name string, issuers []string, at path, buffer [
 
 // taggedValue returns the shared value whose tag is in the deny l.Rule. It reads the head even on a cache hit, because
 // the tag may since have been given to a second or a different value.
-func (r *attachedReader) tagged(l *Lookup) Attached {
-	tag := l.Rule.Value % tags
+func (r *attachedReader) taggedValue(l *Lookup) Attached {
+	tag := l.Rule.Value % tagCount
 	last := l.Last
 	if last == nil {
-		return r.shared(l.Group, l.Issuers, tag, l.Buffer)
+		return r.sharedValue(l.Group, l.Issuers, tag, l.Buffer)
 	}
 
-	if last.view == r.view && last.tag == tag && string(last.group) == l.Group &&
+	if last.snapshot == r.snapshot && last.tag == tag && string(last.group) == l.Group &&
 		slices.Equal(last.issuers, l.Issuers) {
 		head, _, _ := r.get(&last.namespace, pathShared.to(uint64(tag)))
 		if head == last.head && r.noCollision(&last.namespace, tag, head) {
@@ -156,10 +156,10 @@ func (r *attachedReader) tagged(l *Lookup) Attached {
 	}
 
 	// The cache has missed. Read the value, and cache it for the next lookup.
-	a := r.sharedIn(&last.namespace, l.Group, l.Issuers, tag, l.Buffer)
-	last.view = nil
+	a := r.sharedValueIn(&last.namespace, l.Group, l.Issuers, tag, l.Buffer)
+	last.snapshot = nil
 	if a.Found {
-		last.view = r.view
+		last.snapshot = r.snapshot
 		last.tag = tag
 		last.head = a.head
 		last.issuers = append(last.issuers[:0], l.Issuers...)
@@ -176,20 +176,20 @@ func (r *attachedReader) noCollision(ns *namespace, tag, head int64) bool {
 	return negated == -head
 }
 
-// shared returns the value that has a tag in a group.
-func (r *attachedReader) shared(group string, issuers []string, tag int64, buffer []byte) Attached {
-	return r.sharedIn(new(namespace), group, issuers, tag, buffer)
+// sharedValue returns the value that has a tag in a group.
+func (r *attachedReader) sharedValue(group string, issuers []string, tag int64, buffer []byte) Attached {
+	return r.sharedValueIn(new(namespace), group, issuers, tag, buffer)
 }
 
 // sharedValueIn is like sharedValue, and also stores the value's namespace in *ns.
-func (r *attachedReader) sharedIn(
+func (r *attachedReader) sharedValueIn(
 	ns *namespace, group string, issuers []string, tag int64, buffer []byte,
 ) Attached {
 	at := pathShared.to(uint64(tag))
-	a := Attached{head: r.highest(group, issuers, at, ns).head}
+	a := Attached{head: r.highestHead(group, issuers, at, ns).head}
 	if a.head != 0 {
 		if r.noCollision(ns, tag, a.head) {
-			a.Value, a.Found = r.pieces(ns, at, a.head, buffer)
+			a.Value, a.Found = r.readPieces(ns, at, a.head, buffer)
 		}
 		a.Lost = !a.Found
 	}
@@ -198,9 +198,9 @@ func (r *attachedReader) sharedIn(
 
 // readPieces decrypts and joins the pieces of the version of a value that head selects. ok is false if a piece is
 // missing or the checksum is wrong.
-func (r *attachedReader) pieces(ns *namespace, root path, head int64, buffer []byte) (value []byte, ok bool) {
+func (r *attachedReader) readPieces(ns *namespace, root path, head int64, buffer []byte) (value []byte, ok bool) {
 	b := buffer[:0]
-	size := versionHeader // until the first piece tells the real size
+	size := valueHeaderSize // until the first piece tells the real size
 	version := root.to(uint64(head))
 	for len(b) < size {
 		at := version.to(uint64(len(b) / 8))
@@ -208,11 +208,11 @@ func (r *attachedReader) pieces(ns *namespace, root path, head int64, buffer []b
 		if !ok {
 			return nil, false
 		}
-		b = binary.BigEndian.AppendUint64(b, uint64(piece)^ns.mask(at))
-		size = versionHeader + int(binary.BigEndian.Uint16(b))
+		b = binary.BigEndian.AppendUint64(b, uint64(piece)^ns.keyStream(at))
+		size = valueHeaderSize + int(binary.BigEndian.Uint16(b))
 	}
 
-	value = b[versionHeader:size]
+	value = b[valueHeaderSize:size]
 	if checksum(value) != binary.BigEndian.Uint16(b[2:]) {
 		return nil, false
 	}

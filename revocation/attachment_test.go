@@ -12,7 +12,7 @@ import (
 const attachedAt = 1_793_620_800_000
 
 // planAttachment plans the deny of a jti with an attached value in the group "g", and returns the plan and its records.
-func attaching(t *testing.T, table *Table, id, value string, now int64) (Plan, []Record) {
+func planAttachment(t *testing.T, table *Table, id, value string, now int64) (Plan, []Record) {
 	t.Helper()
 	r := Request{Match: match(t, "jti="+id), Attachment: &Attachment{Name: id, Value: value, Group: "g"}}
 	plan, err := table.Spell(r, now, now)
@@ -48,7 +48,7 @@ func mergeAttached(t *testing.T, table *Table, records []Record) {
 
 // Nodes that do not see each other write attachments, and their records are merged in random order. Each name then has
 // its last value or reports it as lost, and never has another name's value. No record contains plain text.
-func TestAttachmentsOfSeveralNodes(t *testing.T) {
+func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 
 	// Each node writes 4 values, three times in a row each so that they become shared. Two ids are written twice.
@@ -58,7 +58,7 @@ func TestAttachmentsOfSeveralNodes(t *testing.T) {
 		table := newTable(t, Policy{})
 		for i := range 12 {
 			id, value := fmt.Sprint(node, "-", i%10), fmt.Sprint("a secret of ", node, "-", i/3)
-			_, records := attaching(t, table, id, value, attachedAt+rng.Int64N(1000))
+			_, records := planAttachment(t, table, id, value, attachedAt+rng.Int64N(1000))
 			mergeAttached(t, table, records)
 			all = append(all, records...)
 			values[id] = append(values[id], value)
@@ -76,7 +76,7 @@ func TestAttachmentsOfSeveralNodes(t *testing.T) {
 
 	lost := 0
 	for id, written := range values {
-		plan, _ := attaching(t, table, id, "", attachedAt)
+		plan, _ := planAttachment(t, table, id, "", attachedAt)
 		deny, _ := table.Get(table.Record(plan.Main()).Fingerprint, attachedAt)
 		rule := Rule{Value: deny.Value, Tagged: deny.tagged()}
 		a := table.Attached(&Lookup{Name: id, Group: "g", Rule: rule}, attachedAt)
@@ -95,7 +95,7 @@ func TestAttachmentsOfSeveralNodes(t *testing.T) {
 
 // A lookup with a LastRead cache gets the same result as one without, even when another node's value takes the tag of
 // the cached one.
-func TestLastRead(t *testing.T) {
+func TestLastReadCacheDoesNotChangeResults(t *testing.T) {
 	table, last := newTable(t, Policy{}), new(LastRead)
 
 	// lookUp reads a value with and without the cache, and compares the results.
@@ -115,8 +115,8 @@ func TestLastRead(t *testing.T) {
 	for node := range 150 {
 		other := newTable(t, Policy{})
 		id, value := fmt.Sprint("id", node), fmt.Sprint("value of ", node)
-		attaching(t, other, "first", value, attachedAt) // a value is shared from its second write on
-		plan, records := attaching(t, other, id, value, attachedAt)
+		planAttachment(t, other, "first", value, attachedAt) // a value is shared from its second write on
+		plan, records := planAttachment(t, other, id, value, attachedAt)
 		l := Lookup{Name: id, Group: "g", Rule: Rule{Value: plan.Main().Value, Tagged: true}}
 
 		// If an earlier node's value has the same tag, this lookup caches it, and the merge makes the two collide.

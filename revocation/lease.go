@@ -31,11 +31,11 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 
 	// Time alone changes a verdict in two ways. First, expiring records can flip it back and forth, so the lease ends
 	// when the first of them expires.
-	observer := firstEnd{table: t, now: now, at: now + left}
+	observer := expiryObserver{table: t, now: now, firstExpiry: now + left}
 	if t.CheckWith(c, now, &observer).Status != verdict {
 		return Lease{}
 	}
-	left = observer.at - now
+	left = observer.firstExpiry - now
 
 	// Second, the token can grow too old. It then stays so, and it is enough to check the last moment of the lease.
 	for left > 0 && t.Check(c, now+left-1).Status != verdict {
@@ -51,14 +51,14 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 
 // expiryObserver is a [Rest] that has no records and only observes a check, to learn when the first of the records that
 // the check reads will expire.
-type firstEnd struct {
-	table *Table
-	now   int64 // time of the check, in Unix milliseconds
-	at    int64 // the earliest expiry so far, in Unix milliseconds; starts as the end of the lease
+type expiryObserver struct {
+	table       *Table
+	now         int64 // time of the check, in Unix milliseconds
+	firstExpiry int64 // the earliest expiry so far, in Unix milliseconds; starts as the end of the lease
 }
 
 // Held notes when the table's record for f stops having an effect. It always reports the record as Absent.
-func (e *firstEnd) Held(f Fingerprint) (Record, Holding) {
+func (e *expiryObserver) Held(f Fingerprint) (Record, Holding) {
 	if !e.table.store.Filter().MayHave(f.Hi) {
 		return Record{}, Absent
 	}
@@ -68,7 +68,7 @@ func (e *firstEnd) Held(f Fingerprint) (Record, Holding) {
 		if r.Class == ClassBlock && r.ExpiresAt >= unixSeconds(e.now) {
 			lastSecond = r.ExpiresAt
 		}
-		e.at = min(e.at, (int64(lastSecond)+1)*1000)
+		e.firstExpiry = min(e.firstExpiry, (int64(lastSecond)+1)*1000)
 	}
 	return Record{}, Absent
 }
@@ -76,15 +76,15 @@ func (e *firstEnd) Held(f Fingerprint) (Record, Holding) {
 // slots returns the slots of all records that a check of the token could ever read. ok is false if there are too many,
 // or if a record under another slot could change the verdict.
 func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
-	l := slotList{view: t.snapshot.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
-	ok = l.addAll(c)
+	l := slotCollector{snapshot: t.snapshot.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
+	ok = l.addToken(c)
 
 	for _, actor := range c.actors() {
 		issuerFrom := actor // an actor without iss has its token's issuer
 		if actor.known[placeIssuer].kind == KindMissing {
 			issuerFrom = c
 		}
-		ok = ok && l.addAll(actor.under(l.view.policy.settings(issuerFrom.Issuer())))
+		ok = ok && l.addToken(actor.under(l.snapshot.policy.settings(issuerFrom.Issuer())))
 	}
 
 	slices.Sort(l.slots)
@@ -92,12 +92,12 @@ func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 }
 
 // slotCollector collects the slots of one token and its actors.
-type slotList struct {
-	view    *snapshot
-	changes *Changes
-	now     uint32 // Unix seconds
-	hashes  int    // computed so far; limited by MaxSlots
-	slots   []Slot // unsorted, and may have duplicates
+type slotCollector struct {
+	snapshot *snapshot
+	changes  *Changes
+	now      uint32 // Unix seconds
+	hashes   int    // computed so far; limited by MaxSlots
+	slots    []Slot // unsorted, and may have duplicates
 }
 
 // addToken adds the slots of a token or an actor for every shape that has ever had a record. It returns false if the
@@ -105,19 +105,19 @@ type slotList struct {
 //
 // It can skip other shapes, because the first record of a shape invalidates all verdicts. It cannot skip a shape whose
 // records have expired, because the next record invalidates only its own slot.
-func (l *slotList) addAll(c *Claims) bool {
+func (l *slotCollector) addToken(c *Claims) bool {
 	var lastNames []string // shapes with the same names are adjacent, and have the same slots
-	for _, s := range l.view.shapes {
+	for _, s := range l.snapshot.shapes {
 		if s.Keep || len(s.classes) == 0 || c.token() != nil && !c.canMatchActor(s.names) {
 			continue
 		}
-		if !slices.Equal(lastNames, s.Names) && !l.add(s, c) {
+		if !slices.Equal(lastNames, s.Names) && !l.addShape(s, c) {
 			return false
 		}
 		lastNames = s.Names
 
 		for _, exemptionShape := range s.keeps {
-			if !l.add(exemptionShape, c) {
+			if !l.addShape(exemptionShape, c) {
 				return false
 			}
 		}
@@ -125,11 +125,11 @@ func (l *slotList) addAll(c *Claims) bool {
 	return true
 }
 
-// add adds the slots for one shape under both fingerprint keys, because a withdrawal under one key can lift a record
-// under the other. It returns false if the verdict must not be cached.
-func (l *slotList) add(s *shape, c *Claims) bool {
+// addShape adds the slots for one shape under both fingerprint keys, because a withdrawal under one key can lift a
+// record under the other. It returns false if the verdict must not be cached.
+func (l *slotCollector) addShape(s *shape, c *Claims) bool {
 	for key := range uint8(2) {
-		if l.view.ring.keys[key].key == (Key{}) {
+		if l.snapshot.ring.keys[key].key == (Key{}) {
 			continue
 		}
 

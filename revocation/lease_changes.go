@@ -34,8 +34,8 @@ type Changes struct {
 
 	mu       sync.Mutex
 	position uint64           // how many changes have been logged
-	read     uint64           // the latest position that Since has returned
-	grown    chan struct{}    // closed at the next change; nil while nobody waits
+	lastRead uint64           // the latest position that Since has returned
+	wake     chan struct{}    // closed at the next change; nil while nobody waits
 	ring     [MaxChanges]Slot // change number n, counted from 0, is at n%MaxChanges
 }
 
@@ -69,16 +69,16 @@ func (c *Changes) add(s Slot) {
 
 	// One write often logs the same slot several times in a row. Skip the repeat, unless a reader has already consumed
 	// the last entry and would miss this change.
-	unread := c.read < c.position
+	unread := c.lastRead < c.position
 	if unread && c.ring[(c.position-1)%MaxChanges] == s {
 		return
 	}
 
 	c.ring[c.position%MaxChanges] = s
 	c.position++
-	if c.grown != nil {
-		close(c.grown)
-		c.grown = nil
+	if c.wake != nil {
+		close(c.wake)
+		c.wake = nil
 	}
 }
 
@@ -86,7 +86,7 @@ func (c *Changes) add(s Slot) {
 // [Everything] if that position has left the ring buffer or belongs to another run.
 func (c *Changes) Since(run string, position uint64) (current uint64, changed []Slot) {
 	c.mu.Lock()
-	current, c.read = c.position, c.position
+	current, c.lastRead = c.position, c.position
 	lost := run != c.run || position > current || current-position > MaxChanges
 	if !lost && position < current {
 		changed = make([]Slot, current-position)
@@ -111,10 +111,10 @@ func (c *Changes) Next(run string, position uint64) <-chan struct{} {
 	if run != c.run || position != c.position {
 		return nil
 	}
-	if c.grown == nil {
-		c.grown = make(chan struct{})
+	if c.wake == nil {
+		c.wake = make(chan struct{})
 	}
-	return c.grown
+	return c.wake
 }
 
 // logMerge logs the slot of a record that checks can now see. It does so even if the table had the record: the writer

@@ -7,11 +7,11 @@ import (
 )
 
 // onlyEverything is what Changes.Since returns to invalidate all cached verdicts.
-var everything = []Slot{Everything}
+var onlyEverything = []Slot{Everything}
 
 // If the log cannot tell a reader what has changed since its position, Since returns Everything and Next does not let
 // the reader wait.
-func TestChangesLost(t *testing.T) {
+func TestChangesInvalidateEverythingForUnknownPosition(t *testing.T) {
 	// A full ring buffer still has all changes.
 	c := NewChanges()
 	for s := range Slot(MaxChanges) {
@@ -35,7 +35,7 @@ func TestChangesLost(t *testing.T) {
 		if at != MaxChanges+1 {
 			t.Errorf("%s: Since() = position %d, want %d", name, at, MaxChanges+1)
 		}
-		if !slices.Equal(changed, everything) {
+		if !slices.Equal(changed, onlyEverything) {
 			t.Errorf("%s: Since() = %d slots, want only Everything", name, len(changed))
 		}
 		if c.Next(from.run, from.position) != nil {
@@ -45,7 +45,7 @@ func TestChangesLost(t *testing.T) {
 }
 
 // A change wakes a waiting reader. Consecutive changes to one slot are logged once, and Since returns each slot once.
-func TestChangesWake(t *testing.T) {
+func TestChangesWakeReadersAndSkipRepeatedSlots(t *testing.T) {
 	c := NewChanges()
 	next := c.Next(c.Run(), 0)
 	select {
@@ -65,10 +65,10 @@ func TestChangesWake(t *testing.T) {
 
 // Merging a record that the table already has still logs its slot. The first writer may have stalled between storing
 // and logging, and the second must not acknowledge the record while libraries still cache Active.
-func TestChangesOfRepeatedRecord(t *testing.T) {
+func TestMergeOfKnownRecordStillLogsItsSlot(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "iss=i,jti=other")}, t0)
-	l := newLibrary(table)
+	l := newCachingLibrary(table)
 	c := token(t, t0, map[string]any{"iss": "i", "jti": "j"})
 	l.check(c, t0)
 
@@ -91,7 +91,7 @@ func TestChangesOfRepeatedRecord(t *testing.T) {
 
 // A table keeps no log until somebody asks for it. Each log assigns its own slots, so a slot does not tell a reader
 // which token a change in another run was about.
-func TestChangesBeginLate(t *testing.T) {
+func TestChangesStartOnDemandWithSlotsOfTheirOwn(t *testing.T) {
 	var slots [][]Slot
 	for range 2 {
 		table := newTable(t, Policy{})
@@ -115,7 +115,7 @@ func TestChangesBeginLate(t *testing.T) {
 }
 
 // Adding a fingerprint key invalidates all cached verdicts, because records under the new key have other slots.
-func TestChangesOfKeys(t *testing.T) {
+func TestNewFingerprintKeyInvalidatesEverything(t *testing.T) {
 	table := newTable(t, Policy{})
 	c := table.Changes()
 
@@ -127,7 +127,7 @@ func TestChangesOfKeys(t *testing.T) {
 		t.Fatalf("SetRing: %v", err)
 	}
 
-	if _, changed := c.Since(c.Run(), 0); !slices.Equal(changed, everything) {
+	if _, changed := c.Since(c.Run(), 0); !slices.Equal(changed, onlyEverything) {
 		t.Errorf("Since(0) = %v, want only Everything", changed)
 	}
 }

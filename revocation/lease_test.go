@@ -10,16 +10,16 @@ import (
 )
 
 // cachingLibrary caches verdicts as a client library does, by the rules of docs/contributing/sync.md.
-type library struct {
+type cachingLibrary struct {
 	table    *Table
 	run      string
 	position uint64
 	changed  map[Slot]uint64 // the position at which each slot was last seen to change
-	verdicts map[*Claims]remembered
+	verdicts map[*Claims]cachedVerdict
 }
 
 // cachedVerdict is an entry in the cache of a cachingLibrary.
-type remembered struct {
+type cachedVerdict struct {
 	status   Status
 	position uint64 // of the invalidation log, before the check
 	end      int64  // of the lease, in Unix milliseconds
@@ -27,12 +27,12 @@ type remembered struct {
 }
 
 // newCachingLibrary returns a library with an empty cache.
-func newLibrary(table *Table) *library {
-	return &library{table: table, changed: map[Slot]uint64{}, verdicts: map[*Claims]remembered{}}
+func newCachingLibrary(table *Table) *cachingLibrary {
+	return &cachingLibrary{table: table, changed: map[Slot]uint64{}, verdicts: map[*Claims]cachedVerdict{}}
 }
 
 // readChanges catches up with the table's invalidation log.
-func (l *library) follow() {
+func (l *cachingLibrary) readChanges() {
 	var changed []Slot
 	l.position, changed = l.table.Changes().Since(l.run, l.position)
 	l.run = l.table.Changes().Run()
@@ -42,8 +42,8 @@ func (l *library) follow() {
 }
 
 // check returns a verdict, and whether it comes from the cache.
-func (l *library) check(c *Claims, now int64) (status Status, hit bool) {
-	l.follow()
+func (l *cachingLibrary) check(c *Claims, now int64) (status Status, hit bool) {
+	l.readChanges()
 	v := l.verdicts[c]
 	if now < v.end && !slices.ContainsFunc(v.slots, func(s Slot) bool { return l.changed[s] > v.position }) {
 		return v.status, true
@@ -51,30 +51,30 @@ func (l *library) check(c *Claims, now int64) (status Status, hit bool) {
 
 	status = l.table.Check(c, now).Status
 	lease := l.table.Lease(c, status, now, now)
-	l.verdicts[c] = remembered{status, l.position, now + ms(lease.For), append(lease.Slots, Everything)}
+	l.verdicts[c] = cachedVerdict{status, l.position, now + ms(lease.For), append(lease.Slots, Everything)}
 	return status, false
 }
 
 // leaseSimulation is a table with random tokens and writes. It uses few values and short lifetimes, so that writes
 // often hit tokens and records often expire.
-type leaseWorld struct {
+type leaseSimulation struct {
 	*testing.T
 	*rand.Rand
 	table  *Table
 	now    int64
 	tokens []*Claims
-	late   []shaped // records that are planned but not merged yet
-	kinds  []int    // the cases of request that this run uses; with all of them, most tokens would be revoked
+	queued []shapedRecord // records that are planned but not merged yet
+	kinds  []int          // the cases of request that this run uses; with all of them, most tokens would be revoked
 }
 
 // oneOf returns a random element of list.
-func (w *leaseWorld) of(list ...string) string { return list[w.IntN(len(list))] }
+func (w *leaseSimulation) oneOf(list ...string) string { return list[w.IntN(len(list))] }
 
 // id returns one of three ids with the given prefix.
-func (w *leaseWorld) id(prefix string) string { return fmt.Sprint(prefix, w.IntN(3)) }
+func (w *leaseSimulation) id(prefix string) string { return fmt.Sprint(prefix, w.IntN(3)) }
 
 // policy returns a random policy with lifetimes of a few minutes.
-func (w *leaseWorld) policy() Policy {
+func (w *leaseSimulation) policy() Policy {
 	return Policy{Default: Settings{
 		MaxTokenLifetime: time.Duration(4+8*w.IntN(2)) * time.Minute, MaxSessionLifetime: 12 * time.Minute,
 		AgesOut: w.IntN(2) == 0,
@@ -83,7 +83,7 @@ func (w *leaseWorld) policy() Policy {
 
 // newToken returns a random recent token. Some have no exp, actors, a claim that cannot be compared, or more array
 // elements than a lease has slots.
-func (w *leaseWorld) newToken() *Claims {
+func (w *leaseSimulation) newToken() *Claims {
 	iat := w.now - w.Int64N(90)*second
 	payload := map[string]any{
 		"iss": "i", "sub": w.id("u"), "sid": w.id("s"), "jti": w.id(w.id("j")), "ver": w.IntN(3), "org": w.id("o"),
@@ -114,21 +114,21 @@ func (w *leaseWorld) newToken() *Claims {
 const writeKinds = 7
 
 // request returns a random request of one of w.kinds.
-func (w *leaseWorld) request() (r Request) {
+func (w *leaseSimulation) request() (r Request) {
 	named := func(text string) Match { return match(w, "iss=i,"+text) }
 
 	switch w.kinds[w.IntN(len(w.kinds))] {
 	case 0: // deny a token or session
-		r.Match = named(w.of("jti="+w.id(w.id("j")), "sid="+w.id("s")))
+		r.Match = named(w.oneOf("jti="+w.id(w.id("j")), "sid="+w.id("s")))
 	case 1: // cut off a group, an organization or one of its users
-		r.Match = named(w.of("groups="+w.id("g"), "org="+w.id("o"), "org="+w.id("o")+",sub="+w.id("u")))
+		r.Match = named(w.oneOf("groups="+w.id("g"), "org="+w.id("o"), "org="+w.id("o")+",sub="+w.id("u")))
 	case 2: // cut off a user in the past, with up to two exemptions
 		r.Match, r.IssuedBefore = named("sub="+w.id("u")), w.now-w.Int64N(60)*second
 		for range w.IntN(3) {
-			r.Keep = append(r.Keep, match(w, w.of("sid="+w.id("s"), "jti="+w.id(w.id("j")))))
+			r.Keep = append(r.Keep, match(w, w.oneOf("sid="+w.id("s"), "jti="+w.id(w.id("j")))))
 		}
 	case 3: // block or unblock
-		r.Action, r.Match = Block+Action(w.IntN(2)), named(w.of("sub="+w.id("u"), "org="+w.id("o")))
+		r.Action, r.Match = Block+Action(w.IntN(2)), named(w.oneOf("sub="+w.id("u"), "org="+w.id("o")))
 		if r.Action == Block {
 			r.ExpiresAt = w.now + (5+w.Int64N(200))*second
 		}
@@ -144,7 +144,7 @@ func (w *leaseWorld) request() (r Request) {
 }
 
 // write plans a random request and queues its records, which deliverRecord merges one by one and in any order.
-func (w *leaseWorld) write() {
+func (w *leaseSimulation) write() {
 	plan, err := w.table.Spell(w.request(), w.now, w.now)
 	if err != nil || plan.AlreadyExpired { // such as a withdrawal of nothing
 		return
@@ -159,16 +159,16 @@ func (w *leaseWorld) write() {
 	}
 
 	for i, r := range records {
-		w.late = append(w.late, shaped{r, plan.Revocations[i].Shape})
+		w.queued = append(w.queued, shapedRecord{r, plan.Revocations[i].Shape})
 	}
 }
 
 // deliverRecord merges a random one of the queued records.
-func (w *leaseWorld) arrive() {
-	i := w.IntN(len(w.late))
-	r := w.late[i]
-	w.late = slices.Delete(w.late, i, i+1)
-	if _, err := w.table.Define(r.of, r.RetainUntil(), w.now, Unbound); err != nil {
+func (w *leaseSimulation) deliverRecord() {
+	i := w.IntN(len(w.queued))
+	r := w.queued[i]
+	w.queued = slices.Delete(w.queued, i, i+1)
+	if _, err := w.table.Define(r.shape, r.RetainUntil(), w.now, Unbound); err != nil {
 		w.Fatalf("Define: %v", err)
 	}
 	if _, err := w.table.Merge(r.Record, 1, w.now, false); err != nil {
@@ -177,12 +177,12 @@ func (w *leaseWorld) arrive() {
 }
 
 // rotate adds a second key, makes the other one primary, or drops it once it has no records.
-func (w *leaseWorld) rotate() {
+func (w *leaseSimulation) rotate() {
 	ring := w.table.Ring()
 	next, err := ring.Add(Key{7, ring.last})
 	if other := ring.keys[1-ring.primary&1]; err != nil {
 		next, err = ring.Use(other.key.ID())
-		if len(w.late) == 0 && w.table.LiveUntil(other.number) < unixSeconds(w.now) {
+		if len(w.queued) == 0 && w.table.LiveUntil(other.number) < unixSeconds(w.now) {
 			next, err = ring.Drop(other.key.ID())
 		}
 	}
@@ -195,10 +195,10 @@ func (w *leaseWorld) rotate() {
 }
 
 // step makes one random change: to the records, the tokens, the time, the policy or the fingerprint keys.
-func (w *leaseWorld) step() {
+func (w *leaseSimulation) step() {
 	switch n := w.IntN(100); {
-	case len(w.late) > 0 && w.IntN(10) < 8:
-		w.arrive()
+	case len(w.queued) > 0 && w.IntN(10) < 8:
+		w.deliverRecord()
 	case n < 30:
 		w.write()
 	case n < 60:
@@ -220,21 +220,21 @@ func (w *leaseWorld) step() {
 
 // A library that obeys leases and the invalidation log always returns the verdict that the table would give. The test
 // compares the two after every merged record and every step of time in random simulations.
-func TestLeaseModel(t *testing.T) {
+func TestCachedVerdictsAlwaysMatchTheTable(t *testing.T) {
 	hits := map[Status]int{}       // cache hits, by verdict
 	flipped := map[[2]Status]int{} // verdicts that changed during their lease, by old and new status
 	for seed := range uint64(30) {
-		w := &leaseWorld{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
+		w := &leaseSimulation{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
 		w.table = newTable(t, w.policy())
 		w.kinds = w.Perm(writeKinds)[:1+w.IntN(3)]
 		for range 10 {
 			w.tokens = append(w.tokens, w.newToken())
 		}
 
-		l := newLibrary(w.table)
+		l := newCachingLibrary(w.table)
 		for step := range 500 {
 			w.step()
-			maps.DeleteFunc(l.verdicts, func(c *Claims, _ remembered) bool {
+			maps.DeleteFunc(l.verdicts, func(c *Claims, _ cachedVerdict) bool {
 				return !slices.Contains(w.tokens, c)
 			})
 			for i, c := range w.tokens {
@@ -275,7 +275,7 @@ func TestLeaseModel(t *testing.T) {
 
 // A lease ends after five minutes, at the token's exp, or when a record that decides the verdict expires, whichever
 // comes first. An Unknown or outdated verdict gets no lease.
-func TestLeaseEnds(t *testing.T) {
+func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 	table := newTable(t, Policy{})
 	user := func(name string, exp int64) *Claims {
 		return token(t, t0-minute, map[string]any{"iss": "i", "sub": name, "sid": "s", "exp": exp / 1000})

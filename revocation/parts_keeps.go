@@ -12,25 +12,25 @@ func (r *partReader) appendCutoff(list []Revocation, cutoff *Revocation, exempti
 		for i := range exemptions {
 			matches[i] = exemptions[i].Match
 		}
-		listID = idOf(matches...)
+		listID = matchSetID(matches...)
 	}
 	for i := range exemptions {
-		list = append(list, exemptions[i].partAt(pathMember.to(listID), cutoff.Value, true))
+		list = append(list, exemptions[i].partAt(pathListMember.to(listID), cutoff.Value, true))
 	}
 
 	// A stored cutoff from a release without parts enters the trie as one without exemptions, unless this write repeats
 	// an exemption that it had.
-	earlier, ok := r.withoutParts(cutoff)
-	if ok && !r.keepsAgain(exemptions, earlier.Value) {
-		list = earlier.appendNumber(list, pathCutoffs, 0, earlier.Value)
+	earlier, ok := r.storedWithoutParts(cutoff)
+	if ok && !r.hasStoredExemption(exemptions, earlier.Value) {
+		list = earlier.appendTrieEntry(list, pathCutoffs, 0, earlier.Value)
 	}
-	return cutoff.appendNumber(list, pathCutoffs, listID, cutoff.Value)
+	return cutoff.appendTrieEntry(list, pathCutoffs, listID, cutoff.Value)
 }
 
 // storedWithoutParts returns the stored record for a cutoff if its trie is empty, which means that a release without
 // parts wrote it. The first write with parts must add that record to the trie, because the merge may overwrite its
 // value.
-func (r *partReader) withoutParts(rev *Revocation) (earlier Revocation, ok bool) {
+func (r *partReader) storedWithoutParts(rev *Revocation) (earlier Revocation, ok bool) {
 	t := r.check.table
 	now := int64(r.check.now) * 1000
 	rec, ok := t.Get(t.Record(*rev).Fingerprint, now)
@@ -44,7 +44,7 @@ func (r *partReader) withoutParts(rev *Revocation) (earlier Revocation, ok bool)
 }
 
 // hasStoredExemption reports whether one of the exemptions is stored already, for this cutoff or a later one.
-func (r *partReader) keepsAgain(exemptions []Revocation, cutoff int64) bool {
+func (r *partReader) hasStoredExemption(exemptions []Revocation, cutoff int64) bool {
 	t := r.check.table
 	now := int64(r.check.now) * 1000
 	for _, exemption := range exemptions {
@@ -58,7 +58,7 @@ func (r *partReader) keepsAgain(exemptions []Revocation, cutoff int64) bool {
 // isExempt reports whether the token is exempt from all cutoffs that were merged into r. If an earlier cutoff does not
 // exempt it, isExempt sets r.Value to that cutoff. If sure is false, exempt may be wrong.
 func (p *Pending) kept(r *Record, q *probe) (exempt, sure bool) {
-	exempt, sure = p.keptByLatest(q, r.Value)
+	exempt, sure = p.isExemptFromLatest(q, r.Value)
 	if !exempt && sure || p.snapshot.parts == nil {
 		return exempt, sure
 	}
@@ -70,7 +70,7 @@ func (p *Pending) kept(r *Record, q *probe) (exempt, sure bool) {
 		if !ok {
 			break
 		}
-		if !p.member(&reader, q, listID, cutoff) && !reader.uncertain && !reader.exhausted() {
+		if !p.isInExemptionList(&reader, q, listID, cutoff) && !reader.uncertain && !reader.exhausted() {
 			r.Value = cutoff
 			return false, true
 		}
@@ -85,7 +85,7 @@ func (p *Pending) kept(r *Record, q *probe) (exempt, sure bool) {
 // isExemptFromLatest reports whether the token has an exemption from the latest cutoff, threshold. The exemption must
 // belong to the same shape and values, and its own cutoff must not be lower. If sure is false, there may be an
 // exemption that p.rest could not confirm.
-func (p *Pending) keptByLatest(q *probe, threshold int64) (exempt, sure bool) {
+func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bool) {
 	sure = true
 	for _, exemptionShape := range q.step.shape.keeps {
 		for i := range exemptionShape.classes { // one for each fingerprint key
@@ -110,11 +110,11 @@ func (p *Pending) keptByLatest(q *probe, threshold int64) (exempt, sure bool) {
 
 // isInExemptionList reports whether the list of exemptions with the given id exempts the token from cutoff. It reads
 // all candidates even after a hit, so that the [Rest] learns all needed records in one pass.
-func (p *Pending) member(r *partReader, q *probe, id uint64, cutoff int64) (found bool) {
+func (p *Pending) isInExemptionList(r *partReader, q *probe, id uint64, cutoff int64) (found bool) {
 	for _, exemptionShape := range q.step.shape.keeps {
 		if e := exemptionShape.findClass(ClassKeep, q.step.slot); e != nil && id != 0 {
 			f, ok := exemptionShape.fingerprint(e, p.claims, q.elem)
-			found = ok && r.time(parent{f.xor(e.tweak), e.tweak.Hi}, pathMember.to(id)) >= cutoff || found
+			found = ok && r.timeAt(parent{f.xor(e.tweak), e.tweak.Hi}, pathListMember.to(id)) >= cutoff || found
 		}
 	}
 	return found

@@ -48,7 +48,7 @@ func openable(names []string) (mask uint) {
 func markable(names []string) bool { return len(names) > 1 && openable(names) != 0 }
 
 // withWildcards returns a copy of r in which the claims selected by the bit mask have the value wildcard.
-func (r *Revocation) leftOpen(mask uint, wildcard Value) *Revocation {
+func (r *Revocation) withWildcards(mask uint, wildcard Value) *Revocation {
 	entry := *r
 	entry.Match.claims = slices.Clone(r.Match.claims)
 	for i := range entry.Match.claims {
@@ -61,7 +61,7 @@ func (r *Revocation) leftOpen(mask uint, wildcard Value) *Revocation {
 
 // appendIndexEntries appends the wildcard index entries of rev. scope has the claims that the writer's credential is
 // scoped to.
-func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Match, wall int64) []Revocation {
+func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, within Match, wall int64) []Revocation {
 	if rev.stored != nil { // only the hash is known; the existing entries last as long as the record
 		return list
 	}
@@ -76,7 +76,7 @@ func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Ma
 		may := openable(names)
 		for set := may; set != 0; set = (set - 1) & may {
 			if set != all {
-				list = append(list, rev.leftOpen(set, unusable).partAt(pathMarker, 0, false))
+				list = append(list, rev.withWildcards(set, unusable).partAt(pathWildcard, 0, false))
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Ma
 	}
 	for set := granted; set != 0; set = (set - 1) & granted {
 		if set != all {
-			list = r.appendNarrowed(list, rev, set, wall)
+			list = r.appendScopeEntry(list, rev, set, wall)
 		}
 	}
 	return list
@@ -104,47 +104,47 @@ func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Ma
 
 // appendScopeEntry appends the index entry for lookups that lack the claims selected by the bit mask. [Table.Narrowed]
 // reads it.
-func (r *partReader) appendNarrowed(list []Revocation, rev *Revocation, mask uint, wall int64) []Revocation {
-	entry := rev.leftOpen(mask, missing)
+func (r *partReader) appendScopeEntry(list []Revocation, rev *Revocation, mask uint, wall int64) []Revocation {
+	entry := rev.withWildcards(mask, missing)
 	switch rev.Class {
 	case ClassIssuedBefore:
-		return entry.appendNumber(list, pathStamps, 0, rev.Value)
+		return entry.appendTrieEntry(list, pathStamps, 0, rev.Value)
 	case ClassBlock, ClassUnblock:
 	default:
 		r.outliveWithdrawal(entry)
-		return entry.appendNumber(list, pathStamps, 0, 0)
+		return entry.appendTrieEntry(list, pathStamps, 0, 0)
 	}
 
 	// Writers with different scopes share the entry, so each block has its own id in it, which only the matching
 	// unblock lifts. Find the time at which this block was last written.
 	of := r.check.snapshot.parents(entry)
-	id := idOf(rev.Match)
+	id := matchSetID(rev.Match)
 	stamp := int64(noPart)
-	at := entry.appendNumber(nil, pathStamps, id, 0)[0].part.path // the leaf for id
+	at := entry.appendTrieEntry(nil, pathStamps, id, 0)[0].part.path // the leaf for id
 	for _, underKey := range of {
-		stamp = max(stamp, r.time(underKey, at))
+		stamp = max(stamp, r.timeAt(underKey, at))
 	}
 
 	switch {
 	case rev.Class == ClassBlock:
-		stamp = max(wall, stamp+1, r.lifted(&of, id))
+		stamp = max(wall, stamp+1, r.liftedAt(&of, id))
 		list = append(list, entry.partAt(pathBlock.to(id).to(uint64(stamp)), stamp, false))
-		return entry.appendNumber(list, pathStamps, id, stamp)
+		return entry.appendTrieEntry(list, pathStamps, id, stamp)
 	case stamp != noPart: // an unblock, and there is a block to lift
-		return append(list, entry.lift(r.check.table, id, stamp+1, wall))
+		return append(list, entry.tombstone(r.check.table, id, stamp+1, wall))
 	}
 	return list
 }
 
 // hasBlockInForce reports whether an index entry lists a block that is neither lifted nor expired. It also returns true
 // if the lookup limit is reached.
-func (r *partReader) blocked(of *parents, slot uint8) bool {
+func (r *partReader) hasBlockInForce(of *parents, slot uint8) bool {
 	for it := iterateTrie(of[slot], pathStamps, 0); ; {
 		id, stamp, ok := it.next(r)
 		if !ok {
 			return r.exhausted()
 		}
-		if stamp >= r.lifted(of, id) && r.time(of[slot], pathBlock.to(id).to(uint64(stamp))) != noPart {
+		if stamp >= r.liftedAt(of, id) && r.timeAt(of[slot], pathBlock.to(id).to(uint64(stamp))) != noPart {
 			return true
 		}
 	}
@@ -176,7 +176,7 @@ func (p *Pending) noteUncomparable(s *step) {
 	}
 
 	reader := partReader{check: p}
-	if reader.time(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathMarker) != noPart {
+	if reader.timeAt(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
 		p.cause = CauseClaim
 		p.undecided = p.undecided || reader.uncertain
 	}
@@ -222,19 +222,19 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 		of := snap.parentsOf(&s.shape.starts, values, s.tweak)
 		switch s.class {
 		case ClassIssuedBefore:
-			if reader.time(of[s.slot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issued(c), noPart) {
+			if reader.timeAt(of[s.slot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issued(c), noPart) {
 				return true
 			}
 		case ClassBlock:
-			if reader.blocked(&of, s.slot) {
+			if reader.hasBlockInForce(&of, s.slot) {
 				return true
 			}
 		default:
-			time, expires := reader.part(of[s.slot], pathStamps.to(0))
+			time, expires := reader.read(of[s.slot], pathStamps.to(0))
 			if time == noPart {
 				continue
 			}
-			cutoff, ok := reader.reopened(of[s.slot], expires)
+			cutoff, ok := reader.reopenedCutoff(of[s.slot], expires)
 			if !ok || snap.policy.settings(c.Issuer()).issued(c) < cutoff {
 				return true
 			}

@@ -25,11 +25,11 @@ const flagReopened = 1 << 9
 
 // DeniesID reports whether the rule denies a session or a jti that later logins can have too. [Withdraw] turns it into
 // a cutoff. For revokd's own packages only.
-func (r Rule) DeniesID() bool { return r.Shape != nil && reopenable(r.Shape, r.Class) }
+func (r Rule) DeniesID() bool { return r.Shape != nil && isReopenable(r.Shape, r.Class) }
 
 // isReopenable reports whether rules of this shape and class deny an id that a later login can have too. That excludes
 // signing keys, and rules that pin one token by its hash or its times.
-func reopenable(s *Shape, c Class) bool {
+func isReopenable(s *Shape, c Class) bool {
 	return c == ClassDeny && !withdrawable(s, c) && !slices.ContainsFunc(s.Names, func(name string) bool {
 		return name != "jti" && namesToken(name) || name == IAT || name == "exp"
 	})
@@ -37,8 +37,8 @@ func reopenable(s *Shape, c Class) bool {
 
 // reopenedCutoff returns the cutoff that has replaced a deny, or its wildcard index entry, whose expiry is expires. ok
 // is false if the deny was never withdrawn, or was written again afterwards.
-func (r *partReader) reopened(of parent, expires uint32) (cutoff int64, ok bool) {
-	cutoff, withdrawnExpiry := r.part(of, pathReopened)
+func (r *partReader) reopenedCutoff(of parent, expires uint32) (cutoff int64, ok bool) {
+	cutoff, withdrawnExpiry := r.read(of, pathReopened)
 	return cutoff, expires <= withdrawnExpiry
 }
 
@@ -46,7 +46,7 @@ func (r *partReader) reopened(of parent, expires uint32) (cutoff int64, ok bool)
 // than the withdrawal, it changes r into that cutoff, for the verdict to report.
 func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result {
 	reader := partReader{check: p}
-	cutoff, ok := reader.reopened(p.parents(q)[q.step.slot], r.ExpiresAt)
+	cutoff, ok := reader.reopenedCutoff(p.parents(q)[q.step.slot], r.ExpiresAt)
 	switch {
 	case reader.uncertain, ok && p.issued >= cutoff && holding == Doubtful:
 		p.undecided = true
@@ -61,7 +61,7 @@ func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result 
 
 // admitsUndated reports whether rec has been withdrawn for undated tokens, and not been written again.
 func (r *partReader) admitsUndated(of parent, rec *Record) bool {
-	withdrawnValue, withdrawnExpiry := r.part(of, pathUndated)
+	withdrawnValue, withdrawnExpiry := r.read(of, pathUndated)
 	return rec.Value <= withdrawnValue && rec.ExpiresAt <= withdrawnExpiry
 }
 
@@ -69,20 +69,20 @@ func (r *partReader) admitsUndated(of parent, rec *Record) bool {
 // that the withdrawal does not apply to it.
 func (r *partReader) outliveWithdrawal(rev *Revocation) {
 	for _, of := range r.check.snapshot.parents(rev) {
-		_, withdrawnExpiry := r.part(of, pathReopened)
+		_, withdrawnExpiry := r.read(of, pathReopened)
 		rev.ExpiresAt = max(rev.ExpiresAt, withdrawnExpiry+1)
 	}
 }
 
 // overrideWithdrawals raises the expiry of the plan's denies and cutoffs, so that they count in spite of earlier
 // withdrawals. token is that of the request, or nil.
-func (t *Table) denyAgain(plan *Plan, token *Claims, now int64) {
+func (t *Table) overrideWithdrawals(plan *Plan, token *Claims, now int64) {
 	for i := range plan.Revocations {
 		rev := &plan.Revocations[i]
 		if t.reopened.Load() && (rev.Class == ClassDeny || rev.Class == ClassIssuedBefore) {
 			t.reader(now).outliveWithdrawal(rev)
 		}
-		if token == nil || !reopenable(&rev.Shape, rev.Class) {
+		if token == nil || !isReopenable(&rev.Shape, rev.Class) {
 			continue
 		}
 
@@ -102,7 +102,7 @@ func (t *Table) denyAgain(plan *Plan, token *Claims, now int64) {
 func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	p := t.Policy()
 	reader := t.reader(now)
-	l := p.loginOf(r, plan.Main())
+	l := p.rejectedLoginOf(r, plan.Main())
 
 	// The cutoff that replaces the denies is at the current time, and must still revoke the token of the request.
 	cutoff := wall + p.skew(r.Match).Milliseconds()
@@ -118,7 +118,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	var shapes []string
 	for _, s := range reader.check.snapshot.shapes {
 		i := slices.IndexFunc(s.classes, func(e shapeClass) bool {
-			return l.withdraws(&s.Shape, e.class) && e.horizon.Load() >= unixSeconds(now)
+			return l.shouldWithdraw(&s.Shape, e.class) && e.horizon.Load() >= unixSeconds(now)
 		})
 		if i < 0 {
 			continue
@@ -127,8 +127,8 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 		// If the request lacks a claim of this shape, such as the tenant, its rules cannot be looked up. Refuse the
 		// request if one of them may still reject the login.
 		matches, lacking := l.matches(s)
-		if lacking != nil && r.Token == nil && l.names(s, lacking) &&
-			!t.RulesOut(claimsOf(matches[0]), s.Names, s.classes[i].class, now) {
+		if lacking != nil && r.Token == nil && l.hasIDsOf(s, lacking) &&
+			!t.RulesOut(claimsFromMatches(matches[0]), s.Names, s.classes[i].class, now) {
 			return &FieldError{Field: "match." + lacking[0], Kind: "missing", Limit: "this id may be denied together " +
 				"with this claim: name it too (--user, --tenant, --issuer or --match), or pass a rejected token"}
 		}
@@ -136,7 +136,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 			continue
 		}
 
-		for _, rule := range reader.rulesOf(matches, s.Shape, s.classes[i].class, l.undated) {
+		for _, rule := range reader.rulesToReopen(matches, s.Shape, s.classes[i].class, l.undated) {
 			parts = reader.appendReopening(parts, &rule, cutoff)
 			rules = append(rules, rule)
 			if l.undated {
@@ -188,12 +188,12 @@ func describeShape(s *Shape) string {
 // rulesToReopen returns the stored rules for all equivalent forms of the matches, each under the fingerprint key that
 // it is stored with. It leaves out rules that are withdrawn already. If undated is set, a rule counts as withdrawn only
 // if it also admits undated tokens.
-func (r *partReader) rulesOf(matches []Match, shape Shape, class Class, undated bool) (list []Revocation) {
+func (r *partReader) rulesToReopen(matches []Match, shape Shape, class Class, undated bool) (list []Revocation) {
 	for _, m := range matches {
 		for _, m := range r.check.snapshot.policy.spellings(nil, m) {
 			for _, of := range r.check.snapshot.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
 				rec, found := r.check.table.Get(of.base.xor(shape.Tweak(class)), int64(r.check.now)*1000)
-				_, isWithdrawn := r.reopened(of, rec.ExpiresAt)
+				_, isWithdrawn := r.reopenedCutoff(of, rec.ExpiresAt)
 				isWithdrawn = isWithdrawn && (!undated || r.admitsUndated(of, &rec))
 
 				listed := slices.ContainsFunc(list, func(o Revocation) bool { return o.stored.base == of.base })
@@ -217,10 +217,10 @@ func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff
 
 	// The writer's scope is not known, so look for an entry under every subset of the claims.
 	for subset := uint(1); subset < 1<<len(rule.Shape.Names); subset++ {
-		entry := rule.leftOpen(subset, missing)
+		entry := rule.withWildcards(subset, missing)
 		entry.stored = nil
 		of := r.check.snapshot.parents(entry)[key&1]
-		if time, expires := r.part(of, pathStamps.to(0)); time != noPart {
+		if time, expires := r.read(of, pathStamps.to(0)); time != noPart {
 			entry.stored = &stored{of.base, uint16(key)}
 			entry.ExpiresAt = expires
 			list = append(list, entry.partAt(pathReopened, cutoff, false))
@@ -230,18 +230,18 @@ func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff
 }
 
 // rejectedLogin is what a withdrawal knows about the tokens that it is to admit again.
-type login struct {
-	claims   *Claims   // of the request's token, or else of its matches
-	settings *Settings // of the tokens' issuer
-	family   string    // the session id by which Rotate denies the tokens; may be empty
-	undated  bool      // the tokens have no time of issue
-	repeats  bool      // see [Policy.TokenRepeats]
-	cutoff   *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
+type rejectedLogin struct {
+	claims      *Claims   // of the request's token, or else of its matches
+	settings    *Settings // of the tokens' issuer
+	family      string    // the session id by which Rotate denies the tokens; may be empty
+	undated     bool      // the tokens have no time of issue
+	idRepeats   bool      // see [Policy.TokenRepeats]
+	cutoffShape *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
 }
 
 // rejectedLoginOf returns the login that the withdrawal r is about. main is what a revocation of r.Match would write.
-func (p *Policy) loginOf(r *Request, main Revocation) login {
-	c := cmp.Or(r.Token, claimsOf(append(slices.Clip(r.Also), r.Match)...))
+func (p *Policy) rejectedLoginOf(r *Request, main Revocation) rejectedLogin {
+	c := cmp.Or(r.Token, claimsFromMatches(append(slices.Clip(r.Also), r.Match)...))
 
 	// Supply a missing issuer: the empty one for a token, and for a match the only configured one.
 	if names := p.IssuerNames(); c.known[placeIssuer].kind == KindMissing {
@@ -259,36 +259,36 @@ func (p *Policy) loginOf(r *Request, main Revocation) login {
 		refresh.Session = ""
 	}
 
-	l := login{claims: c, settings: p.settings(c.Issuer()), family: refresh.Session}
+	l := rejectedLogin{claims: c, settings: p.settings(c.Issuer()), family: refresh.Session}
 	if r.Token != nil {
 		l.undated = l.settings.issued(c) == unknownTime
-		l.repeats = p.TokenRepeats(c)
+		l.idRepeats = p.TokenRepeats(c)
 	} else if main.Class == ClassIssuedBefore {
 		l.undated = true
-		l.cutoff = &main.Shape
+		l.cutoffShape = &main.Shape
 	}
 	return l
 }
 
 // shouldWithdraw reports whether rules of this shape and class are to be withdrawn if they match the login.
-func (l *login) withdraws(s *Shape, c Class) bool {
+func (l *rejectedLogin) shouldWithdraw(s *Shape, c Class) bool {
 	switch {
-	case l.cutoff != nil: // the withdrawal for a user must leave the cutoffs of the tenant and the issuer alone
-		return c == ClassIssuedBefore && !shadow(s, c) &&
-			narrowness(s) == narrowness(l.cutoff)
+	case l.cutoffShape != nil: // the withdrawal for a user must leave the cutoffs of the tenant and the issuer alone
+		return c == ClassIssuedBefore && !isNoKIDRule(s, c) &&
+			countNonIssuerClaims(s) == countNonIssuerClaims(l.cutoffShape)
 	case c == ClassIssuedBefore:
-		return l.undated && !shadow(s, c)
+		return l.undated && !isNoKIDRule(s, c)
 	}
-	return reopenable(s, c) || l.repeats && c == ClassDeny && !withdrawable(s, c)
+	return isReopenable(s, c) || l.idRepeats && c == ClassDeny && !withdrawable(s, c)
 }
 
-// narrowness counts the claims of s besides the issuer.
-func narrowness(s *Shape) int {
+// countNonIssuerClaims counts the claims of s besides the issuer.
+func countNonIssuerClaims(s *Shape) int {
 	return len(slices.DeleteFunc(slices.Clone(s.Names), func(name string) bool { return name == "iss" }))
 }
 
 // claimsFromMatches returns the claims of a token that has the values of all the matches.
-func claimsOf(matches ...Match) *Claims {
+func claimsFromMatches(matches ...Match) *Claims {
 	c := new(Claims)
 	for _, m := range matches {
 		for _, claim := range m.claims {
@@ -299,21 +299,21 @@ func claimsOf(matches ...Match) *Claims {
 }
 
 // isSessionClaim reports whether name is sid or the session claim that is configured for the login's issuer.
-func (l *login) isSession(name string) bool {
+func (l *rejectedLogin) isSessionClaim(name string) bool {
 	return name == DefaultSessionClaim || name == l.settings.SessionClaim
 }
 
 // hasIDsOf reports whether s names an id, and none of its ids is among the claims that the login lacks. An id is a jti
 // or a session. For a cutoff, all claims but the issuer count as ids.
-func (l *login) names(s *shape, lacking []string) bool {
+func (l *rejectedLogin) hasIDsOf(s *shape, lacking []string) bool {
 	isID := func(name string) bool {
-		return name == "jti" || l.isSession(name) || l.cutoff != nil && name != "iss"
+		return name == "jti" || l.isSessionClaim(name) || l.cutoffShape != nil && name != "iss"
 	}
 	return slices.ContainsFunc(s.Names, isID) && !slices.ContainsFunc(lacking, isID)
 }
 
 // matches returns every combination of the login's values for the claims of s, and the claims that it lacks.
-func (l *login) matches(s *shape) (list []Match, lacking []string) {
+func (l *rejectedLogin) matches(s *shape) (list []Match, lacking []string) {
 	list = []Match{{}}
 	for i, name := range s.Names {
 		var longer []Match
@@ -333,7 +333,7 @@ func (l *login) matches(s *shape) (list []Match, lacking []string) {
 
 // values returns all values of the claim n under which a rule for the login may be stored. Checks by token, by claims
 // and by id each look up different ones.
-func (l *login) values(n *claimName) []Value {
+func (l *rejectedLogin) values(n *claimName) []Value {
 	c := l.claims
 	v := c.value(n)
 	switch place, rank := fallbackFor(n.name); {
@@ -345,7 +345,7 @@ func (l *login) values(n *claimName) []Value {
 		return []Value{givenIDs, givenSome, givenClaims}
 	case n.known == placeTimes, n.known == placeMaybe:
 		return []Value{*c.bothTimes()}
-	case l.isSession(n.name) && l.family != "":
+	case l.isSessionClaim(n.name) && l.family != "":
 		return []Value{*v, String(l.family)}
 	case v.kind == KindArray:
 		return slices.Clone(c.elements(v))

@@ -10,9 +10,9 @@ import (
 
 // Withdrawing the deny of a session or jti turns it into a cutoff, and a later deny counts in full again, whatever its
 // expiry. The test alternates both at random on two nodes, which may write under different fingerprint keys.
-func TestReopenInTurns(t *testing.T) {
+func TestDeniesAndWithdrawalsOfAnIDCanAlternate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		nodes := twoReplicas(t)
+		nodes := twoNodes(t)
 		id := rapid.SampledFrom([]string{"sid", "jti"}).Draw(t, "claim")
 		m := match(t, "iss=a,"+id+"=41")
 
@@ -25,7 +25,7 @@ func TestReopenInTurns(t *testing.T) {
 				nodes[writer].do(t, Request{Match: m, ExpiresAt: expires}, now)
 				denied = true
 			} else {
-				_, err := nodes[writer].try(t, Request{Action: Withdraw, Match: m}, now)
+				_, err := nodes[writer].tryWrite(t, Request{Action: Withdraw, Match: m}, now)
 				if denied && err != nil {
 					t.Fatalf("Spell(withdraw a deny) = %v, want no error", err)
 				}
@@ -39,7 +39,7 @@ func TestReopenInTurns(t *testing.T) {
 			}
 
 			// The other node must agree with the model.
-			nodes[1-writer].learn(t, nodes[writer], rapid.Uint64().Draw(t, "order"))
+			nodes[1-writer].syncFrom(t, nodes[writer], rapid.Uint64().Draw(t, "order"))
 			for _, iat := range []int64{now - 301, now - 1, now} {
 				want := Active
 				if denied || iat < cutoff {
@@ -56,14 +56,14 @@ func TestReopenInTurns(t *testing.T) {
 
 // A new deny wins over a withdrawal that its node has not seen yet. Otherwise a logout during a partition would be
 // lost.
-func TestReopenLosesToConcurrentDeny(t *testing.T) {
+func TestConcurrentDenyWinsOverWithdrawal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, m := twoReplicas(t), match(t, "iss=a,jti=x")
+		nodes, m := twoNodes(t), match(t, "iss=a,jti=x")
 		later := token(t, t0+1500, map[string]any{"iss": "a", "jti": "x"})
 
 		// Both nodes have the deny, but only node 0 has its withdrawal.
 		nodes[0].do(t, Request{Match: m}, t0)
-		nodes[1].learn(t, nodes[0], 0)
+		nodes[1].syncFrom(t, nodes[0], 0)
 		nodes[0].do(t, Request{Action: Withdraw, Match: m}, t0+1000)
 
 		// Node 1 denies the id again.
@@ -73,14 +73,14 @@ func TestReopenLosesToConcurrentDeny(t *testing.T) {
 		}
 		nodes[1].do(t, again, t0+2000)
 
-		nodes[0].learn(t, nodes[1], 0)
+		nodes[0].syncFrom(t, nodes[1], 0)
 		wantStatus(t, "the later token", nodes[0].Check(later, t0), Revoked)
 	})
 }
 
 // A withdrawal finds all denies that reject a login, whether a logout, a detected reuse or a plain request wrote them,
 // and whether it is given a token or ids. Afterwards the old token stays revoked and the next one is accepted.
-func TestReopenFindsEveryDeny(t *testing.T) {
+func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 	const none = "" // only the token names the rule
 	logout := func(p *Policy, c *Claims) []Request { return p.LogoutSession(c, false) }
 	deny := func(text string) func(*Policy, *Claims) []Request {
@@ -128,7 +128,7 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 					t.Fatalf("%s: SpellFor: %v", name, err)
 				}
 				for _, rev := range plan.Revocations {
-					n.merge(t, shaped{n.Record(rev), rev.Shape})
+					n.merge(t, shapedRecord{n.Record(rev), rev.Shape})
 				}
 			}
 			written := n.log
@@ -148,7 +148,7 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 				got, _ := n.Get(w.Fingerprint, t0)
 				if w.Class == ClassDeny && (got.Flags&flagReopened == 0 || got.ExpiresAt != w.ExpiresAt) {
 					t.Errorf("%s, by token %t: the deny of %s = %+v, want flagReopened and ExpiresAt %d",
-						name, byToken, w.of, got, w.ExpiresAt)
+						name, byToken, w.shape, got, w.ExpiresAt)
 				}
 			}
 			wantStatus(t, name+": old", n.CheckRefresh(refresh(n.Policy(), old), t0), Revoked)
@@ -163,7 +163,7 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 
 // The withdrawal of a deny that a tenant's credential wrote must name that tenant. It then also applies to lookups
 // without a tenant, but does not hide a later deny by another tenant.
-func TestReopenScopedDeny(t *testing.T) {
+func TestWithdrawalOfScopedDenyAppliesToItsTenantOnly(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
 	deny := func(tenant string, expires int64) {
 		scope := match(t, "tenant_id="+tenant)
@@ -173,7 +173,7 @@ func TestReopenScopedDeny(t *testing.T) {
 
 	deny("x", 0)
 	n.do(t, Request{Match: match(t, "iss=a,sid=s")}, t0)
-	_, err := n.try(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s")}, t0+1000)
+	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s")}, t0+1000)
 	wantField(t, err, "match.tenant_id", "missing")
 
 	n.do(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s,tenant_id=x")}, t0+1000)
@@ -192,11 +192,12 @@ func TestReopenScopedDeny(t *testing.T) {
 
 // Reopening an id tells new logins from old ones by iat. So a withdrawal by a token whose iat is in the future is
 // refused, and after a withdrawal by id a token without iat stays revoked.
-func TestReopenNeedsTheTimeOfIssue(t *testing.T) {
+func TestReopeningAnIDNeedsTheTimeOfIssue(t *testing.T) {
 	n, m := &replica{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	n.do(t, Request{Match: m}, t0)
 
-	_, err := n.try(t, Request{Action: Withdraw, Match: m, Token: token(t, t0+30_000, map[string]any{"sid": "s"})}, t0)
+	future := token(t, t0+30_000, map[string]any{"sid": "s"})
+	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: m, Token: future}, t0)
 	wantField(t, err, "token", "not_allowed")
 
 	n.do(t, Request{Action: Withdraw, Match: m}, t0)
@@ -204,23 +205,23 @@ func TestReopenNeedsTheTimeOfIssue(t *testing.T) {
 }
 
 // acceptsUndated is a policy that accepts tokens with exp but without iat.
-var takesUndated = Policy{Default: Settings{OneDate: true}}
+var acceptsUndated = Policy{Default: Settings{OneDate: true}}
 
 // undatedToken returns the claims of a token without iat. more has further JSON members, each with a leading comma.
-func undated(t testing_, user, more string) *Claims {
+func undatedToken(t testing_, user, more string) *Claims {
 	return claims(t, `{"iss":"a","exp":`+milliseconds(t0+hour)+`,"sub":"`+user+`"`+more+`}`)
 }
 
 // Withdrawing a user's cutoff admits tokens without iat until the next cutoff, even a backdated one, and changes
 // nothing for tokens with iat. The test alternates both at random on two nodes, which may write under different
 // fingerprint keys.
-func TestAdmitUndatedInTurns(t *testing.T) {
+func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		nodes := twoReplicas(t)
+		nodes := twoNodes(t)
 		m := match(t, "iss=a,sub=41")
-		withoutIAT := undated(t, "41", `,"jti":"k"`)
+		withoutIAT := undatedToken(t, "41", `,"jti":"k"`)
 		for i, n := range nodes {
-			nodes[i] = &replica{Table: ringTable(t, n.Ring(), takesUndated)}
+			nodes[i] = &replica{Table: ringTable(t, n.Ring(), acceptsUndated)}
 		}
 
 		// The model: whether tokens without iat are revoked, and the latest cutoff.
@@ -234,7 +235,7 @@ func TestAdmitUndatedInTurns(t *testing.T) {
 				cutoff = max(cutoff, at)
 			} else {
 				token := rapid.SampledFrom([]*Claims{nil, withoutIAT}).Draw(t, "token")
-				_, err := nodes[writer].try(t, Request{Action: Withdraw, Match: m, Token: token}, now)
+				_, err := nodes[writer].tryWrite(t, Request{Action: Withdraw, Match: m, Token: token}, now)
 				if denied && err != nil {
 					t.Fatalf("Spell(withdraw a cutoff) = %v, want no error", err)
 				}
@@ -245,7 +246,7 @@ func TestAdmitUndatedInTurns(t *testing.T) {
 			}
 
 			// The other node must agree with the model.
-			nodes[1-writer].learn(t, nodes[writer], rapid.Uint64().Draw(t, "order"))
+			nodes[1-writer].syncFrom(t, nodes[writer], rapid.Uint64().Draw(t, "order"))
 			if got := nodes[1-writer].status(t, withoutIAT); got == Unknown || (got == Revoked) != denied {
 				t.Fatalf("Check(without iat) after the write at t0%+d = %s, want revoked: %t", now-t0, got, denied)
 			}
@@ -262,35 +263,35 @@ func TestAdmitUndatedInTurns(t *testing.T) {
 
 // A logout revokes tokens without iat again even if its node has not heard of the withdrawal, or runs a release that
 // does not know such withdrawals.
-func TestAdmitUndatedLosesToConcurrentLogout(t *testing.T) {
-	here, there := &replica{Table: newTable(t, takesUndated)}, &replica{Table: newTable(t, takesUndated)}
+func TestConcurrentLogoutRevokesUndatedTokensAgain(t *testing.T) {
+	here, there := &replica{Table: newTable(t, acceptsUndated)}, &replica{Table: newTable(t, acceptsUndated)}
 	m := match(t, "iss=a,sub=ann")
 	here.do(t, Request{Match: m}, t0+1)
-	there.learn(t, here, 0)
+	there.syncFrom(t, here, 0)
 
 	here.do(t, Request{Action: Withdraw, Match: m}, t0+5)
 	there.do(t, Request{Match: m}, t0+2) // in the same second, so the expiry stays
-	here.learn(t, there, 0)
-	wantStatus(t, "the token without iat", here.Check(undated(t, "ann", ""), t0), Revoked)
+	here.syncFrom(t, there, 0)
+	wantStatus(t, "the token without iat", here.Check(undatedToken(t, "ann", ""), t0), Revoked)
 }
 
 // Admitting one user's tokens without iat does not lift the rules for a single token, another user, a tenant, a client
 // or the issuer.
-func TestAdmitUndatedLeavesOtherRules(t *testing.T) {
+func TestAdmittingUndatedTokensLeavesOtherRules(t *testing.T) {
 	const id = `,"jti":"6f1c2a9e1b7d4c3a"`
 	for rule, rejected := range map[string]*Claims{
-		"iss=a,jti=stolen":           undated(t, "ann", `,"jti":"stolen"`),
-		"iss=a,sub=bob":              undated(t, "bob", id),
-		"iss=a,tenant_id=t":          undated(t, "ann", id+`,"tenant_id":"t"`),
-		"iss=a,sub=ann,client_id=ci": undated(t, "ann", id+`,"client_id":"ci"`),
-		"iss=a":                      undated(t, "ann", id),
+		"iss=a,jti=stolen":           undatedToken(t, "ann", `,"jti":"stolen"`),
+		"iss=a,sub=bob":              undatedToken(t, "bob", id),
+		"iss=a,tenant_id=t":          undatedToken(t, "ann", id+`,"tenant_id":"t"`),
+		"iss=a,sub=ann,client_id=ci": undatedToken(t, "ann", id+`,"client_id":"ci"`),
+		"iss=a":                      undatedToken(t, "ann", id),
 	} {
-		for _, token := range []*Claims{nil, undated(t, "ann", id)} {
+		for _, token := range []*Claims{nil, undatedToken(t, "ann", id)} {
 			if token != nil && rule == "iss=a" { // a token names all rules that reject it
 				continue
 			}
 
-			n, m := &replica{Table: newTable(t, takesUndated)}, match(t, "iss=a,sub=ann")
+			n, m := &replica{Table: newTable(t, acceptsUndated)}, match(t, "iss=a,sub=ann")
 			n.do(t, Request{Match: match(t, rule)}, t0)
 			n.do(t, Request{Match: m}, t0)
 			n.do(t, Request{Action: Withdraw, Match: m, Token: token}, t0)
@@ -301,7 +302,7 @@ func TestAdmitUndatedLeavesOtherRules(t *testing.T) {
 
 // Both the withdrawal of a deny and a new deny after it invalidate cached verdicts, and only in the slot of that
 // session.
-func TestReopenEndsLeases(t *testing.T) {
+func TestWithdrawalOfDenyInvalidatesCachedVerdicts(t *testing.T) {
 	n, m := &replica{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	c := token(t, t0+1000, map[string]any{"sid": "s"})
 	n.do(t, Request{Match: match(t, "sub=other")}, t0) // a table's first part invalidates all slots, so write it now
@@ -320,9 +321,9 @@ func TestReopenEndsLeases(t *testing.T) {
 
 // A withdrawal that omits the issuer of a stored cutoff is refused with an error that asks for it, and not with
 // ErrNoRule.
-func TestAdmitUndatedAsksForTheIssuer(t *testing.T) {
-	n := &replica{Table: newTable(t, takesUndated)}
+func TestWithdrawalOfCutoffAsksForMissingIssuer(t *testing.T) {
+	n := &replica{Table: newTable(t, acceptsUndated)}
 	n.do(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)
-	_, err := n.try(t, Request{Action: Withdraw, Match: match(t, "sub=ann")}, t0)
+	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, "sub=ann")}, t0)
 	wantField(t, err, "match.iss", "missing")
 }

@@ -37,7 +37,7 @@ func (t *Table) RulesOut(c *Claims, names []string, class Class, now int64) bool
 		}
 
 		reader := t.reader(now)
-		if reader.time(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathMarker) != noPart {
+		if reader.timeAt(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
 			return false
 		}
 	}

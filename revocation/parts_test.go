@@ -15,19 +15,19 @@ import (
 // testNode is a table with a log of everything that it has merged, so that a test can replicate that in any order.
 type replica struct {
 	*Table
-	log []shaped
+	log []shapedRecord
 }
 
 // shapedRecord is a record with its shape, which a table must know before it can merge the record.
-type shaped struct {
+type shapedRecord struct {
 	Record
-	of Shape
+	shape Shape
 }
 
 // merge stores a record and appends it to the log.
-func (r *replica) merge(t testing_, s shaped) {
+func (r *replica) merge(t testing_, s shapedRecord) {
 	t.Helper()
-	if _, err := r.Define(s.of, s.RetainUntil(), t0, Unbound); err != nil {
+	if _, err := r.Define(s.shape, s.RetainUntil(), t0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)
 	}
 	if _, err := r.Merge(s.Record, 1, t0, false); err != nil {
@@ -37,7 +37,7 @@ func (r *replica) merge(t testing_, s shaped) {
 }
 
 // tryWrite plans a request and stores its records, as a node does. It returns the error of the planner.
-func (r *replica) try(t testing_, req Request, now int64) (Plan, error) {
+func (r *replica) tryWrite(t testing_, req Request, now int64) (Plan, error) {
 	t.Helper()
 	plan, err := r.Spell(req, now, now)
 	if err != nil || plan.AlreadyExpired {
@@ -56,7 +56,7 @@ func (r *replica) try(t testing_, req Request, now int64) (Plan, error) {
 	}
 
 	for i, rec := range records {
-		r.merge(t, shaped{rec, plan.Revocations[i].Shape})
+		r.merge(t, shapedRecord{rec, plan.Revocations[i].Shape})
 	}
 	return plan, nil
 }
@@ -64,7 +64,7 @@ func (r *replica) try(t testing_, req Request, now int64) (Plan, error) {
 // mustWrite is like tryWrite, but fails the test if the request is refused.
 func (r *replica) do(t testing_, req Request, now int64) Plan {
 	t.Helper()
-	plan, err := r.try(t, req, now)
+	plan, err := r.tryWrite(t, req, now)
 	if err != nil {
 		t.Fatalf("Spell(%+v) = %v, want no error", req, err)
 	}
@@ -72,10 +72,10 @@ func (r *replica) do(t testing_, req Request, now int64) Plan {
 }
 
 // syncFrom merges the records that from has and r lacks, in a random order that seed determines.
-func (r *replica) learn(t testing_, from *replica, seed uint64) {
+func (r *replica) syncFrom(t testing_, from *replica, seed uint64) {
 	for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(len(from.log)) {
 		s := from.log[i]
-		if !slices.ContainsFunc(r.log, func(o shaped) bool { return o.Record == s.Record }) {
+		if !slices.ContainsFunc(r.log, func(o shapedRecord) bool { return o.Record == s.Record }) {
 			r.merge(t, s)
 		}
 	}
@@ -83,13 +83,13 @@ func (r *replica) learn(t testing_, from *replica, seed uint64) {
 
 // filterClient is the Rest of a client that has only a Bloom filter. A record is Doubtful until the client has fetched
 // it, which it does between two rounds of a check.
-type asker struct {
+type filterClient struct {
 	table   *Table
 	known   map[Fingerprint]bool // fetched already
 	missing map[Fingerprint]bool // needed by a check before they were fetched
 }
 
-func (a *asker) Held(f Fingerprint) (Record, Holding) {
+func (a *filterClient) Held(f Fingerprint) (Record, Holding) {
 	r, ok := a.table.Get(f, t0)
 	switch {
 	case !ok && f.Hi%64 != 0: // the filter has a false positive for one in 64 absent records
@@ -116,7 +116,7 @@ func (r *replica) status(t testing_, c *Claims) Status {
 		}
 	}
 
-	a := &asker{table: r.Table, known: map[Fingerprint]bool{}, missing: map[Fingerprint]bool{}}
+	a := &filterClient{table: r.Table, known: map[Fingerprint]bool{}, missing: map[Fingerprint]bool{}}
 	got := client.CheckWith(c, t0, a)
 	for round := 1; round < 3 && got.Cause == CauseUnanswered; round++ {
 		for f := range a.missing {
@@ -134,7 +134,7 @@ func (r *replica) status(t testing_, c *Claims) Status {
 
 // twoNodes returns two nodes that have the same two fingerprint keys. A random draw decides whether they write under
 // the same one.
-func twoReplicas(t *rapid.T) [2]*replica {
+func twoNodes(t *rapid.T) [2]*replica {
 	first := added(t, NewRing(testKey), otherKey)
 	other := first
 	if rapid.Bool().Draw(t, "keys differ") {
@@ -145,7 +145,7 @@ func twoReplicas(t *rapid.T) [2]*replica {
 
 // A token is exempt only if every cutoff since its issue exempts it. That holds for any times of the cutoffs, on
 // whichever node they are written and in whichever order their records arrive.
-func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
+func TestExemptionAppliesOnlyToItsOwnCutoff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type cutoff struct {
 			at    int64
@@ -154,7 +154,7 @@ func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
 
 		// Write random cutoffs on two nodes that are connected only some of the time.
 		var all []cutoff
-		nodes := twoReplicas(t)
+		nodes := twoNodes(t)
 		names := rapid.SampledFrom([]string{"sid=a", "sid=b", "jti=x", "jti=y"})
 		for range rapid.IntRange(1, 6).Draw(t, "cutoffs") {
 			c := cutoff{
@@ -169,10 +169,10 @@ func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
 			nodes[n].do(t, r, t0)
 			all = append(all, c)
 			if rapid.Bool().Draw(t, "connected") {
-				nodes[1-n].learn(t, nodes[n], 0)
+				nodes[1-n].syncFrom(t, nodes[n], 0)
 			}
 		}
-		nodes[0].learn(t, nodes[1], rapid.Uint64().Draw(t, "order"))
+		nodes[0].syncFrom(t, nodes[1], rapid.Uint64().Draw(t, "order"))
 
 		// Compare the verdicts of random tokens with a model that applies each cutoff by itself.
 		for range 4 {
@@ -196,7 +196,7 @@ func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
 
 // A cutoff from a release without parts still counts after a newer write for the same user. A session stays exempt only
 // if both cutoffs exempt it.
-func TestKeepAfterACutoffWithoutParts(t *testing.T) {
+func TestExemptionDoesNotHideCutoffWithoutParts(t *testing.T) {
 	user, session := match(t, "iss=i,sub=u"), []Match{match(t, "sid=a")}
 	old := token(t, t0-hour/2, map[string]any{"iss": "i", "sub": "u", "sid": "a"})
 
@@ -220,9 +220,9 @@ func TestKeepAfterACutoffWithoutParts(t *testing.T) {
 
 // A withdrawal takes back the thresholds that its node has seen, down to the one that it states. Thresholds that are
 // written later count, even on a node that has not seen the withdrawal.
-func TestWithdrawThresholds(t *testing.T) {
+func TestWithdrawalTakesBackOnlySeenThresholds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		nodes := twoReplicas(t)
+		nodes := twoNodes(t)
 		user := match(t, "iss=i,sub=u")
 		values := rapid.SampledFrom([]int64{1, 2, 15, 16, 17, 4096, 1 << 62})
 
@@ -242,8 +242,8 @@ func TestWithdrawThresholds(t *testing.T) {
 			if rapid.Bool().Draw(t, "none remains") {
 				value = NoThreshold
 			}
-			nodes[n].learn(t, nodes[1-n], 0)
-			_, err := nodes[n].try(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", value}}, now)
+			nodes[n].syncFrom(t, nodes[1-n], 0)
+			_, err := nodes[n].tryWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", value}}, now)
 			wantOK := len(inForce) > 0 && slices.Max(inForce) > value
 			if wantOK && err != nil {
 				t.Fatalf("Spell(withdraw to %d) with %v in force = %v, want no error", value, inForce, err)
@@ -256,7 +256,7 @@ func TestWithdrawThresholds(t *testing.T) {
 			}
 		}
 
-		nodes[0].learn(t, nodes[1], rapid.Uint64().Draw(t, "order"))
+		nodes[0].syncFrom(t, nodes[1], rapid.Uint64().Draw(t, "order"))
 		for _, ver := range []any{nil, 0, 1, 2, 15, 16, 17, 4095, 4096, 1 << 62} {
 			want := Active
 			if n, ok := ver.(int); len(inForce) > 0 && (!ok || int64(n) < slices.Max(inForce)) {
@@ -271,7 +271,7 @@ func TestWithdrawThresholds(t *testing.T) {
 }
 
 // A withdrawal does not take back a threshold that its node has not seen, even an earlier one.
-func TestWithdrawSparesAnUnseenThreshold(t *testing.T) {
+func TestWithdrawalLeavesUnseenThresholdInForce(t *testing.T) {
 	a, b := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}
 	user := match(t, "sub=u")
 
@@ -285,7 +285,7 @@ func TestWithdrawSparesAnUnseenThreshold(t *testing.T) {
 
 	// a withdraws down to 7, and only then learns of 8.
 	a.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 7}}, t0)
-	a.learn(t, b, 0)
+	a.syncFrom(t, b, 0)
 	for ver, want := range map[int]Status{7: Revoked, 8: Active} {
 		if got := a.status(t, token(t, t0, map[string]any{"sub": "u", "ver": ver})); got != want {
 			t.Errorf("Check(version %d) = %s, want %s", ver, got, want)
@@ -295,7 +295,7 @@ func TestWithdrawSparesAnUnseenThreshold(t *testing.T) {
 
 // An exemption from one signing key's cutoff does not apply to a check without a key id, because the token may be
 // signed by another revoked key.
-func TestKeepBesideAnotherKey(t *testing.T) {
+func TestExemptionDoesNotApplyWithoutKeyID(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
 	n.do(t, Request{Match: match(t, "iss=i,header.kid=k1")}, t0-second)
 	n.do(t, Request{Match: match(t, "iss=i,header.kid=k2"), Keep: []Match{match(t, "sid=s")}}, t0)
@@ -306,7 +306,7 @@ func TestKeepBesideAnotherKey(t *testing.T) {
 
 // A revocation finds its tokens if a UUID is in another case, or if the id is in an array under a fallback claim. A
 // fallback claim does not count if the token has sub.
-func TestIDsAsOthersWriteThem(t *testing.T) {
+func TestRevocationMatchesUUIDCaseAndFallbackArrays(t *testing.T) {
 	const uuid = "0a1b2c3d-0000-4000-8000-00000000000a"
 	for _, c := range []struct {
 		revoked string // the match of the revocation
@@ -330,7 +330,7 @@ func TestIDsAsOthersWriteThem(t *testing.T) {
 
 // Withdrawing the revocation of a signing key accepts that key's tokens again, and leaves other rules alone. Checks
 // without a key id stay Unknown as long as any key is revoked.
-func TestWithdrawKey(t *testing.T) {
+func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
 	a, b := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}
 	key := func(kid string) Match { return match(t, "iss=i,header.kid="+kid) }
 	want := func(what, sub, kid string, status Status) {
@@ -351,7 +351,7 @@ func TestWithdrawKey(t *testing.T) {
 	a.do(t, Request{Match: key("k1")}, t0-9*second)
 	a.do(t, Request{Match: key("k2")}, t0-8*second)
 	a.do(t, Request{Match: match(t, "iss=i,sub=gone")}, t0-7*second)
-	b.learn(t, a, 0)
+	b.syncFrom(t, a, 0)
 
 	// Withdraw the first key.
 	if !asksForKeyID(a.do(t, Request{Action: Withdraw, Match: key("k1")}, t0-6*second)) {
@@ -361,7 +361,7 @@ func TestWithdrawKey(t *testing.T) {
 	want("the other key", "u", "k2", Revoked)
 	want("ended by another rule", "gone", "k1", Revoked)
 	want("without a key id", "u", "", Unknown)
-	if _, err := a.try(t, Request{Action: Withdraw, Match: key("k1")}, t0); !errors.Is(err, ErrNoRule) {
+	if _, err := a.tryWrite(t, Request{Action: Withdraw, Match: key("k1")}, t0); !errors.Is(err, ErrNoRule) {
 		t.Errorf("Spell(withdraw k1 again) = %v, want ErrNoRule", err)
 	}
 
@@ -373,7 +373,7 @@ func TestWithdrawKey(t *testing.T) {
 
 	// A new revocation counts, even from a node that lacks the withdrawal and whose clock is behind.
 	b.do(t, Request{Match: key("k1")}, t0-20*second)
-	a.learn(t, b, 0)
+	a.syncFrom(t, b, 0)
 	want("revoked again", "u", "k1", Revoked)
 	want("revoked again, without a key id", "u", "", Unknown)
 
@@ -385,9 +385,9 @@ func TestWithdrawKey(t *testing.T) {
 
 // A token.nokid record from a release without parts does not say which signing keys it stands for. So checks without a
 // key id stay Unknown after another key is revoked and withdrawn.
-func TestWithdrawKeyBesideOneWithoutParts(t *testing.T) {
+func TestKeyWithdrawalLeavesNoKIDRuleWithoutParts(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
-	noKeyID, _ := n.Policy().withoutKey(Request{Match: match(t, "iss=i,header.kid=old")})
+	noKeyID, _ := n.Policy().noKeyIDMatch(Request{Match: match(t, "iss=i,header.kid=old")})
 	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-minute)
 	n.do(t, Request{Match: match(t, "iss=i,header.kid=new")}, t0-second)
 	n.do(t, Request{Action: Withdraw, Match: match(t, "iss=i,header.kid=new")}, t0)
@@ -397,18 +397,18 @@ func TestWithdrawKeyBesideOneWithoutParts(t *testing.T) {
 }
 
 // The deny of one specific token cannot be withdrawn. Only rules that also reject later logins can.
-func TestWithdrawOnlyRulesForLaterTokens(t *testing.T) {
+func TestDenyOfSingleTokenCannotBeWithdrawn(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
 	for _, text := range []string{"iss=i,jti=1,exp:=1", "iss=i,token.sha256=" + strings.Repeat("a", 64)} {
 		n.do(t, Request{Match: match(t, text)}, t0)
-		_, err := n.try(t, Request{Action: Withdraw, Match: match(t, text)}, t0)
+		_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, text)}, t0)
 		wantField(t, err, "match", "not_allowed")
 	}
 }
 
 // A threshold that was written while the clock was a day ahead does not prevent a later, higher threshold from being
 // written and enforced.
-func TestStampFromAClockThatWasAhead(t *testing.T) {
+func TestThresholdCanBeRaisedAfterClockWasAhead(t *testing.T) {
 	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "sub=u")
 	n.do(t, Request{Match: user, Below: &Below{"ver", 2}}, t0+day)
 	n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
@@ -440,7 +440,7 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 
 // A claim that cannot be compared, such as a rounded number, makes a token Unknown only if its other claims match some
 // record. The wildcard index rules out the other records.
-func TestOtherClaimsExclude(t *testing.T) {
+func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
 	for _, r := range []Request{{Action: Block}, {}, {Below: &Below{"ver", 2}}} {
 		n := &replica{Table: newTable(t, Policy{})}
 		r.Match = match(t, "iss=a,tenant_id=acme,groups=contractors")
@@ -479,7 +479,7 @@ func TestOtherClaimsExclude(t *testing.T) {
 
 // Narrowed tells a lookup without a tenant that a credential scoped to some tenant may have revoked the token. It
 // follows denies, cutoffs, blocks and unblocks.
-func TestNarrowed(t *testing.T) {
+func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
 	writeAs := func(tenant string, action Action, text string) {
 		scope := "iss=i,tenant_id=" + tenant
@@ -534,7 +534,7 @@ func TestNarrowed(t *testing.T) {
 }
 
 // Check and Narrowed allocate nothing when they read parts: those of exemptions, withdrawals and the wildcard index.
-func TestPartsAllocateNothing(t *testing.T) {
+func TestReadingPartsAllocatesNothing(t *testing.T) {
 	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u")
 	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}}, t0)
 	n.do(t, Request{Match: user, Below: &Below{"ver", 9}}, t0)
@@ -550,7 +550,7 @@ func TestPartsAllocateNothing(t *testing.T) {
 
 // The fingerprints and values of parts never change, because journals store them. The test compares a checksum over the
 // records of several kinds of writes.
-func TestFormatOfParts(t *testing.T) {
+func TestStoredFormatOfPartsIsStable(t *testing.T) {
 	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u,tenant_id=acme")
 	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}, Within: match(t, "tenant_id=acme")}, t0)
 	n.do(t, Request{Action: Block, Match: user, Within: match(t, "tenant_id=acme")}, t0)
@@ -571,7 +571,7 @@ func TestFormatOfParts(t *testing.T) {
 
 // A block of an earlier release has no wildcard index entries, so it makes every token Unknown whose claim cannot be
 // compared. That ends with the block and the slack, for a client with only a filter as for the table.
-func TestEndedBlockWithoutMarkers(t *testing.T) {
+func TestUnindexedBlockStopsCausingUnknownWhenItEnds(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Action: Block, Match: match(t, "iss=a,g=x"), ExpiresAt: t0 + minute}, t0)
 
@@ -592,7 +592,7 @@ func TestEndedBlockWithoutMarkers(t *testing.T) {
 
 // A revocation that a release without parts writes after a withdrawal counts, although it leaves no timestamp. It
 // survives a later write with parts, and can be withdrawn in turn.
-func TestEarlierReleaseAfterAWithdrawal(t *testing.T) {
+func TestWriteWithoutPartsOverridesWithdrawal(t *testing.T) {
 	user, key := match(t, "iss=i,sub=u"), match(t, "iss=i,header.kid=k")
 	below := func(a Action, n int64) Request { return Request{Action: a, Match: user, Below: &Below{"ver", n}} }
 
@@ -655,7 +655,7 @@ func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
 	n.do(t, Request{Match: key}, t0-3*second)
 	n.do(t, Request{Action: Withdraw, Match: key}, t0-2*second)
 
-	noKeyID, _ := n.Policy().withoutKey(Request{Match: key})
+	noKeyID, _ := n.Policy().noKeyIDMatch(Request{Match: key})
 	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-second)
 	if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "i"})); got != Unknown {
 		t.Errorf("Check(without a key id) = %s, want %s", got, Unknown)
@@ -664,13 +664,13 @@ func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
 
 // A withdrawal in the format of commit cbd89d5 is honored, and a later revocation overrides it. That commit withdraws a
 // record without timestamps by a single tombstone with the time 0.
-func TestWithdrawalOfThePromisedRelease(t *testing.T) {
+func TestWithdrawalInOlderFormatIsHonored(t *testing.T) {
 	n, key := &replica{Table: newTable(t, Policy{})}, Request{Match: match(t, "iss=i,header.kid=k")}
 	tok := token(t, t0-minute, map[string]any{"iss": "i"})
 	tok.SetHeaderKID("k")
 
 	rule := write(t, n.Table, key, t0-3*second).Main()
-	put(t, n.Table, rule.lift(n.Table, 0, 0, t0-2*second), t0)
+	put(t, n.Table, rule.tombstone(n.Table, 0, 0, t0-2*second), t0)
 	wantStatus(t, "withdrawn", n.Check(tok, t0), Active)
 
 	write(t, n.Table, key, t0-second)

@@ -41,15 +41,15 @@ func withdrawable(s *Shape, c Class) bool {
 // isNoKIDRule reports whether r is the token.nokid rule that accompanies the revocation of a signing key, for checks
 // that do not know their key id. All signing keys share that one record, so its pathStamps trie has a number for each
 // key.
-func (r *Revocation) shadow() bool { return shadow(&r.Shape, r.Class) }
+func (r *Revocation) isNoKIDRule() bool { return isNoKIDRule(&r.Shape, r.Class) }
 
 // isNoKIDRule is [Revocation.isNoKIDRule] for a shape and a class.
-func shadow(s *Shape, c Class) bool {
+func isNoKIDRule(s *Shape, c Class) bool {
 	return c.group() != ClassBlock && slices.Contains(s.Names, tokenNoKID)
 }
 
 // trieNumber returns the number of r in its pathStamps trie: the threshold, or 0 for other rules.
-func (r *Revocation) number() uint64 {
+func (r *Revocation) trieNumber() uint64 {
 	if r.Class != ClassBelow {
 		return 0
 	}
@@ -57,20 +57,20 @@ func (r *Revocation) number() uint64 {
 }
 
 // signingKeyTrieNumber returns the number of m's signing key in the pathStamps trie of a token.nokid rule.
-func keyNumber(m Match) uint64 {
+func signingKeyTrieNumber(m Match) uint64 {
 	kid, _ := m.Get(HeaderKID)
-	return idOf(Match{claims: []claim{{HeaderKID, kid}}})
+	return matchSetID(Match{claims: []claim{{HeaderKID, kid}}})
 }
 
 // latestStamps returns the timestamps of the latest write and of the latest withdrawal of the rules. Each may be
 // noPart.
-func (r *partReader) stamps(rules []Revocation) (latest, lifted int64) {
+func (r *partReader) latestStamps(rules []Revocation) (latest, lifted int64) {
 	latest, lifted = noPart, noPart
 	for i := range rules {
-		if rule := &rules[i]; rule.withdrawable() && !rule.shadow() {
+		if rule := &rules[i]; rule.withdrawable() && !rule.isNoKIDRule() {
 			of := r.check.snapshot.parents(rule)
 			latest = max(latest, r.latest(of[0], pathStamps), r.latest(of[1], pathStamps))
-			lifted = max(lifted, r.lifted(&of, 0))
+			lifted = max(lifted, r.liftedAt(&of, 0))
 		}
 	}
 	return latest, lifted
@@ -79,11 +79,11 @@ func (r *partReader) stamps(rules []Revocation) (latest, lifted int64) {
 // nextStamp returns the timestamp for a new revocation. It is late enough that no known withdrawal lifts it, nor a
 // concurrent withdrawal of the known writes on another node. An earlier write from a clock that ran far ahead causes an
 // error only once it has been withdrawn.
-func (r *partReader) stamp(rules []Revocation, wall int64) (int64, error) {
-	latest, lifted := r.stamps(rules)
+func (r *partReader) nextStamp(rules []Revocation, wall int64) (int64, error) {
+	latest, lifted := r.latestStamps(rules)
 	limit := wall + MaxAheadAbsolute.Milliseconds()
 	if lifted > limit {
-		return 0, errStamp()
+		return 0, errStampTooFarAhead()
 	}
 	return max(wall, lifted, min(latest+1, limit)), nil
 }
@@ -92,30 +92,30 @@ func (r *partReader) stamp(rules []Revocation, wall int64) (int64, error) {
 func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
 	of := r.check.snapshot.parents(rule)
 	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
-	if lifted := r.lifted(&of, 0); lifted != noPart {
-		list = append(list, rule.lift(r.check.table, 0, lifted, stamp))
-		if earlier, ok := r.heldUnstamped(rule); ok { // an older release's write, which this one would hide
-			list = earlier.appendNumber(list, pathStamps, earlier.number(), stamp)
+	if lifted := r.liftedAt(&of, 0); lifted != noPart {
+		list = append(list, rule.tombstone(r.check.table, 0, lifted, stamp))
+		if earlier, ok := r.storedUnstamped(rule); ok { // an older release's write, which this one would hide
+			list = earlier.appendTrieEntry(list, pathStamps, earlier.trieNumber(), stamp)
 		}
 	}
-	return rule.appendNumber(list, pathStamps, rule.number(), stamp)
+	return rule.appendTrieEntry(list, pathStamps, rule.trieNumber(), stamp)
 }
 
 // appendNoKIDParts appends the parts of a token.nokid rule that was planned for req. They record which signing key was
 // revoked. Revocations that cannot be withdrawn, such as cutoffs, get the number 0 in place of the key's.
-func (r *partReader) appendShadow(list []Revocation, rule *Revocation, req *Request, stamp int64) []Revocation {
-	if earlier, ok := r.heldUnstamped(rule); ok {
-		list = earlier.appendNumber(list, pathStamps, 0, stamp)
+func (r *partReader) appendNoKIDParts(list []Revocation, rule *Revocation, req *Request, stamp int64) []Revocation {
+	if earlier, ok := r.storedUnstamped(rule); ok {
+		list = earlier.appendTrieEntry(list, pathStamps, 0, stamp)
 	}
 	if req.IssuedBefore != 0 || req.Cutoff || len(req.Keep) > 0 {
-		return rule.appendNumber(list, pathStamps, 0, stamp)
+		return rule.appendTrieEntry(list, pathStamps, 0, stamp)
 	}
-	return rule.appendNumber(list, pathStamps, keyNumber(req.Match), stamp)
+	return rule.appendTrieEntry(list, pathStamps, signingKeyTrieNumber(req.Match), stamp)
 }
 
 // tombstone returns the part that withdraws the writes of number before stamp. It lasts as long as any record of t can,
 // so that it outlives those writes.
-func (r *Revocation) lift(t *Table, number uint64, stamp, wall int64) Revocation {
+func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revocation {
 	p := r.partAt(pathLifted.to(number), stamp, false)
 	p.ExpiresAt = seconds(wall + ceiling(t.flags()).Milliseconds())
 	return p
@@ -124,11 +124,11 @@ func (r *Revocation) lift(t *Table, number uint64, stamp, wall int64) Revocation
 // stampedUntil returns the latest expiry of the record's known writes and withdrawals under the key in slot, or 0.
 func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
 	for digits := range uint64(maxDigits + 1) {
-		_, expires := r.part(of[slot], pathStamps.to(digits))
+		_, expires := r.read(of[slot], pathStamps.to(digits))
 		until = max(until, expires)
 	}
 	for _, underKey := range of {
-		_, expires := r.part(underKey, pathWithdrawn)
+		_, expires := r.read(underKey, pathWithdrawn)
 		until = max(until, expires)
 	}
 	return until
@@ -137,13 +137,13 @@ func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
 // hasUnstampedWrite reports whether a release without parts has written rec, and no withdrawal has seen that write.
 // Such a write leaves no timestamp in pathStamps, and shows only in a later expiry. slot is that of rec's fingerprint
 // key.
-func (r *partReader) unstamped(rec *Record, of *parents, slot uint8) bool {
+func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, slot uint8) bool {
 	until := r.stampedUntil(of, slot)
-	if until == 0 && r.lifted(of, 0) == 0 {
+	if until == 0 && r.liftedAt(of, 0) == 0 {
 		// The withdrawal came from a node at commit cbd89d5, which wrote no pathWithdrawn. Its time is the tombstone's
 		// expiry minus MaxCeiling, and a record written before then expires at most one token lifetime later.
-		_, first := r.part(of[0], pathLifted.to(0))
-		_, second := r.part(of[1], pathLifted.to(0))
+		_, first := r.read(of[0], pathLifted.to(0))
+		_, second := r.read(of[1], pathLifted.to(0))
 		until = max(first, second) -
 			uint32(max(0, MaxCeiling-r.check.snapshot.policy.shortestLifetime())/time.Second)
 	}
@@ -151,11 +151,11 @@ func (r *partReader) unstamped(rec *Record, of *parents, slot uint8) bool {
 }
 
 // storedUnstamped returns the stored record for rule, if [partReader.hasUnstampedWrite] is true of it.
-func (r *partReader) heldUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
+func (r *partReader) storedUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
 	t := r.check.table
 	of := r.check.snapshot.parents(rule)
 	rec, ok := t.Get(t.Record(*rule).Fingerprint, int64(r.check.now)*1000)
-	if !ok || !r.unstamped(&rec, &of, rec.KeyNumber()&1) {
+	if !ok || !r.hasUnstampedWrite(&rec, &of, rec.KeyNumber()&1) {
 		return earlier, false
 	}
 
@@ -167,7 +167,7 @@ func (r *partReader) heldUnstamped(rule *Revocation) (earlier Revocation, ok boo
 // inForce reports whether anything of rec, stored under the key in slot, is left after withdrawals. For a threshold it
 // lowers rec.Value to the largest one that was not withdrawn.
 func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
-	if r.lifted(of, 0) == noPart || r.unstamped(rec, of, slot) && !r.uncertain {
+	if r.liftedAt(of, 0) == noPart || r.hasUnstampedWrite(rec, of, slot) && !r.uncertain {
 		return true
 	}
 
@@ -177,7 +177,7 @@ func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
 		switch {
 		case !ok:
 			return false
-		case time < r.lifted(of, number): // withdrawn
+		case time < r.liftedAt(of, number): // withdrawn
 		case r.uncertain: // keep walking, so that the [Rest] learns all needed records in one pass
 		case rec.Class == ClassBelow:
 			rec.Value = min(rec.Value, int64(number))
@@ -202,8 +202,8 @@ func (p *Pending) withdrawn(r *Record, q *probe) (accepted, sure bool) {
 	switch {
 	case undated:
 		accepted = reader.admitsUndated(of[q.step.slot], r)
-	case shadow(&s.Shape, r.Class):
-		accepted = reader.allLifted(&of, q.step.slot) && !reader.unstamped(r, &of, q.step.slot)
+	case isNoKIDRule(&s.Shape, r.Class):
+		accepted = reader.allLifted(&of, q.step.slot) && !reader.hasUnstampedWrite(r, &of, q.step.slot)
 	case withdrawable(&s.Shape, r.Class):
 		accepted = !reader.inForce(r, &of, q.step.slot) || effect(r, s, p.claims, p.issued, p.now) != revokes
 	}
@@ -215,7 +215,7 @@ func (p *Pending) withdrawn(r *Record, q *probe) (accepted, sure bool) {
 func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	switch main := plan.Main(); {
 	case main.withdrawable():
-	case r.Token != nil, reopenable(&main.Shape, main.Class), main.Class == ClassIssuedBefore:
+	case r.Token != nil, isReopenable(&main.Shape, main.Class), main.Class == ClassIssuedBefore:
 		return t.planReopening(plan, r, wall, now)
 	default:
 		const limit = "a rule that rejects new logins, and not that of a single token"
@@ -224,10 +224,10 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 
 	// The withdrawal must be later than all writes that this node has seen.
 	reader := t.reader(now)
-	latest, lifted := reader.stamps(plan.Revocations)
+	latest, lifted := reader.latestStamps(plan.Revocations)
 	stamp := max(latest+1, lifted, 1) // 0 identifies withdrawals by an older release: see hasUnstampedWrite
 	if stamp > wall+MaxAheadAbsolute.Milliseconds() {
-		return errStamp()
+		return errStampTooFarAhead()
 	}
 
 	var parts, rules []Revocation
@@ -235,19 +235,20 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	for _, rule := range plan.Revocations {
 		// Other signing keys share the token.nokid rule, so lift only this key's number, and only if no threshold
 		// remains.
-		if rule.shadow() {
+		if rule.isNoKIDRule() {
 			if r.Below == nil || r.Below.Value == NoThreshold {
-				parts = append(parts, rule.lift(t, keyNumber(r.Match), stamp, wall))
+				parts = append(parts, rule.tombstone(t, signingKeyTrieNumber(r.Match), stamp, wall))
 			}
 			continue
 		}
 
 		// Write the threshold that remains again, with the new timestamp.
 		remaining := rule.Value
-		inForce, stamped := reader.held(&rule, remaining)
+		inForce, stamped := reader.valuesInForce(&rule, remaining)
 		if len(inForce) > 0 && rule.Class == ClassBelow && remaining != NoThreshold {
-			rule.Value = min(remaining, inForce[0]) // each equivalent form of an id has its own record, which may be lower
-			parts = rule.appendNumber(parts, pathStamps, rule.number(), stamp)
+			// Each equivalent form of an id has its own record, whose threshold may be lower.
+			rule.Value = min(remaining, inForce[0])
+			parts = rule.appendTrieEntry(parts, pathStamps, rule.trieNumber(), stamp)
 		}
 
 		// Add a tombstone for each larger threshold, and note the expiry of a write that has left no timestamp.
@@ -261,12 +262,12 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			if reader.stampedUntil(&of, t.Record(rule).KeyNumber()&1) < rule.ExpiresAt {
 				parts = append(parts, rule.partAt(pathWithdrawn, stamp, false))
 			}
-			parts = reader.appendMarkers(parts, &rule, Match{}, wall)
+			parts = reader.appendIndexEntries(parts, &rule, Match{}, wall)
 			rules = append(rules, rule)
 		}
 
 		// The tombstone for 0 tells checks to read the trie.
-		parts = append(parts, rule.lift(t, 0, stamp, wall))
+		parts = append(parts, rule.tombstone(t, 0, stamp, wall))
 	}
 
 	// Only the thresholds above the remaining one are taken back.
@@ -283,7 +284,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	plan.Revocations = append(parts, rules...)
 	plan.Effect = withdrawalEffect(r, thresholds)
 	plan.Notes = append(plan.Notes, Note{NoteWithdrawn, plan.Effect})
-	if r.Below == nil && reader.otherKeys(parts) {
+	if r.Below == nil && reader.noKIDRuleRemains(parts) {
 		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks without the token or its key_id stay unknown " +
 			"for older tokens: another key is revoked, or an earlier release has revoked this one"})
 	}
@@ -293,7 +294,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 // valuesInForce reads the stored records of rule under both fingerprint keys. values has the values of those that are
 // still in force, the largest first. stamped has the thresholds in their tries that exceed above and are not withdrawn.
 // It also copies the records' expiry and reason to *rule.
-func (r *partReader) held(rule *Revocation, above int64) (values, stamped []int64) {
+func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamped []int64) {
 	t := r.check.table
 	now := int64(r.check.now) * 1000
 	of := r.check.snapshot.parents(rule)
@@ -317,7 +318,7 @@ func (r *partReader) held(rule *Revocation, above int64) (values, stamped []int6
 			if !ok || int64(number) <= above {
 				break
 			}
-			if time >= r.lifted(&of, number) {
+			if time >= r.liftedAt(&of, number) {
 				stamped = append(stamped, int64(number))
 			}
 		}
@@ -330,7 +331,7 @@ func (r *partReader) held(rule *Revocation, above int64) (values, stamped []int6
 
 // addWithdrawableNotes adds the warnings for a rule that can be withdrawn: that checks need key ids once a signing key
 // is revoked, or that a higher threshold stays in force.
-func (r *partReader) warn(plan *Plan) {
+func (r *partReader) addWithdrawableNotes(plan *Plan) {
 	rule := plan.Main()
 	if !rule.withdrawable() {
 		return
@@ -338,12 +339,12 @@ func (r *partReader) warn(plan *Plan) {
 
 	if rule.Class == ClassDeny {
 		consequence := "older tokens of all keys are unknown, and new tokens of this key are accepted"
-		if !slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return r.shadow() }) {
+		if !slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return r.isNoKIDRule() }) {
 			consequence = "all tokens of this key are accepted, because the revocation names no issuer"
 		}
 		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks by claims must now send key_id: without it " +
 			consequence + ". revokd withdraw takes a mistake back"})
-	} else if inForce, _ := r.held(&rule, math.MaxInt64); len(inForce) > 0 && inForce[0] > rule.Value {
+	} else if inForce, _ := r.valuesInForce(&rule, math.MaxInt64); len(inForce) > 0 && inForce[0] > rule.Value {
 		plan.Notes = append(plan.Notes, Note{NoteHigherThreshold, fmt.Sprintf(
 			"the threshold %d stays in force. If it is a mistake, revokd withdraw takes it back", inForce[0])})
 	}
@@ -351,16 +352,16 @@ func (r *partReader) warn(plan *Plan) {
 
 // noKIDRuleRemains reports whether a token.nokid rule stays in force after the withdrawal in parts, because another
 // signing key is revoked or an earlier release wrote the rule.
-func (r *partReader) otherKeys(parts []Revocation) bool {
+func (r *partReader) noKIDRuleRemains(parts []Revocation) bool {
 	for i := range parts {
 		tombstone := &parts[i]
-		if !shadow(&tombstone.part.of, tombstone.part.class) {
+		if !isNoKIDRule(&tombstone.part.of, tombstone.part.class) {
 			continue
 		}
 
 		of := r.check.snapshot.parents(tombstone)
 		rule := Revocation{Match: tombstone.Match, Shape: tombstone.part.of, Class: tombstone.part.class}
-		if _, ok := r.heldUnstamped(&rule); ok {
+		if _, ok := r.storedUnstamped(&rule); ok {
 			return true
 		}
 
@@ -371,7 +372,7 @@ func (r *partReader) otherKeys(parts []Revocation) bool {
 				if !ok {
 					break
 				}
-				if pathLifted.to(number) != tombstone.part.path && time >= r.lifted(&of, number) {
+				if pathLifted.to(number) != tombstone.part.path && time >= r.liftedAt(&of, number) {
 					return true
 				}
 			}
@@ -380,8 +381,8 @@ func (r *partReader) otherKeys(parts []Revocation) bool {
 	return false
 }
 
-// maxShown is the number of thresholds that the effect of a withdrawal lists.
-const maxShown = 8
+// maxListedThresholds is the number of thresholds that the effect of a withdrawal lists.
+const maxListedThresholds = 8
 
 // withdrawalEffect returns the sentence for Plan.Effect, which says which tokens are accepted again.
 func withdrawalEffect(r *Request, thresholds []int64) string {
@@ -405,7 +406,7 @@ func withdrawalEffect(r *Request, thresholds []int64) string {
 	}
 
 	var shown []string
-	for _, n := range thresholds[max(0, len(thresholds)-maxShown):] {
+	for _, n := range thresholds[max(0, len(thresholds)-maxListedThresholds):] {
 		shown = append(shown, strconv.FormatInt(n, 10))
 	}
 	return text + ". This takes back several revocations, with the thresholds " + strings.Join(shown, ", ")

@@ -8,12 +8,12 @@ import (
 )
 
 // remoteRecords is a Rest that serves the records of another table, as a node does for a client that has only a filter.
-type elsewhere struct {
+type remoteRecords struct {
 	table *Table
 	now   int64
 }
 
-func (e elsewhere) Held(f Fingerprint) (Record, Holding) {
+func (e remoteRecords) Held(f Fingerprint) (Record, Holding) {
 	if r, ok := e.table.Get(f, e.now); ok {
 		return r, Present
 	}
@@ -33,7 +33,7 @@ func ask(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 			t.Fatalf("Await: %v", err)
 		}
 	}
-	with := empty.CheckWith(c, now, elsewhere{table, now})
+	with := empty.CheckWith(c, now, remoteRecords{table, now})
 	if with.Status != v.Status || with.Cause != v.Cause {
 		t.Errorf("CheckWith(remote records) = %s (%s), want %s (%s) as from Check",
 			with.Status, with.Cause, v.Status, v.Cause)
@@ -66,7 +66,7 @@ func ask(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 
 // verdictAfterWrite writes r to a new table and returns the verdict for c. It fails the test if a dry run of r predicts
 // something else.
-func rehearsed(t testing.TB, p Policy, r Request, c *Claims, now int64) Verdict {
+func verdictAfterWrite(t testing.TB, p Policy, r Request, c *Claims, now int64) Verdict {
 	t.Helper()
 	table := newTable(t, p)
 	before := ask(t, table, c, now)
@@ -101,7 +101,7 @@ var various = Policy{Default: Settings{MaxTokenLifetime: 7 * 24 * time.Hour}, Is
 
 // Revoking a user or session by its role reaches the tokens of every issuer, whichever claim the issuer uses for that
 // role. A trailing slash in the issuer's name does not matter.
-func TestVariousIssuers(t *testing.T) {
+func TestRevocationByRoleReachesEveryIssuer(t *testing.T) {
 	earlier := fmt.Sprintf(`,"iat":%d`, t0/1000-400) // before the cutoff, even if backdated by 5 minutes
 	later := fmt.Sprintf(`,"iat":%d`, t0/1000+60)
 	for _, c := range []struct {
@@ -125,7 +125,7 @@ func TestVariousIssuers(t *testing.T) {
 			Revoked,
 		},
 	} {
-		v := rehearsed(t, various, who(t, various, c.who), claims(t, payloadOf(c.payload)), t0)
+		v := verdictAfterWrite(t, various, who(t, various, c.who), claims(t, payloadOf(c.payload)), t0)
 		if v.Status != c.want {
 			t.Errorf("Check(%s) after revoking %+v = %s (%s), want %s", c.payload, c.who, v.Status, v.Cause, c.want)
 		}
@@ -134,7 +134,7 @@ func TestVariousIssuers(t *testing.T) {
 
 // Policy.Keep exempts exactly the given token from a cutoff, whether the token is identified by its session or only by
 // its times. A similar token is still revoked.
-func TestKeepUnderVariousIssuers(t *testing.T) {
+func TestExemptionAppliesToExactlyTheGivenToken(t *testing.T) {
 	for _, c := range []struct {
 		match string // of the cutoff; if empty, the user "1"
 		token string // the exempt token
@@ -181,7 +181,7 @@ func TestKeepUnderVariousIssuers(t *testing.T) {
 
 // Under any rule for a signing key, a check that does not know its token's key id is Unknown, never Active. With the
 // key id, only the tokens of that key are revoked.
-func TestKeyActionsWithoutKeyID(t *testing.T) {
+func TestSigningKeyRulesMakeChecksWithoutKeyIDUnknown(t *testing.T) {
 	key := match(t, "iss=https://id.example,header.kid=k1")
 	for name, r := range map[string]Request{
 		"revoke":        {Match: key},
@@ -213,7 +213,7 @@ func TestKeyActionsWithoutKeyID(t *testing.T) {
 
 // A token without iat is Unknown if its exp shows that it could outlive its revocation. Otherwise it would be accepted
 // again once the record is evicted.
-func TestForgottenOnlyWhenNoTokenIsJudged(t *testing.T) {
+func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 	days := func(n int64) int64 { return n * 24 * 3600 }
 	now := t0 / 1000
 	stated := Policy{Default: Settings{
@@ -249,7 +249,7 @@ func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
 
 // One node blocks the user "1", and another then blocks or unblocks the user 1. Once they have exchanged their records,
 // the later write decides on both nodes, for both forms of the id.
-func TestSpelledBlocksMeet(t *testing.T) {
+func TestBlocksConvergeForNumericAndStringIDs(t *testing.T) {
 	a, b := newTable(t, oneFlag), newTable(t, oneFlag)
 
 	// planRecords returns the timestamped records of a write on table, and defines their shapes on both nodes.
@@ -305,7 +305,7 @@ func TestSpelledBlocksMeet(t *testing.T) {
 
 // A write reaches the intended tokens and no others in these less common cases, such as an issuer with a trailing
 // slash, a version as a string or a long array claim. Where the result may surprise the caller, the plan has a note.
-func TestOtherIdentities(t *testing.T) {
+func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 	now := t0 / 1000
 	a, shop := String("https://id.example"), String("https://shop.example")
 	year := Policy{Together: true, Default: Settings{MaxTokenLifetime: 365 * 24 * time.Hour, AgesOut: true}}

@@ -8,8 +8,8 @@ import (
 
 // Limits of a [Sample].
 const (
-	sampleClaims = 24  // claim hashes kept per check; an array claim takes one per element
-	sampleSize   = 512 // most bytes that one check takes; a test enforces it
+	maxSampledClaims     = 24  // claim hashes kept per check; an array claim takes one per element
+	maxSampledCheckBytes = 512 // most bytes that one check takes; a test enforces it
 )
 
 // Sample remembers recent checks, so that a dry run can tell which of them a revocation would have affected. It keeps
@@ -18,27 +18,27 @@ const (
 type Sample struct {
 	start sip // the PRF with the secret key
 
-	mu   sync.Mutex
-	rows []sampled // a ring buffer once it is full
-	next int       // the index in checks that the next check is written to
+	mu     sync.Mutex
+	checks []sampledCheck // a ring buffer once it is full
+	next   int            // the index in checks that the next check is written to
 }
 
-// sampled is one remembered check, with its claims as hashes.
-type sampled struct {
-	at     int64                // time of the check, in Unix milliseconds
-	issued int64                // the token's time of issue in Unix milliseconds, or unknownTime
-	status Status               // the verdict of the check
-	cut    bool                 // the token had more than maxSampledClaims claims, and the rest were dropped
-	n      uint8                // how many elements of names and values are in use
-	names  [sampleClaims]uint32 // from [Sample.hashName]
-	values [sampleClaims]uint64 // from [Sample.hashClaim]
+// sampledCheck is one remembered check, with its claims as hashes.
+type sampledCheck struct {
+	at        int64                    // time of the check, in Unix milliseconds
+	issued    int64                    // the token's time of issue in Unix milliseconds, or unknownTime
+	status    Status                   // the verdict of the check
+	truncated bool                     // the token had more than maxSampledClaims claims, and the rest were dropped
+	n         uint8                    // how many elements of names and values are in use
+	names     [maxSampledClaims]uint32 // from [Sample.hashName]
+	values    [maxSampledClaims]uint64 // from [Sample.hashClaim]
 }
 
 // NewSample returns a Sample that keeps the given number of checks. For revokd's own packages only.
 func NewSample(checks int) *Sample {
 	var k Key
 	rand.Read(k[:])
-	return &Sample{start: newSip(k), rows: make([]sampled, 0, checks)}
+	return &Sample{start: newSip(k), checks: make([]sampledCheck, 0, checks)}
 }
 
 // Add is [Sample.AddFor] for tokens whose time of issue is their iat.
@@ -53,19 +53,19 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 	defer s.mu.Unlock()
 
 	// Take the next entry of the ring buffer.
-	if len(s.rows) < cap(s.rows) {
-		s.rows = s.rows[:len(s.rows)+1]
+	if len(s.checks) < cap(s.checks) {
+		s.checks = s.checks[:len(s.checks)+1]
 	}
-	r := &s.rows[s.next]
+	r := &s.checks[s.next]
 	s.next++
-	if s.next == cap(s.rows) {
+	if s.next == cap(s.checks) {
 		s.next = 0
 	}
 
 	r.at = now
 	r.issued = p.settings(c.Issuer()).issued(c)
 	r.status = verdict
-	r.cut = false
+	r.truncated = false
 	r.n = 0
 	for i := range c.known {
 		s.addClaim(r, c, knownClaims[i], c.at(int8(i)))
@@ -89,7 +89,7 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 }
 
 // addClaim adds the hash of a claim to r, or one hash for each element of an array.
-func (s *Sample) addClaim(r *sampled, c *Claims, name string, v *Value) {
+func (s *Sample) addClaim(r *sampledCheck, c *Claims, name string, v *Value) {
 	switch v.kind {
 	case KindMissing:
 	case KindArray:
@@ -97,24 +97,24 @@ func (s *Sample) addClaim(r *sampled, c *Claims, name string, v *Value) {
 			s.addClaim(r, c, name, &c.elements(v)[i])
 		}
 	default:
-		if r.n == sampleClaims {
-			r.cut = true
+		if r.n == maxSampledClaims {
+			r.truncated = true
 			return
 		}
-		r.names[r.n], r.values[r.n] = s.name(name), s.value(name, v)
+		r.names[r.n], r.values[r.n] = s.hashName(name), s.hashClaim(name, v)
 		r.n++
 	}
 }
 
 // hashName returns the keyed hash of a claim's name.
-func (s *Sample) name(name string) uint32 {
+func (s *Sample) hashName(name string) uint32 {
 	n := Value{kind: KindString, s: name}
 	return uint32(s.start.hash([]*Value{&n}).Lo)
 }
 
 // hashClaim returns the keyed hash of a claim's name and value. Values that no rule can match, such as objects and
 // fractions, all hash alike.
-func (s *Sample) value(name string, v *Value) uint64 {
+func (s *Sample) hashClaim(name string, v *Value) uint64 {
 	n := Value{kind: KindString, s: name}
 	w := *v
 	if w.kind == KindUnusable {
@@ -143,8 +143,8 @@ func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for i := range s.rows {
-		check := &s.rows[i]
+	for i := range s.checks {
+		check := &s.checks[i]
 		if check.at < since {
 			continue
 		}
@@ -155,7 +155,7 @@ func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 
 		refused, unclear := false, false
 		for i := range sampleRules {
-			matches, decided := sampleRules[i].catches(check)
+			matches, decided := sampleRules[i].wouldRevoke(check)
 			refused = refused || matches && decided
 			unclear = unclear || !decided
 		}
@@ -174,10 +174,10 @@ func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 // sampleRule is a revocation whose claims and exemptions are hashed like the claims in a [Sample].
 type sampleRule struct {
 	Revocation
-	rule      []claimHash   // the claims of the match
-	keeps     [][]claimHash // the claims of each exemption
-	compared  uint32        // hash of the name of the claim that the rule compares
-	ambiguous bool          // the match can hit the wrong token, so a hit decides nothing
+	claims       []claimHash   // the claims of the match
+	exemptions   [][]claimHash // the claims of each exemption
+	comparedName uint32        // hash of the name of the claim that the rule compares
+	ambiguous    bool          // the match can hit the wrong token, so a hit decides nothing
 }
 
 // sampleRules returns the revocations of a plan that can revoke a token, each with its exemptions.
@@ -188,12 +188,12 @@ func (s *Sample) sampleRules(p Plan) (list []sampleRule) {
 			continue
 		}
 		if r.Class == ClassKeep {
-			exemptions = append(exemptions, s.rule(r))
+			exemptions = append(exemptions, s.hashMatch(r))
 			continue
 		}
 		if r.Class.Revokes() {
 			list = append(list,
-				sampleRule{r, s.rule(r), exemptions, s.name(r.Shape.Compared), ambiguous(r.Shape.Names)})
+				sampleRule{r, s.hashMatch(r), exemptions, s.hashName(r.Shape.Compared), ambiguous(r.Shape.Names)})
 		}
 		exemptions = nil
 	}
@@ -202,21 +202,21 @@ func (s *Sample) sampleRules(p Plan) (list []sampleRule) {
 
 // wouldRevoke reports whether the rule would have revoked the token of check. decided is false if the sample does not
 // have enough information to tell.
-func (rule *sampleRule) catches(check *sampled) (matches, decided bool) {
-	matches, decided = check.match(rule.rule)
+func (rule *sampleRule) wouldRevoke(check *sampledCheck) (matches, decided bool) {
+	matches, decided = check.hasClaims(rule.claims)
 	comparesIssueTime := rule.Class == ClassIssuedBefore || rule.Class == ClassBlock && rule.ambiguous
 	switch {
 	case decided && !matches:
 		return false, true
-	case comparesIssueTime && check.issued >= rule.Value && (decided || check.cut):
+	case comparesIssueTime && check.issued >= rule.Value && (decided || check.truncated):
 		return false, true // too new for the rule; but an object or fraction claim is Unknown at any age
 	case rule.Class == ClassBelow:
 		// A hash cannot be compared with a threshold. Only a token without the claim is known to be revoked.
-		decided = decided && !check.cut && !slices.Contains(check.names[:check.n], rule.compared)
+		decided = decided && !check.truncated && !slices.Contains(check.names[:check.n], rule.comparedName)
 	}
 
-	for _, exemption := range rule.keeps {
-		if exempt, known := check.match(exemption); exempt {
+	for _, exemption := range rule.exemptions {
+		if exempt, known := check.hasClaims(exemption); exempt {
 			return false, decided
 		} else if !known {
 			decided = false
@@ -233,23 +233,23 @@ type claimHash struct {
 }
 
 // hashMatch returns the hashes of the claims in r's match.
-func (s *Sample) rule(r Revocation) []claimHash {
+func (s *Sample) hashMatch(r Revocation) []claimHash {
 	hashes := make([]claimHash, len(r.Match.claims))
 	for i := range r.Match.claims {
 		c := &r.Match.claims[i]
-		hashes[i] = claimHash{s.name(c.name), s.value(c.name, &c.value), s.value(c.name, &unusable)}
+		hashes[i] = claimHash{s.hashName(c.name), s.hashClaim(c.name, &c.value), s.hashClaim(c.name, &unusable)}
 	}
 	return hashes
 }
 
 // hasClaims reports whether the token had all claims of a rule, with the same values. decided is false if the sample
 // does not have enough information to tell.
-func (check *sampled) match(rule []claimHash) (matches, decided bool) {
+func (check *sampledCheck) hasClaims(rule []claimHash) (matches, decided bool) {
 	matches, decided = true, true
 	for _, want := range rule {
 		switch {
 		case slices.Contains(check.values[:check.n], want.value):
-		case check.cut || slices.Contains(check.values[:check.n], want.unusable):
+		case check.truncated || slices.Contains(check.values[:check.n], want.unusable):
 			matches, decided = false, false
 		case slices.Contains(check.names[:check.n], want.name):
 			matches = false // keep looking: another claim may still make the result undecided

@@ -14,8 +14,8 @@ import (
 // A Sample keeps only its latest checks, each of a bounded size. Adding a check allocates nothing and stores no claim
 // value in the clear.
 func TestSampleIsBounded(t *testing.T) {
-	if n := unsafe.Sizeof(sampled{}); n > sampleSize {
-		t.Errorf("Sizeof(sampledCheck) = %d, want at most %d", n, sampleSize)
+	if n := unsafe.Sizeof(sampledCheck{}); n > maxSampledCheckBytes {
+		t.Errorf("Sizeof(sampledCheck) = %d, want at most %d", n, maxSampledCheckBytes)
 	}
 
 	// AddFor takes the name of a known claim from its index.
@@ -43,7 +43,7 @@ func TestSampleIsBounded(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { s.Add(c, Active, 5000) }); n != 0 {
 		t.Errorf("Add makes %v allocations, want 0", n)
 	}
-	if text := fmt.Sprintf("%+v", s.rows); strings.Contains(text, "alice") {
+	if text := fmt.Sprintf("%+v", s.checks); strings.Contains(text, "alice") {
 		t.Error(`the sample contains "alice", want only hashes of claim values`)
 	}
 }
@@ -78,7 +78,7 @@ func planOf(t testing.TB, r Request) Plan {
 	if err := p.Validate(); err != nil {
 		t.Fatalf("Validate: %v", err)
 	}
-	plan, err := p.plan(r, clocks{wall: sampleNow, guarded: sampleNow})
+	plan, err := p.plan(r, clocks{wall: sampleNow, filtered: sampleNow})
 	if err != nil {
 		t.Fatalf("plan: %v", err)
 	}
@@ -87,7 +87,7 @@ func planOf(t testing.TB, r Request) Plan {
 
 // A dry run counts a remembered check as refused, already revoked, unclear or unaffected, according to the planned
 // rule. It says unclear where the hashes in the sample cannot decide.
-func TestSampleCatches(t *testing.T) {
+func TestDryRunClassifiesSampledChecks(t *testing.T) {
 	old, young := fmt.Sprint(sampleNow/1000-100), fmt.Sprint(sampleNow/1000+100)
 	many := `{"iss":"i","sub":"alice","iat":` + old
 	for i := range 30 {
@@ -201,7 +201,7 @@ func TestSampleCatches(t *testing.T) {
 }
 
 // For random tokens and rules, a dry run predicts the verdict that the table gives once the revocation is stored.
-func TestSampleAgreesWithTheTable(t *testing.T) {
+func TestDryRunPredictsTheTablesVerdict(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		// Draw a token.
 		name := rapid.SampledFrom([]string{"a", "b", "c"})
@@ -237,7 +237,7 @@ func TestSampleAgreesWithTheTable(t *testing.T) {
 			t.Fatalf("Validate: %v", err)
 		}
 		action := rapid.SampledFrom([]Action{Revoke, Block}).Draw(t, "action")
-		plan, err := policy.plan(Request{Action: action, Match: m}, clocks{wall: sampleNow, guarded: sampleNow})
+		plan, err := policy.plan(Request{Action: action, Match: m}, clocks{wall: sampleNow, filtered: sampleNow})
 		if err != nil {
 			t.Fatalf("plan: %v", err)
 		}

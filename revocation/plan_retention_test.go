@@ -14,7 +14,7 @@ func outlived(p Plan) bool {
 
 // A revoked token is accepted again later if and only if the write has warned of that with NoteOutlived. The test
 // revokes tokens with unusual time claims, and checks each twice a day for 600 days.
-func TestRevokedTokenNeverComesBack(t *testing.T) {
+func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
 	stated := oneFlag
 	stated.Default.LifetimeWithoutIAT = 90 * 24 * time.Hour
 	policies := map[string]Policy{"default": oneFlag, "stated": stated, "file": {Default: Settings{OneDate: true}}}
@@ -66,7 +66,7 @@ func TestRevokedTokenNeverComesBack(t *testing.T) {
 }
 
 // An expiry that the caller states is not extended, even if the token lives longer. The plan warns instead.
-func TestStatedEndBeforeTheToken(t *testing.T) {
+func TestStatedExpiryBeforeTokenExpiryWarns(t *testing.T) {
 	n := &replica{Table: newTable(t, oneFlag)}
 	c := token(t, t0, map[string]any{"sid": "s"}) // lives for an hour
 
@@ -81,7 +81,7 @@ func TestStatedEndBeforeTheToken(t *testing.T) {
 
 // A write by id has no token to look at. It warns if the node has seen tokens without iat that would outlive the
 // revocation.
-func TestSeenTokensOutlive(t *testing.T) {
+func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 	for _, c := range []struct {
 		iat  any   // of the token that the node has seen; nil: it has none
 		days int64 // until that token expires
@@ -112,7 +112,7 @@ func TestSeenTokensOutlive(t *testing.T) {
 
 // A token without iat is not rejected as too old because of its nbf, or an orig_iat of a few days ago: issuers keep
 // both through renewals. Only a very old orig_iat makes it Unknown.
-func TestAgeWithoutIAT(t *testing.T) {
+func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
 	short := oneFlag
 	short.Default.MaxTokenLifetime, short.Default.LifetimeWithoutIAT = time.Hour, time.Hour
 
@@ -142,7 +142,7 @@ func TestAgeWithoutIAT(t *testing.T) {
 
 // A logout revokes the earlier tokens of gin-jwt v2.10.3, and accepts the next login. That library writes no iat: it
 // writes exp and orig_iat at each login and renewal, and has the user in the claim identity.
-func TestTokensOfGinJWT(t *testing.T) {
+func TestLogoutRevokesGinJWTTokensByOrigIAT(t *testing.T) {
 	gin := func(user string, at int64) *Claims {
 		return claims(t, fmt.Sprintf(`{"exp":%d,"identity":%q,"orig_iat":%d}`, (at+hour)/1000, user, at/1000))
 	}

@@ -15,7 +15,7 @@ func (t *Table) Stamp(r, twin Record, now, wall int64) (Record, error) {
 
 	r.Value = existing.Value + 1
 	if r.Value > wall+MaxAheadAbsolute.Milliseconds() {
-		return r, errStamp()
+		return r, errStampTooFarAhead()
 	}
 	if r.Class == ClassUnblock {
 		r.ExpiresAt = max(r.ExpiresAt, unblockExpiry(r.Value))
@@ -25,7 +25,7 @@ func (t *Table) Stamp(r, twin Record, now, wall int64) (Record, error) {
 
 // errStampTooFarAhead returns the error for a write that would need a timestamp more than [MaxAheadAbsolute] ahead of
 // the wall clock to win over a stored one.
-func errStamp() error {
+func errStampTooFarAhead() error {
 	return &FieldError{
 		Field: "stamp", Kind: "out_of_range", ValueKind: "time",
 		Limit: "at most 60 s ahead: the clock of this node is behind",
@@ -61,7 +61,7 @@ func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int
 	if latest >= main.Value {
 		latest++
 		if latest > wall+MaxAheadAbsolute.Milliseconds() {
-			return 0, errStamp()
+			return 0, errStampTooFarAhead()
 		}
 		for i := range records {
 			r := &records[i]

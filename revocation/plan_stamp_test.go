@@ -94,7 +94,7 @@ func TestBlocksConverge(t *testing.T) {
 
 // The table returns a block or unblock exactly as it was merged, although it retains the record beyond its ExpiresAt.
 // It evicts the record once RetainUntil and the slack have passed.
-func TestBlocksAsGiven(t *testing.T) {
+func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := newTable(t, Policy{})
 		rev := Revocation{Match: match(t, "iss=i,sub=s"), Shape: Shape{Names: []string{"iss", "sub"}}}
@@ -125,7 +125,7 @@ func TestBlocksAsGiven(t *testing.T) {
 
 // A block is invalid if it expires after its record would be evicted. An unblock is invalid if its timestamp is so late
 // that the time of its eviction does not fit into a record. No writer makes either.
-func TestRefusedBlocks(t *testing.T) {
+func TestBlockTimesOutOfRangeAreInvalid(t *testing.T) {
 	r := Record{Class: ClassBlock, Value: t0, ExpiresAt: unblockExpiry(t0), Shape: 1}
 	if err := r.valid(); err != nil {
 		t.Errorf("valid(the longest block) = %v, want no error", err)
@@ -148,4 +148,4 @@ func TestRefusedBlocks(t *testing.T) {
 }
 
 // maxStamp is the largest timestamp of a block or unblock without flagLong.
-const maxStamp = int64(maxExpiresAt)*1000 - longestBlock
+const maxStamp = int64(maxExpiresAt)*1000 - maxBlockMillis

@@ -9,7 +9,7 @@ import (
 
 // Each kind of request is planned as one revocation with the right shape, rule, value and expiry. The match decides
 // between a deny and a cutoff, and the issuer's settings decide how long the record is kept.
-func TestEvents(t *testing.T) {
+func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 	p := policy(t, Policy{Issuers: map[string]Settings{
 		"i": {
 			MaxTokenLifetime:   2 * time.Hour,
@@ -129,7 +129,7 @@ func TestEvents(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			plan, err := p.plan(c.Request, clocks{wall: now, guarded: now})
+			plan, err := p.plan(c.Request, clocks{wall: now, filtered: now})
 			if err != nil {
 				t.Fatalf("plan: %v", err)
 			}
@@ -174,14 +174,14 @@ func TestEvents(t *testing.T) {
 
 // In a plan for "log out all other devices", the exemptions come before their cutoff, carry its time and expire with
 // it.
-func TestKeeps(t *testing.T) {
+func TestExemptionsPrecedeTheirCutoffAndShareItsTimes(t *testing.T) {
 	p := policy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
 	user := match(t, "iss=i,sub=u")
 	plan, err := p.plan(Request{
 		Match:        user,
 		Keep:         []Match{match(t, "iss=i,sid=s"), match(t, "jti=1"), match(t, "family=f")},
 		IssuedBefore: t0 - second,
-	}, clocks{wall: t0, guarded: t0})
+	}, clocks{wall: t0, filtered: t0})
 	if err != nil {
 		t.Fatalf("plan: %v", err)
 	}
@@ -230,7 +230,7 @@ func TestPlanValidatesExemptions(t *testing.T) {
 	p := policy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
 	user := match(t, "iss=i,sub=u")
 	session := match(t, "iss=i,sid=s")
-	now := clocks{wall: t0, guarded: t0}
+	now := clocks{wall: t0, filtered: t0}
 
 	// The cutoff of a user cannot exempt any of these.
 	for name, exempted := range map[string]string{
@@ -274,7 +274,7 @@ func must[T any](v T, err error) T {
 
 // A request that is just within a limit is planned, and one just beyond it is refused with an error that names the
 // field. A value is never clamped, because a shortened expiry would let a revoked token be accepted.
-func TestBounds(t *testing.T) {
+func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
 	p := policy(t, Policy{Ceiling: 100 * 24 * time.Hour})
 	user, tok, key := match(t, "iss=i,sub=u"), match(t, "iss=i,jti=1"), match(t, "iss=i,header.kid=k")
 	below := &Below{Claim: "ver", Value: 1}
@@ -385,10 +385,10 @@ func TestBounds(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if plan, err := p.plan(c.ok, clocks{wall: now, guarded: now}); err != nil || plan.AlreadyExpired {
+			if plan, err := p.plan(c.ok, clocks{wall: now, filtered: now}); err != nil || plan.AlreadyExpired {
 				t.Errorf("plan(within the limit) = %+v, %v, want revocations and no error", plan, err)
 			}
-			plan, err := p.plan(c.bad, clocks{wall: now, guarded: now})
+			plan, err := p.plan(c.bad, clocks{wall: now, filtered: now})
 			wantField(t, err, c.field, c.kind)
 			if len(plan.Revocations) > 0 {
 				t.Errorf("plan(beyond the limit) = %+v, want no revocations", plan)
@@ -397,23 +397,23 @@ func TestBounds(t *testing.T) {
 	}
 
 	// The error for a time in the wrong unit says so.
-	_, err := p.plan(Request{Match: tok, ExpiresAt: (now + hour) * 1000}, clocks{wall: now, guarded: now})
+	_, err := p.plan(Request{Match: tok, ExpiresAt: (now + hour) * 1000}, clocks{wall: now, filtered: now})
 	if err == nil || !strings.Contains(err.Error(), "milliseconds") {
 		t.Errorf("plan(ExpiresAt times 1000) = %v, want an error that mentions milliseconds", err)
 	}
 
 	// A clock whose time does not fit into a record is refused too.
 	for name, wall := range map[string]int64{"before 1970": -1, "where 32 bits end": (1 << 32) * 1000} {
-		_, err := p.plan(Request{Match: user}, clocks{wall: wall, guarded: wall})
+		_, err := p.plan(Request{Match: user}, clocks{wall: wall, filtered: wall})
 		t.Run(name, func(t *testing.T) { wantField(t, err, "now", "out_of_range") })
 	}
 }
 
 // A request whose tokens have all expired is reported as AlreadyExpired and stores nothing. One millisecond earlier it
 // is still planned.
-func TestAlreadyExpired(t *testing.T) {
+func TestPlanStoresNothingForExpiredTokens(t *testing.T) {
 	p := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
-	now := clocks{wall: t0, guarded: t0}
+	now := clocks{wall: t0, filtered: t0}
 
 	for name, c := range map[string]struct{ gone, alive Request }{
 		"token": {
@@ -459,7 +459,7 @@ func TestAlreadyExpired(t *testing.T) {
 
 // When the wall clock and the jump-filtered clock disagree, cutoffs and timestamps come from the wall clock. Expiries
 // count from the later of the two, so that neither clock evicts a record early.
-func TestTwoClocks(t *testing.T) {
+func TestPlanTakesTimesFromWallClockAndExpiriesFromLaterClock(t *testing.T) {
 	p := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 2 * time.Hour}})
 	user, tok := match(t, "sub=u"), match(t, "jti=1")
 	for name, c := range map[string]struct{ wall, filtered int64 }{
@@ -467,7 +467,7 @@ func TestTwoClocks(t *testing.T) {
 		"wall behind": {t0 - day, t0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now := clocks{wall: c.wall, guarded: c.filtered}
+			now := clocks{wall: c.wall, filtered: c.filtered}
 			plan := func(r Request) Revocation {
 				t.Helper()
 				plan, err := p.plan(r, now)
@@ -508,7 +508,7 @@ func TestTwoClocks(t *testing.T) {
 // An iat in whole seconds counts as the start of its second, so a cutoff in mid-second also revokes a token that is
 // issued later in that second. UsableAfter is the first whole second whose tokens are accepted. A fractional iat is
 // accepted from the cutoff on.
-func TestSameSecond(t *testing.T) {
+func TestCutoffRevokesWholeSecondIATOfItsOwnSecond(t *testing.T) {
 	for name, c := range map[string]struct{ cutoff, usable int64 }{
 		"mid-second":   {t0 + 500, t0 + second},
 		"whole second": {t0, t0},
@@ -544,7 +544,7 @@ func TestSameSecond(t *testing.T) {
 }
 
 // Validate and NewTable refuse a policy with a setting that is out of range, and name the field.
-func TestPolicyBounds(t *testing.T) {
+func TestPolicyRefusesSettingsOutOfRange(t *testing.T) {
 	for name, c := range map[string]struct {
 		field string
 		p     Policy
@@ -574,6 +574,7 @@ func TestPolicyBounds(t *testing.T) {
 				}
 				return
 			}
+
 			wantField(t, err, c.field, "out_of_range")
 			if _, err := NewTable(TableConfig{Policy: c.p}); !isErr(err, ErrInvalid) {
 				t.Errorf("NewTable() = %v, want ErrInvalid", err)

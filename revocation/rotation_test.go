@@ -9,7 +9,7 @@ import (
 
 // Joining marks in any order keeps the latest generation, and for that generation the earliest time. The encoded value
 // is pinned too, because journals store it.
-func TestMarksJoin(t *testing.T) {
+func TestMarksJoinToLatestGenerationAndEarliestTime(t *testing.T) {
 	marks := []Mark{{8, 1_800_000_000}, {8, 1_800_000_005}, {7, 1_700_000_000}}
 	const want = 36_854_705_663 // marks[0]: 8<<32 + (1<<32 - 1 - 1_800_000_000)
 	record := func(i int) Record { return Record{Class: ClassBelow, Value: marks[i].Value()} }
@@ -40,7 +40,7 @@ func refreshOf(t *testing.T, p *Policy, payload string) Refresh {
 
 // A refresh token without a session starts a family whose id is derived from the token. These ids are in the tokens of
 // users, so no release may derive other ones.
-func TestNamesOfNewFamilies(t *testing.T) {
+func TestDerivedFamilyIDsAreStable(t *testing.T) {
 	for payload, want := range map[string]string{
 		`{"iss":"i","jti":"1"}`:           "vwz0UDphwLQMAJXvklq6GQ",
 		`{"iss":"i","jti":1,"sid":""}`:    "vwz0UDphwLQMAJXvklq6GQ",
@@ -55,7 +55,7 @@ func TestNamesOfNewFamilies(t *testing.T) {
 
 // Marks are separate from revocations: a new generation invalidates no cached verdict, no check looks a mark up, and no
 // request can write one.
-func TestMarksConcernNobodyElse(t *testing.T) {
+func TestMarksAreSeparateFromRevocations(t *testing.T) {
 	const now = 1_800_000_000_000
 	table, err := NewTable(TableConfig{Key: Key{1}})
 	if err != nil {
@@ -100,7 +100,7 @@ func TestMarksConcernNobodyElse(t *testing.T) {
 
 // If an issuer has its own session claim, a rotated token still gets sid. Both a detected reuse and a logout by the
 // issuer's claim revoke the family, whichever of the two claims a token has.
-func TestFamilyInAnotherClaim(t *testing.T) {
+func TestFamilyIsRevokedUnderSidAndCustomSessionClaim(t *testing.T) {
 	const now = 1_800_000_000_000
 	table, err := NewTable(TableConfig{Key: Key{1}, Policy: Policy{Default: Settings{SessionClaim: "family"}}})
 	if err != nil {

@@ -1,7 +1,6 @@
 package revocation
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 )
@@ -33,67 +32,6 @@ func isReopenable(s *Shape, c Class) bool {
 	return c == ClassDeny && !withdrawable(s, c) && !slices.ContainsFunc(s.Names, func(name string) bool {
 		return name != "jti" && namesToken(name) || name == IAT || name == "exp"
 	})
-}
-
-// reopenedCutoff returns the cutoff that has replaced a deny, or its wildcard index entry, whose expiry is expires. ok
-// is false if the deny was never withdrawn, or was written again afterwards.
-func (r *partReader) reopenedCutoff(of parent, expires uint32) (cutoff int64, ok bool) {
-	cutoff, withdrawnExpiry := r.read(of, pathReopened)
-	return cutoff, expires <= withdrawnExpiry
-}
-
-// evaluateReopened is [Pending.evaluate] for a deny with flagReopened. If the deny is withdrawn but the token is older
-// than the withdrawal, it changes r into that cutoff, for the verdict to report.
-func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result {
-	reader := partReader{check: p}
-	cutoff, ok := reader.reopenedCutoff(p.parents(q)[q.step.slot], r.ExpiresAt)
-	switch {
-	case reader.uncertain, ok && p.issued >= cutoff && holding == Doubtful:
-		p.undecided = true
-		return mayRevoke
-	case ok && p.issued >= cutoff:
-		return withdrawn
-	case ok:
-		r.Class, r.Value = ClassIssuedBefore, cutoff
-	}
-	return revokes
-}
-
-// admitsUndated reports whether rec has been withdrawn for undated tokens, and not been written again.
-func (r *partReader) admitsUndated(of parent, rec *Record) bool {
-	withdrawnValue, withdrawnExpiry := r.read(of, pathUndated)
-	return rec.Value <= withdrawnValue && rec.ExpiresAt <= withdrawnExpiry
-}
-
-// outliveWithdrawal makes a new deny, cutoff or wildcard index entry expire later than the one that was withdrawn, so
-// that the withdrawal does not apply to it.
-func (r *partReader) outliveWithdrawal(rev *Revocation) {
-	for _, of := range r.check.snapshot.parents(rev) {
-		_, withdrawnExpiry := r.read(of, pathReopened)
-		rev.ExpiresAt = max(rev.ExpiresAt, withdrawnExpiry+1)
-	}
-}
-
-// overrideWithdrawals raises the expiry of the plan's denies and cutoffs, so that they count in spite of earlier
-// withdrawals. token is that of the request, or nil.
-func (t *Table) overrideWithdrawals(plan *Plan, token *Claims, now int64) {
-	for i := range plan.Revocations {
-		rev := &plan.Revocations[i]
-		if t.reopened.Load() && (rev.Class == ClassDeny || rev.Class == ClassIssuedBefore) {
-			t.reader(now).outliveWithdrawal(rev)
-		}
-		if token == nil || !isReopenable(&rev.Shape, rev.Class) {
-			continue
-		}
-
-		// If the token is newer than its stored deny, another node may have withdrawn that deny without this node
-		// knowing yet. Outlive the stored deny, and with it any such withdrawal.
-		existing, _, _ := t.Covering(*rev, t.Record(*rev), now)
-		if existing.ExpiresAt > rev.ExpiresAt &&
-			t.Policy().settings(token.Issuer()).issued(token) > existing.Value {
-			rev.ExpiresAt = existing.ExpiresAt + 1
-		}
-	}
 }
 
 // planReopening plans the withdrawal of all rules that reject a new login with the claims of r.Token, or else with
@@ -173,18 +111,6 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	return nil
 }
 
-// describeShape lists the claims of s in a message for an administrator. It leaves out the reserved claims that only
-// nodes write.
-func describeShape(s *Shape) string {
-	switch names := slices.DeleteFunc(slices.Clone(s.Names), NodeClaim); {
-	case len(names) > 0:
-		return "{" + strings.Join(names, ", ") + "}"
-	case len(s.Names) > 0:
-		return "this token"
-	}
-	return "everything"
-}
-
 // rulesToReopen returns the stored rules for all equivalent forms of the matches, each under the fingerprint key that
 // it is stored with. It leaves out rules that are withdrawn already. If undated is set, a rule counts as withdrawn only
 // if it also admits undated tokens.
@@ -229,130 +155,75 @@ func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff
 	return append(list, rule.partAt(pathReopened, cutoff, false))
 }
 
-// rejectedLogin is what a withdrawal knows about the tokens that it is to admit again.
-type rejectedLogin struct {
-	claims      *Claims   // of the request's token, or else of its matches
-	settings    *Settings // of the tokens' issuer
-	family      string    // the session id by which Rotate denies the tokens; may be empty
-	undated     bool      // the tokens have no time of issue
-	idRepeats   bool      // see [Policy.TokenRepeats]
-	cutoffShape *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
+// describeShape lists the claims of s in a message for an administrator. It leaves out the reserved claims that only
+// nodes write.
+func describeShape(s *Shape) string {
+	switch names := slices.DeleteFunc(slices.Clone(s.Names), NodeClaim); {
+	case len(names) > 0:
+		return "{" + strings.Join(names, ", ") + "}"
+	case len(s.Names) > 0:
+		return "this token"
+	}
+	return "everything"
 }
 
-// rejectedLoginOf returns the login that the withdrawal r is about. main is what a revocation of r.Match would write.
-func (p *Policy) rejectedLoginOf(r *Request, main Revocation) rejectedLogin {
-	c := cmp.Or(r.Token, claimsFromMatches(append(slices.Clip(r.Also), r.Match)...))
-
-	// Supply a missing issuer: the empty one for a token, and for a match the only configured one.
-	if names := p.IssuerNames(); c.known[placeIssuer].kind == KindMissing {
-		c = c.Copy()
-		if r.Token != nil {
-			c.set("iss", noIssuer)
-		} else if len(names) == 1 && !strings.Contains(names[0], "*") {
-			c.set("iss", String(names[0]))
-		}
-	}
-
-	// The family of a token without a session is derived from the token, so a match alone does not tell it.
-	refresh, _ := p.Refresh(c, func() []byte { return nil }) // after an error there is no family
-	if refresh.nameless && r.Token == nil {
-		refresh.Session = ""
-	}
-
-	l := rejectedLogin{claims: c, settings: p.settings(c.Issuer()), family: refresh.Session}
-	if r.Token != nil {
-		l.undated = l.settings.issued(c) == unknownTime
-		l.idRepeats = p.TokenRepeats(c)
-	} else if main.Class == ClassIssuedBefore {
-		l.undated = true
-		l.cutoffShape = &main.Shape
-	}
-	return l
-}
-
-// shouldWithdraw reports whether rules of this shape and class are to be withdrawn if they match the login.
-func (l *rejectedLogin) shouldWithdraw(s *Shape, c Class) bool {
+// evaluateReopened is [Pending.evaluate] for a deny with flagReopened. If the deny is withdrawn but the token is older
+// than the withdrawal, it changes r into that cutoff, for the verdict to report.
+func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result {
+	reader := partReader{check: p}
+	cutoff, ok := reader.reopenedCutoff(p.parents(q)[q.step.slot], r.ExpiresAt)
 	switch {
-	case l.cutoffShape != nil: // the withdrawal for a user must leave the cutoffs of the tenant and the issuer alone
-		return c == ClassIssuedBefore && !isNoKIDRule(s, c) &&
-			countNonIssuerClaims(s) == countNonIssuerClaims(l.cutoffShape)
-	case c == ClassIssuedBefore:
-		return l.undated && !isNoKIDRule(s, c)
+	case reader.uncertain, ok && p.issued >= cutoff && holding == Doubtful:
+		p.undecided = true
+		return mayRevoke
+	case ok && p.issued >= cutoff:
+		return withdrawn
+	case ok:
+		r.Class, r.Value = ClassIssuedBefore, cutoff
 	}
-	return isReopenable(s, c) || l.idRepeats && c == ClassDeny && !withdrawable(s, c)
+	return revokes
 }
 
-// countNonIssuerClaims counts the claims of s besides the issuer.
-func countNonIssuerClaims(s *Shape) int {
-	return len(slices.DeleteFunc(slices.Clone(s.Names), func(name string) bool { return name == "iss" }))
+// reopenedCutoff returns the cutoff that has replaced a deny, or its wildcard index entry, whose expiry is expires. ok
+// is false if the deny was never withdrawn, or was written again afterwards.
+func (r *partReader) reopenedCutoff(of parent, expires uint32) (cutoff int64, ok bool) {
+	cutoff, withdrawnExpiry := r.read(of, pathReopened)
+	return cutoff, expires <= withdrawnExpiry
 }
 
-// claimsFromMatches returns the claims of a token that has the values of all the matches.
-func claimsFromMatches(matches ...Match) *Claims {
-	c := new(Claims)
-	for _, m := range matches {
-		for _, claim := range m.claims {
-			c.set(claim.name, claim.value)
+// admitsUndated reports whether rec has been withdrawn for undated tokens, and not been written again.
+func (r *partReader) admitsUndated(of parent, rec *Record) bool {
+	withdrawnValue, withdrawnExpiry := r.read(of, pathUndated)
+	return rec.Value <= withdrawnValue && rec.ExpiresAt <= withdrawnExpiry
+}
+
+// overrideWithdrawals raises the expiry of the plan's denies and cutoffs, so that they count in spite of earlier
+// withdrawals. token is that of the request, or nil.
+func (t *Table) overrideWithdrawals(plan *Plan, token *Claims, now int64) {
+	for i := range plan.Revocations {
+		rev := &plan.Revocations[i]
+		if t.reopened.Load() && (rev.Class == ClassDeny || rev.Class == ClassIssuedBefore) {
+			t.reader(now).outliveWithdrawal(rev)
+		}
+		if token == nil || !isReopenable(&rev.Shape, rev.Class) {
+			continue
+		}
+
+		// If the token is newer than its stored deny, another node may have withdrawn that deny without this node
+		// knowing yet. Outlive the stored deny, and with it any such withdrawal.
+		existing, _, _ := t.Covering(*rev, t.Record(*rev), now)
+		if existing.ExpiresAt > rev.ExpiresAt &&
+			t.Policy().settings(token.Issuer()).issued(token) > existing.Value {
+			rev.ExpiresAt = existing.ExpiresAt + 1
 		}
 	}
-	return c
 }
 
-// isSessionClaim reports whether name is sid or the session claim that is configured for the login's issuer.
-func (l *rejectedLogin) isSessionClaim(name string) bool {
-	return name == DefaultSessionClaim || name == l.settings.SessionClaim
-}
-
-// hasIDsOf reports whether s names an id, and none of its ids is among the claims that the login lacks. An id is a jti
-// or a session. For a cutoff, all claims but the issuer count as ids.
-func (l *rejectedLogin) hasIDsOf(s *shape, lacking []string) bool {
-	isID := func(name string) bool {
-		return name == "jti" || l.isSessionClaim(name) || l.cutoffShape != nil && name != "iss"
+// outliveWithdrawal makes a new deny, cutoff or wildcard index entry expire later than the one that was withdrawn, so
+// that the withdrawal does not apply to it.
+func (r *partReader) outliveWithdrawal(rev *Revocation) {
+	for _, of := range r.check.snapshot.parents(rev) {
+		_, withdrawnExpiry := r.read(of, pathReopened)
+		rev.ExpiresAt = max(rev.ExpiresAt, withdrawnExpiry+1)
 	}
-	return slices.ContainsFunc(s.Names, isID) && !slices.ContainsFunc(lacking, isID)
-}
-
-// matches returns every combination of the login's values for the claims of s, and the claims that it lacks.
-func (l *rejectedLogin) matches(s *shape) (list []Match, lacking []string) {
-	list = []Match{{}}
-	for i, name := range s.Names {
-		var longer []Match
-		for _, v := range slices.DeleteFunc(l.values(&s.names[i]), func(v Value) bool { return !v.scalar() }) {
-			for _, m := range list {
-				longer = append(longer, m.with(Match{claims: []claim{{name, v}}}))
-			}
-		}
-		if longer == nil {
-			lacking = append(lacking, name)
-		} else {
-			list = longer
-		}
-	}
-	return list, lacking
-}
-
-// values returns all values of the claim n under which a rule for the login may be stored. Checks by token, by claims
-// and by id each look up different ones.
-func (l *rejectedLogin) values(n *claimName) []Value {
-	c := l.claims
-	v := c.value(n)
-	switch place, rank := fallbackFor(n.name); {
-	case n.known == placeIssuer:
-		return []Value{c.known[placeIssuer]}
-	case n.known == placeNoUser:
-		return []Value{noUser}
-	case n.known == placeGiven:
-		return []Value{givenIDs, givenSome, givenClaims}
-	case n.known == placeTimes, n.known == placeMaybe:
-		return []Value{*c.bothTimes()}
-	case l.isSessionClaim(n.name) && l.family != "":
-		return []Value{*v, String(l.family)}
-	case v.kind == KindArray:
-		return slices.Clone(c.elements(v))
-	case v.kind == KindUnusable:
-		return c.readings(n, l.settings).certain
-	case v.kind == KindMissing && late(place, rank): // see Seen.addFallbackCopies
-		return []Value{c.known[place]}
-	}
-	return []Value{*v}
 }

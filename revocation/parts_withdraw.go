@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // This file implements withdrawals. Two rules also reject tokens that are issued later, and so can be withdrawn: the
@@ -36,178 +35,6 @@ func (r *Revocation) withdrawable() bool { return withdrawable(&r.Shape, r.Class
 func withdrawable(s *Shape, c Class) bool {
 	return c == ClassBelow ||
 		c == ClassDeny && slices.Contains(s.Names, HeaderKID) && !slices.ContainsFunc(s.Names, namesToken)
-}
-
-// isNoKIDRule reports whether r is the token.nokid rule that accompanies the revocation of a signing key, for checks
-// that do not know their key id. All signing keys share that one record, so its pathStamps trie has a number for each
-// key.
-func (r *Revocation) isNoKIDRule() bool { return isNoKIDRule(&r.Shape, r.Class) }
-
-// isNoKIDRule is [Revocation.isNoKIDRule] for a shape and a class.
-func isNoKIDRule(s *Shape, c Class) bool {
-	return c.group() != ClassBlock && slices.Contains(s.Names, tokenNoKID)
-}
-
-// trieNumber returns the number of r in its pathStamps trie: the threshold, or 0 for other rules.
-func (r *Revocation) trieNumber() uint64 {
-	if r.Class != ClassBelow {
-		return 0
-	}
-	return uint64(max(r.Value, 0))
-}
-
-// signingKeyTrieNumber returns the number of m's signing key in the pathStamps trie of a token.nokid rule.
-func signingKeyTrieNumber(m Match) uint64 {
-	kid, _ := m.Get(HeaderKID)
-	return matchSetID(Match{claims: []claim{{HeaderKID, kid}}})
-}
-
-// latestStamps returns the timestamps of the latest write and of the latest withdrawal of the rules. Each may be
-// noPart.
-func (r *partReader) latestStamps(rules []Revocation) (latest, lifted int64) {
-	latest, lifted = noPart, noPart
-	for i := range rules {
-		if rule := &rules[i]; rule.withdrawable() && !rule.isNoKIDRule() {
-			of := r.check.snapshot.parents(rule)
-			latest = max(latest, r.latest(of[0], pathStamps), r.latest(of[1], pathStamps))
-			lifted = max(lifted, r.liftedAt(&of, 0))
-		}
-	}
-	return latest, lifted
-}
-
-// nextStamp returns the timestamp for a new revocation. It is late enough that no known withdrawal lifts it, nor a
-// concurrent withdrawal of the known writes on another node. An earlier write from a clock that ran far ahead causes an
-// error only once it has been withdrawn.
-func (r *partReader) nextStamp(rules []Revocation, wall int64) (int64, error) {
-	latest, lifted := r.latestStamps(rules)
-	limit := wall + MaxAheadAbsolute.Milliseconds()
-	if lifted > limit {
-		return 0, errStampTooFarAhead()
-	}
-	return max(wall, lifted, min(latest+1, limit)), nil
-}
-
-// appendStamp appends the parts that remember this write of a withdrawable rule.
-func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
-	of := r.check.snapshot.parents(rule)
-	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
-	if lifted := r.liftedAt(&of, 0); lifted != noPart {
-		list = append(list, rule.tombstone(r.check.table, 0, lifted, stamp))
-		if earlier, ok := r.storedUnstamped(rule); ok { // an older release's write, which this one would hide
-			list = earlier.appendTrieEntry(list, pathStamps, earlier.trieNumber(), stamp)
-		}
-	}
-	return rule.appendTrieEntry(list, pathStamps, rule.trieNumber(), stamp)
-}
-
-// appendNoKIDParts appends the parts of a token.nokid rule that was planned for req. They record which signing key was
-// revoked. Revocations that cannot be withdrawn, such as cutoffs, get the number 0 in place of the key's.
-func (r *partReader) appendNoKIDParts(list []Revocation, rule *Revocation, req *Request, stamp int64) []Revocation {
-	if earlier, ok := r.storedUnstamped(rule); ok {
-		list = earlier.appendTrieEntry(list, pathStamps, 0, stamp)
-	}
-	if req.IssuedBefore != 0 || req.Cutoff || len(req.Keep) > 0 {
-		return rule.appendTrieEntry(list, pathStamps, 0, stamp)
-	}
-	return rule.appendTrieEntry(list, pathStamps, signingKeyTrieNumber(req.Match), stamp)
-}
-
-// tombstone returns the part that withdraws the writes of number before stamp. It lasts as long as any record of t can,
-// so that it outlives those writes.
-func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revocation {
-	p := r.partAt(pathLifted.to(number), stamp, false)
-	p.ExpiresAt = seconds(wall + ceiling(t.flags()).Milliseconds())
-	return p
-}
-
-// stampedUntil returns the latest expiry of the record's known writes and withdrawals under the key in slot, or 0.
-func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
-	for digits := range uint64(maxDigits + 1) {
-		_, expires := r.read(of[slot], pathStamps.to(digits))
-		until = max(until, expires)
-	}
-	for _, underKey := range of {
-		_, expires := r.read(underKey, pathWithdrawn)
-		until = max(until, expires)
-	}
-	return until
-}
-
-// hasUnstampedWrite reports whether a release without parts has written rec, and no withdrawal has seen that write.
-// Such a write leaves no timestamp in pathStamps, and shows only in a later expiry. slot is that of rec's fingerprint
-// key.
-func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, slot uint8) bool {
-	until := r.stampedUntil(of, slot)
-	if until == 0 && r.liftedAt(of, 0) == 0 {
-		// The withdrawal came from a node at commit cbd89d5, which wrote no pathWithdrawn. Its time is the tombstone's
-		// expiry minus MaxCeiling, and a record written before then expires at most one token lifetime later.
-		_, first := r.read(of[0], pathLifted.to(0))
-		_, second := r.read(of[1], pathLifted.to(0))
-		until = max(first, second) -
-			uint32(max(0, MaxCeiling-r.check.snapshot.policy.shortestLifetime())/time.Second)
-	}
-	return rec.ExpiresAt > until
-}
-
-// storedUnstamped returns the stored record for rule, if [partReader.hasUnstampedWrite] is true of it.
-func (r *partReader) storedUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
-	t := r.check.table
-	of := r.check.snapshot.parents(rule)
-	rec, ok := t.Get(t.Record(*rule).Fingerprint, int64(r.check.now)*1000)
-	if !ok || !r.hasUnstampedWrite(&rec, &of, rec.KeyNumber()&1) {
-		return earlier, false
-	}
-
-	earlier = *rule
-	earlier.Value, earlier.ExpiresAt = rec.Value, rec.ExpiresAt
-	return earlier, true
-}
-
-// inForce reports whether anything of rec, stored under the key in slot, is left after withdrawals. For a threshold it
-// lowers rec.Value to the largest one that was not withdrawn.
-func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
-	if r.liftedAt(of, 0) == noPart || r.hasUnstampedWrite(rec, of, slot) && !r.uncertain {
-		return true
-	}
-
-	// The first number that was written after its last withdrawal is the largest one in force.
-	for it := iterateTrie(of[slot], pathStamps, 0); ; {
-		number, time, ok := it.next(r)
-		switch {
-		case !ok:
-			return false
-		case time < r.liftedAt(of, number): // withdrawn
-		case r.uncertain: // keep walking, so that the [Rest] learns all needed records in one pass
-		case rec.Class == ClassBelow:
-			rec.Value = min(rec.Value, int64(number))
-			return true
-		default:
-			return true
-		}
-	}
-}
-
-// isWithdrawn reports whether the token is accepted in spite of r, because r was withdrawn in full or down to a
-// threshold that the token reaches. If sure is false, the result may be wrong.
-func (p *Pending) withdrawn(r *Record, q *probe) (accepted, sure bool) {
-	s := q.step.shape
-	undated := p.issued == unknownTime && r.Flags&flagReopened != 0
-	if p.snapshot.parts == nil || !s.slowDeny && r.Class != ClassBelow && !undated {
-		return false, true
-	}
-
-	reader := partReader{check: p}
-	of := p.parents(q)
-	switch {
-	case undated:
-		accepted = reader.admitsUndated(of[q.step.slot], r)
-	case isNoKIDRule(&s.Shape, r.Class):
-		accepted = reader.allLifted(&of, q.step.slot) && !reader.hasUnstampedWrite(r, &of, q.step.slot)
-	case withdrawable(&s.Shape, r.Class):
-		accepted = !reader.inForce(r, &of, q.step.slot) || effect(r, s, p.claims, p.issued, p.now) != revokes
-	}
-	return accepted, !reader.uncertain && !reader.exhausted()
 }
 
 // planWithdrawal turns the plan of a revocation into that of its withdrawal. The plan repeats the stored records
@@ -329,27 +156,6 @@ func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamp
 	return values, stamped
 }
 
-// addWithdrawableNotes adds the warnings for a rule that can be withdrawn: that checks need key ids once a signing key
-// is revoked, or that a higher threshold stays in force.
-func (r *partReader) addWithdrawableNotes(plan *Plan) {
-	rule := plan.Main()
-	if !rule.withdrawable() {
-		return
-	}
-
-	if rule.Class == ClassDeny {
-		consequence := "older tokens of all keys are unknown, and new tokens of this key are accepted"
-		if !slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return r.isNoKIDRule() }) {
-			consequence = "all tokens of this key are accepted, because the revocation names no issuer"
-		}
-		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks by claims must now send key_id: without it " +
-			consequence + ". revokd withdraw takes a mistake back"})
-	} else if inForce, _ := r.valuesInForce(&rule, math.MaxInt64); len(inForce) > 0 && inForce[0] > rule.Value {
-		plan.Notes = append(plan.Notes, Note{NoteHigherThreshold, fmt.Sprintf(
-			"the threshold %d stays in force. If it is a mistake, revokd withdraw takes it back", inForce[0])})
-	}
-}
-
 // noKIDRuleRemains reports whether a token.nokid rule stays in force after the withdrawal in parts, because another
 // signing key is revoked or an earlier release wrote the rule.
 func (r *partReader) noKIDRuleRemains(parts []Revocation) bool {
@@ -410,4 +216,81 @@ func withdrawalEffect(r *Request, thresholds []int64) string {
 		shown = append(shown, strconv.FormatInt(n, 10))
 	}
 	return text + ". This takes back several revocations, with the thresholds " + strings.Join(shown, ", ")
+}
+
+// addWithdrawableNotes adds the warnings for a rule that can be withdrawn: that checks need key ids once a signing key
+// is revoked, or that a higher threshold stays in force.
+func (r *partReader) addWithdrawableNotes(plan *Plan) {
+	rule := plan.Main()
+	if !rule.withdrawable() {
+		return
+	}
+
+	if rule.Class == ClassDeny {
+		consequence := "older tokens of all keys are unknown, and new tokens of this key are accepted"
+		if !slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return r.isNoKIDRule() }) {
+			consequence = "all tokens of this key are accepted, because the revocation names no issuer"
+		}
+		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks by claims must now send key_id: without it " +
+			consequence + ". revokd withdraw takes a mistake back"})
+	} else if inForce, _ := r.valuesInForce(&rule, math.MaxInt64); len(inForce) > 0 && inForce[0] > rule.Value {
+		plan.Notes = append(plan.Notes, Note{NoteHigherThreshold, fmt.Sprintf(
+			"the threshold %d stays in force. If it is a mistake, revokd withdraw takes it back", inForce[0])})
+	}
+}
+
+// isWithdrawn reports whether the token is accepted in spite of r, because r was withdrawn in full or down to a
+// threshold that the token reaches. If sure is false, the result may be wrong.
+func (p *Pending) withdrawn(r *Record, q *probe) (accepted, sure bool) {
+	s := q.step.shape
+	undated := p.issued == unknownTime && r.Flags&flagReopened != 0
+	if p.snapshot.parts == nil || !s.slowDeny && r.Class != ClassBelow && !undated {
+		return false, true
+	}
+
+	reader := partReader{check: p}
+	of := p.parents(q)
+	switch {
+	case undated:
+		accepted = reader.admitsUndated(of[q.step.slot], r)
+	case isNoKIDRule(&s.Shape, r.Class):
+		accepted = reader.allLifted(&of, q.step.slot) && !reader.hasUnstampedWrite(r, &of, q.step.slot)
+	case withdrawable(&s.Shape, r.Class):
+		accepted = !reader.inForce(r, &of, q.step.slot) || effect(r, s, p.claims, p.issued, p.now) != revokes
+	}
+	return accepted, !reader.uncertain && !reader.exhausted()
+}
+
+// inForce reports whether anything of rec, stored under the key in slot, is left after withdrawals. For a threshold it
+// lowers rec.Value to the largest one that was not withdrawn.
+func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
+	if r.liftedAt(of, 0) == noPart || r.hasUnstampedWrite(rec, of, slot) && !r.uncertain {
+		return true
+	}
+
+	// The first number that was written after its last withdrawal is the largest one in force.
+	for it := iterateTrie(of[slot], pathStamps, 0); ; {
+		number, time, ok := it.next(r)
+		switch {
+		case !ok:
+			return false
+		case time < r.liftedAt(of, number): // withdrawn
+		case r.uncertain: // keep walking, so that the [Rest] learns all needed records in one pass
+		case rec.Class == ClassBelow:
+			rec.Value = min(rec.Value, int64(number))
+			return true
+		default:
+			return true
+		}
+	}
+}
+
+// isNoKIDRule reports whether r is the token.nokid rule that accompanies the revocation of a signing key, for checks
+// that do not know their key id. All signing keys share that one record, so its pathStamps trie has a number for each
+// key.
+func (r *Revocation) isNoKIDRule() bool { return isNoKIDRule(&r.Shape, r.Class) }
+
+// isNoKIDRule is [Revocation.isNoKIDRule] for a shape and a class.
+func isNoKIDRule(s *Shape, c Class) bool {
+	return c.group() != ClassBlock && slices.Contains(s.Names, tokenNoKID)
 }

@@ -119,10 +119,3 @@ func (p *Pending) isInExemptionList(r *partReader, q *probe, id uint64, cutoff i
 	}
 	return found
 }
-
-// parents returns the hashes that locate the parts of the record that q has found.
-func (p *Pending) parents(q *probe) parents {
-	var buf [maxShapeNames]*Value
-	s := q.step.shape
-	return p.snapshot.parentsOf(&s.starts, s.values(p.claims, q.elem, &buf), q.step.tweak)
-}

@@ -1,0 +1,97 @@
+package revocation
+
+import "hash/crc32"
+
+// Attachments are the values of Redis keys. This file has their stored format; attachment_write.go writes them and
+// attachment_read.go reads them.
+//
+// A value is encrypted with a key stream derived from its name, and split into 8-byte pieces, each stored as a part
+// (see parts.go). One more part, the head, selects the current version: its value is in the paths of that version's
+// pieces, and a merge keeps the highest head.
+//
+// A value that many names have is shared: it is stored once, under a tag from 0 to 999, and each deny carries that tag
+// in the milliseconds of its time. docs/contributing/adr/0018 has the reasons.
+
+// MaxAttachment is the largest size of a value in bytes: 4 KiB and a few bytes for the caller's own header.
+const MaxAttachment = 4<<10 + 8
+
+// maxSharedSize is the largest size of a value that is stored once for many names.
+const maxSharedSize = 256
+
+// classData is the class of the records that store attachments. Older releases replicate them correctly, because for an
+// unknown class they accept any 64-bit Value and keep the larger one in a merge.
+const classData Class = 128
+
+// HoldsValue reports whether r stores an attachment value that belongs to one name, as opposed to a shared value. For
+// revokd's own packages only.
+func (r *Revocation) HoldsValue() bool { return r.Class == classData && r.part.extra }
+
+const (
+	// flagTagged is set in a deny whose Value (its time) modulo tagCount is the tag of a shared attachment value.
+	flagTagged = 1 << 14
+	// tagCount is the number of different tags in a group.
+	tagCount = 1000
+)
+
+// tagged reports whether r is a deny that carries the tag of a shared value.
+func (r *Record) tagged() bool { return r.Class == ClassDeny && r.Flags&flagTagged != 0 }
+
+// The root paths of the parts within a namespace. They are part of the on-disk format.
+const (
+	pathDenyValue   path = 101 + iota // the head of the value of a deny
+	pathCutoffValue                   // the head of the value of a cutoff
+	pathShared                        // followed by a tag: the head of a shared value
+	pathCollision                     // followed by a tag: the negated head, which reveals two values with one tag
+	pathDefault                       // a timestamp, and the tag of the group's default value
+)
+
+// versionBits is the number of low bits in a head that tell versions with the same timestamp apart. The bits above them
+// are the timestamp in milliseconds.
+const versionBits = 21
+
+// namespace derives the record keys and the key stream of the attachments for one name or group, one issuer and one
+// fingerprint key.
+type namespace struct {
+	name       prefix      // state of the keyed hash after the name, from which the key stream continues
+	base       Fingerprint // keyed hash of the name
+	issuerHash path        // hash of the issuer; 0 for writers that are not scoped to one
+}
+
+// namespaceOf returns the namespace of a name or group for unscoped writers. start selects the fingerprint key.
+func namespaceOf(start *sip, name string) (ns namespace) {
+	p := start.asPrefix()
+	ns.name = p.with(&Value{kind: KindString, s: name})
+	ns.base = ns.name.sum()
+	return ns
+}
+
+// forIssuer returns the namespace for writers that are scoped to issuer, so that they cannot overwrite the values of
+// other writers. The empty issuer leaves ns as it is.
+func (ns namespace) forIssuer(issuer string) namespace {
+	if issuer != "" {
+		ns.issuerHash = path(ns.hash(Value{kind: KindString, s: issuer}).Lo)
+	}
+	return ns
+}
+
+// hash returns the keyed hash of the namespace's name followed by v.
+func (ns *namespace) hash(v Value) Fingerprint {
+	s := ns.name.last(&v)
+	return s.fingerprint()
+}
+
+// fingerprint returns the fingerprint of the part at a path.
+func (ns *namespace) fingerprint(to path) Fingerprint {
+	return Fingerprint{ns.base.Hi ^ uint64(to^ns.issuerHash), ns.base.Lo}
+}
+
+// keyStream returns the 8 bytes of key stream that encrypt the piece at a path.
+func (ns *namespace) keyStream(piece path) uint64 {
+	return ns.hash(Int(int64(piece ^ ns.issuerHash))).Hi
+}
+
+// valueHeaderSize is the size of the prefix of a stored value: its length and its checksum, two bytes each.
+const valueHeaderSize = 4
+
+// checksum returns the checksum in the header of a stored value. It reveals pieces that a merge has mixed up.
+func checksum(value []byte) uint16 { return uint16(crc32.ChecksumIEEE(value)) }

@@ -1,0 +1,142 @@
+package revocation
+
+import "math"
+
+// partReader reads the parts of one record, and counts the lookups.
+type partReader struct {
+	check     *Pending // supplies the table, the snapshot, the filter and the time
+	lookups   int      // made so far; see maxPartLookups
+	uncertain bool     // check.rest could not tell whether some part exists
+}
+
+// maxPartLookups limits the lookups for the parts of one record. It is enough to walk a trie of about 250 numbers.
+const maxPartLookups = 1 << 14
+
+// noPart is the time of a part that does not exist.
+const noPart = -1
+
+// newPartReader returns a partReader for use outside a check. now is in Unix milliseconds.
+func (t *Table) reader(now int64) *partReader {
+	return &partReader{
+		check: &Pending{table: t, snapshot: t.snapshot.Load(), filter: t.store.Filter(), now: unixSeconds(now)},
+	}
+}
+
+// exhausted reports whether the reader has exceeded maxPartLookups, so that it may have missed parts.
+func (r *partReader) exhausted() bool { return r.lookups > maxPartLookups }
+
+// timeAt returns the time in the part at a path, or noPart. For a [Doubtful] part it returns math.MaxInt64 and sets
+// r.uncertain.
+func (r *partReader) timeAt(of parent, at path) int64 {
+	time, _ := r.read(of, at)
+	return time
+}
+
+// read is like timeAt, and also returns the part's ExpiresAt, or 0 if there is no such part.
+func (r *partReader) read(of parent, at path) (time int64, expires uint32) {
+	p := r.check
+	f := of.partFingerprint(at)
+	r.lookups++
+	if p.snapshot.parts == nil || of == (parent{}) || r.exhausted() || p.rest == nil && !p.filter.MayHave(f.Hi) {
+		return noPart, 0
+	}
+
+	switch rec, holding := p.lookupRecord(f, p.snapshot.parts, ClassKeep); {
+	case holding == Doubtful:
+		r.uncertain = true
+		return math.MaxInt64, math.MaxUint32
+	case rec.Class == 0:
+		return noPart, 0
+	default:
+		return rec.Value, rec.ExpiresAt
+	}
+}
+
+// liftedAt returns when number, such as a threshold, was last withdrawn under either fingerprint key, or noPart. Writes
+// of number before that time do not count.
+func (r *partReader) liftedAt(of *parents, number uint64) int64 {
+	at := pathLifted.to(number)
+	return max(r.timeAt(of[0], at), r.timeAt(of[1], at))
+}
+
+// latestInTrie returns the latest time in a trie, or noPart. Only the top level is read, since each node has the
+// maximum of its subtree.
+func (r *partReader) latest(of parent, trie path) (time int64) {
+	time = noPart
+	for digits := range uint64(maxDigits + 1) {
+		time = max(time, r.timeAt(of, trie.to(digits)))
+	}
+	return time
+}
+
+// trieIterator walks a trie of parts depth first, from the largest number down. It skips subtrees whose time is before
+// since.
+type trieIterator struct {
+	of    parent
+	since int64               // never negative, so that missing parts are skipped too
+	depth int                 // current index into paths and steps; -1 at the end
+	paths [maxDigits + 1]path // from the root to the current part
+	steps [maxDigits + 1]int8 // the child last visited at each depth
+}
+
+// iterateTrie returns an iterator over the numbers in a trie whose time is since or later.
+func iterateTrie(of parent, trie path, since int64) (it trieIterator) {
+	it.of = of
+	it.since = max(since, 0)
+	it.paths[0] = trie
+	it.steps[0] = maxDigits + 1
+	return it
+}
+
+// next returns the next number and its time. ok is false at the end.
+func (it *trieIterator) next(r *partReader) (number uint64, time int64, ok bool) {
+	for it.depth >= 0 && !r.exhausted() {
+		// Go to the next smaller child, or back up if there is none.
+		it.steps[it.depth]--
+		if it.steps[it.depth] < 0 {
+			it.depth--
+			continue
+		}
+
+		at := it.paths[it.depth].to(uint64(it.steps[it.depth]))
+		time = r.timeAt(it.of, at)
+		if time < it.since {
+			continue
+		}
+
+		// steps[0] is the count of digits, and hence the depth of the leaves. Descend until there.
+		if it.depth < int(it.steps[0]) {
+			it.depth++
+			it.paths[it.depth], it.steps[it.depth] = at, 1<<digitBits
+			continue
+		}
+
+		// The steps to a leaf are the digits of its number.
+		for _, digit := range it.steps[1 : it.depth+1] {
+			number = number<<digitBits | uint64(digit)
+		}
+		return number, time, true
+	}
+	return 0, 0, false
+}
+
+// allLifted reports whether the record's pathStamps trie is not empty and all its numbers have been withdrawn.
+func (r *partReader) allLifted(of *parents, slot uint8) (all bool) {
+	for it := iterateTrie(of[slot], pathStamps, 0); ; all = true {
+		number, time, ok := it.next(r)
+		if !ok {
+			return all && !r.exhausted()
+		}
+		// If the result is uncertain anyway, keep walking, so that the [Rest] learns all needed records in one pass.
+		if time >= r.liftedAt(of, number) && !r.uncertain {
+			return false
+		}
+	}
+}
+
+// parents returns the hashes that locate the parts of the record that q has found.
+func (p *Pending) parents(q *probe) parents {
+	var buf [maxShapeNames]*Value
+	s := q.step.shape
+	return p.snapshot.parentsOf(&s.starts, s.values(p.claims, q.elem, &buf), q.step.tweak)
+}

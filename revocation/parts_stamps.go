@@ -1,0 +1,119 @@
+package revocation
+
+import "time"
+
+// appendStamp appends the parts that remember this write of a withdrawable rule.
+func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
+	of := r.check.snapshot.parents(rule)
+	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
+	if lifted := r.liftedAt(&of, 0); lifted != noPart {
+		list = append(list, rule.tombstone(r.check.table, 0, lifted, stamp))
+		if earlier, ok := r.storedUnstamped(rule); ok { // an older release's write, which this one would hide
+			list = earlier.appendTrieEntry(list, pathStamps, earlier.trieNumber(), stamp)
+		}
+	}
+	return rule.appendTrieEntry(list, pathStamps, rule.trieNumber(), stamp)
+}
+
+// appendNoKIDParts appends the parts of a token.nokid rule that was planned for req. They record which signing key was
+// revoked. Revocations that cannot be withdrawn, such as cutoffs, get the number 0 in place of the key's.
+func (r *partReader) appendNoKIDParts(list []Revocation, rule *Revocation, req *Request, stamp int64) []Revocation {
+	if earlier, ok := r.storedUnstamped(rule); ok {
+		list = earlier.appendTrieEntry(list, pathStamps, 0, stamp)
+	}
+	if req.IssuedBefore != 0 || req.Cutoff || len(req.Keep) > 0 {
+		return rule.appendTrieEntry(list, pathStamps, 0, stamp)
+	}
+	return rule.appendTrieEntry(list, pathStamps, signingKeyTrieNumber(req.Match), stamp)
+}
+
+// nextStamp returns the timestamp for a new revocation. It is late enough that no known withdrawal lifts it, nor a
+// concurrent withdrawal of the known writes on another node. An earlier write from a clock that ran far ahead causes an
+// error only once it has been withdrawn.
+func (r *partReader) nextStamp(rules []Revocation, wall int64) (int64, error) {
+	latest, lifted := r.latestStamps(rules)
+	limit := wall + MaxAheadAbsolute.Milliseconds()
+	if lifted > limit {
+		return 0, errStampTooFarAhead()
+	}
+	return max(wall, lifted, min(latest+1, limit)), nil
+}
+
+// latestStamps returns the timestamps of the latest write and of the latest withdrawal of the rules. Each may be
+// noPart.
+func (r *partReader) latestStamps(rules []Revocation) (latest, lifted int64) {
+	latest, lifted = noPart, noPart
+	for i := range rules {
+		if rule := &rules[i]; rule.withdrawable() && !rule.isNoKIDRule() {
+			of := r.check.snapshot.parents(rule)
+			latest = max(latest, r.latest(of[0], pathStamps), r.latest(of[1], pathStamps))
+			lifted = max(lifted, r.liftedAt(&of, 0))
+		}
+	}
+	return latest, lifted
+}
+
+// trieNumber returns the number of r in its pathStamps trie: the threshold, or 0 for other rules.
+func (r *Revocation) trieNumber() uint64 {
+	if r.Class != ClassBelow {
+		return 0
+	}
+	return uint64(max(r.Value, 0))
+}
+
+// signingKeyTrieNumber returns the number of m's signing key in the pathStamps trie of a token.nokid rule.
+func signingKeyTrieNumber(m Match) uint64 {
+	kid, _ := m.Get(HeaderKID)
+	return matchSetID(Match{claims: []claim{{HeaderKID, kid}}})
+}
+
+// tombstone returns the part that withdraws the writes of number before stamp. It lasts as long as any record of t can,
+// so that it outlives those writes.
+func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revocation {
+	p := r.partAt(pathLifted.to(number), stamp, false)
+	p.ExpiresAt = seconds(wall + ceiling(t.flags()).Milliseconds())
+	return p
+}
+
+// hasUnstampedWrite reports whether a release without parts has written rec, and no withdrawal has seen that write.
+// Such a write leaves no timestamp in pathStamps, and shows only in a later expiry. slot is that of rec's fingerprint
+// key.
+func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, slot uint8) bool {
+	until := r.stampedUntil(of, slot)
+	if until == 0 && r.liftedAt(of, 0) == 0 {
+		// The withdrawal came from a node at commit cbd89d5, which wrote no pathWithdrawn. Its time is the tombstone's
+		// expiry minus MaxCeiling, and a record written before then expires at most one token lifetime later.
+		_, first := r.read(of[0], pathLifted.to(0))
+		_, second := r.read(of[1], pathLifted.to(0))
+		until = max(first, second) -
+			uint32(max(0, MaxCeiling-r.check.snapshot.policy.shortestLifetime())/time.Second)
+	}
+	return rec.ExpiresAt > until
+}
+
+// stampedUntil returns the latest expiry of the record's known writes and withdrawals under the key in slot, or 0.
+func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
+	for digits := range uint64(maxDigits + 1) {
+		_, expires := r.read(of[slot], pathStamps.to(digits))
+		until = max(until, expires)
+	}
+	for _, underKey := range of {
+		_, expires := r.read(underKey, pathWithdrawn)
+		until = max(until, expires)
+	}
+	return until
+}
+
+// storedUnstamped returns the stored record for rule, if [partReader.hasUnstampedWrite] is true of it.
+func (r *partReader) storedUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
+	t := r.check.table
+	of := r.check.snapshot.parents(rule)
+	rec, ok := t.Get(t.Record(*rule).Fingerprint, int64(r.check.now)*1000)
+	if !ok || !r.hasUnstampedWrite(&rec, &of, rec.KeyNumber()&1) {
+		return earlier, false
+	}
+
+	earlier = *rule
+	earlier.Value, earlier.ExpiresAt = rec.Value, rec.ExpiresAt
+	return earlier, true
+}

@@ -1,0 +1,71 @@
+package revocation
+
+import (
+	"slices"
+	"strings"
+)
+
+// Passes corrects [Plan.UsableAfter], the time from which new logins are accepted, for other rules in force. A later
+// cutoff raises it; a block or revoked session clears it and adds a note. now is the jump-filtered time in Unix
+// milliseconds. For revokd's own packages only.
+func (t *Table) Passes(plan *Plan, now int64) {
+	if plan.UsableAfter == 0 {
+		return
+	}
+
+	// Simulate a login with the claims of the match, at the time that the plan promises.
+	m := plan.Main().Match
+	policy := t.Policy()
+	var login Claims
+	for _, c := range m.claims {
+		login.set(c.name, c.value)
+	}
+	login.known[placeGiven] = givenClaims // not a lookup by id
+	login.iat, login.hasIAT = plan.UsableAfter, true
+
+	// A match without an issuer applies to every issuer, and each may have rules of its own.
+	issuers := []string{login.Issuer()}
+	if _, named := m.Get("iss"); !named && !policy.Together {
+		issuers = append(issuers, policy.IssuerNames()...)
+	}
+
+	for _, issuer := range issuers {
+		login.known[placeIssuer] = String(issuer)
+		if t.Check(&login, now).Status != Revoked {
+			continue
+		}
+
+		_, steps := t.Explain(&login, now)
+		for _, s := range steps {
+			switch {
+			// Ignore minimum-version rules: the simulated login lacks the version claim that a real one has.
+			case s.Result != revokes.String(), s.Class == ClassBelow:
+			case s.Class == ClassIssuedBefore:
+				plan.UsableAfter = max(plan.UsableAfter, UsableAfter(s.Found.Value))
+			default:
+				plan.UsableAfter = 0
+				plan.Notes = append(plan.Notes, Note{NoteStillBlocked, "later logins stay refused, because a " +
+					"block or a revocation of {" + strings.Join(s.Shape.Names, ", ") + "} is in force"})
+				return
+			}
+		}
+	}
+}
+
+// isBlockedForAllIssuers reports whether m names an issuer, and the same match without the issuer is blocked.
+func (t *Table) isBlockedForAllIssuers(m Match, now int64) bool {
+	if _, ok := m.Get("iss"); !ok || len(m.claims) == 1 {
+		return false
+	}
+	anyIssuer := Match{
+		claims: slices.DeleteFunc(slices.Clone(m.claims), func(c claim) bool { return c.name == "iss" }),
+	}
+	return t.isBlocked(anyIssuer, now)
+}
+
+// isBlocked reports whether a block of exactly this match is in force.
+func (t *Table) isBlocked(m Match, now int64) bool {
+	rev := Revocation{Match: m, Shape: Shape{Names: m.Names()}, Class: ClassBlock}
+	block, ok := t.Get(t.Record(rev).Fingerprint, now)
+	return ok && block.Class == ClassBlock && int64(block.ExpiresAt)*1000 >= now
+}

@@ -5,6 +5,9 @@ import (
 	"sync"
 )
 
+// This file writes shared attachment values: those that many names have, and that are stored once under a tag. See
+// attachment.go for the format.
+
 // canShare reports whether value is, or may become, the one value that a.Group stores under tag for many names.
 func (a *attacher) canShare(value string, tag int64) bool {
 	if len(value) > maxSharedSize || a.Group == "" {

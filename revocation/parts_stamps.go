@@ -2,6 +2,9 @@ package revocation
 
 import "time"
 
+// This file maintains the trie pathStamps, which remembers when each threshold or signing key was revoked, so that a
+// withdrawal can lift exactly the writes that it has seen. parts_withdraw.go explains the scheme.
+
 // appendStamp appends the parts that remember this write of a withdrawable rule.
 func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
 	of := r.check.snapshot.parents(rule)

@@ -61,7 +61,7 @@ func (r *Revocation) withWildcards(mask uint, wildcard Value) *Revocation {
 
 // appendIndexEntries appends the wildcard index entries of rev. scope has the claims that the writer's credential is
 // scoped to.
-func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, within Match, wall int64) []Revocation {
+func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, scope Match, wall int64) []Revocation {
 	if rev.stored != nil { // only the hash is known; the existing entries last as long as the record
 		return list
 	}
@@ -73,30 +73,30 @@ func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, with
 	// Add an entry for each non-empty subset of the claims that a token may have in a form that cannot be compared.
 	rev.marked = markable(names) && rev.Class != ClassUnblock
 	if rev.marked {
-		may := openable(names)
-		for set := may; set != 0; set = (set - 1) & may {
-			if set != all {
-				list = append(list, rev.withWildcards(set, unusable).partAt(pathWildcard, 0, false))
+		allowed := openable(names)
+		for subset := allowed; subset != 0; subset = (subset - 1) & allowed {
+			if subset != all {
+				list = append(list, rev.withWildcards(subset, unusable).partAt(pathWildcard, 0, false))
 			}
 		}
 	}
 
 	// Add an entry for each non-empty subset of the claims that a lookup by id may lack.
-	var granted uint
+	var scoped uint
 	for i, name := range names {
-		_, ok := within.Get(name)
+		_, inScope := scope.Get(name)
 		switch {
 		case knownIndex(name) >= placeKey: // a lookup by jti or user id never has a claim such as header.kid
 			return list
 		case name == "iss" && !r.check.snapshot.policy.Together: // every lookup has an issuer, so it is not counted
 			all &^= 1 << i
-		case ok || name == "iss" || rev.Class == ClassUnblock: // an unblock cannot know its block's scope
-			granted |= 1 << i
+		case inScope || name == "iss" || rev.Class == ClassUnblock: // an unblock cannot know its block's scope
+			scoped |= 1 << i
 		}
 	}
-	for set := granted; set != 0; set = (set - 1) & granted {
-		if set != all {
-			list = r.appendScopeEntry(list, rev, set, wall)
+	for subset := scoped; subset != 0; subset = (subset - 1) & scoped {
+		if subset != all {
+			list = r.appendScopeEntry(list, rev, subset, wall)
 		}
 	}
 	return list

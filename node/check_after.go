@@ -27,7 +27,9 @@ func (n *Node) CheckAfter(
 	}
 
 	needs, readable := n.after.Read(after, n.Now())
-	v, _ := n.after.Check(ctx, n.replicator, needs, readable, func() revocation.Verdict { return n.CheckFresh(c, o) })
+	v, _ := n.after.Check(ctx, n.replicator, needs, readable, func() revocation.Verdict {
+		return n.CheckFresh(c, o)
+	})
 	return v
 }
 

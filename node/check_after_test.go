@@ -116,7 +116,8 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 func TestMissingWriteIsReportedBeforeStaleness(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond}, "a", "b", "c")
+		cfg := Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond}
+		m := newMesh(t, cfg, "a", "b", "c")
 		m.ready()
 		now := time.Now()
 		a := m.nodes["a"]

@@ -15,7 +15,8 @@ func (n *Node) Summarize(c *revocation.Claims, s revocation.Summary) revocation.
 func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdict) {
 	f := n.fresh.Load() // loaded first, so that the table is at least as fresh as f says
 	// While the sample for dry runs wants more checks, the caller has to take the path that has the claims.
-	if o.Freshness == FreshnessNow || n.dryRuns.budget.Load() > 0 || !n.table.Clears(&s, n.now.Load(), &n.seen.checkedKinds) {
+	if o.Freshness == FreshnessNow || n.dryRuns.budget.Load() > 0 ||
+		!n.table.Clears(&s, n.now.Load(), &n.seen.checkedKinds) {
 		return v
 	}
 	v.Status = revocation.Active

@@ -477,7 +477,8 @@ func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 		_, _ = c.do(t.Context(), 0, "a", oneRequest, func() (writeProgress, error) { panic("x") })
 	}()
 	if len(c.byKey) != 0 || c.order.Len() != 0 || c.resultCount != 0 {
-		t.Fatalf("the cache has %d keys, %d calls and %d results, want none", len(c.byKey), c.order.Len(), c.resultCount)
+		t.Fatalf("the cache has %d keys, %d calls and %d results, want none",
+			len(c.byKey), c.order.Len(), c.resultCount)
 	}
 
 	// Callers with the same key wait for the first call. When that fails, one of them takes over.

@@ -33,7 +33,8 @@ func (n *Node) About(m revocation.Match) []revocation.Fingerprint { return n.tab
 // AfterCutoff predicts, from the tokens seen so far, whether a new login would be accepted after all earlier tokens
 // that match m are revoked. For revokd's own packages only.
 func (n *Node) AfterCutoff(m revocation.Match) revocation.Outlook {
-	return n.seen.all.Outlook(n.Policy(), revocation.Revocation{Match: m, Class: revocation.ClassIssuedBefore}, n.Now())
+	cutoff := revocation.Revocation{Match: m, Class: revocation.ClassIssuedBefore}
+	return n.seen.all.Outlook(n.Policy(), cutoff, n.Now())
 }
 
 // Doubts returns the notes that say why a revocation for the ids in the given [revocation.Place] would match no token,

@@ -27,7 +27,9 @@ func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 			for _, name := range names[c.voters-c.down:] {
 				m.stops[name]()
 			}
-			m.until("a has lost their sessions", func() bool { return len(m.nodes["a"].Peers()) == c.voters-c.down-1 })
+			m.until("a has lost their sessions", func() bool {
+				return len(m.nodes["a"].Peers()) == c.voters-c.down-1
+			})
 
 			got := strings.Join(m.nodes["a"].Warnings(), "; ")
 			if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {

@@ -124,7 +124,8 @@ func (m *rotationCluster) heal(links ...string) {
 // JSON object, each after a comma.
 func (m *rotationCluster) issue(claims string) string {
 	now := m.clock.Now().Unix()
-	return fmt.Sprintf(`{"iss":"i","sub":"alice","jti":"j%d","iat":%d,"exp":%d%s}`, m.lastID.Add(1), now, now+3600, claims)
+	return fmt.Sprintf(`{"iss":"i","sub":"alice","jti":"j%d","iat":%d,"exp":%d%s}`,
+		m.lastID.Add(1), now, now+3600, claims)
 }
 
 // login returns the payload of the first refresh token of a session.

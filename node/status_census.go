@@ -37,7 +37,8 @@ func (n *Node) refreshCensus() {
 	}
 	c := n.censusLocked(maxAge)
 
-	if mono := n.cfg.Clock.Mono(); c.BlocksEnding > 0 && (cache.warnedAt == 0 || mono-cache.warnedAt >= expiryWarningInterval) {
+	mono := n.cfg.Clock.Mono()
+	if c.BlocksEnding > 0 && (cache.warnedAt == 0 || mono-cache.warnedAt >= expiryWarningInterval) {
 		cache.warnedAt = max(mono, 1)
 		n.log.Warn("blocks expire soon, and their tokens will be accepted again; renew those that should continue",
 			"blocks", c.BlocksEnding, "within", expiryWarningWindow.String())

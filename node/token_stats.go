@@ -27,8 +27,8 @@ const (
 type tokenStats struct {
 	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
 	all     *revocation.Seen // with those reports
-	// The checkedKinds of tokens that were checked, and that were rotated, since the last tick. The first token of each kind
-	// is always added to the statistics.
+	// checkedKinds and rotatedKinds have the kinds of tokens that were checked, and rotated, since the last tick. The
+	// first token of each kind is always added to the statistics.
 	checkedKinds, rotatedKinds revocation.Variety
 
 	mu        sync.Mutex // guards reporters

@@ -139,7 +139,7 @@ func (n *Node) writeOnce(
 	})
 }
 
-// write carries out the requests that have no result in progress yet: it prepares their records, merges them into the
+// write carries out the requests for which progress has no result yet: it prepares their records, merges them into the
 // table and makes them durable here. Waiting for other nodes is left to Write.
 func (n *Node) write(
 	ctx context.Context, requests []revocation.Request, progress writeProgress, o WriteOptions,
@@ -148,7 +148,7 @@ func (n *Node) write(
 		return writeProgress{}, err
 	}
 
-	w := &pendingWrite{node: n, progress: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
+	w := &pendingWrite{node: n, done: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
 	w.writer = o.Writer
 	w.confirmation = o.Confirmation
 	w.ack = o.Ack
@@ -168,19 +168,19 @@ func (n *Node) write(
 	o.Timing.durable()
 
 	if !progress.isRewrite {
-		n.counts.count(w.progress.results)
+		n.counts.count(w.done.results)
 	}
-	return w.progress, nil
+	return w.done, nil
 }
 
 // pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
 type pendingWrite struct {
 	node         *Node
-	reading      clock.Reading    // taken once, so that all requests of the call have the same "now"
-	ticket       admission.Ticket // the room that is reserved for the staged records, until release
-	writer       *Writer          // may be nil
-	confirmation string           // see [WriteOptions.Confirmation]
-	progress     writeProgress
+	reading      clock.Reading        // taken once, so that all requests of the call have the same "now"
+	ticket       admission.Ticket     // the room that is reserved for the staged records, until release
+	writer       *Writer              // may be nil
+	confirmation string               // see [WriteOptions.Confirmation]
+	done         writeProgress        // the results so far, and the records that the call must wait for
 	plans        []plannedRequest     // the group of up to revocation.MaxRun requests that is being prepared
 	records      []revocation.Record  // the records of those plans
 	staged       []stagedRecord       // the admitted records of all groups, which commit writes
@@ -226,11 +226,11 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 		for i := range w.plans {
 			p := &w.plans[i]
 			if stored, covered, err := w.cover(p); err != nil {
-				w.progress.results[p.request].Err = err
+				w.done.results[p.request].Err = err
 			} else if covered {
 				w.accept(p, &stored, OutcomeCovered)
 			} else if err := w.admit(p); err != nil {
-				w.progress.results[p.request].Err = err
+				w.done.results[p.request].Err = err
 			} else {
 				w.accept(p, p.mainRecord(), OutcomeRevoked)
 			}
@@ -267,7 +267,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 
 	var prefetch [revocation.MaxRun]revocation.Fingerprint
 	for i := first; i < min(first+revocation.MaxRun, len(requests)); i++ {
-		result := &w.progress.results[i]
+		result := &w.done.results[i]
 		if result.decided() {
 			continue
 		}
@@ -320,7 +320,7 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 		allCovered = allCovered && covered
 
 		if covered && rev.IsPart() {
-			w.progress.needs = append(w.progress.needs, replication.Dot(dot))
+			w.done.needs = append(w.done.needs, replication.Dot(dot))
 			continue
 		} else if allCovered {
 			coveringDots = append(coveringDots, replication.Dot(dot))
@@ -335,7 +335,7 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 
 	// A covered write stores nothing, but waits until the records that cover it are acknowledged.
 	if allCovered {
-		w.progress.needs = append(w.progress.needs, coveringDots...)
+		w.done.needs = append(w.done.needs, coveringDots...)
 	}
 	return stored, allCovered, nil
 }
@@ -380,7 +380,7 @@ func (w *pendingWrite) admit(p *plannedRequest) error {
 // holds or will hold.
 func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, outcome Outcome) {
 	main := p.mainRecord()
-	result := &w.progress.results[p.request]
+	result := &w.done.results[p.request]
 	*result = Result{
 		Outcome:     outcome,
 		UsableAfter: p.plan.UsableAfter,
@@ -447,7 +447,8 @@ func (w *pendingWrite) release(failed bool) {
 	}
 }
 
-// abandon releases the write as failed, unless the replicator has taken it over. So it can be deferred.
+// abandon releases the write as failed. It does nothing once the replicator has taken the write over, so callers can
+// defer it.
 func (w *pendingWrite) abandon() {
 	if !w.handedOver {
 		w.release(true)

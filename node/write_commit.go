@@ -183,7 +183,7 @@ func (r *replicator) apply(w *pendingWrite) {
 		w.durable <- mergeErr
 		return
 	}
-	w.progress.needs = append(w.progress.needs, w.firstDot+replication.Dot(len(w.staged)-1)) // acks are cumulative
+	w.done.needs = append(w.done.needs, w.firstDot+replication.Dot(len(w.staged)-1)) // acks are cumulative
 	r.awaitDisk(w)
 }
 
@@ -207,7 +207,7 @@ type diskWaiter struct {
 // the disk. It does not block. r.mu must be held.
 func (r *replicator) awaitDisk(w *pendingWrite) {
 	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
-	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.progress.needs, pending) {
+	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.done.needs, pending) {
 		w.durable <- nil
 		return
 	}

@@ -122,7 +122,8 @@ func (c *idempotencyCache) claim(
 			"%w: at most %d answers for idempotency keys are kept, for ten minutes", ErrBusy, c.limit)
 	}
 	claimed = &cachedCall{
-		keyHash: keyHash, requestsHash: requestsHash, size: size, expires: now + idempotencyTTL, done: make(chan struct{}),
+		keyHash: keyHash, requestsHash: requestsHash, size: size,
+		expires: now + idempotencyTTL, done: make(chan struct{}),
 	}
 	c.byKey[keyHash] = claimed
 	claimed.element = c.order.PushBack(claimed)

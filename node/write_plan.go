@@ -45,14 +45,16 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if likelyUnmatched && !sessionFromToken {
 		plan.Notes = append(plan.Notes, note)
 	} else if r.Action != revocation.Unblock {
-		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
+		plan.Notes = append(plan.Notes,
+			n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
 	}
 	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
 
 	if n.replicator.earlier.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{
-			Kind:    revocation.NoteEarlierClient,
-			Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation",
+			Kind: revocation.NoteEarlierClient,
+			Message: "a Go service with a client of an earlier release is connected, " +
+				"which may not apply this revocation",
 		})
 	}
 	n.advise(&r, &plan, by)

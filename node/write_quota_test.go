@@ -70,7 +70,8 @@ func TestIssuerQuotaLimitsLiveRecordsOfAllWriters(t *testing.T) {
 	wantOverQuota(t, "one more", writeAs(t, n, w1, deny(t, "d")), "iss", 3)
 	wantOverQuota(t, "one more, of another writer", writeAs(t, n, w2, deny(t, "d")), "iss", 3)
 	wantOutcome(t, "the first again", writeAs(t, n, w1, deny(t, "a")), OutcomeCovered)
-	wantOutcome(t, "another issuer", writeAs(t, n, w1, revokeUntil(match(t, "iss=j,jti=d"), start.Add(time.Hour))), OutcomeRevoked)
+	otherIssuer := revokeUntil(match(t, "iss=j,jti=d"), start.Add(time.Hour))
+	wantOutcome(t, "another issuer", writeAs(t, n, w1, otherIssuer), OutcomeRevoked)
 	if _, err := n.Rehearse(deny(t, "d"), w1); !errors.Is(err, ErrQuota) {
 		t.Errorf("Rehearse(one more) = %v, want ErrQuota", err)
 	}
@@ -233,7 +234,8 @@ func TestRequestRefusedForItsShapeUsesNoQuota(t *testing.T) {
 		wantOutcome(t, "a new shape", writeAs(t, n, w, withShape(i, "x")), OutcomeRevoked)
 	}
 	for range 3 {
-		if r := writeAs(t, n, w, withShape(revocation.WriterShapes, "x")); !errors.Is(r.Err, revocation.ErrWriterShapes) {
+		r := writeAs(t, n, w, withShape(revocation.WriterShapes, "x"))
+		if !errors.Is(r.Err, revocation.ErrWriterShapes) {
 			t.Errorf("Write(one shape too many) = %+v, want ErrWriterShapes", r)
 		}
 	}
@@ -316,7 +318,8 @@ func TestRewrittenRecordCountsOnceAgainstQuota(t *testing.T) {
 	wantOverQuota(t, "a third record", writeAs(t, n, w, deny(t, "j")), "iss", 2)
 
 	// A much later expiry counts again. Otherwise a writer could turn short records into long ones for free.
-	wantOverQuota(t, "a longer cutoff", writeAs(t, n, w, revokeUntil(cutoff.Match, clk.Now().Add(300*24*time.Hour))), "iss", 2)
+	longer := revokeUntil(cutoff.Match, clk.Now().Add(300*24*time.Hour))
+	wantOverQuota(t, "a longer cutoff", writeAs(t, n, w, longer), "iss", 2)
 }
 
 // Writers with the same grant share one count of records, and each is refused at its own limit. A writer without a
@@ -372,8 +375,9 @@ func TestReplicatedRecordsIgnoreQuotas(t *testing.T) {
 	m.until("b has them", func() bool { all, _ := m.nodes["b"].table.Size(); return all == 40 })
 
 	// b's quota of one record is still free.
-	wantOutcome(t, "the first on b", writeAs(t, m.nodes["b"], w, revokeUntil(match(t, "iss=i,jti=a"), at)), OutcomeRevoked)
-	wantOverQuota(t, "the second on b", writeAs(t, m.nodes["b"], w, revokeUntil(match(t, "iss=i,jti=b"), at)), "iss", 1)
+	b := m.nodes["b"]
+	wantOutcome(t, "the first on b", writeAs(t, b, w, revokeUntil(match(t, "iss=i,jti=a"), at)), OutcomeRevoked)
+	wantOverQuota(t, "the second on b", writeAs(t, b, w, revokeUntil(match(t, "iss=i,jti=b"), at)), "iss", 1)
 }
 
 // The counts of quotas are stored with the records, so a restart or a crash resets none, and they leave the disk when

@@ -53,7 +53,8 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		note, _ := s.Misprinted(policy, r.Match)
 		return note.Void()
 	}
-	if note, ok := n.seen.all.Misprinted(policy, r.Match); ok && (!note.Void() || n.seen.confirms(by, misprinted)) {
+	note, ok := n.seen.all.Misprinted(policy, r.Match)
+	if ok && (!note.Void() || n.seen.confirms(by, misprinted)) {
 		notes = append(notes, note)
 	}
 	return notes

@@ -133,7 +133,8 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	write(t, n, revocation.Request{Match: match(t, "sub=1"), Action: revocation.Block})
 	write(t, n, revocation.Request{Match: match(t, "sid=s")})
 	write(t, n, revocation.Request{Match: match(t, "sub=2"), Below: &revocation.Below{Claim: "ver", Value: 2}})
-	later := write(t, n, revocation.Request{Match: match(t, "client_id=web"), IssuedBefore: n.Now() + 4000}).UsableAfter
+	laterCutoff := revocation.Request{Match: match(t, "client_id=web"), IssuedBefore: n.Now() + 4000}
+	later := write(t, n, laterCutoff).UsableAfter
 	now := write(t, n, revocation.Request{Match: match(t, "sub=3")}).UsableAfter
 
 	for text, want := range map[string]int64{
@@ -370,16 +371,18 @@ func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 		return cluster.Member{Name: name, Status: status, Meta: cluster.Meta{Withdraws: withdraws}}
 	}
 
-	err := checkWithdrawalSupport([]string{"new", "new and dead", "old", "old and dead", "never seen"}, []cluster.Member{
+	voters := []string{"new", "new and dead", "old", "old and dead", "never seen"}
+	err := checkWithdrawalSupport(voters, []cluster.Member{
 		member("this", cluster.Alive, true), member("new", cluster.Alive, true),
 		member("new and dead", cluster.Dead, true), member("old", cluster.Alive, false),
 		member("old and dead", cluster.Dead, false), member("old without a vote", cluster.Suspect, false),
 		member("old and gone", cluster.Left, false),
 	}, false)
+	want := []string{"old", "old and dead", "never seen", "old without a vote"}
 	e, ok := errors.AsType[*EarlierNodeError](err)
 	if !errors.Is(err, ErrEarlierNode) || !ok {
 		t.Errorf("checkWithdrawalSupport(mixed releases) = %v, want an EarlierNodeError", err)
-	} else if want := []string{"old", "old and dead", "never seen", "old without a vote"}; !slices.Equal(e.Names, want) {
+	} else if !slices.Equal(e.Names, want) {
 		t.Errorf("EarlierNodeError.Names = %q, want %q", e.Names, want)
 	}
 

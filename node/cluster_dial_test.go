@@ -3,9 +3,12 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -52,4 +55,58 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 			}
 		}
 	})
+}
+
+// In a large cluster each node wants few sessions, which are mutual and include every voter, even a dead one. Every
+// node is still reached in three hops. A small cluster is fully connected.
+func TestNeighboursAreFewMutualAndReachEveryone(t *testing.T) {
+	t.Parallel()
+	var members []cluster.Member
+	for i := range 200 {
+		members = append(members, cluster.Member{
+			Name: fmt.Sprintf("n%03d", i), Status: cluster.Alive,
+			Meta: cluster.Meta{APIAddr: "a", State: cluster.Ready},
+		})
+	}
+	members[7].Status = cluster.Dead
+	members[100].Status = cluster.Dead
+	config := voters.Config{Number: 1, Voters: []voters.Voter{{Name: "n003"}, {Name: "n100"}}}
+	wanted := map[string]map[string]string{}
+	for _, m := range members {
+		wanted[m.Name] = neighbours(members, config, m.Name)
+	}
+
+	// Search breadth first from n000.
+	hops := map[string]int{"n000": 0}
+	for queue := []string{"n000"}; len(queue) > 0; queue = queue[1:] {
+		list := wanted[queue[0]]
+		if len(list) > 20 && queue[0] != "n003" && queue[0] != "n100" {
+			t.Fatalf("%s has %d neighbours, want at most 20", queue[0], len(list))
+		}
+		if queue[0] != "n003" && list["n003"] == "" || queue[0] != "n100" && list["n100"] == "" {
+			t.Fatalf("neighbours(%s) = %v, want both voters among them", queue[0], list)
+		}
+		for name := range list {
+			if wanted[name][queue[0]] == "" {
+				t.Fatalf("%s is a neighbour of %s but not the reverse, want both", name, queue[0])
+			}
+			if _, seen := hops[name]; !seen {
+				hops[name] = hops[queue[0]] + 1
+				queue = append(queue, name)
+			}
+		}
+	}
+
+	for name, n := range hops {
+		if n > 3 {
+			t.Fatalf("%s is %d hops away, want at most 3", name, n)
+		}
+	}
+	if len(hops) != 199 {
+		t.Fatalf("%d members are reached, want all but the dead one that does not vote", len(hops))
+	}
+
+	if list := neighbours(members[:10], voters.Config{}, "n001"); len(list) != 8 {
+		t.Fatalf("neighbours(in a cluster of 10) has %d members, want the 8 other live ones", len(list))
+	}
 }

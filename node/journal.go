@@ -5,11 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"slices"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -51,47 +47,6 @@ func parseEntry(b []byte) (revocation.Record, uint64, error) {
 	return r, binary.BigEndian.Uint64(b[revocation.RecordSize:]), err
 }
 
-// maxPolicyBytes is the size of the largest policy that can be stored. It leaves room for the other metadata of a
-// housekeeping batch.
-const maxPolicyBytes = journal.MaxBatch - 512<<10
-
-// putLargeValue adds a value that may exceed [journal.MaxMetaValue] to b, in pieces under key, key/1, key/2 and so on.
-// Releases up to 0.5 read only the first piece, so they fail to start with a policy that has several.
-func (n *Node) putLong(b *journal.Batch, key string, value []byte) {
-	for _, former := range n.journal.Keys(key + "/") {
-		b.Put(former, nil)
-	}
-
-	i := 0
-	for piece := range slices.Chunk(value, journal.MaxMetaValue) {
-		b.Put(pieceKey(key, i), piece)
-		i++
-	}
-
-	// A reader stops at the first piece that is not full, so no old piece may follow a full last one. The first loop
-	// can miss such a piece, because Keys does not list those of a batch that is not durable yet.
-	if len(value)%journal.MaxMetaValue == 0 {
-		b.Put(pieceKey(key, i), nil)
-	}
-}
-
-// getLargeValue returns a value that putLargeValue has stored. The value ends with the first piece that is not full.
-func (n *Node) getLong(key string) (value []byte, ok bool) {
-	for i := 0; len(value) == i*journal.MaxMetaValue; i++ {
-		piece, _ := n.journal.Get(pieceKey(key, i))
-		value = append(value, piece...)
-	}
-	return value, len(value) > 0
-}
-
-// pieceKey returns the metadata key for piece i of a large value.
-func pieceKey(key string, i int) string {
-	if i == 0 {
-		return key
-	}
-	return key + "/" + strconv.Itoa(i)
-}
-
 // openJournal opens and locks the data directory. The records are read later, by [Node.start].
 func (n *Node) openJournal() error {
 	j, err := journal.Open(journal.Config{
@@ -106,153 +61,6 @@ func (n *Node) openJournal() error {
 	n.journal = j
 	n.onDisk = onDisk{shapes: make(map[revocation.ShapeID]*shapeDefinition), keyIDs: make(map[string]bool)}
 	return nil
-}
-
-// entryDeadline returns the last Unix second for which the journal must keep the entry b. An entry that cannot be
-// parsed is kept forever.
-func (n *Node) entryDeadline(b []byte) int64 {
-	r, _, err := parseEntry(b)
-	if err != nil {
-		return 1<<63 - 1
-	}
-	return int64(n.deadlineOf(r.RetainUntil()))
-}
-
-// entryNeeded reports whether the journal still needs the entry b. An entry can be dropped once a later, durable record
-// from the same origin replaces it, or one from any origin if the entry has no dot.
-//
-// An entry that another origin's record replaces stays until its deadline, because a restart recovers the last sequence
-// number of an earlier release's origin from its records. The exception is a [revocation.Mark]: marks are too numerous
-// to keep that long. See markReplaced.
-func (n *Node) entryNeeded(b []byte) bool {
-	r, rawDot, err := parseEntry(b)
-	if err != nil {
-		return true
-	}
-
-	current, currentRawDot, found := n.table.Held(r, n.Now())
-	dot, currentDot := replication.Dot(rawDot), replication.Dot(currentRawDot)
-	if found && r.IsMark() {
-		return !n.replicator.markReplaced(r, current, dot, currentDot)
-	}
-
-	replaced := dot.Index() == currentDot.Index() && dot < currentDot || dot == 0 && found &&
-		revocation.Covers(current, r)
-	return !found || !replaced || !n.replicator.superseded(r, current, currentDot)
-}
-
-// deadlineOf adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
-func (n *Node) deadlineOf(until uint32) uint32 {
-	if d := until + uint32(n.cfg.Slack/time.Second); d > until {
-		return d
-	}
-	return ^uint32(0)
-}
-
-// onDisk mirrors the journal's metadata, including changes that are being written. Only the journal's committer
-// goroutine uses it, once the replay has filled it.
-type onDisk struct {
-	shapes      map[revocation.ShapeID]*shapeDefinition
-	keyIDs      map[string]bool // the entries under metaKeyID that are on disk
-	policy      []byte          // the stored policy, as JSON
-	time        int64           // the value of Node.Now last stored, Unix milliseconds
-	slackStored bool            // metaSlack is stored
-	// vectorDistrusted is set if this run ignores the version vector on disk, because the journal was repaired.
-	vectorDistrusted bool
-	// inheritedVector has the version vector entries for the records of the journal's former owner, a node with another
-	// name. It is nil if there are none, or once they are on disk.
-	inheritedVector []replication.VectorEntry
-}
-
-// shapeDefinition tracks the stored definition of a shape, which must stay on disk until no journal file can hold a
-// record that needs it. Files keep records for a while after their expiry, and a start with a wrong clock may load
-// them.
-type shapeDefinition struct {
-	unused bool // no file has a record with this shape
-	// idleSince is the time, in Unix ms, since which the table has had no record with this shape. It is 0 if the table
-	// has one, or if housekeeping has not looked yet.
-	idleSince int64
-}
-
-// definitionRetention is how long the definition of a shape stays on disk after its last live record. That is longer
-// than any journal file outlives its records, even if the clock goes back by a month.
-const definitionRetention = 33 * 24 * time.Hour
-
-// removable reports whether the definition can be removed from the disk. It is called while the table has no record
-// with this shape, and the first such call starts the retention period.
-func (d *shapeDefinition) removable(now int64) bool {
-	if d.idleSince == 0 || d.idleSince > now {
-		d.idleSince = now
-	}
-	return d.unused || now-d.idleSince >= definitionRetention.Milliseconds()
-}
-
-// noteShapeUsed notes that the journal has a record with this shape, so its definition must stay.
-func (d *onDisk) noteShapeUsed(id revocation.ShapeID) {
-	if def := d.shapes[id]; def != nil {
-		*def = shapeDefinition{}
-	} else {
-		d.shapes[id] = new(shapeDefinition)
-	}
-}
-
-// batchHooks is what the node stores in Batch.User. The journal's committer calls its methods.
-type batchHooks interface {
-	// assign is called in commit order before the batch is encoded. It adds the metadata that belongs to the batch.
-	assign(n *Node, b *journal.Batch)
-	// committed is called in the same order when the batch is durable or has failed.
-	committed(n *Node, b *journal.Batch, err error)
-}
-
-// assignBatch is the journal's Assign callback. It adds metadata to b just before b is written.
-func (n *Node) assignBatch(b *journal.Batch) {
-	if n.onDisk.inheritedVector != nil { // the first batch of any kind makes this node the owner of the journal
-		b.Put(metaNode, []byte(n.cfg.Name))
-		for _, v := range n.onDisk.inheritedVector {
-			b.Put(vectorKey(v.Index), binary.BigEndian.AppendUint64(nil, v.Number))
-		}
-	}
-	if c, ok := b.User.(batchHooks); ok {
-		c.assign(n, b)
-	}
-}
-
-// batchCommitted is the journal's Committed callback. err is nil if b is durable.
-func (n *Node) batchCommitted(b *journal.Batch, err error) {
-	if err == nil {
-		n.noteStoredKeyIDs(b)
-		n.onDisk.inheritedVector = nil
-	}
-	if c, ok := b.User.(batchHooks); ok {
-		c.committed(n, b, err)
-	}
-}
-
-// putShape adds the definition of a shape to b, unless b or the disk has it already.
-func (n *Node) putShape(b *journal.Batch, id revocation.ShapeID, s revocation.Shape) {
-	definesShape := func(m journal.Meta) bool { return m.Key == shapeKey(id) }
-	if n.onDisk.shapes[id] != nil || slices.ContainsFunc(b.Meta, definesShape) {
-		return
-	}
-
-	def, err := s.AppendBinary(nil)
-	if err != nil {
-		return // cannot happen, because the table has validated the shape
-	}
-	b.Put(shapeKey(id), def)
-}
-
-func shapeKey(id revocation.ShapeID) string { return metaShape + strconv.FormatUint(uint64(id), 16) }
-
-// encodePolicy returns p as the journal stores it. Even a valid policy can be too large, because it also lists removed
-// issuers whose tokens may still be valid.
-func encodePolicy(p *revocation.Policy) ([]byte, error) {
-	b, err := json.Marshal(p)
-	if len(b) > maxPolicyBytes {
-		return nil, fmt.Errorf("the settings of the issuers are too large: %d bytes, at most %d, including removed "+
-			"issuers whose tokens may still live: replace fewer issuers at a time", len(b), maxPolicyBytes)
-	}
-	return b, err
 }
 
 // runJournal starts the goroutines of the journal, which end with ctx. It returns when the policy in force is on disk,
@@ -317,4 +125,77 @@ func (n *Node) diskError() error {
 		return nil
 	}
 	return n.journal.Err()
+}
+
+// entryDeadline returns the last Unix second for which the journal must keep the entry b. An entry that cannot be
+// parsed is kept forever.
+func (n *Node) entryDeadline(b []byte) int64 {
+	r, _, err := parseEntry(b)
+	if err != nil {
+		return 1<<63 - 1
+	}
+	return int64(n.deadlineOf(r.RetainUntil()))
+}
+
+// entryNeeded reports whether the journal still needs the entry b. An entry can be dropped once a later, durable record
+// from the same origin replaces it, or one from any origin if the entry has no dot.
+//
+// An entry that another origin's record replaces stays until its deadline, because a restart recovers the last sequence
+// number of an earlier release's origin from its records. The exception is a [revocation.Mark]: marks are too numerous
+// to keep that long. See markReplaced.
+func (n *Node) entryNeeded(b []byte) bool {
+	r, rawDot, err := parseEntry(b)
+	if err != nil {
+		return true
+	}
+
+	current, currentRawDot, found := n.table.Held(r, n.Now())
+	dot, currentDot := replication.Dot(rawDot), replication.Dot(currentRawDot)
+	if found && r.IsMark() {
+		return !n.replicator.markReplaced(r, current, dot, currentDot)
+	}
+
+	replaced := dot.Index() == currentDot.Index() && dot < currentDot || dot == 0 && found &&
+		revocation.Covers(current, r)
+	return !found || !replaced || !n.replicator.superseded(r, current, currentDot)
+}
+
+// deadlineOf adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
+func (n *Node) deadlineOf(until uint32) uint32 {
+	if d := until + uint32(n.cfg.Slack/time.Second); d > until {
+		return d
+	}
+	return ^uint32(0)
+}
+
+// batchHooks is what the node stores in Batch.User. The journal's committer calls its methods.
+type batchHooks interface {
+	// assign is called in commit order before the batch is encoded. It adds the metadata that belongs to the batch.
+	assign(n *Node, b *journal.Batch)
+	// committed is called in the same order when the batch is durable or has failed.
+	committed(n *Node, b *journal.Batch, err error)
+}
+
+// assignBatch is the journal's Assign callback. It adds metadata to b just before b is written.
+func (n *Node) assignBatch(b *journal.Batch) {
+	if n.onDisk.inheritedVector != nil { // the first batch of any kind makes this node the owner of the journal
+		b.Put(metaNode, []byte(n.cfg.Name))
+		for _, v := range n.onDisk.inheritedVector {
+			b.Put(vectorKey(v.Index), binary.BigEndian.AppendUint64(nil, v.Number))
+		}
+	}
+	if c, ok := b.User.(batchHooks); ok {
+		c.assign(n, b)
+	}
+}
+
+// batchCommitted is the journal's Committed callback. err is nil if b is durable.
+func (n *Node) batchCommitted(b *journal.Batch, err error) {
+	if err == nil {
+		n.noteStoredKeyIDs(b)
+		n.onDisk.inheritedVector = nil
+	}
+	if c, ok := b.User.(batchHooks); ok {
+		c.committed(n, b, err)
+	}
 }

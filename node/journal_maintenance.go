@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
@@ -171,4 +172,22 @@ func (r *replicator) markReplaced(mark, current revocation.Record, markDot, curr
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core != nil && r.core.Durable(currentDot) && r.core.Durable(markDot+1)
+}
+
+// superseded reports whether the journal can drop the record older, because current, its replacement in the table, is
+// on disk. dot is the dot of current.
+//
+// A record of this run is journaled whole. A peer's record in the table may be the merge of two records, and the disk
+// may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
+func (r *replicator) superseded(older, current revocation.Record, dot replication.Dot) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core == nil || !r.core.Durable(dot) {
+		return false
+	}
+	if slices.ContainsFunc(r.core.Own(), func(own replication.Dot) bool { return own.Index() == dot.Index() }) {
+		return true
+	}
+	blockOrUnblock := current.Class == revocation.ClassBlock || current.Class == revocation.ClassUnblock
+	return blockOrUnblock && current.Value > older.Value
 }

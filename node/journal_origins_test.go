@@ -116,3 +116,53 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 		}
 	})
 }
+
+// A new origin may reuse the index of a dropped one before the drop is on disk, even across a failed batch. The next
+// batch deletes the old entries first, and then stores the latest state of the new origin.
+func TestReusedOriginIndexIsStoredAfterTheDrop(t *testing.T) {
+	n, stop := runNode(t, Config{Dir: t.TempDir()})
+	defer stop()
+
+	queue := &n.replicator.origins
+	queue.add(nil, []uint32{5})
+	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new"}}, nil)
+	failed := queue.take()
+	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new", Sealed: 3}}, nil)
+	queue.requeue(failed)
+
+	b := new(journal.Batch)
+	n.putOrigins(b)
+	if len(b.Meta) != 3 {
+		t.Fatalf("putOrigins added %q, want 3 entries", b.Meta)
+	}
+	if b.Meta[0].Value != nil {
+		t.Fatalf("the first entry = %q, want the deletion of the old origin", b.Meta[0])
+	}
+	if b.Meta[1].Key != vectorKey(5) || b.Meta[1].Value != nil {
+		t.Fatalf("the second entry = %q, want the deletion of its version vector entry", b.Meta[1])
+	}
+	if o, err := parseOrigin(b.Meta[2].Value); err != nil || o.Sealed != 3 {
+		t.Errorf("parseOrigin(the third entry) = %+v, %v; want Sealed 3", o, err)
+	}
+}
+
+// Two batches fail in one commit. The first stored an origin, and the second dropped it and reused its index. The retry
+// stores the drop and only the new origin.
+func TestRequeuedBatchesKeepOnlyTheNewOriginOfAnIndex(t *testing.T) {
+	queue := &newReplicator(&Node{}).origins
+	queue.add([]replication.Origin{{Index: 5, ID: 50}}, nil)
+	first := queue.take()
+	queue.add(nil, []uint32{5})
+	queue.add([]replication.Origin{{Index: 5, ID: 52}}, nil)
+	second := queue.take()
+
+	queue.requeue(first)
+	queue.requeue(second)
+	b := queue.take()
+	if len(b.dropped) != 1 || b.dropped[0] != 5 {
+		t.Errorf("take: dropped = %v, want only index 5", b.dropped)
+	}
+	if len(b.origins) != 1 || b.origins[0].ID != 52 {
+		t.Errorf("take: origins = %v, want only id 52", b.origins)
+	}
+}

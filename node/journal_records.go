@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -207,92 +206,4 @@ func (r *replicator) markDurable(token uint64) {
 		r.stepLocked(replication.Journaled{Token: token})
 		r.wakeWriters(token, nil)
 	}
-}
-
-// backfill is the state of the recovery after the disk has refused a batch of records. It scans the table and
-// writes every record that is not known to be durable, and then the version vector as of its start.
-type backfill struct {
-	token    uint64                    // the token of the latest journal write when the backfill began
-	vector   []replication.VectorEntry // the version vector at that time
-	resumeAt revocation.Fingerprint    // where the scan of the table continues
-	scanDone bool                      // the scan has ended, so the chunk being written is the last
-}
-
-// superseded reports whether the journal can drop the record older, because current, its replacement in the table, is
-// on disk. dot is the dot of current.
-//
-// A record of this run is journaled whole. A peer's record in the table may be the merge of two records, and the disk
-// may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
-func (r *replicator) superseded(older, current revocation.Record, dot replication.Dot) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.core == nil || !r.core.Durable(dot) {
-		return false
-	}
-	if slices.ContainsFunc(r.core.Own(), func(own replication.Dot) bool { return own.Index() == dot.Index() }) {
-		return true
-	}
-	blockOrUnblock := current.Class == revocation.ClassBlock || current.Class == revocation.ClassUnblock
-	return blockOrUnblock && current.Value > older.Value
-}
-
-// startBackfill starts a backfill if the disk lacks records and accepts writes again. r.mu must be held.
-func (r *replicator) startBackfill() {
-	if !r.missed || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
-		return
-	}
-	r.backfill = &backfill{token: r.lastSent, vector: r.core.Vector()}
-	r.deferredVector = make(map[uint32]uint64)
-	r.backfillChunk(r.backfill)
-}
-
-// backfillChunk writes the next backfillChunkRecords records, skipping those that are durable already. r.mu must be
-// held.
-func (r *replicator) backfillChunk(fill *backfill) {
-	w := replication.JournalWrite{Token: fill.token}
-	durable := r.core.DurableVector()
-	next, more := r.n.table.Select(fill.resumeAt, backfillChunkRecords, r.n.Now(), func(dot uint64) bool {
-		d := replication.Dot(dot)
-		return dot == 0 || int(d.Index()) >= len(durable) || d.Number() > durable[d.Index()]
-	}, func(rec revocation.Record, dot uint64) bool {
-		w.Records = append(w.Records, view.Encode(rec))
-		w.Dots = append(w.Dots, replication.Dot(dot))
-		return len(w.Records) < backfillChunkRecords
-	})
-
-	fill.resumeAt = next
-	fill.scanDone = !more
-	if fill.scanDone {
-		w.Vector = fill.vector
-	}
-
-	b := newRecordBatch(&w)
-	b.User.(*recordWrite).backfill = fill
-	r.enqueue(b)
-	r.n.journal.Flush()
-}
-
-// backfillChunkRecords is the largest number of records in one batch of a backfill.
-const backfillChunkRecords = 4096
-
-// continueBackfill is called when a chunk is on disk. After the last chunk it stores the version vector entries of the
-// records that arrived during the backfill, which are on disk by then. r.mu must be held.
-func (r *replicator) continueBackfill(fill *backfill) {
-	if !fill.scanDone {
-		r.backfillChunk(fill)
-		return
-	}
-
-	w := replication.JournalWrite{Token: r.lastSent}
-	for index, number := range r.deferredVector {
-		w.Vector = append(w.Vector, replication.VectorEntry{Index: index, Number: number})
-	}
-
-	r.missed = false
-	r.backfill = nil
-	r.deferredVector = nil
-	r.n.log.Info("the disk has all records again")
-	r.enqueue(newRecordBatch(&w))
-	r.n.journal.Flush()
-	r.markDurable(fill.token)
 }

@@ -9,9 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/journal"
@@ -244,56 +242,6 @@ func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 	}
 }
 
-// A new origin may reuse the index of a dropped one before the drop is on disk, even across a failed batch. The next
-// batch deletes the old entries first, and then stores the latest state of the new origin.
-func TestReusedOriginIndexIsStoredAfterTheDrop(t *testing.T) {
-	n, stop := runNode(t, Config{Dir: t.TempDir()})
-	defer stop()
-
-	queue := &n.replicator.origins
-	queue.add(nil, []uint32{5})
-	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new"}}, nil)
-	failed := queue.take()
-	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new", Sealed: 3}}, nil)
-	queue.requeue(failed)
-
-	b := new(journal.Batch)
-	n.putOrigins(b)
-	if len(b.Meta) != 3 {
-		t.Fatalf("putOrigins added %q, want 3 entries", b.Meta)
-	}
-	if b.Meta[0].Value != nil {
-		t.Fatalf("the first entry = %q, want the deletion of the old origin", b.Meta[0])
-	}
-	if b.Meta[1].Key != vectorKey(5) || b.Meta[1].Value != nil {
-		t.Fatalf("the second entry = %q, want the deletion of its version vector entry", b.Meta[1])
-	}
-	if o, err := parseOrigin(b.Meta[2].Value); err != nil || o.Sealed != 3 {
-		t.Errorf("parseOrigin(the third entry) = %+v, %v; want Sealed 3", o, err)
-	}
-}
-
-// Two batches fail in one commit. The first stored an origin, and the second dropped it and reused its index. The retry
-// stores the drop and only the new origin.
-func TestRequeuedBatchesKeepOnlyTheNewOriginOfAnIndex(t *testing.T) {
-	queue := &newReplicator(&Node{}).origins
-	queue.add([]replication.Origin{{Index: 5, ID: 50}}, nil)
-	first := queue.take()
-	queue.add(nil, []uint32{5})
-	queue.add([]replication.Origin{{Index: 5, ID: 52}}, nil)
-	second := queue.take()
-
-	queue.requeue(first)
-	queue.requeue(second)
-	b := queue.take()
-	if len(b.dropped) != 1 || b.dropped[0] != 5 {
-		t.Errorf("take: dropped = %v, want only index 5", b.dropped)
-	}
-	if len(b.origins) != 1 || b.origins[0].ID != 52 {
-		t.Errorf("take: origins = %v, want only id 52", b.origins)
-	}
-}
-
 // A write that another node's record covers writes nothing itself. Confirming it then needs as many nodes to hold that
 // record as if the write had made it.
 func TestConfirmWaitsForTheCoveringRecord(t *testing.T) {
@@ -373,60 +321,6 @@ func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 type unclosableStream struct{ Stream }
 
 func (unclosableStream) Close() {}
-
-// In a large cluster each node wants few sessions, which are mutual and include every voter, even a dead one. Every
-// node is still reached in three hops. A small cluster is fully connected.
-func TestNeighboursAreFewMutualAndReachEveryone(t *testing.T) {
-	t.Parallel()
-	var members []cluster.Member
-	for i := range 200 {
-		members = append(members, cluster.Member{
-			Name: fmt.Sprintf("n%03d", i), Status: cluster.Alive,
-			Meta: cluster.Meta{APIAddr: "a", State: cluster.Ready},
-		})
-	}
-	members[7].Status = cluster.Dead
-	members[100].Status = cluster.Dead
-	config := voters.Config{Number: 1, Voters: []voters.Voter{{Name: "n003"}, {Name: "n100"}}}
-	wanted := map[string]map[string]string{}
-	for _, m := range members {
-		wanted[m.Name] = neighbours(members, config, m.Name)
-	}
-
-	// Search breadth first from n000.
-	hops := map[string]int{"n000": 0}
-	for queue := []string{"n000"}; len(queue) > 0; queue = queue[1:] {
-		list := wanted[queue[0]]
-		if len(list) > 20 && queue[0] != "n003" && queue[0] != "n100" {
-			t.Fatalf("%s has %d neighbours, want at most 20", queue[0], len(list))
-		}
-		if queue[0] != "n003" && list["n003"] == "" || queue[0] != "n100" && list["n100"] == "" {
-			t.Fatalf("neighbours(%s) = %v, want both voters among them", queue[0], list)
-		}
-		for name := range list {
-			if wanted[name][queue[0]] == "" {
-				t.Fatalf("%s is a neighbour of %s but not the reverse, want both", name, queue[0])
-			}
-			if _, seen := hops[name]; !seen {
-				hops[name] = hops[queue[0]] + 1
-				queue = append(queue, name)
-			}
-		}
-	}
-
-	for name, n := range hops {
-		if n > 3 {
-			t.Fatalf("%s is %d hops away, want at most 3", name, n)
-		}
-	}
-	if len(hops) != 199 {
-		t.Fatalf("%d members are reached, want all but the dead one that does not vote", len(hops))
-	}
-
-	if list := neighbours(members[:10], voters.Config{}, "n001"); len(list) != 8 {
-		t.Fatalf("neighbours(in a cluster of 10) has %d members, want the 8 other live ones", len(list))
-	}
-}
 
 // A peer's record that is only in memory covers a write, but the write does not succeed until that record is on this
 // node's disk.

@@ -91,9 +91,3 @@ func (t *Table) Await(l LiveClass, now int64) error {
 	_, err := t.activate(like, l.Until)
 	return err
 }
-
-// Get returns the record held under a fingerprint.
-func (t *Table) Get(f Fingerprint, now int64) (Record, bool) {
-	r, _, ok := t.Held(Record{Fingerprint: f}, now)
-	return r, ok
-}

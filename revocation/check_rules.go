@@ -169,9 +169,3 @@ func (p *Pending) outranked(r *Record, q *probe) (outranked, sure bool) {
 	does := effect(&later, s, p.claims, unknownTime, p.now)
 	return later.Value > r.Value && (does == lifted || does == ended), holding != Doubtful
 }
-
-func (r *Record) rule(s *shape) Rule {
-	return Rule{
-		Shape: &s.Shape, Class: r.Class, Reason: r.Reason, Tagged: r.tagged(), ExpiresAt: r.ExpiresAt, Value: r.Value,
-	}
-}

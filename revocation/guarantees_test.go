@@ -12,8 +12,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-func isErr(err, target error) bool { return errors.Is(err, target) }
-
 // These are the histories that break a promise when one of the rules of the domain is missing. Each is named
 // after what goes wrong.
 

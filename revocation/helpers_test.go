@@ -150,3 +150,10 @@ func wantField(t testing_, err error, field, kind string) {
 var _ testing_ = (*testing.T)(nil)
 
 func ms(d time.Duration) int64 { return d.Milliseconds() }
+
+func isErr(err, target error) bool { return errors.Is(err, target) }
+
+func content(table *Table, now int64) (list []Record) {
+	table.Range(Fingerprint{}, now, func(r Record, _ uint64) bool { list = append(list, r); return true })
+	return list
+}

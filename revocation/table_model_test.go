@@ -696,11 +696,6 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 	})
 }
 
-func content(table *Table, now int64) (list []Record) {
-	table.Range(Fingerprint{}, now, func(r Record, _ uint64) bool { list = append(list, r); return true })
-	return list
-}
-
 // Without a new keep or unblock a token that was Revoked is not Active again before the rule's ExpiresAt, whatever is
 // merged in whatever order. (A block with a newer stamp may end sooner: it says so, so blocks here only grow.)
 func TestRevokedStaysRevoked(t *testing.T) {

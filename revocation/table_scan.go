@@ -61,29 +61,6 @@ func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, ui
 	return Fingerprint{k.Hi, k.Lo}, more
 }
 
-// Shape returns the definition with this id.
-func (t *Table) Shape(id ShapeID) (Shape, bool) {
-	s, ok := t.snapshot.Load().byID[id]
-	if !ok {
-		return Shape{}, false
-	}
-	return s.Shape, true
-}
-
-// Shapes returns the definitions of all shapes that may have live records, in the order of their names.
-func (t *Table) Shapes() []Shape {
-	v := t.snapshot.Load()
-	list := make([]Shape, len(v.shapes))
-	for i, s := range v.shapes {
-		list[i] = s.Shape
-	}
-	return list
-}
-
-// forgetShapes is how long, in seconds, a shape is remembered after its last record has expired. A delayed record still
-// finds its definition, and so does a clock that steps back a little.
-const forgetShapes = 2 * 60 * 60
-
 // Census is the result of counting all records.
 type Census struct {
 	Kinds []KindCount // in descending order of records

@@ -1,7 +1,10 @@
 package revocation
 
 import (
+	"encoding/binary"
+	"encoding/hex"
 	"slices"
+	"strings"
 )
 
 // Names computes the base fingerprints of a token (the hashes of its values) for one list of claim names. A program
@@ -127,4 +130,37 @@ func (t *Table) Fingerprints(m Match) []Fingerprint {
 		}
 	}
 	return list
+}
+
+// About returns two search fingerprints for a match that names a tenant and more: one for the tenant, and one for the
+// other claims. Each is among the [Table.Fingerprints] of that half, so a search by tenant or by user finds the match.
+// For revokd's own packages only.
+func (t *Table) About(m Match) (list []Fingerprint) {
+	iss, named := m.Get("iss")
+	tenant := t.Policy().settings(iss.s).roles()[3]
+	if _, ok := m.Get(tenant); !ok || len(m.claims) == 1 || named && len(m.claims) == 2 {
+		return nil
+	}
+	for _, keep := range [2]bool{true, false} {
+		part := Match{claims: slices.DeleteFunc(slices.Clone(m.claims), func(c claim) bool {
+			return c.name != "iss" && (c.name == tenant) != keep
+		})}
+		block := Revocation{Match: part, Shape: Shape{Names: part.Names()}, Class: ClassBlock}
+		list = append(list, t.Record(block).Fingerprint)
+	}
+	return list
+}
+
+// Hex returns the fingerprint as 32 hex digits, as in the audit log.
+func (f Fingerprint) Hex() string {
+	return hex.EncodeToString(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, f.Hi), f.Lo))
+}
+
+// ParseFingerprint parses the output of [Fingerprint.Hex]. Errors are *FieldError.
+func ParseFingerprint(text string) (Fingerprint, error) {
+	b, err := hex.DecodeString(strings.TrimSpace(text))
+	if err != nil || len(b) != 16 {
+		return Fingerprint{}, &FieldError{Field: "id", Kind: "malformed", ValueKind: "string", Limit: "32 hex digits"}
+	}
+	return Fingerprint{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
 }

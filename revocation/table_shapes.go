@@ -164,3 +164,22 @@ func (t *Table) liveShapes(now uint32) int {
 	}
 	return n
 }
+
+// Shape returns the definition with this id.
+func (t *Table) Shape(id ShapeID) (Shape, bool) {
+	s, ok := t.snapshot.Load().byID[id]
+	if !ok {
+		return Shape{}, false
+	}
+	return s.Shape, true
+}
+
+// Shapes returns the definitions of all shapes that may have live records, in the order of their names.
+func (t *Table) Shapes() []Shape {
+	v := t.snapshot.Load()
+	list := make([]Shape, len(v.shapes))
+	for i, s := range v.shapes {
+		list[i] = s.Shape
+	}
+	return list
+}

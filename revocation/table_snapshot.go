@@ -26,23 +26,6 @@ type snapshot struct {
 // accepts reports whether records under a key may be merged.
 func (v *snapshot) accepts(number uint8) bool { return v.ring.has(number) && !v.retired[number&1] }
 
-// step is one lookup of a check: the records of a shape and a group of classes under one key.
-type step struct {
-	horizon *atomic.Uint32      // Unix second after which all of the step's records are gone
-	prefix  prefix              // SipHash state after the names and, in a [route], the issuer
-	places  [maxShapeNames]int8 // index in Claims.known of each claim that is still to be hashed, or -1
-	n       int8                // number of these claims
-	only    int8                // fast path: index in Claims.known of the only claim to hash; else -1
-	shared  *hashCache          // cache of hashes, in a route; may be nil
-	tweak   Fingerprint
-	names   []claimName
-	shape   *shape
-	class   Class
-	slot    uint8 // slot of the fingerprint key in the ring
-	sharing sharing
-	lane    uint8 // in a route, the bit of its lane: see [lanes]; 0: none
-}
-
 // shape is a [Shape] with its state in a table. Each view has its own copies, which share their horizons.
 type shape struct {
 	Shape
@@ -206,77 +189,6 @@ func (v *snapshot) next(ring Ring, shapes []*shape) *snapshot {
 	return v
 }
 
-func newStep(s *shape, slot uint8) step {
-	made := step{
-		only: -1, prefix: s.starts[slot].asPrefix(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
-		sharing: sharingOf(s.names),
-	}
-	for i, n := range s.names {
-		made.places[i] = n.known
-	}
-	return made
-}
-
-// of specialises the step for the tokens of one issuer. If iss is the first claim, it is hashed here once.
-func (s step) of(issuer *Value) step {
-	if s.n > 0 && s.places[0] == placeIssuer {
-		s.prefix = s.prefix.with(issuer)
-		copy(s.places[:], s.places[1:])
-		s.names = s.names[1:]
-		s.n--
-	}
-	s.only = s.sharedPlace()
-	if s.only >= 0 {
-		s.shared = new(hashCache)
-	} else if s.n == 1 {
-		s.only = s.places[0]
-	}
-	return s
-}
-
-// hash returns the SipHash state after the token's values. If claims are arrays, elems counts the combinations of their
-// elements, and elem selects one. Otherwise elems is -1. outcome is KindMissing if a claim is missing, so that nothing
-// can match. It is KindUnusable if a claim cannot be compared, and KindString otherwise.
-func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind) {
-	elems, outcome = -1, KindString
-	p := &s.prefix
-	var room prefix
-	for i := range s.n {
-		var v *Value
-		if place := s.places[i]; place >= 0 {
-			v = &c.known[place]
-			if v.kind == KindMissing {
-				v = c.implied(place)
-			}
-		} else {
-			v = c.value(&s.names[i])
-		}
-		switch {
-		case v.kind == KindString:
-		case v.kind == KindMissing:
-			return state, -1, KindMissing
-		case v.kind == KindArray:
-			list := c.elements(v)
-			if len(list) == 0 {
-				return state, 0, KindString
-			}
-			elems = int32(min(int64(max(elems, 1))*int64(len(list)), maxCombinations+1))
-			v, elem = &list[elem%int32(len(list))], elem/int32(len(list))
-			if !v.scalar() {
-				outcome = KindUnusable
-			}
-		case v.kind == KindUnusable:
-			outcome = KindUnusable
-		}
-		if i == s.n-1 {
-			return p.last(v), elems, outcome
-		}
-		room = p.with(v)
-		p = &room
-	}
-	return p.end(), elems, outcome
-}
-
 // with returns a view in which s replaces the shape with the same id.
 func (v *snapshot) with(s *shape) *snapshot {
 	shapes := slices.DeleteFunc(slices.Clone(v.shapes), func(held *shape) bool { return held.id == s.id })
@@ -289,16 +201,4 @@ func (v *snapshot) under(p *Policy) *snapshot {
 	next.policy = p
 	next.byIssuer = newIssuerStepsCache(&next, v.byIssuer)
 	return &next
-}
-
-// liveUntil returns the latest deadline of any record under the key in a slot, or 0 if the key has had no records.
-func (v *snapshot) liveUntil(slot uint8) (until uint32) {
-	for _, s := range v.shapes {
-		for _, e := range s.classes {
-			if e.slot == slot {
-				until = max(until, e.horizon.Load())
-			}
-		}
-	}
-	return until
 }

@@ -18,17 +18,17 @@ const penaltyTime = time.Minute
 type nodes struct {
 	// seed gives each client its own stable order among equally good nodes. So clients spread evenly, and return to
 	// their node when it is back.
-	seed      maphash.Seed
-	resolved  map[string][]string      // the last addresses of each name
-	last      atomic.Pointer[[]string] // the result of listed
-	count     int                      // number of distinct addresses
-	far       map[string]bool          // nodes with a long round trip in the last survey
-	penalized map[string]time.Duration // when each node last refused a session, on the monotonic clock
+	seed       maphash.Seed
+	resolved   map[string][]string      // the last addresses of each name
+	lastRanked atomic.Pointer[[]string] // the result of listed
+	count      int                      // number of distinct addresses
+	far        map[string]bool          // nodes with a long round trip in the last survey
+	penalized  map[string]time.Duration // when each node last refused a session, on the monotonic clock
 }
 
-// addresses resolves the DNS names and lists the nodes' addresses: the current node first, then by preference. A name
+// resolveAddresses resolves the DNS names and lists the nodes' addresses: the current node first, then by preference. A name
 // that does not resolve keeps its last addresses.
-func (c *Client) addresses(ctx context.Context) []string {
+func (c *Client) resolveAddresses(ctx context.Context) []string {
 	for _, a := range c.cfg.Addrs {
 		name, dns := strings.CutPrefix(a, "dns+")
 		if !dns {
@@ -50,19 +50,19 @@ func (c *Client) addresses(ctx context.Context) []string {
 		c.nodes.resolved[a] = list
 		c.mu.Unlock()
 	}
-	return c.listed()
+	return c.rankedAddresses()
 }
 
 // cachedAddresses is like addresses, but queries DNS only if no address is known yet. It is for calls whose latency
 // matters.
 func (c *Client) cachedAddresses(ctx context.Context) []string {
-	if list := c.listed(); len(list) > 0 {
+	if list := c.rankedAddresses(); len(list) > 0 {
 		return list
 	}
-	return c.addresses(ctx)
+	return c.resolveAddresses(ctx)
 }
 
-func (c *Client) listed() []string {
+func (c *Client) rankedAddresses() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var list []string
@@ -73,23 +73,23 @@ func (c *Client) listed() []string {
 			list = append(list, a)
 		}
 	}
-	slices.SortFunc(list, func(a, b string) int { return cmp.Or(trueLast(a != c.node, b != c.node), c.prefer(a, b)) })
+	slices.SortFunc(list, func(a, b string) int { return cmp.Or(trueLast(a != c.node, b != c.node), c.comparePreference(a, b)) })
 	list = slices.Compact(list)
 	c.nodes.count = len(list)
-	c.nodes.last.Store(new(slices.Clone(list)))
+	c.nodes.lastRanked.Store(new(slices.Clone(list)))
 	return list
 }
 
-// distinct returns the addresses that listed has found last. It needs no lock.
-func (c *Client) distinct() []string {
-	if list := c.nodes.last.Load(); list != nil {
+// lastAddresses returns the addresses that listed has found last. It needs no lock.
+func (c *Client) lastAddresses() []string {
+	if list := c.nodes.lastRanked.Load(); list != nil {
 		return *list
 	}
 	return nil
 }
 
-// prefer compares two addresses for sorting, the better one first; mu is held.
-func (c *Client) prefer(a, b string) int {
+// comparePreference compares two addresses for sorting, the better one first; mu is held.
+func (c *Client) comparePreference(a, b string) int {
 	n := &c.nodes
 	return cmp.Or(
 		trueLast(c.isPenalized(a), c.isPenalized(b)), trueLast(n.far[a], n.far[b]),

@@ -54,7 +54,7 @@ func TestWriteLeavesDeadConnection(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			b := &balancer{network: network{to: newServer(t, "127.0.0.1:0").addr}}
-			c := open(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
+			c := openReady(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
 			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
 				t.Fatalf("RevokeSubject: %v", err)
 			}
@@ -68,7 +68,7 @@ func TestWriteLeavesDeadConnection(t *testing.T) {
 			if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
 				t.Fatalf("RevokeSubject: %v", err)
 			}
-			want(t, c, "t", revocation.Revoked)
+			wantStatus(t, c, "t", revocation.Revoked)
 			if sessions := c.Status().Sessions; test.spared == ofStream && sessions != 1 {
 				t.Errorf("%d sessions: the stream was not spared", sessions)
 			}
@@ -79,11 +79,11 @@ func TestWriteLeavesDeadConnection(t *testing.T) {
 // The balancer picks a silent node for several calls in a row.
 func TestWriteOutlastsBadPicks(t *testing.T) {
 	t.Parallel()
-	c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, balanced: true})
+	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, assumeBalancer: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 	defer cancel()
 	var calls atomic.Int32
-	o := callNodes(ctx, c, writing, func(ctx context.Context, _ string, _ func()) (any, error) {
+	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, _ string, _ func()) (any, error) {
 		if calls.Add(1) <= 4 {
 			<-ctx.Done()
 		}
@@ -98,7 +98,7 @@ func TestWriteOutlastsBadPicks(t *testing.T) {
 func TestReplicaFindsWriteAtOneAddress(t *testing.T) {
 	t.Parallel()
 	lacks, has := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	r, err := open(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
+	r, err := openReady(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
 	if err != nil {
 		t.Fatalf("RevokeSubject: %v", err)
 	}
@@ -109,7 +109,7 @@ func TestReplicaFindsWriteAtOneAddress(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, has.addr)
 	}
-	c := open(t, Config{Addrs: oneAddress, Dial: dial, balanced: true})
+	c := openReady(t, Config{Addrs: oneAddress, Dial: dial, assumeBalancer: true})
 	r.Confirmed = nil // both nodes have the same name
 	if err := c.awaitWrite(t.Context(), r, oneAddress[0]); err != nil {
 		t.Errorf("after %d connections: %v", dialed.Load(), err)
@@ -121,7 +121,7 @@ func TestClientLeavesLonelyNodeAtOneAddress(t *testing.T) {
 	t.Parallel()
 	lonely := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
 	healthy := newServer(t, "127.0.0.1:0")
-	healthy.revoke(t, logouts(t, 0, 1)...)
+	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
 	var to atomic.Pointer[string]
 	to.Store(&lonely.addr)
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -132,22 +132,22 @@ func TestClientLeavesLonelyNodeAtOneAddress(t *testing.T) {
 		t.Fatalf("Open: %v", err)
 	}
 	defer c.Close()
-	until(t, c, "on the lonely node", func() bool { return c.Status().Node != "" })
+	waitFor(t, c, "on the lonely node", func() bool { return c.Status().Node != "" })
 	to.Store(&healthy.addr)
-	until(t, c, "on the healthy node", c.canAnswer)
-	want(t, c, "old0", revocation.Revoked)
+	waitFor(t, c, "on the healthy node", c.canAnswer)
+	wantStatus(t, c, "old0", revocation.Revoked)
 }
 
-func alone(c *edge.Config) { c.Alone = c.Node.Alone }
+func announceAlone(c *edge.Config) { c.Alone = c.Node.Alone }
 
 func TestClientAvoidsStrayNode(t *testing.T) {
 	t.Parallel()
-	stray, member := newServer(t, "127.0.0.1:0", alone), newServer(t, "127.0.0.1:0")
-	member.revoke(t, logouts(t, 0, 1)...)
+	stray, member := newServer(t, "127.0.0.1:0", announceAlone), newServer(t, "127.0.0.1:0")
+	member.revoke(t, denyOldTokens(t, 0, 1)...)
 	var c *Client
 	for range 10 { // each has an order of its own
-		c = open(t, Config{Addrs: []string{stray.addr, member.addr}, MinBackoff: time.Millisecond})
-		want(t, c, "old0", revocation.Revoked)
+		c = openReady(t, Config{Addrs: []string{stray.addr, member.addr}, MinBackoff: time.Millisecond})
+		wantStatus(t, c, "old0", revocation.Revoked)
 	}
 	member.stop()
 	if _, err := c.RevokeSubject(t.Context(), "i", "alice"); !errors.Is(err, transport.ErrAlone) {
@@ -161,8 +161,8 @@ func TestClientAvoidsStrayNode(t *testing.T) {
 // A URL may list nodes that do not run yet. If they then form a cluster without the first one, the client goes there.
 func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 	t.Parallel()
-	first, member := newServer(t, "127.0.0.1:0", alone), newServer(t, "127.0.0.1:0")
-	member.revoke(t, logouts(t, 0, 1)...)
+	first, member := newServer(t, "127.0.0.1:0", announceAlone), newServer(t, "127.0.0.1:0")
+	member.revoke(t, denyOldTokens(t, 0, 1)...)
 	var up atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == member.addr && !up.Load() {
@@ -170,12 +170,12 @@ func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
-	c := open(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, balanceFirst: time.Hour})
+	c := openReady(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, firstBalanceInterval: time.Hour})
 	if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
 		t.Fatalf("RevokeSubject: %v", err)
 	}
 	up.Store(true)
-	until(t, c, "the cluster's revocation", func() bool {
-		return c.Check(claims(t, "old0")).Status == revocation.Revoked
+	waitFor(t, c, "the cluster's revocation", func() bool {
+		return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked
 	})
 }

@@ -24,8 +24,8 @@ import (
 
 var benchKey = revocation.Key{1, 2, 3}
 
-// offline is a replica with n denied tokens and a few records in two other shapes, and the bytes of memory that it takes for them.
-func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
+// offlineClient is a replica with n denied tokens and a few records in two other shapes, and the bytes of memory that it takes for them.
+func offlineClient(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	b.Helper()
 	cfg := Config{Addrs: []string{"127.0.0.1:1"}, Mode: mode, MaxStaleness: 24 * time.Hour}
 	if err := cfg.validate(); err != nil {
@@ -33,14 +33,14 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	}
 	before := heapBytes()
 	c = newClient(cfg)
-	c.ring, c.tableConfig = benchKey.ID(), revocation.TableConfig{Ring: revocation.NewRing(benchKey)}
+	c.ringID, c.tableConfig = benchKey.ID(), revocation.TableConfig{Ring: revocation.NewRing(benchKey)}
 	table, err := revocation.NewTable(c.tableConfig)
 	if err != nil {
 		b.Fatalf("revocation.NewTable: %v", err)
 	}
 	now := time.Now().UnixMilli()
 	table.Expect(n)
-	one := planned(b, table, "iss=i,jti=x", now)
+	one := plannedRecord(b, table, "iss=i,jti=x", now)
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range n {
 		one.Fingerprint = revocation.Fingerprint{Hi: rng.Uint64(), Lo: rng.Uint64()}
@@ -50,7 +50,7 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	}
 	for i := range 10 {
 		for _, text := range []string{"iss=i,sub=other%d", "iss=i,sid=other%d"} {
-			if _, err := table.Merge(planned(b, table, fmt.Sprintf(text, i), now), 1, now, false); err != nil {
+			if _, err := table.Merge(plannedRecord(b, table, fmt.Sprintf(text, i), now), 1, now, false); err != nil {
 				b.Fatalf("Merge: %v", err)
 			}
 		}
@@ -92,9 +92,9 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-func planned(b *testing.B, table *revocation.Table, text string, now int64) revocation.Record {
+func plannedRecord(b *testing.B, table *revocation.Table, text string, now int64) revocation.Record {
 	b.Helper()
-	p, err := table.Plan(revocation.Request{Match: match(b, text), ExpiresAt: expiry(text, now)}, now, now)
+	p, err := table.Plan(revocation.Request{Match: parseMatch(b, text), ExpiresAt: statedExpiry(text, now)}, now, now)
 	if err != nil {
 		b.Fatalf("Plan: %v", err)
 	}
@@ -105,8 +105,8 @@ func planned(b *testing.B, table *revocation.Table, text string, now int64) revo
 	return benchKey.Record(r)
 }
 
-// expiry is stated where it may be.
-func expiry(text string, now int64) int64 {
+// statedExpiry is stated where it may be.
+func statedExpiry(text string, now int64) int64 {
 	if text == "iss=i,jti=x" {
 		return now + 24*3_600_000
 	}
@@ -127,19 +127,19 @@ func benchTokens(b *testing.B, n int) []*revocation.Claims {
 	return list
 }
 
-// source is a node as far as a stream needs one.
-type source struct {
-	core  *replication.Replica
-	table *revocation.Table
-	index uint32
-	next  uint64
-	one   revocation.Record
-	rng   *rand.Rand
-	c     *Client
-	buf   []byte
+// fakeNode is a node as far as a stream needs one.
+type fakeNode struct {
+	core     *replication.Replica
+	table    *revocation.Table
+	index    uint32
+	next     uint64
+	template revocation.Record
+	rng      *rand.Rand
+	c        *Client
+	buf      []byte
 }
 
-func newSource(b *testing.B, c *Client) *source {
+func newFakeNode(b *testing.B, c *Client) *fakeNode {
 	b.Helper()
 	table, err := revocation.NewTable(revocation.TableConfig{Key: benchKey})
 	if err != nil {
@@ -147,7 +147,7 @@ func newSource(b *testing.B, c *Client) *source {
 	}
 	b.Cleanup(func() { _ = table.Close() })
 	digest := benchKey.Digest()
-	s := &source{table: table, next: 1, one: planned(b, table, "iss=i,jti=x", c.now.Load()), rng: rand.New(rand.NewPCG(3, 4)), c: c}
+	s := &fakeNode{table: table, next: 1, template: plannedRecord(b, table, "iss=i,jti=x", c.now.Load()), rng: rand.New(rand.NewPCG(3, 4)), c: c}
 	s.core, err = replication.New(replication.Config{
 		Name: "n1", Boot: random(), KeyID: uint64(benchKey.ID()), Random: random, AuditEvery: -1,
 		Digest:       func(rec *replication.Record) uint64 { return digest((*[revocation.RecordSize]byte)(rec)) },
@@ -171,15 +171,15 @@ func newSource(b *testing.B, c *Client) *source {
 }
 
 // write sends n records.
-func (s *source) write(b testing.TB, n int) {
+func (s *fakeNode) write(b testing.TB, n int) {
 	records := make([]replication.Record, n)
 	now := s.c.now.Load()
 	for i := range records {
-		s.one.Fingerprint = revocation.Fingerprint{Hi: s.rng.Uint64(), Lo: s.rng.Uint64()}
-		if _, err := s.table.Merge(s.one, uint64(replication.MakeDot(s.index, s.next+uint64(i))), now, false); err != nil {
+		s.template.Fingerprint = revocation.Fingerprint{Hi: s.rng.Uint64(), Lo: s.rng.Uint64()}
+		if _, err := s.table.Merge(s.template, uint64(replication.MakeDot(s.index, s.next+uint64(i))), now, false); err != nil {
 			b.Errorf("Merge: %v", err)
 		}
-		records[i] = view.Encode(s.one)
+		records[i] = view.Encode(s.template)
 	}
 	s.core.Step(s.c.clockNow(), replication.Written{Index: s.index, First: s.next, Records: records})
 	s.next += uint64(n)
@@ -187,7 +187,7 @@ func (s *source) write(b testing.TB, n int) {
 }
 
 // pump carries messages both ways until there are none.
-func (s *source) pump(b testing.TB) {
+func (s *fakeNode) pump(b testing.TB) {
 	for more := true; more; {
 		more = false
 		s.buf = s.core.Fill(s.c.clockNow(), 1, s.buf[:0])
@@ -208,7 +208,7 @@ func (s *source) pump(b testing.TB) {
 }
 
 // stream writes so many records a second until ctx ends, and returns how many it has written.
-func (s *source) stream(ctx context.Context, b testing.TB, rate int) int {
+func (s *fakeNode) stream(ctx context.Context, b testing.TB, rate int) int {
 	began := time.Now()
 	sent := 0
 	t := time.NewTicker(2 * time.Millisecond)
@@ -228,7 +228,7 @@ func (s *source) stream(ctx context.Context, b testing.TB, rate int) int {
 	}
 }
 
-func sizes(b *testing.B, fn func(b *testing.B, n int)) {
+func forEachSize(b *testing.B, fn func(b *testing.B, n int)) {
 	for _, n := range []int{1_000_000, 10_000_000} {
 		if n > 1_000_000 && testing.Short() {
 			continue
@@ -246,8 +246,8 @@ func BenchmarkCheck(b *testing.B) {
 		mode Mode
 	}{{"full", Full}, {"filter", Filter}} {
 		b.Run(m.name, func(b *testing.B) {
-			sizes(b, func(b *testing.B, n int) {
-				c, heap, mapped := offline(b, m.mode, n)
+			forEachSize(b, func(b *testing.B, n int) {
+				c, heap, mapped := offlineClient(b, m.mode, n)
 				measure := func(b *testing.B) {
 					spent := make([]time.Duration, 0, b.N)
 					var clock time.Duration
@@ -276,7 +276,7 @@ func BenchmarkCheck(b *testing.B) {
 					b.ReportMetric(float64(heap)/float64(n), "heap-B/record")
 					b.ReportMetric(float64(mapped)/float64(n), "mapped-B/record")
 				})
-				s := newSource(b, c)
+				s := newFakeNode(b, c)
 				b.Run("changes", func(b *testing.B) {
 					ctx, cancel := context.WithCancel(b.Context())
 					done := make(chan int)
@@ -294,8 +294,8 @@ func BenchmarkCheck(b *testing.B) {
 
 // BenchmarkFilterHits counts how many of 1 M checks of unrevoked tokens need a node, with three shapes of live records.
 func BenchmarkFilterHits(b *testing.B) {
-	sizes(b, func(b *testing.B, n int) {
-		c, _, _ := offline(b, Filter, n)
+	forEachSize(b, func(b *testing.B, n int) {
+		c, _, _ := offlineClient(b, Filter, n)
 		h := c.data.Load()
 		filterHits, checks := 0, 0
 		random := revocation.Claims{}
@@ -323,10 +323,10 @@ func BenchmarkFilterHits(b *testing.B) {
 func BenchmarkOnRevoked(b *testing.B) {
 	const registered, records = 100_000, 1_000_000
 	for b.Loop() {
-		c, _, _ := offline(b, Full, 1000)
+		c, _, _ := offlineClient(b, Full, 1000)
 		ctx, cancel := context.WithCancel(b.Context())
-		c.ended.Go(func() { c.runWatcher(ctx) })
-		s := newSource(b, c)
+		c.goroutines.Go(func() { c.runWatcher(ctx) })
+		s := newFakeNode(b, c)
 		rate := func() float64 {
 			began := time.Now()
 			for range records / 1000 {
@@ -350,12 +350,12 @@ func BenchmarkOnRevoked(b *testing.B) {
 		with := rate()
 		began := time.Now()
 		table := c.data.Load().table
-		cutoff := planned(b, table, "iss=i", c.now.Load())
+		cutoff := plannedRecord(b, table, "iss=i", c.now.Load())
 		if _, err := table.Merge(cutoff, 1, c.now.Load(), false); err != nil {
 			b.Fatalf("Merge: %v", err)
 		}
 		c.mu.Lock()
-		c.changed([]replication.Record{view.Encode(cutoff)})
+		c.queueRechecks([]replication.Record{view.Encode(cutoff)})
 		c.mu.Unlock()
 		locked := time.Since(began)
 		<-all
@@ -365,6 +365,6 @@ func BenchmarkOnRevoked(b *testing.B) {
 		b.ReportMetric(float64(locked.Microseconds()), "stream-us")
 		b.ReportMetric(float64(time.Since(began).Milliseconds()), "all-called-ms")
 		cancel()
-		c.ended.Wait()
+		c.goroutines.Wait()
 	}
 }

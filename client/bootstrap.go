@@ -16,11 +16,11 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// openTime is how long Open waits for a node if the service fails open, and so can start without one.
-const openTime = 2 * time.Second
+// failOpenTimeout is how long Open waits for a node if the service fails open, and so can start without one.
+const failOpenTimeout = 2 * time.Second
 
-// quietOpen is how long Open waits for a node before it logs why.
-const quietOpen = time.Second
+// openLogDelay is how long Open waits for a node before it logs why.
+const openLogDelay = time.Second
 
 // errUnusable means that a node sent keys, a policy or a filter from which no replica can be built.
 var errUnusable = errors.New("the node's answer cannot be used")
@@ -54,25 +54,25 @@ func (c *Client) start(ctx context.Context) error {
 	if c.cfg.OnUnknown == Deny() {
 		return c.bootstrap(ctx)
 	}
-	brief, cancel := context.WithTimeout(ctx, c.timeShare(ctx, openTime, 2))
+	brief, cancel := context.WithTimeout(ctx, c.timeShare(ctx, failOpenTimeout, 2))
 	defer cancel()
 	err := c.tryBootstrap(brief)
 	c.mu.Lock()
 	refused := len(c.logged.refusals) > 0
 	c.mu.Unlock()
 	switch {
-	case err == nil || permanent(err):
+	case err == nil || isPermanent(err):
 		return err
 	case refused || ctx.Err() != nil:
 		return c.bootstrap(ctx)
 	}
-	c.logged.due = 0       // log at once that tokens are not being checked
-	c.logged.waited = true // Open returns now, so there is no wait to report
+	c.logged.quietUntil = 0    // log at once that tokens are not being checked
+	c.logged.waitLogged = true // Open returns now, so there is no wait to report
 	return nil
 }
 
-// permanent reports whether a retry of the bootstrap would fail with the same error.
-func permanent(err error) bool {
+// isPermanent reports whether a retry of the bootstrap would fail with the same error.
+func isPermanent(err error) bool {
 	return errors.Is(err, errUnusable) || !errors.Is(err, ErrUnavailable)
 }
 
@@ -81,7 +81,7 @@ func (c *Client) bootstrap(ctx context.Context) error {
 	var cause error // the error of the last attempt that ctx did not interrupt
 	for attempt := 0; ; attempt++ {
 		err := c.tryBootstrap(ctx)
-		if err == nil || permanent(err) {
+		if err == nil || isPermanent(err) {
 			return err
 		}
 		if cause == nil || ctx.Err() == nil {
@@ -91,13 +91,13 @@ func (c *Client) bootstrap(ctx context.Context) error {
 			c.logWaiting(err)
 			c.logStatus()
 		}
-		if !c.pause(ctx, attempt) {
+		if !c.sleepBackoff(ctx, attempt) {
 			if !errors.Is(cause, ctx.Err()) {
 				cause = errors.Join(cause, ctx.Err())
 			}
 			return cause
 		}
-		c.addresses(ctx) // resolve the DNS names again: they may point to other nodes by now
+		c.resolveAddresses(ctx) // resolve the DNS names again: they may point to other nodes by now
 	}
 }
 
@@ -105,7 +105,7 @@ func (c *Client) bootstrap(ctx context.Context) error {
 func (c *Client) bootstrapLater(ctx context.Context) bool {
 	for !c.initialized.Load() {
 		c.logStatus()
-		if c.bootstrap(ctx) != nil && !c.pause(ctx, 16) {
+		if c.bootstrap(ctx) != nil && !c.sleepBackoff(ctx, 16) {
 			return false
 		}
 	}
@@ -114,7 +114,7 @@ func (c *Client) bootstrapLater(ctx context.Context) bool {
 
 // tryBootstrap fetches the fingerprint key and the policy from any node, and builds the replica.
 func (c *Client) tryBootstrap(ctx context.Context) error {
-	o := callNodes(ctx, c, reading, func(
+	o := callNodes(ctx, c, readRetries, func(
 		ctx context.Context, addr string, _ func(),
 	) (*revokdv1.IdentityResponse, error) {
 		ctx, cancel := context.WithTimeout(ctx, idleTimeout)
@@ -162,7 +162,7 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 	cfg := revocation.TableConfig{Ring: ring, Slack: identity.GetSlack().AsDuration(), Store: c.cfg.Store, Policy: policy}
 	cfg.Wall = func() int64 { return c.cfg.clock.Now().UnixMilli() }
 	c.mu.Lock()
-	c.ring, c.after, c.tableConfig, c.policy = ring.Name(), view.NewAfter(first), cfg, identity.GetPolicy()
+	c.ringID, c.afterCodec, c.tableConfig, c.policy = ring.Name(), view.NewAfter(first), cfg, identity.GetPolicy()
 	c.mu.Unlock()
 	var origins []replication.Origin
 	var vector []replication.VectorEntry
@@ -203,13 +203,13 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 	mono := c.cfg.clock.Mono()
 	c.core, c.store.Store = machine, view.Store{Table: h.table}
 	if guarded > 0 {
-		c.guardedAtZero.Store(guarded - mono.Milliseconds() - 1)
+		c.nodeTimeOffset.Store(guarded - mono.Milliseconds() - 1)
 	}
 	c.now.Store(guarded)
 	c.data.Store(h)
-	c.failover.notBefore = mono + min(stableSession, c.failoverAge())
+	c.failover.notBefore = mono + min(stableSessionTime, c.failoverAge())
 	c.initialized.Store(true)
-	c.reached.Broadcast()
+	c.stateChanged.Broadcast()
 	return nil
 }
 
@@ -217,7 +217,7 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 func (c *Client) newCore(
 	cfg replication.Config, slack time.Duration, origins []replication.Origin, vector []replication.VectorEntry,
 ) (*replication.Replica, error) {
-	cfg.Name, cfg.Boot, cfg.KeyID, cfg.Client = c.cfg.Name, random(), uint64(c.ring), true
+	cfg.Name, cfg.Boot, cfg.KeyID, cfg.Client = c.cfg.Name, random(), uint64(c.ringID), true
 	cfg.Random, cfg.ProbeEvery = random, c.cfg.ProbeEvery
 	cfg.Deadline = func(rec *replication.Record) uint32 {
 		until := view.RetainUntil(rec)

@@ -28,10 +28,10 @@ func TestOpenWithoutANode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t, "127.0.0.1:0")
-			after := s.revoke(t, logouts(t, 0, 1)...)
+			after := s.revoke(t, denyOldTokens(t, 0, 1)...)
 			n := &network{to: s.addr}
 			n.down.Store(threeNodes[0], true)
-			var log logbook
+			var log logBuffer
 			cfg := test.cfg
 			cfg.Addrs, cfg.Dial, cfg.Logger = threeNodes[:1], n.dial, log.logger()
 			cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
@@ -40,7 +40,7 @@ func TestOpenWithoutANode(t *testing.T) {
 				t.Fatalf("Open: %v", err)
 			}
 			defer c.Close()
-			revoked, lasting := claims(t, "old0"), claims(t, "lasting")
+			revoked, lasting := aliceClaims(t, "old0"), aliceClaims(t, "lasting")
 			lasting.SetExpiresAt(time.Now().AddDate(5, 0, 0).UnixMilli()) // only the policy can tell if that is too long
 			for _, v := range c.CheckBatch(nil, []*revocation.Claims{revoked, lasting}) {
 				if err := c.Decide(v); v.Cause != revocation.CauseNotReady || !errors.Is(err, test.want) {
@@ -53,16 +53,16 @@ func TestOpenWithoutANode(t *testing.T) {
 			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); !errors.Is(err, ErrUnavailable) || c.Status().Ready {
 				t.Errorf("a write: %v: %+v", err, c.Status())
 			}
-			until(t, c, "the log names the cause", func() bool { return log.count("connection refused") == 1 })
+			waitFor(t, c, "the log names the cause", func() bool { return log.count("connection refused") == 1 })
 			n.down.Clear()
-			if _, err := c.RevokeAll(t.Context(), ids(0, 1), nil); err != nil {
+			if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil); err != nil {
 				t.Errorf("RevokeAll: %v", err)
 			}
 			if err := c.Ready(t.Context()); err != nil {
 				t.Fatalf("Ready: %v", err)
 			}
-			want(t, c, "old0", revocation.Revoked)
-			want(t, c, "good", revocation.Active)
+			wantStatus(t, c, "old0", revocation.Revoked)
+			wantStatus(t, c, "good", revocation.Active)
 		})
 	}
 }
@@ -84,7 +84,7 @@ func TestOpenRefusedFailsClosed(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.Identity = nil })
 	ctx, cancel := context.WithCancel(t.Context())
-	var log logbook
+	var log logBuffer
 	ended := make(chan error)
 	go func() {
 		_, err := Open(ctx, Config{Addrs: []string{s.addr}, OnUnknown: Allow(), Logger: log.logger()})
@@ -108,10 +108,10 @@ func TestClusterWithOtherKeys(t *testing.T) {
 	t.Parallel()
 	rotated := func(key revocation.Key) *server {
 		s := newServer(t, "127.0.0.1:0")
-		s.revoke(t, logouts(t, 0, 1)...)
-		change(t, s, node.KeyChange{Add: key})
-		change(t, s, node.KeyChange{Use: key.ID()})
-		s.revoke(t, logouts(t, int(key[0]), 1)...)
+		s.revoke(t, denyOldTokens(t, 0, 1)...)
+		changeKeys(t, s, node.KeyChange{Add: key})
+		changeKeys(t, s, node.KeyChange{Use: key.ID()})
+		s.revoke(t, denyOldTokens(t, int(key[0]), 1)...)
 		return s
 	}
 	before, after := rotated(revocation.Key{7}), rotated(revocation.Key{8})
@@ -123,37 +123,37 @@ func TestClusterWithOtherKeys(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
-	c := open(t, cfg)
+	c := openReady(t, cfg)
 	before.stop()
 	gone.Store(true)
-	until(t, c, "noticed", func() bool {
-		return errors.Is(c.Status().LastError, ErrKeyChanged) && c.Check(claims(t, "old8")).Status == revocation.Unknown
+	waitFor(t, c, "noticed", func() bool {
+		return errors.Is(c.Status().LastError, ErrKeyChanged) && c.Check(aliceClaims(t, "old8")).Status == revocation.Unknown
 	})
-	want(t, c, "old7", revocation.Revoked)
+	wantStatus(t, c, "old7", revocation.Revoked)
 }
 
 // The status says so if the nodes have another first key. The gateway then makes a new replica.
 func TestOtherFirstKey(t *testing.T) {
 	t.Parallel()
 	before := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{before.addr}, MaxStaleness: 300 * time.Millisecond})
+	c := openReady(t, Config{Addrs: []string{before.addr}, MaxStaleness: 300 * time.Millisecond})
 	before.stop()
 	newServerWith(t, before.addr, node.Config{Key: revocation.Key{9}})
-	until(t, c, "noticed", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
+	waitFor(t, c, "noticed", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
 }
 
 // Open says why it waits, in the service's logger or else in slog's default one.
 func TestOpenSaysWhyItWaits(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
-	for name, set := range map[string]func(*Config, *logbook){
-		"hclog":   func(c *Config, l *logbook) { c.Logger = l.logger() },
-		"slog":    func(c *Config, l *logbook) { c.Slog = slog.New(slog.NewTextHandler(l, nil)) },
-		"default": func(_ *Config, l *logbook) { slog.SetDefault(slog.New(slog.NewTextHandler(l, nil))) },
+	for name, set := range map[string]func(*Config, *logBuffer){
+		"hclog":   func(c *Config, l *logBuffer) { c.Logger = l.logger() },
+		"slog":    func(c *Config, l *logBuffer) { c.Slog = slog.New(slog.NewTextHandler(l, nil)) },
+		"default": func(_ *Config, l *logBuffer) { slog.SetDefault(slog.New(slog.NewTextHandler(l, nil))) },
 	} {
-		var log logbook
+		var log logBuffer
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := Config{Addrs: threeNodes[:1], MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
-		cfg.quietOpen = time.Millisecond
+		cfg.openLogDelay = time.Millisecond
 		cfg.Dial = func(context.Context, string, string) (net.Conn, error) {
 			if log.count("waiting for a revokd node") > 0 {
 				cancel()
@@ -170,7 +170,7 @@ func TestOpenSaysWhyItWaits(t *testing.T) {
 			}
 		}
 	}
-	both := Config{Addrs: threeNodes, Slog: slog.Default(), Logger: new(logbook).logger()}
+	both := Config{Addrs: threeNodes, Slog: slog.Default(), Logger: new(logBuffer).logger()}
 	if _, err := Open(t.Context(), both); !errors.Is(err, ErrConfig) {
 		t.Errorf("two loggers: %v", err)
 	}

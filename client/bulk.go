@@ -22,11 +22,11 @@ import (
 // Limits of [Client.RevokeAll]. It sends the items in chunks. A chunk ends at the first of its limits, and the client
 // then waits until the node has acknowledged the chunk.
 const (
-	maxChunk      = 16_384    // items
-	maxChunkBytes = 8 << 20   // bytes
-	maxChunkTime  = 1_000     // milliseconds, for a sequence that yields its items slowly
-	maxMessage    = 1000      // items in one message
-	maxMsgBytes   = 512 << 10 // bytes in one message; a message has at least one item
+	maxChunkItems   = 16_384    // items
+	maxChunkBytes   = 8 << 20   // bytes
+	maxChunkMillis  = 1_000     // milliseconds, for a sequence that yields its items slowly
+	maxMessageItems = 1000      // items in one message
+	maxMessageBytes = 512 << 10 // bytes in one message; a message has at least one item
 	// MaxRefused limits Bulk.Refusals in the result of RevokeAll. Bulk.Refused still counts all refusals.
 	MaxRefused = 1000
 )
@@ -95,17 +95,17 @@ type CountedNote struct {
 // RevokeAll calls items and progress on the caller's goroutine. While items blocks, nothing is sent and the end of ctx
 // goes unnoticed.
 func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress func(Bulk), o ...Option) (Bulk, error) {
-	w, opts, reason, err := options(o)
-	if err == nil && (w.key != "" || !w.issuedBefore.IsZero() || !w.expiresAt.IsZero()) {
+	w, opts, reason, err := parseOptions(o)
+	if err == nil && (w.idempotencyKey != "" || !w.issuedBefore.IsZero() || !w.expiresAt.IsZero()) {
 		err = fmt.Errorf("%w: IssuedBefore, ExpiresAt and IdempotencyKey apply to single items, not to RevokeAll", ErrConfig)
 	}
 	if err != nil {
 		return Bulk{}, err
 	}
-	b := &bulk{client: c, options: opts, reason: reason, comment: w.comment, progress: progress, reached: make(map[replication.OriginID]uint64)}
+	b := &bulkWriter{client: c, options: opts, reason: reason, comment: w.comment, progress: progress, versionVector: make(map[replication.OriginID]uint64)}
 	for item := range items {
 		b.add(item)
-		if b.full() {
+		if b.chunkFull() {
 			if err := b.flush(ctx); err != nil {
 				return b.total, err
 			}
@@ -114,35 +114,35 @@ func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress f
 	return b.total, b.flush(ctx)
 }
 
-type bulk struct {
+type bulkWriter struct {
 	client   *Client
 	options  *revokdv1.WriteOptions
 	reason   revokdv1.Reason
 	comment  string
 	progress func(Bulk)
 
-	total   Bulk
-	reached map[replication.OriginID]uint64 // version vector that covers all items written so far
-	chunk   chunk
+	total         Bulk
+	versionVector map[replication.OriginID]uint64 // version vector that covers all items written so far
+	chunk         chunk
 }
 
 // chunk is a series of items that are sent over one stream and acknowledged together.
 type chunk struct {
-	began    time.Duration // when the first item was added, on the monotonic clock
-	read     int64         // items taken from the sequence
-	requests []*revokdv1.RevokeRequest
-	index    []int64 // position of each request in the sequence
-	bytes    int
-	refused  []Refusal // items that the client rejected without sending them
+	began     time.Duration // when the first item was added, on the monotonic clock
+	itemCount int64         // items taken from the sequence
+	requests  []*revokdv1.RevokeRequest
+	index     []int64 // position of each request in the sequence
+	bytes     int
+	refused   []Refusal // items that the client rejected without sending them
 }
 
-func (b *bulk) add(item Item) {
+func (b *bulkWriter) add(item Item) {
 	r := &b.chunk
-	if r.read == 0 {
+	if r.itemCount == 0 {
 		r.began = b.client.cfg.clock.Mono()
 	}
-	index := b.total.Acknowledged + r.read
-	r.read++
+	index := b.total.Acknowledged + r.itemCount
+	r.itemCount++
 	req, refusal := item.request(b.reason)
 	if refusal != nil {
 		refusal.Index = index
@@ -155,17 +155,17 @@ func (b *bulk) add(item Item) {
 	r.bytes += proto.Size(req)
 }
 
-func (b *bulk) full() bool {
+func (b *bulkWriter) chunkFull() bool {
 	r := &b.chunk
-	return r.read >= maxChunk || r.bytes >= maxChunkBytes ||
-		(b.client.cfg.clock.Mono()-r.began).Milliseconds() >= maxChunkTime
+	return r.itemCount >= maxChunkItems || r.bytes >= maxChunkBytes ||
+		(b.client.cfg.clock.Mono()-r.began).Milliseconds() >= maxChunkMillis
 }
 
 func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal) {
 	bad := func(field, limit string) (*revokdv1.RevokeRequest, *Refusal) {
 		return nil, &Refusal{Code: connect.CodeInvalidArgument.String(), Field: field, Limit: limit}
 	}
-	req := &revokdv1.RevokeRequest{Reason: reason, IssuedBefore: stamp(i.IssuedBefore), ExpiresAt: stamp(i.ExpiresAt)}
+	req := &revokdv1.RevokeRequest{Reason: reason, IssuedBefore: timestampOrNil(i.IssuedBefore), ExpiresAt: timestampOrNil(i.ExpiresAt)}
 	if i.Reason != "" {
 		var err error
 		if req.Reason, err = reasonOf(i.Reason); err != nil {
@@ -199,8 +199,8 @@ func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal
 }
 
 // flush sends the current chunk until a node acknowledges it, and adds the result to the totals.
-func (b *bulk) flush(ctx context.Context) error {
-	if b.chunk.read == 0 {
+func (b *bulkWriter) flush(ctx context.Context) error {
+	if b.chunk.itemCount == 0 {
 		return ctx.Err()
 	}
 	step, err := b.send(ctx)
@@ -210,7 +210,7 @@ func (b *bulk) flush(ctx context.Context) error {
 	step.Refusals = append(step.Refusals, b.chunk.refused...)
 	slices.SortFunc(step.Refusals, func(x, y Refusal) int { return int(x.Index - y.Index) })
 	t := &b.total
-	t.Acknowledged += b.chunk.read
+	t.Acknowledged += b.chunk.itemCount
 	t.Revoked += step.Revoked
 	t.Covered += step.Covered
 	t.AlreadyExpired += step.AlreadyExpired
@@ -225,7 +225,7 @@ func (b *bulk) flush(ctx context.Context) error {
 		}
 	}
 	if len(b.chunk.requests) > 0 {
-		b.confirmed(step.Receipt)
+		b.recordReceipt(step.Receipt)
 	}
 	if b.progress != nil {
 		now := *t
@@ -236,41 +236,41 @@ func (b *bulk) flush(ctx context.Context) error {
 	return nil
 }
 
-// confirmed stores the receipt of a chunk as the overall receipt. It builds a new consistency token for all chunks so
+// recordReceipt stores the receipt of a chunk as the overall receipt. It builds a new consistency token for all chunks so
 // far, because they may have been written on different nodes.
-func (b *bulk) confirmed(r Receipt) {
+func (b *bulkWriter) recordReceipt(r Receipt) {
 	for _, p := range r.positions {
 		id := replication.OriginID(p.GetOrigin())
-		b.reached[id] = max(b.reached[id], p.GetNumber())
+		b.versionVector[id] = max(b.versionVector[id], p.GetNumber())
 	}
-	list := make([]view.Position, 0, len(b.reached))
-	for id, number := range b.reached {
+	list := make([]view.Position, 0, len(b.versionVector))
+	for id, number := range b.versionVector {
 		list = append(list, view.Position{Origin: id, Number: number})
 	}
-	r.After = b.client.after.Text(list, max(b.client.cfg.clock.Now().UnixMilli(), b.client.now.Load()))
+	r.After = b.client.afterCodec.Text(list, max(b.client.cfg.clock.Now().UnixMilli(), b.client.now.Load()))
 	b.total.Receipt = r
 }
 
 // send tries nodes until one acknowledges the current chunk.
-func (b *bulk) send(ctx context.Context) (Bulk, error) {
+func (b *bulkWriter) send(ctx context.Context) (Bulk, error) {
 	if len(b.chunk.requests) == 0 {
 		return Bulk{}, ctx.Err()
 	}
 	c := b.client
 	if !c.initialized.Load() { // the receipt's consistency token is encrypted with the cluster's key
-		signal(c.switched)
+		signal(c.targetSet)
 		brief, cancel := context.WithTimeout(ctx, awaitTimeout)
 		defer cancel()
 		if err := c.wait(brief, c.initialized.Load); err != nil {
 			return Bulk{}, err
 		}
 	}
-	o := callNodes(ctx, c, streaming, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
+	o := callNodes(ctx, c, streamRetries, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
 		return b.stream(ctx, c.service(addr), alive)
 	})
 	if o.err != nil {
 		if r, ok := receiptIn(o.err); ok {
-			b.confirmed(r)
+			b.recordReceipt(r)
 			return Bulk{}, notConfirmed(r)
 		}
 		return Bulk{}, o.err
@@ -279,12 +279,12 @@ func (b *bulk) send(ctx context.Context) (Bulk, error) {
 }
 
 // stream sends the chunk over one stream and returns the summary that the node sends at the end.
-func (b *bulk) stream(ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func()) (Bulk, error) {
+func (b *bulkWriter) stream(ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func()) (Bulk, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := s.RevokeStream(ctx)
 	sent := make(chan error, 1)
-	go func() { sent <- b.write(stream) }()
-	step, err := b.read(stream, alive)
+	go func() { sent <- b.sendItems(stream) }()
+	step, err := b.readSummary(stream, alive)
 	if err != nil {
 		cancel() // stop the sender, which would otherwise go on sending
 	}
@@ -299,11 +299,11 @@ func (b *bulk) stream(ctx context.Context, s revokdv1connect.RevocationServiceCl
 
 type revokeStream = connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]
 
-func (b *bulk) write(stream *revokeStream) error {
+func (b *bulkWriter) sendItems(stream *revokeStream) error {
 	requests, options := b.chunk.requests, b.options
 	for len(requests) > 0 {
 		n, size := 0, 0
-		for n < len(requests) && n < maxMessage && (n == 0 || size < maxMsgBytes) {
+		for n < len(requests) && n < maxMessageItems && (n == 0 || size < maxMessageBytes) {
 			size += proto.Size(requests[n])
 			n++
 		}
@@ -319,7 +319,7 @@ func (b *bulk) write(stream *revokeStream) error {
 	return stream.CloseRequest()
 }
 
-func (b *bulk) read(stream *revokeStream, alive func()) (Bulk, error) {
+func (b *bulkWriter) readSummary(stream *revokeStream, alive func()) (Bulk, error) {
 	var step Bulk
 	for {
 		m, err := stream.Receive()

@@ -16,14 +16,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// idsEnd is the same for all calls of ids, so that a repeated item is covered however much later it comes.
-var idsEnd = time.Now().Add(2 * time.Hour)
+// itemsExpireAt is the same for all calls of ids, so that a repeated item is covered however much later it comes.
+var itemsExpireAt = time.Now().Add(2 * time.Hour)
 
-// ids names tokens t0, t1, ... from one index to another.
-func ids(from, to int) iter.Seq[Item] {
+// tokenItems names tokens t0, t1, ... from one index to another.
+func tokenItems(from, to int) iter.Seq[Item] {
 	return func(yield func(Item) bool) {
 		for i := from; i < to; i++ {
-			if !yield(Item{Match: Match{"iss": "i", "jti": fmt.Sprint("t", i)}, ExpiresAt: idsEnd}) {
+			if !yield(Item{Match: Match{"iss": "i", "jti": fmt.Sprint("t", i)}, ExpiresAt: itemsExpireAt}) {
 				return
 			}
 		}
@@ -33,26 +33,26 @@ func ids(from, to int) iter.Seq[Item] {
 func TestRevokeAll(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
-	const n = 2*maxChunk + 100
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+	const n = 2*maxChunkItems + 100
 	var steps []int64
-	got, err := c.RevokeAll(t.Context(), ids(0, n), func(b Bulk) { steps = append(steps, b.Acknowledged) }, Reason("logout"))
+	got, err := c.RevokeAll(t.Context(), tokenItems(0, n), func(b Bulk) { steps = append(steps, b.Acknowledged) }, Reason("logout"))
 	if err != nil || got.Acknowledged != n || got.Revoked != n || got.Refused != 0 || got.Receipt.Ack != AckLocal {
 		t.Fatalf("%+v %v", got, err)
 	}
 	if !slices.IsSorted(steps) || len(steps) < 3 || steps[len(steps)-1] != n {
 		t.Errorf("progress %v", steps)
 	}
-	for _, i := range []int{0, maxChunk - 1, maxChunk, n - 1} {
-		want(t, c, fmt.Sprint("t", i), revocation.Revoked)
+	for _, i := range []int{0, maxChunkItems - 1, maxChunkItems, n - 1} {
+		wantStatus(t, c, fmt.Sprint("t", i), revocation.Revoked)
 	}
-	want(t, c, fmt.Sprint("t", n), revocation.Active)
+	wantStatus(t, c, fmt.Sprint("t", n), revocation.Active)
 	// Where an interrupted caller goes on does not matter to the result.
-	got, err = c.RevokeAll(t.Context(), ids(n-10, n+10), nil)
+	got, err = c.RevokeAll(t.Context(), tokenItems(n-10, n+10), nil)
 	if err != nil || got.Revoked != 10 || got.Covered != 10 {
 		t.Errorf("%+v %v", got, err)
 	}
-	if got, err := c.RevokeAll(t.Context(), ids(0, 0), nil); err != nil || got.Acknowledged != 0 {
+	if got, err := c.RevokeAll(t.Context(), tokenItems(0, 0), nil); err != nil || got.Acknowledged != 0 {
 		t.Errorf("nothing: %+v %v", got, err)
 	}
 }
@@ -61,7 +61,7 @@ func TestRevokeAll(t *testing.T) {
 func TestRevokeAllRefused(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	good := Item{Match: Match{"iss": "i", "jti": "t1"}}
 	items := []Item{
 		good,
@@ -89,9 +89,9 @@ func TestRevokeAllRefused(t *testing.T) {
 	if !slices.Equal(where, []int64{1, 2, 3, 4, 5, 6, 7}) {
 		t.Errorf("refused %v", where)
 	}
-	want(t, c, "t9", revocation.Revoked)
+	wantStatus(t, c, "t9", revocation.Revoked)
 	for i, o := range []Option{ExpiresAt(time.Now()), IssuedBefore(time.Now()), IdempotencyKey("k"), Reason("none")} {
-		if _, err := c.RevokeAll(t.Context(), ids(0, 1), nil, o); !errors.Is(err, ErrConfig) {
+		if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil, o); !errors.Is(err, ErrConfig) {
 			t.Errorf("option %d: %v", i, err)
 		}
 	}
@@ -112,12 +112,12 @@ func TestRevokeAllRefused(t *testing.T) {
 func TestRevokeAllNotes(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Issuers: map[string]revocation.Settings{"i": {}}}); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
-	items := slices.Collect(ids(0, maxChunk+3))
-	items[1].Match["iss"], items[maxChunk+1].Match["iss"], items[maxChunk+2].Match["iss"] = "e", "e", "e"
+	items := slices.Collect(tokenItems(0, maxChunkItems+3))
+	items[1].Match["iss"], items[maxChunkItems+1].Match["iss"], items[maxChunkItems+2].Match["iss"] = "e", "e", "e"
 	first := 0
 	got, err := c.RevokeAll(t.Context(), slices.Values(items), func(b Bulk) {
 		if first == 0 {
@@ -130,28 +130,28 @@ func TestRevokeAllNotes(t *testing.T) {
 	}
 }
 
-// lossy carries out calls and loses their answers.
-type lossy struct {
+// responseDropper carries out calls and loses their answers.
+type responseDropper struct {
 	http.RoundTripper
-	path string
-	lose atomic.Int32
-	lost func() // called after each loss, unless nil
+	path      string
+	toLose    atomic.Int32
+	afterLoss func() // called after each loss, unless nil
 }
 
-func (l *lossy) wrap(next http.RoundTripper) http.RoundTripper {
+func (l *responseDropper) wrap(next http.RoundTripper) http.RoundTripper {
 	l.RoundTripper = next
 	return l
 }
 
-func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
+func (l *responseDropper) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := l.RoundTripper.RoundTrip(r)
-	if err != nil || !strings.HasSuffix(r.URL.Path, l.path) || l.lose.Add(-1) < 0 {
+	if err != nil || !strings.HasSuffix(r.URL.Path, l.path) || l.toLose.Add(-1) < 0 {
 		return res, err
 	}
 	_, _ = io.Copy(io.Discard, res.Body)
 	_ = res.Body.Close()
-	if l.lost != nil {
-		l.lost()
+	if l.afterLoss != nil {
+		l.afterLoss()
 	}
 	return nil, errors.New("connection reset by peer")
 }
@@ -180,13 +180,13 @@ func TestAnswerLost(t *testing.T) {
 		{"own key", "/Revoke", subject(IdempotencyKey("k")), revocation.Active},
 	} {
 		s := newServer(t, "127.0.0.1:0")
-		old, renewed := claims(t, "old"), claims(t, "renewed")
-		l := &lossy{path: test.path, lost: func() {
+		old, renewed := aliceClaims(t, "old"), aliceClaims(t, "renewed")
+		l := &responseDropper{path: test.path, afterLoss: func() {
 			at := time.Now().UnixMilli() + 1
 			renewed.SetIssuedAt(at)
 			time.Sleep(time.Until(time.UnixMilli(at + 2))) // cutoffs have milliseconds
 		}}
-		l.lose.Store(1)
+		l.toLose.Store(1)
 		c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, l.wrap)
 		if err := test.revoke(c); err != nil {
 			t.Fatalf("%s: %v", test.name, err)
@@ -201,23 +201,23 @@ func TestAnswerLost(t *testing.T) {
 func TestRevokeAllAnswerLost(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	l := &lossy{path: "/RevokeStream"}
+	l := &responseDropper{path: "/RevokeStream"}
 	c := openWrapped(t, Config{Addrs: []string{s.addr}}, l.wrap)
-	for _, lost := range []int32{1, attempts - 1} {
-		l.lose.Store(lost)
-		got, err := c.RevokeAll(t.Context(), ids(0, 3000), nil)
+	for _, lost := range []int32{1, maxAttempts - 1} {
+		l.toLose.Store(lost)
+		got, err := c.RevokeAll(t.Context(), tokenItems(0, 3000), nil)
 		if err != nil || got.Acknowledged != 3000 || got.Revoked+got.Covered != 3000 {
 			t.Errorf("%d answers lost: %+v %v", lost, got, err)
 		}
 	}
-	l.lose.Store(1000)
-	got, err := c.RevokeAll(t.Context(), ids(0, 10), nil)
+	l.toLose.Store(1000)
+	got, err := c.RevokeAll(t.Context(), tokenItems(0, 10), nil)
 	if !errors.Is(err, ErrUnavailable) || got.Acknowledged != 0 {
 		t.Errorf("all answers lost: %+v %v", got, err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := c.RevokeAll(ctx, ids(0, 10), nil); !errors.Is(err, context.Canceled) {
+	if _, err := c.RevokeAll(ctx, tokenItems(0, 10), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("an ended context: %v", err)
 	}
 }

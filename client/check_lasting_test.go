@@ -12,8 +12,8 @@ import (
 // A token without times stays Unknown however often it is sent, so the error says so, and the log says what helps.
 func TestUnknownThatNoRetryEnds(t *testing.T) {
 	t.Parallel()
-	s, log := newServer(t, "127.0.0.1:0"), new(logbook)
-	c := open(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
+	s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 	token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`))
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)

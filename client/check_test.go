@@ -19,12 +19,12 @@ func TestCheckBatch(t *testing.T) {
 			tokens := []*revocation.Claims{new(revocation.Claims)} // cannot be judged
 			for i := range 2*prefetchBatch + 3 {
 				id := "token-id-" + strconv.Itoa(i)
-				tokens = append(tokens, claims(t, id))
+				tokens = append(tokens, aliceClaims(t, id))
 				if i%3 == 0 {
-					s.revoke(t, revocation.Request{Match: match(t, "iss=i,jti="+id), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+					s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+id), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
 				}
 			}
-			c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 			waitCaughtUp(t, c, s)
 			agree := func(wantActive int) {
 				t.Helper()
@@ -47,7 +47,7 @@ func TestCheckBatch(t *testing.T) {
 			}
 			agree(23)
 			if mode == Full {
-				until(t, c, "the first comparison is over", func() bool { // its allocations would be counted
+				waitFor(t, c, "the first comparison is over", func() bool { // its allocations would be counted
 					c.mu.Lock()
 					defer c.mu.Unlock()
 					stats := c.core.Stats()
@@ -66,33 +66,33 @@ func TestCheckBatch(t *testing.T) {
 	}
 }
 
-// heldLine can hold back what a client sends on its connections.
-type heldLine struct {
+// pausableDialer can hold back what a client sends on its connections.
+type pausableDialer struct {
 	mu   sync.Mutex
 	held map[net.Conn][]byte // nil while nothing is held back
 }
 
-type heldConn struct {
+type pausableConn struct {
 	net.Conn
-	line *heldLine
+	dialer *pausableDialer
 }
 
-func (s *heldLine) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (s *pausableDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, network, addr)
-	return heldConn{c, s}, err
+	return pausableConn{c, s}, err
 }
 
-func (c heldConn) Write(b []byte) (int, error) {
-	c.line.mu.Lock()
-	defer c.line.mu.Unlock()
-	if held := c.line.held; held != nil {
+func (c pausableConn) Write(b []byte) (int, error) {
+	c.dialer.mu.Lock()
+	defer c.dialer.mu.Unlock()
+	if held := c.dialer.held; held != nil {
 		held[c.Conn] = append(held[c.Conn], b...)
 		return len(b), nil
 	}
 	return c.Conn.Write(b)
 }
 
-func (s *heldLine) hold(on bool) {
+func (s *pausableDialer) setPaused(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c, b := range s.held {
@@ -108,7 +108,7 @@ func (s *heldLine) hold(on bool) {
 // first checks are Unknown. The test makes that state with a clock that jumps while the questions are held back.
 func TestReadyAfterLongCopy(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, logouts(t, 0, 1)...)
+	s.revoke(t, denyOldTokens(t, 0, 1)...)
 	for _, test := range []struct {
 		name     string
 		clients  int
@@ -120,31 +120,31 @@ func TestReadyAfterLongCopy(t *testing.T) {
 		{"a crowd, whose surveys the busy node has not answered", 10, 40 * time.Second, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			clk := &moved{Clock: clock.System()}
-			lines := make(map[*Client]*heldLine)
+			clk := &shiftedWallClock{Clock: clock.System()}
+			lines := make(map[*Client]*pausableDialer)
 			for range test.clients {
-				line := new(heldLine)
-				c := open(t, Config{Addrs: []string{s.addr}, Dial: line.dial, clock: clk})
+				line := new(pausableDialer)
+				c := openReady(t, Config{Addrs: []string{s.addr}, Dial: line.dial, clock: clk})
 				lines[c] = line
 				c.mu.Lock()
-				c.failover.busy = true // the test gives the result of the survey
+				c.failover.surveying = true // the test gives the result of the survey
 				c.mu.Unlock()
 			}
 			for _, line := range lines {
-				line.hold(true)
+				line.setPaused(true)
 			}
-			clk.by.Store(int64(test.took))
+			clk.offset.Store(int64(test.took))
 			ended, end := context.WithCancel(t.Context())
 			end()
 			for c, line := range lines {
-				until(t, c, "the time has passed", c.needsFailover)
+				waitFor(t, c, "the time has passed", c.needsFailover)
 				c.mu.Lock()
 				c.failover.noBetterNode = test.hopeless
 				c.mu.Unlock()
 				if c.Ready(ended) == nil {
 					t.Fatalf("ready with a view that is %s old: %+v", c.Status().QuorumAge, c.Status())
 				}
-				line.hold(false)
+				line.setPaused(false)
 			}
 			limit, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
@@ -152,8 +152,8 @@ func TestReadyAfterLongCopy(t *testing.T) {
 				if err := c.Ready(limit); err != nil {
 					t.Fatalf("Ready: %v", err)
 				}
-				want(t, c, "alive", revocation.Active)
-				want(t, c, "old0", revocation.Revoked)
+				wantStatus(t, c, "alive", revocation.Active)
+				wantStatus(t, c, "old0", revocation.Revoked)
 			}
 		})
 	}

@@ -64,14 +64,14 @@ var (
 
 // Client is a live replica of the revocations. See the package comment.
 type Client struct {
-	cfg     Config
-	log     hclog.Logger
-	http    *http.Client         // for calls to nodes
-	conn    *transport.Transport // the transport below http; closed with the client
-	members *transport.Members   // between the two
-	bare    http.RoundTripper    // that of http, without the bearer token
+	cfg           Config
+	log           hclog.Logger
+	http          *http.Client         // for calls to nodes
+	conn          *transport.Transport // the transport below http; closed with the client
+	members       *transport.Members   // between the two
+	bareTransport http.RoundTripper    // that of http, without the bearer token
 
-	rewording func(error) error // clientapi.Hooks.Reword; may be nil
+	rewordHook func(error) error // clientapi.Hooks.Reword; may be nil
 
 	tableConfig revocation.TableConfig
 	data        atomic.Pointer[replicaData] // replaced under mu
@@ -81,22 +81,22 @@ type Client struct {
 
 	// initialized is set once a node has sent the fingerprint key. Until then ring and after are not set.
 	initialized atomic.Bool
-	ring        revocation.KeyID // identifies the cluster's ring of fingerprint keys
-	after       *view.After
+	ringID      revocation.KeyID // identifies the cluster's ring of fingerprint keys
+	afterCodec  *view.After
 	fresh       atomic.Pointer[view.Freshness]
 	now         atomic.Int64 // the node's wall clock with jumps filtered out, in Unix milliseconds
 	ready       atomic.Bool  // whether the replica has caught up with a node since Open
 	idle        atomic.Bool  // the next check must call resume
 
-	guardedAtZero atomic.Int64                  // now minus the monotonic clock; 0 until a node has told its time
-	firstSync     atomic.Pointer[chan struct{}] // nil unless checks wait for the first sync; closed when they may go on
+	nodeTimeOffset atomic.Int64                  // now minus the monotonic clock; 0 until a node has told its time
+	firstSync      atomic.Pointer[chan struct{}] // nil unless checks wait for the first sync; closed when they may go on
 
 	// For Filter mode.
-	asking     chan struct{} // semaphore that limits concurrent lookups
-	askAfter   atomic.Int64  // no node is asked before this time on the monotonic clock
-	filterHits atomic.Uint64 // checks that the filter could not answer
-	asks       atomic.Uint64 // calls to nodes
-	filters    atomic.Uint64 // filters that replaced an older one
+	lookupSlots     chan struct{} // semaphore that limits concurrent lookups
+	noLookupBefore  atomic.Int64  // no node is asked before this time on the monotonic clock
+	filterHits      atomic.Uint64 // checks that the filter could not answer
+	lookups         atomic.Uint64 // calls to nodes
+	filterRefreshes atomic.Uint64 // filters that replaced an older one
 
 	watch       watch
 	reports     reports
@@ -105,34 +105,34 @@ type Client struct {
 	missLogged  sync.Map // see logMiss
 	lastService atomic.Pointer[nodeService]
 
-	switched chan struct{} // signals that target is set, which cuts a backoff short
-	tickNow  chan struct{} // cuts the pause between two ticks short
-	stop     context.CancelFunc
-	ended    sync.WaitGroup
+	targetSet  chan struct{} // signals that target is set, which cuts a backoff short
+	tickNow    chan struct{} // cuts the pause between two ticks short
+	stop       context.CancelFunc
+	goroutines sync.WaitGroup
 
-	mu          sync.Mutex // guards the fields below, and the ring and the policy in tableConfig
-	core        *replication.Replica
-	offered     revocation.Ring // the newest key ring that a node has sent
-	policy      []byte          // the policy in force, as a node has sent it
-	policyAsked uint64          // sequence number of the latest request for the policy
-	policyTaken uint64          // highest such number whose answer was accepted
-	nodes       nodes
-	failover    failoverState
-	logged      statusLog
-	target      string       // address that the next session must use; empty: any
-	attempt     *connAttempt // the current connection attempt or session; nil between attempts
-	stream      *stream      // nil: not connected
-	otherKey    bool         // a node's fingerprint key differs from this replica's key of the same number
-	lastPeer    replication.PeerID
-	node        string // address of the node in use, or of the one to try first
-	connected   time.Time
-	sessions    uint64
-	bytesIn     uint64
-	lastError   error
-	guardedSeen time.Duration // when the node last reported its time, on Client.elapsed
-	nextTick    time.Duration // on Client.elapsed
-	reached     sync.Cond     // on mu; broadcast when the replicated records or the session change
-	closed      bool
+	mu              sync.Mutex // guards the fields below, and the ring and the policy in tableConfig
+	core            *replication.Replica
+	offeredRing     revocation.Ring // the newest key ring that a node has sent
+	policy          []byte          // the policy in force, as a node has sent it
+	policyRequested uint64          // sequence number of the latest request for the policy
+	policyAccepted  uint64          // highest such number whose answer was accepted
+	nodes           nodes
+	failover        failoverState
+	logged          statusLog
+	target          string       // address that the next session must use; empty: any
+	attempt         *connAttempt // the current connection attempt or session; nil between attempts
+	stream          *stream      // nil: not connected
+	keyMismatch     bool         // a node's fingerprint key differs from this replica's key of the same number
+	lastPeer        replication.PeerID
+	node            string // address of the node in use, or of the one to try first
+	connectedAt     time.Time
+	sessions        uint64
+	bytesIn         uint64
+	lastError       error
+	nodeTimeSeenAt  time.Duration // when the node last reported its time, on Client.elapsed
+	nextTick        time.Duration // on Client.elapsed
+	stateChanged    sync.Cond     // on mu; broadcast when the replicated records or the session change
+	closed          bool
 }
 
 // Open connects to a node, takes the fingerprint key and the policy from it, and begins to copy the records. It returns
@@ -154,12 +154,12 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	cfg.firstSyncWait = max(cfg.firstSyncWait, hooks.FirstSyncWait)
 	c := newClient(cfg)
-	c.rewording = hooks.Reword
+	c.rewordHook = hooks.Reword
 	if hooks.Transport != nil {
 		c.http.Transport = hooks.Transport(c.http.Transport)
 	}
 	if err := c.start(ctx); err != nil {
-		if permanent(err) {
+		if isPermanent(err) {
 			err = clientapi.Mark(err, ErrRefused)
 		}
 		return nil, errors.Join(err, c.conn.Close())
@@ -169,18 +169,18 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if c.initialized.Load() {
 		c.beginFirstSync()
 	}
-	c.ended.Go(func() { c.conn.Watch(run) })
-	c.ended.Go(func() {
+	c.goroutines.Go(func() { c.conn.Watch(run) })
+	c.goroutines.Go(func() {
 		if !c.bootstrapLater(run) {
 			return
 		}
-		c.ended.Go(func() { c.tick(run) })
-		c.ended.Go(func() { c.runSurveys(run) })
-		c.ended.Go(func() { c.runWatcher(run) })
-		c.ended.Go(func() { c.renewPolicy(run) })
-		c.ended.Go(func() { c.runReports(run) })
+		c.goroutines.Go(func() { c.tick(run) })
+		c.goroutines.Go(func() { c.runSurveys(run) })
+		c.goroutines.Go(func() { c.runWatcher(run) })
+		c.goroutines.Go(func() { c.renewPolicy(run) })
+		c.goroutines.Go(func() { c.runReports(run) })
 		if cfg.Mode == Filter {
-			c.ended.Go(func() { c.refreshFilter(run) })
+			c.goroutines.Go(func() { c.refreshFilter(run) })
 		}
 		c.follow(run)
 	})
@@ -193,20 +193,20 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 func newClient(cfg Config) *Client {
 	conn := transport.New(cfg.TLS, cfg.Dial)
 	c := &Client{
-		cfg: cfg, elapsed: clock.NewElapsed(cfg.clock), log: cfg.Logger.Named("revokd"), http: &http.Client{Transport: conn}, conn: conn, asking: make(chan struct{}, maxAsking),
+		cfg: cfg, elapsed: clock.NewElapsed(cfg.clock), log: cfg.Logger.Named("revokd"), http: &http.Client{Transport: conn}, conn: conn, lookupSlots: make(chan struct{}, maxConcurrentLookups),
 	}
-	c.members = &transport.Members{Base: conn, Addrs: c.distinct, Mono: cfg.clock.Mono}
-	c.bare = &transport.Deadlines{Base: c.members, Hedged: true}
-	c.http.Transport = cfg.withToken(c.bare)
-	c.reached.L = &c.mu
-	c.switched, c.tickNow = make(chan struct{}, 1), make(chan struct{}, 1)
+	c.members = &transport.Members{Base: conn, Addrs: c.lastAddresses, Mono: cfg.clock.Mono}
+	c.bareTransport = &transport.Deadlines{Base: c.members, Hedged: true}
+	c.http.Transport = cfg.withToken(c.bareTransport)
+	c.stateChanged.L = &c.mu
+	c.targetSet, c.tickNow = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.nodes = nodes{
 		seed: maphash.MakeSeed(), resolved: make(map[string][]string), far: make(map[string]bool),
 		penalized: make(map[string]time.Duration),
 	}
 	c.failover = failoverState{wake: make(chan struct{}, 1), outdated: make(map[string]outdatedNode)}
 	mono := cfg.clock.Mono()
-	c.logged = statusLog{opened: mono, due: mono + startingTime, refusals: make(map[string]refusal)}
+	c.logged = statusLog{opened: mono, quietUntil: mono + startupGrace, refusals: make(map[string]refusal)}
 	c.coalescer.init()
 	c.detached.running = make(map[*detachedWrite]struct{})
 	c.watch.init()
@@ -227,15 +227,15 @@ func (c *Client) Close() error {
 		return nil
 	}
 	c.closed = true
-	c.reached.Broadcast()
+	c.stateChanged.Broadcast()
 	c.mu.Unlock()
 	c.stop()
-	c.ended.Wait()
+	c.goroutines.Wait()
 	return errors.Join(c.conn.Close(), c.releaseTable())
 }
 
-// gcBytes is the table size above which Close forces a garbage collection.
-const gcBytes = 8 << 20
+// forceGCBytes is the table size above which Close forces a garbage collection.
+const forceGCBytes = 8 << 20
 
 // releaseTable replaces the table with an empty one. The old table's memory is outside the Go heap, and checks may
 // still be reading it, so a cleanup frees it once the garbage collector finds it unreachable.
@@ -251,7 +251,7 @@ func (c *Client) releaseTable() error {
 	_, bytes := old.table.Size()
 	runtime.AddCleanup(old, func(t *revocation.Table) { _ = t.Close() }, old.table)
 	old = nil
-	if bytes > gcBytes {
+	if bytes > forceGCBytes {
 		runtime.GC()
 	}
 	return nil

@@ -108,7 +108,7 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 	return sv
 }
 
-func claims(t testing.TB, jti string) *revocation.Claims {
+func aliceClaims(t testing.TB, jti string) *revocation.Claims {
 	t.Helper()
 	now := time.Now()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"alice","jti":%q,"iat":%d,"exp":%d}`, jti, now.Unix()-10, now.Unix()+3600))
@@ -118,7 +118,7 @@ func claims(t testing.TB, jti string) *revocation.Claims {
 	return c
 }
 
-func open(t testing.TB, cfg Config) *Client {
+func openReady(t testing.TB, cfg Config) *Client {
 	t.Helper()
 	return openWrapped(t, cfg, nil)
 }
@@ -143,9 +143,9 @@ func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.Rou
 	return c
 }
 
-func want(t testing.TB, c *Client, jti string, status revocation.Status) {
+func wantStatus(t testing.TB, c *Client, jti string, status revocation.Status) {
 	t.Helper()
-	if v := c.Check(claims(t, jti)); v.Status != status {
+	if v := c.Check(aliceClaims(t, jti)); v.Status != status {
 		t.Fatalf("%s is %s (%s), want %s: %+v", jti, v.Status, v.Cause, status, c.Status())
 	}
 }
@@ -154,19 +154,19 @@ func want(t testing.TB, c *Client, jti string, status revocation.Status) {
 func TestClient(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	a := open(t, Config{Addrs: []string{s.addr}})
-	want(t, a, "t1", revocation.Active)
+	a := openReady(t, Config{Addrs: []string{s.addr}})
+	wantStatus(t, a, "t1", revocation.Active)
 	receipt, err := a.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}, Reason("logout"), ExpiresAt(time.Now().Add(time.Hour)))
 	if err != nil || receipt.Outcome != "revoked" {
 		t.Fatalf("%+v %v", receipt, err)
 	}
-	want(t, a, "t1", revocation.Revoked)
-	b := open(t, Config{Addrs: []string{s.addr}})
-	want(t, b, "t1", revocation.Revoked)
+	wantStatus(t, a, "t1", revocation.Revoked)
+	b := openReady(t, Config{Addrs: []string{s.addr}})
+	wantStatus(t, b, "t1", revocation.Revoked)
 	if _, err := a.RevokeSubject(t.Context(), "i", "alice"); err != nil {
 		t.Fatalf("RevokeSubject: %v", err)
 	}
-	want(t, a, "t2", revocation.Revoked)
+	wantStatus(t, a, "t2", revocation.Revoked)
 }
 
 // A replica that has not copied everything yet calls nothing active, whatever freshness is asked for. What it has is revoked.
@@ -175,18 +175,18 @@ func TestNotReady(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			s := newServer(t, "127.0.0.1:0")
-			s.revoke(t, revocation.Request{Match: match(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
-			c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 			waitCaughtUp(t, c, s)
-			want(t, c, "alive", revocation.Active)
+			wantStatus(t, c, "alive", revocation.Active)
 			c.ready.Store(false) // as it was before the last record came
 			for _, f := range []Freshness{Quorum, All, Any} {
-				if v := c.CheckFresh(claims(t, "alive"), CheckOptions{Freshness: f}); v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
+				if v := c.CheckFresh(aliceClaims(t, "alive"), CheckOptions{Freshness: f}); v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
 					t.Errorf("freshness %d: %+v", f, v)
 				}
 			}
 			if mode == Full {
-				want(t, c, "dead", revocation.Revoked)
+				wantStatus(t, c, "dead", revocation.Revoked)
 			}
 		})
 	}
@@ -195,18 +195,18 @@ func TestNotReady(t *testing.T) {
 // A replica whose node is gone answers from memory until its view is too old, then Unknown, and goes on when the node is back.
 func TestNodeGone(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
-	want(t, c, "t1", revocation.Active)
+	c := openReady(t, Config{Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
+	wantStatus(t, c, "t1", revocation.Active)
 	s.stop()
 	deadline := time.Now().Add(10 * time.Second)
-	for c.Check(claims(t, "t1")).Cause != revocation.CauseStale {
+	for c.Check(aliceClaims(t, "t1")).Cause != revocation.CauseStale {
 		if time.Now().After(deadline) {
 			t.Fatalf("the view never grows old: %+v", c.Status())
 		}
 		time.Sleep(10 * time.Millisecond) // between polls
 	}
 	newServer(t, s.addr)
-	for c.Check(claims(t, "t1")).Status != revocation.Active {
+	for c.Check(aliceClaims(t, "t1")).Status != revocation.Active {
 		if time.Now().After(deadline) {
 			t.Fatalf("never fresh again: %+v", c.Status())
 		}
@@ -214,27 +214,27 @@ func TestNodeGone(t *testing.T) {
 	}
 }
 
-// moved is a clock whose wall hand is moved by hand.
-type moved struct {
+// shiftedWallClock is a clock whose wall hand is moved by hand.
+type shiftedWallClock struct {
 	clock.Clock
-	by atomic.Int64
+	offset atomic.Int64
 }
 
-func (m *moved) Now() time.Time { return m.Clock.Now().Add(time.Duration(m.by.Load())) }
+func (m *shiftedWallClock) Now() time.Time { return m.Clock.Now().Add(time.Duration(m.offset.Load())) }
 
 // A replica on a machine that was stopped by its host, so that its monotonic clock stood still, does not take its view for fresh, and forgets nothing by it.
 func TestStoppedMachine(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	clk := &moved{Clock: clock.System()}
-	c := open(t, Config{Addrs: []string{s.addr}, clock: clk})
-	want(t, c, "t1", revocation.Active)
+	clk := &shiftedWallClock{Clock: clock.System()}
+	c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk})
+	wantStatus(t, c, "t1", revocation.Active)
 	s.stop()
-	want(t, c, "t1", revocation.Active) // within MaxStaleness
+	wantStatus(t, c, "t1", revocation.Active) // within MaxStaleness
 	guarded := c.now.Load()
-	clk.by.Store(int64(31 * time.Second))
+	clk.offset.Store(int64(31 * time.Second))
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) { // the wall clock is looked at once a millisecond
-		if v := c.Check(claims(t, "t1")); v.Cause == revocation.CauseStale && v.Age > 30*time.Second {
+		if v := c.Check(aliceClaims(t, "t1")); v.Cause == revocation.CauseStale && v.Age > 30*time.Second {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -250,36 +250,36 @@ func TestStoppedMachine(t *testing.T) {
 	}
 }
 
-// dialer counts connections.
-type dialer struct {
+// countingDialer counts connections.
+type countingDialer struct {
 	open, opened atomic.Int64
 	latency      time.Duration // of the first read of each connection
 }
 
-func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (d *countingDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
 	d.open.Add(1)
 	d.opened.Add(1)
-	return &counted{Conn: c, open: &d.open, readable: time.Now().Add(d.latency)}, nil
+	return &countedConn{Conn: c, open: &d.open, readable: time.Now().Add(d.latency)}, nil
 }
 
-// counted is a connection that is counted while it is open.
-type counted struct {
+// countedConn is a connection that is counted while it is open.
+type countedConn struct {
 	net.Conn
 	once     sync.Once
 	open     *atomic.Int64
 	readable time.Time
 }
 
-func (c *counted) Read(p []byte) (int, error) {
+func (c *countedConn) Read(p []byte) (int, error) {
 	time.Sleep(time.Until(c.readable)) // see dialer.latency
 	return c.Conn.Read(p)
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.once.Do(func() { c.open.Add(-1) })
 	return c.Conn.Close()
 }
@@ -287,7 +287,7 @@ func (c *counted) Close() error {
 // When Close has returned, or Open has failed, no connection is left, whenever that was.
 func TestCloseLeavesNoConnection(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
-	var d dialer
+	var d countingDialer
 	cfg := Config{Addrs: []string{s.addr}, ProbeEvery: 10 * time.Millisecond, Dial: d.dial}
 	for i := 0; i < 300; i += sweep.Size(t, 3, 1) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*20*time.Microsecond)
@@ -317,12 +317,12 @@ func TestConnections(t *testing.T) {
 	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {2, 1}, Filter: {1, 1}} {
 		// net/http pools a new HTTP/2 connection only after handing it to the first call. Without latency that call
 		// can end first, and the next one dials again.
-		d := dialer{latency: 50 * time.Millisecond}
+		d := countingDialer{latency: 50 * time.Millisecond}
 		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial}
 		cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
 		var c *Client
 		for i := range int64(8) {
-			c = open(t, cfg)
+			c = openReady(t, cfg)
 			if n := d.opened.Load(); n != (i+1)*each.dialed {
 				t.Fatalf("mode %d: %d connections were opened for %d clients", mode, n, i+1)
 			}
@@ -353,10 +353,10 @@ func TestConnections(t *testing.T) {
 func TestCheckWhileClosing(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	for _, mode := range []Mode{Full, Filter} {
-		s.revoke(t, revocation.Request{Match: match(t, "iss=i,jti=gone"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
-		c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, Freshness: Any})
-		want(t, c, "gone", revocation.Revoked)
-		gone, other := claims(t, "gone"), claims(t, "other")
+		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=gone"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, Freshness: Any})
+		wantStatus(t, c, "gone", revocation.Revoked)
+		gone, other := aliceClaims(t, "gone"), aliceClaims(t, "other")
 		var handlers sync.WaitGroup
 		stop := make(chan struct{})
 		for range 4 {
@@ -398,7 +398,7 @@ func TestCheckWhileClosing(t *testing.T) {
 
 // For a moment the name of the nodes may stand for no address.
 func TestPolicyWithoutAddress(t *testing.T) {
-	cfg := Config{Addrs: []string{"127.0.0.1:1"}, policyEvery: time.Millisecond}
+	cfg := Config{Addrs: []string{"127.0.0.1:1"}, policyInterval: time.Millisecond}
 	if err := cfg.validate(); err != nil {
 		t.Fatalf("validate: %v", err)
 	}
@@ -412,14 +412,14 @@ func TestPolicyWithoutAddress(t *testing.T) {
 func TestOldTokenEnds(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	if err := open(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
+	if err := openReady(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
 	aging := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true, MaxTokenLifetime: time.Hour}}
 	if err := s.node.SetPolicy(t.Context(), aging); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
-	c := open(t, Config{Addrs: []string{s.addr}})
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	if err := c.Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}

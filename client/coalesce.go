@@ -28,8 +28,8 @@ const (
 	batchTimeout = 2 * time.Second
 )
 
-// batching is for a batch. It has no second round, because the calls that replace a failed batch have.
-var batching = retryPolicy{hedgeDelay: writing.hedgeDelay, judged: true, once: true}
+// batchRetries is for a batch. It has no second round, because the calls that replace a failed batch have.
+var batchRetries = retryPolicy{hedgeDelay: writeRetries.hedgeDelay, isWrite: true, oneRound: true}
 
 // coalescer groups the concurrent revocations of a client.
 type coalescer struct {
@@ -66,7 +66,7 @@ func (c *Client) coalesce(
 		return alone()
 	}
 	if index == 0 {
-		if q.await(ctx, b, ack) {
+		if q.awaitTurn(ctx, b, ack) {
 			defer func() { <-q.inFlight }()
 		}
 		b.receipts = make([]*Receipt, len(b.items))
@@ -115,8 +115,8 @@ func (q *coalescer) join(ctx context.Context, req *revokdv1.RevokeRequest, ack A
 	return b, len(b.items) - 1
 }
 
-// await waits until b is due, and closes it to further items. It reports whether it has acquired q.inFlight.
-func (q *coalescer) await(ctx context.Context, b *batch, ack Ack) (acquired bool) {
+// awaitTurn waits until b is due, and closes it to further items. It reports whether it has acquired q.inFlight.
+func (q *coalescer) awaitTurn(ctx context.Context, b *batch, ack Ack) (acquired bool) {
 	select {
 	case q.inFlight <- struct{}{}:
 		acquired = true
@@ -146,7 +146,7 @@ func (c *Client) sendBatch(ctx context.Context, b *batch, ack Ack) {
 	defer time.AfterFunc(c.timeShare(ctx, c.coalescer.timeout, 2), cancel).Stop()
 	req := &revokdv1.RevokeBatchRequest{Items: b.items, Options: &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(ack)}}
 	type response = connect.Response[revokdv1.RevokeBatchResponse]
-	o := callNodes(ctx, c, batching, func(ctx context.Context, addr string, _ func()) (*response, error) {
+	o := callNodes(ctx, c, batchRetries, func(ctx context.Context, addr string, _ func()) (*response, error) {
 		return c.service(addr).RevokeBatch(ctx, connect.NewRequest(req))
 	})
 	if o.err != nil || len(o.value.Msg.GetResults()) != len(b.items) {
@@ -173,6 +173,6 @@ func (c *Client) sendBatch(ctx context.Context, b *batch, ack Ack) {
 
 // mayCoalesce reports whether a revocation may wait for a batch. An idempotency key and an ack timeout belong to a
 // whole call, and a caller that is short of time would cut the batch short for all.
-func (c *Client) mayCoalesce(ctx context.Context, w *write) bool {
-	return w.key == "" && w.ackTimeout <= 0 && ctx.Err() == nil && c.timeShare(ctx, time.Second, 1) == time.Second
+func (c *Client) mayCoalesce(ctx context.Context, w *writeOptions) bool {
+	return w.idempotencyKey == "" && w.ackTimeout <= 0 && ctx.Err() == nil && c.timeShare(ctx, time.Second, 1) == time.Second
 }

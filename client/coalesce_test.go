@@ -19,21 +19,21 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// tap notes the revocation calls of a client.
-type tap struct {
+// revokeRecorder notes the revocation calls of a client.
+type revokeRecorder struct {
 	http.RoundTripper
 	onBatch func(*http.Request) error // may hold a batch up or fail it
 
-	mu      sync.Mutex
-	alone   int
-	batches []*revokdv1.RevokeBatchRequest
+	mu          sync.Mutex
+	singleCalls int
+	batches     []*revokdv1.RevokeBatchRequest
 }
 
-func (p *tap) RoundTrip(r *http.Request) (*http.Response, error) {
+func (p *revokeRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch path.Base(r.URL.Path) {
 	case "Revoke":
 		p.mu.Lock()
-		p.alone++
+		p.singleCalls++
 		p.mu.Unlock()
 	case "RevokeBatch":
 		body, err := io.ReadAll(r.Body)
@@ -56,7 +56,7 @@ func (p *tap) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // busyClient returns a client whose revocations all join a batch, which waits until release is called or it is full.
-func busyClient(t *testing.T, p *tap) (c *Client, release func()) {
+func busyClient(t *testing.T, p *revokeRecorder) (c *Client, release func()) {
 	t.Helper()
 	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
 	c = openWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
@@ -70,13 +70,13 @@ func busyClient(t *testing.T, p *tap) (c *Client, release func()) {
 	return c, func() { <-c.coalescer.inFlight }
 }
 
-type result struct {
+type revokeResult struct {
 	Receipt
 	err error
 }
 
 // enqueue starts a revocation, and returns when it has joined a batch.
-func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option) <-chan result {
+func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option) <-chan revokeResult {
 	t.Helper()
 	queued := func() (n int) {
 		c.coalescer.mu.Lock()
@@ -86,28 +86,28 @@ func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option)
 		}
 		return n
 	}
-	before, done := queued(), make(chan result, 1)
+	before, done := queued(), make(chan revokeResult, 1)
 	go func() {
 		r, err := c.Revoke(ctx, m, o...)
-		done <- result{r, err}
+		done <- revokeResult{r, err}
 	}()
-	until(t, c, "the revocation has joined a batch", func() bool { return queued() != before })
+	waitFor(t, c, "the revocation has joined a batch", func() bool { return queued() != before })
 	return done
 }
 
-func tokenID(id any) Match { return Match{"iss": "i", "jti": fmt.Sprint(id)} }
+func jtiMatch(id any) Match { return Match{"iss": "i", "jti": fmt.Sprint(id)} }
 
 var inAnHour = ExpiresAt(time.Now().Add(time.Hour))
 
 // Each item of a batch ends as its own call would have.
 func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	t.Parallel()
-	var p tap
+	var p revokeRecorder
 	c, release := busyClient(t, &p)
-	denied := enqueue(t.Context(), t, c, tokenID("a"), inAnHour)
+	denied := enqueue(t.Context(), t, c, jtiMatch("a"), inAnHour)
 	user := enqueue(t.Context(), t, c, Match{"iss": "i", "sub": "bob"})
-	expired := enqueue(t.Context(), t, c, tokenID("b"), ExpiresAt(time.Now().Add(-time.Hour)))
-	invalid := enqueue(t.Context(), t, c, tokenID("c"), inAnHour, Comment(string(make([]byte, 300))))
+	expired := enqueue(t.Context(), t, c, jtiMatch("b"), ExpiresAt(time.Now().Add(-time.Hour)))
+	invalid := enqueue(t.Context(), t, c, jtiMatch("c"), inAnHour, Comment(string(make([]byte, 300))))
 	asked := false
 	broad := enqueue(t.Context(), t, c, Match{"iss": "other"}, Confirm(func(Confirmation) bool {
 		asked = true
@@ -117,7 +117,7 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	if r := <-denied; r.err != nil || r.Outcome != "revoked" || r.After == "" || !r.UsableAfter.IsZero() {
 		t.Errorf("a token: %+v", r)
 	}
-	want(t, c, "a", revocation.Revoked)
+	wantStatus(t, c, "a", revocation.Revoked)
 	if r := <-user; r.err != nil || r.Outcome != "revoked" || r.UsableAfter.IsZero() {
 		t.Errorf("a user: %+v", r)
 	}
@@ -130,18 +130,18 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	if r := <-broad; r.err != nil || r.Outcome != "revoked" || !asked {
 		t.Errorf("an issuer, asked %v: %+v", asked, r)
 	}
-	want(t, c, "c", revocation.Active)
-	if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 || p.alone != 3 {
-		t.Errorf("%d batches and %d single calls, want 1 and 3", len(p.batches), p.alone)
+	wantStatus(t, c, "c", revocation.Active)
+	if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 || p.singleCalls != 3 {
+		t.Errorf("%d batches and %d single calls, want 1 and 3", len(p.batches), p.singleCalls)
 	}
 }
 
 // Text that Protobuf cannot send is the caller's error, not an outage, and does not fail the rest of a batch.
 func TestInvalidUTF8(t *testing.T) {
 	t.Parallel()
-	c, release := busyClient(t, new(tap))
-	_, bad := c.Revoke(t.Context(), tokenID("a\xff"), inAnHour)
-	good := enqueue(t.Context(), t, c, tokenID("b"), inAnHour)
+	c, release := busyClient(t, new(revokeRecorder))
+	_, bad := c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)
+	good := enqueue(t.Context(), t, c, jtiMatch("b"), inAnHour)
 	release()
 	if r := <-good; r.err != nil {
 		t.Errorf("beside it in a batch: %v", r.err)
@@ -153,7 +153,7 @@ func TestInvalidUTF8(t *testing.T) {
 		"RevokeWho":   failure(c.RevokeWho(t.Context(), User("a\xff"))),
 		"BlockWho":    failure(c.BlockWho(t.Context(), User("a\xff"))),
 		"LogoutUser":  failure(c.LogoutUser(t.Context(), User("a\xff"))),
-		"Comment":     failure(c.Revoke(t.Context(), tokenID("c"), inAnHour, Comment("a\xff"))),
+		"Comment":     failure(c.Revoke(t.Context(), jtiMatch("c"), inAnHour, Comment("a\xff"))),
 	} {
 		if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
 			t.Errorf("%s: %v", name, err)
@@ -163,14 +163,14 @@ func TestInvalidUTF8(t *testing.T) {
 
 func TestBatchLimits(t *testing.T) {
 	t.Parallel()
-	var p tap
+	var p revokeRecorder
 	c, release := busyClient(t, &p)
-	var results []<-chan result
+	var results []<-chan revokeResult
 	for i := range 2 {
-		results = append(results, enqueue(t.Context(), t, c, tokenID(-1-i), inAnHour, Acknowledged(AckLocal, 0)))
+		results = append(results, enqueue(t.Context(), t, c, jtiMatch(-1-i), inAnHour, Acknowledged(AckLocal, 0)))
 	}
 	for i := range maxBatch {
-		results = append(results, enqueue(t.Context(), t, c, tokenID(i), inAnHour))
+		results = append(results, enqueue(t.Context(), t, c, jtiMatch(i), inAnHour))
 	}
 	if r := <-results[2]; r.err != nil { // a full batch does not wait
 		t.Fatal(r.err)
@@ -181,24 +181,24 @@ func TestBatchLimits(t *testing.T) {
 			t.Fatalf("%+v", r)
 		}
 	}
-	if len(p.batches) != 2 || len(p.batches[0].GetItems()) != maxBatch || p.alone != 0 ||
+	if len(p.batches) != 2 || len(p.batches[0].GetItems()) != maxBatch || p.singleCalls != 0 ||
 		p.batches[1].GetOptions().GetAck() != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
-		t.Errorf("%d single calls, and the batches %v", p.alone, p.batches)
+		t.Errorf("%d single calls, and the batches %v", p.singleCalls, p.batches)
 	}
 }
 
 // These calls would wait for an hour if they joined a batch.
 func TestCallsThatGoAlone(t *testing.T) {
 	t.Parallel()
-	c, _ := busyClient(t, new(tap))
+	c, _ := busyClient(t, new(revokeRecorder))
 	for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
-		if _, err := c.Revoke(t.Context(), tokenID(i), inAnHour, o); err != nil {
+		if _, err := c.Revoke(t.Context(), jtiMatch(i), inAnHour, o); err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}
 	}
 	short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
 	defer cancel()
-	if c.mayCoalesce(short, new(write)) {
+	if c.mayCoalesce(short, new(writeOptions)) {
 		t.Error("a call with a short deadline may wait for a batch")
 	}
 }
@@ -212,7 +212,7 @@ func TestFailedBatch(t *testing.T) {
 	}
 	for _, fault := range []string{"fails", "is silent", "loses its sender", "loses a caller"} {
 		t.Run(fault, func(t *testing.T) {
-			var p tap
+			var p revokeRecorder
 			c, release := busyClient(t, &p)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -232,13 +232,13 @@ func TestFailedBatch(t *testing.T) {
 			case "loses a caller":
 				contexts[1] = ctx
 			}
-			var results []<-chan result
+			var results []<-chan revokeResult
 			for i, ctx := range contexts {
-				results = append(results, enqueue(ctx, t, c, tokenID(i), inAnHour))
+				results = append(results, enqueue(ctx, t, c, jtiMatch(i), inAnHour))
 			}
 			if fault == "loses a caller" {
 				cancel()
-				until(t, c, "the caller has returned", func() bool { return len(results[1]) == 1 })
+				waitFor(t, c, "the caller has returned", func() bool { return len(results[1]) == 1 })
 			}
 			release()
 			for i, done := range results {
@@ -248,14 +248,14 @@ func TestFailedBatch(t *testing.T) {
 				}
 				switch {
 				case contexts[i] != ctx && r.err == nil:
-					want(t, c, fmt.Sprint(i), revocation.Revoked)
+					wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
 				case contexts[i] != ctx, !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
 					t.Errorf("caller %d: %+v", i, r)
 				}
 			}
 			c.detached.drain()
 			for i := range results {
-				want(t, c, fmt.Sprint(i), revocation.Revoked)
+				wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
 			}
 		})
 	}
@@ -272,7 +272,7 @@ func TestSecondCallOpensABatch(t *testing.T) {
 	}
 
 	q.delay = time.Hour
-	if !q.await(t.Context(), second, AckDefault) {
+	if !q.awaitTurn(t.Context(), second, AckDefault) {
 		t.Error("the batch has no place beside the first call")
 	}
 }
@@ -280,14 +280,14 @@ func TestSecondCallOpensABatch(t *testing.T) {
 // A caller reads its own write, in or out of a batch.
 func TestConcurrentRevocations(t *testing.T) {
 	t.Parallel()
-	c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
+	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
 	var callers sync.WaitGroup
 	for caller := range 100 {
 		callers.Go(func() {
 			for i := range 10 {
 				id := fmt.Sprint(caller, "-", i)
-				_, err := c.Revoke(t.Context(), tokenID(id), inAnHour)
-				if v := c.Check(claims(t, id)); err != nil || v.Status != revocation.Revoked {
+				_, err := c.Revoke(t.Context(), jtiMatch(id), inAnHour)
+				if v := c.Check(aliceClaims(t, id)); err != nil || v.Status != revocation.Revoked {
 					t.Errorf("%s is %s: %v", id, v.Status, err)
 				}
 			}

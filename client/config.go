@@ -106,14 +106,14 @@ type Config struct {
 	adviceLog hclog.Logger // is told why Open waits, and which setting revokdauth lacks
 
 	// For tests.
-	clock         clock.Clock
-	refreshEvery  time.Duration
-	refreshAbove  int
-	policyEvery   time.Duration
-	balanceFirst  time.Duration
-	quietOpen     time.Duration
-	firstSyncWait time.Duration
-	balanced      bool // treats a single node as a cluster behind one address
+	clock                clock.Clock
+	refreshInterval      time.Duration
+	refreshThreshold     int
+	policyInterval       time.Duration
+	firstBalanceInterval time.Duration
+	openLogDelay         time.Duration
+	firstSyncWait        time.Duration
+	assumeBalancer       bool // treats a single node as a cluster behind one address
 }
 
 // maxProbeEvery is short enough that neither side times out a healthy session; see idleTimeout.
@@ -124,7 +124,7 @@ func (c *Config) validate() error {
 		return err
 	}
 	if c.Dial != nil {
-		c.Dial = c.recovering(c.Dial)
+		c.Dial = c.withRecover(c.Dial)
 	}
 	if err := c.useURL(); err != nil {
 		return err
@@ -150,13 +150,13 @@ func (c *Config) validate() error {
 	}
 	def(&c.MaxStaleness, 30*time.Second)
 	def(&c.AskTimeout, 500*time.Millisecond)
-	def(&c.refreshEvery, refreshEvery)
-	def(&c.policyEvery, policyEvery)
-	def(&c.balanceFirst, balanceFirst)
-	def(&c.quietOpen, quietOpen)
+	def(&c.refreshInterval, refreshInterval)
+	def(&c.policyInterval, policyInterval)
+	def(&c.firstBalanceInterval, firstBalanceInterval)
+	def(&c.openLogDelay, openLogDelay)
 	def(&c.firstSyncWait, firstSyncWait)
-	if c.refreshAbove == 0 {
-		c.refreshAbove = refreshAbove
+	if c.refreshThreshold == 0 {
+		c.refreshThreshold = refreshThreshold
 	}
 	def(&c.ProbeEvery, time.Second)
 	c.ProbeEvery = min(c.ProbeEvery, max(c.MaxStaleness/3, time.Millisecond))
@@ -216,8 +216,8 @@ func (c *Config) logPanic(function string, p any) {
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// recovering turns a panic of dial, or a missing connection, into an error. net/http dials in goroutines of its own.
-func (c *Config) recovering(dial dialFunc) dialFunc {
+// withRecover turns a panic of dial, or a missing connection, into an error. net/http dials in goroutines of its own.
+func (c *Config) withRecover(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
 		defer func() {
 			c.logPanic("Config.Dial", recover())
@@ -233,22 +233,22 @@ func (c *Config) recovering(dial dialFunc) dialFunc {
 // must keep working if a variable is there for another program, so then no fault of the variable is an error.
 func (c *Config) useURL() error {
 	if c.URL != "" || len(c.Addrs) == 0 {
-		return c.takeURL()
+		return c.fillFromURL()
 	}
 	// A node would prefer the URL's token to the certificate.
 	certified := c.TLS != nil && (len(c.TLS.Certificates) > 0 || c.TLS.GetClientCertificate != nil)
 	if certified || c.TLS != nil && c.TokenFile != "" || !nodeurl.IsSet() {
 		return nil
 	}
-	if err := c.takeURL(); err != nil {
+	if err := c.fillFromURL(); err != nil {
 		c.adviceLog.Warn("revokd: the client ignores REVOKD_URL, and connects to the given addresses", "because", err)
 	}
 	return nil
 }
 
-// takeURL takes those of the addresses, the CA certificate and the token from the URL that c lacks. After an error c is
+// fillFromURL takes those of the addresses, the CA certificate and the token from the URL that c lacks. After an error c is
 // unchanged.
-func (c *Config) takeURL() error {
+func (c *Config) fillFromURL() error {
 	u, source, err := c.readURL()
 	switch {
 	case err != nil:

@@ -29,8 +29,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// authority makes certificates of a cluster.
-func authority(t *testing.T, cluster string) func(pki.Request) pki.Issued {
+// newAuthority makes certificates of a cluster.
+func newAuthority(t *testing.T, cluster string) func(pki.Request) pki.Issued {
 	t.Helper()
 	dir := t.TempDir()
 	ca, err := pki.Create(filepath.Join(dir, "ca"), cluster, 0, false, time.Now())
@@ -49,7 +49,7 @@ func authority(t *testing.T, cluster string) func(pki.Request) pki.Issued {
 
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	issue := authority(t, "prod")
+	issue := newAuthority(t, "prod")
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
 	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: clock.System()})
 	if err != nil {
@@ -64,17 +64,17 @@ func TestTLS(t *testing.T) {
 		return Config{Addrs: []string{s.addr}, TLS: cfg}
 	}
 	// A subscriber may follow and not write.
-	c := open(t, with(issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"})))
-	want(t, c, "t1", revocation.Active)
+	c := openReady(t, with(issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"})))
+	wantStatus(t, c, "t1", revocation.Active)
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); connect.CodeOf(err) != connect.CodePermissionDenied {
 		t.Fatalf("a subscriber writes: %v", err)
 	}
-	admin := open(t, with(issue(pki.Request{Role: pki.RoleAdmin, Name: "login"})))
+	admin := openReady(t, with(issue(pki.Request{Role: pki.RoleAdmin, Name: "login"})))
 	if _, err := admin.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
-	want(t, admin, "t1", revocation.Revoked)
-	stranger := authority(t, "prod")(pki.Request{Role: pki.RoleAdmin, Name: "login"})
+	wantStatus(t, admin, "t1", revocation.Revoked)
+	stranger := newAuthority(t, "prod")(pki.Request{Role: pki.RoleAdmin, Name: "login"})
 	trusting := with(stranger)
 	trusting.TLS.InsecureSkipVerify, trusting.TLS.VerifyConnection = true, nil // so that it is the node that refuses
 	for name, tc := range map[string]struct {
@@ -90,7 +90,7 @@ func TestTLS(t *testing.T) {
 			t.Parallel() // each waits
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
-			var log logbook
+			var log logBuffer
 			tc.cfg.Logger = log.logger()
 			defer func() {
 				if tc.says != "" && (log.count("is refused") != 1 || log.count(tc.says) != 1) {
@@ -107,19 +107,21 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// ahead is a clock whose monotonic hand can be put forward.
-type ahead struct {
+// shiftedMonoClock is a clock whose monotonic hand can be put forward.
+type shiftedMonoClock struct {
 	clock.Clock
-	by atomic.Int64
+	offset atomic.Int64
 }
 
-func (a *ahead) Mono() time.Duration { return a.Clock.Mono() + time.Duration(a.by.Load()) }
+func (a *shiftedMonoClock) Mono() time.Duration {
+	return a.Clock.Mono() + time.Duration(a.offset.Load())
+}
 
 // A service that checks and revokes needs one credential, which is no admin's: a certificate of both roles, or a token. A token file that is replaced is
 // taken without another client.
 func TestTokenFile(t *testing.T) {
 	t.Parallel()
-	issue := authority(t, "prod")
+	issue := newAuthority(t, "prod")
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
 	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: clock.System()})
 	if err != nil {
@@ -163,19 +165,19 @@ func TestTokenFile(t *testing.T) {
 		}
 	}
 	put(tokens[0])
-	mono := &ahead{Clock: clock.System()}
+	mono := &shiftedMonoClock{Clock: clock.System()}
 	both := issue(pki.Request{Role: pki.RoleSubscriberWriter, Name: "shop"})
 	shown, err := LoadTLS(both.Cert, both.Key, both.Root)
 	if err != nil {
 		t.Fatalf("LoadTLS: %v", err)
 	}
-	byToken := open(t, Config{Addrs: []string{s.addr}, TLS: bare, TokenFile: path, clock: mono, MinBackoff: time.Millisecond})
-	for id, c := range map[string]*Client{"t2": byToken, "t3": open(t, Config{Addrs: []string{s.addr}, TLS: shown})} {
-		want(t, c, id, revocation.Active)
+	byToken := openReady(t, Config{Addrs: []string{s.addr}, TLS: bare, TokenFile: path, clock: mono, MinBackoff: time.Millisecond})
+	for id, c := range map[string]*Client{"t2": byToken, "t3": openReady(t, Config{Addrs: []string{s.addr}, TLS: shown})} {
+		wantStatus(t, c, id, revocation.Active)
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": id}); err != nil {
 			t.Fatalf("%s: %v", id, err)
 		}
-		want(t, c, id, revocation.Revoked)
+		wantStatus(t, c, id, revocation.Revoked)
 	}
 	// The old one is good beside the new one, and then no more.
 	s.api.Guard.SetCredentials(known(tokens...))
@@ -183,16 +185,16 @@ func TestTokenFile(t *testing.T) {
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
-	mono.by.Store(int64(6 * time.Second))
+	mono.offset.Store(int64(6 * time.Second))
 	s.api.Guard.SetCredentials(known(tokens[1]))
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
 		t.Fatalf("after a rotation: %v", err)
 	}
-	want(t, byToken, "t5", revocation.Revoked)
+	wantStatus(t, byToken, "t5", revocation.Revoked)
 }
 
 func TestLoadTLS(t *testing.T) {
-	files := authority(t, "prod")(pki.Request{Role: pki.RoleReader, Name: "r"})
+	files := newAuthority(t, "prod")(pki.Request{Role: pki.RoleReader, Name: "r"})
 	for name, f := range map[string][3]string{
 		"no authority": {files.Cert, files.Key, ""},
 		"no key":       {files.Cert, "", files.Root},
@@ -290,8 +292,8 @@ func TestOpenWithURL(t *testing.T) {
 
 	t.Setenv(nodeurl.FileVariable, "")
 	t.Setenv(nodeurl.Variable, u.Secret())
-	c := open(t, Config{})
-	want(t, c, "a", revocation.Active)
+	c := openReady(t, Config{})
+	wantStatus(t, c, "a", revocation.Active)
 	if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
 		t.Error("the token can be printed")
 	}
@@ -299,8 +301,8 @@ func TestOpenWithURL(t *testing.T) {
 	// A stated URL wins over the environment, whatever that has.
 	for _, other := range []string{"", "junk", "http://127.0.0.1:1"} {
 		t.Setenv(nodeurl.Variable, other)
-		c := open(t, Config{URL: u.Secret() + "\r\n"})
-		want(t, c, "a", revocation.Active)
+		c := openReady(t, Config{URL: u.Secret() + "\r\n"})
+		wantStatus(t, c, "a", revocation.Active)
 		if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
 			t.Error("the token of Config.URL can be printed")
 		}
@@ -312,8 +314,8 @@ func TestOpenWithURL(t *testing.T) {
 	t.Setenv(nodeurl.Variable, elsewhere.Secret())
 	onlyCA, err := LoadTLS("", "", ca)
 	must(err)
-	want(t, open(t, Config{Addrs: []string{s.addr}}), "a", revocation.Active)
-	want(t, open(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
+	wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}}), "a", revocation.Active)
+	wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
 
 	// A program that has all it needs works whatever the URL is.
 	subscriber := pki.Request{Role: pki.RoleSubscriber, Name: "web", Lifetime: time.Hour}
@@ -326,8 +328,8 @@ func TestOpenWithURL(t *testing.T) {
 	plaintext := "http://" + elsewhere.Token + "@127.0.0.1:1"
 	for _, other := range []string{elsewhere.Secret(), plaintext, "https://a", "junk"} {
 		t.Setenv(nodeurl.Variable, other)
-		want(t, open(t, Config{Addrs: []string{s.addr}, TLS: certified}), "a", revocation.Active)
-		want(t, open(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)
+		wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: certified}), "a", revocation.Active)
+		wantStatus(t, openReady(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)
 	}
 
 	// Beyond loopback no answer turns TLS off, and no token is sent without it.
@@ -377,10 +379,10 @@ func TestFaultsOfStatedURL(t *testing.T) {
 	}
 }
 
-// shownToken is a transport that answers with the Authorization header.
-type shownToken struct{}
+// authorizationEcho is a transport that answers with the Authorization header.
+type authorizationEcho struct{}
 
-func (shownToken) RoundTrip(r *http.Request) (*http.Response, error) {
+func (authorizationEcho) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{Status: r.Header.Get("Authorization"), Body: io.NopCloser(strings.NewReader(""))}, nil
 }
 
@@ -399,7 +401,7 @@ func TestReplacedURLFile(t *testing.T) {
 			if err := cfg.validate(); err != nil {
 				t.Fatalf("validate: %v", err)
 			}
-			sender = cfg.withToken(shownToken{})
+			sender = cfg.withToken(authorizationEcho{})
 		}
 		fake.Advance(5 * time.Second)
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1:1", nil)

@@ -78,12 +78,12 @@ func (c *Client) checkAfter(
 	if !c.initialized.Load() { // consistency tokens cannot be decrypted without the cluster's key
 		return revocation.Verdict{Cause: revocation.CauseNotReady}, false
 	}
-	needs, readable := c.after.Read(after, c.now.Load())
+	needs, readable := c.afterCodec.Read(after, c.now.Load())
 	if readable && len(needs) == 0 {
 		return c.CheckFresh(claims, o), true
 	}
 	o.after = &after
-	v, held = c.after.Check(ctx, afterReplica{c}, needs, readable, func() revocation.Verdict {
+	v, held = c.afterCodec.Check(ctx, afterReplica{c}, needs, readable, func() revocation.Verdict {
 		return c.CheckFresh(claims, o)
 	})
 	if v.Cause == revocation.CauseUnanswered { // in Filter mode, this may mean that no node has the write
@@ -129,7 +129,7 @@ func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revoca
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
 	for began := c.elapsed.Mono(); ; {
-		complete := c.readNow(ctx)
+		complete := c.freshRead(ctx)
 		// In Filter mode the lookup may go to a different, staler node than the fresh read. Retry in that case.
 		if v, asOf := c.checkAtAnyAge(claims); !complete || v.Status != revocation.Active || asOf >= began {
 			return view.AfterRead(v, complete)
@@ -147,9 +147,9 @@ func (c *Client) AllowNow(ctx context.Context, claims *revocation.Claims) error 
 	return c.decide(claims, v)
 }
 
-// readNow makes a fresh read: it waits until the replica has every write that a majority had confirmed before the call.
+// freshRead makes a fresh read: it waits until the replica has every write that a majority had confirmed before the call.
 // It reports whether that succeeded.
-func (c *Client) readNow(ctx context.Context) bool {
+func (c *Client) freshRead(ctx context.Context) bool {
 	if !c.initialized.Load() || ctx.Err() != nil {
 		return false
 	}
@@ -163,7 +163,7 @@ func (c *Client) readNow(ctx context.Context) bool {
 	c.mu.Unlock()
 	return c.wait(ctx, func() bool {
 		_, done := c.core.Reads()
-		return done >= read && c.ready.Load() && !c.otherKey
+		return done >= read && c.ready.Load() && !c.keyMismatch
 	}) == nil
 }
 
@@ -174,7 +174,7 @@ func (c *Client) checkAtAnyAge(claims *revocation.Claims) (v revocation.Verdict,
 	defer runtime.KeepAlive(h)
 	if h.filtered != nil && c.ready.Load() &&
 		h.table.CheckWith(claims, c.now.Load(), h.filtered).Cause == revocation.CauseUnanswered {
-		return c.ask(h, claims, false, 0, nil)
+		return c.askNode(h, claims, false, 0, nil)
 	}
 	return c.CheckFresh(claims, CheckOptions{Freshness: Any, noWait: true}), math.MaxInt64
 }

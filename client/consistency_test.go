@@ -33,14 +33,14 @@ func TestWithAfter(t *testing.T) {
 func TestCheckContext(t *testing.T) {
 	t.Parallel()
 	s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0") // the key of the second is the same, and it writes what the replica never gets
-	c := open(t, Config{Addrs: []string{s.addr}, OnUnknown: Allow()})
+	c := openReady(t, Config{Addrs: []string{s.addr}, OnUnknown: Allow()})
 	expires := time.Now().Add(time.Hour).UnixMilli()
 	for i := range 100 {
 		jti := "t" + string(rune('a'+i%26)) + string(rune('a'+i/26))
-		ctx := WithAfter(t.Context(), s.revoke(t, revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: expires}))
-		v := c.CheckContext(ctx, claims(t, jti))
+		ctx := WithAfter(t.Context(), s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires}))
+		v := c.CheckContext(ctx, aliceClaims(t, jti))
 		for v.Cause == revocation.CauseAfter { // on a slow machine
-			v = c.CheckContext(ctx, claims(t, jti))
+			v = c.CheckContext(ctx, aliceClaims(t, jti))
 		}
 		if v.Status != revocation.Revoked {
 			t.Fatalf("%d: %s (%s)", i, v.Status, v.Cause)
@@ -51,15 +51,15 @@ func TestCheckContext(t *testing.T) {
 		t.Fatalf("%+v %v", receipt, err)
 	}
 	// The text of a series stands for all its runs, and nodes understand it.
-	bulk, err := c.RevokeAll(t.Context(), ids(0, maxChunk+1), nil)
+	bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
 	if err != nil {
 		t.Fatalf("RevokeAll: %v", err)
 	}
-	if needs, _ := c.after.Read([]string{bulk.Receipt.After}, c.now.Load()); len(needs) == 0 || !(afterReplica{c}).Holds(needs) || !s.node.Holds(t.Context(), []string{bulk.Receipt.After}) || other.node.Holds(t.Context(), []string{bulk.Receipt.After}) {
+	if needs, _ := c.afterCodec.Read([]string{bulk.Receipt.After}, c.now.Load()); len(needs) == 0 || !(afterReplica{c}).Holds(needs) || !s.node.Holds(t.Context(), []string{bulk.Receipt.After}) || other.node.Holds(t.Context(), []string{bulk.Receipt.After}) {
 		t.Errorf("the text of a series stands for %v", needs)
 	}
 	known := WithAfter(t.Context(), receipt.After)
-	lost := WithAfter(known, other.revoke(t, revocation.Request{Match: match(t, "iss=i,jti=lost"), ExpiresAt: expires}))
+	lost := WithAfter(known, other.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}))
 	for _, tt := range []struct {
 		name, jti string
 		ctx       context.Context
@@ -74,11 +74,11 @@ func TestCheckContext(t *testing.T) {
 		{"a text of nobody", "x", WithAfter(t.Context(), strings.Repeat("1", 60)), revocation.Active, revocation.CauseNone},
 		{"too many texts", "x", WithAfter(t.Context(), strings.Repeat(strings.Repeat("1", 2000)+",", 2)+strings.Repeat("2", 2000)), revocation.Unknown, revocation.CauseAfter},
 	} {
-		if v := c.CheckContext(tt.ctx, claims(t, tt.jti)); v.Status != tt.status || v.Cause != tt.cause {
+		if v := c.CheckContext(tt.ctx, aliceClaims(t, tt.jti)); v.Status != tt.status || v.Cause != tt.cause {
 			t.Errorf("%s: %s (%s), want %s (%s)", tt.name, v.Status, v.Cause, tt.status, tt.cause)
 		}
 	}
-	if err := c.AllowContext(lost, claims(t, "lost")); !errors.Is(err, ErrUnknown) {
+	if err := c.AllowContext(lost, aliceClaims(t, "lost")); !errors.Is(err, ErrUnknown) {
 		t.Errorf("a policy lets a token pass whose revocation is known to be missing: %v", err)
 	}
 }
@@ -87,45 +87,45 @@ func TestCheckContext(t *testing.T) {
 func TestAllowContextOffline(t *testing.T) {
 	t.Parallel()
 	s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond, OnUnknown: Allow()})
-	r := revocation.Request{Match: match(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
+	c := openReady(t, Config{Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond, OnUnknown: Allow()})
+	r := revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	held, lost := WithAfter(t.Context(), s.revoke(t, r)), WithAfter(t.Context(), other.revoke(t, r))
 	waitCaughtUp(t, c, s)
 	s.stop()
-	for deadline := time.Now().Add(10 * time.Second); c.Check(claims(t, "x")).Cause != revocation.CauseStale; {
+	for deadline := time.Now().Add(10 * time.Second); c.Check(aliceClaims(t, "x")).Cause != revocation.CauseStale; {
 		if time.Now().After(deadline) {
 			t.Fatalf("the view never grows old: %+v", c.Status())
 		}
 		time.Sleep(10 * time.Millisecond) // between polls
 	}
-	if err := c.AllowContext(held, claims(t, "x")); err != nil {
+	if err := c.AllowContext(held, aliceClaims(t, "x")); err != nil {
 		t.Errorf("the revocation is here: %v", err)
 	}
-	if err := c.AllowContext(lost, claims(t, "x")); !errors.Is(err, ErrUnknown) {
+	if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
 		t.Errorf("the revocation is missing: %v", err)
 	}
 	c.ready.Store(false) // as it is before everything has been copied
-	if err := c.AllowContext(lost, claims(t, "x")); !errors.Is(err, ErrUnknown) {
+	if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
 		t.Errorf("the revocation is missing in an incomplete replica: %v", err)
 	}
 }
 
-// elsewhere sends lookups to another node.
-type elsewhere struct {
+// lookupRedirector sends lookups to another node.
+type lookupRedirector struct {
 	http.RoundTripper
-	addr string
-	on   *atomic.Bool
+	addr    string
+	enabled *atomic.Bool
 }
 
-func (e elsewhere) RoundTrip(r *http.Request) (*http.Response, error) {
-	if e.on.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
+func (e lookupRedirector) RoundTrip(r *http.Request) (*http.Response, error) {
+	if e.enabled.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
 		r = r.Clone(r.Context())
 		r.URL.Host = e.addr
 	}
 	return e.RoundTripper.RoundTrip(r)
 }
 
-func (e elsewhere) CloseIdleConnections() {
+func (e lookupRedirector) CloseIdleConnections() {
 	e.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
 }
 
@@ -133,22 +133,22 @@ func (e elsewhere) CloseIdleConnections() {
 func TestCheckContextFilter(t *testing.T) {
 	t.Parallel()
 	s, behind := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	behind.revoke(t, logouts(t, 1000, 1)...)
-	after := WithAfter(t.Context(), s.revoke(t, logouts(t, 0, 10)...))
+	behind.revoke(t, denyOldTokens(t, 1000, 1)...)
+	after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 10)...))
 	var redirect atomic.Bool
 	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
-		func(next http.RoundTripper) http.RoundTripper { return elsewhere{next, behind.addr, &redirect} })
-	if v := c.CheckContext(after, claims(t, "old1")); v.Status != revocation.Revoked {
+		func(next http.RoundTripper) http.RoundTripper { return lookupRedirector{next, behind.addr, &redirect} })
+	if v := c.CheckContext(after, aliceClaims(t, "old1")); v.Status != revocation.Revoked {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
 	}
-	if v := c.CheckContext(after, claims(t, "valid")); v.Status != revocation.Active {
+	if v := c.CheckContext(after, aliceClaims(t, "valid")); v.Status != revocation.Active {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
 	}
 	redirect.Store(true)
-	if v := c.Check(claims(t, "old2")); v.Status != revocation.Active {
+	if v := c.Check(aliceClaims(t, "old2")); v.Status != revocation.Active {
 		t.Fatalf("the other node knows of the write: %s (%s)", v.Status, v.Cause)
 	}
-	if v := c.CheckContext(after, claims(t, "old2")); v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
+	if v := c.CheckContext(after, aliceClaims(t, "old2")); v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
 	}
 }
@@ -158,25 +158,25 @@ func TestCheckContextUnblock(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []Mode{Full, Filter} {
 		s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-		r := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,jti=x")}
+		r := revocation.Request{Action: revocation.Block, Match: parseMatch(t, "iss=i,jti=x")}
 		s.revoke(t, r)
 		other.revoke(t, r)
-		c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-		if v := c.Check(claims(t, "x")); v.Status != revocation.Revoked {
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+		if v := c.Check(aliceClaims(t, "x")); v.Status != revocation.Revoked {
 			t.Fatalf("blocked: %s (%s)", v.Status, v.Cause)
 		}
 		r.Action = revocation.Unblock
 		if mode == Full { // a filter would wait for the node that it asks
 			hurried, cancel := context.WithCancel(WithAfter(t.Context(), other.revoke(t, r)))
 			cancel()
-			if v := c.CheckContext(hurried, claims(t, "x")); v.Cause != revocation.CauseAfter {
+			if v := c.CheckContext(hurried, aliceClaims(t, "x")); v.Cause != revocation.CauseAfter {
 				t.Errorf("without the unblock: %s (%s)", v.Status, v.Cause)
 			}
 		}
 		ctx := WithAfter(t.Context(), s.revoke(t, r))
-		v := c.CheckContext(ctx, claims(t, "x"))
+		v := c.CheckContext(ctx, aliceClaims(t, "x"))
 		for v.Cause == revocation.CauseAfter { // on a slow machine
-			v = c.CheckContext(ctx, claims(t, "x"))
+			v = c.CheckContext(ctx, aliceClaims(t, "x"))
 		}
 		if v.Status != revocation.Active {
 			t.Errorf("mode %v, unblocked: %s (%s)", mode, v.Status, v.Cause)
@@ -190,28 +190,28 @@ func TestCheckNow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t, "127.0.0.1:0")
-			s.revoke(t, logouts(t, 0, 1)...)
-			c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second})
+			s.revoke(t, denyOldTokens(t, 0, 1)...)
+			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second})
 			for i := range 50 {
-				token := claims(t, fmt.Sprint("old", i+1))
+				token := aliceClaims(t, fmt.Sprint("old", i+1))
 				if err := c.AllowNow(t.Context(), token); err != nil {
 					t.Fatalf("AllowNow: %v", err)
 				}
-				s.revoke(t, logouts(t, i+1, 1)...)
+				s.revoke(t, denyOldTokens(t, i+1, 1)...)
 				if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {
 					t.Fatalf("%d: %+v", i, v)
 				}
 			}
-			if v := c.CheckNow(t.Context(), claims(t, "old0")); v.Status != revocation.Revoked {
+			if v := c.CheckNow(t.Context(), aliceClaims(t, "old0")); v.Status != revocation.Revoked {
 				t.Errorf("a revocation from before the client: %+v", v)
 			}
 			s.stop()
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			defer cancel()
-			if err := c.AllowNow(ctx, claims(t, "good")); !errors.Is(err, ErrUnknown) {
+			if err := c.AllowNow(ctx, aliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
 				t.Errorf("without a node: %v", err)
 			}
-			if err := c.AllowNow(ctx, claims(t, "old1")); !errors.Is(err, ErrRevoked) {
+			if err := c.AllowNow(ctx, aliceClaims(t, "old1")); !errors.Is(err, ErrRevoked) {
 				t.Errorf("a known revocation without a node: %v", err)
 			}
 		})

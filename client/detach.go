@@ -23,14 +23,14 @@ const (
 	maxDetached = 4096
 )
 
-// errGoesOn matches ErrUnavailable, after which a write may or may not be in force.
-var errGoesOn = fmt.Errorf("%w yet, and the write goes on in the background", ErrUnavailable)
+// errWriteContinues matches ErrUnavailable, after which a write may or may not be in force.
+var errWriteContinues = fmt.Errorf("%w yet, and the write goes on in the background", ErrUnavailable)
 
 // detachedWrite is a revocation that runs in a goroutine of its own.
 type detachedWrite struct {
-	block  bool
-	cancel context.CancelFunc
-	done   chan struct{}
+	isBlock bool
+	cancel  context.CancelFunc
+	done    chan struct{}
 }
 
 // detachedWrites are the revocations under way.
@@ -64,7 +64,7 @@ func (d *detachedWrites) awaitBlocks(ctx context.Context) {
 	running := maps.Clone(d.running)
 	d.mu.Unlock()
 	for w := range running {
-		if w.block {
+		if w.isBlock {
 			select {
 			case <-w.done:
 			case <-ctx.Done():
@@ -114,7 +114,7 @@ func detach[M proto.Message](
 		cancel()
 		r, err := call(ctx)
 		if ctx.Err() != nil {
-			c.logUnheard(err)
+			c.logDetachedFailure(err)
 		}
 		return r, err
 	}
@@ -134,7 +134,7 @@ func detach[M proto.Message](
 		r, err := call(first)
 		again := errors.Is(first.Err(), context.DeadlineExceeded) && errors.Is(err, ErrUnavailable) && r.Outcome == ""
 		if again {
-			err = errors.Join(errGoesOn, err)
+			err = errors.Join(errWriteContinues, err)
 		}
 		select {
 		case heard <- result{r, err}:
@@ -145,7 +145,7 @@ func detach[M proto.Message](
 			defer time.AfterFunc(detachedTimeout, cancel).Stop()
 			_, err = call(own)
 		}
-		c.logUnheard(err)
+		c.logDetachedFailure(err)
 	}()
 	var res result
 	select {
@@ -157,13 +157,13 @@ func detach[M proto.Message](
 		}
 		close(left)
 		time.AfterFunc(detachedTimeout, cancel)
-		res.err = fmt.Errorf("%w: %w", errGoesOn, ctx.Err())
+		res.err = fmt.Errorf("%w: %w", errWriteContinues, ctx.Err())
 	}
 	return res.receipt, res.err
 }
 
-// logUnheard logs the error, if any, of a revocation whose caller has left.
-func (c *Client) logUnheard(err error) {
+// logDetachedFailure logs the error, if any, of a revocation whose caller has left.
+func (c *Client) logDetachedFailure(err error) {
 	if err != nil {
 		const message = "a logout or other write has failed after its caller left, so its tokens may still be accepted"
 		c.cfg.adviceLog.Named("revokd").Error(message, "error", err)

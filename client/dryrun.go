@@ -36,12 +36,12 @@ func (c *Client) RehearseRevoke(ctx context.Context, m Match, o ...Option) (Rehe
 	if err != nil {
 		return Rehearsal{}, err
 	}
-	w, _, reason, err := options(o)
+	w, _, reason, err := parseOptions(o)
 	if err != nil {
 		return Rehearsal{}, err
 	}
-	return c.rehearse(ctx, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{
-		Target: &revokdv1.RevokeRequest_Match{Match: match}, Reason: reason, Comment: w.comment, IssuedBefore: stamp(w.issuedBefore), ExpiresAt: stamp(w.expiresAt),
+	return c.dryRun(ctx, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{
+		Target: &revokdv1.RevokeRequest_Match{Match: match}, Reason: reason, Comment: w.comment, IssuedBefore: timestampOrNil(w.issuedBefore), ExpiresAt: timestampOrNil(w.expiresAt),
 	}}})
 }
 
@@ -51,17 +51,17 @@ func (c *Client) RehearseBlock(ctx context.Context, m Match, o ...Option) (Rehea
 	if err != nil {
 		return Rehearsal{}, err
 	}
-	w, _, reason, err := options(o)
+	w, _, reason, err := parseOptions(o)
 	if err != nil {
 		return Rehearsal{}, err
 	}
-	return c.rehearse(ctx, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: &revokdv1.BlockRequest{
-		Match: match, Reason: reason, Comment: w.comment, ExpiresAt: stamp(w.expiresAt),
+	return c.dryRun(ctx, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: &revokdv1.BlockRequest{
+		Match: match, Reason: reason, Comment: w.comment, ExpiresAt: timestampOrNil(w.expiresAt),
 	}}})
 }
 
-func (c *Client) rehearse(ctx context.Context, req *revokdv1.RehearseRequest) (Rehearsal, error) {
-	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (r Rehearsal, err error) {
+func (c *Client) dryRun(ctx context.Context, req *revokdv1.RehearseRequest) (Rehearsal, error) {
+	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (r Rehearsal, err error) {
 		res, err := c.service(addr).Rehearse(ctx, connect.NewRequest(req))
 		if err != nil {
 			return r, err

@@ -14,9 +14,9 @@ import (
 func TestRehearse(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	for _, jti := range []string{"a", "b"} { // the checks that the node has seen
-		if v := s.node.Check(claims(t, jti)); v.Status != revocation.Active {
+		if v := s.node.Check(aliceClaims(t, jti)); v.Status != revocation.Active {
 			t.Fatalf("%+v", v)
 		}
 	}
@@ -41,7 +41,7 @@ func TestRehearse(t *testing.T) {
 	if n := s.node.Status().Table.Items; n != 0 {
 		t.Errorf("%d records were written", n)
 	}
-	want(t, c, "a", revocation.Active)
+	wantStatus(t, c, "a", revocation.Active)
 
 	// After the write the same rehearsal has nothing left to do.
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends)); err != nil {

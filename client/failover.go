@@ -17,31 +17,31 @@ import (
 )
 
 const (
-	// nodeAge is the greatest staleness of a healthy node. Nodes probe each other at least every 2 s.
-	nodeAge = 3 * time.Second
-	// surveyTime limits a survey, which asks all nodes for their staleness. surveyGrace limits the wait for more
+	// maxHealthyStaleness is the greatest staleness of a healthy node. Nodes probe each other at least every 2 s.
+	maxHealthyStaleness = 3 * time.Second
+	// surveyTimeout limits a survey, which asks all nodes for their staleness. surveyGrace limits the wait for more
 	// answers once a healthy node has answered.
-	surveyTime  = 3 * time.Second
-	surveyGrace = 250 * time.Millisecond
+	surveyTimeout = 3 * time.Second
+	surveyGrace   = 250 * time.Millisecond
 	// A healthy client looks for a nearer node about balanceFirst after each change of node. The interval then doubles
 	// up to balanceLast.
-	balanceFirst = 20 * time.Second
-	balanceLast  = 10 * time.Minute
+	firstBalanceInterval = 20 * time.Second
+	maxBalanceInterval   = 10 * time.Minute
 	// A node is near if its round trip takes at most twice as long as the shortest one, plus nearSlack.
-	nearSlack = 5 * time.Millisecond
+	nearMargin = 5 * time.Millisecond
 )
 
 // failoverState is the state of the search for a better node. It is guarded by Client.mu, and its times are on the
 // monotonic clock.
 type failoverState struct {
 	wake         chan struct{}
-	busy         bool
+	surveying    bool
 	failures     int           // surveys since the replica was last fresh
 	notBefore    time.Duration // earliest time of the next survey that staleness triggers
 	balanceAt    time.Duration // time of the next periodic survey, which looks for a nearer node
 	interval     time.Duration // current interval between periodic surveys
 	noBetterNode bool          // the last survey found no node that could make the replica fresh
-	otherKey     bool          // all nodes that answered the last survey have another fingerprint key
+	keyMismatch  bool          // all nodes that answered the last survey have another fingerprint key
 	outdated     map[string]outdatedNode
 	stopPeriodic context.CancelFunc // of the latest survey; see abandonSurvey
 }
@@ -52,8 +52,8 @@ type outdatedNode struct {
 	at   time.Duration
 }
 
-// report is one node's answer to a survey, in which the client asks all nodes for their staleness.
-type report struct {
+// surveyReport is one node's answer to a survey, in which the client asks all nodes for their staleness.
+type surveyReport struct {
 	addr string
 	err  error
 	age  time.Duration // the node's staleness with respect to a quorum; [view.Oldest] if unknown
@@ -63,7 +63,7 @@ type report struct {
 // failoverAge is the staleness at which the client looks for another node. It leaves time to find one before checks
 // become Unknown.
 func (c *Client) failoverAge() time.Duration {
-	return min(c.cfg.MaxStaleness/2, c.cfg.ProbeEvery+nodeAge)
+	return min(c.cfg.MaxStaleness/2, c.cfg.ProbeEvery+maxHealthyStaleness)
 }
 
 // needsFailover reports whether the replica's staleness exceeds failoverAge.
@@ -72,7 +72,7 @@ func (c *Client) needsFailover() bool {
 }
 
 // healthy reports whether following the reporting node would keep the replica's staleness below failoverAge.
-func (c *Client) healthy(r report) bool { return r.age <= c.failoverAge()-c.cfg.ProbeEvery }
+func (c *Client) healthy(r surveyReport) bool { return r.age <= c.failoverAge()-c.cfg.ProbeEvery }
 
 // planSurvey wakes runSurveys if it is time to ask the nodes for their staleness; mu is held.
 func (c *Client) planSurvey(mono time.Duration) {
@@ -82,10 +82,10 @@ func (c *Client) planSurvey(mono time.Duration) {
 		due = mono >= s.notBefore
 		s.abandonSurvey()
 	} else {
-		s.failures, s.noBetterNode, s.otherKey = 0, false, false
+		s.failures, s.noBetterNode, s.keyMismatch = 0, false, false
 	}
-	if due && !s.busy {
-		s.busy = true
+	if due && !s.surveying {
+		s.surveying = true
 		signal(s.wake)
 	}
 }
@@ -101,14 +101,14 @@ func (s *failoverState) abandonSurvey() {
 // responsive reports whether the current node has sent something as recently as expected; mu is held.
 func (c *Client) responsive(mono time.Duration) bool {
 	if c.stream != nil {
-		return mono-c.stream.heard <= c.cfg.ProbeEvery+c.grace()
+		return mono-c.stream.lastHeard <= c.cfg.ProbeEvery+c.responseGrace()
 	}
-	return c.attempt != nil && mono-c.attempt.began <= c.grace()
+	return c.attempt != nil && mono-c.attempt.began <= c.responseGrace()
 }
 
 // mayBeBalanced reports whether a new connection to the only address may lead to another node; mu is held.
 func (c *Client) mayBeBalanced() bool {
-	return c.nodes.count == 1 && (c.ready.Load() && len(c.core.Voters().Names) > 1 || c.cfg.balanced)
+	return c.nodes.count == 1 && (c.ready.Load() && len(c.core.Voters().Names) > 1 || c.cfg.assumeBalancer)
 }
 
 // silentAtOnlyAddress reports whether a session, or the attempt to begin one, should give way to another at the same
@@ -117,10 +117,10 @@ func (c *Client) silentAtOnlyAddress(mono time.Duration) bool {
 	if !c.mayBeBalanced() || c.attempt == nil {
 		return false
 	}
-	return mono-c.attempt.began > nodeAge && (c.stream == nil || mono-c.stream.heard > nodeAge)
+	return mono-c.attempt.began > maxHealthyStaleness && (c.stream == nil || mono-c.stream.lastHeard > maxHealthyStaleness)
 }
 
-func (c *Client) grace() time.Duration { return min(surveyGrace, c.failoverAge()/8) }
+func (c *Client) responseGrace() time.Duration { return min(surveyGrace, c.failoverAge()/8) }
 
 // runSurveys surveys the nodes when planSurvey asks for it, and moves the session to a better node if there is one,
 // until ctx ends.
@@ -136,11 +136,11 @@ func (c *Client) runSurveys(ctx context.Context) {
 		c.mu.Lock()
 		s.stopPeriodic = stop
 		c.mu.Unlock()
-		var reports []report
+		var reports []surveyReport
 		stale := c.needsFailover()
 		if stale {
 			reports = c.diagnose(ctx)
-		} else if addrs := c.addresses(ctx); len(addrs) > 1 {
+		} else if addrs := c.resolveAddresses(ctx); len(addrs) > 1 {
 			reports = c.survey(periodic, addrs, false)
 		}
 		c.mu.Lock()
@@ -151,7 +151,7 @@ func (c *Client) runSurveys(ctx context.Context) {
 		case !stale && periodic.Err() != nil: // abandoned
 		case !stale:
 			c.rebalance(reports)
-			s.interval = min(2*s.interval, balanceLast)
+			s.interval = min(2*s.interval, maxBalanceInterval)
 			s.balanceAt = mono + jitter(s.interval)
 		case c.needsFailover():
 			c.failOver(reports, mono)
@@ -159,9 +159,9 @@ func (c *Client) runSurveys(ctx context.Context) {
 			s.failures++
 		}
 		stop()
-		s.busy = false
+		s.surveying = false
 		idle := c.stream != nil && c.target == ""
-		c.reached.Broadcast()
+		c.stateChanged.Broadcast()
 		c.mu.Unlock()
 		if idle && len(reports) > 1 {
 			c.http.CloseIdleConnections()
@@ -171,7 +171,7 @@ func (c *Client) runSurveys(ctx context.Context) {
 
 // diagnose surveys the nodes because the replica is stale. It asks no other node while the current one is healthy, as
 // it is during a long initial sync.
-func (c *Client) diagnose(ctx context.Context) []report {
+func (c *Client) diagnose(ctx context.Context) []surveyReport {
 	c.mu.Lock()
 	_, outdated := c.outdatedPeer()
 	addr, heard := c.node, c.stream != nil && c.responsive(c.cfg.clock.Mono())
@@ -180,7 +180,7 @@ func (c *Client) diagnose(ctx context.Context) []report {
 		ctx, cancel := context.WithTimeout(ctx, c.failoverAge()/4)
 		defer cancel()
 		if r := c.probe(ctx, addr); c.healthy(r) {
-			return []report{r}
+			return []surveyReport{r}
 		}
 	}
 	return c.survey(ctx, c.cachedAddresses(ctx), true)
@@ -188,15 +188,15 @@ func (c *Client) diagnose(ctx context.Context) []report {
 
 // survey asks all nodes concurrently for their staleness. With hurry it returns soon after the first healthy answer.
 // Otherwise it waits for all nodes and measures their round trips.
-func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []report {
-	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []surveyReport {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
-	answers := make(chan report, len(addrs))
-	reports := make([]report, len(addrs))
+	answers := make(chan surveyReport, len(addrs))
+	reports := make([]surveyReport, len(addrs))
 	for i, addr := range addrs {
-		reports[i] = report{addr: addr, err: errSilent, age: view.Oldest}
+		reports[i] = surveyReport{addr: addr, err: errSilent, age: view.Oldest}
 		calls.Go(func() {
 			r := c.probe(ctx, addr)
 			for n := 0; n < 2 && !hurry && r.err == nil; n++ { // the first call includes the handshake
@@ -217,7 +217,7 @@ func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []repor
 			left--
 			reports[slices.Index(addrs, r.addr)] = r
 			if hurry && enough == nil && c.healthy(r) {
-				enough = time.After(c.grace())
+				enough = time.After(c.responseGrace())
 			}
 		case <-enough:
 			c.mu.Lock()
@@ -227,7 +227,7 @@ func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []repor
 			if !awaited {
 				return reports
 			}
-			enough = time.After(c.grace())
+			enough = time.After(c.responseGrace())
 		}
 	}
 	return reports
@@ -235,11 +235,11 @@ func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []repor
 
 // probe asks one node for its staleness. It sends a dummy lookup, because nodes of all releases include their staleness
 // in the response.
-func (c *Client) probe(ctx context.Context, addr string) report {
-	req := &revokdv1.LookupRequest{KeyId: uint64(c.ring), Fingerprints: make([]byte, 16)}
+func (c *Client) probe(ctx context.Context, addr string) surveyReport {
+	req := &revokdv1.LookupRequest{KeyId: uint64(c.ringID), Fingerprints: make([]byte, 16)}
 	began := c.cfg.clock.Mono()
 	res, err := c.replication(addr).Lookup(ctx, connect.NewRequest(req))
-	r := report{addr: addr, err: err, age: view.Oldest, rtt: c.cfg.clock.Mono() - began}
+	r := surveyReport{addr: addr, err: err, age: view.Oldest, rtt: c.cfg.clock.Mono() - began}
 	if err == nil && res.Msg.GetQuorumAge().IsValid() {
 		r.age = res.Msg.GetQuorumAge().AsDuration()
 	}
@@ -251,28 +251,28 @@ func (c *Client) replication(addr string) revokdv1connect.ReplicationServiceClie
 }
 
 // currentReport returns the report of the node that the client follows, or is connecting to; mu is held.
-func (c *Client) currentReport(reports []report) report {
+func (c *Client) currentReport(reports []surveyReport) surveyReport {
 	for _, r := range reports {
 		if c.attempt != nil && r.addr == c.attempt.addr {
 			return r
 		}
 	}
-	return report{age: view.Oldest}
+	return surveyReport{age: view.Oldest}
 }
 
-// usable returns the reports sorted by preference, without nodes known to have an outdated voter list; mu is held.
-func (c *Client) usable(reports []report) []report {
-	list := slices.DeleteFunc(slices.Clone(reports), func(r report) bool {
+// usableReports returns the reports sorted by preference, without nodes known to have an outdated voter list; mu is held.
+func (c *Client) usableReports(reports []surveyReport) []surveyReport {
+	list := slices.DeleteFunc(slices.Clone(reports), func(r surveyReport) bool {
 		_, ok := c.failover.outdated[r.addr]
 		return ok
 	})
-	slices.SortFunc(list, func(a, b report) int { return c.prefer(a.addr, b.addr) })
+	slices.SortFunc(list, func(a, b surveyReport) int { return c.comparePreference(a.addr, b.addr) })
 	return list
 }
 
 // rebalance moves a healthy client to its preferred node among the near ones; mu is held.
-func (c *Client) rebalance(reports []report) {
-	reports = slices.DeleteFunc(c.usable(reports), func(r report) bool {
+func (c *Client) rebalance(reports []surveyReport) {
+	reports = slices.DeleteFunc(c.usableReports(reports), func(r surveyReport) bool {
 		return !c.healthy(r) || c.isPenalized(r.addr)
 	})
 	if len(reports) == 0 {
@@ -284,19 +284,19 @@ func (c *Client) rebalance(reports []report) {
 	}
 	clear(c.nodes.far)
 	for _, r := range reports {
-		c.nodes.far[r.addr] = r.rtt > 2*shortest+nearSlack
+		c.nodes.far[r.addr] = r.rtt > 2*shortest+nearMargin
 	}
-	if best := c.usable(reports)[0].addr; c.attempt != nil && c.attempt.addr != best {
+	if best := c.usableReports(reports)[0].addr; c.attempt != nil && c.attempt.addr != best {
 		c.switchTo(best)
 	}
 }
 
 // failOver moves a stale client to a fresher node; mu is held. If all nodes are about equally stale, the client stays.
-func (c *Client) failOver(reports []report, mono time.Duration) {
+func (c *Client) failOver(reports []surveyReport, mono time.Duration) {
 	s := &c.failover
-	foreign := func(r report) bool { return errors.Is(r.err, ErrKeyChanged) }
-	s.otherKey = slices.ContainsFunc(reports, foreign) &&
-		!slices.ContainsFunc(reports, func(r report) bool { return r.err == nil })
+	foreign := func(r surveyReport) bool { return errors.Is(r.err, ErrKeyChanged) }
+	s.keyMismatch = slices.ContainsFunc(reports, foreign) &&
+		!slices.ContainsFunc(reports, func(r surveyReport) bool { return r.err == nil })
 	here := c.currentReport(reports)
 	peer, outdated := c.outdatedPeer()
 	s.noBetterNode = false
@@ -306,15 +306,15 @@ func (c *Client) failOver(reports []report, mono time.Duration) {
 	} else if c.healthy(here) {
 		return // the node is fine, and the replica is still catching up
 	}
-	others := c.usable(reports)
+	others := c.usableReports(reports)
 	i := slices.IndexFunc(others, c.healthy)
 	if i < 0 && !outdated {
-		i = slices.IndexFunc(others, func(r report) bool { return r.age < here.age/2 })
+		i = slices.IndexFunc(others, func(r surveyReport) bool { return r.age < here.age/2 })
 	}
 	switch {
 	case i >= 0:
 		c.switchTo(others[i].addr)
-	case outdated && c.recovered(c.nodes.count):
+	case outdated && c.clusterRecovered(c.nodes.count):
 		clear(s.outdated)
 		c.logged.recovered = true
 		_ = c.step(replication.SetVoters{Voters: c.core.VotersOf(peer.ID)})
@@ -334,10 +334,10 @@ func (c *Client) outdatedPeer() (replication.PeerStats, bool) {
 	return replication.PeerStats{}, false
 }
 
-// recovered reports whether the cluster has restarted with an older voter list, as after a restore from a backup; mu is
+// clusterRecovered reports whether the cluster has restarted with an older voter list, as after a restore from a backup; mu is
 // held. It requires a majority, because a minority with such a list may be leftover nodes that lack acknowledged
 // writes.
-func (c *Client) recovered(addresses int) bool {
+func (c *Client) clusterRecovered(addresses int) bool {
 	voters, seen := c.core.Voters(), make(map[string]bool)
 	for _, e := range c.failover.outdated {
 		if slices.Contains(voters.Names, e.name) {

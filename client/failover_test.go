@@ -22,7 +22,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func until(t *testing.T, c *Client, what string, ok func() bool) {
+func waitFor(t *testing.T, c *Client, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
 		if time.Now().After(end) {
@@ -45,26 +45,26 @@ func (n *network) dial(ctx context.Context, network, addr string) (net.Conn, err
 	if err != nil {
 		return nil, err
 	}
-	return line{c, n, addr}, nil
+	return faultyConn{c, n, addr}, nil
 }
 
-type line struct {
+type faultyConn struct {
 	net.Conn
-	of   *network
-	addr string
+	network *network
+	addr    string
 }
 
-func (l line) Read(b []byte) (int, error) {
+func (l faultyConn) Read(b []byte) (int, error) {
 	for {
 		n, err := l.Conn.Read(b)
-		if _, frozen := l.of.frozen.Load(l.addr); !frozen || err != nil {
+		if _, frozen := l.network.frozen.Load(l.addr); !frozen || err != nil {
 			return n, err
 		}
 	}
 }
 
-func (l line) Write(b []byte) (int, error) {
-	if _, frozen := l.of.frozen.Load(l.addr); frozen {
+func (l faultyConn) Write(b []byte) (int, error) {
+	if _, frozen := l.network.frozen.Load(l.addr); frozen {
 		return len(b), nil
 	}
 	return l.Conn.Write(b)
@@ -76,7 +76,7 @@ var threeNodes = []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
 func TestWriteLeavesFrozenNode(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
-	c := open(t, Config{Addrs: threeNodes, Dial: n.dial})
+	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
 	first := c.Status().Node
 	n.frozen.Store(first, true)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -84,15 +84,15 @@ func TestWriteLeavesFrozenNode(t *testing.T) {
 	if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil || c.Status().Node == first {
 		t.Fatalf("%v: %+v", err, c.Status())
 	}
-	want(t, c, "t", revocation.Revoked)
+	wantStatus(t, c, "t", revocation.Revoked)
 }
 
 // A silent address holds up a periodic survey, so the other nodes' answers are old when it ends.
 func TestSurveyDoesNotUndoFailover(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
-	c := open(t, Config{Addrs: threeNodes, Dial: n.dial})
-	order := c.listed()
+	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
+	order := c.rankedAddresses()
 	locked := func(f func() bool) func() bool {
 		return func() bool {
 			c.mu.Lock()
@@ -101,7 +101,7 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 		}
 	}
 	n.frozen.Store(order[2], true)
-	until(t, c, "a survey", locked(func() bool { c.failover.balanceAt = 0; return c.failover.busy }))
+	waitFor(t, c, "a survey", locked(func() bool { c.failover.balanceAt = 0; return c.failover.surveying }))
 	for i := range 10 {
 		if i == 9 { // the writes before have given the current node time to answer the survey
 			n.frozen.Store(order[0], true)
@@ -110,7 +110,7 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 			t.Fatalf("RevokeSubject: %v", err)
 		}
 	}
-	until(t, c, "the end of the survey", locked(func() bool { return !c.failover.busy }))
+	waitFor(t, c, "the end of the survey", locked(func() bool { return !c.failover.surveying }))
 	if locked(func() bool { return c.target == order[0] || c.attempt != nil && c.attempt.addr == order[0] })() {
 		t.Error("the client has returned to the frozen node")
 	}
@@ -118,10 +118,10 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 
 // A stale replica does not wait for the end of a periodic survey.
 func TestStalenessEndsSurvey(t *testing.T) {
-	c, _, _, _ := following(t)
+	c, _, _, _ := clientOnLeastPreferredNode(t)
 	survey, stop := context.WithCancel(t.Context())
 	defer stop()
-	c.failover.busy, c.failover.stopPeriodic = true, stop
+	c.failover.surveying, c.failover.stopPeriodic = true, stop
 	c.planSurvey(0)
 	if survey.Err() == nil {
 		t.Error("the survey goes on")
@@ -131,7 +131,7 @@ func TestStalenessEndsSurvey(t *testing.T) {
 // The node that took a write may stop before it has delivered it, and the next address may be silent.
 func TestWriteLeavesSilentAddressAgain(t *testing.T) {
 	t.Parallel()
-	c, _, took, _ := following(t)
+	c, _, took, _ := clientOnLeastPreferredNode(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
@@ -139,7 +139,7 @@ func TestWriteLeavesSilentAddressAgain(t *testing.T) {
 	missing := Receipt{positions: []*revokdv1.Position{{Origin: 1, Number: 1}}}
 	waiting.Go(func() { _ = c.awaitWrite(ctx, missing, took) }) // no node delivers it
 	for _, what := range []string{"the first switch", "the second switch"} {
-		until(t, c, what, func() bool {
+		waitFor(t, c, what, func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			switched := c.target == took
@@ -154,7 +154,7 @@ func TestClientLeavesLonelyNode(t *testing.T) {
 	t.Parallel()
 	lonely := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
 	healthy := newServer(t, "127.0.0.1:0")
-	healthy.revoke(t, logouts(t, 0, 1)...)
+	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
 	var reachable atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == healthy.addr && !reachable.Load() {
@@ -167,32 +167,32 @@ func TestClientLeavesLonelyNode(t *testing.T) {
 		t.Fatalf("Open: %v", err)
 	}
 	defer c.Close()
-	until(t, c, "on the lonely node", func() bool { return c.Status().Node == lonely.addr })
-	want(t, c, "old0", revocation.Unknown)
+	waitFor(t, c, "on the lonely node", func() bool { return c.Status().Node == lonely.addr })
+	wantStatus(t, c, "old0", revocation.Unknown)
 	reachable.Store(true)
-	until(t, c, "on the healthy node", func() bool { return c.Status().Node == healthy.addr && c.canAnswer() })
-	want(t, c, "old0", revocation.Revoked)
+	waitFor(t, c, "on the healthy node", func() bool { return c.Status().Node == healthy.addr && c.canAnswer() })
+	wantStatus(t, c, "old0", revocation.Revoked)
 }
 
 // A client finds the last healthy node, and returns to the one that it prefers when that is back.
 func TestClientReturns(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
-	c := open(t, Config{Addrs: threeNodes, Dial: n.dial, MaxStaleness: 300 * time.Millisecond})
-	order := c.listed()
+	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial, MaxStaleness: 300 * time.Millisecond})
+	order := c.rankedAddresses()
 	n.down.Store(order[1], true)
 	n.frozen.Store(order[0], true)
-	until(t, c, "on the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
+	waitFor(t, c, "on the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
 
 	n = &network{to: n.to}
 	n.down.Store(threeNodes[0], true)
 	n.down.Store(threeNodes[1], true)
 	var all []*Client
 	for range 20 {
-		all = append(all, open(t, Config{Addrs: threeNodes, Dial: n.dial, balanceFirst: 20 * time.Millisecond}))
+		all = append(all, openReady(t, Config{Addrs: threeNodes, Dial: n.dial, firstBalanceInterval: 20 * time.Millisecond}))
 	}
 	n.down.Clear()
-	until(t, all[0], "spread out", func() bool {
+	waitFor(t, all[0], "spread out", func() bool {
 		for _, c := range all {
 			if node := c.Status().Node; node != "" && node != threeNodes[2] {
 				return true
@@ -202,11 +202,11 @@ func TestClientReturns(t *testing.T) {
 	})
 }
 
-// following returns a client that takes itself to be on node a, and prefers b to c to a.
-func following(t *testing.T) (c *Client, a, b, other string) {
-	c = unopened(t, Config{})
+// clientOnLeastPreferredNode returns a client that takes itself to be on node a, and prefers b to c to a.
+func clientOnLeastPreferredNode(t *testing.T) (c *Client, a, b, other string) {
+	c = unopenedClient(t, Config{})
 	c.cfg.Addrs = threeNodes
-	order := c.listed()
+	order := c.rankedAddresses()
 	c.attempt = &connAttempt{addr: order[2], cancel: func() {}}
 	if err := c.initPlaceholder(); err != nil {
 		t.Fatalf("initPlaceholder: %v", err)
@@ -229,8 +229,8 @@ func TestRescue(t *testing.T) {
 		{"nothing answers", [3]time.Duration{none, none, none}, 0},
 		{"a stale node is better than none", [3]time.Duration{none, none, 20 * s}, 2},
 	} {
-		c, a, b, other := following(t)
-		c.failOver([]report{{addr: a, age: test.ages[0]}, {addr: b, age: test.ages[1]}, {addr: other, age: test.ages[2]}}, 0)
+		c, a, b, other := clientOnLeastPreferredNode(t)
+		c.failOver([]surveyReport{{addr: a, age: test.ages[0]}, {addr: b, age: test.ages[1]}, {addr: other, age: test.ages[2]}}, 0)
 		if want := []string{"", b, other}[test.want]; c.target != want {
 			t.Errorf("%s: goes to %q, want %q", test.name, c.target, want)
 		}
@@ -251,8 +251,8 @@ func TestBalance(t *testing.T) {
 		{"all far away", [3]time.Duration{80 * ms, 100 * ms, 90 * ms}, false, 1},
 		{"near, but cut off", [3]time.Duration{30 * ms, ms, 80 * ms}, true, 0},
 	} {
-		c, a, b, other := following(t)
-		reports := []report{{addr: a, rtt: test.rtts[0]}, {addr: b, rtt: test.rtts[1]}, {addr: other, rtt: test.rtts[2]}}
+		c, a, b, other := clientOnLeastPreferredNode(t)
+		reports := []surveyReport{{addr: a, rtt: test.rtts[0]}, {addr: b, rtt: test.rtts[1]}, {addr: other, rtt: test.rtts[2]}}
 		if test.stale {
 			reports[1].age = time.Minute
 		}
@@ -267,7 +267,7 @@ func TestBalance(t *testing.T) {
 func TestPreferencesDiffer(t *testing.T) {
 	count := map[string]int{}
 	for range 900 {
-		_, _, preferred, _ := following(t)
+		_, _, preferred, _ := clientOnLeastPreferredNode(t)
 		count[preferred]++
 	}
 	for _, addr := range threeNodes {
@@ -290,43 +290,43 @@ func TestRecovered(t *testing.T) {
 		{"a stranger", []string{"n1"}, []string{"n2"}, false},
 		{"other names", []string{"n1", "n2", "n3"}, []string{"m1", "m2"}, true},
 	} {
-		c, _, _, _ := following(t)
+		c, _, _, _ := clientOnLeastPreferredNode(t)
 		c.core.Step(c.clockNow(), replication.SetVoters{Voters: replication.Voters{Number: 9, Hash: 9, Names: test.before}})
 		for i, name := range test.earlier {
 			c.failover.outdated[threeNodes[i]] = outdatedNode{name: name}
 		}
-		if got := c.recovered(len(threeNodes)); got != test.want {
+		if got := c.clusterRecovered(len(threeNodes)); got != test.want {
 			t.Errorf("%s: %t", test.name, got)
 		}
 	}
 }
 
-// logbook keeps the lines of a log.
-type logbook struct {
+// logBuffer keeps the lines of a log.
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *logbook) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(b)
 }
 
-func (l *logbook) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
 }
 
-func (l *logbook) logger() hclog.Logger  { return hclog.New(&hclog.LoggerOptions{Output: l}) }
-func (l *logbook) count(text string) int { return strings.Count(l.String(), text) }
+func (l *logBuffer) logger() hclog.Logger  { return hclog.New(&hclog.LoggerOptions{Output: l}) }
+func (l *logBuffer) count(text string) int { return strings.Count(l.String(), text) }
 
 // A client that knows a later list of voters follows a recovered cluster, and keeps what the cluster has lost.
 func TestFollowsRecoveredCluster(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	var log logbook
+	var log logBuffer
 	var away atomic.Bool
 	n := &network{to: s.addr}
 	after := &network{to: newServer(t, "127.0.0.1:0").addr}
@@ -336,7 +336,7 @@ func TestFollowsRecoveredCluster(t *testing.T) {
 		}
 		return n.dial(ctx, network, addr)
 	}
-	c := open(t, Config{Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: log.logger()})
+	c := openReady(t, Config{Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: log.logger()})
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "lost"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
@@ -346,28 +346,28 @@ func TestFollowsRecoveredCluster(t *testing.T) {
 	later := replication.Voters{Number: 1 << 40, Hash: 99, Names: []string{"n1", "n2", "n3"}}
 	_ = c.step(replication.SetVoters{Voters: later})
 	c.mu.Unlock()
-	until(t, c, "follows again", func() bool {
-		return log.count("begun again") == 1 && c.Check(claims(t, "good")).Status == revocation.Active
+	waitFor(t, c, "follows again", func() bool {
+		return log.count("begun again") == 1 && c.Check(aliceClaims(t, "good")).Status == revocation.Active
 	})
-	want(t, c, "lost", revocation.Revoked)
+	wantStatus(t, c, "lost", revocation.Revoked)
 }
 
 // The log has one line when checks become Unknown, and one when they recover.
 func TestUnknownIsLogged(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	var log logbook
-	clk := &moved{Clock: clock.System()}
-	c := open(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: log.logger(), clock: clk})
+	var log logBuffer
+	clk := &shiftedWallClock{Clock: clock.System()}
+	c := openReady(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: log.logger(), clock: clk})
 	s.stop()
-	until(t, c, "no session", func() bool { return c.Status().Node == "" })
+	waitFor(t, c, "no session", func() bool { return c.Status().Node == "" })
 	c.logStatus()
-	clk.by.Store(int64(time.Minute))
+	clk.offset.Store(int64(time.Minute))
 	const unknown, again = "checks are answered Unknown", "real answers again"
-	until(t, c, "logged", func() bool { return log.count(unknown) > 0 })
+	waitFor(t, c, "logged", func() bool { return log.count(unknown) > 0 })
 	c.logStatus()
 	newServer(t, s.addr)
-	until(t, c, "recovered", func() bool { return log.count(again) > 0 })
+	waitFor(t, c, "recovered", func() bool { return log.count(again) > 0 })
 	c.logStatus()
 	if log.count(unknown) != 1 || log.count(again) != 1 || log.count(fmt.Sprint("no node can be reached: ", s.addr)) != 1 {
 		t.Error(&log)

@@ -24,28 +24,28 @@ import (
 const (
 	// The client fetches a new filter when the records received since the last one exceed refreshAbove plus
 	// 1/refreshShare of the records in the filter. It keeps a filter for at least refreshEvery.
-	refreshAbove = 1 << 16
-	refreshShare = 16
-	refreshEvery = 30 * time.Second
-	// refreshLatest is the number of refreshEvery intervals after which a filter is replaced in any case. The node that
+	refreshThreshold = 1 << 16
+	refreshDivisor   = 16
+	refreshInterval  = 30 * time.Second
+	// maxRefreshIntervals is the number of refreshEvery intervals after which a filter is replaced in any case. The node that
 	// built the filter may have lacked records, and anti-entropy cannot repair a filter.
-	refreshLatest = 100
+	maxRefreshIntervals = 100
 
-	recentShards  = 64      // shards of the table of recent records; each takes a kilobyte
-	maxFilter     = 4 << 30 // bytes
-	filterTimeout = 2 * time.Minute
+	recentShards   = 64      // shards of the table of recent records; each takes a kilobyte
+	maxFilterBytes = 4 << 30 // bytes
+	filterTimeout  = 2 * time.Minute
 
-	answerTTL     = 5 * time.Second // how long a node's answer is cached, unless half of MaxStaleness is shorter
-	maxAnswers    = 1 << 14
-	maxAsking     = 64 // concurrent lookups
-	maxFlights    = 1 << 10
-	lookupBackoff = 500 * time.Millisecond // pause after a lookup that no node answered
-	// askRounds limits the lookups of one check. One answer can require another lookup: if it is a cutoff (which
+	answerTTL            = 5 * time.Second // how long a node's answer is cached, unless half of MaxStaleness is shorter
+	maxAnswers           = 1 << 14
+	maxConcurrentLookups = 64 // concurrent lookups
+	maxFlights           = 1 << 10
+	lookupBackoff        = 500 * time.Millisecond // pause after a lookup that no node answered
+	// maxLookupRounds limits the lookups of one check. One answer can require another lookup: if it is a cutoff (which
 	// revokes tokens issued before a time), the check must also look for an exemption of this token.
-	askRounds = 3
-	// lookupSize is the largest number of fingerprints in one lookup. A check needs few, because the filter excludes
+	maxLookupRounds = 3
+	// maxLookupSize is the largest number of fingerprints in one lookup. A check needs few, because the filter excludes
 	// most.
-	lookupSize = 256
+	maxLookupSize = 256
 )
 
 // replicaData is the data that a check reads: a table, and in Filter mode the filter for the older records.
@@ -115,9 +115,9 @@ func (p *filterState) invalidate(records []replication.Record) {
 	}
 }
 
-// query collects the fingerprints that one check has to look up on a node, and their answers. It implements
+// filterQuery collects the fingerprints that one check has to look up on a node, and their answers. It implements
 // [revocation.Rest].
-type query struct {
+type filterQuery struct {
 	filtered    *filterState
 	notBefore   time.Duration // cached answers older than this are ignored
 	known       map[revocation.Fingerprint]answer
@@ -126,7 +126,7 @@ type query struct {
 	after       []string      // consistency tokens that the answering node must satisfy
 }
 
-func (q *query) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
+func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
 	if !q.filtered.filter.Has(f.Hi, f.Lo) {
 		return revocation.Record{}, revocation.Absent
 	}
@@ -140,23 +140,23 @@ func (q *query) Held(f revocation.Fingerprint) (revocation.Record, revocation.Ho
 			q.missing = append(q.missing, f)
 			return revocation.Record{}, revocation.Doubtful
 		}
-		q.know(f, a)
+		q.addAnswer(f, a)
 	}
 	return a.record, a.holding
 }
 
-func (q *query) know(f revocation.Fingerprint, a answer) {
+func (q *filterQuery) addAnswer(f revocation.Fingerprint, a answer) {
 	q.known[f] = a
 	q.quorum, q.all = min(q.quorum, a.quorum), min(q.all, a.all)
 }
 
-// ask completes a check that hit the filter, from cached answers or by asking a node. asOf is the time, on
+// askNode completes a check that hit the filter, from cached answers or by asking a node. asOf is the time, on
 // Client.elapsed, as of which the answering nodes had caught up.
-func (c *Client) ask(
+func (c *Client) askNode(
 	h *replicaData, claims *revocation.Claims, all bool, limit time.Duration, after *[]string,
 ) (v revocation.Verdict, asOf time.Duration) {
 	c.filterHits.Add(1)
-	q := &query{
+	q := &filterQuery{
 		filtered: h.filtered, notBefore: c.elapsed.Mono() - min(answerTTL, limit/2),
 		known:  make(map[revocation.Fingerprint]answer),
 		quorum: math.MaxInt64, all: math.MaxInt64,
@@ -164,13 +164,13 @@ func (c *Client) ask(
 	if after != nil { // cached answers may predate the writes that the consistency tokens name
 		q.after, q.notBefore = *after, math.MaxInt64
 	}
-	for range askRounds {
+	for range maxLookupRounds {
 		q.missing = q.missing[:0]
 		v = h.table.CheckWith(claims, c.now.Load(), q)
 		if v.Cause != revocation.CauseUnanswered || len(q.missing) == 0 {
 			break
 		}
-		if !c.resolve(q) {
+		if !c.lookUpMissing(q) {
 			break
 		}
 	}
@@ -180,10 +180,10 @@ func (c *Client) ask(
 	return v, q.quorum
 }
 
-// resolve looks up the missing fingerprints on a node. If another check is already looking one of them up, resolve
+// lookUpMissing looks up the missing fingerprints on a node. If another check is already looking one of them up, resolve
 // waits for that answer. It reports whether it got all answers.
-func (c *Client) resolve(q *query) bool {
-	if c.cfg.clock.Mono() < time.Duration(c.askAfter.Load()) {
+func (c *Client) lookUpMissing(q *filterQuery) bool {
+	if c.cfg.clock.Mono() < time.Duration(c.noLookupBefore.Load()) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.AskTimeout)
@@ -191,7 +191,7 @@ func (c *Client) resolve(q *query) bool {
 	if len(q.after) > 0 {
 		answers, err := c.lookup(ctx, q.missing, q.after)
 		for f, a := range answers {
-			q.know(f, a)
+			q.addAnswer(f, a)
 		}
 		return err == nil
 	}
@@ -204,12 +204,12 @@ func (c *Client) resolve(q *query) bool {
 			continue
 		}
 		if a, ok := p.answers[f]; ok && a.asked >= q.notBefore { // another check has cached the answer meanwhile
-			q.know(f, a)
+			q.addAnswer(f, a)
 			continue
 		}
 		flights[f] = p.flights[f]
 		if flights[f] == nil {
-			if len(p.flights) >= maxFlights || len(mine) == lookupSize {
+			if len(p.flights) >= maxFlights || len(mine) == maxLookupSize {
 				p.mu.Unlock()
 				c.finishFlights(p, mine, nil)
 				return false
@@ -224,7 +224,7 @@ func (c *Client) resolve(q *query) bool {
 		answers, err := c.lookup(ctx, mine, nil)
 		if err != nil {
 			c.log.Debug("no node answers the lookups that the Bloom filter cannot decide", "error", err)
-			c.askAfter.Store(int64(c.cfg.clock.Mono() + lookupBackoff))
+			c.noLookupBefore.Store(int64(c.cfg.clock.Mono() + lookupBackoff))
 		}
 		c.finishFlights(p, mine, answers)
 	}
@@ -237,7 +237,7 @@ func (c *Client) resolve(q *query) bool {
 		if !fl.ok {
 			return false
 		}
-		q.know(f, fl.answer)
+		q.addAnswer(f, fl.answer)
 	}
 	return true
 }
@@ -269,20 +269,20 @@ func (c *Client) finishFlights(
 // lack the writes named by the consistency tokens in after.
 func (c *Client) lookup(ctx context.Context, list []revocation.Fingerprint, after []string) (map[revocation.Fingerprint]answer, error) {
 	select {
-	case c.asking <- struct{}{}:
-		defer func() { <-c.asking }()
+	case c.lookupSlots <- struct{}{}:
+		defer func() { <-c.lookupSlots }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	req := &revokdv1.LookupRequest{KeyId: uint64(c.ring), After: after}
+	req := &revokdv1.LookupRequest{KeyId: uint64(c.ringID), After: after}
 	for _, f := range list {
 		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
 	}
-	o := callNodes(ctx, c, reading, func(
+	o := callNodes(ctx, c, readRetries, func(
 		ctx context.Context, addr string, _ func(),
 	) (map[revocation.Fingerprint]answer, error) {
 		sent := c.elapsed.Mono()
-		c.asks.Add(1)
+		c.lookups.Add(1)
 		res, err := c.replication(addr).Lookup(ctx, connect.NewRequest(req))
 		if err != nil {
 			return nil, err
@@ -326,9 +326,9 @@ var errBehind = errors.New("the node is behind")
 // the node grants if it can. 0 accepts any age.
 func (c *Client) fetchFilter(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
 	var errs error
-	for _, addr := range c.addresses(ctx) {
-		f, err := c.fetchFrom(ctx, addr, maxAge)
-		if err == nil && f.KeyID != uint64(c.ring) {
+	for _, addr := range c.resolveAddresses(ctx) {
+		f, err := c.fetchFilterFrom(ctx, addr, maxAge)
+		if err == nil && f.KeyID != uint64(c.ringID) {
 			return nil, ErrKeyChanged
 		}
 		if err == nil {
@@ -339,7 +339,7 @@ func (c *Client) fetchFilter(ctx context.Context, maxAge time.Duration) (*view.F
 	return nil, fmt.Errorf("%w: %w", ErrUnavailable, errs)
 }
 
-func (c *Client) fetchFrom(ctx context.Context, addr string, maxAge time.Duration) (*view.Filtered, error) {
+func (c *Client) fetchFilterFrom(ctx context.Context, addr string, maxAge time.Duration) (*view.Filtered, error) {
 	ctx, cancel := context.WithTimeout(ctx, filterTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(addr)+"/filter?max_age="+maxAge.String(), nil)
@@ -355,7 +355,7 @@ func (c *Client) fetchFrom(ctx context.Context, addr string, maxAge time.Duratio
 		_, _ = io.CopyN(io.Discard, res.Body, 4<<10)
 		return nil, fmt.Errorf("%w: %s", ErrUnavailable, res.Status)
 	}
-	return view.ReadFiltered(res.Body, maxFilter)
+	return view.ReadFiltered(res.Body, maxFilterBytes)
 }
 
 // newFilterData pairs a new filter with an empty table for recent records. The table is small, so it is on the Go heap,
@@ -390,7 +390,7 @@ func (c *Client) newFilterData(f *view.Filtered) (*replicaData, error) {
 
 // refreshFilter replaces the filter whenever it is old or many records have arrived since it was built, until ctx ends.
 func (c *Client) refreshFilter(ctx context.Context) {
-	every, above := c.cfg.refreshEvery, c.cfg.refreshAbove
+	every, above := c.cfg.refreshInterval, c.cfg.refreshThreshold
 	maxAge := time.Duration(0)
 	for waited := 1; ; waited++ {
 		pause := every + time.Duration(random()%uint64(every/4+1))
@@ -401,7 +401,7 @@ func (c *Client) refreshFilter(ctx context.Context) {
 		}
 		h := c.data.Load()
 		records, _ := h.table.Size()
-		if uint64(records) <= uint64(above)+h.filtered.filter.Meta().Count/refreshShare && waited < refreshLatest {
+		if uint64(records) <= uint64(above)+h.filtered.filter.Meta().Count/refreshDivisor && waited < maxRefreshIntervals {
 			continue
 		}
 		waited = 0
@@ -473,14 +473,14 @@ func (c *Client) replaceFilter(f *view.Filtered) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err = errors.Join(err, c.store.failed)
-	c.store.next, c.store.failed = nil, nil
+	err = errors.Join(err, c.store.nextErr)
+	c.store.next, c.store.nextErr = nil, nil
 	if err != nil {
 		return err
 	}
 	c.store.Store = view.Store{Table: next.table}
 	c.data.Store(next)
-	c.filters.Add(1)
+	c.filterRefreshes.Add(1)
 	return nil
 }
 
@@ -488,15 +488,15 @@ func (c *Client) replaceFilter(f *view.Filtered) error {
 // too.
 type store struct {
 	view.Store
-	next   *view.Store
-	failed error // the first error from a write to next
+	next    *view.Store
+	nextErr error // the first error from a write to next
 }
 
 // Merge merges a record into both tables.
 func (s *store) Merge(rec *replication.Record, d replication.Dot, now replication.Now, direct bool) (replication.Merged, error) {
 	if s.next != nil {
-		if _, err := s.next.Merge(rec, d, now, direct); err != nil && s.failed == nil {
-			s.failed = err
+		if _, err := s.next.Merge(rec, d, now, direct); err != nil && s.nextErr == nil {
+			s.nextErr = err
 		}
 	}
 	return s.Store.Merge(rec, d, now, direct)
@@ -505,8 +505,8 @@ func (s *store) Merge(rec *replication.Record, d replication.Dot, now replicatio
 // Define registers a shape (the set of claim names that a revocation matches) in both tables.
 func (s *store) Define(definition []byte, now replication.Now) error {
 	if s.next != nil {
-		if err := s.next.Define(definition, now); err != nil && s.failed == nil {
-			s.failed = err
+		if err := s.next.Define(definition, now); err != nil && s.nextErr == nil {
+			s.nextErr = err
 		}
 	}
 	return s.Store.Define(definition, now)

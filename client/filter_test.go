@@ -42,7 +42,7 @@ func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string)
 	return after
 }
 
-func match(t testing.TB, text string) revocation.Match {
+func parseMatch(t testing.TB, text string) revocation.Match {
 	t.Helper()
 	m, err := revocation.ParseMatch(text)
 	if err != nil {
@@ -51,10 +51,10 @@ func match(t testing.TB, text string) revocation.Match {
 	return m
 }
 
-func logouts(t testing.TB, from, n int) []revocation.Request {
+func denyOldTokens(t testing.TB, from, n int) []revocation.Request {
 	list := make([]revocation.Request, n)
 	for i := range list {
-		list[i] = revocation.Request{Match: match(t, fmt.Sprintf("iss=i,jti=old%d", from+i)), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
+		list[i] = revocation.Request{Match: parseMatch(t, fmt.Sprintf("iss=i,jti=old%d", from+i)), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	}
 	return list
 }
@@ -80,24 +80,24 @@ func waitCaughtUp(t testing.TB, c *Client, s *server) {
 // What was there before the filter is asked about; what came later is known; what was never revoked is rarely asked about.
 func TestFilter(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, logouts(t, 0, 3000)...)
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+	s.revoke(t, denyOldTokens(t, 0, 3000)...)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 	st := c.Status().Filter
 	if st.Filtered != 3000 || st.Recent != 0 {
 		t.Fatalf("%+v", st)
 	}
-	want(t, c, "old1", revocation.Revoked)
+	wantStatus(t, c, "old1", revocation.Revoked)
 	st = c.Status().Filter
 	if st.Asks != 1 {
 		t.Errorf("%d calls for a token that the filter has", st.Asks)
 	}
-	want(t, c, "old1", revocation.Revoked)
+	wantStatus(t, c, "old1", revocation.Revoked)
 	st = c.Status().Filter
 	if st.Asks != 1 || st.Doubts != 2 {
 		t.Errorf("the answer was not kept: %+v", st)
 	}
 	for i := range 2000 {
-		want(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
+		wantStatus(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
 	}
 	st = c.Status().Filter
 	if st.Asks > 20 {
@@ -107,17 +107,17 @@ func TestFilter(t *testing.T) {
 		t.Fatalf("Revoke: %v", err)
 	}
 	before := c.Status().Filter.Asks
-	want(t, c, "new", revocation.Revoked)
+	wantStatus(t, c, "new", revocation.Revoked)
 	st = c.Status().Filter
 	if st.Asks != before || st.Recent != 1 {
 		t.Errorf("a record that came by the stream was asked about: %+v", st)
 	}
-	if n := testing.AllocsPerRun(100, func() { c.Check(valid) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { c.Check(validClaims) }); n != 0 {
 		t.Errorf("a check makes %v allocations", n)
 	}
 }
 
-var valid = func() *revocation.Claims {
+var validClaims = func() *revocation.Claims {
 	c := new(revocation.Claims)
 	_ = c.Set("iss", revocation.String("i"))
 	_ = c.Set("sub", revocation.String("alice"))
@@ -131,20 +131,20 @@ var valid = func() *revocation.Claims {
 func TestFilterAnswerDies(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	user := match(t, "iss=i,sub=alice")
+	user := parseMatch(t, "iss=i,sub=alice")
 	expires := time.Now().Add(time.Hour).UnixMilli()
 	s.revoke(t, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: expires})
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
-	want(t, c, "t", revocation.Revoked)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+	wantStatus(t, c, "t", revocation.Revoked)
 	for range 5 {
 		if _, err := c.Unblock(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
 			t.Fatalf("Unblock: %v", err)
 		}
-		want(t, c, "t", revocation.Active)
+		wantStatus(t, c, "t", revocation.Active)
 		if _, err := c.Block(t.Context(), Match{"iss": "i", "sub": "alice"}, ExpiresAt(time.Now().Add(time.Hour))); err != nil {
 			t.Fatalf("Block: %v", err)
 		}
-		want(t, c, "t", revocation.Revoked)
+		wantStatus(t, c, "t", revocation.Revoked)
 	}
 }
 
@@ -153,17 +153,17 @@ func TestFilterNodeSilent(t *testing.T) {
 	t.Parallel()
 	var deaf atomic.Bool
 	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, logouts(t, 0, 100)...)
+	s.revoke(t, denyOldTokens(t, 0, 100)...)
 	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
-		func(next http.RoundTripper) http.RoundTripper { return deafTo{next, &deaf} })
+		func(next http.RoundTripper) http.RoundTripper { return lookupBlackhole{next, &deaf} })
 	deaf.Store(true)
-	if v := c.Check(claims(t, "old1")); v.Cause != revocation.CauseUnanswered || v.Status != revocation.Unknown {
+	if v := c.Check(aliceClaims(t, "old1")); v.Cause != revocation.CauseUnanswered || v.Status != revocation.Unknown {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
 	}
-	want(t, c, "valid", revocation.Active)
+	wantStatus(t, c, "valid", revocation.Active)
 	deaf.Store(false)
 	deadline := time.Now().Add(10 * time.Second)
-	for c.Check(claims(t, "old1")).Status != revocation.Revoked {
+	for c.Check(aliceClaims(t, "old1")).Status != revocation.Revoked {
 		if time.Now().After(deadline) {
 			t.Fatal("never asked again")
 		}
@@ -171,21 +171,21 @@ func TestFilterNodeSilent(t *testing.T) {
 	}
 }
 
-// deafTo fails lookups.
-type deafTo struct {
+// lookupBlackhole fails lookups.
+type lookupBlackhole struct {
 	http.RoundTripper
-	deaf *atomic.Bool
+	enabled *atomic.Bool
 }
 
-func (d deafTo) RoundTrip(r *http.Request) (*http.Response, error) {
-	if d.deaf.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
+func (d lookupBlackhole) RoundTrip(r *http.Request) (*http.Response, error) {
+	if d.enabled.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
 	}
 	return d.RoundTripper.RoundTrip(r)
 }
 
-func (d deafTo) CloseIdleConnections() {
+func (d lookupBlackhole) CloseIdleConnections() {
 	d.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
 }
 
@@ -199,31 +199,31 @@ func TestFilterLikeFull(t *testing.T) {
 		name := func(claim string) string { return fmt.Sprintf("iss=i,%s=%d", claim, random.IntN(30)) }
 		switch random.IntN(6) {
 		case 0:
-			return revocation.Request{Match: match(t, name("jti")), ExpiresAt: expires}
+			return revocation.Request{Match: parseMatch(t, name("jti")), ExpiresAt: expires}
 		case 1:
-			return revocation.Request{Match: match(t, name("sub")), IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000)}
+			return revocation.Request{Match: parseMatch(t, name("sub")), IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000)}
 		case 2:
-			return revocation.Request{Action: revocation.Block, Match: match(t, name("sub")), ExpiresAt: expires}
+			return revocation.Request{Action: revocation.Block, Match: parseMatch(t, name("sub")), ExpiresAt: expires}
 		case 3:
-			return revocation.Request{Action: revocation.Unblock, Match: match(t, name("sub"))}
+			return revocation.Request{Action: revocation.Unblock, Match: parseMatch(t, name("sub"))}
 		case 4:
-			return revocation.Request{Match: match(t, name("sub")), Keep: []revocation.Match{match(t, name("jti"))}}
+			return revocation.Request{Match: parseMatch(t, name("sub")), Keep: []revocation.Match{parseMatch(t, name("jti"))}}
 		}
-		return revocation.Request{Match: match(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)}}
+		return revocation.Request{Match: parseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)}}
 	}
 	for range 60 {
 		s.revoke(t, draw())
 	}
-	full := open(t, Config{Addrs: []string{s.addr}})
-	part := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshEvery: time.Hour})
+	full := openReady(t, Config{Addrs: []string{s.addr}})
+	part := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour})
 	counts := map[revocation.Status]int{}
 	for round := range 40 {
 		for range 1 + random.IntN(4) {
 			s.revoke(t, draw())
 		}
 		if round%5 == 4 {
-			f, err := part.fetchFrom(t.Context(), s.addr, time.Nanosecond)
-			for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; f, err = part.fetchFrom(t.Context(), s.addr, time.Nanosecond) {
+			f, err := part.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
+			for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; f, err = part.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond) {
 				time.Sleep(time.Millisecond) // a node gives out its last filter for ten times as long as making it took
 			}
 			if err != nil {
@@ -261,21 +261,21 @@ func TestFilterLikeFull(t *testing.T) {
 func TestFilterRefresh(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, logouts(t, 0, 500)...)
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshEvery: 20 * time.Millisecond, refreshAbove: 100})
+	s.revoke(t, denyOldTokens(t, 0, 500)...)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: 20 * time.Millisecond, refreshThreshold: 100})
 	deadline := time.Now().Add(30 * time.Second)
 	n := 500
 	for c.Status().Filter.Refreshed < 2 {
 		if time.Now().After(deadline) {
 			t.Fatalf("%+v", c.Status().Filter)
 		}
-		s.revoke(t, logouts(t, n, 50)...)
+		s.revoke(t, denyOldTokens(t, n, 50)...)
 		n += 50
 		time.Sleep(50 * time.Millisecond) // not faster than filters can follow
 	}
 	waitCaughtUp(t, c, s)
 	for i := range n {
-		want(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
+		wantStatus(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
 	}
 }
 
@@ -283,12 +283,12 @@ func TestFilterRefresh(t *testing.T) {
 func TestFilterCoalesces(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, logouts(t, 0, 10)...)
+	s.revoke(t, denyOldTokens(t, 0, 10)...)
 	var gate atomic.Bool
 	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
-		func(next http.RoundTripper) http.RoundTripper { return slowTo{next, &gate} })
+		func(next http.RoundTripper) http.RoundTripper { return lookupGate{next, &gate} })
 	gate.Store(true)
-	token := claims(t, "old1")
+	token := aliceClaims(t, "old1")
 	var wg sync.WaitGroup
 	for range 20 {
 		wg.Go(func() {
@@ -303,11 +303,11 @@ func TestFilterCoalesces(t *testing.T) {
 	gate.Store(false)
 	wg.Wait()
 	// One that found no answer, just before the one of somebody else came.
-	late := &query{filtered: c.data.Load().filtered, known: map[revocation.Fingerprint]answer{}}
+	late := &filterQuery{filtered: c.data.Load().filtered, known: map[revocation.Fingerprint]answer{}}
 	for f := range late.filtered.answers {
 		late.missing = append(late.missing, f)
 	}
-	if len(late.missing) != 1 || !c.resolve(late) || len(late.known) != 1 {
+	if len(late.missing) != 1 || !c.lookUpMissing(late) || len(late.known) != 1 {
 		t.Errorf("%d missing, %d known", len(late.missing), len(late.known))
 	}
 	if st := c.Status().Filter; st.Asks != 1 {
@@ -315,20 +315,20 @@ func TestFilterCoalesces(t *testing.T) {
 	}
 }
 
-// slowTo holds lookups back.
-type slowTo struct {
+// lookupGate holds lookups back.
+type lookupGate struct {
 	http.RoundTripper
 	closed *atomic.Bool
 }
 
-func (d slowTo) RoundTrip(r *http.Request) (*http.Response, error) {
+func (d lookupGate) RoundTrip(r *http.Request) (*http.Response, error) {
 	for d.closed.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
 		time.Sleep(time.Millisecond) // between looks at the gate
 	}
 	return d.RoundTripper.RoundTrip(r)
 }
 
-func (d slowTo) CloseIdleConnections() {
+func (d lookupGate) CloseIdleConnections() {
 	d.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
 }
 
@@ -337,11 +337,11 @@ func (d slowTo) CloseIdleConnections() {
 func TestFilterAnswerAge(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, logouts(t, 0, 10)...)
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
-	token := claims(t, "old1")
+	s.revoke(t, denyOldTokens(t, 0, 10)...)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+	token := aliceClaims(t, "old1")
 	h := c.data.Load()
-	q := &query{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
+	q := &filterQuery{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
 	h.table.CheckWith(token, c.now.Load(), q)
 	if len(q.missing) != 1 {
 		t.Fatalf("%d fingerprints are in doubt", len(q.missing))
@@ -373,7 +373,7 @@ func TestFilterAnswerAge(t *testing.T) {
 func TestFilterKeepsPolicy(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter})
+	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter})
 	waitCaughtUp(t, c, s)
 	f, err := c.fetchFilter(t.Context(), 0)
 	if err != nil {
@@ -401,9 +401,9 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 		"a stale node lacks the records": func(c *Client, s *server) {
 			s.stop()
 			h := c.data.Load()
-			q := &query{filtered: h.filtered}
-			h.table.CheckWith(session(t, "ann", "old1"), c.now.Load(), q)
-			h.table.CheckWith(session(t, "bob", "new"), c.now.Load(), q)
+			q := &filterQuery{filtered: h.filtered}
+			h.table.CheckWith(userClaims(t, "ann", "old1"), c.now.Load(), q)
+			h.table.CheckWith(userClaims(t, "bob", "new"), c.now.Load(), q)
 			h.filtered.mu.Lock()
 			defer h.filtered.mu.Unlock()
 			for _, f := range q.missing {
@@ -417,15 +417,15 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 				t.Parallel()
 				s := newServer(t, "127.0.0.1:0")
 				cutoff := time.Now().Add(-time.Minute).UnixMilli()
-				s.revoke(t, append(logouts(t, 0, 100),
-					revocation.Request{Match: match(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
-				later := session(t, "bob", "new")
+				s.revoke(t, append(denyOldTokens(t, 0, 100),
+					revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
+				later := userClaims(t, "bob", "new")
 				if v := s.node.Check(later); v.Status != revocation.Active {
 					t.Fatalf("the later login is %s at the node", v.Status)
 				}
-				c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
+				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
 				fault(c, s)
-				for _, matched := range []*revocation.Claims{session(t, "ann", "old1"), later} {
+				for _, matched := range []*revocation.Claims{userClaims(t, "ann", "old1"), later} {
 					for api, err := range map[string]error{
 						"Allow":        c.Allow(matched),
 						"AllowContext": c.AllowContext(t.Context(), matched),
@@ -437,7 +437,7 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 						}
 					}
 				}
-				if err := c.Allow(session(t, "ann", "valid")); err != nil && policy == Allow() {
+				if err := c.Allow(userClaims(t, "ann", "valid")); err != nil && policy == Allow() {
 					t.Errorf("a token that the filter excludes: %v", err)
 				}
 			})

@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// openOnly opens a client, and does not wait until it is ready. beforeSession may delay or fail each session.
-func openOnly(t *testing.T, cfg Config, beforeSession func(context.Context) error) *Client {
+// openWithoutWaiting opens a client, and does not wait until it is ready. beforeSession may delay or fail each session.
+func openWithoutWaiting(t *testing.T, cfg Config, beforeSession func(context.Context) error) *Client {
 	t.Helper()
 	var hooks clientapi.Hooks
 	if beforeSession != nil {
@@ -42,7 +42,7 @@ func (g sessionGate) RoundTrip(r *http.Request) (*http.Response, error) {
 	return g.RoundTripper.RoundTrip(r)
 }
 
-func hang(ctx context.Context) error {
+func hangUntilCancelled(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -51,7 +51,7 @@ func hang(ctx context.Context) error {
 func TestFirstCheckIsAnswered(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	after := WithAfter(t.Context(), s.revoke(t, logouts(t, 0, 1)...))
+	after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 1)...))
 	type claimSet = *revocation.Claims
 	calls := map[string]func(*Client, claimSet) error{
 		"Allow":        (*Client).Allow,
@@ -66,11 +66,11 @@ func TestFirstCheckIsAnswered(t *testing.T) {
 		cfg.Addrs, cfg.Store.Heap, cfg.Store.Shards = []string{s.addr}, true, 1
 		cfg.firstSyncWait = time.Minute // the speed of the machine must not matter
 		for range 20 {
-			c := openOnly(t, cfg, nil)
+			c := openWithoutWaiting(t, cfg, nil)
 			var checks sync.WaitGroup
 			for call, allow := range calls {
 				for id, want := range map[string]error{"good": nil, "old0": ErrRevoked} {
-					token := claims(t, id)
+					token := aliceClaims(t, id)
 					checks.Go(func() {
 						if err := allow(c, token); !errors.Is(err, want) {
 							t.Errorf("%s: %s(%s) = %v, want %v", name, call, id, err, want)
@@ -92,7 +92,7 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 		t.Fatalf("validate: %v", err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c, token := newClient(cfg), claims(t, "good")
+		c, token := newClient(cfg), aliceClaims(t, "good")
 		if err := c.initPlaceholder(); err != nil {
 			t.Fatalf("initPlaceholder: %v", err)
 		}
@@ -129,20 +129,20 @@ func TestNoWaitWithoutASession(t *testing.T) {
 		}
 	}
 
-	c := openOnly(t, cfg, func(context.Context) error { return errors.New("connection refused") })
-	until(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
+	c := openWithoutWaiting(t, cfg, func(context.Context) error { return errors.New("connection refused") })
+	waitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
 	expectNoWait(c, "after a failed session")
 
-	c = openOnly(t, cfg, hang)
+	c = openWithoutWaiting(t, cfg, hangUntilCancelled)
 	_ = c.Close()
 	expectNoWait(c, "after Close")
 
 	n := &network{to: cfg.Addrs[0]}
 	n.down.Store(cfg.Addrs[0], true)
 	cfg.Dial = n.dial
-	c = openOnly(t, cfg, hang)
+	c = openWithoutWaiting(t, cfg, hangUntilCancelled)
 	expectNoWait(c, "without a node")
 	n.down.Clear()
-	until(t, c, "a node", c.initialized.Load)
+	waitFor(t, c, "a node", c.initialized.Load)
 	expectNoWait(c, "for a node that is found after Open")
 }

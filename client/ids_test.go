@@ -17,8 +17,8 @@ func (accountID) String() string { return "not what a token has" }
 // An id of any integer type revokes the tokens that have it as a number or as a string, and no others.
 func TestIDsOfAnyType(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuer(0))
-	c := open(t, Config{Addrs: []string{s.addr}})
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(0))
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	for _, test := range []struct {
 		value any
 		who   Who
@@ -42,7 +42,7 @@ func TestIDsOfAnyType(t *testing.T) {
 			t.Fatalf("Block: %v", err)
 		}
 		for _, form := range []string{`"sub":%s`, `"sub":%q`, `"sub":"a","team":%s`, `"sub":"a","team":%q`} {
-			if err := c.Allow(tokenWith(t, fmt.Sprintf(form, test.want))); !errors.Is(err, ErrRevoked) {
+			if err := c.Allow(claimsWith(t, fmt.Sprintf(form, test.want))); !errors.Is(err, ErrRevoked) {
 				t.Errorf("%T as %s: %v", test.value, form, err)
 			}
 		}
@@ -50,7 +50,7 @@ func TestIDsOfAnyType(t *testing.T) {
 			t.Errorf("%T in a row: %v", test.value, err)
 		}
 	}
-	if err := c.Allow(tokenWith(t, `"sub":43,"team":43`)); err != nil {
+	if err := c.Allow(claimsWith(t, `"sub":43,"team":43`)); err != nil {
 		t.Errorf("another id: %v", err)
 	}
 	for _, value := range []any{nil, 1.5, []byte("a"), new(1)} {

@@ -15,9 +15,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// delayed is a network that holds back a connection's data from a certain request on, and delivers it later, also if
+// delayingNetwork is a network that holds back a connection's data from a certain request on, and delivers it later, also if
 // the connection has been closed meanwhile. A kernel does that after packet loss, and for a frozen node.
-type delayed struct {
+type delayingNetwork struct {
 	to, marker string // the request contains the marker
 
 	mu   sync.Mutex
@@ -28,10 +28,10 @@ type delayed struct {
 
 type delayedConn struct {
 	net.Conn
-	of *delayed
+	network *delayingNetwork
 }
 
-func (l *delayed) dial(ctx context.Context, network, _ string) (net.Conn, error) {
+func (l *delayingNetwork) dial(ctx context.Context, network, _ string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, network, l.to)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (l *delayed) dial(ctx context.Context, network, _ string) (net.Conn, error)
 }
 
 func (c *delayedConn) Write(b []byte) (int, error) {
-	l := c.of
+	l := c.network
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.held == nil && bytes.Contains(b, []byte(l.marker)) {
@@ -57,9 +57,9 @@ func (c *delayedConn) Write(b []byte) (int, error) {
 }
 
 func (c *delayedConn) Close() error {
-	c.of.mu.Lock()
-	defer c.of.mu.Unlock()
-	if c.of.held == c {
+	c.network.mu.Lock()
+	defer c.network.mu.Unlock()
+	if c.network.held == c {
 		return c.SetReadDeadline(time.Unix(1, 0))
 	}
 	return c.Conn.Close()
@@ -73,14 +73,14 @@ func TestAbandonedLogout(t *testing.T) {
 	defer running.Wait()
 	for skip := range 2 { // the request that asks for the node's time, and the one that has it
 		s, user := newServer(t, "127.0.0.1:0"), fmt.Sprint("late-user-", skip)
-		l := &delayed{to: s.addr, marker: user, skip: skip}
-		c := open(t, Config{Addrs: threeNodes, Dial: l.dial})
+		l := &delayingNetwork{to: s.addr, marker: user, skip: skip}
+		c := openReady(t, Config{Addrs: threeNodes, Dial: l.dial})
 		running.Go(func() {
 			if _, err := c.LogoutUser(t.Context(), Who{Issuer: "i", User: user}); err != nil {
 				t.Errorf("LogoutUser: %v", err)
 				return
 			}
-			login := refreshToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+			login := signToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 
 			l.mu.Lock()
 			defer l.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 
 func TestAllowLogsLateTokens(t *testing.T) {
 	t.Parallel()
-	s, log := newServer(t, "127.0.0.1:0"), new(logbook)
-	c := open(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
+	s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sid": "canary"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}

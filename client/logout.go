@@ -17,7 +17,7 @@ import (
 
 // RefreshToken passes the device's refresh token, a signed JWT, to a logout, which revokes it too.
 // [Client.LogoutOtherDevices] keeps it valid instead. An empty token is ignored.
-func RefreshToken(token string) Option { return func(w *write) { w.refreshToken = token } }
+func RefreshToken(token string) Option { return func(w *writeOptions) { w.refreshToken = token } }
 
 // Logout revokes the session of a signed token, or the token itself if it names no session. The token may have expired.
 //
@@ -31,18 +31,18 @@ func RefreshToken(token string) Option { return func(w *write) { w.refreshToken 
 // live exactly as long as the node's --token-lifetime says. If they live shorter, a logout of the user may return nil,
 // with the note needs_iat in the receipt, although new logins are rejected for the difference.
 func (c *Client) Logout(ctx context.Context, token string, o ...Option) (Receipt, error) {
-	return c.logout(ctx, byToken(token, revokdv1.LogoutScope_LOGOUT_SCOPE_SESSION), o)
+	return c.logout(ctx, tokenLogoutRequest(token, revokdv1.LogoutScope_LOGOUT_SCOPE_SESSION), o)
 }
 
 // LogoutEverywhere revokes all tokens of a signed token's user. It returns as [Client.Logout] does.
 func (c *Client) LogoutEverywhere(ctx context.Context, token string, o ...Option) (Receipt, error) {
-	return c.logout(ctx, byToken(token, revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE), o)
+	return c.logout(ctx, tokenLogoutRequest(token, revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE), o)
 }
 
 // LogoutOtherDevices is [Client.LogoutEverywhere], except for the token's session, or the token itself if it names no
 // session.
 func (c *Client) LogoutOtherDevices(ctx context.Context, token string, o ...Option) (Receipt, error) {
-	return c.logout(ctx, byToken(token, revokdv1.LogoutScope_LOGOUT_SCOPE_OTHER_DEVICES), o)
+	return c.logout(ctx, tokenLogoutRequest(token, revokdv1.LogoutScope_LOGOUT_SCOPE_OTHER_DEVICES), o)
 }
 
 // LogoutUser is [Client.LogoutEverywhere] for a caller without a token, as in a password reset. who.User must be the id
@@ -53,7 +53,7 @@ func (c *Client) LogoutUser(ctx context.Context, who Who, o ...Option) (Receipt,
 	}, o)
 }
 
-func byToken(token string, scope revokdv1.LogoutScope) *revokdv1.LogoutRequest {
+func tokenLogoutRequest(token string, scope revokdv1.LogoutScope) *revokdv1.LogoutRequest {
 	return &revokdv1.LogoutRequest{Target: &revokdv1.LogoutRequest_Token{Token: validUTF8(token)}, Scope: scope}
 }
 
@@ -67,7 +67,7 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	}
 	req.RefreshToken, req.Comment, req.Options = validUTF8(w.refreshToken), w.comment, opts
 	req.Reason = revokdv1.Reason(wire.LogoutReason(w.reason))
-	return w.confirmed(opts, func() (Receipt, error) {
+	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
 			o := callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
 				return c.service(addr).Logout(ctx, connect.NewRequest(req))
@@ -83,7 +83,7 @@ func callLogout[T any](ctx context.Context, c *Client, call func(context.Context
 	wait := c.loginDelay()
 	turn := make(chan struct{}, 1)
 	var overlapped atomic.Bool
-	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (value T, err error) {
+	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (value T, err error) {
 		select {
 		case turn <- struct{}{}:
 			defer func() {

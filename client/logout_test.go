@@ -26,7 +26,7 @@ func TestLogout(t *testing.T) {
 	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
 	s := newServer(t, "127.0.0.1:0")
-	c, ctx := open(t, Config{Addrs: []string{s.addr}}), t.Context()
+	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 	type call func(access, refresh, user string) (Receipt, error)
 	cases := map[string]struct {
 		call
@@ -49,12 +49,12 @@ func TestLogout(t *testing.T) {
 			defer func() { ended <- struct{}{} }()
 			tokens := map[rune]string{}
 			for _, name := range "ARO" {
-				tokens[name] = refreshToken(t, secret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
+				tokens[name] = signToken(t, secret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
 			}
 			if r, err := tt.call(tokens['A'], tokens['R'], user); err != nil || r.Outcome != "revoked" {
 				t.Errorf("%s: %+v, %v", user, r, err)
 			}
-			tokens['N'] = refreshToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+			tokens['N'] = signToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 			for name, raw := range tokens {
 				want := revocation.Active
 				if strings.ContainsRune(tt.revoked, name) {
@@ -69,9 +69,9 @@ func TestLogout(t *testing.T) {
 	for range cases {
 		<-ended
 	}
-	raw := refreshToken(t, secret, jwt.MapClaims{"jti": "partial"})
+	raw := signToken(t, secret, jwt.MapClaims{"jti": "partial"})
 	_, err := c.Logout(ctx, raw, RefreshToken("opaque"))
-	if kindOf(err) != "malformed" || c.Check(claims(t, "partial")).Status != revocation.Revoked {
+	if kindOf(err) != "malformed" || c.Check(aliceClaims(t, "partial")).Status != revocation.Revoked {
 		t.Errorf("an opaque refresh token: %v", err)
 	}
 	if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); kindOf(err) != "missing" {
@@ -103,7 +103,7 @@ func TestLogoutAtEarlierNodeWithCredentials(t *testing.T) {
 		earlier.Config.Protocols.SetUnencryptedHTTP2(true)
 		earlier.Start()
 		defer earlier.Close()
-		c := open(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond})
+		c := openReady(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond})
 		o := callLogout(t.Context(), c, func(ctx context.Context, _ string) (any, error) {
 			api := c.service(earlier.Listener.Addr().String())
 			return api.Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
@@ -117,7 +117,7 @@ func TestLogoutAtEarlierNodeWithCredentials(t *testing.T) {
 func TestLogoutSkipsEarlierNodes(t *testing.T) {
 	t.Parallel()
 	a, b := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{a.addr, b.addr}})
+	c := openReady(t, Config{Addrs: []string{a.addr, b.addr}})
 	for _, earlier := range []int32{1, 1000} {
 		var calls atomic.Int32
 		o := callLogout(t.Context(), c, func(ctx context.Context, addr string) (any, error) {
@@ -141,7 +141,7 @@ func TestLogoutSkipsEarlierNodes(t *testing.T) {
 func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
 	for _, addrs := range [][]string{{"127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:2"}} {
 		synctest.Test(t, func(t *testing.T) {
-			c := unopened(t, Config{})
+			c := unopenedClient(t, Config{})
 			c.cfg.Addrs = addrs
 			if err := c.initPlaceholder(); err != nil {
 				t.Fatalf("initPlaceholder: %v", err)
@@ -150,7 +150,7 @@ func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
 			var sent atomic.Int32
 			o := callLogout(t.Context(), c, func(context.Context, string) (any, error) {
 				sent.Add(1)
-				time.Sleep(writing.hedgeDelay + time.Millisecond) // virtual time, until a hedge waits for its turn
+				time.Sleep(writeRetries.hedgeDelay + time.Millisecond) // virtual time, until a hedge waits for its turn
 				return nil, nil
 			})
 			if o.err != nil || sent.Load() != 1 {

@@ -14,14 +14,14 @@ import (
 // future.
 func TestLoginAfterPause(t *testing.T) {
 	t.Parallel()
-	clk := &moved{Clock: clock.System()}
+	clk := &shiftedWallClock{Clock: clock.System()}
 	policy := revocation.Policy{Default: revocation.Settings{LifetimeWithoutIAT: time.Hour, OneDate: true}}
 	s := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Clock: clk, Policy: policy})
-	c := open(t, Config{Addrs: []string{s.addr}, clock: clk, Freshness: Any})
+	c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk, Freshness: Any})
 	if err := c.Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
-	clk.by.Store(int64(8 * time.Hour))
+	clk.offset.Store(int64(8 * time.Hour))
 	for hours, want := range map[int64]revocation.Status{1: revocation.Active, 2: revocation.Unknown} {
 		login, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"ann","exp":%d}`, clk.Now().Unix()+hours*3600))
 		if err != nil {

@@ -13,14 +13,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// policyEvery is the interval between two fetches of the policy, which replication does not carry. With an outdated
+// policyInterval is the interval between two fetches of the policy, which replication does not carry. With an outdated
 // policy the client might assume shorter token lifetimes, and call a token active after its revocation was evicted.
-const policyEvery = time.Minute
+const policyInterval = time.Minute
 
 // renewPolicy polls the current node for the policy until ctx ends.
 func (c *Client) renewPolicy(ctx context.Context) {
 	for {
-		wait := c.cfg.policyEvery
+		wait := c.cfg.policyInterval
 		if c.members.UsesAlone() { // the call also looks for a cluster
 			wait = min(wait, transport.AloneFor)
 		}
@@ -29,7 +29,7 @@ func (c *Client) renewPolicy(ctx context.Context) {
 			return
 		case <-time.After(wait - time.Duration(random()%uint64(wait/4+1))): // jitter spreads the replicas out
 		}
-		addrs := c.addresses(ctx)
+		addrs := c.resolveAddresses(ctx)
 		if len(addrs) == 0 { // no DNS name resolves
 			continue
 		}
@@ -49,27 +49,27 @@ func (c *Client) renewPolicy(ctx context.Context) {
 
 // readPolicy fetches the policy of a node and puts it in force.
 func (c *Client) readPolicy(ctx context.Context, addr string) error {
-	asked := c.askPolicy()
+	asked := c.nextPolicyRequest()
 	res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
 	if err != nil {
 		return err
 	}
 	var first revocation.Key
 	copy(first[:], res.Msg.GetFingerprintKey())
-	c.takePolicy(asked, first.ID(), res.Msg.GetPolicy())
+	c.applyPolicy(asked, first.ID(), res.Msg.GetPolicy())
 	return nil
 }
 
-// askPolicy numbers a request for the policy, so that a late answer cannot replace a newer one.
-func (c *Client) askPolicy() uint64 {
+// nextPolicyRequest numbers a request for the policy, so that a late answer cannot replace a newer one.
+func (c *Client) nextPolicyRequest() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.policyAsked++
-	return c.policyAsked
+	c.policyRequested++
+	return c.policyRequested
 }
 
-// takePolicy puts the answer to a request in force. ring names the cluster of the node that has sent it.
-func (c *Client) takePolicy(asked uint64, ring revocation.KeyID, text []byte) {
+// applyPolicy puts the answer to a request in force. ring names the cluster of the node that has sent it.
+func (c *Client) applyPolicy(asked uint64, ring revocation.KeyID, text []byte) {
 	policy, err := revocation.ParsePolicy(text)
 	if err != nil { // keep the old policy and the session, so that revocations still arrive
 		c.log.Warn("the node sent a policy that cannot be read", "error", err)
@@ -77,10 +77,10 @@ func (c *Client) takePolicy(asked uint64, ring revocation.KeyID, text []byte) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if asked < c.policyTaken || ring != c.ring {
+	if asked < c.policyAccepted || ring != c.ringID {
 		return
 	}
-	c.policyTaken = asked
+	c.policyAccepted = asked
 	if bytes.Equal(text, c.policy) {
 		return
 	}

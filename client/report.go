@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	sampleEvery   = 100 * time.Millisecond // at most one token of each kind is sampled per interval
-	reportEvery   = time.Minute            // how often a report is resent to update its token counts
-	reportTimeout = time.Second
+	sampleInterval = 100 * time.Millisecond // at most one token of each kind is sampled per interval
+	reportInterval = time.Minute            // how often a report is resent to update its token counts
+	reportTimeout  = time.Second
 )
 
 // reports holds what the client tells the nodes about the tokens it checks, which the nodes never see. A node uses that
@@ -30,8 +30,8 @@ type reports struct {
 	lastReport reportID // the last report delivered to the current node
 
 	// These are only logged.
-	late    view.LateTokens
-	lasting sync.Once // a token is Unknown for a cause that [lasts]
+	late                 view.LateTokens
+	permanentCauseLogged sync.Once // a token is Unknown for a cause that [lasts]
 }
 
 // reportID identifies a delivered report: the replication session at the time, and the version of reports.seen.
@@ -44,8 +44,8 @@ func (c *Client) decide(claims *revocation.Claims, v revocation.Verdict) error {
 		return nil
 	case v.Status == revocation.Revoked && claims != nil:
 		c.reports.late.Note(c.cfg.adviceLog, c.data.Load().table.Policy(), claims, v.Rule, c.now.Load())
-	case lasts(v.Cause.String()):
-		c.reports.lasting.Do(func() {
+	case isPermanentCause(v.Cause.String()):
+		c.reports.permanentCauseLogged.Do(func() {
 			hint := c.data.Load().table.Policy().Hint(claims, v.Cause)
 			c.cfg.adviceLog.Warn("tokens cannot be checked", "cause", v.Cause.String(), "hint", hint)
 		})
@@ -53,9 +53,9 @@ func (c *Client) decide(claims *revocation.Claims, v revocation.Verdict) error {
 	return c.Decide(v)
 }
 
-// report describes the sampled tokens to the node at addr. Unless again is set, it skips a report that the node already
+// sendReport describes the sampled tokens to the node at addr. Unless again is set, it skips a report that the node already
 // has. Errors are only logged: without the report the node merely gives fewer warnings about writes.
-func (c *Client) report(ctx context.Context, addr string, again bool) {
+func (c *Client) sendReport(ctx context.Context, addr string, again bool) {
 	r := &c.reports
 	if c.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
 		r.sampler.Drain(r.seen, c.data.Load().table.Policy(), c.cfg.clock.Now().UnixMilli())
@@ -91,7 +91,7 @@ func (c *Client) report(ctx context.Context, addr string, again bool) {
 
 // runReports reports to the current node until ctx ends, so that the node can warn about other callers' writes too.
 func (c *Client) runReports(ctx context.Context) {
-	due := c.cfg.clock.Mono() + jitter(reportEvery)
+	due := c.cfg.clock.Mono() + jitter(reportInterval)
 	for {
 		select {
 		case <-ctx.Done():
@@ -101,13 +101,13 @@ func (c *Client) runReports(ctx context.Context) {
 		addr, now := "", c.cfg.clock.Mono()
 		c.mu.Lock()
 		// A report needs a second connection. After a failover the node first has to serve all that arrive with it.
-		if c.stream != nil && (c.sessions == 1 || now-c.attempt.began > stableSession) {
+		if c.stream != nil && (c.sessions == 1 || now-c.attempt.began > stableSessionTime) {
 			addr = c.node
 		}
 		c.mu.Unlock()
-		c.report(ctx, addr, now >= due)
+		c.sendReport(ctx, addr, now >= due)
 		if now >= due {
-			due = now + jitter(reportEvery)
+			due = now + jitter(reportInterval)
 		}
 	}
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func oneIssuer(lifetime time.Duration) node.Config {
+func oneIssuerConfig(lifetime time.Duration) node.Config {
 	settings := revocation.Settings{OneDate: true, MaxTokenLifetime: lifetime}
 	return node.Config{Key: testKey, Policy: revocation.Policy{Together: true, Default: settings}}
 }
 
-// tokenWith returns a token that ends in two hours. $NOW stands for the time.
-func tokenWith(t *testing.T, claims string) *revocation.Claims {
+// claimsWith returns a token that ends in two hours. $NOW stands for the time.
+func claimsWith(t *testing.T, claims string) *revocation.Claims {
 	t.Helper()
 	now := time.Now().Unix()
 	claims = strings.ReplaceAll(claims, "$NOW", fmt.Sprint(now))
@@ -61,12 +61,12 @@ func TestFirstCheckInformsTheNode(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour))
-			replica := open(t, Config{Addrs: []string{s.addr}, Mode: c.mode})
+			s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
+			replica := openReady(t, Config{Addrs: []string{s.addr}, Mode: c.mode})
 			if c.batch {
-				replica.CheckBatch(nil, []*revocation.Claims{tokenWith(t, c.claims)})
+				replica.CheckBatch(nil, []*revocation.Claims{claimsWith(t, c.claims)})
 			} else {
-				replica.Check(tokenWith(t, c.claims))
+				replica.Check(claimsWith(t, c.claims))
 			}
 			r, err := replica.RevokeWho(t.Context(), Who{User: "7"})
 			if err != nil {
@@ -81,10 +81,10 @@ func TestFirstCheckInformsTheNode(t *testing.T) {
 
 func TestPossibleMissIsLogged(t *testing.T) {
 	t.Parallel()
-	s, log := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour)), new(strings.Builder)
-	c := open(t, Config{Addrs: []string{s.addr}, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
-	c.Check(tokenWith(t, `"sub":"7","account":7,"iat":$NOW`))
-	c.Check(tokenWith(t, `"account":7,"iat":$NOW`))
+	s, log := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour)), new(strings.Builder)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
+	c.Check(claimsWith(t, `"sub":"7","account":7,"iat":$NOW`))
+	c.Check(claimsWith(t, `"account":7,"iat":$NOW`))
 	r, err := c.RevokeWho(t.Context(), User(7))
 	_ = c.Close() // nothing writes to the log afterwards
 	if err != nil || !slices.Equal(noteKinds(r), []string{"may_miss"}) || !strings.Contains(log.String(), "may_miss") {
@@ -96,12 +96,12 @@ func TestPossibleMissIsLogged(t *testing.T) {
 // settings as soon as it has a session.
 func TestReconnect(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour))
-	c := open(t, Config{Addrs: []string{s.addr}})
-	c.Check(tokenWith(t, `"ID":"7","iat":$NOW`))
-	c.report(t.Context(), s.addr, false)
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
+	c.sendReport(t.Context(), s.addr, false)
 	s.stop()
-	s = newServerWith(t, s.addr, oneIssuer(time.Hour))
+	s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := c.wait(ctx, func() bool { return c.sessions > 1 }); err != nil {
@@ -136,7 +136,7 @@ func (w withoutReport) RoundTrip(r *http.Request) (*http.Response, error) {
 // Writes work with a node that takes no reports, and do not pay for a report that says nothing new.
 func TestReportToEarlierNode(t *testing.T) {
 	t.Parallel()
-	s, cfg, calls := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour)), Config{}, new(atomic.Int32)
+	s, cfg, calls := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour)), Config{}, new(atomic.Int32)
 	cfg.Addrs = []string{s.addr}
 	if err := cfg.validate(); err != nil {
 		t.Fatalf("validate: %v", err)
@@ -148,13 +148,13 @@ func TestReportToEarlierNode(t *testing.T) {
 	}
 	run, stop := context.WithCancel(t.Context())
 	c.stop = stop
-	c.ended.Go(func() { c.tick(run) })
-	c.ended.Go(func() { c.follow(run) })
+	c.goroutines.Go(func() { c.tick(run) })
+	c.goroutines.Go(func() { c.follow(run) })
 	defer c.Close()
 	if err := c.Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
-	c.Check(tokenWith(t, `"ID":"7","iat":$NOW`))
+	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
 	for i := range 3 {
 		if _, err := c.RevokeWho(t.Context(), Who{User: fmt.Sprint(i)}); err != nil {
 			t.Fatalf("RevokeWho: %v", err)
@@ -168,11 +168,11 @@ func TestReportToEarlierNode(t *testing.T) {
 // A sidecar makes up tokens to look ids up. They name no user, which says nothing about real tokens.
 func TestSyntheticClaimsAreNotReported(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour))
-	c := open(t, Config{Addrs: []string{s.addr}})
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	for _, synthetic := range []bool{true, false} {
-		Inside(c).CheckAfter(t.Context(), tokenWith(t, `"jti":"7"`), clientapi.Freshness{Synthetic: synthetic}, nil)
-		c.report(t.Context(), s.addr, false)
+		Inside(c).CheckAfter(t.Context(), claimsWith(t, `"jti":"7"`), clientapi.Freshness{Synthetic: synthetic}, nil)
+		c.sendReport(t.Context(), s.addr, false)
 		if report := s.node.Report().Seen; (report == nil) != synthetic {
 			t.Errorf("synthetic %v: %s", synthetic, report)
 		}

@@ -18,49 +18,49 @@ import (
 )
 
 const (
-	// attempts is how often a write is tried. With more addresses than that, each address is tried once.
-	attempts = 5
-	// startAttempts replaces attempts once a node has said that it is not ready, which is temporary. The default pauses
+	// maxAttempts is how often a write is tried. With more addresses than that, each address is tried once.
+	maxAttempts = 5
+	// maxNotReadyAttempts replaces attempts once a node has said that it is not ready, which is temporary. The default pauses
 	// add up to about ten seconds.
-	startAttempts = 20
-	// doublings caps the exponential backoff, because a caller is waiting.
-	doublings = 3
-	// spareCalls is how often a silent call is hedged if there is only one address. That may be a load balancer, or the
+	maxNotReadyAttempts = 20
+	// maxBackoffDoublings caps the exponential backoff, because a caller is waiting.
+	maxBackoffDoublings = 3
+	// singleAddressHedges is how often a silent call is hedged if there is only one address. That may be a load balancer, or the
 	// connection may be dead, so a new connection takes the place of another node.
-	spareCalls = 2
-	// balancedCalls replaces spareCalls in a cluster. A balancer may pick the same node several times, and a node that
+	singleAddressHedges = 2
+	// balancerHedges replaces spareCalls in a cluster. A balancer may pick the same node several times, and a node that
 	// has lost its peers passes its health check for seconds.
-	balancedCalls = 8
-	// minSpareDelay keeps a short deadline from multiplying the load on a node that is only slow.
-	minSpareDelay = 250 * time.Millisecond
+	balancerHedges = 8
+	// minHedgeDelay keeps a short deadline from multiplying the load on a node that is only slow.
+	minHedgeDelay = 250 * time.Millisecond
 )
 
 // retryPolicy says how a kind of call is retried and hedged across nodes.
 type retryPolicy struct {
 	// hedgeDelay is how long a node may be silent before the next one is called too. A deadline can shorten it.
 	hedgeDelay time.Duration
-	// once gives each node exactly one attempt, whatever errors the others have returned.
-	once bool
-	// long marks a stream, which is too costly to repeat at the same address. The pings of HTTP/2 end it.
-	long bool
-	// judged marks a write. It gets a deadline, and [Client.report] is sent before it, so that the node can warn if it
+	// oneRound gives each node exactly one attempt, whatever errors the others have returned.
+	oneRound bool
+	// isStream marks a stream, which is too costly to repeat at the same address. The pings of HTTP/2 end it.
+	isStream bool
+	// isWrite marks a write. It gets a deadline, and [Client.report] is sent before it, so that the node can warn if it
 	// would match no real token.
-	judged bool
+	isWrite bool
 }
 
 var (
-	writing   = retryPolicy{hedgeDelay: time.Second, judged: true}
-	streaming = retryPolicy{hedgeDelay: 3 * time.Second, long: true, judged: true} // a second stream is costly
-	reading   = retryPolicy{hedgeDelay: time.Second, once: true}
+	writeRetries  = retryPolicy{hedgeDelay: time.Second, isWrite: true}
+	streamRetries = retryPolicy{hedgeDelay: 3 * time.Second, isStream: true, isWrite: true} // a second stream is costly
+	readRetries   = retryPolicy{hedgeDelay: time.Second, oneRound: true}
 )
 
 // outcome is the result of a call to one node.
 type outcome[T any] struct {
-	value T
-	err   error
-	addr  string
-	took  time.Duration
-	call  int // its number among the calls that were begun
+	value      T
+	err        error
+	addr       string
+	took       time.Duration
+	callNumber int // its number among the calls that were begun
 	// hedged reports that another node was called after this one, and may have carried out the call too.
 	hedged bool
 }
@@ -91,7 +91,7 @@ func callNodes[T any](
 	var unconfirmed outcome[T] // from a node that has the write, but too few confirmations
 	next := time.NewTimer(0)
 	defer next.Stop()
-	for ctx.Err() == nil && !t.over() {
+	for ctx.Err() == nil && !t.exhausted() {
 		select {
 		case <-ctx.Done():
 		case <-progress:
@@ -99,19 +99,19 @@ func callNodes[T any](
 				next.Reset(t.hedgeDelay)
 			}
 		case <-next.C:
-			if t.made >= t.limit && unconfirmed.err != nil {
+			if t.attempts >= t.limit && unconfirmed.err != nil {
 				return unconfirmed
 			}
-			addr, ok := t.next(ctx)
+			addr, ok := t.beginAttempt(ctx)
 			if ok {
-				o, ownCtx := outcome[T]{addr: addr, call: t.begun}, callCtx
-				if t.first == 1 && len(t.running) > 1 {
+				o, ownCtx := outcome[T]{addr: addr, callNumber: t.callsBegun}, callCtx
+				if t.firstRound == 1 && len(t.running) > 1 {
 					ownCtx = transport.WithReconnect(callCtx)
 				}
 				calls.Go(func() {
 					began := c.cfg.clock.Mono()
-					if m.judged {
-						c.report(callCtx, addr, false)
+					if m.isWrite {
+						c.sendReport(callCtx, addr, false)
 						ownCtx = transport.WithWrite(ownCtx)
 					}
 					o.value, o.err = call(ownCtx, addr, alive)
@@ -125,13 +125,13 @@ func callNodes[T any](
 			switch {
 			case len(t.running) == 0: // there is no address
 				next.Reset(t.pause())
-			case len(t.untried) > 0 || t.spare > 0:
+			case len(t.untried) > 0 || t.hedgesLeft > 0:
 				next.Reset(t.hedgeDelay)
 			case unconfirmed.err != nil:
 				next.Reset(unconfirmed.took + t.hedgeDelay) // a working node will have answered by then
 			}
 		case o := <-ended:
-			o.hedged = o.call != t.begun
+			o.hedged = o.callNumber != t.callsBegun
 			if o.err == nil {
 				return o
 			}
@@ -142,19 +142,19 @@ func callNodes[T any](
 			case written && len(r.Confirmed) > len(r.Unconfirmed):
 				return o
 			case written:
-				unconfirmed, t.limit = o, t.first
+				unconfirmed, t.limit = o, t.firstRound
 			case ctx.Err() != nil:
 				continue
-			case unconfirmed.err != nil || m.once:
+			case unconfirmed.err != nil || m.oneRound:
 			case !retriable(o.err):
 				o.err = clientapi.Mark(o.err, ErrRefused)
 				return o
 			case kindOf(o.err) == "not_ready":
-				t.limit = max(t.limit, startAttempts)
+				t.limit = max(t.limit, maxNotReadyAttempts)
 			}
-			t.failed(o.addr, o.err)
+			t.recordFailure(o.addr, o.err)
 			switch {
-			case t.made < t.limit:
+			case t.attempts < t.limit:
 				next.Reset(t.pause())
 			case written:
 				next.Reset(o.took + t.hedgeDelay)
@@ -173,32 +173,32 @@ func callNodes[T any](
 
 // retryState tracks the attempts of one callNodes. No node gets a second attempt before each has had one.
 type retryState struct {
-	client      *Client
-	hedgeDelay  time.Duration
-	first       int // attempts in the first round
-	made, limit int
-	untried     []string
-	running     []string
-	begun       int              // calls so far
-	spare       int              // further calls that may overlap a silent one at the only address
-	errs        map[string]error // the last error from each address
+	client          *Client
+	hedgeDelay      time.Duration
+	firstRound      int // attempts in the first round
+	attempts, limit int
+	untried         []string
+	running         []string
+	callsBegun      int              // calls so far
+	hedgesLeft      int              // further calls that may overlap a silent one at the only address
+	errs            map[string]error // the last error from each address
 }
 
 func (c *Client) newRetryState(ctx context.Context, m retryPolicy) *retryState {
 	list := c.cachedAddresses(ctx)
-	t := &retryState{client: c, untried: list, first: len(list), limit: max(len(list), attempts)}
-	if m.once {
+	t := &retryState{client: c, untried: list, firstRound: len(list), limit: max(len(list), maxAttempts)}
+	if m.oneRound {
 		t.limit = len(list)
 	}
 	t.hedgeDelay = c.timeShare(ctx, m.hedgeDelay, 2*(len(list)-1)) // leaves half of the time for the last node
-	if len(list) == 1 && !m.long {
-		t.spare = spareCalls
+	if len(list) == 1 && !m.isStream {
+		t.hedgesLeft = singleAddressHedges
 		c.mu.Lock()
 		if c.mayBeBalanced() {
-			t.spare = balancedCalls
+			t.hedgesLeft = balancerHedges
 		}
 		c.mu.Unlock()
-		t.hedgeDelay = max(c.timeShare(ctx, m.hedgeDelay, 2*t.spare), minSpareDelay)
+		t.hedgeDelay = max(c.timeShare(ctx, m.hedgeDelay, 2*t.hedgesLeft), minHedgeDelay)
 	}
 	return t
 }
@@ -211,15 +211,15 @@ func (c *Client) timeShare(ctx context.Context, limit time.Duration, n int) time
 	return limit
 }
 
-func (t *retryState) over() bool         { return t.made >= t.limit && len(t.running) == 0 }
-func (t *retryState) inFirstRound() bool { return t.made < t.first }
+func (t *retryState) exhausted() bool    { return t.attempts >= t.limit && len(t.running) == 0 }
+func (t *retryState) inFirstRound() bool { return t.attempts < t.firstRound }
 
-// next begins an attempt and returns its address. ok is false if there is none to begin.
-func (t *retryState) next(ctx context.Context) (addr string, ok bool) {
+// beginAttempt begins an attempt and returns its address. ok is false if there is none to begin.
+func (t *retryState) beginAttempt(ctx context.Context) (addr string, ok bool) {
 	switch {
-	case t.spare > 0 && len(t.running) > 0:
-		t.spare, t.limit, t.untried = t.spare-1, t.limit+1, []string{t.running[0]}
-	case t.made >= t.limit:
+	case t.hedgesLeft > 0 && len(t.running) > 0:
+		t.hedgesLeft, t.limit, t.untried = t.hedgesLeft-1, t.limit+1, []string{t.running[0]}
+	case t.attempts >= t.limit:
 		return "", false
 	case len(t.untried) > 0:
 	case len(t.running) > 0: // skip DNS: a slow name server must not delay the running calls' answers
@@ -227,18 +227,18 @@ func (t *retryState) next(ctx context.Context) (addr string, ok bool) {
 			return slices.Contains(t.running, a)
 		})
 	default:
-		t.untried = t.client.addresses(ctx)
+		t.untried = t.client.resolveAddresses(ctx)
 	}
-	t.made++
+	t.attempts++
 	if len(t.untried) == 0 {
 		return "", false
 	}
 	addr, t.untried = t.untried[0], t.untried[1:]
-	t.running, t.begun = append(t.running, addr), t.begun+1
+	t.running, t.callsBegun = append(t.running, addr), t.callsBegun+1
 	return addr, true
 }
 
-func (t *retryState) failed(addr string, err error) {
+func (t *retryState) recordFailure(addr string, err error) {
 	i := slices.Index(t.running, addr)
 	t.running = slices.Delete(t.running, i, i+1)
 	if t.errs == nil {
@@ -252,7 +252,7 @@ func (t *retryState) pause() time.Duration {
 	if t.inFirstRound() {
 		return 0
 	}
-	return t.client.backoff(min(max(t.made-t.first, 0), doublings))
+	return t.client.backoff(min(max(t.attempts-t.firstRound, 0), maxBackoffDoublings))
 }
 
 // allRefused reports whether each node has answered with an error that only a change of settings or an upgrade ends.
@@ -264,7 +264,7 @@ func (t *retryState) allRefused() bool {
 
 // causes returns an error that lists why each node failed.
 func (t *retryState) causes() error {
-	if t.begun == 0 {
+	if t.callsBegun == 0 {
 		return errNoAddress
 	}
 	var list []error
@@ -294,10 +294,10 @@ func signal(wake chan<- struct{}) {
 
 // reword returns a node's error in the terms by which the application has configured that node.
 func (c *Client) reword(err error) error {
-	if c.rewording == nil {
+	if c.rewordHook == nil {
 		return err
 	}
-	return c.rewording(err)
+	return c.rewordHook(err)
 }
 
 // kindOf returns the kind of a node's refusal; docs/api/refusals.md lists them.

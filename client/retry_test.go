@@ -62,10 +62,10 @@ func (n *refusingNode) Revoke(context.Context, *connect.Request[revokdv1.RevokeR
 	if n.calls.Add(1) > n.refusals {
 		return connect.NewResponse(&revokdv1.RevokeResponse{}), nil
 	}
-	return nil, unavailable(n.kind)
+	return nil, unavailableError(n.kind)
 }
 
-func unavailable(kind string) error {
+func unavailableError(kind string) error {
 	detail, err := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: kind})
 	if err != nil {
 		return err
@@ -75,8 +75,8 @@ func unavailable(kind string) error {
 	return refusal
 }
 
-// unopened returns a client that has no addresses and runs nothing.
-func unopened(t *testing.T, cfg Config) *Client {
+// unopenedClient returns a client that has no addresses and runs nothing.
+func unopenedClient(t *testing.T, cfg Config) *Client {
 	cfg.Addrs = []string{"127.0.0.1:1"}
 	if err := cfg.validate(); err != nil {
 		t.Fatalf("validate: %v", err)
@@ -88,16 +88,16 @@ func unopened(t *testing.T, cfg Config) *Client {
 // The last of many addresses is called within half of the caller's time.
 func TestSilentNodesShareTheTime(t *testing.T) {
 	for _, n := range []int{2, 3, 64} {
-		c := unopened(t, Config{})
+		c := unopenedClient(t, Config{})
 		for i := range n {
 			c.cfg.Addrs = append(c.cfg.Addrs, fmt.Sprint("node:", i))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if wait := c.newRetryState(ctx, writing).hedgeDelay * time.Duration(n-1); wait > time.Second/2 {
+		if wait := c.newRetryState(ctx, writeRetries).hedgeDelay * time.Duration(n-1); wait > time.Second/2 {
 			t.Errorf("%d nodes: the last one is called after %s", n, wait)
 		}
 		cancel()
-		healthy := c.listed()[n-1]
+		healthy := c.rankedAddresses()[n-1]
 		var running atomic.Int64
 		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
 			running.Add(1)
@@ -115,7 +115,7 @@ func TestSilentNodesShareTheTime(t *testing.T) {
 
 // A node that is only slow is not given up when the next one is called.
 func TestSlowNodeMayWin(t *testing.T) {
-	c := unopened(t, Config{})
+	c := unopenedClient(t, Config{})
 	c.cfg.Addrs, c.node = []string{"slow:1", "frozen:1"}, "slow:1"
 	called := make(chan struct{})
 	o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
@@ -152,15 +152,15 @@ func TestUnconfirmedWriteGoesOn(t *testing.T) {
 		confirmed int // by the receipt in the error; 0: success
 	}{
 		{"cut off", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
-		{"cut off, and one is dead", []error{confirmedBy(1), unavailable(""), nil}, time.Hour, 3, 0},
+		{"cut off, and one is dead", []error{confirmedBy(1), unavailableError(""), nil}, time.Hour, 3, 0},
 		{"all are cut off", []error{confirmedBy(1), confirmedBy(1), confirmedBy(1)}, time.Hour, 3, 1},
-		{"the others refuse", []error{confirmedBy(1), unavailable("not_ready"), invalid}, time.Hour, 3, 1},
+		{"the others refuse", []error{confirmedBy(1), unavailableError("not_ready"), invalid}, time.Hour, 3, 1},
 		{"the others are frozen", []error{confirmedBy(1), errSilent, errSilent}, time.Millisecond, 3, 1},
 		{"a majority is too few", []error{confirmedBy(2), nil, nil}, time.Hour, 1, 2},
 	} {
-		c := unopened(t, Config{})
+		c := unopenedClient(t, Config{})
 		c.cfg.Addrs = []string{"a:1", "b:1", "c:1"}
-		order := c.listed()
+		order := c.rankedAddresses()
 		var calls atomic.Int64
 		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: test.patience}, func(ctx context.Context, addr string, _ func()) (int, error) {
 			calls.Add(1)
@@ -196,7 +196,7 @@ func TestWriteFindsANode(t *testing.T) {
 		{"the start does not end", []*refusingNode{{kind: "not_ready", refusals: always}}, ErrUnavailable, 20},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c := unopened(t, Config{MinBackoff: time.Nanosecond, MaxBackoff: time.Nanosecond})
+			c := unopenedClient(t, Config{MinBackoff: time.Nanosecond, MaxBackoff: time.Nanosecond})
 			c.http = &http.Client{}
 			for _, n := range test.nodes {
 				_, handler := revokdv1connect.NewRevocationServiceHandler(n)
@@ -225,7 +225,7 @@ func TestWriteFindsANode(t *testing.T) {
 
 // While no name resolves, the client says so and pauses like after any other failure.
 func TestFollowWithoutAddress(t *testing.T) {
-	c := unopened(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
+	c := unopenedClient(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
 	go c.follow(t.Context())
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) { // nothing signals a new error
 		c.mu.Lock()

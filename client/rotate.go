@@ -41,7 +41,7 @@ type Rotation struct {
 
 // Grace sets how long a spent refresh token may be presented again and get the same answer, without counting as reuse:
 // 1 s to 5 min. The default is 30 s.
-func Grace(d time.Duration) Option { return func(w *write) { w.grace = durationpb.New(d) } }
+func Grace(d time.Duration) Option { return func(w *writeOptions) { w.grace = durationpb.New(d) } }
 
 // Rotate is called instead of a check when a refresh token is exchanged. The node verifies the token and marks it as
 // spent. The caller must make sure that it is a refresh token. All options but [Grace] are ignored.
@@ -74,17 +74,17 @@ func (c *Client) RotateVerified(ctx context.Context, token string, o ...Option) 
 }
 
 func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, options []Option) (Rotation, error) {
-	var w write
+	var w writeOptions
 	for _, apply := range options {
 		apply(&w)
 	}
 	req.Grace = w.grace
 	type response = connect.Response[revokdv1.RotateResponse]
-	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*response, error) {
+	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (*response, error) {
 		return c.service(addr).Rotate(ctx, connect.NewRequest(req))
 	})
 	if o.err != nil {
-		return Rotation{}, refusedToken(o.err)
+		return Rotation{}, rotationError(o.err)
 	}
 	m := o.value.Msg
 	r := Rotation{Receipt: receiptOf(m.GetReceipt())}
@@ -102,9 +102,9 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 	return r, c.reword(unknownError(m.GetUnknownCause(), m.GetHint()))
 }
 
-// refusedToken wraps a failed rotation's error in the matching error of this package. A fault of the caller or of the
+// rotationError wraps a failed rotation's error in the matching error of this package. A fault of the caller or of the
 // node must not look like an invalid token, because that would log users out.
-func refusedToken(err error) error {
+func rotationError(err error) error {
 	detail, cause := wire.Detail[revokdv1.ErrorDetail](err), errors.Unwrap(err) // cause does not match ErrRefused
 	switch code := connect.CodeOf(err); {
 	case errors.Is(err, ErrUnavailable):

@@ -42,10 +42,10 @@ type Rows[Row any] struct {
 
 // cachedRow does not change once it is in the cache.
 type cachedRow[Row any] struct {
-	hash   [sha256.Size]byte
-	row    Row
-	claims *revocation.Claims // with an iat from before the database read
-	until  time.Duration      // end of the TTL, on Client.elapsed
+	hash      [sha256.Size]byte
+	row       Row
+	claims    *revocation.Claims // with an iat from before the database read
+	expiresAt time.Duration      // end of the TTL, on Client.elapsed
 }
 
 // NewRows returns an empty cache. Errors match [ErrConfig].
@@ -70,7 +70,7 @@ func NewRows[Row any](c *Client, cfg RowsConfig[Row]) (*Rows[Row], error) {
 func (r *Rows[Row]) Get(ctx context.Context, key string) (Row, error) {
 	hash := sha256.Sum256([]byte(key))
 	held := r.find(hash)
-	if held != nil && r.client.elapsed.Mono() < held.until &&
+	if held != nil && r.client.elapsed.Mono() < held.expiresAt &&
 		r.client.CheckContext(ctx, held.claims).Status == revocation.Active {
 		return held.row, nil
 	}
@@ -106,7 +106,7 @@ func (r *Rows[Row]) read(ctx context.Context, key string) (*cachedRow[Row], erro
 	issued -= settings.Backdated.Milliseconds() // cancels out: the check adds Backdated to iat
 	claims.SetIssuedAt(issued)
 	claims.SetExpiresAt(issued + life.Milliseconds())
-	return &cachedRow[Row]{row: row, claims: claims, until: until}, nil
+	return &cachedRow[Row]{row: row, claims: claims, expiresAt: until}, nil
 }
 
 func (m Match) claims() (*revocation.Claims, error) {

@@ -45,13 +45,13 @@ type rowsRig struct {
 	rows   *Rows[int64]
 }
 
-var oneDomain = revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
+var issuersTogether = revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 
 func newRowsRig(t *testing.T, policy revocation.Policy, of Config, cfg RowsConfig[int64]) *rowsRig {
 	t.Helper()
 	r := &rowsRig{T: t, server: newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Policy: policy})}
 	of.Addrs = []string{r.server.addr}
-	r.client = open(t, of)
+	r.client = openReady(t, of)
 	r.db = &database{claims: Match{"api_key_id": 7, "sub": "ann", "tenant_id": "acme"}}
 	r.db.version.Store(1)
 	cfg.Load = r.db.load
@@ -62,8 +62,8 @@ func newRowsRig(t *testing.T, policy revocation.Policy, of Config, cfg RowsConfi
 	return r
 }
 
-// get wants a version of a row, and reports whether the database was read.
-func (r *rowsRig) get(key string, want int64) (read bool) {
+// wantVersion wants a version of a row, and reports whether the database was read.
+func (r *rowsRig) wantVersion(key string, want int64) (read bool) {
 	r.Helper()
 	before := r.db.reads.Load()
 	got, err := r.rows.Get(r.Context(), key)
@@ -73,8 +73,8 @@ func (r *rowsRig) get(key string, want int64) (read bool) {
 	return r.db.reads.Load() > before
 }
 
-// change commits a version, and then revokes.
-func (r *rowsRig) change(version int64, m Match, o ...Option) {
+// commitAndRevoke commits a version, and then revokes.
+func (r *rowsRig) commitAndRevoke(version int64, m Match, o ...Option) {
 	r.Helper()
 	r.db.version.Store(version)
 	if _, err := r.client.Revoke(r.Context(), m, o...); err != nil {
@@ -82,7 +82,7 @@ func (r *rowsRig) change(version int64, m Match, o ...Option) {
 	}
 }
 
-func (r *rowsRig) until(what string, ok func() bool) {
+func (r *rowsRig) waitFor(what string, ok func() bool) {
 	r.Helper()
 	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
 		if time.Now().After(deadline) {
@@ -98,23 +98,23 @@ func TestRowsEndAtARevocation(t *testing.T) {
 		{"api_key_id": 7}, {"api_key_id": "7"}, {"api_key_id": 7, "sub": "ann"}, {"sub": "ann"}, {"tenant_id": "acme"},
 	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) {
-			r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
-			if !r.get("k", 1) || r.get("k", 1) {
+			r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
+			if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
 				t.Fatal("want one read, and then none")
 			}
-			r.change(1, Match{"sub": "bob"})
-			if r.get("k", 1) {
+			r.commitAndRevoke(1, Match{"sub": "bob"})
+			if r.wantVersion("k", 1) {
 				t.Error("the revocation of another user has ended the row")
 			}
 			for version := int64(2); version < 20; version++ { // several within one second, or one millisecond
-				r.change(version, m)
-				r.get("k", version)
+				r.commitAndRevoke(version, m)
+				r.wantVersion("k", version)
 			}
-			r.until("the row comes from memory again", func() bool { return !r.get("k", 19) })
-			r.change(0, m)
-			r.get("k", 0)
+			r.waitFor("the row comes from memory again", func() bool { return !r.wantVersion("k", 19) })
+			r.commitAndRevoke(0, m)
+			r.wantVersion("k", 0)
 			r.db.version.Store(20)
-			r.get("k", 20) // an error is not cached
+			r.wantVersion("k", 20) // an error is not cached
 		})
 	}
 }
@@ -122,57 +122,57 @@ func TestRowsEndAtARevocation(t *testing.T) {
 // The change and its revocation both happen while a read of the former row is under way.
 func TestRowsOvertakenRead(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
+	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
 	r.db.afterRead = func() {
-		r.change(0, Match{"api_key_id": 7})
+		r.commitAndRevoke(0, Match{"api_key_id": 7})
 		cutoff := time.Now().UnixMilli()
-		r.until("the cutoff is past", func() bool { return r.client.now.Load() > cutoff+1 })
+		r.waitFor("the cutoff is past", func() bool { return r.client.now.Load() > cutoff+1 })
 	}
-	r.get("k", 1)
-	r.get("k", 0)
+	r.wantVersion("k", 1)
+	r.wantVersion("k", 0)
 }
 
 func TestRowsWithWrongClocks(t *testing.T) {
 	t.Parallel()
 	t.Run("the application is an hour ahead", func(t *testing.T) {
-		clk := &moved{Clock: clock.System()}
-		clk.by.Store(int64(time.Hour))
-		r := newRowsRig(t, oneDomain, Config{clock: clk}, RowsConfig[int64]{})
-		if !r.get("k", 1) || r.get("k", 1) {
+		clk := &shiftedWallClock{Clock: clock.System()}
+		clk.offset.Store(int64(time.Hour))
+		r := newRowsRig(t, issuersTogether, Config{clock: clk}, RowsConfig[int64]{})
+		if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
 			t.Fatal("want one read, and then none")
 		}
-		r.change(0, Match{"sub": "ann"})
-		r.get("k", 0)
+		r.commitAndRevoke(0, Match{"sub": "ann"})
+		r.wantVersion("k", 0)
 	})
 	t.Run("the writing node is behind", func(t *testing.T) {
-		r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{})
+		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
 		var behind Option
 		r.db.afterRead = func() { behind = IssuedBefore(time.Now().Add(-4 * time.Second)) }
-		r.get("k", 1)
-		r.change(2, Match{"sub": "ann"}, behind)
-		r.get("k", 2)
+		r.wantVersion("k", 1)
+		r.commitAndRevoke(2, Match{"sub": "ann"}, behind)
+		r.wantVersion("k", 2)
 	})
 	t.Run("the issuer backdates", func(t *testing.T) {
-		policy := oneDomain
+		policy := issuersTogether
 		policy.Default.Backdated = 5 * time.Minute
 		r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{})
-		r.get("k", 1)
-		r.change(0, Match{"sub": "ann"})
-		r.get("k", 0)
+		r.wantVersion("k", 1)
+		r.commitAndRevoke(0, Match{"sub": "ann"})
+		r.wantVersion("k", 0)
 	})
 }
 
 // A row that nobody asks for stays in memory. It must not count again when its cutoff is forgotten.
 func TestRowsDoNotOutliveACutoff(t *testing.T) {
 	t.Parallel()
-	policy := oneDomain
+	policy := issuersTogether
 	policy.Default.MaxTokenLifetime = time.Minute
 	r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
-	if !r.get("k", 1) || r.get("k", 1) {
+	if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
 		t.Fatal("want one read, and then none")
 	}
 	claims := r.rows.order.Front().Value.(*cachedRow[int64]).claims
-	r.change(0, Match{"sub": "ann"})
+	r.commitAndRevoke(0, Match{"sub": "ann"})
 	table := r.client.data.Load().table
 	for later := time.Duration(0); later < time.Hour; later += time.Second {
 		if v := table.Check(claims, time.Now().Add(later).UnixMilli()); v.Status == revocation.Active {
@@ -183,10 +183,10 @@ func TestRowsDoNotOutliveACutoff(t *testing.T) {
 
 func TestRowsMaxAge(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
-	r.get("k", 1)
+	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
+	r.wantVersion("k", 1)
 	r.db.version.Store(0) // and nobody revokes
-	r.until("the row is read again", func() bool {
+	r.waitFor("the row is read again", func() bool {
 		_, err := r.rows.Get(t.Context(), "k")
 		return errors.Is(err, errNoRow)
 	})
@@ -195,17 +195,17 @@ func TestRowsMaxAge(t *testing.T) {
 // Without revokd the database answers, also for a client that lets tokens pass then.
 func TestRowsWithoutANode(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, oneDomain, Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}, RowsConfig[int64]{})
-	r.get("k", 1)
+	r := newRowsRig(t, issuersTogether, Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}, RowsConfig[int64]{})
+	r.wantVersion("k", 1)
 	r.server.stop()
-	r.until("the view is old", func() bool { return r.get("k", 1) && r.client.Status().QuorumAge > time.Second/10 })
+	r.waitFor("the view is old", func() bool { return r.wantVersion("k", 1) && r.client.Status().QuorumAge > time.Second/10 })
 	r.db.version.Store(0)
-	r.get("k", 0)
+	r.wantVersion("k", 0)
 }
 
 func TestRowsAreBounded(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{MaxRows: 10})
+	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
 	var callers sync.WaitGroup
 	for range 4 {
 		callers.Go(func() {
@@ -221,9 +221,9 @@ func TestRowsAreBounded(t *testing.T) {
 		t.Errorf("%d and %d rows, want 10", len(r.rows.byKey), r.rows.order.Len())
 	}
 	for i := range 11 {
-		r.get(fmt.Sprint("new", i), 1)
+		r.wantVersion(fmt.Sprint("new", i), 1)
 	}
-	if r.get("new1", 1) || !r.get("new0", 1) {
+	if r.wantVersion("new1", 1) || !r.wantVersion("new0", 1) {
 		t.Error("the oldest row must leave, and no other")
 	}
 }
@@ -242,14 +242,14 @@ func TestRowsRefuseClaims(t *testing.T) {
 		}
 	}
 	r.db.claims = Match{"iss": "i", "oid": "ann"}
-	if !r.get("k", 1) || r.get("k", 1) {
+	if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
 		t.Fatal("want one read, and then none")
 	}
 	r.db.version.Store(0)
 	if _, err := r.client.RevokeWho(t.Context(), Who{User: "ann"}); err != nil {
 		t.Fatalf("RevokeWho: %v", err)
 	}
-	r.get("k", 0)
+	r.wantVersion("k", 0)
 	for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {
 		if _, err := NewRows(r.client, cfg); !errors.Is(err, ErrConfig) {
 			t.Errorf("%+v: %v", cfg, err)

@@ -29,19 +29,19 @@ const (
 	// idleTimeout is how long a node may send nothing before the client tries another one. The client sends a probe at
 	// least every maxProbeEvery. Nodes use the same timeout.
 	idleTimeout = 5 * time.Second
-	// stableSession is how long a session must last to reset the reconnect backoff.
-	stableSession = time.Second
-	// shedSession is enough for that if the node accepted the session. A lagging node sheds its sessions once a second,
+	// stableSessionTime is how long a session must last to reset the reconnect backoff.
+	stableSessionTime = time.Second
+	// shedSessionTime is enough for that if the node accepted the session. A lagging node sheds its sessions once a second,
 	// and a growing backoff would delay the revocations that it still gets by gossip.
-	shedSession = stableSession / 2
+	shedSessionTime = stableSessionTime / 2
 )
 
 // stream is an open replication session with a node.
 type stream struct {
-	id     replication.PeerID
-	cancel context.CancelFunc
-	wake   chan struct{}
-	heard  time.Duration // when the last message arrived, on the monotonic clock; guarded by Client.mu
+	id        replication.PeerID
+	cancel    context.CancelFunc
+	wake      chan struct{}
+	lastHeard time.Duration // when the last message arrived, on the monotonic clock; guarded by Client.mu
 }
 
 // connAttempt is an attempt to follow a node, from dialing to the end of the session.
@@ -56,7 +56,7 @@ type connAttempt struct {
 // follow replicates from one node at a time, and reconnects to the next when a session ends, until ctx ends.
 func (c *Client) follow(ctx context.Context) {
 	defer c.endFirstSync()
-	untried := c.listed()
+	untried := c.rankedAddresses()
 	var answered string // the node that has answered Open, which is tried first
 	for attempt := 0; ; attempt++ {
 		sessionCtx, cancel := context.WithCancel(ctx)
@@ -72,7 +72,7 @@ func (c *Client) follow(ctx context.Context) {
 			c.endFirstSync()
 		}
 		took := c.cfg.clock.Mono() - v.began
-		lasted := took > stableSession
+		lasted := took > stableSessionTime
 		if sessionCtx.Err() == nil && v.addr != "" && !lasted {
 			err = c.explainFailure(sessionCtx, v.addr, err)
 		}
@@ -80,10 +80,10 @@ func (c *Client) follow(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if lasted || v.opened && took > shedSession {
+		if lasted || v.opened && took > shedSessionTime {
 			attempt = 0
 		}
-		if len(c.distinct()) == 1 { // an HTTP/2 connection would lead to the same node behind a load balancer
+		if len(c.lastAddresses()) == 1 { // an HTTP/2 connection would lead to the same node behind a load balancer
 			c.conn.Reconnect()
 		}
 		if c.endAttempt(v, lasted, err) {
@@ -91,10 +91,10 @@ func (c *Client) follow(ctx context.Context) {
 		}
 		c.log.Debug("no session", "node", v.addr, "error", err)
 		if lasted || len(untried) == 0 {
-			untried = c.addresses(ctx)
+			untried = c.resolveAddresses(ctx)
 			slices.SortStableFunc(untried, func(a, b string) int { return trueLast(a == v.addr, b == v.addr) })
 		}
-		if !c.pause(ctx, attempt) {
+		if !c.sleepBackoff(ctx, attempt) {
 			return
 		}
 	}
@@ -106,7 +106,7 @@ func (c *Client) beginAttempt(v *connAttempt, untried []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	select {
-	case <-c.switched:
+	case <-c.targetSet:
 	default:
 	}
 	v.addr, v.chosen, v.began = c.target, c.target != "", c.cfg.clock.Mono()
@@ -115,8 +115,8 @@ func (c *Client) beginAttempt(v *connAttempt, untried []string) []string {
 	}
 	c.attempt, c.target = v, ""
 	c.failover.abandonSurvey()
-	c.failover.interval = c.cfg.balanceFirst
-	c.failover.balanceAt = v.began + jitter(c.cfg.balanceFirst)
+	c.failover.interval = c.cfg.firstBalanceInterval
+	c.failover.balanceAt = v.began + jitter(c.cfg.firstBalanceInterval)
 	return slices.DeleteFunc(untried, func(a string) bool { return a == v.addr })
 }
 
@@ -148,15 +148,15 @@ func (c *Client) switchTo(addr string) {
 	if c.attempt != nil {
 		c.attempt.cancel()
 	}
-	signal(c.switched)
+	signal(c.targetSet)
 }
 
-// pause sleeps for the backoff between two connection attempts, or until c.switched is signaled. It returns false if
+// sleepBackoff sleeps for the backoff between two connection attempts, or until c.switched is signaled. It returns false if
 // ctx ends first.
-func (c *Client) pause(ctx context.Context, attempt int) bool {
+func (c *Client) sleepBackoff(ctx context.Context, attempt int) bool {
 	select {
 	case <-ctx.Done():
-	case <-c.switched:
+	case <-c.targetSet:
 	case <-time.After(c.backoff(attempt)):
 	}
 	return ctx.Err() == nil
@@ -171,14 +171,14 @@ func (c *Client) session(ctx context.Context, addr string) error {
 		dial = exchange.DialGRPC
 	}
 	hurry := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
-	asked := c.askPolicy()
+	asked := c.nextPolicyRequest()
 	ex, first, err := dial(ctx, c.http, c.url(addr), http.Header{
 		headerClient: {c.cfg.Name}, headerFinds: {"2"}, headerVersion: {version.Module()},
 	})
 	switch { // refresh the policy before the session makes the replica fresh: it may have changed
 	case err != nil:
 	case len(first.GetPolicy()) > 0:
-		c.takePolicy(asked, revocation.KeyID(first.GetKeyId()), first.GetPolicy())
+		c.applyPolicy(asked, revocation.KeyID(first.GetKeyId()), first.GetPolicy())
 	default:
 		err = c.readPolicy(ctx, addr)
 	}
@@ -207,8 +207,8 @@ func (c *Client) openStream(addr string, cancel context.CancelFunc) *stream {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastPeer++
-	s := &stream{id: c.lastPeer, cancel: cancel, wake: make(chan struct{}, 1), heard: c.cfg.clock.Mono()}
-	c.stream, c.node, c.connected = s, addr, c.cfg.clock.Now()
+	s := &stream{id: c.lastPeer, cancel: cancel, wake: make(chan struct{}, 1), lastHeard: c.cfg.clock.Mono()}
+	c.stream, c.node, c.connectedAt = s, addr, c.cfg.clock.Now()
 	c.attempt.opened = true
 	c.sessions++
 	_ = c.step(replication.Connected{Peer: s.id})
@@ -239,7 +239,7 @@ func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 			if len(b) == 0 {
 				break
 			}
-			if err := ex.Send(&revokdv1.ExchangeMessage{Frames: b, ViewAgeMs: c.viewAge()}); err != nil {
+			if err := ex.Send(&revokdv1.ExchangeMessage{Frames: b, ViewAgeMs: c.stalenessMillis()}); err != nil {
 				s.cancel()
 				return
 			}
@@ -250,7 +250,7 @@ func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 func (c *Client) receive(s *stream, message []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s.heard = c.cfg.clock.Mono()
+	s.lastHeard = c.cfg.clock.Mono()
 	if len(c.logged.refusals) > 0 && !c.needsFailover() {
 		c.clearRefusals(c.node)
 	}
@@ -275,44 +275,44 @@ func (c *Client) step(e replication.Event) (err error) {
 		}
 	}
 	for _, m := range out.Keys {
-		if announced, err := view.ParseKeys(m.Keys); err == nil && announced.Ring.Name() == c.ring {
-			c.offer(announced.Ring)
+		if announced, err := view.ParseKeys(m.Keys); err == nil && announced.Ring.Name() == c.ringID {
+			c.offerRing(announced.Ring)
 		}
 	}
 	if out.Views {
-		c.publish()
+		c.publishFreshness()
 	}
 	if len(out.Changed) > 0 {
 		if p := c.data.Load().filtered; p != nil {
 			p.invalidate(out.Changed)
 		}
-		c.changed(out.Changed)
+		c.queueRechecks(out.Changed)
 	}
-	if c.core.Deadline()+tickEvery < c.nextTick { // the event has left work that cannot wait for an idle tick
+	if c.core.Deadline()+tickInterval < c.nextTick { // the event has left work that cannot wait for an idle tick
 		signal(c.tickNow)
 	}
-	c.reached.Broadcast()
+	c.stateChanged.Broadcast()
 	return err
 }
 
-// offer handles the ring of fingerprint keys that a node has sent; mu is held.
-func (c *Client) offer(ring revocation.Ring) {
-	if ring.Compare(c.offered) > 0 {
-		c.offered = ring
-		c.adopt()
+// offerRing handles the ring of fingerprint keys that a node has sent; mu is held.
+func (c *Client) offerRing(ring revocation.Ring) {
+	if ring.Compare(c.offeredRing) > 0 {
+		c.offeredRing = ring
+		c.adoptRing()
 	}
 	// A cluster that was restored from a backup can reuse a key number for a different key. Checks here would miss the
 	// records under that key, so otherKey stops the replica from ever becoming fresh again.
 	used := ring.Keys()[0]
 	for _, k := range c.tableConfig.Ring.Keys() {
-		c.otherKey = c.otherKey || k.Number == used.Number && k.ID != used.ID
+		c.keyMismatch = c.keyMismatch || k.Number == used.Number && k.ID != used.ID
 	}
 }
 
-// adopt switches the tables to the offered key ring if it is newer; mu is held. Until that succeeds, records under a
+// adoptRing switches the tables to the offered key ring if it is newer; mu is held. Until that succeeds, records under a
 // new key are refused and the replica grows stale.
-func (c *Client) adopt() {
-	if c.offered == (revocation.Ring{}) || c.offered.Compare(c.tableConfig.Ring) <= 0 {
+func (c *Client) adoptRing() {
+	if c.offeredRing == (revocation.Ring{}) || c.offeredRing.Compare(c.tableConfig.Ring) <= 0 {
 		return
 	}
 	tables := []*revocation.Table{c.data.Load().table}
@@ -321,24 +321,24 @@ func (c *Client) adopt() {
 	}
 	now := c.now.Load()
 	for _, t := range tables {
-		if err := t.Retire(c.offered, now); err != nil {
+		if err := t.Retire(c.offeredRing, now); err != nil {
 			c.log.Debug("the fingerprint keys of the node are not in use yet", "error", err)
 			return
 		}
 	}
 	for _, t := range tables {
-		if err := t.SetRing(c.offered, now); err != nil {
+		if err := t.SetRing(c.offeredRing, now); err != nil {
 			c.log.Debug("the fingerprint keys of the node are not in use yet", "error", err)
 			return
 		}
 	}
-	c.tableConfig.Ring = c.offered
+	c.tableConfig.Ring = c.offeredRing
 }
 
-// publish makes the current staleness visible to checks, and marks the replica ready once it has caught up and knows
+// publishFreshness makes the current staleness visible to checks, and marks the replica ready once it has caught up and knows
 // the node's time; mu is held. Records expire by the node's time, never by the clock of this machine.
-func (c *Client) publish() {
-	if !c.otherKey {
+func (c *Client) publishFreshness() {
+	if !c.keyMismatch {
 		c.fresh.Store(view.NewFreshness(c.core.FreshSince()))
 	}
 	c.advanceTime() // at the next tick, the time in a node's answer might be a second old
@@ -356,9 +356,9 @@ func (c *Client) publish() {
 // headerVersion carries the version of this module, which nodes show in their list of replicas.
 const headerVersion = "Revokd-Version"
 
-// viewAge returns the staleness of the replica with respect to a quorum in milliseconds, or -1 if the replica has never
+// stalenessMillis returns the staleness of the replica with respect to a quorum in milliseconds, or -1 if the replica has never
 // synced. The client reports it to the node in each ExchangeMessage.
-func (c *Client) viewAge() *int64 {
+func (c *Client) stalenessMillis() *int64 {
 	age := c.fresh.Load().Age(c.elapsed.Mono(), false)
 	if age == view.Oldest {
 		return new(int64(-1))

@@ -9,7 +9,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func change(t *testing.T, s *server, c node.KeyChange) {
+func changeKeys(t *testing.T, s *server, c node.KeyChange) {
 	t.Helper()
 	if err := s.node.ChangeKeys(t.Context(), c, 10*time.Second); err != nil {
 		t.Fatalf("ChangeKeys: %v", err)
@@ -36,19 +36,19 @@ func laterRing(t *testing.T) revocation.Ring {
 func TestReplicaRotation(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, logouts(t, 0, 10)...)
+	s.revoke(t, denyOldTokens(t, 0, 10)...)
 	modes := map[string]Mode{"full": Full, "filter": Filter}
 	replicas := map[string]*Client{}
 	called := make(chan string, 2)
 	for name, mode := range modes {
-		c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 		replicas[name] = c
-		c.OnRevoked(claims(t, "old11"), func(revocation.Verdict) { called <- name })
+		c.OnRevoked(aliceClaims(t, "old11"), func(revocation.Verdict) { called <- name })
 	}
 	next := revocation.Key{7}
-	change(t, s, node.KeyChange{Add: next})
-	change(t, s, node.KeyChange{Use: next.ID()})
-	s.revoke(t, logouts(t, 10, 10)...)
+	changeKeys(t, s, node.KeyChange{Add: next})
+	changeKeys(t, s, node.KeyChange{Use: next.ID()})
+	s.revoke(t, denyOldTokens(t, 10, 10)...)
 	for range modes {
 		select {
 		case <-called:
@@ -61,16 +61,16 @@ func TestReplicaRotation(t *testing.T) {
 		for name, c := range replicas {
 			waitCaughtUp(t, c, s)
 			for i := range 20 {
-				if v := c.Check(claims(t, fmt.Sprint("old", i))); v.Status != revocation.Revoked {
+				if v := c.Check(aliceClaims(t, fmt.Sprint("old", i))); v.Status != revocation.Revoked {
 					t.Fatalf("%s: old%d is %s (%s)", name, i, v.Status, v.Cause)
 				}
 			}
-			want(t, c, "valid", revocation.Active)
+			wantStatus(t, c, "valid", revocation.Active)
 		}
 	}
 	check()
 	for name, mode := range modes {
-		replicas["later "+name] = open(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+		replicas["later "+name] = openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 	}
 	check()
 	for name, c := range replicas {
@@ -95,19 +95,19 @@ func TestReplicaWithoutKey(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t, "127.0.0.1:0")
-			s.revoke(t, logouts(t, 0, 10)...)
-			c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second})
+			s.revoke(t, denyOldTokens(t, 0, 10)...)
+			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second})
 			c.mu.Lock()
-			c.offered = laterRing(t) // hides the rings that the node sends
+			c.offeredRing = laterRing(t) // hides the rings that the node sends
 			c.mu.Unlock()
 			next := revocation.Key{7}
-			change(t, s, node.KeyChange{Add: next})
-			change(t, s, node.KeyChange{Use: next.ID()})
-			s.revoke(t, logouts(t, 10, 10)...)
+			changeKeys(t, s, node.KeyChange{Add: next})
+			changeKeys(t, s, node.KeyChange{Use: next.ID()})
+			s.revoke(t, denyOldTokens(t, 10, 10)...)
 			acknowledged := time.Now()
 			for deadline := acknowledged.Add(20 * time.Second); ; time.Sleep(time.Millisecond) { // a view grows old by itself
 				asked := time.Now()
-				v := c.Check(claims(t, "old11"))
+				v := c.Check(aliceClaims(t, "old11"))
 				if v.Cause == revocation.CauseStale {
 					break
 				}
@@ -115,14 +115,14 @@ func TestReplicaWithoutKey(t *testing.T) {
 					t.Fatalf("%s (%s) %s after it was acknowledged", v.Status, v.Cause, asked.Sub(acknowledged))
 				}
 			}
-			want(t, c, "valid", revocation.Unknown)
+			wantStatus(t, c, "valid", revocation.Unknown)
 			c.mu.Lock()
-			c.offered = revocation.Ring{}
+			c.offeredRing = revocation.Ring{}
 			session := c.stream
 			c.mu.Unlock()
 			session.cancel() // the next session tells it again
 
-			for deadline := time.Now().Add(20 * time.Second); c.Check(claims(t, "old11")).Status != revocation.Revoked; time.Sleep(time.Millisecond) { // between polls
+			for deadline := time.Now().Add(20 * time.Second); c.Check(aliceClaims(t, "old11")).Status != revocation.Revoked; time.Sleep(time.Millisecond) { // between polls
 				if time.Now().After(deadline) {
 					t.Fatalf("%+v", c.Status())
 				}

@@ -18,7 +18,7 @@ func Inside(c *Client) clientapi.Client { return internals{c} }
 // internals implements [clientapi.Client], which keeps those methods out of the API of Client.
 type internals struct{ c *Client }
 
-func levelOf(f clientapi.Freshness) Freshness {
+func freshnessOf(f clientapi.Freshness) Freshness {
 	switch {
 	case f.All:
 		return All
@@ -32,7 +32,7 @@ func (in internals) CheckAfter(
 	ctx context.Context, claims *revocation.Claims, f clientapi.Freshness, after []string,
 ) revocation.Verdict {
 	c := in.c
-	o := CheckOptions{Freshness: levelOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic, noWait: true}
+	o := CheckOptions{Freshness: freshnessOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic, noWait: true}
 	if len(after) == 0 {
 		return c.CheckFresh(claims, o)
 	}
@@ -41,13 +41,13 @@ func (in internals) CheckAfter(
 }
 
 func (in internals) Holds(ctx context.Context, after []string) bool {
-	return in.c.initialized.Load() && in.c.after.Holds(ctx, afterReplica(in), after, in.c.now.Load())
+	return in.c.initialized.Load() && in.c.afterCodec.Holds(ctx, afterReplica(in), after, in.c.now.Load())
 }
 
 func (in internals) Explain(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	c := in.c
 	if c.idle.Load() {
-		c.resume(false)
+		c.leaveIdle(false)
 	}
 	f := c.fresh.Load() // load before the records, for the reason given in check
 	h := c.data.Load()
@@ -65,7 +65,7 @@ func (in internals) Narrowed(claims *revocation.Claims) bool {
 
 func (in internals) Attached(l *revocation.Lookup) revocation.Attached {
 	if in.c.idle.Load() {
-		in.c.resume(false)
+		in.c.leaveIdle(false)
 	}
 	h := in.c.data.Load()
 	defer runtime.KeepAlive(h)
@@ -73,11 +73,11 @@ func (in internals) Attached(l *revocation.Lookup) revocation.Attached {
 }
 
 func (in internals) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	return in.callNodes(ctx, writing, call)
+	return in.callNodes(ctx, writeRetries, call)
 }
 
 func (in internals) Read(ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	return in.callNodes(ctx, reading, call)
+	return in.callNodes(ctx, readRetries, call)
 }
 
 func (in internals) callNodes(ctx context.Context, m retryPolicy, call clientapi.Call) clientapi.Outcome {
@@ -95,7 +95,7 @@ func (in internals) callNodes(ctx context.Context, m retryPolicy, call clientapi
 }
 
 func (in internals) node(addr string) clientapi.Node {
-	return clientapi.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.bare}
+	return clientapi.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.bareTransport}
 }
 
 func (in internals) All(ctx context.Context) (all []clientapi.Node) {
@@ -108,7 +108,7 @@ func (in internals) All(ctx context.Context) (all []clientapi.Node) {
 func (in internals) Await(ctx context.Context, from clientapi.Node, at []*revokdv1.Position, after []string) error {
 	c := in.c
 	if len(at) == 0 && c.initialized.Load() {
-		needs, _ := c.after.Read(after, c.now.Load()) // the tokens come from a node, so they are readable
+		needs, _ := c.afterCodec.Read(after, c.now.Load()) // the tokens come from a node, so they are readable
 		for _, p := range needs {
 			at = append(at, &revokdv1.Position{Origin: uint64(p.Origin), Number: p.Number})
 		}
@@ -119,7 +119,7 @@ func (in internals) Await(ctx context.Context, from clientapi.Node, at []*revokd
 func (in internals) ReadNow(ctx context.Context) error {
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
-	if !in.c.readNow(ctx) {
+	if !in.c.freshRead(ctx) {
 		return ErrUnavailable
 	}
 	return nil
@@ -131,20 +131,20 @@ func InsideFeed(c *Client) clientapi.Feed { return feed{c, c.data.Load()} }
 
 // feed is the change feed of one table. Once the client has replaced that table, the feed reports itself stale.
 type feed struct {
-	c *Client
-	h *replicaData
+	c    *Client
+	data *replicaData
 }
 
-func (f feed) Changes() *revocation.Changes { return f.h.table.Changes() }
+func (f feed) Changes() *revocation.Changes { return f.data.table.Changes() }
 
 func (f feed) Holds(ctx context.Context, after []string) bool {
-	return internals{f.c}.Holds(ctx, after) && f.c.data.Load() == f.h
+	return internals{f.c}.Holds(ctx, after) && f.c.data.Load() == f.data
 }
 
 func (f feed) FreshFor() time.Duration {
 	c := f.c
 	view := c.fresh.Load()
-	if !c.ready.Load() || c.data.Load() != f.h {
+	if !c.ready.Load() || c.data.Load() != f.data {
 		return 0
 	}
 	return view.Left(c.elapsed.Mono(), c.cfg.MaxStaleness)
@@ -153,6 +153,6 @@ func (f feed) FreshFor() time.Duration {
 func (f feed) MaxStaleness() time.Duration { return f.c.cfg.MaxStaleness }
 
 func (f feed) Lease(claims *revocation.Claims, verdict revocation.Status) revocation.Lease {
-	defer runtime.KeepAlive(f.h) // see releaseTable
-	return f.h.table.Lease(claims, verdict, f.c.cfg.clock.Now().UnixMilli(), f.c.now.Load())
+	defer runtime.KeepAlive(f.data) // see releaseTable
+	return f.data.table.Lease(claims, verdict, f.c.cfg.clock.Now().UnixMilli(), f.c.now.Load())
 }

@@ -66,20 +66,20 @@ func (c *Client) Status() Status {
 		Ready: c.ready.Load(), Sessions: c.sessions, Records: items, Bytes: bytes, BytesIn: c.bytesIn,
 		QuorumAge: f.Age(mono, false), AllAge: f.Age(mono, true), LastError: c.lastError,
 	}
-	if c.failover.otherKey || c.otherKey {
+	if c.failover.keyMismatch || c.keyMismatch {
 		s.LastError = ErrKeyChanged
 	}
 	if h.filtered != nil {
 		meta := h.filtered.filter.Meta()
 		s.Filter = &FilterStatus{
-			Filtered: meta.Count, Recent: items, AsOf: time.UnixMilli(meta.AsOf), Refreshed: c.filters.Load(),
-			Doubts: c.filterHits.Load(), Asks: c.asks.Load(),
+			Filtered: meta.Count, Recent: items, AsOf: time.UnixMilli(meta.AsOf), Refreshed: c.filterRefreshes.Load(),
+			Doubts: c.filterHits.Load(), Asks: c.lookups.Load(),
 		}
 		s.Records += int(meta.Count)
 		s.Bytes += int64(h.filtered.filter.M() / 8)
 	}
 	if c.stream != nil {
-		s.Node, s.Since = c.node, c.connected
+		s.Node, s.Since = c.node, c.connectedAt
 	}
 	for _, p := range c.core.Peers() {
 		s.RTT, s.Behind = p.RTT, p.Ahead
@@ -94,18 +94,18 @@ func (c *Client) Status() Status {
 	return s
 }
 
-// startingTime is how long checks may be Unknown after Open before the client logs the reason.
-const startingTime = 10 * time.Second
+// startupGrace is how long checks may be Unknown after Open before the client logs the reason.
+const startupGrace = 10 * time.Second
 
 // statusLog tracks which state changes have been logged, so that each is logged once. It is guarded by Client.mu.
 type statusLog struct {
-	due       time.Duration      // Unknown checks are not logged before this time on the monotonic clock
-	opened    time.Duration      // when Open was called, on the monotonic clock
-	waited    bool               // the log has said why Open waits
-	lost      bool               // the log has said that checks are Unknown
-	since     time.Duration      // when that was logged, on the monotonic clock
-	recovered bool               // the client has adopted a recovered cluster's voter list; still to be logged
-	refusals  map[string]refusal // by kind
+	quietUntil    time.Duration      // Unknown checks are not logged before this time on the monotonic clock
+	opened        time.Duration      // when Open was called, on the monotonic clock
+	waitLogged    bool               // the log has said why Open waits
+	unknownLogged bool               // the log has said that checks are Unknown
+	unknownSince  time.Duration      // when that was logged, on the monotonic clock
+	recovered     bool               // the client has adopted a recovered cluster's voter list; still to be logged
+	refusals      map[string]refusal // by kind
 }
 
 // refusal is a connection failure that retries cannot fix until somebody changes a credential or a setting.
@@ -158,9 +158,9 @@ func (c *Client) canAnswer() bool {
 // logWaiting logs once why Open is still waiting for a node.
 func (c *Client) logWaiting(err error) {
 	c.mu.Lock()
-	said := c.logged.waited || len(c.logged.refusals) > 0 && c.cfg.adviceLog == c.cfg.Logger // see explainFailure
-	due := !said && c.cfg.clock.Mono()-c.logged.opened >= c.cfg.quietOpen
-	c.logged.waited = c.logged.waited || due
+	said := c.logged.waitLogged || len(c.logged.refusals) > 0 && c.cfg.adviceLog == c.cfg.Logger // see explainFailure
+	due := !said && c.cfg.clock.Mono()-c.logged.opened >= c.cfg.openLogDelay
+	c.logged.waitLogged = c.logged.waitLogged || due
 	c.mu.Unlock()
 	if due {
 		c.cfg.adviceLog.Named("revokd").Warn("waiting for a revokd node",
@@ -172,13 +172,13 @@ func (c *Client) logWaiting(err error) {
 func (c *Client) logStatus() {
 	c.mu.Lock()
 	n, mono, answers := &c.logged, c.cfg.clock.Mono(), c.canAnswer()
-	back, lost, recovered := answers && n.lost, !answers && !n.lost && mono >= n.due, n.recovered
-	after, because := mono-n.since, ""
+	back, lost, recovered := answers && n.unknownLogged, !answers && !n.unknownLogged && mono >= n.quietUntil, n.recovered
+	after, because := mono-n.unknownSince, ""
 	n.recovered = false
 	if answers {
-		n.lost, n.due = false, mono
+		n.unknownLogged, n.quietUntil = false, mono
 	} else if lost {
-		n.lost, n.since, because = true, mono, c.unknownReason()
+		n.unknownLogged, n.unknownSince, because = true, mono, c.unknownReason()
 	}
 	c.mu.Unlock()
 	if recovered {
@@ -195,7 +195,7 @@ func (c *Client) logStatus() {
 
 // unknownReason describes why checks are Unknown; mu is held.
 func (c *Client) unknownReason() string {
-	if c.otherKey {
+	if c.keyMismatch {
 		return "the cluster has another fingerprint key: restart this program"
 	}
 	if c.stream == nil {

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// tickEvery is the longest time between ticks, and so the precision of the time by which records expire. Staleness
+	// tickInterval is the longest time between ticks, and so the precision of the time by which records expire. Staleness
 	// does not depend on ticks: each check reads the clock for it.
-	tickEvery = 100 * time.Millisecond
-	// idleTickEvery takes its place while the client is healthy and nobody checks tokens, because each tick wakes
+	tickInterval = 100 * time.Millisecond
+	// idleTickInterval takes its place while the client is healthy and nobody checks tokens, because each tick wakes
 	// several threads of the runtime. After the longest pause between probes it still finds a silent node in time.
-	idleTickEvery = nodeAge - maxProbeEvery
+	idleTickInterval = maxHealthyStaleness - maxProbeEvery
 	// busyTime is how long a check keeps the client from being idle.
-	busyTime   = time.Second
-	sweepEvery = 10 * time.Second
+	busyTime      = time.Second
+	sweepInterval = 10 * time.Second
 )
 
 // tick runs the periodic work until ctx ends: the state machine's timers, the idle timeout, survey scheduling, status
@@ -26,7 +26,7 @@ func (c *Client) tick(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
 	var busyUntil, sample time.Duration
-	sweep := c.cfg.clock.Mono() + sweepEvery
+	sweep := c.cfg.clock.Mono() + sweepInterval
 	for {
 		select {
 		case <-ctx.Done():
@@ -38,9 +38,9 @@ func (c *Client) tick(ctx context.Context) {
 
 		c.mu.Lock()
 		_ = c.step(replication.Tick{})
-		c.adopt()
+		c.adoptRing()
 		mono := c.advanceTime()
-		if s := c.stream; s != nil && mono-s.heard > idleTimeout {
+		if s := c.stream; s != nil && mono-s.lastHeard > idleTimeout {
 			s.cancel()
 		}
 		if c.silentAtOnlyAddress(mono) {
@@ -52,7 +52,7 @@ func (c *Client) tick(ctx context.Context) {
 			if mono >= busyUntil {
 				c.idle.Store(true)
 			}
-			sample = mono + sampleEvery
+			sample = mono + sampleInterval
 			signal(c.reports.wake)
 		}
 		t.Reset(c.planTick(mono))
@@ -60,7 +60,7 @@ func (c *Client) tick(ctx context.Context) {
 
 		c.logStatus()
 		if mono >= sweep {
-			sweep = mono + sweepEvery
+			sweep = mono + sweepInterval
 			c.data.Load().table.Sweep(c.now.Load())
 		}
 	}
@@ -68,18 +68,18 @@ func (c *Client) tick(ctx context.Context) {
 
 // planTick sets c.nextTick, and returns the time until then; mu is held.
 func (c *Client) planTick(mono time.Duration) time.Duration {
-	now, longest := c.elapsed.Mono(), tickEvery
+	now, longest := c.elapsed.Mono(), tickInterval
 	if c.idle.Load() && c.responsive(mono) {
-		longest = min(max(c.fresh.Load().Left(now, c.failoverAge()), tickEvery), idleTickEvery)
+		longest = min(max(c.fresh.Load().Left(now, c.failoverAge()), tickInterval), idleTickInterval)
 	}
 	pause := min(max(c.core.Deadline()-now, 5*time.Millisecond), longest)
 	c.nextTick = now + pause
 	return pause
 }
 
-// resume comes before a check that finds c.idle set, about once a second at most. It brings the time up to date and
+// leaveIdle comes before a check that finds c.idle set, about once a second at most. It brings the time up to date and
 // ends the long pause between ticks. With wait, it first waits for the first sync.
-func (c *Client) resume(wait bool) {
+func (c *Client) leaveIdle(wait bool) {
 	if wait {
 		c.awaitFirstSync(context.Background())
 	}
@@ -95,11 +95,11 @@ func (c *Client) resume(wait bool) {
 func (c *Client) advanceTime() time.Duration {
 	mono := c.cfg.clock.Mono()
 	for _, p := range c.core.Peers() {
-		if p.Guarded > 0 && p.GuardedAt > c.guardedSeen {
+		if p.Guarded > 0 && p.GuardedAt > c.nodeTimeSeenAt {
 			// Extrapolate from here with the monotonic clock, whatever the wall clock does. The result lags a little,
 			// which only makes records expire that much later.
-			c.guardedSeen = p.GuardedAt
-			c.guardedAtZero.Store(p.Guarded - mono.Milliseconds() - 1) // rounded down
+			c.nodeTimeSeenAt = p.GuardedAt
+			c.nodeTimeOffset.Store(p.Guarded - mono.Milliseconds() - 1) // rounded down
 		}
 	}
 	c.setNow(mono)
@@ -108,7 +108,7 @@ func (c *Client) advanceTime() time.Duration {
 
 // setNow sets c.now to the node's last reported time plus the time elapsed since. It needs no lock.
 func (c *Client) setNow(mono time.Duration) {
-	if zero := c.guardedAtZero.Load(); zero != 0 {
+	if zero := c.nodeTimeOffset.Load(); zero != 0 {
 		c.now.Store(clock.ExpiryTime(c.cfg.clock, time.UnixMilli(zero+mono.Milliseconds())).UnixMilli())
 	}
 }

@@ -11,10 +11,10 @@ import (
 // awaitIdle waits until the client has planned a long pause before its next tick.
 func awaitIdle(t *testing.T, c *Client) {
 	t.Helper()
-	until(t, c, "idle", func() bool {
+	waitFor(t, c, "idle", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return c.nextTick-c.elapsed.Mono() > idleTickEvery/2
+		return c.nextTick-c.elapsed.Mono() > idleTickInterval/2
 	})
 }
 
@@ -23,16 +23,16 @@ func awaitIdle(t *testing.T, c *Client) {
 func TestCheckAfterIdleTime(t *testing.T) {
 	t.Parallel()
 	const pause = 31 * time.Second
-	mono, wall := &ahead{Clock: clock.System()}, &moved{Clock: clock.System()}
+	mono, wall := &shiftedMonoClock{Clock: clock.System()}, &shiftedWallClock{Clock: clock.System()}
 	for name, test := range map[string]struct {
 		clock   clock.Clock
 		pause   func(int64)
 		expires time.Duration
-	}{"frozen": {mono, mono.by.Store, pause}, "paused": {wall, wall.by.Store, 0}} {
+	}{"frozen": {mono, mono.offset.Store, pause}, "paused": {wall, wall.offset.Store, 0}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t, "127.0.0.1:0")
-			c := open(t, Config{Addrs: []string{s.addr}, clock: test.clock})
+			c := openReady(t, Config{Addrs: []string{s.addr}, clock: test.clock})
 			awaitIdle(t, c)
 			c.mu.Lock() // stops ticks and the session
 			defer c.mu.Unlock()
@@ -40,7 +40,7 @@ func TestCheckAfterIdleTime(t *testing.T) {
 			before := c.now.Load()
 			test.pause(int64(pause))
 			time.Sleep(2 * time.Millisecond) // the wall clock is read once a millisecond
-			if v := c.Check(claims(t, "good")); v.Cause != revocation.CauseStale || v.Age < pause {
+			if v := c.Check(aliceClaims(t, "good")); v.Cause != revocation.CauseStale || v.Age < pause {
 				t.Errorf("Check = %+v, want CauseStale and an age of %s", v, pause)
 			}
 			if got := time.Duration(c.now.Load()-before) * time.Millisecond; got < test.expires {
@@ -53,12 +53,12 @@ func TestCheckAfterIdleTime(t *testing.T) {
 // A check ends the idle time, and its token is reported unasked.
 func TestCheckEndsIdleTime(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour))
-	c := open(t, Config{Addrs: []string{s.addr}})
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	awaitIdle(t, c)
 
-	c.Check(tokenWith(t, `"sub":"7","iat":$NOW`))
-	until(t, c, "short pauses", func() bool { return !c.idle.Load() })
-	until(t, c, "a report", func() bool { return s.node.Report().Seen != nil })
+	c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
+	waitFor(t, c, "short pauses", func() bool { return !c.idle.Load() })
+	waitFor(t, c, "a report", func() bool { return s.node.Report().Seen != nil })
 	awaitIdle(t, c)
 }

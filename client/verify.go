@@ -34,7 +34,7 @@ func (in internals) Clears(s revocation.Summary, want clientapi.Freshness) (v re
 		return v
 	}
 	v.Status = revocation.Active
-	c.applyFreshness(&v, f, levelOf(want), cmp.Or(want.MaxStaleness, c.cfg.MaxStaleness))
+	c.applyFreshness(&v, f, freshnessOf(want), cmp.Or(want.MaxStaleness, c.cfg.MaxStaleness))
 	return v
 }
 
@@ -72,6 +72,6 @@ func (in internals) Go(run func(context.Context)) error {
 		cancel()
 		stop()
 	}
-	c.ended.Go(func() { run(ctx) })
+	c.goroutines.Go(func() { run(ctx) })
 	return nil
 }

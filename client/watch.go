@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	maxLists      = 128 // limit of watch.lists; past it, a record with new claim names rechecks all registrations
-	maxCallbacks  = 16  // callbacks that run at once
-	watchBatch    = 256 // registrations collected per hold of the lock
-	askAgainAfter = time.Second
+	maxLists     = 128 // limit of watch.lists; past it, a record with new claim names rechecks all registrations
+	maxCallbacks = 16  // callbacks that run at once
+	watchBatch   = 256 // registrations collected per hold of the lock
+	recheckDelay = time.Second
 )
 
 // watch indexes the registrations of OnRevoked, so that an arriving record rechecks only the tokens that it may revoke.
@@ -32,19 +32,19 @@ type watch struct {
 
 	nilAdvice sync.Once
 
-	mu      sync.Mutex // guards the fields below
-	kinds   map[kindID]kind
-	last    kindID // last and latest cache one entry of kinds: consecutive records are mostly of one kind
-	latest  kind
-	lists   []*revocation.Names // the lists of claim names by which registrations are indexed
-	byNames map[string]int      // position in lists, by fingerprint key and names
-	buckets map[uint64]*bucket
-	all     []*registration // in any order
-	due     []*bucket       // buckets to recheck, because a record for them has arrived
-	sweep   bool            // recheck all registrations: a list is new, or there are too many lists
-	again   []*registration // to be retried, because their last check was Unknown
-	fired   []*registration // revoked; their callbacks are still to run
-	busy    int             // goroutines that run callbacks
+	mu              sync.Mutex // guards the fields below
+	kinds           map[kindID]kind
+	lastKindID      kindID // last and latest cache one entry of kinds: consecutive records are mostly of one kind
+	lastKind        kind
+	lists           []*revocation.Names // the lists of claim names by which registrations are indexed
+	byNames         map[string]int      // position in lists, by fingerprint key and names
+	buckets         map[uint64]*bucket
+	all             []*registration // in any order
+	due             []*bucket       // buckets to recheck, because a record for them has arrived
+	recheckAllDue   bool            // recheck all registrations: a list is new, or there are too many lists
+	retries         []*registration // to be retried, because their last check was Unknown
+	fired           []*registration // revoked; their callbacks are still to run
+	callbackWorkers int             // goroutines that run callbacks
 }
 
 // kindID identifies a kind of record: those with the same shape (set of claim names), rule class and key. Their
@@ -79,15 +79,15 @@ type bucketLink struct {
 }
 
 type registration struct {
-	claims  *revocation.Claims
-	fn      func(revocation.Verdict)
-	links   []bucketLink
-	index   int // position in watch.all
-	lists   int // indexed under watch.lists[:lists]
-	stopped bool
-	again   bool // whether it is in watch.again
-	fired   bool // whether it is in watch.fired
-	revoked revocation.Verdict
+	claims      *revocation.Claims
+	fn          func(revocation.Verdict)
+	links       []bucketLink
+	index       int // position in watch.all
+	lists       int // indexed under watch.lists[:lists]
+	stopped     bool
+	retryQueued bool // whether it is in watch.again
+	fired       bool // whether it is in watch.fired
+	verdict     revocation.Verdict
 }
 
 func (w *watch) init() {
@@ -150,8 +150,8 @@ func (c *Client) register(r *registration) {
 	w.count.Add(1)
 }
 
-// changed queues a recheck of the registrations that these records may revoke; Client.mu is held.
-func (c *Client) changed(records []replication.Record) {
+// queueRechecks queues a recheck of the registrations that these records may revoke; Client.mu is held.
+func (c *Client) queueRechecks(records []replication.Record) {
 	w := &c.watch
 	if w.count.Load() == 0 {
 		return
@@ -169,16 +169,16 @@ func (c *Client) changed(records []replication.Record) {
 		if !id.class.Revokes() || (revocation.Record{Shape: id.shape}).IsMark() {
 			continue
 		}
-		if id != w.last {
-			w.last, w.latest = id, w.kind(c, id)
+		if id != w.lastKindID {
+			w.lastKindID, w.lastKind = id, w.kind(c, id)
 		}
-		if w.latest.list < 0 {
-			w.sweep = true
+		if w.lastKind.list < 0 {
+			w.recheckAllDue = true
 			continue
 		}
-		w.markDue(rec.Key().Lo ^ w.latest.tweak.Lo)
+		w.markDue(rec.Key().Lo ^ w.lastKind.tweak.Lo)
 	}
-	if len(w.due) > 0 || w.sweep {
+	if len(w.due) > 0 || w.recheckAllDue {
 		signal(w.wake)
 	}
 }
@@ -222,7 +222,7 @@ func (w *watch) listOf(ring revocation.Ring, key uint8, s *revocation.Shape) int
 	i := len(w.lists)
 	w.lists = append(w.lists, names)
 	w.byNames[text] = i
-	w.sweep = w.sweep || len(w.all) > 0
+	w.recheckAllDue = w.recheckAllDue || len(w.all) > 0
 	return i
 }
 
@@ -277,12 +277,12 @@ func (w *watch) handleVerdict(r *registration, v revocation.Verdict) {
 	switch {
 	case r.stopped || r.fired:
 	case v.Status == revocation.Revoked:
-		r.fired, r.revoked = true, v
+		r.fired, r.verdict = true, v
 		w.fired = append(w.fired, r)
-	case r.again:
+	case r.retryQueued:
 	case v.Cause == revocation.CauseUnanswered || v.Cause == revocation.CauseNotReady:
-		r.again = true
-		w.again = append(w.again, r)
+		r.retryQueued = true
+		w.retries = append(w.retries, r)
 	}
 }
 
@@ -298,17 +298,17 @@ func (c *Client) runWatcher(ctx context.Context) {
 		case <-again:
 			again = nil
 			w.mu.Lock()
-			list := w.again
-			w.again = nil
+			list := w.retries
+			w.retries = nil
 			for _, r := range list {
-				r.again = false
+				r.retryQueued = false
 			}
 			w.mu.Unlock()
 			c.checkAll(ctx, list)
 		}
 		w.mu.Lock()
-		due, sweep := w.due, w.sweep
-		w.due, w.sweep = nil, false
+		due, sweep := w.due, w.recheckAllDue
+		w.due, w.recheckAllDue = nil, false
 		w.mu.Unlock()
 		for _, h := range due {
 			// The loop runs backwards, so that concurrent changes skip no member: drop fills a gap with the last
@@ -333,12 +333,12 @@ func (c *Client) runWatcher(ctx context.Context) {
 			c.recheckAll(ctx)
 		}
 		w.mu.Lock()
-		if again == nil && len(w.again) > 0 {
-			again = time.After(askAgainAfter)
+		if again == nil && len(w.retries) > 0 {
+			again = time.After(recheckDelay)
 		}
-		for n := len(w.fired); n > 0 && w.busy < maxCallbacks; n-- {
-			w.busy++
-			c.ended.Go(func() { c.callBack(ctx) })
+		for n := len(w.fired); n > 0 && w.callbackWorkers < maxCallbacks; n-- {
+			w.callbackWorkers++
+			c.goroutines.Go(func() { c.runCallbacks(ctx) })
 		}
 		w.mu.Unlock()
 	}
@@ -373,13 +373,13 @@ func (c *Client) checkAll(ctx context.Context, list []*registration) {
 	}
 }
 
-// callBack runs the callbacks of the registrations in watch.fired until none is left, or one ends the goroutine.
-func (c *Client) callBack(ctx context.Context) {
+// runCallbacks runs the callbacks of the registrations in watch.fired until none is left, or one ends the goroutine.
+func (c *Client) runCallbacks(ctx context.Context) {
 	w := &c.watch
 	defer func() {
 		c.cfg.logPanic("the callback of OnRevoked", recover())
 		w.mu.Lock()
-		w.busy--
+		w.callbackWorkers--
 		w.mu.Unlock()
 		signal(w.wake) // another goroutine takes what is left, or has come meanwhile
 	}()
@@ -402,6 +402,6 @@ func (c *Client) callBack(ctx context.Context) {
 		}
 		w.drop(r) // each registration is called once
 		w.mu.Unlock()
-		r.fn(r.revoked)
+		r.fn(r.verdict)
 	}
 }

@@ -34,20 +34,20 @@ const (
 )
 
 // Option changes a write.
-type Option func(*write)
+type Option func(*writeOptions)
 
-type write struct {
-	reason       string
-	comment      string
-	ack          Ack
-	ackTimeout   time.Duration
-	issuedBefore time.Time
-	expiresAt    time.Time
-	key          string
-	confirm      func(Confirmation) bool
-	refreshToken string
-	keeps        []*revokdv1.Keep
-	grace        *durationpb.Duration
+type writeOptions struct {
+	reason         string
+	comment        string
+	ack            Ack
+	ackTimeout     time.Duration
+	issuedBefore   time.Time
+	expiresAt      time.Time
+	idempotencyKey string
+	confirm        func(Confirmation) bool
+	refreshToken   string
+	keeps          []*revokdv1.Keep
+	grace          *durationpb.Duration
 }
 
 // Because gives the reason by a constant, such as [revocation.ReasonPasswordChanged].
@@ -57,31 +57,31 @@ func Because(reason revocation.Reason) Option { return Reason(reason.String()) }
 // [Client.Logout] and its variants succeed with a note, and other calls fail.
 //
 // Deprecated: Use [Because], whose argument the compiler checks. [revocation.ParseReason] converts a name.
-func Reason(name string) Option { return func(w *write) { w.reason = name } }
+func Reason(name string) Option { return func(w *writeOptions) { w.reason = name } }
 
 // Comment adds free text to the node's audit log, at most 256 bytes.
-func Comment(text string) Option { return func(w *write) { w.comment = text } }
+func Comment(text string) Option { return func(w *writeOptions) { w.comment = text } }
 
 // Acknowledged sets the [Ack] level of a write and the timeout for reaching it. A limit of 0 is the node's default.
 func Acknowledged(level Ack, limit time.Duration) Option {
-	return func(w *write) { w.ack, w.ackTimeout = level, limit }
+	return func(w *writeOptions) { w.ack, w.ackTimeout = level, limit }
 }
 
 // IssuedBefore sets the cutoff: tokens issued before it are revoked.
-func IssuedBefore(t time.Time) Option { return func(w *write) { w.issuedBefore = t } }
+func IssuedBefore(t time.Time) Option { return func(w *writeOptions) { w.issuedBefore = t } }
 
 // ExpiresAt sets the time when the node may evict the revocation.
-func ExpiresAt(t time.Time) Option { return func(w *write) { w.expiresAt = t } }
+func ExpiresAt(t time.Time) Option { return func(w *writeOptions) { w.expiresAt = t } }
 
 // IdempotencyKey makes several calls count as one, if they have the same key and reach the same node within ten
 // minutes. They then share the cutoff of the first one, so tokens issued in between stay valid. By default a call has
 // no key.
-func IdempotencyKey(key string) Option { return func(w *write) { w.key = key } }
+func IdempotencyKey(key string) Option { return func(w *writeOptions) { w.idempotencyKey = key } }
 
 // Confirm lets a call revoke every token, every token of an issuer, or the tokens of later logins too. The node first
 // describes the effect, and carries out the call if ask returns true. Without Confirm such a call fails with
 // [ErrRefused] and the code FailedPrecondition, and nothing is revoked. ask is not called after the call has returned.
-func Confirm(ask func(Confirmation) bool) Option { return func(w *write) { w.confirm = ask } }
+func Confirm(ask func(Confirmation) bool) Option { return func(w *writeOptions) { w.confirm = ask } }
 
 // Confirmation describes the effect of a call that would revoke a large number of tokens.
 type Confirmation struct {
@@ -90,9 +90,9 @@ type Confirmation struct {
 	Held    int      // number of revocations that the node holds, of all kinds
 }
 
-// confirmed runs call. If the node demands a confirmation and the Confirm callback agrees, it runs call again with the
+// callWithConfirmation runs call. If the node demands a confirmation and the Confirm callback agrees, it runs call again with the
 // node's confirmation code in o.
-func (w *write) confirmed(o *revokdv1.WriteOptions, call func() (Receipt, error)) (Receipt, error) {
+func (w *writeOptions) callWithConfirmation(o *revokdv1.WriteOptions, call func() (Receipt, error)) (Receipt, error) {
 	r, err := call()
 	if w.confirm == nil {
 		return r, err
@@ -210,17 +210,17 @@ func (c *Client) Unblock(ctx context.Context, m Match, o ...Option) (Receipt, er
 }
 
 func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Option) (Receipt, error) {
-	w, opts, reason, err := options(o)
+	w, opts, reason, err := parseOptions(o)
 	if err != nil {
 		return Receipt{}, err
 	}
 	req.Reason, req.Comment = reason, w.comment
-	req.IssuedBefore, req.ExpiresAt, req.Keeps = stamp(w.issuedBefore), stamp(w.expiresAt), w.keeps
-	return w.confirmed(opts, func() (Receipt, error) {
+	req.IssuedBefore, req.ExpiresAt, req.Keeps = timestampOrNil(w.issuedBefore), timestampOrNil(w.expiresAt), w.keeps
+	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
 			alone := func() (Receipt, error) {
 				req.Options = opts // an item of a batch has none
-				return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+				return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
 					return c.service(addr).Revoke(ctx, connect.NewRequest(req))
 				})
 			}
@@ -232,7 +232,7 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	})
 }
 
-func stamp(t time.Time) *timestamppb.Timestamp {
+func timestampOrNil(t time.Time) *timestamppb.Timestamp {
 	if t.IsZero() {
 		return nil
 	}
@@ -241,20 +241,20 @@ func stamp(t time.Time) *timestamppb.Timestamp {
 
 // applyOptions converts options to the message that is sent. It adds no idempotency key: a node would answer a retry
 // with the cutoff of the first attempt, and a token that was renewed in between would stay valid.
-func applyOptions(list []Option) (w write, o *revokdv1.WriteOptions) {
+func applyOptions(list []Option) (w writeOptions, o *revokdv1.WriteOptions) {
 	for _, apply := range list {
 		apply(&w)
 	}
 	// The key is copied, because the write may outlive its caller.
-	o = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(w.ack), IdempotencyKey: strings.Clone(w.key)}
+	o = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(w.ack), IdempotencyKey: strings.Clone(w.idempotencyKey)}
 	if w.ackTimeout > 0 {
 		o.AckTimeout = durationpb.New(w.ackTimeout)
 	}
 	return w, o
 }
 
-// options is applyOptions for calls other than logouts. It also validates the reason.
-func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.Reason, err error) {
+// parseOptions is applyOptions for calls other than logouts. It also validates the reason.
+func parseOptions(list []Option) (w writeOptions, o *revokdv1.WriteOptions, reason revokdv1.Reason, err error) {
 	w, o = applyOptions(list)
 	if w.refreshToken != "" {
 		return w, nil, 0, fmt.Errorf("%w: RefreshToken is only for Logout and its variants", ErrConfig)
@@ -269,10 +269,10 @@ func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.
 
 type writeResponse = connect.Response[revokdv1.RevokeResponse]
 
-// do carries out a write on the current node, or on another one if that fails. It waits until this replica holds the
+// sendWrite carries out a write on the current node, or on another one if that fails. It waits until this replica holds the
 // result.
-func (c *Client) do(ctx context.Context, call func(context.Context, string) (*writeResponse, error)) (Receipt, error) {
-	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
+func (c *Client) sendWrite(ctx context.Context, call func(context.Context, string) (*writeResponse, error)) (Receipt, error) {
+	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
 		return call(ctx, addr)
 	})
 	return c.finishWrite(ctx, o)
@@ -329,8 +329,8 @@ const (
 	awaitTimeout = 5 * time.Second
 	// switchDelay is how long the current node has to deliver a write that another node took.
 	switchDelay = 250 * time.Millisecond
-	// minSession limits how fast the client tries the nodes behind one address for a write.
-	minSession = 50 * time.Millisecond
+	// minSessionTime limits how fast the client tries the nodes behind one address for a write.
+	minSessionTime = 50 * time.Millisecond
 )
 
 // awaitWrite waits until this replica holds a write, so that the next check sees it. If the current node does not
@@ -359,12 +359,12 @@ func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 		// A second switch only ends an attempt without a session, which may be waiting for a silent address.
 		v, mono, mayMove := c.attempt, c.cfg.clock.Mono(), !moved || c.stream == nil
 		// The only address may be a load balancer. A silent session is then with another node than the write was.
-		silent := c.nodes.count == 1 && c.ready.Load() && (c.stream == nil || mono-c.stream.heard >= delay)
+		silent := c.nodes.count == 1 && c.ready.Load() && (c.stream == nil || mono-c.stream.lastHeard >= delay)
 		switch {
 		case c.mayBeBalanced() && v != nil && c.nodeLacks(r):
 			// The balancer may pick this node again and again, so try often.
-			pause = minSession
-			if mono-v.began >= minSession {
+			pause = minSessionTime
+			if mono-v.began >= minSessionTime {
 				c.switchTo(addr)
 			}
 		case v == nil && mayMove || v != nil && mono-v.began >= delay && (silent || mayMove && v.addr != addr):
@@ -472,7 +472,7 @@ func (w Who) proto() *revokdv1.Who {
 // Keep exempts the sessions of signed tokens from a logout, or the tokens themselves if they name no session: "log out
 // all other devices". If the refresh token is a JWT, pass it too.
 func Keep(tokens ...string) Option {
-	return func(w *write) {
+	return func(w *writeOptions) {
 		for _, token := range tokens {
 			w.keeps = append(w.keeps, &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: token}})
 		}
@@ -498,14 +498,14 @@ func (c *Client) UnblockWho(ctx context.Context, who Who, o ...Option) (Receipt,
 }
 
 func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Option) (Receipt, error) {
-	w, opts, reason, err := options(o)
+	w, opts, reason, err := parseOptions(o)
 	if err != nil {
 		return Receipt{}, err
 	}
-	req.Reason, req.Comment, req.Options, req.ExpiresAt = reason, w.comment, opts, stamp(w.expiresAt)
-	return w.confirmed(opts, func() (Receipt, error) {
+	req.Reason, req.Comment, req.Options, req.ExpiresAt = reason, w.comment, opts, timestampOrNil(w.expiresAt)
+	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.BlockRequest) (Receipt, error) {
-			return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+			return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
 				return c.service(addr).Block(ctx, connect.NewRequest(req))
 			})
 		})
@@ -513,13 +513,13 @@ func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Opti
 }
 
 func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []Option) (Receipt, error) {
-	w, opts, reason, err := options(o)
+	w, opts, reason, err := parseOptions(o)
 	if err != nil {
 		return Receipt{}, err
 	}
 	req.Reason, req.Comment, req.Options = reason, w.comment, opts
 	c.detached.awaitBlocks(ctx) // a block whose caller has left must not overtake its unblock
-	return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+	return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
 		// Ping the node first. A frozen node would carry out the unblock when it resumes, and might lift a later block.
 		if _, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{})); err != nil {
 			return nil, err

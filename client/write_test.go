@@ -20,7 +20,7 @@ import (
 func TestRevokeWho(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	token := func(user string, age time.Duration) *revocation.Claims {
 		t.Helper()
 		iat := time.Now().Add(-age).Unix()
@@ -57,7 +57,7 @@ func TestRevokeWho(t *testing.T) {
 func TestPolicyIsRenewed(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}, policyEvery: 10 * time.Millisecond})
+	c := openReady(t, Config{Addrs: []string{s.addr}, policyInterval: 10 * time.Millisecond})
 	now := time.Now()
 	long, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Unix(), now.Add(10*time.Hour).Unix()))
 	if err != nil {
@@ -82,7 +82,7 @@ func TestPolicyIsRenewed(t *testing.T) {
 func TestConfirm(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 	if _, err := c.Revoke(t.Context(), Match{}); connect.CodeOf(err) != connect.CodeFailedPrecondition {
 		t.Errorf("without a word: %v", err)
 	}
@@ -109,25 +109,25 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-// dropping loses one write before it reaches the node.
-type dropping struct {
+// writeDropper loses one write before it reaches the node.
+type writeDropper struct {
 	http.RoundTripper
 	op   string // the operation that fails
 	drop atomic.Bool
 }
 
-func dropWrite(op string) *dropping {
-	d := &dropping{op: op}
+func dropWrite(op string) *writeDropper {
+	d := &writeDropper{op: op}
 	d.drop.Store(true)
 	return d
 }
 
-func (d *dropping) wrap(next http.RoundTripper) http.RoundTripper {
+func (d *writeDropper) wrap(next http.RoundTripper) http.RoundTripper {
 	d.RoundTripper = next
 	return d
 }
 
-func (d *dropping) RoundTrip(r *http.Request) (*http.Response, error) {
+func (d *writeDropper) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.Contains(r.URL.Path, "/Revoke") && d.drop.Swap(false) {
 		return nil, errors.Join(&net.OpError{Op: d.op, Err: errors.New("the node is gone")}, r.Body.Close())
 	}
@@ -176,7 +176,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 		for spelling, written := range map[string]string{"exact": issuer, "no slash": "https://id.example", "pasted": ` "` + issuer + "\"\n"} {
 			t.Run(test.name+"/"+spelling, func(t *testing.T) {
 				s := newServer(t, "127.0.0.1:0")
-				open(t, Config{Addrs: []string{s.addr}}) // waits until the node is ready
+				openReady(t, Config{Addrs: []string{s.addr}}) // waits until the node is ready
 				policy := revocation.Policy{Issuers: map[string]revocation.Settings{issuer: {SessionClaim: "family", Skew: test.skew}}}
 				if err := s.node.SetPolicy(t.Context(), policy); err != nil {
 					t.Fatalf("SetPolicy: %v", err)
@@ -204,7 +204,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 func TestSecondAttemptOfALateItem(t *testing.T) {
 	t.Parallel()
 	c := openWrapped(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}, dropWrite("read").wrap)
-	token := claims(t, "t")
+	token := aliceClaims(t, "t")
 	_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 		if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
 			time.Sleep(20 * time.Millisecond) // so that the token is younger than the first item

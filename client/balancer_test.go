@@ -16,9 +16,11 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// oneAddress stands for the address of a load balancer. The tests' dialers decide where it leads.
 var oneAddress = []string{"127.0.0.1:1"}
 
-// balancer numbers the connections to one address. Each can freeze, as if it led to a node of its own.
+// balancer simulates a load balancer. It numbers its connections from 1, and each one can be frozen separately, as if
+// it led to a node of its own.
 type balancer struct {
 	network
 	dialed atomic.Int32
@@ -28,37 +30,42 @@ func (b *balancer) dial(ctx context.Context, network, _ string) (net.Conn, error
 	return b.network.dial(ctx, network, fmt.Sprint(b.dialed.Add(1)))
 }
 
-// freeze makes the connections up to now silent, except the one with the number spared.
-func (b *balancer) freeze(spared int32) {
+// freeze makes all existing connections drop their data, except the one with the number except.
+func (b *balancer) freeze(except int32) {
 	for i := range b.dialed.Load() + 1 {
-		if i != spared {
+		if i != except {
 			b.frozen.Store(fmt.Sprint(i), true)
 		}
 	}
 }
 
-func TestWriteLeavesDeadConnection(t *testing.T) {
+// With only one address, a write whose connection has gone silent is repeated on a new connection. A replication stream
+// that still works is not interrupted for that.
+func TestWriteReplacesDeadConnection(t *testing.T) {
 	t.Parallel()
-	const ofStream = 2 // the first connection is that of Open
+	const streamConn, noConn = 2, 0 // connection 1 is that of Open
 	for _, test := range []struct {
 		name     string
 		mode     Mode
-		spared   int32
-		deadline time.Duration
+		working  int32         // the connection that does not freeze
+		deadline time.Duration // of the write; 0: none
 	}{
-		{"the stream lives", Full, ofStream, 0},
-		{"the stream lives, with a deadline", Full, ofStream, 4 * time.Second},
-		{"all are dead", Full, 0, 4 * time.Second},
-		{"HTTP/2", Filter, 0, 4 * time.Second},
+		{"the stream lives", Full, streamConn, 0},
+		{"the stream lives, with a deadline", Full, streamConn, 4 * time.Second},
+		{"all are dead", Full, noConn, 4 * time.Second},
+		{"HTTP/2", Filter, noConn, 4 * time.Second},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			b := &balancer{network: network{to: newServer(t, "127.0.0.1:0").addr}}
 			c := openReady(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
+
+			// The first write leaves a connection in the pool, which then freezes.
 			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
 				t.Fatalf("RevokeSubject: %v", err)
 			}
-			b.freeze(test.spared)
+			b.freeze(test.working)
+
 			ctx := t.Context()
 			if test.deadline > 0 {
 				var cancel context.CancelFunc
@@ -66,22 +73,25 @@ func TestWriteLeavesDeadConnection(t *testing.T) {
 				defer cancel()
 			}
 			if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
-				t.Fatalf("RevokeSubject: %v", err)
+				t.Fatalf("RevokeSubject after the freeze = %v, want success", err)
 			}
 			wantStatus(t, c, "t", revocation.Revoked)
-			if sessions := c.Status().Sessions; test.spared == ofStream && sessions != 1 {
-				t.Errorf("%d sessions: the stream was not spared", sessions)
+			if sessions := c.Status().Sessions; test.working == streamConn && sessions != 1 {
+				t.Errorf("Status().Sessions = %d, want 1: the working stream must be kept", sessions)
 			}
 		})
 	}
 }
 
-// The balancer picks a silent node for several calls in a row.
-func TestWriteOutlastsBadPicks(t *testing.T) {
+// A load balancer may pick a silent node several times in a row. The client keeps hedging at the same address until a
+// call gets through.
+func TestWriteRetriesPastSilentNodesBehindBalancer(t *testing.T) {
 	t.Parallel()
 	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, assumeBalancer: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 	defer cancel()
+
+	// The first four calls get no answer.
 	var calls atomic.Int32
 	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, _ string, _ func()) (any, error) {
 		if calls.Add(1) <= 4 {
@@ -90,18 +100,21 @@ func TestWriteOutlastsBadPicks(t *testing.T) {
 		return nil, ctx.Err()
 	})
 	if o.err != nil {
-		t.Errorf("after %d calls: %v", calls.Load(), o.err)
+		t.Errorf("callNodes = %v after %d calls, want success", o.err, calls.Load())
 	}
 }
 
-// The balancer picks a node that lacks a write for several sessions in a row.
-func TestReplicaFindsWriteAtOneAddress(t *testing.T) {
+// A load balancer may pick a node that lacks a write for several sessions in a row. A client that waits for the write
+// keeps reconnecting until it reaches a node that has it.
+func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 	t.Parallel()
 	lacks, has := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
 	r, err := openReady(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
 	if err != nil {
 		t.Fatalf("RevokeSubject: %v", err)
 	}
+
+	// The first eight connections lead to the node without the write.
 	var dialed atomic.Int32
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		if dialed.Add(1) <= 8 {
@@ -110,59 +123,73 @@ func TestReplicaFindsWriteAtOneAddress(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, network, has.addr)
 	}
 	c := openReady(t, Config{Addrs: oneAddress, Dial: dial, assumeBalancer: true})
-	r.Confirmed = nil // both nodes have the same name
+
+	r.Confirmed = nil // both nodes have the same name, so the list cannot tell them apart
 	if err := c.awaitWrite(t.Context(), r, oneAddress[0]); err != nil {
-		t.Errorf("after %d connections: %v", dialed.Load(), err)
+		t.Errorf("awaitWrite = %v after %d connections, want success", err, dialed.Load())
 	}
 }
 
-// The balancer has not noticed at first that its node reaches no other one.
-func TestClientLeavesLonelyNodeAtOneAddress(t *testing.T) {
+// A load balancer may first send a client to a node that reaches no other node. The client keeps reconnecting, and so
+// gets to a healthy node once the balancer has noticed.
+func TestClientLeavesPartitionedNodeBehindBalancer(t *testing.T) {
 	t.Parallel()
-	lonely := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
+	partitioned := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
 	healthy := newServer(t, "127.0.0.1:0")
 	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
+
 	var to atomic.Pointer[string]
-	to.Store(&lonely.addr)
+	to.Store(&partitioned.addr)
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, *to.Load())
 	}
+
 	c, err := Open(t.Context(), Config{Addrs: oneAddress, Dial: dial})
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
 	defer c.Close()
-	waitFor(t, c, "on the lonely node", func() bool { return c.Status().Node != "" })
+	waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node != "" })
+
 	to.Store(&healthy.addr)
-	waitFor(t, c, "on the healthy node", c.canAnswer)
+	waitFor(t, c, "a session with the healthy node", c.canAnswer)
 	wantStatus(t, c, "old0", revocation.Revoked)
 }
 
+// announceAlone makes a test node tell its callers that it runs without a cluster.
 func announceAlone(c *edge.Config) { c.Alone = c.Node.Alone }
 
+// A stray node runs alone although the other addresses lead to a cluster. Clients neither follow it nor write to it,
+// even when the cluster is down, because it lacks the cluster's revocations.
 func TestClientAvoidsStrayNode(t *testing.T) {
 	t.Parallel()
 	stray, member := newServer(t, "127.0.0.1:0", announceAlone), newServer(t, "127.0.0.1:0")
 	member.revoke(t, denyOldTokens(t, 0, 1)...)
+
+	// Each client ranks the nodes at random, so open several.
 	var c *Client
-	for range 10 { // each has an order of its own
+	for range 10 {
 		c = openReady(t, Config{Addrs: []string{stray.addr, member.addr}, MinBackoff: time.Millisecond})
 		wantStatus(t, c, "old0", revocation.Revoked)
 	}
+
 	member.stop()
 	if _, err := c.RevokeSubject(t.Context(), "i", "alice"); !errors.Is(err, transport.ErrAlone) {
-		t.Errorf("while only the stray node answers: %v", err)
+		t.Errorf("RevokeSubject while only the stray node is up = %v, want ErrAlone", err)
 	}
 	if n := len(stray.node.Followers()); n > 0 {
-		t.Errorf("%d clients follow the stray node", n)
+		t.Errorf("%d clients follow the stray node, want 0", n)
 	}
 }
 
-// A URL may list nodes that do not run yet. If they then form a cluster without the first one, the client goes there.
+// A URL may list nodes that do not run yet. If they later form a cluster without the node that the client follows, the
+// client moves to the cluster.
 func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 	t.Parallel()
 	first, member := newServer(t, "127.0.0.1:0", announceAlone), newServer(t, "127.0.0.1:0")
 	member.revoke(t, denyOldTokens(t, 0, 1)...)
+
+	// At first only the single node can be reached, and it takes writes.
 	var up atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == member.addr && !up.Load() {
@@ -174,6 +201,7 @@ func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 	if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
 		t.Fatalf("RevokeSubject: %v", err)
 	}
+
 	up.Store(true)
 	waitFor(t, c, "the cluster's revocation", func() bool {
 		return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked

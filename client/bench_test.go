@@ -16,28 +16,32 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Checks, memory and questions to nodes at 1 M and, without -short, 10 M records:
+// These benchmarks measure checks, memory and lookups on nodes, at 1 M records and, without -short, at 10 M:
 //
 //	go test -run '^$' -bench . ./client
 //
-// The replicas are whole but for the network: what a stream brings is put into them as a session would.
+// The clients are real except for the network: a fakeNode hands them replication messages as a session would.
 
 var benchKey = revocation.Key{1, 2, 3}
 
-// offlineClient is a replica with n denied tokens and a few records in two other shapes, and the bytes of memory that it takes for them.
+// offlineClient returns a ready client that has no node. It holds n denied tokens and a few records of two other
+// shapes. heap and mapped are the bytes that it uses on and outside the Go heap.
 func offlineClient(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	b.Helper()
 	cfg := Config{Addrs: []string{"127.0.0.1:1"}, Mode: mode, MaxStaleness: 24 * time.Hour}
 	if err := cfg.validate(); err != nil {
 		b.Fatalf("validate: %v", err)
 	}
+
 	before := heapBytes()
 	c = newClient(cfg)
-	c.ringID, c.tableConfig = benchKey.ID(), revocation.TableConfig{Ring: revocation.NewRing(benchKey)}
+	c.ringID = benchKey.ID()
+	c.tableConfig = revocation.TableConfig{Ring: revocation.NewRing(benchKey)}
 	table, err := revocation.NewTable(c.tableConfig)
 	if err != nil {
 		b.Fatalf("revocation.NewTable: %v", err)
 	}
+
 	now := time.Now().UnixMilli()
 	table.Expect(n)
 	one := plannedRecord(b, table, "iss=i,jti=x", now)
@@ -55,6 +59,7 @@ func offlineClient(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int6
 			}
 		}
 	}
+
 	h := &replicaData{table: table}
 	if mode == Filter {
 		f, err := view.Filter(b.Context(), table, uint64(benchKey.ID()), nil, nil, now)
@@ -71,6 +76,8 @@ func offlineClient(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int6
 		_, mapped = table.Size()
 		b.Cleanup(func() { _ = table.Close() })
 	}
+
+	// Install the data, and mark the replica as ready and fresh.
 	c.data.Store(h)
 	c.store = &store{Store: view.Store{Table: h.table}}
 	if c.core, err = c.newCore(replication.Config{}, revocation.DefaultSlack, nil, nil); err != nil {
@@ -84,14 +91,16 @@ func offlineClient(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int6
 	return c, heap, mapped
 }
 
+// heapBytes returns the size of the live Go heap.
 func heapBytes() int64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // what cleanups let go of
+	runtime.GC() // collects what the cleanups of the first run have released
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
 
+// plannedRecord returns the record that revokes the match in text, and defines its shape in table.
 func plannedRecord(b *testing.B, table *revocation.Table, text string, now int64) revocation.Record {
 	b.Helper()
 	p, err := table.Plan(revocation.Request{Match: parseMatch(b, text), ExpiresAt: statedExpiry(text, now)}, now, now)
@@ -105,7 +114,8 @@ func plannedRecord(b *testing.B, table *revocation.Table, text string, now int64
 	return benchKey.Record(r)
 }
 
-// statedExpiry is stated where it may be.
+// statedExpiry returns the ExpiresAt of a request for the match in text: in a day for the token id, and otherwise 0,
+// which lets the table choose.
 func statedExpiry(text string, now int64) int64 {
 	if text == "iss=i,jti=x" {
 		return now + 24*3_600_000
@@ -113,12 +123,14 @@ func statedExpiry(text string, now int64) int64 {
 	return 0
 }
 
+// benchTokens returns n tokens with distinct users, sessions and ids.
 func benchTokens(b *testing.B, n int) []*revocation.Claims {
 	b.Helper()
 	list := make([]*revocation.Claims, n)
 	now := time.Now().Unix()
 	for i := range list {
-		c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"user-%d","jti":"id-%032d","sid":"session-%d","iat":%d,"exp":%d}`, i, i, i, now-60, now+3600))
+		const format = `{"iss":"i","sub":"user-%d","jti":"id-%032d","sid":"session-%d","iat":%d,"exp":%d}`
+		c, err := revocation.ParseClaims(fmt.Appendf(nil, format, i, i, i, now-60, now+3600))
 		if err != nil {
 			b.Fatalf("revocation.ParseClaims: %v", err)
 		}
@@ -127,18 +139,19 @@ func benchTokens(b *testing.B, n int) []*revocation.Claims {
 	return list
 }
 
-// fakeNode is a node as far as a stream needs one.
+// fakeNode has just enough of a node to replicate records to one client, without a network.
 type fakeNode struct {
 	core     *replication.Replica
 	table    *revocation.Table
-	index    uint32
-	next     uint64
-	template revocation.Record
+	index    uint32            // of the origin that it writes under
+	next     uint64            // the number of its next record
+	template revocation.Record // each record is a copy of this one with a random fingerprint
 	rng      *rand.Rand
 	c        *Client
 	buf      []byte
 }
 
+// newFakeNode returns a fakeNode that has a session with c.
 func newFakeNode(b *testing.B, c *Client) *fakeNode {
 	b.Helper()
 	table, err := revocation.NewTable(revocation.TableConfig{Key: benchKey})
@@ -146,8 +159,12 @@ func newFakeNode(b *testing.B, c *Client) *fakeNode {
 		b.Fatalf("revocation.NewTable: %v", err)
 	}
 	b.Cleanup(func() { _ = table.Close() })
+
 	digest := benchKey.Digest()
-	s := &fakeNode{table: table, next: 1, template: plannedRecord(b, table, "iss=i,jti=x", c.now.Load()), rng: rand.New(rand.NewPCG(3, 4)), c: c}
+	s := &fakeNode{
+		table: table, next: 1, template: plannedRecord(b, table, "iss=i,jti=x", c.now.Load()),
+		rng: rand.New(rand.NewPCG(3, 4)), c: c,
+	}
 	s.core, err = replication.New(replication.Config{
 		Name: "n1", Boot: random(), KeyID: uint64(benchKey.ID()), Random: random, AuditEvery: -1,
 		Digest:       func(rec *replication.Record) uint64 { return digest((*[revocation.RecordSize]byte)(rec)) },
@@ -160,7 +177,10 @@ func newFakeNode(b *testing.B, c *Client) *fakeNode {
 	if s.index, err = s.core.NewOrigin(replication.MakeOrigin(random(), replication.Bulk)); err != nil {
 		b.Fatalf("NewOrigin: %v", err)
 	}
-	s.core.Step(c.clockNow(), replication.SetVoters{Voters: replication.Voters{Number: 1, Hash: 1, Names: []string{"n1"}}, Self: true})
+
+	// Make the node the only voter, and connect both sides.
+	voters := replication.Voters{Number: 1, Hash: 1, Names: []string{"n1"}}
+	s.core.Step(c.clockNow(), replication.SetVoters{Voters: voters, Self: true})
 	s.core.Step(c.clockNow(), replication.Connected{Peer: 1, Client: true})
 	c.mu.Lock()
 	c.stream = &stream{id: 1, cancel: func() {}, wake: make(chan struct{}, 1)}
@@ -170,17 +190,19 @@ func newFakeNode(b *testing.B, c *Client) *fakeNode {
 	return s
 }
 
-// write sends n records.
+// write writes n records and delivers them to the client.
 func (s *fakeNode) write(b testing.TB, n int) {
 	records := make([]replication.Record, n)
 	now := s.c.now.Load()
 	for i := range records {
 		s.template.Fingerprint = revocation.Fingerprint{Hi: s.rng.Uint64(), Lo: s.rng.Uint64()}
-		if _, err := s.table.Merge(s.template, uint64(replication.MakeDot(s.index, s.next+uint64(i))), now, false); err != nil {
+		dot := replication.MakeDot(s.index, s.next+uint64(i))
+		if _, err := s.table.Merge(s.template, uint64(dot), now, false); err != nil {
 			b.Errorf("Merge: %v", err)
 		}
 		records[i] = view.Encode(s.template)
 	}
+
 	s.core.Step(s.c.clockNow(), replication.Written{Index: s.index, First: s.next, Records: records})
 	s.next += uint64(n)
 	s.pump(b)
@@ -197,6 +219,7 @@ func (s *fakeNode) pump(b testing.TB) {
 				b.Errorf("receive: %v", err)
 			}
 		}
+
 		s.c.mu.Lock()
 		s.buf = s.c.core.Fill(s.c.clockNow(), 1, s.buf[:0])
 		s.c.mu.Unlock()
@@ -207,12 +230,13 @@ func (s *fakeNode) pump(b testing.TB) {
 	}
 }
 
-// stream writes so many records a second until ctx ends, and returns how many it has written.
+// stream writes rate records a second until ctx ends, and returns how many it has written.
 func (s *fakeNode) stream(ctx context.Context, b testing.TB, rate int) int {
 	began := time.Now()
 	sent := 0
 	t := time.NewTicker(2 * time.Millisecond)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -228,6 +252,7 @@ func (s *fakeNode) stream(ctx context.Context, b testing.TB, rate int) int {
 	}
 }
 
+// forEachSize runs fn as a sub-benchmark for each number of records.
 func forEachSize(b *testing.B, fn func(b *testing.B, n int)) {
 	for _, n := range []int{1_000_000, 10_000_000} {
 		if n > 1_000_000 && testing.Short() {
@@ -237,8 +262,9 @@ func forEachSize(b *testing.B, fn func(b *testing.B, n int)) {
 	}
 }
 
-// BenchmarkCheck is the check of tokens that no record concerns, one at a time: the reading of the clock, clock-ns, is in p50 and p99. Memory is in
-// heap-B and mapped-B for each record.
+// BenchmarkCheck times single checks of tokens that no record matches, with and without a stream of new records. The
+// percentiles include one reading of the clock, whose cost is reported as clock-ns. It also reports the memory per
+// record.
 func BenchmarkCheck(b *testing.B) {
 	tokens := benchTokens(b, 1<<15)
 	for _, m := range []struct {
@@ -258,24 +284,28 @@ func BenchmarkCheck(b *testing.B) {
 						v := c.Check(tokens[i&(1<<15-1)])
 						spent = append(spent, time.Since(began))
 						if v.Status == revocation.Revoked {
-							b.Fatal(v)
+							b.Fatalf("Check(unrevoked token) = %+v, want not Revoked", v)
 						}
 					}
 					b.StopTimer()
+
 					for range 1000 {
 						began := time.Now()
 						clock += time.Since(began)
 					}
+
 					slices.Sort(spent)
 					b.ReportMetric(float64(spent[len(spent)/2]), "p50-ns")
 					b.ReportMetric(float64(spent[len(spent)*99/100]), "p99-ns")
 					b.ReportMetric(float64(clock)/1000, "clock-ns")
 				}
+
 				b.Run("quiet", func(b *testing.B) {
 					measure(b)
 					b.ReportMetric(float64(heap)/float64(n), "heap-B/record")
 					b.ReportMetric(float64(mapped)/float64(n), "mapped-B/record")
 				})
+
 				s := newFakeNode(b, c)
 				b.Run("changes", func(b *testing.B) {
 					ctx, cancel := context.WithCancel(b.Context())
@@ -302,6 +332,7 @@ func BenchmarkFilterHits(b *testing.B) {
 		_ = random.Set("iss", revocation.String("i"))
 		random.SetIssuedAt(c.now.Load() - 1000)
 		random.SetExpiresAt(c.now.Load() + 1_000_000)
+
 		for b.Loop() {
 			for i := range 1_000_000 {
 				for _, name := range []string{"jti", "sub", "sid"} {
@@ -313,13 +344,14 @@ func BenchmarkFilterHits(b *testing.B) {
 				}
 			}
 		}
+
 		b.ReportMetric(float64(filterHits)/float64(checks)*1000, "asks/1000-checks")
 		b.ReportMetric(h.filtered.filter.FalsePositiveRate()*1000, "false-positives/1000-probes")
 	})
 }
 
-// BenchmarkOnRevoked is what 100 000 registrations cost a stream of 1 M records that concern none of them, and how long it takes until all of them
-// have been called back for one that concerns each.
+// BenchmarkOnRevoked measures how much 100 000 registrations slow down a stream of 1 M records that match none of them.
+// It then revokes all their tokens with one record, and measures the time until the last callback.
 func BenchmarkOnRevoked(b *testing.B) {
 	const registered, records = 100_000, 1_000_000
 	for b.Loop() {
@@ -335,6 +367,7 @@ func BenchmarkOnRevoked(b *testing.B) {
 			return records / time.Since(began).Seconds()
 		}
 		without := rate()
+
 		tokens := benchTokens(b, registered)
 		before := heapBytes()
 		var called atomic.Int64
@@ -348,6 +381,8 @@ func BenchmarkOnRevoked(b *testing.B) {
 		}
 		heap := heapBytes() - before
 		with := rate()
+
+		// One cutoff for the issuer revokes every registered token.
 		began := time.Now()
 		table := c.data.Load().table
 		cutoff := plannedRecord(b, table, "iss=i", c.now.Load())
@@ -359,6 +394,7 @@ func BenchmarkOnRevoked(b *testing.B) {
 		c.mu.Unlock()
 		locked := time.Since(began)
 		<-all
+
 		b.ReportMetric(float64(heap)/registered, "B/registration")
 		b.ReportMetric(without, "records/s-without")
 		b.ReportMetric(with, "records/s-with")

@@ -14,12 +14,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A service that fails open starts while no node answers, and checks as soon as one does.
-func TestOpenWithoutANode(t *testing.T) {
+// With the policy Allow or DenyAfter, Open succeeds while no node can be reached. The client gives real verdicts as
+// soon as a node answers.
+func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		cfg  Config
-		want error
+		want error // of Decide while there is no node
 	}{
 		"allow":      {Config{OnUnknown: Allow()}, nil},
 		"filter":     {Config{OnUnknown: Allow(), Mode: Filter, AskTimeout: 10 * time.Second}, nil},
@@ -31,29 +32,40 @@ func TestOpenWithoutANode(t *testing.T) {
 			after := s.revoke(t, denyOldTokens(t, 0, 1)...)
 			n := &network{to: s.addr}
 			n.down.Store(threeNodes[0], true)
+
 			var log logBuffer
 			cfg := test.cfg
-			cfg.Addrs, cfg.Dial, cfg.Logger = threeNodes[:1], n.dial, log.logger()
+			cfg.Addrs = threeNodes[:1]
+			cfg.Dial = n.dial
+			cfg.Logger = log.logger()
 			cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
 			c, err := Open(t.Context(), cfg)
 			if err != nil {
 				t.Fatalf("Open: %v", err)
 			}
 			defer c.Close()
+
+			// Without a node every verdict is Unknown. That includes a token of five years: only the node's policy can
+			// tell whether it lives too long.
 			revoked, lasting := aliceClaims(t, "old0"), aliceClaims(t, "lasting")
-			lasting.SetExpiresAt(time.Now().AddDate(5, 0, 0).UnixMilli()) // only the policy can tell if that is too long
+			lasting.SetExpiresAt(time.Now().AddDate(5, 0, 0).UnixMilli())
 			for _, v := range c.CheckBatch(nil, []*revocation.Claims{revoked, lasting}) {
 				if err := c.Decide(v); v.Cause != revocation.CauseNotReady || !errors.Is(err, test.want) {
-					t.Errorf("%+v: %v", v, err)
+					t.Errorf("CheckBatch = %+v and Decide = %v, want CauseNotReady and %v", v, err, test.want)
 				}
 			}
 			if err := c.AllowContext(WithAfter(t.Context(), after), revoked); !errors.Is(err, ErrUnknown) {
-				t.Errorf("after a revocation: %v", err)
+				t.Errorf("AllowContext with a consistency token = %v, want ErrUnknown", err)
 			}
-			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); !errors.Is(err, ErrUnavailable) || c.Status().Ready {
-				t.Errorf("a write: %v: %+v", err, c.Status())
+			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); !errors.Is(err, ErrUnavailable) {
+				t.Errorf("RevokeSubject without a node = %v, want ErrUnavailable", err)
 			}
-			waitFor(t, c, "the log names the cause", func() bool { return log.count("connection refused") == 1 })
+			if st := c.Status(); st.Ready {
+				t.Errorf("Status() without a node = %+v, want not ready", st)
+			}
+			waitFor(t, c, "the cause in the log", func() bool { return log.count("connection refused") == 1 })
+
+			// The node becomes reachable.
 			n.down.Clear()
 			if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil); err != nil {
 				t.Errorf("RevokeAll: %v", err)
@@ -67,22 +79,26 @@ func TestOpenWithoutANode(t *testing.T) {
 	}
 }
 
-func TestCloseWithoutANode(t *testing.T) {
+// A client that has never reached a node can be closed. Ready then returns ErrClosed instead of waiting.
+func TestCloseWithoutANodeEndsReady(t *testing.T) {
 	n := new(network)
 	n.down.Store(threeNodes[0], true)
 	c, err := Open(t.Context(), Config{Addrs: threeNodes[:1], Dial: n.dial, OnUnknown: Allow()})
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
+
 	if err := errors.Join(c.Close(), c.Ready(t.Context())); !errors.Is(err, ErrClosed) {
-		t.Error(err)
+		t.Errorf("Close, then Ready = %v, want ErrClosed", err)
 	}
 }
 
-// A wrong credential does not turn the checks off in silence.
-func TestOpenRefusedFailsClosed(t *testing.T) {
+// If a node refuses the client, Open keeps trying and finally fails, even with the policy Allow. A wrong credential
+// must not silently turn the checks off.
+func TestOpenDoesNotFailOpenWhenRefused(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.Identity = nil })
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var log logBuffer
 	ended := make(chan error)
@@ -90,22 +106,30 @@ func TestOpenRefusedFailsClosed(t *testing.T) {
 		_, err := Open(ctx, Config{Addrs: []string{s.addr}, OnUnknown: Allow(), Logger: log.logger()})
 		ended <- err
 	}()
+
+	// Open must still be waiting when the refusal is logged.
 	for log.count("is refused") == 0 {
 		select {
 		case err := <-ended:
-			t.Fatalf("%v: %s", err, &log)
+			t.Fatalf("Open = %v before it has logged the refusal, want it to keep waiting; log:\n%s", err, &log)
 		case <-time.After(time.Millisecond): // between polls
 		}
 	}
+
 	cancel()
 	if err := <-ended; !errors.Is(err, ErrUnavailable) {
-		t.Error(err)
+		t.Errorf("Open = %v, want ErrUnavailable", err)
 	}
 }
 
-// A cluster that begins again can give the number of a later key to another one.
-func TestClusterWithOtherKeys(t *testing.T) {
+// A cluster that was restored from a backup can give an existing key number to a different fingerprint key. The client
+// would miss the records under that key, so it reports ErrKeyChanged and answers Unknown. It keeps the revocations that
+// it has.
+func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 	t.Parallel()
+
+	// rotated returns a node that has switched to key, and has then revoked the token old7 for key 7, or old8 for key
+	// 8.
 	rotated := func(key revocation.Key) *server {
 		s := newServer(t, "127.0.0.1:0")
 		s.revoke(t, denyOldTokens(t, 0, 1)...)
@@ -115,6 +139,8 @@ func TestClusterWithOtherKeys(t *testing.T) {
 		return s
 	}
 	before, after := rotated(revocation.Key{7}), rotated(revocation.Key{8})
+
+	// The second node can be reached only once the first is gone.
 	var gone atomic.Bool
 	cfg := Config{Addrs: []string{before.addr, after.addr}, MaxStaleness: 300 * time.Millisecond}
 	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -124,26 +150,31 @@ func TestClusterWithOtherKeys(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
 	c := openReady(t, cfg)
+
 	before.stop()
 	gone.Store(true)
-	waitFor(t, c, "noticed", func() bool {
-		return errors.Is(c.Status().LastError, ErrKeyChanged) && c.Check(aliceClaims(t, "old8")).Status == revocation.Unknown
+	waitFor(t, c, "ErrKeyChanged and an Unknown verdict", func() bool {
+		return errors.Is(c.Status().LastError, ErrKeyChanged) &&
+			c.Check(aliceClaims(t, "old8")).Status == revocation.Unknown
 	})
 	wantStatus(t, c, "old7", revocation.Revoked)
 }
 
-// The status says so if the nodes have another first key. The gateway then makes a new replica.
-func TestOtherFirstKey(t *testing.T) {
+// If the node is replaced by one with another first fingerprint key, Status reports ErrKeyChanged. A gateway relies on
+// that to open a new client.
+func TestStatusReportsChangedFirstKey(t *testing.T) {
 	t.Parallel()
 	before := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{before.addr}, MaxStaleness: 300 * time.Millisecond})
+
 	before.stop()
 	newServerWith(t, before.addr, node.Config{Key: revocation.Key{9}})
-	waitFor(t, c, "noticed", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
+	waitFor(t, c, "ErrKeyChanged", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
 }
 
-// Open says why it waits, in the service's logger or else in slog's default one.
-func TestOpenSaysWhyItWaits(t *testing.T) {
+// While Open waits for a node, it logs one warning with the addresses and the cause. The warning goes to the configured
+// logger, or else to the default logger of slog.
+func TestOpenLogsWhyItWaits(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
 	for name, set := range map[string]func(*Config, *logBuffer){
 		"hclog":   func(c *Config, l *logBuffer) { c.Logger = l.logger() },
@@ -154,6 +185,8 @@ func TestOpenSaysWhyItWaits(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := Config{Addrs: threeNodes[:1], MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
 		cfg.openLogDelay = time.Millisecond
+
+		// Every dial fails. Once the warning is there, the next dial ends Open.
 		cfg.Dial = func(context.Context, string, string) (net.Conn, error) {
 			if log.count("waiting for a revokd node") > 0 {
 				cancel()
@@ -161,17 +194,22 @@ func TestOpenSaysWhyItWaits(t *testing.T) {
 			return nil, errors.New("no route")
 		}
 		set(&cfg, &log)
+
 		if _, err := Open(ctx, cfg); !errors.Is(err, ErrUnavailable) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Open = %v, want ErrUnavailable", name, err)
 		}
 		for _, text := range []string{"WARN", "waiting for a revokd node", "addresses=" + threeNodes[0], "no route"} {
 			if log.count(text) != 1 {
-				t.Errorf("%s: want %q once in:\n%s", name, text, &log)
+				t.Errorf("%s: the log has %q %d times, want once:\n%s", name, text, log.count(text), &log)
 			}
 		}
 	}
+}
+
+// A configuration with both Slog and Logger is invalid.
+func TestOpenRejectsTwoLoggers(t *testing.T) {
 	both := Config{Addrs: threeNodes, Slog: slog.Default(), Logger: new(logBuffer).logger()}
 	if _, err := Open(t.Context(), both); !errors.Is(err, ErrConfig) {
-		t.Errorf("two loggers: %v", err)
+		t.Errorf("Open with Slog and Logger = %v, want ErrConfig", err)
 	}
 }

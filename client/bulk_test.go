@@ -16,10 +16,11 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// itemsExpireAt is the same for all calls of ids, so that a repeated item is covered however much later it comes.
+// itemsExpireAt is the expiry of all items of tokenItems. It is fixed, so that a repeated item counts as covered
+// however much later it is sent.
 var itemsExpireAt = time.Now().Add(2 * time.Hour)
 
-// tokenItems names tokens t0, t1, ... from one index to another.
+// tokenItems yields items that revoke the token ids "t<from>" up to, but not including, "t<to>".
 func tokenItems(from, to int) iter.Seq[Item] {
 	return func(yield func(Item) bool) {
 		for i := from; i < to; i++ {
@@ -30,72 +31,95 @@ func tokenItems(from, to int) iter.Seq[Item] {
 	}
 }
 
-func TestRevokeAll(t *testing.T) {
+// RevokeAll revokes a list of several chunks and reports its progress after each. Items that are sent again count as
+// covered, so an interrupted caller can safely resume early.
+func TestRevokeAllRevokesEveryItemAndReportsProgress(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
+
 	const n = 2*maxChunkItems + 100
 	var steps []int64
-	got, err := c.RevokeAll(t.Context(), tokenItems(0, n), func(b Bulk) { steps = append(steps, b.Acknowledged) }, Reason("logout"))
-	if err != nil || got.Acknowledged != n || got.Revoked != n || got.Refused != 0 || got.Receipt.Ack != AckLocal {
-		t.Fatalf("%+v %v", got, err)
+	recordProgress := func(b Bulk) { steps = append(steps, b.Acknowledged) }
+	got, err := c.RevokeAll(t.Context(), tokenItems(0, n), recordProgress, Reason("logout"))
+	if err != nil {
+		t.Fatalf("RevokeAll: %v", err)
+	}
+	if got.Acknowledged != n || got.Revoked != n || got.Refused != 0 {
+		t.Fatalf("RevokeAll = %+v, want %d items acknowledged and revoked, and none refused", got, n)
+	}
+	if got.Receipt.Ack != AckLocal {
+		t.Fatalf("Receipt.Ack = %d, want AckLocal", got.Receipt.Ack)
 	}
 	if !slices.IsSorted(steps) || len(steps) < 3 || steps[len(steps)-1] != n {
-		t.Errorf("progress %v", steps)
+		t.Errorf("progress = %v, want at least 3 rising counts that end with %d", steps, n)
 	}
+
+	// Check both ends of the list, and both sides of a chunk boundary.
 	for _, i := range []int{0, maxChunkItems - 1, maxChunkItems, n - 1} {
 		wantStatus(t, c, fmt.Sprint("t", i), revocation.Revoked)
 	}
 	wantStatus(t, c, fmt.Sprint("t", n), revocation.Active)
-	// Where an interrupted caller goes on does not matter to the result.
+
+	// Resume ten items too early.
 	got, err = c.RevokeAll(t.Context(), tokenItems(n-10, n+10), nil)
 	if err != nil || got.Revoked != 10 || got.Covered != 10 {
-		t.Errorf("%+v %v", got, err)
+		t.Errorf("RevokeAll(10 old and 10 new items) = %+v, %v, want 10 covered and 10 revoked", got, err)
 	}
+
 	if got, err := c.RevokeAll(t.Context(), tokenItems(0, 0), nil); err != nil || got.Acknowledged != 0 {
-		t.Errorf("nothing: %+v %v", got, err)
+		t.Errorf("RevokeAll(no items) = %+v, %v, want success with none acknowledged", got, err)
 	}
 }
 
-// Refused items stop nothing and are listed by their place, whether the node refuses them or they are not sent at all.
-func TestRevokeAllRefused(t *testing.T) {
+// An invalid item does not stop RevokeAll. It is listed with its index, whether the node or the client has refused it.
+func TestRevokeAllListsRefusedItemsAndGoesOn(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
+
 	good := Item{Match: Match{"iss": "i", "jti": "t1"}}
 	items := []Item{
 		good,
-		{},
-		{Match: Match{"iss": "i", "jti": 1.5}},
+		{},                                     // no target
+		{Match: Match{"iss": "i", "jti": 1.5}}, // a value of an unsupported type
 		{Token: "not a token"},
+		// Items 1 to 7 are invalid. This one expires too late.
 		{Match: Match{"iss": "i", "sub": "a"}, ExpiresAt: time.Now().Add(1000 * 24 * time.Hour)},
 		{Match: Match{"iss": "i", "jti": "t2"}, Reason: "no such reason"},
-		{Token: "t", BelowClaim: "v"},
-		{Match: Match{"jti": "t3"}, Session: true},
+		{Token: "t", BelowClaim: "v"},              // a threshold needs a match
+		{Match: Match{"jti": "t3"}, Session: true}, // a session needs a token
 		{Match: Match{"iss": "i", "sub": "bob"}, BelowClaim: "v", BelowValue: 3},
 		{Match: Match{"iss": "i", "jti": "t9"}},
 	}
 	got, err := c.RevokeAll(t.Context(), slices.Values(items), nil)
-	if err != nil || got.Acknowledged != int64(len(items)) || got.Revoked != 3 || got.Refused != 7 {
-		t.Fatalf("%+v %v", got, err)
+	if err != nil {
+		t.Fatalf("RevokeAll: %v", err)
 	}
+	if got.Acknowledged != int64(len(items)) || got.Revoked != 3 || got.Refused != 7 {
+		t.Fatalf("RevokeAll = %+v, want all %d items acknowledged, 3 revoked and 7 refused", got, len(items))
+	}
+
 	var where []int64
 	for _, r := range got.Refusals {
 		where = append(where, r.Index)
 		if r.Code == "" || strings.Contains(r.Error(), "alice") {
-			t.Errorf("%+v", r)
+			t.Errorf("refusal = %+v, want a code and no claim value", r)
 		}
 	}
 	if !slices.Equal(where, []int64{1, 2, 3, 4, 5, 6, 7}) {
-		t.Errorf("refused %v", where)
+		t.Errorf("the refused indexes are %v, want 1 to 7", where)
 	}
 	wantStatus(t, c, "t9", revocation.Revoked)
+
+	// An unsuitable option fails the whole call.
 	for i, o := range []Option{ExpiresAt(time.Now()), IssuedBefore(time.Now()), IdempotencyKey("k"), Reason("none")} {
 		if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil, o); !errors.Is(err, ErrConfig) {
-			t.Errorf("option %d: %v", i, err)
+			t.Errorf("RevokeAll with option %d = %v, want ErrConfig", i, err)
 		}
 	}
-	// Many refusals are counted, and the first of them listed.
+
+	// All refusals are counted, but only the first MaxRefused are listed.
 	got, err = c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 		for range MaxRefused + 5 {
 			if !yield(Item{}) {
@@ -104,38 +128,56 @@ func TestRevokeAllRefused(t *testing.T) {
 		}
 	}, nil)
 	if err != nil || got.Refused != MaxRefused+5 || len(got.Refusals) != MaxRefused {
-		t.Errorf("%d refused, %d listed, %v", got.Refused, len(got.Refusals), err)
+		t.Errorf("RevokeAll(invalid items) counts %d refusals and lists %d (error %v), want %d and %d",
+			got.Refused, len(got.Refusals), err, MaxRefused+5, MaxRefused)
 	}
 }
 
-// What the nodes say about items is counted over all of them, however they are sent.
-func TestRevokeAllNotes(t *testing.T) {
+// RevokeAll returns each kind of note once, with the number of items that got it in all chunks together.
+func TestRevokeAllCountsNotesAcrossChunks(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
-	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Issuers: map[string]revocation.Settings{"i": {}}}); err != nil {
+	policy := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {}}}
+	if err := s.node.SetPolicy(t.Context(), policy); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
+
+	// One item in the first chunk and two in the second name an issuer that the node does not know.
 	items := slices.Collect(tokenItems(0, maxChunkItems+3))
-	items[1].Match["iss"], items[maxChunkItems+1].Match["iss"], items[maxChunkItems+2].Match["iss"] = "e", "e", "e"
-	first := 0
+	for _, i := range []int{1, maxChunkItems + 1, maxChunkItems + 2} {
+		items[i].Match["iss"] = "e"
+	}
+	afterFirstChunk := 0
 	got, err := c.RevokeAll(t.Context(), slices.Values(items), func(b Bulk) {
-		if first == 0 {
-			first = int(b.Notes[1].Items)
+		if afterFirstChunk == 0 {
+			afterFirstChunk = int(b.Notes[1].Items)
 		}
 	})
-	if err != nil || first != 1 || len(got.Notes) != 2 || got.Notes[0].Kind != revocation.NoteNoTokenSeen ||
-		got.Notes[1].Kind != revocation.NoteIssuerUnknown || got.Notes[1].Message == "" || got.Notes[1].Items != 3 {
-		t.Errorf("first %d, then %+v, %v", first, got.Notes, err)
+	if err != nil {
+		t.Fatalf("RevokeAll: %v", err)
+	}
+
+	if afterFirstChunk != 1 {
+		t.Errorf("the first progress report counts %d items with an unknown issuer, want 1", afterFirstChunk)
+	}
+	if len(got.Notes) != 2 {
+		t.Fatalf("Notes = %+v, want 2 notes", got.Notes)
+	}
+	if kind := got.Notes[0].Kind; kind != revocation.NoteNoTokenSeen {
+		t.Errorf("Notes[0].Kind = %s, want %s", kind, revocation.NoteNoTokenSeen)
+	}
+	if n := got.Notes[1]; n.Kind != revocation.NoteIssuerUnknown || n.Message == "" || n.Items != 3 {
+		t.Errorf("Notes[1] = %+v, want %s with a message and 3 items", n, revocation.NoteIssuerUnknown)
 	}
 }
 
-// responseDropper carries out calls and loses their answers.
+// responseDropper is a transport that lets calls reach the node, but loses their responses.
 type responseDropper struct {
 	http.RoundTripper
-	path      string
-	toLose    atomic.Int32
-	afterLoss func() // called after each loss, unless nil
+	path      string       // only calls whose path has this suffix are affected
+	toLose    atomic.Int32 // the number of responses still to lose
+	afterLoss func()       // called after each loss, unless nil
 }
 
 func (l *responseDropper) wrap(next http.RoundTripper) http.RoundTripper {
@@ -148,6 +190,7 @@ func (l *responseDropper) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil || !strings.HasSuffix(r.URL.Path, l.path) || l.toLose.Add(-1) < 0 {
 		return res, err
 	}
+
 	_, _ = io.Copy(io.Discard, res.Body)
 	_ = res.Body.Close()
 	if l.afterLoss != nil {
@@ -156,8 +199,9 @@ func (l *responseDropper) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errors.New("connection reset by peer")
 }
 
-// A retry revokes the tokens that were issued since the first attempt, unless the caller has fixed the cutoff.
-func TestAnswerLost(t *testing.T) {
+// When the response to a write is lost, the retry also revokes the tokens that were issued since the first attempt. It
+// does not if the caller has fixed the cutoff with IssuedBefore or IdempotencyKey.
+func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 	t.Parallel()
 	subject := func(o ...Option) func(*Client) error {
 		return func(c *Client) error {
@@ -169,10 +213,11 @@ func TestAnswerLost(t *testing.T) {
 		_, err := c.RevokeAll(t.Context(), slices.Values([]Item{{Match: Match{"iss": "i", "sub": "alice"}}}), nil)
 		return err
 	}
+
 	for _, test := range []struct {
 		name, path string
 		revoke     func(*Client) error
-		renewed    revocation.Status
+		renewed    revocation.Status // of a token that is issued between the two attempts
 	}{
 		{"default", "/Revoke", subject(), revocation.Revoked},
 		{"in bulk", "/RevokeStream", inBulk, revocation.Revoked},
@@ -181,43 +226,53 @@ func TestAnswerLost(t *testing.T) {
 	} {
 		s := newServer(t, "127.0.0.1:0")
 		old, renewed := aliceClaims(t, "old"), aliceClaims(t, "renewed")
+
+		// Lose the first response, and issue the renewed token at that moment.
 		l := &responseDropper{path: test.path, afterLoss: func() {
 			at := time.Now().UnixMilli() + 1
 			renewed.SetIssuedAt(at)
-			time.Sleep(time.Until(time.UnixMilli(at + 2))) // cutoffs have milliseconds
+			time.Sleep(time.Until(time.UnixMilli(at + 2))) // so that the retry's cutoff, in milliseconds, is later
 		}}
 		l.toLose.Store(1)
 		c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, l.wrap)
+
 		if err := test.revoke(c); err != nil {
-			t.Fatalf("%s: %v", test.name, err)
+			t.Fatalf("%s: the write = %v, want success", test.name, err)
 		}
-		if a, b := c.Check(old).Status, c.Check(renewed).Status; a != revocation.Revoked || b != test.renewed {
-			t.Errorf("%s: the old token is %s, the renewed one %s", test.name, a, b)
+		if got := c.Check(old).Status; got != revocation.Revoked {
+			t.Errorf("%s: Check(old token) = %s, want Revoked", test.name, got)
+		}
+		if got := c.Check(renewed).Status; got != test.renewed {
+			t.Errorf("%s: Check(renewed token) = %s, want %s", test.name, got, test.renewed)
 		}
 	}
 }
 
-// A run whose answer was lost is sent again as a whole.
-func TestRevokeAllAnswerLost(t *testing.T) {
+// A chunk whose response is lost is sent again as a whole. If no attempt gets a response, RevokeAll fails and counts
+// none of the items as acknowledged.
+func TestRevokeAllResendsChunkAfterLostResponse(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	l := &responseDropper{path: "/RevokeStream"}
 	c := openWrapped(t, Config{Addrs: []string{s.addr}}, l.wrap)
+
 	for _, lost := range []int32{1, maxAttempts - 1} {
 		l.toLose.Store(lost)
 		got, err := c.RevokeAll(t.Context(), tokenItems(0, 3000), nil)
 		if err != nil || got.Acknowledged != 3000 || got.Revoked+got.Covered != 3000 {
-			t.Errorf("%d answers lost: %+v %v", lost, got, err)
+			t.Errorf("RevokeAll with %d lost responses = %+v, %v, want 3000 items revoked or covered", lost, got, err)
 		}
 	}
-	l.toLose.Store(1000)
+
+	l.toLose.Store(1000) // more than the client ever tries
 	got, err := c.RevokeAll(t.Context(), tokenItems(0, 10), nil)
 	if !errors.Is(err, ErrUnavailable) || got.Acknowledged != 0 {
-		t.Errorf("all answers lost: %+v %v", got, err)
+		t.Errorf("RevokeAll with all responses lost = %+v, %v, want none acknowledged and ErrUnavailable", got, err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := c.RevokeAll(ctx, tokenItems(0, 10), nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("an ended context: %v", err)
+		t.Errorf("RevokeAll with a cancelled context = %v, want context.Canceled", err)
 	}
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A token without times stays Unknown however often it is sent, so the error says so, and the log says what helps.
-func TestUnknownThatNoRetryEnds(t *testing.T) {
+// A token without iat and exp stays Unknown however often it is checked. The error therefore also matches ErrRefused,
+// and one warning in the log says what would help. A merely stale replica gives only ErrUnknown.
+func TestPermanentUnknownMatchesErrRefused(t *testing.T) {
 	t.Parallel()
 	s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})

@@ -12,30 +12,38 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestCheckBatch(t *testing.T) {
+// CheckBatch gives each token the verdict that Check gives it, before and after Close. In Full mode it does not
+// allocate.
+func TestCheckBatchAgreesWithCheck(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			s := newServer(t, "127.0.0.1:0")
-			tokens := []*revocation.Claims{new(revocation.Claims)} // cannot be judged
+
+			// The first token has no claims, so it is Unknown. Of the 35 others, which span three prefetch batches,
+			// every third is revoked and 23 stay active.
+			tokens := []*revocation.Claims{new(revocation.Claims)}
 			for i := range 2*prefetchBatch + 3 {
 				id := "token-id-" + strconv.Itoa(i)
 				tokens = append(tokens, aliceClaims(t, id))
 				if i%3 == 0 {
-					s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+id), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+					expires := time.Now().Add(time.Hour).UnixMilli()
+					s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+id), ExpiresAt: expires})
 				}
 			}
 			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 			waitCaughtUp(t, c, s)
+
 			agree := func(wantActive int) {
 				t.Helper()
-				got := c.CheckBatch(make([]revocation.Verdict, 1), tokens)[1:]
+				got := c.CheckBatch(make([]revocation.Verdict, 1), tokens)[1:] // it must append to dst
 				if len(got) != len(tokens) {
-					t.Fatalf("%d verdicts for %d tokens", len(got), len(tokens))
+					t.Fatalf("CheckBatch returned %d verdicts, want %d", len(got), len(tokens))
 				}
 				active := 0
 				for i, v := range got {
-					if one := c.Check(tokens[i]); v.Status != one.Status || v.Cause != one.Cause || v.Rule.ExpiresAt != one.Rule.ExpiresAt {
-						t.Errorf("token %d: %+v, and alone %+v", i, v, one)
+					one := c.Check(tokens[i])
+					if v.Status != one.Status || v.Cause != one.Cause || v.Rule.ExpiresAt != one.Rule.ExpiresAt {
+						t.Errorf("CheckBatch()[%d] = %+v, want %+v as from Check", i, v, one)
 					}
 					if v.Status == revocation.Active {
 						active++
@@ -46,8 +54,10 @@ func TestCheckBatch(t *testing.T) {
 				}
 			}
 			agree(23)
+
 			if mode == Full {
-				waitFor(t, c, "the first comparison is over", func() bool { // its allocations would be counted
+				// Wait for the first anti-entropy round, whose allocations would be counted too.
+				waitFor(t, c, "the end of the first anti-entropy round", func() bool {
 					c.mu.Lock()
 					defer c.mu.Unlock()
 					stats := c.core.Stats()
@@ -55,9 +65,10 @@ func TestCheckBatch(t *testing.T) {
 				})
 				room := make([]revocation.Verdict, 0, len(tokens))
 				if n := testing.AllocsPerRun(1000, func() { c.CheckBatch(room, tokens) }); n != 0 {
-					t.Errorf("%v allocations", n)
+					t.Errorf("CheckBatch makes %v allocations, want 0", n)
 				}
 			}
+
 			if err := c.Close(); err != nil {
 				t.Fatalf("Close: %v", err)
 			}
@@ -66,12 +77,13 @@ func TestCheckBatch(t *testing.T) {
 	}
 }
 
-// pausableDialer can hold back what a client sends on its connections.
+// pausableDialer makes connections whose outgoing data can be held back and delivered later.
 type pausableDialer struct {
 	mu   sync.Mutex
 	held map[net.Conn][]byte // nil while nothing is held back
 }
 
+// pausableConn is a connection of a pausableDialer.
 type pausableConn struct {
 	net.Conn
 	dialer *pausableDialer
@@ -92,6 +104,7 @@ func (c pausableConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// setPaused delivers the data that was held back, and sets whether further data is held back.
 func (s *pausableDialer) setPaused(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,51 +117,59 @@ func (s *pausableDialer) setPaused(on bool) {
 	}
 }
 
-// After a long copy the view is as old as the first question. Ready must wait for the answer to a later one, or the
-// first checks are Unknown. The test makes that state with a clock that jumps while the questions are held back.
-func TestReadyAfterLongCopy(t *testing.T) {
+// After a long first sync the replica is as stale as the sync was long, until the node answers the next probe. Ready
+// must wait for that answer, or the first checks would be Unknown. The test simulates the long sync with a clock that
+// jumps while the probes are held back.
+func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 1)...)
 	for _, test := range []struct {
-		name     string
-		clients  int
-		took     time.Duration
-		hopeless bool
+		name         string
+		clients      int
+		syncTime     time.Duration // MaxStaleness is 30 s
+		noBetterNode bool          // the result of the last survey
 	}{
-		{"the view is too old", 1, 40 * time.Second, false},
-		{"the view is about to be too old", 1, 28 * time.Second, false},
-		{"a crowd, whose surveys the busy node has not answered", 10, 40 * time.Second, true},
+		{"the replica is too stale", 1, 40 * time.Second, false},
+		{"the replica is almost too stale", 1, 28 * time.Second, false},
+		{"many clients, whose surveys the busy node has not answered", 10, 40 * time.Second, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			clk := &shiftedWallClock{Clock: clock.System()}
-			lines := make(map[*Client]*pausableDialer)
+			dialers := make(map[*Client]*pausableDialer)
 			for range test.clients {
-				line := new(pausableDialer)
-				c := openReady(t, Config{Addrs: []string{s.addr}, Dial: line.dial, clock: clk})
-				lines[c] = line
+				dialer := new(pausableDialer)
+				c := openReady(t, Config{Addrs: []string{s.addr}, Dial: dialer.dial, clock: clk})
+				dialers[c] = dialer
 				c.mu.Lock()
-				c.failover.surveying = true // the test gives the result of the survey
+				c.failover.surveying = true // prevents real surveys: the test sets their result
 				c.mu.Unlock()
 			}
-			for _, line := range lines {
-				line.setPaused(true)
+
+			// Hold back the probes, and let the time of the sync pass.
+			for _, dialer := range dialers {
+				dialer.setPaused(true)
 			}
-			clk.offset.Store(int64(test.took))
+			clk.offset.Store(int64(test.syncTime))
+
+			// With a context that has ended, Ready succeeds only if it has nothing to wait for.
 			ended, end := context.WithCancel(t.Context())
 			end()
-			for c, line := range lines {
-				waitFor(t, c, "the time has passed", c.needsFailover)
+			for c, dialer := range dialers {
+				waitFor(t, c, "a stale replica", c.needsFailover)
 				c.mu.Lock()
-				c.failover.noBetterNode = test.hopeless
+				c.failover.noBetterNode = test.noBetterNode
 				c.mu.Unlock()
 				if c.Ready(ended) == nil {
-					t.Fatalf("ready with a view that is %s old: %+v", c.Status().QuorumAge, c.Status())
+					t.Fatalf("Ready = nil at a staleness of %s, want it to wait; status: %+v",
+						c.Status().QuorumAge, c.Status())
 				}
-				line.setPaused(false)
+				dialer.setPaused(false)
 			}
+
+			// Now the probes are answered.
 			limit, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
-			for c := range lines {
+			for c := range dialers {
 				if err := c.Ready(limit); err != nil {
 					t.Fatalf("Ready: %v", err)
 				}

@@ -26,50 +26,61 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
+// TestMain prepares the process for the tests, and fails if they leak goroutines.
 func TestMain(m *testing.M) {
 	// These tests mostly wait for real timeouts, so more of them can run at once than there are cores.
 	// This only changes the default: -parallel is parsed later.
 	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
 	}
+
 	// A Config without addresses must not reach the developer's own cluster.
 	if err := errors.Join(os.Unsetenv("REVOKD_URL"), os.Unsetenv("REVOKD_URL_FILE")); err != nil {
 		panic(err)
 	}
+
 	os.Exit(leaktest.Run(m))
 }
 
-// server is a lone node behind its API.
+// server is a single in-memory node with its API on a local port.
 type server struct {
 	node *node.Node
 	addr string
 	api  *edge.Edge
-	stop func()
+	stop func() // stops the node and its API; later calls do nothing
 
-	written map[replication.OriginID]uint64 // by revoke
+	written map[replication.OriginID]uint64 // the highest record number of each origin that revoke has written
 }
 
+// testKey is the fingerprint key of the test nodes.
 var testKey = revocation.Key{1, 2, 3}
 
+// newServer starts a node with testKey at addr, and stops it when the test ends.
 func newServer(t *testing.T, addr string, change ...func(*edge.Config)) *server {
 	t.Helper()
 	return newServerWith(t, addr, node.Config{Key: testKey}, change...)
 }
 
-func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*edge.Config)) *server {
+// newServerWith is newServer with the given node configuration. The node verifies the tokens of the issuer "i", and
+// each function in change may edit the configuration of its API.
+func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...func(*edge.Config)) *server {
 	t.Helper()
-	key := of.Key
-	of.Name, of.Durability = "n1", node.DurabilityMemory
-	n, err := node.New(of)
+	key := nodeCfg.Key
+	nodeCfg.Name = "n1"
+	nodeCfg.Durability = node.DurabilityMemory
+	n, err := node.New(nodeCfg)
 	if err != nil {
 		t.Fatalf("node.New: %v", err)
 	}
+
+	const keys = `{"keys":[{"kty":"oct","kid":"k","alg":"HS256","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`
 	verifier, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{{
-		Name: "i", Algorithms: []string{"HS256"}, KeysJSON: []byte(`{"keys":[{"kty":"oct","kid":"k","alg":"HS256","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`),
+		Name: "i", Algorithms: []string{"HS256"}, KeysJSON: []byte(keys),
 	}}})
 	if err != nil {
 		t.Fatalf("token.NewVerifier: %v", err)
 	}
+
 	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true}
 	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
 	for _, f := range change {
@@ -79,6 +90,7 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 	if err != nil {
 		t.Fatalf("edge.New: %v", err)
 	}
+
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatalf("net.Listen: %v", err)
@@ -87,6 +99,7 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 	ended := make(chan error, 2)
 	go func() { ended <- n.Run(ctx) }()
 	go func() { ended <- s.Serve(ctx, ln) }()
+
 	sv := &server{node: n, addr: ln.Addr().String(), api: s, written: make(map[replication.OriginID]uint64)}
 	stopped := false
 	sv.stop = func() {
@@ -97,7 +110,7 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 		cancel()
 		for range 2 {
 			if err := <-ended; err != nil {
-				t.Error(err)
+				t.Errorf("Run or Serve = %v, want nil after a stop", err)
 			}
 		}
 		if err := n.Close(); err != nil {
@@ -108,26 +121,32 @@ func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*ed
 	return sv
 }
 
+// aliceClaims returns the claims of a token of the user alice with this id. It was issued 10 s ago, and expires in an
+// hour.
 func aliceClaims(t testing.TB, jti string) *revocation.Claims {
 	t.Helper()
 	now := time.Now()
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"alice","jti":%q,"iat":%d,"exp":%d}`, jti, now.Unix()-10, now.Unix()+3600))
+	const format = `{"iss":"i","sub":"alice","jti":%q,"iat":%d,"exp":%d}`
+	c, err := revocation.ParseClaims(fmt.Appendf(nil, format, jti, now.Unix()-10, now.Unix()+3600))
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
 
+// openReady opens a client, waits until it is ready, and closes it when the test ends.
 func openReady(t testing.TB, cfg Config) *Client {
 	t.Helper()
 	return openWrapped(t, cfg, nil)
 }
 
-// openWrapped wraps the transport before the client starts. Replacing it later would race with the client's goroutines.
+// openWrapped is openReady with a wrapper around the HTTP transport. The wrapper is installed before the client starts,
+// because replacing the transport later would race with the client's goroutines.
 func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.RoundTripper) *Client {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
+
 	c, err := Open(clientapi.WithHooks(ctx, clientapi.Hooks{Clock: cfg.clock, Transport: wrap}), cfg)
 	if err != nil {
 		t.Fatalf("Open: %v", err)
@@ -137,52 +156,65 @@ func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.Rou
 			t.Errorf("Close: %v", err)
 		}
 	})
+
 	if err := c.Ready(ctx); err != nil {
-		t.Fatalf("%v: %+v", err, c.Status())
+		t.Fatalf("Ready: %v; status: %+v", err, c.Status())
 	}
 	return c
 }
 
+// wantStatus ends the test unless the verdict for alice's token with this id has the given status.
 func wantStatus(t testing.TB, c *Client, jti string, status revocation.Status) {
 	t.Helper()
 	if v := c.Check(aliceClaims(t, jti)); v.Status != status {
-		t.Fatalf("%s is %s (%s), want %s: %+v", jti, v.Status, v.Cause, status, c.Status())
+		t.Fatalf("Check(%s) = %s (%s), want %s; status: %+v", jti, v.Status, v.Cause, status, c.Status())
 	}
 }
 
-// What is revoked before and after the replica was opened is known to it; its own writes at once.
-func TestClient(t *testing.T) {
+// A client sees its own revocations as soon as the call returns. A client that is opened later sees the earlier ones.
+func TestClientSeesOwnAndEarlierRevocations(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	a := openReady(t, Config{Addrs: []string{s.addr}})
 	wantStatus(t, a, "t1", revocation.Active)
-	receipt, err := a.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}, Reason("logout"), ExpiresAt(time.Now().Add(time.Hour)))
+
+	receipt, err := a.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"},
+		Reason("logout"), ExpiresAt(time.Now().Add(time.Hour)))
 	if err != nil || receipt.Outcome != "revoked" {
-		t.Fatalf("%+v %v", receipt, err)
+		t.Fatalf("Revoke(t1) = %+v, %v, want the outcome revoked", receipt, err)
 	}
 	wantStatus(t, a, "t1", revocation.Revoked)
+
+	// A second client copies the existing revocation.
 	b := openReady(t, Config{Addrs: []string{s.addr}})
 	wantStatus(t, b, "t1", revocation.Revoked)
+
+	// Revoking the user covers her other tokens too.
 	if _, err := a.RevokeSubject(t.Context(), "i", "alice"); err != nil {
 		t.Fatalf("RevokeSubject: %v", err)
 	}
 	wantStatus(t, a, "t2", revocation.Revoked)
 }
 
-// A replica that has not copied everything yet calls nothing active, whatever freshness is asked for. What it has is revoked.
-func TestNotReady(t *testing.T) {
+// A replica that has not finished its first sync answers Unknown instead of Active, at every freshness level. A full
+// replica still answers Revoked for the records that it already has.
+func TestIncompleteReplicaNeverAnswersActive(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			s := newServer(t, "127.0.0.1:0")
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+			expires := time.Now().Add(time.Hour).UnixMilli()
+			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
 			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 			waitCaughtUp(t, c, s)
 			wantStatus(t, c, "alive", revocation.Active)
-			c.ready.Store(false) // as it was before the last record came
+
+			// Put the replica back into the state that it had before the last record arrived.
+			c.ready.Store(false)
 			for _, f := range []Freshness{Quorum, All, Any} {
-				if v := c.CheckFresh(aliceClaims(t, "alive"), CheckOptions{Freshness: f}); v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
-					t.Errorf("freshness %d: %+v", f, v)
+				v := c.CheckFresh(aliceClaims(t, "alive"), CheckOptions{Freshness: f})
+				if v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
+					t.Errorf("CheckFresh(freshness %d) = %+v, want Unknown with CauseNotReady", f, v)
 				}
 			}
 			if mode == Full {
@@ -192,68 +224,79 @@ func TestNotReady(t *testing.T) {
 	}
 }
 
-// A replica whose node is gone answers from memory until its view is too old, then Unknown, and goes on when the node is back.
-func TestNodeGone(t *testing.T) {
+// When its node is down, a replica answers Unknown once it is staler than MaxStaleness. It answers Active again when
+// the node is back.
+func TestReplicaIsStaleUntilNodeReturns(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
+	c := openReady(t, Config{
+		Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
+	})
 	wantStatus(t, c, "t1", revocation.Active)
+
 	s.stop()
 	deadline := time.Now().Add(10 * time.Second)
 	for c.Check(aliceClaims(t, "t1")).Cause != revocation.CauseStale {
 		if time.Now().After(deadline) {
-			t.Fatalf("the view never grows old: %+v", c.Status())
+			t.Fatalf("Check without a node never has CauseStale; status: %+v", c.Status())
 		}
 		time.Sleep(10 * time.Millisecond) // between polls
 	}
+
+	// A new node starts at the same address.
 	newServer(t, s.addr)
 	for c.Check(aliceClaims(t, "t1")).Status != revocation.Active {
 		if time.Now().After(deadline) {
-			t.Fatalf("never fresh again: %+v", c.Status())
+			t.Fatalf("Check never returns Active after the node is back; status: %+v", c.Status())
 		}
 		time.Sleep(10 * time.Millisecond) // between polls
 	}
 }
 
-// shiftedWallClock is a clock whose wall hand is moved by hand.
+// shiftedWallClock adds an offset to the wall time of a clock, and leaves its monotonic time alone.
 type shiftedWallClock struct {
 	clock.Clock
-	offset atomic.Int64
+	offset atomic.Int64 // a time.Duration
 }
 
 func (m *shiftedWallClock) Now() time.Time { return m.Clock.Now().Add(time.Duration(m.offset.Load())) }
 
-// A replica on a machine that was stopped by its host, so that its monotonic clock stood still, does not take its view for fresh, and forgets nothing by it.
-func TestStoppedMachine(t *testing.T) {
+// While a virtual machine is paused, its wall clock advances and its monotonic clock does not. The pause must count
+// toward staleness, but must not make records expire.
+func TestPausedMachineMakesReplicaStale(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	clk := &shiftedWallClock{Clock: clock.System()}
 	c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk})
 	wantStatus(t, c, "t1", revocation.Active)
+
 	s.stop()
-	wantStatus(t, c, "t1", revocation.Active) // within MaxStaleness
-	guarded := c.now.Load()
+	wantStatus(t, c, "t1", revocation.Active) // still within MaxStaleness
+
+	// Jump past the default MaxStaleness of 30 s. The client reads the wall clock only once a millisecond, so poll.
+	timeBefore := c.now.Load()
 	clk.offset.Store(int64(31 * time.Second))
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) { // the wall clock is looked at once a millisecond
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 		if v := c.Check(aliceClaims(t, "t1")); v.Cause == revocation.CauseStale && v.Age > 30*time.Second {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("the view never grows old: %+v", c.Status())
+			t.Fatalf("Check never has CauseStale with an age above 30 s; status: %+v", c.Status())
 		}
 	}
-	time.Sleep(250 * time.Millisecond) // two ticks: what expires is told the time there
-	if n := c.now.Load() - guarded; n > 10_000 {
-		t.Errorf("%d ms have passed for what expires", n)
+
+	time.Sleep(250 * time.Millisecond) // two ticks, each of which updates the time by which records expire
+	if n := c.now.Load() - timeBefore; n > 10_000 {
+		t.Errorf("the time by which records expire has advanced by %d ms, want at most 10000", n)
 	}
 	if st := c.Status(); st.QuorumAge < 30*time.Second {
-		t.Errorf("the view is %s old", st.QuorumAge)
+		t.Errorf("Status().QuorumAge = %s, want at least 30 s", st.QuorumAge)
 	}
 }
 
-// countingDialer counts connections.
+// countingDialer counts the connections that it makes.
 type countingDialer struct {
-	open, opened atomic.Int64
-	latency      time.Duration // of the first read of each connection
+	open, opened atomic.Int64  // connections that are open now, and all so far
+	latency      time.Duration // delays the first read of each connection
 }
 
 func (d *countingDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -266,16 +309,16 @@ func (d *countingDialer) dial(ctx context.Context, network, addr string) (net.Co
 	return &countedConn{Conn: c, open: &d.open, readable: time.Now().Add(d.latency)}, nil
 }
 
-// countedConn is a connection that is counted while it is open.
+// countedConn is a connection of a countingDialer.
 type countedConn struct {
 	net.Conn
 	once     sync.Once
 	open     *atomic.Int64
-	readable time.Time
+	readable time.Time // reads block until this time
 }
 
 func (c *countedConn) Read(p []byte) (int, error) {
-	time.Sleep(time.Until(c.readable)) // see dialer.latency
+	time.Sleep(time.Until(c.readable)) // simulates countingDialer.latency
 	return c.Conn.Read(p)
 }
 
@@ -284,35 +327,38 @@ func (c *countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// When Close has returned, or Open has failed, no connection is left, whenever that was.
+// No connection is left open after Close or after a failed Open, at whichever point the start was interrupted.
 func TestCloseLeavesNoConnection(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	var d countingDialer
 	cfg := Config{Addrs: []string{s.addr}, ProbeEvery: 10 * time.Millisecond, Dial: d.dial}
+
+	// Each round gives the client a little more time before its context ends.
 	for i := 0; i < 300; i += sweep.Size(t, 3, 1) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*20*time.Microsecond)
 		c, err := Open(ctx, cfg)
 		if err == nil {
-			_ = c.Ready(ctx) // as far as it has come
+			_ = c.Ready(ctx) // may fail: Close must work at any stage
 			if err := c.Close(); err != nil {
 				t.Fatalf("Close: %v", err)
 			}
 		}
 		cancel()
 		if n := d.open.Load(); n != 0 {
-			t.Fatalf("%d connections are open after client %d (%v)", n, i, err)
+			t.Fatalf("%d connections are open after client %d (Open: %v), want 0", n, i, err)
 		}
 	}
+
 	if n := d.opened.Load(); n < 10 {
-		t.Fatalf("%d connections were opened", n)
+		t.Fatalf("%d connections were opened, want at least 10 for the test to prove anything", n)
 	}
 }
 
-// A client keeps connections only to its node, also after it has moved to another one. Until it makes a call, that is
-// the one of its stream.
+// A client that makes no calls keeps only the connection of its replication stream, also after it has moved to another
+// node.
 //
-// It is not parallel: tests that keep the scheduler busy delay the client, which then rightly dials again.
-func TestConnections(t *testing.T) {
+// The test is not parallel: tests that keep the scheduler busy delay the client, which then rightly dials again.
+func TestClientKeepsOneConnection(t *testing.T) {
 	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
 	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {2, 1}, Filter: {1, 1}} {
 		// net/http pools a new HTTP/2 connection only after handing it to the first call. Without latency that call
@@ -320,25 +366,31 @@ func TestConnections(t *testing.T) {
 		d := countingDialer{latency: 50 * time.Millisecond}
 		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial}
 		cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
+
+		// Open eight clients, and count how often each one dials.
 		var c *Client
 		for i := range int64(8) {
 			c = openReady(t, cfg)
 			if n := d.opened.Load(); n != (i+1)*each.dialed {
-				t.Fatalf("mode %d: %d connections were opened for %d clients", mode, n, i+1)
+				t.Fatalf("mode %d: %d clients have dialed %d times, want %d", mode, i+1, n, (i+1)*each.dialed)
 			}
 		}
+
+		// End the session of the last client again and again, until it has changed its node three times.
 		for moves := 0; moves < 3; {
 			before := c.Status()
 			c.mu.Lock()
 			c.stream.cancel()
 			c.mu.Unlock()
+
 			now := before
 			settled := func() bool {
 				return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept
 			}
 			for deadline := time.Now().Add(20 * time.Second); !settled(); now = c.Status() {
 				if time.Now().After(deadline) {
-					t.Fatalf("mode %d: %d connections for 8 clients: %+v", mode, d.open.Load(), now)
+					t.Fatalf("mode %d: %d connections are open, want %d and a new session; status: %+v",
+						mode, d.open.Load(), 8*each.kept, now)
 				}
 				time.Sleep(time.Millisecond) // between polls
 			}
@@ -349,21 +401,25 @@ func TestConnections(t *testing.T) {
 	}
 }
 
-// Requests still run when a service ends: their checks neither crash nor let a revoked token pass.
-func TestCheckWhileClosing(t *testing.T) {
+// Requests are still running when a service shuts down. Checks during Close must neither crash nor accept a revoked
+// token, and checks after Close answer Unknown.
+func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	for _, mode := range []Mode{Full, Filter} {
-		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=gone"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+		expires := time.Now().Add(time.Hour).UnixMilli()
+		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=gone"), ExpiresAt: expires})
 		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, Freshness: Any})
 		wantStatus(t, c, "gone", revocation.Revoked)
 		gone, other := aliceClaims(t, "gone"), aliceClaims(t, "other")
+
+		// Four request handlers check the revoked token in a loop.
 		var handlers sync.WaitGroup
 		stop := make(chan struct{})
 		for range 4 {
 			handlers.Go(func() {
 				for {
 					if v := c.Check(gone); v.Status == revocation.Active {
-						t.Error("a revoked token is active while the client closes")
+						t.Error("Check(revoked token) during Close = Active, want Revoked or Unknown")
 						return
 					}
 					c.Status()
@@ -375,46 +431,52 @@ func TestCheckWhileClosing(t *testing.T) {
 				}
 			})
 		}
+
+		// Close the client under them, and collect garbage so that the table's memory is unmapped.
 		if err := c.Close(); err != nil {
 			t.Errorf("Close: %v", err)
 		}
-		for range 3 { // until the memory has gone
+		for range 3 {
 			runtime.GC()
-			time.Sleep(time.Millisecond) // cleanups run beside
+			time.Sleep(time.Millisecond) // cleanups run in another goroutine
 		}
 		close(stop)
 		handlers.Wait()
+
 		for _, claims := range []*revocation.Claims{gone, other} {
 			if v := c.Check(claims); v.Status != revocation.Unknown {
-				t.Errorf("after Close a check says %s", v.Status)
+				t.Errorf("Check after Close = %s, want Unknown", v.Status)
 			}
 		}
 		if err := c.Allow(gone); !errors.Is(err, ErrUnknown) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("Allow after Close = %v, want ErrUnknown", err)
 		}
-		c.OnRevoked(gone, func(revocation.Verdict) { t.Error("called after Close") })()
+		c.OnRevoked(gone, func(revocation.Verdict) { t.Error("OnRevoked has called back after Close") })()
 	}
 }
 
-// For a moment the name of the nodes may stand for no address.
-func TestPolicyWithoutAddress(t *testing.T) {
+// The DNS name of the nodes may resolve to no address for a while. The policy refresh must not panic then.
+func TestRenewPolicySurvivesWithoutAddresses(t *testing.T) {
 	cfg := Config{Addrs: []string{"127.0.0.1:1"}, policyInterval: time.Millisecond}
 	if err := cfg.validate(); err != nil {
 		t.Fatalf("validate: %v", err)
 	}
+
 	cfg.Addrs = nil
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	newClient(cfg).renewPolicy(ctx)
 }
 
-// A token without exp ends when it is as old as tokens get. To answer 503 would keep its user from the login for good.
-func TestOldTokenEnds(t *testing.T) {
+// A token without exp that is older than the maximum lifetime gives ErrExpired, and so status 401. ErrUnknown would
+// give 503 for ever, and the user would never be sent to the login.
+func TestOldTokenWithoutExpIsExpired(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	if err := openReady(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
+
 	aging := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true, MaxTokenLifetime: time.Hour}}
 	if err := s.node.SetPolicy(t.Context(), aging); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
@@ -423,9 +485,11 @@ func TestOldTokenEnds(t *testing.T) {
 	if err := c.Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
+
 	claims := new(revocation.Claims)
 	claims.SetIssuedAt(time.Now().Add(-2 * time.Hour).UnixMilli())
-	if err := c.Allow(claims); !errors.Is(err, ErrExpired) || !errors.Is(err, ErrRevoked) || errors.Is(err, ErrUnknown) {
-		t.Errorf("%v", err)
+	err := c.Allow(claims)
+	if !errors.Is(err, ErrExpired) || !errors.Is(err, ErrRevoked) || errors.Is(err, ErrUnknown) {
+		t.Errorf("Allow(token of 2 h without exp) = %v, want ErrExpired and ErrRevoked, and not ErrUnknown", err)
 	}
 }

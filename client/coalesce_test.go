@@ -19,10 +19,10 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// revokeRecorder notes the revocation calls of a client.
+// revokeRecorder is a transport that records the Revoke and RevokeBatch calls of a client.
 type revokeRecorder struct {
 	http.RoundTripper
-	onBatch func(*http.Request) error // may hold a batch up or fail it
+	onBatch func(*http.Request) error // if set, runs before a batch is sent, and may delay or fail it
 
 	mu          sync.Mutex
 	singleCalls int
@@ -55,7 +55,8 @@ func (p *revokeRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	return p.RoundTripper.RoundTrip(r)
 }
 
-// busyClient returns a client whose revocations all join a batch, which waits until release is called or it is full.
+// busyClient returns a client that appears to have the maximum of calls in flight, so that its revocations join a
+// batch. A batch is sent when it is full, or when release ends one of those calls.
 func busyClient(t *testing.T, p *revokeRecorder) (c *Client, release func()) {
 	t.Helper()
 	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
@@ -70,6 +71,7 @@ func busyClient(t *testing.T, p *revokeRecorder) (c *Client, release func()) {
 	return c, func() { <-c.coalescer.inFlight }
 }
 
+// revokeResult is what a call of Revoke has returned.
 type revokeResult struct {
 	Receipt
 	err error
@@ -86,24 +88,28 @@ func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option)
 		}
 		return n
 	}
+
 	before, done := queued(), make(chan revokeResult, 1)
 	go func() {
 		r, err := c.Revoke(ctx, m, o...)
 		done <- revokeResult{r, err}
 	}()
-	waitFor(t, c, "the revocation has joined a batch", func() bool { return queued() != before })
+	waitFor(t, c, "the revocation in a batch", func() bool { return queued() != before })
 	return done
 }
 
+// jtiMatch returns the match for the token with this id.
 func jtiMatch(id any) Match { return Match{"iss": "i", "jti": fmt.Sprint(id)} }
 
 var inAnHour = ExpiresAt(time.Now().Add(time.Hour))
 
-// Each item of a batch ends as its own call would have.
+// Each revocation in a batch gets the result that a call of its own would have had. Items that the node refuses, or
+// wants confirmed, are repeated as single calls.
 func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	t.Parallel()
 	var p revokeRecorder
 	c, release := busyClient(t, &p)
+
 	denied := enqueue(t.Context(), t, c, jtiMatch("a"), inAnHour)
 	user := enqueue(t.Context(), t, c, Match{"iss": "i", "sub": "bob"})
 	expired := enqueue(t.Context(), t, c, jtiMatch("b"), ExpiresAt(time.Now().Add(-time.Hour)))
@@ -114,38 +120,48 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 		return true
 	}))
 	release()
-	if r := <-denied; r.err != nil || r.Outcome != "revoked" || r.After == "" || !r.UsableAfter.IsZero() {
-		t.Errorf("a token: %+v", r)
+
+	if r := <-denied; r.err != nil || r.Outcome != "revoked" {
+		t.Errorf("Revoke(token) = %+v, want the outcome revoked", r)
+	} else if r.After == "" || !r.UsableAfter.IsZero() {
+		t.Errorf("Revoke(token) = %+v, want a consistency token and no UsableAfter", r)
 	}
 	wantStatus(t, c, "a", revocation.Revoked)
 	if r := <-user; r.err != nil || r.Outcome != "revoked" || r.UsableAfter.IsZero() {
-		t.Errorf("a user: %+v", r)
+		t.Errorf("Revoke(user) = %+v, want the outcome revoked and a UsableAfter", r)
 	}
 	if r := <-expired; r.err != nil || r.Outcome != "already_expired" || r.After != "" {
-		t.Errorf("an expired token: %+v", r)
+		t.Errorf("Revoke(expired token) = %+v, want the outcome already_expired and no consistency token", r)
 	}
 	if r := <-invalid; connect.CodeOf(r.err) != connect.CodeInvalidArgument || kindOf(r.err) == "" {
-		t.Errorf("a long comment: %+v", r)
+		t.Errorf("Revoke(with a long comment) = %+v, want InvalidArgument with a kind", r)
 	}
 	if r := <-broad; r.err != nil || r.Outcome != "revoked" || !asked {
-		t.Errorf("an issuer, asked %v: %+v", asked, r)
+		t.Errorf("Revoke(issuer) = %+v, confirmation asked: %v, want revoked after a confirmation", r, asked)
 	}
 	wantStatus(t, c, "c", revocation.Active)
-	if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 || p.singleCalls != 3 {
-		t.Errorf("%d batches and %d single calls, want 1 and 3", len(p.batches), p.singleCalls)
+
+	if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 {
+		t.Errorf("the batches are %v, want one with 5 items", p.batches)
+	}
+	if p.singleCalls != 3 {
+		t.Errorf("%d single calls, want 3: one for the invalid item, and two for the confirmed one", p.singleCalls)
 	}
 }
 
-// Text that Protobuf cannot send is the caller's error, not an outage, and does not fail the rest of a batch.
-func TestInvalidUTF8(t *testing.T) {
+// Protobuf cannot send invalid UTF-8. The caller gets InvalidArgument instead of an error that looks like an outage,
+// and the other items of a batch are not affected.
+func TestInvalidUTF8IsInvalidArgument(t *testing.T) {
 	t.Parallel()
 	c, release := busyClient(t, new(revokeRecorder))
+
 	_, bad := c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)
 	good := enqueue(t.Context(), t, c, jtiMatch("b"), inAnHour)
 	release()
 	if r := <-good; r.err != nil {
-		t.Errorf("beside it in a batch: %v", r.err)
+		t.Errorf("Revoke(valid id) after an invalid one = %v, want success", r.err)
 	}
+
 	failure := func(_ Receipt, err error) error { return err }
 	for name, err := range map[string]error{
 		"Revoke":      bad,
@@ -156,15 +172,18 @@ func TestInvalidUTF8(t *testing.T) {
 		"Comment":     failure(c.Revoke(t.Context(), jtiMatch("c"), inAnHour, Comment("a\xff"))),
 	} {
 		if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s with invalid UTF-8 = %v, want InvalidArgument and not ErrUnavailable", name, err)
 		}
 	}
 }
 
-func TestBatchLimits(t *testing.T) {
+// A full batch is sent at once, and revocations with different acknowledgement levels go into different batches.
+func TestBatchesAreSplitBySizeAndAckLevel(t *testing.T) {
 	t.Parallel()
 	var p revokeRecorder
 	c, release := busyClient(t, &p)
+
+	// Queue two revocations with AckLocal, and then a full batch with the default level.
 	var results []<-chan revokeResult
 	for i := range 2 {
 		results = append(results, enqueue(t.Context(), t, c, jtiMatch(-1-i), inAnHour, Acknowledged(AckLocal, 0)))
@@ -172,23 +191,35 @@ func TestBatchLimits(t *testing.T) {
 	for i := range maxBatch {
 		results = append(results, enqueue(t.Context(), t, c, jtiMatch(i), inAnHour))
 	}
-	if r := <-results[2]; r.err != nil { // a full batch does not wait
-		t.Fatal(r.err)
+
+	// The full batch returns without release.
+	if r := <-results[2]; r.err != nil {
+		t.Fatalf("Revoke in the full batch = %v, want success", r.err)
 	}
 	release()
 	for _, done := range append(results[:2], results[3:]...) {
 		if r := <-done; r.err != nil || r.Outcome != "revoked" {
-			t.Fatalf("%+v", r)
+			t.Fatalf("Revoke = %+v, want the outcome revoked", r)
 		}
 	}
-	if len(p.batches) != 2 || len(p.batches[0].GetItems()) != maxBatch || p.singleCalls != 0 ||
-		p.batches[1].GetOptions().GetAck() != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
-		t.Errorf("%d single calls, and the batches %v", p.singleCalls, p.batches)
+
+	if p.singleCalls != 0 {
+		t.Errorf("%d single calls, want 0", p.singleCalls)
+	}
+	if len(p.batches) != 2 {
+		t.Fatalf("the batches are %v, want 2", p.batches)
+	}
+	if n := len(p.batches[0].GetItems()); n != maxBatch {
+		t.Errorf("the first batch has %d items, want %d", n, maxBatch)
+	}
+	if ack := p.batches[1].GetOptions().GetAck(); ack != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
+		t.Errorf("the second batch has the level %s, want ACK_LEVEL_LOCAL", ack)
 	}
 }
 
-// These calls would wait for an hour if they joined a batch.
-func TestCallsThatGoAlone(t *testing.T) {
+// A revocation with an idempotency key, an acknowledgement timeout or a short deadline does not join a batch. If one
+// did here, it would wait for an hour.
+func TestCallsWithOwnKeyOrTimeoutSkipBatch(t *testing.T) {
 	t.Parallel()
 	c, _ := busyClient(t, new(revokeRecorder))
 	for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
@@ -196,15 +227,17 @@ func TestCallsThatGoAlone(t *testing.T) {
 			t.Fatalf("Revoke: %v", err)
 		}
 	}
+
 	short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
 	defer cancel()
 	if c.mayCoalesce(short, new(writeOptions)) {
-		t.Error("a call with a short deadline may wait for a batch")
+		t.Error("mayCoalesce with a deadline in 900 ms = true, want false")
 	}
 }
 
-// Whatever happens to a batch, its callers' revocations are made.
-func TestFailedBatch(t *testing.T) {
+// All revocations of a batch take effect, even if the batch call fails or hangs, or one of its callers gives up. Only
+// the caller that gave up gets an error.
+func TestRevocationsSurviveFailedBatch(t *testing.T) {
 	t.Parallel()
 	silent := func(r *http.Request) error {
 		<-r.Context().Done()
@@ -214,6 +247,8 @@ func TestFailedBatch(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			var p revokeRecorder
 			c, release := busyClient(t, &p)
+
+			// There are three callers, of which the first sends the batch. A caller that gives up uses ctx.
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			contexts := []context.Context{t.Context(), t.Context(), t.Context()}
@@ -222,9 +257,11 @@ func TestFailedBatch(t *testing.T) {
 			case "fails":
 				p.onBatch = func(*http.Request) error { return io.ErrUnexpectedEOF }
 			case "is silent":
-				p.onBatch, c.coalescer.timeout = silent, time.Millisecond
+				p.onBatch = silent
+				c.coalescer.timeout = time.Millisecond
 			case "loses its sender":
-				contexts[0], p.onBatch = ctx, func(r *http.Request) error {
+				contexts[0] = ctx
+				p.onBatch = func(r *http.Request) error {
 					cancel()
 					<-senderLeft
 					return io.ErrUnexpectedEOF
@@ -232,27 +269,34 @@ func TestFailedBatch(t *testing.T) {
 			case "loses a caller":
 				contexts[1] = ctx
 			}
+
 			var results []<-chan revokeResult
 			for i, ctx := range contexts {
 				results = append(results, enqueue(ctx, t, c, jtiMatch(i), inAnHour))
 			}
 			if fault == "loses a caller" {
 				cancel()
-				waitFor(t, c, "the caller has returned", func() bool { return len(results[1]) == 1 })
+				waitFor(t, c, "the return of the caller", func() bool { return len(results[1]) == 1 })
 			}
 			release()
+
 			for i, done := range results {
 				r := <-done
 				if i == 0 {
 					close(senderLeft)
 				}
+				gaveUp := contexts[i] == ctx
 				switch {
-				case contexts[i] != ctx && r.err == nil:
+				case !gaveUp && r.err == nil:
 					wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
-				case contexts[i] != ctx, !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
-					t.Errorf("caller %d: %+v", i, r)
+				case !gaveUp:
+					t.Errorf("caller %d: Revoke = %+v, want success", i, r)
+				case !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
+					t.Errorf("caller %d: Revoke = %+v, want context.Canceled and ErrUnavailable", i, r)
 				}
 			}
+
+			// The revocation of a caller that gave up completes in the background.
 			c.detached.drain()
 			for i := range results {
 				wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
@@ -261,26 +305,29 @@ func TestFailedBatch(t *testing.T) {
 	}
 }
 
-// Only the call of an idle client skips the batch. Beside another call, more callers may be about to follow.
+// A revocation skips batching only if no other call is in flight. The second concurrent one opens a batch, because more
+// callers may follow, but that batch need not wait for the first call to end.
 func TestSecondCallOpensABatch(t *testing.T) {
 	var q coalescer
 	q.init()
 	first, _ := q.join(t.Context(), nil, AckDefault)
 	second, _ := q.join(t.Context(), nil, AckDefault)
 	if first != nil || second == nil {
-		t.Fatalf("the batches are %v and %v", first, second)
+		t.Fatalf("join returned the batches %v and %v, want none for the first call and one for the second",
+			first, second)
 	}
 
 	q.delay = time.Hour
 	if !q.awaitTurn(t.Context(), second, AckDefault) {
-		t.Error("the batch has no place beside the first call")
+		t.Error("awaitTurn with one call in flight = false, want true")
 	}
 }
 
-// A caller reads its own write, in or out of a batch.
-func TestConcurrentRevocations(t *testing.T) {
+// Each of many concurrent callers sees its own revocation as soon as Revoke returns, whether or not it was batched.
+func TestConcurrentCallersSeeOwnRevocations(t *testing.T) {
 	t.Parallel()
 	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
+
 	var callers sync.WaitGroup
 	for caller := range 100 {
 		callers.Go(func() {
@@ -288,13 +335,14 @@ func TestConcurrentRevocations(t *testing.T) {
 				id := fmt.Sprint(caller, "-", i)
 				_, err := c.Revoke(t.Context(), jtiMatch(id), inAnHour)
 				if v := c.Check(aliceClaims(t, id)); err != nil || v.Status != revocation.Revoked {
-					t.Errorf("%s is %s: %v", id, v.Status, err)
+					t.Errorf("Revoke(%s) = %v, then Check = %s, want success and Revoked", id, err, v.Status)
 				}
 			}
 		})
 	}
 	callers.Wait()
+
 	if n := len(c.coalescer.inFlight); n != 0 {
-		t.Errorf("%d calls are still in flight", n)
+		t.Errorf("%d calls are still in flight, want 0", n)
 	}
 }

@@ -29,7 +29,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// newAuthority makes certificates of a cluster.
+// newAuthority creates a CA for a cluster, and returns a function that issues certificates with it.
 func newAuthority(t *testing.T, cluster string) func(pki.Request) pki.Issued {
 	t.Helper()
 	dir := t.TempDir()
@@ -47,7 +47,9 @@ func newAuthority(t *testing.T, cluster string) func(pki.Request) pki.Issued {
 	}
 }
 
-func TestTLS(t *testing.T) {
+// With mutual TLS, a subscriber may follow a node and an admin may also write. Open fails for an unsuitable
+// certificate, and both the error and one line in the log name the cause.
+func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 	t.Parallel()
 	issue := newAuthority(t, "prod")
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
@@ -63,42 +65,50 @@ func TestTLS(t *testing.T) {
 		}
 		return Config{Addrs: []string{s.addr}, TLS: cfg}
 	}
-	// A subscriber may follow and not write.
+
+	// A subscriber may follow the node, but not write.
 	c := openReady(t, with(issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"})))
 	wantStatus(t, c, "t1", revocation.Active)
-	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); connect.CodeOf(err) != connect.CodePermissionDenied {
-		t.Fatalf("a subscriber writes: %v", err)
+	_, err = c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"})
+	if connect.CodeOf(err) != connect.CodePermissionDenied {
+		t.Fatalf("Revoke as a subscriber = %v, want PermissionDenied", err)
 	}
+
+	// An admin may write.
 	admin := openReady(t, with(issue(pki.Request{Role: pki.RoleAdmin, Name: "login"})))
 	if _, err := admin.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
 	wantStatus(t, admin, "t1", revocation.Revoked)
-	stranger := newAuthority(t, "prod")(pki.Request{Role: pki.RoleAdmin, Name: "login"})
-	trusting := with(stranger)
-	trusting.TLS.InsecureSkipVerify, trusting.TLS.VerifyConnection = true, nil // so that it is the node that refuses
+
+	// With a certificate of another CA, the client refuses the node first. Turn that off to see the node refuse.
+	foreign := newAuthority(t, "prod")(pki.Request{Role: pki.RoleAdmin, Name: "login"})
+	trusting := with(foreign)
+	trusting.TLS.InsecureSkipVerify = true
+	trusting.TLS.VerifyConnection = nil
 	for name, tc := range map[string]struct {
 		cfg  Config
-		says string
+		says string // in the error and in the log
 	}{
-		"of another authority": {with(stranger), "certificate is untrusted"},
+		"of another authority": {with(foreign), "certificate is untrusted"},
 		"refused by the node":  {trusting, "remote error: tls: unknown certificate authority"},
 		"a reader":             {with(issue(pki.Request{Role: pki.RoleReader, Name: "looker"})), "role may not"},
 		"without TLS":          {Config{Addrs: []string{s.addr}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // each waits
+			t.Parallel() // each case waits for the timeout
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			var log logBuffer
 			tc.cfg.Logger = log.logger()
 			defer func() {
 				if tc.says != "" && (log.count("is refused") != 1 || log.count(tc.says) != 1) {
-					t.Errorf("the log must name the cause once:\n%s", &log)
+					t.Errorf("want one refusal with %q in the log, got:\n%s", tc.says, &log)
 				}
 			}()
+
 			if c, err := Open(ctx, tc.cfg); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), tc.says) {
-				t.Error(err)
+				t.Errorf("Open = %v, want ErrUnavailable with %q", err, tc.says)
 				if c != nil {
 					_ = c.Close()
 				}
@@ -107,19 +117,19 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// shiftedMonoClock is a clock whose monotonic hand can be put forward.
+// shiftedMonoClock adds an offset to the monotonic time of a clock, and leaves its wall time alone.
 type shiftedMonoClock struct {
 	clock.Clock
-	offset atomic.Int64
+	offset atomic.Int64 // a time.Duration
 }
 
 func (a *shiftedMonoClock) Mono() time.Duration {
 	return a.Clock.Mono() + time.Duration(a.offset.Load())
 }
 
-// A service that checks and revokes needs one credential, which is no admin's: a certificate of both roles, or a token. A token file that is replaced is
-// taken without another client.
-func TestTokenFile(t *testing.T) {
+// A service can check and revoke with one credential that is not an admin's: a bearer token or a certificate with the
+// role subscriber and writer. When the token file is replaced, the running client uses the new token.
+func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	t.Parallel()
 	issue := newAuthority(t, "prod")
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
@@ -127,6 +137,8 @@ func TestTokenFile(t *testing.T) {
 	if err != nil {
 		t.Fatalf("pki.Load: %v", err)
 	}
+
+	// The node knows the first of two tokens. known returns credentials that accept the given tokens.
 	now := time.Now()
 	tokens := []string{bearer.New(), bearer.New()}
 	known := func(tokens ...string) *access.Credentials {
@@ -149,15 +161,23 @@ func TestTokenFile(t *testing.T) {
 		}
 		return set
 	}
-	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.TLS, c.Credentials = source.ServerConfig(), known(tokens[:1]...) })
-	bare, err := LoadTLS("", "", node.Root)
+	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) {
+		c.TLS = source.ServerConfig()
+		c.Credentials = known(tokens[:1]...)
+	})
+	onlyCA, err := LoadTLS("", "", node.Root)
 	if err != nil {
 		t.Fatalf("LoadTLS: %v", err)
 	}
+
+	// The token file must exist.
 	path := filepath.Join(t.TempDir(), "token")
-	if _, err := Open(t.Context(), Config{Addrs: []string{s.addr}, TLS: bare, TokenFile: path}); !errors.Is(err, ErrConfig) {
-		t.Errorf("without the file: %v", err)
+	_, err = Open(t.Context(), Config{Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: path})
+	if !errors.Is(err, ErrConfig) {
+		t.Errorf("Open without the token file = %v, want ErrConfig", err)
 	}
+
+	// Both kinds of credential can check and revoke.
 	put := func(token string) {
 		t.Helper()
 		if err := os.WriteFile(path, []byte(token+"\n"), 0o600); err != nil {
@@ -167,49 +187,56 @@ func TestTokenFile(t *testing.T) {
 	put(tokens[0])
 	mono := &shiftedMonoClock{Clock: clock.System()}
 	both := issue(pki.Request{Role: pki.RoleSubscriberWriter, Name: "shop"})
-	shown, err := LoadTLS(both.Cert, both.Key, both.Root)
+	withCert, err := LoadTLS(both.Cert, both.Key, both.Root)
 	if err != nil {
 		t.Fatalf("LoadTLS: %v", err)
 	}
-	byToken := openReady(t, Config{Addrs: []string{s.addr}, TLS: bare, TokenFile: path, clock: mono, MinBackoff: time.Millisecond})
-	for id, c := range map[string]*Client{"t2": byToken, "t3": openReady(t, Config{Addrs: []string{s.addr}, TLS: shown})} {
+	byToken := openReady(t, Config{
+		Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: path, clock: mono, MinBackoff: time.Millisecond,
+	})
+	byCert := openReady(t, Config{Addrs: []string{s.addr}, TLS: withCert})
+	for id, c := range map[string]*Client{"t2": byToken, "t3": byCert} {
 		wantStatus(t, c, id, revocation.Active)
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": id}); err != nil {
-			t.Fatalf("%s: %v", id, err)
+			t.Fatalf("Revoke(%s): %v", id, err)
 		}
 		wantStatus(t, c, id, revocation.Revoked)
 	}
-	// The old one is good beside the new one, and then no more.
+
+	// Rotate the token. At first the node accepts both the old and the new one.
 	s.api.Guard.SetCredentials(known(tokens...))
 	put(tokens[1])
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
+
+	// Once the client has had the time to read the file again, the node accepts only the new token.
 	mono.offset.Store(int64(6 * time.Second))
 	s.api.Guard.SetCredentials(known(tokens[1]))
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
-		t.Fatalf("after a rotation: %v", err)
+		t.Fatalf("Revoke after the rotation = %v, want success", err)
 	}
 	wantStatus(t, byToken, "t5", revocation.Revoked)
 }
 
-func TestLoadTLS(t *testing.T) {
+// LoadTLS returns ErrConfig if a file is not named, does not exist or has the wrong content.
+func TestLoadTLSRejectsUnusableFiles(t *testing.T) {
 	files := newAuthority(t, "prod")(pki.Request{Role: pki.RoleReader, Name: "r"})
-	for name, f := range map[string][3]string{
+	for name, f := range map[string]struct{ cert, key, ca string }{
 		"no authority": {files.Cert, files.Key, ""},
 		"no key":       {files.Cert, "", files.Root},
 		"missing":      {files.Cert, files.Key, filepath.Join(t.TempDir(), "none")},
 		"key as cert":  {files.Key, files.Key, files.Root},
 	} {
-		if _, err := LoadTLS(f[0], f[1], f[2]); !errors.Is(err, ErrConfig) {
-			t.Errorf("%s: %v", name, err)
+		if _, err := LoadTLS(f.cert, f.key, f.ca); !errors.Is(err, ErrConfig) {
+			t.Errorf("%s: LoadTLS = %v, want ErrConfig", name, err)
 		}
 	}
 }
 
-// A service shows its renewed certificate on the next connection, and the former one while the files
-// are of no use.
-func TestRenewedTLS(t *testing.T) {
+// A configuration from LoadTLS presents a renewed certificate on the next connection. While the files are unusable, it
+// keeps presenting the last good one.
+func TestLoadTLSPresentsRenewedCertificate(t *testing.T) {
 	dir := t.TempDir()
 	ca, err := pki.Create(filepath.Join(dir, "ca"), "prod", 0, false, time.Now())
 	if err != nil {
@@ -223,7 +250,9 @@ func TestRenewedTLS(t *testing.T) {
 		}
 		return files
 	}
-	node, shop := issue(pki.Request{Role: pki.RoleNode, Name: "n1"}), issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"})
+
+	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
+	shop := issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"})
 	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: clock.System()})
 	if err != nil {
 		t.Fatalf("pki.Load: %v", err)
@@ -232,44 +261,52 @@ func TestRenewedTLS(t *testing.T) {
 	if err != nil {
 		t.Fatalf("LoadTLS: %v", err)
 	}
-	shown := func() string {
+
+	// presented makes a handshake, and returns the serial number of the client's certificate.
+	presented := func() string {
 		t.Helper()
 		here, there := net.Pipe()
 		defer here.Close()
-		defer there.Close() // not that of TLS, which waits 5 s for a reader
+		defer there.Close() // close the pipe itself: closing the TLS connection would wait 5 s for a reader
 		server := tls.Server(there, source.ServerConfig())
 		client := tls.Client(here, cfg)
 		done := make(chan error, 1)
 		go func() { done <- client.HandshakeContext(t.Context()) }()
 		if err := errors.Join(server.HandshakeContext(t.Context()), <-done); err != nil {
-			t.Fatal(err)
+			t.Fatalf("HandshakeContext: %v", err)
 		}
 		return server.ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
-	first := shown()
+
+	first := presented()
 	if _, err := ca.Renew(dir, 0, time.Now()); err != nil {
 		t.Fatalf("Renew: %v", err)
 	}
-	second := shown()
+	second := presented()
 	if second == first {
-		t.Error("the former certificate is shown")
+		t.Error("after Renew the client presents the old certificate, want the new one")
 	}
+
+	// The certificate file is only half written.
 	if err := os.WriteFile(shop.Cert, []byte("half a fi"), 0o600); err != nil {
 		t.Fatalf("os.WriteFile: %v", err)
 	}
-	if got := shown(); got != second {
-		t.Errorf("%s is shown, want %s", got, second)
+	if got := presented(); got != second {
+		t.Errorf("with a damaged file the client presents the certificate %s, want the last good one, %s", got, second)
 	}
 }
 
-// The environment alone connects a client to a node with TLS and credentials.
-func TestOpenWithURL(t *testing.T) {
+// REVOKD_URL alone connects a client to a node that requires TLS and a token. Fields of Config take precedence over it,
+// and its token is never printed or sent in plaintext to another machine.
+func TestOpenCombinesURLAndConfig(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("setup: %v", err)
 		}
 	}
+
+	// Start a node with TLS and one bearer token, and build its URL u.
 	dir, now := t.TempDir(), time.Now()
 	authority, err := pki.Create(filepath.Join(dir, "ca"), "test", 24*time.Hour, false, now)
 	must(err)
@@ -287,24 +324,28 @@ func TestOpenWithURL(t *testing.T) {
 	must(err)
 	credentials, err := access.Parse(append([]byte("tokens:\n"), text...), now)
 	must(err)
-	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.TLS, c.Credentials = source.ServerConfig(), credentials })
+	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) {
+		c.TLS = source.ServerConfig()
+		c.Credentials = credentials
+	})
 	u.Addrs = []string{"127.0.0.1:1", s.addr}
 
+	// The environment alone is enough.
 	t.Setenv(nodeurl.FileVariable, "")
 	t.Setenv(nodeurl.Variable, u.Secret())
 	c := openReady(t, Config{})
 	wantStatus(t, c, "a", revocation.Active)
 	if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
-		t.Error("the token can be printed")
+		t.Error("the printed status or configuration contains the token of REVOKD_URL, want it hidden")
 	}
 
-	// A stated URL wins over the environment, whatever that has.
+	// Config.URL wins over the environment, whatever that has.
 	for _, other := range []string{"", "junk", "http://127.0.0.1:1"} {
 		t.Setenv(nodeurl.Variable, other)
 		c := openReady(t, Config{URL: u.Secret() + "\r\n"})
 		wantStatus(t, c, "a", revocation.Active)
 		if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
-			t.Error("the token of Config.URL can be printed")
+			t.Error("the printed status or configuration contains the token of Config.URL, want it hidden")
 		}
 	}
 
@@ -317,7 +358,7 @@ func TestOpenWithURL(t *testing.T) {
 	wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}}), "a", revocation.Active)
 	wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
 
-	// A program that has all it needs works whatever the URL is.
+	// A configuration that is complete in itself works whatever REVOKD_URL says.
 	subscriber := pki.Request{Role: pki.RoleSubscriber, Name: "web", Lifetime: time.Hour}
 	files, err = authority.Issue(dir, subscriber, false, now)
 	must(err)
@@ -332,7 +373,8 @@ func TestOpenWithURL(t *testing.T) {
 		wantStatus(t, openReady(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)
 	}
 
-	// Beyond loopback no answer turns TLS off, and no token is sent without it.
+	// If any address is not loopback, a node that answers in plaintext cannot turn TLS off, and a URL that would send
+	// its token without TLS is ignored.
 	toPlain := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, plain.addr)
 	}
@@ -342,21 +384,24 @@ func TestOpenWithURL(t *testing.T) {
 		cfg := remote
 		must(cfg.validate())
 		if (cfg.TLS != nil) != withTLS || (cfg.url != nil) != withTLS {
-			t.Errorf("remote addresses and the URL %v: TLS is %t", cfg.url, cfg.TLS != nil)
+			t.Errorf("validate with a remote address leaves the URL %v and TLS %t, want both in use: %t",
+				cfg.url, cfg.TLS != nil, withTLS)
 		}
 	}
 
+	// Without Addrs, a missing, incomplete or truncated URL is an error.
 	for _, bad := range []string{"", "https://" + s.addr, u.Secret()[:len(u.Secret())-9]} {
 		t.Setenv(nodeurl.Variable, bad)
 		if _, err := Open(t.Context(), Config{}); !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), u.Token) {
-			t.Errorf("a URL of %d bytes: %v", len(bad), err)
+			t.Errorf("Open with a bad URL of %d bytes = %v, want ErrConfig without the token", len(bad), err)
 		}
 	}
 }
 
-// Unlike a fault of the environment, one of Config.URL is an error also beside Addrs.
-func TestFaultsOfStatedURL(t *testing.T) {
-	t.Setenv(nodeurl.Variable, "http://127.0.0.1:1") // must not stand in
+// An invalid Config.URL gives ErrConfig even if Addrs is set, unlike an invalid REVOKD_URL. The error names the problem
+// and never shows the token.
+func TestInvalidConfigURLIsAlwaysAnError(t *testing.T) {
+	t.Setenv(nodeurl.Variable, "http://127.0.0.1:1") // a valid URL, which must not be used instead
 	token, local := bearer.New(), []string{"127.0.0.1:1"}
 	for says, cfg := range map[string]Config{
 		"must begin with http":      {URL: token + "@127.0.0.1:1", Addrs: local},
@@ -379,17 +424,20 @@ func TestFaultsOfStatedURL(t *testing.T) {
 	}
 }
 
-// authorizationEcho is a transport that answers with the Authorization header.
+// authorizationEcho is a transport that returns the request's Authorization header as the status of its response.
 type authorizationEcho struct{}
 
 func (authorizationEcho) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{Status: r.Header.Get("Authorization"), Body: io.NopCloser(strings.NewReader(""))}, nil
 }
 
-func TestReplacedURLFile(t *testing.T) {
+// When the file in REVOKD_URL_FILE is replaced, the client sends the new token within 5 s.
+func TestTokenFollowsReplacedURLFile(t *testing.T) {
 	path, fake := filepath.Join(t.TempDir(), "revokd.url"), clocktest.New(time.Now())
 	t.Setenv(nodeurl.Variable, "")
 	t.Setenv(nodeurl.FileVariable, path)
+
+	// Write the file twice. The transport is built only once, from the first file.
 	var sender http.RoundTripper
 	for range 2 {
 		token := bearer.New()
@@ -403,18 +451,20 @@ func TestReplacedURLFile(t *testing.T) {
 			}
 			sender = cfg.withToken(authorizationEcho{})
 		}
+
 		fake.Advance(5 * time.Second)
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1:1", nil)
 		if res, err := sender.RoundTrip(req); err != nil || res.Status != "Bearer "+token {
-			t.Errorf("the token of the file is not sent: %v", err)
+			t.Errorf("RoundTrip has not sent the token that is now in the file (error %v)", err)
 		}
 	}
 }
 
-// A zero slog.Logger panics at its first line, which a background goroutine would write in an outage.
-func TestSlogWithoutHandler(t *testing.T) {
+// A zero slog.Logger is rejected at once. It would panic at its first line, which a background goroutine writes during
+// an outage.
+func TestZeroSlogLoggerIsRejected(t *testing.T) {
 	cfg := Config{Addrs: []string{"127.0.0.1:1"}, Slog: new(slog.Logger)}
 	if err := cfg.validate(); !errors.Is(err, ErrConfig) {
-		t.Errorf("got %v, want ErrConfig", err)
+		t.Errorf("validate() = %v, want ErrConfig", err)
 	}
 }

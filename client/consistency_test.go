@@ -13,53 +13,86 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestWithAfter(t *testing.T) {
+// WithAfter adds each consistency token to the context once, and ignores text that is too short to be one. If there is
+// nothing to add, it returns the same context.
+func TestWithAfterCollectsDistinctTokens(t *testing.T) {
 	a, b := strings.Repeat("a", 40), strings.Repeat("b", 40)
 	ctx := t.Context()
-	if WithAfter(ctx) != ctx || WithAfter(ctx, "", "short") != ctx || After(ctx) != "" {
-		t.Error("nothing changes the context")
+	if WithAfter(ctx) != ctx || WithAfter(ctx, "", "short") != ctx {
+		t.Error("WithAfter without a usable token returned a new context, want the same one")
 	}
+	if got := After(ctx); got != "" {
+		t.Errorf("After(context without tokens) = %q, want it empty", got)
+	}
+
+	// A header may list several tokens, with blanks and quotes.
 	first := WithAfter(ctx, a)
 	both := WithAfter(first, a, ` "`+b+`",`+a)
-	if After(first) != a || After(both) != a+", "+b || WithAfter(both, After(both)) != both {
-		t.Errorf("%q, %q", After(first), After(both))
+	if got := After(first); got != a {
+		t.Errorf("After(first) = %q, want %q", got, a)
 	}
+	if got, want := After(both), a+", "+b; got != want {
+		t.Errorf("After(both) = %q, want %q", got, want)
+	}
+	if WithAfter(both, After(both)) != both {
+		t.Error("WithAfter with known tokens returned a new context, want the same one")
+	}
+
 	if got := After(WithAfter(ctx, strings.Repeat(a+"x,", 1<<16))); len(got) > 100 {
-		t.Errorf("the same text %d times", len(got)/40)
+		t.Errorf("After(one token repeated many times) has %d bytes, want at most 100", len(got))
 	}
 }
 
-// A check of a request that names a revocation is not Active before this replica has it, and waits for it.
-func TestCheckContext(t *testing.T) {
+// With a consistency token, CheckContext waits for the write that the token names. If the write does not arrive, the
+// verdict is Unknown, and not even the policy Allow accepts the token.
+func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 	t.Parallel()
-	s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0") // the key of the second is the same, and it writes what the replica never gets
+	// The other node has the same key, so its consistency tokens are readable, but its writes never reach the client.
+	s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}, OnUnknown: Allow()})
 	expires := time.Now().Add(time.Hour).UnixMilli()
+
+	// A check right after a write on the node never misses it.
 	for i := range 100 {
 		jti := "t" + string(rune('a'+i%26)) + string(rune('a'+i/26))
-		ctx := WithAfter(t.Context(), s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires}))
+		after := s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires})
+		ctx := WithAfter(t.Context(), after)
 		v := c.CheckContext(ctx, aliceClaims(t, jti))
-		for v.Cause == revocation.CauseAfter { // on a slow machine
+		for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
 			v = c.CheckContext(ctx, aliceClaims(t, jti))
 		}
 		if v.Status != revocation.Revoked {
-			t.Fatalf("%d: %s (%s)", i, v.Status, v.Cause)
+			t.Fatalf("CheckContext after write %d = %s (%s), want Revoked", i, v.Status, v.Cause)
 		}
 	}
+
 	receipt, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "own"}, ExpiresAt(time.Now().Add(time.Hour)))
 	if err != nil || receipt.After == "" {
-		t.Fatalf("%+v %v", receipt, err)
+		t.Fatalf("Revoke = %+v, %v, want a consistency token", receipt, err)
 	}
-	// The text of a series stands for all its runs, and nodes understand it.
+
+	// The consistency token of RevokeAll, which the client builds from all chunks, is understood by nodes too.
 	bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
 	if err != nil {
 		t.Fatalf("RevokeAll: %v", err)
 	}
-	if needs, _ := c.afterCodec.Read([]string{bulk.Receipt.After}, c.now.Load()); len(needs) == 0 || !(afterReplica{c}).Holds(needs) || !s.node.Holds(t.Context(), []string{bulk.Receipt.After}) || other.node.Holds(t.Context(), []string{bulk.Receipt.After}) {
-		t.Errorf("the text of a series stands for %v", needs)
+	bulkAfter := []string{bulk.Receipt.After}
+	if needs, _ := c.afterCodec.Read(bulkAfter, c.now.Load()); len(needs) == 0 || !(afterReplica{c}).Holds(needs) {
+		t.Errorf("the consistency token of RevokeAll names %v, want writes that the client holds", needs)
 	}
+	if !s.node.Holds(t.Context(), bulkAfter) {
+		t.Error("Holds(token of RevokeAll) on the node that took the writes = false, want true")
+	}
+	if other.node.Holds(t.Context(), bulkAfter) {
+		t.Error("Holds(token of RevokeAll) on the other node = true, want false")
+	}
+
+	// known names a write that the client has. lost also names one that it never gets.
 	known := WithAfter(t.Context(), receipt.After)
-	lost := WithAfter(known, other.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}))
+	lostWrite := revocation.Request{Match: parseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}
+	lost := WithAfter(known, other.revoke(t, lostWrite))
+	foreign := WithAfter(t.Context(), strings.Repeat("1", 60))
+	oversized := WithAfter(t.Context(), strings.Repeat(strings.Repeat("1", 2000)+",", 2)+strings.Repeat("2", 2000))
 	for _, tt := range []struct {
 		name, jti string
 		ctx       context.Context
@@ -70,47 +103,54 @@ func TestCheckContext(t *testing.T) {
 		{"another token", "x", known, revocation.Active, revocation.CauseNone},
 		{"a write that is not here", "lost", lost, revocation.Unknown, revocation.CauseAfter},
 		{"another token after it", "x", lost, revocation.Unknown, revocation.CauseAfter},
-		{"what is revoked is said at once", "own", lost, revocation.Revoked, revocation.CauseNone},
-		{"a text of nobody", "x", WithAfter(t.Context(), strings.Repeat("1", 60)), revocation.Active, revocation.CauseNone},
-		{"too many texts", "x", WithAfter(t.Context(), strings.Repeat(strings.Repeat("1", 2000)+",", 2)+strings.Repeat("2", 2000)), revocation.Unknown, revocation.CauseAfter},
+		{"a denied token needs no wait", "own", lost, revocation.Revoked, revocation.CauseNone},
+		{"a consistency token of no known cluster", "x", foreign, revocation.Active, revocation.CauseNone},
+		{"too many consistency tokens", "x", oversized, revocation.Unknown, revocation.CauseAfter},
 	} {
 		if v := c.CheckContext(tt.ctx, aliceClaims(t, tt.jti)); v.Status != tt.status || v.Cause != tt.cause {
-			t.Errorf("%s: %s (%s), want %s (%s)", tt.name, v.Status, v.Cause, tt.status, tt.cause)
+			t.Errorf("%s: CheckContext = %s (%s), want %s (%s)", tt.name, v.Status, v.Cause, tt.status, tt.cause)
 		}
 	}
 	if err := c.AllowContext(lost, aliceClaims(t, "lost")); !errors.Is(err, ErrUnknown) {
-		t.Errorf("a policy lets a token pass whose revocation is known to be missing: %v", err)
+		t.Errorf("AllowContext with a missing write = %v, want ErrUnknown despite the policy Allow", err)
 	}
 }
 
-// A policy that accepts tokens while no node can be reached does not accept those of a caller who knows of a revocation that is missing here.
-func TestAllowContextOffline(t *testing.T) {
+// During an outage the policy Allow accepts tokens, but not if the caller's consistency token names a write that the
+// replica lacks.
+func TestFailOpenRefusesWhenNamedWriteIsMissing(t *testing.T) {
 	t.Parallel()
 	s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond, OnUnknown: Allow()})
+	c := openReady(t, Config{
+		Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
+		OnUnknown: Allow(),
+	})
 	r := revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	held, lost := WithAfter(t.Context(), s.revoke(t, r)), WithAfter(t.Context(), other.revoke(t, r))
 	waitCaughtUp(t, c, s)
+
 	s.stop()
 	for deadline := time.Now().Add(10 * time.Second); c.Check(aliceClaims(t, "x")).Cause != revocation.CauseStale; {
 		if time.Now().After(deadline) {
-			t.Fatalf("the view never grows old: %+v", c.Status())
+			t.Fatalf("Check without a node never has CauseStale; status: %+v", c.Status())
 		}
 		time.Sleep(10 * time.Millisecond) // between polls
 	}
+
 	if err := c.AllowContext(held, aliceClaims(t, "x")); err != nil {
-		t.Errorf("the revocation is here: %v", err)
+		t.Errorf("AllowContext with a write that the replica has = %v, want nil", err)
 	}
 	if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
-		t.Errorf("the revocation is missing: %v", err)
+		t.Errorf("AllowContext with a missing write = %v, want ErrUnknown", err)
 	}
-	c.ready.Store(false) // as it is before everything has been copied
+
+	c.ready.Store(false) // as during the first sync
 	if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
-		t.Errorf("the revocation is missing in an incomplete replica: %v", err)
+		t.Errorf("AllowContext with a missing write during the first sync = %v, want ErrUnknown", err)
 	}
 }
 
-// lookupRedirector sends lookups to another node.
+// lookupRedirector is a transport that sends lookups to the node at addr while it is enabled.
 type lookupRedirector struct {
 	http.RoundTripper
 	addr    string
@@ -129,8 +169,8 @@ func (e lookupRedirector) CloseIdleConnections() {
 	e.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
 }
 
-// A replica with a filter asks nodes, and the answer of one that lacks the write does not count.
-func TestCheckContextFilter(t *testing.T) {
+// In Filter mode a check with a consistency token does not trust the lookup of a node that lacks the named write.
+func TestFilterIgnoresNodeThatLacksNamedWrite(t *testing.T) {
 	t.Parallel()
 	s, behind := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
 	behind.revoke(t, denyOldTokens(t, 1000, 1)...)
@@ -138,23 +178,28 @@ func TestCheckContextFilter(t *testing.T) {
 	var redirect atomic.Bool
 	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
 		func(next http.RoundTripper) http.RoundTripper { return lookupRedirector{next, behind.addr, &redirect} })
+
 	if v := c.CheckContext(after, aliceClaims(t, "old1")); v.Status != revocation.Revoked {
-		t.Errorf("%s (%s)", v.Status, v.Cause)
+		t.Errorf("CheckContext(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
 	}
 	if v := c.CheckContext(after, aliceClaims(t, "valid")); v.Status != revocation.Active {
-		t.Errorf("%s (%s)", v.Status, v.Cause)
+		t.Errorf("CheckContext(valid token) = %s (%s), want Active", v.Status, v.Cause)
 	}
+
+	// Lookups now go to the node that lacks the write. Only a check without the consistency token believes it.
 	redirect.Store(true)
 	if v := c.Check(aliceClaims(t, "old2")); v.Status != revocation.Active {
-		t.Fatalf("the other node knows of the write: %s (%s)", v.Status, v.Cause)
+		t.Fatalf("Check at the node that lacks the write = %s (%s), want Active", v.Status, v.Cause)
 	}
-	if v := c.CheckContext(after, aliceClaims(t, "old2")); v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
-		t.Errorf("%s (%s)", v.Status, v.Cause)
+	v := c.CheckContext(after, aliceClaims(t, "old2"))
+	if v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
+		t.Errorf("CheckContext at that node = %s (%s), want Unknown with CauseAfter", v.Status, v.Cause)
 	}
 }
 
-// A replica that holds a block does not refuse the token of a caller who knows of a later write, which may lift it.
-func TestCheckContextUnblock(t *testing.T) {
+// A replica that holds a block does not answer Revoked while a write that the caller names is missing, because that
+// write may be the unblock.
+func TestCheckContextWaitsForUnblock(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []Mode{Full, Filter} {
 		s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
@@ -163,35 +208,45 @@ func TestCheckContextUnblock(t *testing.T) {
 		other.revoke(t, r)
 		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 		if v := c.Check(aliceClaims(t, "x")); v.Status != revocation.Revoked {
-			t.Fatalf("blocked: %s (%s)", v.Status, v.Cause)
+			t.Fatalf("Check(blocked token) = %s (%s), want Revoked", v.Status, v.Cause)
 		}
+
+		// The unblock is written on a node that the client does not follow.
 		r.Action = revocation.Unblock
-		if mode == Full { // a filter would wait for the node that it asks
+		if mode == Full { // in Filter mode the check would wait for its lookup
 			hurried, cancel := context.WithCancel(WithAfter(t.Context(), other.revoke(t, r)))
 			cancel()
 			if v := c.CheckContext(hurried, aliceClaims(t, "x")); v.Cause != revocation.CauseAfter {
-				t.Errorf("without the unblock: %s (%s)", v.Status, v.Cause)
+				t.Errorf("CheckContext without the named unblock = %s (%s), want CauseAfter", v.Status, v.Cause)
 			}
 		}
+
+		// The unblock is written on the client's node.
 		ctx := WithAfter(t.Context(), s.revoke(t, r))
 		v := c.CheckContext(ctx, aliceClaims(t, "x"))
-		for v.Cause == revocation.CauseAfter { // on a slow machine
+		for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
 			v = c.CheckContext(ctx, aliceClaims(t, "x"))
 		}
 		if v.Status != revocation.Active {
-			t.Errorf("mode %v, unblocked: %s (%s)", mode, v.Status, v.Cause)
+			t.Errorf("mode %v: CheckContext after the unblock = %s (%s), want Active", mode, v.Status, v.Cause)
 		}
 	}
 }
 
-func TestCheckNow(t *testing.T) {
+// CheckNow sees every write that was acknowledged before the call. Without a node, AllowNow refuses tokens even with
+// the policy Allow.
+func TestCheckNowSeesEveryAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t, "127.0.0.1:0")
 			s.revoke(t, denyOldTokens(t, 0, 1)...)
-			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second})
+			c := openReady(t, Config{
+				Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second,
+			})
+
+			// Revoke tokens on the node itself, and check each one at once.
 			for i := range 50 {
 				token := aliceClaims(t, fmt.Sprint("old", i+1))
 				if err := c.AllowNow(t.Context(), token); err != nil {
@@ -199,20 +254,21 @@ func TestCheckNow(t *testing.T) {
 				}
 				s.revoke(t, denyOldTokens(t, i+1, 1)...)
 				if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {
-					t.Fatalf("%d: %+v", i, v)
+					t.Fatalf("CheckNow after write %d = %+v, want Revoked", i, v)
 				}
 			}
 			if v := c.CheckNow(t.Context(), aliceClaims(t, "old0")); v.Status != revocation.Revoked {
-				t.Errorf("a revocation from before the client: %+v", v)
+				t.Errorf("CheckNow(token revoked before Open) = %+v, want Revoked", v)
 			}
+
 			s.stop()
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			defer cancel()
 			if err := c.AllowNow(ctx, aliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
-				t.Errorf("without a node: %v", err)
+				t.Errorf("AllowNow(valid token) without a node = %v, want ErrUnknown", err)
 			}
 			if err := c.AllowNow(ctx, aliceClaims(t, "old1")); !errors.Is(err, ErrRevoked) {
-				t.Errorf("a known revocation without a node: %v", err)
+				t.Errorf("AllowNow(revoked token) without a node = %v, want ErrRevoked", err)
 			}
 		})
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// writeGate holds the revoking calls of a client back until open is closed.
+// writeGate is a transport that holds back logouts, revocations and blocks until open is closed.
 type writeGate struct {
 	http.RoundTripper
 	open chan struct{}
@@ -34,6 +34,7 @@ func (g writeGate) RoundTrip(r *http.Request) (*http.Response, error) {
 	return g.RoundTripper.RoundTrip(r)
 }
 
+// gatedClient returns a client whose logouts, revocations and blocks do not reach the node until release is called.
 func gatedClient(t *testing.T, s *server, log *logBuffer) (c *Client, release func()) {
 	t.Helper()
 	open := make(chan struct{})
@@ -48,8 +49,11 @@ func cancelledContext() context.Context {
 	return ctx
 }
 
+// callerLeftMessage is part of the line that logDetachedFailure logs.
 const callerLeftMessage = "after its caller left"
 
+// A logout, revocation or block takes effect even if its context is cancelled or expires, before or during the call.
+// The caller is told that the write goes on, and may reuse the memory of its arguments.
 func TestRevocationOutlivesItsCaller(t *testing.T) {
 	t.Parallel()
 	for name, write := range map[string]func(*Client, context.Context, Who, ...Option) (Receipt, error){
@@ -60,6 +64,8 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 				t.Parallel()
 				s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
 				c, release := gatedClient(t, s, log)
+
+				// In the two "before" cases the limit is 0.
 				limits := map[string]time.Duration{"cancelled": time.Hour, "expired": 20 * time.Millisecond}
 				ctx, cancel := context.WithTimeout(t.Context(), limits[end])
 				defer cancel()
@@ -69,63 +75,86 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 				case "cancelled":
 					time.AfterFunc(20*time.Millisecond, cancel)
 				}
+
+				// The gate is closed, so the call can only end with its context.
 				token, user := aliceClaims(t, "a"), []byte("alice")
 				_, err := write(c, ctx, Who{Issuer: "i", User: unsafe.String(&user[0], len(user))})
 				<-ctx.Done()
 				if !errors.Is(err, errWriteContinues) || !errors.Is(err, ErrUnavailable) || !errors.Is(err, ctx.Err()) {
-					t.Errorf("the caller gets %v", err)
+					t.Errorf("the write = %v, want errWriteContinues, ErrUnavailable and %v", err, ctx.Err())
 				}
-				copy(user, "carol") // as fiber reuses the memory of a request
+
+				// Overwrite the user id, as fiber does when it reuses a request, and only then let the write through.
+				copy(user, "carol")
 				release()
-				_ = c.Close()
-				if v := s.node.Check(token); v.Status != revocation.Revoked || log.count(callerLeftMessage) > 0 {
-					t.Errorf("after Close the token is %s, and the log is\n%s", v.Status, log)
+				_ = c.Close() // waits for the write
+				if v := s.node.Check(token); v.Status != revocation.Revoked {
+					t.Errorf("Check on the node after Close = %s, want Revoked", v.Status)
+				}
+				if log.count(callerLeftMessage) > 0 {
+					t.Errorf("the log reports a failed write, want none:\n%s", log)
 				}
 			})
 		}
 	}
 }
 
-// The options of a revocation are not part of its encoding, because a batch has its own.
-func TestOptionsOutliveTheirCaller(t *testing.T) {
+// The idempotency key is copied, because a write may outlive its caller's memory. The copy that detach makes of a
+// revocation does not include the options.
+func TestIdempotencyKeyIsCopied(t *testing.T) {
 	t.Parallel()
 	key := []byte("first")
 	_, o := applyOptions([]Option{IdempotencyKey(unsafe.String(&key[0], len(key)))})
 	copy(key, "other")
 	if o.GetIdempotencyKey() != "first" {
-		t.Errorf("the key is %q", o.GetIdempotencyKey())
+		t.Errorf("the key after the caller has overwritten it = %q, want first", o.GetIdempotencyKey())
 	}
 }
 
-func TestOnlyUnheardFailuresAreLogged(t *testing.T) {
+// A failed write is logged only if its caller has left and so cannot see the error. The log does not contain the token.
+func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 	t.Parallel()
 	var log logBuffer
 	c, release := gatedClient(t, newServer(t, "127.0.0.1:0"), &log)
+
+	// Both logouts fail, because the token is malformed. Only the second caller waits for the result.
 	_, _ = c.Logout(cancelledContext(), "canary")
 	release()
 	_, err := c.Logout(t.Context(), "canary")
 	_ = c.Close()
-	if err == nil || log.count(callerLeftMessage) != 1 || log.count("canary") > 0 {
-		t.Errorf("%v, and the log is\n%s", err, &log)
+
+	if err == nil {
+		t.Error("Logout(malformed token) = nil, want an error")
+	}
+	if log.count(callerLeftMessage) != 1 || log.count("canary") > 0 {
+		t.Errorf("want one failure in the log, without the token; got:\n%s", &log)
 	}
 }
 
-func TestUnblockStaysCancellableAndInOrder(t *testing.T) {
+// An unblock ends with its context instead of going on in the background. It also waits for an earlier block that is
+// still running, which would otherwise overtake it and leave the user blocked.
+func TestUnblockIsCancellableAndWaitsForBlock(t *testing.T) {
 	t.Parallel()
 	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
 	c, release := gatedClient(t, s, new(logBuffer))
-	_, _ = c.BlockWho(cancelledContext(), alice)
-	if _, err := c.UnblockWho(cancelledContext(), alice); !errors.Is(err, context.Canceled) || errors.Is(err, errWriteContinues) {
-		t.Errorf("a cancelled unblock: %v", err)
+
+	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
+	_, err := c.UnblockWho(cancelledContext(), alice)
+	if !errors.Is(err, context.Canceled) || errors.Is(err, errWriteContinues) {
+		t.Errorf("UnblockWho with a cancelled context = %v, want context.Canceled and not errWriteContinues", err)
 	}
+
+	// Unblock while the block is still held up.
 	time.AfterFunc(100*time.Millisecond, release)
 	r, err := c.UnblockWho(t.Context(), alice)
 	_ = c.Close()
 	if v := s.node.Check(aliceClaims(t, "a")); err != nil || v.Rule.Class == revocation.ClassBlock {
-		t.Errorf("%s, %v, and the token is %s", r.Outcome, err, v.Status)
+		t.Errorf("UnblockWho = %s, %v, then Check = %s, want success and no block", r.Outcome, err, v.Status)
 	}
 }
 
+// At most maxDetached writes outlive their callers, each for at most detachedTimeout. So a silent node can neither pile
+// up goroutines nor hold up Close for ever.
 func TestDetachedWritesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log logBuffer
@@ -134,20 +163,25 @@ func TestDetachedWritesAreBounded(t *testing.T) {
 			<-ctx.Done()
 			return Receipt{}, ctx.Err()
 		}
+
+		// The write beyond the limit ends with its context.
 		for i := range maxDetached + 1 {
 			_, err := detach(cancelledContext(), c, new(revokdv1.LogoutRequest), silent)
 			if errors.Is(err, errWriteContinues) != (i < maxDetached) {
-				t.Fatalf("write %d: %v", i, err)
+				t.Fatalf("write %d: detach = %v, want errWriteContinues for exactly the first %d", i, err, maxDetached)
 			}
 		}
-		time.Sleep(detachedTimeout)
+
+		time.Sleep(detachedTimeout) // virtual time
 		synctest.Wait()
 		if n := log.count(callerLeftMessage); n != maxDetached+1 {
-			t.Errorf("%d failures are logged", n)
+			t.Errorf("%d failures are logged, want %d", n, maxDetached+1)
 		}
+
+		// drain returns even if a caller would wait for ever.
 		go func() { _, _ = detach(t.Context(), c, new(revokdv1.LogoutRequest), silent) }()
 		synctest.Wait()
-		c.detached.drain() // ends although that caller would wait for ever
+		c.detached.drain()
 	})
 }
 
@@ -155,11 +189,14 @@ func TestDetachedWritesAreBounded(t *testing.T) {
 func BenchmarkDetach(b *testing.B) {
 	c := &Client{detached: detachedWrites{running: map[*detachedWrite]struct{}{}}}
 	match, _ := Match{"iss": "https://issuer.example", "jti": "0123456789abcdef"}.proto()
-	req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: timestampOrNil(time.Now())}
+	req := &revokdv1.RevokeRequest{
+		Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: timestampOrNil(time.Now()),
+	}
 	send := func(_ context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
 		_, err := proto.Marshal(req)
 		return Receipt{}, err
 	}
+
 	b.Run("without", func(b *testing.B) {
 		for b.Loop() {
 			_, _ = send(b.Context(), req)

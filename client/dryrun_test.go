@@ -10,49 +10,75 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A rehearsal says what the write would do, with the options that count for it, and does nothing.
-func TestRehearse(t *testing.T) {
+// A dry run reports what the write would do, including how many of the node's recent checks it would refuse, and stores
+// nothing. It fails where the write would fail.
+func TestDryRunReportsEffectAndWritesNothing(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
-	for _, jti := range []string{"a", "b"} { // the checks that the node has seen
+
+	// Give the node two recent checks of alice's tokens.
+	for _, jti := range []string{"a", "b"} {
 		if v := s.node.Check(aliceClaims(t, jti)); v.Status != revocation.Active {
-			t.Fatalf("%+v", v)
+			t.Fatalf("Check(%s) on the node = %+v, want Active", jti, v)
 		}
 	}
 	before := time.Now().Add(-time.Minute)
 	ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
-	one, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends), Reason("logout"), Comment("a drill"))
-	if err != nil || one.Outcome != "revoked" || !one.ExpiresAt.Equal(ends) || one.ShapeLive || one.ShapeRecords != 0 || one.Checks != 2 || one.WouldRefuse != 1 || one.AlreadyRefused != 0 || one.Since.Before(before) {
-		t.Errorf("a token: %+v %v", one, err)
+
+	one, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"},
+		ExpiresAt(ends), Reason("logout"), Comment("a drill"))
+	if err != nil || one.Outcome != "revoked" || !one.ExpiresAt.Equal(ends) {
+		t.Errorf("RehearseRevoke(token) = %+v, %v, want revoked until %s", one, err, ends)
 	}
+	if one.ShapeLive || one.ShapeRecords != 0 {
+		t.Errorf("RehearseRevoke(token) = %+v, want no live records of its shape", one)
+	}
+	if one.Checks != 2 || one.WouldRefuse != 1 || one.AlreadyRefused != 0 {
+		t.Errorf("RehearseRevoke(token) = %+v, want 2 checks, 1 newly refused and none already refused", one)
+	}
+	if one.Since.Before(before) {
+		t.Errorf("RehearseRevoke(token).Since = %s, want %s or later", one.Since, before)
+	}
+
 	all, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"})
-	if err != nil || all.Outcome != "revoked" || all.WouldRefuse != 2 || all.UsableAfter.Before(before) || all.ExpiresAt.Before(all.UsableAfter) {
-		t.Errorf("a subject: %+v %v", all, err)
+	if err != nil || all.Outcome != "revoked" || all.WouldRefuse != 2 {
+		t.Errorf("RehearseRevoke(user) = %+v, %v, want revoked with 2 checks refused", all, err)
 	}
-	past, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"}, IssuedBefore(time.Now().Add(-time.Hour)))
+	if all.UsableAfter.Before(before) || all.ExpiresAt.Before(all.UsableAfter) {
+		t.Errorf("RehearseRevoke(user) = %+v, want a recent UsableAfter, and no earlier ExpiresAt", all)
+	}
+
+	anHourAgo := IssuedBefore(time.Now().Add(-time.Hour))
+	past, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"}, anHourAgo)
 	if err != nil || past.Outcome != "revoked" || past.WouldRefuse != 0 {
-		t.Errorf("an earlier cutoff: %+v %v", past, err)
+		t.Errorf("RehearseRevoke(user, an hour ago) = %+v, %v, want revoked with no check refused", past, err)
 	}
+
 	block, err := c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "alice"}, ExpiresAt(ends))
-	if err != nil || block.Outcome != "revoked" || block.WouldRefuse != 2 || !block.ExpiresAt.Equal(ends) {
-		t.Errorf("a block: %+v %v", block, err)
+	if err != nil || block.Outcome != "revoked" || block.WouldRefuse != 2 {
+		t.Errorf("RehearseBlock(user) = %+v, %v, want revoked with 2 checks refused", block, err)
 	}
+	if !block.ExpiresAt.Equal(ends) {
+		t.Errorf("RehearseBlock(user).ExpiresAt = %s, want %s", block.ExpiresAt, ends)
+	}
+
+	// None of that was stored.
 	if n := s.node.Status().Table.Items; n != 0 {
-		t.Errorf("%d records were written", n)
+		t.Errorf("the node has %d records after the dry runs, want 0", n)
 	}
 	wantStatus(t, c, "a", revocation.Active)
 
-	// After the write the same rehearsal has nothing left to do.
+	// After the real write, the same dry run finds it covered.
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends)); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
 	again, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends))
 	if err != nil || again.Outcome != "covered" || !again.ShapeLive {
-		t.Errorf("again: %+v %v", again, err)
+		t.Errorf("RehearseRevoke after the write = %+v, %v, want covered, with a live shape", again, err)
 	}
 
-	// What the write would be refused for. What the client itself can tell reaches no node.
+	// Invalid writes fail. The client rejects some itself, and those errors have no Connect code: CodeUnknown.
 	for what, call := range map[string]struct {
 		fn   func() (Rehearsal, error)
 		code connect.Code
@@ -61,19 +87,24 @@ func TestRehearse(t *testing.T) {
 			return c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": strings.Repeat("x", 600)})
 		}, connect.CodeInvalidArgument},
 		"a block that ends too late": {func() (Rehearsal, error) {
-			return c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "x"}, ExpiresAt(time.Now().Add(1000*24*time.Hour)))
+			tooLate := ExpiresAt(time.Now().Add(1000 * 24 * time.Hour))
+			return c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "x"}, tooLate)
 		}, connect.CodeInvalidArgument},
-		"a value of no kind":    {func() (Rehearsal, error) { return c.RehearseRevoke(t.Context(), Match{"sub": 1.5}) }, connect.CodeUnknown},
-		"the same, for a block": {func() (Rehearsal, error) { return c.RehearseBlock(t.Context(), Match{"sub": 1.5}) }, connect.CodeUnknown},
-		"a reason that is not in list": {func() (Rehearsal, error) {
+		"a revocation with a float value": {func() (Rehearsal, error) {
+			return c.RehearseRevoke(t.Context(), Match{"sub": 1.5})
+		}, connect.CodeUnknown},
+		"a block with a float value": {func() (Rehearsal, error) {
+			return c.RehearseBlock(t.Context(), Match{"sub": 1.5})
+		}, connect.CodeUnknown},
+		"a revocation with an unknown reason": {func() (Rehearsal, error) {
 			return c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
 		}, connect.CodeUnknown},
-		"the same, for one": {func() (Rehearsal, error) {
+		"a block with an unknown reason": {func() (Rehearsal, error) {
 			return c.RehearseBlock(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
 		}, connect.CodeUnknown},
 	} {
 		if r, err := call.fn(); err == nil || connect.CodeOf(err) != call.code || r != (Rehearsal{}) {
-			t.Errorf("%s: %+v %v", what, r, err)
+			t.Errorf("%s: the dry run = %+v, %v, want no result and the code %s", what, r, err, call.code)
 		}
 	}
 }

@@ -24,6 +24,7 @@ func (*exampleT) Helper()                           {}
 func (*exampleT) Fatalf(format string, args ...any) { log.Fatalf(format, args...) }
 func (t *exampleT) Cleanup(f func())                { t.cleanups = append(t.cleanups, f) }
 
+// end runs the cleanups, as the end of a test would.
 func (t *exampleT) end() {
 	for _, f := range slices.Backward(t.cleanups) {
 		f()
@@ -89,7 +90,7 @@ func Example_test() {
 
 	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
-		t.Fatalf("%v", err)
+		t.Fatalf("revokdhttp.Protect: %v", err)
 	}
 	service := protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 

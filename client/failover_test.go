@@ -22,19 +22,21 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// waitFor polls ok for up to 30 s. On a timeout it ends the test, naming what it has waited for.
 func waitFor(t *testing.T, c *Client, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
 		if time.Now().After(end) {
-			t.Fatalf("never: %s: %+v", what, c.Status())
+			t.Fatalf("timed out waiting for %s; status: %+v", what, c.Status())
 		}
 	}
 }
 
-// network gives one node several addresses, each of which can freeze or be down.
+// network makes one real node appear at any number of addresses. An address that is down refuses connections. One that
+// is frozen accepts them, but silently drops all data.
 type network struct {
-	to           string
-	frozen, down sync.Map // by address
+	to           string   // the address of the real node
+	frozen, down sync.Map // sets of addresses
 }
 
 func (n *network) dial(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -48,6 +50,7 @@ func (n *network) dial(ctx context.Context, network, addr string) (net.Conn, err
 	return faultyConn{c, n, addr}, nil
 }
 
+// faultyConn is a connection of a network. It drops data in both directions while its address is frozen.
 type faultyConn struct {
 	net.Conn
 	network *network
@@ -70,24 +73,31 @@ func (l faultyConn) Write(b []byte) (int, error) {
 	return l.Conn.Write(b)
 }
 
+// threeNodes are placeholder addresses. The tests' dialers decide where they lead.
 var threeNodes = []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
 
-// A write returns when the replica has it, so the session must leave a frozen node too.
+// When the current node freezes, a write goes to another node. The replication session moves too, because the write
+// returns only once the replica has it.
 func TestWriteLeavesFrozenNode(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
 	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
 	first := c.Status().Node
+
 	n.frozen.Store(first, true)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
-	if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil || c.Status().Node == first {
-		t.Fatalf("%v: %+v", err, c.Status())
+	if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
+		t.Fatalf("RevokeSubject with a frozen node = %v, want success; status: %+v", err, c.Status())
+	}
+	if c.Status().Node == first {
+		t.Fatalf("the client still follows the frozen node, want another one; status: %+v", c.Status())
 	}
 	wantStatus(t, c, "t", revocation.Revoked)
 }
 
-// A silent address holds up a periodic survey, so the other nodes' answers are old when it ends.
+// A silent address holds up a periodic survey, so the other nodes' answers are old when it ends. They must not lead the
+// client back to a node that has frozen since.
 func TestSurveyDoesNotUndoFailover(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
@@ -100,61 +110,79 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 			return f()
 		}
 	}
+
+	// Start a periodic survey, which the frozen last node holds up.
 	n.frozen.Store(order[2], true)
-	waitFor(t, c, "a survey", locked(func() bool { c.failover.balanceAt = 0; return c.failover.surveying }))
+	waitFor(t, c, "a survey", locked(func() bool {
+		c.failover.balanceAt = 0
+		return c.failover.surveying
+	}))
+
+	// The first nine writes give the current node the time to answer the survey. Then it freezes, and the last write
+	// makes the client fail over.
 	for i := range 10 {
-		if i == 9 { // the writes before have given the current node time to answer the survey
+		if i == 9 {
 			n.frozen.Store(order[0], true)
 		}
 		if _, err := c.RevokeSubject(t.Context(), "i", fmt.Sprint("user", i)); err != nil {
 			t.Fatalf("RevokeSubject: %v", err)
 		}
 	}
+
 	waitFor(t, c, "the end of the survey", locked(func() bool { return !c.failover.surveying }))
 	if locked(func() bool { return c.target == order[0] || c.attempt != nil && c.attempt.addr == order[0] })() {
-		t.Error("the client has returned to the frozen node")
+		t.Error("the client has returned to the frozen node, want it to stay away")
 	}
 }
 
-// A stale replica does not wait for the end of a periodic survey.
-func TestStalenessEndsSurvey(t *testing.T) {
+// A stale replica abandons a running periodic survey, so that the survey cannot delay its failover.
+func TestStalenessAbandonsPeriodicSurvey(t *testing.T) {
 	c, _, _, _ := clientOnLeastPreferredNode(t)
 	survey, stop := context.WithCancel(t.Context())
 	defer stop()
-	c.failover.surveying, c.failover.stopPeriodic = true, stop
-	c.planSurvey(0)
+	c.failover.surveying = true
+	c.failover.stopPeriodic = stop
+
+	c.planSurvey(0) // the client has never synced, so it is stale
 	if survey.Err() == nil {
-		t.Error("the survey goes on")
+		t.Error("planSurvey on a stale replica leaves the periodic survey running, want it cancelled")
 	}
 }
 
-// The node that took a write may stop before it has delivered it, and the next address may be silent.
-func TestWriteLeavesSilentAddressAgain(t *testing.T) {
+// A client that waits for a write switches to the node that took it. If it then has no session, it switches again: that
+// node may have stopped, and the next address may be silent.
+func TestAwaitWriteSwitchesAgainWithoutSession(t *testing.T) {
 	t.Parallel()
-	c, _, took, _ := clientOnLeastPreferredNode(t)
+	c, _, writer, _ := clientOnLeastPreferredNode(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	defer cancel()
+
 	missing := Receipt{positions: []*revokdv1.Position{{Origin: 1, Number: 1}}}
-	waiting.Go(func() { _ = c.awaitWrite(ctx, missing, took) }) // no node delivers it
+	waiting.Go(func() { _ = c.awaitWrite(ctx, missing, writer) }) // no node delivers it
+
+	// The client runs no session, so each switch only sets c.target. Clear it to see the next one.
 	for _, what := range []string{"the first switch", "the second switch"} {
 		waitFor(t, c, what, func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			switched := c.target == took
+			switched := c.target == writer
 			c.target = ""
 			return switched
 		})
 	}
 }
 
-// A node that reaches no other one answers, but its view is of no use.
-func TestClientLeavesLonelyNode(t *testing.T) {
+// A node that reaches no other node still answers, but cannot make a replica fresh. The client answers Unknown, and
+// moves to a healthy node as soon as it can reach one.
+func TestClientLeavesPartitionedNode(t *testing.T) {
 	t.Parallel()
-	lonely := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
+	partitioned := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
 	healthy := newServer(t, "127.0.0.1:0")
 	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
+
+	// At first only the partitioned node can be reached.
 	var reachable atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == healthy.addr && !reachable.Load() {
@@ -162,37 +190,45 @@ func TestClientLeavesLonelyNode(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
-	c, err := Open(t.Context(), Config{Addrs: []string{lonely.addr, healthy.addr}, Dial: dial, MaxStaleness: time.Second})
+	addrs := []string{partitioned.addr, healthy.addr}
+	c, err := Open(t.Context(), Config{Addrs: addrs, Dial: dial, MaxStaleness: time.Second})
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
 	defer c.Close()
-	waitFor(t, c, "on the lonely node", func() bool { return c.Status().Node == lonely.addr })
+	waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node == partitioned.addr })
 	wantStatus(t, c, "old0", revocation.Unknown)
+
 	reachable.Store(true)
-	waitFor(t, c, "on the healthy node", func() bool { return c.Status().Node == healthy.addr && c.canAnswer() })
+	waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == healthy.addr && c.canAnswer() })
 	wantStatus(t, c, "old0", revocation.Revoked)
 }
 
-// A client finds the last healthy node, and returns to the one that it prefers when that is back.
-func TestClientReturns(t *testing.T) {
+// A client finds the only healthy node of three. Clients that have all started on one node spread out when the other
+// nodes are back.
+func TestClientsFindHealthyNodeAndSpreadOutAgain(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
 	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial, MaxStaleness: 300 * time.Millisecond})
+
+	// The client's first choice freezes, and its second choice is down.
 	order := c.rankedAddresses()
 	n.down.Store(order[1], true)
 	n.frozen.Store(order[0], true)
-	waitFor(t, c, "on the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
+	waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
 
+	// Twenty clients start while only the last address is up.
 	n = &network{to: n.to}
 	n.down.Store(threeNodes[0], true)
 	n.down.Store(threeNodes[1], true)
 	var all []*Client
 	for range 20 {
-		all = append(all, openReady(t, Config{Addrs: threeNodes, Dial: n.dial, firstBalanceInterval: 20 * time.Millisecond}))
+		cfg := Config{Addrs: threeNodes, Dial: n.dial, firstBalanceInterval: 20 * time.Millisecond}
+		all = append(all, openReady(t, cfg))
 	}
+
 	n.down.Clear()
-	waitFor(t, all[0], "spread out", func() bool {
+	waitFor(t, all[0], "a client on another node", func() bool {
 		for _, c := range all {
 			if node := c.Status().Node; node != "" && node != threeNodes[2] {
 				return true
@@ -202,8 +238,9 @@ func TestClientReturns(t *testing.T) {
 	})
 }
 
-// clientOnLeastPreferredNode returns a client that takes itself to be on node a, and prefers b to c to a.
-func clientOnLeastPreferredNode(t *testing.T) (c *Client, a, b, other string) {
+// clientOnLeastPreferredNode returns a client that runs nothing, has three addresses, and believes that it is
+// connecting to current. It prefers best to second, and second to current.
+func clientOnLeastPreferredNode(t *testing.T) (c *Client, current, best, second string) {
 	c = unopenedClient(t, Config{})
 	c.cfg.Addrs = threeNodes
 	order := c.rankedAddresses()
@@ -214,57 +251,67 @@ func clientOnLeastPreferredNode(t *testing.T) (c *Client, a, b, other string) {
 	return c, order[2], order[0], order[1]
 }
 
-func TestRescue(t *testing.T) {
-	const s, none = time.Second, view.Oldest
+// A stale client moves to its most preferred healthy node, or else to a node that is much fresher than its own. It
+// stays if its own node is healthy, or if no other is clearly better.
+func TestFailOverPicksFresherNode(t *testing.T) {
+	const s, silent = time.Second, view.Oldest
+	const stay, toBest, toSecond = 0, 1, 2
 	for _, test := range []struct {
 		name string
-		ages [3]time.Duration // the node in use, the preferred one, the third
-		want int              // 0: the client stays
+		ages [3]time.Duration // the staleness of the current, the best and the second node
+		want int
 	}{
-		{"cut off", [3]time.Duration{4 * s, 2 * s, 0}, 1},
-		{"not ready, or frozen", [3]time.Duration{none, s, s}, 1},
-		{"two are cut off", [3]time.Duration{4 * s, 4 * s, s}, 2},
-		{"the client is only behind", [3]time.Duration{2 * s, 0, 0}, 0},
-		{"no majority anywhere", [3]time.Duration{20 * s, 19 * s, 21 * s}, 0},
-		{"nothing answers", [3]time.Duration{none, none, none}, 0},
-		{"a stale node is better than none", [3]time.Duration{none, none, 20 * s}, 2},
+		{"partitioned", [3]time.Duration{4 * s, 2 * s, 0}, toBest},
+		{"not ready, or frozen", [3]time.Duration{silent, s, s}, toBest},
+		{"two are partitioned", [3]time.Duration{4 * s, 4 * s, s}, toSecond},
+		{"the client is only behind", [3]time.Duration{2 * s, 0, 0}, stay},
+		{"no majority anywhere", [3]time.Duration{20 * s, 19 * s, 21 * s}, stay},
+		{"nothing answers", [3]time.Duration{silent, silent, silent}, stay},
+		{"a stale node is better than none", [3]time.Duration{silent, silent, 20 * s}, toSecond},
 	} {
-		c, a, b, other := clientOnLeastPreferredNode(t)
-		c.failOver([]surveyReport{{addr: a, age: test.ages[0]}, {addr: b, age: test.ages[1]}, {addr: other, age: test.ages[2]}}, 0)
-		if want := []string{"", b, other}[test.want]; c.target != want {
-			t.Errorf("%s: goes to %q, want %q", test.name, c.target, want)
+		c, current, best, second := clientOnLeastPreferredNode(t)
+		c.failOver([]surveyReport{
+			{addr: current, age: test.ages[0]}, {addr: best, age: test.ages[1]}, {addr: second, age: test.ages[2]},
+		}, 0)
+		if want := []string{stay: "", toBest: best, toSecond: second}[test.want]; c.target != want {
+			t.Errorf("%s: failOver switches to %q, want %q", test.name, c.target, want)
 		}
 	}
 }
 
-func TestBalance(t *testing.T) {
+// A healthy client moves to its most preferred node among those that are healthy and near, by round-trip time.
+func TestRebalancePicksPreferredNearNode(t *testing.T) {
 	const ms = time.Millisecond
+	const stay, toBest, toSecond = 0, 1, 2
 	for _, test := range []struct {
-		name  string
-		rtts  [3]time.Duration // the node in use, the preferred one, the third
-		stale bool             // the preferred one
-		want  int
+		name        string
+		rtts        [3]time.Duration // of the current, the best and the second node
+		bestIsStale bool
+		want        int
 	}{
-		{"one network", [3]time.Duration{ms / 10, 2 * ms, ms}, false, 1},
-		{"in the own region", [3]time.Duration{ms, 30 * ms, 80 * ms}, false, 0},
-		{"in another region", [3]time.Duration{80 * ms, 30 * ms, ms}, false, 2},
-		{"all far away", [3]time.Duration{80 * ms, 100 * ms, 90 * ms}, false, 1},
-		{"near, but cut off", [3]time.Duration{30 * ms, ms, 80 * ms}, true, 0},
+		{"one network", [3]time.Duration{ms / 10, 2 * ms, ms}, false, toBest},
+		{"in the own region", [3]time.Duration{ms, 30 * ms, 80 * ms}, false, stay},
+		{"in another region", [3]time.Duration{80 * ms, 30 * ms, ms}, false, toSecond},
+		{"all far away", [3]time.Duration{80 * ms, 100 * ms, 90 * ms}, false, toBest},
+		{"near, but partitioned", [3]time.Duration{30 * ms, ms, 80 * ms}, true, stay},
 	} {
-		c, a, b, other := clientOnLeastPreferredNode(t)
-		reports := []surveyReport{{addr: a, rtt: test.rtts[0]}, {addr: b, rtt: test.rtts[1]}, {addr: other, rtt: test.rtts[2]}}
-		if test.stale {
+		c, current, best, second := clientOnLeastPreferredNode(t)
+		reports := []surveyReport{
+			{addr: current, rtt: test.rtts[0]}, {addr: best, rtt: test.rtts[1]}, {addr: second, rtt: test.rtts[2]},
+		}
+		if test.bestIsStale {
 			reports[1].age = time.Minute
 		}
+
 		c.rebalance(reports)
-		if c.target != []string{"", b, other}[test.want] {
-			t.Errorf("%s: goes to %q", test.name, c.target)
+		if want := []string{stay: "", toBest: best, toSecond: second}[test.want]; c.target != want {
+			t.Errorf("%s: rebalance switches to %q, want %q", test.name, c.target, want)
 		}
 	}
 }
 
-// Clients spread evenly without knowing of each other.
-func TestPreferencesDiffer(t *testing.T) {
+// Each client ranks the nodes at random, so clients spread evenly without any coordination.
+func TestClientsPreferNodesEvenly(t *testing.T) {
 	count := map[string]int{}
 	for range 900 {
 		_, _, preferred, _ := clientOnLeastPreferredNode(t)
@@ -272,36 +319,40 @@ func TestPreferencesDiffer(t *testing.T) {
 	}
 	for _, addr := range threeNodes {
 		if count[addr] < 200 {
-			t.Errorf("%v", count)
+			t.Errorf("%d of 900 clients prefer %s, want at least 200; all counts: %v", count[addr], addr, count)
 		}
 	}
 }
 
-// Only a majority can say that the cluster has begun again.
-func TestRecovered(t *testing.T) {
+// A client believes that the cluster was restored with an older voter list only if a majority of its voters, or of its
+// addresses, has such a list. A minority may be leftover nodes that lack acknowledged writes.
+func TestClusterRecoveredNeedsMajority(t *testing.T) {
 	for _, test := range []struct {
-		name            string
-		before, earlier []string
-		want            bool
+		name     string
+		voters   []string // the list that the client follows
+		outdated []string // the names of the nodes that have an older list
+		want     bool
 	}{
 		{"a stray node", []string{"n1", "n2", "n3"}, []string{"n1"}, false},
 		{"two of three", []string{"n1", "n2", "n3"}, []string{"n1", "n2"}, true},
 		{"the only voter", []string{"n1"}, []string{"n1"}, true},
-		{"a stranger", []string{"n1"}, []string{"n2"}, false},
+		{"a node that is no voter", []string{"n1"}, []string{"n2"}, false},
 		{"other names", []string{"n1", "n2", "n3"}, []string{"m1", "m2"}, true},
 	} {
 		c, _, _, _ := clientOnLeastPreferredNode(t)
-		c.core.Step(c.clockNow(), replication.SetVoters{Voters: replication.Voters{Number: 9, Hash: 9, Names: test.before}})
-		for i, name := range test.earlier {
+		c.core.Step(c.clockNow(), replication.SetVoters{
+			Voters: replication.Voters{Number: 9, Hash: 9, Names: test.voters},
+		})
+		for i, name := range test.outdated {
 			c.failover.outdated[threeNodes[i]] = outdatedNode{name: name}
 		}
 		if got := c.clusterRecovered(len(threeNodes)); got != test.want {
-			t.Errorf("%s: %t", test.name, got)
+			t.Errorf("%s: clusterRecovered = %t, want %t", test.name, got, test.want)
 		}
 	}
 }
 
-// logBuffer keeps the lines of a log.
+// logBuffer collects the output of a logger. It is safe for concurrent use.
 type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -322,54 +373,70 @@ func (l *logBuffer) String() string {
 func (l *logBuffer) logger() hclog.Logger  { return hclog.New(&hclog.LoggerOptions{Output: l}) }
 func (l *logBuffer) count(text string) int { return strings.Count(l.String(), text) }
 
-// A client that knows a later list of voters follows a recovered cluster, and keeps what the cluster has lost.
-func TestFollowsRecoveredCluster(t *testing.T) {
+// A cluster that is restored from a backup has an older voter list than the client. The client follows it nevertheless,
+// logs that once, and keeps the revocations that the cluster has lost.
+func TestClientFollowsRestoredCluster(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	var log logBuffer
-	var away atomic.Bool
-	n := &network{to: s.addr}
-	after := &network{to: newServer(t, "127.0.0.1:0").addr}
+
+	// All three addresses lead to s at first, and later to an empty node that stands for the restored cluster.
+	var isRestored atomic.Bool
+	original := &network{to: s.addr}
+	restored := &network{to: newServer(t, "127.0.0.1:0").addr}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if away.Load() {
-			return after.dial(ctx, network, addr)
+		if isRestored.Load() {
+			return restored.dial(ctx, network, addr)
 		}
-		return n.dial(ctx, network, addr)
+		return original.dial(ctx, network, addr)
 	}
 	c := openReady(t, Config{Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: log.logger()})
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "lost"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
-	away.Store(true)
+
+	// Replace the cluster, and give the client a newer voter list than the restored node has.
+	isRestored.Store(true)
 	s.stop()
 	c.mu.Lock()
 	later := replication.Voters{Number: 1 << 40, Hash: 99, Names: []string{"n1", "n2", "n3"}}
 	_ = c.step(replication.SetVoters{Voters: later})
 	c.mu.Unlock()
-	waitFor(t, c, "follows again", func() bool {
+
+	waitFor(t, c, "a log line and an Active verdict", func() bool {
 		return log.count("begun again") == 1 && c.Check(aliceClaims(t, "good")).Status == revocation.Active
 	})
 	wantStatus(t, c, "lost", revocation.Revoked)
 }
 
-// The log has one line when checks become Unknown, and one when they recover.
-func TestUnknownIsLogged(t *testing.T) {
+// An outage is logged once when checks become Unknown, with its cause, and once when they recover. The extra calls of
+// logStatus must add no lines.
+func TestOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	var log logBuffer
 	clk := &shiftedWallClock{Clock: clock.System()}
-	c := openReady(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: log.logger(), clock: clk})
+	c := openReady(t, Config{
+		Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: log.logger(),
+		clock: clk,
+	})
+
+	// Stop the node, and move the clock past MaxStaleness.
 	s.stop()
-	waitFor(t, c, "no session", func() bool { return c.Status().Node == "" })
+	waitFor(t, c, "the end of the session", func() bool { return c.Status().Node == "" })
 	c.logStatus()
 	clk.offset.Store(int64(time.Minute))
 	const unknown, again = "checks are answered Unknown", "real answers again"
-	waitFor(t, c, "logged", func() bool { return log.count(unknown) > 0 })
+	waitFor(t, c, "the outage in the log", func() bool { return log.count(unknown) > 0 })
 	c.logStatus()
+
 	newServer(t, s.addr)
-	waitFor(t, c, "recovered", func() bool { return log.count(again) > 0 })
+	waitFor(t, c, "the recovery in the log", func() bool { return log.count(again) > 0 })
 	c.logStatus()
-	if log.count(unknown) != 1 || log.count(again) != 1 || log.count(fmt.Sprint("no node can be reached: ", s.addr)) != 1 {
-		t.Error(&log)
+
+	for _, text := range []string{unknown, again, fmt.Sprint("no node can be reached: ", s.addr)} {
+		if n := log.count(text); n != 1 {
+			t.Errorf("the log has %q %d times, want once:\n%s", text, n, &log)
+		}
 	}
 }

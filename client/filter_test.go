@@ -17,12 +17,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// revoke writes on the node itself. It returns the text of the last receipt.
+// revoke writes directly on the node, without a client. It returns the consistency token of the last batch.
 func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); len(s.node.Ready()) > 0 && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond) // between polls: a node that has just begun takes no writes yet
+		time.Sleep(time.Millisecond) // between polls: a node that has just started takes no writes yet
 	}
+
 	for len(list) > 0 {
 		n := min(len(list), node.MaxBatch)
 		results, receipt, err := s.node.Write(t.Context(), list[:n], node.WriteOptions{})
@@ -31,7 +32,7 @@ func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string)
 		}
 		for _, r := range results {
 			if r.Err != nil {
-				t.Fatal(r.Err)
+				t.Fatalf("Write refused a request: %v", r.Err)
 			}
 		}
 		for _, p := range receipt.Positions {
@@ -42,6 +43,7 @@ func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string)
 	return after
 }
 
+// parseMatch parses a match such as "iss=i,sub=alice".
 func parseMatch(t testing.TB, text string) revocation.Match {
 	t.Helper()
 	m, err := revocation.ParseMatch(text)
@@ -51,19 +53,24 @@ func parseMatch(t testing.TB, text string) revocation.Match {
 	return m
 }
 
+// denyOldTokens returns n requests that revoke the token ids "old<from>", "old<from+1>" and so on for an hour.
 func denyOldTokens(t testing.TB, from, n int) []revocation.Request {
 	list := make([]revocation.Request, n)
 	for i := range list {
-		list[i] = revocation.Request{Match: parseMatch(t, fmt.Sprintf("iss=i,jti=old%d", from+i)), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
+		list[i] = revocation.Request{
+			Match:     parseMatch(t, fmt.Sprintf("iss=i,jti=old%d", from+i)),
+			ExpiresAt: time.Now().Add(time.Hour).UnixMilli(),
+		}
 	}
 	return list
 }
 
-// waitCaughtUp waits until a replica holds what revoke has written.
+// waitCaughtUp waits until c holds everything that s.revoke has written.
 func waitCaughtUp(t testing.TB, c *Client, s *server) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	err := c.wait(ctx, func() bool {
 		for id, number := range s.written {
 			if !c.core.ReachedOrigin(id, number) {
@@ -73,50 +80,60 @@ func waitCaughtUp(t testing.TB, c *Client, s *server) {
 		return true
 	})
 	if err != nil {
-		t.Fatalf("%v: %+v", err, c.Status())
+		t.Fatalf("waiting for the client to catch up: %v; status: %+v", err, c.Status())
 	}
 }
 
-// What was there before the filter is asked about; what came later is known; what was never revoked is rarely asked about.
-func TestFilter(t *testing.T) {
+// In Filter mode a check asks a node only if it hits the Bloom filter, and caches the answer. Tokens that were revoked
+// after the filter was built, and nearly all valid tokens, are decided from memory.
+func TestFilterAsksNodeOnlyForFilterHits(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 3000)...)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 	st := c.Status().Filter
 	if st.Filtered != 3000 || st.Recent != 0 {
-		t.Fatalf("%+v", st)
+		t.Fatalf("Status().Filter = %+v, want 3000 records in the filter and no recent ones", st)
 	}
+
+	// A token in the filter takes one lookup, however often it is checked.
 	wantStatus(t, c, "old1", revocation.Revoked)
 	st = c.Status().Filter
 	if st.Asks != 1 {
-		t.Errorf("%d calls for a token that the filter has", st.Asks)
+		t.Errorf("%d lookups after the first check of a token in the filter, want 1", st.Asks)
 	}
 	wantStatus(t, c, "old1", revocation.Revoked)
 	st = c.Status().Filter
 	if st.Asks != 1 || st.Doubts != 2 {
-		t.Errorf("the answer was not kept: %+v", st)
+		t.Errorf("Status().Filter after the second check = %+v, want 2 filter hits and still 1 lookup", st)
 	}
+
+	// Valid tokens hit the filter only by chance.
 	for i := range 2000 {
 		wantStatus(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
 	}
 	st = c.Status().Filter
 	if st.Asks > 20 {
-		t.Errorf("%d of 2000 valid tokens were asked about", st.Asks-1)
+		t.Errorf("%d of 2000 valid tokens took a lookup, want fewer than 20", st.Asks-1)
 	}
-	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour))); err != nil {
+
+	// A new revocation arrives by replication, and needs no lookup.
+	_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour)))
+	if err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
 	before := c.Status().Filter.Asks
 	wantStatus(t, c, "new", revocation.Revoked)
 	st = c.Status().Filter
 	if st.Asks != before || st.Recent != 1 {
-		t.Errorf("a record that came by the stream was asked about: %+v", st)
+		t.Errorf("Status().Filter = %+v, want 1 recent record and still %d lookups", st, before)
 	}
+
 	if n := testing.AllocsPerRun(100, func() { c.Check(validClaims) }); n != 0 {
-		t.Errorf("a check makes %v allocations", n)
+		t.Errorf("Check(valid token) makes %v allocations, want 0", n)
 	}
 }
 
+// validClaims are the claims of a token that no test revokes.
 var validClaims = func() *revocation.Claims {
 	c := new(revocation.Claims)
 	_ = c.Set("iss", revocation.String("i"))
@@ -127,51 +144,56 @@ var validClaims = func() *revocation.Claims {
 	return c
 }()
 
-// An answer that was kept is forgotten when a record of its key comes, and the verdict changes at once.
-func TestFilterAnswerDies(t *testing.T) {
+// A record that arrives by replication counts at once, although a node's earlier answer for its fingerprint is cached.
+func TestNewRecordOverridesCachedLookup(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	user := parseMatch(t, "iss=i,sub=alice")
 	expires := time.Now().Add(time.Hour).UnixMilli()
 	s.revoke(t, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: expires})
 	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
-	wantStatus(t, c, "t", revocation.Revoked)
+	wantStatus(t, c, "t", revocation.Revoked) // looks the block up, and caches the answer
+
 	for range 5 {
 		if _, err := c.Unblock(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
 			t.Fatalf("Unblock: %v", err)
 		}
 		wantStatus(t, c, "t", revocation.Active)
-		if _, err := c.Block(t.Context(), Match{"iss": "i", "sub": "alice"}, ExpiresAt(time.Now().Add(time.Hour))); err != nil {
+		until := ExpiresAt(time.Now().Add(time.Hour))
+		if _, err := c.Block(t.Context(), Match{"iss": "i", "sub": "alice"}, until); err != nil {
 			t.Fatalf("Block: %v", err)
 		}
 		wantStatus(t, c, "t", revocation.Revoked)
 	}
 }
 
-// If no node answers, what the filter cannot exclude is Unknown; the rest is answered from memory.
-func TestFilterNodeSilent(t *testing.T) {
+// While no node answers lookups, a token that hits the filter is Unknown, and other tokens are still decided from
+// memory. Lookups resume when the node answers again.
+func TestUnansweredFilterHitIsUnknown(t *testing.T) {
 	t.Parallel()
-	var deaf atomic.Bool
+	var dropLookups atomic.Bool
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 100)...)
 	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
-		func(next http.RoundTripper) http.RoundTripper { return lookupBlackhole{next, &deaf} })
-	deaf.Store(true)
+		func(next http.RoundTripper) http.RoundTripper { return lookupBlackhole{next, &dropLookups} })
+
+	dropLookups.Store(true)
 	if v := c.Check(aliceClaims(t, "old1")); v.Cause != revocation.CauseUnanswered || v.Status != revocation.Unknown {
-		t.Errorf("%s (%s)", v.Status, v.Cause)
+		t.Errorf("Check(token in the filter) = %s (%s), want Unknown with CauseUnanswered", v.Status, v.Cause)
 	}
 	wantStatus(t, c, "valid", revocation.Active)
-	deaf.Store(false)
+
+	dropLookups.Store(false)
 	deadline := time.Now().Add(10 * time.Second)
 	for c.Check(aliceClaims(t, "old1")).Status != revocation.Revoked {
 		if time.Now().After(deadline) {
-			t.Fatal("never asked again")
+			t.Fatal("Check never returns Revoked after the node answers again")
 		}
-		time.Sleep(10 * time.Millisecond) // between polls: it asks nobody for a while after a failure
+		time.Sleep(10 * time.Millisecond) // between polls: after a failure, lookups pause for lookupBackoff
 	}
 }
 
-// lookupBlackhole fails lookups.
+// lookupBlackhole is a transport that lets lookups hang until they time out, while it is enabled.
 type lookupBlackhole struct {
 	http.RoundTripper
 	enabled *atomic.Bool
@@ -189,10 +211,13 @@ func (d lookupBlackhole) CloseIdleConnections() {
 	d.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
 }
 
-// A replica with a filter answers like one with everything, while records come and filters take each other's place.
-func TestFilterLikeFull(t *testing.T) {
+// A client in Filter mode gives the same verdicts as one in Full mode, for random writes of all kinds and random
+// tokens, while its filter is replaced again and again.
+func TestFilterModeAgreesWithFullMode(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0", func(*edge.Config) {})
+
+	// draw returns a random write for one of 30 users or token ids.
 	random := rand.New(rand.NewPCG(1, 2))
 	draw := func() revocation.Request {
 		expires := time.Now().Add(time.Hour).UnixMilli()
@@ -201,99 +226,125 @@ func TestFilterLikeFull(t *testing.T) {
 		case 0:
 			return revocation.Request{Match: parseMatch(t, name("jti")), ExpiresAt: expires}
 		case 1:
-			return revocation.Request{Match: parseMatch(t, name("sub")), IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000)}
+			return revocation.Request{
+				Match: parseMatch(t, name("sub")), IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000),
+			}
 		case 2:
 			return revocation.Request{Action: revocation.Block, Match: parseMatch(t, name("sub")), ExpiresAt: expires}
 		case 3:
 			return revocation.Request{Action: revocation.Unblock, Match: parseMatch(t, name("sub"))}
 		case 4:
-			return revocation.Request{Match: parseMatch(t, name("sub")), Keep: []revocation.Match{parseMatch(t, name("jti"))}}
+			return revocation.Request{
+				Match: parseMatch(t, name("sub")), Keep: []revocation.Match{parseMatch(t, name("jti"))},
+			}
 		}
-		return revocation.Request{Match: parseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)}}
+		return revocation.Request{
+			Match: parseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)},
+		}
 	}
+
 	for range 60 {
 		s.revoke(t, draw())
 	}
 	full := openReady(t, Config{Addrs: []string{s.addr}})
-	part := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour})
+	filtered := openReady(t, Config{
+		Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour,
+	})
+
 	counts := map[revocation.Status]int{}
 	for round := range 40 {
 		for range 1 + random.IntN(4) {
 			s.revoke(t, draw())
 		}
+
+		// Replace the filter in every fifth round. A node hands out its last filter for ten times as long as building
+		// it took, so poll until there is a new one.
 		if round%5 == 4 {
-			f, err := part.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
-			for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; f, err = part.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond) {
-				time.Sleep(time.Millisecond) // a node gives out its last filter for ten times as long as making it took
+			f, err := filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
+			for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; {
+				time.Sleep(time.Millisecond) // between polls
+				f, err = filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
 			}
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("fetchFilterFrom: %v", err)
 			}
-			if err := part.replaceFilter(f); err != nil {
+			if err := filtered.replaceFilter(f); err != nil {
 				t.Fatalf("replaceFilter: %v", err)
 			}
 		}
+
 		waitCaughtUp(t, full, s)
-		waitCaughtUp(t, part, s)
+		waitCaughtUp(t, filtered, s)
 		for range 40 {
 			now := time.Now().Unix()
-			token, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`,
+			const format = `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`
+			token, err := revocation.ParseClaims(fmt.Appendf(nil, format,
 				random.IntN(60), random.IntN(60), random.IntN(8), now-random.Int64N(150), now+3600))
 			if err != nil {
 				t.Fatalf("revocation.ParseClaims: %v", err)
 			}
-			a, b := full.Check(token), part.Check(token)
-			if a.Status != b.Status || a.Cause != b.Cause {
-				t.Fatalf("round %d: full %s (%s), filter %s (%s): %+v", round, a.Status, a.Cause, b.Status, b.Cause, part.Status().Filter)
+			want, got := full.Check(token), filtered.Check(token)
+			if got.Status != want.Status || got.Cause != want.Cause {
+				t.Fatalf("round %d: Check in Filter mode = %s (%s), want %s (%s) as in Full mode; filter: %+v",
+					round, got.Status, got.Cause, want.Status, want.Cause, filtered.Status().Filter)
 			}
-			counts[a.Status]++
+			counts[want.Status]++
 		}
 	}
+
 	if counts[revocation.Active] < 100 || counts[revocation.Revoked] < 100 {
-		t.Errorf("the tokens are too much alike: %v", counts)
+		t.Errorf("the verdicts were %v, want at least 100 Active and 100 Revoked for a meaningful test", counts)
 	}
-	if st := part.Status().Filter; st.Refreshed != 8 || st.Recent > 20 {
-		t.Errorf("%+v", st)
+	if st := filtered.Status().Filter; st.Refreshed != 8 || st.Recent > 20 {
+		t.Errorf("Status().Filter = %+v, want 8 refreshes and at most 20 recent records", st)
 	}
 }
 
-// Filters are fetched when enough has come, and no record is lost between them.
-func TestFilterRefresh(t *testing.T) {
+// The client fetches a new filter by itself when enough records have arrived, and loses no record in the switch.
+func TestFilterRefreshLosesNoRecord(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 500)...)
-	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: 20 * time.Millisecond, refreshThreshold: 100})
+	c := openReady(t, Config{
+		Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second,
+		refreshInterval: 20 * time.Millisecond, refreshThreshold: 100,
+	})
+
+	// Keep revoking until the filter has been replaced twice.
 	deadline := time.Now().Add(30 * time.Second)
 	n := 500
 	for c.Status().Filter.Refreshed < 2 {
 		if time.Now().After(deadline) {
-			t.Fatalf("%+v", c.Status().Filter)
+			t.Fatalf("Status().Filter = %+v after 30 s, want 2 refreshes", c.Status().Filter)
 		}
 		s.revoke(t, denyOldTokens(t, n, 50)...)
 		n += 50
-		time.Sleep(50 * time.Millisecond) // not faster than filters can follow
+		time.Sleep(50 * time.Millisecond) // paces the writes, so that new filters can keep up
 	}
+
 	waitCaughtUp(t, c, s)
 	for i := range n {
 		wantStatus(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
 	}
 }
 
-// Checks that need the same answer at once ask for it once.
-func TestFilterCoalesces(t *testing.T) {
+// Concurrent checks that need the same fingerprint share one lookup.
+func TestConcurrentChecksShareOneLookup(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 10)...)
 	var gate atomic.Bool
 	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
 		func(next http.RoundTripper) http.RoundTripper { return lookupGate{next, &gate} })
+
+	// Hold the lookup back until all 20 checks have hit the filter.
 	gate.Store(true)
 	token := aliceClaims(t, "old1")
 	var wg sync.WaitGroup
 	for range 20 {
 		wg.Go(func() {
 			if v := c.Check(token); v.Status != revocation.Revoked {
-				t.Errorf("%s (%s)", v.Status, v.Cause)
+				t.Errorf("Check = %s (%s), want Revoked", v.Status, v.Cause)
 			}
 		})
 	}
@@ -302,20 +353,25 @@ func TestFilterCoalesces(t *testing.T) {
 	}
 	gate.Store(false)
 	wg.Wait()
-	// One that found no answer, just before the one of somebody else came.
+
+	// A check may miss the cache just before another check's answer arrives. It must then use that answer too.
 	late := &filterQuery{filtered: c.data.Load().filtered, known: map[revocation.Fingerprint]answer{}}
 	for f := range late.filtered.answers {
 		late.missing = append(late.missing, f)
 	}
-	if len(late.missing) != 1 || !c.lookUpMissing(late) || len(late.known) != 1 {
-		t.Errorf("%d missing, %d known", len(late.missing), len(late.known))
+	if len(late.missing) != 1 {
+		t.Fatalf("%d answers are cached, want 1", len(late.missing))
 	}
+	if ok := c.lookUpMissing(late); !ok || len(late.known) != 1 {
+		t.Errorf("lookUpMissing = %t with %d answers, want true with 1", ok, len(late.known))
+	}
+
 	if st := c.Status().Filter; st.Asks != 1 {
-		t.Errorf("%d calls for one fingerprint", st.Asks)
+		t.Errorf("%d lookups for one fingerprint, want 1", st.Asks)
 	}
 }
 
-// lookupGate holds lookups back.
+// lookupGate is a transport that holds lookups back while closed is set.
 type lookupGate struct {
 	http.RoundTripper
 	closed *atomic.Bool
@@ -323,7 +379,7 @@ type lookupGate struct {
 
 func (d lookupGate) RoundTrip(r *http.Request) (*http.Response, error) {
 	for d.closed.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
-		time.Sleep(time.Millisecond) // between looks at the gate
+		time.Sleep(time.Millisecond) // between polls
 	}
 	return d.RoundTripper.RoundTrip(r)
 }
@@ -332,24 +388,33 @@ func (d lookupGate) CloseIdleConnections() {
 	d.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
 }
 
-// A verdict is as old as the view of the node that was asked, whatever this replica's own: an answer from a view that is too old, or that there is
-// none of, is no Active.
-func TestFilterAnswerAge(t *testing.T) {
+// A verdict that needs a lookup is as stale as the node that answered, however fresh the replica is. If that node is
+// too stale, or has never caught up with a quorum, the verdict is Unknown instead of Active.
+func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 10)...)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+
+	// Find the fingerprint that a check of this token has to look up.
 	token := aliceClaims(t, "old1")
 	h := c.data.Load()
 	q := &filterQuery{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
 	h.table.CheckWith(token, c.now.Load(), q)
 	if len(q.missing) != 1 {
-		t.Fatalf("%d fingerprints are in doubt", len(q.missing))
+		t.Fatalf("the check needs %d lookups, want 1", len(q.missing))
 	}
+
 	for _, tt := range []struct {
-		age    time.Duration // of the node's view; negative: none
+		age    time.Duration // the node's staleness; negative: it has never caught up
 		status revocation.Status
-	}{{0, revocation.Active}, {29 * time.Second, revocation.Active}, {31 * time.Second, revocation.Unknown}, {-1, revocation.Unknown}} {
+	}{
+		{0, revocation.Active},
+		{29 * time.Second, revocation.Active},
+		{31 * time.Second, revocation.Unknown}, // MaxStaleness is 30 s
+		{-1, revocation.Unknown},
+	} {
+		// Plant a cached answer that says "no record", from a node that has never heard from all voters.
 		mono := c.elapsed.Mono()
 		a := answer{holding: revocation.Absent, asked: mono, quorum: mono - tt.age, all: math.MinInt64}
 		if tt.age < 0 {
@@ -358,19 +423,23 @@ func TestFilterAnswerAge(t *testing.T) {
 		h.filtered.mu.Lock()
 		h.filtered.answers[q.missing[0]] = a
 		h.filtered.mu.Unlock()
+
 		v := c.Check(token)
-		if v.Status != tt.status || v.Age < tt.age ||
-			tt.status == revocation.Unknown && v.Cause != revocation.CauseUnanswered {
-			t.Errorf("a view of %s: %s (%s), %s old", tt.age, v.Status, v.Cause, v.Age)
+		if v.Status != tt.status || v.Age < tt.age {
+			t.Errorf("node staleness %s: Check = %s with age %s, want %s and at least that age",
+				tt.age, v.Status, v.Age, tt.status)
+		}
+		if tt.status == revocation.Unknown && v.Cause != revocation.CauseUnanswered {
+			t.Errorf("node staleness %s: Check has the cause %s, want CauseUnanswered", tt.age, v.Cause)
 		}
 		if v := c.CheckFresh(token, CheckOptions{Freshness: All}); v.Status == revocation.Active {
-			t.Error("active for all voters by an answer that knows of none")
+			t.Errorf("node staleness %s: CheckFresh(All) = Active, want Unknown", tt.age)
 		}
 	}
 }
 
-// A policy that comes while a filter is made ready stays in force.
-func TestFilterKeepsPolicy(t *testing.T) {
+// A policy that arrives while a new filter is being prepared stays in force after the switch.
+func TestFilterRefreshKeepsNewPolicy(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter})
@@ -379,20 +448,24 @@ func TestFilterKeepsPolicy(t *testing.T) {
 	if err != nil {
 		t.Fatalf("fetchFilter: %v", err)
 	}
-	come := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: time.Minute}}
-	if err := come.Validate(); err != nil {
+
+	// Set the policy on the table only, as if it had arrived after the next table's configuration was read.
+	policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: time.Minute}}
+	if err := policy.Validate(); err != nil {
 		t.Fatalf("Validate: %v", err)
 	}
-	c.data.Load().table.SetPolicy(&come) // after the configuration of the next table was read
+	c.data.Load().table.SetPolicy(&policy)
+
 	if err := c.replaceFilter(f); err != nil {
 		t.Fatalf("replaceFilter: %v", err)
 	}
 	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
-		t.Errorf("tokens live for %s", got)
+		t.Errorf("MaxTokenLifetime after replaceFilter = %s, want %s", got, time.Minute)
 	}
 }
 
-// Failing open accepts no token that the filter matches. That includes the later logins of a user with a cutoff.
+// Without the answer of a fresh node, no policy accepts a token that hits the filter, because it is probably revoked.
+// That also refuses the later logins of a user with a cutoff.
 func TestFilterMatchNeverFailsOpen(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*Client, *server){
@@ -404,6 +477,8 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 			q := &filterQuery{filtered: h.filtered}
 			h.table.CheckWith(userClaims(t, "ann", "old1"), c.now.Load(), q)
 			h.table.CheckWith(userClaims(t, "bob", "new"), c.now.Load(), q)
+
+			// Plant answers that say "no record", from a node that is a minute stale.
 			h.filtered.mu.Lock()
 			defer h.filtered.mu.Unlock()
 			for _, f := range q.missing {
@@ -421,10 +496,12 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 					revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
 				later := userClaims(t, "bob", "new")
 				if v := s.node.Check(later); v.Status != revocation.Active {
-					t.Fatalf("the later login is %s at the node", v.Status)
+					t.Fatalf("Check(later login) on the node = %s, want Active", v.Status)
 				}
+
 				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
 				fault(c, s)
+
 				for _, matched := range []*revocation.Claims{userClaims(t, "ann", "old1"), later} {
 					for api, err := range map[string]error{
 						"Allow":        c.Allow(matched),
@@ -433,12 +510,13 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 						"CheckFresh":   c.Decide(c.CheckFresh(matched, CheckOptions{MaxStaleness: time.Nanosecond})),
 					} {
 						if !errors.Is(err, ErrUnknown) {
-							t.Errorf("%s: %v", api, err)
+							t.Errorf("%s(token that hits the filter) = %v, want ErrUnknown", api, err)
 						}
 					}
 				}
+
 				if err := c.Allow(userClaims(t, "ann", "valid")); err != nil && policy == Allow() {
-					t.Errorf("a token that the filter excludes: %v", err)
+					t.Errorf("Allow(token that misses the filter) = %v, want nil with the policy Allow", err)
 				}
 			})
 		}

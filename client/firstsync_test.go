@@ -13,7 +13,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// openWithoutWaiting opens a client, and does not wait until it is ready. beforeSession may delay or fail each session.
+// openWithoutWaiting opens a client, but does not wait until it is ready. beforeSession, unless nil, runs before each
+// replication session, and may delay or fail it.
 func openWithoutWaiting(t *testing.T, cfg Config, beforeSession func(context.Context) error) *Client {
 	t.Helper()
 	var hooks clientapi.Hooks
@@ -28,6 +29,7 @@ func openWithoutWaiting(t *testing.T, cfg Config, beforeSession func(context.Con
 	return c
 }
 
+// sessionGate is a transport that calls before ahead of each request that opens a replication session.
 type sessionGate struct {
 	http.RoundTripper
 	before func(context.Context) error
@@ -47,11 +49,13 @@ func hangUntilCancelled(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// The first checks after Open get real answers, by whichever call. A client that fails open accepts no revoked token.
-func TestFirstCheckIsAnswered(t *testing.T) {
+// Checks that are made right after Open wait for the first sync and get real verdicts, through every check method. In
+// particular, a client that fails open accepts no revoked token at its start.
+func TestFirstChecksWaitForFirstSync(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 1)...))
+
 	type claimSet = *revocation.Claims
 	calls := map[string]func(*Client, claimSet) error{
 		"Allow":        (*Client).Allow,
@@ -60,11 +64,16 @@ func TestFirstCheckIsAnswered(t *testing.T) {
 		"CheckFresh":   func(c *Client, k claimSet) error { return c.Decide(c.CheckFresh(k, CheckOptions{})) },
 		"CheckBatch":   func(c *Client, k claimSet) error { return c.Decide(c.CheckBatch(nil, []claimSet{k})[0]) },
 	}
+
 	for name, cfg := range map[string]Config{
 		"full": {}, "filter": {Mode: Filter, AskTimeout: 10 * time.Second}, "fail open": {OnUnknown: Allow()},
 	} {
-		cfg.Addrs, cfg.Store.Heap, cfg.Store.Shards = []string{s.addr}, true, 1
+		cfg.Addrs = []string{s.addr}
+		cfg.Store.Heap = true
+		cfg.Store.Shards = 1
 		cfg.firstSyncWait = time.Minute // the speed of the machine must not matter
+
+		// The checks race with the sync, so try many clients.
 		for range 20 {
 			c := openWithoutWaiting(t, cfg, nil)
 			var checks sync.WaitGroup
@@ -84,7 +93,8 @@ func TestFirstCheckIsAnswered(t *testing.T) {
 	}
 }
 
-// A sync that does not end holds up the checks of the first second, and no later one.
+// If the first sync never ends, checks wait only during the first second after Open. A check with a context waits for
+// at most half of its time, and a sidecar's check does not wait at all.
 func TestFirstSyncWaitIsBounded(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Addrs: threeNodes}
@@ -119,7 +129,9 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 	})
 }
 
-func TestNoWaitWithoutASession(t *testing.T) {
+// Checks do not wait for a first sync that is not under way: after a failed session, after Close, or if Open reached no
+// node. A client that finds its node later is already serving requests, and must not stall them.
+func TestChecksDoNotWaitWithoutASession(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, OnUnknown: Allow(), firstSyncWait: time.Hour}
 	expectNoWait := func(c *Client, when string) {

@@ -12,17 +12,19 @@ type (
 	userName  string
 )
 
+// String must be ignored: a token has the number.
 func (accountID) String() string { return "not what a token has" }
 
-// An id of any integer type revokes the tokens that have it as a number or as a string, and no others.
-func TestIDsOfAnyType(t *testing.T) {
+// An id of any integer or string type revokes the tokens that have it as a JSON number or as a string, and no others.
+func TestIDsOfAnyTypeMatchNumbersAndStrings(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(0))
 	c := openReady(t, Config{Addrs: []string{s.addr}})
+
 	for _, test := range []struct {
 		value any
 		who   Who
-		want  string
+		want  string // the id as it appears in a token
 	}{
 		{int8(-8), User(int8(-8)), "-8"},
 		{int32(32), User(int32(32)), "32"},
@@ -33,8 +35,10 @@ func TestIDsOfAnyType(t *testing.T) {
 		{userName("77"), User(userName("77")), "77"},
 	} {
 		if test.who != (Who{User: test.want}) {
-			t.Errorf("User(%T) is %+v, want %s", test.value, test.who, test.want)
+			t.Errorf("User(%T) = %+v, want the user %s", test.value, test.who, test.want)
 		}
+
+		// Block the id both as a user and as the value of another claim.
 		if _, err := c.BlockWho(t.Context(), test.who); err != nil {
 			t.Fatalf("BlockWho: %v", err)
 		}
@@ -43,19 +47,24 @@ func TestIDsOfAnyType(t *testing.T) {
 		}
 		for _, form := range []string{`"sub":%s`, `"sub":%q`, `"sub":"a","team":%s`, `"sub":"a","team":%q`} {
 			if err := c.Allow(claimsWith(t, fmt.Sprintf(form, test.want))); !errors.Is(err, ErrRevoked) {
-				t.Errorf("%T as %s: %v", test.value, form, err)
+				t.Errorf("Allow(token with %s) after blocking a %T = %v, want ErrRevoked", form, test.value, err)
 			}
 		}
+
+		// Rows accepts the type too.
 		if _, err := (Match{"team": test.value}).claims(); err != nil {
-			t.Errorf("%T in a row: %v", test.value, err)
+			t.Errorf("Match.claims with a %T = %v, want success", test.value, err)
 		}
 	}
+
 	if err := c.Allow(claimsWith(t, `"sub":43,"team":43`)); err != nil {
-		t.Errorf("another id: %v", err)
+		t.Errorf("Allow(token with another id) = %v, want nil", err)
 	}
+
+	// Other types are refused.
 	for _, value := range []any{nil, 1.5, []byte("a"), new(1)} {
 		if _, err := c.Block(t.Context(), Match{"team": value}); !errors.Is(err, ErrConfig) {
-			t.Errorf("%T: %v", value, err)
+			t.Errorf("Block with a value of type %T = %v, want ErrConfig", value, err)
 		}
 	}
 }

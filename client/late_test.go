@@ -15,17 +15,18 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// delayingNetwork is a network that holds back a connection's data from a certain request on, and delivers it later, also if
-// the connection has been closed meanwhile. A kernel does that after packet loss, and for a frozen node.
+// delayingNetwork holds back a connection's data from a certain request on, so that the test can deliver it later, even
+// after the client has closed the connection. A kernel does that after packet loss, and for a frozen node.
 type delayingNetwork struct {
-	to, marker string // the request contains the marker
+	to, marker string // the node's address, and a text by which the request is recognized
 
 	mu   sync.Mutex
-	skip int // requests with the marker that pass first
-	held *delayedConn
-	data []byte
+	skip int          // requests with the marker that pass first
+	held *delayedConn // the connection whose data is held back; nil until there is one
+	data []byte       // what was held back
 }
 
+// delayedConn is a connection of a delayingNetwork.
 type delayedConn struct {
 	net.Conn
 	network *delayingNetwork
@@ -49,6 +50,7 @@ func (c *delayedConn) Write(b []byte) (int, error) {
 		}
 		l.skip--
 	}
+
 	if l.held != c {
 		return c.Conn.Write(b)
 	}
@@ -56,6 +58,7 @@ func (c *delayedConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// Close only interrupts the reads of the held connection, which must stay open for the late delivery.
 func (c *delayedConn) Close() error {
 	c.network.mu.Lock()
 	defer c.network.mu.Unlock()
@@ -65,13 +68,18 @@ func (c *delayedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// An attempt that arrives after the logout has succeeded elsewhere does not end the user's next login.
-func TestAbandonedLogout(t *testing.T) {
+// An attempt of a logout may reach its node only after a retry has succeeded. It must not be applied then, because its
+// later cutoff would revoke the user's next login.
+func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
-	var running sync.WaitGroup // not subtests, of which too few run in parallel to share the wait
+
+	// The cases run in goroutines, because too few subtests run in parallel to share the wait.
+	var running sync.WaitGroup
 	defer running.Wait()
-	for skip := range 2 { // the request that asks for the node's time, and the one that has it
+
+	// Delay first the request that asks for the node's time, and then the request that carries that time.
+	for skip := range 2 {
 		s, user := newServer(t, "127.0.0.1:0"), fmt.Sprint("late-user-", skip)
 		l := &delayingNetwork{to: s.addr, marker: user, skip: skip}
 		c := openReady(t, Config{Addrs: threeNodes, Dial: l.dial})
@@ -82,16 +90,18 @@ func TestAbandonedLogout(t *testing.T) {
 			}
 			login := signToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 
+			// The user has logged in again. Now deliver the delayed attempt.
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			defer l.held.Conn.Close()
 			if _, err := l.held.Conn.Write(l.data); err != nil {
 				t.Errorf("Write: %v", err)
 			}
-			time.Sleep(time.Second) // in which the node would apply the request
+			time.Sleep(time.Second) // gives the node the time to apply the request, if it wrongly would
 			claims, err := token.ParseUnverified(login)
 			if err != nil || s.node.Check(claims).Status != revocation.Active {
-				t.Errorf("request %d has ended the next login: %v", skip, err)
+				t.Errorf("after the late request %d the next login is not Active (parse error: %v), want Active",
+					skip, err)
 			}
 		})
 	}

@@ -11,7 +11,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestAllowLogsLateTokens(t *testing.T) {
+// A token that was issued well after its session was revoked suggests that the issuer reuses session ids. The token is
+// refused, and one warning, without claim values, says how to withdraw the rule.
+func TestTokenIssuedLongAfterSessionLogoutIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
@@ -19,6 +21,7 @@ func TestAllowLogsLateTokens(t *testing.T) {
 		t.Fatalf("Revoke: %v", err)
 	}
 
+	// after is the token's iat in seconds from the revocation, and lines is the total of warnings by then.
 	for _, step := range []struct{ after, lines int64 }{{-60, 0}, {5, 0}, {30, 1}, {40, 1}} {
 		iat := time.Now().Unix() + step.after
 		payload := fmt.Appendf(nil, `{"iss":"i","sid":"canary","iat":%d,"exp":%d}`, iat, iat+600)

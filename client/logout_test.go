@@ -21,16 +21,21 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// The clock is real here, because the test is that a token issued right after the call is accepted.
-func TestLogout(t *testing.T) {
+// Each kind of logout revokes exactly the tokens of its scope, and a token that is issued right after the call is
+// accepted. The test needs the real clock for that. Invalid arguments give an error instead of a logout that silently
+// does less.
+func TestLogoutsRevokeTheirScopeAndAllowNextLogin(t *testing.T) {
 	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
 	s := newServer(t, "127.0.0.1:0")
 	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+
+	// Each case has its own user with four tokens: the access token A and the refresh token R of this device, O on
+	// another device, and N from the next login.
 	type call func(access, refresh, user string) (Receipt, error)
 	cases := map[string]struct {
 		call
-		revoked string // of A, its refresh token R, and O on another device
+		revoked string // the letters of the tokens that must be revoked
 	}{
 		"session": {func(a, r, _ string) (Receipt, error) {
 			return c.Logout(ctx, a, RefreshToken(r), Reason("typo"))
@@ -38,22 +43,27 @@ func TestLogout(t *testing.T) {
 		"everywhere": {func(a, _, _ string) (Receipt, error) {
 			return c.LogoutEverywhere(ctx, a, Because(revocation.ReasonPasswordChanged))
 		}, "ARO"},
-		"others": {func(a, r, _ string) (Receipt, error) { return c.LogoutOtherDevices(ctx, a, RefreshToken(r)) }, "O"},
+		"others": {func(a, r, _ string) (Receipt, error) {
+			return c.LogoutOtherDevices(ctx, a, RefreshToken(r))
+		}, "O"},
 		"user": {func(_, _, u string) (Receipt, error) {
 			return c.LogoutUser(ctx, Who{Issuer: "i", User: u})
 		}, "ARO"},
 	}
+
+	// The cases run in goroutines, because too few subtests run in parallel to share the wait.
 	ended := make(chan struct{})
 	for user, tt := range cases {
-		go func() { // not subtests, of which too few run in parallel to share the wait
+		go func() {
 			defer func() { ended <- struct{}{} }()
 			tokens := map[rune]string{}
 			for _, name := range "ARO" {
 				tokens[name] = signToken(t, secret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
 			}
 			if r, err := tt.call(tokens['A'], tokens['R'], user); err != nil || r.Outcome != "revoked" {
-				t.Errorf("%s: %+v, %v", user, r, err)
+				t.Errorf("%s: the logout = %+v, %v, want the outcome revoked", user, r, err)
 			}
+
 			tokens['N'] = signToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 			for name, raw := range tokens {
 				want := revocation.Active
@@ -61,7 +71,7 @@ func TestLogout(t *testing.T) {
 					want = revocation.Revoked
 				}
 				if claims, err := token.ParseUnverified(raw); err != nil || c.Check(claims).Status != want {
-					t.Errorf("%s: %c is not %s: %v", user, name, want, err)
+					t.Errorf("%s: Check(%c) is not %s (parse error: %v)", user, name, want, err)
 				}
 			}
 		}()
@@ -69,30 +79,39 @@ func TestLogout(t *testing.T) {
 	for range cases {
 		<-ended
 	}
+
+	// A refresh token that is not a JWT fails the call, but the access token is revoked nevertheless.
 	raw := signToken(t, secret, jwt.MapClaims{"jti": "partial"})
 	_, err := c.Logout(ctx, raw, RefreshToken("opaque"))
-	if kindOf(err) != "malformed" || c.Check(aliceClaims(t, "partial")).Status != revocation.Revoked {
-		t.Errorf("an opaque refresh token: %v", err)
+	if kindOf(err) != "malformed" {
+		t.Errorf("Logout with an opaque refresh token = %v, want the kind malformed", err)
 	}
+	if v := c.Check(aliceClaims(t, "partial")); v.Status != revocation.Revoked {
+		t.Errorf("Check(access token of that logout) = %s, want Revoked", v.Status)
+	}
+
 	if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); kindOf(err) != "missing" {
-		t.Errorf("an empty user: %v", err)
+		t.Errorf("LogoutUser without a user = %v, want the kind missing", err)
 	}
 	if _, err := c.Logout(ctx, "\xff"); kindOf(err) != "malformed" {
-		t.Errorf("a damaged token: %v", err)
+		t.Errorf("Logout(invalid UTF-8) = %v, want the kind malformed", err)
 	}
+
+	// An option that the call would ignore is refused.
 	if _, err := c.LogoutEverywhere(ctx, "a.b.c", Keep("a.b.c")); !errors.Is(err, ErrConfig) {
-		t.Errorf("an option that would be lost: %v", err)
+		t.Errorf("LogoutEverywhere with Keep = %v, want ErrConfig", err)
 	}
 	if _, err := c.RevokeToken(ctx, "a.b.c", RefreshToken("a.b.c")); !errors.Is(err, ErrConfig) {
-		t.Errorf("a refresh token that would be lost: %v", err)
+		t.Errorf("RevokeToken with RefreshToken = %v, want ErrConfig", err)
 	}
 }
 
-// With TLS or credentials, earlier releases refuse a method that they lack much as they refuse a wrong role.
-func TestLogoutAtEarlierNodeWithCredentials(t *testing.T) {
+// With TLS or credentials, a node of an earlier release answers the unknown method Logout with PermissionDenied, as it
+// answers a wrong role. The client tells the two apart by the detail "no role", and reports ErrNoLogout for it.
+func TestLogoutTellsMissingMethodFromWrongRole(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	for limit, lacks := range map[string]bool{"no role": true, "one of the roles writer, admin, node": false} {
+	for limit, lacksMethod := range map[string]bool{"no role": true, "one of the roles writer, admin, node": false} {
 		earlier := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			refused := connect.NewError(connect.CodePermissionDenied, errors.New("the caller's role may not do this"))
 			detail, _ := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: "not_allowed", Limit: limit})
@@ -103,41 +122,53 @@ func TestLogoutAtEarlierNodeWithCredentials(t *testing.T) {
 		earlier.Config.Protocols.SetUnencryptedHTTP2(true)
 		earlier.Start()
 		defer earlier.Close()
+
 		c := openReady(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond})
 		o := callLogout(t.Context(), c, func(ctx context.Context, _ string) (any, error) {
 			api := c.service(earlier.Listener.Addr().String())
 			return api.Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
 		})
-		if errors.Is(o.err, clientapi.ErrNoLogout) != lacks || (kindOf(o.err) == "not_allowed") == lacks {
-			t.Errorf("%s: %v", limit, o.err)
+		if got := errors.Is(o.err, clientapi.ErrNoLogout); got != lacksMethod {
+			t.Errorf("detail %q: callLogout = %v, want ErrNoLogout: %t", limit, o.err, lacksMethod)
+		}
+		if got := kindOf(o.err) == "not_allowed"; got == lacksMethod {
+			t.Errorf("detail %q: callLogout = %v, want the kind not_allowed: %t", limit, o.err, !lacksMethod)
 		}
 	}
 }
 
-func TestLogoutSkipsEarlierNodes(t *testing.T) {
+// A logout skips a node of an earlier release that lacks the method Logout. If all nodes lack it, the error says to
+// upgrade.
+func TestLogoutSkipsNodesWithoutTheMethod(t *testing.T) {
 	t.Parallel()
 	a, b := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{a.addr, b.addr}})
+
+	// earlier is the number of calls that reach such a node: only the first one, or all.
 	for _, earlier := range []int32{1, 1000} {
 		var calls atomic.Int32
 		o := callLogout(t.Context(), c, func(ctx context.Context, addr string) (any, error) {
 			if calls.Add(1) > earlier {
 				return nil, nil
 			}
-			// A node answers an unknown method as one of an earlier release answers Logout.
+			// Call a method that does not exist, to get the answer that an earlier release gives to Logout.
 			return connect.NewClient[emptypb.Empty, emptypb.Empty](c.http,
 				c.url(addr)+"/revokd.v1.RevocationService/Later").
 				CallUnary(ctx, connect.NewRequest(new(emptypb.Empty)))
 		})
-		failed := errors.Is(o.err, ErrUnavailable) && strings.Contains(o.err.Error(), "upgrade")
-		if failed != (earlier > 1) ||
-			!failed && o.err != nil {
-			t.Errorf("%d earlier nodes: %v", earlier, o.err)
+
+		askedToUpgrade := errors.Is(o.err, ErrUnavailable) && strings.Contains(o.err.Error(), "upgrade")
+		if earlier > 1 && !askedToUpgrade {
+			t.Errorf("callLogout with only earlier nodes = %v, want ErrUnavailable with advice to upgrade", o.err)
+		}
+		if earlier == 1 && o.err != nil {
+			t.Errorf("callLogout with one earlier node = %v, want success", o.err)
 		}
 	}
 }
 
-// A second logout would move the cutoff past the login that follows the first.
+// A hedged attempt that is still waiting for its turn is not sent once the logout has succeeded. A second logout would
+// move the cutoff past the login that follows the first.
 func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
 	for _, addrs := range [][]string{{"127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:2"}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -147,10 +178,12 @@ func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
 				t.Fatalf("initPlaceholder: %v", err)
 			}
 			defer c.data.Load().table.Close()
+
 			var sent atomic.Int32
 			o := callLogout(t.Context(), c, func(context.Context, string) (any, error) {
 				sent.Add(1)
-				time.Sleep(writeRetries.hedgeDelay + time.Millisecond) // virtual time, until a hedge waits for its turn
+				// Take just long enough, in virtual time, for a hedged attempt to begin waiting.
+				time.Sleep(writeRetries.hedgeDelay + time.Millisecond)
 				return nil, nil
 			})
 			if o.err != nil || sent.Load() != 1 {

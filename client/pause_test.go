@@ -10,9 +10,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// After a sleep of the machine guarded time lags, on the node and on its replicas. A new login is still not from the
-// future.
-func TestLoginAfterPause(t *testing.T) {
+// After the machine was paused, jump-filtered time lags behind the wall clock on the node and its replicas. A new token
+// without iat must still be Active, and not seem to come from the future.
+func TestLoginAfterMachinePauseIsActive(t *testing.T) {
 	t.Parallel()
 	clk := &shiftedWallClock{Clock: clock.System()}
 	policy := revocation.Policy{Default: revocation.Settings{LifetimeWithoutIAT: time.Hour, OneDate: true}}
@@ -21,14 +21,19 @@ func TestLoginAfterPause(t *testing.T) {
 	if err := c.Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
+
+	// The machine resumes after 8 hours. Tokens live for 1 hour, so one that expires in 2 hours is from the future.
 	clk.offset.Store(int64(8 * time.Hour))
 	for hours, want := range map[int64]revocation.Status{1: revocation.Active, 2: revocation.Unknown} {
 		login, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"ann","exp":%d}`, clk.Now().Unix()+hours*3600))
 		if err != nil {
 			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
-		if there, here := s.node.Check(login), c.Check(login); there.Status != want || here.Status != want {
-			t.Errorf("a token of %d h: the node says %+v, and the replica %+v", hours, there, here)
+		if v := s.node.Check(login); v.Status != want {
+			t.Errorf("Check(token that expires in %d h) on the node = %+v, want %s", hours, v, want)
+		}
+		if v := c.Check(login); v.Status != want {
+			t.Errorf("Check(token that expires in %d h) on the client = %+v, want %s", hours, v, want)
 		}
 	}
 }

@@ -17,12 +17,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// oneIssuerConfig configures a node that treats all issuers as one, with the given maximum token lifetime.
 func oneIssuerConfig(lifetime time.Duration) node.Config {
 	settings := revocation.Settings{OneDate: true, MaxTokenLifetime: lifetime}
 	return node.Config{Key: testKey, Policy: revocation.Policy{Together: true, Default: settings}}
 }
 
-// claimsWith returns a token that ends in two hours. $NOW stands for the time.
+// claimsWith returns a token that has the given JSON members and expires in two hours. In claims, $NOW stands for the
+// current Unix time.
 func claimsWith(t *testing.T, claims string) *revocation.Claims {
 	t.Helper()
 	now := time.Now().Unix()
@@ -34,6 +36,7 @@ func claimsWith(t *testing.T, claims string) *revocation.Claims {
 	return c
 }
 
+// noteKinds returns the kinds of the notes in a receipt.
 func noteKinds(r Receipt) (kinds []string) {
 	for _, n := range r.Notes {
 		kinds = append(kinds, n.Kind)
@@ -41,14 +44,15 @@ func noteKinds(r Receipt) (kinds []string) {
 	return kinds
 }
 
-// The only checker is the replica, and the logout follows its first check at once.
-func TestFirstCheckInformsTheNode(t *testing.T) {
+// The client reports the claim names of the tokens that it has checked before it sends a write. So the node can warn
+// about a revocation that would miss those tokens, even right after the client's very first check.
+func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, claims string
 		mode         Mode
-		batch        bool
-		notes        []string
+		batch        bool     // check with CheckBatch
+		notes        []string // the kinds of notes for revoking the user 7
 	}{
 		{name: "healthy", claims: `"sub":"7","iat":$NOW`},
 		{name: "no user", claims: `"ID":"7","iat":$NOW`, notes: []string{"claim_not_seen", "void_claim"}},
@@ -68,57 +72,68 @@ func TestFirstCheckInformsTheNode(t *testing.T) {
 			} else {
 				replica.Check(claimsWith(t, c.claims))
 			}
+
 			r, err := replica.RevokeWho(t.Context(), Who{User: "7"})
 			if err != nil {
 				t.Errorf("RevokeWho: %v", err)
 			}
 			if got := noteKinds(r); !slices.Equal(got, c.notes) {
-				t.Errorf("notes %q, want %q", got, c.notes)
+				t.Errorf("RevokeWho has the notes %q, want %q", got, c.notes)
 			}
 		})
 	}
 }
 
+// If some tokens lack the user claim, revoking a user may miss them. The note about that is logged as well as returned,
+// because few handlers read the receipt.
 func TestPossibleMissIsLogged(t *testing.T) {
 	t.Parallel()
 	s, log := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour)), new(strings.Builder)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 	c.Check(claimsWith(t, `"sub":"7","account":7,"iat":$NOW`))
 	c.Check(claimsWith(t, `"account":7,"iat":$NOW`))
+
 	r, err := c.RevokeWho(t.Context(), User(7))
 	_ = c.Close() // nothing writes to the log afterwards
-	if err != nil || !slices.Equal(noteKinds(r), []string{"may_miss"}) || !strings.Contains(log.String(), "may_miss") {
-		t.Errorf("%+v, %v, and the log:\n%s", r, err, log)
+	if err != nil || !slices.Equal(noteKinds(r), []string{"may_miss"}) {
+		t.Errorf("RevokeWho = %+v, %v, want only the note may_miss", r, err)
+	}
+	if !strings.Contains(log.String(), "may_miss") {
+		t.Errorf("want may_miss in the log, got:\n%s", log)
 	}
 }
 
-// A node that comes back with other settings, and without a memory, gets the report unasked. The replica has the new
-// settings as soon as it has a session.
-func TestReconnect(t *testing.T) {
+// When a node restarts with another policy and without its state, the client has the new policy as soon as it has a
+// session. It also sends its report on tokens again, without waiting for a write.
+func TestReconnectRenewsPolicyAndReport(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
 	c := openReady(t, Config{Addrs: []string{s.addr}})
 	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
 	c.sendReport(t.Context(), s.addr, false)
+
+	// Restart the node with a shorter token lifetime.
 	s.stop()
 	s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := c.wait(ctx, func() bool { return c.sessions > 1 }); err != nil {
-		t.Fatalf("wait: %v", err)
+		t.Fatalf("waiting for a second session: %v", err)
 	}
+
 	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Hour {
-		t.Errorf("tokens live for %s", got)
+		t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, time.Hour)
 	}
 	for s.node.Report().Seen == nil {
 		if ctx.Err() != nil {
-			t.Fatal("the node has got no report")
+			t.Fatal("the restarted node has got no report within 20 s, want one")
 		}
 		time.Sleep(time.Millisecond) // between polls
 	}
 }
 
-// withoutReport answers as a node of a release without the method Report.
+// withoutReport is a transport that makes a node look like an earlier release without the method Report. It counts the
+// calls of that method.
 type withoutReport struct {
 	http.RoundTripper
 	calls *atomic.Int32
@@ -133,15 +148,19 @@ func (w withoutReport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.RoundTripper.RoundTrip(r)
 }
 
-// Writes work with a node that takes no reports, and do not pay for a report that says nothing new.
-func TestReportToEarlierNode(t *testing.T) {
+// Writes work with a node of an earlier release that takes no reports. The client tries an unchanged report only once,
+// so that later writes do not pay for it.
+func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
 	t.Parallel()
-	s, cfg, calls := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour)), Config{}, new(atomic.Int32)
-	cfg.Addrs = []string{s.addr}
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
+	cfg := Config{Addrs: []string{s.addr}}
 	if err := cfg.validate(); err != nil {
 		t.Fatalf("validate: %v", err)
 	}
-	c := newClient(cfg) // without runReports, so that only writes report
+
+	// Start the client by hand without runReports, so that only writes send reports.
+	c := newClient(cfg)
+	calls := new(atomic.Int32)
 	c.http.Transport = withoutReport{c.http.Transport, calls}
 	if err := c.start(t.Context()); err != nil {
 		t.Fatalf("start: %v", err)
@@ -154,6 +173,7 @@ func TestReportToEarlierNode(t *testing.T) {
 	if err := c.Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
+
 	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
 	for i := range 3 {
 		if _, err := c.RevokeWho(t.Context(), Who{User: fmt.Sprint(i)}); err != nil {
@@ -161,20 +181,22 @@ func TestReportToEarlierNode(t *testing.T) {
 		}
 	}
 	if n := calls.Load(); n != 1 {
-		t.Errorf("%d reports", n)
+		t.Errorf("three writes have sent %d reports, want 1", n)
 	}
 }
 
-// A sidecar makes up tokens to look ids up. They name no user, which says nothing about real tokens.
+// A sidecar makes up claims to look up ids. They are not reported to the node, which would conclude that real tokens
+// name no user.
 func TestSyntheticClaimsAreNotReported(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
 	c := openReady(t, Config{Addrs: []string{s.addr}})
 	for _, synthetic := range []bool{true, false} {
-		Inside(c).CheckAfter(t.Context(), claimsWith(t, `"jti":"7"`), clientapi.Freshness{Synthetic: synthetic}, nil)
+		freshness := clientapi.Freshness{Synthetic: synthetic}
+		Inside(c).CheckAfter(t.Context(), claimsWith(t, `"jti":"7"`), freshness, nil)
 		c.sendReport(t.Context(), s.addr, false)
 		if report := s.node.Report().Seen; (report == nil) != synthetic {
-			t.Errorf("synthetic %v: %s", synthetic, report)
+			t.Errorf("synthetic %v: the node has the report %q, want one only for real claims", synthetic, report)
 		}
 	}
 }

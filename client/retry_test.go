@@ -19,8 +19,9 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Another attempt is made where another node, or the same one later, may take what one has not.
-func TestRetriable(t *testing.T) {
+// An error is retriable if another node, or the same node later, may accept the call. An invalid or forbidden call is
+// not.
+func TestOnlyNodeSpecificErrorsAreRetriable(t *testing.T) {
 	for _, test := range []struct {
 		code connect.Code
 		kind string
@@ -40,31 +41,34 @@ func TestRetriable(t *testing.T) {
 		if test.kind != "" {
 			d, failed := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: test.kind})
 			if failed != nil {
-				t.Fatal(failed)
+				t.Fatalf("connect.NewErrorDetail: %v", failed)
 			}
 			err.AddDetail(d)
 		}
 		if got := retriable(err); got != test.want {
-			t.Errorf("%v %s: %v", test.code, test.kind, got)
+			t.Errorf("retriable(%v, kind %q) = %v, want %v", test.code, test.kind, got, test.want)
 		}
 	}
 }
 
-// refusingNode refuses a number of writes as unavailable, and takes the later ones.
+// refusingNode refuses its first writes as unavailable, and accepts the later ones.
 type refusingNode struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
-	kind     string
-	refusals int64
+	kind     string // of the refusal
+	refusals int64  // how many writes it refuses
 	calls    atomic.Int64
 }
 
-func (n *refusingNode) Revoke(context.Context, *connect.Request[revokdv1.RevokeRequest]) (*connect.Response[revokdv1.RevokeResponse], error) {
+func (n *refusingNode) Revoke(
+	context.Context, *connect.Request[revokdv1.RevokeRequest],
+) (*connect.Response[revokdv1.RevokeResponse], error) {
 	if n.calls.Add(1) > n.refusals {
 		return connect.NewResponse(&revokdv1.RevokeResponse{}), nil
 	}
 	return nil, unavailableError(n.kind)
 }
 
+// unavailableError returns a node's error with the code Unavailable and this kind.
 func unavailableError(kind string) error {
 	detail, err := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: kind})
 	if err != nil {
@@ -85,54 +89,69 @@ func unopenedClient(t *testing.T, cfg Config) *Client {
 	return newClient(cfg)
 }
 
-// The last of many addresses is called within half of the caller's time.
-func TestSilentNodesShareTheTime(t *testing.T) {
+// However many nodes are silent, the last address is called within half of the caller's time. Its answer wins, and no
+// call is left running.
+func TestHedgingReachesLastNodeInTime(t *testing.T) {
 	for _, n := range []int{2, 3, 64} {
 		c := unopenedClient(t, Config{})
 		for i := range n {
 			c.cfg.Addrs = append(c.cfg.Addrs, fmt.Sprint("node:", i))
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		if wait := c.newRetryState(ctx, writeRetries).hedgeDelay * time.Duration(n-1); wait > time.Second/2 {
-			t.Errorf("%d nodes: the last one is called after %s", n, wait)
+			t.Errorf("%d nodes: the last one is called after %s, want at most half of the 1 s deadline", n, wait)
 		}
 		cancel()
+
+		// Only the last node answers.
 		healthy := c.rankedAddresses()[n-1]
 		var running atomic.Int64
-		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
+		call := func(ctx context.Context, addr string, _ func()) (int, error) {
 			running.Add(1)
 			defer running.Add(-1)
 			if addr != healthy {
 				<-ctx.Done()
 			}
 			return 0, ctx.Err()
-		})
-		if o.err != nil || o.addr != healthy || o.hedged || running.Load() != 0 {
-			t.Errorf("%d nodes: %+v; %d calls are left", n, o, running.Load())
+		}
+		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, call)
+		if o.err != nil || o.addr != healthy || o.hedged {
+			t.Errorf("%d nodes: callNodes = %+v, want success at %s, with no call after it", n, o, healthy)
+		}
+		if left := running.Load(); left != 0 {
+			t.Errorf("%d nodes: %d calls are still running after callNodes, want 0", n, left)
 		}
 	}
 }
 
-// A node that is only slow is not given up when the next one is called.
-func TestSlowNodeMayWin(t *testing.T) {
+// The call to a slow node goes on when the next node is called, and may still win. Its outcome is then marked as
+// hedged.
+func TestHedgingKeepsSlowCallRunning(t *testing.T) {
 	c := unopenedClient(t, Config{})
-	c.cfg.Addrs, c.node = []string{"slow:1", "frozen:1"}, "slow:1"
+	c.cfg.Addrs = []string{"slow:1", "frozen:1"}
+	c.node = "slow:1"
+
+	// The slow node answers only once the frozen one has been called.
 	called := make(chan struct{})
-	o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
+	call := func(ctx context.Context, addr string, _ func()) (int, error) {
 		if addr == "frozen:1" {
 			close(called)
 			<-ctx.Done()
 		}
 		<-called
 		return 0, ctx.Err()
-	})
+	}
+	o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, call)
 	if o.err != nil || o.addr != "slow:1" || !o.hedged {
-		t.Errorf("%+v", o)
+		t.Errorf("callNodes = %+v, want a hedged success at slow:1", o)
 	}
 }
 
-// A write that a node cannot get confirmed goes to another one, unless the node has reached a majority.
-func TestUnconfirmedWriteGoesOn(t *testing.T) {
+// If a node has a write but too few confirmations, it may be partitioned, so the client tries each other node once. If
+// none does better, the caller gets the unconfirmed receipt. A node that has reached a majority ends the search.
+func TestUnconfirmedWriteTriesOtherNodes(t *testing.T) {
+	// confirmedBy returns the error of a write that only n of three nodes have confirmed.
 	confirmedBy := func(n int) error {
 		names := []string{"n1", "n2", "n3"}
 		detail, err := connect.NewErrorDetail(&revokdv1.Receipt{Confirmed: names[:n], Unconfirmed: names[n:]})
@@ -144,16 +163,17 @@ func TestUnconfirmedWriteGoesOn(t *testing.T) {
 		return refusal
 	}
 	invalid := connect.NewError(connect.CodeInvalidArgument, errors.New("refused"))
+
 	for _, test := range []struct {
-		name      string
-		answers   []error // errSilent: none
-		patience  time.Duration
-		calls     int64
-		confirmed int // by the receipt in the error; 0: success
+		name       string
+		answers    []error // of the nodes in the order in which they are called; errSilent: no answer
+		hedgeDelay time.Duration
+		calls      int64
+		confirmed  int // confirmations in the receipt of the returned error; 0: the write succeeds
 	}{
-		{"cut off", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
-		{"cut off, and one is dead", []error{confirmedBy(1), unavailableError(""), nil}, time.Hour, 3, 0},
-		{"all are cut off", []error{confirmedBy(1), confirmedBy(1), confirmedBy(1)}, time.Hour, 3, 1},
+		{"partitioned", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
+		{"partitioned, and one is dead", []error{confirmedBy(1), unavailableError(""), nil}, time.Hour, 3, 0},
+		{"all are partitioned", []error{confirmedBy(1), confirmedBy(1), confirmedBy(1)}, time.Hour, 3, 1},
 		{"the others refuse", []error{confirmedBy(1), unavailableError("not_ready"), invalid}, time.Hour, 3, 1},
 		{"the others are frozen", []error{confirmedBy(1), errSilent, errSilent}, time.Millisecond, 3, 1},
 		{"a majority is too few", []error{confirmedBy(2), nil, nil}, time.Hour, 1, 2},
@@ -162,30 +182,40 @@ func TestUnconfirmedWriteGoesOn(t *testing.T) {
 		c.cfg.Addrs = []string{"a:1", "b:1", "c:1"}
 		order := c.rankedAddresses()
 		var calls atomic.Int64
-		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: test.patience}, func(ctx context.Context, addr string, _ func()) (int, error) {
+		call := func(ctx context.Context, addr string, _ func()) (int, error) {
 			calls.Add(1)
 			err := test.answers[slices.Index(order, addr)]
 			if errors.Is(err, errSilent) {
 				<-ctx.Done()
 			}
 			return 0, err
-		})
-		r, _ := receiptIn(o.err)
-		if calls.Load() != test.calls || len(r.Confirmed) != test.confirmed || test.confirmed == 0 && o.err != nil {
-			t.Errorf("%s: %d calls: %v", test.name, calls.Load(), o.err)
+		}
+
+		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: test.hedgeDelay}, call)
+		if n := calls.Load(); n != test.calls {
+			t.Errorf("%s: callNodes made %d calls, want %d", test.name, n, test.calls)
+		}
+		if r, _ := receiptIn(o.err); len(r.Confirmed) != test.confirmed {
+			t.Errorf("%s: callNodes = %v with %d confirmations, want %d",
+				test.name, o.err, len(r.Confirmed), test.confirmed)
+		}
+		if test.confirmed == 0 && o.err != nil {
+			t.Errorf("%s: callNodes = %v, want success", test.name, o.err)
 		}
 	}
 }
 
-func TestWriteFindsANode(t *testing.T) {
+// A write tries every node before it repeats one, so it finds the only working node among any number. The attempts are
+// limited, but there are more of them while a node says that it is starting.
+func TestWriteFindsWorkingNodeWithinAttemptLimit(t *testing.T) {
 	t.Parallel()
 	const always = 1000
 	broken := func() *refusingNode { return &refusingNode{kind: "disk", refusals: always} }
 	for _, test := range []struct {
-		name  string
-		nodes []*refusingNode
-		want  error
-		most  int64 // calls
+		name     string
+		nodes    []*refusingNode
+		want     error
+		maxCalls int64
 	}{
 		{"one of three works", []*refusingNode{broken(), broken(), {}}, nil, 3},
 		{"one of five works", []*refusingNode{broken(), broken(), broken(), broken(), {}}, nil, 5},
@@ -205,29 +235,35 @@ func TestWriteFindsANode(t *testing.T) {
 				c.cfg.Addrs = append(c.cfg.Addrs, server.Listener.Addr().String())
 			}
 			c.node = c.cfg.Addrs[0]
+
 			for range sweep.Size(t, 6, 30) { // the order of the other nodes is random
 				c.nodes.seed = maphash.MakeSeed()
-				patient := retryPolicy{hedgeDelay: time.Hour}
-				err := callNodes(t.Context(), c, patient, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
+				noHedging := retryPolicy{hedgeDelay: time.Hour}
+				call := func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
 					return c.service(addr).Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{}))
-				}).err
+				}
+				err := callNodes(t.Context(), c, noHedging, call).err
+
 				var calls int64
 				for _, n := range test.nodes {
 					calls += n.calls.Swap(0)
 				}
-				if !errors.Is(err, test.want) || calls > test.most {
-					t.Fatalf("%d calls: %v", calls, err)
+				if !errors.Is(err, test.want) || calls > test.maxCalls {
+					t.Fatalf("callNodes = %v after %d calls, want %v after at most %d",
+						err, calls, test.want, test.maxCalls)
 				}
 			}
 		})
 	}
 }
 
-// While no name resolves, the client says so and pauses like after any other failure.
-func TestFollowWithoutAddress(t *testing.T) {
+// While no DNS name resolves, the client records that as its last error, and backs off as after any other failure.
+func TestFollowReportsMissingAddress(t *testing.T) {
 	c := unopenedClient(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
 	go c.follow(t.Context())
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) { // nothing signals a new error
+
+	// Poll, because nothing signals a new error.
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		c.mu.Lock()
 		err := c.lastError
 		c.mu.Unlock()
@@ -235,5 +271,5 @@ func TestFollowWithoutAddress(t *testing.T) {
 			return
 		}
 	}
-	t.Error("the client does not name the cause")
+	t.Error("lastError is not errNoAddress after 20 s, want it to be")
 }

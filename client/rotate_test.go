@@ -11,6 +11,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// signToken returns a JWT for alice that is valid for an hour. The claims in more are added, or replace the defaults.
 func signToken(t *testing.T, secret string, more jwt.MapClaims) string {
 	t.Helper()
 	now := time.Now().Unix()
@@ -25,32 +26,43 @@ func signToken(t *testing.T, secret string, more jwt.MapClaims) string {
 	return text
 }
 
-func TestRotate(t *testing.T) {
+// Rotate gives each refresh token the claims of its successor, and repeats that answer within the grace period. Reusing
+// an older token revokes the whole session. Each kind of bad token has its own error, and none counts as reuse.
+func TestRotateAdvancesGenerationAndDetectsReuse(t *testing.T) {
 	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
 	s := newServer(t, "127.0.0.1:0")
 	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
-	r0 := signToken(t, secret, nil) // it has neither sid nor jti
+
+	// The first token has neither sid nor jti, so its rotation starts a session.
+	r0 := signToken(t, secret, nil)
 	first, err := c.Rotate(ctx, "Bearer "+r0, Grace(time.Minute))
-	if err != nil || first.Outcome != "rotated" || first.Next.Gen != 1 || first.Receipt.After == "" {
-		t.Fatalf("%+v, %v", first, err)
+	if err != nil || first.Outcome != "rotated" {
+		t.Fatalf("Rotate(r0) = %+v, %v, want the outcome rotated", first, err)
+	}
+	if first.Next.Gen != 1 || first.Receipt.After == "" {
+		t.Fatalf("Rotate(r0) = %+v, want generation 1 and a consistency token", first)
 	}
 	again, err := c.RotateVerified(ctx, r0, Grace(time.Minute))
 	if err != nil || again.Outcome != "repeated" || again.Next != first.Next {
-		t.Fatalf("%+v, %v", again, err)
+		t.Fatalf("RotateVerified(r0) within the grace period = %+v, %v, want repeated with %+v", again, err, first.Next)
 	}
+
 	r1 := signToken(t, secret, jwt.MapClaims{"sid": first.Next.SID, "gen": 1, "auth_time": first.Next.AuthTime})
 	if r, err := c.Rotate(ctx, r1); err != nil || r.Next != (Next{first.Next.SID, 2, first.Next.AuthTime}) {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("Rotate(r1) = %+v, %v, want generation 2 of the same session and auth_time", r, err)
 	}
+
+	// r0 is now two generations behind. Its reuse revokes the session's access tokens at once.
 	if r, err := c.Rotate(ctx, r0); !errors.Is(err, ErrReused) || !errors.Is(err, ErrRevoked) || r.Next != (Next{}) {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("Rotate(r0) after r1 = %+v, %v, want ErrReused, ErrRevoked and no Next", r, err)
 	}
 	access := aliceClaims(t, "access")
 	err = access.Set("sid", revocation.String(first.Next.SID))
 	if err != nil || c.Check(access).Status != revocation.Revoked {
-		t.Errorf("the access token is %s at once: %v", c.Check(access).Status, err)
+		t.Errorf("Check(access token of the session) = %s (Set: %v), want Revoked", c.Check(access).Status, err)
 	}
+
 	for token, want := range map[string]error{
 		r1: ErrRevoked, "a.b.c": ErrInvalid, "\xff": ErrInvalid, "": ErrInvalid,
 		signToken(t, "another"+secret, nil):                                  ErrInvalid,
@@ -59,10 +71,12 @@ func TestRotate(t *testing.T) {
 		signToken(t, secret, jwt.MapClaims{"exp": time.Now().Unix() + 1e6}):  ErrUnknown,
 	} {
 		if _, err := c.Rotate(ctx, token); !errors.Is(err, want) || errors.Is(err, ErrReused) {
-			t.Errorf("%v, want %v", err, want)
+			t.Errorf("Rotate(%q) = %v, want %v and not ErrReused", token, err, want)
 		}
 	}
+
+	// A wrong option is the caller's fault, and must not look like an invalid token.
 	if _, err := c.Rotate(ctx, r1, Grace(0)); !errors.Is(err, ErrConfig) || errors.Is(err, ErrInvalid) {
-		t.Errorf("without grace: %v", err)
+		t.Errorf("Rotate with Grace(0) = %v, want ErrConfig and not ErrInvalid", err)
 	}
 }

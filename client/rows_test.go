@@ -16,13 +16,15 @@ import (
 
 var errNoRow = errors.New("no such key")
 
-// database has one row for each key: its version. Version 0 is a deleted key.
+// database is a fake database. Every key has the same row, which is just a version number. Version 0 means that the key
+// is deleted.
 type database struct {
 	version, reads atomic.Int64
-	claims         Match
+	claims         Match  // returned with each row
 	afterRead      func() // runs once, between a read and its return
 }
 
+// load is a RowsConfig.Load.
 func (d *database) load(context.Context, string) (int64, Match, error) {
 	d.reads.Add(1)
 	version := d.version.Load()
@@ -36,7 +38,7 @@ func (d *database) load(context.Context, string) (int64, Match, error) {
 	return version, d.claims, nil
 }
 
-// rowsRig is a cache of a database beside a node.
+// rowsRig is a Rows cache with its fake database, its client and a node.
 type rowsRig struct {
 	*testing.T
 	server *server
@@ -45,13 +47,16 @@ type rowsRig struct {
 	rows   *Rows[int64]
 }
 
+// issuersTogether is a policy under which the claims of a row need no iss.
 var issuersTogether = revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 
-func newRowsRig(t *testing.T, policy revocation.Policy, of Config, cfg RowsConfig[int64]) *rowsRig {
+// newRowsRig returns a rig whose row has version 1, and belongs to the API key 7, the user ann and the tenant acme.
+func newRowsRig(t *testing.T, policy revocation.Policy, clientCfg Config, cfg RowsConfig[int64]) *rowsRig {
 	t.Helper()
 	r := &rowsRig{T: t, server: newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Policy: policy})}
-	of.Addrs = []string{r.server.addr}
-	r.client = openReady(t, of)
+	clientCfg.Addrs = []string{r.server.addr}
+	r.client = openReady(t, clientCfg)
+
 	r.db = &database{claims: Match{"api_key_id": 7, "sub": "ann", "tenant_id": "acme"}}
 	r.db.version.Store(1)
 	cfg.Load = r.db.load
@@ -62,18 +67,30 @@ func newRowsRig(t *testing.T, policy revocation.Policy, of Config, cfg RowsConfi
 	return r
 }
 
-// wantVersion wants a version of a row, and reports whether the database was read.
+// wantVersion ends the test unless Get returns this version of the row, or errNoRow for version 0. It reports whether
+// Get has read the database.
 func (r *rowsRig) wantVersion(key string, want int64) (read bool) {
 	r.Helper()
 	before := r.db.reads.Load()
 	got, err := r.rows.Get(r.Context(), key)
 	if got != want || (want == 0) != errors.Is(err, errNoRow) {
-		r.Fatalf("version %d (%v), want %d", got, err, want)
+		r.Fatalf("Get(%s) = version %d, %v, want version %d", key, got, err, want)
 	}
 	return r.db.reads.Load() > before
 }
 
-// commitAndRevoke commits a version, and then revokes.
+// wantCached ends the test unless a first Get reads version 1 from the database, and a second one does not.
+func (r *rowsRig) wantCached(key string) {
+	r.Helper()
+	if !r.wantVersion(key, 1) {
+		r.Fatalf("the first Get(%s) came from the cache, want a database read", key)
+	}
+	if r.wantVersion(key, 1) {
+		r.Fatalf("the second Get(%s) read the database, want the cached row", key)
+	}
+}
+
+// commitAndRevoke changes the row as an application must: it first commits the version, and then revokes m.
 func (r *rowsRig) commitAndRevoke(version int64, m Match, o ...Option) {
 	r.Helper()
 	r.db.version.Store(version)
@@ -82,65 +99,72 @@ func (r *rowsRig) commitAndRevoke(version int64, m Match, o ...Option) {
 	}
 }
 
+// waitFor polls ok for up to 30 s, and ends the test on a timeout.
 func (r *rowsRig) waitFor(what string, ok func() bool) {
 	r.Helper()
 	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
 		if time.Now().After(deadline) {
-			r.Fatalf("never: %s", what)
+			r.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
 
-// Vector 20: a row comes from memory until its key, user or tenant is revoked, and then from memory again.
-func TestRowsEndAtARevocation(t *testing.T) {
+// A row is served from the cache until its key, user or tenant is revoked. It is then read again, and later cached
+// again.
+func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 	t.Parallel()
 	for _, m := range []Match{
 		{"api_key_id": 7}, {"api_key_id": "7"}, {"api_key_id": 7, "sub": "ann"}, {"sub": "ann"}, {"tenant_id": "acme"},
 	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) {
 			r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
-			if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
-				t.Fatal("want one read, and then none")
-			}
+			r.wantCached("k")
+
 			r.commitAndRevoke(1, Match{"sub": "bob"})
 			if r.wantVersion("k", 1) {
-				t.Error("the revocation of another user has ended the row")
+				t.Error("Get read the database after another user was revoked, want the cached row")
 			}
-			for version := int64(2); version < 20; version++ { // several within one second, or one millisecond
+
+			// Each change is seen at once, even if several fall into one second or one millisecond.
+			for version := int64(2); version < 20; version++ {
 				r.commitAndRevoke(version, m)
 				r.wantVersion("k", version)
 			}
-			r.waitFor("the row comes from memory again", func() bool { return !r.wantVersion("k", 19) })
+			r.waitFor("the row to be cached again", func() bool { return !r.wantVersion("k", 19) })
+
+			// A deleted row is gone at once, and that error is not cached.
 			r.commitAndRevoke(0, m)
 			r.wantVersion("k", 0)
 			r.db.version.Store(20)
-			r.wantVersion("k", 20) // an error is not cached
+			r.wantVersion("k", 20)
 		})
 	}
 }
 
-// The change and its revocation both happen while a read of the former row is under way.
-func TestRowsOvertakenRead(t *testing.T) {
+// A row may be changed and revoked while a read of its old version is still under way. The old version must not be
+// served from the cache afterwards.
+func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 	t.Parallel()
 	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
 	r.db.afterRead = func() {
 		r.commitAndRevoke(0, Match{"api_key_id": 7})
 		cutoff := time.Now().UnixMilli()
-		r.waitFor("the cutoff is past", func() bool { return r.client.now.Load() > cutoff+1 })
+		r.waitFor("the cutoff to pass", func() bool { return r.client.now.Load() > cutoff+1 })
 	}
-	r.wantVersion("k", 1)
+
+	r.wantVersion("k", 1) // the overtaken read
 	r.wantVersion("k", 0)
 }
 
-func TestRowsWithWrongClocks(t *testing.T) {
+// A revocation invalidates a cached row even if the application's clock is wrong, the writing node's clock lags by less
+// than Skew, or the policy allows for backdated tokens.
+func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 	t.Parallel()
 	t.Run("the application is an hour ahead", func(t *testing.T) {
 		clk := &shiftedWallClock{Clock: clock.System()}
 		clk.offset.Store(int64(time.Hour))
 		r := newRowsRig(t, issuersTogether, Config{clock: clk}, RowsConfig[int64]{})
-		if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
-			t.Fatal("want one read, and then none")
-		}
+		r.wantCached("k")
 		r.commitAndRevoke(0, Match{"sub": "ann"})
 		r.wantVersion("k", 0)
 	})
@@ -162,50 +186,58 @@ func TestRowsWithWrongClocks(t *testing.T) {
 	})
 }
 
-// A row that nobody asks for stays in memory. It must not count again when its cutoff is forgotten.
-func TestRowsDoNotOutliveACutoff(t *testing.T) {
+// A revoked row stays in the cache if nobody asks for it. It must not become Active again when the cutoff is evicted,
+// even with a MaxAge far above the token lifetime.
+func TestCachedRowExpiresBeforeItsCutoffIsEvicted(t *testing.T) {
 	t.Parallel()
 	policy := issuersTogether
 	policy.Default.MaxTokenLifetime = time.Minute
 	r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
-	if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
-		t.Fatal("want one read, and then none")
-	}
+	r.wantCached("k")
 	claims := r.rows.order.Front().Value.(*cachedRow[int64]).claims
 	r.commitAndRevoke(0, Match{"sub": "ann"})
+
+	// Check the cached row's claims at each second of the next hour.
 	table := r.client.data.Load().table
 	for later := time.Duration(0); later < time.Hour; later += time.Second {
 		if v := table.Check(claims, time.Now().Add(later).UnixMilli()); v.Status == revocation.Active {
-			t.Fatalf("the row is active again after %s", later)
+			t.Fatalf("Check(revoked row) after %s = Active, want Revoked or Unknown", later)
 		}
 	}
 }
 
-func TestRowsMaxAge(t *testing.T) {
+// A database change that nobody revokes is noticed after MaxAge.
+func TestRowsAreReadAgainAfterMaxAge(t *testing.T) {
 	t.Parallel()
 	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
 	r.wantVersion("k", 1)
 	r.db.version.Store(0) // and nobody revokes
-	r.waitFor("the row is read again", func() bool {
+	r.waitFor("the deleted row to be gone", func() bool {
 		_, err := r.rows.Get(t.Context(), "k")
 		return errors.Is(err, errNoRow)
 	})
 }
 
-// Without revokd the database answers, also for a client that lets tokens pass then.
-func TestRowsWithoutANode(t *testing.T) {
+// While the replica is stale, every Get reads the database, even if the client fails open.
+func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, issuersTogether, Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}, RowsConfig[int64]{})
+	cfg := Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}
+	r := newRowsRig(t, issuersTogether, cfg, RowsConfig[int64]{})
 	r.wantVersion("k", 1)
+
 	r.server.stop()
-	r.waitFor("the view is old", func() bool { return r.wantVersion("k", 1) && r.client.Status().QuorumAge > time.Second/10 })
+	r.waitFor("a stale replica", func() bool {
+		return r.wantVersion("k", 1) && r.client.Status().QuorumAge > time.Second/10
+	})
 	r.db.version.Store(0)
 	r.wantVersion("k", 0)
 }
 
-func TestRowsAreBounded(t *testing.T) {
+// The cache holds at most MaxRows rows, also with concurrent callers, and evicts the row that was read first.
+func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 	t.Parallel()
 	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
+
 	var callers sync.WaitGroup
 	for range 4 {
 		callers.Go(func() {
@@ -218,19 +250,27 @@ func TestRowsAreBounded(t *testing.T) {
 	}
 	callers.Wait()
 	if len(r.rows.byKey) != 10 || r.rows.order.Len() != 10 {
-		t.Errorf("%d and %d rows, want 10", len(r.rows.byKey), r.rows.order.Len())
+		t.Errorf("the cache has %d rows in its map and %d in its list, want 10", len(r.rows.byKey), r.rows.order.Len())
 	}
+
+	// The eleventh new row evicts the first one, and no other.
 	for i := range 11 {
 		r.wantVersion(fmt.Sprint("new", i), 1)
 	}
-	if r.wantVersion("new1", 1) || !r.wantVersion("new0", 1) {
-		t.Error("the oldest row must leave, and no other")
+	if r.wantVersion("new1", 1) {
+		t.Error("Get(second-oldest row) read the database, want the cached row")
+	}
+	if !r.wantVersion("new0", 1) {
+		t.Error("Get(oldest row) came from the cache, want it evicted")
 	}
 }
 
-// Claims that a revocation would miss are refused.
-func TestRowsRefuseClaims(t *testing.T) {
+// If Load returns claims that a revocation would silently miss, Get fails with ErrConfig. NewRows does so for an
+// invalid configuration.
+func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 	t.Parallel()
+
+	// This node tells issuers apart, and finds the user in oid. So a row needs both iss and oid.
 	apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
 	r := newRowsRig(t, apart, Config{}, RowsConfig[int64]{})
 	for _, claims := range []Match{
@@ -238,21 +278,22 @@ func TestRowsRefuseClaims(t *testing.T) {
 	} {
 		r.db.claims = claims
 		if _, err := r.rows.Get(t.Context(), "k"); !errors.Is(err, ErrConfig) {
-			t.Errorf("%v: %v", claims, err)
+			t.Errorf("Get with the claims %v = %v, want ErrConfig", claims, err)
 		}
 	}
+
+	// With the right claims the row is cached, and revoking its user invalidates it.
 	r.db.claims = Match{"iss": "i", "oid": "ann"}
-	if !r.wantVersion("k", 1) || r.wantVersion("k", 1) {
-		t.Fatal("want one read, and then none")
-	}
+	r.wantCached("k")
 	r.db.version.Store(0)
 	if _, err := r.client.RevokeWho(t.Context(), Who{User: "ann"}); err != nil {
 		t.Fatalf("RevokeWho: %v", err)
 	}
 	r.wantVersion("k", 0)
+
 	for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {
 		if _, err := NewRows(r.client, cfg); !errors.Is(err, ErrConfig) {
-			t.Errorf("%+v: %v", cfg, err)
+			t.Errorf("NewRows(%+v) = %v, want ErrConfig", cfg, err)
 		}
 	}
 }

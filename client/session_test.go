@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// changeKeys makes one change to the node's fingerprint keys.
 func changeKeys(t *testing.T, s *server, c node.KeyChange) {
 	t.Helper()
 	if err := s.node.ChangeKeys(t.Context(), c, 10*time.Second); err != nil {
@@ -16,7 +17,8 @@ func changeKeys(t *testing.T, s *server, c node.KeyChange) {
 	}
 }
 
-// laterRing returns the ring of another cluster that has changed its primary key twice. No replica can adopt it.
+// laterRing returns the key ring of another cluster that has changed its primary key twice. It compares as newer than
+// the rings of the test nodes, but no replica can adopt it.
 func laterRing(t *testing.T) revocation.Ring {
 	t.Helper()
 	first, second := revocation.Key{8}, revocation.Key{9}
@@ -27,16 +29,18 @@ func laterRing(t *testing.T) revocation.Ring {
 		}
 	}
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("building the ring: %v", err)
 	}
 	return ring
 }
 
-// Replicas of both modes go with the cluster from key to key, those that are there and those that come later.
-func TestReplicaRotation(t *testing.T) {
+// After a rotation of the fingerprint key, clients of both modes find the records under the old and the new key. That
+// holds for running and for new clients, for OnRevoked, and after a filter refresh.
+func TestReplicasFollowKeyRotation(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 10)...)
+
 	modes := map[string]Mode{"full": Full, "filter": Filter}
 	replicas := map[string]*Client{}
 	called := make(chan string, 2)
@@ -45,6 +49,8 @@ func TestReplicaRotation(t *testing.T) {
 		replicas[name] = c
 		c.OnRevoked(aliceClaims(t, "old11"), func(revocation.Verdict) { called <- name })
 	}
+
+	// The tokens old0 to old9 are revoked under the old key, and old10 to old19 under the new one.
 	next := revocation.Key{7}
 	changeKeys(t, s, node.KeyChange{Add: next})
 	changeKeys(t, s, node.KeyChange{Use: next.ID()})
@@ -53,26 +59,32 @@ func TestReplicaRotation(t *testing.T) {
 		select {
 		case <-called:
 		case <-time.After(20 * time.Second):
-			t.Fatal("nobody was called for a record under the newer key")
+			t.Fatal("OnRevoked has not called back within 20 s for a record under the new key")
 		}
 	}
+
 	check := func() {
 		t.Helper()
 		for name, c := range replicas {
 			waitCaughtUp(t, c, s)
 			for i := range 20 {
 				if v := c.Check(aliceClaims(t, fmt.Sprint("old", i))); v.Status != revocation.Revoked {
-					t.Fatalf("%s: old%d is %s (%s)", name, i, v.Status, v.Cause)
+					t.Fatalf("%s: Check(old%d) = %s (%s), want Revoked", name, i, v.Status, v.Cause)
 				}
 			}
 			wantStatus(t, c, "valid", revocation.Active)
 		}
 	}
 	check()
+
+	// Add clients that start after the rotation.
 	for name, mode := range modes {
-		replicas["later "+name] = openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+		cfg := Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second}
+		replicas["later "+name] = openReady(t, cfg)
 	}
 	check()
+
+	// Replace the filters.
 	for name, c := range replicas {
 		if c.Status().Filter == nil {
 			continue
@@ -82,49 +94,61 @@ func TestReplicaRotation(t *testing.T) {
 			err = c.replaceFilter(f)
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: fetching and replacing the filter: %v", name, err)
 		}
 	}
 	check()
 }
 
-// A replica that is not told the newer key takes no record under it, and calls nothing active once its view is old.
-func TestReplicaWithoutKey(t *testing.T) {
+// A replica that has not learned a new fingerprint key cannot take the records under it. It must become stale instead
+// of answering Active beyond MaxStaleness, and it recovers once it gets the key.
+func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t, "127.0.0.1:0")
 			s.revoke(t, denyOldTokens(t, 0, 10)...)
-			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second})
+			c := openReady(t, Config{
+				Addrs: []string{s.addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second,
+			})
+
+			// Make the client ignore the rings that the node sends, and then rotate the key.
 			c.mu.Lock()
-			c.offeredRing = laterRing(t) // hides the rings that the node sends
+			c.offeredRing = laterRing(t)
 			c.mu.Unlock()
 			next := revocation.Key{7}
 			changeKeys(t, s, node.KeyChange{Add: next})
 			changeKeys(t, s, node.KeyChange{Use: next.ID()})
 			s.revoke(t, denyOldTokens(t, 10, 10)...)
 			acknowledged := time.Now()
-			for deadline := acknowledged.Add(20 * time.Second); ; time.Sleep(time.Millisecond) { // a view grows old by itself
+
+			// Poll until the replica is stale. It may answer Active only for the MaxStaleness of 1 s.
+			for deadline := acknowledged.Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
 				asked := time.Now()
 				v := c.Check(aliceClaims(t, "old11"))
 				if v.Cause == revocation.CauseStale {
 					break
 				}
 				if v.Status == revocation.Active && asked.Sub(acknowledged) > time.Second || asked.After(deadline) {
-					t.Fatalf("%s (%s) %s after it was acknowledged", v.Status, v.Cause, asked.Sub(acknowledged))
+					t.Fatalf("Check = %s (%s) %s after the revocation, want CauseStale, and no Active after 1 s",
+						v.Status, v.Cause, asked.Sub(acknowledged))
 				}
 			}
 			wantStatus(t, c, "valid", revocation.Unknown)
+
+			// Accept rings again, and end the session. The next one announces the new key.
 			c.mu.Lock()
 			c.offeredRing = revocation.Ring{}
 			session := c.stream
 			c.mu.Unlock()
-			session.cancel() // the next session tells it again
-
-			for deadline := time.Now().Add(20 * time.Second); c.Check(aliceClaims(t, "old11")).Status != revocation.Revoked; time.Sleep(time.Millisecond) { // between polls
+			session.cancel()
+			for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) { // between polls
+				if c.Check(aliceClaims(t, "old11")).Status == revocation.Revoked {
+					break
+				}
 				if time.Now().After(deadline) {
-					t.Fatalf("%+v", c.Status())
+					t.Fatalf("Check never returns Revoked after the key was announced again; status: %+v", c.Status())
 				}
 			}
 		})

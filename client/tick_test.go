@@ -11,23 +11,23 @@ import (
 // awaitIdle waits until the client has planned a long pause before its next tick.
 func awaitIdle(t *testing.T, c *Client) {
 	t.Helper()
-	waitFor(t, c, "idle", func() bool {
+	waitFor(t, c, "an idle client", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.nextTick-c.elapsed.Mono() > idleTickInterval/2
 	})
 }
 
-// No tick has to run for a check to notice the time that has passed. A frozen process or a suspended machine moves the
-// monotonic clock, and a paused virtual machine only the wall clock.
-func TestCheckAfterIdleTime(t *testing.T) {
+// A check notices the time that has passed even if no tick has run since. A frozen process or a suspended machine moves
+// the monotonic clock, and a paused virtual machine moves only the wall clock.
+func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 	t.Parallel()
 	const pause = 31 * time.Second
 	mono, wall := &shiftedMonoClock{Clock: clock.System()}, &shiftedWallClock{Clock: clock.System()}
 	for name, test := range map[string]struct {
 		clock   clock.Clock
-		pause   func(int64)
-		expires time.Duration
+		pause   func(int64)   // moves the clock
+		expires time.Duration // how far the time by which records expire must advance
 	}{"frozen": {mono, mono.offset.Store, pause}, "paused": {wall, wall.offset.Store, 0}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -50,7 +50,8 @@ func TestCheckAfterIdleTime(t *testing.T) {
 	}
 }
 
-// A check ends the idle time, and its token is reported unasked.
+// A check makes an idle client tick at the short interval again, and its token is reported to the node without waiting
+// for a write. The client then becomes idle again.
 func TestCheckEndsIdleTime(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
@@ -58,7 +59,7 @@ func TestCheckEndsIdleTime(t *testing.T) {
 	awaitIdle(t, c)
 
 	c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
-	waitFor(t, c, "short pauses", func() bool { return !c.idle.Load() })
+	waitFor(t, c, "the end of the idle time", func() bool { return !c.idle.Load() })
 	waitFor(t, c, "a report", func() bool { return s.node.Report().Seen != nil })
 	awaitIdle(t, c)
 }

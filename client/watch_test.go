@@ -12,17 +12,18 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// callbackCounter counts callbacks by name.
+// callbackCounter counts the callbacks of OnRevoked by name.
 type callbackCounter struct {
 	mu     sync.Mutex
 	byName map[string]int
-	called chan struct{}
+	called chan struct{} // signaled after each callback
 }
 
 func newCallbackCounter() *callbackCounter {
 	return &callbackCounter{byName: map[string]int{}, called: make(chan struct{}, 1)}
 }
 
+// callback returns a callback that counts under name. A verdict other than Revoked counts under another name.
 func (k *callbackCounter) callback(name string) func(revocation.Verdict) {
 	return func(v revocation.Verdict) {
 		k.mu.Lock()
@@ -44,7 +45,7 @@ func (k *callbackCounter) count(name string) int {
 	return k.byName[name]
 }
 
-// waitFor waits until so many names have been called back.
+// waitFor waits until callbacks with n different names have run.
 func (k *callbackCounter) waitFor(t testing.TB, n int) {
 	t.Helper()
 	limit := time.After(20 * time.Second)
@@ -58,22 +59,26 @@ func (k *callbackCounter) waitFor(t testing.TB, n int) {
 		select {
 		case <-k.called:
 		case <-limit:
-			t.Fatalf("%d of %d called back", got, n)
+			t.Fatalf("%d callbacks have run after 20 s, want %d", got, n)
 		}
 	}
 }
 
+// userClaims returns the claims of a valid token with this user and id. Its audiences are "x" and "for-<jti>".
 func userClaims(t testing.TB, sub, jti string) *revocation.Claims {
 	t.Helper()
 	now := time.Now().Unix()
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":%q,"jti":%q,"aud":["x",%q],"iat":%d,"exp":%d}`, sub, jti, "for-"+jti, now-10, now+3600))
+	const format = `{"iss":"i","sub":%q,"jti":%q,"aud":["x",%q],"iat":%d,"exp":%d}`
+	c, err := revocation.ParseClaims(fmt.Appendf(nil, format, sub, jti, "for-"+jti, now-10, now+3600))
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	return c
 }
 
-func TestOnRevoked(t *testing.T) {
+// OnRevoked calls back exactly once when a token is revoked by any kind of rule. It does not call back for an exempted
+// token or a stopped registration, and leaves no registration behind.
+func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
@@ -81,10 +86,13 @@ func TestOnRevoked(t *testing.T) {
 			expires := time.Now().Add(time.Hour).UnixMilli()
 			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
 			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+
+			// A token that is already revoked gets its callback at once. waitFor takes the total of callbacks so far.
 			k := newCallbackCounter()
-			c.OnRevoked(userClaims(t, "zoe", "dead"), k.callback("dead")) // is revoked already
+			c.OnRevoked(userClaims(t, "zoe", "dead"), k.callback("dead"))
 			k.waitFor(t, 1)
 
+			// Register three tokens each of alice, bob and carol, and one that is stopped again.
 			for _, u := range []string{"alice", "bob", "carol"} {
 				for i := range 3 {
 					c.OnRevoked(userClaims(t, u, fmt.Sprint(u, i)), k.callback(fmt.Sprint(u, i)))
@@ -92,46 +100,66 @@ func TestOnRevoked(t *testing.T) {
 			}
 			stop := c.OnRevoked(userClaims(t, "alice", "gone"), k.callback("gone"))
 			stop()
-			stop()                                                                                      // once more does nothing
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=bob1"), ExpiresAt: expires}) // names that are known
+			stop() // a second call does nothing
+
+			// A token id, by which the registrations are indexed already: bob1.
+			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=bob1"), ExpiresAt: expires})
 			k.waitFor(t, 2)
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")}) // names that nobody is indexed by
+
+			// A user, by which nothing is indexed yet: alice0 to alice2.
+			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
 			k.waitFor(t, 5)
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,aud=for-bob0"), IssuedBefore: time.Now().UnixMilli()}) // an element of an array
+
+			// An element of an array: bob0.
+			s.revoke(t, revocation.Request{
+				Match: parseMatch(t, "iss=i,aud=for-bob0"), IssuedBefore: time.Now().UnixMilli(),
+			})
 			k.waitFor(t, 6)
-			// The session that is kept goes on, and ends with a later cutoff.
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=carol"), Keep: []revocation.Match{parseMatch(t, "jti=carol2")}})
+
+			// A user, with an exemption for carol2: carol0 and carol1.
+			s.revoke(t, revocation.Request{
+				Match: parseMatch(t, "iss=i,sub=carol"), Keep: []revocation.Match{parseMatch(t, "jti=carol2")},
+			})
 			k.waitFor(t, 8)
-			// A cutoff that catches nobody, an unblock.
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: time.Now().UnixMilli() - 3_600_000})
-			s.revoke(t, revocation.Request{Action: revocation.Unblock, Match: parseMatch(t, "iss=i,sub=bob")})
+
+			// A cutoff from before the tokens, and an unblock, revoke nothing.
+			bob := parseMatch(t, "iss=i,sub=bob")
+			s.revoke(t, revocation.Request{Match: bob, IssuedBefore: time.Now().UnixMilli() - 3_600_000})
+			s.revoke(t, revocation.Request{Action: revocation.Unblock, Match: bob})
 			waitCaughtUp(t, c, s)
 			if k.count("carol2") != 0 || k.count("bob2") != 0 {
-				t.Errorf("called back without a reason: %v", k.byName)
+				t.Errorf("the callbacks so far are %v, want none for carol2 and bob2", k.byName)
 			}
-			s.revoke(t, revocation.Request{Action: revocation.Block, Match: parseMatch(t, "iss=i,sub=bob"), ExpiresAt: expires})
+
+			// A block revokes bob2, and a cutoff for the whole issuer carol2.
+			s.revoke(t, revocation.Request{Action: revocation.Block, Match: bob, ExpiresAt: expires})
 			k.waitFor(t, 9)
 			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i"), IssuedBefore: time.Now().UnixMilli() + 1000})
 			k.waitFor(t, 10)
+
 			k.mu.Lock()
 			defer k.mu.Unlock()
 			for name, n := range k.byName {
 				if n != 1 || name == "gone" {
-					t.Errorf("%s was called %d times", name, n)
+					t.Errorf("%s was called %d times, want once for each token and never for gone", name, n)
 				}
 			}
 			if n := c.watch.count.Load(); n != 0 || len(c.watch.buckets) != 0 || len(c.watch.all) != 0 {
-				t.Errorf("%d registrations are left", n)
+				t.Errorf("%d registrations, %d buckets and %d list entries are left, want none",
+					n, len(c.watch.buckets), len(c.watch.all))
 			}
 		})
 	}
 }
 
-// Registrations that come and go while everything is revoked are called back exactly once, or have ended.
-func TestOnRevokedRace(t *testing.T) {
+// Registrations are added and stopped while their tokens are being revoked. Each one that was not stopped gets its
+// callback, and none gets two.
+func TestOnRevokedCallsBackOnceUnderConcurrency(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	// Four goroutines register n tokens, and stop half of the registrations at once.
 	const n = 400
 	var called [n]atomic.Int32
 	var stopped [n]bool
@@ -139,7 +167,8 @@ func TestOnRevokedRace(t *testing.T) {
 	for w := range 4 {
 		wg.Go(func() {
 			for i := w; i < n; i += 4 {
-				stop := c.OnRevoked(userClaims(t, "alice", fmt.Sprint("r", i)), func(revocation.Verdict) { called[i].Add(1) })
+				token := userClaims(t, "alice", fmt.Sprint("r", i))
+				stop := c.OnRevoked(token, func(revocation.Verdict) { called[i].Add(1) })
 				if i%8 >= 4 {
 					stop()
 					stopped[i] = true
@@ -147,30 +176,36 @@ func TestOnRevokedRace(t *testing.T) {
 			}
 		})
 	}
+
+	// Meanwhile revoke half of the tokens by id. Afterwards revoke all of them by their user.
 	for i := range n / 2 {
-		s.revoke(t, revocation.Request{Match: parseMatch(t, fmt.Sprint("iss=i,jti=r", i)), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
+		expires := time.Now().Add(time.Hour).UnixMilli()
+		s.revoke(t, revocation.Request{Match: parseMatch(t, fmt.Sprint("iss=i,jti=r", i)), ExpiresAt: expires})
 	}
 	wg.Wait()
 	s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+
 	deadline := time.Now().Add(20 * time.Second)
 	for i := range n {
 		for !stopped[i] && called[i].Load() == 0 {
 			if time.Now().After(deadline) {
-				t.Fatalf("%d was not called back", i)
+				t.Fatalf("registration %d has no callback after 20 s, want one", i)
 			}
-			time.Sleep(time.Millisecond) // between polls: callbacks come by themselves
+			time.Sleep(time.Millisecond) // between polls
 		}
 		if k := called[i].Load(); k > 1 {
-			t.Errorf("%d was called %d times", i, k)
+			t.Errorf("registration %d was called %d times, want at most once", i, k)
 		}
 	}
 }
 
-// Callbacks that take their time hold up neither the stream nor Close for longer than they take.
-func TestOnRevokedSlowCallback(t *testing.T) {
+// Callbacks that block do not hold up replication. At most maxCallbacks of them run at once, and the others follow when
+// those return.
+func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
+
 	release := make(chan struct{})
 	var running, most atomic.Int32
 	for i := range 3 * maxCallbacks {
@@ -182,36 +217,46 @@ func TestOnRevokedSlowCallback(t *testing.T) {
 			running.Add(-1)
 		})
 	}
+
+	// Trigger the callbacks. Further records must arrive while they block.
 	s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
 	s.revoke(t, denyOldTokens(t, 0, 2000)...)
 	waitCaughtUp(t, c, s)
+
 	close(release)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	for c.watch.count.Load() > 0 && ctx.Err() == nil {
-		time.Sleep(time.Millisecond) // between polls: callbacks end by themselves
+		time.Sleep(time.Millisecond) // between polls
 	}
-	if c.watch.count.Load() > 0 || most.Load() > maxCallbacks {
-		t.Errorf("%d left, %d at once", c.watch.count.Load(), most.Load())
+	if n := c.watch.count.Load(); n > 0 {
+		t.Errorf("%d registrations are left after 20 s, want 0", n)
+	}
+	if n := most.Load(); n > maxCallbacks {
+		t.Errorf("%d callbacks ran at once, want at most %d", n, maxCallbacks)
 	}
 }
 
-// A late logout changes only a part of the cutoff that has kept the session.
-func TestOnRevokedAfterALateLogout(t *testing.T) {
+// A token is exempted from a cutoff, and then a logout with an earlier cutoff arrives that revokes it. That changes
+// only a part (see revocation.Record.IsPart) and not the cutoff's own record, but the callback must still run.
+func TestOnRevokedFiresWhenLateLogoutEndsExemption(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	ann := parseMatch(t, "iss=i,sub=ann")
 	s.revoke(t, revocation.Request{Match: ann, Keep: []revocation.Match{parseMatch(t, "jti=kept")}})
+
 	c, k := openReady(t, Config{Addrs: []string{s.addr}}), newCallbackCounter()
 	c.OnRevoked(userClaims(t, "ann", "kept"), k.callback("kept"))
 	c.OnRevoked(userClaims(t, "ann", "other"), k.callback("other"))
-	k.waitFor(t, 1)
+	k.waitFor(t, 1) // only "other"
+
 	s.revoke(t, revocation.Request{Match: ann, IssuedBefore: time.Now().UnixMilli() - 5000})
 	k.waitFor(t, 2)
 }
 
-// Nil claims may stand for a token that the caller has lost track of, so its connection must not stay open.
-func TestOnRevokedWithoutClaims(t *testing.T) {
+// Nil claims get their callback at once, and one warning is logged. They may stand for a token that the caller has lost
+// track of, so its connection must not stay open.
+func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 	t.Parallel()
 	s, log, k := newServer(t, "127.0.0.1:0"), new(logBuffer), newCallbackCounter()
 	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: log.logger()})
@@ -219,13 +264,21 @@ func TestOnRevokedWithoutClaims(t *testing.T) {
 	c.OnRevoked(nil, k.callback("first"))
 	c.OnRevoked(nil, k.callback("second"))
 	k.waitFor(t, 2)
-	if k.count("first") != 1 || k.count("second") != 1 || log.count("nil claims") != 1 || c.watch.count.Load() != 0 {
-		t.Errorf("calls %v, %d warnings, %d registrations", k.byName, log.count("nil claims"), c.watch.count.Load())
+
+	if k.count("first") != 1 || k.count("second") != 1 {
+		t.Errorf("the callbacks are %v, want first and second once each", k.byName)
+	}
+	if n := log.count("nil claims"); n != 1 {
+		t.Errorf("%d warnings about nil claims, want 1", n)
+	}
+	if n := c.watch.count.Load(); n != 0 {
+		t.Errorf("%d registrations are left, want 0", n)
 	}
 }
 
-// Callbacks that end their goroutines, and more of them than may run at once, hold up no other.
-func TestOnRevokedSurvivesCallbacks(t *testing.T) {
+// Callbacks that panic or call runtime.Goexit do not keep the others from running, even if there are more of them than
+// may run at once. Each panic is logged without its value, which may quote a token.
+func TestOnRevokedSurvivesPanicAndGoexit(t *testing.T) {
 	t.Parallel()
 	s, log, k := newServer(t, "127.0.0.1:0"), new(logBuffer), newCallbackCounter()
 	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: log.logger()})
@@ -246,7 +299,10 @@ func TestOnRevokedSurvivesCallbacks(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
-	if got := log.count("recovered from a panic"); got != n || log.count("canary") != 0 {
-		t.Errorf("%d of %d panics are logged, %d with their value", got, n, log.count("canary"))
+	if got := log.count("recovered from a panic"); got != n {
+		t.Errorf("%d panics are logged, want %d", got, n)
+	}
+	if got := log.count("canary"); got != 0 {
+		t.Errorf("the log has the value of a panic %d times, want 0", got)
 	}
 }

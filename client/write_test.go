@@ -16,11 +16,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A user is found wherever tokens have it, and the replica knows at once.
-func TestRevokeWho(t *testing.T) {
+// RevokeWho, BlockWho and UnblockWho find a user whose id is in user_id instead of sub. The client's checks see each
+// write as soon as it returns.
+func TestWhoFindsUserOutsideSub(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	// token returns a token that was issued age ago. A negative age stands for a later login.
 	token := func(user string, age time.Duration) *revocation.Claims {
 		t.Helper()
 		iat := time.Now().Add(-age).Unix()
@@ -33,87 +36,110 @@ func TestRevokeWho(t *testing.T) {
 	check := func(when string, claims *revocation.Claims, want revocation.Status) {
 		t.Helper()
 		if v := c.Check(claims); v.Status != want {
-			t.Errorf("%s: %s (%s), want %s", when, v.Status, v.Cause, want)
+			t.Errorf("%s: Check = %s (%s), want %s", when, v.Status, v.Cause, want)
 		}
 	}
+
 	receipt, err := c.RevokeWho(t.Context(), Who{Issuer: NoIssuer, User: "7"}, Reason("password-changed"))
 	if err != nil || receipt.Outcome != "revoked" || receipt.UsableAfter.IsZero() {
-		t.Fatalf("%+v, %v", receipt, err)
+		t.Fatalf("RevokeWho = %+v, %v, want the outcome revoked and a UsableAfter", receipt, err)
 	}
 	check("logged out", token("7", time.Minute), revocation.Revoked)
 	check("another user", token("8", time.Minute), revocation.Active)
 	check("logged in again", token("7", -2*time.Second), revocation.Active)
+
 	if _, err := c.BlockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
 		t.Fatalf("BlockWho: %v", err)
 	}
 	check("blocked", token("8", -2*time.Second), revocation.Revoked)
+
 	if _, err := c.UnblockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
 		t.Fatalf("UnblockWho: %v", err)
 	}
 	check("lifted", token("8", -2*time.Second), revocation.Active)
 }
 
-// Sessions carry no policy: an open client reads it again.
-func TestPolicyIsRenewed(t *testing.T) {
+// Replication does not carry changes of the policy, so a connected client polls for them.
+func TestClientPollsForPolicyChanges(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}, policyInterval: 10 * time.Millisecond})
+
+	// A token that lives for 10 hours is Unknown if the policy's maximum lifetime is shorter.
 	now := time.Now()
-	long, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Unix(), now.Add(10*time.Hour).Unix()))
+	payload := fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Unix(), now.Add(10*time.Hour).Unix())
+	long, err := revocation.ParseClaims(payload)
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
+
 	for _, step := range []struct {
 		lifetime time.Duration
 		want     revocation.Status
 	}{{time.Hour, revocation.Unknown}, {24 * time.Hour, revocation.Active}} {
-		if err := s.node.SetPolicy(t.Context(), revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: step.lifetime}}); err != nil {
+		policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: step.lifetime}}
+		if err := s.node.SetPolicy(t.Context(), policy); err != nil {
 			t.Fatalf("SetPolicy: %v", err)
 		}
-		for end := time.Now().Add(20 * time.Second); c.Check(long).Status != step.want; time.Sleep(time.Millisecond) { // until the next reading
+		// Poll until the client has fetched the policy.
+		for end := time.Now().Add(20 * time.Second); c.Check(long).Status != step.want; time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
-				t.Fatalf("%s: %+v, want %s", step.lifetime, c.Check(long), step.want)
+				t.Fatalf("with a maximum lifetime of %s: Check = %+v, want %s", step.lifetime, c.Check(long), step.want)
 			}
 		}
 	}
 }
 
-// A call that would deny everything does so only if the caller, told what that is, agrees.
-func TestConfirm(t *testing.T) {
+// A write that would revoke every token, or block a whole issuer, is carried out only if the caller's Confirm callback
+// agrees to the effect that the node describes.
+func TestBroadWritesNeedConfirmation(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	// Without a callback, or with one that declines, nothing is written.
 	if _, err := c.Revoke(t.Context(), Match{}); connect.CodeOf(err) != connect.CodeFailedPrecondition {
-		t.Errorf("without a word: %v", err)
+		t.Errorf("Revoke(everything) without Confirm = %v, want FailedPrecondition", err)
 	}
 	var asked []Confirmation
 	answer := false
-	ask := Confirm(func(c Confirmation) bool { asked = append(asked, c); return answer })
+	ask := Confirm(func(c Confirmation) bool {
+		asked = append(asked, c)
+		return answer
+	})
 	if _, err := c.Block(t.Context(), Match{"iss": "i"}, ask); connect.CodeOf(err) != connect.CodeFailedPrecondition {
-		t.Errorf("against the caller's will: %v", err)
+		t.Errorf("Block(issuer) with a declining Confirm = %v, want FailedPrecondition", err)
 	}
-	if s.node.Status().Table.Items != 0 {
-		t.Error("something was written")
+	if n := s.node.Status().Table.Items; n != 0 {
+		t.Errorf("the node has %d records after unconfirmed writes, want 0", n)
 	}
+
 	answer = true
 	for _, call := range []func() (Receipt, error){
 		func() (Receipt, error) { return c.Revoke(t.Context(), Match{}, ask) },
 		func() (Receipt, error) { return c.Block(t.Context(), Match{"iss": "i"}, ask) },
 	} {
 		if r, err := call(); err != nil || r.Outcome != "revoked" {
-			t.Errorf("%v, %v", r, err)
+			t.Errorf("the confirmed write = %v, %v, want the outcome revoked", r, err)
 		}
 	}
-	if len(asked) != 3 || asked[0].Effect != "every token of the issuer, old or new, until it is unblocked" || asked[2].Held != 2 { // the cutoff and its part
-		t.Errorf("%+v", asked)
+
+	if len(asked) != 3 {
+		t.Fatalf("Confirm was asked %+v, want 3 questions", asked)
+	}
+	if want := "every token of the issuer, old or new, until it is unblocked"; asked[0].Effect != want {
+		t.Errorf("the effect of the block = %q, want %q", asked[0].Effect, want)
+	}
+	if asked[2].Held != 2 {
+		t.Errorf("Held in the last question = %d, want 2: the confirmed cutoff and its part", asked[2].Held)
 	}
 }
 
-// writeDropper loses one write before it reaches the node.
+// writeDropper is a transport that loses the first revocation before it reaches the node.
 type writeDropper struct {
 	http.RoundTripper
-	op   string // the operation that fails
-	drop atomic.Bool
+	op   string      // the Op of the net.OpError that it returns: "dial" or "read"
+	drop atomic.Bool // set until a write was lost
 }
 
 func dropWrite(op string) *writeDropper {
@@ -134,7 +160,8 @@ func (d *writeDropper) RoundTrip(r *http.Request) (*http.Response, error) {
 	return d.RoundTripper.RoundTrip(r)
 }
 
-// A second attempt revokes all that the first would have, however the issuer is written.
+// When the first attempt of a write is lost, the retry revokes every token that the first would have revoked. That
+// includes tokens from an issuer whose clock is ahead, and holds however the caller writes the issuer's name.
 func TestSecondAttemptRevokesNoLess(t *testing.T) {
 	t.Parallel()
 	const issuer = "https://id.example/"
@@ -159,10 +186,11 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 		_, err := c.Revoke(t.Context(), Match{"iss": iss}, Confirm(func(Confirmation) bool { return true }))
 		return err
 	}
+
 	for _, test := range []struct {
 		name   string
-		skew   time.Duration
-		issued time.Duration // after the call began
+		skew   time.Duration // the issuer's clock skew in the policy
+		issued time.Duration // the token's iat, counted from the start of the call
 		revoke func(c *Client, iss string) error
 	}{
 		{"session claim", 0, 30 * time.Second, byMatch("family")},
@@ -173,11 +201,15 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 		{"large skew in bulk", 30 * time.Second, 29 * time.Second, inBulk},
 		{"confirmed", 0, -time.Second, confirmed},
 	} {
-		for spelling, written := range map[string]string{"exact": issuer, "no slash": "https://id.example", "pasted": ` "` + issuer + "\"\n"} {
-			t.Run(test.name+"/"+spelling, func(t *testing.T) {
+		for form, written := range map[string]string{
+			"exact": issuer, "no slash": "https://id.example", "pasted": ` "` + issuer + "\"\n",
+		} {
+			t.Run(test.name+"/"+form, func(t *testing.T) {
 				s := newServer(t, "127.0.0.1:0")
 				openReady(t, Config{Addrs: []string{s.addr}}) // waits until the node is ready
-				policy := revocation.Policy{Issuers: map[string]revocation.Settings{issuer: {SessionClaim: "family", Skew: test.skew}}}
+				policy := revocation.Policy{
+					Issuers: map[string]revocation.Settings{issuer: {SessionClaim: "family", Skew: test.skew}},
+				}
 				if err := s.node.SetPolicy(t.Context(), policy); err != nil {
 					t.Fatalf("SetPolicy: %v", err)
 				}
@@ -185,26 +217,33 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 				c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, transport.wrap)
 
 				iat := time.Now().Add(test.issued).Unix()
-				if err := test.revoke(c, written); err != nil || transport.drop.Load() {
-					t.Fatalf("%v; the first attempt was lost: %v", err, !transport.drop.Load())
+				if err := test.revoke(c, written); err != nil {
+					t.Fatalf("the write = %v, want success", err)
 				}
-				token, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":%q,"sub":"7","family":"7","iat":%d,"exp":%d}`, issuer, iat, iat+3600))
+				if transport.drop.Load() {
+					t.Fatal("the transport has dropped no attempt, want the first one dropped")
+				}
+
+				const format = `{"iss":%q,"sub":"7","family":"7","iat":%d,"exp":%d}`
+				token, err := revocation.ParseClaims(fmt.Appendf(nil, format, issuer, iat, iat+3600))
 				if err != nil {
 					t.Fatalf("revocation.ParseClaims: %v", err)
 				}
 				if v := c.Check(token); v.Status != revocation.Revoked {
-					t.Errorf("the token is %s", v.Status)
+					t.Errorf("Check after the retry = %s, want Revoked", v.Status)
 				}
 			})
 		}
 	}
 }
 
-// Items may come slowly. The cutoff of each covers the tokens from before it came.
-func TestSecondAttemptOfALateItem(t *testing.T) {
+// The items of RevokeAll may be produced slowly. When their chunk is retried, each item still revokes the tokens that
+// were issued before that item was produced.
+func TestRetriedChunkCoversTokensIssuedBeforeLateItem(t *testing.T) {
 	t.Parallel()
 	c := openWrapped(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}, dropWrite("read").wrap)
 	token := aliceClaims(t, "t")
+
 	_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 		if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
 			time.Sleep(20 * time.Millisecond) // so that the token is younger than the first item
@@ -213,19 +252,23 @@ func TestSecondAttemptOfALateItem(t *testing.T) {
 		}
 	}, nil)
 	if v := c.Check(token); err != nil || v.Status != revocation.Revoked {
-		t.Errorf("the token is %s: %v", v.Status, err)
+		t.Errorf("RevokeAll = %v, then Check = %s, want success and Revoked", err, v.Status)
 	}
 }
 
-// After an attempt that reached no node, the next node plans the write. Its policy may be newer than the client's.
-func TestAttemptAfterADeadNode(t *testing.T) {
+// After an attempt that reached no node, the next node plans the write by its own policy, which may be newer than the
+// client's.
+func TestRetryAfterFailedDialUsesNodesPolicy(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openWrapped(t, Config{Addrs: []string{s.addr}}, dropWrite("dial").wrap)
-	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}); err != nil {
+
+	// Only the node knows that family names a session, which is denied for good and so has no UsableAfter.
+	policy := revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}
+	if err := s.node.SetPolicy(t.Context(), policy); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
 	if r, err := c.Revoke(t.Context(), Match{"iss": "i", "family": "7"}); err != nil || !r.UsableAfter.IsZero() {
-		t.Errorf("the session is usable after %s: %v", r.UsableAfter, err)
+		t.Errorf("Revoke(session) has UsableAfter %s and the error %v, want neither", r.UsableAfter, err)
 	}
 }

@@ -20,20 +20,21 @@ type nodes struct {
 	// their node when it is back.
 	seed       maphash.Seed
 	resolved   map[string][]string      // the last addresses of each name
-	lastRanked atomic.Pointer[[]string] // the result of listed
+	lastRanked atomic.Pointer[[]string] // the last result of rankedAddresses; may be read without the lock
 	count      int                      // number of distinct addresses
 	far        map[string]bool          // nodes with a long round trip in the last survey
 	penalized  map[string]time.Duration // when each node last refused a session, on the monotonic clock
 }
 
-// resolveAddresses resolves the DNS names and lists the nodes' addresses: the current node first, then by preference. A name
-// that does not resolve keeps its last addresses.
+// resolveAddresses resolves the DNS names and returns rankedAddresses. A name that does not resolve keeps its last
+// addresses.
 func (c *Client) resolveAddresses(ctx context.Context) []string {
 	for _, a := range c.cfg.Addrs {
 		name, dns := strings.CutPrefix(a, "dns+")
 		if !dns {
 			continue
 		}
+
 		host, port, _ := net.SplitHostPort(name) // validate has checked it
 		lookup, cancel := context.WithTimeout(ctx, 3*time.Second)
 		ips, err := net.DefaultResolver.LookupHost(lookup, host)
@@ -42,6 +43,7 @@ func (c *Client) resolveAddresses(ctx context.Context) []string {
 			c.log.Debug("a name does not resolve", "name", host, "error", err)
 			continue
 		}
+
 		var list []string
 		for _, ip := range ips[:min(len(ips), 64)] {
 			list = append(list, net.JoinHostPort(ip, port))
@@ -53,8 +55,8 @@ func (c *Client) resolveAddresses(ctx context.Context) []string {
 	return c.rankedAddresses()
 }
 
-// cachedAddresses is like addresses, but queries DNS only if no address is known yet. It is for calls whose latency
-// matters.
+// cachedAddresses is like resolveAddresses, but queries DNS only if no address is known yet. It is for calls whose
+// latency matters.
 func (c *Client) cachedAddresses(ctx context.Context) []string {
 	if list := c.rankedAddresses(); len(list) > 0 {
 		return list
@@ -62,9 +64,12 @@ func (c *Client) cachedAddresses(ctx context.Context) []string {
 	return c.resolveAddresses(ctx)
 }
 
+// rankedAddresses returns the distinct known addresses, without querying DNS: the current node first, then by
+// preference.
 func (c *Client) rankedAddresses() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var list []string
 	for _, a := range c.cfg.Addrs {
 		if strings.HasPrefix(a, "dns+") {
@@ -73,14 +78,17 @@ func (c *Client) rankedAddresses() []string {
 			list = append(list, a)
 		}
 	}
-	slices.SortFunc(list, func(a, b string) int { return cmp.Or(trueLast(a != c.node, b != c.node), c.comparePreference(a, b)) })
+
+	slices.SortFunc(list, func(a, b string) int {
+		return cmp.Or(trueLast(a != c.node, b != c.node), c.comparePreference(a, b))
+	})
 	list = slices.Compact(list)
 	c.nodes.count = len(list)
 	c.nodes.lastRanked.Store(new(slices.Clone(list)))
 	return list
 }
 
-// lastAddresses returns the addresses that listed has found last. It needs no lock.
+// lastAddresses returns the last result of rankedAddresses. It needs no lock.
 func (c *Client) lastAddresses() []string {
 	if list := c.nodes.lastRanked.Load(); list != nil {
 		return *list

@@ -38,6 +38,7 @@ func (c *Client) initPlaceholder() error {
 	return err
 }
 
+// emptyTable returns a minimal table on the Go heap, for a client that has no records yet or is closed.
 func (c *Client) emptyTable() (*revocation.Table, error) {
 	cfg := c.tableConfig
 	cfg.Store = ttlstore.Config{Heap: true, Shards: 1}
@@ -54,18 +55,21 @@ func (c *Client) start(ctx context.Context) error {
 	if c.cfg.OnUnknown == Deny() {
 		return c.bootstrap(ctx)
 	}
+
 	brief, cancel := context.WithTimeout(ctx, c.timeShare(ctx, failOpenTimeout, 2))
 	defer cancel()
 	err := c.tryBootstrap(brief)
 	c.mu.Lock()
 	refused := len(c.logged.refusals) > 0
 	c.mu.Unlock()
+
 	switch {
 	case err == nil || isPermanent(err):
 		return err
 	case refused || ctx.Err() != nil:
 		return c.bootstrap(ctx)
 	}
+
 	c.logged.quietUntil = 0    // log at once that tokens are not being checked
 	c.logged.waitLogged = true // Open returns now, so there is no wait to report
 	return nil
@@ -84,6 +88,7 @@ func (c *Client) bootstrap(ctx context.Context) error {
 		if err == nil || isPermanent(err) {
 			return err
 		}
+
 		if cause == nil || ctx.Err() == nil {
 			cause = err
 		}
@@ -91,6 +96,7 @@ func (c *Client) bootstrap(ctx context.Context) error {
 			c.logWaiting(err)
 			c.logStatus()
 		}
+
 		if !c.sleepBackoff(ctx, attempt) {
 			if !errors.Is(cause, ctx.Err()) {
 				cause = errors.Join(cause, ctx.Err())
@@ -125,6 +131,7 @@ func (c *Client) tryBootstrap(ctx context.Context) error {
 		}
 		return res.Msg, nil
 	})
+
 	err := o.err
 	if err == nil {
 		c.mu.Lock()
@@ -132,6 +139,7 @@ func (c *Client) tryBootstrap(ctx context.Context) error {
 		c.mu.Unlock()
 		err = c.initReplica(ctx, o.value)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastError = err
@@ -143,6 +151,8 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 	unusable := func(what string, err error) error {
 		return fmt.Errorf("%w: %w: %s: %w", ErrUnavailable, errUnusable, what, err)
 	}
+
+	// Parse the fingerprint keys and the policy.
 	var first revocation.Key
 	if copy(first[:], identity.GetFingerprintKey()) != len(first) || len(identity.GetFingerprintKey()) != len(first) {
 		return unusable("its fingerprint key", errors.New("missing"))
@@ -159,14 +169,23 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 	if err != nil {
 		return unusable("its policy", err)
 	}
-	cfg := revocation.TableConfig{Ring: ring, Slack: identity.GetSlack().AsDuration(), Store: c.cfg.Store, Policy: policy}
+
+	cfg := revocation.TableConfig{
+		Ring: ring, Slack: identity.GetSlack().AsDuration(), Store: c.cfg.Store, Policy: policy,
+	}
 	cfg.Wall = func() int64 { return c.cfg.clock.Now().UnixMilli() }
 	c.mu.Lock()
-	c.ringID, c.afterCodec, c.tableConfig, c.policy = ring.Name(), view.NewAfter(first), cfg, identity.GetPolicy()
+	c.ringID = ring.Name()
+	c.afterCodec = view.NewAfter(first)
+	c.tableConfig = cfg
+	c.policy = identity.GetPolicy()
 	c.mu.Unlock()
+
+	// Build the data. In Filter mode replication starts at the version vector that the filter covers. In Full mode it
+	// starts from nothing.
 	var origins []replication.Origin
 	var vector []replication.VectorEntry
-	var guarded int64
+	var nodeTime int64 // jump-filtered, in Unix milliseconds; 0 if not known yet
 	var core replication.Config
 	h := new(replicaData)
 	if c.cfg.Mode == Filter {
@@ -186,7 +205,7 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 				vector = append(vector, replication.VectorEntry{Index: o.Index, Number: o.Number})
 			}
 		}
-		guarded = f.Guarded
+		nodeTime = f.Guarded
 	} else {
 		if h.table, err = revocation.NewTable(cfg); err != nil {
 			return err
@@ -194,6 +213,8 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 		digest := first.Digest()
 		core.Digest = func(rec *replication.Record) uint64 { return digest((*[revocation.RecordSize]byte)(rec)) }
 	}
+
+	// Replace the placeholder.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	machine, err := c.newCore(core, cfg.Slack, origins, vector)
@@ -201,11 +222,12 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 		return errors.Join(err, h.table.Close())
 	}
 	mono := c.cfg.clock.Mono()
-	c.core, c.store.Store = machine, view.Store{Table: h.table}
-	if guarded > 0 {
-		c.nodeTimeOffset.Store(guarded - mono.Milliseconds() - 1)
+	c.core = machine
+	c.store.Store = view.Store{Table: h.table}
+	if nodeTime > 0 {
+		c.nodeTimeOffset.Store(nodeTime - mono.Milliseconds() - 1)
 	}
-	c.now.Store(guarded)
+	c.now.Store(nodeTime)
 	c.data.Store(h)
 	c.failover.notBefore = mono + min(stableSessionTime, c.failoverAge())
 	c.initialized.Store(true)
@@ -217,14 +239,19 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 func (c *Client) newCore(
 	cfg replication.Config, slack time.Duration, origins []replication.Origin, vector []replication.VectorEntry,
 ) (*replication.Replica, error) {
-	cfg.Name, cfg.Boot, cfg.KeyID, cfg.Client = c.cfg.Name, random(), uint64(c.ringID), true
-	cfg.Random, cfg.ProbeEvery = random, c.cfg.ProbeEvery
+	cfg.Name = c.cfg.Name
+	cfg.Boot = random()
+	cfg.KeyID = uint64(c.ringID)
+	cfg.Client = true
+	cfg.Random = random
+	cfg.ProbeEvery = c.cfg.ProbeEvery
+
 	cfg.Deadline = func(rec *replication.Record) uint32 {
 		until := view.RetainUntil(rec)
 		if d := until + uint32(slack/time.Second); d > until {
 			return d
 		}
-		return ^uint32(0)
+		return ^uint32(0) // the sum has overflowed, or there is no slack
 	}
 	cfg.DefinitionID = func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) }
 	return replication.New(cfg, c.store, origins, vector)

@@ -24,7 +24,7 @@ import (
 const (
 	maxChunkItems   = 16_384    // items
 	maxChunkBytes   = 8 << 20   // bytes
-	maxChunkMillis  = 1_000     // milliseconds, for a sequence that yields its items slowly
+	maxChunkMillis  = 1_000     // for a sequence that yields its items slowly
 	maxMessageItems = 1000      // items in one message
 	maxMessageBytes = 512 << 10 // bytes in one message; a message has at least one item
 	// MaxRefused limits Bulk.Refusals in the result of RevokeAll. Bulk.Refused still counts all refusals.
@@ -97,12 +97,17 @@ type CountedNote struct {
 func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress func(Bulk), o ...Option) (Bulk, error) {
 	w, opts, reason, err := parseOptions(o)
 	if err == nil && (w.idempotencyKey != "" || !w.issuedBefore.IsZero() || !w.expiresAt.IsZero()) {
-		err = fmt.Errorf("%w: IssuedBefore, ExpiresAt and IdempotencyKey apply to single items, not to RevokeAll", ErrConfig)
+		err = fmt.Errorf("%w: IssuedBefore, ExpiresAt and IdempotencyKey apply to single items, not to RevokeAll",
+			ErrConfig)
 	}
 	if err != nil {
 		return Bulk{}, err
 	}
-	b := &bulkWriter{client: c, options: opts, reason: reason, comment: w.comment, progress: progress, versionVector: make(map[replication.OriginID]uint64)}
+
+	b := &bulkWriter{
+		client: c, options: opts, reason: reason, comment: w.comment, progress: progress,
+		versionVector: make(map[replication.OriginID]uint64),
+	}
 	for item := range items {
 		b.add(item)
 		if b.chunkFull() {
@@ -114,6 +119,7 @@ func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress f
 	return b.total, b.flush(ctx)
 }
 
+// bulkWriter is the state of one call of [Client.RevokeAll].
 type bulkWriter struct {
 	client   *Client
 	options  *revokdv1.WriteOptions
@@ -122,20 +128,21 @@ type bulkWriter struct {
 	progress func(Bulk)
 
 	total         Bulk
-	versionVector map[replication.OriginID]uint64 // version vector that covers all items written so far
-	chunk         chunk
+	versionVector map[replication.OriginID]uint64 // covers all items written so far
+	chunk         chunk                           // the items that no node has acknowledged yet
 }
 
 // chunk is a series of items that are sent over one stream and acknowledged together.
 type chunk struct {
 	began     time.Duration // when the first item was added, on the monotonic clock
-	itemCount int64         // items taken from the sequence
+	itemCount int64         // items taken from the sequence, including the refused ones
 	requests  []*revokdv1.RevokeRequest
-	index     []int64 // position of each request in the sequence
-	bytes     int
+	index     []int64   // position of each request in the sequence
+	bytes     int       // encoded size of the requests
 	refused   []Refusal // items that the client rejected without sending them
 }
 
+// add appends an item to the current chunk, as a request or as a refusal.
 func (b *bulkWriter) add(item Item) {
 	r := &b.chunk
 	if r.itemCount == 0 {
@@ -143,35 +150,43 @@ func (b *bulkWriter) add(item Item) {
 	}
 	index := b.total.Acknowledged + r.itemCount
 	r.itemCount++
+
 	req, refusal := item.request(b.reason)
 	if refusal != nil {
 		refusal.Index = index
 		r.refused = append(r.refused, *refusal)
 		return
 	}
+
 	req.Comment = b.comment
 	r.requests = append(r.requests, req)
 	r.index = append(r.index, index)
 	r.bytes += proto.Size(req)
 }
 
+// chunkFull reports whether the current chunk has reached one of its limits.
 func (b *bulkWriter) chunkFull() bool {
 	r := &b.chunk
 	return r.itemCount >= maxChunkItems || r.bytes >= maxChunkBytes ||
 		(b.client.cfg.clock.Mono()-r.began).Milliseconds() >= maxChunkMillis
 }
 
+// request converts the item, or says why it is invalid. reason applies if the item has none of its own.
 func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal) {
 	bad := func(field, limit string) (*revokdv1.RevokeRequest, *Refusal) {
 		return nil, &Refusal{Code: connect.CodeInvalidArgument.String(), Field: field, Limit: limit}
 	}
-	req := &revokdv1.RevokeRequest{Reason: reason, IssuedBefore: timestampOrNil(i.IssuedBefore), ExpiresAt: timestampOrNil(i.ExpiresAt)}
+
+	req := &revokdv1.RevokeRequest{
+		Reason: reason, IssuedBefore: timestampOrNil(i.IssuedBefore), ExpiresAt: timestampOrNil(i.ExpiresAt),
+	}
 	if i.Reason != "" {
 		var err error
 		if req.Reason, err = reasonOf(i.Reason); err != nil {
 			return bad("reason", "must be one of revocation.Reasons")
 		}
 	}
+
 	switch {
 	case (i.Token == "") == (i.Match == nil):
 		return bad("target", "must be a token or a match")
@@ -187,6 +202,7 @@ func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal
 	case i.Session:
 		return bad("session", "needs a token")
 	}
+
 	m, err := i.Match.proto()
 	if err != nil {
 		return bad("match", "values must be string, int, int64 or bool")
@@ -203,12 +219,15 @@ func (b *bulkWriter) flush(ctx context.Context) error {
 	if b.chunk.itemCount == 0 {
 		return ctx.Err()
 	}
+
 	step, err := b.send(ctx)
 	if err != nil {
 		return err
 	}
+
 	step.Refusals = append(step.Refusals, b.chunk.refused...)
 	slices.SortFunc(step.Refusals, func(x, y Refusal) int { return int(x.Index - y.Index) })
+
 	t := &b.total
 	t.Acknowledged += b.chunk.itemCount
 	t.Revoked += step.Revoked
@@ -216,6 +235,8 @@ func (b *bulkWriter) flush(ctx context.Context) error {
 	t.AlreadyExpired += step.AlreadyExpired
 	t.Refused += int64(len(step.Refusals))
 	t.Refusals = append(t.Refusals, step.Refusals[:min(len(step.Refusals), MaxRefused-len(t.Refusals))]...)
+
+	// Count the notes by kind.
 	t.Notes = slices.Clone(t.Notes) // the progress callback may have retained the old slice
 	for _, n := range step.Notes {
 		if i := slices.IndexFunc(t.Notes, func(o CountedNote) bool { return o.Kind == n.Kind }); i >= 0 {
@@ -224,6 +245,7 @@ func (b *bulkWriter) flush(ctx context.Context) error {
 			t.Notes = append(t.Notes, n)
 		}
 	}
+
 	if len(b.chunk.requests) > 0 {
 		b.recordReceipt(step.Receipt)
 	}
@@ -232,17 +254,19 @@ func (b *bulkWriter) flush(ctx context.Context) error {
 		now.Refusals = step.Refusals
 		b.progress(now)
 	}
+
 	b.chunk = chunk{requests: b.chunk.requests[:0], index: b.chunk.index[:0]}
 	return nil
 }
 
-// recordReceipt stores the receipt of a chunk as the overall receipt. It builds a new consistency token for all chunks so
-// far, because they may have been written on different nodes.
+// recordReceipt stores the receipt of a chunk as the overall receipt. It builds a new consistency token for all chunks
+// so far, because they may have been written on different nodes.
 func (b *bulkWriter) recordReceipt(r Receipt) {
 	for _, p := range r.positions {
 		id := replication.OriginID(p.GetOrigin())
 		b.versionVector[id] = max(b.versionVector[id], p.GetNumber())
 	}
+
 	list := make([]view.Position, 0, len(b.versionVector))
 	for id, number := range b.versionVector {
 		list = append(list, view.Position{Origin: id, Number: number})
@@ -257,6 +281,7 @@ func (b *bulkWriter) send(ctx context.Context) (Bulk, error) {
 		return Bulk{}, ctx.Err()
 	}
 	c := b.client
+
 	if !c.initialized.Load() { // the receipt's consistency token is encrypted with the cluster's key
 		signal(c.targetSet)
 		brief, cancel := context.WithTimeout(ctx, awaitTimeout)
@@ -265,6 +290,7 @@ func (b *bulkWriter) send(ctx context.Context) (Bulk, error) {
 			return Bulk{}, err
 		}
 	}
+
 	o := callNodes(ctx, c, streamRetries, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
 		return b.stream(ctx, c.service(addr), alive)
 	})
@@ -279,11 +305,14 @@ func (b *bulkWriter) send(ctx context.Context) (Bulk, error) {
 }
 
 // stream sends the chunk over one stream and returns the summary that the node sends at the end.
-func (b *bulkWriter) stream(ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func()) (Bulk, error) {
+func (b *bulkWriter) stream(
+	ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func(),
+) (Bulk, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := s.RevokeStream(ctx)
 	sent := make(chan error, 1)
 	go func() { sent <- b.sendItems(stream) }()
+
 	step, err := b.readSummary(stream, alive)
 	if err != nil {
 		cancel() // stop the sender, which would otherwise go on sending
@@ -299,6 +328,7 @@ func (b *bulkWriter) stream(ctx context.Context, s revokdv1connect.RevocationSer
 
 type revokeStream = connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]
 
+// sendItems sends the requests of the chunk in messages of limited size. Only the first message has the options.
 func (b *bulkWriter) sendItems(stream *revokeStream) error {
 	requests, options := b.chunk.requests, b.options
 	for len(requests) > 0 {
@@ -307,6 +337,7 @@ func (b *bulkWriter) sendItems(stream *revokeStream) error {
 			size += proto.Size(requests[n])
 			n++
 		}
+
 		err := stream.Send(&revokdv1.RevokeStreamRequest{Items: requests[:n], Options: options})
 		if errors.Is(err, io.EOF) {
 			return nil // the node has ended the stream; read finds the reason
@@ -319,6 +350,8 @@ func (b *bulkWriter) sendItems(stream *revokeStream) error {
 	return stream.CloseRequest()
 }
 
+// readSummary reads the node's responses until the stream ends, and returns the result for the chunk. It calls alive
+// for each response. An item that has failed for a temporary reason fails the whole attempt.
 func (b *bulkWriter) readSummary(stream *revokeStream, alive func()) (Bulk, error) {
 	var step Bulk
 	for {
@@ -332,14 +365,21 @@ func (b *bulkWriter) readSummary(stream *revokeStream, alive func()) (Bulk, erro
 			return step, err
 		}
 		alive()
-		step.Acknowledged, step.Revoked, step.Covered, step.AlreadyExpired = m.GetAcknowledged(), m.GetRevoked(), m.GetCovered(), m.GetAlreadyExpired()
+
+		// Each response has the counts and notes so far, but only the new errors.
+		step.Acknowledged = m.GetAcknowledged()
+		step.Revoked = m.GetRevoked()
+		step.Covered = m.GetCovered()
+		step.AlreadyExpired = m.GetAlreadyExpired()
 		if m.GetReceipt() != nil {
 			step.Receipt = receiptOf(m.GetReceipt())
 		}
 		step.Notes = step.Notes[:0]
 		for _, n := range m.GetNotes() {
-			step.Notes = append(step.Notes, CountedNote{Note{n.GetNote().GetKind(), n.GetNote().GetMessage()}, n.GetItems()})
+			note := Note{n.GetNote().GetKind(), n.GetNote().GetMessage()}
+			step.Notes = append(step.Notes, CountedNote{note, n.GetItems()})
 		}
+
 		for _, e := range m.GetErrors() {
 			if e.GetIndex() < 0 || e.GetIndex() >= int64(len(b.chunk.index)) {
 				return step, errors.New("client: the node refuses an item that was not sent to it")

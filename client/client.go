@@ -24,6 +24,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// expired is the type of [ErrExpired], which matches [ErrRevoked] but has a message of its own.
 type expired struct{}
 
 func (expired) Error() string {
@@ -67,9 +68,9 @@ type Client struct {
 	cfg           Config
 	log           hclog.Logger
 	http          *http.Client         // for calls to nodes
-	conn          *transport.Transport // the transport below http; closed with the client
-	members       *transport.Members   // between the two
-	bareTransport http.RoundTripper    // that of http, without the bearer token
+	conn          *transport.Transport // the lowest layer below http; closed with the client
+	members       *transport.Members   // the layer above conn, which keeps calls away from stray nodes
+	bareTransport http.RoundTripper    // all layers below http except the bearer token
 
 	rewordHook func(error) error // clientapi.Hooks.Reword; may be nil
 
@@ -79,21 +80,21 @@ type Client struct {
 
 	elapsed *clock.Elapsed // measures staleness and all times of replication, including machine suspends
 
-	// initialized is set once a node has sent the fingerprint key. Until then ring and after are not set.
+	// initialized is set once a node has sent the fingerprint key. Until then ringID and afterCodec are not set.
 	initialized atomic.Bool
-	ringID      revocation.KeyID // identifies the cluster's ring of fingerprint keys
-	afterCodec  *view.After
-	fresh       atomic.Pointer[view.Freshness]
-	now         atomic.Int64 // the node's wall clock with jumps filtered out, in Unix milliseconds
-	ready       atomic.Bool  // whether the replica has caught up with a node since Open
-	idle        atomic.Bool  // the next check must call resume
+	ringID      revocation.KeyID               // identifies the cluster's ring of fingerprint keys
+	afterCodec  *view.After                    // reads and writes consistency tokens
+	fresh       atomic.Pointer[view.Freshness] // how far the replica has caught up; staleness is computed from it
+	now         atomic.Int64                   // the node's jump-filtered time, in Unix milliseconds
+	ready       atomic.Bool                    // whether the replica has caught up with a node since Open
+	idle        atomic.Bool                    // the next check must call leaveIdle
 
-	nodeTimeOffset atomic.Int64                  // now minus the monotonic clock; 0 until a node has told its time
-	firstSync      atomic.Pointer[chan struct{}] // nil unless checks wait for the first sync; closed when they may go on
+	nodeTimeOffset atomic.Int64                  // now minus the monotonic clock; 0 until a node has sent its time
+	firstSync      atomic.Pointer[chan struct{}] // non-nil while checks wait for the first sync; closed at its end
 
 	// For Filter mode.
 	lookupSlots     chan struct{} // semaphore that limits concurrent lookups
-	noLookupBefore  atomic.Int64  // no node is asked before this time on the monotonic clock
+	noLookupBefore  atomic.Int64  // after a failed lookup, the monotonic time at which lookups resume
 	filterHits      atomic.Uint64 // checks that the filter could not answer
 	lookups         atomic.Uint64 // calls to nodes
 	filterRefreshes atomic.Uint64 // filters that replaced an older one
@@ -102,36 +103,36 @@ type Client struct {
 	reports     reports
 	coalescer   coalescer
 	detached    detachedWrites
-	missLogged  sync.Map // see logMiss
-	lastService atomic.Pointer[nodeService]
+	missLogged  sync.Map                    // the minute in which logMiss last logged each kind of note
+	lastService atomic.Pointer[nodeService] // the cache of service
 
-	targetSet  chan struct{} // signals that target is set, which cuts a backoff short
-	tickNow    chan struct{} // cuts the pause between two ticks short
-	stop       context.CancelFunc
-	goroutines sync.WaitGroup
+	targetSet  chan struct{}      // signals that target is set, which cuts a backoff short
+	tickNow    chan struct{}      // cuts the pause between two ticks short
+	stop       context.CancelFunc // ends the background goroutines
+	goroutines sync.WaitGroup     // the background goroutines, for which Close waits
 
-	mu              sync.Mutex // guards the fields below, and the ring and the policy in tableConfig
-	core            *replication.Replica
-	offeredRing     revocation.Ring // the newest key ring that a node has sent
-	policy          []byte          // the policy in force, as a node has sent it
-	policyRequested uint64          // sequence number of the latest request for the policy
-	policyAccepted  uint64          // highest such number whose answer was accepted
+	mu              sync.Mutex           // guards the fields below, and the ring and the policy in tableConfig
+	core            *replication.Replica // the replication state machine
+	offeredRing     revocation.Ring      // the newest key ring that a node has sent
+	policy          []byte               // the policy in force, as a node has sent it
+	policyRequested uint64               // sequence number of the latest request for the policy
+	policyAccepted  uint64               // highest such number whose answer was accepted
 	nodes           nodes
 	failover        failoverState
 	logged          statusLog
-	target          string       // address that the next session must use; empty: any
-	attempt         *connAttempt // the current connection attempt or session; nil between attempts
-	stream          *stream      // nil: not connected
-	keyMismatch     bool         // a node's fingerprint key differs from this replica's key of the same number
-	lastPeer        replication.PeerID
-	node            string // address of the node in use, or of the one to try first
-	connectedAt     time.Time
-	sessions        uint64
-	bytesIn         uint64
-	lastError       error
-	nodeTimeSeenAt  time.Duration // when the node last reported its time, on Client.elapsed
-	nextTick        time.Duration // on Client.elapsed
-	stateChanged    sync.Cond     // on mu; broadcast when the replicated records or the session change
+	target          string             // address that the next session must use; empty: any
+	attempt         *connAttempt       // the current connection attempt or session; nil between attempts
+	stream          *stream            // nil: not connected
+	keyMismatch     bool               // a node's fingerprint key differs from this replica's key of the same number
+	lastPeer        replication.PeerID // id of the latest session in core
+	node            string             // address of the node in use, or of the one to try first
+	connectedAt     time.Time          // when the latest session began
+	sessions        uint64             // sessions begun so far
+	bytesIn         uint64             // bytes of replication messages received so far
+	lastError       error              // why the last session ended or failed to begin
+	nodeTimeSeenAt  time.Duration      // when the node last reported its time, on Client.elapsed
+	nextTick        time.Duration      // when the next tick is due, on Client.elapsed
+	stateChanged    sync.Cond          // on mu; broadcast when the replicated records or the session change
 	closed          bool
 }
 
@@ -148,6 +149,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	hooks := clientapi.HooksOf(ctx, cfg.Addrs[0])
 	if hooks.Clock != nil {
 		cfg.clock = hooks.Clock
@@ -158,12 +160,15 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if hooks.Transport != nil {
 		c.http.Transport = hooks.Transport(c.http.Transport)
 	}
+
 	if err := c.start(ctx); err != nil {
 		if isPermanent(err) {
 			err = clientapi.Mark(err, ErrRefused)
 		}
 		return nil, errors.Join(err, c.conn.Close())
 	}
+
+	// Start the background goroutines. They outlive ctx, and end with Close.
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
 	c.stop = stop
 	if c.initialized.Load() {
@@ -184,22 +189,31 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		}
 		c.follow(run)
 	})
+
 	if hooks.Opened != nil {
 		hooks.Opened(c)
 	}
 	return c, nil
 }
 
+// newClient returns a client that has no replica and runs nothing yet. cfg must be validated.
 func newClient(cfg Config) *Client {
 	conn := transport.New(cfg.TLS, cfg.Dial)
 	c := &Client{
-		cfg: cfg, elapsed: clock.NewElapsed(cfg.clock), log: cfg.Logger.Named("revokd"), http: &http.Client{Transport: conn}, conn: conn, lookupSlots: make(chan struct{}, maxConcurrentLookups),
+		cfg:         cfg,
+		elapsed:     clock.NewElapsed(cfg.clock),
+		log:         cfg.Logger.Named("revokd"),
+		http:        &http.Client{Transport: conn},
+		conn:        conn,
+		lookupSlots: make(chan struct{}, maxConcurrentLookups),
 	}
 	c.members = &transport.Members{Base: conn, Addrs: c.lastAddresses, Mono: cfg.clock.Mono}
 	c.bareTransport = &transport.Deadlines{Base: c.members, Hedged: true}
 	c.http.Transport = cfg.withToken(c.bareTransport)
+
 	c.stateChanged.L = &c.mu
-	c.targetSet, c.tickNow = make(chan struct{}, 1), make(chan struct{}, 1)
+	c.targetSet = make(chan struct{}, 1)
+	c.tickNow = make(chan struct{}, 1)
 	c.nodes = nodes{
 		seed: maphash.MakeSeed(), resolved: make(map[string][]string), far: make(map[string]bool),
 		penalized: make(map[string]time.Duration),
@@ -207,10 +221,12 @@ func newClient(cfg Config) *Client {
 	c.failover = failoverState{wake: make(chan struct{}, 1), outdated: make(map[string]outdatedNode)}
 	mono := cfg.clock.Mono()
 	c.logged = statusLog{opened: mono, quietUntil: mono + startupGrace, refusals: make(map[string]refusal)}
+
 	c.coalescer.init()
 	c.detached.running = make(map[*detachedWrite]struct{})
 	c.watch.init()
-	c.reports.seen, c.reports.wake = revocation.NewSeen(), make(chan struct{}, 1)
+	c.reports.seen = revocation.NewSeen()
+	c.reports.wake = make(chan struct{}, 1)
 	c.fresh.Store(&view.Freshness{})
 	return c
 }
@@ -221,6 +237,7 @@ func newClient(cfg Config) *Client {
 // Close first waits up to 15 s for the logouts, revocations and blocks that have begun.
 func (c *Client) Close() error {
 	c.detached.drain()
+
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -229,6 +246,7 @@ func (c *Client) Close() error {
 	c.closed = true
 	c.stateChanged.Broadcast()
 	c.mu.Unlock()
+
 	c.stop()
 	c.goroutines.Wait()
 	return errors.Join(c.conn.Close(), c.releaseTable())
@@ -245,9 +263,11 @@ func (c *Client) releaseTable() error {
 	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	old := c.data.Swap(&replicaData{table: empty, placeholder: !c.initialized.Load()})
 	c.mu.Unlock()
+
 	_, bytes := old.table.Size()
 	runtime.AddCleanup(old, func(t *revocation.Table) { _ = t.Close() }, old.table)
 	old = nil
@@ -280,7 +300,8 @@ type nodeService struct {
 	addr string
 }
 
-// service keeps the last Connect client that it has built, because building one costs more than a call.
+// service returns the RevocationService of the node at addr. It caches the last Connect client that it has built,
+// because building one costs more than a call.
 func (c *Client) service(addr string) revokdv1connect.RevocationServiceClient {
 	s := c.lastService.Load()
 	if s == nil || s.addr != addr {

@@ -28,7 +28,7 @@ const (
 	batchTimeout = 2 * time.Second
 )
 
-// batchRetries is for a batch. It has no second round, because the calls that replace a failed batch have.
+// batchRetries tries each node only once, because the single calls that replace a failed batch have their own retries.
 var batchRetries = retryPolicy{hedgeDelay: writeRetries.hedgeDelay, isWrite: true, oneRound: true}
 
 // coalescer groups the concurrent revocations of a client.
@@ -41,21 +41,24 @@ type coalescer struct {
 }
 
 func (q *coalescer) init() {
-	q.inFlight, q.open = make(chan struct{}, coalesceAfter), make(map[Ack]*batch)
-	q.delay, q.timeout = maxBatchDelay, batchTimeout
+	q.inFlight = make(chan struct{}, coalesceAfter)
+	q.open = make(map[Ack]*batch)
+	q.delay = maxBatchDelay
+	q.timeout = batchTimeout
 }
 
 // batch is a group of revocations with the same acknowledgement level.
 type batch struct {
 	items    []*revokdv1.RevokeRequest
-	deadline time.Time // the earliest one of its callers; zero if they have none
-	full     chan struct{}
+	deadline time.Time     // the earliest one of its callers; zero if they have none
+	full     chan struct{} // closed when the batch has maxBatch items
 
-	done     chan struct{}
-	receipts []*Receipt // by item, set before done is closed; nil if the item needs its own call
+	done     chan struct{} // closed when the batch has been sent, or has failed
+	receipts []*Receipt    // by item, set before done is closed; nil if the item needs its own call
 }
 
-// coalesce carries out req, which has no options, as part of a batch or by calling alone.
+// coalesce carries out req, which has no options, as part of a batch. It calls alone, which sends req by itself, if
+// there is no batch to join or the batch gives req no receipt.
 func (c *Client) coalesce(
 	ctx context.Context, req *revokdv1.RevokeRequest, ack Ack, alone func() (Receipt, error),
 ) (Receipt, error) {
@@ -65,6 +68,8 @@ func (c *Client) coalesce(
 		defer func() { <-q.inFlight }()
 		return alone()
 	}
+
+	// The first caller sends the batch, and the others wait for it.
 	if index == 0 {
 		if q.awaitTurn(ctx, b, ack) {
 			defer func() { <-q.inFlight }()
@@ -77,10 +82,11 @@ func (c *Client) coalesce(
 	} else {
 		select {
 		case <-b.done:
-		case <-ctx.Done(): // not alone: the batch may still be reading req
+		case <-ctx.Done(): // do not call alone, which changes req: the batch may still be reading it
 			return Receipt{}, fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), errSilent))
 		}
 	}
+
 	if r := b.receipts[index]; r != nil {
 		return *r, nil
 	}
@@ -92,6 +98,7 @@ func (c *Client) coalesce(
 func (q *coalescer) join(ctx context.Context, req *revokdv1.RevokeRequest, ack Ack) (b *batch, index int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	b = q.open[ack]
 	if b == nil && len(q.inFlight) == 0 {
 		select {
@@ -100,6 +107,7 @@ func (q *coalescer) join(ctx context.Context, req *revokdv1.RevokeRequest, ack A
 		default:
 		}
 	}
+
 	if b == nil {
 		b = &batch{full: make(chan struct{}), done: make(chan struct{})}
 		q.open[ack] = b
@@ -126,6 +134,7 @@ func (q *coalescer) awaitTurn(ctx context.Context, b *batch, ack Ack) (acquired 
 	case <-time.After(q.delay):
 	case <-ctx.Done():
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.open[ack] == b {
@@ -142,8 +151,10 @@ func (c *Client) sendBatch(ctx context.Context, b *batch, ack Ack) {
 		ctx, cancel = context.WithDeadline(ctx, b.deadline)
 		defer cancel()
 	}
-	// Not a deadline, which would shorten the hedge delay. Half of the time is left for the callers' own calls.
+	// Cancel by a timer, because a deadline would shorten the hedge delay. Half of the time is left for the callers'
+	// own calls.
 	defer time.AfterFunc(c.timeShare(ctx, c.coalescer.timeout, 2), cancel).Stop()
+
 	req := &revokdv1.RevokeBatchRequest{Items: b.items, Options: &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(ack)}}
 	type response = connect.Response[revokdv1.RevokeBatchResponse]
 	o := callNodes(ctx, c, batchRetries, func(ctx context.Context, addr string, _ func()) (*response, error) {
@@ -152,6 +163,7 @@ func (c *Client) sendBatch(ctx context.Context, b *batch, ack Ack) {
 	if o.err != nil || len(o.value.Msg.GetResults()) != len(b.items) {
 		return
 	}
+
 	shared := o.value.Msg.GetReceipt()
 	if shared.GetAfter() == "" { // nothing was written, or there are too many origins for one consistency token
 		return
@@ -159,6 +171,7 @@ func (c *Client) sendBatch(ctx context.Context, b *batch, ack Ack) {
 	if c.awaitWrite(ctx, receiptOf(shared), o.addr) != nil {
 		return
 	}
+
 	for i, result := range o.value.Msg.GetResults() {
 		if m := result.GetResponse(); m != nil {
 			m.Receipt = shared
@@ -174,5 +187,6 @@ func (c *Client) sendBatch(ctx context.Context, b *batch, ack Ack) {
 // mayCoalesce reports whether a revocation may wait for a batch. An idempotency key and an ack timeout belong to a
 // whole call, and a caller that is short of time would cut the batch short for all.
 func (c *Client) mayCoalesce(ctx context.Context, w *writeOptions) bool {
-	return w.idempotencyKey == "" && w.ackTimeout <= 0 && ctx.Err() == nil && c.timeShare(ctx, time.Second, 1) == time.Second
+	return w.idempotencyKey == "" && w.ackTimeout <= 0 && ctx.Err() == nil &&
+		c.timeShare(ctx, time.Second, 1) == time.Second
 }

@@ -103,9 +103,9 @@ type Config struct {
 	Logger hclog.Logger
 
 	url       *nodeurl.URL // set by useURL
-	adviceLog hclog.Logger // is told why Open waits, and which setting revokdauth lacks
+	adviceLog hclog.Logger // for the lines that go to slog.Default if no logger is set
 
-	// For tests.
+	// For tests. The durations and the threshold default to the constants of the same names.
 	clock                clock.Clock
 	refreshInterval      time.Duration
 	refreshThreshold     int
@@ -119,6 +119,7 @@ type Config struct {
 // maxProbeEvery is short enough that neither side times out a healthy session; see idleTimeout.
 const maxProbeEvery = 2 * time.Second
 
+// validate checks the configuration and fills in its defaults, including those from a URL.
 func (c *Config) validate() error {
 	if err := c.chooseLogger(); err != nil {
 		return err
@@ -129,6 +130,7 @@ func (c *Config) validate() error {
 	if err := c.useURL(); err != nil {
 		return err
 	}
+
 	if len(c.Addrs) == 0 || len(c.Addrs) > 64 {
 		return fmt.Errorf("%w: Addrs: must have 1 to 64 addresses", ErrConfig)
 	}
@@ -138,11 +140,14 @@ func (c *Config) validate() error {
 		}
 	}
 	if c.ProbeEvery > maxProbeEvery {
-		return fmt.Errorf("%w: ProbeEvery: must be at most %s, because nodes close idle sessions", ErrConfig, maxProbeEvery)
+		return fmt.Errorf("%w: ProbeEvery: must be at most %s, because nodes close idle sessions",
+			ErrConfig, maxProbeEvery)
 	}
-	if c.MaxStaleness < 0 || c.ProbeEvery < 0 || c.MinBackoff < 0 || c.MaxBackoff < 0 || c.AskTimeout < 0 || c.Freshness > Any || c.Mode > Filter {
+	if c.MaxStaleness < 0 || c.ProbeEvery < 0 || c.MinBackoff < 0 || c.MaxBackoff < 0 || c.AskTimeout < 0 ||
+		c.Freshness > Any || c.Mode > Filter {
 		return fmt.Errorf("%w: a limit is out of range", ErrConfig)
 	}
+
 	def := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {
 			*d = v
@@ -163,6 +168,7 @@ func (c *Config) validate() error {
 	def(&c.MinBackoff, 100*time.Millisecond)
 	def(&c.MaxBackoff, 5*time.Second)
 	c.MaxBackoff = max(c.MaxBackoff, c.MinBackoff)
+
 	if c.Name == "" {
 		var b [4]byte
 		rand.Read(b[:])
@@ -172,6 +178,7 @@ func (c *Config) validate() error {
 	if len(c.Name) > 64 {
 		return fmt.Errorf("%w: Name: must have 1 to 64 bytes", ErrConfig)
 	}
+
 	if c.UserClaim != "" {
 		var err error
 		if c.UserClaim, err = revocation.CanonicalName(c.UserClaim); err != nil {
@@ -189,6 +196,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
+// chooseLogger sets Logger and adviceLog, so that neither is nil.
 func (c *Config) chooseLogger() error {
 	if c.Slog != nil && c.Logger != nil {
 		return fmt.Errorf("%w: Slog, Logger: conflict: set only one of them", ErrConfig)
@@ -196,6 +204,7 @@ func (c *Config) chooseLogger() error {
 	if c.Slog != nil && c.Slog.Handler() == nil { // it would panic at the first outage
 		return fmt.Errorf("%w: Slog: must come from slog.New", ErrConfig)
 	}
+
 	if c.Slog != nil {
 		c.Logger, c.Slog = slogbridge.New(c.Slog), nil
 	}
@@ -229,8 +238,8 @@ func (c *Config) withRecover(dial dialFunc) dialFunc {
 	}
 }
 
-// useURL fills in what the configuration lacks from URL, REVOKD_URL or REVOKD_URL_FILE. A program that names its nodes
-// must keep working if a variable is there for another program, so then no fault of the variable is an error.
+// useURL fills in what the configuration lacks from URL, REVOKD_URL or REVOKD_URL_FILE. If the program names its nodes
+// in Addrs, a variable may be meant for another program, so a problem with it is only logged.
 func (c *Config) useURL() error {
 	if c.URL != "" || len(c.Addrs) == 0 {
 		return c.fillFromURL()
@@ -246,8 +255,8 @@ func (c *Config) useURL() error {
 	return nil
 }
 
-// fillFromURL takes those of the addresses, the CA certificate and the token from the URL that c lacks. After an error c is
-// unchanged.
+// fillFromURL takes the addresses, the CA certificate and the token from the URL, as far as c lacks them. After an
+// error c is unchanged.
 func (c *Config) fillFromURL() error {
 	u, source, err := c.readURL()
 	switch {
@@ -270,6 +279,7 @@ func (c *Config) fillFromURL() error {
 		}
 		c.TLS = authorities.ClientConfig("")
 	}
+
 	if len(c.Addrs) == 0 {
 		c.Addrs = u.Addrs
 	}
@@ -277,7 +287,8 @@ func (c *Config) fillFromURL() error {
 	return nil
 }
 
-// readURL returns the URL of c, or else that of the environment or nil, and the name by which errors call it.
+// readURL parses Config.URL, or else the URL in the environment. u is nil if there is neither. source names the setting
+// for error messages.
 func (c *Config) readURL() (u *nodeurl.URL, source string, err error) {
 	if c.URL == "" {
 		u, err = nodeurl.FromEnv(os.Getenv)
@@ -289,6 +300,7 @@ func (c *Config) readURL() (u *nodeurl.URL, source string, err error) {
 	return u, "URL", err
 }
 
+// isRemote reports whether addr is not a loopback address.
 func isRemote(addr string) bool {
 	host, _, _ := net.SplitHostPort(strings.TrimPrefix(addr, "dns+"))
 	return !bearer.Loopback(host)
@@ -304,6 +316,7 @@ func (c *Config) localWithoutTLS() bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
+
 	return !slices.ContainsFunc(c.Addrs, isRemote) && slices.ContainsFunc(c.Addrs, func(addr string) bool {
 		conn, err := dial(ctx, "tcp", strings.TrimPrefix(addr, "dns+"))
 		if err != nil {
@@ -326,6 +339,7 @@ func (c *Config) withToken(base http.RoundTripper) http.RoundTripper {
 	case u.File == "":
 		return &bearer.Transport{Base: base, Token: u.Token}
 	}
+
 	return &bearer.Transport{Base: base, File: u.File, Mono: c.clock.Mono, Read: func(path string) (string, error) {
 		again, err := nodeurl.ReadFile(path)
 		if err != nil {
@@ -345,10 +359,12 @@ func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
+
 	cfg := source.ClientConfig("")
 	if certFile == "" {
-		cfg.GetClientCertificate = nil // by which useURL knows that a token is needed
+		cfg.GetClientCertificate = nil // tells useURL that there is no certificate, so a token is needed
 	}
+
 	verify := cfg.VerifyConnection
 	cfg.VerifyConnection = func(cs tls.ConnectionState) error { // runs before the client sends its certificate
 		_ = source.Reload() // on failure the former files stay in use

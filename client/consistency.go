@@ -18,6 +18,7 @@ import (
 // that the receiver's checks must not miss. In gRPC it is the metadata "revokd-after".
 const HeaderAfter = "Revokd-After"
 
+// afterKey is the context key of the consistency tokens, a []string.
 type afterKey struct{}
 
 // WithAfter returns a context that carries consistency tokens, so that [Client.CheckContext] does not miss the writes
@@ -36,6 +37,7 @@ func WithAfter(ctx context.Context, texts ...string) context.Context {
 			break
 		}
 	}
+
 	if len(all) == len(known) {
 		return ctx
 	}
@@ -60,6 +62,7 @@ func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) re
 	if c.idle.Load() {
 		c.awaitFirstSync(ctx)
 	}
+
 	o := CheckOptions{Freshness: c.cfg.Freshness, noWait: true}
 	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 && claims != nil {
 		v, held := c.checkAfter(ctx, claims, o, after)
@@ -78,10 +81,12 @@ func (c *Client) checkAfter(
 	if !c.initialized.Load() { // consistency tokens cannot be decrypted without the cluster's key
 		return revocation.Verdict{Cause: revocation.CauseNotReady}, false
 	}
+
 	needs, readable := c.afterCodec.Read(after, c.now.Load())
 	if readable && len(needs) == 0 {
 		return c.CheckFresh(claims, o), true
 	}
+
 	o.after = &after
 	v, held = c.afterCodec.Check(ctx, afterReplica{c}, needs, readable, func() revocation.Verdict {
 		return c.CheckFresh(claims, o)
@@ -126,6 +131,7 @@ func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revoca
 	if claims == nil {
 		return c.Check(nil)
 	}
+
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
 	for began := c.elapsed.Mono(); ; {
@@ -147,12 +153,13 @@ func (c *Client) AllowNow(ctx context.Context, claims *revocation.Claims) error 
 	return c.decide(claims, v)
 }
 
-// freshRead makes a fresh read: it waits until the replica has every write that a majority had confirmed before the call.
-// It reports whether that succeeded.
+// freshRead makes a fresh read: it waits until the replica has every write that a majority had confirmed before the
+// call. It reports whether that succeeded.
 func (c *Client) freshRead(ctx context.Context) bool {
 	if !c.initialized.Load() || ctx.Err() != nil {
 		return false
 	}
+
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -161,6 +168,7 @@ func (c *Client) freshRead(ctx context.Context) bool {
 	_ = c.step(replication.BeginRead{})
 	read, _ := c.core.Reads()
 	c.mu.Unlock()
+
 	return c.wait(ctx, func() bool {
 		_, done := c.core.Reads()
 		return done >= read && c.ready.Load() && !c.keyMismatch

@@ -23,14 +23,15 @@ const (
 	maxDetached = 4096
 )
 
-// errWriteContinues matches ErrUnavailable, after which a write may or may not be in force.
+// errWriteContinues is the error of a caller whose context has ended before its write. It matches ErrUnavailable, after
+// which a write may or may not be in force.
 var errWriteContinues = fmt.Errorf("%w yet, and the write goes on in the background", ErrUnavailable)
 
 // detachedWrite is a revocation that runs in a goroutine of its own.
 type detachedWrite struct {
-	isBlock bool
+	isBlock bool // an unblock must wait for it
 	cancel  context.CancelFunc
-	done    chan struct{}
+	done    chan struct{} // closed when the write has ended
 }
 
 // detachedWrites are the revocations under way.
@@ -51,6 +52,7 @@ func (d *detachedWrites) add(w *detachedWrite) bool {
 	return true
 }
 
+// end unregisters w, and wakes those who wait for it.
 func (d *detachedWrites) end(w *detachedWrite) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -63,6 +65,7 @@ func (d *detachedWrites) awaitBlocks(ctx context.Context) {
 	d.mu.Lock()
 	running := maps.Clone(d.running)
 	d.mu.Unlock()
+
 	for w := range running {
 		if w.isBlock {
 			select {
@@ -79,6 +82,7 @@ func (d *detachedWrites) drain() {
 	d.closing = true
 	running := maps.Clone(d.running)
 	d.mu.Unlock()
+
 	for w := range running {
 		defer time.AfterFunc(detachedTimeout, w.cancel).Stop()
 	}
@@ -87,12 +91,15 @@ func (d *detachedWrites) drain() {
 	}
 }
 
-// detach calls send with a copy of req, and returns its result, or errGoesOn if ctx ends first. The copy holds the
-// encoding of req as unknown fields, so that req is encoded once and never decoded: send can add fields, but read none.
+// detach calls send in a goroutine that may outlive the caller. It returns the result of send, or errWriteContinues if
+// ctx ends first.
 //
-// The first call has the deadline of ctx, by which the client paces its failover and the node its waits. If no node has
-// answered by then, a second call follows without it. Neither has the values of ctx or the strings of req, because
-// frameworks such as gin and fiber reuse that memory for the next request.
+// send gets a copy of req that holds the encoding of req as unknown fields, so that req is encoded once and never
+// decoded. send can therefore add fields, but read none.
+//
+// The first call of send has the deadline of ctx, by which the client paces its failover and the node its waits. If no
+// node has answered by then, a second call follows without it. Neither has the values of ctx or the strings of req,
+// because frameworks such as gin and fiber reuse that memory for the next request.
 func detach[M proto.Message](
 	ctx context.Context, c *Client, req M, send func(context.Context, M) (Receipt, error),
 ) (Receipt, error) {
@@ -106,10 +113,12 @@ func detach[M proto.Message](
 		m.SetUnknown(encoded)
 		return send(ctx, m.Interface().(M))
 	}
-	deadline, limited := ctx.Deadline() // before add: if a nil ctx panicked after it, Close would wait for ever
-	own, cancel := context.WithCancel(context.Background())
-	_, block := any(req).(*revokdv1.BlockRequest)
-	w := &detachedWrite{block, cancel, make(chan struct{})}
+
+	// Register the write, so that Close waits for it. If that is refused, the write ends with ctx.
+	deadline, hasDeadline := ctx.Deadline() // before add: if a nil ctx panicked after it, Close would wait for ever
+	detachedCtx, cancel := context.WithCancel(context.Background())
+	_, isBlock := any(req).(*revokdv1.BlockRequest)
+	w := &detachedWrite{isBlock, cancel, make(chan struct{})}
 	if !c.detached.add(w) {
 		cancel()
 		r, err := call(ctx)
@@ -118,44 +127,51 @@ func detach[M proto.Message](
 		}
 		return r, err
 	}
-	first, endFirst := own, cancel
-	if limited {
-		first, endFirst = context.WithDeadline(own, deadline)
+
+	firstCtx, cancelFirst := detachedCtx, cancel
+	if hasDeadline {
+		firstCtx, cancelFirst = context.WithDeadline(detachedCtx, deadline)
 	}
 	type result struct {
 		receipt Receipt
 		err     error
 	}
-	heard, left := make(chan result), make(chan struct{})
+	results, callerLeft := make(chan result), make(chan struct{})
 	go func() {
 		defer c.detached.end(w)
 		defer cancel()
-		defer endFirst()
-		r, err := call(first)
-		again := errors.Is(first.Err(), context.DeadlineExceeded) && errors.Is(err, ErrUnavailable) && r.Outcome == ""
-		if again {
+		defer cancelFirst()
+
+		r, err := call(firstCtx)
+		retry := errors.Is(firstCtx.Err(), context.DeadlineExceeded) && errors.Is(err, ErrUnavailable) &&
+			r.Outcome == ""
+		if retry {
 			err = errors.Join(errWriteContinues, err)
 		}
+
 		select {
-		case heard <- result{r, err}:
-			err = nil
-		case <-left:
+		case results <- result{r, err}:
+			err = nil // the caller has the error, so it is not logged
+		case <-callerLeft:
 		}
-		if again {
+
+		if retry {
 			defer time.AfterFunc(detachedTimeout, cancel).Stop()
-			_, err = call(own)
+			_, err = call(detachedCtx)
 		}
 		c.logDetachedFailure(err)
 	}()
+
+	// Wait for the result for as long as the caller wants to.
 	var res result
 	select {
-	case res = <-heard:
+	case res = <-results:
 	case <-ctx.Done():
-		if first != own && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			res = <-heard // the first call ends now too, and may have a receipt or the nodes' errors
+		if firstCtx != detachedCtx && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			res = <-results // the first call ends now too, and may have a receipt or the nodes' errors
 			break
 		}
-		close(left)
+		close(callerLeft)
 		time.AfterFunc(detachedTimeout, cancel)
 		res.err = fmt.Errorf("%w: %w", errWriteContinues, ctx.Err())
 	}

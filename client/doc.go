@@ -137,7 +137,7 @@ package client
 //   - Checks: check.go, consistency.go (consistency tokens and fresh reads) and filter.go (Filter mode).
 //   - Writes: write.go, bulk.go (RevokeAll), dryrun.go and rotate.go (refresh tokens). logout.go has the
 //     logouts, and ids.go the ids of any type. report.go tells the nodes which claims the tokens have, so that they can
-//     judge writes. detach.go lets a write outlive its caller.
+//     warn about writes that would miss them. detach.go lets a write outlive its caller.
 //   - Replication: session.go (the stream from one node, with its keys), tick.go (time and periodic work), policy.go.
 //   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).

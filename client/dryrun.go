@@ -40,9 +40,13 @@ func (c *Client) RehearseRevoke(ctx context.Context, m Match, o ...Option) (Rehe
 	if err != nil {
 		return Rehearsal{}, err
 	}
-	return c.dryRun(ctx, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{
-		Target: &revokdv1.RevokeRequest_Match{Match: match}, Reason: reason, Comment: w.comment, IssuedBefore: timestampOrNil(w.issuedBefore), ExpiresAt: timestampOrNil(w.expiresAt),
-	}}})
+
+	return c.dryRun(ctx, &revokdv1.RehearseRequest{
+		Request: &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{
+			Target: &revokdv1.RevokeRequest_Match{Match: match}, Reason: reason, Comment: w.comment,
+			IssuedBefore: timestampOrNil(w.issuedBefore), ExpiresAt: timestampOrNil(w.expiresAt),
+		}},
+	})
 }
 
 // RehearseBlock is a dry run of [Client.Block]: it reports the effect and writes nothing.
@@ -55,21 +59,32 @@ func (c *Client) RehearseBlock(ctx context.Context, m Match, o ...Option) (Rehea
 	if err != nil {
 		return Rehearsal{}, err
 	}
-	return c.dryRun(ctx, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: &revokdv1.BlockRequest{
-		Match: match, Reason: reason, Comment: w.comment, ExpiresAt: timestampOrNil(w.expiresAt),
-	}}})
+
+	return c.dryRun(ctx, &revokdv1.RehearseRequest{
+		Request: &revokdv1.RehearseRequest_Block{Block: &revokdv1.BlockRequest{
+			Match: match, Reason: reason, Comment: w.comment, ExpiresAt: timestampOrNil(w.expiresAt),
+		}},
+	})
 }
 
+// dryRun sends a dry run to the nodes, with the retries of a write, and converts the response.
 func (c *Client) dryRun(ctx context.Context, req *revokdv1.RehearseRequest) (Rehearsal, error) {
 	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (r Rehearsal, err error) {
 		res, err := c.service(addr).Rehearse(ctx, connect.NewRequest(req))
 		if err != nil {
 			return r, err
 		}
+
 		m := res.Msg
 		r = Rehearsal{
-			Outcome: outcomeOf(m.GetResult().GetOutcome()), ShapeLive: m.GetShapeLive(), ShapeRecords: m.GetShapeRecords(), ShapeRecordsEstimated: m.GetShapeRecordsEstimated(),
-			Checks: m.GetChecks(), WouldRefuse: m.GetWouldRefuse(), AlreadyRefused: m.GetAlreadyRefused(), Unclear: m.GetUnclear(),
+			Outcome:               outcomeOf(m.GetResult().GetOutcome()),
+			ShapeLive:             m.GetShapeLive(),
+			ShapeRecords:          m.GetShapeRecords(),
+			ShapeRecordsEstimated: m.GetShapeRecordsEstimated(),
+			Checks:                m.GetChecks(),
+			WouldRefuse:           m.GetWouldRefuse(),
+			AlreadyRefused:        m.GetAlreadyRefused(),
+			Unclear:               m.GetUnclear(),
 		}
 		if t := m.GetResult().GetRule().GetExpiresAt(); t != nil {
 			r.ExpiresAt = t.AsTime()

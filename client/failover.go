@@ -23,33 +23,33 @@ const (
 	// answers once a healthy node has answered.
 	surveyTimeout = 3 * time.Second
 	surveyGrace   = 250 * time.Millisecond
-	// A healthy client looks for a nearer node about balanceFirst after each change of node. The interval then doubles
-	// up to balanceLast.
+	// A healthy client looks for a nearer node about firstBalanceInterval after each change of node. The interval then
+	// doubles up to maxBalanceInterval.
 	firstBalanceInterval = 20 * time.Second
 	maxBalanceInterval   = 10 * time.Minute
-	// A node is near if its round trip takes at most twice as long as the shortest one, plus nearSlack.
+	// A node is near if its round trip takes at most twice as long as the shortest one, plus nearMargin.
 	nearMargin = 5 * time.Millisecond
 )
 
 // failoverState is the state of the search for a better node. It is guarded by Client.mu, and its times are on the
 // monotonic clock.
 type failoverState struct {
-	wake         chan struct{}
-	surveying    bool
-	failures     int           // surveys since the replica was last fresh
-	notBefore    time.Duration // earliest time of the next survey that staleness triggers
-	balanceAt    time.Duration // time of the next periodic survey, which looks for a nearer node
-	interval     time.Duration // current interval between periodic surveys
-	noBetterNode bool          // the last survey found no node that could make the replica fresh
-	keyMismatch  bool          // all nodes that answered the last survey have another fingerprint key
-	outdated     map[string]outdatedNode
-	stopPeriodic context.CancelFunc // of the latest survey; see abandonSurvey
+	wake         chan struct{}           // signals runSurveys
+	surveying    bool                    // a survey is requested or running
+	failures     int                     // surveys since the replica was last fresh
+	notBefore    time.Duration           // earliest time of the next survey that staleness triggers
+	balanceAt    time.Duration           // time of the next periodic survey, which looks for a nearer node
+	interval     time.Duration           // current interval between periodic surveys
+	noBetterNode bool                    // the last survey found no node that could make the replica fresh
+	keyMismatch  bool                    // all nodes that answered the last survey have another fingerprint key
+	outdated     map[string]outdatedNode // by address
+	stopPeriodic context.CancelFunc      // cancels the latest survey if it is periodic; see abandonSurvey
 }
 
 // outdatedNode is a healthy node whose voter list has a lower version than the list that this replica follows.
 type outdatedNode struct {
 	name string
-	at   time.Duration
+	at   time.Duration // when a survey found it outdated
 }
 
 // surveyReport is one node's answer to a survey, in which the client asks all nodes for their staleness.
@@ -82,16 +82,20 @@ func (c *Client) planSurvey(mono time.Duration) {
 		due = mono >= s.notBefore
 		s.abandonSurvey()
 	} else {
-		s.failures, s.noBetterNode, s.keyMismatch = 0, false, false
+		s.failures = 0
+		s.noBetterNode = false
+		s.keyMismatch = false
 	}
+
 	if due && !s.surveying {
 		s.surveying = true
 		signal(s.wake)
 	}
 }
 
-// abandonSurvey ends a periodic survey without a result; mu is held. A silent address holds a survey up for surveyTime.
-// Meanwhile it must not delay a failover, and its old answers must not lead back to a node that the client has left.
+// abandonSurvey ends a periodic survey without a result; mu is held. A silent address holds a survey up for
+// surveyTimeout. Meanwhile it must not delay a failover, and its old answers must not lead back to a node that the
+// client has left.
 func (s *failoverState) abandonSurvey() {
 	if s.stopPeriodic != nil {
 		s.stopPeriodic()
@@ -117,9 +121,11 @@ func (c *Client) silentAtOnlyAddress(mono time.Duration) bool {
 	if !c.mayBeBalanced() || c.attempt == nil {
 		return false
 	}
-	return mono-c.attempt.began > maxHealthyStaleness && (c.stream == nil || mono-c.stream.lastHeard > maxHealthyStaleness)
+	return mono-c.attempt.began > maxHealthyStaleness &&
+		(c.stream == nil || mono-c.stream.lastHeard > maxHealthyStaleness)
 }
 
+// responseGrace is how much later than expected a node may respond before the client stops waiting for it.
 func (c *Client) responseGrace() time.Duration { return min(surveyGrace, c.failoverAge()/8) }
 
 // runSurveys surveys the nodes when planSurvey asks for it, and moves the session to a better node if there is one,
@@ -132,6 +138,8 @@ func (c *Client) runSurveys(ctx context.Context) {
 			return
 		case <-s.wake:
 		}
+
+		// Ask the nodes, without the lock. A stale replica looks for a healthy node, and a fresh one for a nearer node.
 		periodic, stop := context.WithCancel(ctx)
 		c.mu.Lock()
 		s.stopPeriodic = stop
@@ -143,6 +151,8 @@ func (c *Client) runSurveys(ctx context.Context) {
 		} else if addrs := c.resolveAddresses(ctx); len(addrs) > 1 {
 			reports = c.survey(periodic, addrs, false)
 		}
+
+		// Forget old penalties, act on the reports, and schedule the next survey.
 		c.mu.Lock()
 		mono := c.cfg.clock.Mono()
 		maps.DeleteFunc(s.outdated, func(_ string, e outdatedNode) bool { return mono-e.at >= penaltyTime })
@@ -158,11 +168,14 @@ func (c *Client) runSurveys(ctx context.Context) {
 			s.notBefore = mono + min(c.backoff(s.failures), jitter(c.failoverAge()/2))
 			s.failures++
 		}
+
 		stop()
 		s.surveying = false
 		idle := c.stream != nil && c.target == ""
 		c.stateChanged.Broadcast()
 		c.mu.Unlock()
+
+		// Close the connections that the survey has opened to other nodes.
 		if idle && len(reports) > 1 {
 			c.http.CloseIdleConnections()
 		}
@@ -174,9 +187,11 @@ func (c *Client) runSurveys(ctx context.Context) {
 func (c *Client) diagnose(ctx context.Context) []surveyReport {
 	c.mu.Lock()
 	_, outdated := c.outdatedPeer()
-	addr, heard := c.node, c.stream != nil && c.responsive(c.cfg.clock.Mono())
+	addr := c.node
+	responsive := c.stream != nil && c.responsive(c.cfg.clock.Mono())
 	c.mu.Unlock()
-	if heard && !outdated {
+
+	if responsive && !outdated {
 		ctx, cancel := context.WithTimeout(ctx, c.failoverAge()/4)
 		defer cancel()
 		if r := c.probe(ctx, addr); c.healthy(r) {
@@ -193,6 +208,7 @@ func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []surve
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
+
 	answers := make(chan surveyReport, len(addrs))
 	reports := make([]surveyReport, len(addrs))
 	for i, addr := range addrs {
@@ -210,6 +226,8 @@ func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []surve
 			answers <- r
 		})
 	}
+
+	// Collect the answers. With hurry, the first healthy one starts a short timer.
 	var enough <-chan time.Time
 	for left := len(addrs); left > 0; {
 		select {
@@ -260,7 +278,8 @@ func (c *Client) currentReport(reports []surveyReport) surveyReport {
 	return surveyReport{age: view.Oldest}
 }
 
-// usableReports returns the reports sorted by preference, without nodes known to have an outdated voter list; mu is held.
+// usableReports returns the reports sorted by preference, without nodes known to have an outdated voter list; mu is
+// held.
 func (c *Client) usableReports(reports []surveyReport) []surveyReport {
 	list := slices.DeleteFunc(slices.Clone(reports), func(r surveyReport) bool {
 		_, ok := c.failover.outdated[r.addr]
@@ -278,6 +297,7 @@ func (c *Client) rebalance(reports []surveyReport) {
 	if len(reports) == 0 {
 		return
 	}
+
 	shortest := reports[0].rtt
 	for _, r := range reports {
 		shortest = min(shortest, r.rtt)
@@ -286,6 +306,7 @@ func (c *Client) rebalance(reports []surveyReport) {
 	for _, r := range reports {
 		c.nodes.far[r.addr] = r.rtt > 2*shortest+nearMargin
 	}
+
 	if best := c.usableReports(reports)[0].addr; c.attempt != nil && c.attempt.addr != best {
 		c.switchTo(best)
 	}
@@ -294,9 +315,13 @@ func (c *Client) rebalance(reports []surveyReport) {
 // failOver moves a stale client to a fresher node; mu is held. If all nodes are about equally stale, the client stays.
 func (c *Client) failOver(reports []surveyReport, mono time.Duration) {
 	s := &c.failover
+
+	// Note whether the nodes have another fingerprint key, for Status.
 	foreign := func(r surveyReport) bool { return errors.Is(r.err, ErrKeyChanged) }
 	s.keyMismatch = slices.ContainsFunc(reports, foreign) &&
 		!slices.ContainsFunc(reports, func(r surveyReport) bool { return r.err == nil })
+
+		// A healthy node is left only if its voter list is outdated.
 	here := c.currentReport(reports)
 	peer, outdated := c.outdatedPeer()
 	s.noBetterNode = false
@@ -306,6 +331,8 @@ func (c *Client) failOver(reports []surveyReport, mono time.Duration) {
 	} else if c.healthy(here) {
 		return // the node is fine, and the replica is still catching up
 	}
+
+	// Take the most preferred healthy node, or else one that is less than half as stale.
 	others := c.usableReports(reports)
 	i := slices.IndexFunc(others, c.healthy)
 	if i < 0 && !outdated {
@@ -334,9 +361,9 @@ func (c *Client) outdatedPeer() (replication.PeerStats, bool) {
 	return replication.PeerStats{}, false
 }
 
-// clusterRecovered reports whether the cluster has restarted with an older voter list, as after a restore from a backup; mu is
-// held. It requires a majority, because a minority with such a list may be leftover nodes that lack acknowledged
-// writes.
+// clusterRecovered reports whether the cluster has restarted with an older voter list, as after a restore from a
+// backup; mu is held. It requires a majority, because a minority with such a list may be leftover nodes that lack
+// acknowledged writes.
 func (c *Client) clusterRecovered(addresses int) bool {
 	voters, seen := c.core.Voters(), make(map[string]bool)
 	for _, e := range c.failover.outdated {

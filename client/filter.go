@@ -22,13 +22,13 @@ import (
 )
 
 const (
-	// The client fetches a new filter when the records received since the last one exceed refreshAbove plus
-	// 1/refreshShare of the records in the filter. It keeps a filter for at least refreshEvery.
+	// The client fetches a new filter when the records received since the last one exceed refreshThreshold plus
+	// 1/refreshDivisor of the records in the filter. It keeps a filter for at least refreshInterval.
 	refreshThreshold = 1 << 16
 	refreshDivisor   = 16
 	refreshInterval  = 30 * time.Second
-	// maxRefreshIntervals is the number of refreshEvery intervals after which a filter is replaced in any case. The node that
-	// built the filter may have lacked records, and anti-entropy cannot repair a filter.
+	// maxRefreshIntervals is the number of refreshInterval intervals after which a filter is replaced in any case. The
+	// node that built the filter may have lacked records, and anti-entropy cannot repair a filter.
 	maxRefreshIntervals = 100
 
 	recentShards   = 64      // shards of the table of recent records; each takes a kilobyte
@@ -59,11 +59,11 @@ type replicaData struct {
 // of the nodes' answers for fingerprints that hit the filter.
 type filterState struct {
 	filter *bloom.Filter
-	covers map[replication.OriginID]uint64
+	covers map[replication.OriginID]uint64 // the version vector of the records in the filter
 
 	mu      sync.Mutex
-	answers map[revocation.Fingerprint]answer
-	flights map[revocation.Fingerprint]*flight
+	answers map[revocation.Fingerprint]answer  // the cache; at most maxAnswers entries
+	flights map[revocation.Fingerprint]*flight // the lookups in progress; at most maxFlights
 }
 
 // answer is a node's reply to the lookup of one fingerprint: the record, or that there is none.
@@ -119,17 +119,19 @@ func (p *filterState) invalidate(records []replication.Record) {
 // [revocation.Rest].
 type filterQuery struct {
 	filtered    *filterState
-	notBefore   time.Duration // cached answers older than this are ignored
-	known       map[revocation.Fingerprint]answer
-	missing     []revocation.Fingerprint
-	quorum, all time.Duration // the earliest answer.quorum and answer.all in known
-	after       []string      // consistency tokens that the answering node must satisfy
+	notBefore   time.Duration                     // cached answers older than this are ignored
+	known       map[revocation.Fingerprint]answer // the answers that this check has used
+	missing     []revocation.Fingerprint          // the fingerprints that still need a lookup
+	quorum, all time.Duration                     // the earliest answer.quorum and answer.all in known
+	after       []string                          // consistency tokens that the answering node must satisfy
 }
 
+// Held implements [revocation.Rest] from the cached answers. It adds a fingerprint without one to q.missing.
 func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
 	if !q.filtered.filter.Has(f.Hi, f.Lo) {
 		return revocation.Record{}, revocation.Absent
 	}
+
 	a, ok := q.known[f]
 	if !ok {
 		q.filtered.mu.Lock()
@@ -164,6 +166,8 @@ func (c *Client) askNode(
 	if after != nil { // cached answers may predate the writes that the consistency tokens name
 		q.after, q.notBefore = *after, math.MaxInt64
 	}
+
+	// Repeat the check until it needs no further answer.
 	for range maxLookupRounds {
 		q.missing = q.missing[:0]
 		v = h.table.CheckWith(claims, c.now.Load(), q)
@@ -174,20 +178,24 @@ func (c *Client) askNode(
 			break
 		}
 	}
+
 	if all {
 		return v, q.all
 	}
 	return v, q.quorum
 }
 
-// lookUpMissing looks up the missing fingerprints on a node. If another check is already looking one of them up, resolve
-// waits for that answer. It reports whether it got all answers.
+// lookUpMissing looks up the missing fingerprints on a node. If another check is already looking one of them up,
+// lookUpMissing waits for that answer. It reports whether it got all answers.
 func (c *Client) lookUpMissing(q *filterQuery) bool {
 	if c.cfg.clock.Mono() < time.Duration(c.noLookupBefore.Load()) {
 		return false
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.AskTimeout)
 	defer cancel()
+
+	// A lookup with consistency tokens is neither shared nor cached.
 	if len(q.after) > 0 {
 		answers, err := c.lookup(ctx, q.missing, q.after)
 		for f, a := range answers {
@@ -195,6 +203,8 @@ func (c *Client) lookUpMissing(q *filterQuery) bool {
 		}
 		return err == nil
 	}
+
+	// Join the lookups that other checks have begun, and claim the remaining fingerprints as mine.
 	p := q.filtered
 	flights := make(map[revocation.Fingerprint]*flight, len(q.missing))
 	var mine []revocation.Fingerprint
@@ -220,6 +230,7 @@ func (c *Client) lookUpMissing(q *filterQuery) bool {
 		}
 	}
 	p.mu.Unlock()
+
 	if len(mine) > 0 {
 		answers, err := c.lookup(ctx, mine, nil)
 		if err != nil {
@@ -228,6 +239,8 @@ func (c *Client) lookUpMissing(q *filterQuery) bool {
 		}
 		c.finishFlights(p, mine, answers)
 	}
+
+	// Wait for all answers, both the own and the shared ones.
 	for f, fl := range flights {
 		select {
 		case <-fl.done:
@@ -267,17 +280,21 @@ func (c *Client) finishFlights(
 
 // lookup asks the nodes for the records with these fingerprints, starting with the current node. It skips nodes that
 // lack the writes named by the consistency tokens in after.
-func (c *Client) lookup(ctx context.Context, list []revocation.Fingerprint, after []string) (map[revocation.Fingerprint]answer, error) {
+func (c *Client) lookup(
+	ctx context.Context, list []revocation.Fingerprint, after []string,
+) (map[revocation.Fingerprint]answer, error) {
 	select {
 	case c.lookupSlots <- struct{}{}:
 		defer func() { <-c.lookupSlots }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	req := &revokdv1.LookupRequest{KeyId: uint64(c.ringID), After: after}
 	for _, f := range list {
 		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
 	}
+
 	o := callNodes(ctx, c, readRetries, func(
 		ctx context.Context, addr string, _ func(),
 	) (map[revocation.Fingerprint]answer, error) {
@@ -295,13 +312,19 @@ func (c *Client) lookup(ctx context.Context, list []revocation.Fingerprint, afte
 	return o.value, o.err
 }
 
-func answersOf(list []revocation.Fingerprint, m *revokdv1.LookupResponse, sent time.Duration) (map[revocation.Fingerprint]answer, error) {
+// answersOf returns an answer for each fingerprint in list from a node's response. sent is when the lookup was sent, on
+// Client.elapsed.
+func answersOf(
+	list []revocation.Fingerprint, m *revokdv1.LookupResponse, sent time.Duration,
+) (map[revocation.Fingerprint]answer, error) {
 	since := func(age *durationpb.Duration) time.Duration {
 		if age == nil || age.CheckValid() != nil {
 			return math.MinInt64
 		}
 		return sent - age.AsDuration()
 	}
+
+	// The response lists only the records that exist. The other fingerprints are absent.
 	out := make(map[revocation.Fingerprint]answer, len(list))
 	for _, f := range list {
 		out[f] = answer{asked: sent, quorum: since(m.GetQuorumAge()), all: since(m.GetAllAge())}
@@ -339,6 +362,7 @@ func (c *Client) fetchFilter(ctx context.Context, maxAge time.Duration) (*view.F
 	return nil, fmt.Errorf("%w: %w", ErrUnavailable, errs)
 }
 
+// fetchFilterFrom downloads a filter from the node at addr.
 func (c *Client) fetchFilterFrom(ctx context.Context, addr string, maxAge time.Duration) (*view.Filtered, error) {
 	ctx, cancel := context.WithTimeout(ctx, filterTimeout)
 	defer cancel()
@@ -346,6 +370,7 @@ func (c *Client) fetchFilterFrom(ctx context.Context, addr string, maxAge time.D
 	if err != nil {
 		return nil, err
 	}
+
 	res, err := c.http.Do(req)
 	if err != nil {
 		return nil, err
@@ -369,6 +394,7 @@ func (c *Client) newFilterData(f *view.Filtered) (*replicaData, error) {
 			return nil, errUnknownKey
 		}
 	}
+
 	cfg.Store.Heap = true
 	if cfg.Store.Shards == 0 {
 		cfg.Store.Shards = recentShards
@@ -377,6 +403,7 @@ func (c *Client) newFilterData(f *view.Filtered) (*replicaData, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, l := range f.Live {
 		if cfg.Ring.Had(l.Key) {
 			continue
@@ -399,19 +426,22 @@ func (c *Client) refreshFilter(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
+
 		h := c.data.Load()
 		records, _ := h.table.Size()
-		if uint64(records) <= uint64(above)+h.filtered.filter.Meta().Count/refreshDivisor && waited < maxRefreshIntervals {
+		if uint64(records) <= uint64(above)+h.filtered.filter.Meta().Count/refreshDivisor &&
+			waited < maxRefreshIntervals {
 			continue
 		}
 		waited = 0
+
 		f, err := c.fetchFilter(ctx, maxAge)
 		maxAge = 0
 		if err == nil {
 			err = c.replaceFilter(f)
 		}
 		if errors.Is(err, errOlderFilter) {
-			maxAge = time.Second
+			maxAge = time.Second // ask for a newly built filter next time
 		}
 		if err != nil && ctx.Err() == nil {
 			c.log.Debug("the filter is not replaced", "error", err)
@@ -429,6 +459,8 @@ func (c *Client) replaceFilter(f *view.Filtered) error {
 	if err != nil {
 		return err
 	}
+
+	// The new filter must cover at least what the old one does.
 	c.mu.Lock()
 	if next.table.Ring() != c.tableConfig.Ring { // the ring has changed meanwhile
 		c.mu.Unlock()
@@ -436,17 +468,20 @@ func (c *Client) replaceFilter(f *view.Filtered) error {
 	}
 	old := c.data.Load()
 	covered := make(map[uint32]uint64)
-	for _, o := range c.core.Origins() { // an origin (a source of writes) missing here has only expired records
+	for _, o := range c.core.Origins() { // an origin that is missing here has only expired records
 		covered[o.Index] = next.filtered.covers[o.ID]
 		if old.filtered.covers[o.ID] > next.filtered.covers[o.ID] {
 			c.mu.Unlock()
 			return errOlderFilter
 		}
 	}
+
+	// Prepare the new table like the old one. A node defines each [revocation.Shape] only once per session, so the
+	// definitions must be copied. From the end of this step on, arriving records go into both tables.
 	now := c.now.Load()
 	shapes := old.table.Shapes()
 	live := old.table.LiveClasses(now)
-	for _, s := range shapes { // a node defines each shape (set of claim names) only once per session
+	for _, s := range shapes {
 		if _, err := next.table.Define(s, uint32(now/1000), now, revocation.Unbound); err != nil {
 			c.mu.Unlock()
 			return err
@@ -462,6 +497,7 @@ func (c *Client) replaceFilter(f *view.Filtered) error {
 	c.store.next = &view.Store{Table: next.table}
 	c.mu.Unlock()
 
+	// Copy the records that the new filter does not cover, without the lock.
 	var from revocation.Fingerprint
 	for more := true; more && err == nil; {
 		from, more = old.table.Each(from, 4096, now, func(r revocation.Record, dot uint64) {
@@ -471,6 +507,8 @@ func (c *Client) replaceFilter(f *view.Filtered) error {
 			}
 		})
 	}
+
+	// Switch, unless a write to the new table has failed.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err = errors.Join(err, c.store.nextErr)
@@ -493,7 +531,9 @@ type store struct {
 }
 
 // Merge merges a record into both tables.
-func (s *store) Merge(rec *replication.Record, d replication.Dot, now replication.Now, direct bool) (replication.Merged, error) {
+func (s *store) Merge(
+	rec *replication.Record, d replication.Dot, now replication.Now, direct bool,
+) (replication.Merged, error) {
 	if s.next != nil {
 		if _, err := s.next.Merge(rec, d, now, direct); err != nil && s.nextErr == nil {
 			s.nextErr = err
@@ -502,7 +542,7 @@ func (s *store) Merge(rec *replication.Record, d replication.Dot, now replicatio
 	return s.Store.Merge(rec, d, now, direct)
 }
 
-// Define registers a shape (the set of claim names that a revocation matches) in both tables.
+// Define registers a shape in both tables.
 func (s *store) Define(definition []byte, now replication.Now) error {
 	if s.next != nil {
 		if err := s.next.Define(definition, now); err != nil && s.nextErr == nil {

@@ -11,11 +11,11 @@ import (
 // share this time, so a long sync holds up only the first of them.
 const firstSyncWait = time.Second
 
-// beginFirstSync has checks wait until endFirstSync. It is for a client that a node has just answered. One that has
-// started without a node is serving requests by the time it finds one, and must not stall them.
+// beginFirstSync makes checks wait until endFirstSync. It is only for a client whose Open has reached a node. A client
+// that has started without a node is serving requests by the time it finds one, and must not stall them.
 func (c *Client) beginFirstSync() {
 	c.firstSync.Store(new(make(chan struct{})))
-	c.idle.Store(true) // so that checks call resume
+	c.idle.Store(true) // so that checks call leaveIdle
 	time.AfterFunc(c.cfg.firstSyncWait, c.endFirstSync)
 }
 

@@ -60,13 +60,20 @@ func tokenLogoutRequest(token string, scope revokdv1.LogoutScope) *revokdv1.Logo
 // validUTF8 replaces invalid UTF-8, which protobuf cannot send, so that the node can say what is wrong with the token.
 func validUTF8(token string) string { return string([]rune(token)) }
 
+// logout completes req from the options and carries it out. From the outside in: callWithConfirmation repeats the call
+// if the node wants it confirmed, detach lets it outlive ctx, callLogout finds a node, and finishWrite waits until this
+// replica has the write.
 func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Option) (Receipt, error) {
 	w, opts := applyOptions(o)
 	if len(w.keeps) > 0 || !w.issuedBefore.IsZero() || !w.expiresAt.IsZero() {
 		return Receipt{}, fmt.Errorf("%w: a logout takes none of Keep, IssuedBefore and ExpiresAt", ErrConfig)
 	}
-	req.RefreshToken, req.Comment, req.Options = validUTF8(w.refreshToken), w.comment, opts
+
+	req.RefreshToken = validUTF8(w.refreshToken)
+	req.Comment = w.comment
+	req.Options = opts
 	req.Reason = revokdv1.Reason(wire.LogoutReason(w.reason))
+
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
 			o := callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
@@ -81,13 +88,14 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 // node, which would move the cutoff, is delayed by that long. A node without the Logout method is skipped.
 func callLogout[T any](ctx context.Context, c *Client, call func(context.Context, string) (T, error)) outcome[T] {
 	wait := c.loginDelay()
-	turn := make(chan struct{}, 1)
-	var overlapped atomic.Bool
+	turn := make(chan struct{}, 1) // held by the attempt that is calling its node
+	var overlapped atomic.Bool     // whether an attempt was sent without its turn
 	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (value T, err error) {
+		// Wait until the previous attempt has failed, or has had the time to answer.
 		select {
 		case turn <- struct{}{}:
 			defer func() {
-				if err != nil { // after a success, a waiting attempt could reach its node before it is cancelled
+				if err != nil { // after a success keep the turn, or a waiting attempt could still reach its node
 					<-turn
 				}
 			}()
@@ -96,16 +104,19 @@ func callLogout[T any](ctx context.Context, c *Client, call func(context.Context
 		case <-ctx.Done():
 			return value, ctx.Err()
 		}
+
 		value, err = call(ctx, addr)
 		if connect.CodeOf(err) == connect.CodeUnimplemented {
 			err = connect.NewError(connect.CodeUnavailable, clientapi.ErrNoLogout)
 		}
 		return value, err
 	})
+
 	if refused, ok := errors.AsType[*connect.Error](o.err); ok && o.addr != "" && isPartial(refused) {
 		// Wait until this replica has the stored part of the logout. The caller gets the node's error in any case.
 		_ = internals{c}.Await(ctx, clientapi.Node{Addr: o.addr}, nil, refused.Meta().Values(HeaderAfter))
 	}
+
 	o.hedged = o.hedged && overlapped.Load()
 	if o.err == nil && o.hedged { // the other node may have set a later cutoff, or may still do so
 		select {
@@ -133,6 +144,7 @@ func (c *Client) loginDelay() time.Duration {
 	return skew + time.Second
 }
 
+// Logout is callLogout for a sidecar or gateway.
 func (in internals) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	o := callLogout(ctx, in.c, func(ctx context.Context, addr string) (any, error) {
 		return call(ctx, in.node(addr), func() {})

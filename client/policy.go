@@ -29,6 +29,7 @@ func (c *Client) renewPolicy(ctx context.Context) {
 			return
 		case <-time.After(wait - time.Duration(random()%uint64(wait/4+1))): // jitter spreads the replicas out
 		}
+
 		addrs := c.resolveAddresses(ctx)
 		if len(addrs) == 0 { // no DNS name resolves
 			continue
@@ -36,6 +37,8 @@ func (c *Client) renewPolicy(ctx context.Context) {
 		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := c.readPolicy(callCtx, addrs[0]) // addrs[0] is the current node
 		cancel()
+
+		// Leave the node if it has turned out to be a stray one, which runs alone beside a cluster.
 		c.mu.Lock()
 		if errors.Is(err, transport.ErrAlone) && c.stream != nil && c.node == addrs[0] {
 			c.stream.cancel()
@@ -49,14 +52,14 @@ func (c *Client) renewPolicy(ctx context.Context) {
 
 // readPolicy fetches the policy of a node and puts it in force.
 func (c *Client) readPolicy(ctx context.Context, addr string) error {
-	asked := c.nextPolicyRequest()
+	request := c.nextPolicyRequest()
 	res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
 	if err != nil {
 		return err
 	}
 	var first revocation.Key
 	copy(first[:], res.Msg.GetFingerprintKey())
-	c.applyPolicy(asked, first.ID(), res.Msg.GetPolicy())
+	c.applyPolicy(request, first.ID(), res.Msg.GetPolicy())
 	return nil
 }
 
@@ -68,23 +71,27 @@ func (c *Client) nextPolicyRequest() uint64 {
 	return c.policyRequested
 }
 
-// applyPolicy puts the answer to a request in force. ring names the cluster of the node that has sent it.
-func (c *Client) applyPolicy(asked uint64, ring revocation.KeyID, text []byte) {
+// applyPolicy puts a node's policy in force, unless it is from another cluster or a later request has already been
+// answered. request is the number from nextPolicyRequest, and ring identifies the node's cluster.
+func (c *Client) applyPolicy(request uint64, ring revocation.KeyID, text []byte) {
 	policy, err := revocation.ParsePolicy(text)
 	if err != nil { // keep the old policy and the session, so that revocations still arrive
 		c.log.Warn("the node sent a policy that cannot be read", "error", err)
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if asked < c.policyAccepted || ring != c.ringID {
+	if request < c.policyAccepted || ring != c.ringID {
 		return
 	}
-	c.policyAccepted = asked
+	c.policyAccepted = request
 	if bytes.Equal(text, c.policy) {
 		return
 	}
-	c.policy, c.tableConfig.Policy = text, policy
+
+	c.policy = text
+	c.tableConfig.Policy = policy
 	c.data.Load().table.SetPolicy(&policy)
 	if c.store.next != nil {
 		c.store.next.Table.SetPolicy(&policy)

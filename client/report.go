@@ -24,14 +24,14 @@ const (
 type reports struct {
 	sampler revocation.Sampler
 	seen    *revocation.Seen
-	wake    chan struct{} // signaled by tick, at most once in sampleEvery
+	wake    chan struct{} // signaled by tick, at most once in sampleInterval
 
 	mu         sync.Mutex
 	lastReport reportID // the last report delivered to the current node
 
-	// These are only logged.
+	// The state of the warnings that decide logs. They are not sent to nodes.
 	late                 view.LateTokens
-	permanentCauseLogged sync.Once // a token is Unknown for a cause that [lasts]
+	permanentCauseLogged sync.Once // for the first token that is Unknown for a permanent cause
 }
 
 // reportID identifies a delivered report: the replication session at the time, and the version of reports.seen.
@@ -53,13 +53,15 @@ func (c *Client) decide(claims *revocation.Claims, v revocation.Verdict) error {
 	return c.Decide(v)
 }
 
-// sendReport describes the sampled tokens to the node at addr. Unless again is set, it skips a report that the node already
-// has. Errors are only logged: without the report the node merely gives fewer warnings about writes.
-func (c *Client) sendReport(ctx context.Context, addr string, again bool) {
+// sendReport describes the sampled tokens to the node at addr. Unless force is set, it skips a report that the node
+// already has. Errors are only logged: without the report the node merely gives fewer warnings about writes.
+func (c *Client) sendReport(ctx context.Context, addr string, force bool) {
 	r := &c.reports
 	if c.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
 		r.sampler.Drain(r.seen, c.data.Load().table.Policy(), c.cfg.clock.Now().UnixMilli())
 	}
+
+	// Find out whether the node already has this version.
 	state := reportID{version: r.seen.Version()}
 	if state.version == 0 || addr == "" {
 		return
@@ -72,9 +74,10 @@ func (c *Client) sendReport(ctx context.Context, addr string, again bool) {
 	r.mu.Lock()
 	known := r.lastReport == state
 	r.mu.Unlock()
-	if known && !again {
+	if known && !force {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.timeShare(ctx, reportTimeout, 4))
 	defer cancel()
 	service := revokdv1connect.NewReplicationServiceClient(c.http, c.url(addr))
@@ -82,6 +85,8 @@ func (c *Client) sendReport(ctx context.Context, addr string, again bool) {
 	if err != nil { // nodes of earlier releases do not have the method
 		c.log.Debug("the node has not taken the report on tokens", "node", addr, "error", err)
 	}
+
+	// Remember the report if the node has taken it, or never will.
 	if state.session != 0 && (err == nil || !retriable(err)) {
 		r.mu.Lock()
 		r.lastReport = state
@@ -89,7 +94,8 @@ func (c *Client) sendReport(ctx context.Context, addr string, again bool) {
 	}
 }
 
-// runReports reports to the current node until ctx ends, so that the node can warn about other callers' writes too.
+// runReports sends the current node the claim names of checked tokens, until ctx ends. The node can then warn about
+// other callers' writes too.
 func (c *Client) runReports(ctx context.Context) {
 	due := c.cfg.clock.Mono() + jitter(reportInterval)
 	for {
@@ -98,13 +104,15 @@ func (c *Client) runReports(ctx context.Context) {
 			return
 		case <-c.reports.wake:
 		}
+
 		addr, now := "", c.cfg.clock.Mono()
 		c.mu.Lock()
-		// A report needs a second connection. After a failover the node first has to serve all that arrive with it.
+		// A report needs a second connection. Delay it after a failover, when many clients arrive at the node at once.
 		if c.stream != nil && (c.sessions == 1 || now-c.attempt.began > stableSessionTime) {
 			addr = c.node
 		}
 		c.mu.Unlock()
+
 		c.sendReport(ctx, addr, now >= due)
 		if now >= due {
 			due = now + jitter(reportInterval)

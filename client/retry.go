@@ -20,16 +20,16 @@ import (
 const (
 	// maxAttempts is how often a write is tried. With more addresses than that, each address is tried once.
 	maxAttempts = 5
-	// maxNotReadyAttempts replaces attempts once a node has said that it is not ready, which is temporary. The default pauses
-	// add up to about ten seconds.
+	// maxNotReadyAttempts replaces maxAttempts once a node has said that it is not ready, which is temporary. The
+	// default pauses add up to about ten seconds.
 	maxNotReadyAttempts = 20
 	// maxBackoffDoublings caps the exponential backoff, because a caller is waiting.
 	maxBackoffDoublings = 3
-	// singleAddressHedges is how often a silent call is hedged if there is only one address. That may be a load balancer, or the
-	// connection may be dead, so a new connection takes the place of another node.
+	// singleAddressHedges is how often a silent call is hedged if there is only one address. That may be a load
+	// balancer, or the connection may be dead, so a new connection takes the place of another node.
 	singleAddressHedges = 2
-	// balancerHedges replaces spareCalls in a cluster. A balancer may pick the same node several times, and a node that
-	// has lost its peers passes its health check for seconds.
+	// balancerHedges replaces singleAddressHedges in a cluster. A balancer may pick the same node several times, and a
+	// node that has lost its peers passes its health check for seconds.
 	balancerHedges = 8
 	// minHedgeDelay keeps a short deadline from multiplying the load on a node that is only slow.
 	minHedgeDelay = 250 * time.Millisecond
@@ -41,16 +41,18 @@ type retryPolicy struct {
 	hedgeDelay time.Duration
 	// oneRound gives each node exactly one attempt, whatever errors the others have returned.
 	oneRound bool
-	// isStream marks a stream, which is too costly to repeat at the same address. The pings of HTTP/2 end it.
+	// isStream marks a stream, which is too costly to repeat at the same address. If its connection is dead, the pings
+	// of HTTP/2 end it.
 	isStream bool
-	// isWrite marks a write. It gets a deadline, and [Client.report] is sent before it, so that the node can warn if it
-	// would match no real token.
+	// isWrite marks a write. It gets a deadline, and [Client.sendReport] runs before it, so that the node can warn if
+	// it would match no real token.
 	isWrite bool
 }
 
 var (
-	writeRetries  = retryPolicy{hedgeDelay: time.Second, isWrite: true}
-	streamRetries = retryPolicy{hedgeDelay: 3 * time.Second, isStream: true, isWrite: true} // a second stream is costly
+	writeRetries = retryPolicy{hedgeDelay: time.Second, isWrite: true}
+	// A stream is hedged late, because a second one is costly.
+	streamRetries = retryPolicy{hedgeDelay: 3 * time.Second, isStream: true, isWrite: true}
 	readRetries   = retryPolicy{hedgeDelay: time.Second, oneRound: true}
 )
 
@@ -65,8 +67,8 @@ type outcome[T any] struct {
 	hedged bool
 }
 
-// laterCutoff returns how much later than a write that took so long its hedged attempt may have set a cutoff, in whole
-// seconds.
+// laterCutoff returns by how much, in whole seconds, the cutoff of a hedged attempt may be later than that of the
+// successful attempt, which has lasted for took.
 func laterCutoff(took time.Duration) time.Duration {
 	return (took + transport.WriteWindow).Truncate(time.Second) + time.Second
 }
@@ -79,18 +81,21 @@ func laterCutoff(took time.Duration) time.Duration {
 // The result has a node's own error if the node has the write but too few confirmations, or with [ErrRefused] if a
 // retry cannot help. Any other error matches [ErrUnavailable], and ErrRefused too if each node has refused for good.
 func callNodes[T any](
-	ctx context.Context, c *Client, m retryPolicy, call func(ctx context.Context, addr string, alive func()) (T, error),
+	ctx context.Context, c *Client, m retryPolicy,
+	call func(ctx context.Context, addr string, alive func()) (T, error),
 ) outcome[T] {
 	callCtx, cancel := context.WithCancel(ctx)
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
+
 	t := c.newRetryState(ctx, m)
 	ended, progress := make(chan outcome[T]), make(chan struct{}, 1)
 	alive := func() { signal(progress) }
 	var unconfirmed outcome[T] // from a node that has the write, but too few confirmations
-	next := time.NewTimer(0)
+	next := time.NewTimer(0)   // fires when the next attempt is due
 	defer next.Stop()
+
 	for ctx.Err() == nil && !t.exhausted() {
 		select {
 		case <-ctx.Done():
@@ -99,13 +104,14 @@ func callNodes[T any](
 				next.Reset(t.hedgeDelay)
 			}
 		case <-next.C:
+			// Begin the next attempt, unless all nodes have had their chance to do better than an unconfirmed write.
 			if t.attempts >= t.limit && unconfirmed.err != nil {
 				return unconfirmed
 			}
 			addr, ok := t.beginAttempt(ctx)
 			if ok {
 				o, ownCtx := outcome[T]{addr: addr, callNumber: t.callsBegun}, callCtx
-				if t.firstRound == 1 && len(t.running) > 1 {
+				if t.firstRound == 1 && len(t.running) > 1 { // a hedge at the only address needs a new connection
 					ownCtx = transport.WithReconnect(callCtx)
 				}
 				calls.Go(func() {
@@ -122,6 +128,8 @@ func callNodes[T any](
 					}
 				})
 			}
+
+			// Schedule the attempt after this one.
 			switch {
 			case len(t.running) == 0: // there is no address
 				next.Reset(t.pause())
@@ -135,6 +143,8 @@ func callNodes[T any](
 			if o.err == nil {
 				return o
 			}
+
+			// The attempt has failed. Decide whether to give up, and how many attempts remain.
 			o.err = fmt.Errorf("%s: %w", o.addr, c.reword(o.err))
 			r, written := receiptIn(o.err)
 			switch {
@@ -142,16 +152,18 @@ func callNodes[T any](
 			case written && len(r.Confirmed) > len(r.Unconfirmed):
 				return o
 			case written:
-				unconfirmed, t.limit = o, t.firstRound
+				unconfirmed = o
+				t.limit = t.firstRound // each other node gets one attempt
 			case ctx.Err() != nil:
 				continue
-			case unconfirmed.err != nil || m.oneRound:
+			case unconfirmed.err != nil || m.oneRound: // go on with the other nodes, whatever the error is
 			case !retriable(o.err):
 				o.err = clientapi.Mark(o.err, ErrRefused)
 				return o
 			case kindOf(o.err) == "not_ready":
 				t.limit = max(t.limit, maxNotReadyAttempts)
 			}
+
 			t.recordFailure(o.addr, o.err)
 			switch {
 			case t.attempts < t.limit:
@@ -161,6 +173,7 @@ func callNodes[T any](
 			}
 		}
 	}
+
 	if unconfirmed.err != nil {
 		return unconfirmed
 	}
@@ -175,10 +188,10 @@ func callNodes[T any](
 type retryState struct {
 	client          *Client
 	hedgeDelay      time.Duration
-	firstRound      int // attempts in the first round
-	attempts, limit int
-	untried         []string
-	running         []string
+	firstRound      int              // attempts in the first round: one for each address
+	attempts, limit int              // attempts so far, including those that found no address, and their maximum
+	untried         []string         // addresses that are left in this round
+	running         []string         // the address of each call in progress
 	callsBegun      int              // calls so far
 	hedgesLeft      int              // further calls that may overlap a silent one at the only address
 	errs            map[string]error // the last error from each address
@@ -190,6 +203,7 @@ func (c *Client) newRetryState(ctx context.Context, m retryPolicy) *retryState {
 	if m.oneRound {
 		t.limit = len(list)
 	}
+
 	t.hedgeDelay = c.timeShare(ctx, m.hedgeDelay, 2*(len(list)-1)) // leaves half of the time for the last node
 	if len(list) == 1 && !m.isStream {
 		t.hedgesLeft = singleAddressHedges
@@ -211,14 +225,19 @@ func (c *Client) timeShare(ctx context.Context, limit time.Duration, n int) time
 	return limit
 }
 
-func (t *retryState) exhausted() bool    { return t.attempts >= t.limit && len(t.running) == 0 }
+// exhausted reports whether all attempts have been made and have ended.
+func (t *retryState) exhausted() bool { return t.attempts >= t.limit && len(t.running) == 0 }
+
+// inFirstRound reports whether some node has not had its first attempt yet.
 func (t *retryState) inFirstRound() bool { return t.attempts < t.firstRound }
 
 // beginAttempt begins an attempt and returns its address. ok is false if there is none to begin.
 func (t *retryState) beginAttempt(ctx context.Context) (addr string, ok bool) {
 	switch {
-	case t.hedgesLeft > 0 && len(t.running) > 0:
-		t.hedgesLeft, t.limit, t.untried = t.hedgesLeft-1, t.limit+1, []string{t.running[0]}
+	case t.hedgesLeft > 0 && len(t.running) > 0: // hedge at the only address, without using up an attempt
+		t.hedgesLeft--
+		t.limit++
+		t.untried = []string{t.running[0]}
 	case t.attempts >= t.limit:
 		return "", false
 	case len(t.untried) > 0:
@@ -229,15 +248,18 @@ func (t *retryState) beginAttempt(ctx context.Context) (addr string, ok bool) {
 	default:
 		t.untried = t.client.resolveAddresses(ctx)
 	}
+
 	t.attempts++
 	if len(t.untried) == 0 {
 		return "", false
 	}
 	addr, t.untried = t.untried[0], t.untried[1:]
-	t.running, t.callsBegun = append(t.running, addr), t.callsBegun+1
+	t.running = append(t.running, addr)
+	t.callsBegun++
 	return addr, true
 }
 
+// recordFailure ends a running call at addr with err.
 func (t *retryState) recordFailure(addr string, err error) {
 	i := slices.Index(t.running, addr)
 	t.running = slices.Delete(t.running, i, i+1)
@@ -267,6 +289,7 @@ func (t *retryState) causes() error {
 	if t.callsBegun == 0 {
 		return errNoAddress
 	}
+
 	var list []error
 	for _, addr := range slices.Sorted(maps.Keys(t.errs)) {
 		list = append(list, t.errs[addr])
@@ -292,7 +315,7 @@ func signal(wake chan<- struct{}) {
 	}
 }
 
-// reword returns a node's error in the terms by which the application has configured that node.
+// reword rewrites a node's error to name the settings as the application knows them, as for an embedded node.
 func (c *Client) reword(err error) error {
 	if c.rewordHook == nil {
 		return err
@@ -322,7 +345,8 @@ func asInvalidArgument(err error) error {
 // per node. A node that goes down during a call can cause any of the other listed codes.
 func retriable(err error) bool {
 	switch connect.CodeOf(err) {
-	case connect.CodeUnavailable, connect.CodeResourceExhausted, connect.CodeAborted, connect.CodeInternal, connect.CodeUnknown, connect.CodeCanceled, connect.CodeDeadlineExceeded:
+	case connect.CodeUnavailable, connect.CodeResourceExhausted, connect.CodeAborted, connect.CodeInternal,
+		connect.CodeUnknown, connect.CodeCanceled, connect.CodeDeadlineExceeded:
 		return true
 	}
 	return false

@@ -66,6 +66,7 @@ func (c *Client) RotateVerified(ctx context.Context, token string, o ...Option) 
 	if err != nil || len(payload) == 0 || strings.Count(token, ".") != 2 {
 		return Rotation{}, errNoJWT
 	}
+
 	req := &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Payload{Payload: payload}}
 	if kid, _ := fields["kid"].(string); kid != "" {
 		req.KeyId = &kid
@@ -79,6 +80,7 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 		apply(&w)
 	}
 	req.Grace = w.grace
+
 	type response = connect.Response[revokdv1.RotateResponse]
 	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (*response, error) {
 		return c.service(addr).Rotate(ctx, connect.NewRequest(req))
@@ -86,6 +88,7 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 	if o.err != nil {
 		return Rotation{}, rotationError(o.err)
 	}
+
 	m := o.value.Msg
 	r := Rotation{Receipt: receiptOf(m.GetReceipt())}
 	r.Outcome = strings.ToLower(strings.TrimPrefix(m.GetOutcome().String(), "ROTATION_"))

@@ -69,11 +69,12 @@ func NewRows[Row any](c *Client, cfg RowsConfig[Row]) (*Rows[Row], error) {
 // Errors are not cached, so a new key works at once.
 func (r *Rows[Row]) Get(ctx context.Context, key string) (Row, error) {
 	hash := sha256.Sum256([]byte(key))
-	held := r.find(hash)
-	if held != nil && r.client.elapsed.Mono() < held.expiresAt &&
-		r.client.CheckContext(ctx, held.claims).Status == revocation.Active {
-		return held.row, nil
+	cached := r.find(hash)
+	if cached != nil && r.client.elapsed.Mono() < cached.expiresAt &&
+		r.client.CheckContext(ctx, cached.claims).Status == revocation.Active {
+		return cached.row, nil
 	}
+
 	// Concurrent callers do not share a database read: one in progress may have started before the change.
 	read, err := r.read(ctx, key)
 	r.replace(hash, read)
@@ -84,14 +85,17 @@ func (r *Rows[Row]) Get(ctx context.Context, key string) (Row, error) {
 	return read.row, nil
 }
 
+// read loads a row from the database, and gives it claims that stay Active until a revocation names the row.
 func (r *Rows[Row]) read(ctx context.Context, key string) (*cachedRow[Row], error) {
 	// Take the time before the read, so that a change that the read misses has a later cutoff. Use the node's time,
 	// because the clock of this machine may be wrong.
-	issued, until := r.client.now.Load()-r.cfg.Skew.Milliseconds(), r.client.elapsed.Mono()+r.cfg.MaxAge
+	issued := r.client.now.Load() - r.cfg.Skew.Milliseconds()
+	expiresAt := r.client.elapsed.Mono() + r.cfg.MaxAge
 	row, names, err := r.cfg.Load(ctx, key)
 	if err != nil {
 		return nil, err
 	}
+
 	claims, err := names.claims()
 	if err != nil {
 		return nil, err
@@ -101,18 +105,21 @@ func (r *Rows[Row]) read(ctx context.Context, key string) (*cachedRow[Row], erro
 	if err := checkRevocable(names, policy, &settings); err != nil {
 		return nil, err
 	}
+
 	// Limit exp so that the cached row stops being Active before a revocation that applies to it can be evicted.
 	life := min(r.cfg.Skew+r.cfg.MaxAge, settings.MaxTokenLifetime)
 	issued -= settings.Backdated.Milliseconds() // cancels out: the check adds Backdated to iat
 	claims.SetIssuedAt(issued)
 	claims.SetExpiresAt(issued + life.Milliseconds())
-	return &cachedRow[Row]{row: row, claims: claims, expiresAt: until}, nil
+	return &cachedRow[Row]{row: row, claims: claims, expiresAt: expiresAt}, nil
 }
 
+// claims converts the claims that Load has returned for a row.
 func (m Match) claims() (*revocation.Claims, error) {
 	if len(m) == 0 {
 		return nil, fmt.Errorf("%w: Load: the row has no claims, so no revocation can name it", ErrConfig)
 	}
+
 	claims := new(revocation.Claims)
 	for name, value := range m {
 		plain, err := scalar(value)
@@ -128,6 +135,7 @@ func (m Match) claims() (*revocation.Claims, error) {
 		case bool:
 			v = revocation.Bool(plain)
 		}
+
 		if name == "iat" || name == "exp" {
 			return nil, fmt.Errorf("%w: Load: the cache sets %s itself", ErrConfig, name)
 		}
@@ -173,6 +181,7 @@ func (r *Rows[Row]) replace(hash [sha256.Size]byte, read *cachedRow[Row]) {
 	if read == nil {
 		return
 	}
+
 	if r.order.Len() == r.cfg.MaxRows {
 		r.drop(r.order.Front())
 	}

@@ -31,8 +31,8 @@ const (
 	idleTimeout = 5 * time.Second
 	// stableSessionTime is how long a session must last to reset the reconnect backoff.
 	stableSessionTime = time.Second
-	// shedSessionTime is enough for that if the node accepted the session. A lagging node sheds its sessions once a second,
-	// and a growing backoff would delay the revocations that it still gets by gossip.
+	// shedSessionTime is enough to reset the backoff if the node has accepted the session. A lagging node closes its
+	// sessions once a second, and a growing backoff would delay the revocations that it still gets by gossip.
 	shedSessionTime = stableSessionTime / 2
 )
 
@@ -40,7 +40,7 @@ const (
 type stream struct {
 	id        replication.PeerID
 	cancel    context.CancelFunc
-	wake      chan struct{}
+	wake      chan struct{} // signals writeLoop that there is something to send
 	lastHeard time.Duration // when the last message arrived, on the monotonic clock; guarded by Client.mu
 }
 
@@ -57,7 +57,7 @@ type connAttempt struct {
 func (c *Client) follow(ctx context.Context) {
 	defer c.endFirstSync()
 	untried := c.rankedAddresses()
-	var answered string // the node that has answered Open, which is tried first
+	var answered string // the node that has answered Open, which is the first one tried
 	for attempt := 0; ; attempt++ {
 		sessionCtx, cancel := context.WithCancel(ctx)
 		v := &connAttempt{cancel: cancel}
@@ -66,11 +66,14 @@ func (c *Client) follow(ctx context.Context) {
 		if v.addr != "" {
 			err = c.session(sessionCtx, v.addr)
 		}
-		// A node that is still starting accepts a session and ends it, and is worth another try.
+
+		// Stop holding checks up if that node has not even accepted a session. A node that is still starting accepts a
+		// session and ends it, and is worth another try.
 		answered = cmp.Or(answered, v.addr)
 		if v.addr == answered && !v.opened {
 			c.endFirstSync()
 		}
+
 		took := c.cfg.clock.Mono() - v.began
 		lasted := took > stableSessionTime
 		if sessionCtx.Err() == nil && v.addr != "" && !lasted {
@@ -80,6 +83,7 @@ func (c *Client) follow(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		if lasted || v.opened && took > shedSessionTime {
 			attempt = 0
 		}
@@ -89,6 +93,8 @@ func (c *Client) follow(ctx context.Context) {
 		if c.endAttempt(v, lasted, err) {
 			continue
 		}
+
+		// Choose the next node. A new round begins with fresh DNS answers, and tries the failed node last.
 		c.log.Debug("no session", "node", v.addr, "error", err)
 		if lasted || len(untried) == 0 {
 			untried = c.resolveAddresses(ctx)
@@ -105,15 +111,21 @@ func (c *Client) follow(ctx context.Context) {
 func (c *Client) beginAttempt(v *connAttempt, untried []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	select {
 	case <-c.targetSet:
 	default:
 	}
-	v.addr, v.chosen, v.began = c.target, c.target != "", c.cfg.clock.Mono()
+
+	v.addr = c.target
+	v.chosen = c.target != ""
+	v.began = c.cfg.clock.Mono()
 	if !v.chosen && len(untried) > 0 {
 		v.addr = untried[0]
 	}
-	c.attempt, c.target = v, ""
+	c.attempt = v
+	c.target = ""
+
 	c.failover.abandonSurvey()
 	c.failover.interval = c.cfg.firstBalanceInterval
 	c.failover.balanceAt = v.began + jitter(c.cfg.firstBalanceInterval)
@@ -124,10 +136,12 @@ func (c *Client) beginAttempt(v *connAttempt, untried []string) []string {
 func (c *Client) endAttempt(v *connAttempt, lasted bool, err error) (moved bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.attempt = nil
 	if c.target != "" {
 		return true
 	}
+
 	c.lastError = err
 	if v.addr != "" {
 		c.lastError = fmt.Errorf("%s: %w", v.addr, err)
@@ -151,8 +165,8 @@ func (c *Client) switchTo(addr string) {
 	signal(c.targetSet)
 }
 
-// sleepBackoff sleeps for the backoff between two connection attempts, or until c.switched is signaled. It returns false if
-// ctx ends first.
+// sleepBackoff sleeps for the backoff between two connection attempts, or until c.targetSet is signaled. It returns
+// false if ctx ends first.
 func (c *Client) sleepBackoff(ctx context.Context, attempt int) bool {
 	select {
 	case <-ctx.Done():
@@ -166,25 +180,28 @@ func (c *Client) sleepBackoff(ctx context.Context, attempt int) bool {
 func (c *Client) session(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	dial := exchange.Dial
 	if c.cfg.Mode == Filter { // checks wait for lookups, which must find a connection that is already open
 		dial = exchange.DialGRPC
 	}
-	hurry := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
-	asked := c.nextPolicyRequest()
+	dialTimer := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
+	request := c.nextPolicyRequest()
 	ex, first, err := dial(ctx, c.http, c.url(addr), http.Header{
 		headerClient: {c.cfg.Name}, headerFinds: {"2"}, headerVersion: {version.Module()},
 	})
 	switch { // refresh the policy before the session makes the replica fresh: it may have changed
 	case err != nil:
 	case len(first.GetPolicy()) > 0:
-		c.applyPolicy(asked, revocation.KeyID(first.GetKeyId()), first.GetPolicy())
+		c.applyPolicy(request, revocation.KeyID(first.GetKeyId()), first.GetPolicy())
 	default:
 		err = c.readPolicy(ctx, addr)
 	}
-	if !hurry.Stop() || err != nil {
+	if !dialTimer.Stop() || err != nil {
 		return fmt.Errorf("begin a session: %w", errors.Join(err, ctx.Err()))
 	}
+
+	// The session is open. A goroutine sends, and this one receives.
 	s := c.openStream(addr, cancel)
 	defer c.closeStream(s)
 	c.http.CloseIdleConnections() // free the connection to the former node, which thousands of clients may be leaving
@@ -203,12 +220,15 @@ func (c *Client) session(ctx context.Context, addr string) error {
 	}
 }
 
+// openStream makes an accepted session the current one, and tells the state machine.
 func (c *Client) openStream(addr string, cancel context.CancelFunc) *stream {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastPeer++
 	s := &stream{id: c.lastPeer, cancel: cancel, wake: make(chan struct{}, 1), lastHeard: c.cfg.clock.Mono()}
-	c.stream, c.node, c.connectedAt = s, addr, c.cfg.clock.Now()
+	c.stream = s
+	c.node = addr
+	c.connectedAt = c.cfg.clock.Now()
 	c.attempt.opened = true
 	c.sessions++
 	_ = c.step(replication.Connected{Peer: s.id})
@@ -224,6 +244,7 @@ func (c *Client) closeStream(s *stream) {
 	_ = c.step(replication.Disconnected{Peer: s.id})
 }
 
+// writeLoop sends the messages that the state machine has for the node, until ctx ends or a send fails.
 func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 	var b []byte
 	for {
@@ -232,6 +253,7 @@ func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 			return
 		case <-s.wake:
 		}
+
 		for {
 			c.mu.Lock()
 			b = c.core.Fill(c.clockNow(), s.id, b[:0])
@@ -247,6 +269,7 @@ func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 	}
 }
 
+// receive hands a message from the node to the state machine. An error means that the session must end.
 func (c *Client) receive(s *stream, message []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -258,6 +281,7 @@ func (c *Client) receive(s *stream, message []byte) error {
 	return c.step(replication.Received{Peer: s.id, Message: message})
 }
 
+// clockNow returns the current times in the form that the state machine takes.
 func (c *Client) clockNow() replication.Now {
 	return replication.Now{Mono: c.elapsed.Mono(), Wall: c.cfg.clock.Now().UnixMilli(), Guarded: c.now.Load()}
 }
@@ -266,6 +290,7 @@ func (c *Client) clockNow() replication.Now {
 // session must end.
 func (c *Client) step(e replication.Event) (err error) {
 	out := c.core.Step(c.clockNow(), e)
+
 	if len(out.Wake) > 0 && c.stream != nil {
 		signal(c.stream.wake)
 	}
@@ -274,6 +299,7 @@ func (c *Client) step(e replication.Event) (err error) {
 			err = closing.Err
 		}
 	}
+
 	for _, m := range out.Keys {
 		if announced, err := view.ParseKeys(m.Keys); err == nil && announced.Ring.Name() == c.ringID {
 			c.offerRing(announced.Ring)
@@ -288,6 +314,7 @@ func (c *Client) step(e replication.Event) (err error) {
 		}
 		c.queueRechecks(out.Changed)
 	}
+
 	if c.core.Deadline()+tickInterval < c.nextTick { // the event has left work that cannot wait for an idle tick
 		signal(c.tickNow)
 	}
@@ -301,20 +328,22 @@ func (c *Client) offerRing(ring revocation.Ring) {
 		c.offeredRing = ring
 		c.adoptRing()
 	}
+
 	// A cluster that was restored from a backup can reuse a key number for a different key. Checks here would miss the
-	// records under that key, so otherKey stops the replica from ever becoming fresh again.
+	// records under that key, so keyMismatch stops the replica from ever becoming fresh again.
 	used := ring.Keys()[0]
 	for _, k := range c.tableConfig.Ring.Keys() {
 		c.keyMismatch = c.keyMismatch || k.Number == used.Number && k.ID != used.ID
 	}
 }
 
-// adoptRing switches the tables to the offered key ring if it is newer; mu is held. Until that succeeds, records under a
-// new key are refused and the replica grows stale.
+// adoptRing switches the tables to the offered key ring if it is newer; mu is held. Until that succeeds, records under
+// a new key are refused and the replica grows stale.
 func (c *Client) adoptRing() {
 	if c.offeredRing == (revocation.Ring{}) || c.offeredRing.Compare(c.tableConfig.Ring) <= 0 {
 		return
 	}
+
 	tables := []*revocation.Table{c.data.Load().table}
 	if c.store.next != nil {
 		tables = append(tables, c.store.next.Table)
@@ -335,19 +364,21 @@ func (c *Client) adoptRing() {
 	c.tableConfig.Ring = c.offeredRing
 }
 
-// publishFreshness makes the current staleness visible to checks, and marks the replica ready once it has caught up and knows
-// the node's time; mu is held. Records expire by the node's time, never by the clock of this machine.
+// publishFreshness makes the current staleness visible to checks, and marks the replica ready once it has caught up and
+// knows the node's time; mu is held. Records expire by the node's time, never by the clock of this machine.
 func (c *Client) publishFreshness() {
 	if !c.keyMismatch {
 		c.fresh.Store(view.NewFreshness(c.core.FreshSince()))
 	}
-	c.advanceTime() // at the next tick, the time in a node's answer might be a second old
+	c.advanceTime() // by the next tick, the time in the node's answer might be a second old
+
 	// Without a time, tokens of any age would be accepted.
 	if !c.ready.Load() && c.core.Leveled() && c.now.Load() > 0 {
 		c.ready.Store(true)
 		c.failover.notBefore = 0 // staleness is now the node's fault, so a survey may start at once
 		c.log.Info("the replica has caught up with a node", "records", c.data.Load().table.Stats(c.now.Load()).Items)
 	}
+
 	if c.firstSync.Load() != nil && c.canAnswer() {
 		c.endFirstSync()
 	}
@@ -356,8 +387,8 @@ func (c *Client) publishFreshness() {
 // headerVersion carries the version of this module, which nodes show in their list of replicas.
 const headerVersion = "Revokd-Version"
 
-// stalenessMillis returns the staleness of the replica with respect to a quorum in milliseconds, or -1 if the replica has never
-// synced. The client reports it to the node in each ExchangeMessage.
+// stalenessMillis returns the staleness of the replica with respect to a quorum in milliseconds, or -1 if the replica
+// has never synced. The client reports it to the node in each ExchangeMessage.
 func (c *Client) stalenessMillis() *int64 {
 	age := c.fresh.Load().Age(c.elapsed.Mono(), false)
 	if age == view.Oldest {

@@ -18,6 +18,7 @@ func Inside(c *Client) clientapi.Client { return internals{c} }
 // internals implements [clientapi.Client], which keeps those methods out of the API of Client.
 type internals struct{ c *Client }
 
+// freshnessOf converts the internal form of a freshness level.
 func freshnessOf(f clientapi.Freshness) Freshness {
 	switch {
 	case f.All:
@@ -132,7 +133,7 @@ func InsideFeed(c *Client) clientapi.Feed { return feed{c, c.data.Load()} }
 // feed is the change feed of one table. Once the client has replaced that table, the feed reports itself stale.
 type feed struct {
 	c    *Client
-	data *replicaData
+	data *replicaData // the data when the feed was made
 }
 
 func (f feed) Changes() *revocation.Changes { return f.data.table.Changes() }

@@ -57,6 +57,7 @@ type VoterStatus struct {
 func (c *Client) Status() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	mono := c.elapsed.Mono()
 	f := c.fresh.Load()
 	h := c.data.Load()
@@ -69,6 +70,7 @@ func (c *Client) Status() Status {
 	if c.failover.keyMismatch || c.keyMismatch {
 		s.LastError = ErrKeyChanged
 	}
+
 	if h.filtered != nil {
 		meta := h.filtered.filter.Meta()
 		s.Filter = &FilterStatus{
@@ -78,6 +80,7 @@ func (c *Client) Status() Status {
 		s.Records += int(meta.Count)
 		s.Bytes += int64(h.filtered.filter.M() / 8)
 	}
+
 	if c.stream != nil {
 		s.Node, s.Since = c.node, c.connectedAt
 	}
@@ -86,7 +89,7 @@ func (c *Client) Status() Status {
 	}
 	for _, name := range c.core.Voters().Names {
 		age := view.Oldest
-		if at := c.core.View(name); at > -1<<62 {
+		if at := c.core.View(name); at > -1<<62 { // a lower value means never
 			age = mono - at
 		}
 		s.Voters = append(s.Voters, VoterStatus{name, age})
@@ -120,6 +123,7 @@ func (c *Client) explainFailure(ctx context.Context, addr string, err error) err
 	if !connect.IsWireError(err) && !pki.IsRefusal(err) && ctx.Err() == nil {
 		err = cmp.Or(c.conn.Refused(ctx, addr, err), err)
 	}
+
 	op, _ := errors.AsType[*net.OpError](err)
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	var kind string
@@ -133,6 +137,7 @@ func (c *Client) explainFailure(ctx context.Context, addr string, err error) err
 	default:
 		return err
 	}
+
 	c.mu.Lock()
 	_, known := c.logged.refusals[kind]
 	c.logged.refusals[kind] = refusal{addr, err}
@@ -158,10 +163,12 @@ func (c *Client) canAnswer() bool {
 // logWaiting logs once why Open is still waiting for a node.
 func (c *Client) logWaiting(err error) {
 	c.mu.Lock()
-	said := c.logged.waitLogged || len(c.logged.refusals) > 0 && c.cfg.adviceLog == c.cfg.Logger // see explainFailure
-	due := !said && c.cfg.clock.Mono()-c.logged.opened >= c.cfg.openLogDelay
+	// explainFailure has already logged a refusal, unless only the advice log is written.
+	logged := c.logged.waitLogged || len(c.logged.refusals) > 0 && c.cfg.adviceLog == c.cfg.Logger
+	due := !logged && c.cfg.clock.Mono()-c.logged.opened >= c.cfg.openLogDelay
 	c.logged.waitLogged = c.logged.waitLogged || due
 	c.mu.Unlock()
+
 	if due {
 		c.cfg.adviceLog.Named("revokd").Warn("waiting for a revokd node",
 			"addresses", strings.Join(c.cfg.Addrs, ","), "because", oneLine(err))
@@ -171,24 +178,35 @@ func (c *Client) logWaiting(err error) {
 // logStatus logs when checks become Unknown, with the cause, and when they recover.
 func (c *Client) logStatus() {
 	c.mu.Lock()
-	n, mono, answers := &c.logged, c.cfg.clock.Mono(), c.canAnswer()
-	back, lost, recovered := answers && n.unknownLogged, !answers && !n.unknownLogged && mono >= n.quietUntil, n.recovered
-	after, because := mono-n.unknownSince, ""
+	n := &c.logged
+	mono := c.cfg.clock.Mono()
+	canAnswer := c.canAnswer()
+	answersAgain := canAnswer && n.unknownLogged
+	becameUnknown := !canAnswer && !n.unknownLogged && mono >= n.quietUntil
+	recovered := n.recovered
+	outage := mono - n.unknownSince
+	because := ""
+
 	n.recovered = false
-	if answers {
-		n.unknownLogged, n.quietUntil = false, mono
-	} else if lost {
-		n.unknownLogged, n.unknownSince, because = true, mono, c.unknownReason()
+	if canAnswer {
+		n.unknownLogged = false
+		n.quietUntil = mono
+	} else if becameUnknown {
+		n.unknownLogged = true
+		n.unknownSince = mono
+		because = c.unknownReason()
 	}
 	c.mu.Unlock()
+
+	// Log without the lock, because the application's logger may block.
 	if recovered {
-		c.log.Warn("the cluster has begun again, as after a recovery from a backup: this replica follows it, and keeps " +
-			"the revocations that it holds")
+		c.log.Warn("the cluster has begun again, as after a recovery from a backup: this replica follows it, " +
+			"and keeps the revocations that it holds")
 	}
 	switch {
-	case back:
-		c.log.Info("checks get real answers again", "after", after.Round(time.Second).String())
-	case lost:
+	case answersAgain:
+		c.log.Info("checks get real answers again", "after", outage.Round(time.Second).String())
+	case becameUnknown:
 		c.log.Warn("checks are answered Unknown, except for known revocations", "because", because)
 	}
 }
@@ -205,6 +223,7 @@ func (c *Client) unknownReason() string {
 		}
 		return "no node can be reached: " + oneLine(cmp.Or(c.lastError, errSilent))
 	}
+
 	_, outdated := c.outdatedPeer()
 	switch stats := c.core.Stats(); {
 	case !c.responsive(c.cfg.clock.Mono()):

@@ -9,14 +9,16 @@ import (
 )
 
 const (
-	// tickInterval is the longest time between ticks, and so the precision of the time by which records expire. Staleness
-	// does not depend on ticks: each check reads the clock for it.
+	// tickInterval is the longest time between ticks, and so the precision of the time by which records expire.
+	// Staleness does not depend on ticks: each check reads the clock for it.
 	tickInterval = 100 * time.Millisecond
-	// idleTickInterval takes its place while the client is healthy and nobody checks tokens, because each tick wakes
-	// several threads of the runtime. After the longest pause between probes it still finds a silent node in time.
+	// idleTickInterval replaces tickInterval while the client is healthy and nobody checks tokens, because each tick
+	// wakes several threads of the runtime. It is short enough to find a silent node in time, even after the longest
+	// pause between probes.
 	idleTickInterval = maxHealthyStaleness - maxProbeEvery
 	// busyTime is how long a check keeps the client from being idle.
-	busyTime      = time.Second
+	busyTime = time.Second
+	// sweepInterval is the time between two evictions of expired records.
 	sweepInterval = 10 * time.Second
 )
 
@@ -25,8 +27,8 @@ const (
 func (c *Client) tick(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
-	var busyUntil, sample time.Duration
-	sweep := c.cfg.clock.Mono() + sweepInterval
+	var busyUntil, nextSample time.Duration
+	nextSweep := c.cfg.clock.Mono() + sweepInterval
 	for {
 		select {
 		case <-ctx.Done():
@@ -40,27 +42,29 @@ func (c *Client) tick(ctx context.Context) {
 		_ = c.step(replication.Tick{})
 		c.adoptRing()
 		mono := c.advanceTime()
+
 		if s := c.stream; s != nil && mono-s.lastHeard > idleTimeout {
 			s.cancel()
 		}
 		if c.silentAtOnlyAddress(mono) {
 			c.attempt.cancel()
 		}
+
 		c.planSurvey(mono)
-		if mono >= sample {
-			// The cache of a verifier bypasses resume until the samples are drained, so being idle begins only here.
+		if mono >= nextSample {
+			// Become idle only here. A verifier's cache of tokens bypasses leaveIdle until the samples are drained.
 			if mono >= busyUntil {
 				c.idle.Store(true)
 			}
-			sample = mono + sampleInterval
+			nextSample = mono + sampleInterval
 			signal(c.reports.wake)
 		}
 		t.Reset(c.planTick(mono))
 		c.mu.Unlock()
 
 		c.logStatus()
-		if mono >= sweep {
-			sweep = mono + sweepInterval
+		if mono >= nextSweep {
+			nextSweep = mono + sweepInterval
 			c.data.Load().table.Sweep(c.now.Load())
 		}
 	}
@@ -77,8 +81,8 @@ func (c *Client) planTick(mono time.Duration) time.Duration {
 	return pause
 }
 
-// leaveIdle comes before a check that finds c.idle set, about once a second at most. It brings the time up to date and
-// ends the long pause between ticks. With wait, it first waits for the first sync.
+// leaveIdle runs before a check that finds c.idle set, which happens about once a second at most. It brings the time up
+// to date and ends the long pause between ticks. With wait, it first waits for the first sync.
 func (c *Client) leaveIdle(wait bool) {
 	if wait {
 		c.awaitFirstSync(context.Background())

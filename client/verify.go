@@ -66,6 +66,7 @@ func (in internals) Go(run func(context.Context)) error {
 	if c.closed { // otherwise Close has not read c.stop yet
 		return ErrClosed
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	stop := c.stop
 	c.stop = func() {

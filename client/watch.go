@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	maxLists     = 128 // limit of watch.lists; past it, a record with new claim names rechecks all registrations
-	maxCallbacks = 16  // callbacks that run at once
-	watchBatch   = 256 // registrations collected per hold of the lock
-	recheckDelay = time.Second
+	// maxLists limits watch.lists. Past it, a record with new claim names rechecks all registrations.
+	maxLists     = 128
+	maxCallbacks = 16          // callbacks that run at once
+	watchBatch   = 256         // registrations collected per hold of the lock
+	recheckDelay = time.Second // before a registration whose check was Unknown is checked again
 )
 
 // watch indexes the registrations of OnRevoked, so that an arriving record rechecks only the tokens that it may revoke.
@@ -30,24 +31,24 @@ type watch struct {
 	count atomic.Int64 // number of registrations; while it is 0, arriving records skip the watch
 	wake  chan struct{}
 
-	nilAdvice sync.Once
+	nilAdvice sync.Once // logs the warning about nil claims
 
 	mu              sync.Mutex // guards the fields below
 	kinds           map[kindID]kind
-	lastKindID      kindID // last and latest cache one entry of kinds: consecutive records are mostly of one kind
+	lastKindID      kindID // with lastKind, caches one entry of kinds: consecutive records are mostly of one kind
 	lastKind        kind
 	lists           []*revocation.Names // the lists of claim names by which registrations are indexed
 	byNames         map[string]int      // position in lists, by fingerprint key and names
 	buckets         map[uint64]*bucket
 	all             []*registration // in any order
 	due             []*bucket       // buckets to recheck, because a record for them has arrived
-	recheckAllDue   bool            // recheck all registrations: a list is new, or there are too many lists
+	recheckAllDue   bool            // a list is new, or there are too many lists
 	retries         []*registration // to be retried, because their last check was Unknown
 	fired           []*registration // revoked; their callbacks are still to run
 	callbackWorkers int             // goroutines that run callbacks
 }
 
-// kindID identifies a kind of record: those with the same shape (set of claim names), rule class and key. Their
+// kindID identifies a kind of record: those with the same [revocation.Shape], [revocation.Class] and key. Their
 // fingerprints share one tweak.
 type kindID struct {
 	shape revocation.ShapeID
@@ -55,6 +56,7 @@ type kindID struct {
 	key   uint8 // the number of the fingerprint key
 }
 
+// kind says how to find the bucket for a record of one kind.
 type kind struct {
 	list  int // position in watch.lists; -1 if the names are not in it
 	tweak revocation.Fingerprint
@@ -63,10 +65,11 @@ type kind struct {
 // bucket holds the registrations with one base fingerprint.
 type bucket struct {
 	base    uint64 // the low half of the fingerprint; a collision costs one needless check
-	due     bool
+	due     bool   // whether it is in watch.due
 	members []member
 }
 
+// member is a registration in a bucket.
 type member struct {
 	reg *registration
 	at  int // position in reg.links
@@ -78,21 +81,24 @@ type bucketLink struct {
 	at     int
 }
 
+// registration is one call of [Client.OnRevoked]. All fields but claims and fn are guarded by watch.mu.
 type registration struct {
 	claims      *revocation.Claims
 	fn          func(revocation.Verdict)
-	links       []bucketLink
-	index       int // position in watch.all
-	lists       int // indexed under watch.lists[:lists]
-	stopped     bool
-	retryQueued bool // whether it is in watch.again
-	fired       bool // whether it is in watch.fired
-	verdict     revocation.Verdict
+	links       []bucketLink       // one for each bucket that it is in
+	index       int                // position in watch.all
+	lists       int                // indexed under watch.lists[:lists]
+	stopped     bool               // whether drop has removed it
+	retryQueued bool               // whether it is in watch.retries
+	fired       bool               // whether it is in watch.fired
+	verdict     revocation.Verdict // what fn gets; set with fired
 }
 
 func (w *watch) init() {
 	w.wake = make(chan struct{}, 1)
-	w.kinds, w.byNames, w.buckets = make(map[kindID]kind), make(map[string]int), make(map[uint64]*bucket)
+	w.kinds = make(map[kindID]kind)
+	w.byNames = make(map[string]int)
+	w.buckets = make(map[uint64]*bucket)
 }
 
 // OnRevoked calls fn once, from another goroutine, when the token with these claims is revoked. A token that is revoked
@@ -156,12 +162,14 @@ func (c *Client) queueRechecks(records []replication.Record) {
 	if w.count.Load() == 0 {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range records {
 		rec := &records[i]
+		// Read the shape, class and key number from the encoded record, without parsing all of it.
 		id := kindID{revocation.ShapeID(binary.BigEndian.Uint64(rec[24:32])), revocation.Class(rec[36]), rec[39]}
-		// A part (an auxiliary record stored beside a revocation) can end a token's exemption, and so revoke it.
+		// A part (see [revocation.Record.IsPart]) can end a token's exemption, and so revoke it.
 		if (revocation.Record{Shape: id.shape}).IsPart() {
 			w.markDue(rec.Key().Lo)
 			continue
@@ -169,6 +177,7 @@ func (c *Client) queueRechecks(records []replication.Record) {
 		if !id.class.Revokes() || (revocation.Record{Shape: id.shape}).IsMark() {
 			continue
 		}
+
 		if id != w.lastKindID {
 			w.lastKindID, w.lastKind = id, w.kind(c, id)
 		}
@@ -178,6 +187,7 @@ func (c *Client) queueRechecks(records []replication.Record) {
 		}
 		w.markDue(rec.Key().Lo ^ w.lastKind.tweak.Lo)
 	}
+
 	if len(w.due) > 0 || w.recheckAllDue {
 		signal(w.wake)
 	}
@@ -196,6 +206,7 @@ func (w *watch) kind(c *Client, id kindID) kind {
 	if k, ok := w.kinds[id]; ok {
 		return k
 	}
+
 	table := c.data.Load().table
 	shape, ok := table.Shape(id.shape)
 	if !ok {
@@ -208,13 +219,14 @@ func (w *watch) kind(c *Client, id kindID) kind {
 	return k
 }
 
-// listOf returns the position in w.lists of a shape's claim names, and adds them if they are new. The next sweep then
-// indexes and checks all registrations. listOf returns -1 if it cannot add them; mu is held.
+// listOf returns the position in w.lists of a shape's claim names, and adds them if they are new. The next recheckAll
+// then indexes and checks all registrations. listOf returns -1 if it cannot add them; mu is held.
 func (w *watch) listOf(ring revocation.Ring, key uint8, s *revocation.Shape) int {
 	text := string(rune(key)) + "\x00" + strings.Join(s.Names, "\x00")
 	if i, ok := w.byNames[text]; ok {
 		return i
 	}
+
 	names, ok := ring.Names(*s, key)
 	if !ok || len(w.lists) >= maxLists {
 		return -1
@@ -232,6 +244,7 @@ func (w *watch) index(r *registration) {
 	for ; r.lists < len(w.lists); r.lists++ {
 		bases = w.lists[r.lists].AppendBases(bases, r.claims)
 	}
+
 	r.links = slices.Grow(r.links, len(bases))
 	for _, b := range bases {
 		h := w.buckets[b.Lo]
@@ -250,6 +263,8 @@ func (w *watch) drop(r *registration) {
 		return
 	}
 	r.stopped = true
+
+	// Remove r from each bucket and from w.all by moving the last element into its place.
 	for _, p := range r.links {
 		last := len(p.bucket.members) - 1
 		moved := p.bucket.members[last]
@@ -262,6 +277,7 @@ func (w *watch) drop(r *registration) {
 		}
 	}
 	r.links = nil
+
 	last := w.all[len(w.all)-1]
 	w.all[r.index], last.index = last, r.index
 	w.all[len(w.all)-1] = nil
@@ -289,14 +305,14 @@ func (w *watch) handleVerdict(r *registration, v revocation.Verdict) {
 // runWatcher rechecks the registrations that arriving records may revoke, and starts their callbacks, until ctx ends.
 func (c *Client) runWatcher(ctx context.Context) {
 	w := &c.watch
-	var again <-chan time.Time // nil while there is nothing to retry, so that an idle client sleeps
+	var retry <-chan time.Time // nil while there is nothing to retry, so that an idle client sleeps
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.wake:
-		case <-again:
-			again = nil
+		case <-retry:
+			retry = nil
 			w.mu.Lock()
 			list := w.retries
 			w.retries = nil
@@ -306,8 +322,10 @@ func (c *Client) runWatcher(ctx context.Context) {
 			w.mu.Unlock()
 			c.checkAll(ctx, list)
 		}
+
+		// Recheck the buckets for which records have arrived.
 		w.mu.Lock()
-		due, sweep := w.due, w.recheckAllDue
+		due, recheckAll := w.due, w.recheckAllDue
 		w.due, w.recheckAllDue = nil, false
 		w.mu.Unlock()
 		for _, h := range due {
@@ -329,12 +347,14 @@ func (c *Client) runWatcher(ctx context.Context) {
 				c.checkAll(ctx, batch)
 			}
 		}
-		if sweep {
+		if recheckAll {
 			c.recheckAll(ctx)
 		}
+
+		// Schedule the retries, and start goroutines for the callbacks.
 		w.mu.Lock()
-		if again == nil && len(w.retries) > 0 {
-			again = time.After(recheckDelay)
+		if retry == nil && len(w.retries) > 0 {
+			retry = time.After(recheckDelay)
 		}
 		for n := len(w.fired); n > 0 && w.callbackWorkers < maxCallbacks; n-- {
 			w.callbackWorkers++
@@ -350,6 +370,7 @@ func (c *Client) recheckAll(ctx context.Context) {
 	w.mu.Lock()
 	i := len(w.all)
 	w.mu.Unlock()
+
 	for i > 0 && ctx.Err() == nil {
 		var batch []*registration
 		w.mu.Lock()
@@ -364,6 +385,7 @@ func (c *Client) recheckAll(ctx context.Context) {
 	}
 }
 
+// checkAll checks the tokens of these registrations, and handles the verdicts.
 func (c *Client) checkAll(ctx context.Context, list []*registration) {
 	for _, r := range list {
 		if ctx.Err() != nil {
@@ -400,6 +422,7 @@ func (c *Client) runCallbacks(ctx context.Context) {
 			w.mu.Unlock()
 			return
 		}
+
 		w.drop(r) // each registration is called once
 		w.mu.Unlock()
 		r.fn(r.verdict)

@@ -36,6 +36,7 @@ const (
 // Option changes a write.
 type Option func(*writeOptions)
 
+// writeOptions collects what the options of one call have set.
 type writeOptions struct {
 	reason         string
 	comment        string
@@ -90,8 +91,8 @@ type Confirmation struct {
 	Held    int      // number of revocations that the node holds, of all kinds
 }
 
-// callWithConfirmation runs call. If the node demands a confirmation and the Confirm callback agrees, it runs call again with the
-// node's confirmation code in o.
+// callWithConfirmation runs call. If the node demands a confirmation and the Confirm callback agrees, it runs call
+// again with the node's confirmation code in o.
 func (w *writeOptions) callWithConfirmation(o *revokdv1.WriteOptions, call func() (Receipt, error)) (Receipt, error) {
 	r, err := call()
 	if w.confirm == nil {
@@ -101,6 +102,7 @@ func (w *writeOptions) callWithConfirmation(o *revokdv1.WriteOptions, call func(
 	if asked == nil {
 		return r, err
 	}
+
 	question := Confirmation{Effect: asked.GetEffect(), Issuers: asked.GetIssuers(), Held: int(asked.GetLiveRecords())}
 	agreed := w.confirm(question)
 	if !agreed {
@@ -127,7 +129,7 @@ type Receipt struct {
 	// by revocations from more than 64 origins (runs of a node process).
 	After string
 
-	positions []*revokdv1.Position
+	positions []*revokdv1.Position // the write's records, as the last record number of each origin
 }
 
 // Note is advice or a warning; docs/api/refusals.md lists the kinds.
@@ -142,7 +144,9 @@ func (c *Client) RevokeToken(ctx context.Context, token string, o ...Option) (Re
 // RevokeSession is for revoking a signed token's session and nothing else. It fails if the token names no session,
 // where [Client.Logout] would revoke the token.
 func (c *Client) RevokeSession(ctx context.Context, token string, o ...Option) (Receipt, error) {
-	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: token}, Scope: revokdv1.Scope_SCOPE_SESSION}, o)
+	return c.revoke(ctx, &revokdv1.RevokeRequest{
+		Target: &revokdv1.RevokeRequest_Token{Token: token}, Scope: revokdv1.Scope_SCOPE_SESSION,
+	}, o)
 }
 
 // RevokeSubject revokes the tokens of a subject that were issued before now, or before [IssuedBefore].
@@ -163,7 +167,8 @@ func (c *Client) LogoutOthers(ctx context.Context, issuer, subject, keepToken st
 		return Receipt{}, err
 	}
 	return c.revoke(ctx, &revokdv1.RevokeRequest{
-		Target: &revokdv1.RevokeRequest_Match{Match: m}, Keep: &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: keepToken}},
+		Target: &revokdv1.RevokeRequest_Match{Match: m},
+		Keep:   &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: keepToken}},
 	}, o)
 }
 
@@ -209,13 +214,19 @@ func (c *Client) Unblock(ctx context.Context, m Match, o ...Option) (Receipt, er
 	return c.unblock(ctx, &revokdv1.UnblockRequest{Match: match}, o)
 }
 
+// revoke completes req from the options and carries it out, in a batch with concurrent revocations if possible.
 func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Option) (Receipt, error) {
 	w, opts, reason, err := parseOptions(o)
 	if err != nil {
 		return Receipt{}, err
 	}
-	req.Reason, req.Comment = reason, w.comment
-	req.IssuedBefore, req.ExpiresAt, req.Keeps = timestampOrNil(w.issuedBefore), timestampOrNil(w.expiresAt), w.keeps
+
+	req.Reason = reason
+	req.Comment = w.comment
+	req.IssuedBefore = timestampOrNil(w.issuedBefore)
+	req.ExpiresAt = timestampOrNil(w.expiresAt)
+	req.Keeps = w.keeps
+
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
 			alone := func() (Receipt, error) {
@@ -269,9 +280,11 @@ func parseOptions(list []Option) (w writeOptions, o *revokdv1.WriteOptions, reas
 
 type writeResponse = connect.Response[revokdv1.RevokeResponse]
 
-// sendWrite carries out a write on the current node, or on another one if that fails. It waits until this replica holds the
-// result.
-func (c *Client) sendWrite(ctx context.Context, call func(context.Context, string) (*writeResponse, error)) (Receipt, error) {
+// sendWrite carries out a write on the current node, or on another one if that fails. It waits until this replica holds
+// the result.
+func (c *Client) sendWrite(
+	ctx context.Context, call func(context.Context, string) (*writeResponse, error),
+) (Receipt, error) {
 	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
 		return call(ctx, addr)
 	})
@@ -311,7 +324,8 @@ func (c *Client) receiptFor(m *revokdv1.RevokeResponse, hedged bool, took time.D
 	return r
 }
 
-// logMiss logs each kind of note once a minute, because few handlers read the receipt.
+// logMiss logs a note that a write may miss tokens, because few handlers read the receipt. It logs each kind of note at
+// most once a minute.
 func (c *Client) logMiss(n *revokdv1.Note) {
 	minute := c.cfg.clock.Mono() / time.Minute
 	last, _ := c.missLogged.Swap(n.GetKind(), minute)
@@ -320,6 +334,7 @@ func (c *Client) logMiss(n *revokdv1.Note) {
 	}
 }
 
+// notConfirmed returns the error for a write that too few nodes have confirmed.
 func notConfirmed(r Receipt) error {
 	return fmt.Errorf("%w: %d have confirmed it, %d have not", ErrNotConfirmed, len(r.Confirmed), len(r.Unconfirmed))
 }
@@ -329,7 +344,8 @@ const (
 	awaitTimeout = 5 * time.Second
 	// switchDelay is how long the current node has to deliver a write that another node took.
 	switchDelay = 250 * time.Millisecond
-	// minSessionTime limits how fast the client tries the nodes behind one address for a write.
+	// minSessionTime is the least time that the client gives a session before it reconnects to a load balancer in
+	// search of a write.
 	minSessionTime = 50 * time.Millisecond
 )
 
@@ -338,14 +354,17 @@ const (
 func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
+
 	holds := func() bool {
 		return !slices.ContainsFunc(r.positions, func(p *revokdv1.Position) bool {
 			return !c.core.ReachedOrigin(replication.OriginID(p.GetOrigin()), p.GetNumber())
 		})
 	}
-	delay := c.timeShare(ctx, switchDelay, 4)
-	for moved, pause := false, delay; ; {
-		step, cancel := context.WithTimeout(ctx, max(pause, time.Millisecond))
+
+	// Wait in steps. After each step without the write, consider a switch to another node.
+	delay := c.timeShare(ctx, switchDelay, 4) // how long a node gets to deliver the write
+	for switched, stepTime := false, delay; ; {
+		step, cancel := context.WithTimeout(ctx, max(stepTime, time.Millisecond))
 		err := c.wait(step, holds)
 		cancel()
 		if err == nil {
@@ -354,22 +373,28 @@ func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 		if ctx.Err() != nil || errors.Is(err, ErrClosed) {
 			return fmt.Errorf("the write is done, but this replica does not have it yet: %w", err)
 		}
+
 		c.mu.Lock()
-		// Keep a replication session that has just begun, or writes on different nodes would keep forcing switches.
-		// A second switch only ends an attempt without a session, which may be waiting for a silent address.
-		v, mono, mayMove := c.attempt, c.cfg.clock.Mono(), !moved || c.stream == nil
+		attempt := c.attempt
+		mono := c.cfg.clock.Mono()
+		// Switch a second time only if there is no session: the attempt may be waiting for a silent address.
+		maySwitch := !switched || c.stream == nil
 		// The only address may be a load balancer. A silent session is then with another node than the write was.
 		silent := c.nodes.count == 1 && c.ready.Load() && (c.stream == nil || mono-c.stream.lastHeard >= delay)
+
 		switch {
-		case c.mayBeBalanced() && v != nil && c.nodeLacks(r):
+		case c.mayBeBalanced() && attempt != nil && c.nodeLacks(r):
 			// The balancer may pick this node again and again, so try often.
-			pause = minSessionTime
-			if mono-v.began >= minSessionTime {
+			stepTime = minSessionTime
+			if mono-attempt.began >= minSessionTime {
 				c.switchTo(addr)
 			}
-		case v == nil && mayMove || v != nil && mono-v.began >= delay && (silent || mayMove && v.addr != addr):
-			moved, delay = true, 2*delay // a distant node must get the time for its handshake
-			pause = delay
+		// Keep an attempt that is younger than delay, or writes on different nodes would keep forcing switches.
+		case attempt == nil && maySwitch ||
+			attempt != nil && mono-attempt.began >= delay && (silent || maySwitch && attempt.addr != addr):
+			switched = true
+			delay = 2 * delay // a distant node must get the time for its handshake
+			stepTime = delay
 			c.switchTo(addr)
 		}
 		c.mu.Unlock()
@@ -383,6 +408,7 @@ func (c *Client) nodeLacks(r Receipt) bool {
 	})
 }
 
+// receiptOf converts a node's receipt. The fields that differ between the items of a batch are left empty.
 func receiptOf(m *revokdv1.Receipt) Receipt {
 	return Receipt{
 		Durable: m.GetDurability() == revokdv1.Durability_DURABILITY_DISK, Ack: Ack(m.GetAck()),
@@ -402,6 +428,7 @@ func receiptIn(err error) (Receipt, bool) {
 	return r, true
 }
 
+// outcomeOf returns the name of an outcome for [Receipt.Outcome], or "" if it has none.
 func outcomeOf(o revokdv1.Outcome) string {
 	switch o {
 	case revokdv1.Outcome_OUTCOME_REVOKED:
@@ -416,6 +443,7 @@ func outcomeOf(o revokdv1.Outcome) string {
 	return ""
 }
 
+// reasonOf converts one of the names in [revocation.Reasons].
 func reasonOf(name string) (revokdv1.Reason, error) {
 	for number, n := range revocation.Reasons() {
 		if n == name {
@@ -425,6 +453,7 @@ func reasonOf(name string) (revokdv1.Reason, error) {
 	return 0, fmt.Errorf("%w: reason: must be one of revocation.Reasons", ErrConfig)
 }
 
+// proto converts the match to the message that is sent. It fails for a value of an unsupported type.
 func (m Match) proto() (*revokdv1.Match, error) {
 	out := &revokdv1.Match{Claims: map[string]string{}, Integers: map[string]int64{}, Booleans: map[string]bool{}}
 	for name, value := range m {
@@ -497,12 +526,18 @@ func (c *Client) UnblockWho(ctx context.Context, who Who, o ...Option) (Receipt,
 	return c.unblock(ctx, &revokdv1.UnblockRequest{Who: who.proto()}, o)
 }
 
+// block completes req from the options and carries it out. Like a revocation, it may outlive ctx.
 func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Option) (Receipt, error) {
 	w, opts, reason, err := parseOptions(o)
 	if err != nil {
 		return Receipt{}, err
 	}
-	req.Reason, req.Comment, req.Options, req.ExpiresAt = reason, w.comment, opts, timestampOrNil(w.expiresAt)
+
+	req.Reason = reason
+	req.Comment = w.comment
+	req.Options = opts
+	req.ExpiresAt = timestampOrNil(w.expiresAt)
+
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.BlockRequest) (Receipt, error) {
 			return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
@@ -512,12 +547,17 @@ func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Opti
 	})
 }
 
+// unblock completes req from the options and carries it out. Unlike a block, it ends with ctx.
 func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []Option) (Receipt, error) {
 	w, opts, reason, err := parseOptions(o)
 	if err != nil {
 		return Receipt{}, err
 	}
-	req.Reason, req.Comment, req.Options = reason, w.comment, opts
+
+	req.Reason = reason
+	req.Comment = w.comment
+	req.Options = opts
+
 	c.detached.awaitBlocks(ctx) // a block whose caller has left must not overtake its unblock
 	return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
 		// Ping the node first. A frozen node would carry out the unblock when it resumes, and might lift a later block.

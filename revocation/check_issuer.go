@@ -6,119 +6,140 @@ import (
 	"sync/atomic"
 )
 
-// issuerSteps is the list of lookup steps of a check, specialised for one issuer: whatever depends only on iss is
-// precomputed.
+// issuerSteps is the list of lookup steps of a check, specialized for one issuer: whatever depends only on iss is
+// precomputed. The generic steps of an [issuerStepsCache] precompute nothing, and work for any issuer.
 type issuerSteps struct {
 	issuer   string
-	settings *Settings // nil: the settings of the issuer must be looked up
-	plain    int64     // see [Settings.plain]
-	steps    []step
-	lanes    lanes // none in the common route
+	settings *Settings // nil in the generic steps, where they are looked up for each token
+	// ordinaryLifetime is the largest exp - iat, in milliseconds, that hasOrdinaryTimes accepts. It is math.MinInt64 if
+	// the verdict may depend on other settings too.
+	ordinaryLifetime int64
+	steps            []step // one for each of snapshot.steps, in the same order
+	lanes            lanes  // the steps that are hashed side by side; none in the generic steps
 }
 
-// maxCachedIssuers is the number of issuers with a route of their own. Tokens of other issuers take the common route.
+// maxCachedIssuers is the number of issuers that get steps of their own. Tokens of further issuers use the generic
+// steps.
 const maxCachedIssuers = 64
 
-// issuerStepsCache caches a route for each issuer. An issuer gets its route with its first token, whether or not the policy lists
-// it.
+// issuerStepsCache holds the [issuerSteps] of one snapshot. An issuer gets its entry with its first token, whether or
+// not the policy lists it. Entries are never removed.
 type issuerStepsCache struct {
-	first  atomic.Pointer[issuerSteps] // the first issuer; most nodes have only one
-	common issuerSteps
-	known  atomic.Int32
-	slots  [2 * maxCachedIssuers]atomic.Pointer[issuerSteps] // hash table with linear probing
+	first   atomic.Pointer[issuerSteps] // the entry that was added first; most nodes have only one issuer
+	generic issuerSteps                 // for tokens whose issuer has no entry
+	// count is the number of entries in slots. Concurrent additions can take it a little beyond maxCachedIssuers.
+	count atomic.Int32
+	slots [2 * maxCachedIssuers]atomic.Pointer[issuerSteps] // hash table with linear probing
 
-	layouts layouts // of the summaries that were made with these routes
+	layouts layouts // the layouts of the summaries that were made from these steps
 }
 
-// newIssuerStepsCache returns the route cache for v, prefilled for the issuers in old.
+// newIssuerStepsCache returns the cache for v, prefilled for the issuers in old, which may be nil.
 func newIssuerStepsCache(v *snapshot, old *issuerStepsCache) *issuerStepsCache {
-	r := &issuerStepsCache{common: issuerSteps{steps: v.steps, plain: math.MinInt64}}
+	cache := &issuerStepsCache{generic: issuerSteps{steps: v.steps, ordinaryLifetime: math.MinInt64}}
 	if old == nil {
-		return r
+		return cache
 	}
 	for i := range old.slots {
-		if held := old.slots[i].Load(); held != nil {
-			r.find(v, held.issuer)
+		if entry := old.slots[i].Load(); entry != nil {
+			cache.findOrAdd(v, entry.issuer)
 		}
 	}
-	return r
+	return cache
 }
 
-// stepsFor returns the lookup steps that are precomputed for the token's issuer.
+// stepsFor returns the lookup steps for the token's issuer.
 func (v *snapshot) stepsFor(c *Claims) *issuerSteps {
 	if r := v.firstIssuerSteps(c); r != nil {
 		return r
 	}
 	iss := &c.known[placeIssuer]
 	if iss.kind > KindString {
-		return &v.byIssuer.common // a value that is not a string cannot name an issuer
+		return &v.byIssuer.generic // a value that is not a string cannot name an issuer
 	}
-	return v.byIssuer.find(v, iss.s)
+	return v.byIssuer.findOrAdd(v, iss.s)
 }
 
-// firstIssuerSteps is the part of route that can be inlined. It returns nil unless the token is of the first issuer.
+// firstIssuerSteps is the part of stepsFor that is small enough to be inlined. It returns nil unless the token comes
+// from the issuer that was cached first.
 func (v *snapshot) firstIssuerSteps(c *Claims) *issuerSteps {
-	if r, iss := v.byIssuer.first.Load(), &c.known[placeIssuer]; r != nil && iss.kind <= KindString && r.issuer == iss.s {
+	if r, iss := v.byIssuer.first.Load(), &c.known[placeIssuer]; r != nil &&
+		iss.kind <= KindString && r.issuer == iss.s {
 		return r
 	}
 	return nil
 }
 
-// slotOf returns an issuer's index in routes.slots. It hashes the end and the middle of the name, where the issuers of
-// one provider differ.
-func slotOf(issuer string) int {
+// issuerSlot returns the index in issuerStepsCache.slots at which the search for an issuer starts. It hashes the end
+// and the middle of the name, where the issuers of one provider differ.
+func issuerSlot(issuer string) int {
 	h := uint64(len(issuer))
 	if len(issuer) >= 8 {
 		h = h*issuerMix ^ word(issuer, len(issuer)-8)
 		h = h*issuerMix ^ word(issuer, (len(issuer)-8)/2)
 	}
-	return int(h * issuerMix >> 57)
+	return int(h * issuerMix >> 57) // the top 7 bits, for 128 slots
 }
 
-const issuerMix = 0x9e3779b97f4a7c15 // an odd number with evenly spread bits
+// issuerMix is the multiplier of issuerSlot's hash: an odd number with evenly spread bits.
+const issuerMix = 0x9e3779b97f4a7c15
 
-// find returns the route of an issuer, and creates it if needed. It returns the common route if the cache is full.
-func (r *issuerStepsCache) find(v *snapshot, issuer string) *issuerSteps {
-	for at, i := slotOf(issuer), 0; i < len(r.slots); i++ {
-		slot := &r.slots[(at+i)%len(r.slots)]
-		held := slot.Load()
-		if held == nil {
-			if r.known.Load() >= maxCachedIssuers || len(issuer) > MaxValueBytes {
+// findOrAdd returns the steps of an issuer, and creates them if needed. It returns the generic steps if the cache is
+// full or the name is too long.
+func (cache *issuerStepsCache) findOrAdd(v *snapshot, issuer string) *issuerSteps {
+	for start, i := issuerSlot(issuer), 0; i < len(cache.slots); i++ {
+		slot := &cache.slots[(start+i)%len(cache.slots)]
+		entry := slot.Load()
+		if entry == nil {
+			if cache.count.Load() >= maxCachedIssuers || len(issuer) > MaxValueBytes {
 				break
 			}
-			if made := newIssuerSteps(v, strings.Clone(issuer)); slot.CompareAndSwap(nil, made) {
-				r.first.CompareAndSwap(nil, made)
-				r.known.Add(1)
-				return made
+
+			added := newIssuerSteps(v, strings.Clone(issuer))
+			if slot.CompareAndSwap(nil, added) {
+				cache.first.CompareAndSwap(nil, added)
+				cache.count.Add(1)
+				return added
 			}
-			held = slot.Load()
+			entry = slot.Load() // another goroutine has filled the slot, possibly for this issuer
 		}
-		if held.issuer == issuer {
-			return held
+
+		if entry.issuer == issuer {
+			return entry
 		}
 	}
-	return &r.common
+	return &cache.generic
 }
 
+// newIssuerSteps specializes the steps of v for one issuer.
 func newIssuerSteps(v *snapshot, issuer string) *issuerSteps {
 	settings := v.policy.settings(issuer)
-	r := &issuerSteps{issuer: issuer, settings: settings, plain: settings.plain(), steps: make([]step, len(v.steps))}
+	r := &issuerSteps{
+		issuer:           issuer,
+		settings:         settings,
+		ordinaryLifetime: settings.plain(),
+		steps:            make([]step, len(v.steps)),
+	}
+
 	name := String(issuer)
 	for i, s := range v.steps {
-		r.steps[i] = s.of(&name)
+		r.steps[i] = s.forIssuer(&name)
 	}
 	r.lanes.assign(r.steps)
 	return r
 }
 
-// ordinary reports whether the token's times obviously allow Active.
-func (r *issuerSteps) ordinary(c *Claims, now int64) bool {
-	return c.hasIAT && c.hasExp && c.exp >= now && c.exp-c.iat <= r.plain
+// hasOrdinaryTimes reports whether the token's times obviously allow Active: it has iat and exp, has not expired, and
+// does not live longer than its issuer's tokens may. False means only that [Settings.checkLifetime] must decide.
+func (r *issuerSteps) hasOrdinaryTimes(c *Claims, now int64) bool {
+	return c.hasIAT && c.hasExp && c.exp >= now && c.exp-c.iat <= r.ordinaryLifetime
 }
 
 // checkLifetime is [Settings.checkLifetime] with a fast path for ordinary tokens.
-func (r *issuerSteps) checkLifetime(v *snapshot, c *Claims, now, slack int64, wall func() int64) (issued int64, cause Cause) {
-	if r.ordinary(c, now) {
+func (r *issuerSteps) checkLifetime(
+	v *snapshot, c *Claims, now, slack int64, wall func() int64,
+) (issued int64, cause Cause) {
+	if r.hasOrdinaryTimes(c, now) {
 		return c.iat, CauseNone
 	}
 	settings := r.settings

@@ -9,13 +9,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What a route knows beforehand of an issuer and of values that tokens share changes no verdict: a table that learns, and one that may not, answer alike.
-func TestRoutes(t *testing.T) {
+// The steps that are precomputed for an issuer, and their caches of shared hashes, change no verdict. Two tables get
+// the same writes, one of them is forced to use the generic steps, and both must agree on random tokens.
+func TestPerIssuerStepsChangeNoVerdict(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := Policy{Issuers: map[string]Settings{"https://listed": {MaxTokenLifetime: 2 * time.Hour}}}
-		learns, common := newTable(t, p), newTable(t, p)
+		cached, generic := newTable(t, p), newTable(t, p)
 		names := []string{"iss", "sub", "jti", "sid", "client_id", "tenant_id", "azp", "aud", HeaderKID, "role"}
-		value := rapid.SampledFrom([]string{"", "a", "b", "acme", "https://listed", "https://other/ab", "https://other/ba", "eight888", "a text that is longer than one word"})
+		value := rapid.SampledFrom([]string{
+			"", "a", "b", "acme", "https://listed", "https://other/ab", "https://other/ba", "eight888",
+			"a text that is longer than one word",
+		})
 		claim := func(name string) any {
 			switch rapid.IntRange(0, 9).Draw(t, "kind") {
 			case 0:
@@ -27,20 +31,25 @@ func TestRoutes(t *testing.T) {
 			}
 			return value.Draw(t, name)
 		}
+
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
+			// Sometimes write a random revocation to both tables.
 			if rapid.IntRange(0, 4).Draw(t, "revoke") == 0 {
 				values := map[string]Value{}
-				for _, name := range rapid.SliceOfNDistinct(rapid.SampledFrom(names), 1, 3, rapid.ID[string]).Draw(t, "names") {
+				someNames := rapid.SliceOfNDistinct(rapid.SampledFrom(names), 1, 3, rapid.ID[string])
+				for _, name := range someNames.Draw(t, "names") {
 					values[name] = String(value.Draw(t, name))
 				}
 				m, err := NewMatch(values)
 				if err != nil {
-					t.Fatalf("%v", err)
+					t.Fatalf("NewMatch: %v", err)
 				}
 				r := Request{Match: m, Cutoff: rapid.Bool().Draw(t, "cutoff")}
-				write(t, learns, r, t0)
-				write(t, common, r, t0)
+				write(t, cached, r, t0)
+				write(t, generic, r, t0)
 			}
+
+			// Draw a token.
 			payload := map[string]any{}
 			for _, name := range names {
 				if name != HeaderKID && rapid.IntRange(0, 3).Draw(t, "there") > 0 {
@@ -51,48 +60,61 @@ func TestRoutes(t *testing.T) {
 			if rapid.Bool().Draw(t, "kid") {
 				c.SetHeaderKID(value.Draw(t, "kid"))
 			}
-			common.snapshot.Load().byIssuer.known.Store(maxCachedIssuers)
-			for range 2 { // the second one finds what the first has left
-				if got, want := learns.Check(c, t0+minute), common.Check(c, t0+minute); got != want && (got.Status != want.Status || got.Cause != want.Cause || got.Rule.Class != want.Rule.Class) {
-					t.Fatalf("%v: %+v, by the common route %+v", payload, got, want)
+
+			// A cache that looks full makes every issuer use the generic steps.
+			generic.snapshot.Load().byIssuer.count.Store(maxCachedIssuers)
+			for range 2 { // the second check uses the hashes that the first has cached
+				got, want := cached.Check(c, t0+minute), generic.Check(c, t0+minute)
+				if got != want &&
+					(got.Status != want.Status || got.Cause != want.Cause || got.Rule.Class != want.Rule.Class) {
+					t.Fatalf("Check(%v) = %+v, want %+v as with the generic steps", payload, got, want)
 				}
 			}
 		}
 	})
 }
 
-// More issuers than routes, at once: each token is judged by its own.
-func TestManyIssuers(t *testing.T) {
+// With more issuers than the cache of steps can hold, and concurrent checks that fill it, each token is still checked
+// against the records of its own issuer, and the cache stays bounded.
+func TestCheckWithMoreIssuersThanAreCached(t *testing.T) {
 	table := newTable(t, Policy{})
 	issuer := func(i int) string { return fmt.Sprintf("https://login.example/%08d/v2.0", i) }
+
+	// User 1 is logged out at every issuer with an even number.
 	const issuers = 3 * maxCachedIssuers
 	for i := 0; i < issuers; i += 2 {
 		write(t, table, Request{Match: match(t, "iss="+issuer(i)+",sub=1")}, t0)
 	}
+
+	// Each goroutine checks that user at all issuers, in an order of its own.
+	const goroutines = 4
 	var wg sync.WaitGroup
-	for w := range 4 {
+	for w := range goroutines {
 		wg.Go(func() {
 			for i := range issuers {
 				i = (i*7 + w*50) % issuers
 				c := token(t, t0-minute, map[string]any{"iss": issuer(i), "sub": "1"})
 				if got := table.Check(c, t0).Status; (got == Revoked) != (i%2 == 0) {
-					t.Errorf("issuer %d: %s", i, got)
+					t.Errorf("Check(token of issuer %d) = %s, want revoked exactly for even numbers", i, got)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	if n := table.snapshot.Load().byIssuer.known.Load(); n < maxCachedIssuers || n > maxCachedIssuers+4 {
-		t.Errorf("%d routes", n)
+
+	// Concurrent additions may exceed the limit, by at most one for each goroutine.
+	if n := table.snapshot.Load().byIssuer.count.Load(); n < maxCachedIssuers || n > maxCachedIssuers+goroutines {
+		t.Errorf("cached issuers = %d, want %d to %d", n, maxCachedIssuers, maxCachedIssuers+goroutines)
 	}
 }
 
-// The short way to judge times says what the long one does, and is there for the settings that a node gives its issuers.
-func TestPlainSettings(t *testing.T) {
-	day := Settings{MaxTokenLifetime: 24 * time.Hour}
+// The fast path for a token's iat and exp gives the same result as Settings.checkLifetime. It is enabled for the
+// settings that nodes usually give their issuers, and disabled where other settings could change the result.
+func TestLifetimeFastPathAgreesWithSettings(t *testing.T) {
+	oneDay := Settings{MaxTokenLifetime: 24 * time.Hour}
 	for name, c := range map[string]struct {
-		change func(*Settings)
-		plain  bool
+		change       func(*Settings)
+		wantFastPath bool
 	}{
 		"defaults":        {func(*Settings) {}, true},
 		"one date":        {func(s *Settings) { s.OneDate = true }, true},
@@ -102,14 +124,19 @@ func TestPlainSettings(t *testing.T) {
 		"earlier limits":  {func(s *Settings) { s.Earlier = []Limit{{t0, time.Hour, time.Hour}} }, false},
 		"a stated length": {func(s *Settings) { s.LifetimeWithoutIAT = time.Hour }, true},
 	} {
-		s := day
+		s := oneDay
 		c.change(&s)
 		s = s.withDefaults()
-		r := issuerSteps{settings: &s, plain: s.plain()}
-		if got := r.plain > 0; got != c.plain {
-			t.Errorf("%s: plain is %v", name, got)
+		r := issuerSteps{settings: &s, ordinaryLifetime: s.plain()}
+		if got := r.ordinaryLifetime > 0; got != c.wantFastPath {
+			t.Errorf("%s: fast path enabled = %v, want %v", name, got, c.wantFastPath)
 		}
-		times := []int64{0, t0 - 25*hour, t0 - 24*hour, t0 - 2*hour, t0 - minute, t0, t0 + minute, t0 + 23*hour, t0 + 24*hour, t0 + 1000*24*hour}
+
+		// Compare both paths for every pair of iat and exp. 0 stands for a missing claim.
+		times := []int64{
+			0, t0 - 25*hour, t0 - 24*hour, t0 - 2*hour, t0 - minute, t0,
+			t0 + minute, t0 + 23*hour, t0 + 24*hour, t0 + 1000*24*hour,
+		}
 		times = append(times, t0-24*hour-1, t0-1) // a token that ages out gets no slack
 		for _, iat := range times {
 			for _, exp := range times {
@@ -123,7 +150,8 @@ func TestPlainSettings(t *testing.T) {
 				issued, cause := r.checkLifetime(nil, claims, t0, 10*minute, nil)
 				wantIssued, want := s.checkLifetime(claims, t0, 10*minute, nil)
 				if issued != wantIssued || cause != want {
-					t.Errorf("%s, from %d to %d: %d %s, want %d %s", name, iat-t0, exp-t0, issued, cause, wantIssued, want)
+					t.Errorf("%s: checkLifetime(iat t0%+d, exp t0%+d) = %d, %q, want %d, %q",
+						name, iat-t0, exp-t0, issued, cause, wantIssued, want)
 				}
 			}
 		}

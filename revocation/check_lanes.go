@@ -5,7 +5,11 @@ import (
 	"math/bits"
 )
 
-// kernel is an implementation of [lanes.hash]. A processor that has one has all before it.
+// Most lookups of a check hash one id of the token: its jti, sid or sub. This file computes up to four such hashes at
+// once, each in one 64-bit lane of a SIMD register. The assembly in check_lanes_amd64.s and check_lanes_amd64.h reads
+// the fields of lanes and laneHashes by name, through go_asm.h.
+
+// kernel names an implementation of [lanes.hash]. A processor that supports one also supports those with lower numbers.
 type kernel uint8
 
 const (
@@ -17,101 +21,112 @@ const (
 // laneCount is the number of 64-bit lanes in a 256-bit vector.
 const laneCount = 4
 
-// lanes has the first steps of a route that hash only jti, sid or sub. Their prefixes are transposed, so that one SIMD
-// instruction advances SipHash for all of them. Spare lanes repeat the used ones.
+// lanes holds the first laneCount steps of an [issuerSteps] that hash only jti, sid or sub. Their SipHash states are
+// transposed, so that one SIMD instruction advances all of them. Spare lanes repeat the used ones.
 type lanes struct {
-	kernel   kernel
-	n        uint8 // lanes in use
-	spilling uint8 // lanes in which spills is set
-	complete bool  // the route has no step without a lane
-	places   [laneCount]uint8
-	steps    [laneCount]*step
+	kernel         kernel
+	n              uint8            // number of lanes in use
+	spillCount     uint8            // number of lanes, spare ones included, in which spillMask is set
+	coversAllSteps bool             // every step of the issuer has a lane
+	places         [laneCount]uint8 // index in Claims.known of the claim that each lane hashes
+	steps          [laneCount]*step // the step of each lane; nil in spare lanes
 
-	// What [prefix.highOf] derives from its prefix. A string is hashed after three bytes with its type and length.
-	tweak  [laneCount]uint64
-	v      [4][laneCount]uint64 // SipHash state
-	rest   [laneCount]uint64    // the incomplete word, with the type appended
-	used   [laneCount]uint64    // its bits before the type
-	free   [laneCount]uint64    // 64 - used
-	spills [laneCount]uint64    // all ones if type and length complete that word
-	shift  [laneCount]uint64    // the bit of a word at which the text begins
-	at     [laneCount]uint64    // the bytes of the text that complete that word
-	size   [laneCount]uint64    // of the message without the text
+	// The remaining fields precompute, for each lane, what [hashPrefix.highOf] derives from the step's prefix. SipHash
+	// absorbs words of 8 bytes, and a prefix may end inside a word. A string is hashed as a header of three bytes, with
+	// its type and length, followed by its text.
+	tweak          [laneCount]uint64    // high half of the step's tweak
+	v              [4][laneCount]uint64 // the four words of the SipHash state
+	partialWord    [laneCount]uint64    // the prefix's last, incomplete word, with the type byte appended
+	usedBits       [laneCount]uint64    // number of bits in partialWord before the type byte
+	freeBits       [laneCount]uint64    // 64 - usedBits
+	spillMask      [laneCount]uint64    // all ones if the header fills partialWord or spills into the next word
+	textShift      [laneCount]uint64    // the bit at which the text begins in its first word
+	firstBytes     [laneCount]uint64    // number of bytes of the text that go into that word
+	sizeBeforeText [laneCount]uint64    // length of the prefix and the header, in bytes
 }
 
 // laneHashes is the result of [lanes.hash]. The masks have a bit for each lane.
 type laneHashes struct {
-	keys [laneCount]uint64    // for the Bloom filter: the high halves of the fingerprints
-	v    [4][laneCount]uint64 // the states for [sip.low]
+	keys [laneCount]uint64    // the keys for the Bloom filter: the high halves of the fingerprints
+	v    [4][laneCount]uint64 // the SipHash states from which [sip.low] computes the low halves
 
-	hashed uint8
-	others uint8 // the value is an array or cannot be compared, and is left to [Pending.addProbes]
+	// A lane that is in neither mask cannot match: its claim is missing, or the Bloom filter has ruled it out.
+	hashed   uint8 // lanes whose entries in keys and v are valid
+	deferred uint8 // lanes whose claim is an array or cannot be compared, and is left to [Pending.addProbes]
 }
 
-// assign gives lanes to the steps of a route.
+// assign gives a lane to each of the first laneCount steps that hash only jti, sid or sub, and sets their lane field.
 func (l *lanes) assign(steps []step) {
 	for i := range steps {
 		s := &steps[i]
-		if l.n < laneCount && (s.only == placeID || s.only == placeSession || s.only == placeUser) {
-			l.steps[l.n], s.lane = s, 1<<l.n
+		if l.n < laneCount && (s.onlyPlace == placeID || s.onlyPlace == placeSession || s.onlyPlace == placeUser) {
+			l.steps[l.n] = s
+			s.lane = 1 << l.n
 			l.n++
 		}
 	}
-	l.complete = int(l.n) == len(steps)
+	l.coversAllSteps = int(l.n) == len(steps)
 	if l.n > 1 { // one lane is faster in scalar registers
 		l.kernel = bestKernel()
 	}
+
+	// Precompute the inputs of all lanes, including the spare ones. The header of a string has 3 bytes, or 24 bits.
 	for i := 0; i < laneCount && l.n > 0; i++ {
 		s := l.steps[i%int(l.n)]
-		p, used := &s.prefix, uint64(s.prefix.used)
-		l.places[i], l.tweak[i] = uint8(s.only), s.tweak.Hi
+		p := &s.prefix
+		used := uint64(s.prefix.used)
+
+		l.places[i] = uint8(s.onlyPlace)
+		l.tweak[i] = s.tweak.Hi
 		l.v[0][i], l.v[1][i], l.v[2][i], l.v[3][i] = p.v0, p.v1, p.v2, p.v3
-		l.rest[i], l.used[i], l.free[i] = p.rest|uint64(KindString)<<used, used, 64-used
-		l.shift[i], l.size[i] = (used+24)%64, uint64(p.size+3)
-		l.at[i] = 8 - l.shift[i]/8
+		l.partialWord[i] = p.rest | uint64(KindString)<<used
+		l.usedBits[i] = used
+		l.freeBits[i] = 64 - used
+		l.textShift[i] = (used + 24) % 64
+		l.sizeBeforeText[i] = uint64(p.size + 3)
+		l.firstBytes[i] = 8 - l.textShift[i]/8
 		if used+24 >= 64 {
-			l.spills[i] = math.MaxUint64
-			l.spilling++
+			l.spillMask[i] = math.MaxUint64
+			l.spillCount++
 		}
 	}
 }
 
-// long reports whether v is a string that can be read in whole words.
-func (v *Value) long() bool { return v.kind == KindString && len(v.s) >= 8 }
-
-// filler is what a SIMD kernel hashes in place of a value that is not long.
-var filler = "........"
-
-// hash hashes the ids of c.
+// hash computes the hashes of the token's claims for all lanes, and stores them in *h.
 func (l *lanes) hash(c *Claims, h *laneHashes) {
-	h.hashed, h.others = 1<<(l.n&7)-1, 0
-	left := h.hashed
+	h.hashed = 1<<(l.n&7) - 1
+	h.deferred = 0
+	todo := h.hashed // the lanes that are left to the scalar code
+
+	// Hash the long strings with the SIMD kernel, if there are any.
 	if l.kernel != kernelPortable {
-		left = 0
+		todo = 0
 		text := func(i int) *string {
-			if v := &c.known[l.places[i]]; v.long() {
+			if v := &c.known[l.places[i]]; v.isLongString() {
 				return &v.s
 			}
-			left |= 1 << i
-			return &filler
+			todo |= 1 << i
+			return &dummyText
 		}
 		a, b, c, d := text(0), text(1), text(2), text(3)
-		left &= h.hashed
-		if left != h.hashed {
+		todo &= h.hashed
+		if todo != h.hashed {
 			hashLanes(l, a, b, c, d, h)
 		}
 	}
-	for ; left != 0; left &= left - 1 {
-		i := bits.TrailingZeros8(left) % laneCount
+
+	// Hash the other values one by one.
+	for ; todo != 0; todo &= todo - 1 {
+		i := bits.TrailingZeros8(todo) % laneCount
 		var hi uint64
 		var tail sip
 		switch v := &c.known[l.places[i]]; {
-		case v.long():
+		case v.isLongString():
 			hi = l.steps[i].prefix.highOf(v.s, &tail)
 		case v.scalar():
 			hi, tail = l.steps[i].prefix.last(v).high()
 		case v.kind != KindMissing:
-			h.others |= 1 << i
+			h.deferred |= 1 << i
 			fallthrough
 		default:
 			h.hashed &^= 1 << i
@@ -120,15 +135,25 @@ func (l *lanes) hash(c *Claims, h *laneHashes) {
 	}
 }
 
+// isLongString reports whether v is a string of at least 8 bytes, which the fast hash functions can read in whole
+// words.
+func (v *Value) isLongString() bool { return v.kind == KindString && len(v.s) >= 8 }
+
+// dummyText is what a SIMD kernel hashes in a lane whose value is not a long string. The result is not used.
+var dummyText = "........"
+
+// set stores the result of lane i.
 func (h *laneHashes) set(i int, key uint64, tail sip) {
-	h.keys[i], h.v[0][i], h.v[1][i], h.v[2][i], h.v[3][i] = key, tail.v0, tail.v1, tail.v2, tail.v3
+	h.keys[i] = key
+	h.v[0][i], h.v[1][i], h.v[2][i], h.v[3][i] = tail.v0, tail.v1, tail.v2, tail.v3
 }
 
-// high and low return the halves of the hash in the lane of s, before the tweak.
+// high returns the high half of the hash in the lane of s, without the tweak.
 func (h *laneHashes) high(s *step) uint64 {
 	return h.keys[bits.TrailingZeros8(s.lane)%laneCount] ^ s.tweak.Hi
 }
 
+// low returns the low half of the hash in the lane of s, without the tweak.
 func (h *laneHashes) low(s *step) uint64 {
 	i := bits.TrailingZeros8(s.lane) % laneCount
 	return sip{h.v[0][i], h.v[1][i], h.v[2][i], h.v[3][i]}.low()

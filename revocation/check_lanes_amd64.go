@@ -4,6 +4,7 @@ package revocation
 
 import "golang.org/x/sys/cpu"
 
+// bestKernel returns the fastest kernel that this processor supports.
 func bestKernel() kernel {
 	switch {
 	case !cpu.X86.HasAVX2:
@@ -14,7 +15,8 @@ func bestKernel() kernel {
 	return kernelAVX2
 }
 
-// hashLanes is [prefix.highOf] for four strings of at least eight bytes, with l.kernel. It sets out.keys and out.v.
+// hashLanes does the work of [hashPrefix.highOf] for four strings at once, with the kernel l.kernel. Each string must
+// have at least eight bytes. It sets out.keys and out.v.
 //
 //go:noescape
 func hashLanes(l *lanes, a, b, c, d *string, out *laneHashes)

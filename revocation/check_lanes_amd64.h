@@ -1,8 +1,9 @@
-// The body of both kernels: prefix.highOf for four strings. It reads no byte outside them.
+// This is the body of both SIMD kernels, which check_lanes_amd64.s includes twice. It computes hashPrefix.highOf for
+// four strings at once, and reads no byte outside them. The registers hold:
 //
 //	DI        the lanes, on entry
-//	AX to DX  the next word of each string, less R12
-//	R8 to R11 the last word of each string
+//	AX to DX  the address of the next word of each string, minus R12
+//	R8 to R11 the address of the last word of each string
 //	Y0 to Y3  the SipHash state
 //	Y4        the word to absorb
 //	Y7        the lengths
@@ -23,27 +24,27 @@
 	VMOVDQU lanes_v+64(DI), Y2
 	VMOVDQU lanes_v+96(DI), Y3
 
-	// The type and the length. In some lanes they complete a word.
+	// Append each string's header, its type and length. In some lanes that fills a word, which is absorbed.
 	VPSHUFB head<>(SB), Y7, Y14
-	VPSLLVQ lanes_used(DI), Y14, Y4
-	VPOR    lanes_rest(DI), Y4, Y4
-	CMPB    lanes_spilling(DI), $0
+	VPSLLVQ lanes_usedBits(DI), Y14, Y4
+	VPOR    lanes_partialWord(DI), Y4, Y4
+	CMPB    lanes_spillCount(DI), $0
 	JEQ     first
-	VPSRLVQ lanes_free(DI), Y14, Y14
-	CMPB    lanes_spilling(DI), $4
+	VPSRLVQ lanes_freeBits(DI), Y14, Y14
+	CMPB    lanes_spillCount(DI), $4
 	JNE     mixed
 	ABSORB
 	VMOVDQA Y14, Y4
 
 first:
 	LOAD4((AX), (BX), (CX), (DX), Y14)
-	VPSLLVQ lanes_shift(DI), Y14, Y14
+	VPSLLVQ lanes_textShift(DI), Y14, Y14
 	VPOR    Y14, Y4, Y4
-	ADDQ    lanes_at+0(DI), AX
-	ADDQ    lanes_at+8(DI), BX
-	ADDQ    lanes_at+16(DI), CX
-	ADDQ    lanes_at+24(DI), DX
-	VMOVDQU lanes_at(DI), Y8
+	ADDQ    lanes_firstBytes+0(DI), AX
+	ADDQ    lanes_firstBytes+8(DI), BX
+	ADDQ    lanes_firstBytes+16(DI), CX
+	ADDQ    lanes_firstBytes+24(DI), DX
+	VMOVDQU lanes_firstBytes(DI), Y8
 	VPSUBQ  Y7, Y8, Y8
 	VPBROADCASTQ numbers<>+0(SB), Y9
 	VPADDQ  Y9, Y8, Y8 // negative while a lane has a whole word left
@@ -61,7 +62,7 @@ all: // while every lane has a word
 	JMP       all
 
 mixed:
-	VMOVDQU   lanes_spills(DI), Y8
+	VMOVDQU   lanes_spillMask(DI), Y8
 	ABSORB_IF
 	VBLENDVPD Y8, Y14, Y4, Y4
 	JMP       first
@@ -81,9 +82,9 @@ some:
 	TESTL SI, SI
 	JNE   more
 
-	// The last bytes, and the size of the message.
+	// Absorb the last bytes together with the length of the message, and finalize.
 	LOAD4((R8), (R9), (R10), (R11), Y4)
-	VPADDQ  lanes_size(DI), Y7, Y7
+	VPADDQ  lanes_sizeBeforeText(DI), Y7, Y7
 	VPBROADCASTQ numbers<>+0(SB), Y8
 	VPAND   Y7, Y8, Y8
 	VPSUBQ  Y8, Y9, Y8

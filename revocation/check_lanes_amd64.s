@@ -27,7 +27,7 @@ GLOBL numbers<>(SB), RODATA|NOPTR, $24
 // ADVANCE moves p on by R12, but not beyond e, so that a lane that has finished reads nothing outside its string.
 #define ADVANCE(p, e) ADDQ R12, p; CMPQ p, e; CMOVQHI e, p
 
-// ROUND is sipRound, and ABSORB is sip.word.
+// ROUND is sipRound for four lanes. ABSORB mixes the message words in Y4 into the state, with two rounds.
 #define ROUND \
 	VPADDQ Y1, Y0, Y0; VPADDQ Y3, Y2, Y2; ROT(13, Y1); ROT16(Y3); \
 	VPXOR Y0, Y1, Y1; VPXOR Y2, Y3, Y3; VPSHUFD $0xb1, Y0, Y0; \
@@ -36,12 +36,12 @@ GLOBL numbers<>(SB), RODATA|NOPTR, $24
 
 #define ABSORB VPXOR Y4, Y3, Y3; ROUND; ROUND; VPXOR Y4, Y0, Y0
 
-// ABSORB_IF changes only the lanes that are negative in Y8.
+// ABSORB_IF is ABSORB for only the lanes that are negative in Y8.
 #define ABSORB_IF \
 	VMOVDQA Y0, Y10; VMOVDQA Y1, Y11; VMOVDQA Y2, Y12; VMOVDQA Y3, Y13; ABSORB; \
 	VBLENDVPD Y8, Y0, Y10, Y0; VBLENDVPD Y8, Y1, Y11, Y1; VBLENDVPD Y8, Y2, Y12, Y2; VBLENDVPD Y8, Y3, Y13, Y3
 
-// The kernels differ only in their rotations. Both have 256 bits, because wider vectors lower the clock rate.
+// The kernels differ only in their rotations. Both use 256 bits, because wider vectors lower the clock rate.
 #define ROT(n, y) VPSLLQ $n, y, Y5; VPSRLQ $(64-n), y, y; VPOR Y5, y, y
 #define ROT16(y) VPSHUFB rot16<>(SB), y, y
 

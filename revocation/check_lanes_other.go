@@ -2,7 +2,8 @@
 
 package revocation
 
+// bestKernel returns the portable kernel, because this build has no assembly.
 func bestKernel() kernel { return kernelPortable }
 
-// hashLanes is not called with the portable kernel.
+// hashLanes exists only so that [lanes.hash] compiles. It is never called with the portable kernel.
 func hashLanes(_ *lanes, _, _, _, _ *string, _ *laneHashes) {}

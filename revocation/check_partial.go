@@ -1,5 +1,8 @@
 package revocation
 
+// A partial table lacks the records that are older than itself, such as that of a client in Filter mode. A [Rest]
+// answers for those records, and this file has the checks that combine the two.
+
 // Holding says whether a [Rest] has a record with a given fingerprint. For revokd's own packages only.
 type Holding uint8
 
@@ -17,12 +20,12 @@ type Rest interface {
 	Held(f Fingerprint) (Record, Holding)
 }
 
-// CheckWith answers like [Table.Check], for the records of the table and of rest together. Records with the same
-// fingerprint are joined. It allocates nothing unless rest does.
+// CheckWith is like [Table.Check], for the records of the table and of rest together. Records with the same fingerprint
+// are joined. It allocates nothing unless rest does.
 //
-// If the answer depends on a Doubtful record, the verdict is Unknown with [CauseUnanswered]. A Doubtful record never
-// makes a token Revoked, but can turn Revoked into Unknown, because it may be an unblock or an exemption. For revokd's
-// own packages only.
+// If the verdict depends on a Doubtful record, it is Unknown with [CauseUnanswered]. A Doubtful record never makes a
+// token Revoked, but can turn Revoked into Unknown, because it may be an unblock or an exemption.
+// For revokd's own packages only.
 func (t *Table) CheckWith(c *Claims, now int64, rest Rest) Verdict {
 	p := Pending{rest: rest}
 	t.Begin(c, now, &p)
@@ -35,9 +38,9 @@ type LiveClass struct {
 	Shape Shape
 	Class Class
 	Key   uint8  // the number of the key
-	Until uint32 // Unix seconds, slack included
-	// MarkedFrom is the first Unix second in which every live record has its wildcard entries (see parts_markers.go),
-	// which earlier releases do not write. 0: never.
+	Until uint32 // Unix seconds, including [TableConfig.Slack]
+	// MarkedFrom is the first Unix second in which every live record has its entries in the wildcard index, which
+	// earlier releases do not write. 0 means never.
 	MarkedFrom uint32
 }
 
@@ -46,22 +49,23 @@ type LiveClass struct {
 func (t *Table) LiveClasses(now int64) []LiveClass {
 	sec := unixSeconds(now)
 	var list []LiveClass
+
 	v := t.snapshot.Load()
 	for _, s := range v.shapes {
 		for _, e := range s.classes {
 			if until := e.horizon.Load(); until >= sec {
-				marked := uint32(0)
+				markedFrom := uint32(0)
 				if s.openable != 0 {
-					marked = addSat(e.unmarked.Load(), 1)
+					markedFrom = addSaturating(e.unmarked.Load(), 1)
 				}
-				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until, marked})
+				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until, markedFrom})
 			}
 		}
 	}
 	return list
 }
 
-// Keeps reports whether the table may hold live keeps (exemptions from a cutoff). For revokd's own packages only.
+// Keeps reports whether the table may hold live exemptions ([ClassKeep]). For revokd's own packages only.
 func (t *Table) Keeps(now int64) bool {
 	sec := unixSeconds(now)
 	for _, s := range t.snapshot.Load().shapes {
@@ -81,13 +85,15 @@ func (t *Table) Await(l LiveClass, now int64) error {
 	if _, err := t.Define(l.Shape, min(l.Until, maxExpiresAt), now, Unbound); err != nil {
 		return err
 	}
-	like := Record{Shape: l.Shape.ID(), Class: l.Class, ExpiresAt: l.Until, Flags: uint16(l.Key)}
+
+	// activate takes a record, so make one from which it derives l.MarkedFrom again.
+	template := Record{Shape: l.Shape.ID(), Class: l.Class, ExpiresAt: l.Until, Flags: uint16(l.Key)}
 	switch {
 	case l.MarkedFrom > t.slack:
-		like.ExpiresAt = l.MarkedFrom - 1 - t.slack
+		template.ExpiresAt = l.MarkedFrom - 1 - t.slack
 	case l.MarkedFrom != 0:
-		like.Flags |= flagMarked
+		template.Flags |= flagMarked
 	}
-	_, err := t.activate(like, l.Until)
+	_, err := t.activate(template, l.Until)
 	return err
 }

@@ -6,17 +6,18 @@ import (
 	"pgregory.net/rapid"
 )
 
-// older is a Rest made of a table. In doubt it says so about what is there, and about a part of what is not.
+// tableRest is a Rest that reads the records of a table. If doubtful is set, it acts like a Bloom filter: it returns
+// Doubtful for every record that it has, and for a quarter of the other fingerprints.
 type older struct {
-	table  *Table
-	now    int64
-	doubts bool
+	table    *Table
+	now      int64
+	doubtful bool
 }
 
 func (o older) Held(f Fingerprint) (Record, Holding) {
 	r, ok := o.table.Get(f, o.now)
 	switch {
-	case o.doubts && (ok || f.Lo%4 == 0):
+	case o.doubtful && (ok || f.Lo%4 == 0):
 		return Record{}, Doubtful
 	case ok:
 		return r, Present
@@ -24,10 +25,12 @@ func (o older) Held(f Fingerprint) (Record, Holding) {
 	return Record{}, Absent
 }
 
-// Records in two places answer like the same records in one; with a filter in place of the older ones never differently, unless in doubt.
-func TestCheckWith(t *testing.T) {
+// Records that are split between a table and a Rest give the same verdicts as the same records in one table. If the
+// Rest is only a filter, the verdict is the same or Unknown with CauseUnanswered.
+func TestCheckWithAgreesWithOneTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		whole, before, after := newTable(t, worldPolicy), newTable(t, worldPolicy), newTable(t, worldPolicy)
+		whole := newTable(t, worldPolicy)
+		olderHalf, newerHalf := newTable(t, worldPolicy), newTable(t, worldPolicy)
 		var all []Revocation
 		now := t0
 		for range rapid.IntRange(1, 12).Draw(t, "requests") {
@@ -36,64 +39,79 @@ func TestCheckWith(t *testing.T) {
 				all = append(all, plan.Revocations...)
 			}
 		}
+
+		// Put each revocation into the whole table, and into one of the halves.
 		for _, r := range all {
 			put(t, whole, r, now)
 			if rapid.Bool().Draw(t, "older") {
-				put(t, before, r, now)
+				put(t, olderHalf, r, now)
 			} else {
-				put(t, after, r, now)
+				put(t, newerHalf, r, now)
 			}
 		}
-		for _, l := range before.LiveClasses(now) {
-			if err := after.Await(l, now); err != nil {
+		for _, l := range olderHalf.LiveClasses(now) {
+			if err := newerHalf.Await(l, now); err != nil {
 				t.Fatalf("Await: %v", err)
 			}
 		}
-		// A block that another one has superseded is forgotten where the two met, and comes back where they did not once the other has expired.
-		latest := 6 * hour
+
+		// With blocks, check only at the present time. One table forgets a block that a later one has replaced. If the
+		// two are in different halves, the earlier one applies again once the later one has expired.
+		maxDelay := 6 * hour
 		for _, r := range all {
 			if r.Class == ClassBlock {
-				latest = 0
+				maxDelay = 0
 			}
 		}
+
 		for range 8 {
-			at := now + rapid.Int64Range(0, latest).Draw(t, "checked later")
+			at := now + rapid.Int64Range(0, maxDelay).Draw(t, "checked later")
 			tok := drawToken(t, at)
 			c := claims(t, tok.payload())
 			want := whole.Check(c, at)
-			if got := after.CheckWith(c, at, older{before, at, false}); got.Status != want.Status || got.Cause != want.Cause {
-				t.Fatalf("at %d, %s: %s (%s), in one table %s (%s)", at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
+
+			got := newerHalf.CheckWith(c, at, older{olderHalf, at, false})
+			if got.Status != want.Status || got.Cause != want.Cause {
+				t.Fatalf("at t0%+d: CheckWith(%s) = %s (%s), want %s (%s) as in one table",
+					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
 			}
-			got := after.CheckWith(c, at, older{before, at, true})
+
+			got = newerHalf.CheckWith(c, at, older{olderHalf, at, true})
 			if got.Cause != CauseUnanswered && (got.Status != want.Status || got.Cause != want.Cause) {
-				t.Fatalf("at %d, in doubt, %s: %s (%s), in one table %s (%s)", at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
+				t.Fatalf("at t0%+d: CheckWith(%s, a filter) = %s (%s), want unanswered, or %s (%s) as in one table",
+					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
 			}
 		}
 	})
 }
 
-// nothing is the Rest of a table that is all.
+// emptyRest is a Rest without records.
 type nothing struct{}
 
 func (nothing) Held(Fingerprint) (Record, Holding) { return Record{}, Absent }
 
+// CheckWith does not allocate, even if it finds a record that revokes the token.
 func TestCheckWithAllocatesNothing(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "iss=a,sub=u")}, t0)
 	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
 	var rest Rest = nothing{}
+
 	if n := testing.AllocsPerRun(100, func() { table.CheckWith(c, t0, rest) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("CheckWith allocates %v times, want 0", n)
 	}
 }
 
-// The definition of a keep's shape arrives before its first record: a check between the two finds no keep.
-func TestKeepAnnounced(t *testing.T) {
+// The definition of an exemption's shape arrives before its first record. A check between the two finds no exemption,
+// so the cutoff still revokes the token.
+func TestExemptionShapeWithoutRecordExemptsNoToken(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "iss=a,sub=u")}, t0)
 	keep := Shape{Names: []string{"iss", "jti", "sub"}, Compared: IAT, Keep: true, KeepOf: []string{"iss", "sub"}}
 	if _, err := table.Define(keep, uint32(t0/1000)+3600, t0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)
 	}
-	wantStatus(t, "the token", table.Check(token(t, t0-minute, map[string]any{"iss": "a", "sub": "u", "jti": "1"}), t0), Revoked)
+
+	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u", "jti": "1"})
+	wantStatus(t, "a token from before the cutoff", table.Check(c, t0), Revoked)
 }

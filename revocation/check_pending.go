@@ -2,143 +2,194 @@ package revocation
 
 import "github.com/revokd/revokd/ttlstore"
 
-// maxPending is the number of probes that a check keeps in flight. Further probes wait for the next round.
-const maxPending = 8
-
-// maxCombinations limits the lookups for a rule that names several array claims, one for each combination of their
-// elements. A single array never reaches the limit, because a token is too small.
-const maxCombinations = 1 << 16
-
 // Pending is a check in progress: it has hashed the claims and prefetched the Bloom filter's cache lines. It belongs to
 // one goroutine. The zero value is ready for [Table.Begin], and a Pending may be reused.
 type Pending struct {
 	// Mark is for the caller. Begin does not change it.
 	Mark any
 
-	table     *Table
-	snapshot  *snapshot
-	filter    *ttlstore.Filter
-	issuer    *issuerSteps // the lookup steps for the token's issuer
-	claims    *Claims
-	issued    int64  // when the token was issued, in Unix milliseconds; unknownTime if that cannot be told
-	now       uint32 // time of the check in Unix seconds
-	cause     Cause  // why the token cannot be Active
-	undecided bool   // the verdict depends on a record that rest may or may not have
-	fastPath  bool   // fast path: claims is the token itself, not a party in act, and explained is nil
-	done      bool   // all steps have been walked; only the probes in flight are left
-	n         uint8  // probes in flight
-	tailOf    uint8  // index + 1 of the probe that tail belongs to; 0: none
+	// table is the table that is checked. It is nil until the first Begin.
+	table *Table
+	// snapshot has the shapes, keys and policy that were current when the check began. It stays the same to the end.
+	snapshot *snapshot
+	// filter is the table's Bloom filter, loaded once when the check began.
+	filter *ttlstore.Filter
+	// issuer has the lookup steps for the issuer of claims. It belongs to snapshot, and changes along with claims.
+	issuer *issuerSteps
+	// claims are the claims that are being looked up: first those of the token, then those of each actor in turn.
+	claims *Claims
+	// issued is when the token was issued, in Unix milliseconds, or unknownTime. It also applies to the actors.
+	issued int64
+	// now is the time of the check, in Unix seconds.
+	now uint32
+	// cause says why the token cannot be Active, or is CauseNone. Once it is set, another cause may replace it, but it
+	// never goes back to CauseNone during the check.
+	cause Cause
+	// undecided reports that the verdict depends on a record that could not be read, usually because rest answered
+	// Doubtful. Once it is set, it stays set during the check.
+	undecided bool
+	// fastPath reports that idHashes and the hash caches may be used. If it is set, claims is the token itself and not
+	// an actor, and explanation is nil.
+	fastPath bool
+	// stepsDone reports that all steps for claims have been started, so that only the probes in flight are left.
+	stepsDone bool
+	// inFlight is the number of valid entries in probes. It is at most maxPending.
+	inFlight uint8
+	// tailOwner is 1 + the index of the probe that tail belongs to, or 0 if there is none. It is at most inFlight.
+	tailOwner uint8
 
-	aged     Cause // the cause that follows from the token's times alone
-	repeated bool  // this is the second pass of [Pending.reread]
+	// lifetimeCause is the cause that follows from the token's times alone. [Pending.recheck] starts from it.
+	lifetimeCause Cause
+	// rereading reports that this check was started by [Pending.reread], so it must not call reread again.
+	rereading bool
 
-	// fill resumes at step next, and at combination elem of that step's array elements.
-	next int32
+	// nextStep is the index in issuer.steps at which startProbes resumes. It has no meaning once stepsDone is set.
+	nextStep int32
+	// elem is the combination of array elements at which startProbes resumes within that step. It is 0 between steps.
 	elem int32
 
-	ids    laneHashes // of the token itself, so valid only with plain; a lane that is in neither mask cannot match
+	// idHashes has the hashes of the token's own jti, sid and sub. It is valid only while fastPath is set.
+	idHashes laneHashes
+	// probes[:inFlight] are the lookups of the current round, in the order of their steps.
 	probes [maxPending]probe
-	tail   sip // SipHash state that yields the low half of the fingerprint of probe tailOf-1
+	// tail is the SipHash state that yields the low half of the fingerprint of one probe, so that a hit need not hash
+	// the claims again. It is valid only if tailOwner is not 0.
+	tail sip
 
-	rest      Rest         // records that are not in the table; nil if there are none
-	explained *explanation // set by [Table.Explain], which logs every step and does not stop at a hit
+	// rest has the records that are not in the table. It is nil except in [Table.CheckWith].
+	rest Rest
+	// explanation is nil except in [Table.Explain]. If it is set, the check logs every step and does not stop at a hit.
+	explanation *explanation
 }
+
+// maxPending is the number of probes that a check keeps in flight. Further probes wait for the next round.
+const maxPending = 8
+
+// maxCombinations limits the lookups for a rule that names several array claims, which needs one lookup for each
+// combination of their elements. A single array never reaches the limit, because no token is that large.
+const maxCombinations = 1 << 16
 
 // probe is one lookup in flight. It has only the high half of the fingerprint: the Bloom filter needs no more, and most
 // probes end there.
 type probe struct {
-	hi   uint64
+	hi   uint64 // high half of the fingerprint, with the step's tweak applied
 	step *step
-	elem int32
+	elem int32 // which combination of array elements was hashed; 0 if no claim is an array
 }
 
-// begin is the part of Begin after p.ids is set.
-func (t *Table) begin(v *snapshot, r *issuerSteps, c *Claims, now int64, p *Pending) {
-	p.table, p.snapshot, p.filter, p.issuer, p.claims, p.now = t, v, t.store.Filter(), r, c, unixSeconds(now)
-	p.issued, p.cause = r.checkLifetime(v, c, now, int64(t.slack)*1000, t.wall)
-	p.aged, p.undecided, p.fastPath, p.next, p.elem = p.cause, false, p.explained == nil, 0, 0
-	p.fill()
+// begin sets up p for a new check and starts the first probes. The caller has set p.idHashes.
+func (t *Table) begin(snap *snapshot, issuer *issuerSteps, c *Claims, now int64, p *Pending) {
+	p.table = t
+	p.snapshot = snap
+	p.filter = t.store.Filter()
+	p.issuer = issuer
+	p.claims = c
+	p.now = unixSeconds(now)
+
+	p.issued, p.cause = issuer.checkLifetime(snap, c, now, int64(t.slack)*1000, t.wall)
+	p.lifetimeCause = p.cause
+
+	// p may have been used before.
+	p.undecided = false
+	p.fastPath = p.explanation == nil
+	p.nextStep = 0
+	p.elem = 0
+
+	p.startProbes()
 }
 
-// fill hashes the claims for the next steps and prefetches their Bloom filter lines, until maxPending probes are in
-// flight or no step is left.
-func (p *Pending) fill() {
-	p.n, p.tailOf, p.done = 0, 0, false
+// startProbes begins a new round of probes. It hashes the claims for the next steps and prefetches their Bloom filter
+// lines, until maxPending probes are in flight or no step is left.
+func (p *Pending) startProbes() {
+	p.inFlight = 0
+	p.tailOwner = 0
+	p.stepsDone = false
+
 	steps := p.issuer.steps
-	for i := uint(p.next); i < uint(len(steps)); i++ {
+	for i := uint(p.nextStep); i < uint(len(steps)); i++ {
 		s := &steps[i]
 		if s.horizon.Load() < p.now {
-			continue
+			continue // all records of this step have expired
 		}
-		if only := uint8(s.only); only < knownNames && p.fastPath && p.n < maxPending {
+
+		// Fast paths for a step that hashes a single well-known claim. If there is no such claim, onlyPlace is -1 and
+		// converts to 255.
+		if only := uint8(s.onlyPlace); only < knownNames && p.fastPath && p.inFlight < maxPending {
 			switch v := &p.claims.known[only]; {
-			case s.lane&p.ids.hashed != 0:
-				p.filter.Request(p.addProbe(s, p.ids.high(s)))
+			case s.lane&p.idHashes.hashed != 0: // its lane has the hash already
+				p.filter.Request(p.addProbe(s, p.idHashes.high(s)))
 				continue
-			case s.lane&^p.ids.others != 0:
+			case s.lane&^p.idHashes.deferred != 0: // its lane has shown that nothing can match
 				continue
-			case v.kind != KindString:
-			case s.shared != nil:
-				if h := s.shared.slot(v.s).Load(); h != nil && h.value == v.s {
+			case v.kind != KindString: // take the general path
+			case s.hashCache != nil:
+				if h := s.hashCache.slot(v.s).Load(); h != nil && h.value == v.s {
 					p.filter.Request(p.addProbe(s, h.hi))
 					continue
 				}
-			case v.long():
+			case v.isLongString():
 				p.filter.Request(p.addProbe(s, s.prefix.highOf(v.s, &p.tail)))
-				p.tailOf = p.n
+				p.tailOwner = p.inFlight
 				continue
 			}
 		}
+
 		if !p.addProbes(s) {
-			p.next = int32(i)
+			p.nextStep = int32(i)
 			return
 		}
 	}
-	p.done = true
+
+	p.stepsDone = true
 }
 
 // addProbe adds a probe for the hash hi to those in flight, and returns its key for the Bloom filter.
 func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 	hi ^= s.tweak.Hi
-	p.probes[p.n%maxPending] = probe{hi, s, p.elem}
-	p.n++
+	p.probes[p.inFlight%maxPending] = probe{hi, s, p.elem}
+	p.inFlight++
 	return hi
 }
 
-// addProbes is the general path of fill. It adds one probe for a step, or one for each array element. It skips a step
-// whose claim is missing, and notes one that has no hash, such as an object. It returns false if p.probes is full.
+// addProbes is the general path of startProbes. It adds one probe for a step, or one for each combination of array
+// elements. It skips a step whose claim is missing, and notes a claim that has no hash, such as an object. It returns
+// false if p.probes filled up before the step was finished; p.elem then says where to resume.
 func (p *Pending) addProbes(s *step) bool {
 	if p.claims.token() != nil && !p.claims.canMatchActor(s.shape.names) {
 		return true
 	}
-	for p.n < maxPending {
+
+	for p.inFlight < maxPending {
 		state, elems, outcome := s.hash(p.claims, p.elem)
 		switch {
 		case outcome == KindMissing || elems == 0 || elems > maxCombinations:
 			if elems > maxCombinations {
-				p.cause, outcome = CauseProbes, KindUnusable
+				p.cause = CauseProbes
+				outcome = KindUnusable
 			}
-			if p.explained != nil {
-				p.explained.skips(s, outcome)
+			if p.explanation != nil {
+				p.explanation.addSkipped(s, outcome)
 			}
 			return true
 		case outcome == KindUnusable:
 			p.noteUncomparable(s)
-			if p.explained != nil {
-				p.explained.skips(s, outcome)
+			if p.explanation != nil {
+				p.explanation.addSkipped(s, outcome)
 			}
 		default:
-			if p.explained != nil {
-				p.explained.asks(int(p.n), s)
+			if p.explanation != nil {
+				p.explanation.addLookup(int(p.inFlight), s)
 			}
 			var hi uint64
 			hi, p.tail = state.high()
 			p.filter.Request(p.addProbe(s, hi))
-			p.tailOf = p.n
-			if s.shared != nil && p.fastPath {
-				s.shared.learn(&p.claims.known[s.only], hi)
+			p.tailOwner = p.inFlight
+			if s.hashCache != nil && p.fastPath {
+				s.hashCache.add(&p.claims.known[s.onlyPlace], hi)
 			}
 		}
+
+		// Go on to the next combination. elems is -1 if no claim is an array.
 		p.elem++
 		if p.elem >= elems {
 			p.elem = 0
@@ -148,29 +199,35 @@ func (p *Pending) addProbes(s *step) bool {
 	return false
 }
 
-// end resolves all probes, also for the parties in the act claim, and writes the verdict to *v, which must be zero.
+// finish resolves all probes, first for the token and then for its actors, and writes the verdict to *v, which must be
+// zero.
 func (p *Pending) end(v *Verdict) {
 	for {
-		for i := 0; i < int(p.n); i++ {
+		// The Bloom filter knows only the records of the table, so it cannot rule out those of p.rest.
+		for i := 0; i < int(p.inFlight); i++ {
 			if !p.filter.MayHave(p.probes[i].hi) && p.rest == nil {
 				continue
 			}
-			if p.lookup(i, v) {
+			if p.confirmProbe(i, v) {
 				return
 			}
 		}
-		if p.done {
+
+		// Start the next round, with the remaining steps or with the next actor.
+		if p.stepsDone {
 			if p.claims.chain != nil && p.nextActor() {
 				continue
 			}
 			break
 		}
-		p.fill()
+		p.startProbes()
 	}
+
+	// No record revokes the token. Unless a case sets v.Status, it stays Unknown.
 	switch {
 	case p.cause == CauseNone && !p.undecided:
 		v.Status = Active
-	case p.cause == CauseClaim && !p.repeated:
+	case p.cause == CauseClaim && !p.rereading:
 		*v = p.reread()
 	case p.undecided:
 		v.Cause = CauseUnanswered
@@ -179,52 +236,62 @@ func (p *Pending) end(v *Verdict) {
 	}
 }
 
-// lookup reads the record for probe i, and reports whether it revokes the token. If so, it sets *v.
-func (p *Pending) lookup(i int, v *Verdict) bool {
+// confirmProbe reads the record for probe i, and reports whether it revokes the token. If so, it sets *v.
+func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 	q := &p.probes[i]
-	p.table.store.Approach(q.hi)
+	p.table.store.Approach(q.hi) // prefetch the record while the rest of its fingerprint is computed
+
+	// Compute the low half of the fingerprint, from a saved SipHash state if there is one.
 	s := q.step
 	f := Fingerprint{Hi: q.hi}
 	switch {
-	case i+1 == int(p.tailOf):
+	case i+1 == int(p.tailOwner):
 		f.Lo = p.tail.low()
-	case p.fastPath && s.lane&p.ids.hashed != 0:
-		f.Lo = p.ids.low(s)
+	case p.fastPath && s.lane&p.idHashes.hashed != 0:
+		f.Lo = p.idHashes.low(s)
 	default:
 		state, _, _ := s.hash(p.claims, q.elem)
 		f.Lo = state.fingerprint().Lo
 	}
 	f.Lo ^= s.tweak.Lo
-	if p.rest != nil || p.explained != nil {
+
+	// CheckWith and Explain take the general path.
+	if p.rest != nil || p.explanation != nil {
 		r, holding := p.lookupRecord(f, s.shape, s.class)
-		return p.found(i, &r, holding, v)
+		return p.applyRecord(i, &r, holding, v)
 	}
+
 	var it ttlstore.Item
 	if !p.table.store.Read(f.key(), p.now, &it) {
 		return false
 	}
-	// fast path: a plain deny always revokes
-	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.slowDeny && it.Data[2]&flagReopened == 0 {
-		v.revoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
+
+	// Fast path: a deny that nothing can lift always revokes. See [Table.pack] for the layout of it.Data.
+	class := Class(it.Data[2] >> 24)
+	if class == ClassDeny && !s.shape.slowDeny && it.Data[2]&flagReopened == 0 {
+		v.setRevoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
 		v.Rule.Tagged = it.Data[2]&flagTagged != 0
 		return true
 	}
+
 	r := p.table.unpack(&it, s.shape)
-	return p.found(i, &r, Absent, v)
+	return p.applyRecord(i, &r, Absent, v)
 }
 
-// found evaluates the record r that probe i has found. It reports whether r revokes the token and the check can end.
-func (p *Pending) found(i int, r *Record, holding Holding, v *Verdict) bool {
+// applyRecord evaluates the record r that probe i has found. If r revokes the token, it sets *v and returns true, which
+// ends the check. For [Table.Explain] it only logs the result, and returns false.
+func (p *Pending) applyRecord(i int, r *Record, holding Holding, v *Verdict) bool {
 	q := &p.probes[i]
 	result := p.evaluate(r, holding, q)
-	if p.explained != nil {
-		p.explained.found(p, i, r, result)
+	if p.explanation != nil {
+		p.explanation.setResult(p, i, r, result)
 		return false
 	}
+
 	if result != revokes {
 		return false
 	}
-	v.revoked(q.step.shape, r.Class, r.Reason, r.ExpiresAt, r.Value)
+	v.setRevoked(q.step.shape, r.Class, r.Reason, r.ExpiresAt, r.Value)
 	v.Rule.Tagged = r.tagged()
 	return true
 }

@@ -6,13 +6,15 @@ import (
 	"testing"
 )
 
-// A logout by id concerns the tokens of that user only, whatever kind of value the claim has. The records are those
-// that earlier releases wrote too, with and without parts.
-func TestOneLogoutCostsNobodyElse(t *testing.T) {
+// A logout by id affects only the tokens whose claim can stand for that id, even if the claim is an object, a float or
+// too long. A token is Revoked if the claim certainly means the id, Unknown if it may, and Active otherwise. This holds
+// with and without the parts of the records, which earlier releases did not write.
+func TestLogoutAffectsOnlyTokensThatCanMeanTheID(t *testing.T) {
 	long := strings.Repeat("x", MaxValueBytes+1)
 	for _, c := range []struct {
-		userClaim, revoked string
-		tokens             map[string]Status
+		userClaim string            // the setting --user-claim
+		revoked   string            // the match of the logout
+		tokens    map[string]Status // the expected status for each payload
 	}{
 		{"", "sub=5", map[string]Status{
 			`"sub":{"id":5,"role":"staff"}`: Revoked, `"sub":{"id":"5"}`: Revoked, `"sub":{"id":5.0}`: Revoked,
@@ -73,28 +75,37 @@ func TestOneLogoutCostsNobodyElse(t *testing.T) {
 		{"", "jti=1.5", map[string]Status{`"jti":1.5`: Revoked, `"jti":2.5`: Active}},
 		{"", "/org/id=a", map[string]Status{`"org":[{"id":"a"}]`: Unknown, `"org":[{"id":"b"}]`: Active}},
 	} {
+		// Write the logout, and an unrelated rule on a member of sub that no token has.
 		policy := oneFlag
 		policy.Default.UserClaim = c.userClaim
 		n := &replica{Table: newTable(t, policy)}
 		n.do(t, Request{Match: match(t, c.revoked)}, t0)
 		n.do(t, Request{Match: match(t, "/sub/absent=1")}, t0)
+
 		for payload, want := range c.tokens {
 			tok := claims(t, payloadOf(payload))
-			if got := ask(t, n.Table, tok, t0).Status; got != want || n.status(t, tok) != want {
-				t.Errorf("--user-claim %q, revoked %.30s, token %.60s: %s, want %s",
+			if got := ask(t, n.Table, tok, t0).Status; got != want {
+				t.Errorf("--user-claim %q, revoked %.30s: Check(%.60s) = %s, want %s",
+					c.userClaim, c.revoked, payload, got, want)
+			}
+			if got := n.status(t, tok); got != want {
+				t.Errorf("--user-claim %q, revoked %.30s: status of %.60s at the replica = %s, want %s",
 					c.userClaim, c.revoked, payload, got, want)
 			}
 		}
 	}
 }
 
-// Exemptions, cutoffs, blocks and lifetimes work for readings as for ordinary values.
-func TestRulesApplyToReadings(t *testing.T) {
-	n, user := &replica{Table: newTable(t, oneFlag)}, match(t, "sub=5")
+// Cutoffs, exemptions, blocks and lifetimes work for a token whose sub is an object as they do for a plain id.
+func TestRulesApplyWhenSubIsAnObject(t *testing.T) {
+	n := &replica{Table: newTable(t, oneFlag)}
+	user := match(t, "sub=5")
 	check := func(sub, sid string, iat int64) Verdict {
 		const payload = `{"sub":%s,"sid":%q,"iat":%d,"exp":%d}`
 		return n.Check(claims(t, fmt.Sprintf(payload, sub, sid, iat/1000, (iat+hour)/1000)), t0)
 	}
+
+	// User 5 logs out everywhere but here. The member "id" certainly names the user, and "no" only may.
 	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=here")}}, t0-minute)
 	for sub, old := range map[string]Status{`{"id":5}`: Revoked, `{"no":5}`: Unknown} {
 		wantStatus(t, sub+", another device", check(sub, "there", t0-2*minute), old)
@@ -102,13 +113,16 @@ func TestRulesApplyToReadings(t *testing.T) {
 		wantStatus(t, sub+", the next login", check(sub, "new", t0), Active)
 	}
 	wantUnknown(t, "long expired", check(`{"id":7}`, "s", t0-day), CauseExpired)
+
+	// A block also rejects new logins, until the unblock.
 	n.do(t, Request{Action: Block, Match: user}, t0)
 	wantStatus(t, "blocked", check(`{"id":5}`, "new", t0), Revoked)
 	n.do(t, Request{Action: Unblock, Match: user}, t0)
 	wantStatus(t, "unblocked", check(`{"id":5}`, "new", t0), Active)
 
+	// The hint for an Unknown verdict names the flag that makes the member certain.
 	hint := n.Policy().Hint(claims(t, `{"sub":{"no":5}}`), CauseClaim)
 	if !strings.Contains(hint, "--user-claim /sub/") {
-		t.Errorf("the hint: %s", hint)
+		t.Errorf("Hint = %q, want it to contain %q", hint, "--user-claim /sub/")
 	}
 }

@@ -6,17 +6,17 @@ import "github.com/revokd/revokd/internal/shared/stepresult"
 type result uint8
 
 const (
-	miss result = iota
-	revokes
-	mayRevoke // the record may be for another token, or a [Doubtful] record could override it
-	kept
-	notBelow
-	lifted
-	ended
-	unknownClass
-	missingClaim // the token lacks a claim, so nothing was looked up
-	unusableClaim
-	withdrawn
+	miss          result = iota // there is no record
+	revokes                     // the record revokes the token
+	mayRevoke                   // the record may be for another token, or a [Doubtful] record could override it
+	kept                        // the token has an exemption from the cutoff
+	notBelow                    // the token's time of issue or version has reached the threshold
+	lifted                      // the record is an unblock, an exemption, or an overridden block
+	ended                       // the record is a block that has expired
+	unknownClass                // the record has a class that this release does not know
+	missingClaim                // the token lacks a claim, so nothing was looked up
+	unusableClaim               // a claim cannot be compared, so nothing was looked up
+	withdrawn                   // the rule has been withdrawn, at least for this token
 )
 
 // String returns the value for [Step.Result].
@@ -36,8 +36,9 @@ func (r result) String() string {
 	}[r]
 }
 
-// evaluate returns the effect of the record r, found by probe q, on the token. Unlike effect, it applies withdrawals,
-// exemptions and unblocks. If the outcome is uncertain, it sets p.doubt or p.cause.
+// evaluate returns the effect of the record r, found by probe q, on the token. r is the zero Record if there is none.
+// Unlike [effect], evaluate applies withdrawals, exemptions and unblocks. If the outcome is uncertain, it sets
+// p.undecided or p.cause.
 func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 	s := q.step.shape
 	if r.Class == 0 {
@@ -47,21 +48,28 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 	if r.Class == ClassDeny && r.Flags&flagReopened != 0 && p.issued != unknownTime {
 		return p.evaluateReopened(r, holding, q)
 	}
-	does := effect(r, s, p.claims, p.issued, p.now)
-	switch does {
+
+	// Apply the rule itself. If it lets the token pass, a Doubtful record with a stricter rule could still revoke it.
+	outcome := effect(r, s, p.claims, p.issued, p.now)
+	switch outcome {
 	case unknownClass:
 		p.cause = CauseClass
-		return does
-	case revokes:
+		return outcome
+	case revokes: // continue below
 	default:
 		p.undecided = p.undecided || holding == Doubtful
-		return does
+		return outcome
 	}
-	passes, certain := p.withdrawn(r, q) // certain: no Doubtful record could change the outcome
-	if passes && certain {
+
+	// The rule revokes the token, unless it has been withdrawn. From here on, certain means that no record that could
+	// not be read can change the outcome.
+	isWithdrawn, certain := p.withdrawn(r, q)
+	if isWithdrawn && certain {
 		p.undecided = p.undecided || holding == Doubtful
 		return withdrawn
 	}
+
+	// A cutoff may have an exemption for the token, and a block may be overridden under the other fingerprint key.
 	switch r.Class {
 	case ClassIssuedBefore:
 		exempt, sure := p.kept(r, q)
@@ -70,17 +78,18 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 		}
 		certain = certain && sure && !exempt
 	case ClassBlock:
-		outranked, sure := p.outranked(r, q)
-		if outranked {
+		overridden, sure := p.blockOverridden(r, q)
+		if overridden {
 			return lifted
 		}
 		certain = sure && holding != Doubtful
 	}
+
 	switch {
 	case !certain:
 		p.undecided = true
 		return mayRevoke
-	case s.ambiguous:
+	case s.ambiguous: // the record may have been meant for another token
 		p.cause = CauseText
 		return mayRevoke
 	}
@@ -99,7 +108,7 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 		}
 		return revokes
 	case ClassBelow:
-		v := c.own(&s.compared) // a party in the act claim does not inherit the user's token version
+		v := c.own(&s.compared) // an actor does not inherit the token's version
 		if n, ok := v.Version(); ok && n >= r.Value {
 			return notBelow
 		}
@@ -118,14 +127,35 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 	case ClassUnblock, ClassKeep:
 		return lifted
 	}
+
 	if laterDenies(r.Class) {
 		return revokes
 	}
 	return unknownClass
 }
 
-// lookupRecord returns the record with fingerprint f, joined from the table and p.rest, or the zero Record. holding is Doubtful
-// if p.rest may have one.
+// blockOverridden reports whether the other fingerprint key has a later write that lifts the block r: an unblock, or a
+// block that has ended. If sure is false, p.rest may have such a record.
+func (p *Pending) blockOverridden(r *Record, q *probe) (blockOverridden, sure bool) {
+	s := q.step.shape
+	e := s.liveUnderOtherKey(ClassBlock, q.step.slot, p.now)
+	if e == nil {
+		return false, true
+	}
+	f, ok := s.fingerprint(e, p.claims, q.elem)
+	if !ok {
+		return false, true
+	}
+
+	later, holding := p.lookupRecord(f, s, ClassBlock)
+	// Only an unblock or an expired block matters here, and neither depends on the token's time of issue. If the other
+	// key has a block in force, the probe for that key handles it.
+	outcome := effect(&later, s, p.claims, unknownTime, p.now)
+	return later.Value > r.Value && (outcome == lifted || outcome == ended), holding != Doubtful
+}
+
+// lookupRecord returns the record with fingerprint f, joined from the table and p.rest, or the zero Record if neither
+// has one. holding says what p.rest has; it is Absent if p.rest is nil.
 func (p *Pending) lookupRecord(f Fingerprint, s *shape, class Class) (r Record, holding Holding) {
 	t := p.table
 	if p.rest == nil {
@@ -134,10 +164,14 @@ func (p *Pending) lookupRecord(f Fingerprint, s *shape, class Class) (r Record, 
 		}
 		return r, Absent
 	}
+
+	// Ignore a record of p.rest that has expired, or that has another shape or class than the one looked for.
 	other, holding := p.rest.Held(f)
-	if holding == Present && (t.deadline(other.RetainUntil()) < p.now || other.Shape != s.id || other.Class.group() != class.group()) {
+	if holding == Present &&
+		(t.deadline(other.RetainUntil()) < p.now || other.Shape != s.id || other.Class.group() != class.group()) {
 		holding = Absent
 	}
+
 	if it, ok := t.store.Lookup(f.key(), p.now); ok {
 		r = t.unpack(&it, s)
 		if holding == Present {
@@ -149,23 +183,4 @@ func (p *Pending) lookupRecord(f Fingerprint, s *shape, class Class) (r Record, 
 		r = other
 	}
 	return r, holding
-}
-
-// outranked reports whether the block r is overridden by a later unblock, or a later block that has ended, under the
-// other fingerprint key. If sure is false, there may be one.
-func (p *Pending) outranked(r *Record, q *probe) (outranked, sure bool) {
-	s := q.step.shape
-	e := s.otherLive(ClassBlock, q.step.slot, p.now)
-	if e == nil {
-		return false, true
-	}
-	f, ok := s.fingerprint(e, p.claims, q.elem)
-	if !ok {
-		return false, true
-	}
-	later, holding := p.lookupRecord(f, s, ClassBlock)
-	// Only an unblock or an expired block matters here, and neither depends on the token's time of issue. If the other
-	// key has a block in force, the probe for that key handles it.
-	does := effect(&later, s, p.claims, unknownTime, p.now)
-	return later.Value > r.Value && (does == lifted || does == ended), holding != Doubtful
 }

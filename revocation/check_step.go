@@ -5,58 +5,78 @@ import (
 	"sync/atomic"
 )
 
-// step is one lookup of a check: the records of a shape and a group of classes under one key.
+// step describes one lookup of a check: that for the records of one [Shape] and one group of classes, under one
+// fingerprint key. Some fields are set only by [step.forIssuer] and [lanes.assign].
 type step struct {
-	horizon *atomic.Uint32      // Unix second after which all of the step's records are gone
-	prefix  prefix              // SipHash state after the names and, in a [route], the issuer
-	places  [maxShapeNames]int8 // index in Claims.known of each claim that is still to be hashed, or -1
-	n       int8                // number of these claims
-	only    int8                // fast path: index in Claims.known of the only claim to hash; else -1
-	shared  *hashCache          // cache of hashes, in a route; may be nil
+	// horizon is the Unix second after which all of the step's records are gone. It is shared with the [shapeClass].
+	horizon *atomic.Uint32
+	// prefix is the SipHash state after the claim names, and after the issuer if forIssuer has hashed that.
+	prefix prefix
+	// places has the index in Claims.known of each claim that is still to be hashed, or -1 if it is not well known.
+	places [maxShapeNames]int8
+	// n is the number of claims that are still to be hashed: the length of names, and the used length of places.
+	n int8
+	// onlyPlace is the index in Claims.known of the only claim whose value varies between the tokens of an issuer,
+	// which allows the fast paths. It is -1 if there is not exactly one such claim, if that claim is not well known,
+	// and in the generic steps.
+	onlyPlace int8
+	// hashCache has hashes for the claim at onlyPlace. It is nil unless many tokens share the values of that claim.
+	hashCache *hashCache
+	// tweak is XORed with the hash of the values to give the fingerprint: see [Shape.Tweak].
 	tweak   Fingerprint
-	names   []claimName
+	names   []claimName // the claims that are still to be hashed
 	shape   *shape
-	class   Class
-	slot    uint8 // slot of the fingerprint key in the ring
-	sharing sharing
-	lane    uint8 // in a route, the bit of its lane: see [lanes]; 0: none
+	class   Class   // the group of classes: see [Class.group]
+	slot    uint8   // slot of the fingerprint key in the ring
+	sharing sharing // how many tokens have the same values in these claims
+	lane    uint8   // a mask with the bit of the step's lane, or 0 if it has none: see [lanes]
 }
 
+// newStep returns a step that hashes the claims of s under the key in slot. To look up records with it, the caller must
+// also set horizon, tweak and class.
 func newStep(s *shape, slot uint8) step {
-	made := step{
-		only: -1, prefix: s.starts[slot].asPrefix(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
+	st := step{
+		onlyPlace: -1, prefix: s.starts[slot].asPrefix(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
 		sharing: sharingOf(s.names),
 	}
 	for i, n := range s.names {
-		made.places[i] = n.known
+		st.places[i] = n.known
 	}
-	return made
+	return st
 }
 
-// of specialises the step for the tokens of one issuer. If iss is the first claim, it is hashed here once.
-func (s step) of(issuer *Value) step {
+// forIssuer returns a copy of s that is specialized for the tokens of one issuer. If iss is the first claim, it is
+// hashed here, once for all tokens.
+func (s step) forIssuer(issuer *Value) step {
 	if s.n > 0 && s.places[0] == placeIssuer {
 		s.prefix = s.prefix.with(issuer)
 		copy(s.places[:], s.places[1:])
 		s.names = s.names[1:]
 		s.n--
 	}
-	s.only = s.sharedPlace()
-	if s.only >= 0 {
-		s.shared = new(hashCache)
+
+	s.onlyPlace = s.sharedPlace()
+	if s.onlyPlace >= 0 {
+		s.hashCache = new(hashCache)
 	} else if s.n == 1 {
-		s.only = s.places[0]
+		s.onlyPlace = s.places[0]
 	}
 	return s
 }
 
-// hash returns the SipHash state after the token's values. If claims are arrays, elems counts the combinations of their
-// elements, and elem selects one. Otherwise elems is -1. outcome is KindMissing if a claim is missing, so that nothing
-// can match. It is KindUnusable if a claim cannot be compared, and KindString otherwise.
+// hash returns the SipHash state after the token's values for the step's claims.
+//
+// If some of the claims are arrays, elems is the number of combinations of their elements, at most maxCombinations+1,
+// and elem selects the combination to hash. Otherwise elems is -1.
+//
+// outcome is KindMissing if a claim is missing, so that nothing can match. It is KindUnusable if a claim cannot be
+// compared. Otherwise it is KindString, whatever the kinds of the values are.
 func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind) {
-	elems, outcome = -1, KindString
+	elems = -1
+	outcome = KindString
 	p := &s.prefix
-	var room prefix
+	var buf prefix
+
 	for i := range s.n {
 		var v *Value
 		if place := s.places[i]; place >= 0 {
@@ -67,6 +87,7 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 		} else {
 			v = c.value(&s.names[i])
 		}
+
 		switch {
 		case v.kind == KindString:
 		case v.kind == KindMissing:
@@ -76,39 +97,45 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 			if len(list) == 0 {
 				return state, 0, KindString
 			}
+			// elem is a mixed-radix number with one digit for each array. Take the lowest digit.
 			elems = int32(min(int64(max(elems, 1))*int64(len(list)), maxCombinations+1))
-			v, elem = &list[elem%int32(len(list))], elem/int32(len(list))
+			v = &list[elem%int32(len(list))]
+			elem /= int32(len(list))
 			if !v.scalar() {
 				outcome = KindUnusable
 			}
 		case v.kind == KindUnusable:
 			outcome = KindUnusable
 		}
+
 		if i == s.n-1 {
 			return p.last(v), elems, outcome
 		}
-		room = p.with(v)
-		p = &room
+		buf = p.with(v)
+		p = &buf
 	}
-	return p.end(), elems, outcome
+
+	return p.end(), elems, outcome // the step has no claim to hash
 }
 
-// high is [step.hash] for the high half of the hash alone. It has the fast paths of [Pending.fill].
-func (s *step) high(c *Claims, elem int32) (hi uint64, elems int32, outcome Kind) {
-	if s.only >= 0 && c.known[s.only].kind == KindString {
-		text := c.known[s.only].s
-		if s.shared != nil {
-			if h := s.shared.slot(text).Load(); h != nil && h.value == text {
+// highHash is like [step.hash], but returns only the high half of the hash. It has the same fast paths as
+// [Pending.startProbes].
+func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome Kind) {
+	if s.onlyPlace >= 0 && c.known[s.onlyPlace].kind == KindString {
+		text := c.known[s.onlyPlace].s
+		if s.hashCache != nil {
+			if h := s.hashCache.slot(text).Load(); h != nil && h.value == text {
 				return h.hi, -1, KindString
 			}
 		} else if len(text) >= 8 {
 			return s.prefix.highOf(text, new(sip)), -1, KindString
 		}
 	}
+
 	state, elems, outcome := s.hash(c, elem)
 	hi, _ = state.high()
-	if s.shared != nil && outcome == KindString {
-		s.shared.learn(&c.known[s.only], hi)
+	if s.hashCache != nil && outcome == KindString {
+		s.hashCache.add(&c.known[s.onlyPlace], hi)
 	}
 	return hi, elems, outcome
 }
@@ -133,16 +160,18 @@ func (s *step) sharedPlace() int8 {
 }
 
 // hashCache caches the hashes of claim values that many tokens share, such as a client id. It is direct-mapped and
-// never evicts; each new view starts with empty caches.
+// never evicts; each new snapshot starts with empty caches.
 type hashCache struct {
 	slots [16]atomic.Pointer[cachedHash]
 }
 
+// cachedHash is an entry of a [hashCache]. It is immutable.
 type cachedHash struct {
 	value string
-	hi    uint64
+	hi    uint64 // high half of the hash, before the tweak
 }
 
+// slot returns the only slot in which value can be cached. It may hold another value.
 func (s *hashCache) slot(value string) *atomic.Pointer[cachedHash] {
 	h := uint(len(value))
 	if h > 0 {
@@ -151,8 +180,8 @@ func (s *hashCache) slot(value string) *atomic.Pointer[cachedHash] {
 	return &s.slots[h%uint(len(s.slots))]
 }
 
-// learn caches hi as the hash of v, unless v's cache entry is taken.
-func (s *hashCache) learn(v *Value, hi uint64) {
+// add caches hi as the hash of v. It does nothing if v is not a string, or if its slot is taken.
+func (s *hashCache) add(v *Value, hi uint64) {
 	if v.kind == KindString {
 		if slot := s.slot(v.s); slot.Load() == nil {
 			slot.CompareAndSwap(nil, &cachedHash{strings.Clone(v.s), hi})

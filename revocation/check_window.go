@@ -6,50 +6,63 @@ import (
 	"time"
 )
 
-// window is the time in which a [Summary] is valid. The low 32 bits are its start in Unix seconds. The next eight are
-// its length in seconds, as a float with five bits of exponent and three of mantissa. Higher bits are ignored.
+// window is the time span in which a [Summary] is valid. The low 32 bits are its start in Unix seconds. The next eight
+// are its length in seconds, as a float with five bits of exponent and three of mantissa. Higher bits are ignored.
 type window uint64
 
-// start and end are in Unix milliseconds.
+// start returns the first Unix millisecond of the window.
 func (w window) start() int64 { return int64(uint32(w)) * 1000 }
-func (w window) end() int64   { return w.start() + int64(8+w>>32&7)<<(w>>35&31)>>4*1000 }
 
-func (w window) has(now int64) bool { return w.start() <= now && now < w.end() }
+// end returns the first Unix millisecond after the window.
+func (w window) end() int64 { return w.start() + int64(8+w>>32&7)<<(w>>35&31)>>4*1000 }
 
-// window returns a window in which the token's times allow Active. It contains now if there is such a window. dated
-// says that it starts at the token's time of issue, rounded down, for which a summary has no other room.
-func (t *Table) window(v *snapshot, r *issuerSteps, c *Claims, now int64) (w window, dated bool) {
+func (w window) contains(now int64) bool { return w.start() <= now && now < w.end() }
+
+// activeWindow returns a window in which the token's times allow Active. It contains now if there is such a window.
+//
+// startsAtIssue reports that the window starts at the token's time of issue, rounded down to a second. [Table.Clears]
+// compares that time with cutoffs, and a summary has no other room for it.
+func (t *Table) activeWindow(v *snapshot, r *issuerSteps, c *Claims, now int64) (w window, startsAtIssue bool) {
 	s := v.policy.settings(c.Issuer())
 	if len(s.Earlier) > 0 && !s.dated(c) && !s.ageless(c) {
-		return 0, false // only such a token can be refused between two times at which it is allowed
+		// Such a token, and no other, can be refused between two times at which it is allowed. Testing both ends of a
+		// window would prove nothing for it.
+		return 0, false
 	}
-	issued, until := s.issued(c)/1000*1000, int64(math.MaxInt64)
+
+	issued := s.issued(c) / 1000 * 1000
+	until := int64(math.MaxInt64) // the window must end by this time
 	if !s.dated(c) {
 		until = now + time.Hour.Milliseconds() // the verdict also depends on the wall clock, which may be set back
 	}
 	if issued > now {
-		until = min(until, issued) // the issuer's clock is ahead, so a dated window has to wait
+		// The issuer's clock is ahead. End this window early, so that the next one can start at the time of issue.
+		until = min(until, issued)
 	}
 	allows := func(at int64) bool {
 		_, cause := r.checkLifetime(v, c, at, int64(t.slack)*1000, t.wall)
 		return cause == CauseNone && at < until
 	}
+
+	// Prefer a window that starts at the time of issue.
 	if issued > 0 {
 		w = longestWindow(issued, allows)
 	}
-	if w.has(now) {
+	if w.contains(now) {
 		return w, true
 	}
 	return longestWindow(now, allows), false
 }
 
-// longestWindow returns the longest window from the second of start at both ends of which allows is true. It may be
-// empty.
+// longestWindow returns the longest window that begins with the second of start, and for whose first and last
+// millisecond allows returns true. The window may be empty.
 func longestWindow(start int64, allows func(at int64) bool) window {
 	w := window(unixSeconds(start))
 	if !allows(w.start()) {
 		return w
 	}
+
+	// Binary search over the 256 encoded lengths, which are in ascending order.
 	tooLong := func(n int) bool { return !allows(max((w|window(n+1)<<32).end()-1, w.start())) }
 	return w | window(sort.Search(255, tooLong))<<32
 }

@@ -12,22 +12,25 @@ import (
 	"pgregory.net/rapid"
 )
 
-// These are the histories that break a promise when one of the rules of the domain is missing. Each is named
-// after what goes wrong.
+// Each test in this file plays a sequence of events that would break a guarantee of the package if one of its rules
+// were missing.
 
-// A thief logs out "all others" and keeps his own session. The victim's later "log out everywhere" and an
-// administrator's global cutoff catch it all the same; so do a plain deny and a block.
-func TestThiefKeepsHisSession(t *testing.T) {
+// A thief uses "log out all other sessions", which exempts the stolen session from that cutoff. Every other revocation
+// must still revoke it: a later logout of the user, a global or issuer-wide cutoff, a deny, a block, a threshold.
+func TestExemptionDoesNotProtectFromOtherRevocations(t *testing.T) {
 	user, session := match(t, "iss=i,sub=victim"), match(t, "iss=i,sid=thief")
-	thief := func(t *testing.T) (*Table, *Claims) {
+
+	// exemptThief returns a table in which the thief has logged out the victim, and the thief's token.
+	exemptThief := func(t *testing.T) (*Table, *Claims) {
 		table := newTable(t, Policy{})
 		c := token(t, t0-hour/2, map[string]any{"iss": "i", "sub": "victim", "sid": "thief"})
 		write(t, table, Request{Match: user, Keep: []Match{session}}, t0)
-		wantStatus(t, "kept", table.Check(c, t0), Active)
+		wantStatus(t, "the exempt session", table.Check(c, t0), Active)
 		other := token(t, t0-hour/2, map[string]any{"iss": "i", "sub": "victim", "sid": "victim's"})
-		wantStatus(t, "not kept", table.Check(other, t0), Revoked)
+		wantStatus(t, "another session", table.Check(other, t0), Revoked)
 		return table, c
 	}
+
 	for name, r := range map[string]Request{
 		"everywhere": {Match: user},
 		"global":     {},
@@ -37,23 +40,28 @@ func TestThiefKeepsHisSession(t *testing.T) {
 		"version":    {Match: user, Below: &Below{Claim: "ver", Value: 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			table, c := thief(t)
+			table, c := exemptThief(t)
 			write(t, table, r, t0+second)
 			wantStatus(t, "after "+name, table.Check(c, t0+second), Revoked)
 		})
 	}
-	t.Run("earlier but of another scope", func(t *testing.T) {
-		table, c := thief(t)
+
+	t.Run("earlier cutoff of another shape", func(t *testing.T) {
+		table, c := exemptThief(t)
 		write(t, table, Request{Match: match(t, "sub=victim"), IssuedBefore: t0 - minute}, t0+second)
 		wantStatus(t, "another shape's cutoff", table.Check(c, t0+second), Revoked)
 	})
 }
 
-// A keep is worth nothing without the claim it names, with that claim as an array, or for another user's session of the same name.
-func TestKeepIsNarrow(t *testing.T) {
+// An exemption applies only to a token that has exactly the value that it names, and only against the cutoff of its own
+// user. A missing claim, an array, a number in place of the string, or another user's token with the same jti is not
+// exempt.
+func TestExemptionNeedsExactClaimAndUser(t *testing.T) {
 	table := newTable(t, Policy{})
+	// Users a and b log out, and a exempts the token with the jti "1".
 	write(t, table, Request{Match: match(t, "iss=i,sub=a"), Keep: []Match{match(t, "iss=i,jti=1")}}, t0)
 	write(t, table, Request{Match: match(t, "iss=i,sub=b")}, t0)
+
 	for payload, want := range map[string]Status{
 		`"sub":"a","jti":"1"`:       Active,
 		`"sub":"a"`:                 Revoked,
@@ -61,7 +69,7 @@ func TestKeepIsNarrow(t *testing.T) {
 		`"sub":"a","jti":1`:         Revoked,
 		`"sub":"a","jti":["1"]`:     Revoked,
 		`"sub":"b","jti":"1"`:       Revoked,
-		`"sub":["a","b"],"jti":"1"`: Revoked, // b's cutoff was made without a keep
+		`"sub":["a","b"],"jti":"1"`: Revoked, // b's cutoff was made without an exemption
 		`"sub":["c","a"],"jti":"1"`: Active,
 	} {
 		c := claims(t, fmt.Sprintf(`{"iss":"i",%s,"iat":%d,"exp":%d}`, payload, t0/1000-60, t0/1000+60))
@@ -69,92 +77,109 @@ func TestKeepIsNarrow(t *testing.T) {
 	}
 }
 
-// A's clock is 30 s ahead and it reinstates a user; B suspends the user again 10 s later. B's stamp must not lie below
-// A's, or the block would be covered without a word.
-func TestBlockBehindAFastClock(t *testing.T) {
+// Node A, whose clock is 30 s ahead, unblocks a user, and node B blocks the user again 10 s later. B must give its
+// block a timestamp above A's, or the block would silently have no effect.
+func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 	b := newTable(t, Policy{})
 	user := match(t, "iss=i,sub=u")
 	c := token(t, t0, map[string]any{"iss": "i", "sub": "u"})
+
+	// The user has been blocked for an hour when A's unblock reaches B.
 	write(t, b, Request{Action: Block, Match: user}, t0-hour)
 	fromA, err := b.Plan(Request{Action: Unblock, Match: user}, t0+30*second, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
 	put(t, b, fromA.Main(), t0)
-	wantStatus(t, "reinstated by A", b.Check(c, t0), Active)
+	wantStatus(t, "unblocked by A", b.Check(c, t0), Active)
 
+	// B's block gets the next millisecond after A's timestamp.
 	now := t0 + 10*second
 	plan := write(t, b, Request{Action: Block, Match: user}, now)
-	wantStatus(t, "suspended by B", b.Check(c, now), Revoked)
-	held, _, _ := b.Held(testKey.Record(plan.Main()), now)
-	if held.Value != t0+30*second+1 {
-		t.Fatalf("stamp %d after A's", held.Value-(t0+30*second))
+	wantStatus(t, "blocked again by B", b.Check(c, now), Revoked)
+	stored, _, _ := b.Held(testKey.Record(plan.Main()), now)
+	if stored.Value != t0+30*second+1 {
+		t.Fatalf("timestamp of B's block = A's %+d ms, want +1 ms", stored.Value-(t0+30*second))
 	}
 
-	// A stamp beyond 60 s ahead is refused, not clamped: this node's clock is behind.
-	far := fromA.Main()
-	far.Value = now + 61*second
-	put(t, b, far, now)
+	// If the stored timestamp is more than 60 s ahead, this node's clock must be behind. The write is then refused, and
+	// not clamped.
+	farAhead := fromA.Main()
+	farAhead.Value = now + 61*second
+	put(t, b, farAhead, now)
 	_, err = b.Stamp(testKey.Record(plan.Main()), Record{}, now, now)
 	wantField(t, err, "stamp", "out_of_range")
 }
 
-// A block made before a partition must not come back when it heals and the unblock has long been heard, even if the ceiling was lowered meanwhile.
-func TestOldBlockDoesNotComeBack(t *testing.T) {
+// A block that a partition has delayed must not take effect when it arrives long after a later unblock, even if the
+// policy's ceiling was lowered in between.
+func TestDelayedBlockDoesNotOverrideLaterUnblock(t *testing.T) {
 	table := newTable(t, Policy{})
 	user := match(t, "iss=i,sub=u")
 	old, err := table.Plan(Request{Action: Block, Match: user}, t0, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
+
+	// Lower the ceiling to 30 days, and unblock the user.
 	low := policy(t, Policy{Ceiling: 30 * 24 * time.Hour})
 	table.SetPolicy(low)
 	write(t, table, Request{Action: Unblock, Match: user}, t0+second)
+
+	// Deliver the old block at several times.
 	for _, later := range []int64{2 * second, 40 * day, 400 * day} {
 		now := t0 + later
 		table.Sweep(now)
 		put(t, table, old.Main(), now)
-		wantStatus(t, fmt.Sprint(later/day, " days later"), table.Check(token(t, now, map[string]any{"iss": "i", "sub": "u"}), now), Active)
+		c := token(t, now, map[string]any{"iss": "i", "sub": "u"})
+		wantStatus(t, fmt.Sprint(later/day, " days later"), table.Check(c, now), Active)
 	}
 }
 
-// A block ends with the winning stamp's ExpiresAt, not with an older block's longer one, and the slack does not prolong it.
-func TestBlockEnds(t *testing.T) {
+// A block ends at the ExpiresAt of its latest write, even if an earlier write had a later one. The slack does not
+// prolong it.
+func TestBlockEndsAtExpiresAtOfLatestWrite(t *testing.T) {
 	table := newTable(t, Policy{})
 	user := match(t, "iss=i,sub=u")
 	check := func(now int64) Verdict {
 		return table.Check(token(t, now, map[string]any{"iss": "i", "sub": "u"}), now)
 	}
+
 	write(t, table, Request{Action: Block, Match: user, ExpiresAt: t0 + 10*day}, t0)
 	write(t, table, Request{Action: Block, Match: user, ExpiresAt: t0 + day}, t0+second)
-	wantStatus(t, "on its last second", check(t0+day+999), Revoked)
-	wantStatus(t, "ended", check(t0+day+second), Active)
+	wantStatus(t, "in the last second of the block", check(t0+day+999), Revoked)
+	wantStatus(t, "after the block", check(t0+day+second), Active)
 }
 
-// The classes have keys of their own: a plain deny does not inherit a cutoff's deadline, nor a cutoff a deny's.
-func TestClassesHaveKeysOfTheirOwn(t *testing.T) {
+// A deny, a cutoff and a block with the same match are three records, each with its own deadline. The deny and the
+// block end on time although the cutoff lasts longer, and the cutoff does not end with them.
+func TestClassesOnOneMatchAreSeparateRecords(t *testing.T) {
 	table := newTable(t, Policy{})
 	session := match(t, "iss=i,sid=s")
-	c := func(iat int64) *Claims { return token(t, iat, map[string]any{"iss": "i", "sid": "s"}) }
+
 	write(t, table, Request{Match: session, ExpiresAt: t0 + hour}, t0)
 	write(t, table, Request{Match: session, Cutoff: true}, t0)
 	write(t, table, Request{Action: Block, Match: session, ExpiresAt: t0 + minute}, t0)
 	if n := len(content(table, t0)); n != 3 {
-		t.Fatalf("%d records", n)
+		t.Fatalf("the table has %d records, want 3", n)
 	}
+
+	// Wait until the deny and the block have ended, slack included.
 	later := t0 + hour + 11*minute
 	table.Sweep(later)
-	wantStatus(t, "issued after the cutoff, the deny and the block have ended", table.Check(c(later), later), Active)
-	wantStatus(t, "issued before the cutoff", table.Check(token(t, t0-minute, map[string]any{"iss": "i", "sid": "s", "exp": later/1000 + 60}), later), Revoked)
+	newer := token(t, later, map[string]any{"iss": "i", "sid": "s"})
+	wantStatus(t, "issued after the cutoff", table.Check(newer, later), Active)
+	older := token(t, t0-minute, map[string]any{"iss": "i", "sid": "s", "exp": later/1000 + 60})
+	wantStatus(t, "issued before the cutoff", table.Check(older, later), Revoked)
 }
 
-// No rule masks another: with every combination of rules over one token it is Revoked if and only if one of them alone revokes it.
-// Each combination has a user of its own in one table.
-func TestNoScopeMasksAnother(t *testing.T) {
+// For every combination of twelve rules, written in random order, a token is Revoked if and only if one of the rules
+// alone would revoke it. Each combination has a user of its own in one table.
+func TestNoRuleHidesAnother(t *testing.T) {
 	type rule struct {
 		name string
 		Request
-		alone Status
+		alone Status // the status of the token if this is the only rule
 	}
 	iat := t0 - hour/2
 	rules := func(u string) []rule {
@@ -162,7 +187,11 @@ func TestNoScopeMasksAnother(t *testing.T) {
 		return []rule{
 			{"old cutoff", Request{Match: user, IssuedBefore: iat}, Active},
 			{"cutoff", Request{Match: user, IssuedBefore: t0 - minute}, Revoked},
-			{"cutoff that keeps", Request{Match: user, IssuedBefore: t0 - second, Keep: []Match{match(t, "jti="+u)}}, Active},
+			{
+				"cutoff that keeps",
+				Request{Match: user, IssuedBefore: t0 - second, Keep: []Match{match(t, "jti="+u)}},
+				Active,
+			},
 			{"session", Request{Match: match(t, "iss=i,sid="+u)}, Revoked},
 			{"session of another", Request{Match: match(t, "iss=i,sid=other"+u)}, Active},
 			{"session at another issuer", Request{Match: match(t, "iss=j,sid="+u)}, Active},
@@ -174,10 +203,12 @@ func TestNoScopeMasksAnother(t *testing.T) {
 			{"one of the roles", Request{Match: match(t, "roles="+u+",iss=i"), Cutoff: true}, Revoked},
 		}
 	}
+
 	n := len(rules("u"))
 	table := newTable(t, Policy{})
 	random := rand.New(rand.NewPCG(1, 2))
 	for set := range 1 << n {
+		// Write the rules whose bits are in set.
 		u := fmt.Sprint("u", set)
 		all := rules(u)
 		want := Active
@@ -197,7 +228,9 @@ func TestNoScopeMasksAnother(t *testing.T) {
 				cutoffs++
 			}
 		}
-		// The one exception there is: a keep made with the newest cutoff exempts from that shape's cutoffs.
+
+		// The one exception: an exemption that was made with the newest cutoff also covers the older cutoff of that
+		// shape. It does so here because write plans no parts, which would remember the older cutoff.
 		if cutoffs == 2 && want == Revoked {
 			want = Active
 			for i, r := range all {
@@ -206,7 +239,10 @@ func TestNoScopeMasksAnother(t *testing.T) {
 				}
 			}
 		}
-		c := token(t, iat, map[string]any{"iss": "i", "sub": u, "sid": u, "jti": u, "tenant_id": u, "ver": 2, "roles": []string{"x", u}})
+
+		c := token(t, iat, map[string]any{
+			"iss": "i", "sub": u, "sid": u, "jti": u, "tenant_id": u, "ver": 2, "roles": []string{"x", u},
+		})
 		if v := table.Check(c, t0); v.Status != want {
 			var names []string
 			for i, r := range all {
@@ -214,112 +250,134 @@ func TestNoScopeMasksAnother(t *testing.T) {
 					names = append(names, r.name)
 				}
 			}
-			t.Fatalf("%s: %s, want %s", strings.Join(names, ", "), v.Status, want)
+			t.Fatalf("Check(with the rules %s) = %s, want %s", strings.Join(names, ", "), v.Status, want)
 		}
 	}
 }
 
-// A claim that a threshold compares and that is missing or malformed is below every threshold.
-func TestMissingComparedClaim(t *testing.T) {
+// If the claim that a cutoff or a threshold compares is missing or malformed, the token is revoked. Otherwise a token
+// could escape a logout by lacking the claim.
+func TestMissingOrMalformedClaimIsBelowEveryThreshold(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "sub=cutoff")}, t0)
 	write(t, table, Request{Match: match(t, "sub=version"), Below: &Below{Claim: "ver", Value: 3}}, t0)
-	for _, iat := range []string{``, `,"iat":null`, `,"iat":"1800000000"`, `,"iat":-1`, `,"iat":1800000001000`, `,"iat":1e300`, `,"iat":[1800000060]`, `,"iat":{}`, `,"iat":true`} {
+
+	// Without a usable iat, a token is Revoked if its user has a cutoff, and Unknown if not.
+	for _, iat := range []string{
+		``, `,"iat":null`, `,"iat":"1800000000"`, `,"iat":-1`, `,"iat":1800000001000`, `,"iat":1e300`,
+		`,"iat":[1800000060]`, `,"iat":{}`, `,"iat":true`,
+	} {
 		c := claims(t, `{"sub":"cutoff","exp":1800000060`+iat+`}`)
 		wantStatus(t, "cutoff"+iat, table.Check(c, t0), Revoked)
 		c = claims(t, `{"sub":"nobody","exp":1800000060`+iat+`}`)
 		wantUnknown(t, "no cutoff"+iat, table.Check(c, t0), CauseLifetime)
 	}
+
+	// A version passes only if it is an integer of at least 3, which may be written as a string or a float.
 	for ver, want := range map[string]Status{
-		``: Revoked, `,"ver":null`: Revoked, `,"ver":2`: Revoked, `,"ver":-9223372036854775808`: Revoked, `,"ver":"3"`: Active, `,"ver":3.0`: Active, `,"ver":3e0`: Active,
+		``: Revoked, `,"ver":null`: Revoked, `,"ver":2`: Revoked, `,"ver":-9223372036854775808`: Revoked,
+		`,"ver":"3"`: Active, `,"ver":3.0`: Active, `,"ver":3e0`: Active,
 		`,"ver":"2"`: Revoked, `,"ver":2.0`: Revoked, `,"ver":3.5`: Revoked, `,"ver":"v3"`: Revoked,
-		`,"ver":[3]`: Revoked, `,"ver":{}`: Revoked, `,"ver":true`: Revoked, `,"ver":9223372036854775808`: Revoked, `,"ver":3`: Active, `,"ver":9223372036854775807`: Active,
+		`,"ver":[3]`: Revoked, `,"ver":{}`: Revoked, `,"ver":true`: Revoked, `,"ver":9223372036854775808`: Revoked,
+		`,"ver":3`: Active, `,"ver":9223372036854775807`: Active,
 	} {
 		c := claims(t, fmt.Sprintf(`{"sub":"version","iat":%d,"exp":%d%s}`, t0/1000, t0/1000+60, ver))
 		wantStatus(t, "version"+ver, table.Check(c, t0), want)
 	}
 }
 
-// A value that cannot be compared, in a claim that a live shape names, is never Active if a record may mean it;
-// if no live shape names it, it says nothing.
-func TestUnusableClaims(t *testing.T) {
-	long, longer := strings.Repeat("x", MaxValueBytes), strings.Repeat("x", MaxValueBytes+1)
+// A token whose claim cannot be compared, such as an object or a huge number, is never Active if a live record may mean
+// that value. If no live shape names the claim, its value does not matter.
+func TestUncomparableClaimIsNotActiveIfARecordMayMeanIt(t *testing.T) {
+	longest, tooLong := strings.Repeat("x", MaxValueBytes), strings.Repeat("x", MaxValueBytes+1)
 	array := func(n int) string { return `["hit"` + strings.Repeat(`,"x"`, n-1) + `]` }
-	cases := map[string]Status{ // of claim g, where hit and long are revoked
-		`"hit"`: Revoked, `"miss"`: Active, `1`: Revoked, `"1"`: Active, `true`: Revoked, `"true"`: Active, `false`: Active, `0`: Active, `""`: Active, `null`: Active,
-		`"` + long + `"`: Revoked, `"` + longer + `"`: Active,
+	// The status for each value of the claim g, when "hit", longest, 1 and true are revoked.
+	cases := map[string]Status{
+		`"hit"`: Revoked, `"miss"`: Active, `1`: Revoked, `"1"`: Active, `true`: Revoked, `"true"`: Active,
+		`false`: Active, `0`: Active, `""`: Active, `null`: Active,
+		`"` + longest + `"`: Revoked, `"` + tooLong + `"`: Active,
 		`1.0`: Revoked, `1e0`: Revoked, `-0`: Active, `9223372036854775808`: Active, `1e30`: Unknown,
 		`{}`: Active, `{"a":"hit"}`: Unknown, `{"hit":0}`: Unknown,
 		`{"a":[{"b":"h\u0069t"}]}`: Unknown, `{"a":"miss"}`: Active,
 		`[]`: Active, `["miss"]`: Active, `["miss","hit"]`: Revoked, `["miss",1]`: Revoked, `["1",true]`: Revoked,
-		array(16): Revoked, array(17): Revoked, array(10_000): Revoked, `["x"` + strings.Repeat(`,"x"`, 15) + `]`: Active,
-		`[null,"hit"]`: Revoked, `[{},"hit"]`: Revoked, `[1.5,"hit"]`: Revoked, `["` + longer + `","hit"]`: Revoked,
+		array(16): Revoked, array(17): Revoked, array(10_000): Revoked,
+		`["x"` + strings.Repeat(`,"x"`, 15) + `]`: Active,
+		`[null,"hit"]`: Revoked, `[{},"hit"]`: Revoked, `[1.5,"hit"]`: Revoked, `["` + tooLong + `","hit"]`: Revoked,
 		`["miss",null]`: Active, `["miss",{}]`: Active, `["miss",["hit"]]`: Unknown, `["miss",1.5]`: Active,
-		`["miss","` + longer + `"]`: Active, `["miss",{"a":1.0}]`: Unknown, `["miss",1e30]`: Unknown,
+		`["miss","` + tooLong + `"]`: Active, `["miss",{"a":1.0}]`: Unknown, `["miss",1e30]`: Unknown,
 	}
-	values := map[string]Value{"hit": String("hit"), "long": String(long), "one": Int(1), "true": Bool(true)}
-	live, quiet := newTable(t, Policy{}), newTable(t, Policy{})
+
+	values := map[string]Value{"hit": String("hit"), "long": String(longest), "one": Int(1), "true": Bool(true)}
+	withRules, unrelated := newTable(t, Policy{}), newTable(t, Policy{})
 	for _, v := range values {
 		m, err := NewMatch(map[string]Value{"g": v})
 		if err != nil {
 			t.Fatalf("NewMatch: %v", err)
 		}
-		write(t, live, Request{Match: m}, t0)
+		write(t, withRules, Request{Match: m}, t0)
 	}
-	write(t, quiet, Request{Match: match(t, "other=x")}, t0)
+	write(t, unrelated, Request{Match: match(t, "other=x")}, t0)
+
 	for value, want := range cases {
 		c := claims(t, fmt.Sprintf(`{"g":%s,"iat":%d,"exp":%d}`, value, t0/1000-60, t0/1000+60))
-		v := live.Check(c, t0)
+		v := withRules.Check(c, t0)
 		if v.Status != want || want == Unknown && v.Cause != CauseClaim {
-			t.Errorf("%.60s: %s (%s), want %s", value, v.Status, v.Cause, want)
+			t.Errorf("Check(g = %.60s) = %s (cause %q), want %s, with CauseClaim if unknown",
+				value, v.Status, v.Cause, want)
 		}
-		wantStatus(t, "no live shape names it: "+value, quiet.Check(c, t0), Active)
+		wantStatus(t, "no live shape names it: "+value, unrelated.Check(c, t0), Active)
 	}
 
-	// Revoked by another shape wins over Unknown, wherever it stands in the walk.
+	// Revoked wins over Unknown, whether the shape that revokes is looked up before g or after it.
 	for _, text := range []string{"a=1", "z=1"} {
-		write(t, live, Request{Match: match(t, text)}, t0)
+		write(t, withRules, Request{Match: match(t, text)}, t0)
 	}
 	for _, other := range []string{"a", "z"} {
 		c := claims(t, fmt.Sprintf(`{"g":1e30,%q:"1","iat":%d,"exp":%d}`, other, t0/1000-60, t0/1000+60))
-		wantStatus(t, "g cannot be judged, "+other+" is revoked", live.Check(c, t0), Revoked)
+		wantStatus(t, "g cannot be compared, "+other+" is revoked", withRules.Check(c, t0), Revoked)
 	}
 }
 
-// A check looks at every combination of the elements of several arrays.
-func TestTwoArraysInAShape(t *testing.T) {
+// If a rule names two claims that are arrays in the token, a check looks up every combination of their elements. With
+// more than maxCombinations, the token is Unknown.
+func TestEveryCombinationOfTwoArraysIsLookedUp(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "aud=a,grp=g")}, t0)
 	check := func(payload string) Verdict {
 		return table.Check(claims(t, fmt.Sprintf(`{%s,"iat":%d,"exp":%d}`, payload, t0/1000-60, t0/1000+60)), t0)
 	}
-	wantStatus(t, "one array", check(`"aud":["x","a"],"grp":"g"`), Revoked)
-	wantStatus(t, "the other", check(`"aud":"a","grp":["x","g"]`), Revoked)
+
+	wantStatus(t, "aud is an array", check(`"aud":["x","a"],"grp":"g"`), Revoked)
+	wantStatus(t, "grp is an array", check(`"aud":"a","grp":["x","g"]`), Revoked)
 	wantStatus(t, "an array and no second claim", check(`"aud":["a","b"]`), Active)
-	wantStatus(t, "two", check(`"aud":["x","y","a"],"grp":["x","g"]`), Revoked)
-	wantStatus(t, "two, and one fits", check(`"aud":["x","y","a"],"grp":["x","a"]`), Active)
-	wantStatus(t, "two, one empty", check(`"aud":[],"grp":["g"]`), Active)
+	wantStatus(t, "two arrays", check(`"aud":["x","y","a"],"grp":["x","g"]`), Revoked)
+	wantStatus(t, "two arrays, only one matches", check(`"aud":["x","y","a"],"grp":["x","a"]`), Active)
+	wantStatus(t, "two arrays, one empty", check(`"aud":[],"grp":["g"]`), Active)
+
+	// lists makes two arrays of n elements, of which only the last ones match. 256 * 256 is maxCombinations.
 	lists := func(n int) string {
 		many := strings.Repeat(`"x",`, n-1)
 		return `"aud":[` + many + `"a"],"grp":[` + many + `"g"]`
 	}
 	wantStatus(t, "the last combination", check(lists(256)), Revoked)
-	wantUnknown(t, "too many", check(lists(257)), CauseProbes)
+	wantUnknown(t, "too many combinations", check(lists(257)), CauseProbes)
 }
 
-// A pointer reaches through objects; into an array it does not, and what it names there cannot be judged.
-func TestPointers(t *testing.T) {
+// A claim name that is a JSON pointer reaches into nested objects. It does not reach into arrays: a token with the
+// revoked value inside an array of objects is Unknown.
+func TestJSONPointerMatchesNestedClaims(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "/org/id=acme")}, t0)
 	write(t, table, Request{Match: match(t, "/header.kid=payload")}, t0)
 	write(t, table, Request{Match: match(t, "/a~1b/c~0d=x")}, t0)
+
 	for payload, want := range map[string]Status{
 		`"org":{"id":"acme"}`:        Revoked,
 		`"org":{"id":"other"}`:       Active,
 		`"org":{}`:                   Active,
 		`"org":"acme"`:               Active,
 		`"org":null`:                 Active,
-		`"/org/id":"acme"`:           Active, // a claim of that very name is another
+		`"/org/id":"acme"`:           Active, // a top-level claim with this name is a different claim
 		`"org":{"id":{"id":"acme"}}`: Unknown,
 		`"org":{"id":{"id":"x"}}`:    Active,
 		`"org":{"id":["x","acme"]}`:  Revoked,
@@ -335,59 +393,80 @@ func TestPointers(t *testing.T) {
 	}
 }
 
-// A token that lives longer than its issuer's cutoffs are kept, or does not say how long, cannot be called Active.
-func TestLifetime(t *testing.T) {
-	table := newTable(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}, Issuers: map[string]Settings{"long": {MaxTokenLifetime: 3 * time.Hour}}})
+// A token is Unknown if it lives longer than its issuer's cutoffs are stored, has no exp, or expired so long ago that
+// its revocation may be gone. A matching cutoff still makes it Revoked.
+func TestTokenThatOutlivesRetentionIsUnknown(t *testing.T) {
+	table := newTable(t, Policy{
+		Default: Settings{MaxTokenLifetime: time.Hour},
+		Issuers: map[string]Settings{"long": {MaxTokenLifetime: 3 * time.Hour}},
+	})
 	write(t, table, Request{Match: match(t, "sub=u")}, t0)
 	check := func(iss, sub string, iat, exp int64) Verdict {
-		return table.Check(token(t, iat, map[string]any{"iss": iss, "sub": sub, "exp": json.Number(milliseconds(exp))}), t0+minute)
+		c := token(t, iat, map[string]any{"iss": iss, "sub": sub, "exp": json.Number(milliseconds(exp))})
+		return table.Check(c, t0+minute)
 	}
-	wantStatus(t, "as long as it may", check("i", "x", t0, t0+hour), Active)
+
+	// The limit is the issuer's own, to the millisecond.
+	wantStatus(t, "the longest allowed lifetime", check("i", "x", t0, t0+hour), Active)
 	wantUnknown(t, "too long", check("i", "x", t0, t0+hour+1), CauseLifetime)
 	wantStatus(t, "an issuer with longer tokens", check("long", "x", t0, t0+3*hour), Active)
-	wantUnknown(t, "too long there", check("long", "x", t0, t0+3*hour+1), CauseLifetime)
+	wantUnknown(t, "too long for that issuer", check("long", "x", t0, t0+3*hour+1), CauseLifetime)
 	wantStatus(t, "too long and revoked", check("i", "u", t0-second, t0+2*hour), Revoked)
+
+	// A token without a plausible exp could live for ever.
 	noExp := table.Check(token(t, t0, map[string]any{"exp": nil}), t0)
 	wantUnknown(t, "no exp", noExp, CauseLifetime)
 	wantUnknown(t, "exp in milliseconds", table.Check(token(t, t0, map[string]any{"exp": t0}), t0), CauseLifetime)
-	wantStatus(t, "no exp and revoked", table.Check(token(t, t0-second, map[string]any{"sub": "u", "exp": nil}), t0), Revoked)
+	revoked := token(t, t0-second, map[string]any{"sub": "u", "exp": nil})
+	wantStatus(t, "no exp and revoked", table.Check(revoked, t0), Revoked)
+
+	// An expired token can be decided for as long as the slack lasts.
 	expired := token(t, t0-hour, map[string]any{"exp": t0 / 1000})
 	wantStatus(t, "expired, within the leeway of verifiers", table.Check(expired, t0+ms(DefaultSlack)), Active)
-	wantUnknown(t, "expired so long ago that its revocation may be gone", table.Check(expired, t0+ms(DefaultSlack)+1), CauseExpired)
+	wantUnknown(t, "expired, beyond the slack", table.Check(expired, t0+ms(DefaultSlack)+1), CauseExpired)
 
-	// A cutoff without iss is kept for the longest-lived tokens it can mean.
+	// A cutoff without iss is stored for the longest lifetime of any issuer.
 	plan := write(t, table, Request{Match: match(t, "sub=v")}, t0)
 	if got := plan.Main().ExpiresAt; got != seconds(t0+3*hour) {
-		t.Errorf("kept for %d s", int64(got)-t0/1000)
+		t.Errorf("ExpiresAt of a cutoff without iss = t0 + %d s, want t0 + 3 h", int64(got)-t0/1000)
 	}
 }
 
-// When max_token_lifetime is raised, cutoffs made before are forgotten as early as they would have been. A token they revoked
-// must not become Active by that, even if its cutoff had been forgotten before the raise.
-func TestRaisedLifetime(t *testing.T) {
+// Raising max_token_lifetime does not prolong the cutoffs that were written before. A token that such a cutoff revoked
+// must not become Active through the raise, even if the cutoff has already been evicted.
+func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
+	// Revoke a token of ten hours while cutoffs are stored for one hour.
 	short := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
 	table := newTable(t, *short)
 	write(t, table, Request{Match: match(t, "sub=u")}, t0)
 	payload := map[string]any{"sub": "u", "exp": (t0 + 10*hour) / 1000}
 	old := token(t, t0-second, payload)
-	wantStatus(t, "before", table.Check(old, t0), Revoked)
+	wantStatus(t, "before the raise", table.Check(old, t0), Revoked)
 
-	raise := func(p Policy, at int64) {
+	setPolicy := func(p Policy, at int64) {
 		t.Helper()
 		next := policy(t, p)
 		next.Succeed(table.Policy(), at)
 		table.SetPolicy(next)
 	}
-	at := t0 + 3*hour // the cutoff is gone, the token was Unknown
-	table.Sweep(at)
-	wantUnknown(t, "forgotten, too long a life", table.Check(old, at), CauseLifetime)
-	raise(Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour}}, at)
-	wantUnknown(t, "after the raise", table.Check(old, at), CauseExpired)
-	wantUnknown(t, "issued while cutoffs of the old kind may still be made ahead", table.Check(token(t, at+59*second, map[string]any{"exp": (at + 5*hour) / 1000}), at+2*hour), CauseExpired)
-	wantStatus(t, "issued later", table.Check(token(t, at+60*second, map[string]any{"exp": (at + 5*hour) / 1000}), at+2*hour), Active)
-	wantStatus(t, "issued before, as short as it had to be", table.Check(token(t, at-second, map[string]any{"exp": (at + minute) / 1000}), at), Active)
+	checkToken := func(iat, exp, now int64) Verdict {
+		return table.Check(token(t, iat, map[string]any{"exp": exp / 1000}), now)
+	}
 
-	// The same at the next start, from what was persisted; and an issuer taken off the list, or put on it, changes nothing.
+	// Three hours later the cutoff is gone, and the token is Unknown. It stays so when the lifetime is raised.
+	at := t0 + 3*hour
+	table.Sweep(at)
+	wantUnknown(t, "after the cutoff was evicted", table.Check(old, at), CauseLifetime)
+	setPolicy(Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour}}, at)
+	wantUnknown(t, "after the raise", table.Check(old, at), CauseExpired)
+
+	// A cutoff may lie up to 60 s in the future, so the old limit still applies to tokens that are issued that soon.
+	wantUnknown(t, "issued 59 s after the raise", checkToken(at+59*second, at+5*hour, at+2*hour), CauseExpired)
+	wantStatus(t, "issued 60 s after the raise", checkToken(at+60*second, at+5*hour, at+2*hour), Active)
+	wantStatus(t, "issued before the raise, within the old limit", checkToken(at-second, at+minute, at), Active)
+
+	// The old limit survives a restart, which reads the policy from JSON. It also applies to an issuer that gets
+	// settings of its own only then.
 	b, err := json.Marshal(table.Policy())
 	if err != nil {
 		t.Fatalf("json.Marshal: %v", err)
@@ -397,35 +476,39 @@ func TestRaisedLifetime(t *testing.T) {
 		t.Fatalf("json.Unmarshal: %v", err)
 	}
 	table.SetPolicy(policy(t, persisted))
-	raise(Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour}, Issuers: map[string]Settings{"listed": {MaxTokenLifetime: 48 * time.Hour}}}, at+hour)
+	setPolicy(Policy{
+		Default: Settings{MaxTokenLifetime: 24 * time.Hour},
+		Issuers: map[string]Settings{"listed": {MaxTokenLifetime: 48 * time.Hour}},
+	}, at+hour)
 	wantUnknown(t, "after a restart", table.Check(old, at+hour), CauseExpired)
 	listed := token(t, at+30*minute, map[string]any{"iss": "listed", "exp": (at + 40*hour) / 1000})
 	wantUnknown(t, "issued under the default", table.Check(listed, at+25*hour), CauseExpired)
 
-	// Limits do not pile up, and go when the tokens they are for have expired.
+	// The list of earlier limits stays bounded, and empties when the tokens that they apply to have expired.
 	now := at + hour
 	for i := range 100 {
 		now += minute
-		raise(Policy{Default: Settings{MaxTokenLifetime: 25*time.Hour + time.Duration(i)*time.Hour}}, now)
+		setPolicy(Policy{Default: Settings{MaxTokenLifetime: 25*time.Hour + time.Duration(i)*time.Hour}}, now)
 		if n := len(table.Policy().Default.Earlier); n == 0 || n > maxEarlier {
-			t.Fatalf("%d limits", n)
+			t.Fatalf("earlier limits after %d raises = %d, want 1 to %d", i+1, n, maxEarlier)
 		}
 	}
-	raise(Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+300*day)
-	raise(Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+600*day)
+	setPolicy(Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+300*day)
+	setPolicy(Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+600*day)
 	if n := len(table.Policy().Default.Earlier); n != 0 {
-		t.Fatalf("%d limits are left", n)
+		t.Fatalf("earlier limits after 600 days = %d, want 0", n)
 	}
-	wantStatus(t, "all is new", table.Check(token(t, now+600*day, map[string]any{"exp": (now + 608*day) / 1000}), now+600*day), Active)
+	wantStatus(t, "a new token of eight days", checkToken(now+600*day, now+608*day, now+600*day), Active)
 }
 
-// Whatever a policy becomes and whenever: a token that was issued before a cutoff it matches is never Active from then on.
+// A token that a cutoff has revoked is never Active again, however the lifetimes in the policy change and however much
+// time passes.
 func TestCutoffHoldsWhileLifetimesChange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		lifetime := func(label string) time.Duration {
 			return time.Duration(rapid.IntRange(1, 12).Draw(t, label)) * time.Hour
 		}
-		draw := func() Policy {
+		drawPolicy := func() Policy {
 			p := Policy{Default: Settings{MaxTokenLifetime: lifetime("default")}}
 			for _, iss := range []string{"a", "b"} {
 				if rapid.Bool().Draw(t, iss+" is listed") {
@@ -437,26 +520,29 @@ func TestCutoffHoldsWhileLifetimesChange(t *testing.T) {
 			}
 			return p
 		}
-		table := newTable(t, draw())
+
+		table := newTable(t, drawPolicy())
 		var revoked []*Claims
 		now := t0
 		for range rapid.IntRange(2, 25).Draw(t, "steps") {
 			switch rapid.IntRange(0, 3).Draw(t, "step") {
-			case 0:
-				next := policy(t, draw())
+			case 0: // change the policy
+				next := policy(t, drawPolicy())
 				next.Succeed(table.Policy(), now)
 				table.SetPolicy(next)
-			case 1:
+			case 1: // let time pass
 				now += rapid.Int64Range(0, 5*hour).Draw(t, "later")
 				table.Sweep(now)
-			default:
-				iss, u := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "iss"), rapid.SampledFrom([]string{"u", "v"}).Draw(t, "sub")
+			default: // log out a user, and remember an earlier token of that user
+				iss := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "iss")
+				u := rapid.SampledFrom([]string{"u", "v"}).Draw(t, "sub")
 				issued := now - rapid.Int64Range(1, 12*hour).Draw(t, "issued")
 				expires := issued + rapid.Int64Range(1, 14*hour).Draw(t, "lifetime")
 				c := new(Claims)
 				c.SetIssuedAt(issued)
 				c.SetExpiresAt(expires)
-				_, _ = c.Set("iss", String(iss)), c.Set("sub", String(u))
+				_ = c.Set("iss", String(iss))
+				_ = c.Set("sub", String(u))
 				request := Request{Match: match(t, "sub="+u)}
 				if rapid.Bool().Draw(t, "scoped") {
 					request.Match = match(t, "iss="+iss+",sub="+u)
@@ -464,148 +550,186 @@ func TestCutoffHoldsWhileLifetimesChange(t *testing.T) {
 				write(t, table, request, now)
 				revoked = append(revoked, c)
 			}
+
 			for _, c := range revoked {
 				if v := table.Check(c, now); v.Status == Active {
-					t.Fatalf("at %d: Active, iat %d, exp %d, policy %+v", now-t0, c.iat-t0, c.exp-t0, *table.Policy())
+					t.Fatalf("at t0%+d: Check(iat t0%+d, exp t0%+d) = active, want revoked or unknown; policy %+v",
+						now-t0, c.iat-t0, c.exp-t0, *table.Policy())
 				}
 			}
 		}
 	})
 }
 
-// The issuer's clock is 2 s ahead: a token that it issues at :00 says :02, and a cutoff made at :01 would miss it.
-func TestIssuerAhead(t *testing.T) {
+// A cutoff is moved ahead by the issuer's configured skew. If the issuer's clock is 2 s ahead, a token that it issues
+// at :00 says :02, and a plain cutoff at :01 would miss it.
+func TestCutoffAllowsForIssuerClockSkew(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{"ahead": {Skew: 2 * time.Second}}})
 	ahead := token(t, t0+2*second, map[string]any{"iss": "ahead", "sub": "u"})
 	plan := write(t, table, Request{Match: match(t, "iss=ahead,sub=u")}, t0+second)
 	wantStatus(t, "issued before the cutoff by a clock that is ahead", table.Check(ahead, t0+second), Revoked)
 	if plan.UsableAfter != t0+3*second {
-		t.Errorf("usable after %d ms", plan.UsableAfter-t0)
+		t.Errorf("Plan.UsableAfter = t0%+d ms, want t0+3000 ms", plan.UsableAfter-t0)
 	}
-	wantStatus(t, "usable", table.Check(token(t, plan.UsableAfter, map[string]any{"iss": "ahead", "sub": "u"}), plan.UsableAfter), Active)
-	// A cutoff of any issuer takes the largest skew; one that a caller states is taken as it is.
+	next := token(t, plan.UsableAfter, map[string]any{"iss": "ahead", "sub": "u"})
+	wantStatus(t, "issued at UsableAfter", table.Check(next, plan.UsableAfter), Active)
+
+	// A cutoff for all issuers gets the largest skew. A cutoff that the caller states is not changed.
 	if got := write(t, table, Request{Match: match(t, "sub=x")}, t0).Main().Value; got != t0+2*second {
-		t.Errorf("cutoff of any issuer %+d ms", got-t0)
+		t.Errorf("cutoff for all issuers = t0%+d ms, want t0+2000 ms", got-t0)
 	}
-	if got := write(t, table, Request{Match: match(t, "iss=ahead,sub=x"), IssuedBefore: t0}, t0).Main().Value; got != t0 {
-		t.Errorf("stated cutoff %+d ms", got-t0)
+	stated := Request{Match: match(t, "iss=ahead,sub=x"), IssuedBefore: t0}
+	if got := write(t, table, stated, t0).Main().Value; got != t0 {
+		t.Errorf("stated cutoff = t0%+d ms, want t0", got-t0)
 	}
 }
 
-// 40 shapes on each side of a partition: writers are held to 64, but what was accepted elsewhere is merged when it heals.
-func TestPartitionMakesManyShapes(t *testing.T) {
+// Each side of a partition makes 40 shapes live. When it heals, both sides merge all 80, although the limit for writers
+// is 64, because a record that was accepted must not be dropped. Writers then cannot add a shape, but can use a live
+// one.
+func TestShapesFromPeersMayExceedTheLimit(t *testing.T) {
 	a, b := newTable(t, Policy{}), newTable(t, Policy{})
 	revs := map[*Table][]Revocation{}
+
+	// During the partition, each side writes cutoffs of its own shapes.
 	for i := range 40 {
 		for side, table := range map[string]*Table{"a": a, "b": b} {
 			name := fmt.Sprintf("%s%d", side, i)
-			rev := Revocation{Match: match(t, name+"=x"), Shape: Shape{Names: []string{name}, Compared: IAT}, Class: ClassIssuedBefore, Value: t0, ExpiresAt: seconds(t0 + day)}
+			rev := Revocation{
+				Match: match(t, name+"=x"), Shape: Shape{Names: []string{name}, Compared: IAT},
+				Class: ClassIssuedBefore, Value: t0, ExpiresAt: seconds(t0 + day),
+			}
 			if created, err := table.Define(rev.Shape, rev.ExpiresAt, t0, Admin); err != nil || !created {
-				t.Fatal(created, err)
+				t.Fatalf("Define(%s) = %v, %v, want true, nil", rev.Shape, created, err)
 			}
 			put(t, table, rev, t0)
 			revs[table] = append(revs[table], rev)
 		}
 	}
+
+	// The partition heals.
 	for i := range 40 {
 		put(t, a, revs[b][i], t0)
 		put(t, b, revs[a][i], t0)
 	}
+
 	for _, table := range []*Table{a, b} {
 		if n := table.Stats(t0).LiveShapes; n != 80 {
-			t.Fatalf("%d live shapes", n)
+			t.Fatalf("Stats.LiveShapes = %d, want 80", n)
 		}
 		for i := range 40 {
 			for _, side := range []string{"a", "b"} {
-				wantStatus(t, "", table.Check(token(t, t0-minute, map[string]any{fmt.Sprintf("%s%d", side, i): "x"}), t0), Revoked)
+				name := fmt.Sprintf("%s%d", side, i)
+				wantStatus(t, name+"=x", table.Check(token(t, t0-minute, map[string]any{name: "x"}), t0), Revoked)
 			}
 		}
+
 		_, err := table.Define(Shape{Names: []string{"new"}}, seconds(t0+day), t0, Admin)
 		if !isErr(err, ErrShapes) {
-			t.Fatalf("a writer's 81st shape: %v", err)
+			t.Fatalf("Define(an 81st shape) = %v, want ErrShapes", err)
 		}
 		if _, err := table.Define(Shape{Names: []string{"a1"}, Compared: IAT}, seconds(t0+day), t0, Admin); err != nil {
-			t.Fatalf("a shape that is live: %v", err)
+			t.Fatalf("Define(a live shape) = %v, want nil", err)
 		}
 	}
 }
 
-// A writer has a share of the live shapes, all writers together leave some to admins, and what was accepted already is bound by neither.
-func TestShapeShares(t *testing.T) {
+// Each writer has a quota of live shapes, all writers together leave some shapes to admins, and shapes that were
+// accepted elsewhere are bound by neither limit. A shape is charged to whoever made it live.
+func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 	table := newTable(t, Policy{})
 	next := 0
+
+	// define defines a new shape, and checks that Admits agrees with the result.
 	define := func(by Definer, until int64) (Shape, error) {
 		t.Helper()
 		s := Shape{Names: []string{fmt.Sprint("n", next)}}
 		next++
 		_, err := table.Define(s, seconds(until), t0, by)
-		if live, admits := table.Admits(s, t0, by); live != (err == nil) || !errors.Is(admits, err) {
-			t.Errorf("%s: %v, but as a question: %v, %v", s, err, live, admits)
+		if live, admitsErr := table.Admits(s, t0, by); live != (err == nil) || !errors.Is(admitsErr, err) {
+			t.Errorf("Admits(%s) = %v, %v, want %v, %v as after Define", s, live, admitsErr, err == nil, err)
 		}
 		return s, err
 	}
-	must := func(count int, by Definer) (last Shape) {
+	mustDefine := func(count int, by Definer) (last Shape) {
 		t.Helper()
 		for i := range count {
 			var err error
 			if last, err = define(by, t0+hour); err != nil {
-				t.Fatalf("the shape %d of %d: %v", i+1, count, err)
+				t.Fatalf("Define(shape %d of %d) = %v, want nil", i+1, count, err)
 			}
 		}
 		return last
 	}
-	refused := func(by Definer, share bool) {
+	wantRefused := func(by Definer, byOwnQuota bool) {
 		t.Helper()
-		if _, err := define(by, t0+hour); !errors.Is(err, ErrShapes) || errors.Is(err, ErrWriterShapes) != share {
-			t.Errorf("%d live shapes: %v", table.Stats(t0).LiveShapes, err)
+		_, err := define(by, t0+hour)
+		if !errors.Is(err, ErrShapes) || errors.Is(err, ErrWriterShapes) != byOwnQuota {
+			t.Errorf("Define(with %d live shapes) = %v, want ErrShapes (ErrWriterShapes: %v)",
+				table.Stats(t0).LiveShapes, err, byOwnQuota)
 		}
 	}
+
+	// Use up the quotas of single writers, then the share of all writers, then that of the admins.
 	a, b, c, d := DefinerOf("a"), DefinerOf("b"), DefinerOf("c"), DefinerOf("d")
-	own := must(WriterShapes, a)
-	refused(a, true)
-	others := must(WriterShapes, b)
-	refused(b, true)
-	must(WriterShapes, c)
-	must(MaxLiveShapes-AdminShapes-3*WriterShapes, d)
-	refused(d, false) // fewer than his share
-	must(AdminShapes, Admin)
-	refused(Admin, false)
-	must(3, Unbound)
-	// What is live already costs nothing, whoever made it.
+	shapeOfA := mustDefine(WriterShapes, a)
+	wantRefused(a, true)
+	shapeOfB := mustDefine(WriterShapes, b)
+	wantRefused(b, true)
+	mustDefine(WriterShapes, c)
+	mustDefine(MaxLiveShapes-AdminShapes-3*WriterShapes, d)
+	wantRefused(d, false) // d is still below its own quota
+	mustDefine(AdminShapes, Admin)
+	wantRefused(Admin, false)
+	mustDefine(3, Unbound)
+
+	// Defining a shape that is already live needs no quota, whoever made it live.
 	for _, by := range []Definer{a, b, d, Admin, Unbound} {
-		for _, s := range []Shape{own, others} {
+		for _, s := range []Shape{shapeOfA, shapeOfB} {
 			if created, err := table.Define(s, seconds(t0+day), t0, by); created || err != nil {
-				t.Errorf("what is live: %v, %v", created, err)
+				t.Errorf("Define(live shape %s) = %v, %v, want false, nil", s, created, err)
 			}
 		}
 	}
-	// What brings a shape to life again has it: of a's sixteen one lives on, another is b's now.
+
+	// Later only shapeOfA and shapeOfB are still live. Others revive three of a's expired shapes, which are then
+	// charged to them, so a has one live shape and may add all but one of its quota.
 	later := t0 + hour + ms(DefaultSlack) + second
 	shape := func(i int) Shape { return Shape{Names: []string{fmt.Sprint("n", i)}} }
 	for i, by := range []Definer{b, Admin, Unbound} {
 		if created, err := table.Define(shape(i), seconds(later+day), later, by); created || err != nil {
-			t.Fatal(created, err)
+			t.Fatalf("Define(expired shape %d) = %v, %v, want false, nil", i, created, err)
 		}
 	}
 	for i, count := 3, 1; ; i, count = i+1, count+1 {
 		_, err := table.Define(shape(1000+i), seconds(later+day), later, a)
 		if (err == nil) != (count < WriterShapes) || err != nil && !errors.Is(err, ErrWriterShapes) {
-			t.Fatalf("%d of his live: %v", count, err)
+			t.Fatalf("Define(by a writer with %d live shapes) = %v, want nil below %d and then ErrWriterShapes",
+				count, err, WriterShapes)
 		}
 		if err != nil {
 			break
 		}
 	}
 	if live, err := table.Admits(shape(2000), later, b); live || err != nil {
-		t.Errorf("b has two: %v", err)
+		t.Errorf("Admits(a new shape of b, which has two) = %v, %v, want false, nil", live, err)
 	}
-	if DefinerOf("a") != a || a == b || DefinerOf("") <= Admin {
-		t.Error("names are not told apart")
+
+	// Each name has one Definer of its own, which is never Admin or Unbound.
+	if got := DefinerOf("a"); got != a {
+		t.Errorf(`DefinerOf("a") = %d, want %d as in the first call`, got, a)
+	}
+	if a == b {
+		t.Errorf(`DefinerOf("a") = DefinerOf("b") = %d, want different definers`, a)
+	}
+	if got := DefinerOf(""); got <= Admin {
+		t.Errorf(`DefinerOf("") = %d, want more than Admin`, got)
 	}
 }
 
-// The limit counts live shapes: when their records have expired, writers may use others.
-func TestShapesExpire(t *testing.T) {
+// The limit on shapes counts only live ones, so writers can define new shapes once the old ones have expired. Sweep
+// forgets an expired shape only after shapeRetentionSeconds.
+func TestExpiredShapesDoNotCountTowardsTheLimit(t *testing.T) {
 	table := newTable(t, Policy{})
 	shape := func(i int) Shape { return Shape{Names: []string{fmt.Sprint("n", i)}} }
 	for i := range MaxLiveShapes {
@@ -613,26 +737,31 @@ func TestShapesExpire(t *testing.T) {
 			t.Fatalf("Define: %v", err)
 		}
 	}
+
+	// The shapes are live through the last second of the slack.
 	last := t0 + hour + ms(DefaultSlack)
 	if _, err := table.Define(shape(100), seconds(t0+day), last+999, Admin); !isErr(err, ErrShapes) {
-		t.Fatalf("all are live: %v", err)
+		t.Fatalf("Define(while all shapes are live) = %v, want ErrShapes", err)
 	}
 	if _, err := table.Define(shape(100), seconds(t0+day), last+second, Admin); err != nil {
-		t.Fatalf("all have expired: %v", err)
+		t.Fatalf("Define(after all have expired) = %v, want nil", err)
 	}
+
 	table.Sweep(last + second)
 	if n := len(table.Shapes()); n != MaxLiveShapes+1 {
-		t.Fatalf("%d shapes are remembered", n)
+		t.Fatalf("Shapes right after their expiry = %d, want all %d", n, MaxLiveShapes+1)
 	}
-	table.Sweep(last + (forgetShapes+1)*second)
+	table.Sweep(last + (shapeRetentionSeconds+1)*second)
 	if got := table.Shapes(); len(got) != 1 || got[0].String() != "{n100}" {
-		t.Fatalf("remembered: %v", got)
+		t.Fatalf("Shapes after the retention = %v, want only {n100}", got)
 	}
 }
 
-// A node that boots in 1970 reads its own journal: records that were accepted once are not judged by bounds that move with the clock.
-func TestBootIn1970(t *testing.T) {
+// A node whose clock says 1970 at startup can still replay its journal. Merge must not apply limits that depend on the
+// clock to a record that was accepted once.
+func TestMergeAcceptsRecordsWhenClockSays1970(t *testing.T) {
 	table := newTable(t, Policy{})
+	// Encode and parse a record, as the journal does.
 	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=u")}, t0, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
@@ -645,45 +774,54 @@ func TestBootIn1970(t *testing.T) {
 	if err != nil {
 		t.Fatalf("ParseRecord: %v", err)
 	}
+
+	// Replay it at the time 0.
 	if _, err := table.Define(plan.Main().Shape, r.ExpiresAt, 0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)
 	}
 	if d, err := table.Merge(r, 1, 0, false); err != nil || !d.Changed {
-		t.Fatalf("Merge in 1970: %+v, %v", d, err)
+		t.Fatalf("Merge(in 1970) = %+v, %v, want a change and no error", d, err)
 	}
-	wantStatus(t, "once the clock is right", table.Check(token(t, t0-minute, map[string]any{"iss": "i", "sub": "u"}), t0), Revoked)
+
+	c := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u"})
+	wantStatus(t, "once the clock is right", table.Check(c, t0), Revoked)
 }
 
-// NTP steps a node two hours ahead. Nothing that is live is answered already_expired, missed or overwritten, because all of
-// it goes by guarded time; and what the writer makes new goes by the wall clock.
-func TestWallClockJumpsAhead(t *testing.T) {
+// If NTP steps the wall clock two hours ahead, revocations that are live by the jump-filtered clock are still written
+// and found. A request counts as already expired only if both clocks say so.
+func TestWallClockJumpDoesNotExpireRevocations(t *testing.T) {
 	table := newTable(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
-	wall, guarded := t0+2*hour, t0
-	exp := guarded + minute
-	write(t, table, Request{Match: match(t, "iss=i,jti=old"), ExpiresAt: exp}, guarded)
+	wall, filtered := t0+2*hour, t0
+	exp := filtered + minute
+	write(t, table, Request{Match: match(t, "iss=i,jti=old"), ExpiresAt: exp}, filtered)
+
+	// These requests have expired by the wall clock, but not by the jump-filtered clock.
 	for name, r := range map[string]Request{
 		"token":  {Match: match(t, "iss=i,jti=new"), ExpiresAt: exp},
 		"block":  {Action: Block, Match: match(t, "iss=i,sub=u"), ExpiresAt: exp},
 		"cutoff": {Match: match(t, "iss=i,sub=u"), IssuedBefore: exp - hour},
 	} {
-		plan, err := table.Plan(r, wall, guarded)
+		plan, err := table.Plan(r, wall, filtered)
 		if err != nil || plan.AlreadyExpired {
-			t.Fatalf("%s: %+v, %v", name, plan, err)
+			t.Fatalf("Plan(%s) = %+v, %v, want a plan that has not expired", name, plan, err)
 		}
-		put(t, table, plan.Main(), guarded)
+		put(t, table, plan.Main(), filtered)
 	}
 	for _, jti := range []string{"old", "new"} {
-		wantStatus(t, jti, table.Check(token(t, guarded-minute, map[string]any{"iss": "i", "jti": jti, "exp": exp / 1000}), guarded), Revoked)
+		c := token(t, filtered-minute, map[string]any{"iss": "i", "jti": jti, "exp": exp / 1000})
+		wantStatus(t, jti, table.Check(c, filtered), Revoked)
 	}
-	// By both clocks it has expired, and nobody accepts it any more.
+
+	// At end no verifier accepts the token any more. Once both clocks have reached it, there is nothing to write.
 	end := exp + DefaultSlack.Milliseconds()
-	for _, c := range [][2]int64{{end, end}, {wall, end}, {end, wall}} {
-		plan, err := table.Plan(Request{Match: match(t, "iss=i,jti=new"), ExpiresAt: exp}, c[0], c[1])
+	request := Request{Match: match(t, "iss=i,jti=new"), ExpiresAt: exp}
+	for _, clocks := range []struct{ wall, filtered int64 }{{end, end}, {wall, end}, {end, wall}} {
+		plan, err := table.Plan(request, clocks.wall, clocks.filtered)
 		if err != nil || !plan.AlreadyExpired || len(plan.Revocations) != 0 {
-			t.Errorf("%+v, %v", plan, err)
+			t.Errorf("Plan(at %+v) = %+v, %v, want AlreadyExpired and no revocations", clocks, plan, err)
 		}
 	}
-	if plan, err := table.Plan(Request{Match: match(t, "iss=i,jti=new"), ExpiresAt: exp}, end-1, wall); err != nil || plan.AlreadyExpired {
-		t.Errorf("the wall clock stands before its end: %+v, %v", plan, err)
+	if plan, err := table.Plan(request, end-1, wall); err != nil || plan.AlreadyExpired {
+		t.Errorf("Plan(wall clock 1 ms before the end) = %+v, %v, want a plan that has not expired", plan, err)
 	}
 }

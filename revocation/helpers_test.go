@@ -9,9 +9,10 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// t0 is the time at which most tests play, in milliseconds: a whole second in January 2027.
+// t0 is the current time in most tests, in Unix milliseconds. It is a whole second in January 2027.
 const t0 int64 = 1_800_000_000_000
 
+// Durations in milliseconds, the unit of all times in these tests.
 const (
 	second = int64(1000)
 	minute = 60 * second
@@ -19,14 +20,19 @@ const (
 	day    = 24 * hour
 )
 
+// testKey is the fingerprint key of the tables in these tests.
 var testKey = Key{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 
+// testingT is the part of *testing.T that the helpers need, and that *rapid.T has too.
 type testing_ interface {
 	Helper()
 	Fatalf(string, ...any)
 	Cleanup(func())
 }
 
+var _ testing_ = (*testing.T)(nil)
+
+// newTable returns a small, empty table with testKey and the policy p. It is closed when the test ends.
 func newTable(t testing_, p Policy) *Table {
 	t.Helper()
 	table, err := NewTable(TableConfig{Key: testKey, Policy: p, Store: ttlstore.Config{MaxItems: 1 << 16, Heap: true}})
@@ -37,6 +43,7 @@ func newTable(t testing_, p Policy) *Table {
 	return table
 }
 
+// validPolicy validates p and returns a pointer to it.
 func policy(t testing_, p Policy) *Policy {
 	t.Helper()
 	if err := p.Validate(); err != nil {
@@ -45,7 +52,7 @@ func policy(t testing_, p Policy) *Policy {
 	return &p
 }
 
-// put stores what a revocation says, as a node does.
+// putRevocation defines the shape of r and merges its record under testKey, as a node does with a planned revocation.
 func put(t testing_, table *Table, r Revocation, now int64) Delta {
 	t.Helper()
 	if _, err := table.Define(r.Shape, r.ExpiresAt, now, Unbound); err != nil {
@@ -58,13 +65,15 @@ func put(t testing_, table *Table, r Revocation, now int64) Delta {
 	return d
 }
 
-// write carries out a request as a node does whose clocks agree.
+// write plans the request r and merges all its revocations, as a node does when both of its clocks say now. It returns
+// the plan.
 func write(t testing_, table *Table, r Request, now int64) Plan {
 	t.Helper()
 	plan, err := table.Plan(r, now, now)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
+
 	for _, rev := range plan.Revocations {
 		if rev.Class == ClassBlock || rev.Class == ClassUnblock {
 			stamped, err := table.Stamp(testKey.Record(rev), Record{}, now, now)
@@ -78,6 +87,7 @@ func write(t testing_, table *Table, r Request, now int64) Plan {
 	return plan
 }
 
+// match parses a match such as "iss=i,sub=u", and fails the test on an error.
 func match(t testing_, text string) Match {
 	t.Helper()
 	m, err := ParseMatch(text)
@@ -87,7 +97,8 @@ func match(t testing_, text string) Match {
 	return m
 }
 
-// token makes claims of a payload, with exp an hour after iat unless it says otherwise.
+// token returns the claims of a token that was issued at iat and expires an hour later. payload adds claims or
+// overrides these two; a nil value removes a claim.
 func token(t testing_, iat int64, payload map[string]any) *Claims {
 	t.Helper()
 	all := map[string]any{"iat": json.Number(milliseconds(iat)), "exp": json.Number(milliseconds(iat + hour))}
@@ -97,6 +108,7 @@ func token(t testing_, iat int64, payload map[string]any) *Claims {
 			delete(all, k)
 		}
 	}
+
 	b, err := json.Marshal(all)
 	if err != nil {
 		t.Fatalf("Marshal: %v", err)
@@ -104,6 +116,7 @@ func token(t testing_, iat int64, payload map[string]any) *Claims {
 	return claims(t, string(b))
 }
 
+// claims parses the JSON payload of a token, and fails the test on an error.
 func claims(t testing_, payload string) *Claims {
 	t.Helper()
 	c, err := ParseClaims([]byte(payload))
@@ -113,47 +126,56 @@ func claims(t testing_, payload string) *Claims {
 	return c
 }
 
+// numericDate formats Unix milliseconds as a JWT NumericDate: seconds, with a fraction if needed.
 func milliseconds(ms int64) string {
 	b, _ := json.Marshal(float64(ms) / 1000)
 	return string(b)
 }
 
+// wantStatus stops the test unless the verdict v has the status want. what describes the token that was checked.
 func wantStatus(t testing_, what string, v Verdict, want Status) {
 	t.Helper()
 	if v.Status != want {
-		t.Fatalf("%s: %s (cause %q, rule %s), want %s", what, v.Status, v.Cause, v.Rule.Class, want)
+		t.Fatalf("Check(%s) = %s (cause %q, rule %s), want %s", what, v.Status, v.Cause, v.Rule.Class, want)
 	}
 }
 
+// wantUnknown stops the test unless the verdict v is Unknown with this cause. what describes the token that was
+// checked.
 func wantUnknown(t testing_, what string, v Verdict, cause Cause) {
 	t.Helper()
 	if v.Status != Unknown || v.Cause != cause {
-		t.Fatalf("%s: %s (cause %q), want unknown (%s)", what, v.Status, v.Cause, cause)
+		t.Fatalf("Check(%s) = %s (cause %q), want unknown (cause %q)", what, v.Status, v.Cause, cause)
 	}
 }
 
-// wantField checks that a request was refused because of a field, in words that name it.
+// wantFieldError stops the test unless err is a *FieldError with this field and kind, which matches ErrInvalid and
+// names the limit.
 func wantField(t testing_, err error, field, kind string) {
 	t.Helper()
 	var f *FieldError
 	if !errors.As(err, &f) || f.Field != field || f.Kind != kind {
-		t.Fatalf("error = %v, want %s: %s", err, field, kind)
+		t.Fatalf("error = %v, want a FieldError for %s of kind %s", err, field, kind)
 	}
 	if !errors.Is(err, ErrInvalid) {
-		t.Fatalf("%v does not match ErrInvalid", err)
+		t.Fatalf("error = %v, want one that matches ErrInvalid", err)
 	}
 	if f.Limit == "" {
-		t.Fatalf("%v names no limit", err)
+		t.Fatalf("error = %v, want one that names the limit", err)
 	}
 }
 
-var _ testing_ = (*testing.T)(nil)
-
+// ms converts a duration to milliseconds.
 func ms(d time.Duration) int64 { return d.Milliseconds() }
 
+// isErr is errors.Is.
 func isErr(err, target error) bool { return errors.Is(err, target) }
 
+// liveRecords returns the records of the table that are live at now, in the order of their fingerprints.
 func content(table *Table, now int64) (list []Record) {
-	table.Range(Fingerprint{}, now, func(r Record, _ uint64) bool { list = append(list, r); return true })
+	table.Range(Fingerprint{}, now, func(r Record, _ uint64) bool {
+		list = append(list, r)
+		return true
+	})
 	return list
 }

@@ -8,23 +8,29 @@ import (
 // Ring returns the current ring of fingerprint keys.
 func (t *Table) Ring() Ring { return t.snapshot.Load().ring }
 
-// SetRing installs a ring. It retires the keys that the ring lacks and accepts records under the others. Errors are
+// SetRing installs the ring next. It retires the keys that next lacks, and accepts records under the others. Errors are
 // those of [Table.Retire]. Checks in progress continue with the former ring.
 func (t *Table) SetRing(next Ring, now int64) error {
 	if err := t.Retire(next, now); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old := t.snapshot.Load()
+
+	// Recompute each shape's hash states, and drop its classes under the keys that are gone.
 	shapes := slices.Clone(old.shapes)
 	for i, s := range shapes {
-		made := *s
-		made.starts = next.starts(s.Names)
-		made.classes = slices.DeleteFunc(slices.Clone(s.classes), func(e shapeClass) bool { return next.keys[e.slot] != old.ring.keys[e.slot] })
-		shapes[i] = &made
+		updated := *s
+		updated.starts = next.starts(s.Names)
+		updated.classes = slices.DeleteFunc(slices.Clone(s.classes), func(e shapeClass) bool {
+			return next.keys[e.slot] != old.ring.keys[e.slot]
+		})
+		shapes[i] = &updated
 	}
-	v := old.next(next, shapes)
+
+	v := old.successor(next, shapes)
 	v.retired = [2]bool{}
 	t.snapshot.Store(v)
 	t.invalidateAll()
@@ -32,20 +38,23 @@ func (t *Table) SetRing(next Ring, now int64) error {
 }
 
 // Retire prepares the removal of the keys that next lacks. Once it returns, records under these keys are refused with
-// [ErrKey], until [Table.SetRing] installs next. If there may be live records under such a key, or next is no successor
-// of the current ring, the error matches [ErrKey] and nothing changes. now is guarded time in milliseconds.
+// [ErrKey], until [Table.SetRing] installs next. If there may be live records under such a key, or next is not a
+// successor of the current ring, the error matches [ErrKey] and nothing changes. now is jump-filtered time in
+// milliseconds.
 //
-// A caller that stores the ring writes it between Retire and SetRing. If it wrote it earlier, records under a removed
-// key could still be stored. If it wrote it later, records under a new key could be stored without it. For revokd's own
-// packages only.
+// A caller that persists the ring must do so between Retire and SetRing. If it did so earlier, records could still be
+// stored under a key that the persisted ring has dropped. If it did so later, records could be stored under a key that
+// the persisted ring does not have yet. For revokd's own packages only.
 func (t *Table) Retire(next Ring, now int64) error {
 	sec := unixSeconds(now)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	old := t.snapshot.Load()
 	if next.name != old.ring.name || next.Compare(old.ring) <= 0 {
 		return fmt.Errorf("%w: %s does not follow %s", ErrKey, next, old.ring)
 	}
+
 	retired := old.retired
 	for _, k := range old.ring.Keys() {
 		if next.Has(k.Number, k.ID) {
@@ -56,6 +65,7 @@ func (t *Table) Retire(next Ring, now int64) error {
 		}
 		retired[k.Number&1] = true
 	}
+
 	if retired != old.retired {
 		v := *old
 		v.retired = retired
@@ -71,8 +81,8 @@ func (t *Table) Leaving() bool {
 	return !v.accepts(v.ring.primary)
 }
 
-// LiveUntil returns the last Unix second in which there may be records under a key. It returns 0 if there have been
-// none.
+// LiveUntil returns the last Unix second in which there may be records under the key with this number. It returns 0 if
+// there have been none.
 func (t *Table) LiveUntil(number uint8) uint32 {
 	v := t.snapshot.Load()
 	if !v.ring.has(number) {

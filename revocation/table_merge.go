@@ -11,29 +11,37 @@ import (
 
 // Delta is the effect of a merge. For revokd's own packages only.
 type Delta struct {
+	// Changed reports that the merge has added or changed the stored record.
 	Changed bool
-	// Record is the stored record after the merge. Joined is set if it differs from both the old record and the new
-	// one. It then has no dot (replication id) until it is merged again with one.
+	// Record is the stored record after the merge.
 	Record Record
+	// Joined reports that Record differs from both the old record and the merged one. It then has no dot until it is
+	// merged again with one.
 	Joined bool
-	Dot    uint64 // replication id of the stored record; 0: none
-	// Loose is set if the stored record already covered the new one but had no dot, because it is the result of a join
-	// that no node has written yet.
+	// Dot is the replication id of the stored record, or 0 if it has none.
+	Dot uint64
+	// Loose reports that the stored record already covered the new one but had no dot, because it is the result of a
+	// join that no node has written yet.
 	Loose bool
 }
 
-// Merge joins a record into the table. dot is the record's replication id (writing node and sequence number), which is
-// stored with it; 0 is none. Every check that begins after Merge has returned finds the record. A record past its
-// retention changes nothing. If limited is set, the store refuses the record when only its reserved capacity is left.
-// Errors match [ErrFull], [ErrUnknownShape], [ErrRecord] and [ErrKey]. now is guarded time in milliseconds.
+// Merge joins a record into the table. Every check that begins after Merge has returned finds the record. A record past
+// its retention changes nothing.
+//
+// dot is the record's replication id (see package node), which is stored with it; 0 means none. now is jump-filtered
+// time in milliseconds. If limited is set, the store refuses a new record when only its reserved capacity is left.
+// Errors match [ErrFull], [ErrUnknownShape], [ErrRecord] and [ErrKey].
 func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, error) {
 	if err := r.valid(); err != nil {
 		return Delta{}, err
 	}
-	deadline, sec := t.deadline(r.RetainUntil()), unixSeconds(now)
+	deadline := t.deadline(r.RetainUntil())
+	sec := unixSeconds(now)
 	if deadline < sec {
 		return Delta{Record: r, Dot: dot}, nil
 	}
+
+	// Whatever leads checks and writes to the record must be in place before the record is stored.
 	s, err := t.activate(r, deadline)
 	if err != nil {
 		return Delta{}, err
@@ -41,32 +49,38 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	if r.Flags&flagReopened != 0 {
 		t.reopened.Store(true)
 	}
-	if r.Flags&flagLong != 0 && !t.long.Load() {
-		t.long.Store(true)
+	if r.Flags&flagLong != 0 && !t.hasLongRecords.Load() {
+		t.hasLongRecords.Store(true)
 	}
+
+	// Store the join of r and the current record, if there is one.
 	var d Delta
-	var refused error
+	var mismatch error
 	key := ttlstore.Key{Hi: r.Fingerprint.Hi, Lo: r.Fingerprint.Lo}
 	err = t.store.Update(key, sec, limited, func(old ttlstore.Item, ok bool) (ttlstore.Item, bool) {
 		d = Delta{Changed: true, Record: r, Dot: dot}
 		if ok {
-			held := t.unpack(&old, s)
-			if held.Class.group() != r.Class.group() || uint32(old.Data[2]>>32) != s.index || held.KeyNumber() != r.KeyNumber() {
+			current := t.unpack(&old, s)
+			if current.Class.group() != r.Class.group() || uint32(old.Data[2]>>32) != s.index ||
+				current.KeyNumber() != r.KeyNumber() {
 				// The fingerprint covers shape and class, so only a forged record gets here.
-				refused = fmt.Errorf("%w: the fingerprint belongs to another class, shape or key", ErrRecord)
+				mismatch = fmt.Errorf("%w: the fingerprint belongs to another class, shape or key", ErrRecord)
 				return old, false
 			}
-			joined := Join(held, r)
+
+			joined := Join(current, r)
 			switch joined {
-			case held:
-				d = Delta{Record: held, Dot: old.Data[1], Loose: old.Data[1] == 0}
-				if d.Dot != 0 || r != held {
+			case current: // r adds nothing
+				d = Delta{Record: current, Dot: old.Data[1], Loose: old.Data[1] == 0}
+				if d.Dot != 0 || r != current {
 					return old, false
 				}
-				d.Dot = dot // the record is stored already, but had no replication id
-			case r:
-			default:
-				d.Record, d.Joined, d.Dot = joined, true, 0
+				d.Dot = dot // the record is stored already, but had no dot
+			case r: // r replaces the current record
+			default: // the join is a new record that no node has written
+				d.Record = joined
+				d.Joined = true
+				d.Dot = 0
 			}
 		}
 		return t.pack(key, d.Record, d.Dot, s), true
@@ -75,32 +89,38 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	case errors.Is(err, ttlstore.ErrFull):
 		return Delta{}, fmt.Errorf("%w: %w", ErrFull, err)
 	case err == nil:
-		err = refused
+		err = mismatch
 	}
 	if err != nil {
 		return Delta{}, err
 	}
+
+	// Invalidate the cached verdicts that r may affect.
 	if c := t.changes.Load(); c != nil {
 		c.merged(&r, s)
 	}
 	return d, nil
 }
 
-// activate makes checks look up the shape and class of r until deadline. Merge calls it before it stores r, so that no
-// check can miss the record.
+// activate makes checks look up the shape and class of r until deadline, and returns the shape. Merge calls it before
+// it stores r, so that no check can miss the record.
 func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
-	number, unmarked := r.KeyNumber(), uint32(0)
+	number := r.KeyNumber()
+	unindexedUntil := uint32(0) // stays 0 if r has its entries in the wildcard index, or needs none
 	if r.Flags&flagMarked == 0 && r.Class != ClassUnblock {
-		unmarked = min(deadline, t.deadline(r.ExpiresAt))
+		unindexedUntil = min(deadline, t.deadline(r.ExpiresAt))
 	}
+
+	// Usually the snapshot has a step for this class already, and only its horizon must be raised.
 	t.mu.RLock()
 	v := t.snapshot.Load()
 	s := v.byID[r.Shape]
-	active := s != nil && v.accepts(number) && s.raise(r.Class, number&1, deadline, unmarked)
+	active := s != nil && v.accepts(number) && s.raiseHorizons(r.Class, number&1, deadline, unindexedUntil)
 	t.mu.RUnlock()
 	if active {
 		return s, nil
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old := t.snapshot.Load()
@@ -112,16 +132,19 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 		return nil, ErrUnknownShape
 	case !s.fits(r.Class):
 		return nil, fmt.Errorf("%w: class %s in shape %s", ErrRecord, r.Class, s.text)
-	case s.raise(r.Class, number&1, deadline, unmarked): // another writer was faster
+	case s.raiseHorizons(r.Class, number&1, deadline, unindexedUntil): // another writer was faster
 		return s, nil
 	}
-	raise(s.horizon, deadline)
+
+	// This is the first record of its class in this shape and under this key. Publish a snapshot that has the class.
+	raiseTo(s.horizon, deadline)
 	group := r.Class.group()
-	made := *s
+	updated := *s
 	added := shapeClass{group, number & 1, tweak(s.Shape, group), t.newHorizon(deadline), new(atomic.Uint32)}
-	added.unmarked.Store(unmarked)
-	made.classes = append(slices.Clone(s.classes), added)
-	next := old.with(&made)
+	added.unmarked.Store(unindexedUntil)
+	updated.classes = append(slices.Clone(s.classes), added)
+
+	next := old.withShape(&updated)
 	t.snapshot.Store(next)
 	t.invalidateAll()
 	return next.byID[r.Shape], nil
@@ -141,15 +164,17 @@ func (t *Table) Ahead(list []Fingerprint) {
 	t.store.Ahead(keys[:n])
 }
 
-// Rename replaces the dot (replication id) of r, if the table holds exactly this record. It is for a record whose old
-// dot may identify a different record on other nodes. For revokd's own packages only.
+// Rename replaces the dot of r, if the table holds exactly this record. It is for a record whose old dot may identify a
+// different record on other nodes. For revokd's own packages only.
 func (t *Table) Rename(r Record, dot uint64, now int64) {
 	s, ok := t.snapshot.Load().byID[r.Shape]
 	if !ok {
 		return
 	}
-	// The item exists and takes no more room, so the update cannot fail.
-	_ = t.store.Update(r.Fingerprint.key(), unixSeconds(now), false, func(old ttlstore.Item, ok bool) (ttlstore.Item, bool) {
+
+	key := r.Fingerprint.key()
+	// The update never adds an item, so it cannot fail for lack of room.
+	_ = t.store.Update(key, unixSeconds(now), false, func(old ttlstore.Item, ok bool) (ttlstore.Item, bool) {
 		if !ok || uint32(old.Data[2]>>32) != s.index || t.unpack(&old, s) != r {
 			return old, false
 		}
@@ -158,13 +183,13 @@ func (t *Table) Rename(r Record, dot uint64, now int64) {
 	})
 }
 
-// Get returns the record held under a fingerprint.
+// Get returns the live record with the fingerprint f, and reports whether there is one.
 func (t *Table) Get(f Fingerprint, now int64) (Record, bool) {
 	r, _, ok := t.Held(Record{Fingerprint: f}, now)
 	return r, ok
 }
 
-// Held returns the stored record with the fingerprint of r, and its dot (replication id).
+// Held returns the live record that has the fingerprint of r, and its dot. ok is false if there is none.
 func (t *Table) Held(r Record, now int64) (held Record, dot uint64, ok bool) {
 	it, ok := t.store.Lookup(ttlstore.Key{Hi: r.Fingerprint.Hi, Lo: r.Fingerprint.Lo}, unixSeconds(now))
 	if !ok {
@@ -177,10 +202,16 @@ func (t *Table) Held(r Record, now int64) (held Record, dot uint64, ok bool) {
 	return t.unpack(&it, s), it.Data[1], true
 }
 
-// pack encodes a record as a store item: Data[0] is the value, Data[1] the dot, and Data[2] has the shape index, class,
-// reason and flags. Deadline normally encodes ExpiresAt. A block or unblock is retained until a time that follows from
-// its timestamp, so there Deadline encodes the timestamp to the second, and Data[0] has ExpiresAt in its upper half and
-// the timestamp's low 32 bits.
+// pack encodes a record as a store item:
+//
+//	Deadline  RetainUntil plus the slack
+//	Data[0]   Value
+//	Data[1]   the dot
+//	Data[2]   from the top: shape index (32 bits), Class (8), Reason (8), Flags (16)
+//
+// For most records RetainUntil is ExpiresAt, so unpack gets ExpiresAt back from Deadline. A block or unblock is instead
+// retained for a fixed time after its timestamp, Value. Its Deadline therefore gives the timestamp to the second, and
+// Data[0] has ExpiresAt in its upper half and the low 32 bits of the timestamp in its lower half.
 func (t *Table) pack(key ttlstore.Key, r Record, dot uint64, s *shape) ttlstore.Item {
 	value := uint64(r.Value)
 	if r.Class.group() == ClassBlock {
@@ -191,6 +222,7 @@ func (t *Table) pack(key ttlstore.Key, r Record, dot uint64, s *shape) ttlstore.
 	}}
 }
 
+// unpack is the inverse of [Table.pack]. s is the shape of the item.
 func (t *Table) unpack(it *ttlstore.Item, s *shape) Record {
 	meta := it.Data[2]
 	r := Record{
@@ -198,8 +230,10 @@ func (t *Table) unpack(it *ttlstore.Item, s *shape) Record {
 		ExpiresAt: it.Deadline - t.slack, Class: Class(meta >> 24), Reason: Reason(meta >> 16), Flags: uint16(meta),
 	}
 	if r.Class.group() == ClassBlock {
-		latest := int64(r.ExpiresAt)*1000 - r.blockRetention() // the block's timestamp, rounded up to a second
-		r.Value = latest - int64(uint32(latest)-uint32(it.Data[0]))
+		// So far r.ExpiresAt holds RetainUntil. It gives the timestamp rounded up to a second, and the low 32 bits in
+		// Data[0] say by how much it was rounded.
+		roundedUp := int64(r.ExpiresAt)*1000 - r.blockRetention()
+		r.Value = roundedUp - int64(uint32(roundedUp)-uint32(it.Data[0]))
 		r.ExpiresAt = uint32(it.Data[0] >> 32)
 	}
 	return r

@@ -14,20 +14,31 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model is the domain written down once more, slowly and without fingerprints: it keeps every revocation with its real
-// claim values and evaluates them as the design's section on the domain says. A token is a map of JSON values.
+// model is a slow and simple reference implementation of a table. It uses no fingerprints: it keeps every revocation
+// with its real claim values, and evaluates them all for each token.
 type model struct {
 	slack  int64 // seconds
 	policy *Policy
-	rules  map[string][]Revocation // by what contends for one record: match, shape and class group
-	live   map[string]int64        // by shape and class group: latest deadline of a record, seconds
-	force  map[string]int64        // likewise, but only as long as the record can revoke a token
+	// rules groups the revocations that a table would merge into one record: same match, shape and class group.
+	rules map[string][]Revocation
+	// liveUntil has the latest deadline of any record, in Unix seconds, for each shape and class group.
+	liveUntil map[string]int64
+	// inForceUntil is like liveUntil, but counts a record only for as long as it can revoke a token.
+	inForceUntil map[string]int64
 }
 
+// newModel returns an empty model with the default slack.
 func newModel(p *Policy) *model {
-	return &model{slack: int64(DefaultSlack / time.Second), policy: p, rules: map[string][]Revocation{}, live: map[string]int64{}, force: map[string]int64{}}
+	return &model{
+		slack:        int64(DefaultSlack / time.Second),
+		policy:       p,
+		rules:        map[string][]Revocation{},
+		liveUntil:    map[string]int64{},
+		inForceUntil: map[string]int64{},
+	}
 }
 
+// modelGroup returns the name of the group of classes that share a record. Only blocks and unblocks share one.
 func modelGroup(c Class) string {
 	if c == ClassBlock || c == ClassUnblock {
 		return "block"
@@ -35,22 +46,25 @@ func modelGroup(c Class) string {
 	return c.String()
 }
 
-// retained is how long a revocation is of interest: a block or unblock until the longest block with an older stamp has ended.
-func retained(r Revocation) int64 {
+// modelRetainUntil returns the Unix second until which a revocation must be stored. A block or unblock must stay until
+// the longest possible block with an older timestamp has ended.
+func modelRetainUntil(r Revocation) int64 {
 	if modelGroup(r.Class) == "block" {
 		return (r.Value + 400*day + minute + 999) / 1000
 	}
 	return int64(r.ExpiresAt)
 }
 
+// deadline returns the last Unix second in which the record for these rules exists, slack included.
 func (m *model) deadline(rules []Revocation) (latest int64) {
 	for _, r := range m.inForce(rules) {
-		latest = max(latest, retained(r)+m.slack)
+		latest = max(latest, modelRetainUntil(r)+m.slack)
 	}
 	return latest
 }
 
-// inForce drops blocks and unblocks with an older stamp; the others add up.
+// inForce returns the rules of one record that still count. Of blocks and unblocks these are the ones with the latest
+// timestamp, and a block wins a tie. Of other classes all count.
 func (m *model) inForce(rules []Revocation) []Revocation {
 	if len(rules) == 0 || modelGroup(rules[0].Class) != "block" {
 		return rules
@@ -58,7 +72,8 @@ func (m *model) inForce(rules []Revocation) []Revocation {
 	var newest []Revocation
 	for _, r := range rules {
 		switch {
-		case len(newest) == 0 || r.Value > newest[0].Value || r.Value == newest[0].Value && r.Class == ClassBlock && newest[0].Class == ClassUnblock:
+		case len(newest) == 0 || r.Value > newest[0].Value ||
+			r.Value == newest[0].Value && r.Class == ClassBlock && newest[0].Class == ClassUnblock:
 			newest = []Revocation{r}
 		case r.Value == newest[0].Value && r.Class == newest[0].Class:
 			newest = append(newest, r)
@@ -67,33 +82,37 @@ func (m *model) inForce(rules []Revocation) []Revocation {
 	return newest
 }
 
+// merge adds a revocation to the model, unless it has expired at now.
 func (m *model) merge(r Revocation, now int64) {
 	sec := now / 1000
-	if retained(r)+m.slack < sec {
+	if modelRetainUntil(r)+m.slack < sec {
 		return
 	}
+
 	shape := r.Shape.String() + " " + modelGroup(r.Class)
-	m.live[shape] = max(m.live[shape], retained(r)+m.slack)
+	m.liveUntil[shape] = max(m.liveUntil[shape], modelRetainUntil(r)+m.slack)
 	if r.Class != ClassUnblock {
-		m.force[shape] = max(m.force[shape], int64(r.ExpiresAt)+m.slack)
+		m.inForceUntil[shape] = max(m.inForceUntil[shape], int64(r.ExpiresAt)+m.slack)
 	}
+
 	key := shape
 	for _, c := range r.Match.claims {
 		key += fmt.Sprintf(" %q=%d:%q:%d", c.name, c.value.kind, c.value.s, c.value.n)
 	}
 	if m.deadline(m.rules[key]) < sec {
-		m.rules[key] = nil
+		m.rules[key] = nil // the earlier record has expired
 	}
 	m.rules[key] = append(m.rules[key], r)
 }
 
-// modelToken is a token as JSON would decode it, with the times a verifier would read.
+// modelToken is the payload of a token, as a map of JSON values.
 type modelToken map[string]any
 
-// The model keeps the claims of an actor itself under this name.
+// modelActor is the key under which the modelToken of an actor has the actor's own claims, without those of the token.
 const modelActor = "\x00"
 
-// actors returns the token once for each actor, with the claims of the actor in place of its own. ok is false if some cannot be read.
+// actors returns one copy of the token for each actor, with the actor's claims in place of the token's. ok is false if
+// there are too many actors, or some cannot be read.
 func (tok modelToken) actors() (list []modelToken, ok bool) {
 	ok = true
 	var read func(v any)
@@ -129,8 +148,9 @@ func (tok modelToken) actors() (list []modelToken, ok bool) {
 			read(map[string]any{"sub": v})
 		}
 	}
+
 	switch tok["act"].(type) {
-	case int64, bool: // something else of this name
+	case int64, bool: // an unrelated claim that is also called act
 	default:
 		read(tok["act"])
 	}
@@ -140,12 +160,14 @@ func (tok modelToken) actors() (list []modelToken, ok bool) {
 	return list, ok
 }
 
-// concerned reports whether a match with these names can mean an actor; it can always mean the token itself.
-func (tok modelToken) concerned(names []string) bool {
+// canMatch reports whether a match with these claim names applies to tok. It always does to the token itself. For an
+// actor it must name one of the actor's own claims other than iss.
+func (tok modelToken) canMatch(names []string) bool {
 	own, isActor := tok[modelActor].(modelToken)
 	return !isActor || slices.ContainsFunc(names, func(n string) bool { return n != "iss" && own.lookup(n) != nil })
 }
 
+// lookup returns the value of a claim, whose name may be a JSON pointer, or nil if it is missing.
 func (tok modelToken) lookup(name string) any {
 	if name == "iss" && tok[name] == nil {
 		return "" // the issuer of tokens without one
@@ -153,6 +175,7 @@ func (tok modelToken) lookup(name string) any {
 	if name[0] != '/' {
 		return tok[name]
 	}
+
 	var at any = map[string]any(tok)
 	for _, part := range strings.Split(name[1:], "/") {
 		switch v := at.(type) {
@@ -167,7 +190,9 @@ func (tok modelToken) lookup(name string) any {
 	return at
 }
 
-func comparable_(v any) bool {
+// isComparable reports whether a claim can be compared with the values of a match: it is missing, an integer, a
+// boolean, a string that is not too long, or a flat array of such values.
+func isComparable(v any) bool {
 	switch s := v.(type) {
 	case string:
 		return len(s) <= MaxValueBytes
@@ -175,7 +200,7 @@ func comparable_(v any) bool {
 		return true
 	case []any:
 		for _, e := range s {
-			if _, list := e.([]any); list || !comparable_(e) {
+			if _, list := e.([]any); list || !isComparable(e) {
 				return false
 			}
 		}
@@ -184,7 +209,8 @@ func comparable_(v any) bool {
 	return v == nil
 }
 
-func same(claim any, v Value) bool {
+// claimEquals reports whether a JSON value has the same type and value as v.
+func claimEquals(claim any, v Value) bool {
 	switch c := claim.(type) {
 	case string:
 		s, ok := v.AsString()
@@ -199,6 +225,7 @@ func same(claim any, v Value) bool {
 	return false
 }
 
+// matches reports whether the token has every value of m, either as the claim itself or as an element of it.
 func (tok modelToken) matches(m Match) bool {
 	for _, c := range m.claims {
 		claim := tok.lookup(c.name)
@@ -206,50 +233,60 @@ func (tok modelToken) matches(m Match) bool {
 		if !ok {
 			list = []any{claim}
 		}
-		if !slices.ContainsFunc(list, func(e any) bool { return same(e, c.value) }) {
+		if !slices.ContainsFunc(list, func(e any) bool { return claimEquals(e, c.value) }) {
 			return false
 		}
 	}
 	return true
 }
 
-// judgeable: a shape names no claim that cannot be compared. If its records have no force, one other claim is enough
-// to show that, except beside an issuer, a jti or a session that cannot be compared.
-func (tok modelToken) judgeable(names []string, force bool) bool {
-	var open []string
+// decidable reports whether a live shape with these claim names lets the token be Active. It does if a claim is
+// missing, or if all can be compared. If none of its records is in force, one comparable claim is enough, unless iss,
+// jti or sid is among the others.
+func (tok modelToken) decidable(names []string, inForce bool) bool {
+	var uncomparable []string
 	for _, n := range names {
 		claim := tok.lookup(n)
 		if list, ok := claim.([]any); claim == nil || ok && len(list) == 0 {
 			return true // nothing can match
 		}
-		if !comparable_(claim) {
-			open = append(open, n)
+		if !isComparable(claim) {
+			uncomparable = append(uncomparable, n)
 		}
 	}
-	id := func(n string) bool { return n == "iss" || n == "jti" || n == "sid" }
-	return len(open) == 0 || !force && len(open) < len(names) && !slices.ContainsFunc(open, id)
+
+	isID := func(n string) bool { return n == "iss" || n == "jti" || n == "sid" }
+	return len(uncomparable) == 0 ||
+		!inForce && len(uncomparable) < len(names) && !slices.ContainsFunc(uncomparable, isID)
 }
 
+// time returns a time claim in Unix milliseconds. ok is false if it is missing, not a number, or out of range.
 func (tok modelToken) time(name string) (ms int64, ok bool) {
 	switch n := tok[name].(type) {
 	case int64:
 		return n * 1000, n >= 0 && n < maxNumericDate
 	case float64:
-		return int64(n * 1000), n >= 0 && n < maxNumericDate // the tests use halves
+		return int64(n * 1000), n >= 0 && n < maxNumericDate // exact, since the tests use half seconds
 	}
 	return 0, false
 }
 
-// revokes says whether the rules that contend for one record revoke a token.
+// revokes reports whether the rules of one record revoke the token.
 func (m *model) revokes(rules []Revocation, tok modelToken, now int64) bool {
-	if len(rules) == 0 || m.deadline(rules) < now/1000 || !tok.concerned(rules[0].Shape.Names) || !tok.matches(rules[0].Match) {
+	if len(rules) == 0 || m.deadline(rules) < now/1000 ||
+		!tok.canMatch(rules[0].Shape.Names) || !tok.matches(rules[0].Match) {
 		return false
 	}
+
+	// Merge the rules: the largest value and the latest expiry win.
 	first := m.inForce(rules)[0]
-	threshold, until := first.Value, int64(0)
+	threshold := first.Value
+	until := int64(0)
 	for _, r := range m.inForce(rules) {
-		threshold, until = max(threshold, r.Value), max(until, int64(r.ExpiresAt))
+		threshold = max(threshold, r.Value)
+		until = max(until, int64(r.ExpiresAt))
 	}
+
 	switch first.Class {
 	case ClassDeny:
 		return true
@@ -270,48 +307,52 @@ func (m *model) revokes(rules []Revocation, tok modelToken, now int64) bool {
 		return true
 	case ClassIssuedBefore:
 		iat, ok := tok.time("iat")
-		return (!ok || iat < threshold) && !m.kept(first, threshold, tok, now)
+		return (!ok || iat < threshold) && !m.isExempt(first, threshold, tok, now)
 	}
 	return false
 }
 
-// kept looks for a keep made with this very cutoff.
-func (m *model) kept(cutoff Revocation, threshold int64, tok modelToken, now int64) bool {
+// isExempt reports whether the token has a live exemption from cutoff that was made at threshold or later.
+func (m *model) isExempt(cutoff Revocation, threshold int64, tok modelToken, now int64) bool {
 	for _, keeps := range m.rules {
 		k := keeps[0]
-		if k.Class != ClassKeep || !slices.Equal(k.Shape.KeepOf, cutoff.Shape.Names) || m.deadline(keeps) < now/1000 {
+		if k.Class != ClassKeep || !slices.Equal(k.Shape.KeepOf, cutoff.Shape.Names) ||
+			m.deadline(keeps) < now/1000 {
 			continue
 		}
-		fits := true
+
+		matches := true
 		for _, c := range k.Match.claims {
 			if v, ok := cutoff.Match.Get(c.name); ok {
-				fits = fits && v == c.value
+				matches = matches && v == c.value
 			} else {
-				fits = fits && same(tok.lookup(c.name), c.value) // an array is no token or session
+				matches = matches && claimEquals(tok.lookup(c.name), c.value) // an array never matches here
 			}
 		}
-		made := int64(0)
+
+		exemptFrom := int64(0)
 		for _, r := range keeps {
-			made = max(made, r.Value)
+			exemptFrom = max(exemptFrom, r.Value)
 		}
-		if fits && made >= threshold {
+		if matches && exemptFrom >= threshold {
 			return true
 		}
 	}
 	return false
 }
 
-// rounded is a number that may stand for any id, except as the user.
+// roundedFloat is a number so large that its issuer may have rounded it, so it can stand for any id. In sub it stands
+// only for its own text.
 const rounded = 1e30
 
-// modelReadings returns the values that a claim certainly stands for, and those that it may.
-// id says that it names a role.
-func modelReadings(claim any, id bool) (certain, possible []any) {
+// modelReadings returns the values that a claim certainly stands for, and those that it may stand for. isRole says that
+// the claim names a user or a session, so that the member "id" of an object is certain.
+func modelReadings(claim any, isRole bool) (certain, possible []any) {
 	switch v := claim.(type) {
 	case []any:
 		return v, nil
 	case map[string]any:
-		if id {
+		if isRole {
 			return []any{v["id"]}, nil
 		}
 		return nil, []any{v["id"]}
@@ -324,18 +365,20 @@ func modelReadings(claim any, id bool) (certain, possible []any) {
 	return []any{claim}, nil
 }
 
-// read returns the token with its objects and floats replaced by their certain readings, or by all if wide is set.
-func (m *model) read(tok modelToken, wide bool) modelToken {
+// withReadings returns the token with its objects and floats replaced by their certain readings, and by the possible
+// ones too if includePossible is set.
+func (m *model) withReadings(tok modelToken, includePossible bool) modelToken {
 	list := func(certain, possible []any) any {
-		if wide {
+		if includePossible {
 			return append(certain, possible...)
 		}
 		return certain
 	}
+
 	iss, _ := tok["iss"].(string)
-	made := maps.Clone(tok)
+	replaced := maps.Clone(tok)
 	for _, name := range worldNames {
-		if v := tok[name]; !comparable_(v) {
+		if v := tok[name]; !isComparable(v) {
 			session := m.policy.Settings(iss).SessionClaim
 			certain, possible := modelReadings(v, name == "sub" || name == "sid" || name == session)
 			if name == "sub" && v == any(rounded) {
@@ -346,33 +389,37 @@ func (m *model) read(tok modelToken, wide bool) modelToken {
 				stated, _ := modelReadings(tok[session], false)
 				possible = append(possible, stated...)
 			}
-			made[name] = list(certain, possible)
+			replaced[name] = list(certain, possible)
 		}
 	}
+
+	// The claim /org/id is nested, and needs its own treatment.
 	switch org := tok["org"].(type) {
 	case []any:
-		made["org"] = nil
+		replaced["org"] = nil
 		switch org[0].(type) {
 		case []any, map[string]any:
 			certain, possible := modelReadings(org[0], false)
-			made["org"] = map[string]any{"id": list(nil, slices.Concat(certain, possible))}
+			replaced["org"] = map[string]any{"id": list(nil, slices.Concat(certain, possible))}
 		}
 	case map[string]any:
-		if !comparable_(org["id"]) {
-			made["org"] = map[string]any{"id": list(modelReadings(org["id"], false))}
+		if !isComparable(org["id"]) {
+			replaced["org"] = map[string]any{"id": list(modelReadings(org["id"], false))}
 		}
 	}
-	return made
+	return replaced
 }
 
+// check returns the status of a token. It is Unknown if only a possible reading of a claim is revoked.
 func (m *model) check(tok modelToken, now int64) Status {
-	wide := m.checkAll(m.read(tok, true), now)
-	if wide == Revoked && m.checkAll(m.read(tok, false), now) != Revoked {
+	status := m.checkAll(m.withReadings(tok, true), now)
+	if status == Revoked && m.checkAll(m.withReadings(tok, false), now) != Revoked {
 		return Unknown
 	}
-	return wide
+	return status
 }
 
+// checkAll returns the worst status of the token and its actors.
 func (m *model) checkAll(tok modelToken, now int64) Status {
 	actors, ok := tok.actors()
 	worst := Active
@@ -390,34 +437,39 @@ func (m *model) checkAll(tok modelToken, now int64) Status {
 	return worst
 }
 
+// checkOne returns the status of the token alone, or of one actor.
 func (m *model) checkOne(tok modelToken, now int64) Status {
 	for _, rules := range m.rules {
 		if m.revokes(rules, tok, now) {
 			return Revoked
 		}
 	}
-	for shape, until := range m.live {
+
+	// No rule revokes the token. It is Unknown if a live shape names a claim that cannot be compared.
+	for shape, until := range m.liveUntil {
 		names := strings.Split(strings.TrimPrefix(shape[:strings.IndexByte(shape, '}')], "{"), ",")
 		if names[0] == "" {
 			names = nil
 		}
-		if until >= now/1000 && !strings.HasSuffix(shape, " keep") && tok.concerned(names) &&
-			!tok.judgeable(names, m.force[shape] >= now/1000) {
+		if until >= now/1000 && !strings.HasSuffix(shape, " keep") && tok.canMatch(names) &&
+			!tok.decidable(names, m.inForceUntil[shape] >= now/1000) {
 			return Unknown
 		}
 	}
-	iat, ok1 := tok.time("iat")
-	exp, ok2 := tok.time("exp")
+
+	// It is also Unknown if a revocation of it may have expired already.
+	iat, hasIAT := tok.time("iat")
+	exp, hasExp := tok.time("exp")
 	iss, _ := tok["iss"].(string)
 	if own, isActor := tok[modelActor].(modelToken); isActor && own["iss"] != nil {
-		// The token itself is judged elsewhere. A revocation by the issuer of the actor may be gone.
-		if ok1 && now-iat > m.policy.Settings(iss).MaxTokenLifetime.Milliseconds()+m.slack*1000 {
+		// The token's own times are checked in another call. Here only the retention of the actor's issuer counts.
+		if hasIAT && now-iat > m.policy.Settings(iss).MaxTokenLifetime.Milliseconds()+m.slack*1000 {
 			return Unknown
 		}
 		return Active
 	}
 	switch {
-	case !ok1 || !ok2:
+	case !hasIAT || !hasExp:
 		return Unknown
 	case exp-iat > m.policy.Settings(iss).MaxTokenLifetime.Milliseconds():
 		return Unknown
@@ -427,18 +479,22 @@ func (m *model) checkOne(tok modelToken, now int64) Status {
 	return Active
 }
 
-// The small world of the random tests: few names and values, so that things meet.
-
+// The random tests use few claim names and values, so that revocations often match tokens.
 var (
 	worldNames  = []string{"iss", "sub", "jti", "sid", "aud", "ver", "/org/id"}
 	worldValues = []any{"a", "b", "1", int64(1), int64(2), true}
 )
 
+// worldPolicy is the policy of the random tests. Its issuers differ in lifetime, skew and session claim.
 var worldPolicy = Policy{
 	Default: Settings{MaxTokenLifetime: 2 * time.Hour, MaxSessionLifetime: 6 * time.Hour},
-	Issuers: map[string]Settings{"a": {MaxTokenLifetime: time.Hour, Skew: 2 * time.Second}, "b": {MaxTokenLifetime: 4 * time.Hour, SessionClaim: "aud"}},
+	Issuers: map[string]Settings{
+		"a": {MaxTokenLifetime: time.Hour, Skew: 2 * time.Second},
+		"b": {MaxTokenLifetime: 4 * time.Hour, SessionClaim: "aud"},
+	},
 }
 
+// drawValue draws one of worldValues.
 func drawValue(t *rapid.T, label string) Value {
 	switch v := rapid.SampledFrom(worldValues).Draw(t, label).(type) {
 	case string:
@@ -451,8 +507,9 @@ func drawValue(t *rapid.T, label string) Value {
 	panic("unreachable")
 }
 
-func drawMatch(t *rapid.T, label string, most int) Match {
-	names := rapid.SliceOfNDistinct(rapid.SampledFrom(worldNames), 0, most, rapid.ID[string]).Draw(t, label)
+// drawMatch draws a match with up to maxClaims of worldNames.
+func drawMatch(t *rapid.T, label string, maxClaims int) Match {
+	names := rapid.SliceOfNDistinct(rapid.SampledFrom(worldNames), 0, maxClaims, rapid.ID[string]).Draw(t, label)
 	values := map[string]Value{}
 	for _, n := range names {
 		values[n] = drawValue(t, label+"."+n)
@@ -464,10 +521,15 @@ func drawMatch(t *rapid.T, label string, most int) Match {
 	return m
 }
 
+// drawRequest draws a request of any kind. Not all of them are valid, so Plan may refuse it.
 func drawRequest(t *rapid.T, now int64) Request {
-	r := Request{Match: drawMatch(t, "match", 3), Reason: Reason(rapid.IntRange(0, int(reasonCount)-1).Draw(t, "reason"))}
+	r := Request{
+		Match:  drawMatch(t, "match", 3),
+		Reason: Reason(rapid.IntRange(0, int(reasonCount)-1).Draw(t, "reason")),
+	}
+
 	switch rapid.IntRange(0, 7).Draw(t, "event") {
-	case 0, 1: // whatever the match allows
+	case 0, 1: // the default rule for the match
 	case 2:
 		r.IssuedBefore = now + rapid.Int64Range(-3*hour, 5*second).Draw(t, "issued before")
 	case 3:
@@ -480,7 +542,8 @@ func drawRequest(t *rapid.T, now int64) Request {
 		r.Action = Unblock
 	case 7:
 		for range rapid.IntRange(1, 2).Draw(t, "keeps") {
-			values := map[string]Value{rapid.SampledFrom([]string{"jti", "sid", "aud"}).Draw(t, "kept"): drawValue(t, "kept value")}
+			name := rapid.SampledFrom([]string{"jti", "sid", "aud"}).Draw(t, "kept")
+			values := map[string]Value{name: drawValue(t, "kept value")}
 			if rapid.Bool().Draw(t, "kept iss") {
 				values["iss"] = drawValue(t, "kept issuer")
 			}
@@ -491,12 +554,15 @@ func drawRequest(t *rapid.T, now int64) Request {
 			r.Keep = append(r.Keep, m)
 		}
 	}
+
 	if r.Action != Unblock && rapid.IntRange(0, 3).Draw(t, "stated") == 0 {
 		r.ExpiresAt = now + rapid.Int64Range(-hour, 8*hour).Draw(t, "expires")
 	}
 	return r
 }
 
+// drawToken draws a token that was issued around now. Some of its claims may be missing, arrays, objects or floats, and
+// it may have actors.
 func drawToken(t *rapid.T, now int64) modelToken {
 	tok := modelToken{}
 	for _, n := range worldNames {
@@ -521,9 +587,11 @@ func drawToken(t *rapid.T, now int64) modelToken {
 		}
 		tok[n] = v
 	}
+
 	if rapid.IntRange(0, 2).Draw(t, "has act") == 0 {
 		tok["act"] = drawActors(t, 3)
 	}
+
 	iat := now/1000 + rapid.Int64Range(-5*3600, 60).Draw(t, "iat")
 	switch rapid.IntRange(0, 9).Draw(t, "iat is") {
 	case 0: // missing
@@ -540,7 +608,8 @@ func drawToken(t *rapid.T, now int64) modelToken {
 	return tok
 }
 
-// drawActors draws an act claim: mostly an object, which may have another one.
+// drawActors draws an act claim, nested up to depth levels. It is usually an object, and sometimes a scalar or an
+// array.
 func drawActors(t *rapid.T, depth int) any {
 	value := func(label string) any { return rapid.SampledFrom(worldValues).Draw(t, label) }
 	switch k := rapid.IntRange(0, 15).Draw(t, "act is"); {
@@ -559,6 +628,7 @@ func drawActors(t *rapid.T, depth int) any {
 		}
 		return list
 	}
+
 	actor := map[string]any{}
 	for _, name := range []string{"sub", "client_id", "iss", "sid", "aud", "ver"} {
 		if rapid.IntRange(0, 2).Draw(t, "actor has "+name) == 0 {
@@ -571,7 +641,8 @@ func drawActors(t *rapid.T, depth int) any {
 	return actor
 }
 
-// payload writes a token as JSON.
+// payload returns the token as JSON, with sorted keys. A float keeps its decimal point, so that it is parsed as a float
+// again.
 func (tok modelToken) payload() string {
 	var write func(b *strings.Builder, v any)
 	write = func(b *strings.Builder, v any) {
@@ -608,29 +679,35 @@ func (tok modelToken) payload() string {
 			fmt.Fprint(b, v)
 		}
 	}
+
 	var b strings.Builder
 	write(&b, map[string]any(tok))
 	return b.String()
 }
 
-// explained checks that Explain tells the same story as a verdict.
+// checkExplain stops the test unless Explain returns the verdict v, and has a step that revokes exactly if v is
+// Revoked.
 func explained(t *rapid.T, table *Table, c *Claims, now int64, v Verdict) {
 	again, steps := table.Explain(c, now)
 	if again != v {
-		t.Fatalf("Explain says %+v, Check %+v", again, v)
+		t.Fatalf("Explain = %+v, want %+v as from Check", again, v)
 	}
-	if revokes := slices.ContainsFunc(steps, func(s Step) bool { return s.Result == "revokes" }); revokes != (v.Status == Revoked) {
-		t.Fatalf("verdict %s, steps %+v", v.Status, steps)
+	revokes := slices.ContainsFunc(steps, func(s Step) bool { return s.Result == "revokes" })
+	if revokes != (v.Status == Revoked) {
+		t.Fatalf("Explain steps = %+v for the status %s, want a step that revokes exactly if revoked", steps, v.Status)
 	}
 }
 
-// A table answers like the model, whatever happens in whatever order, at any time, with sweeps in between.
-func TestTableLikeModel(t *testing.T) {
+// A table gives the same statuses as the reference model, through any sequence of writes, sweeps and passing time.
+// Explain agrees with Check throughout.
+func TestTableAgreesWithModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := newTable(t, worldPolicy)
 		m := newModel(table.Policy())
 		now := t0
+
 		for range rapid.IntRange(1, 25).Draw(t, "steps") {
+			// Let time pass, sweep, or write to both.
 			switch rapid.IntRange(0, 9).Draw(t, "step") {
 			case 0:
 				now += rapid.Int64Range(0, 3*hour).Draw(t, "later")
@@ -646,12 +723,15 @@ func TestTableLikeModel(t *testing.T) {
 					m.merge(r, now)
 				}
 			}
+
+			// Compare the statuses of random tokens.
 			for range 4 {
 				tok := drawToken(t, now)
 				c := claims(t, tok.payload())
 				v := table.Check(c, now)
 				if want := m.check(tok, now); v.Status != want {
-					t.Fatalf("at %d, %s: %s (cause %q, rule %+v), the model says %s", now-t0, tok.payload(), v.Status, v.Cause, v.Rule, want)
+					t.Fatalf("at t0%+d: Check(%s) = %s (cause %q, rule %+v), want %s as in the model",
+						now-t0, tok.payload(), v.Status, v.Cause, v.Rule, want)
 				}
 				explained(t, table, c, now, v)
 			}
@@ -659,7 +739,8 @@ func TestTableLikeModel(t *testing.T) {
 	})
 }
 
-// The same records give the same verdicts and the same content in every order, delivered once or twice.
+// Two tables that merge the same records end up with the same content and the statuses of the model, whatever the
+// order, and whether a record arrives once or twice.
 func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := newTable(t, worldPolicy)
@@ -672,6 +753,8 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 				all = append(all, plan.Revocations...)
 			}
 		}
+
+		// One table gets the revocations in order. The other gets each twice, in random order.
 		other := newTable(t, worldPolicy)
 		random := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "order"), 0))
 		for _, r := range all {
@@ -682,22 +765,25 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 			put(t, other, all[i], t0)
 		}
 		if a, b := content(table, t0), content(other, t0); !slices.Equal(a, b) {
-			t.Fatalf("content differs:\n%+v\n%+v", a, b)
+			t.Fatalf("records after shuffled merges:\n%+v\nwant those after merges in order:\n%+v", b, a)
 		}
+
 		for range 8 {
 			at := t0 + rapid.Int64Range(0, 10*hour).Draw(t, "checked later")
 			tok := drawToken(t, at)
 			c := claims(t, tok.payload())
-			a, b, want := table.Check(c, at), other.Check(c, at), m.check(tok, at)
+			a, b := table.Check(c, at), other.Check(c, at)
+			want := m.check(tok, at)
 			if a.Status != want || b.Status != want {
-				t.Fatalf("at %d, %s: %s and %s, the model says %s", at-t0, tok.payload(), a.Status, b.Status, want)
+				t.Fatalf("at t0%+d: Check(%s) = %s (in order) and %s (shuffled), want %s as in the model",
+					at-t0, tok.payload(), a.Status, b.Status, want)
 			}
 		}
 	})
 }
 
-// Without a new keep or unblock a token that was Revoked is not Active again before the rule's ExpiresAt, whatever is
-// merged in whatever order. (A block with a newer stamp may end sooner: it says so, so blocks here only grow.)
+// Without an exemption or an unblock, a Revoked token does not become Active before the rule's ExpiresAt, whatever is
+// merged in whatever order.
 func TestRevokedStaysRevoked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := newTable(t, worldPolicy)
@@ -708,7 +794,10 @@ func TestRevokedStaysRevoked(t *testing.T) {
 		}
 		var seen []revoked
 		now := t0
+
 		for range rapid.IntRange(2, 20).Draw(t, "steps") {
+			// Plan a request that cannot relax a rule. A later block may shorten an earlier one on purpose, so all
+			// blocks get the default length.
 			r := drawRequest(t, now)
 			if r.Action == Unblock || len(r.Keep) > 0 {
 				r = Request{Match: r.Match}
@@ -719,21 +808,28 @@ func TestRevokedStaysRevoked(t *testing.T) {
 			if plan, err := table.Plan(r, now, now); err == nil {
 				pending = append(pending, plan.Revocations...)
 			}
+
+			// Sometimes deliver one of the planned revocations, possibly again.
 			if len(pending) > 0 && rapid.Bool().Draw(t, "deliver") {
 				i := rapid.IntRange(0, len(pending)-1).Draw(t, "which")
 				put(t, table, pending[i], now)
 			}
+
+			// Remember a random token if it is revoked.
 			c := claims(t, drawToken(t, now).payload())
 			if v := table.Check(c, now); v.Status == Revoked {
 				seen = append(seen, revoked{c, int64(v.Rule.ExpiresAt) * 1000})
 			}
+
+			// Let time pass, and check all remembered tokens again.
 			now += rapid.Int64Range(0, hour).Draw(t, "later")
 			if rapid.Bool().Draw(t, "sweep") {
 				table.Sweep(now)
 			}
 			for _, s := range seen {
 				if v := table.Check(s.c, now); now <= s.until && v.Status == Active {
-					t.Fatalf("Active again %d ms before its ExpiresAt", s.until-now)
+					t.Fatalf("Check(revoked token, %d ms before ExpiresAt) = active, want revoked or unknown",
+						s.until-now)
 				}
 			}
 		}

@@ -1,16 +1,20 @@
 package revocation
 
-// Record is [Ring.Record] for the ring in force. It is faster if the table knows the shape.
+// Record returns the record of a revocation under the table's primary key, like [Ring.Record]. It is faster if the
+// table knows the shape.
 func (t *Table) Record(r Revocation) Record {
-	rec := t.record(r)
+	rec := t.primaryRecord(r)
 	rec.Flags |= t.flags()
 	return rec
 }
 
-func (t *Table) record(r Revocation) Record {
+// primaryRecord is [Table.Record] without the flags that the table adds. If r names a stored record by its fingerprint,
+// the result stays under that record's key, which may not be the primary one.
+func (t *Table) primaryRecord(r Revocation) Record {
 	if r.stored != nil {
 		return r.stored.record(&r)
 	}
+
 	v := t.snapshot.Load()
 	if r.Class == classData {
 		return partRecord(&r, parent{}, v.ring.primary)
@@ -18,6 +22,8 @@ func (t *Table) record(r Revocation) Record {
 	if r.IsPart() {
 		return partRecord(&r, v.parents(&r)[v.ring.primary&1], v.ring.primary)
 	}
+
+	// Use the precomputed hash state and tweak if the table has them for this shape and class.
 	s := v.find(r.Shape)
 	if s == nil {
 		return v.ring.Record(r)
@@ -29,10 +35,16 @@ func (t *Table) record(r Revocation) Record {
 	return s.record(r, e, v.ring.primary)
 }
 
+// record returns the record of r under the key with this number. e is the state of its class under that key.
 func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 	return Record{
 		Fingerprint: s.starts[e.slot].hash(r.Match.values()).xor(e.tweak),
-		Value:       r.Value, Shape: s.id, ExpiresAt: r.ExpiresAt, Class: r.Class, Reason: r.Reason, Flags: r.flags() | uint16(number),
+		Value:       r.Value,
+		Shape:       s.id,
+		ExpiresAt:   r.ExpiresAt,
+		Class:       r.Class,
+		Reason:      r.Reason,
+		Flags:       r.flags() | uint16(number),
 	}
 }
 
@@ -43,31 +55,33 @@ func (r *Ring) Record(v Revocation) Record {
 	return rec
 }
 
-// Twin returns the record of r under the non-primary fingerprint key. ok is false if the table can hold no such record.
-// For revokd's own packages only.
+// Twin returns the record that r would have under the non-primary fingerprint key. ok is false if the table cannot have
+// such a record now. For revokd's own packages only.
 func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	v := t.snapshot.Load()
-	other := 1 - v.ring.primary&1
-	// A part (auxiliary record) exists only under the key of the record that it belongs to.
-	if v.ring.keys[other].key == (Key{}) || r.IsPart() || r.stored != nil {
+	otherSlot := 1 - v.ring.primary&1
+	// A part ([Record.IsPart]) exists only under the key of the record that it belongs to. A revocation that names a
+	// stored record has no claim values that could be hashed under another key.
+	if v.ring.keys[otherSlot].key == (Key{}) || r.IsPart() || r.stored != nil {
 		return Record{}, false
 	}
+
 	s := v.find(r.Shape)
 	if s == nil {
 		return Record{}, false
 	}
-	e := s.otherLive(r.Class.group(), 1-other, unixSeconds(now))
+	e := s.liveUnderOtherKey(r.Class.group(), 1-otherSlot, unixSeconds(now))
 	if e == nil {
 		return Record{}, false
 	}
-	return s.record(r, e, v.ring.keys[other].number), true
+	return s.record(r, e, v.ring.keys[otherSlot].number), true
 }
 
 // Long reports whether the table may hold records that last longer than [MaxCeiling], which releases before 0.5 refuse.
 // For revokd's own packages only.
-func (t *Table) Long() bool { return t.long.Load() || t.Policy().Ceiling > MaxCeiling }
+func (t *Table) Long() bool { return t.hasLongRecords.Load() || t.Policy().Ceiling > MaxCeiling }
 
-// flags returns the flags that all new records of the table have.
+// newRecordFlags returns the flags that all new records of the table have.
 func (t *Table) flags() uint16 {
 	if t.Long() {
 		return flagLong

@@ -7,8 +7,8 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// Range calls fn for the records that are live at now, in the order of their fingerprints, beginning with from. It ends
-// when fn returns false. Records written meanwhile may be missing. fn must not call the table.
+// Range calls fn with each record that is live at now and its dot, in the order of their fingerprints, beginning with
+// from. It stops when fn returns false. Records written meanwhile may be missed. fn must not call the table.
 func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool) {
 	v := t.snapshot.Load()
 	sec := unixSeconds(now)
@@ -16,6 +16,7 @@ func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool)
 		if it.Deadline < sec {
 			return true
 		}
+
 		index := uint32(it.Data[2] >> 32)
 		s, ok := v.byIndex[index]
 		if !ok { // the shape was defined after Range began
@@ -29,10 +30,12 @@ func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool)
 	})
 }
 
-// Select is [Table.Range] for the records whose dot (replication id) passes the filter keep. It returns after about
+// Select is like [Table.Range], but visits only the records for whose dot keep returns true. It returns after about
 // budget records, or when fn returns false. next is where to continue, and more is false at the end. keep must be fast
 // and must not call the table. For revokd's own packages only.
-func (t *Table) Select(from Fingerprint, budget int, now int64, keep func(dot uint64) bool, fn func(Record, uint64) bool) (next Fingerprint, more bool) {
+func (t *Table) Select(
+	from Fingerprint, budget int, now int64, keep func(dot uint64) bool, fn func(Record, uint64) bool,
+) (next Fingerprint, more bool) {
 	sec := unixSeconds(now)
 	k, more := t.store.Select(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, budget, func(it *ttlstore.Item) bool {
 		return it.Deadline >= sec && keep(it.Data[1])
@@ -43,14 +46,15 @@ func (t *Table) Select(from Fingerprint, budget int, now int64, keep func(dot ui
 	return Fingerprint{k.Hi, k.Lo}, more
 }
 
-// Each calls fn for the records that are live at now, in any order. It returns after about budget records. from is
-// zero, or the result of the last call. more is false at the end. fn must be fast and must not call the table.
+// Each calls fn with each record that is live at now and its dot, in any order. It returns after about budget records.
+// from is zero in the first call, and then the next of the previous call. more is false at the end. fn must be fast and
+// must not call the table.
 func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, uint64)) (next Fingerprint, more bool) {
 	sec := unixSeconds(now)
 	v := t.snapshot.Load()
 	k, more := t.store.Each(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, budget, func(it *ttlstore.Item) {
 		s, ok := v.byIndex[uint32(it.Data[2]>>32)]
-		if !ok {
+		if !ok { // the shape was defined after Each began
 			v = t.snapshot.Load()
 			s, ok = v.byIndex[uint32(it.Data[2]>>32)]
 		}
@@ -65,13 +69,14 @@ func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, ui
 type Census struct {
 	Kinds []KindCount // in descending order of records
 	Keys  []KeyCount  // in the order of key numbers, without those that have no records
-	// BlocksEnding counts the active blocks that end by the time until of [Table.Census], and may need renewal.
+	// BlocksEnding counts the active blocks that may need renewal: those that end no later than the argument until of
+	// [Table.Census].
 	BlocksEnding int
 	// FilterWrong is the false positive rate of the table's Bloom filter, from 0 to 1.
 	FilterWrong float64
 }
 
-// KindCount counts the live records of one shape and rule.
+// KindCount counts the live records of one shape and class.
 type KindCount struct {
 	Shape   Shape
 	Class   Class
@@ -85,34 +90,39 @@ type KeyCount struct {
 	Records int
 }
 
-// censusBudget is about how many records a full scan reads in one call of [Table.Each].
-const censusBudget = 4096
+// scanBudget is about how many records a full scan reads in one call of [Table.Each].
+const scanBudget = 4096
 
-// Census counts the records that are live at now, and the blocks that end by until. Both times are guarded time in Unix
-// milliseconds. A record takes about 50 ns, so call Census from a timer and not in a request.
+// Census counts the records that are live at now, and the blocks that end by until. Both are jump-filtered times in
+// Unix milliseconds. It takes about 50 ns for each record, so call Census from a timer and not in a request.
 func (t *Table) Census(now, until int64) Census {
 	type kind struct {
 		shape ShapeID
 		class Class
 	}
-	sec, last := unixSeconds(now), unixSeconds(until)
-	var c Census
 	type count struct {
 		records int
 		until   uint32
 	}
-	counts, keys := map[kind]count{}, [maxKeyNumber + 1]int{}
+
+	sec := unixSeconds(now)
+	untilSec := unixSeconds(until)
+	var c Census
+	counts := map[kind]count{}
+	keys := [maxKeyNumber + 1]int{}
 	from, more := Fingerprint{}, true
 	for more {
-		from, more = t.Each(from, censusBudget, now, func(r Record, _ uint64) {
+		from, more = t.Each(from, scanBudget, now, func(r Record, _ uint64) {
 			k := kind{r.Shape, r.Class}
 			counts[k] = count{counts[k].records + 1, max(counts[k].until, r.ExpiresAt)}
 			keys[r.KeyNumber()]++
-			if r.Class == ClassBlock && r.ExpiresAt >= sec && r.ExpiresAt <= last {
+			if r.Class == ClassBlock && r.ExpiresAt >= sec && r.ExpiresAt <= untilSec {
 				c.BlocksEnding++
 			}
 		})
 	}
+
+	// Turn the counts into sorted lists.
 	for k, n := range counts {
 		if s, ok := t.Shape(k.shape); ok {
 			c.Kinds = append(c.Kinds, KindCount{s, k.class, n.records, n.until})
@@ -124,8 +134,14 @@ func (t *Table) Census(now, until int64) Census {
 		}
 	}
 	slices.SortFunc(c.Kinds, func(a, b KindCount) int {
-		return cmp.Or(b.Records-a.Records, slices.Compare(a.Shape.Names, b.Shape.Names), cmp.Compare(a.Shape.Compared, b.Shape.Compared), int(a.Class)-int(b.Class))
+		return cmp.Or(
+			b.Records-a.Records,
+			slices.Compare(a.Shape.Names, b.Shape.Names),
+			cmp.Compare(a.Shape.Compared, b.Shape.Compared),
+			int(a.Class)-int(b.Class),
+		)
 	})
+
 	c.FilterWrong = t.store.FilterWrong()
 	return c
 }

@@ -7,40 +7,64 @@ import (
 	"testing"
 )
 
-func TestCensusBlocksEnding(t *testing.T) {
+// Census.BlocksEnding counts the active blocks that end within the given time, here a week. It does not count denies,
+// lifted blocks, or blocks that have ended.
+func TestCensusCountsBlocksThatEndSoon(t *testing.T) {
 	table := newTable(t, Policy{})
 	count := func(now int64) int { return table.Census(now, now+7*day).BlocksEnding }
+
 	write(t, table, Request{Match: match(t, "iss=i,jti=a"), ExpiresAt: t0 + day}, t0)
 	if n := count(t0); n != 0 {
-		t.Errorf("%d without a block", n)
+		t.Errorf("BlocksEnding with only a deny = %d, want 0", n)
 	}
-	for name, expires := range map[string]int64{"sub=a": t0 + day, "sub=b": t0 + 7*day, "sub=c": t0 + 7*day + second, "sub=d": 0, "sub=e": t0 + 2*day} {
+
+	// Block five users, d for the default time, and unblock e again.
+	for name, expires := range map[string]int64{
+		"sub=a": t0 + day,
+		"sub=b": t0 + 7*day,
+		"sub=c": t0 + 7*day + second,
+		"sub=d": 0,
+		"sub=e": t0 + 2*day,
+	} {
 		write(t, table, Request{Action: Block, Match: match(t, "iss=i,"+name), ExpiresAt: expires}, t0)
 	}
 	write(t, table, Request{Action: Unblock, Match: match(t, "iss=i,sub=e")}, t0+second)
+
 	for _, tc := range []struct {
 		now  int64
 		want int
-	}{{t0 + second, 3}, {t0, 2}, {t0 + day, 3}, {t0 + day + second, 2}, {t0 + 8*day, 0}} {
+	}{
+		{t0 + second, 3},       // a, b and c
+		{t0, 2},                // c ends a second too late
+		{t0 + day, 3},          // the last second of a
+		{t0 + day + second, 2}, // a has ended
+		{t0 + 8*day, 0},        // all but d have ended
+	} {
 		if n := count(tc.now); n != tc.want {
-			t.Errorf("%d at t0 + %d s, want %d", n, (tc.now-t0)/second, tc.want)
+			t.Errorf("BlocksEnding at t0 + %d s = %d, want %d", (tc.now-t0)/second, n, tc.want)
 		}
 	}
 }
 
-func TestCensusKinds(t *testing.T) {
+// Census counts the live records of each shape and class, lists the most frequent kind first, and reports a plausible
+// false positive rate for the Bloom filter.
+func TestCensusCountsLiveRecordsByShapeAndClass(t *testing.T) {
 	table := newTable(t, Policy{})
 	if c := table.Census(t0, t0); len(c.Kinds) != 0 || c.FilterWrong != 0 {
-		t.Errorf("empty: %+v", c)
+		t.Errorf("Census(empty table) = %+v, want no kinds and no false positives", c)
 	}
-	for i := range 5000 { // more than are looked at at once
+
+	// Half of the denies expire after one day, and half after two.
+	for i := range 5000 { // more than scanBudget, so that the scan takes several batches
 		write(t, table, Request{Match: match(t, fmt.Sprintf("iss=i,jti=%d", i)), ExpiresAt: t0 + int64(1+i%2)*day}, t0)
 	}
 	write(t, table, Request{Match: match(t, "iss=i,sub=a"), IssuedBefore: t0}, t0)
 	write(t, table, Request{Action: Block, Match: match(t, "iss=i,sub=a")}, t0)
+
 	describe := func(now int64) (list []string) {
 		for _, k := range table.Census(now, now).Kinds {
-			list = append(list, fmt.Sprintf("%s %s %s %d", strings.Join(k.Shape.Names, ","), k.Shape.Compared, k.Class, k.Records))
+			names := strings.Join(k.Shape.Names, ",")
+			list = append(list, fmt.Sprintf("%s %s %s %d", names, k.Shape.Compared, k.Class, k.Records))
 		}
 		return list
 	}
@@ -52,10 +76,11 @@ func TestCensusKinds(t *testing.T) {
 		{t0 + day + 3600*second, []string{"iss,jti  deny 2500", "iss,sub  block 1"}},
 	} {
 		if got := describe(tc.now); !slices.Equal(got, tc.want) {
-			t.Errorf("at t0 + %d s: %q, want %q", (tc.now-t0)/second, got, tc.want)
+			t.Errorf("Census(t0 + %d s).Kinds = %q, want %q", (tc.now-t0)/second, got, tc.want)
 		}
 	}
+
 	if w := table.Census(t0, t0).FilterWrong; w < 0 || w > 0.02 {
-		t.Errorf("the filter cannot exclude %v of absent keys", w)
+		t.Errorf("Census.FilterWrong = %v, want 0 to 0.02", w)
 	}
 }

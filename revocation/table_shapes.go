@@ -7,24 +7,28 @@ import (
 	"sync/atomic"
 )
 
-// Define registers a shape. It must be called before a record with that shape is merged. until is the latest
-// [Record.RetainUntil] of the coming records. created reports that the shape is new, so that its definition must be
-// stored and sent before the record. now is guarded time in milliseconds.
+// Define registers a [Shape]. It must be called before a record with that shape is merged. until is the latest
+// [Record.RetainUntil] of the coming records, and now is jump-filtered time in milliseconds. created reports that the
+// shape is new, so that its definition must be stored and sent before the record.
 //
-// A shape without live records counts against the quota of the writer by. If that quota is used up, the error matches
-// [ErrShapes]. Other errors match [ErrRecord] for an invalid definition, and [ErrShapeConflict].
+// If the shape is not live yet, it is charged to the quota of the writer by. If that quota is used up, the error
+// matches [ErrShapes]. Other errors match [ErrRecord] for an invalid definition, and [ErrShapeConflict].
 func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bool, err error) {
-	deadline, sec := t.deadline(until), unixSeconds(now)
+	deadline := t.deadline(until)
+	sec := unixSeconds(now)
+
+	// Usually the shape is live already, and only its horizon must be raised.
 	t.mu.RLock()
-	held := t.snapshot.Load().find(s)
-	known := held != nil && held.horizon.Load() >= sec
-	if known {
-		raise(held.horizon, deadline)
+	existing := t.snapshot.Load().find(s)
+	alreadyLive := existing != nil && existing.horizon.Load() >= sec
+	if alreadyLive {
+		raiseTo(existing.horizon, deadline)
 	}
 	t.mu.RUnlock()
-	if known {
+	if alreadyLive {
 		return false, nil
 	}
+
 	if !s.valid() {
 		return false, fmt.Errorf("%w: shape", ErrRecord)
 	}
@@ -33,11 +37,13 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old := t.snapshot.Load()
-	held = old.byID[id]
-	if held != nil && !held.equal(s) {
+	existing = old.byID[id]
+	if existing != nil && !existing.equal(s) {
 		return false, ErrShapeConflict
 	}
-	live := held != nil && held.horizon.Load() >= sec
+
+	// Making a shape live needs quota. The shape of parts is exempt.
+	live := existing != nil && existing.horizon.Load() >= sec
 	if id == partShapeID {
 		by = Unbound
 	} else if !live {
@@ -45,45 +51,97 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 			return false, err
 		}
 	}
-	if held != nil {
-		raise(held.horizon, deadline)
-		if !live && held.by != by {
-			made := *held
-			made.by = by
-			t.snapshot.Store(old.with(&made))
+
+	// A known shape that becomes live again is charged to this writer from now on.
+	if existing != nil {
+		raiseTo(existing.horizon, deadline)
+		if !live && existing.definer != by {
+			updated := *existing
+			updated.definer = by
+			t.snapshot.Store(old.withShape(&updated))
 		}
 		return false, nil
 	}
+
+	// The shape is new.
 	t.nextIndex++
-	made := &shape{
-		Shape: s, id: id, by: by, text: s.String(), index: t.nextIndex, starts: old.ring.starts(s.Names), horizon: t.newHorizon(deadline),
-		names: newClaimNames(s.Names), compared: newClaimName(s.Compared),
-		ambiguous: ambiguous(s.Names), slowDeny: ambiguous(s.Names) || slices.Contains(s.Names, HeaderKID),
+	added := &shape{
+		Shape:     s,
+		id:        id,
+		definer:   by,
+		text:      s.String(),
+		index:     t.nextIndex,
+		starts:    old.ring.starts(s.Names),
+		horizon:   t.newHorizon(deadline),
+		names:     newClaimNames(s.Names),
+		compared:  newClaimName(s.Compared),
+		ambiguous: ambiguous(s.Names),
+		slowDeny:  ambiguous(s.Names) || slices.Contains(s.Names, HeaderKID),
 	}
 	if markable(s.Names) {
-		made.openable = openable(s.Names)
+		added.openable = openable(s.Names)
 	}
 	for _, n := range s.Names {
-		made.inCutoff = append(made.inCutoff, slices.Contains(s.KeepOf, n))
+		added.inCutoff = append(added.inCutoff, slices.Contains(s.KeepOf, n))
 	}
-	t.snapshot.Store(old.with(made))
+	t.snapshot.Store(old.withShape(added))
 	return true, nil
 }
 
-// Withdraw undoes [Table.Define] after a failed write: the shape stays live only as long as it has records. Other
-// writers of the shape define it again before they merge their records. For revokd's own packages only.
+// Withdraw withdraws no rule: it undoes [Table.Define] after a failed write, so that the shape s stays live, and uses
+// up quota, only as long as it has records. To withdraw a rule, plan a [Request] with the action [Withdraw].
+//
+// Other writers of the shape are not affected, because they define it again before they merge their records.
+// For revokd's own packages only.
 func (t *Table) Withdraw(s Shape, now int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	held := t.snapshot.Load().find(s)
-	if held == nil {
+
+	existing := t.snapshot.Load().find(s)
+	if existing == nil {
 		return
 	}
+
 	until := unixSeconds(now) - 1 // no longer live, but Sweep keeps the definition for a while
-	for _, e := range held.classes {
+	for _, e := range existing.classes {
 		until = max(until, e.horizon.Load())
 	}
-	held.horizon.Store(min(until, held.horizon.Load()))
+	existing.horizon.Store(min(until, existing.horizon.Load()))
+}
+
+// Admits is a dry run of [Table.Define]. live reports whether s is live already. If it is not, err says whether Define
+// would refuse it as invalid or for lack of quota of the writer by. For revokd's own packages only.
+func (t *Table) Admits(s Shape, now int64, by Definer) (live bool, err error) {
+	sec := unixSeconds(now)
+	if existing := t.snapshot.Load().find(s); existing != nil && existing.horizon.Load() >= sec {
+		return true, nil
+	}
+	if !s.valid() {
+		return false, fmt.Errorf("%w: shape", ErrRecord)
+	}
+	if s.ofParts() {
+		return false, nil
+	}
+	return false, t.checkShapeQuota(by, sec)
+}
+
+// Shape returns the shape with this id, and reports whether it is defined.
+func (t *Table) Shape(id ShapeID) (Shape, bool) {
+	s, ok := t.snapshot.Load().byID[id]
+	if !ok {
+		return Shape{}, false
+	}
+	return s.Shape, true
+}
+
+// Shapes returns all defined shapes, in the order of their names. They include every shape that may have live records.
+func (t *Table) Shapes() []Shape {
+	v := t.snapshot.Load()
+	list := make([]Shape, len(v.shapes))
+	for i, s := range v.shapes {
+		list[i] = s.Shape
+	}
+	return list
 }
 
 // Definer identifies the writer whose quota a live shape is charged to. For revokd's own packages only.
@@ -103,22 +161,23 @@ func DefinerOf(name string) Definer {
 	return max(Definer(h.Sum64()), Admin+1)
 }
 
-// checkShapeQuota returns an error if by may not make another shape live. Who defined a shape is neither stored nor
-// replicated, so shapes from the journal or from other nodes count only towards the total.
+// checkShapeQuota returns an error if the writer by may not make another shape live. Who defined a shape is neither
+// stored nor replicated, so shapes from the journal or from other nodes count only towards the total.
 func (t *Table) checkShapeQuota(by Definer, now uint32) error {
-	all, own := 0, 0
+	total, own := 0, 0
 	for _, s := range t.snapshot.Load().shapes {
 		if s.horizon.Load() >= now && s.id != partShapeID {
-			all++
-			if s.by == by {
+			total++
+			if s.definer == by {
 				own++
 			}
 		}
 	}
+
 	switch {
-	case by == Unbound:
-	case by == Admin && all < MaxLiveShapes:
-	case by == Admin || all >= MaxLiveShapes-AdminShapes:
+	case by == Unbound: // has no limit
+	case by == Admin && total < MaxLiveShapes:
+	case by == Admin || total >= MaxLiveShapes-AdminShapes:
 		return ErrShapes
 	case own >= WriterShapes:
 		return ErrWriterShapes
@@ -126,35 +185,7 @@ func (t *Table) checkShapeQuota(by Definer, now uint32) error {
 	return nil
 }
 
-// Admits reports whether s may have live records. If it has none and the writer by has no quota left, the error is that
-// of [Table.Define]. For revokd's own packages only.
-func (t *Table) Admits(s Shape, now int64, by Definer) (live bool, err error) {
-	sec := unixSeconds(now)
-	if held := t.snapshot.Load().find(s); held != nil && held.horizon.Load() >= sec {
-		return true, nil
-	}
-	if !s.valid() {
-		return false, fmt.Errorf("%w: shape", ErrRecord)
-	}
-	if s.ofParts() {
-		return false, nil
-	}
-	return false, t.checkShapeQuota(by, sec)
-}
-
-// newHorizon allocates a horizon, the atomic deadline until which a shape or class may have live records. The caller
-// holds t.mu.
-func (t *Table) newHorizon(until uint32) *atomic.Uint32 {
-	if len(t.horizons) == 0 {
-		t.horizons = make([]atomic.Uint32, 16) // a cache line
-	}
-	h := &t.horizons[0]
-	t.horizons = t.horizons[1:]
-	h.Store(until)
-	return h
-}
-
-// liveShapes counts shapes that have, or may have, live records.
+// liveShapes counts the shapes that may have live records, except for the shape of parts.
 func (t *Table) liveShapes(now uint32) int {
 	n := 0
 	for _, s := range t.snapshot.Load().shapes {
@@ -165,21 +196,14 @@ func (t *Table) liveShapes(now uint32) int {
 	return n
 }
 
-// Shape returns the definition with this id.
-func (t *Table) Shape(id ShapeID) (Shape, bool) {
-	s, ok := t.snapshot.Load().byID[id]
-	if !ok {
-		return Shape{}, false
+// newHorizon allocates a horizon (see [snapshot]) with the value until. Horizons are packed into cache lines, because a
+// check reads those of all its steps. The caller holds t.mu exclusively.
+func (t *Table) newHorizon(until uint32) *atomic.Uint32 {
+	if len(t.spareHorizons) == 0 {
+		t.spareHorizons = make([]atomic.Uint32, 16) // a cache line
 	}
-	return s.Shape, true
-}
-
-// Shapes returns the definitions of all shapes that may have live records, in the order of their names.
-func (t *Table) Shapes() []Shape {
-	v := t.snapshot.Load()
-	list := make([]Shape, len(v.shapes))
-	for i, s := range v.shapes {
-		list[i] = s.Shape
-	}
-	return list
+	h := &t.spareHorizons[0]
+	t.spareHorizons = t.spareHorizons[1:]
+	h.Store(until)
+	return h
 }

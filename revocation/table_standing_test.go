@@ -5,22 +5,25 @@ import (
 	"testing"
 )
 
-func standingIn(t *Table, now int64) (all []Standing, records []Fingerprint) {
+// listStanding returns the standing rules of the table, and their fingerprints in the same order.
+func listStanding(t *Table, now int64) (all []Standing, records []Fingerprint) {
 	t.EachStanding(now, func(s Standing) bool {
-		all, records = append(all, s), append(records, s.Fingerprint)
+		all = append(all, s)
+		records = append(records, s.Fingerprint)
 		return true
 	})
 	return all, records
 }
 
-// The list has what refuses later logins, and neither logouts nor the records that nodes keep for themselves.
-func TestStandingRules(t *testing.T) {
+// EachStanding lists active blocks, denied signing keys and thresholds. It lists neither logouts nor the records that
+// nodes write for their own bookkeeping.
+func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 	for _, c := range []struct {
-		r    Request
-		want int
+		request Request
+		want    int // number of listed rules, five seconds after the write
 	}{
 		{Request{Action: Block, Match: match(t, "iss=a,sub=ann")}, 1},
-		{Request{Action: Block, Match: match(t, "iss=a,sub=7")}, 2},
+		{Request{Action: Block, Match: match(t, "iss=a,sub=7")}, 2}, // one for 7 and one for "7"
 		{Request{Action: Block, Match: match(t, "iss=a,sub=ann"), ExpiresAt: t0 + 1000}, 0},
 		{Request{Action: Unblock, Match: match(t, "iss=a,sub=ann")}, 0},
 		{Request{Match: match(t, "iss=a,header.kid=k")}, 1},
@@ -33,20 +36,23 @@ func TestStandingRules(t *testing.T) {
 		{Request{Match: match(t, "iss=a,sid=s"), Below: &Below{"token.other", 7}}, 1},
 	} {
 		r := &replica{Table: newTable(t, Policy{})}
-		r.do(t, c.r, t0)
-		if all, _ := standingIn(r.Table, t0+5000); len(all) != c.want {
-			t.Errorf("%+v: %d rules, want %d", c.r, len(all), c.want)
+		r.do(t, c.request, t0)
+		if all, _ := listStanding(r.Table, t0+5000); len(all) != c.want {
+			t.Errorf("EachStanding after %+v lists %d rules, want %d", c.request, len(all), c.want)
 		}
 	}
+
+	// Records with a claim that only nodes write never count.
 	for _, name := range []string{tokenTimes, tokenMaybe, tokenNoKID, tokenFamily} {
-		if stands(&Shape{Names: []string{"iss", name}, Compared: "n"}, ClassBelow) {
-			t.Errorf("a record under %s is listed", name)
+		if isStanding(&Shape{Names: []string{"iss", name}, Compared: "n"}, ClassBelow) {
+			t.Errorf("isStanding(threshold on a match with %s) = true, want false", name)
 		}
 	}
 }
 
-// A rule can be taken back by its records, also under a key that is no longer the primary one. A later one counts.
-func TestStandingRulesAreTakenBack(t *testing.T) {
+// A block, a denied signing key and a threshold can each be lifted by their fingerprints or by their match, also after
+// another fingerprint key has become the primary one. The same rule applies again if it is written later.
+func TestStandingRuleCanBeLiftedAndMadeAgain(t *testing.T) {
 	for _, c := range []struct{ do, undo Request }{
 		{Request{Action: Block, Match: match(t, "iss=a,sub=7")}, Request{Action: Unblock}},
 		{Request{Match: match(t, "iss=a,header.kid=k")}, Request{Action: Withdraw}},
@@ -60,8 +66,10 @@ func TestStandingRulesAreTakenBack(t *testing.T) {
 				r := &replica{Table: newTable(t, Policy{})}
 				login := token(t, t0, map[string]any{"iss": "a", "sub": 7, "ver": 7})
 				login.SetHeaderKID("k")
+
+				// Make the rule, and then change the primary key if the case asks for it.
 				r.do(t, c.do, t0)
-				before, records := standingIn(r.Table, t0)
+				before, records := listStanding(r.Table, t0)
 				if how != "by records" {
 					ring, _ := r.Ring().Add(Key{9})
 					ring, _ = ring.Use(Key{9}.ID())
@@ -70,22 +78,30 @@ func TestStandingRulesAreTakenBack(t *testing.T) {
 					}
 				}
 				wantStatus(t, "before", r.Check(login, t0), Revoked)
+
+				// Lift the rule.
 				undo := c.undo
 				undo.Records = records
 				if how == "by name under the new key" {
-					undo.Records, undo.Match = nil, c.do.Match
+					undo.Records = nil
+					undo.Match = c.do.Match
 				}
 				r.do(t, undo, t0+1)
 				wantStatus(t, "taken back", r.Check(login, t0+1), Active)
+
+				// It is no longer listed. If it was lifted under the other key, it may be listed, but is overruled.
 				for _, s := range before {
-					if _, ok := r.Standing(s.Fingerprint, t0+1); ok && (undo.Records != nil || !r.Overruled(s, c.do.Match, t0+1)) {
-						t.Errorf("%+v still stands", s)
+					_, ok := r.Standing(s.Fingerprint, t0+1)
+					if ok && (undo.Records != nil || !r.Overruled(s, c.do.Match, t0+1)) {
+						t.Errorf("Standing(%+v) still finds the lifted rule, want it gone or overruled", s)
 					}
 				}
+
+				// Make the rule again.
 				r.do(t, c.do, t0+2)
 				wantStatus(t, "made again", r.Check(login, t0+2), Revoked)
-				if again, _ := standingIn(r.Table, t0+2); len(again) < len(before) {
-					t.Errorf("the list lacks the new rule: %+v", again)
+				if again, _ := listStanding(r.Table, t0+2); len(again) < len(before) {
+					t.Errorf("EachStanding lists %+v, want at least %d rules as before", again, len(before))
 				}
 			})
 		}

@@ -15,78 +15,130 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// What nobody has filled in is Unknown, invalid or empty, never Active.
-func TestZeroValues(t *testing.T) {
-	if v := (Verdict{}); v.Status != Unknown || v.Status.String() != "unknown" || v.Cause.String() != "" {
-		t.Errorf("%+v", v)
-	}
-	if v := new(Pending).End(); v != (Verdict{}) {
-		t.Errorf("%+v", v)
-	}
-	table := newTable(t, Policy{})
-	if v := table.Check(new(Claims), t0); v.Status != Unknown || v.Cause != CauseLifetime {
-		t.Errorf("%+v", v)
-	}
-	write(t, table, Request{}, t0)
-	wantStatus(t, "no claims, everything revoked", table.Check(new(Claims), t0), Revoked)
-	if v := (Value{}); v.Kind() != KindMissing || v.Kind().String() != "missing" {
-		t.Errorf("%+v", v)
-	}
-	if err := (Record{}).valid(); !errors.Is(err, ErrRecord) {
-		t.Error(err)
-	}
-	if len((Match{}).Names()) != 0 || string(must(Match{}.MarshalJSON())) != "{}" {
-		t.Error("the zero match names something")
-	}
-	if s := (Shape{}); !s.valid() || s.String() != "{}" {
-		t.Errorf("%s", s)
-	}
-	if _, ok := (Rule{}).Since(); ok {
-		t.Error("the zero rule was made at some time")
+// The zero value of each type is Unknown, invalid or empty, so a value that was never filled in cannot make a token
+// Active.
+func TestZeroValuesAreNeverActive(t *testing.T) {
+	t.Run("Verdict", func(t *testing.T) {
+		var v Verdict
+		if v.Status != Unknown || v.Status.String() != "unknown" {
+			t.Errorf("Verdict{}.Status = %d (%q), want Unknown", v.Status, v.Status)
+		}
+		if v.Cause.String() != "" {
+			t.Errorf("Verdict{}.Cause = %q, want none", v.Cause)
+		}
+	})
+
+	t.Run("Pending", func(t *testing.T) {
+		if v := new(Pending).End(); v != (Verdict{}) {
+			t.Errorf("End without Begin = %+v, want the zero Verdict", v)
+		}
+	})
+
+	t.Run("Claims", func(t *testing.T) {
+		table := newTable(t, Policy{})
+		if v := table.Check(new(Claims), t0); v.Status != Unknown || v.Cause != CauseLifetime {
+			t.Errorf("Check(no claims) = %+v, want Unknown with CauseLifetime", v)
+		}
+		write(t, table, Request{}, t0) // a cutoff for all tokens
+		wantStatus(t, "no claims, everything revoked", table.Check(new(Claims), t0), Revoked)
+	})
+
+	t.Run("Value", func(t *testing.T) {
+		if v := (Value{}); v.Kind() != KindMissing || v.Kind().String() != "missing" {
+			t.Errorf("Value{}.Kind() = %d (%q), want KindMissing", v.Kind(), v.Kind())
+		}
+	})
+
+	t.Run("Record", func(t *testing.T) {
+		if err := (Record{}).valid(); !errors.Is(err, ErrRecord) {
+			t.Errorf("Record{}.valid() = %v, want ErrRecord", err)
+		}
+	})
+
+	t.Run("Match", func(t *testing.T) {
+		if names := (Match{}).Names(); len(names) != 0 {
+			t.Errorf("Match{}.Names() = %q, want none", names)
+		}
+		if got := string(must(Match{}.MarshalJSON())); got != "{}" {
+			t.Errorf("Match{}.MarshalJSON() = %s, want {}", got)
+		}
+	})
+
+	t.Run("Shape", func(t *testing.T) {
+		var s Shape
+		if !s.valid() {
+			t.Error("Shape{}.valid() = false, want true")
+		}
+		if s.String() != "{}" {
+			t.Errorf("Shape{}.String() = %s, want {}", s)
+		}
+	})
+}
+
+// Rule.Since returns the time of a deny. It returns none for the zero Rule, or for a threshold, whose value is a
+// version and not a time.
+func TestRuleSinceIsOnlyForRulesWithATime(t *testing.T) {
+	if since, ok := (Rule{}).Since(); ok {
+		t.Errorf("Since(the zero Rule) = %d, true, want false", since)
 	}
 	if since, ok := (Rule{Class: ClassDeny, Value: t0}).Since(); !ok || since != t0 {
-		t.Error(since, ok)
+		t.Errorf("Since(a deny) = %d, %v, want %d, true", since, ok, t0)
 	}
-	if _, ok := (Rule{Class: ClassBelow, Value: 7}).Since(); ok {
-		t.Error("a version is no time")
+	if since, ok := (Rule{Class: ClassBelow, Value: 7}).Since(); ok {
+		t.Errorf("Since(a threshold) = %d, true, want false", since)
 	}
 }
 
-func TestWords(t *testing.T) {
+// Statuses, causes, kinds and shapes print as these exact strings, which callers and operators see.
+func TestStringNamesOfStatusesCausesAndKinds(t *testing.T) {
 	for want, got := range map[string]fmt.Stringer{
-		"active": Active, "revoked": Revoked, "not_ready": CauseNotReady, "stale": CauseStale, "lifetime": CauseLifetime, "expired": CauseExpired, "claim": CauseClaim,
-		"class": CauseClass, "probes": CauseProbes, "string": KindString, "integer": KindInt, "boolean": KindBool, "array": KindArray, "unusable": KindUnusable,
+		"active": Active, "revoked": Revoked,
+
+		"not_ready": CauseNotReady, "stale": CauseStale, "lifetime": CauseLifetime, "expired": CauseExpired,
+		"claim": CauseClaim, "class": CauseClass, "probes": CauseProbes,
+
+		"string": KindString, "integer": KindInt, "boolean": KindBool, "array": KindArray, "unusable": KindUnusable,
+
 		"{a,b}<iat keep of {a}": Shape{Names: []string{"a", "b"}, Compared: IAT, Keep: true, KeepOf: []string{"a"}},
 	} {
 		if got.String() != want {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("%T.String() = %q, want %q", got, got, want)
 		}
 	}
 }
 
-// A record is found until its ExpiresAt and the slack after it, to the second, before and after a sweep.
-func TestNeverEarly(t *testing.T) {
+// A check finds a record until its ExpiresAt plus the slack, to the second, and a sweep does not remove it earlier. One
+// millisecond later it no longer applies and is swept.
+func TestRecordLastsUntilExpiresAtPlusSlack(t *testing.T) {
 	for _, slack := range []time.Duration{0, time.Second, 90 * time.Second, 1500 * time.Millisecond} {
-		table, err := NewTable(TableConfig{Key: testKey, Slack: slack, Store: ttlstore.Config{MaxItems: 1000, Heap: true}})
+		store := ttlstore.Config{MaxItems: 1000, Heap: true}
+		table, err := NewTable(TableConfig{Key: testKey, Slack: slack, Store: store})
 		if err != nil {
 			t.Fatalf("NewTable: %v", err)
 		}
 		if slack == 0 {
 			slack = DefaultSlack
 		}
-		exp := t0 + 500 // rounded up to the second
+
+		exp := t0 + 500
 		write(t, table, Request{Match: match(t, "jti=1"), ExpiresAt: exp}, t0)
 		c := token(t, t0-minute, map[string]any{"jti": "1", "exp": (t0 + day) / 1000})
+
+		// ExpiresAt and the slack are each rounded up to a second, and the record lasts through its whole last second.
 		last := t0 + second + ms(slack+time.Second-1)/1000*1000 + 999
 		for _, now := range []int64{t0, exp, exp + ms(slack), last} {
 			table.Sweep(now)
 			wantStatus(t, fmt.Sprint(slack, " at exp + ", now-exp), table.Check(c, now), Revoked)
 		}
+
 		if v := table.Check(c, last+1); v.Status == Revoked {
-			t.Errorf("slack %s: kept longer", slack)
+			t.Errorf("slack %s: Check(after the last second) = %s, want the record to be gone", slack, v.Status)
 		}
-		if stats := table.Sweep(last + 1); stats.Expired != 1 || table.Stats(last+1).Items != 0 {
-			t.Errorf("swept %+v, held %+v", stats, table.Stats(last+1))
+		if stats := table.Sweep(last + 1); stats.Expired != 1 {
+			t.Errorf("slack %s: Sweep(after the last second) = %+v, want 1 expired record", slack, stats)
+		}
+		if items := table.Stats(last + 1).Items; items != 0 {
+			t.Errorf("slack %s: Stats.Items after the sweep = %d, want 0", slack, items)
 		}
 		if err := table.Close(); err != nil {
 			t.Fatalf("Close: %v", err)
@@ -94,50 +146,67 @@ func TestNeverEarly(t *testing.T) {
 	}
 }
 
-// A token is named by its header's key id and by the SHA-256 of its signing input, not by payload claims of those names.
-func TestPartsOutsideThePayload(t *testing.T) {
+// Rules on header.kid and token.sha256 match the key id in the token's header and the SHA-256 of its signing input.
+// Payload claims with those names do not count.
+func TestKeyIDAndTokenHashAreNotReadFromThePayload(t *testing.T) {
 	sum := sha256.Sum256([]byte("header.payload"))
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "header.kid=k1")}, t0)
 	write(t, table, Request{Match: match(t, "token.sha256="+hex.EncodeToString(sum[:]))}, t0)
-	base := func() *Claims {
+
+	newToken := func() *Claims {
 		return token(t, t0, map[string]any{"header.kid": "k1", "token.sha256": hex.EncodeToString(sum[:])})
 	}
-	wantStatus(t, "payload claims of those names", table.Check(base(), t0), Active)
-	c := base()
+	wantStatus(t, "payload claims of those names", table.Check(newToken(), t0), Active)
+
+	c := newToken()
 	c.SetHeaderKID("k1")
 	wantStatus(t, "key id", table.Check(c, t0), Revoked)
 	c.SetHeaderKID("k2")
 	wantStatus(t, "another key id", table.Check(c, t0), Active)
+
 	c.SetSigningInput(sum)
 	wantStatus(t, "signing input", table.Check(c, t0), Revoked)
 	c.SetSigningInput(sha256.Sum256([]byte("header.payload.signature")))
 	wantStatus(t, "another input", table.Check(c, t0), Active)
 }
 
-// A record of a class that this version does not know is stored and passed on, and a token that it matches is Unknown.
-func TestUnknownClass(t *testing.T) {
-	for _, s := range []Shape{{Names: []string{"iss", "sub"}}, {Names: []string{"iss", "sub"}, Compared: "ver"}, {Names: []string{"iss", "sub"}, Compared: IAT, Keep: true, KeepOf: []string{"iss"}}} {
+// A record of a class that this release does not know is stored unchanged, so that it can be passed on, and makes the
+// tokens that it matches Unknown. A known rule can still revoke them.
+func TestRecordOfUnknownClassMakesTokenUnknown(t *testing.T) {
+	const futureClass = 77
+	for _, s := range []Shape{
+		{Names: []string{"iss", "sub"}},
+		{Names: []string{"iss", "sub"}, Compared: "ver"},
+		{Names: []string{"iss", "sub"}, Compared: IAT, Keep: true, KeepOf: []string{"iss"}},
+	} {
 		table := newTable(t, Policy{})
-		rev := Revocation{Match: match(t, "iss=i,sub=u"), Shape: s, Class: 77, Value: -5, ExpiresAt: seconds(t0 + day), Reason: 200}
+		rev := Revocation{
+			Match: match(t, "iss=i,sub=u"), Shape: s, Class: futureClass, Value: -5, ExpiresAt: seconds(t0 + day),
+			Reason: 200,
+		}
 		put(t, table, rev, t0)
+
 		c := token(t, t0, map[string]any{"iss": "i", "sub": "u"})
 		v, steps := table.Explain(c, t0)
-		wantUnknown(t, "it matches", v, CauseClass)
-		if len(steps) != 1 || steps[0].Result != "unknown_class" || steps[0].Found.Class != 77 {
-			t.Errorf("%+v", steps)
+		wantUnknown(t, "a token that matches", v, CauseClass)
+		if len(steps) != 1 || steps[0].Result != "unknown_class" || steps[0].Found.Class != futureClass {
+			t.Errorf("Explain steps = %+v, want one unknown_class step with class %d", steps, futureClass)
 		}
-		wantStatus(t, "it does not", table.Check(token(t, t0, map[string]any{"iss": "i", "sub": "v"}), t0), Active)
+		other := token(t, t0, map[string]any{"iss": "i", "sub": "v"})
+		wantStatus(t, "a token that does not match", table.Check(other, t0), Active)
+
 		if got := content(table, t0); len(got) != 1 || got[0] != testKey.Record(rev) {
-			t.Errorf("passed on: %+v", got)
+			t.Errorf("stored records = %+v, want only %+v", got, testKey.Record(rev))
 		}
+
 		write(t, table, Request{Match: match(t, "iss=i,sub=u")}, t0+second)
-		wantStatus(t, "a rule that is known says Revoked", table.Check(c, t0+second), Revoked)
+		wantStatus(t, "a token that a known rule matches too", table.Check(c, t0+second), Revoked)
 	}
 }
 
-// Long lists under many shapes are all compared.
-func TestLongLists(t *testing.T) {
+// A check looks up every element of every array claim that a live shape names, even with eight arrays of 500 elements.
+func TestEveryElementOfLongArraysIsLookedUp(t *testing.T) {
 	table := newTable(t, Policy{})
 	payload := map[string]any{}
 	for i := range 8 {
@@ -148,18 +217,21 @@ func TestLongLists(t *testing.T) {
 		}
 		payload[fmt.Sprint("a", i)] = list
 	}
+
 	wantStatus(t, "no element is revoked", table.Check(token(t, t0-minute, payload), t0), Active)
 	write(t, table, Request{Match: match(t, "a7=x499")}, t0)
-	wantStatus(t, "the last one is", table.Check(token(t, t0-minute, payload), t0), Revoked)
+	wantStatus(t, "the last element is revoked", table.Check(token(t, t0-minute, payload), t0), Revoked)
 }
 
-// More live shapes than are kept in flight at once are asked in rounds; each of them decides.
-func TestManyShapes(t *testing.T) {
+// With more live shapes than a check keeps in flight at once, the lookups take several rounds, and a record of any
+// shape revokes the token. This holds for Check, and for Begin and End with a reused Pending.
+func TestEveryOneOfManyShapesCanRevoke(t *testing.T) {
 	const n = MaxLiveShapes
 	table := newTable(t, Policy{})
 	for i := range n {
 		write(t, table, Request{Match: match(t, fmt.Sprintf("c%02d=revoked", i))}, t0)
 	}
+
 	for i := range n {
 		payload := map[string]any{}
 		for j := range n {
@@ -167,7 +239,8 @@ func TestManyShapes(t *testing.T) {
 		}
 		var p Pending
 		table.Begin(token(t, t0-minute, payload), t0, &p)
-		wantStatus(t, "none", p.End(), Active)
+		wantStatus(t, "no claim is revoked", p.End(), Active)
+
 		payload[fmt.Sprintf("c%02d", i)] = "revoked"
 		c := token(t, t0-minute, payload)
 		table.Begin(c, t0, &p)
@@ -176,22 +249,28 @@ func TestManyShapes(t *testing.T) {
 	}
 }
 
-// Shapes without live records cost nothing, not even a verdict: what they name is not looked at.
-func TestShapesWithoutLiveRecords(t *testing.T) {
+// A check skips a shape whose records have expired, or that was only defined. A claim that cannot be compared then no
+// longer makes the token Unknown, and Explain lists no lookup.
+func TestShapesWithoutLiveRecordsAreSkipped(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "sid=s"), ExpiresAt: t0 + second}, t0)
 	if _, err := table.Define(Shape{Names: []string{"announced"}}, seconds(t0+day), t0, Admin); err != nil {
 		t.Fatalf("Define: %v", err)
 	}
-	odd := map[string]any{"sid": 1e30, "announced": 1e30}
-	wantUnknown(t, "live", table.Check(token(t, t0, odd), t0), CauseClaim)
+
+	// A number as large as 1e30 may have been rounded, so it can stand for any id.
+	uncomparable := map[string]any{"sid": 1e30, "announced": 1e30}
+	wantUnknown(t, "while the record is live", table.Check(token(t, t0, uncomparable), t0), CauseClaim)
+
 	now := t0 + second + ms(DefaultSlack) + second
-	wantStatus(t, "expired", table.Check(token(t, now, odd), now), Active)
-	if _, steps := table.Explain(token(t, now, odd), now); len(steps) != 0 {
-		t.Errorf("%+v", steps)
+	wantStatus(t, "after the record has expired", table.Check(token(t, now, uncomparable), now), Active)
+	if _, steps := table.Explain(token(t, now, uncomparable), now); len(steps) != 0 {
+		t.Errorf("Explain steps = %+v, want none", steps)
 	}
 }
 
+// Check, Begin and End do not allocate, whether the token is active, exempt, revoked or blocked, and even if it has
+// arrays, long strings and nested claims.
 func TestCheckAllocatesNothing(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{"i": {}}})
 	for _, r := range []Request{
@@ -207,47 +286,65 @@ func TestCheckAllocatesNothing(t *testing.T) {
 	} {
 		write(t, table, r, t0)
 	}
+
 	long := strings.Repeat("x", MaxValueBytes)
 	list := slices.Repeat([]string{"x"}, 40)
 	for name, c := range map[string]*Claims{
 		"kept":    token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "s", "jti": "2"}),
 		"revoked": token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "t", "jti": "2"}),
 		"blocked": token(t, t0, map[string]any{"iss": "i", "sub": "blocked", "deep": map[string]any{"ver": 2}}),
-		"usual":   token(t, t0, map[string]any{"iss": "i", "sub": "v", "sid": "t", "jti": "2", "aud": "a", "client_id": "c"}),
+		"usual": token(t, t0, map[string]any{
+			"iss": "i", "sub": "v", "sid": "t", "jti": "2", "aud": "a", "client_id": "c",
+		}),
 		"odd": token(t, t0, map[string]any{
-			"iss": "i", "sub": long, "aud": list, "org": []int{1}, "a/b": map[string]any{"c~d": long}, "custom": list, "another": long, "jti": 5,
+			"iss": "i", "sub": long, "aud": list, "org": []int{1}, "a/b": map[string]any{"c~d": long},
+			"custom": list, "another": long, "jti": 5,
 		}),
 		"empty": new(Claims),
 	} {
 		var p Pending
 		if n := testing.AllocsPerRun(100, func() { table.Check(c, t0) }); n != 0 {
-			t.Errorf("%s: Check allocates %v times", name, n)
+			t.Errorf("%s: Check allocates %v times, want 0", name, n)
 		}
 		if n := testing.AllocsPerRun(100, func() { table.Begin(c, t0, &p); p.End() }); n != 0 {
-			t.Errorf("%s: Begin and End allocate %v times", name, n)
+			t.Errorf("%s: Begin and End allocate %v times, want 0", name, n)
 		}
 	}
 }
 
-func TestRange(t *testing.T) {
+// Range visits only the live records, in the order of their fingerprints. It starts at the given fingerprint, passes
+// the dot of each record, and stops when the callback returns false.
+func TestRangeVisitsLiveRecordsInFingerprintOrder(t *testing.T) {
 	table := newTable(t, Policy{})
+	// Half of the records expire after a second, and half after a day.
 	for i := range 100 {
-		write(t, table, Request{Match: match(t, fmt.Sprint("jti=", i)), ExpiresAt: t0 + second + int64(i%2)*day}, t0)
+		expires := t0 + second + int64(i%2)*day
+		write(t, table, Request{Match: match(t, fmt.Sprint("jti=", i)), ExpiresAt: expires}, t0)
 	}
+
 	all := content(table, t0)
-	if len(all) != 100 || !slices.IsSortedFunc(all, compareRecords) {
-		t.Fatalf("%d records", len(all))
+	if len(all) != 100 {
+		t.Fatalf("Range visits %d records, want 100", len(all))
+	}
+	if !slices.IsSortedFunc(all, compareRecords) {
+		t.Fatalf("Range visits %+v, want them sorted by fingerprint", all)
 	}
 	if n := len(content(table, t0+hour)); n != 50 {
-		t.Errorf("%d records are live", n)
+		t.Errorf("Range an hour later visits %d records, want 50", n)
 	}
+
+	// Read ten records from the middle. The helper write stores every record with the dot 1.
 	var from []Record
-	table.Range(all[40].Fingerprint, t0, func(r Record, dot uint64) bool { from = append(from, r); return len(from) < 10 && dot == 1 })
+	table.Range(all[40].Fingerprint, t0, func(r Record, dot uint64) bool {
+		from = append(from, r)
+		return len(from) < 10 && dot == 1
+	})
 	if !slices.Equal(from, all[40:50]) {
-		t.Errorf("from the 41st: %+v", from)
+		t.Errorf("Range(from the 41st record) visits %+v, want %+v", from, all[40:50])
 	}
 }
 
+// compareRecords orders records with different fingerprints by their fingerprints.
 func compareRecords(a, b Record) int {
 	if a.Fingerprint.Hi != b.Fingerprint.Hi {
 		return map[bool]int{true: -1, false: 1}[a.Fingerprint.Hi < b.Fingerprint.Hi]
@@ -255,44 +352,56 @@ func compareRecords(a, b Record) int {
 	return map[bool]int{true: -1, false: 1}[a.Fingerprint.Lo < b.Fingerprint.Lo]
 }
 
-// At the limit writes fail loudly; what is held stays, can be raised, and peers have the reserve.
-func TestFull(t *testing.T) {
+// A full table refuses a new record with ErrFull if the merge is limited. It keeps all its records, still lets a stored
+// cutoff be raised, and has a reserve for unlimited merges, such as those of records from peers.
+func TestFullTableRefusesOnlyNewLimitedRecords(t *testing.T) {
 	table, err := NewTable(TableConfig{Key: testKey, Store: ttlstore.Config{MaxItems: 64, Reserve: 16, Heap: true}})
 	if err != nil {
 		t.Fatalf("NewTable: %v", err)
 	}
 	t.Cleanup(func() { _ = table.Close() })
+
+	// merge stores a cutoff for the user i.
 	merge := func(i int, value int64, limited bool) error {
-		rev := Revocation{Match: match(t, fmt.Sprint("sub=", i)), Shape: Shape{Names: []string{"sub"}, Compared: IAT}, Class: ClassIssuedBefore, Value: value, ExpiresAt: seconds(t0 + day)}
+		rev := Revocation{
+			Match: match(t, fmt.Sprint("sub=", i)), Shape: Shape{Names: []string{"sub"}, Compared: IAT},
+			Class: ClassIssuedBefore, Value: value, ExpiresAt: seconds(t0 + day),
+		}
 		if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, map[bool]Definer{true: Admin}[limited]); err != nil {
 			t.Fatalf("Define: %v", err)
 		}
 		_, err := table.Merge(testKey.Record(rev), 1, t0, limited)
 		return err
 	}
-	held := 0
-	for ; held < 1000 && merge(held, t0, true) == nil; held++ {
+
+	// Fill the table.
+	stored := 0
+	for ; stored < 1000 && merge(stored, t0, true) == nil; stored++ {
 	}
-	if held == 0 || held == 1000 {
-		t.Fatalf("%d records were taken", held)
+	if stored == 0 || stored == 1000 {
+		t.Fatalf("the table took %d records, want it to be full after 1 to 999", stored)
 	}
-	if err := merge(held, t0, true); !errors.Is(err, ErrFull) || !errors.Is(err, ttlstore.ErrFull) {
-		t.Fatal(err)
+
+	if err := merge(stored, t0, true); !errors.Is(err, ErrFull) || !errors.Is(err, ttlstore.ErrFull) {
+		t.Fatalf("Merge(a new record, limited) = %v, want ErrFull and ttlstore.ErrFull", err)
 	}
 	if err := merge(0, t0+second, true); err != nil {
-		t.Errorf("a cutoff that is held cannot be raised: %v", err)
+		t.Errorf("Merge(a later cutoff for a stored record) = %v, want nil", err)
 	}
-	if err := merge(held, t0, false); err != nil {
-		t.Errorf("the reserve: %v", err)
+	if err := merge(stored, t0, false); err != nil {
+		t.Errorf("Merge(a new record, not limited) = %v, want nil", err)
 	}
-	for i := range held + 1 {
-		wantStatus(t, fmt.Sprint("record ", i), table.Check(token(t, t0-minute, map[string]any{"sub": fmt.Sprint(i)}), t0), Revoked)
+
+	// No record was lost.
+	for i := range stored + 1 {
+		c := token(t, t0-minute, map[string]any{"sub": fmt.Sprint(i)})
+		wantStatus(t, fmt.Sprint("user ", i), table.Check(c, t0), Revoked)
 	}
 }
 
-// While shapes are defined, forgotten and defined again, and views replace each other, no record that was merged is missed
-// by a check that begins afterwards.
-func TestViewsUnderStress(t *testing.T) {
+// A check that begins after a merge finds the record, even while other goroutines define, forget and redefine shapes,
+// and so keep replacing the snapshot.
+func TestCheckFindsMergedRecordWhileSnapshotsChange(t *testing.T) {
 	table := newTable(t, Policy{Default: Settings{MaxTokenLifetime: 100 * 24 * time.Hour}})
 	var now atomic.Int64
 	now.Store(t0)
@@ -300,6 +409,8 @@ func TestViewsUnderStress(t *testing.T) {
 	var writers, others sync.WaitGroup
 	done := make(chan struct{})
 	var missed, merged, late atomic.Int64
+
+	// Each writer merges a block or a cutoff, and at once checks a token that it must revoke.
 	for w := range 2 {
 		writers.Go(func() {
 			for i := range rounds {
@@ -315,10 +426,15 @@ func TestViewsUnderStress(t *testing.T) {
 					t.Errorf("NewMatch: %v", err)
 					return
 				}
-				rev := Revocation{Match: m, Shape: Shape{Names: []string{name}}, Class: ClassBlock, Value: n, ExpiresAt: seconds(n + minute)}
-				if i%3 == 0 {
-					rev.Shape.Compared, rev.Class = IAT, ClassIssuedBefore
+				rev := Revocation{
+					Match: m, Shape: Shape{Names: []string{name}}, Class: ClassBlock, Value: n,
+					ExpiresAt: seconds(n + minute),
 				}
+				if i%3 == 0 {
+					rev.Shape.Compared = IAT
+					rev.Class = ClassIssuedBefore
+				}
+
 				if _, err := table.Define(rev.Shape, rev.ExpiresAt, n, Unbound); err != nil {
 					t.Errorf("Define: %v", err)
 					return
@@ -326,20 +442,24 @@ func TestViewsUnderStress(t *testing.T) {
 				_, err = table.Merge(testKey.Record(rev), 1, n, false)
 				if err != nil {
 					if errors.Is(err, ErrUnknownShape) && now.Load() > n {
-						late.Add(1) // time has passed over the record before it was merged
+						late.Add(1) // the clock has advanced, and a sweep has forgotten the shape since Define
 						continue
 					}
-					t.Error(err)
+					t.Errorf("Merge: %v", err)
 					return
 				}
 				merged.Add(1)
+
 				if v := table.Check(c, n); v.Status != Revoked && now.Load() == n {
 					missed.Add(1)
 				}
 			}
 		})
 	}
-	others.Go(func() { // time passes in steps after which shapes are forgotten, at most one for each write: it must not leave 32 bits
+
+	// Advance the clock in steps that are long enough for shapes to be forgotten, and sweep. It takes at most one step
+	// for each write, so that the time in seconds still fits into 32 bits.
+	others.Go(func() {
 		for last := int64(-1); ; {
 			select {
 			case <-done:
@@ -353,7 +473,9 @@ func TestViewsUnderStress(t *testing.T) {
 			}
 		}
 	})
-	others.Go(func() { // readers walk whatever view there is
+
+	// Meanwhile, read whichever snapshot is current.
+	others.Go(func() {
 		c := token(t, t0, map[string]any{"n00": "x", "n01": "y", "n02": "z"})
 		for {
 			select {
@@ -366,25 +488,29 @@ func TestViewsUnderStress(t *testing.T) {
 			}
 		}
 	})
+
 	writers.Wait()
 	close(done)
 	others.Wait()
 	if n := missed.Load(); n > 0 {
-		t.Errorf("%d of %d merged records were missed", n, merged.Load())
+		t.Errorf("Check missed %d of %d merged records, want 0", n, merged.Load())
 	}
 	if merged.Load() < rounds/4 {
-		t.Errorf("only %d records were merged in time, %d were late: the test tests nothing", merged.Load(), late.Load())
+		t.Errorf("%d records were merged in time and %d were late, want at least %d in time for a meaningful test",
+			merged.Load(), late.Load(), rounds/4)
 	}
 }
 
-// Explain says when a threshold caught a token because there was nothing to compare.
-func TestExplainUncompared(t *testing.T) {
+// If a threshold or a cutoff revokes a token because its compared claim is missing or malformed, Explain says so in
+// Step.ComparedClaim.
+func TestExplainReportsMissingOrMalformedComparedClaim(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "sub=u"), Below: &Below{Claim: "ver", Value: 7}}, t0)
 	write(t, table, Request{Match: match(t, "sub=v")}, t0)
+
 	for _, tc := range []struct {
 		claims map[string]any
-		want   string
+		want   string // Step.ComparedClaim of the step that revokes
 	}{
 		{map[string]any{"sub": "u"}, "missing"},
 		{map[string]any{"sub": "u", "ver": "v9"}, "malformed"},
@@ -395,6 +521,7 @@ func TestExplainUncompared(t *testing.T) {
 	} {
 		v, steps := table.Explain(token(t, t0, tc.claims), t0)
 		wantStatus(t, fmt.Sprint(tc.claims), v, Revoked)
+
 		got := "no step revokes"
 		for _, s := range steps {
 			if s.Result == "revokes" {
@@ -402,7 +529,7 @@ func TestExplainUncompared(t *testing.T) {
 			}
 		}
 		if got != tc.want {
-			t.Errorf("%v: %q, want %q", tc.claims, got, tc.want)
+			t.Errorf("Explain(%v): ComparedClaim = %q, want %q", tc.claims, got, tc.want)
 		}
 	}
 }

@@ -3,173 +3,17 @@ package client
 import (
 	"context"
 	"errors"
-	"flag"
-	"fmt"
 	"net"
-	"net/http"
-	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
-	"github.com/revokd/revokd/node"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
 )
-
-// TestMain prepares the process for the tests, and fails if they leak goroutines.
-func TestMain(m *testing.M) {
-	// These tests mostly wait for real timeouts, so more of them can run at once than there are cores.
-	// This only changes the default: -parallel is parsed later.
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
-	}
-
-	// A Config without addresses must not reach the developer's own cluster.
-	if err := errors.Join(os.Unsetenv("REVOKD_URL"), os.Unsetenv("REVOKD_URL_FILE")); err != nil {
-		panic(err)
-	}
-
-	os.Exit(leaktest.Run(m))
-}
-
-// server is a single in-memory node with its API on a local port.
-type server struct {
-	node *node.Node
-	addr string
-	api  *edge.Edge
-	stop func() // stops the node and its API; later calls do nothing
-
-	written map[replication.OriginID]uint64 // the highest record number of each origin that revoke has written
-}
-
-// testKey is the fingerprint key of the test nodes.
-var testKey = revocation.Key{1, 2, 3}
-
-// newServer starts a node with testKey at addr, and stops it when the test ends.
-func newServer(t *testing.T, addr string, change ...func(*edge.Config)) *server {
-	t.Helper()
-	return newServerWith(t, addr, node.Config{Key: testKey}, change...)
-}
-
-// newServerWith is newServer with the given node configuration. The node verifies the tokens of the issuer "i", and
-// each function in change may edit the configuration of its API.
-func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...func(*edge.Config)) *server {
-	t.Helper()
-	key := nodeCfg.Key
-	nodeCfg.Name = "n1"
-	nodeCfg.Durability = node.DurabilityMemory
-	n, err := node.New(nodeCfg)
-	if err != nil {
-		t.Fatalf("node.New: %v", err)
-	}
-
-	const keys = `{"keys":[{"kty":"oct","kid":"k","alg":"HS256","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`
-	verifier, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{{
-		Name: "i", Algorithms: []string{"HS256"}, KeysJSON: []byte(keys),
-	}}})
-	if err != nil {
-		t.Fatalf("token.NewVerifier: %v", err)
-	}
-
-	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true}
-	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
-	for _, f := range change {
-		f(&cfg)
-	}
-	s, err := edge.New(cfg)
-	if err != nil {
-		t.Fatalf("edge.New: %v", err)
-	}
-
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatalf("net.Listen: %v", err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 2)
-	go func() { ended <- n.Run(ctx) }()
-	go func() { ended <- s.Serve(ctx, ln) }()
-
-	sv := &server{node: n, addr: ln.Addr().String(), api: s, written: make(map[replication.OriginID]uint64)}
-	stopped := false
-	sv.stop = func() {
-		if stopped {
-			return
-		}
-		stopped = true
-		cancel()
-		for range 2 {
-			if err := <-ended; err != nil {
-				t.Errorf("Run or Serve = %v, want nil after a stop", err)
-			}
-		}
-		if err := n.Close(); err != nil {
-			t.Errorf("Close: %v", err)
-		}
-	}
-	t.Cleanup(sv.stop)
-	return sv
-}
-
-// aliceClaims returns the claims of a token of the user alice with this id. It was issued 10 s ago, and expires in an
-// hour.
-func aliceClaims(t testing.TB, jti string) *revocation.Claims {
-	t.Helper()
-	now := time.Now()
-	const format = `{"iss":"i","sub":"alice","jti":%q,"iat":%d,"exp":%d}`
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, format, jti, now.Unix()-10, now.Unix()+3600))
-	if err != nil {
-		t.Fatalf("revocation.ParseClaims: %v", err)
-	}
-	return c
-}
-
-// openReady opens a client, waits until it is ready, and closes it when the test ends.
-func openReady(t testing.TB, cfg Config) *Client {
-	t.Helper()
-	return openWrapped(t, cfg, nil)
-}
-
-// openWrapped is openReady with a wrapper around the HTTP transport. The wrapper is installed before the client starts,
-// because replacing the transport later would race with the client's goroutines.
-func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.RoundTripper) *Client {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-
-	c, err := Open(clientapi.WithHooks(ctx, clientapi.Hooks{Clock: cfg.clock, Transport: wrap}), cfg)
-	if err != nil {
-		t.Fatalf("Open: %v", err)
-	}
-	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			t.Errorf("Close: %v", err)
-		}
-	})
-
-	if err := c.Ready(ctx); err != nil {
-		t.Fatalf("Ready: %v; status: %+v", err, c.Status())
-	}
-	return c
-}
-
-// wantStatus ends the test unless the verdict for alice's token with this id has the given status.
-func wantStatus(t testing.TB, c *Client, jti string, status revocation.Status) {
-	t.Helper()
-	if v := c.Check(aliceClaims(t, jti)); v.Status != status {
-		t.Fatalf("Check(%s) = %s (%s), want %s; status: %+v", jti, v.Status, v.Cause, status, c.Status())
-	}
-}
 
 // A client sees its own revocations as soon as the call returns. A client that is opened later sees the earlier ones.
 func TestClientSeesOwnAndEarlierRevocations(t *testing.T) {
@@ -251,14 +95,6 @@ func TestReplicaIsStaleUntilNodeReturns(t *testing.T) {
 		time.Sleep(10 * time.Millisecond) // between polls
 	}
 }
-
-// shiftedWallClock adds an offset to the wall time of a clock, and leaves its monotonic time alone.
-type shiftedWallClock struct {
-	clock.Clock
-	offset atomic.Int64 // a time.Duration
-}
-
-func (m *shiftedWallClock) Now() time.Time { return m.Clock.Now().Add(time.Duration(m.offset.Load())) }
 
 // While a virtual machine is paused, its wall clock advances and its monotonic clock does not. The pause must count
 // toward staleness, but must not make records expire.

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -115,16 +114,6 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 			}
 		})
 	}
-}
-
-// shiftedMonoClock adds an offset to the monotonic time of a clock, and leaves its wall time alone.
-type shiftedMonoClock struct {
-	clock.Clock
-	offset atomic.Int64 // a time.Duration
-}
-
-func (a *shiftedMonoClock) Mono() time.Duration {
-	return a.Clock.Mono() + time.Duration(a.offset.Load())
 }
 
 // A service can check and revoke with one credential that is not an admin's: a bearer token or a certificate with the

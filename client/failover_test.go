@@ -1,18 +1,14 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
@@ -21,60 +17,6 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
-
-// waitFor polls ok for up to 30 s. On a timeout it ends the test, naming what it has waited for.
-func waitFor(t *testing.T, c *Client, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s; status: %+v", what, c.Status())
-		}
-	}
-}
-
-// network makes one real node appear at any number of addresses. An address that is down refuses connections. One that
-// is frozen accepts them, but silently drops all data.
-type network struct {
-	to           string   // the address of the real node
-	frozen, down sync.Map // sets of addresses
-}
-
-func (n *network) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	if _, down := n.down.Load(addr); down {
-		return nil, errors.New("connection refused")
-	}
-	c, err := new(net.Dialer).DialContext(ctx, network, n.to)
-	if err != nil {
-		return nil, err
-	}
-	return faultyConn{c, n, addr}, nil
-}
-
-// faultyConn is a connection of a network. It drops data in both directions while its address is frozen.
-type faultyConn struct {
-	net.Conn
-	network *network
-	addr    string
-}
-
-func (l faultyConn) Read(b []byte) (int, error) {
-	for {
-		n, err := l.Conn.Read(b)
-		if _, frozen := l.network.frozen.Load(l.addr); !frozen || err != nil {
-			return n, err
-		}
-	}
-}
-
-func (l faultyConn) Write(b []byte) (int, error) {
-	if _, frozen := l.network.frozen.Load(l.addr); frozen {
-		return len(b), nil
-	}
-	return l.Conn.Write(b)
-}
-
-// threeNodes are placeholder addresses. The tests' dialers decide where they lead.
-var threeNodes = []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
 
 // When the current node freezes, a write goes to another node. The replication session moves too, because the write
 // returns only once the replica has it.
@@ -351,27 +293,6 @@ func TestClusterRecoveredNeedsMajority(t *testing.T) {
 		}
 	}
 }
-
-// logBuffer collects the output of a logger. It is safe for concurrent use.
-type logBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *logBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
-func (l *logBuffer) logger() hclog.Logger  { return hclog.New(&hclog.LoggerOptions{Output: l}) }
-func (l *logBuffer) count(text string) int { return strings.Count(l.String(), text) }
 
 // A cluster that is restored from a backup has an older voter list than the client. The client follows it nevertheless,
 // logs that once, and keeps the revocations that the cluster has lost.

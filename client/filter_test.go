@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -13,76 +12,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
-
-// revoke writes directly on the node, without a client. It returns the consistency token of the last batch.
-func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); len(s.node.Ready()) > 0 && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond) // between polls: a node that has just started takes no writes yet
-	}
-
-	for len(list) > 0 {
-		n := min(len(list), node.MaxBatch)
-		results, receipt, err := s.node.Write(t.Context(), list[:n], node.WriteOptions{})
-		if err != nil {
-			t.Fatalf("Write: %v", err)
-		}
-		for _, r := range results {
-			if r.Err != nil {
-				t.Fatalf("Write refused a request: %v", r.Err)
-			}
-		}
-		for _, p := range receipt.Positions {
-			s.written[p.Origin] = max(s.written[p.Origin], p.Number)
-		}
-		list, after = list[n:], receipt.After
-	}
-	return after
-}
-
-// parseMatch parses a match such as "iss=i,sub=alice".
-func parseMatch(t testing.TB, text string) revocation.Match {
-	t.Helper()
-	m, err := revocation.ParseMatch(text)
-	if err != nil {
-		t.Fatalf("revocation.ParseMatch: %v", err)
-	}
-	return m
-}
-
-// denyOldTokens returns n requests that revoke the token ids "old<from>", "old<from+1>" and so on for an hour.
-func denyOldTokens(t testing.TB, from, n int) []revocation.Request {
-	list := make([]revocation.Request, n)
-	for i := range list {
-		list[i] = revocation.Request{
-			Match:     parseMatch(t, fmt.Sprintf("iss=i,jti=old%d", from+i)),
-			ExpiresAt: time.Now().Add(time.Hour).UnixMilli(),
-		}
-	}
-	return list
-}
-
-// waitCaughtUp waits until c holds everything that s.revoke has written.
-func waitCaughtUp(t testing.TB, c *Client, s *server) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-
-	err := c.wait(ctx, func() bool {
-		for id, number := range s.written {
-			if !c.core.ReachedOrigin(id, number) {
-				return false
-			}
-		}
-		return true
-	})
-	if err != nil {
-		t.Fatalf("waiting for the client to catch up: %v; status: %+v", err, c.Status())
-	}
-}
 
 // In Filter mode a check asks a node only if it hits the Bloom filter, and caches the answer. Tokens that were revoked
 // after the filter was built, and nearly all valid tokens, are decided from memory.

@@ -13,28 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
-
-// oneIssuerConfig configures a node that treats all issuers as one, with the given maximum token lifetime.
-func oneIssuerConfig(lifetime time.Duration) node.Config {
-	settings := revocation.Settings{OneDate: true, MaxTokenLifetime: lifetime}
-	return node.Config{Key: testKey, Policy: revocation.Policy{Together: true, Default: settings}}
-}
-
-// claimsWith returns a token that has the given JSON members and expires in two hours. In claims, $NOW stands for the
-// current Unix time.
-func claimsWith(t *testing.T, claims string) *revocation.Claims {
-	t.Helper()
-	now := time.Now().Unix()
-	claims = strings.ReplaceAll(claims, "$NOW", fmt.Sprint(now))
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{%s,"exp":%d}`, claims, now+7200))
-	if err != nil {
-		t.Fatalf("revocation.ParseClaims: %v", err)
-	}
-	return c
-}
 
 // noteKinds returns the kinds of the notes in a receipt.
 func noteKinds(r Receipt) (kinds []string) {

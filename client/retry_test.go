@@ -79,16 +79,6 @@ func unavailableError(kind string) error {
 	return refusal
 }
 
-// unopenedClient returns a client that has no addresses and runs nothing.
-func unopenedClient(t *testing.T, cfg Config) *Client {
-	cfg.Addrs = []string{"127.0.0.1:1"}
-	if err := cfg.validate(); err != nil {
-		t.Fatalf("validate: %v", err)
-	}
-	cfg.Addrs = nil
-	return newClient(cfg)
-}
-
 // However many nodes are silent, the last address is called within half of the caller's time. Its answer wins, and no
 // call is left running.
 func TestHedgingReachesLastNodeInTime(t *testing.T) {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"errors"
-	"maps"
 	"testing"
 	"time"
 
@@ -10,21 +9,6 @@ import (
 
 	"github.com/revokd/revokd/revocation"
 )
-
-// signToken returns a JWT for alice that is valid for an hour. The claims in more are added, or replace the defaults.
-func signToken(t *testing.T, secret string, more jwt.MapClaims) string {
-	t.Helper()
-	now := time.Now().Unix()
-	all := jwt.MapClaims{"iss": "i", "sub": "alice", "iat": now - 10, "exp": now + 3600}
-	maps.Copy(all, more)
-	token := jwt.NewWithClaims(jwt.SigningMethodHS256, all)
-	token.Header["kid"] = "k"
-	text, err := token.SignedString([]byte(secret))
-	if err != nil {
-		t.Fatalf("SignedString: %v", err)
-	}
-	return text
-}
 
 // Rotate gives each refresh token the claims of its successor, and repeats that answer within the grace period. Reusing
 // an older token revokes the whole session. Each kind of bad token has its own error, and none counts as reuse.

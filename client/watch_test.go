@@ -64,18 +64,6 @@ func (k *callbackCounter) waitFor(t testing.TB, n int) {
 	}
 }
 
-// userClaims returns the claims of a valid token with this user and id. Its audiences are "x" and "for-<jti>".
-func userClaims(t testing.TB, sub, jti string) *revocation.Claims {
-	t.Helper()
-	now := time.Now().Unix()
-	const format = `{"iss":"i","sub":%q,"jti":%q,"aud":["x",%q],"iat":%d,"exp":%d}`
-	c, err := revocation.ParseClaims(fmt.Appendf(nil, format, sub, jti, "for-"+jti, now-10, now+3600))
-	if err != nil {
-		t.Fatalf("revocation.ParseClaims: %v", err)
-	}
-	return c
-}
-
 // OnRevoked calls back exactly once when a token is revoked by any kind of rule. It does not call back for an exempted
 // token or a stopped registration, and leaves no registration behind.
 func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {

@@ -134,10 +134,14 @@ package client
 //
 //   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
 //     contact with a node). firstsync.go has checks wait briefly after Open.
-//   - Checks: check.go, consistency.go (consistency tokens and fresh reads) and filter.go (Filter mode).
-//   - Writes: write.go, bulk.go (RevokeAll), dryrun.go and rotate.go (refresh tokens). logout.go has the
-//     logouts, and ids.go the ids of any type. report.go tells the nodes which claims the tokens have, so that they can
-//     warn about writes that would miss them. detach.go lets a write outlive its caller.
+//   - Checks: check.go and consistency.go (consistency tokens and fresh reads). In Filter mode, filter.go asks nodes
+//     about hits, and filter_refresh.go replaces the filter.
+//   - Writes: logout.go and write.go have the calls, as do bulk.go (RevokeAll), dryrun.go and rotate.go (refresh
+//     tokens). Their arguments are in write_target.go, ids.go and write_options.go, and their results in
+//     write_receipt.go.
+//   - Steps of a write: detach.go lets it outlive its caller, and coalesce.go batches concurrent revocations. report.go
+//     tells the nodes which claims the tokens have, so that they can warn about a write that would miss them.
+//     write_await.go waits until the replica has the write.
 //   - Replication: session.go (the stream from one node, with its keys), tick.go (time and periodic work), policy.go.
 //   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).

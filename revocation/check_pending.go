@@ -156,7 +156,7 @@ func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 // false if p.probes filled up before the step was finished; p.elem then says where to resume.
 func (p *Pending) addProbes(s *step) bool {
 	if p.claims.token() != nil && !p.claims.canMatchActor(s.shape.names) {
-		return true
+		return true // p.claims is an actor, to which records of this shape do not apply
 	}
 
 	for p.inFlight < maxPending {

@@ -16,6 +16,7 @@ func (w window) start() int64 { return int64(uint32(w)) * 1000 }
 // end returns the first Unix millisecond after the window.
 func (w window) end() int64 { return w.start() + int64(8+w>>32&7)<<(w>>35&31)>>4*1000 }
 
+// contains reports whether now, in Unix milliseconds, is in the window.
 func (w window) contains(now int64) bool { return w.start() <= now && now < w.end() }
 
 // activeWindow returns a window in which the token's times allow Active. It contains now if there is such a window.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -45,6 +46,34 @@ func (c *Claims) Parse(payload string) error {
 	return nil
 }
 
+// scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
+type scratch struct {
+	names  [48]string
+	open   [48]Member
+	others [48]claim
+}
+
+var scratches = sync.Pool{New: func() any { return new(scratch) }}
+
+// parser is a strict recursive-descent parser for RFC 8259. It stores scalar values under their canonical names.
+type parser struct {
+	in     string
+	pos    int
+	claims *Claims
+	names  []string // names of the members read so far in all open objects
+
+	act    int     // offset of the value of act in the input; 0: there are no actors
+	inner  string  // canonical name of the innermost act object so far
+	nested int     // depth of act within act so far
+	token  *Claims // set in the second pass, which reads the actors of this token
+
+	// For [ParseObject]:
+	decode   bool
+	decoded  any      // the value that was read last
+	open     []Member // stack of the members and elements of all unclosed objects and arrays
+	overflow bool     // a number is too large for a float64
+}
+
 func (p *parser) parse(payload string) error {
 	if len(payload) > MaxPayloadBytes {
 		return &FieldError{Field: "payload", Kind: "too_large", ValueKind: "object", Limit: fmt.Sprintf("at most %d bytes", MaxPayloadBytes)}
@@ -75,77 +104,6 @@ func (p *parser) parse(payload string) error {
 		}
 	}
 	return nil
-}
-
-// parser is a strict recursive-descent parser for RFC 8259. It stores scalar values under their canonical names.
-type parser struct {
-	in     string
-	pos    int
-	claims *Claims
-	names  []string // names of the members read so far in all open objects
-
-	act    int     // offset of the value of act in the input; 0: there are no actors
-	inner  string  // canonical name of the innermost act object so far
-	nested int     // depth of act within act so far
-	token  *Claims // set in the second pass, which reads the actors of this token
-
-	// For [ParseObject]:
-	decode   bool
-	decoded  any      // the value that was read last
-	open     []Member // stack of the members and elements of all unclosed objects and arrays
-	overflow bool     // a number is too large for a float64
-}
-
-// add pushes p.decoded as a member of the innermost object, or as an element of the innermost array.
-func (p *parser) add(name string) {
-	if p.decode {
-		p.open = append(p.open, Member{name, p.decoded})
-	}
-}
-
-// endObject pops p.open[first:] into p.decoded, as an Object.
-func (p *parser) endObject(first int) {
-	if p.decode {
-		p.decoded, p.open = append(Object{}, p.open[first:]...), p.open[:first]
-	}
-}
-
-// endArray pops p.open[first:] into p.decoded, as a []any.
-func (p *parser) endArray(first int) {
-	if !p.decode {
-		return
-	}
-	list := make([]any, len(p.open)-first)
-	for i := range list {
-		list[i] = p.open[first+i].Value
-	}
-	p.decoded, p.open = list, p.open[:first]
-}
-
-func (p *parser) errorf(want string) error {
-	return &FieldError{Field: "payload", Kind: "malformed", ValueKind: "JSON", Limit: fmt.Sprintf("%s expected at byte %d", want, p.pos)}
-}
-
-func tooDeep() error {
-	return &FieldError{Field: "payload", Kind: "too_large", ValueKind: "JSON", Limit: "depth at most 8"}
-}
-
-func (p *parser) space() {
-	for p.pos < len(p.in) {
-		switch p.in[p.pos] {
-		case ' ', '\t', '\n', '\r':
-			p.pos++
-		default:
-			return
-		}
-	}
-}
-
-func (p *parser) peek() byte {
-	if p.pos < len(p.in) {
-		return p.in[p.pos]
-	}
-	return 0
 }
 
 // members parses an object whose canonical name is parent. If store is set, its members become claims; inside arrays
@@ -438,6 +396,13 @@ func skipPlain(s string, i int) int {
 	return i
 }
 
+// word reads eight bytes of s at i in little-endian order.
+func word(s string, i int) uint64 {
+	s = s[i : i+8]
+	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
+		uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
+}
+
 func (p *parser) escaped(start int) (string, error) {
 	out := append(make([]byte, 0, p.pos-start+16), p.in[start:p.pos]...)
 	for p.pos < len(p.in) {
@@ -506,4 +471,30 @@ func (p *parser) hex4() (rune, bool) {
 	n, err := strconv.ParseUint(p.in[p.pos:p.pos+4], 16, 32)
 	p.pos += 4
 	return rune(n), err == nil
+}
+
+func (p *parser) space() {
+	for p.pos < len(p.in) {
+		switch p.in[p.pos] {
+		case ' ', '\t', '\n', '\r':
+			p.pos++
+		default:
+			return
+		}
+	}
+}
+
+func (p *parser) peek() byte {
+	if p.pos < len(p.in) {
+		return p.in[p.pos]
+	}
+	return 0
+}
+
+func (p *parser) errorf(want string) error {
+	return &FieldError{Field: "payload", Kind: "malformed", ValueKind: "JSON", Limit: fmt.Sprintf("%s expected at byte %d", want, p.pos)}
+}
+
+func tooDeep() error {
+	return &FieldError{Field: "payload", Kind: "too_large", ValueKind: "JSON", Limit: "depth at most 8"}
 }

@@ -1,7 +1,5 @@
 package revocation
 
-import "sync"
-
 // Object is a JSON object decoded by [ParseObject]. It must not be changed. For revokd's own packages only.
 type Object []Member
 
@@ -29,14 +27,31 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 	return p.claims, p.decoded.(Object), nil
 }
 
-// scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
-type scratch struct {
-	names  [48]string
-	open   [48]Member
-	others [48]claim
+// add pushes p.decoded as a member of the innermost object, or as an element of the innermost array.
+func (p *parser) add(name string) {
+	if p.decode {
+		p.open = append(p.open, Member{name, p.decoded})
+	}
 }
 
-var scratches = sync.Pool{New: func() any { return new(scratch) }}
+// endObject pops p.open[first:] into p.decoded, as an Object.
+func (p *parser) endObject(first int) {
+	if p.decode {
+		p.decoded, p.open = append(Object{}, p.open[first:]...), p.open[:first]
+	}
+}
+
+// endArray pops p.open[first:] into p.decoded, as a []any.
+func (p *parser) endArray(first int) {
+	if !p.decode {
+		return
+	}
+	list := make([]any, len(p.open)-first)
+	for i := range list {
+		list[i] = p.open[first+i].Value
+	}
+	p.decoded, p.open = list, p.open[:first]
+}
 
 // Map returns the object as encoding/json would decode it. All maps and slices in the result are new.
 func (o Object) Map() map[string]any {

@@ -4,7 +4,6 @@ import (
 	"math"
 	"strconv"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
@@ -94,6 +93,19 @@ func Bool(b bool) Value {
 	return v
 }
 
+// parseNumber reads a JSON number. A number that is not a 64-bit integer in plain notation is unusable, because parsers
+// disagree about its value.
+func parseNumber(lit string) Value {
+	n, err := strconv.Atoi(lit) // faster than ParseInt for short numbers
+	if err == nil && lit != "-0" {
+		return Int(int64(n))
+	}
+	if n, err := strconv.ParseInt(lit, 10, 64); err == nil && lit != "-0" { // where an int has 32 bits
+		return Int(n)
+	}
+	return Value{kind: KindUnusable, s: lit, n: rawNumber}
+}
+
 // Kind returns the JSON type of v.
 func (v Value) Kind() Kind { return v.kind }
 
@@ -141,104 +153,26 @@ func (v Value) Version() (int64, bool) {
 // exactFloat is the limit below which a float64 has every whole number.
 const exactFloat = 1 << 53
 
+func (v *Value) scalar() bool { return v.kind == KindString || v.kind == KindInt || v.kind == KindBool }
+
+// names reports whether v can be an id: an integer or a non-empty string.
+func (v *Value) names() bool { return v.kind == KindInt || v.kind == KindString && v.s != "" }
+
+func (v *Value) empty() bool { return v.kind == KindString && v.s == "" }
+
+func (v *Value) vacant() bool { return v.kind == KindMissing || v.empty() }
+
 // nested reports whether v is an object, or an array within an array.
 func (v Value) nested() bool { return v.kind == KindUnusable && v.n == rawJSON }
 
-func (v *Value) scalar() bool { return v.kind == KindString || v.kind == KindInt || v.kind == KindBool }
+// float reports whether v is a number that is no 64-bit integer in plain notation.
+func (v Value) float() bool { return v.kind == KindUnusable && v.n == rawNumber }
 
-// parseNumber reads a JSON number. A number that is not a 64-bit integer in plain notation is unusable, because parsers
-// disagree about its value.
-func parseNumber(lit string) Value {
-	n, err := strconv.Atoi(lit) // faster than ParseInt for short numbers
-	if err == nil && lit != "-0" {
-		return Int(int64(n))
+func textOf(v Value) string {
+	if v.kind == KindInt {
+		return strconv.FormatInt(v.n, 10)
 	}
-	if n, err := strconv.ParseInt(lit, 10, 64); err == nil && lit != "-0" { // where an int has 32 bits
-		return Int(n)
-	}
-	return Value{kind: KindUnusable, s: lit, n: rawNumber}
+	return v.s
 }
 
-// Reserved claim names refer to data of a token outside its payload. A JSON pointer reaches a payload claim with the
-// same name.
-const (
-	HeaderKID   = "header.kid"   // the key id in the JOSE header
-	TokenSHA256 = "token.sha256" // hex SHA-256 of header.payload; signatures have several encodings
-)
-
-// CanonicalName checks a claim name and returns its canonical form. A name that begins with "/" is a JSON pointer (RFC
-// 6901) through objects. A pointer with one segment becomes the plain name, unless that name is reserved or begins with
-// "/". Errors are *FieldError.
-func CanonicalName(name string) (string, error) {
-	bad := func(kind, limit string) (string, error) {
-		return "", &FieldError{Field: "claim name", Kind: kind, ValueKind: "string", Limit: limit}
-	}
-	switch {
-	case name == "":
-		return bad("missing", "at least 1 byte")
-	case len(name) > MaxNameBytes:
-		return bad("too_large", "at most 128 bytes")
-	case !utf8.ValidString(name):
-		return bad("malformed", "valid UTF-8")
-	case name[0] != '/':
-		return name, nil
-	}
-	segments := strings.Split(name[1:], "/")
-	if len(segments) > MaxDepth {
-		return bad("too_large", "at most 8 segments")
-	}
-	for _, s := range segments {
-		for i := 0; i < len(s); i++ {
-			if s[i] == '~' && (i+1 == len(s) || s[i+1] != '0' && s[i+1] != '1') {
-				return bad("malformed", "~ only as ~0 or ~1 (RFC 6901)")
-			}
-		}
-	}
-	if len(segments) == 1 {
-		plain := unescapePointer.Replace(segments[0])
-		if plain != "" && plainName(plain) == plain {
-			return plain, nil
-		}
-	}
-	return name, nil
-}
-
-// writtenName is [CanonicalName] for new revocations. It also refuses control characters, because terminals and logs
-// show these names. Names that are stored already are accepted with them.
-func writtenName(name string) (string, error) {
-	if canonical, err := CanonicalName(name); err != nil || !strings.ContainsFunc(name, unicode.IsControl) {
-		return canonical, err
-	}
-	return "", &FieldError{Field: "claim name", Kind: "malformed", ValueKind: "string", Limit: "no control characters"}
-}
-
-var (
-	escapePointer   = strings.NewReplacer("~", "~0", "/", "~1")
-	unescapePointer = strings.NewReplacer("~1", "/", "~0", "~")
-)
-
-// NodeClaim reports whether name is a reserved claim that only nodes write, such as token.times. For revokd's own
-// packages only.
-func NodeClaim(name string) bool {
-	return name == tokenTimes || name == tokenMaybe || name == tokenNoKID || name == tokenFamily ||
-		name == tokenNoUser || name == tokenGiven
-}
-
-// plainName returns the canonical name of a payload claim at the top level.
-func plainName(key string) string {
-	if key != "" && key[0] != '/' && key != HeaderKID && key != TokenSHA256 && !NodeClaim(key) {
-		return key
-	}
-	return "/" + escapePointer.Replace(key)
-}
-
-// pointerName returns the canonical name of member key in the object named parent.
-func pointerName(parent, key string) string {
-	if parent == "" {
-		return plainName(key)
-	}
-	if parent[0] != '/' {
-		parent = "/" + escapePointer.Replace(parent)
-	}
-	return parent + "/" + escapePointer.Replace(key)
-}
+func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }

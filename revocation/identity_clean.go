@@ -1,8 +1,6 @@
 package revocation
 
 import (
-	"encoding/base64"
-	"encoding/json"
 	"slices"
 	"strings"
 	"unicode"
@@ -23,13 +21,15 @@ func Clean(name, text string) (string, error) {
 	return clean(name, text)
 }
 
-// inID marks the bytes of ordinary ids, issuers and mail addresses.
-var inID = func() (in [256]bool) {
-	for c := range rune(utf8.RuneSelf) {
-		in[c] = inToken(c) || strings.ContainsRune(":/@|", c)
+// CleanClaim is [Clean] for claims that hold ids. It returns the value of any other claim unchanged.
+func CleanClaim(name, text string) (string, error) {
+	_, rank := fallbackFor(name)
+	switch i := knownIndex(name); {
+	case rank != 0, i >= placeUser && i <= placeParty, i == placeKey, i == placeIssuer && text != "":
+		return Clean(name, text)
 	}
-	return in
-}()
+	return text, nil
+}
 
 // isClean is a fast test for most ids that clean would return unchanged. Without it, cleaning takes a third of a
 // request in a bulk load.
@@ -43,6 +43,14 @@ func isClean(text string) bool {
 		!strings.EqualFold(text, "Bearer") && !strings.HasSuffix(text, ".0") &&
 		!strings.HasPrefix(text, "mailto:") && !strings.Contains(text, "ey")
 }
+
+// inID marks the bytes of ordinary ids, issuers and mail addresses.
+var inID = func() (in [256]bool) {
+	for c := range rune(utf8.RuneSelf) {
+		in[c] = inToken(c) || strings.ContainsRune(":/@|", c)
+	}
+	return in
+}()
 
 func clean(name, text string) (string, error) {
 	refuse := func(kind, what, limit string) (string, error) {
@@ -81,16 +89,6 @@ func clean(name, text string) (string, error) {
 	return id, nil
 }
 
-// CleanClaim is [Clean] for claims that hold ids. It returns the value of any other claim unchanged.
-func CleanClaim(name, text string) (string, error) {
-	_, rank := fallbackFor(name)
-	switch i := knownIndex(name); {
-	case rank != 0, i >= placeUser && i <= placeParty, i == placeKey, i == placeIssuer && text != "":
-		return Clean(name, text)
-	}
-	return text, nil
-}
-
 // nullWords lists how JavaScript, Python and Go print a missing value.
 var nullWords = []string{
 	"undefined", "null", "NaN", "[object Object]", "[object Undefined]", "[object Null]",
@@ -109,10 +107,6 @@ func shortened(id string) bool {
 	number := func(s string) bool { return strings.Trim(s, "0123456789") == "" }
 	return ok && len(first) == 1 && len(exponent) == 2 && number(first+rest+exponent)
 }
-
-// blank reports whether a character is white space or invisible. Spreadsheets, web pages and mail programs leave
-// invisible marks.
-func blank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 const scheme = "Bearer "
 
@@ -139,6 +133,10 @@ func unwrap(s string) string {
 		}
 	}
 }
+
+// blank reports whether a character is white space or invisible. Spreadsheets, web pages and mail programs leave
+// invisible marks.
+func blank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 // plain strips the decorations that other programs add to an id: ="0042", '0042 and 42.0 from spreadsheets, Ann
 // <ann@example.com> and mailto: from mail programs, and the trailing separator of a list.
@@ -170,8 +168,6 @@ func plain(id string) string {
 	}
 }
 
-func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
-
 // ascii turns typographic hyphens into plain ones and removes invisible characters.
 func ascii(r rune) rune {
 	switch {
@@ -181,95 +177,4 @@ func ascii(r rune) rune {
 		return -1
 	}
 	return r
-}
-
-// onlyToken extracts the token from text, which a terminal or a mail program may have broken into lines. several is
-// true if text has more than one.
-func onlyToken(text string) (token string, several bool) {
-	joined := unwrap(strings.Join(strings.FieldsFunc(text, blank), ""))
-	if strings.HasPrefix(joined, "ey") && strings.Count(joined, ".") == 2 && !strings.ContainsFunc(joined, func(r rune) bool { return !inToken(r) }) {
-		return joined, false
-	}
-	for _, text := range [...]string{text, joined} {
-		token, several = signedIn(text)
-		if token != "" || several {
-			return token, several
-		}
-	}
-	return joined, false // an opaque token
-}
-
-// signedIn finds a JWT within text, such as a header, a cookie, a URL or JSON. Its lines may be quoted with ">" as in a
-// mail. found is empty if there is no token, or more than one.
-func signedIn(text string) (found string, several bool) {
-	text = strings.Map(ascii, text)
-	for from := 0; ; {
-		at := strings.Index(text[from:], "ey") // {" in base64, the start of a JSON header
-		if at < 0 {
-			return found, false
-		}
-		at += from
-		escaped := at >= 3 && text[at-3] == '%' // such as the space in Bearer%20, which cookies have
-		if at > 0 && inToken(rune(text[at-1])) && !escaped {
-			from = at + 2
-			continue
-		}
-		one, size := tokenAt(text[at:])
-		from = at + size
-		if one == "" {
-			continue
-		}
-		if found != "" && found != one {
-			return "", true
-		}
-		found = one
-	}
-}
-
-// tokenAt returns the JWT at the start of text, or "", and the number of bytes to skip.
-func tokenAt(text string) (token string, size int) {
-	var b strings.Builder
-	dots := 0
-scan:
-	for size < len(text) {
-		rest := text[size:]
-		switch c := rune(rest[0]); {
-		case inToken(c):
-			if c == '.' {
-				dots++
-			}
-			b.WriteByte(rest[0])
-			size++
-		case unicode.IsSpace(c) || (c == '=' || c == '\\') && len(rest) > 1 && (rest[1] == '\n' || rest[1] == '\r'):
-			next := strings.TrimLeft(rest[1:], " \t\r\n>")
-			if dots >= 2 && strings.HasPrefix(next, "ey") || !strings.ContainsAny(rest[:len(rest)-len(next)], "\r\n") {
-				break scan // another token follows, or other words
-			}
-			size = len(text) - len(next)
-		default:
-			break scan
-		}
-	}
-	token = b.String()
-	if dots == 3 || dots == 5 { // the last dot ends a sentence
-		if sentence, ok := strings.CutSuffix(token, "."); ok {
-			token, dots = sentence, dots-1
-		}
-	}
-	header, _, _ := strings.Cut(token, ".")
-	// an encrypted token has four dots
-	if b, err := base64.RawURLEncoding.DecodeString(header); err != nil || !json.Valid(b) || dots != 2 && dots != 4 {
-		return "", max(size, 2)
-	}
-	return token, size
-}
-
-func inToken(c rune) bool {
-	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.'
-}
-
-// holdsToken reports whether a supposed id is or contains a JWT.
-func holdsToken(id string) bool {
-	found, several := signedIn(id)
-	return found != "" || several
 }

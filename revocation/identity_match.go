@@ -21,21 +21,6 @@ type Place struct {
 	Also  []Match
 }
 
-// roles returns the issuer's claim names for user, session, client and tenant, in this order.
-func (s *Settings) roles() [4]string {
-	names := [4]string{s.UserClaim, s.SessionClaim, s.ClientClaim, s.TenantClaim}
-	for i, place := range rolePlaces {
-		if names[i] == "" {
-			names[i] = knownClaims[place]
-		}
-	}
-	return names
-}
-
-var rolePlaces = [4]int{placeUser, placeSession, placeClient, placeTenant}
-
-var actorRoles = [2]int{0, 2} // indexes in rolePlaces: an actor is a user or a client
-
 // Find translates w into matches, using the claim names that each issuer is configured with. Errors are *FieldError.
 func (p *Policy) Find(w Who) (Place, error) {
 	given := [4]Value{w.User, w.Session, w.Client, w.Tenant}
@@ -108,24 +93,11 @@ func (p *Policy) Find(w Who) (Place, error) {
 	return found, nil
 }
 
-// issuer returns the token's iss as the start of a match. The map is empty if p.Together is set.
-func (p *Policy) issuer(c *Claims) map[string]Value {
-	if p.Together {
-		return map[string]Value{}
-	}
-	return map[string]Value{"iss": *c.at(placeIssuer)}
-}
-
 // User returns the match for the user of a token. Errors are *FieldError.
 func (p *Policy) User(c *Claims) (Match, error) { return p.role(c, 0) }
 
 // Session returns the match of a token's session. Errors are *FieldError.
 func (p *Policy) Session(c *Claims) (Match, error) { return p.role(c, 1) }
-
-// OneSession reports whether a match names a session.
-func (p *Policy) OneSession(m Match) bool {
-	return slices.ContainsFunc(m.claims, func(c claim) bool { return p.namesSession(m, c.name) })
-}
 
 func (p *Policy) role(c *Claims, role int) (Match, error) {
 	settings := p.settings(c.Issuer())
@@ -145,6 +117,14 @@ func (p *Policy) role(c *Claims, role int) (Match, error) {
 	values := p.issuer(c)
 	values[name] = v
 	return NewMatch(values)
+}
+
+// issuer returns the token's iss as the start of a match. The map is empty if p.Together is set.
+func (p *Policy) issuer(c *Claims) map[string]Value {
+	if p.Together {
+		return map[string]Value{}
+	}
+	return map[string]Value{"iss": *c.at(placeIssuer)}
 }
 
 // id returns the value of the named claim. If that is an object or a float, it returns the id that checks would extract
@@ -254,6 +234,11 @@ func (p *Policy) correct(m Match) (Match, []Note, error) {
 	}
 	m, err := m.With("iss", String(name))
 	return m, []Note{{NoteIssuerTaken, fmt.Sprintf("the known issuer %q was used", name)}}, err
+}
+
+// OneSession reports whether a match names a session.
+func (p *Policy) OneSession(m Match) bool {
+	return slices.ContainsFunc(m.claims, func(c claim) bool { return p.namesSession(m, c.name) })
 }
 
 // Single reports whether a match names a single user, session or token. Other matches can revoke the tokens of many

@@ -4,7 +4,9 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"math"
+	"slices"
 	"strconv"
+	"strings"
 )
 
 // MaxGeneration is the largest gen of a token that can be rotated.
@@ -64,13 +66,6 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	return r, nil
 }
 
-func badInteger(field string, v Value, limit string) error {
-	if v.kind == KindInt {
-		return &FieldError{Field: field, Kind: "out_of_range", ValueKind: v.kind.String(), Limit: limit}
-	}
-	return &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
-}
-
 // newFamily derives a session id for a token that has none. The derivation must never change: a replayed token must
 // find its [Mark], on every node and in every release.
 func newFamily(c *Claims, payload func() []byte) (string, error) {
@@ -87,4 +82,24 @@ func newFamily(c *Claims, payload func() []byte) (string, error) {
 	iss := c.Issuer()
 	sum := sha256.Sum256([]byte("revokd family\x00" + strconv.Itoa(len(iss)) + ":" + iss + by + ":" + text))
 	return base64.RawURLEncoding.EncodeToString(sum[:16]), nil
+}
+
+func badInteger(field string, v Value, limit string) error {
+	if v.kind == KindInt {
+		return &FieldError{Field: field, Kind: "out_of_range", ValueKind: v.kind.String(), Limit: limit}
+	}
+	return &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
+}
+
+// IsRefresh reports whether the token calls itself a refresh token, as those of common libraries and providers do, in a
+// claim that is not among except. For revokd's own packages only.
+func (c *Claims) IsRefresh(except ...string) bool {
+	const mark = "refresh"
+	for _, name := range [...]string{"typ", "type", "token_type", "tokenType", "token_use"} {
+		kind, _ := c.Lookup(name).AsString()
+		if strings.EqualFold(kind[:min(len(kind), len(mark))], mark) && !slices.Contains(except, name) {
+			return true
+		}
+	}
+	return false
 }

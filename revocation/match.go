@@ -156,6 +156,9 @@ func (m Match) with(other Match) Match {
 	return joined
 }
 
+// plus returns m with one more claim, whose value must be a scalar.
+func (m Match) plus(name string, v Value) Match { return m.with(Match{claims: []claim{{name, v}}}) }
+
 // MarshalJSON writes a JSON object from names to values.
 func (m Match) MarshalJSON() ([]byte, error) {
 	b := []byte{'{'}

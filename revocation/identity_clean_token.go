@@ -1,0 +1,99 @@
+package revocation
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"unicode"
+)
+
+// onlyToken extracts the token from text, which a terminal or a mail program may have broken into lines. several is
+// true if text has more than one.
+func onlyToken(text string) (token string, several bool) {
+	joined := unwrap(strings.Join(strings.FieldsFunc(text, blank), ""))
+	if strings.HasPrefix(joined, "ey") && strings.Count(joined, ".") == 2 && !strings.ContainsFunc(joined, func(r rune) bool { return !inToken(r) }) {
+		return joined, false
+	}
+	for _, text := range [...]string{text, joined} {
+		token, several = signedIn(text)
+		if token != "" || several {
+			return token, several
+		}
+	}
+	return joined, false // an opaque token
+}
+
+// holdsToken reports whether a supposed id is or contains a JWT.
+func holdsToken(id string) bool {
+	found, several := signedIn(id)
+	return found != "" || several
+}
+
+// signedIn finds a JWT within text, such as a header, a cookie, a URL or JSON. Its lines may be quoted with ">" as in a
+// mail. found is empty if there is no token, or more than one.
+func signedIn(text string) (found string, several bool) {
+	text = strings.Map(ascii, text)
+	for from := 0; ; {
+		at := strings.Index(text[from:], "ey") // {" in base64, the start of a JSON header
+		if at < 0 {
+			return found, false
+		}
+		at += from
+		escaped := at >= 3 && text[at-3] == '%' // such as the space in Bearer%20, which cookies have
+		if at > 0 && inToken(rune(text[at-1])) && !escaped {
+			from = at + 2
+			continue
+		}
+		one, size := tokenAt(text[at:])
+		from = at + size
+		if one == "" {
+			continue
+		}
+		if found != "" && found != one {
+			return "", true
+		}
+		found = one
+	}
+}
+
+// tokenAt returns the JWT at the start of text, or "", and the number of bytes to skip.
+func tokenAt(text string) (token string, size int) {
+	var b strings.Builder
+	dots := 0
+scan:
+	for size < len(text) {
+		rest := text[size:]
+		switch c := rune(rest[0]); {
+		case inToken(c):
+			if c == '.' {
+				dots++
+			}
+			b.WriteByte(rest[0])
+			size++
+		case unicode.IsSpace(c) || (c == '=' || c == '\\') && len(rest) > 1 && (rest[1] == '\n' || rest[1] == '\r'):
+			next := strings.TrimLeft(rest[1:], " \t\r\n>")
+			if dots >= 2 && strings.HasPrefix(next, "ey") || !strings.ContainsAny(rest[:len(rest)-len(next)], "\r\n") {
+				break scan // another token follows, or other words
+			}
+			size = len(text) - len(next)
+		default:
+			break scan
+		}
+	}
+	token = b.String()
+	if dots == 3 || dots == 5 { // the last dot ends a sentence
+		if sentence, ok := strings.CutSuffix(token, "."); ok {
+			token, dots = sentence, dots-1
+		}
+	}
+	header, _, _ := strings.Cut(token, ".")
+	// an encrypted token has four dots
+	if b, err := base64.RawURLEncoding.DecodeString(header); err != nil || !json.Valid(b) || dots != 2 && dots != 4 {
+		return "", max(size, 2)
+	}
+	return token, size
+}
+
+func inToken(c rune) bool {
+	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.'
+}

@@ -11,11 +11,13 @@ import (
 	"unicode/utf8"
 )
 
-// ParseClaims reads the payload of a token: one JSON object of at most [MaxPayloadBytes] and depth [MaxDepth]. It is
-// stricter than encoding/json where parsers disagree and a token could have two meanings. Names are case-sensitive. A
-// name that occurs twice is [ErrDuplicateClaim]. Invalid UTF-8 and lone surrogates are refused. null counts as a
-// missing claim. JSON pointers reach the members of nested objects. Errors match [ErrInvalid] or ErrDuplicateClaim and
-// never quote the payload.
+// ParseClaims parses the payload of a token: one JSON object of at most [MaxPayloadBytes] and depth [MaxDepth]. Names
+// are case-sensitive, and null counts as a missing claim. The members of nested objects become claims whose names are
+// JSON pointers, such as /user/id.
+//
+// ParseClaims is stricter than encoding/json where parsers disagree, so that a token cannot have two meanings. It
+// refuses invalid UTF-8, lone surrogates, and a name that occurs twice in an object. Errors match [ErrInvalid] or
+// [ErrDuplicateClaim], and never quote the payload.
 func ParseClaims(payload []byte) (*Claims, error) {
 	c := new(Claims)
 	if err := c.Parse(payloadString(payload)); err != nil {
@@ -24,17 +26,20 @@ func ParseClaims(payload []byte) (*Claims, error) {
 	return c, nil
 }
 
-// payloadString copies a payload, or of an oversized one just enough to have it refused.
+// payloadString copies payload into a string. It cuts an oversized payload one byte beyond the limit, which is enough
+// for the parser to refuse it.
 func payloadString(payload []byte) string {
 	return string(payload[:min(len(payload), MaxPayloadBytes+1)])
 }
 
-// Parse is [ParseClaims] with fewer allocations. It overwrites c and its memory, so no copy of c may be in use, and the
-// claims share the memory of payload. After an error c has no claims. For revokd's own packages only.
+// Parse is [ParseClaims] with fewer allocations. It overwrites c and reuses its memory, so no copy of c may be in use.
+// The claims share the memory of payload. After an error c has no claims. For revokd's own packages only.
 func (c *Claims) Parse(payload string) error {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
-	room := c.others[:0]
+
+	// Collect the claims in pooled memory, so that the slice of c has to grow at most once.
+	reusable := c.others[:0]
 	*c = Claims{}
 	c.others = s.others[:0]
 	p := parser{claims: c, names: s.names[:0]}
@@ -42,7 +47,8 @@ func (c *Claims) Parse(payload string) error {
 		*c = Claims{}
 		return err
 	}
-	c.others = append(room, c.others...)
+
+	c.others = append(reusable, c.others...)
 	return nil
 }
 
@@ -57,31 +63,35 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
 // parser is a strict recursive-descent parser for RFC 8259. It stores scalar values under their canonical names.
 type parser struct {
-	in     string
-	pos    int
-	claims *Claims
-	names  []string // names of the members read so far in all open objects
+	in     string // the input
+	pos    int // offset of the next byte to read
+	claims *Claims // receives the claims: the token, or in the second pass the actor that is being read
+	names  []string // names of the members read so far in all open objects, to detect duplicates
 
-	act    int     // offset of the value of act in the input; 0: there are no actors
-	inner  string  // canonical name of the innermost act object so far
-	nested int     // depth of act within act so far
-	token  *Claims // set in the second pass, which reads the actors of this token
+	// The first pass only notes where the act claim is. A second pass reads the actors.
+	act    int     // offset of the value of act in the input; 0 if there are no actors
+	inner  string  // canonical name of the innermost act object so far, such as /act/act
+	nested int     // number of nested act objects so far
+	token  *Claims // the token whose actors are being read; nil in the first pass
 
-	// For [ParseObject]:
-	decode   bool
+	// These fields serve [ParseObject].
+	decode   bool // also decode the values as encoding/json would
 	decoded  any      // the value that was read last
 	open     []Member // stack of the members and elements of all unclosed objects and arrays
-	overflow bool     // a number is too large for a float64
+	overflow bool     // some number was too large for a float64
 }
 
+// parse reads a whole payload into p.claims.
 func (p *parser) parse(payload string) error {
 	if len(payload) > MaxPayloadBytes {
-		return &FieldError{Field: "payload", Kind: "too_large", ValueKind: "object", Limit: fmt.Sprintf("at most %d bytes", MaxPayloadBytes)}
+		limit := fmt.Sprintf("at most %d bytes", MaxPayloadBytes)
+		return &FieldError{Field: "payload", Kind: "too_large", ValueKind: "object", Limit: limit}
 	}
 	p.in = payload
 	if !utf8.ValidString(p.in) {
 		return p.errorf("valid UTF-8")
 	}
+
 	p.space()
 	if p.peek() != '{' {
 		return p.errorf("a JSON object")
@@ -93,34 +103,41 @@ func (p *parser) parse(payload string) error {
 	if p.pos != len(p.in) {
 		return p.errorf("nothing after the object")
 	}
+
+	// gin-jwt's time of issue and user depend on other claims, so they are resolved when all have been read.
 	p.claims.sort()
 	p.claims.inferTimes()
 	p.claims.useGinUser()
+
+	// Read the actors in a second pass. An error there does not refuse the token, but a check can then no longer find
+	// it Active.
 	if p.act > 0 {
 		p.claims.chain = new(chain)
-		second := parser{in: p.in, pos: p.act, claims: p.claims, token: p.claims}
-		if second.actors() != nil {
+		secondPass := parser{in: p.in, pos: p.act, claims: p.claims, token: p.claims}
+		if secondPass.actors() != nil {
 			p.claims.chain.partial = true
 		}
 	}
 	return nil
 }
 
-// members parses an object whose canonical name is parent. If store is set, its members become claims; inside arrays
-// they do not.
+// readObject reads an object whose canonical name is parent. If store is set, its members become claims. Inside arrays
+// it is not set.
 func (p *parser) members(parent string, depth int, store bool) error {
 	if depth > MaxDepth {
 		return tooDeep()
 	}
+
 	p.pos++ // {
-	first := len(p.open)
+	firstDecoded := len(p.open)
 	p.space()
 	if p.peek() == '}' {
 		p.pos++
-		p.endObject(first)
+		p.endObject(firstDecoded)
 		return nil
 	}
-	outer := len(p.names)
+
+	firstName := len(p.names)
 	for {
 		p.space()
 		if p.peek() != '"' {
@@ -137,22 +154,24 @@ func (p *parser) members(parent string, depth int, store bool) error {
 		}
 		p.pos++
 		p.space()
+
 		if err := p.member(parent, key, depth, store); err != nil {
 			return err
 		}
 		p.add(key)
+
 		p.space()
 		switch p.peek() {
 		case ',':
 			p.pos++
 		case '}':
 			p.pos++
-			names := p.names[outer:]
-			p.names = p.names[:outer]
+			names := p.names[firstName:]
+			p.names = p.names[:firstName]
 			if hasDuplicates(names) {
 				return ErrDuplicateClaim
 			}
-			p.endObject(first)
+			p.endObject(firstDecoded)
 			return nil
 		default:
 			return p.errorf("a comma or the end of the object")
@@ -176,28 +195,37 @@ func hasDuplicates(names []string) bool {
 	return false
 }
 
+// readMember reads the value of the member key of the object named parent. If store is set, it stores the value as a
+// claim.
 func (p *parser) member(parent, key string, depth int, store bool) error {
 	name := ""
 	if store {
 		name = pointerName(parent, key)
-		store = len(name) <= MaxNameBytes // no revocation can use so long a name
+		store = len(name) <= MaxNameBytes // no revocation can use such a long name
 	}
+
+	// The first pass notes where the actors are. The second pass gets here for the act claim of an actor.
 	if key == "act" && store && parent == "" {
 		if p.token != nil {
 			return p.actors()
 		}
-		if c := p.peek(); c == '{' || c == '[' || c == '"' { // a number or a boolean is no actor claim of RFC 8693
+		if c := p.peek(); c == '{' || c == '[' || c == '"' { // a number or a boolean names no actor
 			p.act = p.pos
 		}
 	}
-	date := store && parent == "" && (name == "iat" || name == "exp")
+
+	isTime := store && parent == "" && (name == "iat" || name == "exp")
 	start := p.pos
+
+	// An object is stored twice: member by member under JSON pointers, and as a whole, as an unusable value.
 	if p.peek() == '{' {
-		if date {
+		if isTime {
 			p.claims.setTime(name, "")
 		}
 		if key == "act" && store && parent == p.inner && p.nested < MaxActors {
-			p.inner, p.nested = name, p.nested+1 // nested actors do not count towards MaxDepth
+			// Nested actors do not count towards MaxDepth.
+			p.inner = name
+			p.nested++
 		} else {
 			depth++
 		}
@@ -207,14 +235,17 @@ func (p *parser) member(parent, key string, depth int, store bool) error {
 		}
 		return err
 	}
+
 	v, err := p.value(depth, store)
 	if err != nil || !store || v.kind == KindMissing {
 		return err
 	}
 	p.keep(name, v)
-	if date && v.kind == KindInt && v.n >= 0 && v.n < maxNumericDate {
+
+	// Convert iat and exp to milliseconds. Whole seconds, the usual case, need no second parsing.
+	if isTime && v.kind == KindInt && v.n >= 0 && v.n < maxNumericDate {
 		p.claims.setParsedTime(name, v.n*1000, "")
-	} else if date {
+	} else if isTime {
 		lit := ""
 		if c := p.in[start]; c == '-' || c >= '0' && c <= '9' {
 			lit = p.in[start:p.pos]
@@ -224,12 +255,13 @@ func (p *parser) member(parent, key string, depth int, store bool) error {
 	return nil
 }
 
-// raw returns the JSON text from start to the current position, an object or array, as a KindUnusable value.
+// rawSince returns the object or array between start and the current position as a Value of KindUnusable.
 func (p *parser) raw(start int) Value {
 	return Value{kind: KindUnusable, s: p.in[start:p.pos], n: rawJSON}
 }
 
-// keep stores a claim. Claims without an index in Claims.known are appended to others, which parse sorts at the end.
+// storeClaim stores a claim in p.claims. A claim that has no place in Claims.known is appended to Claims.others, which
+// is sorted when the object has been read.
 func (p *parser) keep(name string, v Value) {
 	p.claims.useFallback(name, v)
 	if i := knownIndex(name); i >= 0 {
@@ -239,9 +271,9 @@ func (p *parser) keep(name string, v Value) {
 	p.claims.others = append(p.claims.others, claim{name, v})
 }
 
-// value parses any JSON value. The members of an object do not become claims. keep says whether the elements of an
-// array are stored.
-func (p *parser) value(depth int, keep bool) (Value, error) {
+// readValue reads any JSON value. The members of an object do not become claims. The elements of an array are stored in
+// p.claims if storeElems is set.
+func (p *parser) value(depth int, storeElems bool) (Value, error) {
 	switch c := p.peek(); {
 	case c == '"':
 		s, err := p.str()
@@ -252,42 +284,52 @@ func (p *parser) value(depth int, keep bool) (Value, error) {
 			return Value{kind: KindString, s: s}, err
 		}
 		return String(s), err
+
 	case c == '-' || c >= '0' && c <= '9':
 		return p.number()
+
 	case c == '{':
 		start := p.pos
 		if err := p.members("", depth+1, false); err != nil {
 			return Value{}, err
 		}
 		return p.raw(start), nil
+
 	case c == '[':
-		return p.arr(depth+1, keep)
+		return p.arr(depth+1, storeElems)
+
 	case strings.HasPrefix(p.in[p.pos:], "true"):
-		p.pos, p.decoded = p.pos+4, true
+		p.pos += len("true")
+		p.decoded = true
 		return Bool(true), nil
 	case strings.HasPrefix(p.in[p.pos:], "false"):
-		p.pos, p.decoded = p.pos+5, false
+		p.pos += len("false")
+		p.decoded = false
 		return Bool(false), nil
 	case strings.HasPrefix(p.in[p.pos:], "null"):
-		p.pos, p.decoded = p.pos+4, nil
+		p.pos += len("null")
+		p.decoded = nil
 		return Value{}, nil
 	}
 	return Value{}, p.errorf("a value")
 }
 
-// arr reads an array. keep says whether it is a claim whose elements are stored.
-func (p *parser) arr(depth int, keep bool) (Value, error) {
+// readArray reads an array. If storeElems is set, the array is a claim and its elements are appended to p.claims.elems.
+func (p *parser) arr(depth int, storeElems bool) (Value, error) {
 	if depth > MaxDepth {
 		return Value{}, tooDeep()
 	}
+
 	p.pos++ // [
-	start, first := len(p.claims.elems), len(p.open)
+	firstElem := len(p.claims.elems)
+	firstDecoded := len(p.open)
 	p.space()
 	if p.peek() == ']' {
 		p.pos++
-		p.endArray(first)
-		return p.claims.array(start), nil
+		p.endArray(firstDecoded)
+		return p.claims.array(firstElem), nil
 	}
+
 	for {
 		p.space()
 		from := p.pos
@@ -296,58 +338,66 @@ func (p *parser) arr(depth int, keep bool) (Value, error) {
 			return v, err
 		}
 		p.add("")
+
+		// An array within an array cannot be compared, so only its text is kept.
 		if v.kind == KindArray {
 			v = p.raw(from)
 		}
-		if keep && v.kind != KindMissing { // skip null, which no revocation can match
+		if storeElems && v.kind != KindMissing { // skip null, which no revocation can match
 			p.claims.elems = append(p.claims.elems, v)
 		}
+
 		p.space()
 		switch p.peek() {
 		case ',':
 			p.pos++
 		case ']':
 			p.pos++
-			p.endArray(first)
-			return p.claims.array(start), nil
+			p.endArray(firstDecoded)
+			return p.claims.array(firstElem), nil
 		default:
 			return Value{}, p.errorf("a comma or the end of the array")
 		}
 	}
 }
 
+// readNumber reads a number: an optional minus sign, an integer, an optional fraction and an optional exponent.
 func (p *parser) number() (Value, error) {
 	start := p.pos
-	digits := func() bool {
+	skipDigits := func() bool {
 		from := p.pos
 		for p.peek() >= '0' && p.peek() <= '9' {
 			p.pos++
 		}
 		return p.pos > from
 	}
+
 	if p.peek() == '-' {
 		p.pos++
 	}
 	if p.peek() == '0' {
 		p.pos++
-	} else if !digits() {
+	} else if !skipDigits() {
 		return Value{}, p.errorf("a digit")
 	}
+
 	if p.peek() == '.' {
 		p.pos++
-		if !digits() {
+		if !skipDigits() {
 			return Value{}, p.errorf("a digit")
 		}
 	}
+
 	if c := p.peek(); c == 'e' || c == 'E' {
 		p.pos++
 		if c := p.peek(); c == '+' || c == '-' {
 			p.pos++
 		}
-		if !digits() {
+		if !skipDigits() {
 			return Value{}, p.errorf("a digit")
 		}
 	}
+
 	v := parseNumber(p.in[start:p.pos])
 	switch {
 	case !p.decode:
@@ -355,16 +405,18 @@ func (p *parser) number() (Value, error) {
 		p.decoded = float64(v.n)
 	default:
 		f, err := strconv.ParseFloat(p.in[start:p.pos], 64)
-		p.decoded, p.overflow = f, p.overflow || err != nil
+		p.decoded = f
+		p.overflow = p.overflow || err != nil
 	}
 	return v, nil
 }
 
-// str reads a string. A string without escapes shares the memory of the payload.
+// readString reads a string. A string without escapes shares the memory of the payload.
 func (p *parser) str() (string, error) {
 	p.pos++ // opening quote
 	start := p.pos
 	p.pos = skipPlain(p.in, start)
+
 	for p.pos < len(p.in) {
 		switch c := p.in[p.pos]; {
 		case c == '"':
@@ -381,12 +433,14 @@ func (p *parser) str() (string, error) {
 	return "", p.errorf("a closing quote")
 }
 
-// skipPlain returns the index of the first quote, backslash or control character in s from i on. It tests eight bytes
-// at once, so it may stop earlier, within the last seven.
+// skipOrdinaryBytes returns the index of the first quote, backslash or control character in s from i on. It tests eight
+// bytes at a time, so it may stop early, within the last seven bytes of s.
 func skipPlain(s string, i int) int {
 	const ones, tops = 0x0101010101010101, 0x8080808080808080
 	for ; i+8 <= len(s); i += 8 {
-		// A subtraction sets the top bit of an ASCII byte that is less. A borrow can mark only later bytes.
+		// The XORs turn quotes and backslashes into zero bytes. Each subtraction then sets the top bit of the bytes
+		// that underflow, and &^ w drops the bytes that are not ASCII. A borrow can set a wrong bit only in a later
+		// byte, so the lowest bit is always right.
 		w := word(s, i)
 		quotes, backslashes := w^('"'*ones), w^('\\'*ones)
 		if found := ((quotes - ones) | (backslashes - ones) | (w - ' '*ones)) &^ w & tops; found != 0 {
@@ -396,13 +450,15 @@ func skipPlain(s string, i int) int {
 	return i
 }
 
-// word reads eight bytes of s at i in little-endian order.
+// uint64At returns the eight bytes of s from index i on as a little-endian number.
 func word(s string, i int) uint64 {
 	s = s[i : i+8]
 	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
 		uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
 }
 
+// readEscapedString reads the rest of a string that begins at start and has its first backslash at the current
+// position.
 func (p *parser) escaped(start int) (string, error) {
 	out := append(make([]byte, 0, p.pos-start+16), p.in[start:p.pos]...)
 	for p.pos < len(p.in) {
@@ -418,12 +474,13 @@ func (p *parser) escaped(start int) (string, error) {
 			p.pos++
 			continue
 		}
+
+		p.pos++ // backslash
+		escape := p.peek()
 		p.pos++
-		e := p.peek()
-		p.pos++
-		switch e {
+		switch escape {
 		case '"', '\\', '/':
-			out = append(out, e)
+			out = append(out, escape)
 		case 'b':
 			out = append(out, '\b')
 		case 'f':
@@ -459,6 +516,7 @@ func (p *parser) escaped(start int) (string, error) {
 	return "", p.errorf("a closing quote")
 }
 
+// readHex4 reads the four hexadecimal digits of a \u escape.
 func (p *parser) hex4() (rune, bool) {
 	if p.pos+4 > len(p.in) {
 		return 0, false
@@ -484,6 +542,7 @@ func (p *parser) space() {
 	}
 }
 
+// peek returns the next byte without consuming it, or 0 at the end of the input.
 func (p *parser) peek() byte {
 	if p.pos < len(p.in) {
 		return p.in[p.pos]
@@ -491,8 +550,10 @@ func (p *parser) peek() byte {
 	return 0
 }
 
+// errExpected returns the error for input that does not have want at the current position.
 func (p *parser) errorf(want string) error {
-	return &FieldError{Field: "payload", Kind: "malformed", ValueKind: "JSON", Limit: fmt.Sprintf("%s expected at byte %d", want, p.pos)}
+	limit := fmt.Sprintf("%s expected at byte %d", want, p.pos)
+	return &FieldError{Field: "payload", Kind: "malformed", ValueKind: "JSON", Limit: limit}
 }
 
 func tooDeep() error {

@@ -6,52 +6,56 @@ import (
 	"unicode/utf8"
 )
 
-// Reserved claim names refer to data of a token outside its payload. A JSON pointer reaches a payload claim with the
-// same name.
+// These reserved claim names refer to data of a token outside its payload. To name a payload claim that is called the
+// same, use a JSON pointer, such as /header.kid.
 const (
 	HeaderKID   = "header.kid"   // the key id in the JOSE header
-	TokenSHA256 = "token.sha256" // hex SHA-256 of header.payload; signatures have several encodings
+	TokenSHA256 = "token.sha256" // hex SHA-256 of header.payload, without the signature, whose encoding can vary
 )
 
 // CanonicalName checks a claim name and returns its canonical form. A name that begins with "/" is a JSON pointer (RFC
 // 6901) through objects. A pointer with one segment becomes the plain name, unless that name is reserved or begins with
 // "/". Errors are *FieldError.
 func CanonicalName(name string) (string, error) {
-	bad := func(kind, limit string) (string, error) {
+	refuse := func(kind, limit string) (string, error) {
 		return "", &FieldError{Field: "claim name", Kind: kind, ValueKind: "string", Limit: limit}
 	}
+
 	switch {
 	case name == "":
-		return bad("missing", "at least 1 byte")
+		return refuse("missing", "at least 1 byte")
 	case len(name) > MaxNameBytes:
-		return bad("too_large", "at most 128 bytes")
+		return refuse("too_large", "at most 128 bytes")
 	case !utf8.ValidString(name):
-		return bad("malformed", "valid UTF-8")
+		return refuse("malformed", "valid UTF-8")
 	case name[0] != '/':
 		return name, nil
 	}
+
 	segments := strings.Split(name[1:], "/")
 	if len(segments) > MaxDepth {
-		return bad("too_large", "at most 8 segments")
+		return refuse("too_large", "at most 8 segments")
 	}
 	for _, s := range segments {
 		for i := 0; i < len(s); i++ {
 			if s[i] == '~' && (i+1 == len(s) || s[i+1] != '0' && s[i+1] != '1') {
-				return bad("malformed", "~ only as ~0 or ~1 (RFC 6901)")
+				return refuse("malformed", "~ only as ~0 or ~1 (RFC 6901)")
 			}
 		}
 	}
+
+	// "/sub" and "sub" name the same claim.
 	if len(segments) == 1 {
-		plain := unescapePointer.Replace(segments[0])
-		if plain != "" && plainName(plain) == plain {
-			return plain, nil
+		key := unescapePointer.Replace(segments[0])
+		if key != "" && plainName(key) == key {
+			return key, nil
 		}
 	}
 	return name, nil
 }
 
-// writtenName is [CanonicalName] for new revocations. It also refuses control characters, because terminals and logs
-// show these names. Names that are stored already are accepted with them.
+// canonicalNameForWrite is [CanonicalName] for new revocations. It also refuses control characters, because terminals
+// and logs show these names. Names that are already stored may contain them.
 func writtenName(name string) (string, error) {
 	if canonical, err := CanonicalName(name); err != nil || !strings.ContainsFunc(name, unicode.IsControl) {
 		return canonical, err
@@ -66,7 +70,8 @@ func NodeClaim(name string) bool {
 		name == tokenNoUser || name == tokenGiven
 }
 
-// plainName returns the canonical name of a payload claim at the top level.
+// topLevelName returns the canonical name of the member key of the payload. That is key itself, or a JSON pointer if
+// key is empty, begins with a slash or is a reserved name.
 func plainName(key string) string {
 	if key != "" && key[0] != '/' && key != HeaderKID && key != TokenSHA256 && !NodeClaim(key) {
 		return key
@@ -74,7 +79,7 @@ func plainName(key string) string {
 	return "/" + escapePointer.Replace(key)
 }
 
-// pointerName returns the canonical name of member key in the object named parent.
+// pointerName returns the canonical name of the member key of the object named parent. The parent "" is the payload.
 func pointerName(parent, key string) string {
 	if parent == "" {
 		return plainName(key)
@@ -85,6 +90,7 @@ func pointerName(parent, key string) string {
 	return parent + "/" + escapePointer.Replace(key)
 }
 
+// These replacers escape and unescape one segment of a JSON pointer (RFC 6901).
 var (
 	escapePointer   = strings.NewReplacer("~", "~0", "/", "~1")
 	unescapePointer = strings.NewReplacer("~1", "/", "~0", "~")
@@ -93,11 +99,12 @@ var (
 // claimName is a canonical name, prepared so that a check can find the claim without allocating.
 type claimName struct {
 	name  string
-	known int8        // index in Claims.known, or -1
-	index bool        // a segment of the JSON pointer begins with a digit, so it may select an element
-	above []claimName // for a JSON pointer: its ancestors, innermost first
+	known int8        // index in Claims.known, or -1 if the claim has no place there
+	index bool        // a segment of the JSON pointer begins with a digit, as in /roles/0
+	above []claimName // for a JSON pointer: the claims that enclose it, innermost first
 }
 
+// newClaimName prepares a canonical name for lookups.
 func newClaimName(name string) claimName {
 	n := claimName{name: name, known: int8(knownIndex(name))}
 	if name != "" && name[0] == '/' {

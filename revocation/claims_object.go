@@ -16,10 +16,13 @@ type Member struct {
 func ParseObject(payload []byte) (*Claims, Object, error) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
+
 	p := parser{claims: &Claims{others: s.others[:0]}, decode: true, names: s.names[:0], open: s.open[:0]}
 	if err := p.parse(payloadString(payload)); err != nil {
 		return nil, nil, err
 	}
+
+	// Copy the claims out of the scratch memory, which goes back to the pool.
 	p.claims.others = append([]claim(nil), p.claims.others...)
 	if p.overflow {
 		return p.claims, nil, nil
@@ -27,21 +30,22 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 	return p.claims, p.decoded.(Object), nil
 }
 
-// add pushes p.decoded as a member of the innermost object, or as an element of the innermost array.
+// pushDecoded adds p.decoded to the innermost open object as the member name, or to the innermost open array.
 func (p *parser) add(name string) {
 	if p.decode {
 		p.open = append(p.open, Member{name, p.decoded})
 	}
 }
 
-// endObject pops p.open[first:] into p.decoded, as an Object.
+// endObject pops the members p.unclosed[first:], and stores them in p.decoded as an Object.
 func (p *parser) endObject(first int) {
 	if p.decode {
-		p.decoded, p.open = append(Object{}, p.open[first:]...), p.open[:first]
+		p.decoded = append(Object{}, p.open[first:]...)
+		p.open = p.open[:first]
 	}
 }
 
-// endArray pops p.open[first:] into p.decoded, as a []any.
+// endArray pops the elements p.unclosed[first:], and stores them in p.decoded as a []any.
 func (p *parser) endArray(first int) {
 	if !p.decode {
 		return
@@ -50,7 +54,8 @@ func (p *parser) endArray(first int) {
 	for i := range list {
 		list[i] = p.open[first+i].Value
 	}
-	p.decoded, p.open = list, p.open[:first]
+	p.decoded = list
+	p.open = p.open[:first]
 }
 
 // Map returns the object as encoding/json would decode it. All maps and slices in the result are new.
@@ -62,6 +67,7 @@ func (o Object) Map() map[string]any {
 	return m
 }
 
+// mutableCopy returns a deep copy of the value of a [Member], in which each Object has become a map.
 func mutable(v any) any {
 	switch v := v.(type) {
 	case Object:
@@ -89,6 +95,7 @@ func (o Object) Equal(m map[string]any) bool {
 	return true
 }
 
+// equalJSON reports whether got, a value as encoding/json decodes it, equals want, the value of a [Member].
 func equal(want, got any) bool {
 	switch want := want.(type) {
 	case string:
@@ -97,9 +104,11 @@ func equal(want, got any) bool {
 	case float64:
 		f, ok := got.(float64)
 		return ok && f == want
+
 	case Object:
 		m, _ := got.(map[string]any)
 		return want.Equal(m)
+
 	case []any:
 		list, _ := got.([]any)
 		if len(list) != len(want) || list == nil {

@@ -5,22 +5,27 @@ import (
 	"strings"
 )
 
+// This file reads the time claims of a token. Their values are NumericDates (RFC 7519): seconds since 1970, possibly
+// with a fraction. Claims stores them as Unix milliseconds.
+
 // IAT is the claim that issued-before rules compare.
 const IAT = "iat"
 
-// origIAT is the claim in which gin-jwt writes the time of issue.
+// origIAT is the claim in which the gin-jwt library writes the time of issue.
 const origIAT = "orig_iat"
 
-// authTime is the claim in which a family's tokens carry the time of their login.
+// authTime is the claim that holds the time of the login. All refresh tokens of a session have the same value.
 const authTime = "auth_time"
 
+// timeClaims are the registered claims of RFC 7519 that hold a time.
 var timeClaims = []string{"exp", "iat", "nbf"}
 
-// IssuedAt returns iat in Unix milliseconds, rounded down. If iat is missing, orig_iat counts. ok is false if there is
-// no time: no number, a negative one, or one beyond the year 5138. A time in milliseconds looks like such a year.
+// IssuedAt returns iat in Unix milliseconds, rounded down. If the token has no iat, it uses orig_iat. ok is false if
+// the claim is missing, not a number, negative, or beyond the year 5138. The last case catches issuers that write
+// milliseconds instead of seconds.
 func (c *Claims) IssuedAt() (ms int64, ok bool) { return c.iat, c.hasIAT }
 
-// ExpiresAt returns exp like [Claims.IssuedAt].
+// ExpiresAt returns exp in Unix milliseconds, rounded down. ok is false in the same cases as for [Claims.IssuedAt].
 func (c *Claims) ExpiresAt() (ms int64, ok bool) { return c.exp, c.hasExp }
 
 // CheckExpiresAt returns an error if exp is present but is not a time, for example because it is in milliseconds. It
@@ -30,15 +35,18 @@ func (c *Claims) CheckExpiresAt() error {
 	case "":
 		return nil
 	case "milliseconds":
-		return &FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "milliseconds", Limit: "seconds since 1970 (RFC 7519 NumericDate); this looks like milliseconds"}
+		const limit = "seconds since 1970 (RFC 7519 NumericDate); this looks like milliseconds"
+		return &FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "milliseconds", Limit: limit}
 	}
-	return &FieldError{Field: "exp", Kind: "malformed", ValueKind: c.expKind, Limit: "seconds since 1970 (RFC 7519 NumericDate)"}
+	const limit = "seconds since 1970 (RFC 7519 NumericDate)"
+	return &FieldError{Field: "exp", Kind: "malformed", ValueKind: c.expKind, Limit: limit}
 }
 
 // SetIssuedAt sets iat in Unix milliseconds. A token whose iat has whole seconds counts as issued at the start of that
 // second.
 func (c *Claims) SetIssuedAt(ms int64) {
-	c.iat, c.hasIAT, c.origin = ms, inTimeRange(ms), false
+	c.iat, c.hasIAT = ms, inTimeRange(ms)
+	c.origin = false
 	c.set("iat", Int(ms/1000))
 	c.setTimes()
 }
@@ -56,17 +64,19 @@ func (c *Claims) setTime(name, lit string) {
 	c.setParsedTime(name, ms, kind)
 }
 
-// setParsedTime is setTime for the results of [parseNumericDate].
-func (c *Claims) setParsedTime(name string, ms int64, kind string) {
+// setParsedTime sets iat or exp from the results of [parseNumericDate].
+func (c *Claims) setParsedTime(name string, ms int64, problem string) {
 	if name == "iat" {
-		c.iat, c.hasIAT, c.origin = ms, kind == "", false
+		c.iat, c.hasIAT = ms, problem == ""
+		c.origin = false
 	} else {
-		c.exp, c.hasExp, c.expKind = ms, kind == "", kind
+		c.exp, c.hasExp = ms, problem == ""
+		c.expKind = problem
 	}
 	c.setTimes()
 }
 
-// inferTimes lets orig_iat stand in for a missing iat.
+// useOrigIAT takes the time of issue from orig_iat if the token has no iat claim. c.others must be sorted.
 func (c *Claims) inferTimes() {
 	if c.hasIAT && !c.origin {
 		return
@@ -77,35 +87,41 @@ func (c *Claims) inferTimes() {
 	}
 }
 
-// date returns the NumericDate in a claim that has no index in Claims.known, in Unix milliseconds.
+// numericDate returns the time in the named claim of c.others, in Unix milliseconds. ok is false if the claim is
+// missing or is not a time.
 func (c *Claims) date(name string) (ms int64, ok bool) {
 	i, found := c.search(name)
 	if !found {
 		return 0, false
 	}
+
 	switch v := &c.others[i].value; {
 	case v.kind == KindInt && v.n >= 0 && v.n < maxNumericDate:
 		return v.n * 1000, true
 	case v.kind == KindUnusable && v.n == rawNumber:
-		ms, kind := parseNumericDate(v.s)
-		return ms, kind == ""
+		ms, problem := parseNumericDate(v.s)
+		return ms, problem == ""
 	}
 	return 0, false
 }
 
-const maxNumericDate = 100_000_000_000 // the year 5138, in seconds; larger numbers are milliseconds
+// maxNumericDate is the year 5138, in Unix seconds. Numbers from this one on are not accepted as times: most likely the
+// issuer has written milliseconds.
+const maxNumericDate = 100_000_000_000
 
 func inTimeRange(ms int64) bool { return ms >= 0 && ms < maxNumericDate*1000 }
 
-// parseNumericDate returns a time in milliseconds, rounded down. kind is not empty if the literal is not a time, and
-// says what it is.
-func parseNumericDate(lit string) (ms int64, kind string) {
+// parseNumericDate converts a JSON number to Unix milliseconds, rounded down. If lit is not a time, problem says what
+// it is instead, in words for [FieldError.ValueKind].
+func parseNumericDate(lit string) (ms int64, problem string) {
 	if lit == "" {
 		return 0, "no number"
 	}
 	if lit[0] == '-' {
 		return 0, "negative number"
 	}
+
+	// Rewrite a number with an exponent in plain notation.
 	if strings.ContainsAny(lit, "eE") {
 		f, err := strconv.ParseFloat(lit, 64)
 		if err != nil || f >= maxNumericDate*1000 {
@@ -113,7 +129,8 @@ func parseNumericDate(lit string) (ms int64, kind string) {
 		}
 		lit = strconv.FormatFloat(f, 'f', -1, 64)
 	}
-	// Parse the decimals as digits: a float64 would turn 1735689600.999 into another millisecond.
+
+	// Parse the fraction as digits: a float64 would turn 1735689600.999 into a different millisecond.
 	whole, fraction, _ := strings.Cut(lit, ".")
 	n, err := strconv.ParseInt(whole, 10, 64)
 	switch {
@@ -122,6 +139,7 @@ func parseNumericDate(lit string) (ms int64, kind string) {
 	case n >= maxNumericDate:
 		return 0, "milliseconds"
 	}
+
 	thousandths, err := strconv.ParseInt((fraction + "000")[:3], 10, 64)
 	if err != nil {
 		return 0, "number"

@@ -7,16 +7,16 @@ import (
 	"unicode/utf8"
 )
 
-// Limits for claims. They apply to tokens and to writers.
+// Limits on tokens and on revocations.
 const (
-	MaxValueBytes   = 512      // of a string value
-	MaxNameBytes    = 128      // of a claim name
-	MaxMatchClaims  = 4        // of a match
-	MaxPayloadBytes = 64 << 10 // of a token's payload
-	MaxDepth        = 8        // nesting of the payload
-	MaxLiveShapes   = 64       // distinct sets of claim names in live revocations, of all writers together
-	AdminShapes     = 8        // of these, reserved for admins
-	WriterShapes    = 16       // live shapes of one writer who is not an admin
+	MaxValueBytes   = 512      // length of a string value
+	MaxNameBytes    = 128      // length of a claim name
+	MaxMatchClaims  = 4        // number of claims in a match
+	MaxPayloadBytes = 64 << 10 // length of a token's payload
+	MaxDepth        = 8        // nesting depth of the payload
+	MaxLiveShapes   = 64       // number of shapes (see [Shape]) in live revocations, of all writers together
+	AdminShapes     = 8        // how many of MaxLiveShapes are reserved for admins
+	WriterShapes    = 16       // number of live shapes of one writer who is not an admin
 )
 
 // Limits of earlier releases.
@@ -30,9 +30,12 @@ const (
 // Kind is the JSON type of a claim's value, as far as a match needs it.
 type Kind uint8
 
-// The kinds. KindUnusable is for values that cannot be compared: objects, numbers that are not 64-bit integers in plain
-// notation, strings longer than [MaxValueBytes], and arrays within arrays. A match cannot have such a value. A check
-// goes by what the value stands for, such as 5 for 5.0 or for a user {"id":5}, and is Unknown if that is in doubt.
+// The kinds of values.
+//
+// KindUnusable is for values that cannot be compared: objects, numbers that are not 64-bit integers in plain notation,
+// strings longer than [MaxValueBytes], and arrays within arrays. A match cannot have such a value. If a token has one,
+// a check compares what the value stands for, such as 5 for 5.0 or for the user {"id":5}. The verdict is Unknown if
+// that is in doubt.
 const (
 	KindMissing Kind = iota
 	KindString
@@ -61,15 +64,16 @@ func (k Kind) String() string {
 // Value is the value of a claim. The zero Value is a missing claim. Two values are equal if their types and bytes are
 // equal: String("1") and Int(1) differ.
 type Value struct {
-	s    string
-	n    int64 // the integer; 0 or 1 for a boolean; start<<32|length within Claims.elems for an array
+	s    string // the string; for KindUnusable, see rawString
+	n    int64 // the integer; 0 or 1 for a boolean; for an array, start<<32|length in Claims.elems
 	kind Kind
 }
 
-// For an unusable value, Value.n says what Value.s holds. With 0 nothing is known about the value.
+// In a Value of KindUnusable, n is one of these constants and says what s holds. If n is 0, nothing is known about the
+// value.
 const (
-	rawString = 1 + iota // the string
-	rawNumber            // the JSON literal
+	rawString = 1 + iota // a string that is too long or is not valid UTF-8
+	rawNumber            // the JSON literal of a number
 	rawJSON              // the JSON text of an object or array
 )
 
@@ -93,14 +97,14 @@ func Bool(b bool) Value {
 	return v
 }
 
-// parseNumber reads a JSON number. A number that is not a 64-bit integer in plain notation is unusable, because parsers
-// disagree about its value.
+// parseNumber converts the literal of a JSON number. A number that is not a 64-bit integer in plain notation is
+// unusable, because parsers disagree about its value.
 func parseNumber(lit string) Value {
 	n, err := strconv.Atoi(lit) // faster than ParseInt for short numbers
 	if err == nil && lit != "-0" {
 		return Int(int64(n))
 	}
-	if n, err := strconv.ParseInt(lit, 10, 64); err == nil && lit != "-0" { // where an int has 32 bits
+	if n, err := strconv.ParseInt(lit, 10, 64); err == nil && lit != "-0" { // for platforms with a 32-bit int
 		return Int(n)
 	}
 	return Value{kind: KindUnusable, s: lit, n: rawNumber}
@@ -128,14 +132,14 @@ func (v Value) AsInt() (int64, bool) {
 // AsBool returns the boolean, and whether v is one.
 func (v Value) AsBool() (value, ok bool) { return v.kind == KindBool && v.n != 0, v.kind == KindBool }
 
-// Version returns the whole number that a below rule compares, and whether v is one. It also accepts a string, "3", and
-// a float, 3.0.
+// Version returns the whole number that a below rule compares, and whether v is one. It also accepts a string such as
+// "3" and a float such as 3.0.
 func (v Value) Version() (int64, bool) {
 	switch v.kind {
 	case KindInt:
 		return v.n, true
 	case KindString:
-		if digits(strings.TrimPrefix(v.s, "-")) { // the error of ParseInt would allocate
+		if digits(strings.TrimPrefix(v.s, "-")) { // tested first, because a failing ParseInt allocates
 			n, err := strconv.ParseInt(v.s, 10, 64)
 			return n, err == nil
 		}
@@ -150,24 +154,26 @@ func (v Value) Version() (int64, bool) {
 	return 0, false
 }
 
-// exactFloat is the limit below which a float64 has every whole number.
+// exactFloatLimit is the limit below which a float64 represents every integer exactly.
 const exactFloat = 1 << 53
 
+// isScalar reports whether v is a value that a match can have: a string, an integer or a boolean.
 func (v *Value) scalar() bool { return v.kind == KindString || v.kind == KindInt || v.kind == KindBool }
 
-// names reports whether v can be an id: an integer or a non-empty string.
+// isID reports whether v can be an id: an integer or a non-empty string.
 func (v *Value) names() bool { return v.kind == KindInt || v.kind == KindString && v.s != "" }
 
 func (v *Value) empty() bool { return v.kind == KindString && v.s == "" }
 
 func (v *Value) vacant() bool { return v.kind == KindMissing || v.empty() }
 
-// nested reports whether v is an object, or an array within an array.
+// isNested reports whether v is an object, or an array within an array.
 func (v Value) nested() bool { return v.kind == KindUnusable && v.n == rawJSON }
 
-// float reports whether v is a number that is no 64-bit integer in plain notation.
+// isFloat reports whether v is a number other than a 64-bit integer in plain notation, such as 5.0 or 1e3.
 func (v Value) float() bool { return v.kind == KindUnusable && v.n == rawNumber }
 
+// textOf returns an id as text: an integer in decimal, a string as it is.
 func textOf(v Value) string {
 	if v.kind == KindInt {
 		return strconv.FormatInt(v.n, 10)
@@ -175,4 +181,5 @@ func textOf(v Value) string {
 	return v.s
 }
 
+// allDigits reports whether s consists of one or more ASCII digits.
 func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }

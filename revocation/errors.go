@@ -13,27 +13,27 @@ var (
 	ErrDuplicateClaim = errors.New("claim named twice")
 	// ErrFull: the table has reached the limit for writers. No record was dropped. Retry when some have expired.
 	ErrFull = errors.New("table is full")
-	// ErrShapes: the number of live shapes (distinct sets of claim names in matches) has reached the limit for writers.
+	// ErrShapes: the number of live shapes (see [Shape]) has reached the limit for writers.
 	ErrShapes = errors.New("too many combinations of claim names")
 	// ErrWriterShapes: one writer has used up its quota of live shapes. It matches [ErrShapes].
 	ErrWriterShapes = fmt.Errorf("%w of one writer", ErrShapes)
-	// ErrUnknownShape: a record names a shape that is not defined here.
+	// ErrUnknownShape: a record names a shape for which the table has no definition.
 	ErrUnknownShape = errors.New("shape is not defined")
-	// ErrShapeConflict: a definition has the id of another shape.
+	// ErrShapeConflict: the definition of a shape has the id of a different shape.
 	ErrShapeConflict = errors.New("shape id names another shape")
 	// ErrRecord: the bytes are not a valid record.
 	ErrRecord = errors.New("malformed record")
-	// ErrKey: the current key ring lacks the key of a record, or a ring is malformed or is no successor of the current
-	// one.
+	// ErrKey: the current key ring lacks the key of a record, or a new ring is malformed or is not a successor of the
+	// current one.
 	ErrKey = errors.New("fingerprint key is not in the ring")
 )
 
 // FieldError says which field of a request was refused, what kind of value it had and which limit applies. It never
 // contains the value itself. It matches [ErrInvalid].
 type FieldError struct {
-	Field     string // "expires_at", "match", a claim's name
-	Kind      string // "out_of_range", "malformed", "too_large", "missing", "conflict", "not_allowed"
-	ValueKind string // "string", "integer", "object", "milliseconds"; may be empty
+	Field     string // such as "expires_at", "match", or the name of a claim
+	Kind      string // "out_of_range", "malformed", "too_large", "missing", "conflict" or "not_allowed"
+	ValueKind string // such as "string", "integer", "object" or "milliseconds"; may be empty
 	Limit     string // in words, such as "at most 512 bytes"
 }
 

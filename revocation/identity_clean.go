@@ -26,13 +26,14 @@ func CleanClaim(name, text string) (string, error) {
 	_, rank := fallbackFor(name)
 	switch i := knownIndex(name); {
 	case rank != 0, i >= placeUser && i <= placeParty, i == placeKey, i == placeIssuer && text != "":
+		// A fallback claim; sub, jti, sid, client_id, tenant_id or azp; the key id; or iss, which alone may be empty.
 		return Clean(name, text)
 	}
 	return text, nil
 }
 
-// isClean is a fast test for most ids that clean would return unchanged. Without it, cleaning takes a third of a
-// request in a bulk load.
+// isClean is a fast test that recognizes most of the ids that cleanSlow would return unchanged. Without it, cleaning
+// takes a third of the time of a request in a bulk load.
 func isClean(text string) bool {
 	for _, c := range []byte(text) {
 		if !inID[c] {
@@ -44,7 +45,7 @@ func isClean(text string) bool {
 		!strings.HasPrefix(text, "mailto:") && !strings.Contains(text, "ey")
 }
 
-// inID marks the bytes of ordinary ids, issuers and mail addresses.
+// isIDByte is true for the bytes that occur in ordinary ids, issuers and e-mail addresses.
 var inID = func() (in [256]bool) {
 	for c := range rune(utf8.RuneSelf) {
 		in[c] = inToken(c) || strings.ContainsRune(":/@|", c)
@@ -52,16 +53,19 @@ var inID = func() (in [256]bool) {
 	return in
 }()
 
+// cleanSlow is [Clean] without the fast test.
 func clean(name, text string) (string, error) {
-	refuse := func(kind, what, limit string) (string, error) {
-		return "", &FieldError{Field: name, Kind: kind, ValueKind: what, Limit: limit}
+	refuse := func(kind, valueKind, limit string) (string, error) {
+		return "", &FieldError{Field: name, Kind: kind, ValueKind: valueKind, Limit: limit}
 	}
 	if !utf8.ValidString(text) {
 		return refuse("malformed", "string", "must be valid UTF-8")
 	}
+
+	// Strip what surrounds the id or token.
 	id := unwrap(text)
-	isToken := name == "token"
-	if isToken {
+	wantsToken := name == "token"
+	if wantsToken {
 		var several bool
 		id, several = onlyToken(id)
 		if several {
@@ -70,21 +74,26 @@ func clean(name, text string) (string, error) {
 	} else {
 		id = plain(id)
 	}
+
+	// Refuse the result if it cannot be what the caller meant.
 	switch {
 	case id == "":
 		return refuse("missing", "string", "must not be empty")
 	case slices.Contains(nullWords, id) || template(id):
-		return refuse("malformed", "string", "this is what a program writes for a missing value: check where the value comes from")
-	case isToken:
+		return refuse("malformed", "string",
+			"this is what a program writes for a missing value: check where the value comes from")
+	case wantsToken:
 		return id, nil
 	case shortened(id):
-		return refuse("malformed", "string", "a spreadsheet has shortened this number and lost its last digits: format the column as text before you save the list")
+		return refuse("malformed", "string", "a spreadsheet has shortened this number and lost its last digits: "+
+			"format the column as text before you save the list")
 	case holdsToken(id):
 		return refuse("malformed", "token", "must be an id, but this is a whole token: pass it as the token")
 	case len(id) > MaxValueBytes:
 		return refuse("too_large", "string", "at most 512 bytes")
 	case strings.ContainsFunc(id, unicode.IsControl):
-		return refuse("malformed", "string", "must be one id, but the string has a line break or another control character")
+		return refuse("malformed", "string",
+			"must be one id, but the string has a line break or another control character")
 	}
 	return id, nil
 }
@@ -95,17 +104,18 @@ var nullWords = []string{
 	"None", "<nil>", "%!s(<nil>)", "(null)",
 }
 
-// template recognises a variable that was not filled in, such as ${USER_ID} or {{ user.id }}.
+// isTemplateVariable reports whether id is a variable that was not filled in, such as ${USER_ID} or {{ user.id }}.
 func template(id string) bool {
-	return strings.HasPrefix(id, "${") && strings.HasSuffix(id, "}") || strings.HasPrefix(id, "{{") && strings.HasSuffix(id, "}}")
+	return strings.HasPrefix(id, "${") && strings.HasSuffix(id, "}") ||
+		strings.HasPrefix(id, "{{") && strings.HasSuffix(id, "}}")
 }
 
-// shortened recognises the way spreadsheets display long numbers, such as 1.23457E+15.
+// isShortenedNumber reports whether id is a long number as spreadsheets display it, such as 1.23457E+15.
 func shortened(id string) bool {
-	digits, exponent, ok := strings.Cut(id, "E+")
-	first, rest, _ := strings.Cut(digits, ".")
-	number := func(s string) bool { return strings.Trim(s, "0123456789") == "" }
-	return ok && len(first) == 1 && len(exponent) == 2 && number(first+rest+exponent)
+	mantissa, exponent, ok := strings.Cut(id, "E+")
+	first, rest, _ := strings.Cut(mantissa, ".")
+	onlyDigits := func(s string) bool { return strings.Trim(s, "0123456789") == "" }
+	return ok && len(first) == 1 && len(exponent) == 2 && onlyDigits(first+rest+exponent)
 }
 
 const scheme = "Bearer "
@@ -120,7 +130,11 @@ func unwrap(s string) string {
 		} else if strings.EqualFold(s, strings.TrimSpace(scheme)) {
 			s = "" // a header without a token
 		}
-		for _, quotes := range [...]string{`""`, `''`, "``", "“”", "‘’", "„“", "„”", "‚‘", "«»", "»«", "‹›", "››", "””"} {
+
+		// Each string is an opening quote followed by its closing quote.
+		for _, quotes := range [...]string{
+			`""`, `''`, "``", "“”", "‘’", "„“", "„”", "‚‘", "«»", "»«", "‹›", "››", "””",
+		} {
 			open, size := utf8.DecodeRuneInString(quotes)
 			if rest, ok := strings.CutPrefix(s, string(open)); ok {
 				if inner, ok := strings.CutSuffix(rest, quotes[size:]); ok {
@@ -128,22 +142,26 @@ func unwrap(s string) string {
 				}
 			}
 		}
+
 		if s == before {
 			return s
 		}
 	}
 }
 
-// blank reports whether a character is white space or invisible. Spreadsheets, web pages and mail programs leave
-// invisible marks.
+// isBlank reports whether r is white space or invisible. Spreadsheets, web pages and mail programs leave invisible
+// characters in copied text.
 func blank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
-// plain strips the decorations that other programs add to an id: ="0042", '0042 and 42.0 from spreadsheets, Ann
-// <ann@example.com> and mailto: from mail programs, and the trailing separator of a list.
+// stripDecorations strips what other programs add to an id: ="0042", '0042 and 42.0 from spreadsheets, Ann
+// <ann@example.com> and mailto: from mail programs, and the trailing separator of a list. It repeats until nothing
+// changes, because decorations can be nested.
 func plain(id string) string {
 	for {
 		before := id
 		id = unwrap(strings.TrimRight(id, ",;"))
+
+		// Undo the changes of spreadsheets.
 		if rest, ok := strings.CutPrefix(id, `="`); ok && strings.HasSuffix(rest, `"`) {
 			id = rest[:len(rest)-1]
 		}
@@ -153,22 +171,28 @@ func plain(id string) string {
 		if rest, ok := strings.CutSuffix(id, ".0"); ok && digits(rest) {
 			id = rest
 		}
+
+		// Undo the changes of mail programs.
 		if at := strings.LastIndexByte(id, '<'); at >= 0 && id[len(id)-1] == '>' && strings.Contains(id[at:], "@") {
 			id = id[at+1 : len(id)-1]
 		}
 		if rest, ok := strings.CutPrefix(id, "mailto:"); ok && strings.Contains(rest, "@") {
 			id = rest
 		}
+
+		// Typographic hyphens and invisible characters are mended only in a UUID. Other ids may really have them.
 		if uuid := strings.Map(ascii, id); isUUID(uuid) {
 			id = uuid
 		}
+
 		if id == before {
 			return id
 		}
 	}
 }
 
-// ascii turns typographic hyphens into plain ones and removes invisible characters.
+// undoTypography is a mapping for [strings.Map] that turns typographic hyphens into plain ones and removes invisible
+// characters.
 func ascii(r rune) rune {
 	switch {
 	case r == '\u2010' || r == '\u2011' || r == '\u2013' || r == '\u2212':

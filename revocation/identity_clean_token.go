@@ -7,13 +7,17 @@ import (
 	"unicode"
 )
 
-// onlyToken extracts the token from text, which a terminal or a mail program may have broken into lines. several is
+// This file finds a token in pasted text, for [Clean].
+
+// extractToken returns the token in text, which a terminal or a mail program may have broken into lines. several is
 // true if text has more than one.
 func onlyToken(text string) (token string, several bool) {
 	joined := unwrap(strings.Join(strings.FieldsFunc(text, blank), ""))
-	if strings.HasPrefix(joined, "ey") && strings.Count(joined, ".") == 2 && !strings.ContainsFunc(joined, func(r rune) bool { return !inToken(r) }) {
-		return joined, false
+	if strings.HasPrefix(joined, "ey") && strings.Count(joined, ".") == 2 &&
+		!strings.ContainsFunc(joined, func(r rune) bool { return !inToken(r) }) {
+		return joined, false // a JWT and nothing else
 	}
+
 	for _, text := range [...]string{text, joined} {
 		token, several = signedIn(text)
 		if token != "" || several {
@@ -23,14 +27,14 @@ func onlyToken(text string) (token string, several bool) {
 	return joined, false // an opaque token
 }
 
-// holdsToken reports whether a supposed id is or contains a JWT.
+// containsJWT reports whether a supposed id is or contains a JWT.
 func holdsToken(id string) bool {
 	found, several := signedIn(id)
 	return found != "" || several
 }
 
-// signedIn finds a JWT within text, such as a header, a cookie, a URL or JSON. Its lines may be quoted with ">" as in a
-// mail. found is empty if there is no token, or more than one.
+// findJWT finds a JWT within text, such as a header, a cookie, a URL or JSON. Its lines may be quoted with ">" as in an
+// e-mail. found is empty if there is no token, or if there are several different ones.
 func signedIn(text string) (found string, several bool) {
 	text = strings.Map(ascii, text)
 	for from := 0; ; {
@@ -39,24 +43,29 @@ func signedIn(text string) (found string, several bool) {
 			return found, false
 		}
 		at += from
-		escaped := at >= 3 && text[at-3] == '%' // such as the space in Bearer%20, which cookies have
-		if at > 0 && inToken(rune(text[at-1])) && !escaped {
+
+		// A token does not begin in the middle of a word, except after a percent escape, as in the cookie value
+		// Bearer%20eyJ.
+		afterEscape := at >= 3 && text[at-3] == '%'
+		if at > 0 && inToken(rune(text[at-1])) && !afterEscape {
 			from = at + 2
 			continue
 		}
-		one, size := tokenAt(text[at:])
+
+		token, size := tokenAt(text[at:])
 		from = at + size
-		if one == "" {
+		if token == "" {
 			continue
 		}
-		if found != "" && found != one {
+		if found != "" && found != token {
 			return "", true
 		}
-		found = one
+		found = token
 	}
 }
 
-// tokenAt returns the JWT at the start of text, or "", and the number of bytes to skip.
+// leadingJWT returns the JWT at the start of text, or "" if there is none, and the number of bytes that a search can
+// skip.
 func tokenAt(text string) (token string, size int) {
 	var b strings.Builder
 	dots := 0
@@ -71,6 +80,7 @@ scan:
 			b.WriteByte(rest[0])
 			size++
 		case unicode.IsSpace(c) || (c == '=' || c == '\\') && len(rest) > 1 && (rest[1] == '\n' || rest[1] == '\r'):
+			// The token may go on after a line break. Quoted-printable puts = before the break, and shells put \.
 			next := strings.TrimLeft(rest[1:], " \t\r\n>")
 			if dots >= 2 && strings.HasPrefix(next, "ey") || !strings.ContainsAny(rest[:len(rest)-len(next)], "\r\n") {
 				break scan // another token follows, or other words
@@ -80,20 +90,23 @@ scan:
 			break scan
 		}
 	}
+
 	token = b.String()
 	if dots == 3 || dots == 5 { // the last dot ends a sentence
-		if sentence, ok := strings.CutSuffix(token, "."); ok {
-			token, dots = sentence, dots-1
+		if trimmed, ok := strings.CutSuffix(token, "."); ok {
+			token, dots = trimmed, dots-1
 		}
 	}
+
+	// A JWT has a JSON header, and two dots if it is signed or four if it is encrypted.
 	header, _, _ := strings.Cut(token, ".")
-	// an encrypted token has four dots
 	if b, err := base64.RawURLEncoding.DecodeString(header); err != nil || !json.Valid(b) || dots != 2 && dots != 4 {
 		return "", max(size, 2)
 	}
 	return token, size
 }
 
+// isTokenChar reports whether c can occur in a JWT: it is in the base64url alphabet, or a dot.
 func inToken(c rune) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.'
 }

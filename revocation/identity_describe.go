@@ -5,49 +5,56 @@ import (
 	"crypto/sha256"
 )
 
-// ID is an id in a token, as logouts read it. It is zero if the token has none. For revokd's own packages only.
+// ID is the id of a user, session or token, as a logout reads it from a token. It is zero if the token has no such id.
+// For revokd's own packages only.
 type ID struct {
-	Claim, Text string
+	Claim, Text string // the name of the claim that holds the id, and its value
 	Repeats     bool // other logins have the same id
 }
 
-// Identity has the ids of a token. For revokd's own packages only.
+// Identity holds the ids of a token. For revokd's own packages only.
 type Identity struct{ User, Session, Token ID }
 
-// Identify returns the ids of c. It marks those that evidently repeat. For revokd's own packages only.
+// Identify returns the ids of c, and says which of them other logins evidently share. For revokd's own packages only.
 func (p *Policy) Identify(c *Claims) Identity {
-	role := func(role int) (id ID) {
+	roleID := func(role int) (id ID) {
 		m, _ := p.role(c, role)
 		for _, o := range m.claims {
 			if place := rolePlaces[role]; o.name == knownClaims[place] {
-				o.name = c.namedBy(place)
+				o.name = c.namedBy(place) // the claim that the token really has, such as user_id for sub
 			}
 			if o.name != "iss" || len(m.claims) == 1 {
-				id = ID{o.name, textOf(o.value), role == 0 || p.SessionRepeats(c)}
+				id = ID{o.name, textOf(o.value), role == userRole || p.SessionRepeats(c)}
 			}
 		}
 		return id
 	}
-	ids := Identity{User: role(0), Session: role(1)}
+
+	ids := Identity{User: roleID(userRole), Session: roleID(sessionRole)}
 	if v := c.known[placeID]; v.names() {
 		ids.Token = ID{"jti", textOf(v), p.uniqueness(c, v).repeats()}
 	}
 	return ids
 }
 
-// NextLogin returns the claims that a login at the given Unix millisecond would get in place of c: with later times,
-// and with new ids except those that repeat. For revokd's own packages only.
+// NextLogin predicts the token that the same user would get from a login at the time at, in Unix milliseconds. It
+// returns a copy of c with later times, and with new ids in place of those that do not repeat. For revokd's own
+// packages only.
 func (p *Policy) NextLogin(c *Claims, ids Identity, at int64) *Claims {
-	next, later := c.Copy(), int64(1000)
+	next := c.Copy()
+
+	// Move the times forward, by at least a second.
+	shift := int64(1000)
 	if issued, dated := p.IssuedAt(c); dated {
-		later = max(later, at-issued)
+		shift = max(shift, at-issued)
 	}
 	if c.hasIAT {
-		next.SetIssuedAt(c.iat + later)
+		next.SetIssuedAt(c.iat + shift)
 	}
 	if c.hasExp {
-		next.SetExpiresAt(c.exp + later)
+		next.SetExpiresAt(c.exp + shift)
 	}
+
 	for _, id := range []ID{ids.Session, ids.Token} {
 		if id.Claim != "" && !id.Repeats {
 			next.set(id.Claim, String(rand.Text()))

@@ -9,9 +9,13 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// spellValue returns the equivalent representations of a claim's value: an integer as a string, and the reverse. If the
-// flag somebody is set (the claim names a user, client or tenant), it adds UUIDs in both cases, and NFC and NFD.
-func spellValue(name string, v Value, somebody bool) []Value {
+// equivalentForms returns the forms in which a token may have the same value v in the named claim. A match compares
+// types and bytes, so each form needs a record of its own. The result may include v.
+//
+// An integer is equivalent to its decimal string, and the reverse. If namesSomebody is set, because the claim names a
+// user, client or tenant, a UUID is also equivalent in upper and lower case, and other text in the Unicode forms NFC
+// and NFD.
+func spellValue(name string, v Value, namesSomebody bool) []Value {
 	switch i := knownIndex(name); {
 	case (i == placeID || i == placeSession) && isUUID(v.s):
 		// Some databases print UUIDs in upper case. A lower-case id gets no second record, because token and session
@@ -28,7 +32,10 @@ func spellValue(name string, v Value, somebody bool) []Value {
 	case v.kind != KindString || v.s == "":
 		return nil
 	}
-	if n, exact, _ := printedNumber(v.s); exact { // such as "1.2e+01"; v stays too, as tokens may have that text
+
+	// v is a string. It may be an integer that was printed as a float, such as "1.2e+01", or a plain one. The caller
+	// keeps v itself too, because tokens may have exactly that text.
+	if n, exact, _ := printedNumber(v.s); exact {
 		return []Value{Int(n), String(strconv.FormatInt(n, 10))}
 	}
 	if v.s[0] <= '9' {
@@ -36,8 +43,9 @@ func spellValue(name string, v Value, somebody bool) []Value {
 			return []Value{n}
 		}
 	}
+
 	switch {
-	case !somebody:
+	case !namesSomebody:
 		return nil
 	case isUUID(v.s):
 		return []Value{String(strings.ToLower(v.s)), String(strings.ToUpper(v.s))}
@@ -47,10 +55,11 @@ func spellValue(name string, v Value, somebody bool) []Value {
 	return nil
 }
 
-// composed returns s in the Unicode normal forms NFC (as typed) and NFD (as in file names on macOS).
+// unicodeForms returns s in the Unicode normal forms NFC (as typed) and NFD (as in file names on macOS). It leaves out
+// a form that is too long for a match.
 func composed(s string) (list []Value) {
 	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
-		if v := String(form.String(s)); v.names() && !slices.Contains(list, v) { // the other form may be too long
+		if v := String(form.String(s)); v.names() && !slices.Contains(list, v) {
 			list = append(list, v)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // Who selects tokens by user, session, client and tenant, whichever claims hold these. A token must match all fields
 // that are set.
 type Who struct {
-	Issuer                        Value // a string; "" means tokens without iss; missing: any issuer
+	Issuer                        Value // a string; "" selects tokens without iss, and the zero Value any issuer
 	User, Session, Client, Tenant Value
 	Match                         Match // further claims that the tokens must have
 }
@@ -23,18 +23,21 @@ type Place struct {
 
 // Find translates w into matches, using the claim names that each issuer is configured with. Errors are *FieldError.
 func (p *Policy) Find(w Who) (Place, error) {
-	given := [4]Value{w.User, w.Session, w.Client, w.Tenant}
-	if given == ([4]Value{}) {
+	ids := [4]Value{w.User, w.Session, w.Client, w.Tenant}
+	if ids == ([4]Value{}) {
 		return Place{}, &FieldError{Field: "who", Kind: "missing", Limit: "a user, a session, a client or a tenant"}
 	}
 	for i, field := range []string{"who.user", "who.session", "who.client", "who.tenant"} {
-		if v := given[i]; v.kind != KindMissing && !v.names() {
-			return Place{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: "a string of 1 to 512 bytes, or an integer"}
+		if v := ids[i]; v.kind != KindMissing && !v.names() {
+			const limit = "a string of 1 to 512 bytes, or an integer"
+			return Place{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
 		}
 	}
+
+	// Collect the settings of the issuers that w selects.
 	settings := []*Settings{&p.Default}
-	if written, ok := w.Issuer.AsString(); ok {
-		issuer, _ := p.KnownIssuer(written) // resolve a trailing slash as Table.Spell will
+	if iss, ok := w.Issuer.AsString(); ok {
+		issuer, _ := p.KnownIssuer(iss) // resolve a trailing slash as Table.Spell will
 		settings[0] = p.settings(issuer)
 	} else if names := p.IssuerNames(); len(names) > 0 { // issuers may name users in different claims
 		settings = settings[:0]
@@ -42,15 +45,18 @@ func (p *Policy) Find(w Who) (Place, error) {
 			settings = append(settings, p.settings(name))
 		}
 	}
-	var places [][4]string
+
+	// Collect the distinct ways in which these issuers name the roles of w. Each set has a claim name for each role, or
+	// "" if w does not have the role.
+	var claimSets [][4]string
 	add := func(names [4]string) {
 		for i := range names {
-			if given[i].kind == KindMissing {
+			if ids[i].kind == KindMissing {
 				names[i] = ""
 			}
 		}
-		if !slices.Contains(places, names) {
-			places = append(places, names)
+		if !slices.Contains(claimSets, names) {
+			claimSets = append(claimSets, names)
 		}
 	}
 	for _, s := range settings {
@@ -63,15 +69,17 @@ func (p *Policy) Find(w Who) (Place, error) {
 			}
 		}
 	}
+
+	// Build one match for each set.
 	var found Place
-	for i, names := range places {
+	for i, names := range claimSets {
 		values := map[string]Value{}
 		if w.Issuer.kind != KindMissing {
 			values["iss"] = w.Issuer
 		}
 		for j, name := range names {
 			if name != "" {
-				values[name] = given[j]
+				values[name] = ids[j]
 			}
 		}
 		for _, c := range w.Match.claims {
@@ -80,6 +88,7 @@ func (p *Policy) Find(w Who) (Place, error) {
 			}
 			values[c.name] = c.value
 		}
+
 		m, err := NewMatch(values)
 		if err != nil {
 			return Place{}, err
@@ -94,11 +103,12 @@ func (p *Policy) Find(w Who) (Place, error) {
 }
 
 // User returns the match for the user of a token. Errors are *FieldError.
-func (p *Policy) User(c *Claims) (Match, error) { return p.role(c, 0) }
+func (p *Policy) User(c *Claims) (Match, error) { return p.role(c, userRole) }
 
-// Session returns the match of a token's session. Errors are *FieldError.
-func (p *Policy) Session(c *Claims) (Match, error) { return p.role(c, 1) }
+// Session returns the match for the session of a token. Errors are *FieldError.
+func (p *Policy) Session(c *Claims) (Match, error) { return p.role(c, sessionRole) }
 
+// roleMatch returns the match for the id that the token c has in a role, such as userRole.
 func (p *Policy) role(c *Claims, role int) (Match, error) {
 	settings := p.settings(c.Issuer())
 	name := settings.roles()[role]
@@ -114,12 +124,13 @@ func (p *Policy) role(c *Claims, role int) (Match, error) {
 		}
 		return Match{}, &FieldError{Field: name, Kind: kind, ValueKind: v.kind.String(), Limit: limit}
 	}
+
 	values := p.issuer(c)
 	values[name] = v
 	return NewMatch(values)
 }
 
-// issuer returns the token's iss as the start of a match. The map is empty if p.Together is set.
+// issuerValues returns the values with which a match for the token c begins: its iss, or none if p.Together is set.
 func (p *Policy) issuer(c *Claims) map[string]Value {
 	if p.Together {
 		return map[string]Value{}
@@ -127,18 +138,21 @@ func (p *Policy) issuer(c *Claims) map[string]Value {
 	return map[string]Value{"iss": *c.at(placeIssuer)}
 }
 
-// id returns the value of the named claim. If that is an object or a float, it returns the id that checks would extract
-// from it, if any. Of several it prefers an integer, then a string, and last an e-mail address, which can change.
+// idValue returns the value of the named claim. If that is an object or a float, it returns the id that checks would
+// read from it, if there is one. Among several ids it prefers an integer, then a string, and last an e-mail address,
+// because that can change.
 func (c *Claims) id(name string, s *Settings) Value {
 	n := newClaimName(name)
 	v := *c.value(&n)
 	if v.kind != KindUnusable {
 		return v
 	}
+
 	r := c.readings(&n, s)
 	if slices.Contains(r.possible, unusable) { // the id was rounded, so several users may share it
 		return v
 	}
+
 	for _, fits := range []func(Value) bool{
 		func(id Value) bool { return id.kind == KindInt },
 		func(id Value) bool { return id.names() && idFormatOf(id) != formatEmail },
@@ -158,35 +172,41 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 	if !p.Together {
 		issuer.claims = []claim{{"iss", *c.at(placeIssuer)}}
 	}
-	with := func(values map[string]Value) Match {
+	withIssuer := func(values map[string]Value) Match {
 		m := Match{}
 		for name, v := range values {
 			m.claims = append(m.claims, claim{name, v})
 		}
 		return issuer.with(m)
 	}
+
 	if id := c.known[placeID]; id.names() {
-		return Place{Match: with(map[string]Value{"jti": id})}, nil
+		return Place{Match: withIssuer(map[string]Value{"jti": id})}, nil
 	}
 	if c.times.kind == KindMissing && !p.settings(c.Issuer()).ageless(c) {
-		return Place{}, &FieldError{Field: "token", Kind: "not_allowed", Limit: "the token has neither jti, iat nor exp, so the next login gets the same token: add exp to your tokens"}
+		const limit = "the token has neither jti, iat nor exp, so the next login gets the same token: " +
+			"add exp to your tokens"
+		return Place{}, &FieldError{Field: "token", Kind: "not_allowed", Limit: limit}
 	}
+
+	// Without jti, name the token by its times, together with its user if it has one, or else with its session.
 	claims := map[string]Value{tokenMaybe: *c.bothTimes()}
 	for _, place := range []int{placeSession, placeUser} {
 		if v := c.known[place]; v.names() {
 			claims = map[string]Value{knownClaims[place]: v, tokenTimes: *c.bothTimes()}
 		}
 	}
-	byClaims := with(claims)
-	text := c.known[placeSHA256]
-	if text.kind == KindMissing {
+	byClaims := withIssuer(claims)
+
+	hash := c.known[placeSHA256]
+	if hash.kind == KindMissing {
 		return Place{Match: byClaims}, nil
 	}
-	return Place{Match: with(map[string]Value{TokenSHA256: text}), Also: []Match{byClaims}}, nil
+	return Place{Match: withIssuer(map[string]Value{TokenSHA256: hash}), Also: []Match{byClaims}}, nil
 }
 
-// KnownIssuer returns the name under which the policy knows an issuer. That can be the same name with or without a
-// slash at its end. ok is false if the issuer is unknown.
+// KnownIssuer returns the name under which the policy knows an issuer: the name as written, or that name with a
+// trailing slash added or removed. ok is false if the issuer is unknown.
 func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
 	if len(p.byName) == 0 {
 		return written, false
@@ -194,8 +214,9 @@ func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
 	if _, ok := p.listed(written); ok {
 		return written, true
 	}
-	other, had := strings.CutSuffix(written, "/")
-	if !had {
+
+	other, hadSlash := strings.CutSuffix(written, "/")
+	if !hadSlash {
 		other += "/"
 	}
 	if _, ok := p.listed(other); ok {
@@ -204,8 +225,8 @@ func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
 	return written, false
 }
 
-// correct replaces the iss of m by the configured issuer if they differ only in a trailing slash. It returns warnings
-// about an issuer that may match nothing.
+// correctIssuer replaces the iss of m by the configured issuer if they differ only in a trailing slash. Its notes
+// report the replacement, or warn of an issuer that may match fewer tokens than intended, or none.
 func (p *Policy) correct(m Match) (Match, []Note, error) {
 	iss, ok := m.Get("iss")
 	written, isText := iss.AsString()
@@ -213,8 +234,11 @@ func (p *Policy) correct(m Match) (Match, []Note, error) {
 		return m, nil, nil
 	}
 	if p.Together {
-		return m, []Note{{NoteIssuerNamed, "this concerns only tokens with exactly this iss: leave the issuer out for all tokens of this node"}}, nil
+		const message = "this concerns only tokens with exactly this iss: " +
+			"leave the issuer out for all tokens of this node"
+		return m, []Note{{NoteIssuerNamed, message}}, nil
 	}
+
 	name, known := p.KnownIssuer(written)
 	if known && strings.Contains(name, "*") {
 		return m, []Note{
@@ -230,8 +254,10 @@ func (p *Policy) correct(m Match) (Match, []Note, error) {
 		if len(names) == 0 {
 			return m, nil, nil
 		}
-		return m, []Note{{NoteIssuerUnknown, fmt.Sprintf("no issuer of this name is configured here, so this may match nothing. Known issuers: %q", names[:min(len(names), 12)])}}, nil
+		const format = "no issuer of this name is configured here, so this may match nothing. Known issuers: %q"
+		return m, []Note{{NoteIssuerUnknown, fmt.Sprintf(format, names[:min(len(names), 12)])}}, nil
 	}
+
 	m, err := m.With("iss", String(name))
 	return m, []Note{{NoteIssuerTaken, fmt.Sprintf("the known issuer %q was used", name)}}, err
 }
@@ -253,6 +279,7 @@ func (p *Policy) Single(m Match) bool {
 			settings = append(settings, p.settings(name))
 		}
 	}
+
 	for _, c := range m.claims {
 		if c.value.names() && namesOne(settings, c.name) {
 			return true
@@ -261,19 +288,20 @@ func (p *Policy) Single(m Match) bool {
 	return false
 }
 
-// namesOne reports whether a claim names a user, a session or a token for one of the issuers, and a client or tenant
-// for none.
+// namesSingle reports whether the named claim identifies a user, a session or a token under at least one of the
+// settings, and a client or tenant under none of them.
 func namesOne(settings []*Settings, name string) bool {
 	place, rank := fallbackFor(name)
 	if rank == 0 {
 		place = knownIndex(name)
 	}
-	one := namesToken(name) || place == placeUser || place == placeSession
+
+	single := namesToken(name) || place == placeUser || place == placeSession
 	for _, s := range settings {
 		if name == s.ClientClaim || name == s.TenantClaim {
 			return false
 		}
-		one = one || name == s.UserClaim || name == s.SessionClaim
+		single = single || name == s.UserClaim || name == s.SessionClaim
 	}
-	return one
+	return single
 }

@@ -5,7 +5,10 @@ import (
 	"slices"
 )
 
-// roleOf returns the index in knownClaims of the standard claim, such as sub, for which name is an alternative.
+// This file guesses from the name of a claim what the claim holds.
+
+// roleOf returns the place of the canonical claim, such as sub, for which the named claim is an alternative. ok is
+// false if it is not an alternative for any.
 func roleOf(name string) (place int, ok bool) {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place, true
@@ -13,36 +16,51 @@ func roleOf(name string) (place int, ok bool) {
 	return placeUser, slices.Contains(otherUserClaims, name)
 }
 
-// otherUserClaims also identify a user, but are never a fallback for sub.
+// otherUserClaims are claims that identify a user, but are never a fallback for sub.
 var otherUserClaims = []string{"preferred_username", "upn", "oid"}
 
-// namesSomebody reports whether a claim names users, clients or tenants.
+// namesSomebody reports whether the named claim holds the id of a user, client or tenant, by default or in the settings
+// of any issuer. It is also true for the fallback claims of the session.
 func (p *Policy) namesSomebody(name string) bool {
 	if _, rank := fallbackFor(name); rank != 0 || name == "sub" || name == "client_id" || name == "tenant_id" {
 		return true
 	}
-	named := func(s *Settings) bool {
+
+	configuredIn := func(s *Settings) bool {
 		return name == s.UserClaim || name == s.ClientClaim || name == s.TenantClaim || name == s.ActorClaim
 	}
-	if named(&p.Default) {
+	if configuredIn(&p.Default) {
 		return true
 	}
 	for _, s := range p.byName {
-		if named(s) {
+		if configuredIn(s) {
 			return true
 		}
 	}
 	return false
 }
 
+// personWords is a regular expression for the words that, in the name of a claim, suggest a person.
 const people = `user|account|member|customer|person|login|mail|profile|employee|owner`
 
-// Patterns for the names of claims, and for the names of services.
+// These patterns help to tell the tokens of people from those of services, and to find the user's id.
 var (
+	// personClaimPattern matches the names of claims that describe a person, such as name or email.
+
 	personal   = regexp.MustCompile(`(?i)^name$|` + people)
+
+	// personIDClaimPattern matches the names of claims that may hold the id of a person, such as account_id.
 	personalID = regexp.MustCompile(`(?i)(?:` + people + `)[/_]*(?:id)?$`)
+
+	// machineClaimPattern matches the names of claims that suggest a program, such as api_key.
 	mechanical = regexp.MustCompile(`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`)
+
+	// genericClaimPattern matches the names of claims that any token may have, such as exp or roles.
 	generic    = regexp.MustCompile(`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(token_?)?(type?|use))$`)
+
+	// scopeClaimPattern matches the names of the claims that hold OAuth scopes.
 	scopes     = regexp.MustCompile(`^(?:scopes?|scp)$`)
+
+	// serviceIDPattern matches values, not names: ids that look like a service's, such as svc-billing.
 	service    = regexp.MustCompile(`(?i)^(?:service|svc|machine|m2m|system)(?:[-_:|]|$)`)
 )

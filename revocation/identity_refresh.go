@@ -9,18 +9,22 @@ import (
 	"strings"
 )
 
-// MaxGeneration is the largest gen of a token that can be rotated.
+// This file reads what the rotation of a refresh token needs from its claims: the session, the generation and the time
+// of the login. The rotation itself is in rotation.go.
+
+// MaxGeneration is the largest value of the gen claim with which a refresh token can still be rotated.
 const MaxGeneration = math.MaxInt32 - 1
 
-// Refresh is a refresh token that is to be exchanged. [Policy.Refresh] makes it. For revokd's own packages only.
+// Refresh describes a refresh token that is about to be exchanged for a new one. [Policy.Refresh] makes it. For
+// revokd's own packages only.
 type Refresh struct {
 	Claims     *Claims
-	Session    string // the id of its token family
-	Generation int32
+	Session    string // the session id, which all generations of the token share
+	Generation int32 // the gen claim, or 0 if the token has none
 
-	mark     Match // identifies the family's Mark record
-	login    int64 // auth_time, or else iat, in Unix seconds; -1: unknown
-	nameless bool  // the token has no session claim
+	mark     Match // the match of the session's [Mark]
+	login    int64 // auth_time, or else the time of issue, in Unix seconds; -1 if unknown
+	nameless bool  // the token has no session claim, so Session comes from deriveSessionID
 }
 
 // Refresh reads the claims of a refresh token. payload returns the token's exact JSON, or nil if that is not known. It
@@ -33,6 +37,8 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 		}
 		r.Generation = int32(v.n)
 	}
+
+	// Find the time of the login.
 	s := p.settings(c.Issuer())
 	if v := c.Lookup(authTime); v.kind != KindMissing {
 		r.login = v.n
@@ -42,7 +48,9 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	} else if issued := s.issued(c); issued != unknownTime {
 		r.login = min(max(issued-s.Backdated.Milliseconds(), 0)/1000, math.MaxUint32)
 	}
-	name := s.roles()[1]
+
+	// Find the session id, or derive one.
+	name := s.roles()[sessionRole]
 	session := c.Find(name)
 	if !session.names() { // fall back to sid, as Policy.Session does
 		name, session = DefaultSessionClaim, c.known[placeSession]
@@ -51,13 +59,16 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	case session.names():
 		r.Session = textOf(session)
 	case session.kind != KindMissing && !session.empty():
-		return r, &FieldError{Field: name, Kind: "malformed", ValueKind: session.kind.String(), Limit: "a string or an integer"}
+		const limit = "a string or an integer"
+		return r, &FieldError{Field: name, Kind: "malformed", ValueKind: session.kind.String(), Limit: limit}
 	default:
-		if r.Session, err = newFamily(c, payload); err != nil {
+		r.Session, err = newFamily(c, payload)
+		if err != nil {
 			return r, err
 		}
 		r.nameless = true
 	}
+
 	iss := c.at(placeIssuer)
 	if iss.kind != KindString {
 		return r, &FieldError{Field: "iss", Kind: "malformed", ValueKind: iss.kind.String(), Limit: "a string"}
@@ -66,24 +77,26 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	return r, nil
 }
 
-// newFamily derives a session id for a token that has none. The derivation must never change: a replayed token must
-// find its [Mark], on every node and in every release.
+// deriveSessionID derives a session id for a token that has none, from its issuer and its jti or, without one, its
+// payload. The derivation must never change: a replayed token must find its [Mark], on every node and in every release.
 func newFamily(c *Claims, payload func() []byte) (string, error) {
-	by, text := "jti", ""
+	source, text := "jti", ""
 	if id := c.known[placeID]; id.names() {
 		text = textOf(id)
 	} else {
-		by, text = "payload", string(payload())
+		source, text = "payload", string(payload())
 	}
 	if text == "" {
 		const limit = "a session claim or a jti: without them, send the token or its payload"
 		return "", &FieldError{Field: "claims", Kind: "missing", Limit: limit}
 	}
+
 	iss := c.Issuer()
-	sum := sha256.Sum256([]byte("revokd family\x00" + strconv.Itoa(len(iss)) + ":" + iss + by + ":" + text))
+	sum := sha256.Sum256([]byte("revokd family\x00" + strconv.Itoa(len(iss)) + ":" + iss + source + ":" + text))
 	return base64.RawURLEncoding.EncodeToString(sum[:16]), nil
 }
 
+// integerError returns the error for a claim whose value v is not an integer, or is out of range.
 func badInteger(field string, v Value, limit string) error {
 	if v.kind == KindInt {
 		return &FieldError{Field: field, Kind: "out_of_range", ValueKind: v.kind.String(), Limit: limit}
@@ -91,13 +104,14 @@ func badInteger(field string, v Value, limit string) error {
 	return &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
 }
 
-// IsRefresh reports whether the token calls itself a refresh token, as those of common libraries and providers do, in a
-// claim that is not among except. For revokd's own packages only.
+// IsRefresh reports whether the token declares itself a refresh token, as those of common libraries and providers do: a
+// claim such as typ or token_use begins with "refresh". Claims named in except are ignored. For revokd's own packages
+// only.
 func (c *Claims) IsRefresh(except ...string) bool {
-	const mark = "refresh"
+	const prefix = "refresh"
 	for _, name := range [...]string{"typ", "type", "token_type", "tokenType", "token_use"} {
 		kind, _ := c.Lookup(name).AsString()
-		if strings.EqualFold(kind[:min(len(kind), len(mark))], mark) && !slices.Contains(except, name) {
+		if strings.EqualFold(kind[:min(len(kind), len(prefix))], prefix) && !slices.Contains(except, name) {
 			return true
 		}
 	}

@@ -2,32 +2,35 @@ package revocation
 
 import "slices"
 
-// Reserved names for tokens that lack the claim by which a revocation would name them. Only nodes write these names.
-// Earlier releases treat them as claims that no token has.
+// Some tokens and checks lack the claim by which a revocation would name them. For these, records name reserved claims,
+// which no payload has. This file defines those claims and computes their values for a check.
+
+// Only nodes write revocations with these claims. Earlier releases treat them as claims that no token has.
 const (
 	// tokenTimes identifies a token without jti by its times: the number t<<26 | exp-t in seconds, where t is iat, or
 	// exp if there is no iat. A match pairs it with the user or session, which is as exact as the claims allow.
 	tokenTimes = "token.times"
 	// tokenMaybe is the same number for tokens with neither a user nor a session. It can match somebody else's token,
-	// so a hit means Unknown.
+	// so a record that matches makes the verdict Unknown.
 	tokenMaybe = "token.maybe"
 	// tokenNoKID is true for a check that does not know the key id of its token.
 	tokenNoKID = "token.nokid"
 	// tokenNoUser is true for a check that has neither sub nor a fallback for it.
 	tokenNoUser = "token.nouser"
-	// tokenGiven says what a check has in place of the raw token. A check with the raw token lacks this claim.
+	// tokenGiven says what the caller of a check has given in place of the raw token: see givenIDs. A check of a raw
+	// token lacks this claim.
 	tokenGiven = "token.given"
 )
 
 // tokenFamily is the reserved claim that holds the session id in the match of a [Mark].
 const tokenFamily = "token.family"
 
-// ambiguous reports whether a match with these names can hit the wrong token.
+// hasAmbiguousClaim reports whether a match with these claim names can also match tokens that it was not meant for.
 func ambiguous(names []string) bool {
 	return slices.Contains(names, tokenMaybe) || slices.Contains(names, tokenNoKID)
 }
 
-// at returns c.known[place], or the result of [Claims.implied] if that is missing.
+// knownValue returns c.known[place], or the result of [Claims.implied] if that is missing.
 func (c *Claims) at(place int8) *Value {
 	if v := &c.known[place]; v.kind != KindMissing {
 		return v
@@ -35,12 +38,14 @@ func (c *Claims) at(place int8) *Value {
 	return c.implied(place)
 }
 
-// implied returns the value that matches use for a missing well-known claim: for an actor that of its token, "" for
-// iss, and the computed value of a reserved claim.
+// implied returns the value that a match compares if c.known[place] is missing. For an actor that is the value of its
+// token. For a token it is "" for iss, a computed value for a reserved claim that applies, and otherwise a missing
+// value.
 func (c *Claims) implied(place int8) *Value {
-	if of := c.token(); of != nil {
-		return of.at(place)
+	if token := c.token(); token != nil {
+		return token.at(place)
 	}
+
 	switch place {
 	case placeIssuer:
 		return &noIssuer
@@ -69,13 +74,14 @@ func (c *Claims) implied(place int8) *Value {
 	return &missing
 }
 
+// The implied values of iss, tokenNoKID and tokenNoUser.
 var (
 	noIssuer = String("") // the issuer of a token without iss
 	noKey    = Bool(true)
 	noUser   = Bool(true)
 )
 
-// identified reports whether the claims identify the token exactly: by jti, or by token.sha256.
+// hasExactID reports whether the claims identify the token exactly: by jti, or by token.sha256.
 func (c *Claims) identified() bool {
 	return c.known[placeID].names() || c.known[placeSHA256].kind != KindMissing
 }
@@ -84,33 +90,35 @@ func (c *Claims) identified() bool {
 var (
 	givenIDs    = String("ids")    // a lookup by jti or session id
 	givenSome   = String("some")   // claims without a user or without exp
-	givenClaims = String("claims") // other claims
+	givenClaims = String("claims") // claims with a user and exp
 )
 
 // SetLookup marks c as a lookup by ids, whose times are not those of a real token. For revokd's own packages only.
 func (c *Claims) SetLookup() { c.known[placeGiven] = givenIDs }
 
-// given returns the value of tokenGiven for a check of c by its claims.
+// givenValue returns the value of tokenGiven for a check that has the claims c but not the raw token.
 func (c *Claims) given() *Value {
-	user := !c.known[placeUser].vacant()
-	other := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
+	hasUser := !c.known[placeUser].vacant()
+	isNotTime := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
 	switch {
-	case user && c.hasExp:
+	case hasUser && c.hasExp:
 		return &givenClaims
-	case user, !c.known[placeClient].vacant(), slices.ContainsFunc(c.others, other):
+	case hasUser, !c.known[placeClient].vacant(), slices.ContainsFunc(c.others, isNotTime):
 		return &givenSome
 	}
 	return &givenIDs
 }
 
+// The value of tokenTimes has the token's lifetime, in seconds, in its low bits.
 const (
 	timesBits = 26
-	endless   = 1<<timesBits - 1 // there is no exp, or it is too far ahead
+	endless   = 1<<timesBits - 1 // the lifetime of a token whose exp is missing or too far ahead
 )
 
 // noTimes is the value of tokenTimes for a token with neither iat nor exp.
 var noTimes = Int(0)
 
+// timesValue returns the value that tokenTimes and tokenMaybe have for c.
 func (c *Claims) bothTimes() *Value {
 	if !c.hasIAT && !c.hasExp {
 		return &noTimes
@@ -118,7 +126,8 @@ func (c *Claims) bothTimes() *Value {
 	return &c.times
 }
 
-// setTimes computes c.times, the value of tokenTimes, from iat and exp. It ignores orig_iat, as stored records do.
+// updatePackedTimes computes c.packedTimes, the value of tokenTimes, from iat and exp. It ignores orig_iat, because
+// stored records were made without it.
 func (c *Claims) setTimes() {
 	from, to := c.iat/1000, c.exp/1000
 	switch hasIAT := c.hasIAT && !c.origin; {

@@ -7,25 +7,30 @@ import (
 	"strings"
 )
 
-// UserID returns the id that checks read from the named claim, which is [Settings.UserClaim]. If the claim has a value
-// but no single id, the result is the text of that value, so that users stay apart. It is empty if the token lacks the
-// claim. ok is false if the value has no text either. For revokd's own packages only.
+// UserID returns the user id that checks read from the named claim, which is the issuer's [Settings.UserClaim]; ""
+// means sub. If the claim has a value but no single id, the result is the text of that value, so that different users
+// get different results. It is empty if the token lacks the claim. ok is false if the value has no text either. For
+// revokd's own packages only.
 func (c *Claims) UserID(claim string) (id string, ok bool) {
 	name := cmp.Or(claim, "sub")
 	v := c.id(name, &Settings{UserClaim: claim})
-	if name == "sub" && (v.kind == KindMissing || v.empty()) { // the parser passes over a fallback such as 5.0
-		best := uint8(255)
+
+	// The parser does not use a fallback claim whose value is unusable, such as 5.0. Look for the best one here.
+	if name == "sub" && (v.kind == KindMissing || v.empty()) {
+		bestRank := uint8(255)
 		for _, o := range c.others {
 			place, rank := fallbackFor(o.name)
-			if rank != 0 && rank < best && place == placeUser && o.name != ginUser && o.value.kind == KindUnusable {
-				v, best = c.id(o.name, &Settings{UserClaim: o.name}), rank
+			if rank != 0 && rank < bestRank && place == placeUser &&
+				o.name != ginUser && o.value.kind == KindUnusable {
+				v, bestRank = c.id(o.name, &Settings{UserClaim: o.name}), rank
 			}
 		}
 	}
 	return c.idText(v), v != unusable
 }
 
-// idText prints a value of c. An array of equal values, as .NET writes for a claim that is added twice, is that value.
+// idText returns v, a value of c, as text. An array of equal values, which .NET writes for a claim that is added twice,
+// has the text of that value.
 func (c *Claims) idText(v Value) string {
 	switch v.kind {
 	case KindInt:
@@ -46,17 +51,18 @@ func (c *Claims) idText(v Value) string {
 	return v.s
 }
 
-// namelessClaims are usual claims that name no user.
+// nonUserClaims are common claims that never hold the id of a user.
 var namelessClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope scp role roles permissions groups " +
 	"typ type token_type token_use")
 
-// OnlyUser reports whether the token has no claim that could name another user than id, so that a replica need not know
+// OnlyUser reports whether the token has no claim that could name a user other than id. A replica then need not know
 // [Settings.UserClaim]. For revokd's own packages only.
 func (c *Claims) OnlyUser(id string) bool {
 	for _, o := range c.others {
-		place, role := roleOf(o.name)
-		nameless := role && place != placeUser || o.value.kind == KindBool || slices.Contains(namelessClaims, o.name)
-		if !nameless && c.idText(o.value) != id {
+		place, hasRole := roleOf(o.name)
+		notUser := hasRole && place != placeUser || o.value.kind == KindBool ||
+			slices.Contains(namelessClaims, o.name)
+		if !notUser && c.idText(o.value) != id {
 			return false
 		}
 	}

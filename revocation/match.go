@@ -11,7 +11,7 @@ import (
 // byte. An array claim matches if one of its elements does. The zero Match has no claims and matches every token. A
 // Match is immutable.
 type Match struct {
-	claims []claim // sorted by name, names canonical and distinct, values scalar
+	claims []claim // sorted by name; the names are canonical and distinct, and the values are scalars
 }
 
 // NewMatch builds a match from claim names and scalar values. Errors are *FieldError. They report a bad name, a name
@@ -23,6 +23,7 @@ func NewMatch(values map[string]Value) (Match, error) {
 	return newMatch(values)
 }
 
+// newMatch is [NewMatch] without the limit on the number of claims.
 func newMatch(values map[string]Value) (Match, error) {
 	m := Match{claims: make([]claim, 0, len(values))}
 	for name, v := range values {
@@ -31,13 +32,18 @@ func newMatch(values map[string]Value) (Match, error) {
 			return Match{}, err
 		}
 		if !v.scalar() {
-			return Match{}, &FieldError{Field: "match." + canonical, Kind: "malformed", ValueKind: v.kind.String(), Limit: "a string of at most 512 bytes of valid UTF-8, a 64-bit integer or a boolean"}
+			const limit = "a string of at most 512 bytes of valid UTF-8, a 64-bit integer or a boolean"
+			field := "match." + canonical
+			return Match{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
 		}
 		if canonical == TokenSHA256 && !isSHA256Hex(v) {
-			return Match{}, &FieldError{Field: "match." + TokenSHA256, Kind: "malformed", ValueKind: v.kind.String(), Limit: "64 lower-case hex digits"}
+			const field, limit = "match." + TokenSHA256, "64 lower-case hex digits"
+			return Match{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
 		}
 		m.claims = append(m.claims, claim{canonical, v})
 	}
+
+	// Two keys of the map, such as "a" and "/a", can have the same canonical name.
 	slices.SortFunc(m.claims, func(a, b claim) int { return strings.Compare(a.name, b.name) })
 	for i := 1; i < len(m.claims); i++ {
 		if m.claims[i].name == m.claims[i-1].name {
@@ -56,14 +62,16 @@ func isSHA256Hex(v Value) bool {
 // separated by commas. In a value \, stands for a comma and \\ for a backslash. "" is the empty match.
 func ParseMatch(s string) (Match, error) {
 	values := map[string]Value{}
-	for _, part := range splitUnescaped(s) {
-		name, text, ok := strings.Cut(part, "=")
+	for _, pair := range splitUnescaped(s) {
+		name, text, ok := strings.Cut(pair, "=")
 		if !ok {
-			return Match{}, &FieldError{Field: "match", Kind: "malformed", ValueKind: "string", Limit: "name=value, or name:=7 for an integer"}
+			const limit = "name=value, or name:=7 for an integer"
+			return Match{}, &FieldError{Field: "match", Kind: "malformed", ValueKind: "string", Limit: limit}
 		}
+
 		v := String(text)
-		if typed, isTyped := strings.CutSuffix(name, ":"); isTyped {
-			name = typed
+		if bareName, isTyped := strings.CutSuffix(name, ":"); isTyped {
+			name = bareName
 			switch text {
 			case "true", "false":
 				v = Bool(text == "true")
@@ -71,6 +79,7 @@ func ParseMatch(s string) (Match, error) {
 				v = parseNumber(text)
 			}
 		}
+
 		if _, twice := values[name]; twice {
 			return Match{}, &FieldError{Field: "match", Kind: "conflict", Limit: "each claim once"}
 		}
@@ -79,11 +88,13 @@ func ParseMatch(s string) (Match, error) {
 	return NewMatch(values)
 }
 
+// splitAtCommas splits s at each comma that is not escaped, and resolves the escapes \, and \\. It returns nil for "".
 func splitUnescaped(s string) []string {
 	if s == "" {
 		return nil
 	}
-	var parts []string
+
+	var fields []string
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
 		switch {
@@ -91,13 +102,13 @@ func splitUnescaped(s string) []string {
 			i++
 			b.WriteByte(s[i])
 		case s[i] == ',':
-			parts = append(parts, b.String())
+			fields = append(fields, b.String())
 			b.Reset()
 		default:
 			b.WriteByte(s[i])
 		}
 	}
-	return append(parts, b.String())
+	return append(fields, b.String())
 }
 
 // Names returns the canonical claim names in sorted order.
@@ -139,7 +150,8 @@ func (m Match) With(name string, v Value) (Match, error) {
 	return NewMatch(values)
 }
 
-// with returns the claims of m and other. If both have a claim, the value is that of other.
+// merged returns a match with the claims of both m and other. If both have a claim, the value of other wins. It does
+// not enforce [MaxMatchClaims].
 func (m Match) with(other Match) Match {
 	values := make(map[string]Value, len(m.claims)+len(other.claims))
 	for _, c := range m.claims {
@@ -148,15 +160,17 @@ func (m Match) with(other Match) Match {
 	for _, c := range other.claims {
 		values[c.name] = c.value
 	}
+
 	joined := Match{claims: make([]claim, 0, len(values))}
-	for name, v := range values { // the values have been checked before
+	for name, v := range values { // both matches are valid, so the values need no check
 		joined.claims = append(joined.claims, claim{name, v})
 	}
 	slices.SortFunc(joined.claims, func(a, b claim) int { return strings.Compare(a.name, b.name) })
 	return joined
 }
 
-// plus returns m with one more claim, whose value must be a scalar.
+// withClaim returns m with a claim added or replaced. Unlike [Match.With] it checks nothing: name must be canonical,
+// and v a scalar.
 func (m Match) plus(name string, v Value) Match { return m.with(Match{claims: []claim{{name, v}}}) }
 
 // MarshalJSON writes a JSON object from names to values.
@@ -171,6 +185,7 @@ func (m Match) MarshalJSON() ([]byte, error) {
 			return nil, err
 		}
 		b = append(append(b, name...), ':')
+
 		switch c.value.kind {
 		case KindString:
 			text, err := json.Marshal(c.value.s)
@@ -193,7 +208,9 @@ func (m *Match) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return err
 	}
-	// The names are canonical already, including reserved ones, so they are read again without conversion.
+
+	// ParseClaims has treated the keys as members of a payload: it stores "/org/id" as "/~1org~1id". In a match they
+	// are claim names, possibly pointers or reserved names, so read them again as they are written.
 	var keys map[string]json.RawMessage
 	if err := json.Unmarshal(b, &keys); err != nil {
 		return &FieldError{Field: "match", Kind: "malformed", ValueKind: "JSON", Limit: "an object of claims"}
@@ -206,6 +223,7 @@ func (m *Match) UnmarshalJSON(b []byte) error {
 		}
 		values[key] = v
 	}
+
 	parsed, err := NewMatch(values)
 	if err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Note is advice or a warning about a write. It contains no values of claims except names of configured issuers.
+// Note is advice or a warning about a write. It contains no claim values, except the names of configured issuers.
 type Note struct{ Kind, Message string }
 
 // Void reports whether the note says that the write, although stored, matches no token. The kinds of such notes begin
@@ -22,13 +22,13 @@ func (n Note) MayMiss() bool {
 
 // The kinds of notes for which [Note.Void] is true.
 const (
-	// NoteVoidClaim: the match names a user, session, client or tenant, and none of the tokens seen names one.
-	// Or all users seen are e-mail addresses, and the id is a number or a UUID.
+	// NoteVoidClaim: the match names a user, session, client or tenant, and no token that the node has seen names one.
+	// It is also used if all user ids seen are e-mail addresses, and the id in the match is a number or a UUID.
 	NoteVoidClaim = "void_claim"
 	// NoteVoidKey: the key id is in none of the node's key sets.
 	NoteVoidKey = "void_key"
-	// NoteVoidNumber: an id is a floating-point number that may have lost digits, such as 1e+21. Or the users in
-	// tokens are such numbers, and the id is none.
+	// NoteVoidNumber: an id is a floating-point number that may have lost digits, such as 1e+21. It is also used
+	// if the user ids in tokens are such numbers, and the id in the match is not.
 	NoteVoidNumber = "void_number"
 	// NoteVoidIssuer: the issuer is a pattern, which no token has as its iss.
 	NoteVoidIssuer = "void_issuer"
@@ -47,16 +47,16 @@ const (
 	NoteStillBlocked = "still_blocked"
 	// NoteClaimNotSeen: the match has a claim that no token seen by the node has.
 	NoteClaimNotSeen = "claim_not_seen"
-	// NoteFormNotSeen: a value has another format than in all tokens that the node has seen, such as an e-mail address
-	// in place of a number.
+	// NoteFormNotSeen: a value has a format that the claim has in no token that the node has seen, such as an e-mail
+	// address in place of a number.
 	NoteFormNotSeen = "form_not_seen"
-	// NoteLengthNotSeen: an id in a stream of revocations has a length that no such id in a token has had.
+	// NoteLengthNotSeen: an id in a stream of revocations has a length that the claim has had in no token.
 	NoteLengthNotSeen = "length_not_seen"
 	// NoteNoTokenSeen: the node has seen no token with which it could compare the ids in a stream of revocations.
 	NoteNoTokenSeen = "no_token_seen"
 	// NoteMayMiss: the write does not reach every kind of token in use, so tokens of the user may stay valid.
 	NoteMayMiss = "may_miss"
-	// NoteNeedsRefreshToken: a logout lacks the refresh token, and no session id leads to it.
+	// NoteNeedsRefreshToken: a logout was not given the refresh token, and cannot revoke it by a session id.
 	NoteNeedsRefreshToken = "needs_refresh_token"
 	// NoteRepeatedSession: other logins have the same session id, so the logout could not single out the session.
 	NoteRepeatedSession = "repeated_session"
@@ -64,7 +64,7 @@ const (
 	NoteOtherIssuer = "other_issuer"
 	// NoteNumberRounded: an id looks like a long integer that was rounded to a float64.
 	NoteNumberRounded = "number_rounded"
-	// NoteActorNotSeen: the match names a user or client by a claim that no actor (party in the act claim) has had.
+	// NoteActorNotSeen: the match names a user or client by a claim that no actor in an act claim has had.
 	NoteActorNotSeen = "actor_not_seen"
 	// NoteSeveralClaims: tokens name the user, session, client or tenant in several claims, and the match uses one.
 	NoteSeveralClaims = "several_claims"
@@ -77,7 +77,7 @@ const (
 	// NoteKeepIgnored: an exemption matches no valid token, for example because the token has expired. The logout still
 	// happened.
 	NoteKeepIgnored = "keep_ignored"
-	// NoteWithdrawn says which tokens are accepted again after a withdrawal.
+	// NoteWithdrawn: the message says which tokens are accepted again after a withdrawal.
 	NoteWithdrawn = "withdrawn"
 	// NoteHigherThreshold: a higher threshold of the same match stays in force.
 	NoteHigherThreshold = "higher_threshold"

@@ -63,9 +63,9 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
 // parser is a strict recursive-descent parser for RFC 8259. It stores scalar values under their canonical names.
 type parser struct {
-	in     string // the input
-	pos    int // offset of the next byte to read
-	claims *Claims // receives the claims: the token, or in the second pass the actor that is being read
+	in     string   // the input
+	pos    int      // offset of the next byte to read
+	claims *Claims  // receives the claims: the token, or in the second pass the actor that is being read
 	names  []string // names of the members read so far in all open objects, to detect duplicates
 
 	// The first pass only notes where the act claim is. A second pass reads the actors.
@@ -75,7 +75,7 @@ type parser struct {
 	token  *Claims // the token whose actors are being read; nil in the first pass
 
 	// These fields serve [ParseObject].
-	decode   bool // also decode the values as encoding/json would
+	decode   bool     // also decode the values as encoding/json would
 	decoded  any      // the value that was read last
 	open     []Member // stack of the members and elements of all unclosed objects and arrays
 	overflow bool     // some number was too large for a float64

@@ -10,7 +10,7 @@ import (
 
 // ParseObject agrees with ParseClaims about the claims and with encoding/json about the object.
 func FuzzParseObject(f *testing.F) {
-	var wide strings.Builder // more than the scratch has room for
+	var wide strings.Builder // more members than fit into a scratch
 	for i := range 100 {
 		fmt.Fprintf(&wide, `"n%d":[%[1]d,{}],`, i)
 	}
@@ -23,33 +23,42 @@ func FuzzParseObject(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, o, err := ParseObject(b)
+
+		// Another call reuses the pooled scratch, which must not change the first result.
 		_, _, _ = ParseObject([]byte(`{"other":"token","with":["the same scratch"]}`))
 		want, wantErr := ParseClaims(b)
 		if !reflect.DeepEqual(c, want) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
-			t.Fatalf("%+v, %v; want %+v, %v", c, err, want, wantErr)
+			t.Fatalf("ParseObject = %+v, %v, want %+v, %v as from ParseClaims", c, err, want, wantErr)
 		}
 		if err != nil {
 			return
 		}
+
 		var m map[string]any
 		if err := json.Unmarshal(b, &m); (err != nil) != (o == nil) {
-			t.Fatalf("%v, but encoding/json says %v", o, err)
+			t.Fatalf("ParseObject = %v, json.Unmarshal = %v, want a nil Object exactly if that fails", o, err)
 		}
-		if o != nil && (!reflect.DeepEqual(o.Map(), m) || !o.Equal(m)) {
-			t.Fatalf("%#v, want %#v", o.Map(), m)
+		if o != nil && !reflect.DeepEqual(o.Map(), m) {
+			t.Fatalf("Map() = %#v, want %#v", o.Map(), m)
+		}
+		if o != nil && !o.Equal(m) {
+			t.Fatalf("Equal(%#v) = false, want true", m)
 		}
 	})
 }
 
-func TestObjectEqual(t *testing.T) {
+// Object.Equal is false for a map that differs in one value, type, name or element, at any depth.
+func TestObjectEqualDetectsEveryChange(t *testing.T) {
 	const text = `{"s":"x","n":1,"b":true,"z":null,"o":{"l":["a",{}]},"e":[]}`
 	_, o, err := ParseObject([]byte(text))
 	if err != nil {
 		t.Fatalf("ParseObject: %v", err)
 	}
-	for _, change := range [][2]string{
+
+	for _, change := range []struct{ from, to string }{
 		{`"x"`, `"y"`},
 		{`1`, `2`},
 		{`1`, `"1"`},
@@ -65,14 +74,18 @@ func TestObjectEqual(t *testing.T) {
 		{`[]`, `null`},
 	} {
 		var m map[string]any
-		if err := json.Unmarshal([]byte(strings.Replace(text, change[0], change[1], 1)), &m); err != nil || o.Equal(m) {
-			t.Errorf("%v: equal, or %v", change, err)
+		changed := strings.Replace(text, change.from, change.to, 1)
+		if err := json.Unmarshal([]byte(changed), &m); err != nil {
+			t.Errorf("json.Unmarshal(%s): %v", changed, err)
+		} else if o.Equal(m) {
+			t.Errorf("Equal(%s) = true, want false", changed)
 		}
 	}
 }
 
-// A copy behaves like claims that were parsed again, and no change of it reaches the original or another copy.
-func TestCopy(t *testing.T) {
+// A copy behaves like claims that were parsed again. Although it shares memory with the original, a change to it
+// affects neither the original nor another copy.
+func TestCopyIsIndependentOfOriginal(t *testing.T) {
 	text := []byte(`{"sub":"u","aud":["a","b","c"],"b":1,"d":2,"f":3,"iat":5,"act":{"sub":"agent","roles":["r"]}}`)
 	parse := func() *Claims {
 		c, err := ParseClaims(text)
@@ -81,6 +94,7 @@ func TestCopy(t *testing.T) {
 		}
 		return c
 	}
+
 	for name, change := range map[string]func(*Claims, string){
 		"a known claim": func(c *Claims, v string) { _ = c.Set("sub", String(v)) },
 		"another claim": func(c *Claims, v string) { _ = c.Set("d", String(v)) },
@@ -95,9 +109,13 @@ func TestCopy(t *testing.T) {
 		change(got, "mine")
 		change(want, "mine")
 		change(original.Copy(), "of somebody else")
-		got.shared = false
-		if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(original, parse()) {
-			t.Errorf("%s: the copy is %+v, the original %+v", name, got, original)
+
+		got.shared = false // the only field in which a copy may differ
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("after changing %s, the copy = %+v, want %+v", name, got, want)
+		}
+		if !reflect.DeepEqual(original, parse()) {
+			t.Errorf("after changing %s in copies, the original = %+v, want it unchanged", name, original)
 		}
 	}
 }

@@ -15,53 +15,85 @@ import (
 	"pgregory.net/rapid"
 )
 
+// ParseClaims refuses invalid JSON, JSON that parsers read in different ways, and payloads beyond the limits of size
+// and depth. It accepts the closest valid payloads.
 func TestParseClaimsRefuses(t *testing.T) {
-	deep := func(n int) string { return strings.Repeat(`{"a":`, n) + "1" + strings.Repeat("}", n) }
-	for payload, want := range map[string]error{
-		``: ErrInvalid, ` `: ErrInvalid, `null`: ErrInvalid, `[]`: ErrInvalid, `"a"`: ErrInvalid, `{`: ErrInvalid, `{}}`: ErrInvalid, `{} {}`: ErrInvalid, "{}\x00": ErrInvalid,
-		`{"a"}`: ErrInvalid, `{"a":}`: ErrInvalid, `{"a":1,}`: ErrInvalid, `{,}`: ErrInvalid, `{a:1}`: ErrInvalid, `{'a':1}`: ErrInvalid, `{"a":1 "b":2}`: ErrInvalid, `{"a" 1}`: ErrInvalid,
-		`{"a":01}`: ErrInvalid, `{"a":+1}`: ErrInvalid, `{"a":.5}`: ErrInvalid, `{"a":1.}`: ErrInvalid, `{"a":1e}`: ErrInvalid, `{"a":-}`: ErrInvalid, `{"a":0x1}`: ErrInvalid, `{"a":NaN}`: ErrInvalid,
-		`{"a":tru}`: ErrInvalid, `{"a":True}`: ErrInvalid, `{"a":nul}`: ErrInvalid, `{"a":[1,]}`: ErrInvalid, `{"a":[1 2]}`: ErrInvalid, `{"a":[}`: ErrInvalid, `{"a":[`: ErrInvalid,
-		`{"a":"`: ErrInvalid, `{"a":"\`: ErrInvalid, `{"a":"\x"}`: ErrInvalid, `{"a":"\u12"}`: ErrInvalid, `{"a":"\u+123"}`: ErrInvalid, "{\"a\":\"\n\"}": ErrInvalid, "{\"a\":\"\\n\x01\"}": ErrInvalid,
-		`{"a":"\ud800"}`: ErrInvalid, `{"a":"\udc00"}`: ErrInvalid, `{"a":"\ud800\ud800"}`: ErrInvalid, `{"a":"\ud800x"}`: ErrInvalid, `{"\ud800":1}`: ErrInvalid,
-		"{\"a\":\"\xff\"}": ErrInvalid, "{\"\xff\":1}": ErrInvalid, "{\"a\":\"\xed\xa0\x80\"}": ErrInvalid, "\xef\xbb\xbf{}": ErrInvalid,
-		`{"a":1,"a":1}`: ErrDuplicateClaim, `{"a":1,"\u0061":2}`: ErrDuplicateClaim, `{"\/":1,"/":2}`: ErrDuplicateClaim, `{"":1,"":2}`: ErrDuplicateClaim,
-		`{"o":{"a":1,"a":2}}`: ErrDuplicateClaim, `{"o":[{"a":1,"a":2}]}`: ErrDuplicateClaim, `{"iss":"a","x":{"iss":"c"},"iss":"b"}`: ErrDuplicateClaim,
-		`{"a":"` + strings.Repeat("x", MaxPayloadBytes) + `"}`: ErrInvalid,
-		deep(MaxDepth + 1): ErrInvalid, `{"a":` + strings.Repeat("[", MaxDepth) + strings.Repeat("]", MaxDepth) + `}`: ErrInvalid,
-		`{"a":` + strings.Repeat("[", 4000): ErrInvalid, strings.Repeat(`{"a":`, 1600): ErrInvalid,
+	nestedObjects := func(n int) string { return strings.Repeat(`{"a":`, n) + "1" + strings.Repeat("}", n) }
+	nestedArrays := func(n int) string { return `{"a":` + strings.Repeat("[", n) + strings.Repeat("]", n) + `}` }
+
+	for want, payloads := range map[error][]string{
+		ErrInvalid: {
+			// Not exactly one object.
+			``, ` `, `null`, `[]`, `"a"`, `{`, `{}}`, `{} {}`, "{}\x00",
+			// Malformed members.
+			`{"a"}`, `{"a":}`, `{"a":1,}`, `{,}`, `{a:1}`, `{'a':1}`, `{"a":1 "b":2}`, `{"a" 1}`,
+			// Malformed numbers.
+			`{"a":01}`, `{"a":+1}`, `{"a":.5}`, `{"a":1.}`, `{"a":1e}`, `{"a":-}`, `{"a":0x1}`, `{"a":NaN}`,
+			// Malformed keywords and arrays.
+			`{"a":tru}`, `{"a":True}`, `{"a":nul}`, `{"a":[1,]}`, `{"a":[1 2]}`, `{"a":[}`, `{"a":[`,
+			// Malformed strings.
+			`{"a":"`, `{"a":"\`, `{"a":"\x"}`, `{"a":"\u12"}`, `{"a":"\u+123"}`,
+			"{\"a\":\"\n\"}", "{\"a\":\"\\n\x01\"}",
+			// Lone surrogates.
+			`{"a":"\ud800"}`, `{"a":"\udc00"}`, `{"a":"\ud800\ud800"}`, `{"a":"\ud800x"}`, `{"\ud800":1}`,
+			// Invalid UTF-8, and a byte order mark.
+			"{\"a\":\"\xff\"}", "{\"\xff\":1}", "{\"a\":\"\xed\xa0\x80\"}", "\xef\xbb\xbf{}",
+			// Too large or too deep.
+			`{"a":"` + strings.Repeat("x", MaxPayloadBytes) + `"}`,
+			nestedObjects(MaxDepth + 1), nestedArrays(MaxDepth),
+			`{"a":` + strings.Repeat("[", 4000), strings.Repeat(`{"a":`, 1600),
+		},
+		ErrDuplicateClaim: {
+			`{"a":1,"a":1}`, `{"a":1,"\u0061":2}`, `{"\/":1,"/":2}`, `{"":1,"":2}`,
+			`{"o":{"a":1,"a":2}}`, `{"o":[{"a":1,"a":2}]}`, `{"iss":"a","x":{"iss":"c"},"iss":"b"}`,
+		},
 	} {
-		c, err := ParseClaims([]byte(payload))
-		if c != nil || !errors.Is(err, want) {
-			t.Errorf("%.60q: %v, want %v", payload, err, want)
+		for _, payload := range payloads {
+			c, err := ParseClaims([]byte(payload))
+			if c != nil || !errors.Is(err, want) {
+				t.Errorf("ParseClaims(%.60q) = %v, %v, want nil, %v", payload, c, err, want)
+			}
 		}
 	}
+
+	// These payloads are just within the limits, or only seem to have a name twice.
 	for _, payload := range []string{
-		`{}`, " \t\r\n{ \"a\" : [ 1 , { } ] } \n", deep(MaxDepth), `{"a":` + strings.Repeat("[", MaxDepth-1) + strings.Repeat("]", MaxDepth-1) + `}`,
-		`{"a":1,"A":2}`, `{"a":{"b":1},"b":{"b":1}}`, `{"a":[{"b":1},{"b":1}]}`, `{"a/b":1,"a":{"b":2}}`, `{"a":"\ud83d\ude00"}`,
+		`{}`, " \t\r\n{ \"a\" : [ 1 , { } ] } \n", nestedObjects(MaxDepth), nestedArrays(MaxDepth - 1),
+		`{"a":1,"A":2}`, `{"a":{"b":1},"b":{"b":1}}`, `{"a":[{"b":1},{"b":1}]}`, `{"a/b":1,"a":{"b":2}}`,
+		`{"a":"\ud83d\ude00"}`,
 		`{"a":"` + strings.Repeat("x", MaxPayloadBytes-len(`{"a":""}`)) + `"}`,
 	} {
 		if _, err := ParseClaims([]byte(payload)); err != nil {
-			t.Errorf("%.60q: %v", payload, err)
+			t.Errorf("ParseClaims(%.60q) = %v, want no error", payload, err)
 		}
 	}
 }
 
-// Errors say where and what, and never quote the payload.
-func TestParseClaimsErrorsTellNothing(t *testing.T) {
+// The errors of ParseClaims contain no name or value from the payload, so that they are safe to log.
+func TestParseClaimsErrorsDoNotQuotePayload(t *testing.T) {
 	secret := "s3cr3t"
-	for _, payload := range []string{`{"` + secret + `":"` + secret + `" x`, `{"` + secret + `":1,"` + secret + `":2}`, `{"a":"` + secret + `\q"}`, `{"a":` + secret + `}`} {
+	for _, payload := range []string{
+		`{"` + secret + `":"` + secret + `" x`,
+		`{"` + secret + `":1,"` + secret + `":2}`,
+		`{"a":"` + secret + `\q"}`,
+		`{"a":` + secret + `}`,
+	} {
 		_, err := ParseClaims([]byte(payload))
 		if err == nil || strings.Contains(err.Error(), secret) {
-			t.Errorf("%v", err)
+			t.Errorf("ParseClaims(%s) = %v, want an error without %q", payload, err, secret)
 		}
 	}
 }
 
-func TestClaimValues(t *testing.T) {
-	c := claims(t, `{"s":"x\u0041\/\n😀\ud83d\ude00","n":-7,"b":false,"null":null,"o":{"in":{"deep":1}},"list":["a",2,true],"empty":[],"aud":"x","sub":7,
-		"f":1.0,"e":1e2,"big":9223372036854775807,"bigger":9223372036854775808,"a/b":{"c~d":"p"},"":"empty name","/x":"slash","header.kid":"payload","org":[{"id":1}],
+// Lookup returns each kind of JSON value as the right Value, by a plain name or by a JSON pointer. Objects, floats and
+// pointers into arrays give unusable values, and null counts as missing.
+func TestLookupReturnsParsedValues(t *testing.T) {
+	c := claims(t, `{"s":"x\u0041\/\n😀\ud83d\ude00","n":-7,"b":false,"null":null,"o":{"in":{"deep":1}},
+		"list":["a",2,true],"empty":[],"aud":"x","sub":7,
+		"f":1.0,"e":1e2,"big":9223372036854775807,"bigger":9223372036854775808,
+		"a/b":{"c~d":"p"},"":"empty name","/x":"slash","header.kid":"payload","org":[{"id":1}],
 		"`+strings.Repeat("n", MaxNameBytes)+`":1,"`+strings.Repeat("m", MaxNameBytes+1)+`":1}`)
+
 	for name, want := range map[string]Value{
 		"s": String("xA/\n😀😀"), "n": Int(-7), "b": Bool(false), "null": {}, "nothing": {},
 		"o": {`{"in":{"deep":1}}`, rawJSON, KindUnusable}, "/o/in": {`{"deep":1}`, rawJSON, KindUnusable},
@@ -69,65 +101,107 @@ func TestClaimValues(t *testing.T) {
 		"empty": {kind: KindArray}, "aud": String("x"), "sub": Int(7), "jti": {},
 		"f": {"1.0", rawNumber, KindUnusable}, "e": {"1e2", rawNumber, KindUnusable},
 		"big": Int(1<<63 - 1), "bigger": {"9223372036854775808", rawNumber, KindUnusable},
-		"/a~1b/c~0d": String("p"), "/a/b": {}, "/": String("empty name"), "/~1x": String("slash"), "/header.kid": String("payload"), HeaderKID: {}, TokenSHA256: {},
+		"/a~1b/c~0d": String("p"), "/a/b": {}, "/": String("empty name"), "/~1x": String("slash"),
+		"/header.kid": String("payload"), HeaderKID: {}, TokenSHA256: {},
 		"/org/id": unusable, "/org/0/id": unusable, "/list/0": unusable, "/s/x": {},
 		strings.Repeat("n", MaxNameBytes): Int(1), strings.Repeat("m", MaxNameBytes+1): {},
 	} {
 		got := c.Lookup(name)
 		if got.kind == KindArray {
-			got.n &= 0xff
+			got.n &= 0xff // keep the length, and drop the position in Claims.elems
 		}
 		if got != want {
-			t.Errorf("%s = %+v, want %+v", name, got, want)
+			t.Errorf("Lookup(%q) = %+v, want %+v", name, got, want)
 		}
 	}
+
 	list := c.Lookup("list")
-	if got := c.elements(&list); !slices.Equal(got, []Value{String("a"), Int(2), Bool(true)}) {
-		t.Errorf("list = %+v", got)
+	if got, want := c.elements(&list), []Value{String("a"), Int(2), Bool(true)}; !slices.Equal(got, want) {
+		t.Errorf("elements(list) = %+v, want %+v", got, want)
 	}
 }
 
-// NumericDates are read exactly, to the millisecond below.
-func TestNumericDate(t *testing.T) {
+// A NumericDate is read without floating-point error and rounded down to the millisecond. For a number that is not a
+// time, the result says what it is.
+func TestNumericDatesRoundDownToMilliseconds(t *testing.T) {
 	type date struct {
-		ms   int64
-		kind string
+		ms      int64
+		problem string
 	}
 	for lit, want := range map[string]date{
-		"0": {0, ""}, "1735689600": {1735689600000, ""}, "1735689600.999": {1735689600999, ""}, "1735689600.9999": {1735689600999, ""}, "1735689600.0": {1735689600000, ""},
-		"1735689600.001": {1735689600001, ""}, "1735689600.5": {1735689600500, ""}, "1735689600.29": {1735689600290, ""}, "1.735689600999e9": {1735689600999, ""}, "1735689600e0": {1735689600000, ""},
-		"17356896e2": {1735689600000, ""}, "1e-3": {1, ""}, "1e-300": {0, ""}, "0.0009": {0, ""}, "0e0": {0, ""},
-		"99999999999.999": {99999999999999, ""}, "100000000000": {0, "milliseconds"}, "1735689600000": {0, "milliseconds"}, "1.7356896e12": {0, "milliseconds"},
-		"1735689600000000": {0, "number"}, "9223372036854775807": {0, "number"}, "99999999999999999999": {0, "number"}, "1e300": {0, "number"}, "1e999": {0, "number"},
-		"-1": {0, "negative number"}, "-0.5": {0, "negative number"}, "-1e300": {0, "negative number"}, "": {0, "no number"},
+		"0":                    {0, ""},
+		"1735689600":           {1735689600000, ""},
+		"1735689600.999":       {1735689600999, ""},
+		"1735689600.9999":      {1735689600999, ""},
+		"1735689600.0":         {1735689600000, ""},
+		"1735689600.001":       {1735689600001, ""},
+		"1735689600.5":         {1735689600500, ""},
+		"1735689600.29":        {1735689600290, ""},
+		"1.735689600999e9":     {1735689600999, ""},
+		"1735689600e0":         {1735689600000, ""},
+		"17356896e2":           {1735689600000, ""},
+		"1e-3":                 {1, ""},
+		"1e-300":               {0, ""},
+		"0.0009":               {0, ""},
+		"0e0":                  {0, ""},
+		"99999999999.999":      {99999999999999, ""},
+		"100000000000":         {0, "milliseconds"},
+		"1735689600000":        {0, "milliseconds"},
+		"1.7356896e12":         {0, "milliseconds"},
+		"1735689600000000":     {0, "number"},
+		"9223372036854775807":  {0, "number"},
+		"99999999999999999999": {0, "number"},
+		"1e300":                {0, "number"},
+		"1e999":                {0, "number"},
+		"-1":                   {0, "negative number"},
+		"-0.5":                 {0, "negative number"},
+		"-1e300":               {0, "negative number"},
+		"":                     {0, "no number"},
 	} {
-		ms, kind := parseNumericDate(lit)
-		if got := (date{ms, kind}); got != want {
-			t.Errorf("%s = %+v, want %+v", lit, got, want)
+		ms, problem := parseNumericDate(lit)
+		if got := (date{ms, problem}); got != want {
+			t.Errorf("parseNumericDate(%q) = %+v, want %+v", lit, got, want)
 		}
 	}
-	for exp, kind := range map[string]string{`1735689600000`: "milliseconds", `"1735689600"`: "no number", `-5`: "negative number", `1e300`: "number", `{}`: "no number"} {
+}
+
+// CheckExpiresAt reports an exp that is not a time, and says what it is instead. A missing exp is not an error.
+func TestCheckExpiresAtReportsInvalidExp(t *testing.T) {
+	for exp, kind := range map[string]string{
+		`1735689600000`: "milliseconds",
+		`"1735689600"`:  "no number",
+		`-5`:            "negative number",
+		`1e300`:         "number",
+		`{}`:            "no number",
+	} {
 		c := claims(t, `{"exp":`+exp+`}`)
 		var f *FieldError
 		if err := c.CheckExpiresAt(); !errors.As(err, &f) || f.Field != "exp" || f.ValueKind != kind {
-			t.Errorf("exp %s: %v", exp, err)
+			t.Errorf("CheckExpiresAt(exp %s) = %v, want a FieldError for exp with ValueKind %q", exp, err, kind)
 		}
 		if _, ok := c.ExpiresAt(); ok {
-			t.Errorf("exp %s is a time", exp)
+			t.Errorf("ExpiresAt(exp %s) is ok, want no time", exp)
 		}
 	}
+
 	for _, payload := range []string{`{}`, `{"exp":null}`, `{"exp":1735689600.5}`} {
 		if err := claims(t, payload).CheckExpiresAt(); err != nil {
-			t.Errorf("%s: %v", payload, err)
+			t.Errorf("CheckExpiresAt(%s) = %v, want nil", payload, err)
 		}
 	}
 }
 
-// Claims that are set one by one are those of a payload.
-func TestSetIsLikeParse(t *testing.T) {
-	parsed := claims(t, `{"iss":"i","sub":"u","n":5,"b":true,"aud":["a","b"],"iat":1735689600,"exp":1735693200,"/x":1,"o":"p"}`)
+// Claims that are set one by one equal those parsed from a payload. The setters refuse bad names, and do not take an
+// invalid value for a time.
+func TestSettersMatchParseClaims(t *testing.T) {
+	parsed := claims(t, `{"iss":"i","sub":"u","n":5,"b":true,"aud":["a","b"],`+
+		`"iat":1735689600,"exp":1735693200,"/x":1,"o":"p"}`)
 	set := new(Claims)
-	for name, v := range map[string]Value{"iss": String("i"), "sub": String("u"), "n": Int(5), "b": Bool(true), "iat": Int(1735689600), "exp": Int(1735693200), "/~1x": Int(1), "/o": String("p")} {
+
+	for name, v := range map[string]Value{
+		"iss": String("i"), "sub": String("u"), "n": Int(5), "b": Bool(true),
+		"iat": Int(1735689600), "exp": Int(1735693200), "/~1x": Int(1), "/o": String("p"),
+	} {
 		if err := set.Set(name, v); err != nil {
 			t.Fatalf("Set: %v", err)
 		}
@@ -136,44 +210,57 @@ func TestSetIsLikeParse(t *testing.T) {
 		t.Fatalf("SetStrings: %v", err)
 	}
 	if !reflect.DeepEqual(parsed, set) {
-		t.Errorf("%+v\n%+v", parsed, set)
+		t.Errorf("claims from setters = %+v\nwant the parsed claims %+v", set, parsed)
 	}
-	for name, v := range map[string]Value{"": Int(1), "/a~": Int(1), "\xff": Int(1), strings.Repeat("x", MaxNameBytes+1): Int(1), "list": {kind: KindArray}} {
+
+	// Bad names are refused, and so is an array in Set.
+	for name, v := range map[string]Value{
+		"": Int(1), "/a~": Int(1), "\xff": Int(1), strings.Repeat("x", MaxNameBytes+1): Int(1),
+		"list": {kind: KindArray},
+	} {
 		if err := new(Claims).Set(name, v); !errors.Is(err, ErrInvalid) {
-			t.Errorf("Set(%.10q): %v", name, err)
+			t.Errorf("Set(%.10q) = %v, want ErrInvalid", name, err)
 		}
 	}
 	if err := set.SetStrings("/~"); !errors.Is(err, ErrInvalid) {
-		t.Errorf("SetStrings: %v", err)
+		t.Errorf("SetStrings(a malformed pointer) = %v, want ErrInvalid", err)
 	}
+
+	// A time keeps its milliseconds, and an invalid value replaces a valid one.
 	set.SetIssuedAt(1735689600500)
 	if ms, ok := set.IssuedAt(); ms != 1735689600500 || !ok {
-		t.Errorf("iat %d", ms)
+		t.Errorf("IssuedAt() = %d, %v, want 1735689600500, true", ms, ok)
 	}
 	set.SetIssuedAt(-1)
 	if _, ok := set.IssuedAt(); ok {
-		t.Error("iat before 1970 is a time")
+		t.Error("IssuedAt() is ok for an iat before 1970, want no time")
 	}
 	_ = set.Set("exp", String("soon"))
 	if _, ok := set.ExpiresAt(); ok {
-		t.Error("exp in words is a time")
+		t.Error(`ExpiresAt() is ok for the exp "soon", want no time`)
 	}
+
+	// Arrays have no limit on their length.
 	_ = set.SetStrings("aud", slices.Repeat([]string{"x"}, 1000)...)
-	if set.Lookup("aud").Kind() != KindArray {
-		t.Error("a long array cannot be compared")
+	if got := set.Lookup("aud").Kind(); got != KindArray {
+		t.Errorf("Lookup(an aud of 1000 strings).Kind() = %v, want array", got)
 	}
 }
 
-// oracle decodes a payload with encoding/json, which lets duplicates, depth, lone surrogates and invalid UTF-8 pass.
-func oracle(payload []byte) (claims map[string]any, duplicate, deep bool, err error) {
+// decodeWithEncodingJSON decodes a payload with encoding/json, which accepts more than ParseClaims. It also reports
+// whether an object has a name twice, and whether the payload is nested too deeply.
+func oracle(payload []byte) (claims map[string]any, duplicate, tooDeep bool, err error) {
 	if !json.Valid(payload) {
 		return nil, false, false, errors.New("invalid")
 	}
+
+	// Walk through the tokens to find duplicates and the depth.
 	d := json.NewDecoder(bytes.NewReader(payload))
 	d.UseNumber()
-	var names []map[string]bool
-	var isName []bool
-	actors, last := 0, "act" // nested acts, which add no depth; the last name
+	var names []map[string]bool // for each open object the names so far; nil for an open array
+	var nameIsNext []bool       // for each open object, whether the next token is a name
+	actors := 0                 // nested act objects, which do not count towards the depth
+	lastName := "act"
 	for {
 		tok, err := d.Token()
 		if errors.Is(err, io.EOF) {
@@ -182,75 +269,84 @@ func oracle(payload []byte) (claims map[string]any, duplicate, deep bool, err er
 		if err != nil {
 			return nil, false, false, err
 		}
+
 		top := len(names) - 1
 		switch v := tok.(type) {
 		case json.Delim:
 			switch v {
 			case '{', '[':
 				if top >= 0 && names[top] != nil {
-					isName[top] = true // after this value
+					nameIsNext[top] = true // after this value
 				}
 				if v == '{' {
-					names, isName = append(names, map[string]bool{}), append(isName, true)
+					names, nameIsNext = append(names, map[string]bool{}), append(nameIsNext, true)
 				} else {
-					names, isName = append(names, nil), append(isName, false)
+					names, nameIsNext = append(names, nil), append(nameIsNext, false)
 				}
-				if v == '{' && last == "act" && len(names) == actors+1 && actors <= MaxActors {
+				if v == '{' && lastName == "act" && len(names) == actors+1 && actors <= MaxActors {
 					actors++ // the payload counts as the first
 				}
-				deep = deep || len(names)-max(actors-1, 0) > MaxDepth
+				tooDeep = tooDeep || len(names)-max(actors-1, 0) > MaxDepth
 			default:
-				names, isName = names[:top], isName[:top]
+				names, nameIsNext = names[:top], nameIsNext[:top]
 			}
 		default:
 			if top < 0 || names[top] == nil {
 				continue
 			}
-			if isName[top] {
+			if nameIsNext[top] {
 				name := v.(string)
-				last = name
+				lastName = name
 				duplicate = duplicate || names[top][name]
 				names[top][name] = true
 			}
-			isName[top] = !isName[top]
+			nameIsNext[top] = !nameIsNext[top]
 		}
 	}
+
+	// Decode the values.
 	d = json.NewDecoder(bytes.NewReader(payload))
 	d.UseNumber()
 	err = d.Decode(&claims)
 	if err == nil && claims == nil {
 		err = errors.New("null")
 	}
-	return claims, duplicate, deep, err
+	return claims, duplicate, tooDeep, err
 }
 
+// mayHaveLoneSurrogate reports whether the payload may contain the escape of a surrogate. encoding/json replaces a lone
+// one by U+FFFD without an error, so it cannot confirm that ParseClaims was right to refuse the payload.
 func loneSurrogate(payload []byte) bool {
-	// encoding/json replaces a lone surrogate by U+FFFD; whoever writes that character itself writes no escape of a surrogate.
 	return bytes.Contains(bytes.ToLower(payload), []byte(`\ud`))
 }
 
-// compareWithOracle says how ParseClaims and encoding/json disagree about a payload; nil if they do not.
+// compareWithEncodingJSON returns an error if ParseClaims and encoding/json disagree about a payload: about whether it
+// is valid, or about the value of a top-level claim.
 func compareWithOracle(payload []byte) error {
 	c, err := ParseClaims(payload)
-	want, duplicate, deep, oracleErr := oracle(payload)
-	refuse := oracleErr != nil || duplicate || deep || !utf8.Valid(payload) || len(payload) > MaxPayloadBytes
+	want, duplicate, deep, jsonErr := oracle(payload)
+	mustRefuse := jsonErr != nil || duplicate || deep || !utf8.Valid(payload) || len(payload) > MaxPayloadBytes
 	switch {
 	case err != nil && c != nil:
-		return errors.New("claims and an error")
+		return errors.New("ParseClaims returned both claims and an error")
 	case err != nil && !errors.Is(err, ErrInvalid) && !errors.Is(err, ErrDuplicateClaim):
-		return fmt.Errorf("unknown error %w", err)
-	case err == nil && refuse:
-		return fmt.Errorf("accepted; encoding/json: %v, duplicate %v, deep %v", oracleErr, duplicate, deep)
-	case err != nil && !refuse && !loneSurrogate(payload):
-		return fmt.Errorf("refused: %w", err)
+		return fmt.Errorf("ParseClaims = %w, want ErrInvalid or ErrDuplicateClaim", err)
+	case err == nil && mustRefuse:
+		return fmt.Errorf("ParseClaims succeeded, want an error (encoding/json: %v, duplicate: %v, too deep: %v)",
+			jsonErr, duplicate, deep)
+	case err != nil && !mustRefuse && !loneSurrogate(payload):
+		return fmt.Errorf("ParseClaims = %w, want no error", err)
 	case err != nil:
 		return nil
 	}
+
+	// Both have accepted the payload. Compare the claims.
 	for name, v := range want {
 		canonical := plainName(name)
 		if len(canonical) > MaxNameBytes {
 			continue
 		}
+
 		got := c.Lookup(canonical)
 		var expect Value
 		switch v := v.(type) {
@@ -283,8 +379,9 @@ func compareWithOracle(payload []byte) error {
 		default:
 			expect = unusable
 		}
+
 		if !sameValue(got, expect) {
-			return fmt.Errorf("claim of kind %s is %s", expect.kind, got.kind)
+			return fmt.Errorf("Lookup(%q) = %+v, want %+v", canonical, got, expect)
 		}
 	}
 	return nil
@@ -298,10 +395,18 @@ func sameValue(got, want Value) bool {
 	return got == want
 }
 
-// ParseClaims and encoding/json agree about every payload that both accept.
-func TestParseClaimsLikeEncodingJSON(t *testing.T) {
+// ParseClaims and encoding/json agree on random payloads, valid or not, except where ParseClaims is stricter on
+// purpose.
+func TestParseClaimsAgreesWithEncodingJSON(t *testing.T) {
 	var value func(depth int) *rapid.Generator[string]
-	text := rapid.OneOf(rapid.SampledFrom([]string{"a", "b", "iss", "iat", `\u0061`, `\"`, `\\`, "", "😀", `\ud83d\ude00`, `\ud800`, "/", "header.kid"}), rapid.StringMatching(`[ -!#-\[\]-~]{0,6}`))
+	text := rapid.OneOf(
+		rapid.SampledFrom([]string{
+			"a", "b", "iss", "iat", `\u0061`, `\"`, `\\`, "", "😀", `\ud83d\ude00`, `\ud800`, "/", "header.kid",
+		}),
+		rapid.StringMatching(`[ -!#-\[\]-~]{0,6}`),
+	)
+
+	// value generates the text of a JSON value, now and then a malformed one.
 	value = func(depth int) *rapid.Generator[string] {
 		return rapid.Custom(func(t *rapid.T) string {
 			switch k := rapid.IntRange(0, 9).Draw(t, "kind"); {
@@ -318,13 +423,18 @@ func TestParseClaimsLikeEncodingJSON(t *testing.T) {
 				list := rapid.SliceOfN(value(depth-1), 0, 18).Draw(t, "elements")
 				return "[" + strings.Join(list, ",") + "]"
 			case k == 2:
-				return rapid.SampledFrom([]string{"0", "-0", "1.5", "1e3", "-7", "9223372036854775807", "9223372036854775808", "1E-2"}).Draw(t, "number")
+				return rapid.SampledFrom([]string{
+					"0", "-0", "1.5", "1e3", "-7", "9223372036854775807", "9223372036854775808", "1E-2",
+				}).Draw(t, "number")
 			case k == 3:
-				return rapid.SampledFrom([]string{"true", "false", "null", "tru", "01", "{", "]", ""}).Draw(t, "word")
+				return rapid.SampledFrom([]string{
+					"true", "false", "null", "tru", "01", "{", "]", "",
+				}).Draw(t, "word")
 			}
 			return `"` + text.Draw(t, "string") + `"`
 		})
 	}
+
 	rapid.Check(t, func(t *rapid.T) {
 		var b strings.Builder
 		for i := range rapid.IntRange(0, 6).Draw(t, "claims") {
@@ -335,34 +445,65 @@ func TestParseClaimsLikeEncodingJSON(t *testing.T) {
 		}
 		payload := "{" + b.String() + "}"
 		if err := compareWithOracle([]byte(payload)); err != nil {
-			t.Fatalf("%s: %v", payload, err)
+			t.Fatalf("payload %s: %v", payload, err)
 		}
 	})
 }
 
-func TestCanonicalName(t *testing.T) {
+// CanonicalName turns a pointer with one segment into a plain name unless that would change its meaning, and refuses
+// malformed and oversized names. A canonical name stays as it is.
+func TestCanonicalNameSimplifiesOrRefusesNames(t *testing.T) {
 	for in, want := range map[string]string{
-		"sub": "sub", "/sub": "sub", "/a~1b": "a/b", "/~0": "~", "/a/b": "/a/b", "/": "/", "//": "//", "/~1a": "/~1a", "/header.kid": "/header.kid", "header.kid": "header.kid",
-		"token.sha256": "token.sha256", "/token.sha256": "/token.sha256", "a/b": "a/b", "/1/2/3/4/5/6/7/8": "/1/2/3/4/5/6/7/8", strings.Repeat("x", 128): strings.Repeat("x", 128),
-		"": "", "/~": "", "/~2": "", "/a/~": "", "/1/2/3/4/5/6/7/8/9": "", "\xff": "", strings.Repeat("x", 129): "",
+		"sub":                    "sub",
+		"/sub":                   "sub",
+		"/a~1b":                  "a/b",
+		"/~0":                    "~",
+		"/a/b":                   "/a/b",
+		"/":                      "/",
+		"//":                     "//",
+		"/~1a":                   "/~1a",
+		"/header.kid":            "/header.kid",
+		"header.kid":             "header.kid",
+		"token.sha256":           "token.sha256",
+		"/token.sha256":          "/token.sha256",
+		"a/b":                    "a/b",
+		"/1/2/3/4/5/6/7/8":       "/1/2/3/4/5/6/7/8",
+		strings.Repeat("x", 128): strings.Repeat("x", 128),
+
+		// These names are refused.
+		"":                       "",
+		"/~":                     "",
+		"/~2":                    "",
+		"/a/~":                   "",
+		"/1/2/3/4/5/6/7/8/9":     "",
+		"\xff":                   "",
+		strings.Repeat("x", 129): "",
 	} {
 		got, err := CanonicalName(in)
-		if got != want || (err != nil) != (want == "") || err != nil && !errors.Is(err, ErrInvalid) {
-			t.Errorf("CanonicalName(%.20q) = %q, %v", in, got, err)
+		if got != want {
+			t.Errorf("CanonicalName(%.20q) = %q, want %q", in, got, want)
 		}
+		if want == "" && !errors.Is(err, ErrInvalid) {
+			t.Errorf("CanonicalName(%.20q) fails with %v, want ErrInvalid", in, err)
+		}
+		if want != "" && err != nil {
+			t.Errorf("CanonicalName(%.20q) fails with %v, want no error", in, err)
+		}
+
 		if want != "" {
 			if again, err := CanonicalName(got); again != got || err != nil {
-				t.Errorf("%q is not canonical: %q, %v", got, again, err)
+				t.Errorf("CanonicalName(%q) = %q, %v, want the canonical name unchanged", got, again, err)
 			}
 		}
 	}
 }
 
-// Two ways through a payload never have one name: what a match names is one place in a token.
+// Different paths through the objects of a payload get different names, and these are canonical. A claim name in a
+// match therefore refers to exactly one member of a token.
 func TestNamesOfMembersAreDistinct(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		part := rapid.SampledFrom([]string{"", "a", "b", "/", "~", "~1", "a/b", "/a", HeaderKID, TokenSHA256})
-		path := rapid.SliceOfN(part, 1, 3)
+		key := rapid.SampledFrom([]string{"", "a", "b", "/", "~", "~1", "a/b", "/a", HeaderKID, TokenSHA256})
+		path := rapid.SliceOfN(key, 1, 3)
 		a, b := path.Draw(t, "a"), path.Draw(t, "b")
 		name := func(path []string) (n string) {
 			for _, p := range path {
@@ -370,11 +511,13 @@ func TestNamesOfMembersAreDistinct(t *testing.T) {
 			}
 			return n
 		}
+
 		if same := slices.Equal(a, b); (name(a) == name(b)) != same {
-			t.Fatalf("%q and %q are %q and %q", a, b, name(a), name(b))
+			t.Fatalf("paths %q and %q have the names %q and %q, want equal names only for equal paths",
+				a, b, name(a), name(b))
 		}
 		if c, err := CanonicalName(name(a)); err != nil || c != name(a) {
-			t.Fatalf("%q of %q is not canonical: %q, %v", name(a), a, c, err)
+			t.Fatalf("CanonicalName(%q) of the path %q = %q, %v, want the name unchanged", name(a), a, c, err)
 		}
 	})
 }

@@ -65,7 +65,7 @@ func (k Kind) String() string {
 // equal: String("1") and Int(1) differ.
 type Value struct {
 	s    string // the string; for KindUnusable, see rawString
-	n    int64 // the integer; 0 or 1 for a boolean; for an array, start<<32|length in Claims.elems
+	n    int64  // the integer; 0 or 1 for a boolean; for an array, start<<32|length in Claims.elems
 	kind Kind
 }
 

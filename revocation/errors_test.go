@@ -6,7 +6,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestFieldErrorText(t *testing.T) {
+// The text of a FieldError includes the ValueKind, unless that is empty or only repeats the Kind.
+func TestFieldErrorOmitsRedundantValueKind(t *testing.T) {
 	for valueKind, want := range map[string]string{
 		"":        "sub: missing: an id",
 		"missing": "sub: missing: an id",
@@ -14,7 +15,7 @@ func TestFieldErrorText(t *testing.T) {
 	} {
 		err := &revocation.FieldError{Field: "sub", Kind: "missing", ValueKind: valueKind, Limit: "an id"}
 		if got := err.Error(); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("Error() with ValueKind %q = %q, want %q", valueKind, got, want)
 		}
 	}
 }

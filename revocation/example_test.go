@@ -7,7 +7,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Log out all of a user's devices but one, then ask about two tokens.
+// This example logs a user out on all devices but one, and then checks two tokens.
 func Example() {
 	table, err := revocation.NewTable(revocation.TableConfig{Key: revocation.Key{1, 2, 3}})
 	if err != nil {
@@ -16,12 +16,15 @@ func Example() {
 	defer table.Close()
 	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC).UnixMilli()
 
+	// Plan a cutoff for Alice's tokens that exempts the session on her phone.
 	user, _ := revocation.ParseMatch("iss=https://id.example,sub=alice")
 	phone, _ := revocation.ParseMatch("iss=https://id.example,sid=phone")
 	plan, err := table.Plan(revocation.Request{Match: user, Keep: []revocation.Match{phone}}, now, now)
 	if err != nil {
 		panic(err)
 	}
+
+	// Store the planned revocations, as a node would.
 	for _, r := range plan.Revocations {
 		record := table.Record(r)
 		if _, err := table.Define(r.Shape, r.ExpiresAt, now, revocation.Admin); err != nil {
@@ -31,8 +34,11 @@ func Example() {
 			panic(err)
 		}
 	}
+
+	// Check a token of each session, issued a minute before the logout.
 	for _, sid := range []string{"phone", "laptop"} {
-		claims, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"https://id.example","sub":"alice","sid":%q,"iat":%d,"exp":%d}`, sid, now/1000-60, now/1000+60))
+		const payload = `{"iss":"https://id.example","sub":"alice","sid":%q,"iat":%d,"exp":%d}`
+		claims, err := revocation.ParseClaims(fmt.Appendf(nil, payload, sid, now/1000-60, now/1000+60))
 		if err != nil {
 			panic(err)
 		}
@@ -54,6 +60,7 @@ func ExampleParseMatch() {
 	// Output: {"level":7,"tenant_id":"acme"}
 }
 
+// The join of two cutoffs has the later cutoff and the later expiry, in whichever order they arrive.
 func ExampleJoin() {
 	a := revocation.Record{Class: revocation.ClassIssuedBefore, Value: 1000, ExpiresAt: 60}
 	b := revocation.Record{Class: revocation.ClassIssuedBefore, Value: 2000, ExpiresAt: 30}

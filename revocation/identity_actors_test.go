@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// nested returns the act claim of a chain of actors, the latest first.
+// actClaim returns the JSON member "act" for a chain of nested actors, the most recent first.
 func nested(actors ...string) string {
 	text := ""
 	for i := len(actors) - 1; i >= 0; i-- {
@@ -20,6 +20,7 @@ func nested(actors ...string) string {
 	return text
 }
 
+// agentNames returns n distinct names for actors.
 func many(n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprint("agent", i))
@@ -27,14 +28,15 @@ func many(n int) (names []string) {
 	return names
 }
 
-// A revocation of a user or an agent finds the tokens that name it in act, wherever and however, and no others.
-func TestActors(t *testing.T) {
+// The revocation of a user or client also matches the tokens that name it as an actor, in any form and at any depth of
+// the act claim, and no other tokens. If some actors cannot be read, the verdict is Unknown and has a hint.
+func TestRevocationMatchesActorsInAct(t *testing.T) {
 	const ann = `"iss":"https://id.example","sub":"ann","client_id":"web",`
 	id, shop := String("https://id.example"), String("https://shop.example")
-	list := strings.Join(many(MaxActors), `","`)
+	maxNames := strings.Join(many(MaxActors), `","`)
 	for _, c := range []struct {
 		who    Who
-		tokens map[string]Status
+		tokens map[string]Status // the members of a payload, and its verdict after the revocation
 	}{
 		{Who{Issuer: id, User: text("planner")}, map[string]Status{
 			ann + nested("planner"):                                      Revoked,
@@ -59,7 +61,8 @@ func TestActors(t *testing.T) {
 			ann + `"may_act":{"sub":"planner"}`:                          Active,
 			ann + `"x":{"act":{"sub":"planner"}}`:                        Active,
 			ann + `"x":[{"act":{"sub":"planner"}}]`:                      Active,
-			// What cannot be read may be the agent. What is no chain is not.
+
+			// An actor that cannot be read may be the revoked one. An act that names nobody is ignored.
 			ann + `"act":{"sub":"coder","act":{"sub":{"no":"planner"}}}`: Unknown,
 			ann + `"act":["coder",true]`:                                 Unknown,
 			ann + `"act":["coder",null,""]`:                              Active,
@@ -71,9 +74,9 @@ func TestActors(t *testing.T) {
 			ann + nested(many(MaxActors)...):                             Active,
 			ann + nested(many(MaxActors+1)...):                           Unknown,
 			ann + nested(append(many(MaxActors-1), "planner")...):        Revoked,
-			ann + `"act":["` + list + `"]`:                               Active,
-			ann + `"act":["` + list + `","planner"]`:                     Unknown,
-			ann + `"act":["planner","` + list + `"]`:                     Revoked,
+			ann + `"act":["` + maxNames + `"]`:                           Active,
+			ann + `"act":["` + maxNames + `","planner"]`:                 Unknown,
+			ann + `"act":["planner","` + maxNames + `"]`:                 Revoked,
 			ann + `"act":{"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `],"sub":"planner"}`: Revoked,
 			ann + `"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `]`:                         Unknown,
 		}},
@@ -82,23 +85,38 @@ func TestActors(t *testing.T) {
 			ann + nested("planner"): Active,
 		}},
 		{Who{Issuer: id, User: text("7")}, map[string]Status{
-			ann + `"act":{"sub":7}`: Revoked, ann + `"act":["7"]`: Revoked, ann + `"act":[7]`: Revoked, ann + `"act":{"id":7}`: Revoked, ann + `"act":7`: Active,
+			ann + `"act":{"sub":7}`: Revoked,
+			ann + `"act":["7"]`:     Revoked,
+			ann + `"act":[7]`:       Revoked,
+			ann + `"act":{"id":7}`:  Revoked,
+			ann + `"act":7`:         Active,
 		}},
 		{Who{Issuer: id, Client: text("planner")}, map[string]Status{
-			ann + nested("coder", "planner"): Revoked, ann + `"act":{"azp":"planner"}`: Revoked, ann + `"act":{"sub":"planner","client_id":"app"}`: Active,
+			ann + nested("coder", "planner"):                  Revoked,
+			ann + `"act":{"azp":"planner"}`:                   Revoked,
+			ann + `"act":{"sub":"planner","client_id":"app"}`: Active,
 		}},
-		{Who{Issuer: id, Client: text("web")}, map[string]Status{ann + nested("coder"): Revoked}},
-		{Who{Issuer: id, User: text("ann")}, map[string]Status{ann + nested("coder"): Revoked}},
-		// The token has what an actor lacks.
+		{Who{Issuer: id, Client: text("web")}, map[string]Status{
+			ann + nested("coder"): Revoked,
+		}},
+		{Who{Issuer: id, User: text("ann")}, map[string]Status{
+			ann + nested("coder"): Revoked,
+		}},
+		// An actor inherits the claims that it lacks from the token.
 		{Who{Issuer: id, User: text("planner"), Tenant: text("t1")}, map[string]Status{
-			ann + `"tid":"t1",` + nested("planner"): Revoked, ann + `"tid":"t2",` + nested("planner"): Active, ann + `"tid":"t1","act":{"sub":"planner","tid":"t2"}`: Active,
+			ann + `"tid":"t1",` + nested("planner"):               Revoked,
+			ann + `"tid":"t2",` + nested("planner"):               Active,
+			ann + `"tid":"t1","act":{"sub":"planner","tid":"t2"}`: Active,
 		}},
 		{Who{Issuer: id, User: text("planner"), Match: match(t, "groups=red")}, map[string]Status{
 			ann + `"groups":["blue","red"],"act":{"sub":"planner"}`:                          Revoked,
 			ann + `"groups":["blue"],"act":{"sub":"planner","groups":["green","red"]}`:       Revoked,
 			ann + `"groups":["blue","red"],"act":{"sub":"planner","groups":["green","one"]}`: Active,
 		}},
-		{Who{Issuer: id, Session: text("s1")}, map[string]Status{ann + `"sid":"s1",` + nested("coder"): Revoked, ann + `"act":{"sub":"coder","sid":"s1"}`: Revoked}},
+		{Who{Issuer: id, Session: text("s1")}, map[string]Status{
+			ann + `"sid":"s1",` + nested("coder"):    Revoked,
+			ann + `"act":{"sub":"coder","sid":"s1"}`: Revoked,
+		}},
 	} {
 		table := newTable(t, listed)
 		place, err := table.Policy().Find(c.who)
@@ -106,21 +124,24 @@ func TestActors(t *testing.T) {
 			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+
 		for payload, want := range c.tokens {
-			for _, how := range []byte("TP") {
-				claims := askedBy(t, how, payloadOf(payload))
+			for _, input := range []checkInput{rawToken, payloadOnly} {
+				claims := askedBy(t, input, payloadOf(payload))
 				if v := ask(t, table, claims, t0); v.Status != want {
-					t.Errorf("%+v: %s, asked by %c: %s (%s), want %s", c.who, payload, how, v.Status, v.Cause, want)
+					t.Errorf("after revoking %+v, Check(%s, by %s) = %s (%s), want %s",
+						c.who, payload, input, v.Status, v.Cause, want)
 				} else if hint := table.Policy().Hint(claims, v.Cause); v.Status == Unknown && hint == "" {
-					t.Errorf("%s: no hint", payload)
+					t.Errorf("Hint(%s) is empty, want a hint for an unknown verdict", payload)
 				}
 			}
 		}
 	}
 }
 
-// A token that names a user or an agent in a claim of the issuer's own is found if the issuer's settings say so.
-func TestActorClaim(t *testing.T) {
+// If an issuer lists actors in a claim of its own (Settings.ActorClaim), the revocation of a user or client matches
+// that claim as well as act.
+func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 	table := newTable(t, Policy{Together: true, Default: Settings{ActorClaim: "/chain/agents"}})
 	for _, who := range []Who{{User: text("planner")}, {Client: text("planner")}} {
 		place, err := table.Policy().Find(who)
@@ -128,6 +149,7 @@ func TestActorClaim(t *testing.T) {
 			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+
 		for payload, want := range map[string]Status{
 			`"sub":"ann","chain":{"agents":["coder","planner"]}`:           Revoked,
 			`"sub":"ann","chain":{"agents":["coder"]}`:                     Active,
@@ -141,8 +163,9 @@ func TestActorClaim(t *testing.T) {
 	}
 }
 
-// An issuer may name users and clients in claims that actors do not have.
-func TestActorsOfOwnRoles(t *testing.T) {
+// An issuer may name users and clients in claims that actors usually lack, here uid and aud. A revocation by these
+// claims then compares the sub or client_id of an actor, unless the actor has the configured claims itself.
+func TestActorsMatchUnderConfiguredRoleClaims(t *testing.T) {
 	for _, who := range []Who{{User: text("planner")}, {Client: text("planner")}} {
 		table := newTable(t, Policy{Together: true, Default: Settings{UserClaim: "uid", ClientClaim: "aud"}})
 		place, err := table.Policy().Find(who)
@@ -150,6 +173,7 @@ func TestActorsOfOwnRoles(t *testing.T) {
 			t.Fatalf("Find: %v", err)
 		}
 		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+
 		for payload, want := range map[string]Status{
 			`"sub":"x","uid":"ann","act":{"sub":"coder","act":{"sub":"planner"}}`:     Revoked,
 			`"sub":"x","uid":"ann","act":{"client_id":"planner"}`:                     Revoked,
@@ -162,43 +186,57 @@ func TestActorsOfOwnRoles(t *testing.T) {
 	}
 }
 
-// Each rule applies to an actor as it does to a user.
-func TestRulesForActors(t *testing.T) {
+// Cutoffs, exemptions, blocks and minimum versions apply to an actor as they do to a user. The revocation of a single
+// token does not extend to tokens in which its user is an actor.
+func TestEveryRuleAppliesToActors(t *testing.T) {
 	const iss = "iss=https://id.example,"
-	tok := func(more string) *Claims {
-		return claims(t, payloadOf(`"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,`+more+nested("coder", "planner")))
+	delegated := func(more string) *Claims {
+		return claims(t, payloadOf(`"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,`+
+			more+nested("coder", "planner")))
 	}
 	later := fmt.Sprintf(`"iat":%d,`, t0/1000+30)
 	table := newTable(t, listed)
+
+	// A cutoff for one actor exempts the session. A cutoff for the other one does not.
 	carryOut(t, table, Request{Match: match(t, iss+"sub=planner"), Keep: []Match{match(t, iss+"sid=s1")}}, t0)
-	wantStatus(t, "a session that is kept", ask(t, table, tok(""), t0+minute), Active)
+	wantStatus(t, "an exempt session", ask(t, table, delegated(""), t0+minute), Active)
 	carryOut(t, table, Request{Match: match(t, iss+"sub=coder")}, t0)
-	wantStatus(t, "issued before", ask(t, table, tok(""), t0+minute), Revoked)
-	wantStatus(t, "issued after", ask(t, table, tok(later), t0+minute), Active)
+	wantStatus(t, "issued before", ask(t, table, delegated(""), t0+minute), Revoked)
+	wantStatus(t, "issued after", ask(t, table, delegated(later), t0+minute), Active)
+
+	// A block also rejects later tokens, until it is lifted.
 	carryOut(t, table, Request{Action: Block, Match: match(t, iss+"sub=planner")}, t0)
-	wantStatus(t, "blocked", ask(t, table, tok(later), t0+minute), Revoked)
+	wantStatus(t, "blocked", ask(t, table, delegated(later), t0+minute), Revoked)
 	carryOut(t, table, Request{Action: Unblock, Match: match(t, iss+"sub=planner")}, t0+1)
-	wantStatus(t, "no longer blocked", ask(t, table, tok(later), t0+minute), Active)
+	wantStatus(t, "no longer blocked", ask(t, table, delegated(later), t0+minute), Active)
+
+	// The token has version 9, but that is the version of its user. An actor does not inherit it.
 	carryOut(t, table, Request{Match: match(t, iss+"sub=planner"), Below: &Below{"ver", 7}}, t0+1)
-	wantStatus(t, "the version of the user says nothing about an actor", ask(t, table, tok(later), t0+minute), Revoked)
-	// A single token of an agent is not one that another agent or user has.
+	wantStatus(t, "an actor without a version", ask(t, table, delegated(later), t0+minute), Revoked)
+
+	// Revoking the planner's own token does not affect a delegated token with the same times.
 	table = newTable(t, listed)
-	own := askedBy(t, 'T', payloadOf(`"iss":"https://id.example","sub":"planner"`))
+	own := askedBy(t, rawToken, payloadOf(`"iss":"https://id.example","sub":"planner"`))
 	place, err := table.Policy().Token(own)
 	if err != nil {
 		t.Fatalf("Token: %v", err)
 	}
 	carryOut(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: ends * 1000}, t0)
 	wantStatus(t, "the token", ask(t, table, own, t0), Revoked)
-	wantStatus(t, "a token for the agent with the same times", ask(t, table, tok(""), t0), Active)
+	wantStatus(t, "a token for the agent with the same times", ask(t, table, delegated(""), t0), Active)
 }
 
-// An actor of another issuer may have been revoked so long ago that its issuer's revocations are gone.
-func TestActorsOfOtherIssuers(t *testing.T) {
-	table := newTable(t, Policy{Issuers: map[string]Settings{"long": {MaxTokenLifetime: 10 * time.Hour, OneDate: true}, "short": {MaxTokenLifetime: time.Hour}}})
+// If an actor belongs to an issuer with a shorter token lifetime, its revocation may be evicted while the token is
+// still valid. From then on the token is Unknown, with a hint about the actor.
+func TestActorOfShorterLivedIssuerMakesTokenUnknown(t *testing.T) {
+	table := newTable(t, Policy{Issuers: map[string]Settings{
+		"long":  {MaxTokenLifetime: 10 * time.Hour, OneDate: true},
+		"short": {MaxTokenLifetime: time.Hour},
+	}})
+
 	for _, c := range []struct {
 		payload string
-		after   int64
+		after   int64 // time of the check, in milliseconds after t0
 		want    Status
 	}{
 		{`"iss":"long","act":{"iss":"short","sub":"planner"}`, 59 * minute, Active},
@@ -213,55 +251,75 @@ func TestActorsOfOtherIssuers(t *testing.T) {
 		v := ask(t, table, token, t0+c.after)
 		wantStatus(t, payload, v, c.want)
 		if c.want == Unknown && !strings.Contains(table.Policy().Hint(token, v.Cause), "actor") {
-			t.Errorf("%s: hint %q", payload, table.Policy().Hint(token, v.Cause))
+			t.Errorf("Hint(%s) = %q, want it to mention the actor", payload, table.Policy().Hint(token, v.Cause))
 		}
 	}
 }
 
-// The hint blames the issuer of an actor only if the token would be Active without the actor.
-func TestHintWithActors(t *testing.T) {
+// The hint for a lifetime that is too long blames the issuer of an actor only if the token would be Active without the
+// actor.
+func TestHintBlamesActorOnlyIfItIsTheCause(t *testing.T) {
 	p := policy(t, Policy{Issuers: map[string]Settings{
-		"day": {}, "hour": {MaxTokenLifetime: time.Hour}, "dated": {OneDate: true}, "sessions": {MaxSessionLifetime: 30 * time.Minute}, "short": {MaxSessionLifetime: 2 * time.Hour},
+		"day":      {},
+		"hour":     {MaxTokenLifetime: time.Hour},
+		"dated":    {OneDate: true},
+		"sessions": {MaxSessionLifetime: 30 * time.Minute},
+		"short":    {MaxSessionLifetime: 2 * time.Hour},
 	}})
+
 	const actor = "issuer of an actor"
-	for payload, want := range map[string]string{
-		`"iss":"day","exp":1800003600,"act":{"iss":"hour","sub":"a"}`:                                  actor,
-		`"iss":"day","exp":1802592000,"act":{"iss":"hour","sub":"a"}`:                                  "raise max_token_lifetime of the issuer",
-		`"iss":"day","act":{"iss":"hour","sub":"a"}`:                                                   "no exp",
-		`"iss":"day","exp":"tomorrow","act":{"iss":"hour","sub":"a"}`:                                  "not a number",
-		`"iss":"dated","exp":"tomorrow","act":{"iss":"hour","sub":"a"}`:                                actor,
-		`"iss":"day","exp":1800003600,"act":{"iss":"sessions","sub":"a","sid":"s"}`:                    actor,
-		`"iss":"sessions","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`:                   "max_session_lifetime of the issuer",
-		`"iss":"short","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`:                      actor,
-		`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a"}`:                                   "raise --token-lifetime",
-		`"iss":"day","exp":1800003600,"act":{"sub":"a"}`:                                               "raise --token-lifetime",
-		`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a","act":{"sub":"b","iss":"hour"}}`:    actor,
-		`"iss":"hour","exp":1800007200,"act":{"iss":"sessions","sub":"a","sid":"s","act":{"sub":"b"}}`: "raise max_token_lifetime of the issuer",
+	for _, tt := range []struct{ payload, want string }{
+		{`"iss":"day","exp":1800003600,"act":{"iss":"hour","sub":"a"}`, actor},
+		{`"iss":"day","exp":1802592000,"act":{"iss":"hour","sub":"a"}`, "raise max_token_lifetime of the issuer"},
+		{`"iss":"day","act":{"iss":"hour","sub":"a"}`, "no exp"},
+		{`"iss":"day","exp":"tomorrow","act":{"iss":"hour","sub":"a"}`, "not a number"},
+		{`"iss":"dated","exp":"tomorrow","act":{"iss":"hour","sub":"a"}`, actor},
+		{`"iss":"day","exp":1800003600,"act":{"iss":"sessions","sub":"a","sid":"s"}`, actor},
+		{
+			`"iss":"sessions","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`,
+			"max_session_lifetime of the issuer",
+		},
+		{`"iss":"short","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`, actor},
+		{`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a"}`, "raise --token-lifetime"},
+		{`"iss":"day","exp":1800003600,"act":{"sub":"a"}`, "raise --token-lifetime"},
+		{`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a","act":{"sub":"b","iss":"hour"}}`, actor},
+		{
+			`"iss":"hour","exp":1800007200,"act":{"iss":"sessions","sub":"a","sid":"s","act":{"sub":"b"}}`,
+			"raise max_token_lifetime of the issuer",
+		},
 	} {
-		c := claims(t, `{"iat":1800000000,`+payload+`}`)
-		if got := p.Hint(c, CauseLifetime); !strings.Contains(got, want) {
-			t.Errorf("%s: %q, want %q", payload, got, want)
+		c := claims(t, `{"iat":1800000000,`+tt.payload+`}`)
+		if got := p.Hint(c, CauseLifetime); !strings.Contains(got, tt.want) {
+			t.Errorf("Hint(%s) = %q, want it to contain %q", tt.payload, got, tt.want)
 		}
 	}
 }
 
-// A writer is told if a revocation names a user or a client by a claim that actors do not have, and so misses tokens in which they act for others.
-func TestActorsWithOtherNames(t *testing.T) {
+// A write gets a note if it names a user or client by a claim that no actor has had, because it then misses the tokens
+// in which they act for others. The statistics behind the note survive a restart.
+func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 	const ann, bob = "8f1c2f7e-6d7e-4c8c-9f53-0000000000ab", "8f1c2f7e-6d7e-4c8c-9f53-0000000000ac"
+	const annAlone = `"sub":"` + ann + `","email":"ann@x.example"`
+	const annWithBob = annAlone + `,"act":{"sub":"` + bob + `"}`
 	byMail, byNumber := oneFlag, oneFlag
 	byMail.Default.UserClaim, byNumber.Default.UserClaim = "email", "uid"
+
 	for _, c := range []struct {
-		policy       Policy
-		token, match string
-		found, told  bool
+		policy                Policy
+		token, match          string
+		wantRevoked, wantNote bool
 	}{
-		{oneFlag, `"sub":"` + ann + `","email":"ann@x.example","act":{"sub":"` + bob + `"}`, "email=bob@x.example", false, true},
-		{byMail, `"sub":"` + ann + `","email":"ann@x.example","act":{"sub":"` + bob + `"}`, "email=bob@x.example", false, true},
-		{byMail, `"sub":"` + ann + `","email":"ann@x.example","act":{"sub":"` + bob + `"}`, "sub=" + bob, true, false},
-		{byMail, `"sub":"` + ann + `","email":"ann@x.example","act":{"sub":"` + bob + `","email":"bob@x.example"}`, "email=bob@x.example", true, false},
-		{byMail, `"sub":"` + ann + `","email":"ann@x.example","act":{"sub":"bob@x.example"}`, "email=bob@x.example", true, false},
-		{byMail, `"sub":"` + ann + `","email":"ann@x.example"`, "email=bob@x.example", false, false},                                  // nobody acts for others
-		{byMail, `"sub":"` + ann + `","email":"ann@x.example","role":"admin","act":{"sub":"` + bob + `"}`, "role=admin", true, false}, // this names nobody
+		{oneFlag, annWithBob, "email=bob@x.example", false, true},
+		{byMail, annWithBob, "email=bob@x.example", false, true},
+		{byMail, annWithBob, "sub=" + bob, true, false},
+		{
+			byMail, annAlone + `,"act":{"sub":"` + bob + `","email":"bob@x.example"}`,
+			"email=bob@x.example", true, false,
+		},
+		{byMail, annAlone + `,"act":{"sub":"bob@x.example"}`, "email=bob@x.example", true, false},
+		{byMail, annAlone, "email=bob@x.example", false, false}, // no token has an actor
+		// The claim "role" does not identify a user or client.
+		{byMail, annAlone + `,"role":"admin","act":{"sub":"` + bob + `"}`, "role=admin", true, false},
 		{byNumber, `"sub":"x","uid":1,"act":{"sub":2}`, "uid=2", true, false},
 		{byNumber, `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, "uid=2", false, true},
 	} {
@@ -269,25 +327,33 @@ func TestActorsWithOtherNames(t *testing.T) {
 		token := claims(t, payloadOf(c.token))
 		seen.Add(table.Policy(), token, t0)
 		carryOut(t, table, Request{Match: match(t, c.match)}, t0)
-		if v := ask(t, table, token, t0); (v.Status == Revoked) != c.found {
-			t.Errorf("%s, revoked by %s: %s", c.token, c.match, v.Status)
+		if v := ask(t, table, token, t0); (v.Status == Revoked) != c.wantRevoked {
+			t.Errorf("after revoking %s, Check(%s) = %s, want revoked = %v", c.match, c.token, v.Status, c.wantRevoked)
 		}
+
+		// The note is the same before and after a restart.
 		state, _ := seen.Marshal()
-		again := NewSeen()
-		again.Unmarshal(state)
-		for _, seen := range []*Seen{seen, again} {
-			note, told := seen.Unmatched(table.Policy(), match(t, c.match))
-			if told != c.told || told && (note.Kind != NoteActorNotSeen || !strings.Contains(note.Message, "sub")) {
-				t.Errorf("%s, revoked by %s: %+v, want a note: %v", c.token, c.match, note, c.told)
+		restored := NewSeen()
+		restored.Unmarshal(state)
+		for _, seen := range []*Seen{seen, restored} {
+			note, hasNote := seen.Unmatched(table.Policy(), match(t, c.match))
+			if hasNote != c.wantNote {
+				t.Errorf("Unmatched(%s) after seeing %s = %+v, want a note: %v", c.match, c.token, note, c.wantNote)
+			}
+			if hasNote && (note.Kind != NoteActorNotSeen || !strings.Contains(note.Message, "sub")) {
+				t.Errorf("Unmatched(%s) after seeing %s = %+v, want a note %s that mentions sub",
+					c.match, c.token, note, NoteActorNotSeen)
 			}
 		}
 	}
 }
 
-// Claims without a payload can name actors by their names.
-func TestSetActors(t *testing.T) {
+// Setting act to a string or a list of strings gives the claims these actors, without a payload. Setting it again
+// replaces them.
+func TestSettersDefineActorsByName(t *testing.T) {
 	table := newTable(t, oneFlag)
 	carryOut(t, table, Request{Match: match(t, "sub=planner")}, t0)
+
 	for _, c := range []struct {
 		set  func(*Claims) error
 		want Status
@@ -301,53 +367,71 @@ func TestSetActors(t *testing.T) {
 		token.SetIssuedAt(issued * 1000)
 		token.SetExpiresAt(ends * 1000)
 		if err := c.set(token); err != nil {
-			t.Fatalf("set: %v", err)
+			t.Fatalf("setting act: %v", err)
 		}
 		wantStatus(t, "act", ask(t, table, token, t0), c.want)
 	}
 }
 
-// Explain names the actor that was revoked, and lists no lookup twice.
-func TestExplainActors(t *testing.T) {
+// Explain says which actor was revoked. For an actor it repeats only the lookups that involve the actor's own claims.
+func TestExplainNamesRevokedActor(t *testing.T) {
 	table := newTable(t, listed)
-	for _, text := range []string{"iss=https://id.example,sub=planner", "iss=https://id.example,jti=x", "iss=https://shop.example"} {
+	for _, text := range []string{
+		"iss=https://id.example,sub=planner",
+		"iss=https://id.example,jti=x",
+		"iss=https://shop.example",
+	} {
 		carryOut(t, table, Request{Match: match(t, text)}, t0)
 	}
-	_, steps := table.Explain(claims(t, payloadOf(`"iss":"https://id.example","sub":"ann",`+nested("coder", "planner"))), t0)
+
+	token := claims(t, payloadOf(`"iss":"https://id.example","sub":"ann",`+nested("coder", "planner")))
+	_, steps := table.Explain(token, t0)
 	got := ""
 	for _, s := range steps {
 		got += fmt.Sprintf("%d %s %s\n", s.Actor, s.Shape, s.Result)
 	}
-	if want := "0 {iss}<iat miss\n0 {iss,jti} missing_claim\n0 {iss,sub}<iat miss\n1 {iss,sub}<iat miss\n2 {iss,sub}<iat revokes\n"; got != want {
-		t.Errorf("steps:\n%swant:\n%s", got, want)
+
+	// Actor 0 is the token itself, 1 is the coder and 2 the planner.
+	want := "0 {iss}<iat miss\n0 {iss,jti} missing_claim\n0 {iss,sub}<iat miss\n" +
+		"1 {iss,sub}<iat miss\n2 {iss,sub}<iat revokes\n"
+	if got != want {
+		t.Errorf("Explain gives the steps:\n%swant:\n%s", got, want)
 	}
 }
 
-// What a node remembers of tokens includes their actors: warnings, rehearsals, and the registrations of clients.
-func TestActorsAreRemembered(t *testing.T) {
-	own := oneFlag
-	own.Default.UserClaim = "uid"
-	table := newTable(t, own)
+// Everything that a node derives from a checked token includes its actors: the statistics for warnings, the sample for
+// dry runs, and the fingerprints under which a client waits for the token's revocation.
+func TestSeenSampleAndBasesIncludeActors(t *testing.T) {
+	byUID := oneFlag
+	byUID.Default.UserClaim = "uid"
+	table := newTable(t, byUID)
 	token := claims(t, payloadOf(`"sub":42,"act":{"sub":"planner"}`))
 	seen, sample := NewSeen(), NewSample(4)
 	seen.Add(table.Policy(), token, t0)
 	sample.AddFor(table.Policy(), token, Active, t0)
-	for text, refused := range map[string]int{"uid=planner": 1, "sub=planner": 1, "client_id=planner": 1, "sub:=42": 1, "sub=coder": 0} {
+
+	for text, wantMatches := range map[string]int{
+		"uid=planner": 1, "sub=planner": 1, "client_id=planner": 1, "sub:=42": 1, "sub=coder": 0,
+	} {
 		m := match(t, text)
 		if note, warned := seen.Unmatched(table.Policy(), m); warned {
-			t.Errorf("%s: %s", text, note.Message)
+			t.Errorf("Unmatched(%s) = %q, want no note", text, note.Message)
 		}
+
+		// A dry run counts the token if the match revokes it.
 		plan, err := table.Spell(Request{Match: m}, t0, t0)
 		if err != nil {
 			t.Fatalf("Spell: %v", err)
 		}
-		if caught := sample.Catch(plan, 0); caught.Refused != refused || caught.Unclear != 0 {
-			t.Errorf("%s: %+v, want %d refused", text, caught, refused)
+		if caught := sample.Catch(plan, 0); caught.Refused != wantMatches || caught.Unclear != 0 {
+			t.Errorf("Catch(%s) = %+v, want %d refused and none unclear", text, caught, wantMatches)
 		}
+
+		// In the same cases, the record's fingerprint is among those of the token.
 		r := plan.Main()
 		names, ok := table.Ring().Names(r.Shape, 0)
 		if !ok {
-			t.Fatal("no key")
+			t.Fatal("Ring().Names is not ok, want the names under the first key")
 		}
 		found := 0
 		for _, base := range names.AppendBases(nil, token) {
@@ -355,14 +439,15 @@ func TestActorsAreRemembered(t *testing.T) {
 				found++
 			}
 		}
-		if found != refused {
-			t.Errorf("%s: %d registrations, want %d", text, found, refused)
+		if found != wantMatches {
+			t.Errorf("%s: AppendBases has the fingerprint of the record %d times, want %d", text, found, wantMatches)
 		}
 	}
 }
 
-// A client finds an actor that a record names as user and as client, each in a claim of the issuer's own.
-func TestActorIsFoundByTwoOwnRoles(t *testing.T) {
+// A record that names both a user and a client, each by a claim that the issuer has configured, matches an actor with
+// that sub and client_id. AppendBases and a check both find it.
+func TestActorMatchesUserAndClientClaimsTogether(t *testing.T) {
 	table := newTable(t, Policy{Together: true, Default: Settings{UserClaim: "uid", ClientClaim: "app"}})
 	plan, err := table.Spell(Request{Match: match(t, "uid=planner,app=x")}, t0, t0)
 	if err != nil {
@@ -371,30 +456,39 @@ func TestActorIsFoundByTwoOwnRoles(t *testing.T) {
 	r := plan.Main()
 	names, ok := table.Ring().Names(r.Shape, 0)
 	if !ok {
-		t.Fatal("no key")
+		t.Fatal("Ring().Names is not ok, want the names under the first key")
 	}
+
 	token := claims(t, payloadOf(`"uid":"ann","app":"web","act":{"sub":"planner","client_id":"x"}`))
 	want := table.Record(r).Fingerprint.Xor(r.Shape.Tweak(r.Class))
 	if !slices.Contains(names.AppendBases(nil, token), want) {
-		t.Error("the record concerns no token")
+		t.Errorf("AppendBases lacks the base of the record, want it to contain %v", want)
 	}
+
 	carryOut(t, table, Request{Match: match(t, "uid=planner,app=x")}, t0)
 	wantStatus(t, "the token", ask(t, table, token, t0), Revoked)
 }
 
-// A check of a delegated token allocates nothing either, and gives its actors no stricter limits than the token itself has.
-func TestActorsOfSameIssuer(t *testing.T) {
-	raised := Settings{MaxTokenLifetime: 10 * time.Hour, OneDate: true, Earlier: []Limit{{IssuedBefore: t0, MaxTokenLifetime: time.Hour, MaxSessionLifetime: MaxCeiling}}}
+// An actor of the token's own issuer does not make the lifetime limits stricter, even after the issuer's maximum has
+// been raised. The check of a delegated token does not allocate.
+func TestActorOfSameIssuerAddsNoLimitsOrAllocations(t *testing.T) {
+	raised := Settings{
+		MaxTokenLifetime: 10 * time.Hour,
+		OneDate:          true,
+		Earlier:          []Limit{{IssuedBefore: t0, MaxTokenLifetime: time.Hour, MaxSessionLifetime: MaxCeiling}},
+	}
 	table := newTable(t, Policy{Issuers: map[string]Settings{"i": raised}})
 	for _, text := range []string{"iss=i,sub=other", "iss=i,team=red", "iss=i,/o/id=7"} {
 		carryOut(t, table, Request{Match: match(t, text)}, t0)
 	}
+
 	for _, act := range []string{"", `,"act":{"sub":"planner"}`} {
 		token := claims(t, fmt.Sprintf(`{"iss":"i","sub":"ann","exp":%d%s}`, t0/1000+1800, act))
 		wantStatus(t, "a token without iat"+act, ask(t, table, token, t0), Active)
 	}
+
 	token := claims(t, payloadOf(`"iss":"i","sub":"ann",`+nested("coder", "planner")))
 	if n := testing.AllocsPerRun(100, func() { table.Check(token, t0) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("Check(a delegated token) makes %v allocations, want 0", n)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"unicode"
 )
 
-func TestClean(t *testing.T) {
+// Clean extracts the id or token from pasted text, and leaves alone an id that only looks decorated. It refuses text
+// that cannot be an id, with an error that says why.
+func TestCleanExtractsIDOrRefuses(t *testing.T) {
 	const token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 	for _, c := range []struct{ name, text, want string }{
 		{"jti", "a1", "a1"},
@@ -17,6 +19,8 @@ func TestClean(t *testing.T) {
 		{"jti", `"a1"`, "a1"},
 		{"jti", `' a1'`, "a1"},
 		{"jti", "“a1”", "a1"},
+
+		// Unusual but valid ids stay as they are.
 		{"user", "0042", "0042"},
 		{"user", "auth0|a b", "auth0|a b"},
 		{"user", "Zoë O'Neil", "Zoë O'Neil"},
@@ -25,6 +29,8 @@ func TestClean(t *testing.T) {
 		{"user", "15E+1", "15E+1"},
 		{"user", "eyal.ben.ari", "eyal.ben.ari"},
 		{"user", `"`, `"`},
+
+		// A token is found in headers, cookies, URLs, JSON and broken lines.
 		{"token", token, token},
 		{"token", "bearer " + token + "\n", token},
 		{"token", `"Bearer ` + token + `"`, token},
@@ -47,6 +53,8 @@ func TestClean(t *testing.T) {
 		{"token", "'" + token[:50] + "\\\n" + token[50:] + "'", token},   // in a shell
 		{"token", "\u2060" + token[:50] + "\u00AD" + token[50:], token},
 		{"token", "opaque/token+of=", "opaque/token+of="},
+
+		// Decorations from spreadsheets and mail programs are stripped.
 		{"user", "«42»", "42"},
 		{"user", "„42“", "42"},
 		{"user", "\u200E42\u2069", "42"},
@@ -58,6 +66,8 @@ func TestClean(t *testing.T) {
 		{"user", "Ann <ann@example.com>", "ann@example.com"},
 		{"user", "<mailto:ann@example.com>;", "ann@example.com"},
 		{"user", "8f1c2f7e\u20116d7e–4c8c-9f53-0000\u00AD000000ab", "8f1c2f7e-6d7e-4c8c-9f53-0000000000ab"},
+
+		// These only resemble decorated ids.
 		{"jti", "8F1C2f7e-6d7e-4c8c-9f53-0000000000ab", "8F1C2f7e-6d7e-4c8c-9f53-0000000000ab"},
 		{"user", "a–b\u00ADc", "a–b\u00ADc"},
 		{"user", "'t Hooft", "'t Hooft"},
@@ -66,10 +76,12 @@ func TestClean(t *testing.T) {
 		{"user", "info@eyeglasses-department.example-company.com", "info@eyeglasses-department.example-company.com"},
 	} {
 		if got, err := Clean(c.name, c.text); err != nil || got != c.want {
-			t.Errorf("%s %q: %q, %v; want %q", c.name, c.text, got, err, c.want)
+			t.Errorf("Clean(%q, %q) = %q, %v, want %q", c.name, c.text, got, err, c.want)
 		}
 	}
-	for _, c := range []struct{ name, text, says string }{
+
+	// These texts are refused.
+	for _, c := range []struct{ name, text, wantInError string }{
 		{"user", "", "missing"},
 		{"user", " \r\n", "missing"},
 		{"user", `""`, "missing"},
@@ -96,42 +108,49 @@ func TestClean(t *testing.T) {
 	} {
 		got, err := Clean(c.name, c.text)
 		var field *FieldError
-		if !errors.As(err, &field) || field.Field != c.name || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s %q: %q, %v; want %q", c.name, c.text, got, err, c.says)
+		if !errors.As(err, &field) || field.Field != c.name || !strings.Contains(err.Error(), c.wantInError) {
+			t.Errorf("Clean(%q, %q) = %q, %v, want a FieldError for that name with %q",
+				c.name, c.text, got, err, c.wantInError)
 		}
 	}
 }
 
-func TestTidyIsClean(t *testing.T) {
-	parts := append([]string{
-		"", "a", "42", ".0", ".", "-", "_", ":", "/", "@", "|", "bearer", "mailto:", "https://id.example", "1.2E", "+15", " ", ",", "'", "\u200b",
+// Any text that the fast test isClean lets through is one that cleanSlow returns unchanged. The test tries all
+// combinations of three fragments that are significant to Clean.
+func TestCleanFastPathAgreesWithSlowPath(t *testing.T) {
+	fragments := append([]string{
+		"", "a", "42", ".0", ".", "-", "_", ":", "/", "@", "|", "bearer", "mailto:", "https://id.example",
+		"1.2E", "+15", " ", ",", "'", "\u200b",
 		"eyJhbGciOiJIUzI1NiJ9.e30.c2ln", "1b4e28ba-2fa1-11d2-883f-0016d3cca427", strings.Repeat("x", MaxValueBytes),
 	}, nullWords...)
-	quick := 0
-	for _, a := range parts {
-		for _, b := range parts {
-			for _, c := range parts {
+
+	fastPathHits := 0
+	for _, a := range fragments {
+		for _, b := range fragments {
+			for _, c := range fragments {
 				text := a + b + c
 				if !isClean(text) {
 					continue
 				}
-				quick++
+				fastPathHits++
 				if id, err := clean("jti", text); id != text || err != nil {
-					t.Errorf("%q is tidy, but becomes %q: %v", text, id, err)
+					t.Errorf("cleanSlow(%q) = %q, %v, want it unchanged because isClean is true", text, id, err)
 				}
 			}
 		}
 	}
-	if quick == 0 {
-		t.Error("no text is tidy")
+
+	if fastPathHits == 0 {
+		t.Error("isClean was true for no text, want some")
 	}
 }
 
-// FuzzClean: what is clean stays as it is.
+// Clean is idempotent, and its result is never empty or surrounded by white space.
 func FuzzClean(f *testing.F) {
 	for _, seed := range []string{"a", ` "Bearer 'a'" `, "``", "Bearer Bearer", "“", "\uFEFF"} {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, name := range []string{"user", "token"} {
 			once, err := Clean(name, text)
@@ -139,10 +158,10 @@ func FuzzClean(f *testing.F) {
 				continue
 			}
 			if again, err := Clean(name, once); err != nil || again != once {
-				t.Fatalf("%q, then %q, %v", once, again, err)
+				t.Fatalf("Clean(%q, %q) = %q, %v, want the cleaned text unchanged", name, once, again, err)
 			}
 			if once == "" || strings.TrimFunc(once, unicode.IsSpace) != once {
-				t.Fatalf("%q is not clean", once)
+				t.Fatalf("Clean(%q, %q) = %q, want a non-empty text without white space around it", name, text, once)
 			}
 		}
 	})

@@ -9,7 +9,7 @@ import (
 // For revokd's own packages only.
 type ID struct {
 	Claim, Text string // the name of the claim that holds the id, and its value
-	Repeats     bool // other logins have the same id
+	Repeats     bool   // other logins have the same id
 }
 
 // Identity holds the ids of a token. For revokd's own packages only.

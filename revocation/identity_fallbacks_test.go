@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// datedClaims parses claims of a token that was issued a minute before t0.
+// datedClaims parses the members of a payload, and adds an iat one minute before t0 and an exp one hour after it.
 func datedClaims(t *testing.T, claims string) *Claims {
 	t.Helper()
 	c, err := ParseClaims(fmt.Appendf(nil, `{%s,"iat":%d,"exp":%d}`, claims, t0/1000-60, t0/1000+3600))
@@ -19,33 +19,45 @@ func datedClaims(t *testing.T, claims string) *Claims {
 	return c
 }
 
-func TestEveryStandInNamesItsRole(t *testing.T) {
+// Each fallback claim supplies the user, session, client or tenant of a token that lacks the canonical claim, and is
+// documented in docs/api/who.md.
+func TestEveryFallbackClaimFillsItsRole(t *testing.T) {
 	page, err := os.ReadFile("../docs/api/who.md")
 	if err != nil {
 		t.Fatalf("os.ReadFile: %v", err)
 	}
+
 	for place, s := range fallbacks {
 		for _, name := range slices.Concat(s.early, s.late) {
-			c := claims(t, `{"orig_iat":1}`) // identity needs it
-			if err := c.Set(name, Int(7)); err != nil || c.Find(knownClaims[place]) != Int(7) || c.namedBy(place) != name {
-				t.Errorf("%s does not stand in for %s: %v", name, knownClaims[place], err)
+			c := claims(t, `{"orig_iat":1}`) // "identity" is a fallback only beside orig_iat
+			if err := c.Set(name, Int(7)); err != nil {
+				t.Errorf("Set(%q) = %v, want no error", name, err)
+			}
+			if got := c.Find(knownClaims[place]); got != Int(7) {
+				t.Errorf("Find(%q) = %v, want the 7 from %s", knownClaims[place], got, name)
+			}
+			if got := c.namedBy(place); got != name {
+				t.Errorf("sourceClaim(place of %s) = %q, want %q", knownClaims[place], got, name)
 			}
 			if !strings.Contains(string(page), "`"+name+"`") {
-				t.Errorf("docs/api/who.md lacks %s", name)
+				t.Errorf("docs/api/who.md does not mention %s, want every fallback claim there", name)
 			}
 		}
 	}
+
+	// The parser finds fallback claims too, also nested ones.
 	for _, claims := range []string{
 		`"data":{"user":{"id":"7"}}`, `"https://hasura.io/jwt/claims":{"x-hasura-user-id":"7"}`, `"UserId":"7"`,
 	} {
 		if got := datedClaims(t, claims).Find("sub"); got != String("7") {
-			t.Errorf("%s: the user is %v", claims, got)
+			t.Errorf(`Find(sub) in %s = %v, want "7"`, claims, got)
 		}
 	}
 }
 
-// What commit 68432e6 has stored for a token still hits it, whatever claims the token has besides.
-func TestLateStandInsChangeNoRole(t *testing.T) {
+// A revocation that was stored before the late fallback claims existed (commit 68432e6) still matches its token. A late
+// fallback must not displace the claim by which that release identified the token.
+func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 	for claims, stored := range map[string]string{
 		`"userID":1,"email":"ann@x.example"`:                   "sub=ann@x.example",
 		`"email":"ann@x.example","userID":1`:                   "sub=ann@x.example",
@@ -60,15 +72,17 @@ func TestLateStandInsChangeNoRole(t *testing.T) {
 		carryOut(t, table, Request{Match: match(t, stored)}, t0)
 		wantStatus(t, claims, table.Check(datedClaims(t, claims), t0), Revoked)
 	}
-	// It took a token without jti for one that names nobody.
+
+	// That release found no user in this token, and so revoked it by its times alone. The verdict must still be
+	// Unknown.
 	table, c := newTable(t, oneFlag), datedClaims(t, `"userID":1`)
 	carryOut(t, table, Request{Match: Match{claims: []claim{{tokenMaybe, c.times}}}}, t0)
 	if v := table.Check(c, t0); v.Cause != CauseText {
-		t.Errorf("a token that was revoked by its times: %+v", v)
+		t.Errorf("Check(a token that was revoked by its times) = %+v, want the cause %s", v, CauseText)
 	}
 }
 
-// asEarlier returns claims as a replica of commit 68432e6 reads them.
+// withoutLateFallbacks changes c to what a replica of commit 68432e6 would have parsed, and returns it.
 func asEarlier(c *Claims) *Claims {
 	for _, place := range rolePlaces {
 		if late(place, c.ranks[place]) {
@@ -78,7 +92,9 @@ func asEarlier(c *Claims) *Claims {
 	return c
 }
 
-func TestEarlierReplicasFindLateStandIns(t *testing.T) {
+// If the tokens seen use late fallback claims, such as userID, a plan has extra records with those claim names. A
+// replica that does not know the fallbacks then gives the same verdicts as a current one.
+func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 	const phone, laptop = `"userID":1,"sessionId":"p","jti":"1"`, `"userID":1,"sessionId":"l","jti":"2"`
 	const other, bare = `"userID":2,"sessionId":"o","jti":"3"`, `"userID":1,"orgId":"a"`
 	policy := newTable(t, oneFlag).Policy()
@@ -90,6 +106,7 @@ func TestEarlierReplicasFindLateStandIns(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Token: %v", err)
 	}
+
 	for name, c := range map[string]struct {
 		request Request
 		revoked []string
@@ -100,7 +117,9 @@ func TestEarlierReplicasFindLateStandIns(t *testing.T) {
 		"user of a tenant":  {Request{Match: match(t, "sub=1,tenant_id=a")}, []string{bare}},
 		"token without jti": {Request{Match: token.Match}, []string{bare}},
 	} {
-		table, seen, all := newTable(t, oneFlag), NewSeen(), []string{phone, laptop, other, bare}
+		// Plan and store the request on a node that has seen all four tokens.
+		table, seen := newTable(t, oneFlag), NewSeen()
+		all := []string{phone, laptop, other, bare}
 		for _, claims := range all {
 			seen.Add(policy, datedClaims(t, claims), t0)
 		}
@@ -109,11 +128,13 @@ func TestEarlierReplicasFindLateStandIns(t *testing.T) {
 			t.Fatalf("SpellFor: %v", err)
 		}
 		if !plan.Main().Match.Contains(c.request.Match) {
-			t.Errorf("%s: the main revocation has changed", name)
+			t.Errorf("%s: Main().Match = %+v, want it to contain %+v", name, plan.Main().Match, c.request.Match)
 		}
 		for _, r := range plan.Revocations {
 			put(t, table, r, t0)
 		}
+
+		// Check each token as a current replica reads it, and as an earlier one does.
 		for _, claims := range all {
 			want := Active
 			if slices.Contains(c.revoked, claims) {
@@ -125,13 +146,15 @@ func TestEarlierReplicasFindLateStandIns(t *testing.T) {
 	}
 }
 
-func TestNoLiteralCopies(t *testing.T) {
+// A plan has no extra record for earlier replicas if they do not need one, if the rule can be lifted later, or if the
+// copy could match another user.
+func TestPlanAddsNoNeedlessFallbackCopies(t *testing.T) {
 	user := match(t, "sub=ann")
 	for name, c := range map[string]struct {
 		request Request
 		tokens  []string
 	}{
-		"a known stand-in":      {Request{Match: user}, []string{`"user_id":1`}},
+		"an early fallback":     {Request{Match: user}, []string{`"user_id":1`}},
 		"a block":               {Request{Match: user, Action: Block}, []string{`"userID":1`}},
 		"a threshold":           {Request{Match: user, Below: &Below{"ver", 1}}, []string{`"userID":1`}},
 		"also seen beside sub":  {Request{Match: user}, []string{`"userID":1`, `"sub":"bob","userID":2`}},
@@ -141,47 +164,65 @@ func TestNoLiteralCopies(t *testing.T) {
 		for _, claims := range c.tokens {
 			seen.Add(table.Policy(), datedClaims(t, claims), t0)
 		}
+
 		plan, err := table.SpellFor(seen, c.request, t0, t0)
 		rules := slices.DeleteFunc(plan.Revocations, func(r Revocation) bool { return r.IsPart() })
 		if err != nil || len(rules) != 1 {
-			t.Errorf("%s: %d revocations, %v", name, len(rules), err)
+			t.Errorf("%s: SpellFor gives %d revocations besides parts, %v, want 1", name, len(rules), err)
 		}
 	}
 }
 
-func TestSeveralClaims(t *testing.T) {
-	stated := Policy{Together: true, Default: Settings{UserClaim: "userId", MaxTokenLifetime: time.Hour}}
-	file := Policy{Issuers: map[string]Settings{"": {}}}
+// If tokens have different values in several claims for one role, such as sub and userId, a write by role gets a note
+// that says which claim was matched and how to choose another. The statistics behind the note survive a restart.
+func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
+	byUserID := Policy{Together: true, Default: Settings{UserClaim: "userId", MaxTokenLifetime: time.Hour}}
+	issuersFile := Policy{Issuers: map[string]Settings{"": {}}}
 	for _, c := range []struct {
 		policy        Policy
 		claims, match string
-		want          []string // parts of the note; none: there is no note
+		want          []string // substrings of the note; nil if there must be no note
 	}{
-		{oneFlag, `"sub":"ann","userId":42`, "sub=42", []string{"by sub, and not by userId", "--match userId=", "--user-claim userId"}},
+		{oneFlag, `"sub":"ann","userId":42`, "sub=42", []string{
+			"by sub, and not by userId", "--match userId=", "--user-claim userId",
+		}},
 		{oneFlag, `"email":"a@x","userID":42`, "sub=42", []string{"by email, and not by userID"}},
 		{oneFlag, `"sub":"u","email":"a@x","uid":1`, "sub=u", []string{"not by uid or email"}},
-		{oneFlag, `"sid":"a","sessionId":"b"`, "sid=b", []string{"the session was matched by sid", "--session-claim sessionId"}},
-		{oneFlag, `"client_id":"a","azp":"b"`, "client_id=b", []string{"the client was matched by client_id, and not by azp"}},
-		{file, `"tid":"a","orgId":"b"`, "tenant_id=b", []string{"by tid, and not by orgId", "tenant_claim in the issuers file"}},
-		{stated, `"sub":"ann","userId":42`, "userId=42", []string{"by userId, and not by sub"}},
+		{oneFlag, `"sid":"a","sessionId":"b"`, "sid=b", []string{
+			"the session was matched by sid", "--session-claim sessionId",
+		}},
+		{oneFlag, `"client_id":"a","azp":"b"`, "client_id=b", []string{
+			"the client was matched by client_id, and not by azp",
+		}},
+		{issuersFile, `"tid":"a","orgId":"b"`, "tenant_id=b", []string{
+			"by tid, and not by orgId", "tenant_claim in the issuers file",
+		}},
+		{byUserID, `"sub":"ann","userId":42`, "userId=42", []string{"by userId, and not by sub"}},
 		{oneFlag, `"sub":"ann","userId":42`, "userId=42", nil},
 		{oneFlag, `"sub":"ann","userId":42`, "jti=1", nil},
 		{oneFlag, `"sub":"42","user_id":42`, "sub=42", nil},
 		{oneFlag, `"sid":"a","session_state":"a","sub":"u","email":"a@x"`, "sid=a", nil},
 		{oneFlag, `"userId":42`, "sub=42", nil},
 	} {
-		policy, before, seen := newTable(t, c.policy).Policy(), NewSeen(), NewSeen()
+		policy := newTable(t, c.policy).Policy()
+		before, seen := NewSeen(), NewSeen()
 		before.Add(policy, datedClaims(t, c.claims), t0)
 		stored, _ := before.Marshal()
-		seen.Unmarshal(stored) // a restart
+		seen.Unmarshal(stored) // as after a restart
+
 		note, ok := seen.Several(policy, match(t, c.match))
-		if ok != (c.want != nil) || slices.ContainsFunc(c.want, func(s string) bool { return !strings.Contains(note.Message, s) }) {
-			t.Errorf("%s, revoked by %s: %q, want %q", c.claims, c.match, note.Message, c.want)
+		if ok != (c.want != nil) {
+			t.Errorf("Several(%s) after seeing %s = %q, %v, want %v", c.match, c.claims, note.Message, ok, !ok)
+		}
+		if slices.ContainsFunc(c.want, func(s string) bool { return !strings.Contains(note.Message, s) }) {
+			t.Errorf("Several(%s) after seeing %s = %q, want it to contain %q", c.match, c.claims, note.Message, c.want)
 		}
 	}
 }
 
-func TestVersion(t *testing.T) {
+// Value.Version reads a whole number from an integer, a string of digits or a float without a fraction, and from
+// nothing else.
+func TestVersionAcceptsOnlyWholeNumbers(t *testing.T) {
 	for literal, want := range map[string]bool{
 		`3`: true, `"3"`: true, `"03"`: true, `3.0`: true, `3e0`: true, `0.3E1`: true,
 		`3.5`: false, `"3.0"`: false, `"v3"`: false, `" 3"`: false, `""`: false, `"-"`: false, `true`: false, `[3]`: false,
@@ -189,12 +230,13 @@ func TestVersion(t *testing.T) {
 		`"a3bb189e-8bf9-3888-9912-ace4e6543002"`: false,
 	} {
 		if n, ok := datedClaims(t, `"ver":`+literal).Lookup("ver").Version(); ok != want || ok && n != 3 {
-			t.Errorf("%s: %d, %v", literal, n, ok)
+			t.Errorf("Version(%s) = %d, %v, want ok = %v, and 3 if ok", literal, n, ok, want)
 		}
 	}
 }
 
-// Outside the tokens of gin-jwt, identity is often a role.
+// The claim "identity" names the user only in tokens of gin-jwt, which have orig_iat, and only if no other claim does.
+// In other tokens it is often a value that many users share, such as "admin".
 func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 	for _, c := range []struct {
 		claims, revoked string
@@ -227,27 +269,28 @@ func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 		for _, name := range names {
 			var err error
 			if name == "user_id" {
-				want, err = name, c.SetStrings(name, "5")
+				want = name
+				err = c.SetStrings(name, "5")
 			} else {
 				err = c.Set(name, Int(7))
 			}
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("setting %s: %v", name, err)
 			}
 		}
 		if got := c.namedBy(placeUser); got != want {
-			t.Errorf("%v: the user is in %s", names, got)
+			t.Errorf("after setting %v, sourceClaim(placeUser) = %q, want %q", names, got, want)
 		}
 	}
 
-	// A write for a user whom no token names must not pass in silence.
+	// If "identity" is not the user, the tokens name no user at all. Seen must notice, so that a write gets a warning.
 	for claims, want := range map[string]bool{
 		`"account":"bob","identity":"admin"`: true, `"identity":"bob","orig_iat":1`: false,
 	} {
 		table, seen := newTable(t, oneFlag), NewSeen()
 		seen.Add(table.Policy(), datedClaims(t, claims), t0)
 		if role, _ := seen.lacking(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
-			t.Errorf("%s: lacks a user: %v, want %v", claims, !want, want)
+			t.Errorf("after seeing %s, Seen finds that tokens lack a user = %v, want %v", claims, !want, want)
 		}
 	}
 }

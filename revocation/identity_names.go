@@ -47,7 +47,7 @@ const people = `user|account|member|customer|person|login|mail|profile|employee|
 var (
 	// personClaimPattern matches the names of claims that describe a person, such as name or email.
 
-	personal   = regexp.MustCompile(`(?i)^name$|` + people)
+	personal = regexp.MustCompile(`(?i)^name$|` + people)
 
 	// personIDClaimPattern matches the names of claims that may hold the id of a person, such as account_id.
 	personalID = regexp.MustCompile(`(?i)(?:` + people + `)[/_]*(?:id)?$`)
@@ -56,11 +56,11 @@ var (
 	mechanical = regexp.MustCompile(`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`)
 
 	// genericClaimPattern matches the names of claims that any token may have, such as exp or roles.
-	generic    = regexp.MustCompile(`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(token_?)?(type?|use))$`)
+	generic = regexp.MustCompile(`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(token_?)?(type?|use))$`)
 
 	// scopeClaimPattern matches the names of the claims that hold OAuth scopes.
-	scopes     = regexp.MustCompile(`^(?:scopes?|scp)$`)
+	scopes = regexp.MustCompile(`^(?:scopes?|scp)$`)
 
 	// serviceIDPattern matches values, not names: ids that look like a service's, such as svc-billing.
-	service    = regexp.MustCompile(`(?i)^(?:service|svc|machine|m2m|system)(?:[-_:|]|$)`)
+	service = regexp.MustCompile(`(?i)^(?:service|svc|machine|m2m|system)(?:[-_:|]|$)`)
 )

@@ -12,10 +12,17 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// anyToken returns a payload with some of the claims by which tokens say whose they are, with values of all kinds.
+// randomPayload returns a payload with a few random identity claims, such as sub, sid or jti, whose values are of all
+// JSON kinds. One in four payloads has no exp.
 func anyToken(r *rand.Rand, issuer string, iat, exp int64) string {
-	names := []string{"sub", "user_id", "id", "email", "sid", "session_id", "client_id", "azp", "tid", "oid", "login_id", "jti"}
-	values := []string{`1`, `"1"`, `7`, `"ann"`, `"a3bb189e-8bf9-3888-9912-ace4e6543002"`, `""`, `true`, `{"a":1}`, `["x"]`, `null`, `1.5`}
+	names := []string{
+		"sub", "user_id", "id", "email", "sid", "session_id", "client_id", "azp", "tid", "oid", "login_id", "jti",
+	}
+	values := []string{
+		`1`, `"1"`, `7`, `"ann"`, `"a3bb189e-8bf9-3888-9912-ace4e6543002"`, `""`,
+		`true`, `{"a":1}`, `["x"]`, `null`, `1.5`,
+	}
+
 	claims := map[string]string{"iss": fmt.Sprintf("%q", issuer), "iat": fmt.Sprint(iat)}
 	if r.IntN(4) > 0 {
 		claims["exp"] = fmt.Sprint(exp)
@@ -23,18 +30,21 @@ func anyToken(r *rand.Rand, issuer string, iat, exp int64) string {
 	for range 1 + r.IntN(4) {
 		claims[names[r.IntN(len(names))]] = values[r.IntN(len(values))]
 	}
-	var parts []string
+
+	var members []string
 	for _, name := range slices.Sorted(maps.Keys(claims)) {
-		parts = append(parts, fmt.Sprintf("%q:%s", name, claims[name]))
+		members = append(members, fmt.Sprintf("%q:%s", name, claims[name]))
 	}
-	return "{" + strings.Join(parts, ",") + "}"
+	return "{" + strings.Join(members, ",") + "}"
 }
 
-// Whatever a token looks like: once it is revoked, no way of asking calls it active, and the next login passes.
-func TestAnyToken(t *testing.T) {
+// Whatever identity claims a token has, revoking it or its user rejects it, and a check by its claims alone does not
+// find it Active. The token of the next login is not revoked.
+func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 	seed := sweep.Size(t, 1, rand.Uint64())
 	r := rand.New(rand.NewPCG(seed, 0))
 	issuers := []string{"https://id.example", "https://entra.example", "https://login.example/a/v2.0", ""}
+
 	for range sweep.Size(t, 600, 3000) {
 		p := []Policy{oneFlag, various}[r.IntN(2)]
 		issuer := issuers[r.IntN(len(issuers))]
@@ -42,6 +52,8 @@ func TestAnyToken(t *testing.T) {
 		payload := anyToken(r, issuer, iat, t0/1000+600)
 		token := claims(t, payload)
 		token.SetSigningInput(sha256.Sum256([]byte(payload)))
+
+		// Revoke either the token or its user.
 		table := newTable(t, p)
 		request := Request{}
 		var err error
@@ -54,22 +66,26 @@ func TestAnyToken(t *testing.T) {
 			request.Match, err = table.Policy().User(token)
 		}
 		if err != nil {
-			continue // it names no user
+			continue // the token has no usable id to revoke by
 		}
 		carryOut(t, table, request, t0)
+
 		if v := table.Check(token, t0+second); v.Status != Revoked {
-			t.Errorf("seed %d: %s: %s (%s)", seed, payload, v.Status, v.Cause)
+			t.Errorf("seed %d: Check(%s) = %s (%s), want revoked", seed, payload, v.Status, v.Cause)
 		}
 		if v := table.Check(claims(t, payload), t0+second); v.Status == Active {
-			t.Errorf("seed %d: %s, asked without the text: active", seed, payload)
+			t.Errorf("seed %d: Check(%s, without the raw token) = active, want revoked or unknown", seed, payload)
 		}
+
+		// The next login gets the same claims, with an iat after the revocation and a new jti.
 		backdated := int64(table.Policy().Settings(issuer).Backdated.Seconds())
 		next := strings.Replace(payload, fmt.Sprintf(`"iat":%d`, iat), fmt.Sprintf(`"iat":%d`, t0/1000+2-backdated), 1)
 		if token.known[placeID].names() {
 			next = strings.Replace(next, `"jti":`, `"jti":"next","was":`, 1)
 		}
 		if v := table.Check(claims(t, next), t0+3*second); v.Status == Revoked {
-			t.Errorf("seed %d: %s, and the next login %s: revoked by %s", seed, payload, next, v.Rule.Shape)
+			t.Errorf("seed %d: after revoking %s, Check(next login %s) = revoked by %s, want it not revoked",
+				seed, payload, next, v.Rule.Shape)
 		}
 	}
 }

@@ -20,7 +20,7 @@ const MaxGeneration = math.MaxInt32 - 1
 type Refresh struct {
 	Claims     *Claims
 	Session    string // the session id, which all generations of the token share
-	Generation int32 // the gen claim, or 0 if the token has none
+	Generation int32  // the gen claim, or 0 if the token has none
 
 	mark     Match // the match of the session's [Mark]
 	login    int64 // auth_time, or else the time of issue, in Unix seconds; -1 if unknown

@@ -9,10 +9,13 @@ import (
 	"testing"
 )
 
-func TestUniqueness(t *testing.T) {
+// A token id or session id is classified by its value: derived from the user's id, a constant, too short to be sure, or
+// random. A logout relies on the id accordingly.
+func TestUniquenessClassifiesIDs(t *testing.T) {
 	const user = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
 	p := newTable(t, Policy{}).Policy()
 	c := claims(t, `{"sub":41,"oid":"`+user+`","email":"ann7@shop.test","account":{"id":77},"tid":"t9","ver":2}`)
+
 	for want, ids := range map[uniqueness][]string{
 		idOfUser: {"41", "user-41", "77", user, "user:" + user, "ann7@shop.test"},
 		idConstant: {
@@ -26,16 +29,18 @@ func TestUniqueness(t *testing.T) {
 	} {
 		for _, id := range ids {
 			if got := p.uniqueness(c, String(id)); got != want {
-				t.Errorf("%s: %d, want %d", id, got, want)
+				t.Errorf("uniqueness(%q) = %d, want %d", id, got, want)
 			}
 		}
 	}
 }
 
-// A careful issuer must never look careless.
+// Random ids in the usual encodings always count as unique. None may be taken for a placeholder or for the user's id by
+// chance, because that changes what a logout revokes.
 func TestRandomIDsAreUnique(t *testing.T) {
 	p, c := newTable(t, Policy{}).Policy(), claims(t, `{"sub":"7"}`)
 	random, b := rand.NewChaCha8([32]byte{}), make([]byte, 16)
+
 	for range 10_000 {
 		_, _ = random.Read(b)
 		for _, id := range []string{
@@ -43,8 +48,8 @@ func TestRandomIDsAreUnique(t *testing.T) {
 			"sess_" + base64.RawURLEncoding.EncodeToString(b),
 			fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]),
 		} {
-			if p.uniqueness(c, String(id)) != idUnique {
-				t.Error(id)
+			if got := p.uniqueness(c, String(id)); got != idUnique {
+				t.Errorf("uniqueness(%q) = %d, want idUnique", id, got)
 			}
 		}
 	}

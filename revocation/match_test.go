@@ -10,7 +10,10 @@ import (
 	"pgregory.net/rapid"
 )
 
+// ParseMatch reads the notation of the command line, with its types, escapes and JSON pointers. It refuses a malformed
+// or oversized match with a FieldError that names the field.
 func TestParseMatch(t *testing.T) {
+	// Valid matches, with their JSON form.
 	for text, want := range map[string]string{
 		``:                        `{}`,
 		`sub=u`:                   `{"sub":"u"}`,
@@ -31,14 +34,16 @@ func TestParseMatch(t *testing.T) {
 	} {
 		m, err := ParseMatch(text)
 		if err != nil {
-			t.Errorf("%.40q: %v", text, err)
+			t.Errorf("ParseMatch(%.40q) = %v, want no error", text, err)
 			continue
 		}
 		if got := must(json.Marshal(m)); string(got) != want {
-			t.Errorf("%.40q = %.80s, want %.80s", text, got, want)
+			t.Errorf("ParseMatch(%.40q) = %.80s, want %.80s", text, got, want)
 		}
 	}
-	for text, want := range map[string][2]string{
+
+	// Invalid matches, with the error.
+	for text, want := range map[string]struct{ field, kind string }{
 		`sub`:                    {"match", "malformed"},
 		`sub=u,`:                 {"match", "malformed"},
 		`,`:                      {"match", "malformed"},
@@ -65,71 +70,90 @@ func TestParseMatch(t *testing.T) {
 		`token.sha256:=7`:                           {"match.token.sha256", "malformed"},
 	} {
 		_, err := ParseMatch(text)
-		t.Run(text[:min(len(text), 30)], func(t *testing.T) { wantField(t, err, want[0], want[1]) })
+		t.Run(text[:min(len(text), 30)], func(t *testing.T) { wantField(t, err, want.field, want.kind) })
 	}
 }
 
-// What a node has taken of a writer before names were looked at so closely, it and others go on reading.
-func TestControlCharactersOfOthers(t *testing.T) {
+// New revocations may not have control characters in claim names, but a stored shape with such names can still be
+// parsed and defined. Otherwise the revocations that an earlier release has accepted would be lost.
+func TestStoredShapesMayHaveControlCharacters(t *testing.T) {
 	s := Shape{Names: []string{"a\x1b"}, Compared: "b\n"}
 	b, err := s.AppendBinary(nil)
 	if err != nil {
 		t.Fatalf("AppendBinary: %v", err)
 	}
+
 	if read, err := ParseShape(b); err != nil || read.ID() != s.ID() {
-		t.Error(read, err)
+		t.Errorf("ParseShape = %q, %v, want %q", read, err, s)
 	}
 	if _, err := newTable(t, Policy{}).Define(s, 1, 0, Unbound); err != nil {
-		t.Errorf("Define: %v", err)
+		t.Errorf("Define = %v, want no error", err)
 	}
 }
 
-func TestMatchJSON(t *testing.T) {
+// Match.UnmarshalJSON refuses anything but an object of at most four distinct, valid names with scalar values. After an
+// error the match is unchanged.
+func TestMatchUnmarshalRefusesInvalidJSON(t *testing.T) {
 	for _, text := range []string{
-		`{"a":1.0}`, `{"a":[1]}`, `{"a":{}}`, `{"a":null}`, `{"a":1,"/a":2}`, `{"a":1,"a":2}`, `{"a":1,"b":1,"c":1,"d":1,"e":1}`, `[]`, `null`, `"x"`, `{"":1}`, `{"/a~":1}`, `{`,
-		`{"header.kid":["k"]}`, `{"` + strings.Repeat("x", MaxNameBytes+1) + `":1}`, `{"a":"` + strings.Repeat("x", MaxValueBytes+1) + `"}`,
+		`{"a":1.0}`, `{"a":[1]}`, `{"a":{}}`, `{"a":null}`, `{"a":1,"/a":2}`, `{"a":1,"a":2}`,
+		`{"a":1,"b":1,"c":1,"d":1,"e":1}`, `[]`, `null`, `"x"`, `{"":1}`, `{"/a~":1}`, `{`,
+		`{"header.kid":["k"]}`,
+		`{"` + strings.Repeat("x", MaxNameBytes+1) + `":1}`,
+		`{"a":"` + strings.Repeat("x", MaxValueBytes+1) + `"}`,
 	} {
 		m := match(t, "was=here")
 		if err := m.UnmarshalJSON([]byte(text)); !errors.Is(err, ErrInvalid) && !errors.Is(err, ErrDuplicateClaim) {
-			t.Errorf("%.40s: %v", text, err)
+			t.Errorf("UnmarshalJSON(%.40s) = %v, want ErrInvalid or ErrDuplicateClaim", text, err)
 		}
 		if v, ok := m.Get("was"); !ok || v != String("here") {
-			t.Errorf("%.40s changed the match it was refused for", text)
+			t.Errorf("after UnmarshalJSON(%.40s) the match is %+v, want it unchanged", text, m)
 		}
 	}
-	// Names in a match are canonical names: a pointer is a pointer, a reserved name is reserved.
-	for text, claim := range map[string]string{
-		`{"/org/id":"x"}`: `{"org":{"id":"x"}}`, `{"/~1org":"x"}`: `{"/org":"x"}`, `{"/header.kid":"x"}`: `{"header.kid":"x"}`, `{"/sub":"x"}`: `{"sub":"x"}`, `{"iat":"x"}`: `{"iat":"x"}`,
+}
+
+// The keys in the JSON of a match are claim names, not literal member names: "/org/id" is a pointer to a nested member
+// of the payload.
+func TestMatchUnmarshalReadsKeysAsClaimNames(t *testing.T) {
+	for text, payload := range map[string]string{
+		`{"/org/id":"x"}`:     `{"org":{"id":"x"}}`,
+		`{"/~1org":"x"}`:      `{"/org":"x"}`,
+		`{"/header.kid":"x"}`: `{"header.kid":"x"}`,
+		`{"/sub":"x"}`:        `{"sub":"x"}`,
+		`{"iat":"x"}`:         `{"iat":"x"}`,
 	} {
 		var m Match
 		if err := json.Unmarshal([]byte(text), &m); err != nil {
 			t.Fatalf("json.Unmarshal: %v", err)
 		}
-		if got := claims(t, claim).Lookup(m.Names()[0]); got != String("x") {
-			t.Errorf("%s does not name the claim in %s: %+v", text, claim, got)
+		if got := claims(t, payload).Lookup(m.Names()[0]); got != String("x") {
+			t.Errorf(`Lookup(the name in %s) in %s = %+v, want "x"`, text, payload, got)
 		}
 	}
 }
 
+// drawAnyMatch draws a valid match with awkward names and values of all scalar kinds. If the draw is invalid it calls
+// Skip, which makes rapid try again.
 func drawAnyMatch(t *rapid.T) Match {
 	values := map[string]Value{}
 	for range rapid.IntRange(0, MaxMatchClaims).Draw(t, "claims") {
 		name, err := CanonicalName(rapid.StringMatching(`/?[a-z,=:"\\/]{1,8}`).Draw(t, "name"))
 		if err != nil {
-			t.Skip("no name") // what was drawn names nothing: it draws again
+			t.Skip("invalid name")
 		}
 		values[name] = rapid.OneOf(
 			rapid.Map(rapid.String(), String), rapid.Map(rapid.Int64(), Int), rapid.Map(rapid.Bool(), Bool),
 		).Draw(t, "value")
 	}
+
 	m, err := NewMatch(values)
 	if err != nil {
-		t.Skip("no match") // likewise
+		t.Skip("invalid match")
 	}
 	return m
 }
 
-func TestMatchRoundTrip(t *testing.T) {
+// Any valid match is unchanged after it has been marshaled to JSON and unmarshaled.
+func TestMatchSurvivesJSONRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := drawAnyMatch(t)
 		var again Match
@@ -137,54 +161,69 @@ func TestMatchRoundTrip(t *testing.T) {
 			t.Fatalf("json.Unmarshal: %v", err)
 		}
 		if !equalMatches(m, again) {
-			t.Fatalf("%+v, %+v", m, again)
+			t.Fatalf("JSON round trip = %+v, want %+v", again, m)
 		}
 	})
 }
 
+// equalMatches reports whether a and b have the same JSON form.
 func equalMatches(a, b Match) bool {
 	return bytes.Equal(must(json.Marshal(a)), must(json.Marshal(b)))
 }
 
-// What differs in a name, a value, a type, a shape or a class differs in its fingerprint; what names the same has the same.
+// Revocations that differ in a claim name, a value, its type, the shape, the class or the key have different
+// fingerprints, so that one cannot be mistaken for another. Only a block and its unblock share a fingerprint, because
+// the later one must replace the other.
 func TestFingerprintsDiffer(t *testing.T) {
 	seen := map[Fingerprint]string{}
 	add := func(what string, m Match, s Shape, class Class) {
 		t.Helper()
 		f := testKey.fingerprint(m, s, class)
 		if other, ok := seen[f]; ok {
-			t.Errorf("%s and %s are one", what, other)
+			t.Errorf("%q and %q have the same fingerprint, want different ones", what, other)
 		}
 		seen[f] = what
 	}
+
+	// Many of these matches would be equal if names and values were simply concatenated.
 	for _, text := range []string{
-		"", "a=b", "b=a", "a=bc", "ab=c", "a=b,c=d", "a=bc=d", "a-b=c", "a=b-c", "iss=x,sub=y", "iss=y,sub=x", "iss=xs,ub=y", "jti=x", "sid=x", "sub=x", "iss=a,jti=x", "iss=b,jti=x",
-		"n:=1", "n=1", "n:=true", "n=true", "n:=0", "n:=false", "n=", "n:=256", "n=\x01", "n=\x00\x00\x00\x00\x00\x00\x00\x01", "n:=-1", "/org/id=x", "org=x",
+		"", "a=b", "b=a", "a=bc", "ab=c", "a=b,c=d", "a=bc=d", "a-b=c", "a=b-c",
+		"iss=x,sub=y", "iss=y,sub=x", "iss=xs,ub=y", "jti=x", "sid=x", "sub=x", "iss=a,jti=x", "iss=b,jti=x",
+		"n:=1", "n=1", "n:=true", "n=true", "n:=0", "n:=false", "n=", "n:=256",
+		"n=\x01", "n=\x00\x00\x00\x00\x00\x00\x00\x01", "n:=-1", "/org/id=x", "org=x",
 	} {
 		m := match(t, text)
-		plain := Shape{Names: m.Names()}
+		matchOnly := Shape{Names: m.Names()}
 		cutoff := Shape{Names: m.Names(), Compared: IAT}
-		add(text+" deny", m, plain, ClassDeny)
-		add(text+" block", m, plain, ClassBlock)
+		add(text+" deny", m, matchOnly, ClassDeny)
+		add(text+" block", m, matchOnly, ClassBlock)
 		add(text+" cutoff", m, cutoff, ClassIssuedBefore)
 		add(text+" below", m, Shape{Names: m.Names(), Compared: "ver"}, ClassBelow)
 		add(text+" below another", m, Shape{Names: m.Names(), Compared: "version"}, ClassBelow)
-		add(text+" unknown class", m, plain, 77)
+		add(text+" unknown class", m, matchOnly, 77)
 		if len(m.claims) > 0 {
 			add(text+" keep", m, Shape{Names: m.Names(), Compared: IAT, Keep: true, KeepOf: nil}, ClassKeep)
 		}
 		if len(m.claims) > 1 {
-			add(text+" keep of one", m, Shape{Names: m.Names(), Compared: IAT, Keep: true, KeepOf: m.Names()[:1]}, ClassKeep)
+			add(text+" keep of one", m, Shape{Names: m.Names(), Compared: IAT, Keep: true, KeepOf: m.Names()[:1]},
+				ClassKeep)
 		}
-		if testKey.fingerprint(m, plain, ClassUnblock) != testKey.fingerprint(m, plain, ClassBlock) {
-			t.Error("block and unblock do not contend")
+
+		if testKey.fingerprint(m, matchOnly, ClassUnblock) != testKey.fingerprint(m, matchOnly, ClassBlock) {
+			t.Errorf("block and unblock of %q have different fingerprints, want the same", text)
 		}
 	}
+
+	// The key matters too.
 	m := match(t, "iss=i,sub=u")
-	if (Key{1}).fingerprint(m, Shape{Names: m.Names()}, ClassDeny) == (Key{2}).fingerprint(m, Shape{Names: m.Names()}, ClassDeny) {
-		t.Error("the key does not matter")
+	shape := Shape{Names: m.Names()}
+	if (Key{1}).fingerprint(m, shape, ClassDeny) == (Key{2}).fingerprint(m, shape, ClassDeny) {
+		t.Error("two keys give the same fingerprint, want different ones")
 	}
-	if (Key{1}).ID() == (Key{2}).ID() || testKey.ID().String() == "" {
-		t.Error("keys have one id")
+	if (Key{1}).ID() == (Key{2}).ID() {
+		t.Error("two keys have the same ID, want different ones")
+	}
+	if testKey.ID().String() == "" {
+		t.Error("ID().String() is empty, want a text")
 	}
 }

@@ -35,8 +35,8 @@ func payloadString(payload []byte) string {
 // Parse is [ParseClaims] with fewer allocations. It overwrites c and reuses its memory, so no copy of c may be in use.
 // The claims share the memory of payload. After an error c has no claims. For revokd's own packages only.
 func (c *Claims) Parse(payload string) error {
-	s := scratches.Get().(*scratch)
-	defer scratches.Put(s)
+	s := scratchPool.Get().(*scratch)
+	defer scratchPool.Put(s)
 
 	// Collect the claims in pooled memory, so that the slice of c has to grow at most once.
 	reusable := c.others[:0]
@@ -54,12 +54,12 @@ func (c *Claims) Parse(payload string) error {
 
 // scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
 type scratch struct {
-	names  [48]string
-	open   [48]Member
-	others [48]claim
+	names    [48]string
+	unclosed [48]Member
+	others   [48]claim
 }
 
-var scratches = sync.Pool{New: func() any { return new(scratch) }}
+var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
 
 // parser is a strict recursive-descent parser for RFC 8259. It stores scalar values under their canonical names.
 type parser struct {
@@ -69,15 +69,15 @@ type parser struct {
 	names  []string // names of the members read so far in all open objects, to detect duplicates
 
 	// The first pass only notes where the act claim is. A second pass reads the actors.
-	act    int     // offset of the value of act in the input; 0 if there are no actors
-	inner  string  // canonical name of the innermost act object so far, such as /act/act
-	nested int     // number of nested act objects so far
-	token  *Claims // the token whose actors are being read; nil in the first pass
+	actOffset    int     // offset of the value of act in the input; 0 if there are no actors
+	innermostAct string  // canonical name of the innermost act object so far, such as /act/act
+	actDepth     int     // number of nested act objects so far
+	token        *Claims // the token whose actors are being read; nil in the first pass
 
 	// These fields serve [ParseObject].
 	decode   bool     // also decode the values as encoding/json would
 	decoded  any      // the value that was read last
-	open     []Member // stack of the members and elements of all unclosed objects and arrays
+	unclosed []Member // stack of the members and elements of all unclosed objects and arrays
 	overflow bool     // some number was too large for a float64
 }
 
@@ -89,32 +89,32 @@ func (p *parser) parse(payload string) error {
 	}
 	p.in = payload
 	if !utf8.ValidString(p.in) {
-		return p.errorf("valid UTF-8")
+		return p.errExpected("valid UTF-8")
 	}
 
-	p.space()
+	p.skipSpace()
 	if p.peek() != '{' {
-		return p.errorf("a JSON object")
+		return p.errExpected("a JSON object")
 	}
-	if err := p.members("", 1, true); err != nil {
+	if err := p.readObject("", 1, true); err != nil {
 		return err
 	}
-	p.space()
+	p.skipSpace()
 	if p.pos != len(p.in) {
-		return p.errorf("nothing after the object")
+		return p.errExpected("nothing after the object")
 	}
 
 	// gin-jwt's time of issue and user depend on other claims, so they are resolved when all have been read.
-	p.claims.sort()
-	p.claims.inferTimes()
+	p.claims.sortOthers()
+	p.claims.useOrigIAT()
 	p.claims.useGinUser()
 
 	// Read the actors in a second pass. An error there does not refuse the token, but a check can then no longer find
 	// it Active.
-	if p.act > 0 {
+	if p.actOffset > 0 {
 		p.claims.chain = new(chain)
-		secondPass := parser{in: p.in, pos: p.act, claims: p.claims, token: p.claims}
-		if secondPass.actors() != nil {
+		secondPass := parser{in: p.in, pos: p.actOffset, claims: p.claims, token: p.claims}
+		if secondPass.readActors() != nil {
 			p.claims.chain.partial = true
 		}
 	}
@@ -123,14 +123,14 @@ func (p *parser) parse(payload string) error {
 
 // readObject reads an object whose canonical name is parent. If store is set, its members become claims. Inside arrays
 // it is not set.
-func (p *parser) members(parent string, depth int, store bool) error {
+func (p *parser) readObject(parent string, depth int, store bool) error {
 	if depth > MaxDepth {
-		return tooDeep()
+		return errTooDeep()
 	}
 
 	p.pos++ // {
-	firstDecoded := len(p.open)
-	p.space()
+	firstDecoded := len(p.unclosed)
+	p.skipSpace()
 	if p.peek() == '}' {
 		p.pos++
 		p.endObject(firstDecoded)
@@ -139,28 +139,28 @@ func (p *parser) members(parent string, depth int, store bool) error {
 
 	firstName := len(p.names)
 	for {
-		p.space()
+		p.skipSpace()
 		if p.peek() != '"' {
-			return p.errorf("a member name")
+			return p.errExpected("a member name")
 		}
-		key, err := p.str()
+		key, err := p.readString()
 		if err != nil {
 			return err
 		}
 		p.names = append(p.names, key)
-		p.space()
+		p.skipSpace()
 		if p.peek() != ':' {
-			return p.errorf("a colon")
+			return p.errExpected("a colon")
 		}
 		p.pos++
-		p.space()
+		p.skipSpace()
 
-		if err := p.member(parent, key, depth, store); err != nil {
+		if err := p.readMember(parent, key, depth, store); err != nil {
 			return err
 		}
-		p.add(key)
+		p.pushDecoded(key)
 
-		p.space()
+		p.skipSpace()
 		switch p.peek() {
 		case ',':
 			p.pos++
@@ -174,7 +174,7 @@ func (p *parser) members(parent string, depth int, store bool) error {
 			p.endObject(firstDecoded)
 			return nil
 		default:
-			return p.errorf("a comma or the end of the object")
+			return p.errExpected("a comma or the end of the object")
 		}
 	}
 }
@@ -197,7 +197,7 @@ func hasDuplicates(names []string) bool {
 
 // readMember reads the value of the member key of the object named parent. If store is set, it stores the value as a
 // claim.
-func (p *parser) member(parent, key string, depth int, store bool) error {
+func (p *parser) readMember(parent, key string, depth int, store bool) error {
 	name := ""
 	if store {
 		name = pointerName(parent, key)
@@ -207,10 +207,10 @@ func (p *parser) member(parent, key string, depth int, store bool) error {
 	// The first pass notes where the actors are. The second pass gets here for the act claim of an actor.
 	if key == "act" && store && parent == "" {
 		if p.token != nil {
-			return p.actors()
+			return p.readActors()
 		}
 		if c := p.peek(); c == '{' || c == '[' || c == '"' { // a number or a boolean names no actor
-			p.act = p.pos
+			p.actOffset = p.pos
 		}
 	}
 
@@ -222,25 +222,25 @@ func (p *parser) member(parent, key string, depth int, store bool) error {
 		if isTime {
 			p.claims.setTime(name, "")
 		}
-		if key == "act" && store && parent == p.inner && p.nested < MaxActors {
+		if key == "act" && store && parent == p.innermostAct && p.actDepth < MaxActors {
 			// Nested actors do not count towards MaxDepth.
-			p.inner = name
-			p.nested++
+			p.innermostAct = name
+			p.actDepth++
 		} else {
 			depth++
 		}
-		err := p.members(name, depth, store)
+		err := p.readObject(name, depth, store)
 		if err == nil && store {
-			p.keep(name, p.raw(start))
+			p.storeClaim(name, p.rawSince(start))
 		}
 		return err
 	}
 
-	v, err := p.value(depth, store)
+	v, err := p.readValue(depth, store)
 	if err != nil || !store || v.kind == KindMissing {
 		return err
 	}
-	p.keep(name, v)
+	p.storeClaim(name, v)
 
 	// Convert iat and exp to milliseconds. Whole seconds, the usual case, need no second parsing.
 	if isTime && v.kind == KindInt && v.n >= 0 && v.n < maxNumericDate {
@@ -256,13 +256,13 @@ func (p *parser) member(parent, key string, depth int, store bool) error {
 }
 
 // rawSince returns the object or array between start and the current position as a Value of KindUnusable.
-func (p *parser) raw(start int) Value {
+func (p *parser) rawSince(start int) Value {
 	return Value{kind: KindUnusable, s: p.in[start:p.pos], n: rawJSON}
 }
 
 // storeClaim stores a claim in p.claims. A claim that has no place in Claims.known is appended to Claims.others, which
 // is sorted when the object has been read.
-func (p *parser) keep(name string, v Value) {
+func (p *parser) storeClaim(name string, v Value) {
 	p.claims.useFallback(name, v)
 	if i := knownIndex(name); i >= 0 {
 		p.claims.place(i, v)
@@ -273,10 +273,10 @@ func (p *parser) keep(name string, v Value) {
 
 // readValue reads any JSON value. The members of an object do not become claims. The elements of an array are stored in
 // p.claims if storeElems is set.
-func (p *parser) value(depth int, storeElems bool) (Value, error) {
+func (p *parser) readValue(depth int, storeElems bool) (Value, error) {
 	switch c := p.peek(); {
 	case c == '"':
-		s, err := p.str()
+		s, err := p.readString()
 		if p.decode {
 			p.decoded = s
 		}
@@ -286,17 +286,17 @@ func (p *parser) value(depth int, storeElems bool) (Value, error) {
 		return String(s), err
 
 	case c == '-' || c >= '0' && c <= '9':
-		return p.number()
+		return p.readNumber()
 
 	case c == '{':
 		start := p.pos
-		if err := p.members("", depth+1, false); err != nil {
+		if err := p.readObject("", depth+1, false); err != nil {
 			return Value{}, err
 		}
-		return p.raw(start), nil
+		return p.rawSince(start), nil
 
 	case c == '[':
-		return p.arr(depth+1, storeElems)
+		return p.readArray(depth+1, storeElems)
 
 	case strings.HasPrefix(p.in[p.pos:], "true"):
 		p.pos += len("true")
@@ -311,58 +311,58 @@ func (p *parser) value(depth int, storeElems bool) (Value, error) {
 		p.decoded = nil
 		return Value{}, nil
 	}
-	return Value{}, p.errorf("a value")
+	return Value{}, p.errExpected("a value")
 }
 
 // readArray reads an array. If storeElems is set, the array is a claim and its elements are appended to p.claims.elems.
-func (p *parser) arr(depth int, storeElems bool) (Value, error) {
+func (p *parser) readArray(depth int, storeElems bool) (Value, error) {
 	if depth > MaxDepth {
-		return Value{}, tooDeep()
+		return Value{}, errTooDeep()
 	}
 
 	p.pos++ // [
 	firstElem := len(p.claims.elems)
-	firstDecoded := len(p.open)
-	p.space()
+	firstDecoded := len(p.unclosed)
+	p.skipSpace()
 	if p.peek() == ']' {
 		p.pos++
 		p.endArray(firstDecoded)
-		return p.claims.array(firstElem), nil
+		return p.claims.arrayFrom(firstElem), nil
 	}
 
 	for {
-		p.space()
+		p.skipSpace()
 		from := p.pos
-		v, err := p.value(depth, false)
+		v, err := p.readValue(depth, false)
 		if err != nil {
 			return v, err
 		}
-		p.add("")
+		p.pushDecoded("")
 
 		// An array within an array cannot be compared, so only its text is kept.
 		if v.kind == KindArray {
-			v = p.raw(from)
+			v = p.rawSince(from)
 		}
 		if storeElems && v.kind != KindMissing { // skip null, which no revocation can match
 			p.claims.elems = append(p.claims.elems, v)
 		}
 
-		p.space()
+		p.skipSpace()
 		switch p.peek() {
 		case ',':
 			p.pos++
 		case ']':
 			p.pos++
 			p.endArray(firstDecoded)
-			return p.claims.array(firstElem), nil
+			return p.claims.arrayFrom(firstElem), nil
 		default:
-			return Value{}, p.errorf("a comma or the end of the array")
+			return Value{}, p.errExpected("a comma or the end of the array")
 		}
 	}
 }
 
 // readNumber reads a number: an optional minus sign, an integer, an optional fraction and an optional exponent.
-func (p *parser) number() (Value, error) {
+func (p *parser) readNumber() (Value, error) {
 	start := p.pos
 	skipDigits := func() bool {
 		from := p.pos
@@ -378,13 +378,13 @@ func (p *parser) number() (Value, error) {
 	if p.peek() == '0' {
 		p.pos++
 	} else if !skipDigits() {
-		return Value{}, p.errorf("a digit")
+		return Value{}, p.errExpected("a digit")
 	}
 
 	if p.peek() == '.' {
 		p.pos++
 		if !skipDigits() {
-			return Value{}, p.errorf("a digit")
+			return Value{}, p.errExpected("a digit")
 		}
 	}
 
@@ -394,7 +394,7 @@ func (p *parser) number() (Value, error) {
 			p.pos++
 		}
 		if !skipDigits() {
-			return Value{}, p.errorf("a digit")
+			return Value{}, p.errExpected("a digit")
 		}
 	}
 
@@ -412,10 +412,10 @@ func (p *parser) number() (Value, error) {
 }
 
 // readString reads a string. A string without escapes shares the memory of the payload.
-func (p *parser) str() (string, error) {
+func (p *parser) readString() (string, error) {
 	p.pos++ // opening quote
 	start := p.pos
-	p.pos = skipPlain(p.in, start)
+	p.pos = skipOrdinaryBytes(p.in, start)
 
 	for p.pos < len(p.in) {
 		switch c := p.in[p.pos]; {
@@ -424,18 +424,18 @@ func (p *parser) str() (string, error) {
 			p.pos++
 			return s, nil
 		case c == '\\':
-			return p.escaped(start)
+			return p.readEscapedString(start)
 		case c < 0x20:
-			return "", p.errorf("no control character")
+			return "", p.errExpected("no control character")
 		}
 		p.pos++
 	}
-	return "", p.errorf("a closing quote")
+	return "", p.errExpected("a closing quote")
 }
 
 // skipOrdinaryBytes returns the index of the first quote, backslash or control character in s from i on. It tests eight
 // bytes at a time, so it may stop early, within the last seven bytes of s.
-func skipPlain(s string, i int) int {
+func skipOrdinaryBytes(s string, i int) int {
 	const ones, tops = 0x0101010101010101, 0x8080808080808080
 	for ; i+8 <= len(s); i += 8 {
 		// The XORs turn quotes and backslashes into zero bytes. Each subtraction then sets the top bit of the bytes
@@ -459,7 +459,7 @@ func word(s string, i int) uint64 {
 
 // readEscapedString reads the rest of a string that begins at start and has its first backslash at the current
 // position.
-func (p *parser) escaped(start int) (string, error) {
+func (p *parser) readEscapedString(start int) (string, error) {
 	out := append(make([]byte, 0, p.pos-start+16), p.in[start:p.pos]...)
 	for p.pos < len(p.in) {
 		c := p.in[p.pos]
@@ -468,7 +468,7 @@ func (p *parser) escaped(start int) (string, error) {
 			p.pos++
 			return string(out), nil
 		case c < 0x20:
-			return "", p.errorf("no control character")
+			return "", p.errExpected("no control character")
 		case c != '\\':
 			out = append(out, c)
 			p.pos++
@@ -492,32 +492,32 @@ func (p *parser) escaped(start int) (string, error) {
 		case 't':
 			out = append(out, '\t')
 		case 'u':
-			r, ok := p.hex4()
+			r, ok := p.readHex4()
 			if ok && utf16.IsSurrogate(r) {
 				if !strings.HasPrefix(p.in[p.pos:], `\u`) {
-					return "", p.errorf("the other half of a surrogate pair")
+					return "", p.errExpected("the other half of a surrogate pair")
 				}
 				p.pos += 2
 				var low rune
-				low, ok = p.hex4()
+				low, ok = p.readHex4()
 				if ok {
 					r = utf16.DecodeRune(r, low)
 					ok = r != utf8.RuneError
 				}
 			}
 			if !ok {
-				return "", p.errorf("four hex digits of a valid character")
+				return "", p.errExpected("four hex digits of a valid character")
 			}
 			out = utf8.AppendRune(out, r)
 		default:
-			return "", p.errorf("a known escape")
+			return "", p.errExpected("a known escape")
 		}
 	}
-	return "", p.errorf("a closing quote")
+	return "", p.errExpected("a closing quote")
 }
 
 // readHex4 reads the four hexadecimal digits of a \u escape.
-func (p *parser) hex4() (rune, bool) {
+func (p *parser) readHex4() (rune, bool) {
 	if p.pos+4 > len(p.in) {
 		return 0, false
 	}
@@ -531,7 +531,7 @@ func (p *parser) hex4() (rune, bool) {
 	return rune(n), err == nil
 }
 
-func (p *parser) space() {
+func (p *parser) skipSpace() {
 	for p.pos < len(p.in) {
 		switch p.in[p.pos] {
 		case ' ', '\t', '\n', '\r':
@@ -551,11 +551,11 @@ func (p *parser) peek() byte {
 }
 
 // errExpected returns the error for input that does not have want at the current position.
-func (p *parser) errorf(want string) error {
+func (p *parser) errExpected(want string) error {
 	limit := fmt.Sprintf("%s expected at byte %d", want, p.pos)
 	return &FieldError{Field: "payload", Kind: "malformed", ValueKind: "JSON", Limit: limit}
 }
 
-func tooDeep() error {
+func errTooDeep() error {
 	return &FieldError{Field: "payload", Kind: "too_large", ValueKind: "JSON", Limit: "depth at most 8"}
 }

@@ -47,7 +47,7 @@ func CanonicalName(name string) (string, error) {
 	// "/sub" and "sub" name the same claim.
 	if len(segments) == 1 {
 		key := unescapePointer.Replace(segments[0])
-		if key != "" && plainName(key) == key {
+		if key != "" && topLevelName(key) == key {
 			return key, nil
 		}
 	}
@@ -72,7 +72,7 @@ func NodeClaim(name string) bool {
 
 // topLevelName returns the canonical name of the member key of the payload. That is key itself, or a JSON pointer if
 // key is empty, begins with a slash or is a reserved name.
-func plainName(key string) string {
+func topLevelName(key string) string {
 	if key != "" && key[0] != '/' && key != HeaderKID && key != TokenSHA256 && !NodeClaim(key) {
 		return key
 	}
@@ -82,7 +82,7 @@ func plainName(key string) string {
 // pointerName returns the canonical name of the member key of the object named parent. The parent "" is the payload.
 func pointerName(parent, key string) string {
 	if parent == "" {
-		return plainName(key)
+		return topLevelName(key)
 	}
 	if parent[0] != '/' {
 		parent = "/" + escapePointer.Replace(parent)
@@ -98,10 +98,10 @@ var (
 
 // claimName is a canonical name, prepared so that a check can find the claim without allocating.
 type claimName struct {
-	name  string
-	known int8        // index in Claims.known, or -1 if the claim has no place there
-	index bool        // a segment of the JSON pointer begins with a digit, as in /roles/0
-	above []claimName // for a JSON pointer: the claims that enclose it, innermost first
+	name          string
+	known         int8        // index in Claims.known, or -1 if the claim has no place there
+	mayIndexArray bool        // a segment of the JSON pointer begins with a digit, as in /roles/0
+	ancestors     []claimName // for a JSON pointer: the claims that enclose it, innermost first
 }
 
 // newClaimName prepares a canonical name for lookups.
@@ -109,9 +109,9 @@ func newClaimName(name string) claimName {
 	n := claimName{name: name, known: int8(knownIndex(name))}
 	if name != "" && name[0] == '/' {
 		for i := strings.LastIndexByte(name, '/'); i > 0; i = strings.LastIndexByte(name[:i], '/') {
-			n.index = n.index || i+1 < len(name) && digits(name[i+1:i+2])
+			n.mayIndexArray = n.mayIndexArray || i+1 < len(name) && digits(name[i+1:i+2])
 			if parent, err := CanonicalName(name[:i]); err == nil {
-				n.above = append(n.above, claimName{name: parent, known: int8(knownIndex(parent))})
+				n.ancestors = append(n.ancestors, claimName{name: parent, known: int8(knownIndex(parent))})
 			}
 		}
 	}

@@ -14,10 +14,10 @@ type Member struct {
 // produces both, so they cannot disagree. The Object is nil if a number is too large for a float64. For revokd's own
 // packages only.
 func ParseObject(payload []byte) (*Claims, Object, error) {
-	s := scratches.Get().(*scratch)
-	defer scratches.Put(s)
+	s := scratchPool.Get().(*scratch)
+	defer scratchPool.Put(s)
 
-	p := parser{claims: &Claims{others: s.others[:0]}, decode: true, names: s.names[:0], open: s.open[:0]}
+	p := parser{claims: &Claims{others: s.others[:0]}, decode: true, names: s.names[:0], unclosed: s.unclosed[:0]}
 	if err := p.parse(payloadString(payload)); err != nil {
 		return nil, nil, err
 	}
@@ -31,17 +31,17 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 }
 
 // pushDecoded adds p.decoded to the innermost open object as the member name, or to the innermost open array.
-func (p *parser) add(name string) {
+func (p *parser) pushDecoded(name string) {
 	if p.decode {
-		p.open = append(p.open, Member{name, p.decoded})
+		p.unclosed = append(p.unclosed, Member{name, p.decoded})
 	}
 }
 
 // endObject pops the members p.unclosed[first:], and stores them in p.decoded as an Object.
 func (p *parser) endObject(first int) {
 	if p.decode {
-		p.decoded = append(Object{}, p.open[first:]...)
-		p.open = p.open[:first]
+		p.decoded = append(Object{}, p.unclosed[first:]...)
+		p.unclosed = p.unclosed[:first]
 	}
 }
 
@@ -50,32 +50,32 @@ func (p *parser) endArray(first int) {
 	if !p.decode {
 		return
 	}
-	list := make([]any, len(p.open)-first)
+	list := make([]any, len(p.unclosed)-first)
 	for i := range list {
-		list[i] = p.open[first+i].Value
+		list[i] = p.unclosed[first+i].Value
 	}
 	p.decoded = list
-	p.open = p.open[:first]
+	p.unclosed = p.unclosed[:first]
 }
 
 // Map returns the object as encoding/json would decode it. All maps and slices in the result are new.
 func (o Object) Map() map[string]any {
 	m := make(map[string]any, len(o))
 	for _, member := range o {
-		m[member.Name] = mutable(member.Value)
+		m[member.Name] = mutableCopy(member.Value)
 	}
 	return m
 }
 
 // mutableCopy returns a deep copy of the value of a [Member], in which each Object has become a map.
-func mutable(v any) any {
+func mutableCopy(v any) any {
 	switch v := v.(type) {
 	case Object:
 		return v.Map()
 	case []any:
 		list := make([]any, len(v))
 		for i := range v {
-			list[i] = mutable(v[i])
+			list[i] = mutableCopy(v[i])
 		}
 		return list
 	}
@@ -88,7 +88,7 @@ func (o Object) Equal(m map[string]any) bool {
 		return false
 	}
 	for i := range o {
-		if got, ok := m[o[i].Name]; !ok || !equal(o[i].Value, got) {
+		if got, ok := m[o[i].Name]; !ok || !equalJSON(o[i].Value, got) {
 			return false
 		}
 	}
@@ -96,7 +96,7 @@ func (o Object) Equal(m map[string]any) bool {
 }
 
 // equalJSON reports whether got, a value as encoding/json decodes it, equals want, the value of a [Member].
-func equal(want, got any) bool {
+func equalJSON(want, got any) bool {
 	switch want := want.(type) {
 	case string:
 		s, ok := got.(string)
@@ -115,7 +115,7 @@ func equal(want, got any) bool {
 			return false
 		}
 		for i := range want {
-			if !equal(want[i], list[i]) {
+			if !equalJSON(want[i], list[i]) {
 				return false
 			}
 		}

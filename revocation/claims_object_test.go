@@ -15,11 +15,12 @@ func FuzzParseObject(f *testing.F) {
 		fmt.Fprintf(&wide, `"n%d":[%[1]d,{}],`, i)
 	}
 	for _, seed := range []string{
-		`{}`, `[]`, `{"a":1,"\u0061":2}`, `{"a":1,"A":2,"":null,"t":true,"f":false}`, `{"a":[],"b":{},"c":[[],[{}],null]}`,
+		`{}`, `[]`, `{"a":1,"\u0061":2}`, `{"a":1,"A":2,"":null,"t":true,"f":false}`,
+		`{"a":[],"b":{},"c":[[],[{}],null]}`,
 		`{"a":"\ud83d\ude00\n\/"}`, `{"a":"` + strings.Repeat("x", 600) + `"}`, `{"a":[1e999]}`, `{"a":1e-999}`,
 		`{"a":9007199254740993,"b":-0,"c":9223372036854775807,"d":123456789012345678901234567890,"e":1.5E+3}`,
 		`{"iss":"i","exp":1735693200.5,"aud":["a",1],"o":{"p":{"q":-1},"r":[{"s":[2]}]},"z":0}`,
-		`{"sub":"u",` + nested("a", "b", "c") + `,"x":1}`, `{` + wide.String() + `"z":1}`,
+		`{"sub":"u",` + actClaim("a", "b", "c") + `,"x":1}`, `{` + wide.String() + `"z":1}`,
 	} {
 		f.Add([]byte(seed))
 	}
@@ -110,7 +111,7 @@ func TestCopyIsIndependentOfOriginal(t *testing.T) {
 		change(want, "mine")
 		change(original.Copy(), "of somebody else")
 
-		got.shared = false // the only field in which a copy may differ
+		got.othersShared = false // the only field in which a copy may differ
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("after changing %s, the copy = %+v, want %+v", name, got, want)
 		}

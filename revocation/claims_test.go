@@ -128,6 +128,7 @@ func TestNumericDatesRoundDownToMilliseconds(t *testing.T) {
 		ms      int64
 		problem string
 	}
+
 	for lit, want := range map[string]date{
 		"0":                    {0, ""},
 		"1735689600":           {1735689600000, ""},
@@ -249,7 +250,7 @@ func TestSettersMatchParseClaims(t *testing.T) {
 
 // decodeWithEncodingJSON decodes a payload with encoding/json, which accepts more than ParseClaims. It also reports
 // whether an object has a name twice, and whether the payload is nested too deeply.
-func oracle(payload []byte) (claims map[string]any, duplicate, tooDeep bool, err error) {
+func decodeWithEncodingJSON(payload []byte) (claims map[string]any, duplicate, tooDeep bool, err error) {
 	if !json.Valid(payload) {
 		return nil, false, false, errors.New("invalid")
 	}
@@ -316,15 +317,15 @@ func oracle(payload []byte) (claims map[string]any, duplicate, tooDeep bool, err
 
 // mayHaveLoneSurrogate reports whether the payload may contain the escape of a surrogate. encoding/json replaces a lone
 // one by U+FFFD without an error, so it cannot confirm that ParseClaims was right to refuse the payload.
-func loneSurrogate(payload []byte) bool {
+func mayHaveLoneSurrogate(payload []byte) bool {
 	return bytes.Contains(bytes.ToLower(payload), []byte(`\ud`))
 }
 
 // compareWithEncodingJSON returns an error if ParseClaims and encoding/json disagree about a payload: about whether it
 // is valid, or about the value of a top-level claim.
-func compareWithOracle(payload []byte) error {
+func compareWithEncodingJSON(payload []byte) error {
 	c, err := ParseClaims(payload)
-	want, duplicate, deep, jsonErr := oracle(payload)
+	want, duplicate, deep, jsonErr := decodeWithEncodingJSON(payload)
 	mustRefuse := jsonErr != nil || duplicate || deep || !utf8.Valid(payload) || len(payload) > MaxPayloadBytes
 	switch {
 	case err != nil && c != nil:
@@ -334,7 +335,7 @@ func compareWithOracle(payload []byte) error {
 	case err == nil && mustRefuse:
 		return fmt.Errorf("ParseClaims succeeded, want an error (encoding/json: %v, duplicate: %v, too deep: %v)",
 			jsonErr, duplicate, deep)
-	case err != nil && !mustRefuse && !loneSurrogate(payload):
+	case err != nil && !mustRefuse && !mayHaveLoneSurrogate(payload):
 		return fmt.Errorf("ParseClaims = %w, want no error", err)
 	case err != nil:
 		return nil
@@ -342,7 +343,7 @@ func compareWithOracle(payload []byte) error {
 
 	// Both have accepted the payload. Compare the claims.
 	for name, v := range want {
-		canonical := plainName(name)
+		canonical := topLevelName(name)
 		if len(canonical) > MaxNameBytes {
 			continue
 		}
@@ -444,7 +445,7 @@ func TestParseClaimsAgreesWithEncodingJSON(t *testing.T) {
 			fmt.Fprintf(&b, ` "%s" :%s`, text.Draw(t, "name"), value(9).Draw(t, "claim"))
 		}
 		payload := "{" + b.String() + "}"
-		if err := compareWithOracle([]byte(payload)); err != nil {
+		if err := compareWithEncodingJSON([]byte(payload)); err != nil {
 			t.Fatalf("payload %s: %v", payload, err)
 		}
 	})

@@ -48,14 +48,14 @@ func (c *Claims) SetIssuedAt(ms int64) {
 	c.iat, c.hasIAT = ms, inTimeRange(ms)
 	c.origin = false
 	c.set("iat", Int(ms/1000))
-	c.setTimes()
+	c.updatePackedTimes()
 }
 
 // SetExpiresAt sets exp in Unix milliseconds.
 func (c *Claims) SetExpiresAt(ms int64) {
 	c.exp, c.hasExp = ms, inTimeRange(ms)
 	c.set("exp", Int(ms/1000))
-	c.setTimes()
+	c.updatePackedTimes()
 }
 
 // setTime sets iat or exp from the JSON literal of a NumericDate. lit is "" for a value that is not a number.
@@ -73,24 +73,24 @@ func (c *Claims) setParsedTime(name string, ms int64, problem string) {
 		c.exp, c.hasExp = ms, problem == ""
 		c.expKind = problem
 	}
-	c.setTimes()
+	c.updatePackedTimes()
 }
 
 // useOrigIAT takes the time of issue from orig_iat if the token has no iat claim. c.others must be sorted.
-func (c *Claims) inferTimes() {
+func (c *Claims) useOrigIAT() {
 	if c.hasIAT && !c.origin {
 		return
 	}
-	if i, found := c.search("iat"); !found || c.others[i].value.kind == KindMissing {
-		c.iat, c.hasIAT = c.date(origIAT)
+	if i, found := c.searchOthers("iat"); !found || c.others[i].value.kind == KindMissing {
+		c.iat, c.hasIAT = c.numericDate(origIAT)
 		c.origin = c.hasIAT
 	}
 }
 
 // numericDate returns the time in the named claim of c.others, in Unix milliseconds. ok is false if the claim is
 // missing or is not a time.
-func (c *Claims) date(name string) (ms int64, ok bool) {
-	i, found := c.search(name)
+func (c *Claims) numericDate(name string) (ms int64, ok bool) {
+	i, found := c.searchOthers(name)
 	if !found {
 		return 0, false
 	}

@@ -163,15 +163,15 @@ func (v *Value) scalar() bool { return v.kind == KindString || v.kind == KindInt
 // isID reports whether v can be an id: an integer or a non-empty string.
 func (v *Value) names() bool { return v.kind == KindInt || v.kind == KindString && v.s != "" }
 
-func (v *Value) empty() bool { return v.kind == KindString && v.s == "" }
+func (v *Value) isEmptyString() bool { return v.kind == KindString && v.s == "" }
 
-func (v *Value) vacant() bool { return v.kind == KindMissing || v.empty() }
+func (v *Value) vacant() bool { return v.kind == KindMissing || v.isEmptyString() }
 
 // isNested reports whether v is an object, or an array within an array.
 func (v Value) nested() bool { return v.kind == KindUnusable && v.n == rawJSON }
 
 // isFloat reports whether v is a number other than a 64-bit integer in plain notation, such as 5.0 or 1e3.
-func (v Value) float() bool { return v.kind == KindUnusable && v.n == rawNumber }
+func (v Value) isFloat() bool { return v.kind == KindUnusable && v.n == rawNumber }
 
 // textOf returns an id as text: an integer in decimal, a string as it is.
 func textOf(v Value) string {

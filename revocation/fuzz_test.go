@@ -35,15 +35,15 @@ func FuzzParseClaims(f *testing.F) {
 		`{"` + strings.Repeat("x", 120) + `":{"a":1,"b":2,"c":{"d":[1,2,3]}}}`,
 		strings.Repeat(`{"a":`, 10),
 		`{"header.kid":1,"/a":2,"":3}`,
-		`{"sub":"u",` + nested("a", "b", "c") + `}`,
-		`{` + nested(many(MaxActors+9)...) + `}`,
+		`{"sub":"u",` + actClaim("a", "b", "c") + `}`,
+		`{` + actClaim(agentNames(MaxActors+9)...) + `}`,
 		`{"act":["a",{"sub":["b"],"act":["c",[{"iss":"i","client_id":1}]]},true],"x":{"act":{"act":1}}}`,
 	} {
 		f.Add([]byte(seed))
 	}
 
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if err := compareWithOracle(b); err != nil {
+		if err := compareWithEncodingJSON(b); err != nil {
 			t.Fatalf("compareWithEncodingJSON: %v", err)
 		}
 

@@ -9,7 +9,7 @@ import (
 )
 
 // actClaim returns the JSON member "act" for a chain of nested actors, the most recent first.
-func nested(actors ...string) string {
+func actClaim(actors ...string) string {
 	text := ""
 	for i := len(actors) - 1; i >= 0; i-- {
 		if text != "" {
@@ -21,7 +21,7 @@ func nested(actors ...string) string {
 }
 
 // agentNames returns n distinct names for actors.
-func many(n int) (names []string) {
+func agentNames(n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprint("agent", i))
 	}
@@ -33,19 +33,19 @@ func many(n int) (names []string) {
 func TestRevocationMatchesActorsInAct(t *testing.T) {
 	const ann = `"iss":"https://id.example","sub":"ann","client_id":"web",`
 	id, shop := String("https://id.example"), String("https://shop.example")
-	maxNames := strings.Join(many(MaxActors), `","`)
+	maxNames := strings.Join(agentNames(MaxActors), `","`)
 	for _, c := range []struct {
 		who    Who
 		tokens map[string]Status // the members of a payload, and its verdict after the revocation
 	}{
 		{Who{Issuer: id, User: text("planner")}, map[string]Status{
-			ann + nested("planner"):                                      Revoked,
-			ann + nested("coder", "planner"):                             Revoked,
-			ann + nested("tester", "coder", "planner"):                   Revoked,
-			ann + nested("tester", "coder"):                              Active,
-			nested("planner") + `,"iss":"https://id.example"`:            Revoked,
-			nested("planner") + `,"iss":"https://shop.example"`:          Active,
-			nested("planner"):                                            Active,
+			ann + actClaim("planner"):                                    Revoked,
+			ann + actClaim("coder", "planner"):                           Revoked,
+			ann + actClaim("tester", "coder", "planner"):                 Revoked,
+			ann + actClaim("tester", "coder"):                            Active,
+			actClaim("planner") + `,"iss":"https://id.example"`:          Revoked,
+			actClaim("planner") + `,"iss":"https://shop.example"`:        Active,
+			actClaim("planner"):                                          Active,
 			ann + `"act":{"client_id":"planner"}`:                        Revoked,
 			ann + `"act":{"email":"planner"}`:                            Revoked,
 			ann + `"act":{"sub":"","user_id":"planner"}`:                 Revoked,
@@ -63,26 +63,26 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"x":[{"act":{"sub":"planner"}}]`:                      Active,
 
 			// An actor that cannot be read may be the revoked one. An act that names nobody is ignored.
-			ann + `"act":{"sub":"coder","act":{"sub":{"no":"planner"}}}`: Unknown,
-			ann + `"act":["coder",true]`:                                 Unknown,
-			ann + `"act":["coder",null,""]`:                              Active,
-			ann + `"act":7`:                                              Active,
-			ann + `"act":true`:                                           Active,
-			ann + `"act":""`:                                             Active,
-			ann + `"act":{}`:                                             Active,
-			ann + `"act":[]`:                                             Active,
-			ann + nested(many(MaxActors)...):                             Active,
-			ann + nested(many(MaxActors+1)...):                           Unknown,
-			ann + nested(append(many(MaxActors-1), "planner")...):        Revoked,
-			ann + `"act":["` + maxNames + `"]`:                           Active,
-			ann + `"act":["` + maxNames + `","planner"]`:                 Unknown,
-			ann + `"act":["planner","` + maxNames + `"]`:                 Revoked,
+			ann + `"act":{"sub":"coder","act":{"sub":{"no":"planner"}}}`:  Unknown,
+			ann + `"act":["coder",true]`:                                  Unknown,
+			ann + `"act":["coder",null,""]`:                               Active,
+			ann + `"act":7`:                                               Active,
+			ann + `"act":true`:                                            Active,
+			ann + `"act":""`:                                              Active,
+			ann + `"act":{}`:                                              Active,
+			ann + `"act":[]`:                                              Active,
+			ann + actClaim(agentNames(MaxActors)...):                      Active,
+			ann + actClaim(agentNames(MaxActors+1)...):                    Unknown,
+			ann + actClaim(append(agentNames(MaxActors-1), "planner")...): Revoked,
+			ann + `"act":["` + maxNames + `"]`:                            Active,
+			ann + `"act":["` + maxNames + `","planner"]`:                  Unknown,
+			ann + `"act":["planner","` + maxNames + `"]`:                  Revoked,
 			ann + `"act":{"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `],"sub":"planner"}`: Revoked,
 			ann + `"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `]`:                         Unknown,
 		}},
 		{Who{Issuer: shop, User: text("planner")}, map[string]Status{
 			ann + `"act":{"sub":"planner","iss":"https://shop.example"}`: Revoked,
-			ann + nested("planner"): Active,
+			ann + actClaim("planner"):                                    Active,
 		}},
 		{Who{Issuer: id, User: text("7")}, map[string]Status{
 			ann + `"act":{"sub":7}`: Revoked,
@@ -92,20 +92,20 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"act":7`:         Active,
 		}},
 		{Who{Issuer: id, Client: text("planner")}, map[string]Status{
-			ann + nested("coder", "planner"):                  Revoked,
+			ann + actClaim("coder", "planner"):                Revoked,
 			ann + `"act":{"azp":"planner"}`:                   Revoked,
 			ann + `"act":{"sub":"planner","client_id":"app"}`: Active,
 		}},
 		{Who{Issuer: id, Client: text("web")}, map[string]Status{
-			ann + nested("coder"): Revoked,
+			ann + actClaim("coder"): Revoked,
 		}},
 		{Who{Issuer: id, User: text("ann")}, map[string]Status{
-			ann + nested("coder"): Revoked,
+			ann + actClaim("coder"): Revoked,
 		}},
 		// An actor inherits the claims that it lacks from the token.
 		{Who{Issuer: id, User: text("planner"), Tenant: text("t1")}, map[string]Status{
-			ann + `"tid":"t1",` + nested("planner"):               Revoked,
-			ann + `"tid":"t2",` + nested("planner"):               Active,
+			ann + `"tid":"t1",` + actClaim("planner"):             Revoked,
+			ann + `"tid":"t2",` + actClaim("planner"):             Active,
 			ann + `"tid":"t1","act":{"sub":"planner","tid":"t2"}`: Active,
 		}},
 		{Who{Issuer: id, User: text("planner"), Match: match(t, "groups=red")}, map[string]Status{
@@ -114,7 +114,7 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"groups":["blue","red"],"act":{"sub":"planner","groups":["green","one"]}`: Active,
 		}},
 		{Who{Issuer: id, Session: text("s1")}, map[string]Status{
-			ann + `"sid":"s1",` + nested("coder"):    Revoked,
+			ann + `"sid":"s1",` + actClaim("coder"):  Revoked,
 			ann + `"act":{"sub":"coder","sid":"s1"}`: Revoked,
 		}},
 	} {
@@ -127,7 +127,7 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 
 		for payload, want := range c.tokens {
 			for _, input := range []checkInput{rawToken, payloadOnly} {
-				claims := askedBy(t, input, payloadOf(payload))
+				claims := claimsFrom(t, input, payloadOf(payload))
 				if v := ask(t, table, claims, t0); v.Status != want {
 					t.Errorf("after revoking %+v, Check(%s, by %s) = %s (%s), want %s",
 						c.who, payload, input, v.Status, v.Cause, want)
@@ -192,7 +192,7 @@ func TestEveryRuleAppliesToActors(t *testing.T) {
 	const iss = "iss=https://id.example,"
 	delegated := func(more string) *Claims {
 		return claims(t, payloadOf(`"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,`+
-			more+nested("coder", "planner")))
+			more+actClaim("coder", "planner")))
 	}
 	later := fmt.Sprintf(`"iat":%d,`, t0/1000+30)
 	table := newTable(t, listed)
@@ -216,7 +216,7 @@ func TestEveryRuleAppliesToActors(t *testing.T) {
 
 	// Revoking the planner's own token does not affect a delegated token with the same times.
 	table = newTable(t, listed)
-	own := askedBy(t, rawToken, payloadOf(`"iss":"https://id.example","sub":"planner"`))
+	own := claimsFrom(t, rawToken, payloadOf(`"iss":"https://id.example","sub":"planner"`))
 	place, err := table.Policy().Token(own)
 	if err != nil {
 		t.Fatalf("Token: %v", err)
@@ -359,7 +359,7 @@ func TestSettersDefineActorsByName(t *testing.T) {
 		want Status
 	}{
 		{func(c *Claims) error { return c.SetStrings("act", "coder", "planner") }, Revoked},
-		{func(c *Claims) error { return c.SetStrings("act", many(MaxActors+1)...) }, Unknown},
+		{func(c *Claims) error { return c.SetStrings("act", agentNames(MaxActors+1)...) }, Unknown},
 		{func(c *Claims) error { return c.Set("act", String("planner")) }, Revoked},
 		{func(c *Claims) error { _ = c.SetStrings("act", "planner"); return c.Set("act", Int(1)) }, Active},
 	} {
@@ -384,7 +384,7 @@ func TestExplainNamesRevokedActor(t *testing.T) {
 		carryOut(t, table, Request{Match: match(t, text)}, t0)
 	}
 
-	token := claims(t, payloadOf(`"iss":"https://id.example","sub":"ann",`+nested("coder", "planner")))
+	token := claims(t, payloadOf(`"iss":"https://id.example","sub":"ann",`+actClaim("coder", "planner")))
 	_, steps := table.Explain(token, t0)
 	got := ""
 	for _, s := range steps {
@@ -487,7 +487,7 @@ func TestActorOfSameIssuerAddsNoLimitsOrAllocations(t *testing.T) {
 		wantStatus(t, "a token without iat"+act, ask(t, table, token, t0), Active)
 	}
 
-	token := claims(t, payloadOf(`"iss":"i","sub":"ann",`+nested("coder", "planner")))
+	token := claims(t, payloadOf(`"iss":"i","sub":"ann",`+actClaim("coder", "planner")))
 	if n := testing.AllocsPerRun(100, func() { table.Check(token, t0) }); n != 0 {
 		t.Errorf("Check(a delegated token) makes %v allocations, want 0", n)
 	}

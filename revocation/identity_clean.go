@@ -18,7 +18,7 @@ func Clean(name, text string) (string, error) {
 	if name != "token" && isClean(text) {
 		return text, nil
 	}
-	return clean(name, text)
+	return cleanSlow(name, text)
 }
 
 // CleanClaim is [Clean] for claims that hold ids. It returns the value of any other claim unchanged.
@@ -36,7 +36,7 @@ func CleanClaim(name, text string) (string, error) {
 // takes a third of the time of a request in a bulk load.
 func isClean(text string) bool {
 	for _, c := range []byte(text) {
-		if !inID[c] {
+		if !isIDByte[c] {
 			return false
 		}
 	}
@@ -46,15 +46,15 @@ func isClean(text string) bool {
 }
 
 // isIDByte is true for the bytes that occur in ordinary ids, issuers and e-mail addresses.
-var inID = func() (in [256]bool) {
+var isIDByte = func() (in [256]bool) {
 	for c := range rune(utf8.RuneSelf) {
-		in[c] = inToken(c) || strings.ContainsRune(":/@|", c)
+		in[c] = isTokenChar(c) || strings.ContainsRune(":/@|", c)
 	}
 	return in
 }()
 
 // cleanSlow is [Clean] without the fast test.
-func clean(name, text string) (string, error) {
+func cleanSlow(name, text string) (string, error) {
 	refuse := func(kind, valueKind, limit string) (string, error) {
 		return "", &FieldError{Field: name, Kind: kind, ValueKind: valueKind, Limit: limit}
 	}
@@ -67,27 +67,27 @@ func clean(name, text string) (string, error) {
 	wantsToken := name == "token"
 	if wantsToken {
 		var several bool
-		id, several = onlyToken(id)
+		id, several = extractToken(id)
 		if several {
 			return refuse("malformed", "string", "must be one token, but the string has several")
 		}
 	} else {
-		id = plain(id)
+		id = stripDecorations(id)
 	}
 
 	// Refuse the result if it cannot be what the caller meant.
 	switch {
 	case id == "":
 		return refuse("missing", "string", "must not be empty")
-	case slices.Contains(nullWords, id) || template(id):
+	case slices.Contains(nullWords, id) || isTemplateVariable(id):
 		return refuse("malformed", "string",
 			"this is what a program writes for a missing value: check where the value comes from")
 	case wantsToken:
 		return id, nil
-	case shortened(id):
+	case isShortenedNumber(id):
 		return refuse("malformed", "string", "a spreadsheet has shortened this number and lost its last digits: "+
 			"format the column as text before you save the list")
-	case holdsToken(id):
+	case containsJWT(id):
 		return refuse("malformed", "token", "must be an id, but this is a whole token: pass it as the token")
 	case len(id) > MaxValueBytes:
 		return refuse("too_large", "string", "at most 512 bytes")
@@ -105,29 +105,29 @@ var nullWords = []string{
 }
 
 // isTemplateVariable reports whether id is a variable that was not filled in, such as ${USER_ID} or {{ user.id }}.
-func template(id string) bool {
+func isTemplateVariable(id string) bool {
 	return strings.HasPrefix(id, "${") && strings.HasSuffix(id, "}") ||
 		strings.HasPrefix(id, "{{") && strings.HasSuffix(id, "}}")
 }
 
 // isShortenedNumber reports whether id is a long number as spreadsheets display it, such as 1.23457E+15.
-func shortened(id string) bool {
+func isShortenedNumber(id string) bool {
 	mantissa, exponent, ok := strings.Cut(id, "E+")
 	first, rest, _ := strings.Cut(mantissa, ".")
 	onlyDigits := func(s string) bool { return strings.Trim(s, "0123456789") == "" }
 	return ok && len(first) == 1 && len(exponent) == 2 && onlyDigits(first+rest+exponent)
 }
 
-const scheme = "Bearer "
+const bearerPrefix = "Bearer "
 
 // unwrap strips white space, quotes and "Bearer " from around an id, however they are nested.
 func unwrap(s string) string {
 	for {
 		before := s
-		s = strings.TrimFunc(s, blank)
-		if len(s) >= len(scheme) && strings.EqualFold(s[:len(scheme)], scheme) {
-			s = s[len(scheme):]
-		} else if strings.EqualFold(s, strings.TrimSpace(scheme)) {
+		s = strings.TrimFunc(s, isBlank)
+		if len(s) >= len(bearerPrefix) && strings.EqualFold(s[:len(bearerPrefix)], bearerPrefix) {
+			s = s[len(bearerPrefix):]
+		} else if strings.EqualFold(s, strings.TrimSpace(bearerPrefix)) {
 			s = "" // a header without a token
 		}
 
@@ -151,12 +151,12 @@ func unwrap(s string) string {
 
 // isBlank reports whether r is white space or invisible. Spreadsheets, web pages and mail programs leave invisible
 // characters in copied text.
-func blank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
+func isBlank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 // stripDecorations strips what other programs add to an id: ="0042", '0042 and 42.0 from spreadsheets, Ann
 // <ann@example.com> and mailto: from mail programs, and the trailing separator of a list. It repeats until nothing
 // changes, because decorations can be nested.
-func plain(id string) string {
+func stripDecorations(id string) string {
 	for {
 		before := id
 		id = unwrap(strings.TrimRight(id, ",;"))
@@ -181,7 +181,7 @@ func plain(id string) string {
 		}
 
 		// Typographic hyphens and invisible characters are mended only in a UUID. Other ids may really have them.
-		if uuid := strings.Map(ascii, id); isUUID(uuid) {
+		if uuid := strings.Map(undoTypography, id); isUUID(uuid) {
 			id = uuid
 		}
 
@@ -193,7 +193,7 @@ func plain(id string) string {
 
 // undoTypography is a mapping for [strings.Map] that turns typographic hyphens into plain ones and removes invisible
 // characters.
-func ascii(r rune) rune {
+func undoTypography(r rune) rune {
 	switch {
 	case r == '\u2010' || r == '\u2011' || r == '\u2013' || r == '\u2212':
 		return '-'

@@ -133,7 +133,7 @@ func TestCleanFastPathAgreesWithSlowPath(t *testing.T) {
 					continue
 				}
 				fastPathHits++
-				if id, err := clean("jti", text); id != text || err != nil {
+				if id, err := cleanSlow("jti", text); id != text || err != nil {
 					t.Errorf("cleanSlow(%q) = %q, %v, want it unchanged because isClean is true", text, id, err)
 				}
 			}

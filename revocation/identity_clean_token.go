@@ -11,15 +11,15 @@ import (
 
 // extractToken returns the token in text, which a terminal or a mail program may have broken into lines. several is
 // true if text has more than one.
-func onlyToken(text string) (token string, several bool) {
-	joined := unwrap(strings.Join(strings.FieldsFunc(text, blank), ""))
+func extractToken(text string) (token string, several bool) {
+	joined := unwrap(strings.Join(strings.FieldsFunc(text, isBlank), ""))
 	if strings.HasPrefix(joined, "ey") && strings.Count(joined, ".") == 2 &&
-		!strings.ContainsFunc(joined, func(r rune) bool { return !inToken(r) }) {
+		!strings.ContainsFunc(joined, func(r rune) bool { return !isTokenChar(r) }) {
 		return joined, false // a JWT and nothing else
 	}
 
 	for _, text := range [...]string{text, joined} {
-		token, several = signedIn(text)
+		token, several = findJWT(text)
 		if token != "" || several {
 			return token, several
 		}
@@ -28,15 +28,15 @@ func onlyToken(text string) (token string, several bool) {
 }
 
 // containsJWT reports whether a supposed id is or contains a JWT.
-func holdsToken(id string) bool {
-	found, several := signedIn(id)
+func containsJWT(id string) bool {
+	found, several := findJWT(id)
 	return found != "" || several
 }
 
 // findJWT finds a JWT within text, such as a header, a cookie, a URL or JSON. Its lines may be quoted with ">" as in an
 // e-mail. found is empty if there is no token, or if there are several different ones.
-func signedIn(text string) (found string, several bool) {
-	text = strings.Map(ascii, text)
+func findJWT(text string) (found string, several bool) {
+	text = strings.Map(undoTypography, text)
 	for from := 0; ; {
 		at := strings.Index(text[from:], "ey") // {" in base64, the start of a JSON header
 		if at < 0 {
@@ -47,12 +47,12 @@ func signedIn(text string) (found string, several bool) {
 		// A token does not begin in the middle of a word, except after a percent escape, as in the cookie value
 		// Bearer%20eyJ.
 		afterEscape := at >= 3 && text[at-3] == '%'
-		if at > 0 && inToken(rune(text[at-1])) && !afterEscape {
+		if at > 0 && isTokenChar(rune(text[at-1])) && !afterEscape {
 			from = at + 2
 			continue
 		}
 
-		token, size := tokenAt(text[at:])
+		token, size := leadingJWT(text[at:])
 		from = at + size
 		if token == "" {
 			continue
@@ -66,14 +66,14 @@ func signedIn(text string) (found string, several bool) {
 
 // leadingJWT returns the JWT at the start of text, or "" if there is none, and the number of bytes that a search can
 // skip.
-func tokenAt(text string) (token string, size int) {
+func leadingJWT(text string) (token string, size int) {
 	var b strings.Builder
 	dots := 0
 scan:
 	for size < len(text) {
 		rest := text[size:]
 		switch c := rune(rest[0]); {
-		case inToken(c):
+		case isTokenChar(c):
 			if c == '.' {
 				dots++
 			}
@@ -107,6 +107,6 @@ scan:
 }
 
 // isTokenChar reports whether c can occur in a JWT: it is in the base64url alphabet, or a dot.
-func inToken(c rune) bool {
+func isTokenChar(c rune) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.'
 }

@@ -18,7 +18,7 @@ type Identity struct{ User, Session, Token ID }
 // Identify returns the ids of c, and says which of them other logins evidently share. For revokd's own packages only.
 func (p *Policy) Identify(c *Claims) Identity {
 	roleID := func(role int) (id ID) {
-		m, _ := p.role(c, role)
+		m, _ := p.roleMatch(c, role)
 		for _, o := range m.claims {
 			if place := rolePlaces[role]; o.name == knownClaims[place] {
 				o.name = c.namedBy(place) // the claim that the token really has, such as user_id for sub

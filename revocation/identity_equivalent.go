@@ -50,14 +50,14 @@ func spellValue(name string, v Value, namesSomebody bool) []Value {
 	case isUUID(v.s):
 		return []Value{String(strings.ToLower(v.s)), String(strings.ToUpper(v.s))}
 	case strings.ContainsFunc(v.s, func(r rune) bool { return r > unicode.MaxASCII }):
-		return composed(v.s)
+		return unicodeForms(v.s)
 	}
 	return nil
 }
 
 // unicodeForms returns s in the Unicode normal forms NFC (as typed) and NFD (as in file names on macOS). It leaves out
 // a form that is too long for a match.
-func composed(s string) (list []Value) {
+func unicodeForms(s string) (list []Value) {
 	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
 		if v := String(form.String(s)); v.names() && !slices.Contains(list, v) {
 			list = append(list, v)

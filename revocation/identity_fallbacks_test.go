@@ -83,7 +83,7 @@ func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 }
 
 // withoutLateFallbacks changes c to what a replica of commit 68432e6 would have parsed, and returns it.
-func asEarlier(c *Claims) *Claims {
+func withoutLateFallbacks(c *Claims) *Claims {
 	for _, place := range rolePlaces {
 		if late(place, c.ranks[place]) {
 			c.known[place], c.ranks[place] = missing, 0
@@ -141,7 +141,8 @@ func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 				want = Revoked
 			}
 			wantStatus(t, name+": "+claims, table.Check(datedClaims(t, claims), t0), want)
-			wantStatus(t, name+", earlier: "+claims, table.Check(asEarlier(datedClaims(t, claims)), t0), want)
+			earlier := withoutLateFallbacks(datedClaims(t, claims))
+			wantStatus(t, name+", earlier: "+claims, table.Check(earlier, t0), want)
 		}
 	}
 }
@@ -225,7 +226,8 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 func TestVersionAcceptsOnlyWholeNumbers(t *testing.T) {
 	for literal, want := range map[string]bool{
 		`3`: true, `"3"`: true, `"03"`: true, `3.0`: true, `3e0`: true, `0.3E1`: true,
-		`3.5`: false, `"3.0"`: false, `"v3"`: false, `" 3"`: false, `""`: false, `"-"`: false, `true`: false, `[3]`: false,
+		`3.5`: false, `"3.0"`: false, `"v3"`: false, `" 3"`: false, `""`: false, `"-"`: false,
+		`true`: false, `[3]`: false,
 		`{"v":3}`: false, `1e300`: false, `"99999999999999999999"`: false, `99999999999999999999`: false,
 		`"a3bb189e-8bf9-3888-9912-ace4e6543002"`: false,
 	} {

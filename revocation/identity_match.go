@@ -103,35 +103,35 @@ func (p *Policy) Find(w Who) (Place, error) {
 }
 
 // User returns the match for the user of a token. Errors are *FieldError.
-func (p *Policy) User(c *Claims) (Match, error) { return p.role(c, userRole) }
+func (p *Policy) User(c *Claims) (Match, error) { return p.roleMatch(c, userRole) }
 
 // Session returns the match for the session of a token. Errors are *FieldError.
-func (p *Policy) Session(c *Claims) (Match, error) { return p.role(c, sessionRole) }
+func (p *Policy) Session(c *Claims) (Match, error) { return p.roleMatch(c, sessionRole) }
 
 // roleMatch returns the match for the id that the token c has in a role, such as userRole.
-func (p *Policy) role(c *Claims, role int) (Match, error) {
+func (p *Policy) roleMatch(c *Claims, roleMatch int) (Match, error) {
 	settings := p.settings(c.Issuer())
-	name := settings.roles()[role]
+	name := settings.roles()[roleMatch]
 	v := c.id(name, settings)
 	if !v.names() { // the configured claim has no id, so try the default claim
-		name = knownClaims[rolePlaces[role]]
+		name = knownClaims[rolePlaces[roleMatch]]
 		v = c.id(name, settings)
 	}
 	if !v.names() {
 		kind, limit := "missing", "the token has no such claim to revoke by"
-		if v.kind != KindMissing && !v.empty() {
+		if v.kind != KindMissing && !v.isEmptyString() {
 			kind, limit = "malformed", "a string or an integer to revoke by"
 		}
 		return Match{}, &FieldError{Field: name, Kind: kind, ValueKind: v.kind.String(), Limit: limit}
 	}
 
-	values := p.issuer(c)
+	values := p.issuerValues(c)
 	values[name] = v
 	return NewMatch(values)
 }
 
 // issuerValues returns the values with which a match for the token c begins: its iss, or none if p.Together is set.
-func (p *Policy) issuer(c *Claims) map[string]Value {
+func (p *Policy) issuerValues(c *Claims) map[string]Value {
 	if p.Together {
 		return map[string]Value{}
 	}
@@ -281,7 +281,7 @@ func (p *Policy) Single(m Match) bool {
 	}
 
 	for _, c := range m.claims {
-		if c.value.names() && namesOne(settings, c.name) {
+		if c.value.names() && namesSingle(settings, c.name) {
 			return true
 		}
 	}
@@ -290,7 +290,7 @@ func (p *Policy) Single(m Match) bool {
 
 // namesSingle reports whether the named claim identifies a user, a session or a token under at least one of the
 // settings, and a client or tenant under none of them.
-func namesOne(settings []*Settings, name string) bool {
+func namesSingle(settings []*Settings, name string) bool {
 	place, rank := fallbackFor(name)
 	if rank == 0 {
 		place = knownIndex(name)

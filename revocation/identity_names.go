@@ -41,16 +41,16 @@ func (p *Policy) namesSomebody(name string) bool {
 }
 
 // personWords is a regular expression for the words that, in the name of a claim, suggest a person.
-const people = `user|account|member|customer|person|login|mail|profile|employee|owner`
+const personWords = `user|account|member|customer|person|login|mail|profile|employee|owner`
 
 // These patterns help to tell the tokens of people from those of services, and to find the user's id.
 var (
 	// personClaimPattern matches the names of claims that describe a person, such as name or email.
 
-	personal = regexp.MustCompile(`(?i)^name$|` + people)
+	personal = regexp.MustCompile(`(?i)^name$|` + personWords)
 
 	// personIDClaimPattern matches the names of claims that may hold the id of a person, such as account_id.
-	personalID = regexp.MustCompile(`(?i)(?:` + people + `)[/_]*(?:id)?$`)
+	personIDClaimPattern = regexp.MustCompile(`(?i)(?:` + personWords + `)[/_]*(?:id)?$`)
 
 	// machineClaimPattern matches the names of claims that suggest a program, such as api_key.
 	mechanical = regexp.MustCompile(`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`)

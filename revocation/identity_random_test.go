@@ -12,9 +12,9 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// randomPayload returns a payload with a few random identity claims, such as sub, sid or jti, whose values are of all
+// randomIdentityPayload returns a payload with a few random claims such as sub, sid or jti, whose values are of all
 // JSON kinds. One in four payloads has no exp.
-func anyToken(r *rand.Rand, issuer string, iat, exp int64) string {
+func randomIdentityPayload(r *rand.Rand, issuer string, iat, exp int64) string {
 	names := []string{
 		"sub", "user_id", "id", "email", "sid", "session_id", "client_id", "azp", "tid", "oid", "login_id", "jti",
 	}
@@ -49,7 +49,7 @@ func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 		p := []Policy{oneFlag, various}[r.IntN(2)]
 		issuer := issuers[r.IntN(len(issuers))]
 		iat := t0/1000 - 400 - r.Int64N(300)
-		payload := anyToken(r, issuer, iat, t0/1000+600)
+		payload := randomIdentityPayload(r, issuer, iat, t0/1000+600)
 		token := claims(t, payload)
 		token.SetSigningInput(sha256.Sum256([]byte(payload)))
 

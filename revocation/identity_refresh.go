@@ -33,7 +33,7 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	r = Refresh{Claims: c, login: -1}
 	if v := c.Lookup("gen"); v.kind != KindMissing {
 		if v.kind != KindInt || v.n < 0 || v.n > MaxGeneration {
-			return r, badInteger("gen", v, "an integer from 0 to 2147483646")
+			return r, integerError("gen", v, "an integer from 0 to 2147483646")
 		}
 		r.Generation = int32(v.n)
 	}
@@ -43,7 +43,7 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	if v := c.Lookup(authTime); v.kind != KindMissing {
 		r.login = v.n
 		if v.kind != KindInt || v.n < 0 || v.n > math.MaxUint32 {
-			return r, badInteger(authTime, v, "whole seconds since 1970")
+			return r, integerError(authTime, v, "whole seconds since 1970")
 		}
 	} else if issued := s.issued(c); issued != unknownTime {
 		r.login = min(max(issued-s.Backdated.Milliseconds(), 0)/1000, math.MaxUint32)
@@ -58,11 +58,11 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	switch {
 	case session.names():
 		r.Session = textOf(session)
-	case session.kind != KindMissing && !session.empty():
+	case session.kind != KindMissing && !session.isEmptyString():
 		const limit = "a string or an integer"
 		return r, &FieldError{Field: name, Kind: "malformed", ValueKind: session.kind.String(), Limit: limit}
 	default:
-		r.Session, err = newFamily(c, payload)
+		r.Session, err = deriveSessionID(c, payload)
 		if err != nil {
 			return r, err
 		}
@@ -79,7 +79,7 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 
 // deriveSessionID derives a session id for a token that has none, from its issuer and its jti or, without one, its
 // payload. The derivation must never change: a replayed token must find its [Mark], on every node and in every release.
-func newFamily(c *Claims, payload func() []byte) (string, error) {
+func deriveSessionID(c *Claims, payload func() []byte) (string, error) {
 	source, text := "jti", ""
 	if id := c.known[placeID]; id.names() {
 		text = textOf(id)
@@ -97,7 +97,7 @@ func newFamily(c *Claims, payload func() []byte) (string, error) {
 }
 
 // integerError returns the error for a claim whose value v is not an integer, or is out of range.
-func badInteger(field string, v Value, limit string) error {
+func integerError(field string, v Value, limit string) error {
 	if v.kind == KindInt {
 		return &FieldError{Field: field, Kind: "out_of_range", ValueKind: v.kind.String(), Limit: limit}
 	}

@@ -50,12 +50,12 @@ func (c *Claims) implied(place int8) *Value {
 	case placeIssuer:
 		return &noIssuer
 	case placeTimes:
-		if !c.identified() {
+		if !c.hasExactID() {
 			return c.bothTimes()
 		}
 	case placeMaybe:
 		// Earlier releases know fewer fallback claims, so they may have revoked this token as one without a user.
-		if !c.identified() && !c.namesEarly(placeUser) && !c.namesEarly(placeSession) {
+		if !c.hasExactID() && !c.hasEarlyID(placeUser) && !c.hasEarlyID(placeSession) {
 			return c.bothTimes()
 		}
 	case placeNoKey:
@@ -68,7 +68,7 @@ func (c *Claims) implied(place int8) *Value {
 		}
 	case placeGiven:
 		if c.known[placeSHA256].kind == KindMissing {
-			return c.given()
+			return c.givenValue()
 		}
 	}
 	return &missing
@@ -82,7 +82,7 @@ var (
 )
 
 // hasExactID reports whether the claims identify the token exactly: by jti, or by token.sha256.
-func (c *Claims) identified() bool {
+func (c *Claims) hasExactID() bool {
 	return c.known[placeID].names() || c.known[placeSHA256].kind != KindMissing
 }
 
@@ -97,7 +97,7 @@ var (
 func (c *Claims) SetLookup() { c.known[placeGiven] = givenIDs }
 
 // givenValue returns the value of tokenGiven for a check that has the claims c but not the raw token.
-func (c *Claims) given() *Value {
+func (c *Claims) givenValue() *Value {
 	hasUser := !c.known[placeUser].vacant()
 	isNotTime := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
 	switch {
@@ -111,8 +111,8 @@ func (c *Claims) given() *Value {
 
 // The value of tokenTimes has the token's lifetime, in seconds, in its low bits.
 const (
-	timesBits = 26
-	endless   = 1<<timesBits - 1 // the lifetime of a token whose exp is missing or too far ahead
+	lifetimeBits = 26
+	endless      = 1<<lifetimeBits - 1 // the lifetime of a token whose exp is missing or too far ahead
 )
 
 // noTimes is the value of tokenTimes for a token with neither iat nor exp.
@@ -128,7 +128,7 @@ func (c *Claims) bothTimes() *Value {
 
 // updatePackedTimes computes c.packedTimes, the value of tokenTimes, from iat and exp. It ignores orig_iat, because
 // stored records were made without it.
-func (c *Claims) setTimes() {
+func (c *Claims) updatePackedTimes() {
 	from, to := c.iat/1000, c.exp/1000
 	switch hasIAT := c.hasIAT && !c.origin; {
 	case !hasIAT && !c.hasExp:
@@ -139,5 +139,5 @@ func (c *Claims) setTimes() {
 	case !c.hasExp:
 		to = from + endless
 	}
-	c.times = Int(from<<timesBits | min(max(to-from, 0), endless))
+	c.times = Int(from<<lifetimeBits | min(max(to-from, 0), endless))
 }

@@ -25,9 +25,9 @@ func carryOut(t testing.TB, table *Table, r Request, now int64) Plan {
 
 // The policies that many tests share.
 var (
-	// singleDomainPolicy treats all issuers as one, like a node without an issuers file.
+	// oneDomainPolicy treats all issuers as one, like a node without an issuers file.
 	oneFlag = Policy{Together: true, Default: Settings{MaxTokenLifetime: 90 * 24 * time.Hour, AgesOut: true}}
-	// issuersFilePolicy keeps issuers apart: two by name, the tokens without iss, and those of a pattern.
+	// listedPolicy keeps issuers apart: two by name, the tokens without iss, and those of a pattern.
 	listed = Policy{Issuers: map[string]Settings{
 		"https://id.example":           {OneDate: true},
 		"https://shop.example":         {OneDate: true},
@@ -49,7 +49,7 @@ const (
 )
 
 // claimsFrom returns the claims that a check has for a payload, depending on what the caller has passed.
-func askedBy(t testing.TB, input checkInput, payload string) *Claims {
+func claimsFrom(t testing.TB, input checkInput, payload string) *Claims {
 	c := claims(t, payload)
 	if input == rawToken {
 		c.SetHeaderKID("")
@@ -73,7 +73,7 @@ func payloadOf(members string) string {
 	return "{" + members + "}"
 }
 
-// stringOrMissing returns s as a Value, or the missing Value if s is empty.
+// optString returns s as a Value, or the missing Value if s is empty.
 func text(s string) Value {
 	if s == "" {
 		return Value{}
@@ -195,7 +195,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 
 		for payload, want := range c.tokens {
 			for _, input := range []checkInput{rawToken, payloadOnly} {
-				if v := ask(t, table, askedBy(t, input, payloadOf(payload)), t0); v.Status != want {
+				if v := ask(t, table, claimsFrom(t, input, payloadOf(payload)), t0); v.Status != want {
 					t.Errorf("after revoking %+v, Check(%s, by %s) = %s (%s), want %s",
 						c.who, payload, input, v.Status, v.Cause, want)
 				}
@@ -229,7 +229,7 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 	for _, c := range []struct {
 		token string   // the token that is revoked
 		other string   // the token that is checked afterwards
-		want  verdicts // of other
+		want  verdicts // the verdicts for other
 	}{
 		{`"jti":"a"`, `"jti":"b"`, verdicts{rawToken: Active, payloadOnly: Active}},
 		{`"sub":1,` + times, `"sub":1,` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
@@ -255,15 +255,16 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 	} {
 		for name, p := range map[string]Policy{"one flag": oneFlag, "listed": listed} {
 			table := newTable(t, p)
-			place, err := table.Policy().Token(askedBy(t, rawToken, payloadOf(c.token)))
+			place, err := table.Policy().Token(claimsFrom(t, rawToken, payloadOf(c.token)))
 			if err != nil {
 				t.Fatalf("Token: %v", err)
 			}
 			carryOut(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: ends * 1000}, t0)
 
-			wantStatus(t, name+": the token "+c.token, ask(t, table, askedBy(t, rawToken, payloadOf(c.token)), t0), Revoked)
+			revoked := claimsFrom(t, rawToken, payloadOf(c.token))
+			wantStatus(t, name+": the token "+c.token, ask(t, table, revoked, t0), Revoked)
 			for input, want := range c.want {
-				if v := ask(t, table, askedBy(t, input, payloadOf(c.other)), t0); v.Status != want {
+				if v := ask(t, table, claimsFrom(t, input, payloadOf(c.other)), t0); v.Status != want {
 					t.Errorf("%s: after revoking %s, Check(%s, by %s) = %s, want %s",
 						name, c.token, c.other, input, v.Status, want)
 				}
@@ -272,7 +273,7 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 	}
 
 	// Without jti and times, the next login would get the same token, so it cannot be revoked by itself.
-	_, err := newTable(t, oneFlag).Policy().Token(askedBy(t, rawToken, `{"sub":1}`))
+	_, err := newTable(t, oneFlag).Policy().Token(claimsFrom(t, rawToken, `{"sub":1}`))
 	wantField(t, err, "token", "not_allowed")
 }
 
@@ -285,7 +286,7 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 			// Revoke user 1, with an exemption for one token.
 			table := newTable(t, p)
 			policy := table.Policy()
-			keep, err := policy.Keep(askedBy(t, rawToken, payloadOf(exempt)))
+			keep, err := policy.Keep(claimsFrom(t, rawToken, payloadOf(exempt)))
 			if err != nil {
 				t.Fatalf("Keep: %v", err)
 			}
@@ -297,14 +298,14 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 			carryOut(t, table, Request{Match: place.Match, Also: place.Also, Keep: keep}, t0)
 
 			for _, input := range []checkInput{rawToken, payloadOnly} {
-				v := ask(t, table, askedBy(t, input, payloadOf(exempt)), t0)
+				v := ask(t, table, claimsFrom(t, input, payloadOf(exempt)), t0)
 				wantStatus(t, name+": the exempt token "+exempt, v, Active)
 				for _, other := range []string{
 					fmt.Sprintf(`"sub":1,"iat":%d`, issued-1),
 					`"sub":"1","jti":"b"`,
 					fmt.Sprintf(`"user_id":1,"sid":"other","exp":%d`, ends+1),
 				} {
-					v := ask(t, table, askedBy(t, input, payloadOf(other)), t0)
+					v := ask(t, table, claimsFrom(t, input, payloadOf(other)), t0)
 					wantStatus(t, name+": with "+exempt+" exempt, the token "+other, v, Revoked)
 				}
 			}
@@ -439,7 +440,9 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 	session := Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 90 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true,
 	}}
-	for payload, want := range map[string]Status{`"sid":"s"`: Unknown, `"session_id":"s"`: Unknown, `"sub":"x"`: Active} {
+	for payload, want := range map[string]Status{
+		`"sid":"s"`: Unknown, `"session_id":"s"`: Unknown, `"sub":"x"`: Active,
+	} {
 		old := claims(t, payloadOf(payload+fmt.Sprintf(`,"iat":%d`, now-days(8))))
 		wantStatus(t, "day 8, "+payload, newTable(t, session).Check(old, t0), want)
 	}

@@ -16,7 +16,7 @@ func (c *Claims) UserID(claim string) (id string, ok bool) {
 	v := c.id(name, &Settings{UserClaim: claim})
 
 	// The parser does not use a fallback claim whose value is unusable, such as 5.0. Look for the best one here.
-	if name == "sub" && (v.kind == KindMissing || v.empty()) {
+	if name == "sub" && (v.kind == KindMissing || v.isEmptyString()) {
 		bestRank := uint8(255)
 		for _, o := range c.others {
 			place, rank := fallbackFor(o.name)
@@ -52,7 +52,7 @@ func (c *Claims) idText(v Value) string {
 }
 
 // nonUserClaims are common claims that never hold the id of a user.
-var namelessClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope scp role roles permissions groups " +
+var nonUserClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope scp role roles permissions groups " +
 	"typ type token_type token_use")
 
 // OnlyUser reports whether the token has no claim that could name a user other than id. A replica then need not know
@@ -61,7 +61,7 @@ func (c *Claims) OnlyUser(id string) bool {
 	for _, o := range c.others {
 		place, hasRole := roleOf(o.name)
 		notUser := hasRole && place != placeUser || o.value.kind == KindBool ||
-			slices.Contains(namelessClaims, o.name)
+			slices.Contains(nonUserClaims, o.name)
 		if !notUser && c.idText(o.value) != id {
 			return false
 		}

@@ -62,7 +62,7 @@ func isSHA256Hex(v Value) bool {
 // separated by commas. In a value \, stands for a comma and \\ for a backslash. "" is the empty match.
 func ParseMatch(s string) (Match, error) {
 	values := map[string]Value{}
-	for _, pair := range splitUnescaped(s) {
+	for _, pair := range splitAtCommas(s) {
 		name, text, ok := strings.Cut(pair, "=")
 		if !ok {
 			const limit = "name=value, or name:=7 for an integer"
@@ -89,7 +89,7 @@ func ParseMatch(s string) (Match, error) {
 }
 
 // splitAtCommas splits s at each comma that is not escaped, and resolves the escapes \, and \\. It returns nil for "".
-func splitUnescaped(s string) []string {
+func splitAtCommas(s string) []string {
 	if s == "" {
 		return nil
 	}
@@ -217,7 +217,7 @@ func (m *Match) UnmarshalJSON(b []byte) error {
 	}
 	values := make(map[string]Value, len(keys))
 	for key, raw := range keys {
-		v := claims.Lookup(plainName(key))
+		v := claims.Lookup(topLevelName(key))
 		if string(raw) == "null" {
 			v = Value{kind: KindUnusable}
 		}

@@ -53,10 +53,14 @@ var (
 	personIDClaimPattern = regexp.MustCompile(`(?i)(?:` + personWords + `)[/_]*(?:id)?$`)
 
 	// machineClaimPattern matches the names of claims that suggest a program, such as api_key.
-	mechanical = regexp.MustCompile(`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`)
+	mechanical = regexp.MustCompile(
+		`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`,
+	)
 
 	// genericClaimPattern matches the names of claims that any token may have, such as exp or roles.
-	generic = regexp.MustCompile(`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(token_?)?(type?|use))$`)
+	generic = regexp.MustCompile(
+		`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(token_?)?(type?|use))$`,
+	)
 
 	// scopeClaimPattern matches the names of the claims that hold OAuth scopes.
 	scopes = regexp.MustCompile(`^(?:scopes?|scp)$`)

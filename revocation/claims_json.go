@@ -552,8 +552,8 @@ func (p *parser) peek() byte {
 
 // errExpected returns the error for input that does not have want at the current position.
 func (p *parser) errExpected(want string) error {
-	limit := fmt.Sprintf("%s expected at byte %d", want, p.pos)
-	return &FieldError{Field: "payload", Kind: "malformed", ValueKind: "JSON", Limit: limit}
+	const format = "%s expected at byte %d"
+	return &FieldError{Field: "payload", Kind: "malformed", ValueKind: "JSON", Limit: fmt.Sprintf(format, want, p.pos)}
 }
 
 func errTooDeep() error {

@@ -46,7 +46,6 @@ const personWords = `user|account|member|customer|person|login|mail|profile|empl
 // These patterns help to tell the tokens of people from those of services, and to find the user's id.
 var (
 	// personClaimPattern matches the names of claims that describe a person, such as name or email.
-
 	personal = regexp.MustCompile(`(?i)^name$|` + personWords)
 
 	// personIDClaimPattern matches the names of claims that may hold the id of a person, such as account_id.

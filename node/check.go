@@ -41,7 +41,7 @@ func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Ve
 	if o.Freshness == FreshnessNow {
 		return n.CheckAfter(context.Background(), c, o, nil)
 	}
-	f := n.fresh.Load() // loaded first, so that the table is at least as fresh as f says
+	f := n.freshness.Load() // loaded first, so that the table is at least as fresh as f says
 	n.table.CheckInto(c, n.now.Load(), &v)
 	n.applyStaleness(&v, f, o)
 	if !o.Synthetic {
@@ -55,7 +55,7 @@ func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Ve
 // verification. The check uses the revocations at the time of Begin. p belongs to the caller's goroutine and may be
 // reused.
 func (n *Node) Begin(c *revocation.Claims, p *revocation.Pending) {
-	p.Mark = n.fresh.Load()
+	p.Mark = n.freshness.Load()
 	n.table.Begin(c, n.now.Load(), p)
 }
 
@@ -69,7 +69,7 @@ func (n *Node) End(p *revocation.Pending) revocation.Verdict {
 
 // Explain answers like [Node.Check] and also returns each lookup that it made, with the result. It allocates.
 func (n *Node) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
-	f := n.fresh.Load()
+	f := n.freshness.Load()
 	v, steps := n.table.Explain(c, n.now.Load())
 	n.applyStaleness(&v, f, CheckOptions{})
 	return v, steps

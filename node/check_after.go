@@ -26,8 +26,8 @@ func (n *Node) CheckAfter(
 		return n.CheckFresh(c, o)
 	}
 
-	needs, readable := n.after.Read(after, n.Now())
-	v, _ := n.after.Check(ctx, n.replicator, needs, readable, func() revocation.Verdict {
+	needs, readable := n.afterCodec.Read(after, n.Now())
+	v, _ := n.afterCodec.Check(ctx, n.replicator, needs, readable, func() revocation.Verdict {
 		return n.CheckFresh(c, o)
 	})
 	return v
@@ -36,7 +36,7 @@ func (n *Node) CheckAfter(
 // Holds reports whether this node has the writes that the consistency tokens name. It waits as [Node.CheckAfter] does.
 // For revokd's own packages only.
 func (n *Node) Holds(ctx context.Context, after []string) bool {
-	return n.after.Holds(ctx, n.replicator, after, n.Now())
+	return n.afterCodec.Holds(ctx, n.replicator, after, n.Now())
 }
 
 // consistencyToken encodes the positions of a write as a value for the header Revokd-After.
@@ -45,7 +45,7 @@ func (n *Node) consistencyToken(list []Position) string {
 	for i, p := range list {
 		positions[i] = view.Position(p)
 	}
-	return n.after.Text(positions, n.Now())
+	return n.afterCodec.Text(positions, n.Now())
 }
 
 // afterWaiter is a check that waits for the writes named in its consistency tokens. replicator.mu guards it until done
@@ -94,7 +94,7 @@ func (r *replicator) Reach(ctx context.Context, needs []view.Position) bool {
 }
 
 // wakeAfterWaiters wakes the checks whose awaited records have arrived. r.mu must be held.
-func (r *replicator) release() {
+func (r *replicator) wakeAfterWaiters() {
 	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(w *afterWaiter) bool {
 		ok := view.Reached(r.core, w.needs)
 		if ok {

@@ -70,15 +70,15 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
-		m.ready()
+		m.waitCaughtUp()
 		now := time.Now()
 		a, b := m.nodes["a"], m.nodes["b"]
 
 		// b gets one revocation. Then a is partitioned, and writes another.
 		known := revokeLocally(t, a, "known", now)
-		m.until("b has it", func() bool { return b.Holds(t.Context(), []string{known}) })
-		m.links["ab"]()
-		m.links["ac"]()
+		m.waitUntil("b has it", func() bool { return b.Holds(t.Context(), []string{known}) })
+		m.cutLink["ab"]()
+		m.cutLink["ac"]()
 		after := revokeLocally(t, a, "secret", now)
 		again := revokeLocally(t, a, "secret", now) // covered by the first
 		for _, consistencyToken := range []string{after, again, known + ", " + after} {
@@ -94,10 +94,10 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 		wantCheckAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone, known, "nonsense", "1"+after)
 
 		// A check that waits gets its answer when the record comes.
-		needs, _ := b.after.Read([]string{after}, b.Now())
+		needs, _ := b.afterCodec.Read([]string{after}, b.Now())
 		reached := make(chan bool)
 		go func() { reached <- b.replicator.Reach(t.Context(), needs) }()
-		m.until("it waits", func() bool {
+		m.waitUntil("it waits", func() bool {
 			b.replicator.mu.Lock()
 			defer b.replicator.mu.Unlock()
 			return len(b.replicator.afterWaiters) == 1
@@ -118,17 +118,17 @@ func TestMissingWriteIsReportedBeforeStaleness(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cfg := Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond}
 		m := newMesh(t, cfg, "a", "b", "c")
-		m.ready()
+		m.waitCaughtUp()
 		now := time.Now()
 		a := m.nodes["a"]
 
 		// b writes while a is partitioned.
-		m.links["ab"]()
-		m.links["ac"]()
+		m.cutLink["ab"]()
+		m.cutLink["ac"]()
 		after := []string{revokeLocally(t, m.nodes["b"], "secret", now)}
 		strict := CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "secret")
-		m.until("a is stale", func() bool { return a.CheckFresh(c, strict).Cause == revocation.CauseStale })
+		m.waitUntil("a is stale", func() bool { return a.CheckFresh(c, strict).Cause == revocation.CauseStale })
 
 		v := a.CheckAfter(t.Context(), c, strict, after)
 		if v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
@@ -143,13 +143,13 @@ func TestConsistencyTokenSurvivesRestarts(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
-		m.ready()
+		m.waitCaughtUp()
 		now := time.Now()
 		var after string
 		for i := range 20 {
 			after = revokeLocally(t, m.nodes["a"], fmt.Sprint("x", i), now)
 		}
-		m.until("b has it", func() bool { return m.nodes["b"].Holds(t.Context(), []string{after}) })
+		m.waitUntil("b has it", func() bool { return m.nodes["b"].Holds(t.Context(), []string{after}) })
 
 		// Restart both nodes, and add a third.
 		for _, name := range m.names {
@@ -159,11 +159,11 @@ func TestConsistencyTokenSurvivesRestarts(t *testing.T) {
 			m.start(name, m.nodes[name].cfg)
 		}
 		m.link("a", "b")
-		m.ready()
+		m.waitCaughtUp()
 		m.names = append(m.names, "c")
 		m.start("c", Config{Name: "c", Cluster: &ClusterConfig{}, Key: revocation.Key{1}, Durability: DurabilityMemory})
 		m.link("a", "c")
-		m.until("c has caught up", func() bool { return m.nodes["c"].caughtUp.Load() })
+		m.waitUntil("c has caught up", func() bool { return m.nodes["c"].caughtUp.Load() })
 
 		for _, name := range m.names {
 			n := m.nodes[name]
@@ -250,17 +250,17 @@ func TestConsistencyTokenExpiresBeforeItsOrigin(t *testing.T) {
 // Consistency tokens from before and after a rotation of the fingerprint key are valid on all nodes.
 func TestConsistencyTokenSurvivesKeyRotation(t *testing.T) {
 	t.Parallel()
-	m := newRinged(t, "a", "b")
+	m := newKeyringMesh(t, "a", "b")
 	now := time.Now()
 	before := revokeLocally(t, m.nodes["a"], "before", now)
-	m.change("a", KeyChange{New: true})
-	m.change("b", KeyChange{Use: m.nodes["a"].Ring().Keys()[1].ID})
+	m.changeKeys("a", KeyChange{New: true})
+	m.changeKeys("b", KeyChange{Use: m.nodes["a"].Ring().Keys()[1].ID})
 	after := revokeLocally(t, m.nodes["b"], "after", now)
 
 	for _, name := range m.names {
 		n := m.nodes[name]
-		m.until(name+" has both", func() bool { return n.Holds(t.Context(), []string{before, after}) })
-		needs, ok := n.after.Read([]string{before, after}, n.Now())
+		m.waitUntil(name+" has both", func() bool { return n.Holds(t.Context(), []string{before, after}) })
+		needs, ok := n.afterCodec.Read([]string{before, after}, n.Now())
 		if !ok || len(needs) != 2 {
 			t.Errorf("Read(both consistency tokens) on %s = %v, %v; want two positions", name, needs, ok)
 		}
@@ -274,7 +274,7 @@ func TestConsistencyTokenSurvivesKeyRotation(t *testing.T) {
 func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 	a, b := m.nodes["a"], m.nodes["b"]
 	issued := time.Now().Add(-time.Minute)
 	write := func(requests ...revocation.Request) []string {
@@ -320,9 +320,9 @@ func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 
 	// b gets the blocks that two of the writes will lift. Then a is partitioned.
 	known := write(block("unblock"), block("batch"))
-	m.until("b has the blocks", func() bool { return b.Holds(t.Context(), known) })
-	m.links["ab"]()
-	m.links["ac"]()
+	m.waitUntil("b has the blocks", func() bool { return b.Holds(t.Context(), known) })
+	m.cutLink["ab"]()
+	m.cutLink["ac"]()
 
 	// a takes the writes. The checks on b get a canceled context, so that they do not wait.
 	canceled, cancel := context.WithCancel(t.Context())
@@ -340,7 +340,7 @@ func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 	// Once b has the writes, it gives the new verdicts.
 	m.link("a", "b")
 	for _, k := range kinds {
-		m.until("b has the write", func() bool { return b.Holds(t.Context(), k.afters[1]) })
+		m.waitUntil("b has the write", func() bool { return b.Holds(t.Context(), k.afters[1]) })
 		for _, after := range k.afters {
 			if v := b.CheckAfter(t.Context(), k.claims, CheckOptions{}, after); v.Status != k.want {
 				t.Errorf("CheckAfter(%s) with the write = %s (%s), want %s", k.user, v.Status, v.Cause, k.want)

@@ -13,10 +13,10 @@ func (n *Node) Summarize(c *revocation.Claims, s revocation.Summary) revocation.
 // an Active verdict is final. After any other the caller must parse the token and check its claims.
 // For revokd's own packages only.
 func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdict) {
-	f := n.fresh.Load() // loaded first, so that the table is at least as fresh as f says
+	f := n.freshness.Load() // loaded first, so that the table is at least as fresh as f says
 	// While the sample for dry runs wants more checks, the caller has to take the path that has the claims.
 	if o.Freshness == FreshnessNow || n.dryRuns.budget.Load() > 0 ||
-		!n.table.Clears(&s, n.now.Load(), &n.seen.checkedKinds) {
+		!n.table.Clears(&s, n.now.Load(), &n.tokenStats.checkedKinds) {
 		return v
 	}
 	v.Status = revocation.Active

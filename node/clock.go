@@ -12,11 +12,11 @@ import (
 
 // resetClockGuard starts the jump-filtered clock behind [Node.Now] afresh. highWater is the last time that an earlier
 // run stored on disk, or zero.
-func (n *Node) setGuard(highWater time.Time) {
+func (n *Node) resetClockGuard(highWater time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.guard = clock.NewGuard(n.cfg.Clock, clock.GuardConfig{HighWater: highWater})
-	n.reading = n.guard.Read()
+	n.clockGuard = clock.NewGuard(n.cfg.Clock, clock.GuardConfig{HighWater: highWater})
+	n.reading = n.clockGuard.Read()
 	n.now.Store(n.reading.Guarded.UnixMilli())
 }
 
@@ -27,7 +27,7 @@ func (n *Node) tick() clock.Reading {
 	defer n.mu.Unlock()
 
 	before := n.reading
-	n.reading = n.guard.Read()
+	n.reading = n.clockGuard.Read()
 	n.now.Store(n.reading.Guarded.UnixMilli())
 
 	if n.members != nil && !n.reading.Trusted {
@@ -45,7 +45,7 @@ func (n *Node) tick() clock.Reading {
 
 	r := n.reading
 	if n.members != nil {
-		r.Wall = r.Wall.Add(time.Duration(n.members.lead.Load()))
+		r.Wall = r.Wall.Add(time.Duration(n.members.clockCorrection.Load()))
 	}
 	return r
 }
@@ -91,7 +91,7 @@ func (n *Node) Wall() (ms int64, believed bool) {
 // makes the node refuse writes beyond maxClockSkew.
 func (m *membership) compareClocks() {
 	if !m.n.caughtUp.Load() {
-		m.n.replicator.refreshView()
+		m.n.replicator.refreshStaleness()
 	}
 	m.n.replicator.mu.Lock()
 	m.measureLead()
@@ -109,7 +109,7 @@ func (m *membership) compareClocks() {
 	}
 
 	// Log when the skew crosses the threshold of the warning, in either direction.
-	before := time.Duration(m.offset.Swap(int64(v.offset)))
+	before := time.Duration(m.clockOffset.Swap(int64(v.offset)))
 	if skewed := v.offset.Abs() > warnClockSkew; skewed != (before.Abs() > warnClockSkew) {
 		switch {
 		case !skewed:
@@ -127,12 +127,12 @@ func (m *membership) compareClocks() {
 	if v.hasMedian || v.majorityAgrees {
 		m.clockSkewed.Store(v.offset.Abs() > maxClockSkew)
 		m.n.mu.Lock()
-		m.n.guard.Ahead(-v.offset)
+		m.n.clockGuard.Ahead(-v.offset)
 		m.n.mu.Unlock()
 	}
 	if v.hasMedian && v.majorityAgrees {
 		m.n.mu.Lock()
-		m.n.guard.Confirm()
+		m.n.clockGuard.Confirm()
 		m.n.mu.Unlock()
 	}
 }
@@ -164,7 +164,7 @@ func (m *membership) measureLead() {
 	if lead < 0 || lead > maxClockSkew { // peers would refuse records from so far in their future
 		lead = 0
 	}
-	m.lead.Store(int64(lead))
+	m.clockCorrection.Store(int64(lead))
 }
 
 // clockVerdict is the result of comparing this node's wall clock with those of its peers.
@@ -202,7 +202,7 @@ func judgeClock(offsets []time.Duration) (v clockVerdict) {
 // clockVerified reports whether the wall clock has agreed with a peer's since the start. With a wrong clock this node
 // would write cutoffs that are too early, or records from the future, which peers refuse. A node that runs alone has no
 // clock to compare with, so the result is true.
-func (m *membership) agreed() bool {
+func (m *membership) clockVerified() bool {
 	return m.clockAgreed.Load() || m.cfg.StartAlone || m.n.replicator.isOnlyVoter()
 }
 
@@ -224,7 +224,7 @@ func (n *Node) ClockOffset() time.Duration {
 	if n.members == nil {
 		return 0
 	}
-	return time.Duration(n.members.offset.Load())
+	return time.Duration(n.members.clockOffset.Load())
 }
 
 // wallTrusted reports whether the wall clock is reliable enough to revoke "all tokens issued until now". If it has just

@@ -33,13 +33,13 @@ func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 	m.start("a", cfg)
 	m.nodes["b"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 	m.link("a", "b")
-	m.ready()
+	m.waitCaughtUp()
 	// b was ready even before it met a, as the only voter.
-	m.until("b has compared its clock", m.nodes["b"].members.clockAgreed.Load)
+	m.waitUntil("b has compared its clock", m.nodes["b"].members.clockAgreed.Load)
 
 	// During a partition, a unblocks the user and b then blocks her.
-	m.links["ab"]()
-	m.until("a and b are partitioned", func() bool {
+	m.cutLink["ab"]()
+	m.waitUntil("a and b are partitioned", func() bool {
 		return !m.nodes["a"].replicator.connected("b") && !m.nodes["b"].replicator.connected("a")
 	})
 	request := func(a revocation.Action) []revocation.Request {
@@ -55,8 +55,8 @@ func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 		_, _, err := m.nodes["b"].Write(t.Context(), request(revocation.Block), opts)
 		done <- err
 	}()
-	m.until("the user is blocked on b", func() bool {
-		return m.nodes["b"].Check(token(t, time.Now(), "")).Status == revocation.Revoked
+	m.waitUntil("the user is blocked on b", func() bool {
+		return m.nodes["b"].Check(aliceToken(t, time.Now(), "")).Status == revocation.Revoked
 	})
 
 	// The block is still waiting for a when the partition heals.
@@ -65,7 +65,7 @@ func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 		t.Fatalf("Write(the block) = %v, want nil", err)
 	}
 	for _, name := range m.names {
-		if v := m.nodes[name].Check(token(t, time.Now(), "")); v.Status != revocation.Revoked {
+		if v := m.nodes[name].Check(aliceToken(t, time.Now(), "")); v.Status != revocation.Revoked {
 			t.Errorf("Check at %s = %+v, want revoked", name, v)
 		}
 	}
@@ -98,7 +98,7 @@ func newMeshWithClock(t *testing.T, c *adjustableClock) *mesh {
 		m.nodes[other].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 		m.link("a", other)
 	}
-	m.ready()
+	m.waitCaughtUp()
 	return m
 }
 
@@ -123,12 +123,12 @@ func TestReplicationContinuesAfterClockJump(t *testing.T) {
 					}
 				}
 
-				m.until("b and c trust their clocks", func() bool {
+				m.waitUntil("b and c trust their clocks", func() bool {
 					return m.nodes["b"].clockOK.Load() && m.nodes["c"].clockOK.Load()
 				})
 				c.wallOffset.Store(int64(jump))
 				write("a", "1")
-				m.until("a knows that its clock is off", m.nodes["a"].members.clockSkewed.Load)
+				m.waitUntil("a knows that its clock is off", m.nodes["a"].members.clockSkewed.Load)
 				write("b", "2")
 			})
 		})
@@ -141,10 +141,10 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 	c := &adjustableClock{Clock: newRuntimeClock()}
 	m := newMeshWithClock(t, c)
 	a := m.nodes["a"]
-	m.until("a trusts its clock", a.clockOK.Load)
-	m.links["ab"]()
-	m.links["ac"]()
-	m.until("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
+	m.waitUntil("a trusts its clock", a.clockOK.Load)
+	m.cutLink["ab"]()
+	m.cutLink["ac"]()
+	m.waitUntil("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
 
 	// Two minutes after the jump, a deny is still not dated two hours ahead.
 	c.wallOffset.Store(int64(2 * time.Hour))
@@ -210,7 +210,7 @@ func TestClockIsVerifiedBeforeNodeIsReady(t *testing.T) {
 
 	m.link("a", "b")
 	for name, l := range logs {
-		m.until(name+" is ready", l.ready.Load)
+		m.waitUntil(name+" is ready", l.ready.Load)
 		if !l.clockAgreed.Load() {
 			t.Errorf("%s logged that it is ready before its clock was verified, want that afterwards", name)
 		}
@@ -237,7 +237,7 @@ func TestNodeStartedWithWrongClockRefusesWrites(t *testing.T) {
 		}
 	}
 
-	m.until("b has compared its clock with c's", m.nodes["b"].members.clockAgreed.Load)
+	m.waitUntil("b has compared its clock with c's", m.nodes["b"].members.clockAgreed.Load)
 	opts := WriteOptions{Ack: AckAll, AckTimeout: 10 * time.Second}
 	if results, _, err := m.nodes["b"].Write(t.Context(), cutoff, opts); err != nil || results[0].Err != nil {
 		t.Fatalf("Write(with the right clock) = %+v, %v; want success", results, err)
@@ -285,7 +285,7 @@ func TestSkewedNodeRefusesWritesUntilAPeerAgrees(t *testing.T) {
 		}
 
 		c.wallOffset.Store(int64(-50 * time.Second)) // too small to count as a jump
-		m.until("a knows that its clock is off", a.members.clockSkewed.Load)
+		m.waitUntil("a knows that its clock is off", a.members.clockSkewed.Load)
 		wantRefused := func(when string) {
 			t.Helper()
 			a.members.compareClocks()
@@ -294,17 +294,17 @@ func TestSkewedNodeRefusesWritesUntilAPeerAgrees(t *testing.T) {
 			}
 		}
 		wantRefused("with both peers")
-		m.links["ab"]()
-		m.until("b is disconnected", func() bool { return !a.replicator.connected("b") })
+		m.cutLink["ab"]()
+		m.waitUntil("b is disconnected", func() bool { return !a.replicator.connected("b") })
 		wantRefused("with one peer")
-		m.links["ac"]()
-		m.until("c is disconnected", func() bool { return !a.replicator.connected("c") })
+		m.cutLink["ac"]()
+		m.waitUntil("c is disconnected", func() bool { return !a.replicator.connected("c") })
 		wantRefused("without peers")
 
 		// The clock is corrected, and one peer confirms it.
 		c.wallOffset.Store(0)
 		m.link("a", "c")
-		m.until("the clock of c agrees", func() bool { return !a.members.clockSkewed.Load() })
+		m.waitUntil("the clock of c agrees", func() bool { return !a.members.clockSkewed.Load() })
 		if err := write(); err != nil {
 			t.Fatalf("Write(with a confirmed clock) = %v, want nil", err)
 		}
@@ -345,13 +345,13 @@ func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 					}
 				}
 
-				m.until("a takes writes", func() bool { return a.writable() == nil })
+				m.waitUntil("a takes writes", func() bool { return a.writable() == nil })
 				logout("first")
 
 				a.members.compareClocks()
 				for _, other := range c.cut {
-					m.links["a"+other]()
-					m.until(other+" is gone", func() bool { return !a.replicator.connected(other) })
+					m.cutLink["a"+other]()
+					m.waitUntil(other+" is gone", func() bool { return !a.replicator.connected(other) })
 				}
 				a.members.compareClocks()
 				logout("later")
@@ -382,37 +382,37 @@ func TestFastClockIsOutvoted(t *testing.T) {
 }
 
 // shiftedWallClock is a clock whose wall time a test can shift. Its monotonic time is not affected.
-type movedClock struct {
+type shiftedWallClock struct {
 	clock.Clock
-	by atomic.Int64 // the shift, a time.Duration
+	shift atomic.Int64 // the shift, a time.Duration
 }
 
-func (c *movedClock) Now() time.Time { return c.Clock.Now().Add(time.Duration(c.by.Load())) }
+func (c *shiftedWallClock) Now() time.Time { return c.Clock.Now().Add(time.Duration(c.shift.Load())) }
 
 // When a host suspends a machine, the monotonic clock stands still and only the wall clock shows the gap. The node
 // counts that gap as staleness, but does not expire records by it.
 func TestSuspendedMachineBecomesStale(t *testing.T) {
-	clk := &movedClock{Clock: newRuntimeClock()}
+	clk := &shiftedWallClock{Clock: newRuntimeClock()}
 	m := newMesh(t, Config{
 		Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond, Clock: clk,
 	}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 	now := time.Now()
 	c := claimsAt(t, now, "x")
 	a := m.nodes["a"]
-	m.until("a is fresh", func() bool { return a.Check(c).Status == revocation.Active })
+	m.waitUntil("a is fresh", func() bool { return a.Check(c).Status == revocation.Active })
 
-	m.links["ab"]()
-	m.links["ac"]()
-	m.until("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
+	m.cutLink["ab"]()
+	m.cutLink["ac"]()
+	m.waitUntil("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
 	if v := a.Check(c); v.Status != revocation.Active {
 		t.Fatalf("Check(just after the partition) = %+v, want active", v)
 	}
 
 	// The machine wakes up 31 seconds later.
 	nowBefore := a.Now()
-	clk.by.Store(int64(31 * time.Second))
-	m.until("a is stale", func() bool {
+	clk.shift.Store(int64(31 * time.Second))
+	m.waitUntil("a is stale", func() bool {
 		v := a.Check(c)
 		return v.Cause == revocation.CauseStale && v.Age > 30*time.Second
 	})
@@ -425,5 +425,5 @@ func TestSuspendedMachineBecomesStale(t *testing.T) {
 	}
 
 	m.link("a", "b")
-	m.until("a is fresh again", func() bool { return a.Check(c).Status == revocation.Active })
+	m.waitUntil("a is fresh again", func() bool { return a.Check(c).Status == revocation.Active })
 }

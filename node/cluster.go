@@ -55,7 +55,7 @@ type ClusterConfig struct {
 }
 
 const (
-	sessionsEvery         = 250 * time.Millisecond // how often missing sessions are dialed
+	sessionCheckInterval  = 250 * time.Millisecond // how often missing sessions are dialed
 	dialTimeout           = 5 * time.Second
 	minDialBackoff        = 250 * time.Millisecond // after the first failure; it doubles up to maxDialBackoff
 	maxDialBackoff        = 2 * time.Second
@@ -83,23 +83,23 @@ type membership struct {
 	datagrams *datagramQueues  // nil without gossip
 
 	// Once begin has returned, only votersLoop uses machine, results, lastProposalID and lastAutoProposal.
-	machine  *voters.Machine               // the consensus on the list of voters
-	changed  chan struct{}                 // wakes sessionsLoop, as when gossip changes the member list
-	events   chan voters.Event             // messages from peers
-	results  map[uint64]chan error         // where to send the result of each open proposal, by id
-	asked    chan proposal                 // from Node.ChangeVoters
-	nextID   uint64                        // the id of the latest proposal
-	proposed time.Duration                 // when AutoVoters last proposed a voter, on the monotonic clock
-	status   atomic.Pointer[voters.Status] // the latest status of the state machine; never nil
-	seeds    atomic.Pointer[[]seed]        // nil unless SeedsVote is set and the seeds were resolved
+	machine          *voters.Machine               // the consensus on the list of voters
+	dialWake         chan struct{}                 // wakes sessionsLoop, as when gossip changes the member list
+	events           chan voters.Event             // messages from peers
+	results          map[uint64]chan error         // where to send the result of each open proposal, by id
+	proposals        chan proposal                 // from Node.ChangeVoters
+	lastProposalID   uint64                        // the id of the latest proposal
+	lastAutoProposal time.Duration                 // when AutoVoters last proposed a voter, on the monotonic clock
+	status           atomic.Pointer[voters.Status] // the latest status of the state machine; never nil
+	seeds            atomic.Pointer[[]seed]        // nil unless SeedsVote is set and the seeds were resolved
 
-	offset        atomic.Int64 // time.Duration; see Node.ClockOffset
-	lead          atomic.Int64 // time.Duration that Node.tick adds to the wall clock
-	clockSkewed   atomic.Bool  // the offset exceeds maxClockSkew, so writes are refused
-	refused       uint64       // refused peer records at the last log line; owned by reportRefused
-	clockAgreed   atomic.Bool  // the wall clock has agreed with a peer's since the start
-	clockJumped   atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
-	policiesKnown atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
+	clockOffset     atomic.Int64 // time.Duration; see Node.ClockOffset
+	clockCorrection atomic.Int64 // time.Duration that Node.tick adds to the wall clock
+	clockSkewed     atomic.Bool  // the offset exceeds maxClockSkew, so writes are refused
+	refusedLogged   uint64       // refused peer records at the last log line; owned by reportRefused
+	clockAgreed     atomic.Bool  // the wall clock has agreed with a peer's since the start
+	clockJumped     atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
+	policiesKnown   atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
 
 	joined atomic.Bool // another node has had the same list of voters, or was a member during the last run
 
@@ -121,8 +121,8 @@ func newMembership(n *Node) (*membership, error) {
 	}
 
 	m := &membership{
-		n: n, cfg: &cfg, changed: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
-		results: make(map[uint64]chan error), dials: make(map[string]*dialState), asked: make(chan proposal, 16),
+		n: n, cfg: &cfg, dialWake: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
+		results: make(map[uint64]chan error), dials: make(map[string]*dialState), proposals: make(chan proposal, 16),
 	}
 	m.status.Store(&voters.Status{})
 	m.differences.Store(new(differences))
@@ -136,7 +136,7 @@ func newMembership(n *Node) (*membership, error) {
 	g.Clock = n.cfg.Clock
 	g.Logger = n.cfg.Logger
 	m.datagrams = newDatagramQueues()
-	g.Meta = n.meta
+	g.Meta = n.gossipMeta
 	g.OnMessage = m.datagrams.receive
 	g.OnChange = func([]cluster.Member) { m.wakeDialer() }
 
@@ -149,19 +149,19 @@ func newMembership(n *Node) (*membership, error) {
 // wakeDialer makes sessionsLoop look for missing sessions at once. It never blocks.
 func (m *membership) wakeDialer() {
 	select {
-	case m.changed <- struct{}{}:
+	case m.dialWake <- struct{}{}:
 	default:
 	}
 }
 
 // gossipMeta returns the metadata that this node announces through gossip.
-func (n *Node) meta() cluster.Meta {
+func (n *Node) gossipMeta() cluster.Meta {
 	m := cluster.Meta{
 		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version,
 		Epoch: n.replicator.epoch, Incarnation: n.replicator.incarnation,
 		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
 		Joins: n.members.cfg.BootstrapExpect == 0, Withdraws: true, RepeatedIDs: true,
-		EarlierClients: n.replicator.uniqueOnly.Load() > 0,
+		EarlierClients: n.replicator.uniqueIDsOnlyClients.Load() > 0,
 	}
 	id := sha256.Sum256(append([]byte("revokd cluster\x00"), n.cfg.Key[:]...))
 	copy(m.Cluster[:], id[:])
@@ -225,9 +225,9 @@ func (n *Node) Alone() bool {
 // reportRefused logs why records from peers were refused. While that goes on, this node grows more and more stale.
 func (m *membership) reportRefused() {
 	s := m.n.Status().Replication
-	if s.Refused != m.refused {
+	if s.Refused != m.refusedLogged {
 		m.n.log.Warn("records of other nodes are refused",
-			"records", s.Refused-m.refused, "the_last", s.LastRefused)
+			"records", s.Refused-m.refusedLogged, "the_last", s.LastRefused)
 	}
-	m.refused = s.Refused
+	m.refusedLogged = s.Refused
 }

@@ -129,14 +129,14 @@ func newObservedMesh(
 	cfg.Key = testKey
 	bytes = new(atomic.Int64)
 	var nodes atomic.Pointer[map[string]*Node]
-	m = newWrapped(b, cfg, func(name, peer string, s Stream) Stream {
+	m = newWrappedMesh(b, cfg, func(name, peer string, s Stream) Stream {
 		return &observedStream{Stream: s, bytes: bytes, onHandled: func() {
 			if list := nodes.Load(); list != nil {
 				observe(name, peer, (*list)[name])
 			}
 		}}
 	}, fiveNodes...)
-	m.ready()
+	m.waitCaughtUp()
 	nodes.Store(&m.nodes)
 	return m, bytes
 }
@@ -241,7 +241,7 @@ func BenchmarkBulk(b *testing.B) {
 			}
 			b.ReportMetric(time.Since(began).Seconds(), "s-written")
 			for _, name := range fiveNodes {
-				m.until(name+" has all records", func() bool {
+				m.waitUntil(name+" has all records", func() bool {
 					records, _ := m.nodes[name].table.Size()
 					return records >= count
 				})

@@ -25,7 +25,7 @@ type dialState struct {
 // sessionsLoop keeps replication sessions open with this node's neighbours, until ctx ends.
 func (m *membership) sessionsLoop(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	t := time.NewTicker(sessionsEvery)
+	t := time.NewTicker(sessionCheckInterval)
 	defer t.Stop()
 	for {
 		if m.gossip.Named() { // do not dial until gossip has ruled out another node with this name
@@ -35,7 +35,7 @@ func (m *membership) sessionsLoop(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return g.Wait()
-		case <-m.changed:
+		case <-m.dialWake:
 		case <-t.C:
 		}
 	}

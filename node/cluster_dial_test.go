@@ -46,12 +46,12 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 			if pause := d.nextAttempt - cfg.Clock.Mono(); pause < step.backoff/2 || pause > step.backoff {
 				t.Errorf("dial %d: pause = %s, want %s to %s", i, pause, step.backoff/2, step.backoff)
 			}
-			woken := len(m.changed) > 0
+			woken := len(m.dialWake) > 0
 			if woken != (step.backoff == 0) {
 				t.Errorf("dial %d: dialer woken = %t, want %t", i, woken, step.backoff == 0)
 			}
 			if woken {
-				<-m.changed
+				<-m.dialWake
 			}
 		}
 	})

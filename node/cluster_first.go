@@ -122,7 +122,7 @@ func namesAtSeeds(seeds []seed, members []cluster.Member, self string) (names, u
 }
 
 // namesFirstVoters reports whether the configuration says which nodes are the first voters, and not only how many.
-func (c *ClusterConfig) named() bool { return c.SeedsVote || len(c.FirstVoters) > 0 }
+func (c *ClusterConfig) namesFirstVoters() bool { return c.SeedsVote || len(c.FirstVoters) > 0 }
 
 // firstVoters returns the names of the first voters, as far as they are known, and the seeds for which no node is known
 // yet.
@@ -147,14 +147,14 @@ func (m *membership) firstVoters() (names, unmatched []string) {
 // its connected peers. The event is empty if this node must neither propose nor accept a first list.
 func (m *membership) bootstrapEvent(connected []voters.Voter) voters.Bootstrap {
 	names, _ := m.firstVoters()
-	if !m.mayBootstrap(connected) || m.cfg.named() && !slices.Contains(names, m.n.cfg.Name) {
+	if !m.mayBootstrap(connected) || m.cfg.namesFirstVoters() && !slices.Contains(names, m.n.cfg.Name) {
 		return voters.Bootstrap{}
 	}
 
 	// The candidates are the named nodes or, without names, all that do not merely join.
 	members := m.gossip.Members()
 	connected = slices.DeleteFunc(connected, func(v voters.Voter) bool {
-		if m.cfg.named() {
+		if m.cfg.namesFirstVoters() {
 			return !slices.Contains(names, v.Name)
 		}
 		return slices.ContainsFunc(members, func(p cluster.Member) bool { return p.Name == v.Name && p.Meta.Joins })
@@ -162,12 +162,12 @@ func (m *membership) bootstrapEvent(connected []voters.Voter) voters.Bootstrap {
 	if m.cfg.BootstrapExpect > 1 && !m.agreesWith(connected) {
 		return voters.Bootstrap{}
 	}
-	return voters.Bootstrap{Expect: m.cfg.BootstrapExpect, Seen: connected, Named: m.cfg.named()}
+	return voters.Bootstrap{Expect: m.cfg.BootstrapExpect, Seen: connected, Named: m.cfg.namesFirstVoters()}
 }
 
 // missingFirstVoters returns a message that lists the named first voters that this node waits for, or "" if there are
 // none.
-func (m *membership) awaitedFirst(connected []string) string {
+func (m *membership) missingFirstVoters(connected []string) string {
 	names, missing := m.firstVoters()
 	missing = slices.Clone(missing)
 	for _, name := range names {

@@ -48,7 +48,7 @@ func (m *membership) begin() error {
 	}
 
 	m.machine = machine
-	m.beginNewcomer()
+	m.initNewcomer()
 	m.applyVoters()
 	return nil
 }
@@ -103,10 +103,10 @@ func (m *membership) votersLoop(ctx context.Context) error {
 			if err == nil {
 				err = m.step(ctx, e)
 			}
-		case p := <-m.asked:
-			m.nextID++
-			m.results[m.nextID] = p.result
-			err = m.step(ctx, p.event(m.nextID, now()))
+		case p := <-m.proposals:
+			m.lastProposalID++
+			m.results[m.lastProposalID] = p.result
+			err = m.step(ctx, p.event(m.lastProposalID, now()))
 		case <-t.C:
 			err = m.observePeers(ctx)
 			if err == nil {
@@ -157,15 +157,15 @@ func (m *membership) observePeers(ctx context.Context) error {
 
 	// With AutoVoters, propose one ready member at a time.
 	now := m.n.cfg.Clock.Mono()
-	if m.cfg.AutoVoters && st.Votes && st.Settled && now >= m.proposed+autoVoterInterval {
+	if m.cfg.AutoVoters && st.Votes && st.Settled && now >= m.lastAutoProposal+autoVoterInterval {
 		for _, p := range m.gossip.Members() {
 			inList := slices.ContainsFunc(st.Config.Voters, func(v voters.Voter) bool { return v.Name == p.Name })
 			if !inList && p.Status == cluster.Alive && p.Meta.State == cluster.Ready &&
 				len(st.Config.Voters) < voters.MaxVoters {
-				m.nextID++
-				m.proposed = now
+				m.lastProposalID++
+				m.lastAutoProposal = now
 				until := (now + autoVoterInterval).Milliseconds()
-				return m.step(ctx, voters.Propose{ID: m.nextID, Op: voters.Add, Name: p.Name, Until: until})
+				return m.step(ctx, voters.Propose{ID: m.lastProposalID, Op: voters.Add, Name: p.Name, Until: until})
 			}
 		}
 	}
@@ -233,7 +233,7 @@ func (m *membership) persist(ctx context.Context, p voters.Persist) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(diskRetryEvery):
+		case <-time.After(diskRetryInterval):
 		}
 	}
 	return nil
@@ -273,7 +273,7 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 		return voters.AcceptLoss{ID: id, Names: []string{c.AcceptLoss}}
 	}}
 	select {
-	case n.members.asked <- p:
+	case n.members.proposals <- p:
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrVoters, ctx.Err())
 	}

@@ -17,10 +17,10 @@ import (
 
 // newVotingMesh starts linked nodes with disks, and waits until the first voterCount of them have made themselves the
 // voters by consensus.
-func newVoting(t *testing.T, names []string, voterCount int) *mesh {
+func newVotingMesh(t *testing.T, names []string, voterCount int) *mesh {
 	m := &mesh{
 		t: t, names: names, voting: true, nodes: map[string]*Node{}, stops: map[string]func(){},
-		links: map[string]func(){},
+		cutLink: map[string]func(){},
 	}
 	for _, name := range names {
 		m.start(name, Config{
@@ -50,12 +50,12 @@ func newVoting(t *testing.T, names []string, voterCount int) *mesh {
 		m.nodes[name].members.events <- voters.Bootstrap{Expect: voterCount, Seen: seen}
 	}
 	for _, name := range names {
-		m.until(name+" knows the voters", func() bool {
+		m.waitUntil(name+" knows the voters", func() bool {
 			st := m.nodes[name].Voters()
 			return len(st.Config.Voters) == voterCount && st.Votes == slices.Contains(names[:voterCount], name)
 		})
 	}
-	m.ready()
+	m.waitCaughtUp()
 	return m
 }
 
@@ -76,7 +76,7 @@ func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 			Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond,
 			MaxStaleness: 300 * time.Millisecond,
 		}, "a", "b", "c")
-		m.ready()
+		m.waitCaughtUp()
 		other := replication.Voters{Number: 2, Hash: 8, Names: m.names}
 		switchList := func(name string) {
 			m.nodes[name].setVoters(other, true)
@@ -84,7 +84,7 @@ func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 
 		// c follows another list. a and b are still a quorum.
 		switchList("c")
-		m.until("c's acknowledgements do not count on a", func() bool {
+		m.waitUntil("c's acknowledgements do not count on a", func() bool {
 			receipt, err := m.revoke("a", "all", AckAll, 100*time.Millisecond)
 			return errors.Is(err, ErrAck) && receipt.Ack == AckQuorum &&
 				slices.Equal(receipt.Confirmed, []string{"a", "b"}) && slices.Equal(receipt.Unconfirmed, []string{"c"})
@@ -96,14 +96,14 @@ func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 
 		// b follows it too. Now a has no quorum and becomes stale, although its records still reach the others.
 		switchList("b")
-		m.until("a is alone with its list", func() bool {
+		m.waitUntil("a is alone with its list", func() bool {
 			receipt, err := m.revoke("a", "one", AckQuorum, 100*time.Millisecond)
 			return errors.Is(err, ErrAck) && slices.Equal(receipt.Confirmed, []string{"a"})
 		})
 		c := claimsAt(t, time.Now(), "x")
-		m.until("a is stale", func() bool { return m.nodes["a"].Check(c).Cause == revocation.CauseStale })
+		m.waitUntil("a is stale", func() bool { return m.nodes["a"].Check(c).Cause == revocation.CauseStale })
 		for _, name := range []string{"b", "c"} {
-			m.until(name+" holds what a wrote", func() bool {
+			m.waitUntil(name+" holds what a wrote", func() bool {
 				return m.nodes[name].Check(claimsAt(t, time.Now(), "one")).Status == revocation.Revoked
 			})
 		}
@@ -117,7 +117,7 @@ func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 			}
 			done <- receipt
 		}()
-		m.until("b holds the waiting write", func() bool {
+		m.waitUntil("b holds the waiting write", func() bool {
 			return m.nodes["b"].Check(claimsAt(t, time.Now(), "waits")).Status == revocation.Revoked
 		})
 		select {
@@ -129,7 +129,7 @@ func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 		if receipt := <-done; receipt.Ack != AckAll || len(receipt.Confirmed) != 3 {
 			t.Errorf("receipt with the same list again = %+v, want AckAll by 3 nodes", receipt)
 		}
-		m.until("a is fresh", func() bool { return m.nodes["a"].Check(c).Status == revocation.Active })
+		m.waitUntil("a is fresh", func() bool { return m.nodes["a"].Check(c).Status == revocation.Active })
 	})
 }
 
@@ -137,7 +137,7 @@ func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 // force at some time.
 func TestWritesDuringVoterChangesAreConfirmedByAMajority(t *testing.T) {
 	t.Parallel()
-	m := newVoting(t, []string{"a", "b", "c", "d"}, 3)
+	m := newVotingMesh(t, []string{"a", "b", "c", "d"}, 3)
 	lists := [][]string{{"a", "b", "c"}}
 
 	// Two nodes write all the time.
@@ -173,11 +173,11 @@ func TestWritesDuringVoterChangesAreConfirmedByAMajority(t *testing.T) {
 		before := len(receipts)
 		mu.Unlock()
 		for _, name := range m.names {
-			m.until(name+" knows the list", func() bool {
+			m.waitUntil(name+" knows the list", func() bool {
 				return len(m.nodes[name].Voters().Config.Voters) == len(list)
 			})
 		}
-		m.until("writes go on", func() bool { mu.Lock(); defer mu.Unlock(); return len(receipts) > before+20 })
+		m.waitUntil("writes go on", func() bool { mu.Lock(); defer mu.Unlock(); return len(receipts) > before+20 })
 	}
 	change("a", VoterChange{Add: "d"}, "a", "b", "c", "d")
 	change("c", VoterChange{Remove: "b"}, "a", "c", "d")
@@ -210,12 +210,12 @@ func TestWritesDuringVoterChangesAreConfirmedByAMajority(t *testing.T) {
 func TestWipedVoterMustCatchUpBeforeVoting(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newVoting(t, []string{"a", "b", "c"}, 3)
+		m := newVotingMesh(t, []string{"a", "b", "c"}, 3)
 
 		// a and c acknowledge a revocation while b is partitioned.
-		m.links["ab"]()
-		m.links["bc"]()
-		m.until("b is partitioned", func() bool {
+		m.cutLink["ab"]()
+		m.cutLink["bc"]()
+		m.waitUntil("b is partitioned", func() bool {
 			return !m.nodes["a"].replicator.connected("b") && !m.nodes["c"].replicator.connected("b")
 		})
 		receipt, err := m.revoke("a", "lost", AckQuorum, 10*time.Second)
@@ -234,10 +234,10 @@ func TestWipedVoterMustCatchUpBeforeVoting(t *testing.T) {
 		m.start("c", cfg)
 		c := m.nodes["c"]
 		m.link("b", "c")
-		m.until("c has caught up with b", func() bool { return c.caughtUp.Load() })
+		m.waitUntil("c has caught up with b", func() bool { return c.caughtUp.Load() })
 		lost := claimsAt(t, time.Now(), "lost")
 		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
-		m.until("the revocation is older than the allowed staleness", func() bool {
+		m.waitUntil("the revocation is older than the allowed staleness", func() bool {
 			return time.Since(acked) > fresh.MaxStaleness
 		})
 
@@ -261,11 +261,11 @@ func TestWipedVoterMustCatchUpBeforeVoting(t *testing.T) {
 		// Once c reaches a, it gets the revocation and votes under its new incarnation.
 		m.link("a", "c")
 		m.link("a", "b")
-		m.until("c votes again", func() bool { return c.Voters().Votes })
+		m.waitUntil("c votes again", func() bool { return c.Voters().Votes })
 		if v := c.Check(lost); v.Status != revocation.Revoked {
 			t.Errorf("Check(the revoked token) at c = %+v, want revoked", v)
 		}
-		m.until("all confirm", func() bool {
+		m.waitUntil("all confirm", func() bool {
 			receipt, err := m.revoke("b", "all", AckAll, time.Second)
 			return err == nil && len(receipt.Confirmed) == 3
 		})
@@ -287,14 +287,14 @@ func TestWipedVoterMustCatchUpBeforeVoting(t *testing.T) {
 func TestAcceptLossRestoresQuorum(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newVoting(t, []string{"a", "b"}, 2)
+		m := newVotingMesh(t, []string{"a", "b"}, 2)
 		if _, err := m.revoke("a", "both", AckAll, 10*time.Second); err != nil {
 			t.Fatalf("revoke: %v", err)
 		}
 
 		// Without b there is no quorum, for writes or for changes of the list.
 		m.stops["b"]()
-		m.until("b is gone", func() bool { return !m.nodes["a"].replicator.connected("b") })
+		m.waitUntil("b is gone", func() bool { return !m.nodes["a"].replicator.connected("b") })
 		receipt, err := m.revoke("a", "one", AckQuorum, 100*time.Millisecond)
 		if !errors.Is(err, ErrAck) || receipt.Ack != AckLocal {
 			t.Fatalf("revoke(without a quorum) = %+v, %v; want AckLocal and ErrAck", receipt, err)
@@ -333,11 +333,11 @@ func TestAcceptLossRestoresQuorum(t *testing.T) {
 		cfg := m.nodes["b"].cfg
 		m.start("b", cfg)
 		m.link("a", "b")
-		m.until("b follows a's list", func() bool {
+		m.waitUntil("b follows a's list", func() bool {
 			st := m.nodes["b"].Voters()
 			return len(st.Config.Voters) == 1 && !st.Votes
 		})
-		m.until("b has what a wrote", func() bool {
+		m.waitUntil("b has what a wrote", func() bool {
 			return m.nodes["b"].Check(claimsAt(t, time.Now(), "after")).Status == revocation.Revoked
 		})
 	})
@@ -348,7 +348,7 @@ func TestAcceptLossRestoresQuorum(t *testing.T) {
 // revoked.
 func TestDefaultAckWaitsForAListOfVoters(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 
 	m.nodes["a"].setVoters(replication.Voters{}, false)
 	receipt, err := m.revoke("a", "early", AckDefault, 50*time.Millisecond)
@@ -365,7 +365,7 @@ func TestDefaultAckWaitsForAListOfVoters(t *testing.T) {
 	// A waiting write succeeds when the list arrives.
 	var write sync.WaitGroup
 	write.Go(func() { receipt, err = m.revoke("a", "waits", AckDefault, 10*time.Second) })
-	m.until("b holds the write", func() bool {
+	m.waitUntil("b holds the write", func() bool {
 		return m.nodes["b"].Check(claimsAt(t, time.Now(), "waits")).Status == revocation.Revoked
 	})
 	m.nodes["a"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, false)

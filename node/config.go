@@ -82,11 +82,11 @@ const (
 
 // Intervals of background work.
 const (
-	defaultSweepInterval = 10 * time.Second
-	tickInterval         = 100 * time.Millisecond // advances Node.Now, the clock for expiry
-	markEvery            = 30 * time.Second       // stores Node.Now and other metadata in the journal
-	expireEvery          = time.Minute            // removes expired records from the journal
-	diskRetryEvery       = time.Second            // retries writes that the disk has refused
+	defaultSweepInterval  = 10 * time.Second
+	tickInterval          = 100 * time.Millisecond // advances Node.Now, the clock for expiry
+	housekeepingInterval  = 30 * time.Second       // stores Node.Now and other metadata in the journal
+	journalExpiryInterval = time.Minute            // removes expired records from the journal
+	diskRetryInterval     = time.Second            // retries writes that the disk has refused
 )
 
 // validate checks the configuration and fills in the defaults.

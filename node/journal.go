@@ -76,9 +76,9 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	if err != nil {
 		return err
 	}
-	n.policyKept.Store(bytes.Equal(policy, n.onDisk.policy))
+	n.policyOnDisk.Store(bytes.Equal(policy, n.onDisk.policy))
 	g.Go(func() error { return n.journal.Run(ctx) })
-	if !n.policyKept.Load() || n.unstoredDigests() != nil {
+	if !n.policyOnDisk.Load() || n.unstoredDigests() != nil {
 		if err := n.runHousekeeping(ctx); err != nil && ctx.Err() == nil {
 			n.log.Warn("the policy is not on disk yet", "error", err)
 		}
@@ -87,13 +87,13 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	// Store the time and other metadata regularly, even without writes.
 	g.Go(func() error {
 		// The error is dropped, because journal.Err reports it.
-		return n.every(ctx, markEvery, func() { _ = n.runHousekeeping(ctx) })
+		return n.every(ctx, housekeepingInterval, func() { _ = n.runHousekeeping(ctx) })
 	})
 
 	// Store urgent metadata, and retry what the disk has refused.
 	g.Go(func() error {
-		return n.every(ctx, diskRetryEvery, func() {
-			if !n.policyKept.Load() || n.replicator.origins.hasUrgent() || n.seen.trusted.Urgent() {
+		return n.every(ctx, diskRetryInterval, func() {
+			if !n.policyOnDisk.Load() || n.replicator.origins.hasUrgent() || n.tokenStats.trusted.Urgent() {
 				_ = n.runHousekeeping(ctx) // Ready reports a failure, and the next tick retries
 			}
 			n.replicator.mu.Lock()
@@ -104,7 +104,7 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 
 	// Remove expired records.
 	g.Go(func() error {
-		return n.every(ctx, expireEvery, func() {
+		return n.every(ctx, journalExpiryInterval, func() {
 			if err := n.journal.Expire(ctx, n.Now()/1000); err != nil && ctx.Err() == nil {
 				n.log.Warn("expired records stay on disk", "error", err)
 			}

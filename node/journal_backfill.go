@@ -20,7 +20,7 @@ const backfillChunkRecords = 4096
 
 // startBackfill starts a backfill if the disk lacks records and accepts writes again. r.mu must be held.
 func (r *replicator) startBackfill() {
-	if !r.missed || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
+	if !r.diskLacksRecords || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
 		return
 	}
 	r.backfill = &backfill{token: r.lastSent, vector: r.core.Vector()}
@@ -67,7 +67,7 @@ func (r *replicator) continueBackfill(fill *backfill) {
 		w.Vector = append(w.Vector, replication.VectorEntry{Index: index, Number: number})
 	}
 
-	r.missed = false
+	r.diskLacksRecords = false
 	r.backfill = nil
 	r.deferredVector = nil
 	r.n.log.Info("the disk has all records again")

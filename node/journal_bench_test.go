@@ -21,7 +21,7 @@ func BenchmarkStart(b *testing.B) {
 		b.Run(fmt.Sprint(records), func(b *testing.B) {
 			cfg := Config{Name: "n1", Key: testKey, Dir: b.TempDir(), Clock: clocktest.New(start)}
 			n, stop := benchNode(b, cfg)
-			write(b, n, deny(b, "j1"))
+			mustWrite(b, n, deny(b, "j1"))
 			stop()
 			addRecordCopies(b, cfg.Dir, records)
 

@@ -15,8 +15,8 @@ import (
 // hangingFS is a file system in which one write or fsync can be made to hang.
 type hangingFS struct {
 	journal.FS
-	hangs atomic.Value // the kind of operation that hangs next, once: "write" or "fsync"
-	thaw  chan error   // ends the hanging operation, with this error if it is not nil
+	hangNext atomic.Value // the kind of operation that hangs next, once: "write" or "fsync"
+	release  chan error   // ends the hanging operation, with this error if it is not nil
 }
 
 func (h *hangingFS) Create(name string) (journal.File, error) {
@@ -26,8 +26,8 @@ func (h *hangingFS) Create(name string) (journal.File, error) {
 
 // wait blocks if op is the operation that must hang, and returns its result.
 func (h *hangingFS) wait(op string) error {
-	if h.hangs.CompareAndSwap(op, "") {
-		return <-h.thaw
+	if h.hangNext.CompareAndSwap(op, "") {
+		return <-h.release
 	}
 	return nil
 }
@@ -65,24 +65,24 @@ func TestHungDiskFailsWritesAndRecovers(t *testing.T) {
 // testHungDisk makes op hang on the disk of node a, while it stores a record written at the node writer. The operation
 // later ends with result.
 func testHungDisk(t *testing.T, op, writer string, result error) {
-	fs := &hangingFS{FS: journal.OS(), thaw: make(chan error)}
+	fs := &hangingFS{FS: journal.OS(), release: make(chan error)}
 	cfg := Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: fs, Cluster: &ClusterConfig{}}
 	m := newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")
-	defer close(fs.thaw)
+	defer close(fs.release)
 	m.names = []string{"a", "b"}
 	m.start("a", cfg)
 	m.nodes["b"].setVoters(m.nodes["a"].replicator.voters, true)
 	m.link("a", "b")
 	a := m.nodes["a"]
-	m.ready()
-	m.until("a is ready", func() bool { return len(a.Ready()) == 0 })
+	m.waitCaughtUp()
+	m.waitUntil("a is ready", func() bool { return len(a.Ready()) == 0 })
 	revokeAt := func(at, jti string) error {
 		_, _, err := m.nodes[at].Write(t.Context(), []revocation.Request{deny(t, jti)}, WriteOptions{Ack: AckAll})
 		return err
 	}
 
 	// The write that meets the hang fails: at a because of its disk, at b because a does not confirm it.
-	fs.hangs.Store(op)
+	fs.hangNext.Store(op)
 	want := map[string]error{"a": journal.ErrDisk, "b": ErrAck}[writer]
 	if err := revokeAt(writer, "waits"); !errors.Is(err, want) {
 		t.Fatalf("Write(at %s, as the disk hangs) = %v, want %v", writer, err, want)
@@ -110,8 +110,8 @@ func testHungDisk(t *testing.T, op, writer string, result error) {
 	wantStatus(t, a, claimsAt(t, start, "other"), revocation.Active)
 
 	// The operation ends, and both nodes take writes again.
-	fs.thaw <- result
-	m.until("a is ready again", func() bool { return len(a.Ready()) == 0 })
+	fs.release <- result
+	m.waitUntil("a is ready again", func() bool { return len(a.Ready()) == 0 })
 	if err := errors.Join(revokeAt("a", "after"), revokeAt("b", "last")); err != nil {
 		t.Fatalf("Write(after the hang) = %v, want nil", err)
 	}

@@ -23,13 +23,13 @@ func (n *Node) runHousekeeping(ctx context.Context) error {
 // removes the definitions of shapes that no record uses any more.
 type housekeeping struct {
 	// nextPolicy takes effect when the batch is durable. It is nil if the policy does not change.
-	next *revocation.Policy
+	nextPolicy *revocation.Policy
 	// policyIfBlank is nextPolicy without the limits that it inherits from earlier policies. It replaces nextPolicy if
 	// there has never been a record, because then none can have expired under an earlier policy. It is nil if peers
 	// have had records.
-	plain *revocation.Policy
+	policyIfBlank *revocation.Policy
 	// configured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
-	given *revocation.Policy
+	configured *revocation.Policy
 
 	// The remaining fields say what assign has put into the batch.
 	storedPolicy []byte // the encoded policy; nil if the disk has it already
@@ -43,11 +43,11 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 
 	// A new policy needs the limits of earlier ones only if this node or a peer has ever held a record.
 	switch {
-	case w.next == nil:
-	case w.plain == nil:
+	case w.nextPolicy == nil:
+	case w.policyIfBlank == nil:
 		n.clearBlank(b)
-	case n.blank.Load():
-		w.next = w.plain
+	case n.neverUsed.Load():
+		w.nextPolicy = w.policyIfBlank
 	}
 
 	w.origins = n.putOrigins(b)
@@ -81,7 +81,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 
 	// The first housekeeping of a run stores the slack, and whether the node has never held a record.
 	if !n.onDisk.slackStored {
-		if n.blank.Load() {
+		if n.neverUsed.Load() {
 			b.Put(metaBlank, []byte{1})
 		}
 		b.Put(metaSlack, binary.BigEndian.AppendUint32(nil, uint32(n.cfg.Slack/time.Second)))
@@ -98,11 +98,11 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 		b.Put(metaDigests, digests)
 	}
 	inForce := n.Policy()
-	if w.next != nil {
-		inForce = w.next
+	if w.nextPolicy != nil {
+		inForce = w.nextPolicy
 	}
 	if policy, err := json.Marshal(inForce); err == nil && !bytes.Equal(policy, n.onDisk.policy) {
-		n.putLong(b, metaPolicy, policy)
+		n.putLargeValue(b, metaPolicy, policy)
 		w.storedPolicy = policy
 	}
 }
@@ -116,11 +116,11 @@ func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 
 	if w.storedPolicy != nil {
 		n.onDisk.policy = w.storedPolicy
-		n.policyKept.Store(true)
+		n.policyOnDisk.Store(true)
 	}
-	if w.next != nil { // applied here, in commit order, so that no later batch stores the old policy
-		n.table.SetPolicy(w.next)
-		n.given.Store(cmp.Or(w.given, n.given.Load()))
+	if w.nextPolicy != nil { // applied here, in commit order, so that no later batch stores the old policy
+		n.table.SetPolicy(w.nextPolicy)
+		n.givenPolicy.Store(cmp.Or(w.configured, n.givenPolicy.Load()))
 	}
 	n.onDisk.slackStored = true
 	n.onDisk.time = max(w.storedTime, n.onDisk.time)

@@ -92,7 +92,7 @@ func encodePolicy(p *revocation.Policy) ([]byte, error) {
 
 // putLargeValue adds a value that may exceed [journal.MaxMetaValue] to b, in pieces under key, key/1, key/2 and so on.
 // Releases up to 0.5 read only the first piece, so they fail to start with a policy that has several.
-func (n *Node) putLong(b *journal.Batch, key string, value []byte) {
+func (n *Node) putLargeValue(b *journal.Batch, key string, value []byte) {
 	for _, former := range n.journal.Keys(key + "/") {
 		b.Put(former, nil)
 	}
@@ -111,7 +111,7 @@ func (n *Node) putLong(b *journal.Batch, key string, value []byte) {
 }
 
 // getLargeValue returns a value that putLargeValue has stored. The value ends with the first piece that is not full.
-func (n *Node) getLong(key string) (value []byte, ok bool) {
+func (n *Node) getLargeValue(key string) (value []byte, ok bool) {
 	for i := 0; len(value) == i*journal.MaxMetaValue; i++ {
 		piece, _ := n.journal.Get(pieceKey(key, i))
 		value = append(value, piece...)

@@ -105,7 +105,7 @@ func (d *originQueue) take() (b batchOrigins) {
 // resetVector replaces the version vector on disk, which still covers records that a repair has lost, with the durable
 // vector of this run.
 func (n *Node) resetVector(b *journal.Batch) {
-	durable := n.replicator.durable()
+	durable := n.replicator.durableVector()
 	for _, key := range n.journal.Keys(metaVector) {
 		var value []byte // nil deletes the entry
 		index, err := parseOriginIndex(key, metaVector)

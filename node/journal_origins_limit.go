@@ -9,9 +9,9 @@ import (
 )
 
 // writePauseReason returns why this node may not start a new origin, and so takes no writes. It returns "" if it may.
-func (r *replicator) paused() string {
+func (r *replicator) writePauseReason() string {
 	const restarted = "this node has restarted too often for replication"
-	switch pause := time.Duration(r.pause.Load()); pause {
+	switch pause := time.Duration(r.writePause.Load()); pause {
 	case 0:
 		return ""
 	case math.MaxInt64:

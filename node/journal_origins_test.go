@@ -18,18 +18,18 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Key: testKey}, "a", "b")
-		m.ready()
+		m.waitCaughtUp()
 		cfg := m.nodes["a"].cfg
 		restart := func() *Node {
 			m.stops["a"]()
 			m.start("a", cfg)
 			m.link("a", "b")
-			m.until("a has caught up", m.nodes["a"].available)
+			m.waitUntil("a has caught up", m.nodes["a"].available)
 			return m.nodes["a"]
 		}
 
 		// Write one real record, as a template for those of simulated runs.
-		write(t, m.nodes["a"], deny(t, "first"))
+		mustWrite(t, m.nodes["a"], deny(t, "first"))
 		var record revocation.Record
 		m.nodes["a"].table.Range(revocation.Fingerprint{}, start.UnixMilli(), func(r revocation.Record, _ uint64) bool {
 			record = r

@@ -21,7 +21,7 @@ type recordWrite struct {
 	shapes   []revocation.ShapeID      // the shapes of the records, each once
 	origins  batchOrigins              // the changes to origins that the batch stores
 	backfill *backfill                 // set if the batch rewrites records that the disk had refused
-	then     func(error)               // called with the result, with replicator.mu held; may be nil
+	onDone   func(error)               // called with the result, with replicator.mu held; may be nil
 }
 
 // assign adds the metadata that a restart needs in order to use the records of b.
@@ -62,12 +62,12 @@ func (r *replicator) persist(w *replication.JournalWrite) {
 		r.markDurable(w.Token)
 		return
 	}
-	if r.missed && r.backfill == nil {
+	if r.diskLacksRecords && r.backfill == nil {
 		return // the backfill will write these records
 	}
 
 	b := newRecordBatch(w)
-	if r.missed {
+	if r.diskLacksRecords {
 		// A backfill is running and may have passed these records, so they are written now. But their version vector is
 		// stored, and they count as durable, only when the backfill is complete.
 		for _, v := range w.Vector {
@@ -85,7 +85,7 @@ func (r *replicator) persist(w *replication.JournalWrite) {
 func (r *replicator) storableVector(w *recordWrite) []replication.VectorEntry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.missed && w.backfill == nil {
+	if r.diskLacksRecords && w.backfill == nil {
 		return nil
 	}
 	return w.vector
@@ -116,7 +116,7 @@ func newRecordBatch(w *replication.JournalWrite) *journal.Batch {
 // enqueue hands a batch to the journal, behind the backlog if there is one. The journal writes it with its next commit.
 // r.mu must be held.
 func (r *replicator) enqueue(b *journal.Batch) {
-	r.bytes += len(b.Records) + 64 // 64 for overhead, so that a batch without records counts too
+	r.unwrittenBytes += len(b.Records) + 64 // 64 for overhead, so that a batch without records counts too
 	r.backlog = append(r.backlog, b)
 	if len(r.backlog) == 1 {
 		r.drainBacklog()
@@ -161,28 +161,28 @@ func (r *replicator) finishBatch(b *journal.Batch, err error) {
 	w := b.User.(*recordWrite)
 
 	// Release the batch's share of the limit, and wake the readers of sessions that wait for room.
-	wasFull := r.bytes > maxUnwrittenBytes
-	r.bytes -= len(b.Records) + 64
-	if wasFull && r.bytes <= maxUnwrittenBytes {
+	wasFull := r.unwrittenBytes > maxUnwrittenBytes
+	r.unwrittenBytes -= len(b.Records) + 64
+	if wasFull && r.unwrittenBytes <= maxUnwrittenBytes {
 		now := r.n.cfg.Clock.Mono()
 		for _, s := range r.sessions {
 			s.lastHeard = now // this node was not reading, so the peer's silence is no timeout
 		}
 	}
-	r.room.Broadcast()
+	r.roomFreed.Broadcast()
 
-	if w.then != nil {
-		defer w.then(err)
+	if w.onDone != nil {
+		defer w.onDone(err)
 	}
 
 	// After a failure the disk lacks records, which only a backfill can supply.
 	if err != nil {
 		r.wakeWriters(r.lastSent, err)
 		r.origins.requeue(w.origins)
-		if !r.missed && !errors.Is(err, journal.ErrClosed) {
+		if !r.diskLacksRecords && !errors.Is(err, journal.ErrClosed) {
 			r.n.log.Warn("the disk refuses records; they are in memory", "error", err)
 		}
-		r.missed = true
+		r.diskLacksRecords = true
 		r.backfill = nil // a running backfill must start over
 		return
 	}
@@ -193,7 +193,7 @@ func (r *replicator) finishBatch(b *journal.Batch, err error) {
 		}
 		return
 	}
-	if !r.missed {
+	if !r.diskLacksRecords {
 		r.markDurable(w.token)
 	}
 }

@@ -31,7 +31,7 @@ func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 		m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
 		m.nodes["b"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 		m.link("a", "b")
-		m.ready()
+		m.waitCaughtUp()
 
 		now := time.Now()
 		written := 0
@@ -45,7 +45,7 @@ func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 				t.Fatalf("Write: %v", err)
 			}
 			written++
-			m.until("b has the record in memory", func() bool {
+			m.waitUntil("b has the record in memory", func() bool {
 				return m.nodes["b"].Check(claimsAt(t, now, fmt.Sprint(written-1))).Status == revocation.Revoked
 			})
 		}
@@ -53,26 +53,26 @@ func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 		lacksRecords := func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
-			return b.missed
+			return b.diskLacksRecords
 		}
 
 		for range accepted {
 			writeNext()
 		}
-		m.until("the disk of b has the records", func() bool {
+		m.waitUntil("the disk of b has the records", func() bool {
 			return m.nodes["b"].journal.Stats().QueueBatches == 0
 		})
 
 		// One write fails, and twenty more records queue up behind it.
-		fs.fail.Store(1)
+		fs.failuresLeft.Store(1)
 		writeNext()
-		m.until("the write that fails has begun", func() bool { return fs.fail.Load() == 0 })
+		m.waitUntil("the write that fails has begun", func() bool { return fs.failuresLeft.Load() == 0 })
 		for range 20 {
 			writeNext()
 		}
 		close(fs.gate)
-		m.until("the disk refuses a batch", lacksRecords)
-		m.until("the disk takes the later batches", func() bool {
+		m.waitUntil("the disk refuses a batch", lacksRecords)
+		m.waitUntil("the disk takes the later batches", func() bool {
 			s := m.nodes["b"].journal.Stats()
 			return m.nodes["b"].diskError() == nil && s.QueueBatches == 0
 		})
@@ -82,7 +82,7 @@ func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 		if err := os.CopyFS(copied, os.DirFS(m.nodes["b"].cfg.Dir)); err != nil {
 			t.Fatalf("os.CopyFS: %v", err)
 		}
-		m.until("the backfill is complete", func() bool {
+		m.waitUntil("the backfill is complete", func() bool {
 			writeNext()
 			return !lacksRecords()
 		})
@@ -136,13 +136,13 @@ func TestBacklogDrainsWithoutNewRecords(t *testing.T) {
 		vector := []replication.VectorEntry{{Index: 9, Number: 1}}
 		b := newRecordBatch(&replication.JournalWrite{Token: 1, Vector: vector})
 		r.backlog = append(r.backlog, b)
-		r.bytes += 64
+		r.unwrittenBytes += 64
 		r.mu.Unlock()
 
 		deadline := time.Now().Add(20 * time.Second)
 		for {
 			r.mu.Lock()
-			left := r.bytes
+			left := r.unwrittenBytes
 			r.mu.Unlock()
 			if left == 0 {
 				return
@@ -163,7 +163,7 @@ func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
 	defer stop()
 	r := n.replicator
 	openSession := func(name string) (end func(), ended chan error) {
-		a, b := newPipe()
+		a, b := newStreamPair()
 		ctx, cancel := context.WithCancel(t.Context())
 		ended = make(chan error, 1)
 		go func() { ended <- n.Session(ctx, a, SessionPeer{Name: name}) }()
@@ -175,7 +175,7 @@ func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
 
 	// Pretend that the disk is far behind, and open two sessions.
 	r.mu.Lock()
-	r.bytes = maxUnwrittenBytes + 100
+	r.unwrittenBytes = maxUnwrittenBytes + 100
 	r.mu.Unlock()
 	end, ended := openSession("x")
 	endOther, otherEnded := openSession("y")

@@ -33,7 +33,7 @@ func (n *Node) start(ctx context.Context) error {
 
 	began := n.cfg.Clock.Mono()
 	n.mu.Lock()
-	n.reported = began // a short start logs no progress
+	n.replayLoggedAt = began // a short start logs no progress
 	n.mu.Unlock()
 
 	disk := &replayState{origins: make(map[uint32]*restoredOrigin)}
@@ -187,16 +187,16 @@ func (n *Node) readMeta(disk *replayState) error {
 
 	if b, ok := n.journal.Get(metaTime); ok && len(b) == 8 {
 		n.onDisk.time = int64(binary.BigEndian.Uint64(b))
-		n.setGuard(time.UnixMilli(n.onDisk.time))
+		n.resetClockGuard(time.UnixMilli(n.onDisk.time))
 	}
 
 	// Combine the configured policy with the stored one, under which the records were written.
-	if b, ok := n.getLong(metaPolicy); ok {
+	if b, ok := n.getLargeValue(metaPolicy); ok {
 		stored, err := revocation.ParsePolicy(b)
 		if err != nil {
 			return fmt.Errorf("the policy in the journal: %w", err)
 		}
-		configured := n.inherit(n.cfg.Policy, &stored, "the data")
+		configured := n.inheritLifetimes(n.cfg.Policy, &stored, "the data")
 		p := configured
 		if err := cmp.Or(p.Validate(), n.compareWithData(configured, &stored)); err != nil {
 			return err
@@ -208,21 +208,21 @@ func (n *Node) readMeta(disk *replayState) error {
 		p.Unused = stored.Unused
 		stored.Unused = false
 		if _, blank := n.journal.Get(metaBlank); !blank {
-			p.Succeed(&stored, n.raisedAt())
+			p.Succeed(&stored, n.oldLimitsUntil())
 		}
-		n.given.Store(&configured)
+		n.givenPolicy.Store(&configured)
 		n.table.SetPolicy(&p)
 	}
 
-	if b, ok := n.getLong(metaSeen); ok {
-		n.seen.trusted.Unmarshal(b)
-		n.seen.all.Unmarshal(b)
+	if b, ok := n.getLargeValue(metaSeen); ok {
+		n.tokenStats.trusted.Unmarshal(b)
+		n.tokenStats.all.Unmarshal(b)
 	}
 
 	// A journal without a stored time is new, so it has never held a record.
 	_, blank := n.journal.Get(metaBlank)
 	_, used := n.journal.Get(metaTime)
-	n.blank.Store(blank || !used)
+	n.neverUsed.Store(blank || !used)
 
 	for _, key := range n.journal.Keys(metaShape) {
 		b, _ := n.journal.Get(key)
@@ -256,11 +256,11 @@ func (n *Node) noteReplayProgress(p journal.Progress) {
 	}
 
 	n.mu.Lock()
-	n.replay = p
+	n.replayProgress = p
 	now := n.cfg.Clock.Mono()
-	report := now-n.reported >= progressLogInterval
+	report := now-n.replayLoggedAt >= progressLogInterval
 	if report {
-		n.reported = now
+		n.replayLoggedAt = now
 	}
 	n.mu.Unlock()
 

@@ -37,7 +37,7 @@ func TestEveryRuleSurvivesRestart(t *testing.T) {
 		{Action: revocation.Unblock, Match: match(t, "iss=i,sub=dave")},
 		{Match: match(t, "iss=i,header.kid=k1")},
 	} {
-		write(t, n, r)
+		mustWrite(t, n, r)
 	}
 
 	wantByClaims := map[string]revocation.Status{
@@ -68,7 +68,7 @@ func TestEveryRuleSurvivesRestart(t *testing.T) {
 		}
 	}
 	checkVerdicts(n)
-	allDots := dots(t, n)
+	allDots := tableDots(t, n)
 	stop()
 
 	// Each later run knows the old rules, and adds one record.
@@ -76,11 +76,11 @@ func TestEveryRuleSurvivesRestart(t *testing.T) {
 		clk.Advance(time.Minute)
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		checkVerdicts(n)
-		if r := write(t, n, deny(t, "denied")); r.Outcome != OutcomeCovered {
+		if r := mustWrite(t, n, deny(t, "denied")); r.Outcome != OutcomeCovered {
 			t.Fatalf("Write(the same deny after a restart) = %s, want %s", r.Outcome, OutcomeCovered)
 		}
-		write(t, n, deny(t, fmt.Sprint("new", clk.Now().Unix())))
-		for dot := range dots(t, n) {
+		mustWrite(t, n, deny(t, fmt.Sprint("new", clk.Now().Unix())))
+		for dot := range tableDots(t, n) {
 			allDots[dot] = true
 		}
 		stop()
@@ -88,13 +88,13 @@ func TestEveryRuleSurvivesRestart(t *testing.T) {
 
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	if got := len(dots(t, n)); got != len(allDots) {
+	if got := len(tableDots(t, n)); got != len(allDots) {
 		t.Fatalf("the table has %d dots, want the %d that the earlier runs had", got, len(allDots))
 	}
 }
 
 // tableDots returns the dots of all records in the table. It fails the test unless each record has a dot of its own.
-func dots(t *testing.T, n *Node) map[uint64]bool {
+func tableDots(t *testing.T, n *Node) map[uint64]bool {
 	t.Helper()
 	seen := make(map[uint64]bool)
 	n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
@@ -129,7 +129,7 @@ func TestWrongClockAtRestartLosesNoRevocation(t *testing.T) {
 	for _, wrong := range []time.Duration{time.Hour, -time.Hour, 30 * day, -30 * day, -50 * 365 * day} {
 		dir, clk := t.TempDir(), clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-		write(t, n, deny(t, "j1"))
+		mustWrite(t, n, deny(t, "j1"))
 		if err := n.runHousekeeping(t.Context()); err != nil {
 			t.Fatalf("runHousekeeping: %v", err)
 		}
@@ -137,7 +137,7 @@ func TestWrongClockAtRestartLosesNoRevocation(t *testing.T) {
 
 		// Restart with the wrong clock.
 		clk.Jump(wrong)
-		c := token(t, start, "")
+		c := aliceToken(t, start, "")
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		word := "ahead"
 		if wrong < 0 {
@@ -181,7 +181,7 @@ func TestWrongClockAtRestartLosesNoRevocation(t *testing.T) {
 
 // runExpiry does once what a node does periodically: it reads the clock, sweeps the table, runs the housekeeping, and
 // removes expired records from the disk.
-func expire(t *testing.T, n *Node) {
+func runExpiry(t *testing.T, n *Node) {
 	t.Helper()
 	n.tick()
 	n.table.Sweep(n.Now())
@@ -211,7 +211,7 @@ func TestClockJumpsDoNotExpireRecordsEarly(t *testing.T) {
 	} {
 		dir, clk := t.TempDir(), clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-		write(t, n, deny(t, "j1"))
+		mustWrite(t, n, deny(t, "j1"))
 
 		// The clock jumps every seven minutes, until the jumps are used up.
 		wrong := time.Duration(0)
@@ -220,8 +220,8 @@ func TestClockJumpsDoNotExpireRecordsEarly(t *testing.T) {
 				clk.Jump(jumps[minute/7])
 				wrong += jumps[minute/7]
 			}
-			expire(t, n)
-			if v := n.Check(token(t, start, "")); v.Status != revocation.Revoked {
+			runExpiry(t, n)
+			if v := n.Check(aliceToken(t, start, "")); v.Status != revocation.Revoked {
 				t.Fatalf("jumps %v: Check after %d minutes = %s (%s), want revoked", jumps, minute, v.Status, v.Cause)
 			}
 			clk.Advance(time.Minute)
@@ -232,7 +232,7 @@ func TestClockJumpsDoNotExpireRecordsEarly(t *testing.T) {
 		if wrong < 0 {
 			clk.Advance(-wrong)
 		}
-		expire(t, n)
+		runExpiry(t, n)
 		if items := n.Status().Table.Items; items != 0 {
 			t.Errorf("jumps %v: the table has %d records after their expiry, want 0", jumps, items)
 		}
@@ -247,8 +247,8 @@ func TestRepeatedRestartsWithWrongClockExpireNothingEarly(t *testing.T) {
 	const day = 24 * time.Hour
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	write(t, n, deny(t, "j1"))
-	expire(t, n)
+	mustWrite(t, n, deny(t, "j1"))
+	runExpiry(t, n)
 	stop()
 
 	// Twelve runs of five minutes each.
@@ -258,13 +258,13 @@ func TestRepeatedRestartsWithWrongClockExpireNothingEarly(t *testing.T) {
 		clk.Jump(step)
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		for range 5 {
-			expire(t, n)
-			if v := n.Check(token(t, start, "")); v.Status != revocation.Revoked {
+			runExpiry(t, n)
+			if v := n.Check(aliceToken(t, start, "")); v.Status != revocation.Revoked {
 				t.Fatalf("round %d, clock wrong by %s: Check = %s (%s), want revoked", round, step, v.Status, v.Cause)
 			}
 			clk.Advance(time.Minute)
 		}
-		expire(t, n)
+		runExpiry(t, n)
 		stop()
 		clk.Jump(-step)
 	}
@@ -272,10 +272,10 @@ func TestRepeatedRestartsWithWrongClockExpireNothingEarly(t *testing.T) {
 	// An hour after the revocation it is within its slack. Half an hour later it is gone.
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	expire(t, n)
-	wantStatus(t, n, token(t, start, ""), revocation.Revoked)
+	runExpiry(t, n)
+	wantStatus(t, n, aliceToken(t, start, ""), revocation.Revoked)
 	clk.Advance(30 * time.Minute)
-	expire(t, n)
+	runExpiry(t, n)
 	if items := n.Status().Table.Items; items != 0 {
 		t.Errorf("the table has %d records long after their expiry, want 0", items)
 	}
@@ -308,7 +308,7 @@ func TestWrongClockDoesNotRewindStoredTime(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	expire(t, n)
+	runExpiry(t, n)
 	stop()
 
 	// The clock goes back while the node is down.
@@ -318,7 +318,7 @@ func TestWrongClockDoesNotRewindStoredTime(t *testing.T) {
 		if s := n.Status().Clock; !strings.Contains(s, "behind") {
 			t.Errorf("Status().Clock = %q, want \"behind\" in it", s)
 		}
-		expire(t, n)
+		runExpiry(t, n)
 		cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
 		results, _, err := n.Write(t.Context(), cutoff, WriteOptions{})
 		if err != nil || !errors.Is(results[0].Err, ErrClock) {
@@ -331,7 +331,7 @@ func TestWrongClockDoesNotRewindStoredTime(t *testing.T) {
 	clk.Jump(30 * 24 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	clk.Jump(-30 * 24 * time.Hour)
-	expire(t, n)
+	runExpiry(t, n)
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
@@ -346,7 +346,7 @@ func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	write(t, n, deny(t, "j1"))
+	mustWrite(t, n, deny(t, "j1"))
 	wantShapes := func(count int, when string) {
 		t.Helper()
 		if got := len(n.journal.Keys(metaShape)); got != count {
@@ -355,47 +355,47 @@ func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	}
 
 	// The definition outlives its record.
-	expire(t, n)
+	runExpiry(t, n)
 	wantShapes(1, "while the record is live")
 	clk.Advance(4 * time.Hour)
-	expire(t, n)
+	runExpiry(t, n)
 	wantShapes(1, "after the expiry, while a file still has the record")
 	stop()
 
 	// A start with a clock that has gone back loads the record again, and needs the definition.
 	clk.Jump(-4 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-	wantStatus(t, n, token(t, start, ""), revocation.Revoked)
+	wantStatus(t, n, aliceToken(t, start, ""), revocation.Revoked)
 	stop()
 
 	// The definition is removed after its retention period.
 	clk.Jump(4 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-	expire(t, n)
+	runExpiry(t, n)
 	wantShapes(1, "after the expiry and a restart")
 	clk.Advance(definitionRetention)
-	expire(t, n)
+	runExpiry(t, n)
 	wantShapes(0, "after the retention period")
 
 	// A new record stores it again.
 	r := revocation.Request{Match: match(t, "iss=i,jti=j1"), ExpiresAt: clk.Now().Add(time.Hour).UnixMilli()}
-	write(t, n, r)
+	mustWrite(t, n, r)
 	wantShapes(1, "after a new record")
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-	wantStatus(t, n, token(t, clk.Now(), ""), revocation.Revoked)
+	wantStatus(t, n, aliceToken(t, clk.Now(), ""), revocation.Revoked)
 
 	// Once no file has that record, the next start removes the definition without waiting.
 	clk.Advance(4 * time.Hour)
 	for range 3 { // the file is closed, then sorted by expiry, then removed
-		expire(t, n)
+		runExpiry(t, n)
 		clk.Advance(2 * time.Hour)
 	}
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	clk.Advance(11 * time.Minute)
-	expire(t, n)
+	runExpiry(t, n)
 	wantShapes(0, "after a start that found no record with the shape")
 }
 
@@ -408,7 +408,7 @@ func TestOriginsAreForgottenWithTheirRecords(t *testing.T) {
 	for i := range 5 {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 		expires := clk.Now().Add(time.Hour).UnixMilli()
-		write(t, n, revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", i)), ExpiresAt: expires})
+		mustWrite(t, n, revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", i)), ExpiresAt: expires})
 		stop()
 	}
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
@@ -452,13 +452,13 @@ func TestSupersededRecordsLeaveTheDisk(t *testing.T) {
 	for range sweep.Size(t, 100, 500) {
 		clk.Advance(time.Millisecond)
 		n.tick()
-		write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
-		write(t, n, revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")})
+		mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
+		mustWrite(t, n, revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")})
 	}
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=bob")})
+	mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=bob")})
 
 	for range 4 { // the file is closed, then sorted by expiry
-		expire(t, n)
+		runExpiry(t, n)
 		clk.Advance(time.Hour)
 	}
 	s := n.Status().Journal
@@ -495,26 +495,26 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 
 	// Block the user, and then shorten the block to an hour.
 	user := match(t, "iss=i,sub=alice")
-	long := write(t, n, revocation.Request{Action: revocation.Block, Match: user}).Rule
+	long := mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: user}).Rule
 	longRecord := n.table.Record(revocation.Revocation{
 		Match: user, Shape: *long.Shape, Class: long.Class, Value: long.Value, ExpiresAt: long.ExpiresAt,
 	})
 	clk.Advance(time.Second)
-	write(t, n, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: start.Add(time.Hour).UnixMilli()})
+	mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: start.Add(time.Hour).UnixMilli()})
 
 	// Four days pass, with restarts, in which the journal's files are closed, sorted and swept.
 	for range 4 {
 		clk.Advance(24 * time.Hour)
-		expire(t, n)
+		runExpiry(t, n)
 		stop()
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 		clk.Advance(11 * time.Minute)
-		expire(t, n)
+		runExpiry(t, n)
 	}
 	defer func() { stop() }()
 
 	// The long block arrives again.
-	c := token(t, clk.Now(), "")
+	c := aliceToken(t, clk.Now(), "")
 	wantStatus(t, n, c, revocation.Active)
 	if _, err := n.table.Merge(longRecord, 0, n.Now(), false); err != nil {
 		t.Fatalf("Merge: %v", err)
@@ -523,13 +523,13 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 
 	const slackSeconds = 600
 	want := int64(longRecord.RetainUntil()) + slackSeconds
-	if until := n.entryDeadline(must(appendEntry(nil, longRecord, 0))); until != want {
+	if until := n.entryDeadline(ignoreErr(appendEntry(nil, longRecord, 0))); until != want {
 		t.Errorf("entryDeadline(the long block) = %d, want %d", until, want)
 	}
 }
 
 // ignoreErr returns v and drops the error.
-func must[T any](v T, _ error) T { return v }
+func ignoreErr[T any](v T, _ error) T { return v }
 
 // A data directory keeps the slack that it was created with. With another one, the table and the journal's files, which
 // are sorted by expiry, would disagree on what has expired.

@@ -17,7 +17,7 @@ import (
 
 // claimsWith returns the claims of a token of the issuer "i" that is issued at the tests' start time and lives an hour.
 // extra has further JSON members, such as `"sub":"carol"`.
-func claims(t testing.TB, extra string) *revocation.Claims {
+func claimsWith(t testing.TB, extra string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","iat":%d,"exp":%d,%s}`,
 		start.Unix(), start.Add(time.Hour).Unix(), extra))
@@ -33,10 +33,10 @@ func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 	clk := clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clk})
 	for i := range 10 {
-		write(t, n, deny(t, fmt.Sprint("j", i)))
+		mustWrite(t, n, deny(t, fmt.Sprint("j", i)))
 	}
 	// A block also has a part, and both are journaled twice. That makes 12 records in 14 entries.
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")})
+	mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")})
 
 	var image bytes.Buffer
 	info, err := n.Backup(t.Context(), &image)
@@ -55,7 +55,7 @@ func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 	if info.Bytes != int64(image.Len()) {
 		t.Fatalf("Backup: Bytes = %d, want the %d that were written", info.Bytes, image.Len())
 	}
-	before := dots(t, n)
+	before := tableDots(t, n)
 	incarnation := n.journal.Incarnation()
 	stop()
 	if bytes.Contains(image.Bytes(), []byte("carol")) {
@@ -85,23 +85,23 @@ func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	for i := range 10 {
-		wantStatus(t, n, claims(t, fmt.Sprintf(`"jti":"j%d"`, i)), revocation.Revoked)
+		wantStatus(t, n, claimsWith(t, fmt.Sprintf(`"jti":"j%d"`, i)), revocation.Revoked)
 	}
-	wantStatus(t, n, claims(t, `"jti":"j10"`), revocation.Active)
-	wantStatus(t, n, claims(t, `"sub":"carol"`), revocation.Revoked)
+	wantStatus(t, n, claimsWith(t, `"jti":"j10"`), revocation.Active)
+	wantStatus(t, n, claimsWith(t, `"sub":"carol"`), revocation.Revoked)
 
 	if n.journal.Incarnation() == incarnation {
 		t.Error("the restored journal has the old incarnation, want a new one")
 	}
-	write(t, n, deny(t, "later"))
-	for dot := range dots(t, n) {
+	mustWrite(t, n, deny(t, "later"))
+	for dot := range tableDots(t, n) {
 		delete(before, dot)
 	}
 	if len(before) != 0 {
 		t.Errorf("%d records lost their dots in the restore, want 0", len(before))
 	}
-	if len(dots(t, n)) != 13 {
-		t.Errorf("the table has %d dots, want 13: the 12 restored ones and a new one", len(dots(t, n)))
+	if len(tableDots(t, n)) != 13 {
+		t.Errorf("the table has %d dots, want 13: the 12 restored ones and a new one", len(tableDots(t, n)))
 	}
 }
 
@@ -134,11 +134,11 @@ func TestDescribeJournalCountsLiveAndExpiredRecords(t *testing.T) {
 	short, long := deny(t, "short"), deny(t, "long")
 	short.ExpiresAt = start.Add(time.Hour).UnixMilli()
 	long.ExpiresAt = start.Add(48 * time.Hour).UnixMilli()
-	write(t, n, short)
+	mustWrite(t, n, short)
 	clk.Advance(time.Second)
-	write(t, n, long)
+	mustWrite(t, n, long)
 	// This rule has three parts, so there are six records in all.
-	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}})
+	mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}})
 
 	describe := func(now time.Time) (JournalReport, []JournalRecord) {
 		t.Helper()
@@ -220,9 +220,9 @@ func TestRepairDropsRecordsOfLostShape(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	cfg := Config{Dir: dir, Clock: clk}
 	n, stop := runNode(t, cfg)
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")})
-	write(t, n, deny(t, "first"))
-	write(t, n, deny(t, "second"))
+	mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")})
+	mustWrite(t, n, deny(t, "first"))
+	mustWrite(t, n, deny(t, "second"))
 	stop()
 
 	// Flip a bit in the batch that has the first deny and the definition of its shape, {iss, jti}.
@@ -303,10 +303,10 @@ func TestRepairDropsRecordsOfLostShape(t *testing.T) {
 
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	wantStatus(t, n, claims(t, `"sub":"carol"`), revocation.Revoked)
-	wantStatus(t, n, claims(t, `"jti":"second"`), revocation.Active)
-	write(t, n, deny(t, "second"))
-	wantStatus(t, n, claims(t, `"jti":"second"`), revocation.Revoked)
+	wantStatus(t, n, claimsWith(t, `"sub":"carol"`), revocation.Revoked)
+	wantStatus(t, n, claimsWith(t, `"jti":"second"`), revocation.Active)
+	mustWrite(t, n, deny(t, "second"))
+	wantStatus(t, n, claimsWith(t, `"jti":"second"`), revocation.Revoked)
 }
 
 // A record whose shape has no definition stops the start even if no file is damaged. A repair drops it and keeps the
@@ -314,7 +314,7 @@ func TestRepairDropsRecordsOfLostShape(t *testing.T) {
 func TestRepairDropsRecordOfUndefinedShape(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	write(t, n, deny(t, "kept"))
+	mustWrite(t, n, deny(t, "kept"))
 
 	// Append a record with the shape id 1, which is not defined.
 	record := revocation.Record{
@@ -367,7 +367,7 @@ func TestRepairDropsRecordOfUndefinedShape(t *testing.T) {
 
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	wantStatus(t, n, claims(t, `"jti":"kept"`), revocation.Revoked)
+	wantStatus(t, n, claimsWith(t, `"jti":"kept"`), revocation.Revoked)
 }
 
 // A peer's record is in force before it is on disk. A backup must wait for it, and fail if the disk does.
@@ -375,24 +375,24 @@ func TestBackupAwaitsRecordsOfPeers(t *testing.T) {
 	t.Parallel()
 	for _, result := range []error{nil, errInjected} {
 		inVirtualTime(t, func(t *testing.T) {
-			fs := &hangingFS{FS: journal.OS(), thaw: make(chan error, 1)}
+			fs := &hangingFS{FS: journal.OS(), release: make(chan error, 1)}
 			m := newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")
 			m.names = []string{"a", "b"}
 			m.start("a", Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: fs, Cluster: &ClusterConfig{}})
 			a, b := m.nodes["a"], m.nodes["b"]
 			b.setVoters(a.replicator.voters, true)
 			m.link("a", "b")
-			m.ready()
-			m.until("a is ready", func() bool { return len(a.Ready()) == 0 })
+			m.waitCaughtUp()
+			m.waitUntil("a is ready", func() bool { return len(a.Ready()) == 0 })
 
 			// The record of b reaches the table of a, but its disk write hangs for a second.
-			fs.hangs.Store("write")
+			fs.hangNext.Store("write")
 			_, _, err := b.Write(t.Context(), []revocation.Request{deny(t, "j")}, WriteOptions{Ack: AckLocal})
 			if err != nil {
 				t.Fatalf("Write: %v", err)
 			}
-			m.until("a has the record", func() bool { return a.Status().Table.Items == 1 })
-			time.AfterFunc(time.Second, func() { fs.thaw <- result })
+			m.waitUntil("a has the record", func() bool { return a.Status().Table.Items == 1 })
+			time.AfterFunc(time.Second, func() { fs.release <- result })
 			info, err := a.Backup(t.Context(), io.Discard)
 			if result == nil && (err != nil || info.Records != 1) {
 				t.Errorf("Backup(the disk write succeeds) = %d records, %v; want 1 record", info.Records, err)

@@ -227,7 +227,7 @@ func (n *Node) ringLoop(ctx context.Context) error {
 		state.mu.Unlock()
 
 		if !n.caughtUp.Load() {
-			n.replicator.refreshView() // readiness may have been waiting for the keys
+			n.replicator.refreshStaleness() // readiness may have been waiting for the keys
 		}
 		if failure != "" && !alreadyLogged {
 			n.log.Warn("the fingerprint keys of the cluster are not in use on this node: "+

@@ -114,7 +114,7 @@ func (n *Node) tryChangeRing(c KeyChange) (next revocation.Ring, lagging []strin
 }
 
 // otherVoters returns the names of the voters other than this node. ok reports whether this node is a voter.
-func (n *Node) voterNames() (others []string, ok bool) {
+func (n *Node) otherVoters() (others []string, ok bool) {
 	r := n.replicator
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,13 +123,13 @@ func (n *Node) voterNames() (others []string, ok bool) {
 			others = append(others, name)
 		}
 	}
-	return others, r.votes
+	return others, r.isVoter
 }
 
 // votersWithoutRing returns the other voters that have not reported having this ring.
 func (n *Node) votersWithoutRing(ring revocation.Ring) (names []string) {
 	announced := n.replicator.peerRings()
-	others, _ := n.voterNames()
+	others, _ := n.otherVoters()
 	for _, name := range others {
 		if keys := announced[name]; keys == nil || keys.Ring != ring {
 			names = append(names, name)
@@ -141,7 +141,7 @@ func (n *Node) votersWithoutRing(ring revocation.Ring) (names []string) {
 // checkRingChange returns the nodes that must report the ring base before the keys can change. The error says why the
 // keys must not change now. drop is set if the change removes a key.
 func (n *Node) checkRingChange(base revocation.Ring, drop bool) (lagging []string, err error) {
-	others, votes := n.voterNames()
+	others, votes := n.otherVoters()
 	if !votes {
 		return nil, &KeysError{"this node is not a voter: ask one"}
 	}

@@ -31,7 +31,7 @@ type keyringMesh struct {
 }
 
 // newKeyringMesh starts linked nodes with short intervals and a short slack, and waits until they have caught up.
-func newRinged(t *testing.T, names ...string) *keyringMesh {
+func newKeyringMesh(t *testing.T, names ...string) *keyringMesh {
 	m := &keyringMesh{newMesh(t, Config{Key: revocation.Key{1}}), map[string]Config{}}
 	m.names = names
 	for i, name := range names {
@@ -54,7 +54,7 @@ func newRinged(t *testing.T, names ...string) *keyringMesh {
 			stop()
 		}
 	})
-	m.ready()
+	m.waitCaughtUp()
 	return m
 }
 
@@ -67,11 +67,11 @@ func (m *keyringMesh) restart(name string) {
 			m.link(other, name)
 		}
 	}
-	m.until(name+" has caught up again", func() bool { return m.nodes[name].caughtUp.Load() })
+	m.waitUntil(name+" has caught up again", func() bool { return m.nodes[name].caughtUp.Load() })
 }
 
 // changeKeys changes the keys at the named node, which must succeed, and waits until all nodes have the new ring.
-func (m *keyringMesh) change(name string, c KeyChange) {
+func (m *keyringMesh) changeKeys(name string, c KeyChange) {
 	m.t.Helper()
 	if err := m.nodes[name].ChangeKeys(m.t.Context(), c, 20*time.Second); err != nil {
 		m.t.Fatalf("ChangeKeys(%+v) at %s = %v, want nil", c, name, err)
@@ -82,7 +82,7 @@ func (m *keyringMesh) change(name string, c KeyChange) {
 // waitSameRing waits until all nodes have the same ring.
 func (m *keyringMesh) waitSameRing() {
 	m.t.Helper()
-	m.until("all nodes have the same ring", func() bool {
+	m.waitUntil("all nodes have the same ring", func() bool {
 		for _, name := range m.names {
 			if m.nodes[name].Ring() != m.nodes[m.names[0]].Ring() {
 				return false
@@ -114,7 +114,7 @@ func TestKeyRotationKeepsRevocationsInForce(t *testing.T) {
 // rotateUnderWrites rotates the key twice while all nodes write. pause is the time between the writes of each node, and
 // before each round of checks.
 func rotateUnderWrites(t *testing.T, pause time.Duration) {
-	m := newRinged(t, "a", "b", "c")
+	m := newKeyringMesh(t, "a", "b", "c")
 	type written struct {
 		jti   string
 		acked time.Time
@@ -186,13 +186,13 @@ func rotateUnderWrites(t *testing.T, pause time.Duration) {
 	current := revocation.Key{1}
 	for round := range byte(2) {
 		next := revocation.Key{2, round}
-		m.change(m.names[rand.IntN(3)], KeyChange{Add: next})
+		m.changeKeys(m.names[rand.IntN(3)], KeyChange{Add: next})
 		restart()
 		checkRevocations()
-		m.change(m.names[rand.IntN(3)], KeyChange{Use: next.ID()})
+		m.changeKeys(m.names[rand.IntN(3)], KeyChange{Use: next.ID()})
 		restart()
 		checkRevocations()
-		m.until("the records of the older key have expired", func() bool {
+		m.waitUntil("the records of the older key have expired", func() bool {
 			checkRevocations()
 			err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Drop: current.ID()}, time.Second)
 			if err != nil && !errors.Is(err, ErrKeys) {
@@ -208,7 +208,7 @@ func rotateUnderWrites(t *testing.T, pause time.Duration) {
 	}
 
 	stop()
-	m.until("all nodes have the same number of records", func() bool {
+	m.waitUntil("all nodes have the same number of records", func() bool {
 		a := m.nodes["a"].Status().Table.Items
 		return a == m.nodes["b"].Status().Table.Items && a == m.nodes["c"].Status().Table.Items
 	})
@@ -229,7 +229,7 @@ func rotateUnderWrites(t *testing.T, pause time.Duration) {
 func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newRinged(t, "a", "b", "c")
+		m := newKeyringMesh(t, "a", "b", "c")
 		if err := os.Remove(filepath.Dir(m.cfgs["c"].RingFile)); err != nil {
 			t.Fatalf("os.Remove: %v", err)
 		}
@@ -263,7 +263,7 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 			t.Fatalf("Write(under the new key) = %+v, %v; want ErrAck with only c unconfirmed", receipt, err)
 		}
 		c := m.nodes["c"]
-		m.until("c is stale", func() bool { return c.Check(claimsAt(t, now, "1")).Cause == revocation.CauseStale })
+		m.waitUntil("c is stale", func() bool { return c.Check(claimsAt(t, now, "1")).Cause == revocation.CauseStale })
 		if !c.Ring().Single() {
 			t.Fatalf("Ring() at c = %s, want only the first key", c.Ring())
 		}
@@ -275,7 +275,7 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 		if err := os.Mkdir(filepath.Dir(m.cfgs["c"].RingFile), 0o700); err != nil {
 			t.Fatalf("os.Mkdir: %v", err)
 		}
-		m.until("c has the record", func() bool {
+		m.waitUntil("c has the record", func() bool {
 			return c.Check(claimsAt(t, now, "1")).Status == revocation.Revoked
 		})
 		m.waitSameRing()
@@ -291,11 +291,11 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 func TestNewNodeJoinsAfterFirstKeyWasDropped(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newRinged(t, "a", "b")
+		m := newKeyringMesh(t, "a", "b")
 		next := revocation.Key{2}
-		m.change("a", KeyChange{Add: next})
-		m.change("b", KeyChange{Use: next.ID()})
-		m.change("a", KeyChange{Drop: revocation.Key{1}.ID()})
+		m.changeKeys("a", KeyChange{Add: next})
+		m.changeKeys("b", KeyChange{Use: next.ID()})
+		m.changeKeys("a", KeyChange{Drop: revocation.Key{1}.ID()})
 		now := time.Now()
 		for i := range 50 {
 			if err := m.revoke("a", fmt.Sprint(i), time.Hour); err != nil {
@@ -314,9 +314,9 @@ func TestNewNodeJoinsAfterFirstKeyWasDropped(t *testing.T) {
 		m.start("c", c)
 		m.link("a", "c")
 		m.link("b", "c")
-		m.ready()
+		m.waitCaughtUp()
 		for i := range 50 {
-			m.until("the token is revoked at c", func() bool {
+			m.waitUntil("the token is revoked at c", func() bool {
 				return m.nodes["c"].Check(claimsAt(t, now, fmt.Sprint(i))).Status == revocation.Revoked
 			})
 		}
@@ -328,7 +328,7 @@ func TestNewNodeJoinsAfterFirstKeyWasDropped(t *testing.T) {
 // gets no error.
 func TestOneOfTwoConcurrentKeyAdditionsWins(t *testing.T) {
 	t.Parallel()
-	m := newRinged(t, "a", "b", "c")
+	m := newKeyringMesh(t, "a", "b", "c")
 	for round := range byte(5) {
 		var errs [2]error
 		var both sync.WaitGroup
@@ -351,7 +351,7 @@ func TestOneOfTwoConcurrentKeyAdditionsWins(t *testing.T) {
 					i, err, has)
 			}
 		}
-		m.change("c", KeyChange{Drop: keys[1].ID})
+		m.changeKeys("c", KeyChange{Drop: keys[1].ID})
 	}
 }
 
@@ -359,11 +359,11 @@ func TestOneOfTwoConcurrentKeyAdditionsWins(t *testing.T) {
 // record under the old key, and that record would keep the node from ever adopting the ring.
 func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	t.Parallel()
-	m := newRinged(t, "a", "b")
+	m := newKeyringMesh(t, "a", "b")
 	next := revocation.Key{2}
-	m.change("a", KeyChange{Add: next})
-	m.change("b", KeyChange{Use: next.ID()})
-	m.change("a", KeyChange{Drop: revocation.Key{1}.ID()})
+	m.changeKeys("a", KeyChange{Add: next})
+	m.changeKeys("b", KeyChange{Use: next.ID()})
+	m.changeKeys("a", KeyChange{Drop: revocation.Key{1}.ID()})
 
 	// c joins with only the first key. The directory of its key file does not exist yet.
 	dir := filepath.Join(t.TempDir(), "later")
@@ -381,19 +381,19 @@ func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	keys.changing.Lock()
 	m.link("a", "c")
 	m.link("b", "c")
-	m.until("c has the records of its peers", func() bool {
+	m.waitUntil("c has the records of its peers", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return r.core != nil && r.core.Leveled()
 	})
-	r.refreshView()
+	r.refreshStaleness()
 	early := m.nodes["c"].caughtUp.Load()
 	keys.changing.Unlock()
 	if early {
 		t.Fatal("c counts as caught up before it has tried the peers' keys, want it to wait")
 	}
 
-	m.until("c has caught up and retired its key", func() bool {
+	m.waitUntil("c has caught up and retired its key", func() bool {
 		return m.nodes["c"].caughtUp.Load() && m.nodes["c"].table.Leaving()
 	})
 	now := time.Now()
@@ -411,7 +411,7 @@ func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	if err := m.revoke("c", "1", time.Hour); err != nil {
 		t.Fatalf("revoke: %v", err)
 	}
-	m.until("the token is revoked at a", func() bool {
+	m.waitUntil("the token is revoked at a", func() bool {
 		return m.nodes["a"].Check(claimsAt(t, now, "1")).Status == revocation.Revoked
 	})
 }
@@ -513,10 +513,10 @@ func TestKeyChangeIsRetriedAfterDiskFailure(t *testing.T) {
 // one.
 func TestOneOfTwoConflictingKeyChangesWins(t *testing.T) {
 	t.Parallel()
-	m := newRinged(t, "a", "b", "c")
+	m := newKeyringMesh(t, "a", "b", "c")
 	for round := range byte(10) {
 		old, next := m.nodes["c"].Keys()[0].ID, revocation.Key{8, round}
-		m.change("c", KeyChange{Add: next})
+		m.changeKeys("c", KeyChange{Add: next})
 
 		var use, drop error
 		var both sync.WaitGroup
@@ -533,7 +533,7 @@ func TestOneOfTwoConflictingKeyChangesWins(t *testing.T) {
 			t.Fatalf("Use = %v, Drop = %v, Keys() = %+v; want one success that the keys reflect", use, drop, keys)
 		}
 		if len(keys) == 2 {
-			m.change("c", KeyChange{Drop: old})
+			m.changeKeys("c", KeyChange{Drop: old})
 		}
 	}
 }
@@ -543,7 +543,7 @@ func TestOneOfTwoConflictingKeyChangesWins(t *testing.T) {
 func TestChangeKeysRefusesUnsafeChanges(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		m := newRinged(t, "a", "b", "c")
+		m := newKeyringMesh(t, "a", "b", "c")
 		next := revocation.Key{2}
 		wantRefused := func(name string, c KeyChange, why string) {
 			t.Helper()
@@ -559,16 +559,16 @@ func TestChangeKeysRefusesUnsafeChanges(t *testing.T) {
 		m.nodes["c"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 
 		// The first key has a live record.
-		m.change("a", KeyChange{Add: next})
+		m.changeKeys("a", KeyChange{Add: next})
 		if err := m.revoke("b", "1", time.Hour); err != nil {
 			t.Fatalf("revoke: %v", err)
 		}
-		m.change("a", KeyChange{Use: next.ID()})
+		m.changeKeys("a", KeyChange{Use: next.ID()})
 		wantRefused("a", KeyChange{Drop: revocation.Key{1}.ID()}, "may have live records under it for")
 
 		// A voter is down.
 		m.stops["c"]()
-		m.until("a has lost its session with c", func() bool { return !m.nodes["a"].replicator.connected("c") })
+		m.waitUntil("a has lost its session with c", func() bool { return !m.nodes["a"].replicator.connected("c") })
 		wantRefused("a", KeyChange{Use: revocation.Key{1}.ID()}, ": c")
 
 		// The key is in use already.

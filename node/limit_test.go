@@ -68,7 +68,7 @@ func TestFullNodeNamesItsLimitAndRecoversOnExpiry(t *testing.T) {
 			if got := n.Obstacles()["full"]; got != "" {
 				t.Errorf("the obstacle after the eviction is %q, want none", got)
 			}
-			write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
+			mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
 		})
 	}
 }
@@ -111,5 +111,5 @@ func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
 	stop()
 	n, stop = runNode(t, cfg)
 	defer stop()
-	wantStatus(t, n, token(t, start, ""), revocation.Revoked)
+	wantStatus(t, n, aliceToken(t, start, ""), revocation.Revoked)
 }

@@ -38,7 +38,7 @@ func (runtimeClock) Now() time.Time { return time.Now() }
 func (c runtimeClock) Mono() time.Duration { return time.Since(c.booted) }
 
 // memoryStream is one end of a [Stream] in memory. Closing either end closes both.
-type pipe struct {
+type memoryStream struct {
 	in     <-chan []byte
 	out    chan<- []byte
 	closed chan struct{}
@@ -46,14 +46,14 @@ type pipe struct {
 }
 
 // newStreamPair returns the two ends of a new stream.
-func newPipe() (a, b *pipe) {
+func newStreamPair() (a, b *memoryStream) {
 	ab, ba := make(chan []byte, 16), make(chan []byte, 16)
 	closed := make(chan struct{})
 	once := new(sync.Once)
-	return &pipe{ba, ab, closed, once}, &pipe{ab, ba, closed, once}
+	return &memoryStream{ba, ab, closed, once}, &memoryStream{ab, ba, closed, once}
 }
 
-func (p *pipe) Send(b []byte) error {
+func (p *memoryStream) Send(b []byte) error {
 	select {
 	case <-p.closed: // checked first, because the next select chooses at random while there is room
 		return io.ErrClosedPipe
@@ -67,7 +67,7 @@ func (p *pipe) Send(b []byte) error {
 	}
 }
 
-func (p *pipe) Receive() ([]byte, error) {
+func (p *memoryStream) Receive() ([]byte, error) {
 	select {
 	case b := <-p.in:
 		return b, nil
@@ -76,7 +76,7 @@ func (p *pipe) Receive() ([]byte, error) {
 	}
 }
 
-func (p *pipe) Close() { p.once.Do(func() { close(p.closed) }) }
+func (p *memoryStream) Close() { p.once.Do(func() { close(p.closed) }) }
 
 // mesh is a cluster in one process, whose nodes are connected by streams in memory.
 type mesh struct {
@@ -84,24 +84,24 @@ type mesh struct {
 	names []string
 	wrap  func(node, peer string, s Stream) Stream // wraps each end of each stream; may be nil
 	// voting is set if the nodes agree on the voters by consensus. Otherwise start makes all of names voters.
-	voting bool
-	nodes  map[string]*Node
-	stops  map[string]func() // by name: stops and closes the node; may be called twice
-	mu     sync.Mutex        // guards writes to links
-	links  map[string]func() // cuts a link; the key is the two names passed to link, such as "ab"
-	wg     sync.WaitGroup    // the goroutines of the sessions
+	voting  bool
+	nodes   map[string]*Node
+	stops   map[string]func() // by name: stops and closes the node; may be called twice
+	mu      sync.Mutex        // guards writes to links
+	cutLink map[string]func() // cuts a link; the key is the two names passed to link, such as "ab"
+	wg      sync.WaitGroup    // the goroutines of the sessions
 }
 
 // newMesh starts a node with cfg for each name, and links every pair. The nodes stop when the test ends.
 func newMesh(t testing.TB, cfg Config, names ...string) *mesh {
-	return newWrapped(t, cfg, nil, names...)
+	return newWrappedMesh(t, cfg, nil, names...)
 }
 
 // newWrappedMesh is like newMesh, but passes each end of each stream through wrap.
-func newWrapped(t testing.TB, cfg Config, wrap func(node, peer string, s Stream) Stream, names ...string) *mesh {
+func newWrappedMesh(t testing.TB, cfg Config, wrap func(node, peer string, s Stream) Stream, names ...string) *mesh {
 	m := &mesh{
 		t: t, names: names, wrap: wrap, nodes: map[string]*Node{}, stops: map[string]func(){},
-		links: map[string]func(){},
+		cutLink: map[string]func(){},
 	}
 	for _, name := range names {
 		c := cfg
@@ -154,14 +154,14 @@ func (m *mesh) start(name string, c Config) {
 	if !m.voting {
 		n.setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 	}
-	m.until(name+" has read its journal", func() bool { return n.replayed.Load() })
+	m.waitUntil(name+" has read its journal", func() bool { return n.replayed.Load() })
 }
 
 // link opens a session between two nodes, as if a had dialed b.
 func (m *mesh) link(a, b string) {
-	p, q := newPipe()
+	p, q := newStreamPair()
 	m.mu.Lock()
-	m.links[a+b] = p.Close
+	m.cutLink[a+b] = p.Close
 	m.mu.Unlock()
 
 	var x, y Stream = p, q
@@ -175,7 +175,7 @@ func (m *mesh) link(a, b string) {
 
 // waitUntil polls ok until it is true. After 20 seconds it logs the state of all nodes and fails the test. what
 // describes the awaited condition.
-func (m *mesh) until(what string, ok func() bool) {
+func (m *mesh) waitUntil(what string, ok func() bool) {
 	m.t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
 	for !ok() {
@@ -190,10 +190,10 @@ func (m *mesh) until(what string, ok func() bool) {
 }
 
 // waitCaughtUp waits until all nodes have caught up.
-func (m *mesh) ready() {
+func (m *mesh) waitCaughtUp() {
 	m.t.Helper()
 	for _, name := range m.names {
-		m.until(name+" has caught up", func() bool { return m.nodes[name].caughtUp.Load() })
+		m.waitUntil(name+" has caught up", func() bool { return m.nodes[name].caughtUp.Load() })
 	}
 }
 
@@ -210,8 +210,8 @@ func claimsAt(t testing.TB, iat time.Time, jti string) *revocation.Claims {
 
 // failingFS is a file system whose writes fail on demand. Its Sync is slow and makes nothing durable.
 type failingFS struct {
-	fail atomic.Int32  // how many of the next writes fail with errInjected
-	gate chan struct{} // a failing write blocks until this is closed
+	failuresLeft atomic.Int32  // how many of the next writes fail with errInjected
+	gate         chan struct{} // a failing write blocks until this is closed
 }
 
 func (f *failingFS) open(name string, flag int) (journal.File, error) {
@@ -262,7 +262,7 @@ type failingFile struct {
 }
 
 func (f failingFile) WriteAt(b []byte, at int64) (int, error) {
-	if f.fs.fail.Load() > 0 && f.fs.fail.Add(-1) >= 0 {
+	if f.fs.failuresLeft.Load() > 0 && f.fs.failuresLeft.Add(-1) >= 0 {
 		<-f.fs.gate
 		return 0, errInjected
 	}

@@ -58,47 +58,47 @@ type Node struct {
 	journal     *journal.Journal // nil with DurabilityMemory
 	idempotency *idempotencyCache
 	ring        ringState
-	started     time.Duration // when New ran, on the monotonic clock
+	startedAt   time.Duration // when New ran, on the monotonic clock
 
-	now        atomic.Int64 // the value of Node.Now
-	replayed   atomic.Bool  // the journal has been read
-	caughtUp   atomic.Bool  // the journal was read and, in a cluster, the node has caught up once
-	clockOK    atomic.Bool  // the wall clock is trusted to validate the times in peers' records
-	policyKept atomic.Bool  // the policy in force is on disk
-	counts     writeCounts
-	gate       *admission.Gate // enforces the rights, rate limits and quotas of writers
-	census     census
+	now          atomic.Int64 // the value of Node.Now
+	replayed     atomic.Bool  // the journal has been read
+	caughtUp     atomic.Bool  // the journal was read and, in a cluster, the node has caught up once
+	clockOK      atomic.Bool  // the wall clock is trusted to validate the times in peers' records
+	policyOnDisk atomic.Bool  // the policy in force is on disk
+	writeCounts  writeCounts
+	gate         *admission.Gate // enforces the rights, rate limits and quotas of writers
+	census       census
 
 	dryRuns dryRuns
 
-	seen          tokenStats  // what valid tokens look like, for warnings to writers
+	tokenStats    tokenStats  // what valid tokens look like, for warnings to writers
 	warnedLockout atomic.Bool // warnIfLockedOut has logged its warning
-	blank         atomic.Bool // the node has never held a record
-	settings      sync.Mutex  // held while the policy is replaced
+	neverUsed     atomic.Bool // the node has never held a record
+	policyMu      sync.Mutex  // held while the policy is replaced
 
 	// givenPolicy is the configured policy with what it has inherited from the journal or from peers. It has not been
 	// validated.
-	given atomic.Pointer[revocation.Policy]
+	givenPolicy atomic.Pointer[revocation.Policy]
 	// inheritedFrom has the policies that Node.join has inherited from, by the name of the peer. policyMu guards it.
-	met map[string]*revocation.Policy
+	inheritedFrom map[string]*revocation.Policy
 
 	// changedSettings lists the settings that differed from those in the journal at the start. It may be nil.
-	changed atomic.Pointer[[]settings.Difference]
+	changedSettings atomic.Pointer[[]settings.Difference]
 
-	filters    filters
+	filters    filterCache
 	replicator *replicator
 	members    *membership                    // nil on a single node
-	fresh      atomic.Pointer[view.Freshness] // when the node last synced with the voters; nil on a single node
+	freshness  atomic.Pointer[view.Freshness] // when the node last synced with the voters; nil on a single node
 	elapsed    *clock.Elapsed                 // the clock for staleness and for the timers of replication
-	after      *view.After                    // encodes and decodes consistency tokens
+	afterCodec *view.After                    // encodes and decodes consistency tokens
 
 	onDisk onDisk // owned by the committer of the journal; Run fills it before that starts
 
-	mu       sync.Mutex       // guards the fields below
-	guard    *clock.Guard     // filters the jumps out of the wall clock
-	reading  clock.Reading    // the latest reading of guard
-	replay   journal.Progress // how much of the journal has been read
-	reported time.Duration    // when that progress was last logged, on the monotonic clock
+	mu             sync.Mutex       // guards the fields below
+	clockGuard     *clock.Guard     // filters the jumps out of the wall clock
+	reading        clock.Reading    // the latest reading of guard
+	replayProgress journal.Progress // how much of the journal has been read
+	replayLoggedAt time.Duration    // when that progress was last logged, on the monotonic clock
 }
 
 // New checks the configuration, opens the journal and takes the lock of its directory. It starts no goroutine and reads
@@ -114,23 +114,23 @@ func New(cfg Config) (*Node, error) {
 	}
 
 	n := &Node{
-		cfg:     cfg,
-		log:     cfg.Logger.Named("node"),
-		table:   table,
-		started: cfg.Clock.Mono(),
-		elapsed: clock.NewElapsed(cfg.Clock),
-		after:   view.NewAfter(cfg.Key),
+		cfg:        cfg,
+		log:        cfg.Logger.Named("node"),
+		table:      table,
+		startedAt:  cfg.Clock.Mono(),
+		elapsed:    clock.NewElapsed(cfg.Clock),
+		afterCodec: view.NewAfter(cfg.Key),
 	}
 	n.limit = limit
-	n.given.Store(&cfg.Policy)
-	n.met = map[string]*revocation.Policy{}
+	n.givenPolicy.Store(&cfg.Policy)
+	n.inheritedFrom = map[string]*revocation.Policy{}
 
 	// By default the quota of a node refuses nothing that the table has room for.
 	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
 		Table: table, Key: cfg.Key, Now: cfg.Clock.Now, Deadline: n.deadlineOf,
 		Records: limit, Reserve: adminReserve(limit), OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
-		Own: func() int { return int(n.replicator.held.Load()) },
+		Own: func() int { return int(n.replicator.ownRecords.Load()) },
 		// Peers refuse all records beyond NodeRate, so refresh token rotations leave half of it to logouts.
 		Rotations: max(1, cmp.Or(cfg.NodeRate, replication.DefaultNodeRate)/2),
 	})
@@ -138,14 +138,14 @@ func New(cfg Config) (*Node, error) {
 	n.idempotency = newIdempotencyCache()
 	n.ring = newRingState()
 	n.dryRuns.recent = revocation.NewSample(sampleSize)
-	n.seen.trusted, n.seen.all = revocation.NewSeen(), revocation.NewSeen()
-	n.seen.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
+	n.tokenStats.trusted, n.tokenStats.all = revocation.NewSeen(), revocation.NewSeen()
+	n.tokenStats.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
 	n.dryRuns.budget.Store(sampleBurst)
 	n.replicator = newReplicator(n)
-	n.setGuard(time.Time{})
+	n.resetClockGuard(time.Time{})
 
 	if cfg.Durability == DurabilityMemory {
-		n.blank.Store(true)
+		n.neverUsed.Store(true)
 		rand.Read(n.replicator.incarnation[:])
 	} else {
 		if err := n.openJournal(); err != nil {
@@ -176,8 +176,8 @@ func (n *Node) Run(ctx context.Context) error {
 		return n.every(ctx, tickInterval, func() {
 			n.tick()
 			n.dryRuns.refill()
-			n.seen.checkedKinds.Reset()
-			n.seen.rotatedKinds.Reset()
+			n.tokenStats.checkedKinds.Reset()
+			n.tokenStats.rotatedKinds.Reset()
 		})
 	})
 
@@ -204,21 +204,21 @@ func (n *Node) Run(ctx context.Context) error {
 			n.setVoters(replication.Voters{Number: 1, Hash: random() | 1, Names: []string{n.cfg.Name}}, true)
 			n.setCaughtUp()
 		} else {
-			n.replicator.refreshView()
+			n.replicator.refreshStaleness()
 			n.members.run(ctx, g)
 		}
 
 		g.Go(func() error { return n.replicator.run(ctx) })
-		g.Go(func() error { return n.replicator.reissues(ctx) })
+		g.Go(func() error { return n.replicator.reissueLoop(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
-		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLowered(ctx) }) })
+		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLoweredLifetimes(ctx) }) })
 
 		// This goroutine goes on as the sweeper.
 		warned := n.logLongWarnings("")
 		return n.every(ctx, n.cfg.SweepEvery, func() {
 			warned = n.logLongWarnings(warned)
 			if records, _ := n.table.Size(); records > 0 {
-				n.blank.Store(false)
+				n.neverUsed.Store(false)
 			}
 			n.table.Sweep(n.Now())
 			n.refreshCensus()

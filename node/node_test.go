@@ -95,7 +95,7 @@ func match(t testing.TB, s string) revocation.Match {
 
 // aliceToken returns the claims of a token of alice, with jti j1 and sid s1, that was issued at iat and lives an hour.
 // extra has further members of the JSON object, or is empty.
-func token(t testing.TB, iat time.Time, extra string) *revocation.Claims {
+func aliceToken(t testing.TB, iat time.Time, extra string) *revocation.Claims {
 	t.Helper()
 	if extra != "" {
 		extra = "," + extra
@@ -109,7 +109,7 @@ func token(t testing.TB, iat time.Time, extra string) *revocation.Claims {
 }
 
 // mustWrite carries out one request, and ends the test if that fails or is refused.
-func write(t testing.TB, n *Node, r revocation.Request) Result {
+func mustWrite(t testing.TB, n *Node, r revocation.Request) Result {
 	t.Helper()
 	results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
 	if err != nil {
@@ -138,15 +138,15 @@ func deny(t testing.TB, jti string) revocation.Request {
 // each write by its outcome.
 func TestWriteIsSeenByEveryKindOfCheck(t *testing.T) {
 	n := testNode(t, Config{})
-	c := token(t, start.Add(-time.Minute), "")
+	c := aliceToken(t, start.Add(-time.Minute), "")
 	wantStatus(t, n, c, revocation.Active)
 
 	// The first write revokes the token, and the same write again is covered by it.
-	if r := write(t, n, deny(t, "j1")); r.Outcome != OutcomeRevoked || r.Rule.Class != revocation.ClassDeny {
+	if r := mustWrite(t, n, deny(t, "j1")); r.Outcome != OutcomeRevoked || r.Rule.Class != revocation.ClassDeny {
 		t.Fatalf("Write = %s with class %s, want revoked with class deny", r.Outcome, r.Rule.Class)
 	}
 	wantStatus(t, n, c, revocation.Revoked)
-	if r := write(t, n, deny(t, "j1")); r.Outcome != OutcomeCovered {
+	if r := mustWrite(t, n, deny(t, "j1")); r.Outcome != OutcomeCovered {
 		t.Fatalf("Write(the same again) = %s, want covered", r.Outcome)
 	}
 
@@ -164,7 +164,7 @@ func TestWriteIsSeenByEveryKindOfCheck(t *testing.T) {
 	// Nothing is stored for a token that has long expired.
 	past := deny(t, "old")
 	past.ExpiresAt = start.Add(-revocation.DefaultSlack).UnixMilli()
-	if r := write(t, n, past); r.Outcome != OutcomeAlreadyExpired {
+	if r := mustWrite(t, n, past); r.Outcome != OutcomeAlreadyExpired {
 		t.Fatalf("Write(an expired token) = %s, want already_expired", r.Outcome)
 	}
 
@@ -233,8 +233,8 @@ func TestEachStartHasANewEpoch(t *testing.T) {
 		if epoch == 0 || slices.Contains(seen, epoch) {
 			t.Errorf("Status().Epoch = %x, want neither 0 nor one of the earlier %x", epoch, seen)
 		}
-		if n.meta().Epoch != epoch {
-			t.Errorf("epoch in gossip = %x, want %x as in the status", n.meta().Epoch, epoch)
+		if n.gossipMeta().Epoch != epoch {
+			t.Errorf("epoch in gossip = %x, want %x as in the status", n.gossipMeta().Epoch, epoch)
 		}
 		seen = append(seen, epoch)
 
@@ -255,7 +255,7 @@ func TestNodeIsNotReadyBeforeRun(t *testing.T) {
 	}
 	defer n.Close()
 
-	if v := n.Check(token(t, start, "")); v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
+	if v := n.Check(aliceToken(t, start, "")); v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
 		t.Fatalf("Check = %s (%s), want Unknown with CauseNotReady", v.Status, v.Cause)
 	}
 	_, _, err = n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{})
@@ -292,18 +292,18 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 func TestLaterBlockOrUnblockWins(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
-	c := token(t, start, "")
+	c := aliceToken(t, start, "")
 	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
 	unblock := revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")}
 
 	// The clock stands still, except for one jump back.
 	for i := range 20 {
-		write(t, n, block)
+		mustWrite(t, n, block)
 		wantStatus(t, n, c, revocation.Revoked)
 		if i == 10 {
 			clk.Jump(-20 * time.Second)
 		}
-		if r := write(t, n, unblock); r.Outcome != OutcomeUnblocked {
+		if r := mustWrite(t, n, unblock); r.Outcome != OutcomeUnblocked {
 			t.Fatalf("round %d: Write(unblock) = %s, want unblocked", i, r.Outcome)
 		}
 		wantStatus(t, n, c, revocation.Active)
@@ -326,7 +326,7 @@ func TestUntrustedClockRefusesRequestsForNow(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
 	cutoff := revocation.Request{Match: match(t, "iss=i,sub=alice")}
-	write(t, n, cutoff)
+	mustWrite(t, n, cutoff)
 	wantErrClock := func(r revocation.Request) {
 		t.Helper()
 		results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
@@ -340,11 +340,11 @@ func TestUntrustedClockRefusesRequestsForNow(t *testing.T) {
 	wantErrClock(cutoff)
 	wantErrClock(revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
 	wantErrClock(revocation.Request{Match: match(t, "iss=i,sid=s1")})
-	write(t, n, deny(t, "j9"))
+	mustWrite(t, n, deny(t, "j9"))
 
 	// Two minutes later the clock is trusted again.
 	clk.Advance(2 * time.Minute)
-	write(t, n, cutoff)
+	mustWrite(t, n, cutoff)
 
 	// A clock that shows 1970 was never set.
 	n = testNode(t, Config{Clock: clocktest.New(time.Unix(1000, 0))})
@@ -355,8 +355,8 @@ func TestUntrustedClockRefusesRequestsForNow(t *testing.T) {
 func TestClockJumpExpiresNoRecord(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
-	write(t, n, deny(t, "j1"))
-	c := token(t, start, "")
+	mustWrite(t, n, deny(t, "j1"))
+	c := aliceToken(t, start, "")
 
 	for _, jump := range []time.Duration{2 * time.Hour, 30 * 24 * time.Hour} {
 		clk.Jump(jump)
@@ -365,7 +365,7 @@ func TestClockJumpExpiresNoRecord(t *testing.T) {
 		wantStatus(t, n, c, revocation.Revoked)
 
 		// A revocation whose token looks expired by the wall clock alone is stored.
-		if r := write(t, n, deny(t, "during"+jump.String())); r.Outcome != OutcomeRevoked {
+		if r := mustWrite(t, n, deny(t, "during"+jump.String())); r.Outcome != OutcomeRevoked {
 			t.Fatalf("Write during a jump of %s = %s, want revoked", jump, r.Outcome)
 		}
 
@@ -413,7 +413,7 @@ func TestFullNodeRefusesOnlyNewRecords(t *testing.T) {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Revoked)
-	if r := write(t, n, deny(t, "0")); r.Outcome != OutcomeCovered {
+	if r := mustWrite(t, n, deny(t, "0")); r.Outcome != OutcomeCovered {
 		t.Fatalf("Write(the first request again) = %s, want covered", r.Outcome)
 	}
 }
@@ -435,7 +435,7 @@ func TestRetryWithIdempotencyKeyDoesNotMoveCutoff(t *testing.T) {
 	if err != nil || again[0].Rule.Value != first[0].Rule.Value || again[0].Outcome != OutcomeRevoked {
 		t.Fatalf("Write(retry) = %+v, %v; want the first result %+v", again, err, first)
 	}
-	wantStatus(t, n, token(t, start.Add(2*time.Minute), ""), revocation.Active)
+	wantStatus(t, n, aliceToken(t, start.Add(2*time.Minute), ""), revocation.Active)
 
 	// The key cannot be used for another request.
 	other := []revocation.Request{{Match: match(t, "iss=i,sub=bob")}}
@@ -572,9 +572,9 @@ func TestAcknowledgedWriteIsSeenUnderConcurrency(t *testing.T) {
 // Check, Begin and End allocate nothing, because they run for every request of an application.
 func TestCheckAllocatesNothing(t *testing.T) {
 	n := testNode(t, Config{})
-	write(t, n, deny(t, "j1"))
-	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob")})
-	c := token(t, start, "")
+	mustWrite(t, n, deny(t, "j1"))
+	mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob")})
+	c := aliceToken(t, start, "")
 	var p revocation.Pending
 	if allocs := testing.AllocsPerRun(100, func() { n.Check(c); n.Begin(c, &p); n.End(&p) }); allocs != 0 {
 		t.Fatalf("Check, Begin and End allocate %v times, want 0", allocs)
@@ -639,7 +639,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 			t.Errorf("%d losses: result of carol's unblock = %+v, want unblocked", losses, results[3])
 		}
 
-		c := token(t, start.Add(time.Second), "")
+		c := aliceToken(t, start.Add(time.Second), "")
 		if losses <= maxRewrites {
 			if results[1].Err != nil || results[1].Outcome != OutcomeRevoked {
 				t.Errorf("%d losses: result of alice's block = %+v, want revoked", losses, results[1])
@@ -661,7 +661,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 			}
 		}
 
-		if v := n.Check(claims(t, `"sub":"carol"`)); v.Status != revocation.Active {
+		if v := n.Check(claimsWith(t, `"sub":"carol"`)); v.Status != revocation.Active {
 			t.Errorf("%d losses: Check(carol, blocked and unblocked in one call) = %s, want Active", losses, v.Status)
 		}
 	}
@@ -680,16 +680,16 @@ func TestRetriedBlockDoesNotUndoLaterUnblock(t *testing.T) {
 			t.Fatalf("Write(block) = %+v, %v; want revoked", results, err)
 		}
 		clk.Advance(time.Second)
-		write(t, n, revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")})
+		mustWrite(t, n, revocation.Request{Action: revocation.Unblock, Match: match(t, "iss=i,sub=alice")})
 	}
-	wantStatus(t, n, token(t, start.Add(time.Second), ""), revocation.Active)
+	wantStatus(t, n, aliceToken(t, start.Add(time.Second), ""), revocation.Active)
 
 	// The last retry gets the cached result, and alice stays unblocked.
 	results, _, err := n.Write(t.Context(), block, WriteOptions{IdempotencyKey: "k"})
 	if err != nil || results[0].Outcome != OutcomeRevoked {
 		t.Fatalf("Write(retry of the block) = %+v, %v; want revoked", results, err)
 	}
-	wantStatus(t, n, token(t, start.Add(time.Second), ""), revocation.Active)
+	wantStatus(t, n, aliceToken(t, start.Add(time.Second), ""), revocation.Active)
 }
 
 // WriteOptions.Timing receives the ends of the phases of a write, in order. A retry that gets a cached result runs only

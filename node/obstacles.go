@@ -24,7 +24,7 @@ func (n *Node) Obstacles() map[string]string {
 	}
 
 	// Even a healthy node becomes as stale as ProbeEvery between two probes, so the limit allows for that.
-	if f := n.fresh.Load(); n.members != nil && f != nil &&
+	if f := n.freshness.Load(); n.members != nil && f != nil &&
 		f.Age(n.elapsed.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
 		found["quorum"] = "there is no quorum: start the voters that revokd members shows as down, " +
 			"or run revokd voters accept-loss if they are lost"

@@ -24,12 +24,12 @@ func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
 		return fmt.Errorf("%w: the journal is being read", ErrNotReady)
 	}
 
-	n.settings.Lock()
-	defer n.settings.Unlock()
+	n.policyMu.Lock()
+	defer n.policyMu.Unlock()
 	if err := n.checkReload(configured); err != nil {
 		return err
 	}
-	return n.replacePolicy(ctx, n.inherit(configured, n.Policy(), "the former settings"))
+	return n.replacePolicy(ctx, n.inheritLifetimes(configured, n.Policy(), "the former settings"))
 }
 
 // replacePolicy puts given, a result of [revocation.Policy.Inherit], in force. The caller holds n.settings.
@@ -44,14 +44,14 @@ func (n *Node) replacePolicy(ctx context.Context, given revocation.Policy) error
 	current := *n.Policy()
 	plain.Unused = current.Unused
 	current.Unused = false
-	next := withLimitsOf(&plain, &current, n.raisedAt())
-	return n.putInForce(ctx, &housekeeping{next: next, plain: &plain, given: &given})
+	next := withLimitsOf(&plain, &current, n.oldLimitsUntil())
+	return n.putInForce(ctx, &housekeeping{nextPolicy: next, policyIfBlank: &plain, configured: &given})
 }
 
 // putInForce stores the policy of w, if there is a journal, and then applies it. The caller holds n.settings.
 func (n *Node) putInForce(ctx context.Context, w *housekeeping) error {
 	if n.journal != nil {
-		if _, err := encodePolicy(w.next); err != nil {
+		if _, err := encodePolicy(w.nextPolicy); err != nil {
 			return err
 		}
 		return n.journal.Append(ctx, &journal.Batch{User: w})
@@ -59,20 +59,20 @@ func (n *Node) putInForce(ctx context.Context, w *housekeeping) error {
 
 	// Without a journal, apply the policy here. The limits of earlier policies matter only if this node or a peer has
 	// held a record.
-	if w.plain == nil {
-		n.blank.Store(false)
+	if w.policyIfBlank == nil {
+		n.neverUsed.Store(false)
 	} else if n.Unused() {
-		w.next = w.plain
+		w.nextPolicy = w.policyIfBlank
 	}
-	n.table.SetPolicy(w.next)
-	n.given.Store(cmp.Or(w.given, n.given.Load()))
+	n.table.SetPolicy(w.nextPolicy)
+	n.givenPolicy.Store(cmp.Or(w.configured, n.givenPolicy.Load()))
 	return nil
 }
 
 // Unused reports whether this node has never held a record. For revokd's own packages only.
 func (n *Node) Unused() bool {
 	records, _ := n.table.Size()
-	return records == 0 && n.blank.Load()
+	return records == 0 && n.neverUsed.Load()
 }
 
 // policyRolloutTime is how long the rollout of a new policy to all nodes may take. Meanwhile some nodes still write
@@ -81,7 +81,7 @@ const policyRolloutTime = time.Hour
 
 // oldLimitsUntil returns the time, in Unix milliseconds, until which newly issued tokens keep the old lifetime limits
 // if the limits are raised now.
-func (n *Node) raisedAt() int64 {
+func (n *Node) oldLimitsUntil() int64 {
 	now := max(n.Now(), n.cfg.Clock.Now().UnixMilli())
 	if n.members == nil {
 		return now
@@ -91,7 +91,7 @@ func (n *Node) raisedAt() int64 {
 
 // clearBlank records, in memory and in the batch, that this node or a peer has held a record.
 func (n *Node) clearBlank(b *journal.Batch) {
-	n.blank.Store(false)
+	n.neverUsed.Store(false)
 	if _, blank := n.journal.Get(metaBlank); blank {
 		b.Put(metaBlank, nil)
 	}

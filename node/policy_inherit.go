@@ -13,8 +13,8 @@ import (
 
 // inheritLifetimes returns the configured policy with the lifetimes that it takes over from old, and logs those. from
 // names the source of old for the log.
-func (n *Node) inherit(configured revocation.Policy, old *revocation.Policy, from string) revocation.Policy {
-	next, notes := configured.Inherit(old, n.raisedAt())
+func (n *Node) inheritLifetimes(configured revocation.Policy, old *revocation.Policy, from string) revocation.Policy {
+	next, notes := configured.Inherit(old, n.oldLimitsUntil())
 	for _, note := range notes {
 		n.log.Warn(note, "from", from)
 	}
@@ -24,9 +24,9 @@ func (n *Node) inherit(configured revocation.Policy, old *revocation.Policy, fro
 // endLoweredLifetimes ends the period after a lifetime was lowered, during which revocations are still kept for the
 // former lifetime. It ends that period early if a node or replica of an earlier release could not hold such long
 // records, because lowering the lifetime is the remedy for that.
-func (n *Node) endLowered(ctx context.Context) {
-	n.settings.Lock()
-	defer n.settings.Unlock()
+func (n *Node) endLoweredLifetimes(ctx context.Context) {
+	n.policyMu.Lock()
+	defer n.policyMu.Unlock()
 
 	// Peers count from oldLimitsUntil, an hour ahead, so they have adopted the lower lifetime an hour before this time.
 	at := n.Now()
@@ -37,7 +37,7 @@ func (n *Node) endLowered(ctx context.Context) {
 
 	isOver := func(s revocation.Settings) bool { return s.Lowered.IssuedBefore != 0 && s.Lowered.IssuedBefore <= at }
 	if slices.ContainsFunc(append(slices.Collect(maps.Values(current.Issuers)), current.Default), isOver) {
-		configured, _ := n.given.Load().Inherit(current, at)
+		configured, _ := n.givenPolicy.Load().Inherit(current, at)
 		_ = n.replacePolicy(ctx, configured) // Ready reports a failure of the disk, and the next call retries
 	}
 }

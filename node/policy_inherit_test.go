@@ -71,19 +71,19 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 				clk.Advance(d)
 				n.tick()
 				n.table.Sweep(n.Now())
-				n.endLowered(t.Context())
+				n.endLoweredLifetimes(t.Context())
 				if err := n.runHousekeeping(t.Context()); err != nil { // saves the time
 					t.Fatalf("runHousekeeping: %v", err)
 				}
 			}
-			write(t, n, deny(t, "j1"))
+			mustWrite(t, n, deny(t, "j1"))
 
 			// Change the lifetime, and log one user out at the start of the period and one at its end.
 			setLifetime(c.lifetime)
 			wantStatus(t, n, serviceKey(t, "good"), c.during)
-			write(t, n, revocation.Request{Match: match(t, "sub=early")})
+			mustWrite(t, n, revocation.Request{Match: match(t, "sub=early")})
 			advance(c.period)
-			late := write(t, n, revocation.Request{Match: match(t, "sub=late")})
+			late := mustWrite(t, n, revocation.Request{Match: match(t, "sub=late")})
 			gotShort := int64(late.Rule.ExpiresAt)*1000 < n.Now()+day.Milliseconds()
 			if wantShort := c.period == 8*day; gotShort != wantShort {
 				t.Errorf("after %s, a new cutoff expires within a day = %v, want %v", c.period, gotShort, wantShort)
@@ -119,7 +119,7 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 		inVirtualTime(t, func(t *testing.T) {
 			m := &mesh{
 				t: t, names: []string{"a", "b"},
-				nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){},
+				nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
 			}
 			t.Cleanup(func() {
 				for _, stop := range m.stops {
@@ -166,23 +166,23 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 			m.start("b", cfg)
 			b := m.nodes["b"]
 			m.link("a", "b")
-			m.until("a takes writes", func() bool { return a.writable() == nil })
+			m.waitUntil("a takes writes", func() bool { return a.writable() == nil })
 			if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
 				t.Fatalf("Write: %v", err)
 			}
-			m.until("b has the record", func() bool { return !b.Unused() })
+			m.waitUntil("b has the record", func() bool { return !b.Unused() })
 
 			// Node a polls b before and after b has inherited the lifetime.
 			pollFromA(b)
 			close(letAAnswer)
-			m.ready()
+			m.waitCaughtUp()
 			pollFromA(b)
 			wantServiceKeyStatus(t, b, c.want)
 			if got := b.Policy().Default.Retained().MaxTokenLifetime; got != tenYears {
 				t.Errorf("b keeps its revocations for %s, want %s", got, tenYears)
 			}
 			if b.journal != nil {
-				if stored, _ := b.getLong(metaPolicy); !strings.Contains(string(stored), fmt.Sprint(int64(tenYears))) {
+				if stored, _ := b.getLargeValue(metaPolicy); !strings.Contains(string(stored), fmt.Sprint(int64(tenYears))) {
 					t.Errorf("b has stored %s, want ten years", stored)
 				}
 			}
@@ -212,8 +212,8 @@ func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
 	}
 
 	// Pretend that a replica of an earlier release has connected.
-	n.replicator.uniqueOnly.Add(1)
-	n.endLowered(t.Context())
+	n.replicator.uniqueIDsOnlyClients.Add(1)
+	n.endLoweredLifetimes(t.Context())
 	if got := n.Policy().Default.Retained().MaxTokenLifetime; got != time.Hour {
 		t.Errorf("revocations are kept for %s, want 1h", got)
 	}

@@ -25,15 +25,15 @@ func (n *Node) joining() bool { return n.Policy().Unused }
 func (n *Node) inheritFromPeer(ctx context.Context, name string, theirs *revocation.Policy) error {
 	// Inherit from each policy only once. Otherwise every poll would restart the week during which a lowered lifetime
 	// still keeps revocations for the former one.
-	if equalPolicies(n.met[name], theirs) {
+	if equalPolicies(n.inheritedFrom[name], theirs) {
 		return nil
 	}
 
-	given := n.inherit(*n.given.Load(), theirs, "node "+name)
+	given := n.inheritLifetimes(*n.givenPolicy.Load(), theirs, "node "+name)
 	if theirs.Unused {
 		err := n.replacePolicy(ctx, given)
 		if err == nil {
-			n.met[name] = theirs
+			n.inheritedFrom[name] = theirs
 		}
 		return err
 	}
@@ -43,11 +43,11 @@ func (n *Node) inheritFromPeer(ctx context.Context, name string, theirs *revocat
 	if err := plain.Validate(); err != nil {
 		return err
 	}
-	next := withLimitsOf(&plain, theirs, n.raisedAt())
+	next := withLimitsOf(&plain, theirs, n.oldLimitsUntil())
 	if !equalPolicies(next, &plain) {
 		n.log.Warn(lowerLifetimeWarning, "node", name)
 	}
-	return n.putInForce(ctx, &housekeeping{next: next, given: &given})
+	return n.putInForce(ctx, &housekeeping{nextPolicy: next, configured: &given})
 }
 
 // endJoining makes the lifetimes in force a limit for all nodes. That must be durable before a write is planned.
@@ -64,12 +64,12 @@ func (n *Node) endJoining(ctx context.Context) error {
 	// and drop the limit for a write that has begun in between.
 	done := make(chan error, 1)
 	go func() {
-		n.settings.Lock()
-		defer n.settings.Unlock()
+		n.policyMu.Lock()
+		defer n.policyMu.Unlock()
 		var err error
 		if next := *n.Policy(); next.Unused { // false if a concurrent call has ended the joining
 			next.Unused = false
-			err = n.putInForce(context.WithoutCancel(ctx), &housekeeping{next: &next, plain: &next})
+			err = n.putInForce(context.WithoutCancel(ctx), &housekeeping{nextPolicy: &next, policyIfBlank: &next})
 		}
 		done <- err
 	}()

@@ -25,7 +25,7 @@ func newPolicyMesh(t *testing.T) *policyMesh {
 	m := &policyMesh{t: t, dirs: map[string]string{"a": t.TempDir(), "b": t.TempDir(), "c": t.TempDir()}}
 	m.mesh = &mesh{
 		t: t, names: []string{"a", "b", "c"},
-		nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){},
+		nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
 	}
 	t.Cleanup(func() {
 		for _, stop := range m.stops {
@@ -78,7 +78,7 @@ func (m *policyMesh) seed() {
 // revoke waits until the named node takes writes, and revokes a token there.
 func (m *policyMesh) revoke(name string) {
 	n := m.nodes[name]
-	m.until(name+" takes writes", func() bool { return n.writable() == nil })
+	m.waitUntil(name+" takes writes", func() bool { return n.writable() == nil })
 	_, _, err := n.Write(m.t.Context(), []revocation.Request{deny(m.t, name)}, WriteOptions{Ack: AckLocal})
 	if err != nil {
 		m.t.Fatalf("Write: %v", err)
@@ -99,7 +99,7 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.mute.Store(true)
 			m.run("a", tenYears)
 			m.run("b", 0, "a")
-			m.until("b has the record", func() bool { return !m.nodes["b"].Unused() })
+			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
 			time.Sleep(2 * policyWaitTimeout) // in virtual time: b gives up waiting
 			m.run("b", lifetime, "a")
 			m.run("c", 0, "a", "b")
@@ -146,7 +146,7 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.run("c", 0, "a", "b")
 			m.mute.Store(true)
 			m.revoke("a")
-			m.until("b has the record", func() bool { return !m.nodes["b"].Unused() })
+			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
 			m.stop("a")
 			m.run("b", tenYears, "c")
 			m.dirs["a"] = m.t.TempDir()

@@ -35,10 +35,10 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 	peers := map[string]*settings.Set{}   // the last answer of each connected peer
 	var sessions map[string]replication.PeerID
 
-	return m.n.every(ctx, sessionsEvery, func() {
+	return m.n.every(ctx, sessionCheckInterval, func() {
 		formerSessions := sessions
 		sessions = m.n.replicator.peerSessions()
-		names, _ := m.n.replicator.others()
+		names, _ := m.n.replicator.connectedNodes()
 		now := m.n.cfg.Clock.Mono()
 		formerPeers := maps.Clone(peers)
 		compareDue := now-comparedAt >= compareSettingsInterval
@@ -111,7 +111,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 				"until they do, this node uses its own settings")
 		}
 		m.policiesKnown.Store(true)
-		m.n.replicator.refreshView()
+		m.n.replicator.refreshStaleness()
 	})
 }
 
@@ -155,14 +155,14 @@ func (m *membership) addrOf(name string) (addr string) {
 
 // adoptPeerLimits adds the token lifetime limits of a peer's validated policy to the policy in force.
 func (n *Node) adoptPeerLimits(ctx context.Context, name string, theirs *revocation.Policy) error {
-	n.settings.Lock()
-	defer n.settings.Unlock()
+	n.policyMu.Lock()
+	defer n.policyMu.Unlock()
 	if n.joining() {
 		return n.inheritFromPeer(ctx, name, theirs)
 	}
 
 	current := n.table.Policy()
-	next := withLimitsOf(n.table.Policy(), theirs, n.raisedAt())
+	next := withLimitsOf(n.table.Policy(), theirs, n.oldLimitsUntil())
 
 	// Skip the update if the limits in force still cover the next two polls. A lasting difference in settings then
 	// costs one write per hour, not one per poll.
@@ -172,5 +172,5 @@ func (n *Node) adoptPeerLimits(ctx context.Context, name string, theirs *revocat
 	}
 
 	n.log.Warn(lowerLifetimeWarning, "node", name)
-	return n.putInForce(ctx, &housekeeping{next: next})
+	return n.putInForce(ctx, &housekeeping{nextPolicy: next})
 }

@@ -42,7 +42,7 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
 				m := &mesh{
 					t: t, names: []string{"a", "b"},
-					nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){},
+					nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
 				}
 				t.Cleanup(func() {
 					for _, stop := range m.stops {
@@ -58,11 +58,11 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 				}
 				m.start("a", cfg)
 				nodeA := m.nodes["a"]
-				m.until("a is ready", func() bool { return nodeA.caughtUp.Load() })
+				m.waitUntil("a is ready", func() bool { return nodeA.caughtUp.Load() })
 				if c.hadRecords {
 					// This batch marks the node as used, as if it had held a record that has since been evicted.
 					p := *nodeA.Policy()
-					batch := &journal.Batch{User: &housekeeping{next: &p}}
+					batch := &journal.Batch{User: &housekeeping{nextPolicy: &p}}
 					if err := nodeA.journal.Append(t.Context(), batch); err != nil {
 						t.Fatalf("Append: %v", err)
 					}
@@ -91,7 +91,7 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 				})
 				m.link("a", "b")
 				nodeB := m.nodes["b"]
-				m.until("b is ready", func() bool { return nodeB.caughtUp.Load() })
+				m.waitUntil("b is ready", func() bool { return nodeB.caughtUp.Load() })
 
 				now := time.Now()
 				weekLong, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
@@ -114,7 +114,7 @@ func TestReconnectedPeerIsAskedForPolicyAgain(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := &mesh{
 			t: t, names: []string{"a", "b"},
-			nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){},
+			nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
 		}
 		t.Cleanup(func() {
 			for _, stop := range m.stops {
@@ -133,12 +133,12 @@ func TestReconnectedPeerIsAskedForPolicyAgain(t *testing.T) {
 			},
 		}})
 		m.link("a", "b")
-		m.ready()
+		m.waitCaughtUp()
 
 		before := asked.Load()
 		m.link("a", "b") // replaces the session while no time passes
 		// In virtual time: two ticks, far below policyPollInterval, after which the peer would be asked anyway.
-		time.Sleep(2 * sessionsEvery)
+		time.Sleep(2 * sessionCheckInterval)
 		if asked.Load() == before {
 			t.Error("b has not asked a for its policy since the new session, want at least one request")
 		}
@@ -163,7 +163,7 @@ func TestRaisedLifetimeDoesNotApplyToOlderTokens(t *testing.T) {
 
 	// Log alice out under a lifetime of an hour.
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: hour})
-	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
+	mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
 	stop()
 
 	// Restart with a lifetime of a day, after the cutoff has expired.
@@ -216,7 +216,7 @@ func TestNodeStaysUpButNotReadyIfPolicyCannotBeStored(t *testing.T) {
 	if err := n.runJournal(ctx, g); err != nil {
 		t.Errorf("runJournal on a failing disk = %v, want nil", err)
 	}
-	if n.policyKept.Load() {
+	if n.policyOnDisk.Load() {
 		t.Error("the policy counts as stored on a failing disk, want not stored")
 	}
 	if want := "the disk refuses writes"; !strings.Contains(strings.Join(n.Ready(), "; "), want) {
@@ -230,7 +230,7 @@ func TestNodeStaysUpButNotReadyIfPolicyCannotBeStored(t *testing.T) {
 	// The disk works again.
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: day})
 	defer stop()
-	if !n.policyKept.Load() {
+	if !n.policyOnDisk.Load() {
 		t.Error("the policy does not count as stored after a restart, want stored")
 	}
 	if len(n.Ready()) > 0 {
@@ -260,7 +260,7 @@ func TestSetPolicyIsDurableAndLimitsNextStart(t *testing.T) {
 
 	// A running node refuses an invalid policy, and applies and stores a valid one.
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
-	write(t, n, deny(t, "j1"))
+	mustWrite(t, n, deny(t, "j1"))
 	if err := n.SetPolicy(t.Context(), revocation.Policy{Ceiling: -1}); err == nil {
 		t.Error("SetPolicy(negative ceiling) = nil, want an error")
 	}
@@ -322,7 +322,7 @@ func TestLifetimeCanBeRaisedFreelyUntilFirstRevocation(t *testing.T) {
 		t.Fatalf("Validate: %v", err)
 	}
 	n.table.SetPolicy(&lowered)
-	write(t, n, deny(t, "j1"))
+	mustWrite(t, n, deny(t, "j1"))
 	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
@@ -363,15 +363,15 @@ func TestLargePolicySurvivesRestarts(t *testing.T) {
 		issuersOf("a", 1000, time.Hour), issuersOf("b", 1000, time.Hour), issuersOf("b", 1000, 2*time.Hour),
 	} {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: p})
-		write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
+		mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
 
 		// The policy in force must have inherited from the whole policy of the previous run.
 		if stored != nil {
-			p, _ = p.Inherit(stored, n.raisedAt())
+			p, _ = p.Inherit(stored, n.oldLimitsUntil())
 			if err := p.Validate(); err != nil {
 				t.Fatalf("Validate: %v", err)
 			}
-			if !equalPolicies(n.Policy(), withLimitsOf(&p, stored, n.raisedAt())) {
+			if !equalPolicies(n.Policy(), withLimitsOf(&p, stored, n.oldLimitsUntil())) {
 				t.Errorf("%d issuers: Policy() lacks the limits of the previous run, want them kept", len(p.Issuers))
 			}
 		}
@@ -406,12 +406,12 @@ func TestPutLongReplacesLongerUncommittedValue(t *testing.T) {
 	const full = journal.MaxMetaValue
 	for _, size := range []int{1, full - 1, full, full + 1, 2 * full} {
 		b, want := new(journal.Batch), bytes.Repeat([]byte("s"), size)
-		n.putLong(b, "key", bytes.Repeat([]byte("l"), 4*full))
-		n.putLong(b, "key", want)
+		n.putLargeValue(b, "key", bytes.Repeat([]byte("l"), 4*full))
+		n.putLargeValue(b, "key", want)
 		if err := n.journal.Append(t.Context(), b); err != nil {
 			t.Fatalf("Append: %v", err)
 		}
-		if got, _ := n.getLong("key"); !bytes.Equal(got, want) {
+		if got, _ := n.getLargeValue("key"); !bytes.Equal(got, want) {
 			t.Errorf("getLong returned %d bytes, want the %d bytes that were put last", len(got), size)
 		}
 	}

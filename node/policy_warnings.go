@@ -7,7 +7,7 @@ import (
 // LifetimeWarnings describes the effects of the token lifetimes that an operator may not expect. For revokd's own
 // packages only.
 func (n *Node) LifetimeWarnings() []string {
-	return append(n.seen.all.CutShort(n.Policy(), n.Now()), n.longWarnings()...)
+	return append(n.tokenStats.all.CutShort(n.Policy(), n.Now()), n.longWarnings()...)
 }
 
 // longWarnings returns the warnings that concern long-lived records: too many origins from restarts, and the effects of

@@ -34,14 +34,14 @@ func (n *Node) About(m revocation.Match) []revocation.Fingerprint { return n.tab
 // that match m are revoked. For revokd's own packages only.
 func (n *Node) AfterCutoff(m revocation.Match) revocation.Outlook {
 	cutoff := revocation.Revocation{Match: m, Class: revocation.ClassIssuedBefore}
-	return n.seen.all.Outlook(n.Policy(), cutoff, n.Now())
+	return n.tokenStats.all.Outlook(n.Policy(), cutoff, n.Now())
 }
 
 // Doubts returns the notes that say why a revocation for the ids in the given [revocation.Place] would match no token,
 // or might match none. For revokd's own packages only.
 func (n *Node) Doubts(place revocation.Place) []revocation.Note {
 	notes := n.noMatchNotes(&revocation.Request{Match: place.Match, Also: place.Also}, nil)
-	if note, ok := n.seen.all.Unmatched(n.Policy(), place.Match); ok && len(notes) == 0 && len(place.Also) == 0 {
+	if note, ok := n.tokenStats.all.Unmatched(n.Policy(), place.Match); ok && len(notes) == 0 && len(place.Also) == 0 {
 		notes = append(notes, note)
 	}
 	return notes
@@ -91,7 +91,7 @@ func (n *Node) MaxStaleness() time.Duration { return n.cfg.MaxStaleness }
 // FreshFor returns how much longer [Node.Check] could answer Active if no peer were heard from. For revokd's own
 // packages only.
 func (n *Node) FreshFor() time.Duration {
-	switch f := n.fresh.Load(); {
+	switch f := n.freshness.Load(); {
 	case !n.caughtUp.Load():
 		return 0
 	case f == nil: // a single node is never stale

@@ -12,25 +12,25 @@ import (
 // majority. It recovers when the partition heals.
 func TestFreshForRunsDownWithoutAMajority(t *testing.T) {
 	t.Parallel()
-	clk := &movedClock{Clock: newRuntimeClock()}
+	clk := &shiftedWallClock{Clock: newRuntimeClock()}
 	m := newMesh(t, Config{
 		Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond, Clock: clk,
 	}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 	a := m.nodes["a"]
-	m.until("a is fresh", func() bool { return a.FreshFor() > 25*time.Second })
+	m.waitUntil("a is fresh", func() bool { return a.FreshFor() > 25*time.Second })
 
 	// The default MaxStaleness is 30 s.
-	m.links["ab"]()
-	m.links["ac"]()
-	m.until("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
-	clk.by.Store(int64(20 * time.Second))
-	m.until("a has ten seconds left", func() bool { return a.FreshFor() <= 10*time.Second })
-	clk.by.Store(int64(31 * time.Second))
-	m.until("a has no time left", func() bool { return a.FreshFor() == 0 })
+	m.cutLink["ab"]()
+	m.cutLink["ac"]()
+	m.waitUntil("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
+	clk.shift.Store(int64(20 * time.Second))
+	m.waitUntil("a has ten seconds left", func() bool { return a.FreshFor() <= 10*time.Second })
+	clk.shift.Store(int64(31 * time.Second))
+	m.waitUntil("a has no time left", func() bool { return a.FreshFor() == 0 })
 
 	m.link("a", "b")
-	m.until("a is fresh again", func() bool { return a.FreshFor() > 25*time.Second })
+	m.waitUntil("a is fresh again", func() bool { return a.FreshFor() > 25*time.Second })
 }
 
 // By the time that a node holds a write, its feed of changes invalidates the cached verdicts for the revoked token.
@@ -38,19 +38,19 @@ func TestFreshForRunsDownWithoutAMajority(t *testing.T) {
 func TestWriteIsInChangeFeedOnceNodeHoldsIt(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 	now := time.Now()
 	for name, n := range m.nodes {
 		// The first revocation makes the shape live, so that a lease names a slot for it.
 		first := revokeLocally(t, m.nodes["a"], "first", now)
-		m.until("the shape is known", func() bool { return n.Holds(t.Context(), []string{first}) })
+		m.waitUntil("the shape is known", func() bool { return n.Holds(t.Context(), []string{first}) })
 		changes := n.Changes()
 		position, _ := changes.Since("", 0)
 		lease := n.Lease(claimsAt(t, now, name), revocation.Active)
 
 		// Revoke the leased token. The feed must name its slot, or slot 0, which stands for all verdicts.
 		after := revokeLocally(t, m.nodes["a"], name, now)
-		m.until("the write is there", func() bool { return n.Holds(t.Context(), []string{after}) })
+		m.waitUntil("the write is there", func() bool { return n.Holds(t.Context(), []string{after}) })
 		_, changed := changes.Since(changes.Run(), position)
 		if len(lease.Slots) != 1 {
 			t.Errorf("Lease on %s = %+v, want one slot", name, lease)

@@ -20,17 +20,17 @@ func (n *Node) notReady() (reasons []notready.Reason) {
 	switch {
 	case !n.replayed.Load():
 		n.mu.Lock()
-		reasons = append(reasons, notready.Plain("the journal is being read: "+n.replay.String()))
+		reasons = append(reasons, notready.Plain("the journal is being read: "+n.replayProgress.String()))
 		n.mu.Unlock()
 	case !n.available():
 		reasons = append(reasons, n.members.whyUnavailable())
 	}
 
 	// A node that answers checks is still not ready if it cannot take writes.
-	if why := n.members.heldBack(); why != "" {
+	if why := n.members.newcomerBlockReason(); why != "" {
 		reasons = append(reasons, notready.New(notready.NewNodeClaimNames, why))
 	}
-	if why := n.replicator.paused(); why != "" {
+	if why := n.replicator.writePauseReason(); why != "" {
 		reasons = append(reasons, notready.Plain(why))
 	}
 
@@ -40,7 +40,7 @@ func (n *Node) notReady() (reasons []notready.Reason) {
 	} else if err != nil {
 		reasons = append(reasons, notready.Plain("the disk refuses writes: "+err.Error()+
 			"; free space in --data-dir, or repair the disk and restart"))
-	} else if n.journal != nil && n.replayed.Load() && !n.policyKept.Load() {
+	} else if n.journal != nil && n.replayed.Load() && !n.policyOnDisk.Load() {
 		reasons = append(reasons, notready.Plain("the policy in force is not on disk yet"))
 	}
 	return reasons
@@ -54,7 +54,7 @@ func (n *Node) available() bool {
 	if !n.caughtUp.Load() {
 		return false
 	}
-	f := n.fresh.Load()
+	f := n.freshness.Load()
 	return n.members == nil || f != nil && f.Age(n.elapsed.Mono(), false) <= n.cfg.MaxStaleness
 }
 
@@ -88,7 +88,7 @@ func (n *Node) logAvailability(state *availabilityLog) {
 	case available && state.outageLogged:
 		n.log.Info("checks get real answers again", "after", (now - state.outageSince).Round(time.Second).String())
 		state.outageLogged = false
-	case !available && !state.outageLogged && (state.wasAvailable || now >= n.started+startupGrace):
+	case !available && !state.outageLogged && (state.wasAvailable || now >= n.startedAt+startupGrace):
 		n.log.Warn("checks are answered Unknown, except for known revocations",
 			"because", n.members.whyUnavailable().Message)
 		state.outageLogged = true
@@ -96,7 +96,7 @@ func (n *Node) logAvailability(state *availabilityLog) {
 	}
 	state.wasAvailable = state.wasAvailable || available
 
-	paused := n.replicator.paused()
+	paused := n.replicator.writePauseReason()
 	switch paused {
 	case state.pauseReason:
 	case "":

@@ -20,7 +20,7 @@ func (m *membership) whyUnavailable() notready.Reason {
 	}
 
 	st := m.status.Load()
-	connected, behind := m.n.replicator.others()
+	connected, behind := m.n.replicator.connectedNodes()
 	firstVoters, _ := m.firstVoters()
 
 	// First come the problems with reaching other nodes. A zero st.Config means that there is no list of voters yet.
@@ -38,7 +38,7 @@ func (m *membership) whyUnavailable() notready.Reason {
 			return why[0]
 		}
 	}
-	if awaited := m.awaitedFirst(connected); awaited != "" && st.Config.IsZero() {
+	if awaited := m.missingFirstVoters(connected); awaited != "" && st.Config.IsZero() {
 		why = append(why, notready.New(notready.FirstVoterMissing, awaited))
 	}
 
@@ -52,7 +52,7 @@ func (m *membership) whyUnavailable() notready.Reason {
 		why = append(why, notready.New(notready.Restored, "no voters yet: "+strings.Join(st.Waits, "; ")))
 	case st.Config.IsZero() && len(st.Waits) > 0:
 		why = append(why, notready.Plain("no voters yet: "+strings.Join(st.Waits, "; ")))
-	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(firstVoters, m.n.cfg.Name):
+	case st.Config.IsZero() && m.cfg.namesFirstVoters() && !slices.Contains(firstVoters, m.n.cfg.Name):
 		why = append(why, notready.Plain(
 			"no voters yet, and this node is not one of the first voters, so it only joins"))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && behind > 0:
@@ -166,7 +166,7 @@ func (m *membership) absentVoters(connected []string, st *voters.Status) (reason
 }
 
 // connectedNodes returns the connected peer nodes, and the most records by which this node lags behind any one of them.
-func (r *replicator) others() (names []string, behind uint64) {
+func (r *replicator) connectedNodes() (names []string, behind uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil {

@@ -23,11 +23,11 @@ func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 	} {
 		inVirtualTime(t, func(t *testing.T) {
 			names := []string{"a", "b", "c", "d", "e"}[:c.voters]
-			m := newVoting(t, names, c.voters)
+			m := newVotingMesh(t, names, c.voters)
 			for _, name := range names[c.voters-c.down:] {
 				m.stops[name]()
 			}
-			m.until("a has lost their sessions", func() bool {
+			m.waitUntil("a has lost their sessions", func() bool {
 				return len(m.nodes["a"].Peers()) == c.voters-c.down-1
 			})
 

@@ -21,7 +21,7 @@ func (m *membership) votersWarnings() []string {
 		return nil
 	}
 	st := m.status.Load()
-	connected, _ := m.n.replicator.others()
+	connected, _ := m.n.replicator.connectedNodes()
 	voters := len(st.Config.Voters)
 	absent := len(m.absentVoters(connected, st))
 

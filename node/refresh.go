@@ -100,11 +100,11 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	if len(w.staged) == 0 {
 		w.abandon() // release the key ring before waiting for other nodes
 	}
-	if err := w.commit(ctx); err != nil || len(w.done.needs) == 0 {
+	if err := w.commit(ctx); err != nil || len(w.progress.needs) == 0 {
 		return results, Receipt{}, err
 	}
 
-	receipt, err := n.replicator.confirm(ctx, w.done.needs, AckQuorum, 0)
+	receipt, err := n.replicator.confirm(ctx, w.progress.needs, AckQuorum, 0)
 	if err != nil && !errors.Is(err, ErrAck) {
 		return nil, Receipt{}, err
 	}
@@ -115,7 +115,7 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 // rotate decides the outcome for one token and stages the mark of its session. callSecond is the Unix second in which
 // the call began. Concurrent calls may both write the same generation; the merge then keeps the earlier time.
 func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
-	if w.node.seen.rotatedKinds.First(r.Claims) {
+	if w.node.tokenStats.rotatedKinds.First(r.Claims) {
 		w.node.SawAs(r.Claims, true)
 	}
 
@@ -150,7 +150,7 @@ func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 		return result
 	case result.Turn == TurnRepeated && dot != 0 && w.node.replicator.inVector(replication.Dot(dot)):
 		// A repeat waits for the stored mark. If no node can acknowledge that mark, the default case writes it again.
-		w.done.needs = append(w.done.needs, replication.Dot(dot))
+		w.progress.needs = append(w.progress.needs, replication.Dot(dot))
 	default:
 		plan := table.PlanMark(&r.Refresh, mark, stored, r.Grace, now)
 		if err := w.stageMark(plan, r, stored.Class == 0); err != nil {

@@ -50,13 +50,13 @@ func newRotationCluster(t *testing.T, change ...func(*Config)) *rotationCluster 
 		c(&cfg)
 	}
 
-	m.mesh = newWrapped(t, cfg, func(node, _ string, s Stream) Stream {
+	m.mesh = newWrappedMesh(t, cfg, func(node, _ string, s Stream) Stream {
 		if node == "c" {
 			return lossyStream{s, m}
 		}
 		return s
 	}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 	return m
 }
 
@@ -101,9 +101,9 @@ func (m *rotationCluster) advanceTo(second int) {
 // cut closes the sessions between pairs of nodes, such as "ac" for a and c, and waits until both ends have noticed.
 func (m *rotationCluster) cut(links ...string) {
 	for _, l := range links {
-		m.links[l]()
+		m.cutLink[l]()
 		a, b := l[:1], l[1:]
-		m.until("cut", func() bool {
+		m.waitUntil("cut", func() bool {
 			return !m.nodes[a].replicator.connected(b) && !m.nodes[b].replicator.connected(a)
 		})
 	}
@@ -114,7 +114,7 @@ func (m *rotationCluster) heal(links ...string) {
 	for _, l := range links {
 		a, b := l[:1], l[1:]
 		m.link(a, b)
-		m.until("healed", func() bool {
+		m.waitUntil("healed", func() bool {
 			return m.nodes[a].replicator.connected(b) && m.nodes[b].replicator.connected(a)
 		})
 	}
@@ -200,7 +200,7 @@ func (m *rotationCluster) wantNoMajority(name, payload string) {
 func (m *rotationCluster) write(name string, r revocation.Request) {
 	m.t.Helper()
 	defer m.runClock()()
-	write(m.t, m.nodes[name], r)
+	mustWrite(m.t, m.nodes[name], r)
 }
 
 // check ends the test unless a check of the token on the named node, after a quorum read, has the given status.
@@ -316,7 +316,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 		var err error
 		var call sync.WaitGroup
 		call.Go(func() { a, receipt, err = m.tryRotate(ctx, "c", r0) })
-		m.until("c has written", func() bool { records, _ := m.node("c").table.Size(); return records == 1 })
+		m.waitUntil("c has written", func() bool { records, _ := m.node("c").table.Size(); return records == 1 })
 		cancel()
 		call.Wait()
 		if err != nil || a.Turn != TurnRotated || receipt.Ack != AckLocal {
@@ -471,7 +471,7 @@ func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 		clock.Advance(2 * time.Second)
 
 		var logout sync.WaitGroup
-		logout.Go(func() { write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")}) })
+		logout.Go(func() { mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")}) })
 		results, _, err := n.Rotate(t.Context(), list, nil)
 		logout.Wait()
 		if err != nil {
@@ -546,7 +546,7 @@ func TestMarksSurviveKeyRotation(t *testing.T) {
 func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 	t.Parallel()
 	const sessions, rounds = 1000, 36
-	m := newRinged(t, "a", "b", "c")
+	m := newKeyringMesh(t, "a", "b", "c")
 	now := time.Now().Unix()
 	list := make([]Renewal, sessions)
 	for i := range list {
@@ -586,15 +586,15 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 		}
 
 		// The node restarts without connections, so all that it knows is from its disk.
-		before := m.nodes[name].replicator.durable()
+		before := m.nodes[name].replicator.durableVector()
 		m.stops[name]()
 		m.start(name, m.cfgs[name])
 		n := m.nodes[name]
 		if records, _ := n.table.Size(); records != sessions {
 			t.Errorf("%s has %d records after the restart, want %d", name, records, sessions)
 		}
-		if !slices.Equal(n.replicator.durable(), before) {
-			t.Errorf("version vector of %s after the restart = %v, want %v", name, n.replicator.durable(), before)
+		if !slices.Equal(n.replicator.durableVector(), before) {
+			t.Errorf("version vector of %s after the restart = %v, want %v", name, n.replicator.durableVector(), before)
 		}
 		if mark, _ := n.table.HeldMark(&list[0].Refresh, now*1000); revocation.MarkOf(mark.Value).Generation != rounds {
 			t.Errorf("mark on %s = %+v, want generation %d", name, revocation.MarkOf(mark.Value), rounds)

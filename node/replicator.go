@@ -18,47 +18,47 @@ import (
 // replicator drives the replication state machine: it feeds it events and carries out its outputs on the sessions, the
 // journal and the waiting calls.
 type replicator struct {
-	earlier     atomic.Int32 // number of sessions with [SessionPeer.Earlier]
-	uniqueOnly  atomic.Int32 // number of sessions with [SessionPeer.UniqueIDsOnly]
-	n           *Node
-	incarnation replication.Incarnation // of the data directory
-	epoch       uint64                  // identifies this run; random, so a copied directory gets another
+	earlierClients       atomic.Int32 // number of sessions with [SessionPeer.Earlier]
+	uniqueIDsOnlyClients atomic.Int32 // number of sessions with [SessionPeer.UniqueIDsOnly]
+	n                    *Node
+	incarnation          replication.Incarnation // of the data directory
+	epoch                uint64                  // identifies this run; random, so a copied directory gets another
 
 	// mu guards the fields below. It is taken before the journal's locks, never after. No code blocks while holding it.
-	mu           sync.Mutex
-	core         *replication.Replica            // nil until the journal has been read
-	sessions     map[replication.PeerID]*session // with nodes and with clients
-	byName       map[string]*session             // sessions with nodes, not with clients
-	lastPeer     replication.PeerID              // the id of the newest session
-	ackWaiters   []*ackWaiter                    // writes that wait for the acknowledgements of peers
-	afterWaiters []*afterWaiter                  // checks that wait for the records of a consistency token
-	readsDone    chan struct{}                   // closed when more quorum reads complete; nil while none is awaited
-	voters       replication.Voters              // the list in force
-	votes        bool                            // this node, with its present data directory, is a voter
-	caughtUp     []replication.CaughtUp          // peers that this node has durably caught up with; see takeCaughtUp
-	own          [2]replication.Dot              // the last dot that this run has assigned, by lane; 0: no origin yet
+	mu            sync.Mutex
+	core          *replication.Replica            // nil until the journal has been read
+	sessions      map[replication.PeerID]*session // with nodes and with clients
+	byName        map[string]*session             // sessions with nodes, not with clients
+	lastPeer      replication.PeerID              // the id of the newest session
+	ackWaiters    []*ackWaiter                    // writes that wait for the acknowledgements of peers
+	afterWaiters  []*afterWaiter                  // checks that wait for the records of a consistency token
+	readsDone     chan struct{}                   // closed when more quorum reads complete; nil while none is awaited
+	voters        replication.Voters              // the list in force
+	isVoter       bool                            // this node, with its present data directory, is a voter
+	caughtUpPeers []replication.CaughtUp          // peers that this node has durably caught up with; see takeCaughtUp
+	lastOwnDot    [2]replication.Dot              // the last dot that this run has assigned, by lane; 0: no origin yet
 
 	// Records on their way to the disk, in the order of their write tokens: see journal_records.go.
-	backlog        []*journal.Batch  // batches for which the journal's queue had no room
-	bytes          int               // size of the backlog and of unfinished batches in the journal
-	room           *sync.Cond        // signalled when unwrittenBytes falls, or the replicator or a session ends
-	ended          bool              // run has returned
-	held           atomic.Int64      // upper bound on this node's own live records; read without mu
-	missed         bool              // the disk has refused a batch, so it lacks records that are in memory
-	backfill       *backfill         // set while the missing records are written
-	deferredVector map[uint32]uint64 // version vector entries to store when the backfill is complete
-	lastSent       uint64            // replication.JournalWrite.Token of the latest write
-	lastDurable    uint64            // the token up to which all writes are durable
-	diskWaiters    []diskWaiter      // in the order of their tokens
+	backlog          []*journal.Batch  // batches for which the journal's queue had no room
+	unwrittenBytes   int               // size of the backlog and of unfinished batches in the journal
+	roomFreed        *sync.Cond        // signalled when unwrittenBytes falls, or the replicator or a session ends
+	ended            bool              // run has returned
+	ownRecords       atomic.Int64      // upper bound on this node's own live records; read without mu
+	diskLacksRecords bool              // the disk has refused a batch, so it lacks records that are in memory
+	backfill         *backfill         // set while the missing records are written
+	deferredVector   map[uint32]uint64 // version vector entries to store when the backfill is complete
+	lastSent         uint64            // replication.JournalWrite.Token of the latest write
+	lastDurable      uint64            // the token up to which all writes are durable
+	diskWaiters      []diskWaiter      // in the order of their tokens
 
 	toReissue    []replication.Record // records that need a new dot: see reissueLoop
 	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
 
-	armed time.Duration // time of the next tick, on the clock Node.elapsed
-	timer *time.Timer   // fires at nextTick; nil until run begins
+	nextTick time.Duration // time of the next tick, on the clock Node.elapsed
+	timer    *time.Timer   // fires at nextTick; nil until run begins
 
-	origins originQueue  // has its own lock
-	pause   atomic.Int64 // the latest result of replication.Replica.WritePause; read without mu
+	origins    originQueue  // has its own lock
+	writePause atomic.Int64 // the latest result of replication.Replica.WritePause; read without mu
 }
 
 // maxReissues limits the queue of records that wait for a new sequence number. If merged records do not fit, the state
@@ -71,7 +71,7 @@ func newReplicator(n *Node) *replicator {
 		reissueReady: make(chan struct{}, 1),
 		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
 	}
-	r.room = sync.NewCond(&r.mu)
+	r.roomFreed = sync.NewCond(&r.mu)
 	return r
 }
 
@@ -103,7 +103,7 @@ func (r *replicator) begin(
 	r.mu.Lock()
 	r.core = core
 	r.mu.Unlock()
-	r.step(replication.SetVoters{Voters: r.voters, Self: r.votes})
+	r.step(replication.SetVoters{Voters: r.voters, Self: r.isVoter})
 	r.n.announceRing()
 	return nil
 }
@@ -135,8 +135,8 @@ func (r *replicator) stepLocked(e replication.Event) {
 	}
 
 	out := r.core.Step(r.now(), e)
-	r.held.Store(int64(r.core.Held()))
-	r.pause.Store(int64(r.core.WritePause()))
+	r.ownRecords.Store(int64(r.core.Held()))
+	r.writePause.Store(int64(r.core.WritePause()))
 
 	// Send what is due, on sessions and by gossip.
 	for _, id := range out.Wake {
@@ -179,7 +179,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 	// The code below may step the state machine again, which overwrites out. So copy the rest of it first.
 	control := slices.Clone(out.Control)
 	writes := slices.Clone(out.Journal)
-	r.caughtUp = append(r.caughtUp, out.CaughtUp...) // one entry for each peer and configuration
+	r.caughtUpPeers = append(r.caughtUpPeers, out.CaughtUp...) // one entry for each peer and configuration
 	stalenessChanged := out.Views
 	acksChanged := out.Acks
 	fenced := out.Fence
@@ -193,7 +193,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 		r.n.journal.Flush()
 	}
 	if fenced { // another process has used this run's origins, so later writes start new ones
-		r.own = [2]replication.Dot{}
+		r.lastOwnDot = [2]replication.Dot{}
 		r.origins.markUrgent()
 	}
 
@@ -202,14 +202,14 @@ func (r *replicator) stepLocked(e replication.Event) {
 		r.publishStaleness()
 	}
 	if len(writes) > 0 && len(r.afterWaiters) > 0 { // a step that merges peers' records also emits a journal write
-		r.release()
+		r.wakeAfterWaiters()
 	}
 	if readsCompleted && r.readsDone != nil {
 		close(r.readsDone)
 		r.readsDone = nil
 	}
 	if acksChanged || stalenessChanged {
-		r.settle()
+		r.wakeAckWaiters()
 	}
 
 	for _, c := range control {
@@ -217,7 +217,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 			m.receive(c.Name, c.Message)
 		}
 	}
-	if next := r.core.Deadline(); next < r.armed {
+	if next := r.core.Deadline(); next < r.nextTick {
 		r.scheduleTick(next)
 	}
 }
@@ -225,7 +225,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 // scheduleTick sets the time of the next tick. r.mu must be held.
 func (r *replicator) scheduleTick(at time.Duration) {
 	if r.timer != nil {
-		r.armed = at
+		r.nextTick = at
 		r.timer.Reset(max(at-r.n.elapsed.Mono(), time.Millisecond))
 	}
 }
@@ -236,7 +236,7 @@ func (r *replicator) run(ctx context.Context) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.ended = true
-		r.room.Broadcast()
+		r.roomFreed.Broadcast()
 		for _, s := range r.sessions {
 			s.fail(context.Canceled)
 		}
@@ -267,7 +267,7 @@ func (r *replicator) run(ctx context.Context) error {
 func (n *Node) setVoters(v replication.Voters, votes bool) {
 	n.replicator.mu.Lock()
 	defer n.replicator.mu.Unlock()
-	n.replicator.voters, n.replicator.votes = v, votes
+	n.replicator.voters, n.replicator.isVoter = v, votes
 	n.replicator.stepLocked(replication.SetVoters{Voters: v, Self: votes})
 }
 
@@ -284,8 +284,8 @@ func (n *Node) sendControl(to string, message []byte) {
 func (r *replicator) takeCaughtUp() []replication.CaughtUp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	list := r.caughtUp
-	r.caughtUp = nil
+	list := r.caughtUpPeers
+	r.caughtUpPeers = nil
 	return list
 }
 
@@ -317,12 +317,12 @@ func (r *replicator) publishStaleness() {
 	if r.n.cfg.Cluster == nil {
 		return
 	}
-	r.n.fresh.Store(view.NewFreshness(r.core.FreshSince()))
+	r.n.freshness.Store(view.NewFreshness(r.core.FreshSince()))
 }
 
 // refreshStaleness calls publishStaleness outside a step of the state machine. It is called when another condition of
 // readiness has changed.
-func (r *replicator) refreshView() {
+func (r *replicator) refreshStaleness() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core != nil && !r.ended {
@@ -340,7 +340,7 @@ func (r *replicator) recoveredFromRepair() bool {
 
 // durableVector returns the durable version vector: for each origin index, the number up to which all records are on
 // disk.
-func (r *replicator) durable() []uint64 {
+func (r *replicator) durableVector() []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.DurableVector()
@@ -348,7 +348,7 @@ func (r *replicator) durable() []uint64 {
 
 // isOnlyVoterLocked reports whether this node is the only voter. r.mu must be held.
 func (r *replicator) isOnlyVoterLocked() bool {
-	return r.votes && len(r.voters.Names) == 1
+	return r.isVoter && len(r.voters.Names) == 1
 }
 
 // isOnlyVoter is [replicator.isOnlyVoterLocked] for callers that do not hold r.mu.
@@ -360,7 +360,7 @@ func (r *replicator) isOnlyVoter() bool {
 
 // reissueLoop writes records that have no valid dot again, as writes of this node, so that they can be replicated. It
 // runs until ctx ends. If the write of a merged record fails, the state machine asks again.
-func (r *replicator) reissues(ctx context.Context) error {
+func (r *replicator) reissueLoop(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -374,7 +374,7 @@ func (r *replicator) reissues(ctx context.Context) error {
 		r.mu.Unlock()
 
 		for records := range slices.Chunk(list, MaxBatch) {
-			w := &pendingWrite{node: r.n, lane: replication.Bulk, ack: AckLocal, renames: true}
+			w := &pendingWrite{node: r.n, lane: replication.Bulk, ack: AckLocal, renumbers: true}
 			for _, rec := range records {
 				record, err := revocation.ParseRecord(rec[:])
 				shape, ok := r.n.table.Shape(record.Shape)

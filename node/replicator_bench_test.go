@@ -88,7 +88,7 @@ func preload(b *testing.B, n *Node, records, held int) {
 func newUnlinkedMesh(b *testing.B, wrap func(node, peer string, s Stream) Stream, names ...string) *mesh {
 	m := &mesh{
 		t: b, names: names, wrap: wrap, nodes: map[string]*Node{}, stops: map[string]func(){},
-		links: map[string]func(){},
+		cutLink: map[string]func(){},
 	}
 	for _, name := range names {
 		m.start(name, Config{
@@ -153,18 +153,18 @@ func BenchmarkDifference(b *testing.B) {
 					m.link("a", "b")
 				}
 				size := func(name string) int { n, _ := m.nodes[name].table.Size(); return n }
-				m.until("b has all", func() bool { return size("b") == want })
+				m.waitUntil("b has all", func() bool { return size("b") == want })
 
 				b.ResetTimer()
 				used := cpuTime(b)
 				m.link("a", "c")
 				m.link("b", "c")
-				m.until("c has all", func() bool { return size("c") == want })
+				m.waitUntil("c has all", func() bool { return size("c") == want })
 				b.StopTimer()
 				b.ReportMetric(float64(b.Elapsed().Microseconds())/1000, "ms-level")
 				b.ReportMetric((cpuTime(b)-used).Seconds()*1000, "cpu-ms")
 
-				m.until("c's vector has all", func() bool {
+				m.waitUntil("c's vector has all", func() bool {
 					m.nodes["c"].replicator.mu.Lock()
 					defer m.nodes["c"].replicator.mu.Unlock()
 					held := uint64(0)
@@ -183,7 +183,7 @@ func BenchmarkDifference(b *testing.B) {
 // waitNodesCaughtUp waits until the named nodes have caught up.
 func (m *mesh) waitNodesCaughtUp(b *testing.B, names ...string) {
 	for _, name := range names {
-		m.until(name+" has caught up", func() bool { return m.nodes[name].caughtUp.Load() })
+		m.waitUntil(name+" has caught up", func() bool { return m.nodes[name].caughtUp.Load() })
 	}
 }
 
@@ -265,7 +265,7 @@ func BenchmarkBootstrap(b *testing.B) {
 	for _, name := range []string{"a", "b", "c"} {
 		m.linkTLS(b, name, "d", &sent)
 	}
-	m.until("d has all", func() bool { n, _ := m.nodes["d"].table.Size(); return n == benchRecordCount() })
+	m.waitUntil("d has all", func() bool { n, _ := m.nodes["d"].table.Size(); return n == benchRecordCount() })
 	b.StopTimer()
 	b.ReportMetric(b.Elapsed().Seconds(), "s-level")
 	b.ReportMetric((cpuTime(b) - used).Seconds(), "cpu-s")

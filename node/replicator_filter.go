@@ -22,7 +22,7 @@ const (
 )
 
 // filterCache caches the latest Bloom filter of the table. Concurrent callers share one build.
-type filters struct {
+type filterCache struct {
 	mu        sync.Mutex     // guards the fields below
 	filter    *view.Filtered // nil if there is none
 	builtAt   time.Duration  // when the build of filter began, on the monotonic clock
@@ -87,7 +87,7 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 }
 
 // sweep drops a filter that is too old to be returned.
-func (f *filters) sweep(now time.Duration) {
+func (f *filterCache) sweep(now time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now-f.builtAt >= maxFilterAge {
@@ -138,7 +138,7 @@ func (n *Node) Lookup(
 		return nil, 0, 0, ErrNotReady
 	}
 
-	if f := n.fresh.Load(); f != nil {
+	if f := n.freshness.Load(); f != nil {
 		now := n.elapsed.Mono()
 		quorum, all = f.Age(now, false), f.Age(now, true)
 	}

@@ -71,7 +71,7 @@ func (r *replicator) receiveDatagram(message []byte) {
 
 	var key ed25519.PublicKey
 	r.mu.Lock()
-	if r.core != nil && r.bytes <= maxUnwrittenBytes { // sessions pause too while the disk is that far behind
+	if r.core != nil && r.unwrittenBytes <= maxUnwrittenBytes { // sessions pause too while the disk is that far behind
 		key = r.core.Signer(d)
 	}
 	r.mu.Unlock()

@@ -102,7 +102,7 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 		s.fail(ctx.Err())
 		n.replicator.mu.Lock()
 		defer n.replicator.mu.Unlock()
-		n.replicator.room.Broadcast() // wake the session's reader if it waits for the disk
+		n.replicator.roomFreed.Broadcast() // wake the session's reader if it waits for the disk
 	})()
 
 	var writer sync.WaitGroup
@@ -136,7 +136,7 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 		// The old session is dead, or the peer would not have opened a new one.
 		old.fail(fmt.Errorf("%w: replaced by a newer one", ErrSession))
 		r.unregister(old)
-		r.room.Broadcast()
+		r.roomFreed.Broadcast()
 	}
 
 	r.lastPeer++
@@ -152,7 +152,7 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 	if peer.UniqueIDsOnly {
 		r.countUniqueOnly(1)
 	}
-	if peer.Earlier && r.earlier.Add(1) == 1 {
+	if peer.Earlier && r.earlierClients.Add(1) == 1 {
 		r.n.log.Warn("a client of an earlier release is connected: "+
 			"it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
 	}
@@ -179,7 +179,7 @@ func (r *replicator) unregister(s *session) {
 		r.countUniqueOnly(-1)
 	}
 	if s.peer.Earlier {
-		r.earlier.Add(-1)
+		r.earlierClients.Add(-1)
 	}
 	if r.byName[s.peer.Name] == s {
 		delete(r.byName, s.peer.Name)
@@ -230,8 +230,8 @@ func (r *replicator) receiveLoop(s *session) {
 		}
 
 		r.mu.Lock()
-		for r.bytes > maxUnwrittenBytes && !r.ended && !s.hasEnded() {
-			r.room.Wait()
+		for r.unwrittenBytes > maxUnwrittenBytes && !r.ended && !s.hasEnded() {
+			r.roomFreed.Wait()
 		}
 		s.lastHeard = r.n.cfg.Clock.Mono()
 		if r.sessions[s.id] == s {
@@ -249,7 +249,7 @@ func (r *replicator) closeSilentSessions() {
 	now := r.n.cfg.Clock.Mono()
 
 	for _, s := range r.sessions {
-		if now-s.lastHeard > sessionTimeout && r.bytes <= maxUnwrittenBytes {
+		if now-s.lastHeard > sessionTimeout && r.unwrittenBytes <= maxUnwrittenBytes {
 			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
 			// Unregister now: the stream may block much longer, and other nodes' reports about the peer count towards
 			// freshness only while there is no session with it.

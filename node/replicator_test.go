@@ -23,7 +23,7 @@ func TestWriteAckedByAllIsInForceEverywhere(t *testing.T) {
 	for _, durability := range []Durability{DurabilityMemory, DurabilityDisk} {
 		t.Run(durability.String(), func(t *testing.T) {
 			m := newMesh(t, Config{Durability: durability, Key: revocation.Key{1}}, "a", "b", "c")
-			m.ready()
+			m.waitCaughtUp()
 
 			now := time.Now()
 			for i := range sweep.Size(t, 60, 200) {
@@ -62,12 +62,12 @@ func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 		m := newMesh(t, Config{
 			Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond,
 		}, "a", "b", "c")
-		m.ready()
+		m.waitCaughtUp()
 		now := time.Now()
 
 		// Partition a.
-		m.links["ab"]()
-		m.links["ac"]()
+		m.cutLink["ab"]()
+		m.cutLink["ac"]()
 		r := revocation.Request{Match: match(t, "iss=i,jti=lonely"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 		opts := WriteOptions{AckTimeout: 50 * time.Millisecond}
 		results, receipt, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, opts)
@@ -82,18 +82,18 @@ func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 		}
 		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "other")
-		m.until("a is stale", func() bool {
+		m.waitUntil("a is stale", func() bool {
 			return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale
 		})
-		m.until("b is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
+		m.waitUntil("b is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
 
 		// One link is enough for the write to spread, and for a to be fresh again.
 		m.link("a", "b")
 		c = claimsAt(t, now, "lonely")
-		m.until("c gets the write through b", func() bool {
+		m.waitUntil("c gets the write through b", func() bool {
 			return m.nodes["c"].Check(c).Status == revocation.Revoked
 		})
-		m.until("a is fresh", func() bool {
+		m.waitUntil("a is fresh", func() bool {
 			return m.nodes["a"].CheckFresh(claimsAt(t, now, "j1"), fresh).Status == revocation.Active
 		})
 	})
@@ -103,7 +103,7 @@ func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 // gets a dot of its own, and all nodes end up with the same records.
 func TestConcurrentCutoffsConverge(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 
 	// Each node writes different cutoffs and expiry times for the same 50 users.
 	now := time.Now()
@@ -125,7 +125,7 @@ func TestConcurrentCutoffsConverge(t *testing.T) {
 	}
 	wg.Wait()
 
-	m.until("all nodes have the same records, each with a dot", func() bool {
+	m.waitUntil("all nodes have the same records, each with a dot", func() bool {
 		var all []map[revocation.Record]bool
 		for _, name := range m.names {
 			set := map[revocation.Record]bool{}
@@ -156,7 +156,7 @@ func TestAntiEntropyRepairsCutoffUnderSameDot(t *testing.T) {
 	m := newMesh(t, Config{
 		Durability: DurabilityMemory, Key: revocation.Key{1}, AuditEvery: 20 * time.Millisecond,
 	}, "a", "b")
-	m.ready()
+	m.waitCaughtUp()
 	a, b := m.nodes["a"], m.nodes["b"]
 	r := revocation.Request{
 		Match: match(t, "iss=i,sub=u"), Cutoff: true, IssuedBefore: time.Now().Add(-2 * time.Hour).UnixMilli(),
@@ -177,7 +177,7 @@ func TestAntiEntropyRepairsCutoffUnderSameDot(t *testing.T) {
 		t.Fatalf("Merge(a later cutoff) = %+v, %v; want a change", d, err)
 	}
 
-	m.until("b has the later cutoff", func() bool {
+	m.waitUntil("b has the later cutoff", func() bool {
 		held, _, ok := b.table.Held(rec, b.Now())
 		return ok && held.Value == rec.Value
 	})
@@ -188,7 +188,7 @@ func TestAntiEntropyRepairsCutoffUnderSameDot(t *testing.T) {
 func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
-	m.ready()
+	m.waitCaughtUp()
 	now := time.Now()
 	write := func(name, jti string) {
 		t.Helper()
@@ -220,7 +220,7 @@ func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 	cfg := m.nodes["b"].cfg
 	m.start("b", cfg)
 	m.link("a", "b")
-	m.ready()
+	m.waitCaughtUp()
 	for i := range 50 {
 		for _, jti := range []string{fmt.Sprint("x", i), fmt.Sprint("y", i)} {
 			if v := m.nodes["b"].Check(claimsAt(t, now, jti)); v.Status != revocation.Revoked {
@@ -246,18 +246,18 @@ func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 // record as if the write had made it.
 func TestConfirmWaitsForTheCoveringRecord(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
-	m.ready()
+	m.waitCaughtUp()
 
 	// a writes while c is partitioned, and b repeats the write.
-	m.links["ac"]()
-	m.links["bc"]()
+	m.cutLink["ac"]()
+	m.cutLink["bc"]()
 	c := claimsAt(t, time.Now(), "x")
 	r := []revocation.Request{{Match: match(t, "iss=i,jti=x"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
 	if _, _, err := m.nodes["a"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
 		t.Fatalf("Write: %v", err)
 	}
 	b := m.nodes["b"]
-	m.until("b has the record", func() bool { return b.Check(c).Status == revocation.Revoked })
+	m.waitUntil("b has the record", func() bool { return b.Check(c).Status == revocation.Revoked })
 	results, receipt, err := b.Write(t.Context(), r, WriteOptions{Ack: AckLocal})
 	if err != nil || results[0].Outcome != OutcomeCovered {
 		t.Fatalf("Write(the same request at b) = %+v, %v; want covered", results, err)
@@ -290,7 +290,7 @@ func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 	n, stop := runNode(t, Config{Clock: clk, Cluster: &ClusterConfig{StartAlone: true}})
 	defer stop()
 
-	a, b := newPipe()
+	a, b := newStreamPair()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Session(t.Context(), unclosableStream{a}, SessionPeer{Name: "x"}) }()
 	if err := b.Send(nil); err != nil {
@@ -332,16 +332,16 @@ func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 		m.names = []string{"a", "b"}
 		m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
 		m.link("a", "b")
-		m.ready()
+		m.waitCaughtUp()
 
 		// The record of a reaches the table of b, whose disk write hangs and then fails.
-		fs.fail.Store(1)
+		fs.failuresLeft.Store(1)
 		r := []revocation.Request{{Match: match(t, "iss=i,jti=x"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
 		if _, _, err := m.nodes["a"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
 			t.Fatalf("Write: %v", err)
 		}
 		c := claimsAt(t, time.Now(), "x")
-		m.until("b has the record in memory", func() bool {
+		m.waitUntil("b has the record in memory", func() bool {
 			return m.nodes["b"].Check(c).Status == revocation.Revoked
 		})
 		_, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
@@ -351,7 +351,7 @@ func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 		}
 
 		// Once the disk works again, the record is backfilled and the same write succeeds.
-		m.until("the disk works again", func() bool { return m.nodes["b"].diskError() == nil })
+		m.waitUntil("the disk works again", func() bool { return m.nodes["b"].diskError() == nil })
 		if _, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
 			t.Fatalf("Write(after the disk recovered) = %v, want nil", err)
 		}
@@ -388,7 +388,7 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
-		m.ready()
+		m.waitCaughtUp()
 		now := time.Now()
 		write := func(jti string, level Ack) {
 			t.Helper()
@@ -403,7 +403,7 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 		for i := range 20 {
 			write(fmt.Sprint("y", i), AckAll)
 		}
-		m.links["ab"]()
+		m.cutLink["ab"]()
 		for i := range 60 {
 			write(fmt.Sprint("z", i), AckLocal)
 		}
@@ -419,7 +419,7 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 			m.start("b", b.cfg)
 			n := m.nodes["b"]
 			m.link("a", "b")
-			m.ready()
+			m.waitCaughtUp()
 			if err := n.runHousekeeping(t.Context()); err != nil {
 				t.Fatalf("runHousekeeping: %v", err)
 			}
@@ -435,7 +435,7 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 			if run == 0 && (survivors["b"] == 60 || survivors["b"] < 40) {
 				t.Fatalf("%d of the 60 unreplicated records survived the repair, want 40 to 59", survivors["b"])
 			}
-			m.until("a has the surviving records", func() bool {
+			m.waitUntil("a has the surviving records", func() bool {
 				survivors["a"] = 0
 				for i := range 60 {
 					if m.nodes["a"].Check(claimsAt(t, now, fmt.Sprint("z", i))).Status == revocation.Revoked {
@@ -473,8 +473,8 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 func TestFencedOriginStaysInvalidAcrossRestarts(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	rec := n.table.Record(must(n.table.Plan(deny(t, "j1"), n.Now(), n.Now())).Main())
-	write(t, n, deny(t, "j1"))
+	rec := n.table.Record(ignoreErr(n.table.Plan(deny(t, "j1"), n.Now(), n.Now())).Main())
+	mustWrite(t, n, deny(t, "j1"))
 
 	// Store the origin of that record as fenced.
 	n.replicator.mu.Lock()
@@ -490,7 +490,7 @@ func TestFencedOriginStaysInvalidAcrossRestarts(t *testing.T) {
 
 	for run := range 3 {
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-		wantStatus(t, n, token(t, start, ""), revocation.Revoked)
+		wantStatus(t, n, aliceToken(t, start, ""), revocation.Revoked)
 		n.replicator.mu.Lock()
 		if d, ok := n.replicator.core.DotOf(origin.ID, 1); !ok || n.replicator.core.Durable(d) {
 			t.Errorf("run %d: record 1 of the fenced origin is known: %t, want it known and not durable", run, ok)

@@ -84,7 +84,7 @@ func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.
 	for _, d := range list {
 		n.log.Warn("a setting has changed since the last run", "difference", d.Text("in the data"))
 	}
-	n.changed.Store(&list)
+	n.changedSettings.Store(&list)
 	return nil
 }
 
@@ -111,7 +111,7 @@ func (n *Node) unstoredDigests() []byte {
 
 // changedAtStart returns the differences from the data that are still worth a warning.
 func (n *Node) changedAtStart() []settings.Difference {
-	if list := n.changed.Load(); list != nil && n.cfg.Clock.Mono()-n.started < changeWarningDuration {
+	if list := n.changedSettings.Load(); list != nil && n.cfg.Clock.Mono()-n.startedAt < changeWarningDuration {
 		return *list
 	}
 	return nil
@@ -200,7 +200,7 @@ func (m *membership) compareWithVoters() (list []settings.Difference, agreed boo
 }
 
 // newcomerBlockReason returns the reason why this node, if it is a newcomer, must not serve yet, or "". m may be nil.
-func (m *membership) heldBack() string {
+func (m *membership) newcomerBlockReason() string {
 	if m == nil || !m.newcomer.Load() {
 		return ""
 	}
@@ -218,11 +218,11 @@ func (m *membership) heldBack() string {
 
 // initNewcomer finds out whether this node is new to its cluster. A node without a journal never counts as new. It
 // would otherwise do so at every start, and its claim names could never be changed.
-func (m *membership) beginNewcomer() {
+func (m *membership) initNewcomer() {
 	if j := m.n.journal; j != nil && m.n.cfg.Digests != nil {
 		_, flagged := j.Get(metaNewcomer)
 		_, member := j.Get(metaVoters)
-		m.newcomer.Store(flagged || !member && m.n.blank.Load())
+		m.newcomer.Store(flagged || !member && m.n.neverUsed.Load())
 	}
 }
 

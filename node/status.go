@@ -59,11 +59,11 @@ func (n *Node) Status() Status {
 		Guarded:        reading.Guarded,
 		Clock:          n.clockProblem(reading),
 		Table:          n.table.Stats(n.Now()),
-		Uptime:         n.cfg.Clock.Mono() - n.started,
+		Uptime:         n.cfg.Clock.Mono() - n.startedAt,
 		KeyID:          n.cfg.Key.ID(),
 		Keys:           n.Keys(),
-		Writes:         n.counts.stats(),
-		EarlierClients: int(n.replicator.earlier.Load()),
+		Writes:         n.writeCounts.stats(),
+		EarlierClients: int(n.replicator.earlierClients.Load()),
 	}
 
 	s.Table.Limit = n.limit
@@ -97,9 +97,9 @@ func (r *replicator) fillStatus(s *Status) {
 
 	s.Voters = slices.Clone(r.voters.Names)
 	s.VotersNumber = r.voters.Number & (1<<40 - 1) // the bits above count the accepted losses of a quorum
-	s.Votes = r.votes
+	s.Votes = r.isVoter
 
-	if f := r.n.fresh.Load(); f != nil {
+	if f := r.n.freshness.Load(); f != nil {
 		now := r.n.elapsed.Mono()
 		s.QuorumAge, s.AllAge = f.Age(now, false), f.Age(now, true)
 	} else {

@@ -40,7 +40,7 @@ func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
 	block := func(user string, d time.Duration) {
 		t.Helper()
 		m := match(t, "iss=i,sub="+user)
-		write(t, n, revocation.Request{Action: revocation.Block, Match: m, ExpiresAt: start.Add(d).UnixMilli()})
+		mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: m, ExpiresAt: start.Add(d).UnixMilli()})
 	}
 	check := func(when string, soon, warnings int) {
 		t.Helper()
@@ -90,7 +90,7 @@ func TestRecountScansAtMostOnceASecond(t *testing.T) {
 	}
 
 	for _, sid := range []string{"a", "b", "c"} {
-		write(t, n, revocation.Request{Match: match(t, "iss=i,sid="+sid)})
+		mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sid="+sid)})
 	}
 	if got := live(); got != 0 {
 		t.Errorf("records within the same second = %d, want the cached 0", got)

@@ -77,13 +77,13 @@ func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, false) }
 func (n *Node) SawAs(c *revocation.Claims, refresh bool) {
 	policy := n.Policy()
 	now := n.cfg.Clock.Now().UnixMilli() // not Node.Now, which may lag, so that new tokens would seem to be ahead
-	n.seen.trusted.AddAs(policy, c, refresh, now)
-	n.seen.all.AddAs(policy, c, refresh, now)
+	n.tokenStats.trusted.AddAs(policy, c, refresh, now)
+	n.tokenStats.all.AddAs(policy, c, refresh, now)
 }
 
 // RefreshSurvives is [revocation.Seen.RefreshSurvives]. For revokd's own packages only.
 func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
-	return n.seen.all.RefreshSurvives(n.Policy(), c, n.Now())
+	return n.tokenStats.all.RefreshSurvives(n.Policy(), c, n.Now())
 }
 
 // Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.Report]. For revokd's own
@@ -95,19 +95,21 @@ type Report struct {
 }
 
 // Report returns what the node knows about tokens, for another node. For revokd's own packages only.
-func (n *Node) Report() Report { return Report{n.seen.trusted.Report(), n.seen.all.Report()} }
+func (n *Node) Report() Report {
+	return Report{n.tokenStats.trusted.Report(), n.tokenStats.all.Report()}
+}
 
 // Learn takes the report of a node or a client replica. limited is the [Writer.ID] of the sender's credential if that
 // may not revoke every user, and otherwise empty. For revokd's own packages only.
 func (n *Node) Learn(r Report, limited string) {
 	policy := n.Policy()
 	now := n.Now()
-	to := n.seen.trusted
+	to := n.tokenStats.trusted
 	if limited != "" {
-		to = n.seen.reportedBy(limited)
+		to = n.tokenStats.reportedBy(limited)
 	}
-	n.seen.all.Merge(policy, r.Seen, now)
-	n.seen.all.Merge(policy, r.Hearsay, now)
+	n.tokenStats.all.Merge(policy, r.Seen, now)
+	n.tokenStats.all.Merge(policy, r.Hearsay, now)
 	to.Merge(policy, r.Seen, now)
 }
 
@@ -122,7 +124,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 	}
 	var lastReport map[string]state
 	return m.n.every(ctx, tickInterval, func() {
-		trusted, all := m.n.seen.trusted.Version(), m.n.seen.all.Version()
+		trusted, all := m.n.tokenStats.trusted.Version(), m.n.tokenStats.all.Version()
 		if all == 0 {
 			return
 		}
@@ -165,7 +167,7 @@ func (r *replicator) peerSessions() map[string]replication.PeerID {
 
 // putSeen adds the trusted token statistics to a batch of the journal, if they have changed.
 func (n *Node) putSeen(b *journal.Batch) {
-	if seen, changed := n.seen.trusted.Marshal(); changed {
-		n.putLong(b, metaSeen, seen)
+	if seen, changed := n.tokenStats.trusted.Marshal(); changed {
+		n.putLargeValue(b, metaSeen, seen)
 	}
 }

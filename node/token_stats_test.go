@@ -28,7 +28,7 @@ func TestNodesShareTokenStatistics(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := &mesh{
 			t: t, names: []string{"a", "b"},
-			nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){},
+			nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
 		}
 		t.Cleanup(func() {
 			for _, stop := range m.stops {
@@ -62,7 +62,7 @@ func TestNodesShareTokenStatistics(t *testing.T) {
 		a.Check(parseClaimsf(t, `{"ID":7,"iat":%d}`, time.Now().Unix()))
 		b := startNode("b")
 		m.link("a", "b")
-		m.until("b is ready", func() bool { return b.caughtUp.Load() })
+		m.waitUntil("b is ready", func() bool { return b.caughtUp.Load() })
 		if !logoutMatchesNoToken(t, b) {
 			t.Error("b is ready and expects a logout to match, want it to know that the tokens name no user")
 		}
@@ -97,8 +97,8 @@ func TestLimitedReportersAreBoundedAndUntrusted(t *testing.T) {
 		n.Learn(Report{Seen: []byte(`{"":{}}`)}, fmt.Sprint(i))
 	}
 
-	if len(n.seen.reporters) != maxReporters {
-		t.Errorf("the node has %d reporters, want %d", len(n.seen.reporters), maxReporters)
+	if len(n.tokenStats.reporters) != maxReporters {
+		t.Errorf("the node has %d reporters, want %d", len(n.tokenStats.reporters), maxReporters)
 	}
 	if n.Report().Seen != nil {
 		t.Errorf("Report().Seen = %s, want nil", n.Report().Seen)

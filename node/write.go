@@ -51,7 +51,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		progress.retry = new(retryState)
 	}
 	if len(refused) == len(requests) { // all refused, so there is nothing to cache for an idempotency key
-		n.counts.count(progress.results)
+		n.writeCounts.count(progress.results)
 		return progress.results, Receipt{}, nil
 	}
 
@@ -65,7 +65,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 			break
 		}
 		if err != nil {
-			n.counts.failed.Add(uint64(len(requests)))
+			n.writeCounts.failed.Add(uint64(len(requests)))
 			return nil, Receipt{}, err
 		}
 		progress = next
@@ -105,20 +105,20 @@ func (n *Node) writable() error {
 	if !n.caughtUp.Load() {
 		return ErrNotReady
 	}
-	if why := n.replicator.paused(); why != "" {
+	if why := n.replicator.writePauseReason(); why != "" {
 		return fmt.Errorf("%w: %s", ErrNotReady, why)
 	}
 
 	if n.members == nil {
 		return nil
 	}
-	if why := n.members.heldBack(); why != "" {
+	if why := n.members.newcomerBlockReason(); why != "" {
 		return fmt.Errorf("%w: %s", ErrNotReady, why)
 	}
 	if n.members.clockSkewed.Load() {
 		return fmt.Errorf("%w: it differs by %s from the median of the other nodes", ErrClock, n.ClockOffset())
 	}
-	if !n.members.agreed() { // the clock is unverified, and peers refuse records dated in their future
+	if !n.members.clockVerified() { // the clock is unverified, and peers refuse records dated in their future
 		return fmt.Errorf("%w: since the start it has not agreed with the clock of another node", ErrClock)
 	}
 	return nil
@@ -148,7 +148,7 @@ func (n *Node) write(
 		return writeProgress{}, err
 	}
 
-	w := &pendingWrite{node: n, done: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
+	w := &pendingWrite{node: n, progress: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
 	w.writer = o.Writer
 	w.confirmation = o.Confirmation
 	w.ack = o.Ack
@@ -168,9 +168,9 @@ func (n *Node) write(
 	o.Timing.durable()
 
 	if !progress.isRewrite {
-		n.counts.count(w.done.results)
+		n.writeCounts.count(w.progress.results)
 	}
-	return w.done, nil
+	return w.progress, nil
 }
 
 // pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
@@ -180,14 +180,14 @@ type pendingWrite struct {
 	ticket       admission.Ticket     // the room that is reserved for the staged records, until release
 	writer       *Writer              // may be nil
 	confirmation string               // see [WriteOptions.Confirmation]
-	done         writeProgress        // the results so far, and the records that the call must wait for
+	progress     writeProgress        // the results so far, and the records that the call must wait for
 	plans        []plannedRequest     // the group of up to revocation.MaxRun requests that is being prepared
 	records      []revocation.Record  // the records of those plans
 	staged       []stagedRecord       // the admitted records of all groups, which commit writes
 	encoded      []replication.Record // staged, encoded for the journal and the peers
 	lane         replication.Lane     // the priority of replication: urgent or bulk
 	ack          Ack                  // the acknowledgement level that the caller will wait for
-	renames      bool                 // the records are in the table already, and only get new sequence numbers
+	renumbers    bool                 // the records are in the table already, and only get new sequence numbers
 	relaxes      bool                 // a record can make a check accept a token that it rejects now
 	firstDot     replication.Dot      // the dot of staged[0]; the other records have the following ones
 	durable      chan error           // receives the result of the commit once: see [replicator.commit]
@@ -226,11 +226,11 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 		for i := range w.plans {
 			p := &w.plans[i]
 			if stored, covered, err := w.cover(p); err != nil {
-				w.done.results[p.request].Err = err
+				w.progress.results[p.request].Err = err
 			} else if covered {
 				w.accept(p, &stored, OutcomeCovered)
 			} else if err := w.admit(p); err != nil {
-				w.done.results[p.request].Err = err
+				w.progress.results[p.request].Err = err
 			} else {
 				w.accept(p, p.mainRecord(), OutcomeRevoked)
 			}
@@ -267,7 +267,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 
 	var prefetch [revocation.MaxRun]revocation.Fingerprint
 	for i := first; i < min(first+revocation.MaxRun, len(requests)); i++ {
-		result := &w.done.results[i]
+		result := &w.progress.results[i]
 		if result.decided() {
 			continue
 		}
@@ -320,7 +320,7 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 		allCovered = allCovered && covered
 
 		if covered && rev.IsPart() {
-			w.done.needs = append(w.done.needs, replication.Dot(dot))
+			w.progress.needs = append(w.progress.needs, replication.Dot(dot))
 			continue
 		} else if allCovered {
 			coveringDots = append(coveringDots, replication.Dot(dot))
@@ -335,7 +335,7 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 
 	// A covered write stores nothing, but waits until the records that cover it are acknowledged.
 	if allCovered {
-		w.done.needs = append(w.done.needs, coveringDots...)
+		w.progress.needs = append(w.progress.needs, coveringDots...)
 	}
 	return stored, allCovered, nil
 }
@@ -380,7 +380,7 @@ func (w *pendingWrite) admit(p *plannedRequest) error {
 // holds or will hold.
 func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, outcome Outcome) {
 	main := p.mainRecord()
-	result := &w.done.results[p.request]
+	result := &w.progress.results[p.request]
 	*result = Result{
 		Outcome:     outcome,
 		UsableAfter: p.plan.UsableAfter,

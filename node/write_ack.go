@@ -100,7 +100,7 @@ func (r *replicator) confirm(
 	// Under the lock, either the level has been reached by now or the waiter is removed.
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.settle()
+	r.wakeAckWaiters()
 	select {
 	case <-w.done: // the level was reached just as the wait ended
 		return w.receipt, nil // not recomputed, because a voter that acknowledged may have disconnected
@@ -164,7 +164,7 @@ func (r *replicator) waitForAck(asked Ack) replication.Wait {
 }
 
 // wakeAckWaiters wakes the writes that have reached their acknowledgement level. r.mu must be held.
-func (r *replicator) settle() {
+func (r *replicator) wakeAckWaiters() {
 	r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(w *ackWaiter) bool {
 		receipt, ok := r.receipt(w)
 		if ok {
@@ -214,7 +214,7 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 			continue
 		}
 		receipt.Confirmed = append(receipt.Confirmed, name)
-		if !self || r.votes {
+		if !self || r.isVoter {
 			confirmedVoters++
 		}
 	}

@@ -92,7 +92,7 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 // rule, a client that has it would go on accepting tokens that all nodes reject. r.mu must be held.
 func (r *replicator) writeAhead(w *pendingWrite) {
 	b := newRecordBatch(&replication.JournalWrite{Records: w.encoded, Dots: make([]replication.Dot, len(w.staged))})
-	b.User.(*recordWrite).then = func(err error) {
+	b.User.(*recordWrite).onDone = func(err error) {
 		if err == nil {
 			err = r.assignDots(w)
 		}
@@ -110,13 +110,13 @@ func (r *replicator) writeAhead(w *pendingWrite) {
 // assignDots gives the records of w consecutive dots. It starts a new origin if this run has none in the lane of w, or
 // if that has too few sequence numbers left. r.mu must be held.
 func (r *replicator) assignDots(w *pendingWrite) error {
-	last := &r.own[w.lane]
+	last := &r.lastOwnDot[w.lane]
 	if r.ended {
 		return ErrNotReady
 	}
 
 	if *last == 0 || last.Number()+uint64(len(w.staged)) > replication.MaxNumber {
-		if why := r.paused(); why != "" { // checked again, because reissues do not call Node.writable
+		if why := r.writePauseReason(); why != "" { // checked again, because reissues do not call Node.writable
 			return fmt.Errorf("%w: %s", ErrBusy, why)
 		}
 		index, err := r.core.NewOrigin(replication.MakeOrigin(random(), w.lane))
@@ -164,7 +164,7 @@ func (r *replicator) apply(w *pendingWrite) {
 			event.Unnamed = append(event.Unnamed, event.Records[i])
 		}
 		// A merge that changes nothing may leave the old dot, which a reissued record must lose.
-		if w.renames && !delta.Changed && delta.Dot != dot {
+		if w.renumbers && !delta.Changed && delta.Dot != dot {
 			n.table.Rename(staged.record, dot, now)
 		}
 	}
@@ -183,7 +183,7 @@ func (r *replicator) apply(w *pendingWrite) {
 		w.durable <- mergeErr
 		return
 	}
-	w.done.needs = append(w.done.needs, w.firstDot+replication.Dot(len(w.staged)-1)) // acks are cumulative
+	w.progress.needs = append(w.progress.needs, w.firstDot+replication.Dot(len(w.staged)-1)) // acks are cumulative
 	r.awaitDisk(w)
 }
 
@@ -207,7 +207,7 @@ type diskWaiter struct {
 // the disk. It does not block. r.mu must be held.
 func (r *replicator) awaitDisk(w *pendingWrite) {
 	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
-	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.done.needs, pending) {
+	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.progress.needs, pending) {
 		w.durable <- nil
 		return
 	}

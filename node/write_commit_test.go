@@ -29,17 +29,17 @@ type slowDiskCluster struct {
 func withSlowDisk(t *testing.T, name string, test func(*testing.T, *slowDiskCluster)) {
 	t.Run(name, func(t *testing.T) {
 		inVirtualTime(t, func(t *testing.T) {
-			s := &slowDiskCluster{t: t, fs: &hangingFS{FS: journal.OS(), thaw: make(chan error)}}
+			s := &slowDiskCluster{t: t, fs: &hangingFS{FS: journal.OS(), release: make(chan error)}}
 			s.cfg = Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: s.fs, Cluster: &ClusterConfig{}}
 			s.mesh = newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")
-			defer close(s.fs.thaw)
+			defer close(s.fs.release)
 
 			s.names = []string{"a", "b"}
 			s.start("a", s.cfg)
 			s.nodes["b"].setVoters(s.nodes["a"].replicator.voters, true)
 			s.link("a", "b")
-			s.ready()
-			s.until("a is ready", func() bool { return len(s.nodes["a"].Ready()) == 0 })
+			s.waitCaughtUp()
+			s.waitUntil("a is ready", func() bool { return len(s.nodes["a"].Ready()) == 0 })
 
 			test(t, s)
 		})
@@ -102,7 +102,7 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 		for _, result := range []error{nil, errInjected} {
 			withSlowDisk(t, fmt.Sprint(op, " ends with ", result), func(t *testing.T, s *slowDiskCluster) {
 				// Four calls write the same revocation while the disk hangs.
-				s.fs.hangs.Store(op)
+				s.fs.hangNext.Store(op)
 				var calls []<-chan error
 				for _, level := range []Ack{AckLocal, AckLocal, AckQuorum, AckAll} {
 					o := WriteOptions{Ack: level, AckTimeout: 1}
@@ -117,7 +117,7 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 				}
 
 				// The disk answers, and all calls get its result.
-				s.fs.thaw <- result
+				s.fs.release <- result
 				synctest.Wait()
 				for i, call := range calls {
 					if len(call) == 0 {
@@ -154,24 +154,24 @@ func TestCrashedNodeGetsItsUnsyncedRecordBack(t *testing.T) {
 	for before := range 3 {
 		withSlowDisk(t, fmt.Sprint(before, " writes before"), func(t *testing.T, s *slowDiskCluster) {
 			for i := range before {
-				write(t, s.nodes["a"], deny(t, fmt.Sprint(i)))
+				mustWrite(t, s.nodes["a"], deny(t, fmt.Sprint(i)))
 			}
 
 			// Copy the disk while the write hangs.
-			s.fs.hangs.Store("write")
+			s.fs.hangNext.Store("write")
 			s.startWrite(t.Context(), deny(t, "lost"), WriteOptions{})
 			crashed := s.copyDisk()
 			if s.replay(s.copyDisk()).Check(claimsAt(t, start, "lost")).Status == revocation.Revoked {
 				t.Fatal("the copy of the disk has the record, but the test needs it to be lost")
 			}
-			s.fs.thaw <- nil
+			s.fs.release <- nil
 			s.stops["a"]()
 
 			// Restart a from that copy.
 			s.cfg.Dir = crashed
 			s.start("a", s.cfg)
 			s.link("a", "b")
-			s.until("a has caught up", s.nodes["a"].available)
+			s.waitUntil("a has caught up", s.nodes["a"].available)
 			s.wantEverywhere(claimsAt(t, start, "lost"), revocation.Revoked)
 
 			if err := <-s.startWrite(t.Context(), deny(t, "lost"), WriteOptions{Ack: AckAll}); err != nil {
@@ -190,11 +190,11 @@ func TestVersionVectorStopsAtGapInOwnRecords(t *testing.T) {
 	t.Parallel()
 	withSlowDisk(t, "crash before the backfill", func(t *testing.T, s *slowDiskCluster) {
 		// The disk takes records 1 and 3, and refuses record 2.
-		write(t, s.nodes["a"], deny(t, "1"))
-		s.fs.hangs.Store("write")
+		mustWrite(t, s.nodes["a"], deny(t, "1"))
+		s.fs.hangNext.Store("write")
 		s.startWrite(t.Context(), deny(t, "2"), WriteOptions{})
 		behind := s.startWrite(t.Context(), deny(t, "3"), WriteOptions{})
-		s.fs.thaw <- errInjected
+		s.fs.release <- errInjected
 		if err := <-behind; !errors.Is(err, journal.ErrDisk) {
 			t.Errorf("Write(queued behind the failed one) = %v, want ErrDisk", err)
 		}
@@ -229,7 +229,7 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 	} {
 		for _, result := range []error{nil, errInjected} {
 			withSlowDisk(t, fmt.Sprint(name, ", the fsync ends with ", result), func(t *testing.T, s *slowDiskCluster) {
-				write(t, s.nodes["a"], c.rule)
+				mustWrite(t, s.nodes["a"], c.rule)
 				time.Sleep(time.Second) // virtual time, so that the rule is replicated and is older than the relaxation
 				allRecords := func() string {
 					var all []revocation.Record
@@ -245,7 +245,7 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 				before := allRecords()
 
 				// While the fsync hangs, nothing changes, and the caller gives up.
-				s.fs.hangs.Store("fsync")
+				s.fs.hangNext.Store("fsync")
 				ctx, cancel := context.WithCancel(t.Context())
 				call := s.startWrite(ctx, c.relaxation, WriteOptions{})
 				if allRecords() != before {
@@ -257,7 +257,7 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 				}
 
 				// The write takes effect only if the fsync succeeds.
-				s.fs.thaw <- result
+				s.fs.release <- result
 				synctest.Wait()
 				if changed := allRecords() != before; changed != (result == nil) {
 					t.Errorf("the tables changed after the fsync: %v, want %v", changed, result == nil)
@@ -273,7 +273,7 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 	withSlowDisk(t, "a full queue", func(t *testing.T, s *slowDiskCluster) {
 		// Fill the queue of the hanging disk.
 		r := s.nodes["a"].replicator
-		s.fs.hangs.Store("write")
+		s.fs.hangNext.Store("write")
 		s.startWrite(t.Context(), deny(t, "first"), WriteOptions{})
 		r.mu.Lock()
 		for len(r.backlog) == 0 {
@@ -286,7 +286,7 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 			t.Errorf("Write = %v, want ErrBusy without ErrPending", err)
 		}
 
-		s.fs.thaw <- nil
+		s.fs.release <- nil
 		synctest.Wait()
 		s.wantEverywhere(claimsAt(t, start, "refused"), revocation.Active)
 	})
@@ -297,8 +297,8 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 func TestFilterCoversOnlyDurableRecords(t *testing.T) {
 	t.Parallel()
 	withSlowDisk(t, "during an fsync", func(t *testing.T, s *slowDiskCluster) {
-		write(t, s.nodes["a"], deny(t, "durable"))
-		s.fs.hangs.Store("fsync")
+		mustWrite(t, s.nodes["a"], deny(t, "durable"))
+		s.fs.hangNext.Store("fsync")
 		s.startWrite(t.Context(), deny(t, "sent"), WriteOptions{})
 
 		f, err := s.nodes["a"].Filter(t.Context(), 0)
@@ -327,19 +327,19 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 	} {
 		withSlowDisk(t, c.name, func(t *testing.T, s *slowDiskCluster) {
 			var late atomic.Bool
-			s.fs.hangs.Store("fsync")
+			s.fs.hangNext.Store("fsync")
 			call := s.startWrite(admission.WithLate(t.Context(), late.Load), c.slow, WriteOptions{})
 			late.Store(c.late)
 			time.Sleep(time.Second) // virtual time, so that next gets a later timestamp
-			write(t, s.nodes["b"], c.next)
+			mustWrite(t, s.nodes["b"], c.next)
 			synctest.Wait()
 
-			s.fs.thaw <- nil
+			s.fs.release <- nil
 			if err := <-call; !errors.Is(err, c.err) {
 				t.Errorf("the slow Write = %v, want %v", err, c.err)
 			}
 			synctest.Wait()
-			s.wantEverywhere(claims(t, `"sub":"alice"`), c.want)
+			s.wantEverywhere(claimsWith(t, `"sub":"alice"`), c.want)
 		})
 	}
 }
@@ -350,7 +350,7 @@ func TestRecordBehindGapCoversNothing(t *testing.T) {
 	t.Parallel()
 	withSlowDisk(t, "a retry", func(t *testing.T, s *slowDiskCluster) {
 		a := s.nodes["a"]
-		write(t, s.nodes["b"], deny(t, "before the gap"))
+		mustWrite(t, s.nodes["b"], deny(t, "before the gap"))
 		synctest.Wait()
 
 		// Give a the record number 5 of b's origin, of which it has only number 1.

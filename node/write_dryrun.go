@@ -32,7 +32,7 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 		return Rehearsal{}, err
 	}
 
-	out := Rehearsal{Result: w.done.results[0]}
+	out := Rehearsal{Result: w.progress.results[0]}
 	if out.Err != nil || out.Outcome == OutcomeAlreadyExpired {
 		return Rehearsal{Result: Result{Outcome: out.Outcome}}, out.Err
 	}
@@ -55,14 +55,14 @@ func (n *Node) Foresee(r revocation.Request, by *Writer) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return w.done.results[0], w.done.results[0].Err
+	return w.progress.results[0], w.progress.results[0].Err
 }
 
 // dryRun takes the steps of a write up to the commit. The caller must call abandon on the result, even after an
 // error.
 func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 	w := &pendingWrite{
-		node: n, done: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true),
+		node: n, progress: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true),
 	}
 	w.writer = by
 	err := n.writable()
@@ -121,7 +121,7 @@ func (n *Node) sampleCheck(c *revocation.Claims, v *revocation.Verdict) {
 		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
 		n.Saw(c)
 		n.warnIfLockedOut(c, v)
-	} else if n.seen.checkedKinds.First(c) {
+	} else if n.tokenStats.checkedKinds.First(c) {
 		// The sample would miss a rare kind of token, and revocations of it would then seem to match nothing.
 		n.Saw(c)
 	}

@@ -20,7 +20,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		wall = reading.Guarded
 	}
 
-	plan, err := n.table.SpellFor(n.seen.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
+	plan, err := n.table.SpellFor(n.tokenStats.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
@@ -37,7 +37,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	// taken from a token is real, even if it is a family of refresh tokens that no token names yet. Only an import of
 	// bare ids is also told of weaker doubts.
 	sessionFromToken := r.Token != nil && n.Policy().OneSession(r.Match)
-	note, likelyUnmatched := n.seen.all.Unmatched(n.Policy(), r.Match)
+	note, likelyUnmatched := n.tokenStats.all.Unmatched(n.Policy(), r.Match)
 	isImport := by != nil && by.Stream && r.Token == nil
 	if !likelyUnmatched && note.Kind != "" && isImport {
 		plan.Notes = append(plan.Notes, note)
@@ -46,11 +46,11 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		plan.Notes = append(plan.Notes, note)
 	} else if r.Action != revocation.Unblock {
 		plan.Notes = append(plan.Notes,
-			n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
+			n.tokenStats.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
 	}
 	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
 
-	if n.replicator.earlier.Load() > 0 {
+	if n.replicator.earlierClients.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{
 			Kind: revocation.NoteEarlierClient,
 			Message: "a Go service with a client of an earlier release is connected, " +

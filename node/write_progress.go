@@ -32,12 +32,12 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 // same call for the same match, or for an equivalent form of it (1 and "1").
 func (w *pendingWrite) noteBlock(p *plannedRequest) {
 	match := p.plan.Main().Match
-	w.done.blocks = slices.DeleteFunc(w.done.blocks, func(o plannedRequest) bool {
+	w.progress.blocks = slices.DeleteFunc(w.progress.blocks, func(o plannedRequest) bool {
 		return slices.ContainsFunc(o.plan.Revocations, func(r revocation.Revocation) bool {
 			return r.Match.Contains(match) && match.Contains(r.Match)
 		})
 	})
-	w.done.blocks = append(w.done.blocks, plannedRequest{request: p.request, plan: p.plan, stamp: p.stamp})
+	w.progress.blocks = append(w.progress.blocks, plannedRequest{request: p.request, plan: p.plan, stamp: p.stamp})
 }
 
 // superseded returns the blocks and unblocks that have lost against an opposite one with a later timestamp.

@@ -253,7 +253,7 @@ func TestFailedWriteFreesItsShapes(t *testing.T) {
 
 // testFailedWriteFreesItsShapes is the body of that test, which runs in virtual time.
 func testFailedWriteFreesItsShapes(t *testing.T) {
-	fs := &hangingFS{FS: journal.OS(), thaw: make(chan error)}
+	fs := &hangingFS{FS: journal.OS(), release: make(chan error)}
 	n, stop := runNode(t, Config{Dir: t.TempDir(), FS: fs, Clock: clocktest.New(start)})
 	defer stop()
 	w := &Writer{Name: "w"}
@@ -263,7 +263,7 @@ func testFailedWriteFreesItsShapes(t *testing.T) {
 	wantOutcome(t, "a shape with a record", writeAs(t, n, w, withShape(0)), OutcomeRevoked)
 
 	// While the disk hangs, writes with many new shapes fail.
-	fs.hangs.Store("write")
+	fs.hangNext.Store("write")
 	go func() { _ = n.runHousekeeping(t.Context()) }()
 	<-n.journal.Overdue()
 	for i := range 2 * revocation.WriterShapes {
@@ -277,7 +277,7 @@ func testFailedWriteFreesItsShapes(t *testing.T) {
 	}
 
 	// When the disk works again, the writer uses all of its shapes but one.
-	fs.thaw <- nil
+	fs.release <- nil
 	synctest.Wait()
 	for i := range revocation.WriterShapes - 1 {
 		want := OutcomeRevoked
@@ -364,7 +364,7 @@ func TestWritersOfOneGrantShareItsQuota(t *testing.T) {
 // Records from other nodes are not limited by a node's quotas or by the shapes of its writers, and use up neither.
 func TestReplicatedRecordsIgnoreQuotas(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: testKey, IssuerRecords: 1}, "a", "b")
-	m.ready()
+	m.waitCaughtUp()
 	at := time.Now().Add(time.Hour)
 	w := &Writer{Name: "w"}
 
@@ -372,7 +372,7 @@ func TestReplicatedRecordsIgnoreQuotas(t *testing.T) {
 	for i := range 20 {
 		writeAs(t, m.nodes["a"], nil, revokeUntil(match(t, fmt.Sprintf("iss=i,c%d=x,jti=y", i)), at))
 	}
-	m.until("b has them", func() bool { all, _ := m.nodes["b"].table.Size(); return all == 40 })
+	m.waitUntil("b has them", func() bool { all, _ := m.nodes["b"].table.Size(); return all == 40 })
 
 	// b's quota of one record is still free.
 	b := m.nodes["b"]
@@ -423,9 +423,9 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 
 	// The counts expire with the records.
 	clk.Advance(2 * time.Hour)
-	expire(t, n)
+	runExpiry(t, n)
 	n.gate.Sweep(uint32(n.Now() / 1000))
-	expire(t, n)
+	runExpiry(t, n)
 	if keys := n.journal.Keys(metaQuota); len(keys) != 0 {
 		t.Errorf("quota keys on disk after their expiry = %q, want none", keys)
 	}
@@ -442,7 +442,7 @@ func TestWriteThatDiskRefusedStillCountsAgainstQuota(t *testing.T) {
 	wantOutcome(t, "the first", writeAs(t, n, w, deny(t, "a")), OutcomeRevoked)
 
 	// c is beyond the quota. The disk refuses b, which is an error of the whole call.
-	fs.fail.Store(1)
+	fs.failuresLeft.Store(1)
 	_, _, err := n.Write(t.Context(), []revocation.Request{deny(t, "b"), deny(t, "c")}, WriteOptions{Writer: w})
 	if !errors.Is(err, journal.ErrDisk) {
 		t.Fatalf("Write on a failing disk = %v, want ErrDisk", err)

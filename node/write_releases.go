@@ -30,7 +30,7 @@ func (n *Node) checkWithdrawal(r *revocation.Request, plan *revocation.Plan) err
 	ofSessionOrJTI := plan.UsableAfter != 0 // only the withdrawal of a session or jti leaves a cutoff
 	if ofSessionOrJTI && r.Token == nil {
 		cutoff := revocation.Revocation{Match: plan.Main().Match, Class: revocation.ClassIssuedBefore}
-		nextLogin := n.seen.all.Outlook(n.Policy(), cutoff, n.Now())
+		nextLogin := n.tokenStats.all.Outlook(n.Policy(), cutoff, n.Now())
 		if nextLogin.Note.Kind != "" {
 			plan.Notes = append(plan.Notes, nextLogin.Note)
 		}
@@ -40,7 +40,7 @@ func (n *Node) checkWithdrawal(r *revocation.Request, plan *revocation.Plan) err
 	if gossip == nil {
 		return nil
 	}
-	voters, _ := n.voterNames()
+	voters, _ := n.otherVoters()
 	return checkWithdrawalSupport(voters, gossip.Members(), ofSessionOrJTI)
 }
 
@@ -66,7 +66,7 @@ func checkWithdrawalSupport(voters []string, members []cluster.Member, ofSession
 
 // countUniqueOnly counts the start or end of a session with [SessionPeer.UniqueIDsOnly], and tells the other nodes.
 func (r *replicator) countUniqueOnly(delta int32) {
-	count := r.uniqueOnly.Add(delta)
+	count := r.uniqueIDsOnlyClients.Add(delta)
 	if gossip := r.n.Gossip(); gossip != nil && count <= 1 {
 		gossip.UpdateMeta()
 	}
@@ -82,7 +82,7 @@ func (n *Node) Upgraded() bool {
 // earlierReleases names the voters and live members, and the replicas, that are known to run a release before 0.5.
 func (n *Node) earlierReleases() (nodes, replicas []string) {
 	const replicasOf = "the Go services and sidecars that follow "
-	if n.replicator.uniqueOnly.Load() > 0 {
+	if n.replicator.uniqueIDsOnlyClients.Load() > 0 {
 		replicas = append(replicas, replicasOf+n.cfg.Name)
 	}
 
@@ -93,7 +93,7 @@ func (n *Node) earlierReleases() (nodes, replicas []string) {
 	for _, m := range gossip.Members() {
 		live := m.Status == cluster.Alive || m.Status == cluster.Suspect
 		if !m.Meta.RepeatedIDs && m.Meta.State != 0 {
-			if voters, _ := n.voterNames(); live || slices.Contains(voters, m.Name) {
+			if voters, _ := n.otherVoters(); live || slices.Contains(voters, m.Name) {
 				nodes = append(nodes, m.Name)
 			}
 		} else if live && m.Meta.EarlierClients && m.Name != n.cfg.Name {

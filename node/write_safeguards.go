@@ -44,7 +44,7 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		_, ok := s.Lacking(policy, place)
 		return ok
 	}
-	if note, ok := n.seen.all.Lacking(policy, place); ok && n.seen.confirms(by, lacksClaim) {
+	if note, ok := n.tokenStats.all.Lacking(policy, place); ok && n.tokenStats.confirms(by, lacksClaim) {
 		notes = append(notes, note)
 	}
 
@@ -53,8 +53,8 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		note, _ := s.Misprinted(policy, r.Match)
 		return note.Void()
 	}
-	note, ok := n.seen.all.Misprinted(policy, r.Match)
-	if ok && (!note.Void() || n.seen.confirms(by, misprinted)) {
+	note, ok := n.tokenStats.all.Misprinted(policy, r.Match)
+	if ok && (!note.Void() || n.tokenStats.confirms(by, misprinted)) {
 		notes = append(notes, note)
 	}
 	return notes
@@ -67,17 +67,17 @@ func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) 
 	policy := n.Policy()
 	main := plan.Main()
 	now := n.Now()
-	if note, ok := n.seen.all.SeveralFor(policy, r); ok {
+	if note, ok := n.tokenStats.all.SeveralFor(policy, r); ok {
 		plan.Notes = append(plan.Notes, note)
 	}
 
 	// Promise no time for the next login if the cutoff may reject that login too.
-	nextLogin := n.seen.all.Outlook(policy, main, now)
+	nextLogin := n.tokenStats.all.Outlook(policy, main, now)
 	if nextLogin.Note.Kind != "" {
 		plan.Notes = append(plan.Notes, nextLogin.Note)
 	}
 	doubtful := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
-	if nextLogin.Doubtful && n.seen.confirms(by, doubtful) {
+	if nextLogin.Doubtful && n.tokenStats.confirms(by, doubtful) {
 		plan.UsableAfter = 0
 	}
 

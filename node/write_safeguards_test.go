@@ -130,12 +130,12 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
 	n.Saw(parseClaimsf(t, `{"sub":1,"sid":"s","client_id":"web","ver":1,"iat":%d}`, start.Unix()))
-	write(t, n, revocation.Request{Match: match(t, "sub=1"), Action: revocation.Block})
-	write(t, n, revocation.Request{Match: match(t, "sid=s")})
-	write(t, n, revocation.Request{Match: match(t, "sub=2"), Below: &revocation.Below{Claim: "ver", Value: 2}})
+	mustWrite(t, n, revocation.Request{Match: match(t, "sub=1"), Action: revocation.Block})
+	mustWrite(t, n, revocation.Request{Match: match(t, "sid=s")})
+	mustWrite(t, n, revocation.Request{Match: match(t, "sub=2"), Below: &revocation.Below{Claim: "ver", Value: 2}})
 	laterCutoff := revocation.Request{Match: match(t, "client_id=web"), IssuedBefore: n.Now() + 4000}
-	later := write(t, n, laterCutoff).UsableAfter
-	now := write(t, n, revocation.Request{Match: match(t, "sub=3")}).UsableAfter
+	later := mustWrite(t, n, laterCutoff).UsableAfter
+	now := mustWrite(t, n, revocation.Request{Match: match(t, "sub=3")}).UsableAfter
 
 	for text, want := range map[string]int64{
 		"sub=1":               0, // blocked
@@ -144,7 +144,7 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 		"sub=2":               now,   // a new login can pass the threshold
 		"sub=3,client_id=web": later, // the client has a later cutoff
 	} {
-		r := write(t, n, revocation.Request{Match: match(t, text), Cutoff: true})
+		r := mustWrite(t, n, revocation.Request{Match: match(t, text), Cutoff: true})
 		if r.UsableAfter != want || (noteKinds(r.Notes()) == "still_blocked") != (want == 0) {
 			t.Errorf("Write(%s): UsableAfter = %d with the notes %+v; want %d, and still_blocked only with 0",
 				text, r.UsableAfter, r.Notes(), want)
@@ -200,7 +200,7 @@ func TestWriteWarnsOfClaimThatNoTokenHas(t *testing.T) {
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	cfg := Config{Dir: t.TempDir(), Clock: clocktest.New(start), Policy: policy}
 	n, stop := runNode(t, cfg)
-	if r := write(t, n, revocation.Request{Match: match(t, "department=x")}); noteKinds(r.Notes()) != "needs_iat" {
+	if r := mustWrite(t, n, revocation.Request{Match: match(t, "department=x")}); noteKinds(r.Notes()) != "needs_iat" {
 		t.Errorf("notes before any token was seen = %+v, want only needs_iat", r.Notes())
 	}
 
@@ -217,7 +217,7 @@ func TestWriteWarnsOfClaimThatNoTokenHas(t *testing.T) {
 			"department=x": department, "sub=1": "", "role=admin": "",
 			"client_id=web": "claim_not_seen void_claim", "jti=7": "claim_not_seen",
 		} {
-			r := write(t, n, revocation.Request{Match: match(t, text)})
+			r := mustWrite(t, n, revocation.Request{Match: match(t, text)})
 			if got := noteKinds(r.Notes()); got != want {
 				t.Errorf("Write(%s) has the notes %+v, want the kinds %q", text, r.Notes(), want)
 			} else if want != "" && !strings.Contains(r.Notes()[0].Message, "user_id") {
@@ -255,7 +255,7 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 			"client_id=app":  "",
 			"client_id=7":    "",
 		} {
-			notes := write(t, n, revocation.Request{Match: match(t, text)}).Notes()
+			notes := mustWrite(t, n, revocation.Request{Match: match(t, text)}).Notes()
 			if want == "" && len(notes) > 0 {
 				t.Errorf("Write(%s) has the notes %+v, want none", text, notes)
 			}
@@ -269,7 +269,7 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 
 	// If tokens have an email claim, a second note suggests revoking by that.
 	n.Check(parseClaimsf(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
-	notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes()
+	notes := mustWrite(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes()
 	if noteKinds(notes) != "form_not_seen several_claims" ||
 		!strings.Contains(notes[1].Message, "--match email=VALUE") {
 		t.Errorf("notes = %+v, want form_not_seen, and several_claims that suggests the email claim", notes)
@@ -285,16 +285,16 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	n := testNode(t, Config{Policy: policy, Clock: clocktest.New(start)})
 
 	n.Check(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
-	if r := write(t, n, everywhere); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
+	if r := mustWrite(t, n, everywhere); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
 		t.Fatalf("Write = %+v, %v; want no UsableAfter, and a note with the lifetime seen", r, r.Notes())
 	}
-	write(t, n, revocation.Request{Match: match(t, "jti=1")}) // a revocation by id needs no iat
+	mustWrite(t, n, revocation.Request{Match: match(t, "jti=1")}) // a revocation by id needs no iat
 
 	policy.Default.LifetimeWithoutIAT = time.Hour
 	if err := n.SetPolicy(t.Context(), policy); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
-	if r := write(t, n, everywhere); r.UsableAfter == 0 {
+	if r := mustWrite(t, n, everywhere); r.UsableAfter == 0 {
 		t.Errorf("Write with a stated lifetime = %+v, want a UsableAfter", r)
 	}
 
@@ -302,7 +302,7 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	mixed := testNode(t, Config{Clock: clocktest.New(start)})
 	mixed.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
 	mixed.Saw(parseClaimsf(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
-	write(t, mixed, everywhere)
+	mustWrite(t, mixed, everywhere)
 }
 
 // A cutoff promises no time for the next login if it applies to an issuer whose tokens have no iat and no stated
@@ -325,7 +325,7 @@ func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 		n.Saw(parseClaimsf(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
 		n.Saw(parseClaimsf(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800))
 
-		if r := write(t, n, revocation.Request{Match: match(t, c.match)}); (r.UsableAfter == 0) != c.locks {
+		if r := mustWrite(t, n, revocation.Request{Match: match(t, c.match)}); (r.UsableAfter == 0) != c.locks {
 			t.Errorf("Write(%s), stated %s: UsableAfter = %d; want 0: %v", c.match, c.stated, r.UsableAfter, c.locks)
 		}
 	}
@@ -403,7 +403,7 @@ func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 // count as covered by that rule, or it would be lost when the withdrawal arrives.
 func TestRevocationSurvivesConcurrentWithdrawal(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: testKey}, "a", "b")
-	m.ready()
+	m.waitCaughtUp()
 	writeThreshold := func(on string, action revocation.Action, threshold int64, ack Ack, want Outcome) {
 		t.Helper()
 		below := &revocation.Below{Claim: "ver", Value: threshold}
@@ -423,14 +423,14 @@ func TestRevocationSurvivesConcurrentWithdrawal(t *testing.T) {
 
 	// Both nodes have a threshold that is far too high. During a partition a withdraws it, and b writes lower ones.
 	writeThreshold("a", revocation.Revoke, 7000, AckAll, OutcomeRevoked)
-	m.links["ab"]()
+	m.cutLink["ab"]()
 	writeThreshold("a", revocation.Withdraw, 2, AckLocal, OutcomeWithdrawn)
 	writeThreshold("b", revocation.Revoke, 5, AckLocal, OutcomeRevoked)
 	writeThreshold("b", revocation.Revoke, 4, AckLocal, OutcomeRevoked)
 
 	m.link("a", "b")
 	for _, name := range m.names {
-		m.until("5 is the threshold on "+name, func() bool {
+		m.waitUntil("5 is the threshold on "+name, func() bool {
 			return status(name, 4) == revocation.Revoked && status(name, 5) == revocation.Active
 		})
 	}

@@ -24,7 +24,7 @@ const classData Class = 128
 
 // HoldsValue reports whether r stores an attachment value that belongs to one name, as opposed to a shared value. For
 // revokd's own packages only.
-func (r *Revocation) HoldsValue() bool { return r.Class == classData && r.part.extra }
+func (r *Revocation) HoldsValue() bool { return r.Class == classData && r.part.unbounded }
 
 const (
 	// flagTagged is set in a deny whose Value (its time) modulo tagCount is the tag of a shared attachment value.
@@ -38,11 +38,11 @@ func (r *Record) tagged() bool { return r.Class == ClassDeny && r.Flags&flagTagg
 
 // The root paths of the parts within a namespace. They are part of the on-disk format.
 const (
-	pathDenyValue   path = 101 + iota // the head of the value of a deny
-	pathCutoffValue                   // the head of the value of a cutoff
-	pathShared                        // followed by a tag: the head of a shared value
-	pathCollision                     // followed by a tag: the negated head, which reveals two values with one tag
-	pathDefault                       // a timestamp, and the tag of the group's default value
+	pathDenyValue   partPath = 101 + iota // the head of the value of a deny
+	pathCutoffValue                       // the head of the value of a cutoff
+	pathShared                            // followed by a tag: the head of a shared value
+	pathCollision                         // followed by a tag: the negated head, which reveals two values with one tag
+	pathDefault                           // a timestamp, and the tag of the group's default value
 )
 
 // versionBits is the number of low bits in a head that tell versions with the same timestamp apart. The bits above them
@@ -52,9 +52,9 @@ const versionBits = 21
 // namespace derives the record keys and the key stream of the attachments for one name or group, one issuer and one
 // fingerprint key.
 type namespace struct {
-	name       prefix      // state of the keyed hash after the name, from which the key stream continues
+	name       hashPrefix  // state of the keyed hash after the name, from which the key stream continues
 	base       Fingerprint // keyed hash of the name
-	issuerHash path        // hash of the issuer; 0 for writers that are not scoped to one
+	issuerHash partPath    // hash of the issuer; 0 for writers that are not scoped to one
 }
 
 // namespaceOf returns the namespace of a name or group for unscoped writers. start selects the fingerprint key.
@@ -69,24 +69,24 @@ func namespaceOf(start *sip, name string) (ns namespace) {
 // other writers. The empty issuer leaves ns as it is.
 func (ns namespace) forIssuer(issuer string) namespace {
 	if issuer != "" {
-		ns.issuerHash = path(ns.hash(Value{kind: KindString, s: issuer}).Lo)
+		ns.issuerHash = partPath(ns.hash(Value{kind: KindString, s: issuer}).Lo)
 	}
 	return ns
 }
 
 // hash returns the keyed hash of the namespace's name followed by v.
 func (ns *namespace) hash(v Value) Fingerprint {
-	s := ns.name.last(&v)
+	s := ns.name.endWith(&v)
 	return s.fingerprint()
 }
 
 // fingerprint returns the fingerprint of the part at a path.
-func (ns *namespace) fingerprint(to path) Fingerprint {
+func (ns *namespace) fingerprint(to partPath) Fingerprint {
 	return Fingerprint{ns.base.Hi ^ uint64(to^ns.issuerHash), ns.base.Lo}
 }
 
 // keyStream returns the 8 bytes of key stream that encrypt the piece at a path.
-func (ns *namespace) keyStream(piece path) uint64 {
+func (ns *namespace) keyStream(piece partPath) uint64 {
 	return ns.hash(Int(int64(piece ^ ns.issuerHash))).Hi
 }
 

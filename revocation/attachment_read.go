@@ -46,7 +46,7 @@ type Attached struct {
 // fresh. For revokd's own packages only.
 func (t *Table) Attached(l *Lookup, now int64) Attached {
 	v := t.snapshot.Load()
-	if v.parts == nil {
+	if v.partShape == nil {
 		return Attached{}
 	}
 
@@ -86,7 +86,7 @@ func (t *Table) attachedReader(v *snapshot, now int64) attachedReader {
 }
 
 // get returns the value and the expiry, in Unix seconds, of the part at a path. ok is false if there is no such part.
-func (r *attachedReader) get(ns *namespace, at path) (value int64, until uint32, ok bool) {
+func (r *attachedReader) get(ns *namespace, at partPath) (value int64, until uint32, ok bool) {
 	var it ttlstore.Item
 	if f := ns.fingerprint(at); !r.filter.MayHave(f.Hi) || !r.table.store.Read(f.key(), r.now, &it) {
 		return 0, 0, false
@@ -97,17 +97,17 @@ func (r *attachedReader) get(ns *namespace, at path) (value int64, until uint32,
 // highestHead returns the highest head at a path, with the latest expiry of any head there. It searches under both
 // fingerprint keys, in the namespace of unscoped writers and in those of the issuers. It stores the namespace of that
 // head in *in. The head is 0 if there is none.
-func (r *attachedReader) highestHead(name string, issuers []string, at path, in *namespace) (a Attached) {
-	if r.snapshot.parts == nil {
+func (r *attachedReader) highestHead(name string, issuers []string, at partPath, in *namespace) (a Attached) {
+	if r.snapshot.partShape == nil {
 		return a
 	}
 
-	for slot := range r.snapshot.parts.starts {
+	for slot := range r.snapshot.partShape.statesAfterNames {
 		if r.snapshot.ring.keys[slot].key == (Key{}) {
 			continue
 		}
 
-		ns := namespaceOf(&r.snapshot.parts.starts[slot], name)
+		ns := namespaceOf(&r.snapshot.partShape.statesAfterNames[slot], name)
 		for i := 0; ; i++ {
 			if head, until, ok := r.get(&ns, at); ok {
 				a.ExpiresAt = max(a.ExpiresAt, until)
@@ -127,7 +127,7 @@ func (r *attachedReader) highestHead(name string, issuers []string, at path, in 
 
 // currentValue returns the current version of the value that is stored for name itself. For pathDefault it returns only
 // the head, which refers to a shared value.
-func (r *attachedReader) currentValue(name string, issuers []string, at path, buffer []byte) Attached {
+func (r *attachedReader) currentValue(name string, issuers []string, at partPath, buffer []byte) Attached {
 	var ns namespace
 	a := r.highestHead(name, issuers, at, &ns)
 	a.Stamp = a.head >> versionBits
@@ -198,7 +198,7 @@ func (r *attachedReader) sharedValueIn(
 
 // readPieces decrypts and joins the pieces of the version of a value that head selects. ok is false if a piece is
 // missing or the checksum is wrong.
-func (r *attachedReader) readPieces(ns *namespace, root path, head int64, buffer []byte) (value []byte, ok bool) {
+func (r *attachedReader) readPieces(ns *namespace, root partPath, head int64, buffer []byte) (value []byte, ok bool) {
 	b := buffer[:0]
 	size := valueHeaderSize // until the first piece tells the real size
 	version := root.to(uint64(head))

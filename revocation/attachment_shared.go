@@ -65,7 +65,7 @@ func (a *attacher) addDefault(until uint32) {
 // part.
 func (a *attacher) roundUpExpiry(until uint32) uint32 {
 	const hour = 3600
-	return max(until, min(until-until%hour+hour, seconds(a.wall+ceiling(a.table.flags()).Milliseconds())))
+	return max(until, min(until-until%hour+hour, ceilSeconds(a.wall+ceiling(a.table.newRecordFlags()).Milliseconds())))
 }
 
 // tagDenies encodes tag in each deny of the plan, by moving its time back to the latest millisecond that equals tag
@@ -124,7 +124,7 @@ func (a *attacher) updateLastShared(tag int64, withDefault bool) {
 	if withDefault {
 		ns := a.namespace(a.Group)
 		at := ns.fingerprint(pathShared.to(uint64(tag)))
-		head := a.parts[slices.IndexFunc(a.parts, func(r Revocation) bool { return r.part.place == at })]
+		head := a.parts[slices.IndexFunc(a.parts, func(r Revocation) bool { return r.part.fingerprint == at })]
 		head.Match = Match{}
 		a.table.lastShared.Store(&lastShared{a.snapshot, a.Group, a.issuer, a.Value, a.Usual, tag, a.wall, head})
 	}

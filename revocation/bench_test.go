@@ -102,7 +102,7 @@ func warmClaims(c *Claims) (sum int) {
 }
 
 // benchSink receives results, so that the compiler cannot remove the code that computes them.
-var sink int
+var benchSink int
 
 // forEachTableSize runs fn as a sub-benchmark for 1 million records and, without -short, for 10 million.
 func forEachTableSize(b *testing.B, fn func(b *testing.B, n int)) {
@@ -121,7 +121,7 @@ func BenchmarkNegative(b *testing.B) {
 	tokens := benchTokens(b, 1<<15)
 	forEachTableSize(b, func(b *testing.B, n int) {
 		t := benchTable(b, n, 1)
-		start := (Key{1, 2, 3}).start([]string{"iss", "jti"})
+		start := (Key{1, 2, 3}).stateAfterNames([]string{"iss", "jti"})
 		tweak := tweak(Shape{Names: []string{"iss", "jti"}}, ClassDeny)
 		now := unixSeconds(benchNow)
 		has := func(c *Claims) bool {
@@ -133,7 +133,7 @@ func BenchmarkNegative(b *testing.B) {
 			b.ReportAllocs()
 			i := 0
 			for b.Loop() {
-				sink += warmClaims(tokens[(i+8)&(len(tokens)-1)])
+				benchSink += warmClaims(tokens[(i+8)&(len(tokens)-1)])
 				if has(tokens[i&(len(tokens)-1)]) {
 					b.Fatal("Has(a jti that was not revoked) = true, want false")
 				}
@@ -147,7 +147,7 @@ func BenchmarkNegative(b *testing.B) {
 			i := 0
 			for b.Loop() {
 				c := tokens[i&(len(tokens)-1)]
-				sink += warmClaims(c)
+				benchSink += warmClaims(c)
 				began := time.Now()
 				clock[min(len(clock)-1, int(time.Since(began)))]++
 				began = time.Now()
@@ -175,7 +175,7 @@ func BenchmarkCheck(b *testing.B) {
 				for b.Loop() {
 					c := tokens[i&(len(tokens)-1)]
 					// Warm a later token, so that the claims are in the CPU cache while the table is not.
-					sink += warmClaims(tokens[(i+8)&(len(tokens)-1)])
+					benchSink += warmClaims(tokens[(i+8)&(len(tokens)-1)])
 					if v := t.Check(c, benchNow); v.Status != Active {
 						b.Fatalf("Check = %s (cause %q), want active", v.Status, v.Cause)
 					}
@@ -241,7 +241,7 @@ func BenchmarkCheckTwoKeys(b *testing.B) {
 			i := 0
 			for b.Loop() {
 				c := tokens[i&(len(tokens)-1)]
-				sink += warmClaims(tokens[(i+8)&(len(tokens)-1)])
+				benchSink += warmClaims(tokens[(i+8)&(len(tokens)-1)])
 				if v := t.Check(c, benchNow); v.Status != Active {
 					b.Fatalf("Check = %s (cause %q), want active", v.Status, v.Cause)
 				}
@@ -456,7 +456,7 @@ func BenchmarkInSitu(b *testing.B) {
 						if _, err := parser.Parse(raw, keyfunc); err != nil {
 							b.Fatalf("Parse: %v", err)
 						}
-						sink += warmClaims(c)
+						benchSink += warmClaims(c)
 						began := time.Now()
 						t.Begin(c, benchNow, &p)
 						begin = time.Since(began)
@@ -468,7 +468,7 @@ func BenchmarkInSitu(b *testing.B) {
 					}
 					verify := time.Since(began)
 
-					sink += warmClaims(c)
+					benchSink += warmClaims(c)
 					began = time.Now()
 					note(&clock, int(time.Since(began)))
 					began = time.Now()

@@ -74,7 +74,7 @@ func (e *explanation) setResult(p *Pending, n int, r *Record, outcome result) {
 // whyNotCompared returns Step.ComparedClaim: why a threshold could not compare the token's claim. It returns "" if it
 // could, or if the rule has no threshold.
 func whyNotCompared(r *Record, s *shape, c *Claims, issued int64) string {
-	v := c.own(&s.compared)
+	v := c.ownValue(&s.compared)
 	_, isInt := v.Version()
 	switch {
 	case r.Class == ClassIssuedBefore && issued != unknownTime,

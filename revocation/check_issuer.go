@@ -75,8 +75,8 @@ func (v *snapshot) firstIssuerSteps(c *Claims) *issuerSteps {
 func issuerSlot(issuer string) int {
 	h := uint64(len(issuer))
 	if len(issuer) >= 8 {
-		h = h*issuerMix ^ word(issuer, len(issuer)-8)
-		h = h*issuerMix ^ word(issuer, (len(issuer)-8)/2)
+		h = h*issuerMix ^ uint64At(issuer, len(issuer)-8)
+		h = h*issuerMix ^ uint64At(issuer, (len(issuer)-8)/2)
 	}
 	return int(h * issuerMix >> 57) // the top 7 bits, for 128 slots
 }
@@ -117,7 +117,7 @@ func newIssuerSteps(v *snapshot, issuer string) *issuerSteps {
 	r := &issuerSteps{
 		issuer:           issuer,
 		settings:         settings,
-		ordinaryLifetime: settings.plain(),
+		ordinaryLifetime: settings.fastPathLifetime(),
 		steps:            make([]step, len(v.steps)),
 	}
 

@@ -59,7 +59,7 @@ type laneHashes struct {
 func (l *lanes) assign(steps []step) {
 	for i := range steps {
 		s := &steps[i]
-		if l.n < laneCount && (s.onlyPlace == placeID || s.onlyPlace == placeSession || s.onlyPlace == placeUser) {
+		if l.n < laneCount && (s.onlyPlace == placeJTI || s.onlyPlace == placeSession || s.onlyPlace == placeUser) {
 			l.steps[l.n] = s
 			s.lane = 1 << l.n
 			l.n++
@@ -123,8 +123,8 @@ func (l *lanes) hash(c *Claims, h *laneHashes) {
 		switch v := &c.known[l.places[i]]; {
 		case v.isLongString():
 			hi = l.steps[i].prefix.highOf(v.s, &tail)
-		case v.scalar():
-			hi, tail = l.steps[i].prefix.last(v).high()
+		case v.isScalar():
+			hi, tail = l.steps[i].prefix.endWith(v).high()
 		case v.kind != KindMissing:
 			h.deferred |= 1 << i
 			fallthrough

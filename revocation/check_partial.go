@@ -55,8 +55,8 @@ func (t *Table) LiveClasses(now int64) []LiveClass {
 		for _, e := range s.classes {
 			if until := e.horizon.Load(); until >= sec {
 				markedFrom := uint32(0)
-				if s.openable != 0 {
-					markedFrom = addSaturating(e.unmarked.Load(), 1)
+				if s.wildcardMask != 0 {
+					markedFrom = addSaturating(e.unindexedUntil.Load(), 1)
 				}
 				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until, markedFrom})
 			}
@@ -92,7 +92,7 @@ func (t *Table) Await(l LiveClass, now int64) error {
 	case l.MarkedFrom > t.slack:
 		template.ExpiresAt = l.MarkedFrom - 1 - t.slack
 	case l.MarkedFrom != 0:
-		template.Flags |= flagMarked
+		template.Flags |= flagWildcardIndexed
 	}
 	_, err := t.activate(template, l.Until)
 	return err

@@ -8,13 +8,13 @@ import (
 
 // tableRest is a Rest that reads the records of a table. If doubtful is set, it acts like a Bloom filter: it returns
 // Doubtful for every record that it has, and for a quarter of the other fingerprints.
-type older struct {
+type tableRest struct {
 	table    *Table
 	now      int64
 	doubtful bool
 }
 
-func (o older) Held(f Fingerprint) (Record, Holding) {
+func (o tableRest) Held(f Fingerprint) (Record, Holding) {
 	r, ok := o.table.Get(f, o.now)
 	switch {
 	case o.doubtful && (ok || f.Lo%4 == 0):
@@ -42,11 +42,11 @@ func TestCheckWithAgreesWithOneTable(t *testing.T) {
 
 		// Put each revocation into the whole table, and into one of the halves.
 		for _, r := range all {
-			put(t, whole, r, now)
+			putRevocation(t, whole, r, now)
 			if rapid.Bool().Draw(t, "older") {
-				put(t, olderHalf, r, now)
+				putRevocation(t, olderHalf, r, now)
 			} else {
-				put(t, newerHalf, r, now)
+				putRevocation(t, newerHalf, r, now)
 			}
 		}
 		for _, l := range olderHalf.LiveClasses(now) {
@@ -70,13 +70,13 @@ func TestCheckWithAgreesWithOneTable(t *testing.T) {
 			c := claims(t, tok.payload())
 			want := whole.Check(c, at)
 
-			got := newerHalf.CheckWith(c, at, older{olderHalf, at, false})
+			got := newerHalf.CheckWith(c, at, tableRest{olderHalf, at, false})
 			if got.Status != want.Status || got.Cause != want.Cause {
 				t.Fatalf("at t0%+d: CheckWith(%s) = %s (%s), want %s (%s) as in one table",
 					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
 			}
 
-			got = newerHalf.CheckWith(c, at, older{olderHalf, at, true})
+			got = newerHalf.CheckWith(c, at, tableRest{olderHalf, at, true})
 			if got.Cause != CauseUnanswered && (got.Status != want.Status || got.Cause != want.Cause) {
 				t.Fatalf("at t0%+d: CheckWith(%s, a filter) = %s (%s), want unanswered, or %s (%s) as in one table",
 					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
@@ -86,16 +86,16 @@ func TestCheckWithAgreesWithOneTable(t *testing.T) {
 }
 
 // emptyRest is a Rest without records.
-type nothing struct{}
+type emptyRest struct{}
 
-func (nothing) Held(Fingerprint) (Record, Holding) { return Record{}, Absent }
+func (emptyRest) Held(Fingerprint) (Record, Holding) { return Record{}, Absent }
 
 // CheckWith does not allocate, even if it finds a record that revokes the token.
 func TestCheckWithAllocatesNothing(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "iss=a,sub=u")}, t0)
 	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
-	var rest Rest = nothing{}
+	var rest Rest = emptyRest{}
 
 	if n := testing.AllocsPerRun(100, func() { table.CheckWith(c, t0, rest) }); n != 0 {
 		t.Errorf("CheckWith allocates %v times, want 0", n)

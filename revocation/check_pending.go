@@ -114,7 +114,7 @@ func (p *Pending) startProbes() {
 
 		// Fast paths for a step that hashes a single well-known claim. If there is no such claim, onlyPlace is -1 and
 		// converts to 255.
-		if only := uint8(s.onlyPlace); only < knownNames && p.fastPath && p.inFlight < maxPending {
+		if only := uint8(s.onlyPlace); only < numPlaces && p.fastPath && p.inFlight < maxPending {
 			switch v := &p.claims.known[only]; {
 			case s.lane&p.idHashes.hashed != 0: // its lane has the hash already
 				p.filter.Request(p.addProbe(s, p.idHashes.high(s)))
@@ -155,7 +155,7 @@ func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 // elements. It skips a step whose claim is missing, and notes a claim that has no hash, such as an object. It returns
 // false if p.probes filled up before the step was finished; p.elem then says where to resume.
 func (p *Pending) addProbes(s *step) bool {
-	if p.claims.token() != nil && !p.claims.canMatchActor(s.shape.names) {
+	if p.claims.enclosingToken() != nil && !p.claims.canMatchActor(s.shape.names) {
 		return true // p.claims is an actor, to which records of this shape do not apply
 	}
 
@@ -201,7 +201,7 @@ func (p *Pending) addProbes(s *step) bool {
 
 // finish resolves all probes, first for the token and then for its actors, and writes the verdict to *v, which must be
 // zero.
-func (p *Pending) end(v *Verdict) {
+func (p *Pending) finish(v *Verdict) {
 	for {
 		// The Bloom filter knows only the records of the table, so it cannot rule out those of p.rest.
 		for i := 0; i < int(p.inFlight); i++ {
@@ -268,7 +268,7 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 
 	// Fast path: a deny that nothing can lift always revokes. See [Table.pack] for the layout of it.Data.
 	class := Class(it.Data[2] >> 24)
-	if class == ClassDeny && !s.shape.slowDeny && it.Data[2]&flagReopened == 0 {
+	if class == ClassDeny && !s.shape.denyMayNotRevoke && it.Data[2]&flagReopened == 0 {
 		v.setRevoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
 		v.Rule.Tagged = it.Data[2]&flagTagged != 0
 		return true

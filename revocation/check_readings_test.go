@@ -76,15 +76,15 @@ func TestLogoutAffectsOnlyTokensThatCanMeanTheID(t *testing.T) {
 		{"", "/org/id=a", map[string]Status{`"org":[{"id":"a"}]`: Unknown, `"org":[{"id":"b"}]`: Active}},
 	} {
 		// Write the logout, and an unrelated rule on a member of sub that no token has.
-		policy := oneFlag
+		policy := oneDomainPolicy
 		policy.Default.UserClaim = c.userClaim
-		n := &replica{Table: newTable(t, policy)}
-		n.do(t, Request{Match: match(t, c.revoked)}, t0)
-		n.do(t, Request{Match: match(t, "/sub/absent=1")}, t0)
+		n := &testNode{Table: newTable(t, policy)}
+		n.mustWrite(t, Request{Match: match(t, c.revoked)}, t0)
+		n.mustWrite(t, Request{Match: match(t, "/sub/absent=1")}, t0)
 
 		for payload, want := range c.tokens {
-			tok := claims(t, payloadOf(payload))
-			if got := ask(t, n.Table, tok, t0).Status; got != want {
+			tok := claims(t, datedPayload(payload))
+			if got := checkAllWays(t, n.Table, tok, t0).Status; got != want {
 				t.Errorf("--user-claim %q, revoked %.30s: Check(%.60s) = %s, want %s",
 					c.userClaim, c.revoked, payload, got, want)
 			}
@@ -98,7 +98,7 @@ func TestLogoutAffectsOnlyTokensThatCanMeanTheID(t *testing.T) {
 
 // Cutoffs, exemptions, blocks and lifetimes work for a token whose sub is an object as they do for a plain id.
 func TestRulesApplyWhenSubIsAnObject(t *testing.T) {
-	n := &replica{Table: newTable(t, oneFlag)}
+	n := &testNode{Table: newTable(t, oneDomainPolicy)}
 	user := match(t, "sub=5")
 	check := func(sub, sid string, iat int64) Verdict {
 		const payload = `{"sub":%s,"sid":%q,"iat":%d,"exp":%d}`
@@ -106,7 +106,7 @@ func TestRulesApplyWhenSubIsAnObject(t *testing.T) {
 	}
 
 	// User 5 logs out everywhere but here. The member "id" certainly names the user, and "no" only may.
-	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=here")}}, t0-minute)
+	n.mustWrite(t, Request{Match: user, Keep: []Match{match(t, "sid=here")}}, t0-minute)
 	for sub, old := range map[string]Status{`{"id":5}`: Revoked, `{"no":5}`: Unknown} {
 		wantStatus(t, sub+", another device", check(sub, "there", t0-2*minute), old)
 		wantStatus(t, sub+", this device", check(sub, "here", t0-2*minute), Active)
@@ -115,9 +115,9 @@ func TestRulesApplyWhenSubIsAnObject(t *testing.T) {
 	wantUnknown(t, "long expired", check(`{"id":7}`, "s", t0-day), CauseExpired)
 
 	// A block also rejects new logins, until the unblock.
-	n.do(t, Request{Action: Block, Match: user}, t0)
+	n.mustWrite(t, Request{Action: Block, Match: user}, t0)
 	wantStatus(t, "blocked", check(`{"id":5}`, "new", t0), Revoked)
-	n.do(t, Request{Action: Unblock, Match: user}, t0)
+	n.mustWrite(t, Request{Action: Unblock, Match: user}, t0)
 	wantStatus(t, "unblocked", check(`{"id":5}`, "new", t0), Active)
 
 	// The hint for an Unknown verdict names the flag that makes the member certain.

@@ -63,7 +63,7 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 
 	// The rule revokes the token, unless it has been withdrawn. From here on, certain means that no record that could
 	// not be read can change the outcome.
-	isWithdrawn, certain := p.withdrawn(r, q)
+	isWithdrawn, certain := p.isWithdrawn(r, q)
 	if isWithdrawn && certain {
 		p.undecided = p.undecided || holding == Doubtful
 		return withdrawn
@@ -72,7 +72,7 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 	// A cutoff may have an exemption for the token, and a block may be overridden under the other fingerprint key.
 	switch r.Class {
 	case ClassIssuedBefore:
-		exempt, sure := p.kept(r, q)
+		exempt, sure := p.isExempt(r, q)
 		if exempt && sure && holding != Doubtful {
 			return kept
 		}
@@ -108,7 +108,7 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 		}
 		return revokes
 	case ClassBelow:
-		v := c.own(&s.compared) // an actor does not inherit the token's version
+		v := c.ownValue(&s.compared) // an actor does not inherit the token's version
 		if n, ok := v.Version(); ok && n >= r.Value {
 			return notBelow
 		}

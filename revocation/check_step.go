@@ -11,7 +11,7 @@ type step struct {
 	// horizon is the Unix second after which all of the step's records are gone. It is shared with the [shapeClass].
 	horizon *atomic.Uint32
 	// prefix is the SipHash state after the claim names, and after the issuer if forIssuer has hashed that.
-	prefix prefix
+	prefix hashPrefix
 	// places has the index in Claims.known of each claim that is still to be hashed, or -1 if it is not well known.
 	places [maxShapeNames]int8
 	// n is the number of claims that are still to be hashed: the length of names, and the used length of places.
@@ -36,7 +36,7 @@ type step struct {
 // also set horizon, tweak and class.
 func newStep(s *shape, slot uint8) step {
 	st := step{
-		onlyPlace: -1, prefix: s.starts[slot].asPrefix(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
+		onlyPlace: -1, prefix: s.statesAfterNames[slot].asPrefix(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
 		sharing: sharingOf(s.names),
 	}
 	for i, n := range s.names {
@@ -75,7 +75,7 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 	elems = -1
 	outcome = KindString
 	p := &s.prefix
-	var buf prefix
+	var buf hashPrefix
 
 	for i := range s.n {
 		var v *Value
@@ -101,7 +101,7 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 			elems = int32(min(int64(max(elems, 1))*int64(len(list)), maxCombinations+1))
 			v = &list[elem%int32(len(list))]
 			elem /= int32(len(list))
-			if !v.scalar() {
+			if !v.isScalar() {
 				outcome = KindUnusable
 			}
 		case v.kind == KindUnusable:
@@ -109,7 +109,7 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 		}
 
 		if i == s.n-1 {
-			return p.last(v), elems, outcome
+			return p.endWith(v), elems, outcome
 		}
 		buf = p.with(v)
 		p = &buf
@@ -147,7 +147,7 @@ func (s *step) sharedPlace() int8 {
 	for _, place := range s.places[:s.n] {
 		switch place {
 		case placeIssuer:
-		case placeClient, placeTenant, placeParty, placeAudience, placeKey:
+		case placeClient, placeTenant, placeAZP, placeAudience, placeKID:
 			if found >= 0 {
 				return -1
 			}

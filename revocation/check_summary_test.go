@@ -134,7 +134,7 @@ func TestSummaryStopsClearingWhenTableChanges(t *testing.T) {
 		"a new class": func(s *summarizedToken) {
 			write(t, s.Table, Request{Action: Block, Match: match(t, "sub=x")}, summaryNow)
 		},
-		"a new policy": func(s *summarizedToken) { s.SetPolicy(policy(t, Policy{})) },
+		"a new policy": func(s *summarizedToken) { s.SetPolicy(validPolicy(t, Policy{})) },
 		"another table": func(s *summarizedToken) {
 			s.Table = newSummarizedToken(t, tableWithShapes(t, "sub"), "", time.Hour).Table
 		},

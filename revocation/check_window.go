@@ -25,15 +25,15 @@ func (w window) contains(now int64) bool { return w.start() <= now && now < w.en
 // compares that time with cutoffs, and a summary has no other room for it.
 func (t *Table) activeWindow(v *snapshot, r *issuerSteps, c *Claims, now int64) (w window, startsAtIssue bool) {
 	s := v.policy.settings(c.Issuer())
-	if len(s.Earlier) > 0 && !s.dated(c) && !s.ageless(c) {
+	if len(s.Earlier) > 0 && !s.hasUsableIAT(c) && !s.hasUnboundedAge(c) {
 		// Such a token, and no other, can be refused between two times at which it is allowed. Testing both ends of a
 		// window would prove nothing for it.
 		return 0, false
 	}
 
-	issued := s.issued(c) / 1000 * 1000
+	issued := s.issuedAt(c) / 1000 * 1000
 	until := int64(math.MaxInt64) // the window must end by this time
-	if !s.dated(c) {
+	if !s.hasUsableIAT(c) {
 		until = now + time.Hour.Milliseconds() // the verdict also depends on the wall clock, which may be set back
 	}
 	if issued > now {

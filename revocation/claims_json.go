@@ -112,10 +112,10 @@ func (p *parser) parse(payload string) error {
 	// Read the actors in a second pass. An error there does not refuse the token, but a check can then no longer find
 	// it Active.
 	if p.actOffset > 0 {
-		p.claims.chain = new(chain)
+		p.claims.chain = new(actorChain)
 		secondPass := parser{in: p.in, pos: p.actOffset, claims: p.claims, token: p.claims}
 		if secondPass.readActors() != nil {
-			p.claims.chain.partial = true
+			p.claims.chain.incomplete = true
 		}
 	}
 	return nil
@@ -265,7 +265,7 @@ func (p *parser) rawSince(start int) Value {
 func (p *parser) storeClaim(name string, v Value) {
 	p.claims.useFallback(name, v)
 	if i := knownIndex(name); i >= 0 {
-		p.claims.place(i, v)
+		p.claims.setKnown(i, v)
 		return
 	}
 	p.claims.others = append(p.claims.others, claim{name, v})
@@ -441,7 +441,7 @@ func skipOrdinaryBytes(s string, i int) int {
 		// The XORs turn quotes and backslashes into zero bytes. Each subtraction then sets the top bit of the bytes
 		// that underflow, and &^ w drops the bytes that are not ASCII. A borrow can set a wrong bit only in a later
 		// byte, so the lowest bit is always right.
-		w := word(s, i)
+		w := uint64At(s, i)
 		quotes, backslashes := w^('"'*ones), w^('\\'*ones)
 		if found := ((quotes - ones) | (backslashes - ones) | (w - ' '*ones)) &^ w & tops; found != 0 {
 			return i + bits.TrailingZeros64(found)/8
@@ -451,7 +451,7 @@ func skipOrdinaryBytes(s string, i int) int {
 }
 
 // uint64At returns the eight bytes of s from index i on as a little-endian number.
-func word(s string, i int) uint64 {
+func uint64At(s string, i int) uint64 {
 	s = s[i : i+8]
 	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
 		uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56

@@ -56,7 +56,7 @@ func CanonicalName(name string) (string, error) {
 
 // canonicalNameForWrite is [CanonicalName] for new revocations. It also refuses control characters, because terminals
 // and logs show these names. Names that are already stored may contain them.
-func writtenName(name string) (string, error) {
+func canonicalNameForWrite(name string) (string, error) {
 	if canonical, err := CanonicalName(name); err != nil || !strings.ContainsFunc(name, unicode.IsControl) {
 		return canonical, err
 	}
@@ -109,7 +109,7 @@ func newClaimName(name string) claimName {
 	n := claimName{name: name, known: int8(knownIndex(name))}
 	if name != "" && name[0] == '/' {
 		for i := strings.LastIndexByte(name, '/'); i > 0; i = strings.LastIndexByte(name[:i], '/') {
-			n.mayIndexArray = n.mayIndexArray || i+1 < len(name) && digits(name[i+1:i+2])
+			n.mayIndexArray = n.mayIndexArray || i+1 < len(name) && allDigits(name[i+1:i+2])
 			if parent, err := CanonicalName(name[:i]); err == nil {
 				n.ancestors = append(n.ancestors, claimName{name: parent, known: int8(knownIndex(parent))})
 			}

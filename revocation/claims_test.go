@@ -103,7 +103,7 @@ func TestLookupReturnsParsedValues(t *testing.T) {
 		"big": Int(1<<63 - 1), "bigger": {"9223372036854775808", rawNumber, KindUnusable},
 		"/a~1b/c~0d": String("p"), "/a/b": {}, "/": String("empty name"), "/~1x": String("slash"),
 		"/header.kid": String("payload"), HeaderKID: {}, TokenSHA256: {},
-		"/org/id": unusable, "/org/0/id": unusable, "/list/0": unusable, "/s/x": {},
+		"/org/id": unusableValue, "/org/0/id": unusableValue, "/list/0": unusableValue, "/s/x": {},
 		strings.Repeat("n", MaxNameBytes): Int(1), strings.Repeat("m", MaxNameBytes+1): {},
 	} {
 		got := c.Lookup(name)
@@ -371,14 +371,14 @@ func compareWithEncodingJSON(payload []byte) error {
 				case json.Number:
 					elements = append(elements, parseNumber(e.String()))
 				default:
-					elements = append(elements, unusable)
+					elements = append(elements, unusableValue)
 				}
 			}
 			if got.kind == KindArray && slices.EqualFunc(c.elements(&got), elements, sameValue) {
 				continue
 			}
 		default:
-			expect = unusable
+			expect = unusableValue
 		}
 
 		if !sameValue(got, expect) {
@@ -390,7 +390,7 @@ func compareWithEncodingJSON(payload []byte) error {
 
 // sameValue reports whether got is want, where unusable stands for the JSON text of any object or array.
 func sameValue(got, want Value) bool {
-	if want == unusable {
+	if want == unusableValue {
 		return got.kind == KindUnusable && got.n == rawJSON && json.Valid([]byte(got.s))
 	}
 	return got == want

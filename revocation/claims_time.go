@@ -31,7 +31,7 @@ func (c *Claims) ExpiresAt() (ms int64, ok bool) { return c.exp, c.hasExp }
 // CheckExpiresAt returns an error if exp is present but is not a time, for example because it is in milliseconds. It
 // returns nil if exp is missing. Errors are *FieldError.
 func (c *Claims) CheckExpiresAt() error {
-	switch c.expKind {
+	switch c.expProblem {
 	case "":
 		return nil
 	case "milliseconds":
@@ -39,14 +39,14 @@ func (c *Claims) CheckExpiresAt() error {
 		return &FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "milliseconds", Limit: limit}
 	}
 	const limit = "seconds since 1970 (RFC 7519 NumericDate)"
-	return &FieldError{Field: "exp", Kind: "malformed", ValueKind: c.expKind, Limit: limit}
+	return &FieldError{Field: "exp", Kind: "malformed", ValueKind: c.expProblem, Limit: limit}
 }
 
 // SetIssuedAt sets iat in Unix milliseconds. A token whose iat has whole seconds counts as issued at the start of that
 // second.
 func (c *Claims) SetIssuedAt(ms int64) {
 	c.iat, c.hasIAT = ms, inTimeRange(ms)
-	c.origin = false
+	c.usesOrigIAT = false
 	c.set("iat", Int(ms/1000))
 	c.updatePackedTimes()
 }
@@ -68,22 +68,22 @@ func (c *Claims) setTime(name, lit string) {
 func (c *Claims) setParsedTime(name string, ms int64, problem string) {
 	if name == "iat" {
 		c.iat, c.hasIAT = ms, problem == ""
-		c.origin = false
+		c.usesOrigIAT = false
 	} else {
 		c.exp, c.hasExp = ms, problem == ""
-		c.expKind = problem
+		c.expProblem = problem
 	}
 	c.updatePackedTimes()
 }
 
 // useOrigIAT takes the time of issue from orig_iat if the token has no iat claim. c.others must be sorted.
 func (c *Claims) useOrigIAT() {
-	if c.hasIAT && !c.origin {
+	if c.hasIAT && !c.usesOrigIAT {
 		return
 	}
 	if i, found := c.searchOthers("iat"); !found || c.others[i].value.kind == KindMissing {
 		c.iat, c.hasIAT = c.numericDate(origIAT)
-		c.origin = c.hasIAT
+		c.usesOrigIAT = c.hasIAT
 	}
 }
 

@@ -139,14 +139,14 @@ func (v Value) Version() (int64, bool) {
 	case KindInt:
 		return v.n, true
 	case KindString:
-		if digits(strings.TrimPrefix(v.s, "-")) { // tested first, because a failing ParseInt allocates
+		if allDigits(strings.TrimPrefix(v.s, "-")) { // tested first, because a failing ParseInt allocates
 			n, err := strconv.ParseInt(v.s, 10, 64)
 			return n, err == nil
 		}
 	case KindUnusable:
 		if v.n == rawNumber {
 			f, err := strconv.ParseFloat(v.s, 64)
-			if err == nil && f == math.Trunc(f) && math.Abs(f) < exactFloat {
+			if err == nil && f == math.Trunc(f) && math.Abs(f) < exactFloatLimit {
 				return int64(f), true
 			}
 		}
@@ -155,20 +155,22 @@ func (v Value) Version() (int64, bool) {
 }
 
 // exactFloatLimit is the limit below which a float64 represents every integer exactly.
-const exactFloat = 1 << 53
+const exactFloatLimit = 1 << 53
 
 // isScalar reports whether v is a value that a match can have: a string, an integer or a boolean.
-func (v *Value) scalar() bool { return v.kind == KindString || v.kind == KindInt || v.kind == KindBool }
+func (v *Value) isScalar() bool {
+	return v.kind == KindString || v.kind == KindInt || v.kind == KindBool
+}
 
 // isID reports whether v can be an id: an integer or a non-empty string.
-func (v *Value) names() bool { return v.kind == KindInt || v.kind == KindString && v.s != "" }
+func (v *Value) isID() bool { return v.kind == KindInt || v.kind == KindString && v.s != "" }
 
 func (v *Value) isEmptyString() bool { return v.kind == KindString && v.s == "" }
 
-func (v *Value) vacant() bool { return v.kind == KindMissing || v.isEmptyString() }
+func (v *Value) isMissingOrEmpty() bool { return v.kind == KindMissing || v.isEmptyString() }
 
 // isNested reports whether v is an object, or an array within an array.
-func (v Value) nested() bool { return v.kind == KindUnusable && v.n == rawJSON }
+func (v Value) isNested() bool { return v.kind == KindUnusable && v.n == rawJSON }
 
 // isFloat reports whether v is a number other than a 64-bit integer in plain notation, such as 5.0 or 1e3.
 func (v Value) isFloat() bool { return v.kind == KindUnusable && v.n == rawNumber }
@@ -182,4 +184,4 @@ func textOf(v Value) string {
 }
 
 // allDigits reports whether s consists of one or more ASCII digits.
-func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
+func allDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }

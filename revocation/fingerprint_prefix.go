@@ -9,7 +9,7 @@ import (
 //
 // Its methods are on the path of every check. They repeat the SipHash rounds instead of sharing a helper, because a
 // function call would take longer than the rounds do.
-type prefix struct {
+type hashPrefix struct {
 	sip
 	rest uint64 // the bytes of the next, incomplete word, from the low end
 	used uint32 // the number of bits in rest: a multiple of 8 below 64
@@ -26,28 +26,28 @@ func (s sip) hash(values []*Value) Fingerprint {
 }
 
 // asPrefix converts a state from [Key.stateAfterNames], which has absorbed only the names, to a hashPrefix.
-func (s sip) asPrefix() prefix { return prefix{sip: s, size: prefixSize} }
+func (s sip) asPrefix() hashPrefix { return hashPrefix{sip: s, size: prefixSize} }
 
 // with returns the state after one more value.
-func (p *prefix) with(v *Value) prefix {
-	var q prefix
+func (p *hashPrefix) with(v *Value) hashPrefix {
+	var q hashPrefix
 	q.v0, q.v1, q.v2, q.v3, q.rest, q.used, q.size = p.absorb(v)
 	return q
 }
 
 // sum returns the fingerprint of the message so far.
-func (p *prefix) sum() Fingerprint { return p.end().fingerprint() }
+func (p *hashPrefix) sum() Fingerprint { return p.end().fingerprint() }
 
 // end absorbs the final word, which has the leftover bytes and the length of the message. It returns the state from
 // which the hash is finalized.
-func (p *prefix) end() sip {
+func (p *hashPrefix) end() sip {
 	s := p.sip
 	s.word(p.rest | uint64(p.size)<<56)
 	return s
 }
 
 // endWith is [hashPrefix.with] followed by [hashPrefix.end]: it absorbs v as the last value of the message.
-func (p *prefix) last(v *Value) sip {
+func (p *hashPrefix) endWith(v *Value) sip {
 	v0, v1, v2, v3, rest, _, size := p.absorb(v)
 	rest |= uint64(size) << 56
 	v3 ^= rest
@@ -59,7 +59,7 @@ func (p *prefix) last(v *Value) sip {
 // highOf absorbs text as the last value and returns the high half of the hash. It stores the state for [sip.low] in
 // *tail. text must have at least eight bytes, as most ids do. highOf fuses [hashPrefix.endWith] and [sip.high], so that
 // the state stays in registers.
-func (p *prefix) highOf(text string, tail *sip) uint64 {
+func (p *hashPrefix) highOf(text string, tail *sip) uint64 {
 	v0, v1, v2, v3 := p.v0, p.v1, p.v2, p.v3
 
 	// Add three bytes to the incomplete word w: the type, and the length in big-endian order.
@@ -75,9 +75,9 @@ func (p *prefix) highOf(text string, tail *sip) uint64 {
 
 	// Fill w from the start of text, and absorb all complete words. last is the final word: the bytes that will be left
 	// over, and the length of the message.
-	w |= word(text, 0) << (used & 63)
+	w |= uint64At(text, 0) << (used & 63)
 	size := p.size + 3 + uint32(len(text))
-	last := word(text, len(text)-8)>>1>>(63-size%8*8) | uint64(size)<<56
+	last := uint64At(text, len(text)-8)>>1>>(63-size%8*8) | uint64(size)<<56
 	for at := 8 - int(used/8); ; at += 8 {
 		v3 ^= w
 		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
@@ -86,7 +86,7 @@ func (p *prefix) highOf(text string, tail *sip) uint64 {
 		if at > len(text)-8 {
 			break
 		}
-		w = word(text, at)
+		w = uint64At(text, at)
 	}
 
 	v3 ^= last
@@ -106,7 +106,7 @@ func (p *prefix) highOf(text string, tail *sip) uint64 {
 
 // absorb adds a value (type, length, bytes) to the message, and returns the fields of the resulting hashPrefix. It does
 // not change p.
-func (p *prefix) absorb(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32) {
+func (p *hashPrefix) absorb(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32) {
 	v0, v1, v2, v3, rest, used = p.v0, p.v1, p.v2, p.v3, p.rest, p.used
 	text := v.s
 	length := len(text)
@@ -133,7 +133,7 @@ func (p *prefix) absorb(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint3
 	case v.kind != KindString:
 		w = bits.ReverseBytes64(uint64(v.n))
 	case length >= 8:
-		w = word(text, 0)
+		w = uint64At(text, 0)
 	default:
 		w = 0
 		for i := range length {
@@ -157,12 +157,12 @@ func (p *prefix) absorb(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint3
 	// From here on, message words can be read directly from the string. Its last bytes are left over for the next word.
 	at := 8 - int(used/8)
 	for ; at <= length-8; at += 8 {
-		w = word(text, at)
+		w = uint64At(text, at)
 		v3 ^= w
 		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 		v0 ^= w
 	}
 	used = 8 * uint32(length-at)
-	return v0, v1, v2, v3, word(text, length-8) >> 1 >> ((63 - used) & 63), used, size
+	return v0, v1, v2, v3, uint64At(text, length-8) >> 1 >> ((63 - used) & 63), used, size
 }

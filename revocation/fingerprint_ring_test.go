@@ -18,7 +18,7 @@ import (
 var otherKey = Key{15: 1}
 
 // withKeyAdded returns r after [Ring.Add] of k.
-func added(t testing_, r Ring, k Key) Ring {
+func withKeyAdded(t testingT, r Ring, k Key) Ring {
 	t.Helper()
 	next, err := r.Add(k)
 	if err != nil {
@@ -28,7 +28,7 @@ func added(t testing_, r Ring, k Key) Ring {
 }
 
 // withPrimaryKey returns r after [Ring.Use] of k.
-func used(t testing_, r Ring, k Key) Ring {
+func withPrimaryKey(t testingT, r Ring, k Key) Ring {
 	t.Helper()
 	next, err := r.Use(k.ID())
 	if err != nil {
@@ -38,7 +38,7 @@ func used(t testing_, r Ring, k Key) Ring {
 }
 
 // withKeyDropped returns r after [Ring.Drop] of k.
-func withKeyDropped(t testing_, r Ring, k Key) Ring {
+func withKeyDropped(t testingT, r Ring, k Key) Ring {
 	t.Helper()
 	next, err := r.Drop(k.ID())
 	if err != nil {
@@ -48,9 +48,9 @@ func withKeyDropped(t testing_, r Ring, k Key) Ring {
 }
 
 // twoKeyRing returns the ring of testKey (number 0) and otherKey (number 1), in which otherKey is primary.
-func twoKeys(t testing_) Ring {
+func twoKeyRing(t testingT) Ring {
 	t.Helper()
-	return used(t, added(t, NewRing(testKey), otherKey), otherKey)
+	return withPrimaryKey(t, withKeyAdded(t, NewRing(testKey), otherKey), otherKey)
 }
 
 // recordUnderKey returns the record of r under the key of ring that has this number.
@@ -60,7 +60,7 @@ func recordUnderKey(ring Ring, number uint8, r Revocation) Record {
 }
 
 // putUnderKey stores r in table under the key with this number.
-func putUnderKey(t testing_, table *Table, number uint8, r Revocation, now int64) {
+func putUnderKey(t testingT, table *Table, number uint8, r Revocation, now int64) {
 	t.Helper()
 	if _, err := table.Define(r.Shape, r.ExpiresAt, now, Unbound); err != nil {
 		t.Fatalf("Define %s: %v", r.Shape, err)
@@ -71,7 +71,7 @@ func putUnderKey(t testing_, table *Table, number uint8, r Revocation, now int64
 }
 
 // newRingTable returns a table with this key ring, which is closed when the test ends.
-func ringTable(t testing_, ring Ring, p Policy) *Table {
+func newRingTable(t testingT, ring Ring, p Policy) *Table {
 	t.Helper()
 	table, err := NewTable(TableConfig{Ring: ring, Policy: p, Store: ttlstore.Config{MaxItems: 1 << 16, Heap: true}})
 	if err != nil {
@@ -99,7 +99,7 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	}
 
 	// An added key is not primary yet.
-	two := added(t, first, otherKey)
+	two := withKeyAdded(t, first, otherKey)
 	want := []RingKey{{testKey.ID(), 0, true}, {otherKey.ID(), 1, false}}
 	if got := two.Keys(); !slices.Equal(got, want) {
 		t.Fatalf("Keys() after Add = %+v, want %+v", got, want)
@@ -109,12 +109,12 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	}
 
 	// Use makes it primary, and can also switch back.
-	inUse := used(t, two, otherKey)
+	inUse := withPrimaryKey(t, two, otherKey)
 	want = []RingKey{{otherKey.ID(), 1, true}, {testKey.ID(), 0, false}}
 	if got := inUse.Keys(); !slices.Equal(got, want) {
 		t.Fatalf("Keys() after Use = %+v, want %+v", got, want)
 	}
-	back := used(t, inUse, testKey)
+	back := withPrimaryKey(t, inUse, testKey)
 	if back.primary != 0 {
 		t.Fatalf("the primary key after switching back = %d, want 0", back.primary)
 	}
@@ -135,14 +135,14 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	}
 
 	// A new key gets the next number that fits the free slot, whichever key was dropped.
-	again := added(t, withKeyDropped(t, two, otherKey), Key{7})
+	again := withKeyAdded(t, withKeyDropped(t, two, otherKey), Key{7})
 	if again.keys[1].number != 3 {
 		t.Fatalf("Keys() after replacing key 1 = %+v, want the number 3", again.Keys())
 	}
 	if !again.Had(1) || !again.Had(2) {
 		t.Fatalf("Had(1), Had(2) after replacing key 1 = %v, %v, want true, true", again.Had(1), again.Had(2))
 	}
-	if next := added(t, one, Key{7}); next.keys[0].number != 2 {
+	if next := withKeyAdded(t, one, Key{7}); next.keys[0].number != 2 {
 		t.Fatalf("Keys() after replacing key 0 = %+v, want the number 2", next.Keys())
 	}
 }
@@ -150,8 +150,8 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 // Add, Use and Drop refuse a key that does not fit the state of the ring, with a FieldError of the right kind.
 func TestRingRefusesInvalidChanges(t *testing.T) {
 	first := NewRing(testKey)
-	two := added(t, first, otherKey)
-	one := withKeyDropped(t, used(t, two, otherKey), testKey)
+	two := withKeyAdded(t, first, otherKey)
+	one := withKeyDropped(t, withPrimaryKey(t, two, otherKey), testKey)
 
 	for _, refused := range []struct {
 		what string
@@ -168,7 +168,7 @@ func TestRingRefusesInvalidChanges(t *testing.T) {
 		{"drop of what is in use", "conflict", func() error { _, err := two.Drop(testKey.ID()); return err }},
 		{"drop of what is not there", "missing", func() error { _, err := first.Drop(otherKey.ID()); return err }},
 	} {
-		t.Run(refused.what, func(t *testing.T) { wantField(t, refused.do(), "key", refused.kind) })
+		t.Run(refused.what, func(t *testing.T) { wantFieldError(t, refused.do(), "key", refused.kind) })
 	}
 }
 
@@ -179,30 +179,30 @@ func TestRingRunsOutOfNumbersAfter256Keys(t *testing.T) {
 	last := testKey
 	for i := 1; i <= maxKeyNumber; i++ {
 		next := Key{1, byte(i), byte(i >> 8)}
-		ring = withKeyDropped(t, used(t, added(t, ring, next), next), last)
+		ring = withKeyDropped(t, withPrimaryKey(t, withKeyAdded(t, ring, next), next), last)
 		last = next
 	}
 	if keys := ring.Keys(); len(keys) != 1 || keys[0].Number != maxKeyNumber {
 		t.Fatalf("Keys() after all rotations = %+v, want only the number %d", keys, maxKeyNumber)
 	}
 	_, err := ring.Add(Key{2})
-	wantField(t, err, "key", "out_of_range")
+	wantFieldError(t, err, "key", "out_of_range")
 }
 
 // Rings are totally ordered, and one whose primary key has changed is larger than any whose primary key has not. Nodes
 // adopt the larger ring, so they converge and never lose a key that has records.
 func TestRingsAreOrderedFirstByChangesOfThePrimaryKey(t *testing.T) {
 	first := NewRing(testKey)
-	two := added(t, first, otherKey)
-	inUse := used(t, two, otherKey)
+	two := withKeyAdded(t, first, otherKey)
+	inUse := withPrimaryKey(t, two, otherKey)
 	ascending := []Ring{
 		first,
 		two,
 		withKeyDropped(t, two, otherKey),
-		added(t, withKeyDropped(t, two, otherKey), Key{7}),
+		withKeyAdded(t, withKeyDropped(t, two, otherKey), Key{7}),
 		inUse,
 		withKeyDropped(t, inUse, testKey),
-		used(t, inUse, testKey),
+		withPrimaryKey(t, inUse, testKey),
 	}
 	for i, a := range ascending {
 		for j, b := range ascending {
@@ -213,7 +213,7 @@ func TestRingsAreOrderedFirstByChangesOfThePrimaryKey(t *testing.T) {
 	}
 
 	// If two nodes add different keys at the same time, one of the rings wins.
-	x, y := added(t, first, Key{1, 1}), added(t, first, Key{1, 2})
+	x, y := withKeyAdded(t, first, Key{1, 1}), withKeyAdded(t, first, Key{1, 2})
 	if x.Compare(y) == 0 || x.Compare(y) != -y.Compare(x) {
 		t.Errorf("Compare(x, y), Compare(y, x) = %d, %d, want opposite signs", x.Compare(y), y.Compare(x))
 	}
@@ -224,9 +224,9 @@ func TestRingsAreOrderedFirstByChangesOfThePrimaryKey(t *testing.T) {
 func TestRingSurvivesEncodingAndPrintsNoKey(t *testing.T) {
 	rings := []Ring{
 		NewRing(testKey),
-		added(t, NewRing(testKey), otherKey),
-		twoKeys(t),
-		withKeyDropped(t, twoKeys(t), testKey),
+		withKeyAdded(t, NewRing(testKey), otherKey),
+		twoKeyRing(t),
+		withKeyDropped(t, twoKeyRing(t), testKey),
 	}
 	for _, want := range rings {
 		b, _ := want.MarshalBinary()
@@ -248,7 +248,7 @@ func TestRingSurvivesEncodingAndPrintsNoKey(t *testing.T) {
 
 // ParseRing refuses an encoding whose fields contradict each other. The offsets are those of the layout at ringVersion.
 func TestParseRingRefusesInconsistentRings(t *testing.T) {
-	good, _ := twoKeys(t).MarshalBinary()
+	good, _ := twoKeyRing(t).MarshalBinary()
 	for what, change := range map[string]func(b []byte) []byte{
 		"version":           func(b []byte) []byte { b[0] = 2; return b },
 		"name":              func(b []byte) []byte { b[1]++; return b },
@@ -281,7 +281,7 @@ func FuzzParseRing(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r Ring
 		var err error
-		wantAllocated(t, 0, func() { r, err = ParseRing(b) })
+		wantBoundedAllocation(t, 0, func() { r, err = ParseRing(b) })
 		if err != nil {
 			if !errors.Is(err, ErrKey) || r != (Ring{}) {
 				t.Fatalf("ParseRing = %s, %v, want a zero ring and ErrKey", r, err)
@@ -300,8 +300,8 @@ func FuzzParseRing(f *testing.F) {
 // be dropped only when all its records have expired.
 func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	first := NewRing(testKey)
-	two := added(t, first, otherKey)
-	inUse := twoKeys(t)
+	two := withKeyAdded(t, first, otherKey)
+	inUse := twoKeyRing(t)
 	rev := plannedRevocation(t, Request{Match: match(t, "iss=a,jti=1"), ExpiresAt: t0 + hour}, t0)
 	revokedToken := claims(t, fmt.Sprintf(`{"iss":"a","jti":"1","iat":%d,"exp":%d}`, t0/1000, (t0+hour)/1000))
 	table := newTable(t, Policy{})
@@ -332,7 +332,7 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	if err := table.SetRing(first, t0); !errors.Is(err, ErrKey) {
 		t.Fatalf("SetRing(an older ring) = %v, want ErrKey", err)
 	}
-	if err := table.SetRing(used(t, added(t, NewRing(Key{8}), Key{9}), Key{9}), t0); err == nil {
+	if err := table.SetRing(withPrimaryKey(t, withKeyAdded(t, NewRing(Key{8}), Key{9}), Key{9}), t0); err == nil {
 		t.Fatal("SetRing(the ring of another cluster) succeeded, want an error")
 	}
 	if got := table.Record(rev); got.KeyNumber() != 0 || got != testKey.Record(rev) {
@@ -396,7 +396,7 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	if err := table.SetRing(one, lastLive+1000); err != nil {
 		t.Fatalf("SetRing: %v", err)
 	}
-	if err := table.SetRing(added(t, one, Key{7}), lastLive+1000); err != nil {
+	if err := table.SetRing(withKeyAdded(t, one, Key{7}), lastLive+1000); err != nil {
 		t.Fatalf("SetRing: %v", err)
 	}
 	if _, err := table.Merge(testKey.Record(longer), 1, lastLive+1000, false); !errors.Is(err, ErrKey) {
@@ -411,7 +411,7 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 }
 
 // plannedRevocation returns the main revocation that a table with the default policy plans for r.
-func plannedRevocation(t testing_, r Request, now int64) Revocation {
+func plannedRevocation(t testingT, r Request, now int64) Revocation {
 	t.Helper()
 	plan, err := newTable(t, Policy{}).Plan(r, now, now)
 	if err != nil {
@@ -424,9 +424,9 @@ func plannedRevocation(t testing_, r Request, now int64) Revocation {
 // That also holds for a partial table, which must look up some of the records elsewhere.
 func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		ring := twoKeys(t)
-		oneKey, bothKeys := newTable(t, worldPolicy), ringTable(t, ring, worldPolicy)
-		remote, partial := ringTable(t, ring, worldPolicy), ringTable(t, ring, worldPolicy)
+		ring := twoKeyRing(t)
+		oneKey, bothKeys := newTable(t, worldPolicy), newRingTable(t, ring, worldPolicy)
+		remote, partial := newRingTable(t, ring, worldPolicy), newRingTable(t, ring, worldPolicy)
 		now := t0
 		latest := int64(math.MaxInt64) // the last time at which the tables must agree
 
@@ -438,7 +438,7 @@ func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 				continue
 			}
 			for _, r := range plan.Revocations {
-				put(t, oneKey, r, now)
+				putRevocation(t, oneKey, r, now)
 				number := rapid.Uint8Range(0, 1).Draw(t, "key")
 				putUnderKey(t, bothKeys, number, r, now)
 				if rapid.Bool().Draw(t, "older") {
@@ -469,10 +469,10 @@ func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 				t.Fatalf("at %d: Check(%s) = %s (%s), want %s (%s) as under one key",
 					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
 			}
-			explained(t, bothKeys, c, at, got)
+			checkExplain(t, bothKeys, c, at, got)
 
 			for _, doubts := range []bool{false, true} {
-				got := partial.CheckWith(c, at, older{remote, at, doubts})
+				got := partial.CheckWith(c, at, tableRest{remote, at, doubts})
 				if doubts && got.Cause == CauseUnanswered {
 					continue
 				}
@@ -545,14 +545,14 @@ func TestRulesCombineAcrossAKeyRotation(t *testing.T) {
 		{"an older unblock lifts nothing", []step{{0, block(Unblock), t0}, {1, block(Block), t0 + second}}, Revoked},
 	} {
 		t.Run(h.name, func(t *testing.T) {
-			table := ringTable(t, twoKeys(t), Policy{})
+			table := newRingTable(t, twoKeyRing(t), Policy{})
 			for _, s := range h.steps {
 				for _, r := range planned(s.Request, s.at) {
 					putUnderKey(t, table, s.key, r, t0)
 				}
 			}
 			wantStatus(t, h.name, table.Check(tok, t0+3*second), h.want)
-			wantStatus(t, h.name+", as a partial table", table.CheckWith(tok, t0+3*second, nothing{}), h.want)
+			wantStatus(t, h.name+", as a partial table", table.CheckWith(tok, t0+3*second, emptyRest{}), h.want)
 		})
 	}
 }
@@ -566,7 +566,7 @@ func TestBlockTimestampsAreComparedAcrossKeys(t *testing.T) {
 	}
 
 	for number := range uint8(2) {
-		table := ringTable(t, twoKeys(t), Policy{})
+		table := newRingTable(t, twoKeyRing(t), Policy{})
 		putUnderKey(t, table, number, stamped(Block, t0), t0)
 		putUnderKey(t, table, 1-number, stamped(Unblock, t0), t0)
 		wantStatus(t, "at a tie", table.Check(tok, t0), Revoked)
@@ -587,7 +587,7 @@ func TestBlockTimestampsAreComparedAcrossKeys(t *testing.T) {
 	}
 
 	// There is no twin to compare with if the other key has no records, or if there is no other key.
-	if _, ok := ringTable(t, twoKeys(t), Policy{}).Twin(stamped(Block, t0), t0); ok {
+	if _, ok := newRingTable(t, twoKeyRing(t), Policy{}).Twin(stamped(Block, t0), t0); ok {
 		t.Error("Twin in an empty table = true, want false")
 	}
 	if _, ok := newTable(t, Policy{}).Twin(stamped(Block, t0), t0); ok {
@@ -598,7 +598,7 @@ func TestBlockTimestampsAreComparedAcrossKeys(t *testing.T) {
 // A token stays Active with the largest number of live shapes under both keys. The lookups for the second key must not
 // use up the limit of a check, or a rotation would make tokens Unknown.
 func TestSecondKeyDoesNotCountAgainstTheLookupLimit(t *testing.T) {
-	table := ringTable(t, twoKeys(t), Policy{})
+	table := newRingTable(t, twoKeyRing(t), Policy{})
 	payload := map[string]any{"iss": "a"}
 	for i := range MaxLiveShapes {
 		name := fmt.Sprintf("c%02d", i)
@@ -621,14 +621,14 @@ func TestSecondKeyDoesNotCountAgainstTheLookupLimit(t *testing.T) {
 
 // A check allocates nothing even if it must combine a block and an unblock that are under different keys.
 func TestCheckOfTwoKeysAllocatesNothing(t *testing.T) {
-	table := ringTable(t, twoKeys(t), Policy{})
+	table := newRingTable(t, twoKeyRing(t), Policy{})
 	block := func(action Action, at int64) Revocation {
 		return plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
 	}
 	putUnderKey(t, table, 0, block(Block, t0), t0)
 	putUnderKey(t, table, 1, block(Unblock, t0+second), t0)
 	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
-	var rest Rest = nothing{}
+	var rest Rest = emptyRest{}
 	if n := testing.AllocsPerRun(100, func() { table.Check(c, t0); table.CheckWith(c, t0, rest) }); n != 0 {
 		t.Errorf("Check and CheckWith allocate %v times, want 0", n)
 	}
@@ -637,7 +637,7 @@ func TestCheckOfTwoKeysAllocatesNothing(t *testing.T) {
 // A partial table that holds a block answers Unknown as long as an unblock under the other key may exist elsewhere, and
 // Revoked once that is ruled out.
 func TestBlockIsUnknownWhileAnUnblockMayExistUnderTheOtherKey(t *testing.T) {
-	table := ringTable(t, twoKeys(t), Policy{})
+	table := newRingTable(t, twoKeyRing(t), Policy{})
 	block := func(action Action, at int64) Revocation {
 		return plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
 	}
@@ -651,7 +651,7 @@ func TestBlockIsUnknownWhileAnUnblockMayExistUnderTheOtherKey(t *testing.T) {
 	c := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
 	maybeUnblocked := doubtfulRest(recordUnderKey(table.Ring(), 1, r).Fingerprint)
 	wantUnknown(t, "an unblock may exist", table.CheckWith(c, t0, maybeUnblocked), CauseUnanswered)
-	wantStatus(t, "no unblock exists", table.CheckWith(c, t0, nothing{}), Revoked)
+	wantStatus(t, "no unblock exists", table.CheckWith(c, t0, emptyRest{}), Revoked)
 
 	err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 2, Until: until}, t0)
 	if !errors.Is(err, ErrKey) {

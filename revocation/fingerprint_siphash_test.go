@@ -59,7 +59,7 @@ func TestFusedStringHashAgreesWithGeneralHash(t *testing.T) {
 			v := String(text[:n])
 			var tail sip
 			hi := p.highOf(v.s, &tail)
-			if got, want := (Fingerprint{hi, tail.low()}), p.last(&v).fingerprint(); got != want {
+			if got, want := (Fingerprint{hi, tail.low()}), p.endWith(&v).fingerprint(); got != want {
 				t.Fatalf("highOf(%d bytes after a value of %d) = %x, want %x", n, before, got, want)
 			}
 		}
@@ -83,7 +83,7 @@ func BenchmarkSipHash(b *testing.B) {
 		s := newSip(Key{1}).after([16]byte{})
 		values := []*Value{&iss, &sub}
 		for b.Loop() {
-			sink += int(s.hash(values).Lo)
+			benchSink += int(s.hash(values).Lo)
 		}
 	})
 	b.Run("library", func(b *testing.B) { // the library gets the message as ready-made bytes

@@ -15,7 +15,7 @@ import (
 // one of its documented errors or return a valid result, and may allocate only in proportion to the input.
 
 // wantBoundedAllocation fails the test if fn allocates more memory than is allowed for n bytes of input.
-func wantAllocated(t *testing.T, n int, fn func()) {
+func wantBoundedAllocation(t *testing.T, n int, fn func()) {
 	t.Helper()
 	// A claim of six bytes takes 48 in memory, its pointer name up to 128 more, and slices grow by doubling.
 	alloctest.AtMost(t, 4096+100*n, fn)
@@ -49,7 +49,7 @@ func FuzzParseClaims(f *testing.F) {
 
 		// An actor takes 700 bytes of memory, which is the allowance for 7 bytes of input.
 		var c *Claims
-		wantAllocated(t, min(len(b), MaxPayloadBytes)+7*MaxActors, func() { c, _ = ParseClaims(b) })
+		wantBoundedAllocation(t, min(len(b), MaxPayloadBytes)+7*MaxActors, func() { c, _ = ParseClaims(b) })
 		if c == nil {
 			return
 		}
@@ -80,7 +80,7 @@ func checkActors(t *testing.T, c *Claims) {
 			if v := a.value(&n); v.kind == KindArray {
 				_ = a.elements(v) // must not panic
 			}
-			if own := a.own(&n); own.kind != KindMissing && own != *a.value(&n) {
+			if own := a.ownValue(&n); own.kind != KindMissing && own != *a.value(&n) {
 				t.Fatalf("value(%q) = %+v, want the actor's own value %+v", name, *a.value(&n), own)
 			}
 		}
@@ -99,7 +99,7 @@ func FuzzParseMatch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		var m Match
 		var err error
-		wantAllocated(t, len(text), func() { m, err = ParseMatch(text) })
+		wantBoundedAllocation(t, len(text), func() { m, err = ParseMatch(text) })
 		if err != nil {
 			var field *FieldError
 			if !errors.As(err, &field) || len(m.claims) != 0 {
@@ -140,7 +140,7 @@ func FuzzMatchJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var m Match
 		var err error
-		wantAllocated(t, 2*min(len(b), MaxPayloadBytes), func() { m = Match{}; err = m.UnmarshalJSON(b) })
+		wantBoundedAllocation(t, 2*min(len(b), MaxPayloadBytes), func() { m = Match{}; err = m.UnmarshalJSON(b) })
 		if err != nil {
 			if !errors.Is(err, ErrInvalid) && !errors.Is(err, ErrDuplicateClaim) {
 				t.Fatalf("UnmarshalJSON = %v, want ErrInvalid or ErrDuplicateClaim", err)
@@ -172,7 +172,7 @@ func FuzzParseRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r Record
 		var err error
-		wantAllocated(t, 0, func() { r, err = ParseRecord(b) })
+		wantBoundedAllocation(t, 0, func() { r, err = ParseRecord(b) })
 		if err != nil {
 			if !errors.Is(err, ErrRecord) || r != (Record{}) {
 				t.Fatalf("ParseRecord = %+v, %v, want the zero Record and ErrRecord", r, err)
@@ -213,7 +213,7 @@ func FuzzParsePolicy(f *testing.F) {
 		var p Policy
 		var err error
 		// The allowance is doubled: an issuer takes seven bytes of input, but a hundred in each of two maps.
-		wantAllocated(t, 2*len(b), func() { p, err = ParsePolicy(b) })
+		wantBoundedAllocation(t, 2*len(b), func() { p, err = ParsePolicy(b) })
 		if err != nil {
 			if !errors.Is(err, ErrInvalid) || !reflect.DeepEqual(p, Policy{}) {
 				t.Fatalf("ParsePolicy = %+v, %v, want the zero Policy and ErrInvalid", p, err)
@@ -244,7 +244,7 @@ func FuzzParseShape(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var s Shape
 		var err error
-		wantAllocated(t, len(b), func() { s, err = ParseShape(b) })
+		wantBoundedAllocation(t, len(b), func() { s, err = ParseShape(b) })
 		if err != nil {
 			if !errors.Is(err, ErrRecord) || len(s.Names) > 0 || s.Keep {
 				t.Fatalf("ParseShape = %+v, %v, want an empty Shape and ErrRecord", s, err)

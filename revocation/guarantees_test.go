@@ -90,7 +90,7 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
-	put(t, b, fromA.Main(), t0)
+	putRevocation(t, b, fromA.Main(), t0)
 	wantStatus(t, "unblocked by A", b.Check(c, t0), Active)
 
 	// B's block gets the next millisecond after A's timestamp.
@@ -106,9 +106,9 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 	// not clamped.
 	farAhead := fromA.Main()
 	farAhead.Value = now + 61*second
-	put(t, b, farAhead, now)
+	putRevocation(t, b, farAhead, now)
 	_, err = b.Stamp(testKey.Record(plan.Main()), Record{}, now, now)
-	wantField(t, err, "stamp", "out_of_range")
+	wantFieldError(t, err, "stamp", "out_of_range")
 }
 
 // A block that a partition has delayed must not take effect when it arrives long after a later unblock, even if the
@@ -122,7 +122,7 @@ func TestDelayedBlockDoesNotOverrideLaterUnblock(t *testing.T) {
 	}
 
 	// Lower the ceiling to 30 days, and unblock the user.
-	low := policy(t, Policy{Ceiling: 30 * 24 * time.Hour})
+	low := validPolicy(t, Policy{Ceiling: 30 * 24 * time.Hour})
 	table.SetPolicy(low)
 	write(t, table, Request{Action: Unblock, Match: user}, t0+second)
 
@@ -130,7 +130,7 @@ func TestDelayedBlockDoesNotOverrideLaterUnblock(t *testing.T) {
 	for _, later := range []int64{2 * second, 40 * day, 400 * day} {
 		now := t0 + later
 		table.Sweep(now)
-		put(t, table, old.Main(), now)
+		putRevocation(t, table, old.Main(), now)
 		c := token(t, now, map[string]any{"iss": "i", "sub": "u"})
 		wantStatus(t, fmt.Sprint(later/day, " days later"), table.Check(c, now), Active)
 	}
@@ -160,7 +160,7 @@ func TestClassesOnOneMatchAreSeparateRecords(t *testing.T) {
 	write(t, table, Request{Match: session, ExpiresAt: t0 + hour}, t0)
 	write(t, table, Request{Match: session, Cutoff: true}, t0)
 	write(t, table, Request{Action: Block, Match: session, ExpiresAt: t0 + minute}, t0)
-	if n := len(content(table, t0)); n != 3 {
+	if n := len(liveRecords(table, t0)); n != 3 {
 		t.Fatalf("the table has %d records, want 3", n)
 	}
 
@@ -402,7 +402,7 @@ func TestTokenThatOutlivesRetentionIsUnknown(t *testing.T) {
 	})
 	write(t, table, Request{Match: match(t, "sub=u")}, t0)
 	check := func(iss, sub string, iat, exp int64) Verdict {
-		c := token(t, iat, map[string]any{"iss": iss, "sub": sub, "exp": json.Number(milliseconds(exp))})
+		c := token(t, iat, map[string]any{"iss": iss, "sub": sub, "exp": json.Number(numericDate(exp))})
 		return table.Check(c, t0+minute)
 	}
 
@@ -427,7 +427,7 @@ func TestTokenThatOutlivesRetentionIsUnknown(t *testing.T) {
 
 	// A cutoff without iss is stored for the longest lifetime of any issuer.
 	plan := write(t, table, Request{Match: match(t, "sub=v")}, t0)
-	if got := plan.Main().ExpiresAt; got != seconds(t0+3*hour) {
+	if got := plan.Main().ExpiresAt; got != ceilSeconds(t0+3*hour) {
 		t.Errorf("ExpiresAt of a cutoff without iss = t0 + %d s, want t0 + 3 h", int64(got)-t0/1000)
 	}
 }
@@ -436,7 +436,7 @@ func TestTokenThatOutlivesRetentionIsUnknown(t *testing.T) {
 // must not become Active through the raise, even if the cutoff has already been evicted.
 func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
 	// Revoke a token of ten hours while cutoffs are stored for one hour.
-	short := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
+	short := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
 	table := newTable(t, *short)
 	write(t, table, Request{Match: match(t, "sub=u")}, t0)
 	payload := map[string]any{"sub": "u", "exp": (t0 + 10*hour) / 1000}
@@ -445,7 +445,7 @@ func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
 
 	setPolicy := func(p Policy, at int64) {
 		t.Helper()
-		next := policy(t, p)
+		next := validPolicy(t, p)
 		next.Succeed(table.Policy(), at)
 		table.SetPolicy(next)
 	}
@@ -475,7 +475,7 @@ func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
 	if err := json.Unmarshal(b, &persisted); err != nil {
 		t.Fatalf("json.Unmarshal: %v", err)
 	}
-	table.SetPolicy(policy(t, persisted))
+	table.SetPolicy(validPolicy(t, persisted))
 	setPolicy(Policy{
 		Default: Settings{MaxTokenLifetime: 24 * time.Hour},
 		Issuers: map[string]Settings{"listed": {MaxTokenLifetime: 48 * time.Hour}},
@@ -527,7 +527,7 @@ func TestCutoffHoldsWhileLifetimesChange(t *testing.T) {
 		for range rapid.IntRange(2, 25).Draw(t, "steps") {
 			switch rapid.IntRange(0, 3).Draw(t, "step") {
 			case 0: // change the policy
-				next := policy(t, drawPolicy())
+				next := validPolicy(t, drawPolicy())
 				next.Succeed(table.Policy(), now)
 				table.SetPolicy(next)
 			case 1: // let time pass
@@ -597,20 +597,20 @@ func TestShapesFromPeersMayExceedTheLimit(t *testing.T) {
 			name := fmt.Sprintf("%s%d", side, i)
 			rev := Revocation{
 				Match: match(t, name+"=x"), Shape: Shape{Names: []string{name}, Compared: IAT},
-				Class: ClassIssuedBefore, Value: t0, ExpiresAt: seconds(t0 + day),
+				Class: ClassIssuedBefore, Value: t0, ExpiresAt: ceilSeconds(t0 + day),
 			}
 			if created, err := table.Define(rev.Shape, rev.ExpiresAt, t0, Admin); err != nil || !created {
 				t.Fatalf("Define(%s) = %v, %v, want true, nil", rev.Shape, created, err)
 			}
-			put(t, table, rev, t0)
+			putRevocation(t, table, rev, t0)
 			revs[table] = append(revs[table], rev)
 		}
 	}
 
 	// The partition heals.
 	for i := range 40 {
-		put(t, a, revs[b][i], t0)
-		put(t, b, revs[a][i], t0)
+		putRevocation(t, a, revs[b][i], t0)
+		putRevocation(t, b, revs[a][i], t0)
 	}
 
 	for _, table := range []*Table{a, b} {
@@ -624,11 +624,11 @@ func TestShapesFromPeersMayExceedTheLimit(t *testing.T) {
 			}
 		}
 
-		_, err := table.Define(Shape{Names: []string{"new"}}, seconds(t0+day), t0, Admin)
+		_, err := table.Define(Shape{Names: []string{"new"}}, ceilSeconds(t0+day), t0, Admin)
 		if !isErr(err, ErrShapes) {
 			t.Fatalf("Define(an 81st shape) = %v, want ErrShapes", err)
 		}
-		if _, err := table.Define(Shape{Names: []string{"a1"}, Compared: IAT}, seconds(t0+day), t0, Admin); err != nil {
+		if _, err := table.Define(Shape{Names: []string{"a1"}, Compared: IAT}, ceilSeconds(t0+day), t0, Admin); err != nil {
 			t.Fatalf("Define(a live shape) = %v, want nil", err)
 		}
 	}
@@ -645,7 +645,7 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 		t.Helper()
 		s := Shape{Names: []string{fmt.Sprint("n", next)}}
 		next++
-		_, err := table.Define(s, seconds(until), t0, by)
+		_, err := table.Define(s, ceilSeconds(until), t0, by)
 		if live, admitsErr := table.Admits(s, t0, by); live != (err == nil) || !errors.Is(admitsErr, err) {
 			t.Errorf("Admits(%s) = %v, %v, want %v, %v as after Define", s, live, admitsErr, err == nil, err)
 		}
@@ -686,7 +686,7 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 	// Defining a shape that is already live needs no quota, whoever made it live.
 	for _, by := range []Definer{a, b, d, Admin, Unbound} {
 		for _, s := range []Shape{shapeOfA, shapeOfB} {
-			if created, err := table.Define(s, seconds(t0+day), t0, by); created || err != nil {
+			if created, err := table.Define(s, ceilSeconds(t0+day), t0, by); created || err != nil {
 				t.Errorf("Define(live shape %s) = %v, %v, want false, nil", s, created, err)
 			}
 		}
@@ -697,12 +697,12 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 	later := t0 + hour + ms(DefaultSlack) + second
 	shape := func(i int) Shape { return Shape{Names: []string{fmt.Sprint("n", i)}} }
 	for i, by := range []Definer{b, Admin, Unbound} {
-		if created, err := table.Define(shape(i), seconds(later+day), later, by); created || err != nil {
+		if created, err := table.Define(shape(i), ceilSeconds(later+day), later, by); created || err != nil {
 			t.Fatalf("Define(expired shape %d) = %v, %v, want false, nil", i, created, err)
 		}
 	}
 	for i, count := 3, 1; ; i, count = i+1, count+1 {
-		_, err := table.Define(shape(1000+i), seconds(later+day), later, a)
+		_, err := table.Define(shape(1000+i), ceilSeconds(later+day), later, a)
 		if (err == nil) != (count < WriterShapes) || err != nil && !errors.Is(err, ErrWriterShapes) {
 			t.Fatalf("Define(by a writer with %d live shapes) = %v, want nil below %d and then ErrWriterShapes",
 				count, err, WriterShapes)
@@ -733,17 +733,17 @@ func TestExpiredShapesDoNotCountTowardsTheLimit(t *testing.T) {
 	table := newTable(t, Policy{})
 	shape := func(i int) Shape { return Shape{Names: []string{fmt.Sprint("n", i)}} }
 	for i := range MaxLiveShapes {
-		if _, err := table.Define(shape(i), seconds(t0+hour), t0, Admin); err != nil {
+		if _, err := table.Define(shape(i), ceilSeconds(t0+hour), t0, Admin); err != nil {
 			t.Fatalf("Define: %v", err)
 		}
 	}
 
 	// The shapes are live through the last second of the slack.
 	last := t0 + hour + ms(DefaultSlack)
-	if _, err := table.Define(shape(100), seconds(t0+day), last+999, Admin); !isErr(err, ErrShapes) {
+	if _, err := table.Define(shape(100), ceilSeconds(t0+day), last+999, Admin); !isErr(err, ErrShapes) {
 		t.Fatalf("Define(while all shapes are live) = %v, want ErrShapes", err)
 	}
-	if _, err := table.Define(shape(100), seconds(t0+day), last+second, Admin); err != nil {
+	if _, err := table.Define(shape(100), ceilSeconds(t0+day), last+second, Admin); err != nil {
 		t.Fatalf("Define(after all have expired) = %v, want nil", err)
 	}
 
@@ -805,7 +805,7 @@ func TestWallClockJumpDoesNotExpireRevocations(t *testing.T) {
 		if err != nil || plan.AlreadyExpired {
 			t.Fatalf("Plan(%s) = %+v, %v, want a plan that has not expired", name, plan, err)
 		}
-		put(t, table, plan.Main(), filtered)
+		putRevocation(t, table, plan.Main(), filtered)
 	}
 	for _, jti := range []string{"old", "new"} {
 		c := token(t, filtered-minute, map[string]any{"iss": "i", "jti": jti, "exp": exp / 1000})

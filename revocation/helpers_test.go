@@ -24,16 +24,16 @@ const (
 var testKey = Key{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 
 // testingT is the part of *testing.T that the helpers need, and that *rapid.T has too.
-type testing_ interface {
+type testingT interface {
 	Helper()
 	Fatalf(string, ...any)
 	Cleanup(func())
 }
 
-var _ testing_ = (*testing.T)(nil)
+var _ testingT = (*testing.T)(nil)
 
 // newTable returns a small, empty table with testKey and the policy p. It is closed when the test ends.
-func newTable(t testing_, p Policy) *Table {
+func newTable(t testingT, p Policy) *Table {
 	t.Helper()
 	table, err := NewTable(TableConfig{Key: testKey, Policy: p, Store: ttlstore.Config{MaxItems: 1 << 16, Heap: true}})
 	if err != nil {
@@ -44,7 +44,7 @@ func newTable(t testing_, p Policy) *Table {
 }
 
 // validPolicy validates p and returns a pointer to it.
-func policy(t testing_, p Policy) *Policy {
+func validPolicy(t testingT, p Policy) *Policy {
 	t.Helper()
 	if err := p.Validate(); err != nil {
 		t.Fatalf("Validate: %v", err)
@@ -53,7 +53,7 @@ func policy(t testing_, p Policy) *Policy {
 }
 
 // putRevocation defines the shape of r and merges its record under testKey, as a node does with a planned revocation.
-func put(t testing_, table *Table, r Revocation, now int64) Delta {
+func putRevocation(t testingT, table *Table, r Revocation, now int64) Delta {
 	t.Helper()
 	if _, err := table.Define(r.Shape, r.ExpiresAt, now, Unbound); err != nil {
 		t.Fatalf("Define %s: %v", r.Shape, err)
@@ -67,7 +67,7 @@ func put(t testing_, table *Table, r Revocation, now int64) Delta {
 
 // write plans the request r and merges all its revocations, as a node does when both of its clocks say now. It returns
 // the plan.
-func write(t testing_, table *Table, r Request, now int64) Plan {
+func write(t testingT, table *Table, r Request, now int64) Plan {
 	t.Helper()
 	plan, err := table.Plan(r, now, now)
 	if err != nil {
@@ -82,13 +82,13 @@ func write(t testing_, table *Table, r Request, now int64) Plan {
 			}
 			rev.Value, rev.ExpiresAt = stamped.Value, stamped.ExpiresAt
 		}
-		put(t, table, rev, now)
+		putRevocation(t, table, rev, now)
 	}
 	return plan
 }
 
 // match parses a match such as "iss=i,sub=u", and fails the test on an error.
-func match(t testing_, text string) Match {
+func match(t testingT, text string) Match {
 	t.Helper()
 	m, err := ParseMatch(text)
 	if err != nil {
@@ -99,9 +99,9 @@ func match(t testing_, text string) Match {
 
 // token returns the claims of a token that was issued at iat and expires an hour later. payload adds claims or
 // overrides these two; a nil value removes a claim.
-func token(t testing_, iat int64, payload map[string]any) *Claims {
+func token(t testingT, iat int64, payload map[string]any) *Claims {
 	t.Helper()
-	all := map[string]any{"iat": json.Number(milliseconds(iat)), "exp": json.Number(milliseconds(iat + hour))}
+	all := map[string]any{"iat": json.Number(numericDate(iat)), "exp": json.Number(numericDate(iat + hour))}
 	for k, v := range payload {
 		all[k] = v
 		if v == nil {
@@ -117,7 +117,7 @@ func token(t testing_, iat int64, payload map[string]any) *Claims {
 }
 
 // claims parses the JSON payload of a token, and fails the test on an error.
-func claims(t testing_, payload string) *Claims {
+func claims(t testingT, payload string) *Claims {
 	t.Helper()
 	c, err := ParseClaims([]byte(payload))
 	if err != nil {
@@ -127,13 +127,13 @@ func claims(t testing_, payload string) *Claims {
 }
 
 // numericDate formats Unix milliseconds as a JWT NumericDate: seconds, with a fraction if needed.
-func milliseconds(ms int64) string {
+func numericDate(ms int64) string {
 	b, _ := json.Marshal(float64(ms) / 1000)
 	return string(b)
 }
 
 // wantStatus stops the test unless the verdict v has the status want. what describes the token that was checked.
-func wantStatus(t testing_, what string, v Verdict, want Status) {
+func wantStatus(t testingT, what string, v Verdict, want Status) {
 	t.Helper()
 	if v.Status != want {
 		t.Fatalf("Check(%s) = %s (cause %q, rule %s), want %s", what, v.Status, v.Cause, v.Rule.Class, want)
@@ -142,7 +142,7 @@ func wantStatus(t testing_, what string, v Verdict, want Status) {
 
 // wantUnknown stops the test unless the verdict v is Unknown with this cause. what describes the token that was
 // checked.
-func wantUnknown(t testing_, what string, v Verdict, cause Cause) {
+func wantUnknown(t testingT, what string, v Verdict, cause Cause) {
 	t.Helper()
 	if v.Status != Unknown || v.Cause != cause {
 		t.Fatalf("Check(%s) = %s (cause %q), want unknown (cause %q)", what, v.Status, v.Cause, cause)
@@ -151,7 +151,7 @@ func wantUnknown(t testing_, what string, v Verdict, cause Cause) {
 
 // wantFieldError stops the test unless err is a *FieldError with this field and kind, which matches ErrInvalid and
 // names the limit.
-func wantField(t testing_, err error, field, kind string) {
+func wantFieldError(t testingT, err error, field, kind string) {
 	t.Helper()
 	var f *FieldError
 	if !errors.As(err, &f) || f.Field != field || f.Kind != kind {
@@ -172,7 +172,7 @@ func ms(d time.Duration) int64 { return d.Milliseconds() }
 func isErr(err, target error) bool { return errors.Is(err, target) }
 
 // liveRecords returns the records of the table that are live at now, in the order of their fingerprints.
-func content(table *Table, now int64) (list []Record) {
+func liveRecords(table *Table, now int64) (list []Record) {
 	table.Range(Fingerprint{}, now, func(r Record, _ uint64) bool {
 		list = append(list, r)
 		return true

@@ -38,7 +38,7 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 		who    Who
 		tokens map[string]Status // the members of a payload, and its verdict after the revocation
 	}{
-		{Who{Issuer: id, User: text("planner")}, map[string]Status{
+		{Who{Issuer: id, User: optString("planner")}, map[string]Status{
 			ann + actClaim("planner"):                                    Revoked,
 			ann + actClaim("coder", "planner"):                           Revoked,
 			ann + actClaim("tester", "coder", "planner"):                 Revoked,
@@ -80,55 +80,55 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"act":{"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `],"sub":"planner"}`: Revoked,
 			ann + `"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `]`:                         Unknown,
 		}},
-		{Who{Issuer: shop, User: text("planner")}, map[string]Status{
+		{Who{Issuer: shop, User: optString("planner")}, map[string]Status{
 			ann + `"act":{"sub":"planner","iss":"https://shop.example"}`: Revoked,
 			ann + actClaim("planner"):                                    Active,
 		}},
-		{Who{Issuer: id, User: text("7")}, map[string]Status{
+		{Who{Issuer: id, User: optString("7")}, map[string]Status{
 			ann + `"act":{"sub":7}`: Revoked,
 			ann + `"act":["7"]`:     Revoked,
 			ann + `"act":[7]`:       Revoked,
 			ann + `"act":{"id":7}`:  Revoked,
 			ann + `"act":7`:         Active,
 		}},
-		{Who{Issuer: id, Client: text("planner")}, map[string]Status{
+		{Who{Issuer: id, Client: optString("planner")}, map[string]Status{
 			ann + actClaim("coder", "planner"):                Revoked,
 			ann + `"act":{"azp":"planner"}`:                   Revoked,
 			ann + `"act":{"sub":"planner","client_id":"app"}`: Active,
 		}},
-		{Who{Issuer: id, Client: text("web")}, map[string]Status{
+		{Who{Issuer: id, Client: optString("web")}, map[string]Status{
 			ann + actClaim("coder"): Revoked,
 		}},
-		{Who{Issuer: id, User: text("ann")}, map[string]Status{
+		{Who{Issuer: id, User: optString("ann")}, map[string]Status{
 			ann + actClaim("coder"): Revoked,
 		}},
 		// An actor inherits the claims that it lacks from the token.
-		{Who{Issuer: id, User: text("planner"), Tenant: text("t1")}, map[string]Status{
+		{Who{Issuer: id, User: optString("planner"), Tenant: optString("t1")}, map[string]Status{
 			ann + `"tid":"t1",` + actClaim("planner"):             Revoked,
 			ann + `"tid":"t2",` + actClaim("planner"):             Active,
 			ann + `"tid":"t1","act":{"sub":"planner","tid":"t2"}`: Active,
 		}},
-		{Who{Issuer: id, User: text("planner"), Match: match(t, "groups=red")}, map[string]Status{
+		{Who{Issuer: id, User: optString("planner"), Match: match(t, "groups=red")}, map[string]Status{
 			ann + `"groups":["blue","red"],"act":{"sub":"planner"}`:                          Revoked,
 			ann + `"groups":["blue"],"act":{"sub":"planner","groups":["green","red"]}`:       Revoked,
 			ann + `"groups":["blue","red"],"act":{"sub":"planner","groups":["green","one"]}`: Active,
 		}},
-		{Who{Issuer: id, Session: text("s1")}, map[string]Status{
+		{Who{Issuer: id, Session: optString("s1")}, map[string]Status{
 			ann + `"sid":"s1",` + actClaim("coder"):  Revoked,
 			ann + `"act":{"sub":"coder","sid":"s1"}`: Revoked,
 		}},
 	} {
-		table := newTable(t, listed)
+		table := newTable(t, listedPolicy)
 		place, err := table.Policy().Find(c.who)
 		if err != nil {
 			t.Fatalf("Find: %v", err)
 		}
-		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 
 		for payload, want := range c.tokens {
 			for _, input := range []checkInput{rawToken, payloadOnly} {
-				claims := claimsFrom(t, input, payloadOf(payload))
-				if v := ask(t, table, claims, t0); v.Status != want {
+				claims := claimsFrom(t, input, datedPayload(payload))
+				if v := checkAllWays(t, table, claims, t0); v.Status != want {
 					t.Errorf("after revoking %+v, Check(%s, by %s) = %s (%s), want %s",
 						c.who, payload, input, v.Status, v.Cause, want)
 				} else if hint := table.Policy().Hint(claims, v.Cause); v.Status == Unknown && hint == "" {
@@ -143,12 +143,12 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 // that claim as well as act.
 func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 	table := newTable(t, Policy{Together: true, Default: Settings{ActorClaim: "/chain/agents"}})
-	for _, who := range []Who{{User: text("planner")}, {Client: text("planner")}} {
+	for _, who := range []Who{{User: optString("planner")}, {Client: optString("planner")}} {
 		place, err := table.Policy().Find(who)
 		if err != nil {
 			t.Fatalf("Find: %v", err)
 		}
-		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 
 		for payload, want := range map[string]Status{
 			`"sub":"ann","chain":{"agents":["coder","planner"]}`:           Revoked,
@@ -158,7 +158,7 @@ func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 			`"sub":"ann","chain":{"agents":[{"sub":"planner"}]}`:           Unknown,
 			`"sub":"ann","client_id":"web","chain":{"agents":["planner"]}`: Revoked,
 		} {
-			wantStatus(t, payload, ask(t, table, claims(t, payloadOf(payload)), t0), want)
+			wantStatus(t, payload, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
 		}
 	}
 }
@@ -166,13 +166,13 @@ func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 // An issuer may name users and clients in claims that actors usually lack, here uid and aud. A revocation by these
 // claims then compares the sub or client_id of an actor, unless the actor has the configured claims itself.
 func TestActorsMatchUnderConfiguredRoleClaims(t *testing.T) {
-	for _, who := range []Who{{User: text("planner")}, {Client: text("planner")}} {
+	for _, who := range []Who{{User: optString("planner")}, {Client: optString("planner")}} {
 		table := newTable(t, Policy{Together: true, Default: Settings{UserClaim: "uid", ClientClaim: "aud"}})
 		place, err := table.Policy().Find(who)
 		if err != nil {
 			t.Fatalf("Find: %v", err)
 		}
-		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 
 		for payload, want := range map[string]Status{
 			`"sub":"x","uid":"ann","act":{"sub":"coder","act":{"sub":"planner"}}`:     Revoked,
@@ -181,7 +181,7 @@ func TestActorsMatchUnderConfiguredRoleClaims(t *testing.T) {
 			`"sub":"x","uid":"ann","act":{"sub":"coder"}`:                             Active,
 			`"sub":"planner","uid":"ann","client_id":"planner"`:                       Active,
 		} {
-			wantStatus(t, payload, ask(t, table, claims(t, payloadOf(payload)), t0), want)
+			wantStatus(t, payload, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
 		}
 	}
 }
@@ -191,39 +191,39 @@ func TestActorsMatchUnderConfiguredRoleClaims(t *testing.T) {
 func TestEveryRuleAppliesToActors(t *testing.T) {
 	const iss = "iss=https://id.example,"
 	delegated := func(more string) *Claims {
-		return claims(t, payloadOf(`"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,`+
+		return claims(t, datedPayload(`"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,`+
 			more+actClaim("coder", "planner")))
 	}
 	later := fmt.Sprintf(`"iat":%d,`, t0/1000+30)
-	table := newTable(t, listed)
+	table := newTable(t, listedPolicy)
 
 	// A cutoff for one actor exempts the session. A cutoff for the other one does not.
-	carryOut(t, table, Request{Match: match(t, iss+"sub=planner"), Keep: []Match{match(t, iss+"sid=s1")}}, t0)
-	wantStatus(t, "an exempt session", ask(t, table, delegated(""), t0+minute), Active)
-	carryOut(t, table, Request{Match: match(t, iss+"sub=coder")}, t0)
-	wantStatus(t, "issued before", ask(t, table, delegated(""), t0+minute), Revoked)
-	wantStatus(t, "issued after", ask(t, table, delegated(later), t0+minute), Active)
+	applyRequest(t, table, Request{Match: match(t, iss+"sub=planner"), Keep: []Match{match(t, iss+"sid=s1")}}, t0)
+	wantStatus(t, "an exempt session", checkAllWays(t, table, delegated(""), t0+minute), Active)
+	applyRequest(t, table, Request{Match: match(t, iss+"sub=coder")}, t0)
+	wantStatus(t, "issued before", checkAllWays(t, table, delegated(""), t0+minute), Revoked)
+	wantStatus(t, "issued after", checkAllWays(t, table, delegated(later), t0+minute), Active)
 
 	// A block also rejects later tokens, until it is lifted.
-	carryOut(t, table, Request{Action: Block, Match: match(t, iss+"sub=planner")}, t0)
-	wantStatus(t, "blocked", ask(t, table, delegated(later), t0+minute), Revoked)
-	carryOut(t, table, Request{Action: Unblock, Match: match(t, iss+"sub=planner")}, t0+1)
-	wantStatus(t, "no longer blocked", ask(t, table, delegated(later), t0+minute), Active)
+	applyRequest(t, table, Request{Action: Block, Match: match(t, iss+"sub=planner")}, t0)
+	wantStatus(t, "blocked", checkAllWays(t, table, delegated(later), t0+minute), Revoked)
+	applyRequest(t, table, Request{Action: Unblock, Match: match(t, iss+"sub=planner")}, t0+1)
+	wantStatus(t, "no longer blocked", checkAllWays(t, table, delegated(later), t0+minute), Active)
 
 	// The token has version 9, but that is the version of its user. An actor does not inherit it.
-	carryOut(t, table, Request{Match: match(t, iss+"sub=planner"), Below: &Below{"ver", 7}}, t0+1)
-	wantStatus(t, "an actor without a version", ask(t, table, delegated(later), t0+minute), Revoked)
+	applyRequest(t, table, Request{Match: match(t, iss+"sub=planner"), Below: &Below{"ver", 7}}, t0+1)
+	wantStatus(t, "an actor without a version", checkAllWays(t, table, delegated(later), t0+minute), Revoked)
 
 	// Revoking the planner's own token does not affect a delegated token with the same times.
-	table = newTable(t, listed)
-	own := claimsFrom(t, rawToken, payloadOf(`"iss":"https://id.example","sub":"planner"`))
+	table = newTable(t, listedPolicy)
+	own := claimsFrom(t, rawToken, datedPayload(`"iss":"https://id.example","sub":"planner"`))
 	place, err := table.Policy().Token(own)
 	if err != nil {
 		t.Fatalf("Token: %v", err)
 	}
-	carryOut(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: ends * 1000}, t0)
-	wantStatus(t, "the token", ask(t, table, own, t0), Revoked)
-	wantStatus(t, "a token for the agent with the same times", ask(t, table, delegated(""), t0), Active)
+	applyRequest(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: defaultExp * 1000}, t0)
+	wantStatus(t, "the token", checkAllWays(t, table, own, t0), Revoked)
+	wantStatus(t, "a token for the agent with the same times", checkAllWays(t, table, delegated(""), t0), Active)
 }
 
 // If an actor belongs to an issuer with a shorter token lifetime, its revocation may be evicted while the token is
@@ -247,8 +247,8 @@ func TestActorOfShorterLivedIssuerMakesTokenUnknown(t *testing.T) {
 		{`"iss":"long","iat":none,"act":{"sub":"planner"}`, 75 * minute, Active},
 	} {
 		payload := c.payload + fmt.Sprintf(`,"exp":%d`, t0/1000+10*3600-60)
-		token := claims(t, payloadOf(payload))
-		v := ask(t, table, token, t0+c.after)
+		token := claims(t, datedPayload(payload))
+		v := checkAllWays(t, table, token, t0+c.after)
 		wantStatus(t, payload, v, c.want)
 		if c.want == Unknown && !strings.Contains(table.Policy().Hint(token, v.Cause), "actor") {
 			t.Errorf("Hint(%s) = %q, want it to mention the actor", payload, table.Policy().Hint(token, v.Cause))
@@ -259,7 +259,7 @@ func TestActorOfShorterLivedIssuerMakesTokenUnknown(t *testing.T) {
 // The hint for a lifetime that is too long blames the issuer of an actor only if the token would be Active without the
 // actor.
 func TestHintBlamesActorOnlyIfItIsTheCause(t *testing.T) {
-	p := policy(t, Policy{Issuers: map[string]Settings{
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{
 		"day":      {},
 		"hour":     {MaxTokenLifetime: time.Hour},
 		"dated":    {OneDate: true},
@@ -301,7 +301,7 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 	const ann, bob = "8f1c2f7e-6d7e-4c8c-9f53-0000000000ab", "8f1c2f7e-6d7e-4c8c-9f53-0000000000ac"
 	const annAlone = `"sub":"` + ann + `","email":"ann@x.example"`
 	const annWithBob = annAlone + `,"act":{"sub":"` + bob + `"}`
-	byMail, byNumber := oneFlag, oneFlag
+	byMail, byNumber := oneDomainPolicy, oneDomainPolicy
 	byMail.Default.UserClaim, byNumber.Default.UserClaim = "email", "uid"
 
 	for _, c := range []struct {
@@ -309,7 +309,7 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 		token, match          string
 		wantRevoked, wantNote bool
 	}{
-		{oneFlag, annWithBob, "email=bob@x.example", false, true},
+		{oneDomainPolicy, annWithBob, "email=bob@x.example", false, true},
 		{byMail, annWithBob, "email=bob@x.example", false, true},
 		{byMail, annWithBob, "sub=" + bob, true, false},
 		{
@@ -324,10 +324,10 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 		{byNumber, `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, "uid=2", false, true},
 	} {
 		table, seen := newTable(t, c.policy), NewSeen()
-		token := claims(t, payloadOf(c.token))
+		token := claims(t, datedPayload(c.token))
 		seen.Add(table.Policy(), token, t0)
-		carryOut(t, table, Request{Match: match(t, c.match)}, t0)
-		if v := ask(t, table, token, t0); (v.Status == Revoked) != c.wantRevoked {
+		applyRequest(t, table, Request{Match: match(t, c.match)}, t0)
+		if v := checkAllWays(t, table, token, t0); (v.Status == Revoked) != c.wantRevoked {
 			t.Errorf("after revoking %s, Check(%s) = %s, want revoked = %v", c.match, c.token, v.Status, c.wantRevoked)
 		}
 
@@ -351,8 +351,8 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 // Setting act to a string or a list of strings gives the claims these actors, without a payload. Setting it again
 // replaces them.
 func TestSettersDefineActorsByName(t *testing.T) {
-	table := newTable(t, oneFlag)
-	carryOut(t, table, Request{Match: match(t, "sub=planner")}, t0)
+	table := newTable(t, oneDomainPolicy)
+	applyRequest(t, table, Request{Match: match(t, "sub=planner")}, t0)
 
 	for _, c := range []struct {
 		set  func(*Claims) error
@@ -364,27 +364,27 @@ func TestSettersDefineActorsByName(t *testing.T) {
 		{func(c *Claims) error { _ = c.SetStrings("act", "planner"); return c.Set("act", Int(1)) }, Active},
 	} {
 		token := new(Claims)
-		token.SetIssuedAt(issued * 1000)
-		token.SetExpiresAt(ends * 1000)
+		token.SetIssuedAt(defaultIAT * 1000)
+		token.SetExpiresAt(defaultExp * 1000)
 		if err := c.set(token); err != nil {
 			t.Fatalf("setting act: %v", err)
 		}
-		wantStatus(t, "act", ask(t, table, token, t0), c.want)
+		wantStatus(t, "act", checkAllWays(t, table, token, t0), c.want)
 	}
 }
 
 // Explain says which actor was revoked. For an actor it repeats only the lookups that involve the actor's own claims.
 func TestExplainNamesRevokedActor(t *testing.T) {
-	table := newTable(t, listed)
+	table := newTable(t, listedPolicy)
 	for _, text := range []string{
 		"iss=https://id.example,sub=planner",
 		"iss=https://id.example,jti=x",
 		"iss=https://shop.example",
 	} {
-		carryOut(t, table, Request{Match: match(t, text)}, t0)
+		applyRequest(t, table, Request{Match: match(t, text)}, t0)
 	}
 
-	token := claims(t, payloadOf(`"iss":"https://id.example","sub":"ann",`+actClaim("coder", "planner")))
+	token := claims(t, datedPayload(`"iss":"https://id.example","sub":"ann",`+actClaim("coder", "planner")))
 	_, steps := table.Explain(token, t0)
 	got := ""
 	for _, s := range steps {
@@ -402,10 +402,10 @@ func TestExplainNamesRevokedActor(t *testing.T) {
 // Everything that a node derives from a checked token includes its actors: the statistics for warnings, the sample for
 // dry runs, and the fingerprints under which a client waits for the token's revocation.
 func TestSeenSampleAndBasesIncludeActors(t *testing.T) {
-	byUID := oneFlag
+	byUID := oneDomainPolicy
 	byUID.Default.UserClaim = "uid"
 	table := newTable(t, byUID)
-	token := claims(t, payloadOf(`"sub":42,"act":{"sub":"planner"}`))
+	token := claims(t, datedPayload(`"sub":42,"act":{"sub":"planner"}`))
 	seen, sample := NewSeen(), NewSample(4)
 	seen.Add(table.Policy(), token, t0)
 	sample.AddFor(table.Policy(), token, Active, t0)
@@ -459,14 +459,14 @@ func TestActorMatchesUserAndClientClaimsTogether(t *testing.T) {
 		t.Fatal("Ring().Names is not ok, want the names under the first key")
 	}
 
-	token := claims(t, payloadOf(`"uid":"ann","app":"web","act":{"sub":"planner","client_id":"x"}`))
+	token := claims(t, datedPayload(`"uid":"ann","app":"web","act":{"sub":"planner","client_id":"x"}`))
 	want := table.Record(r).Fingerprint.Xor(r.Shape.Tweak(r.Class))
 	if !slices.Contains(names.AppendBases(nil, token), want) {
 		t.Errorf("AppendBases lacks the base of the record, want it to contain %v", want)
 	}
 
-	carryOut(t, table, Request{Match: match(t, "uid=planner,app=x")}, t0)
-	wantStatus(t, "the token", ask(t, table, token, t0), Revoked)
+	applyRequest(t, table, Request{Match: match(t, "uid=planner,app=x")}, t0)
+	wantStatus(t, "the token", checkAllWays(t, table, token, t0), Revoked)
 }
 
 // An actor of the token's own issuer does not make the lifetime limits stricter, even after the issuer's maximum has
@@ -479,15 +479,15 @@ func TestActorOfSameIssuerAddsNoLimitsOrAllocations(t *testing.T) {
 	}
 	table := newTable(t, Policy{Issuers: map[string]Settings{"i": raised}})
 	for _, text := range []string{"iss=i,sub=other", "iss=i,team=red", "iss=i,/o/id=7"} {
-		carryOut(t, table, Request{Match: match(t, text)}, t0)
+		applyRequest(t, table, Request{Match: match(t, text)}, t0)
 	}
 
 	for _, act := range []string{"", `,"act":{"sub":"planner"}`} {
 		token := claims(t, fmt.Sprintf(`{"iss":"i","sub":"ann","exp":%d%s}`, t0/1000+1800, act))
-		wantStatus(t, "a token without iat"+act, ask(t, table, token, t0), Active)
+		wantStatus(t, "a token without iat"+act, checkAllWays(t, table, token, t0), Active)
 	}
 
-	token := claims(t, payloadOf(`"iss":"i","sub":"ann",`+actClaim("coder", "planner")))
+	token := claims(t, datedPayload(`"iss":"i","sub":"ann",`+actClaim("coder", "planner")))
 	if n := testing.AllocsPerRun(100, func() { table.Check(token, t0) }); n != 0 {
 		t.Errorf("Check(a delegated token) makes %v allocations, want 0", n)
 	}

@@ -25,7 +25,7 @@ func Clean(name, text string) (string, error) {
 func CleanClaim(name, text string) (string, error) {
 	_, rank := fallbackFor(name)
 	switch i := knownIndex(name); {
-	case rank != 0, i >= placeUser && i <= placeParty, i == placeKey, i == placeIssuer && text != "":
+	case rank != 0, i >= placeUser && i <= placeAZP, i == placeKID, i == placeIssuer && text != "":
 		// A fallback claim; sub, jti, sid, client_id, tenant_id or azp; the key id; or iss, which alone may be empty.
 		return Clean(name, text)
 	}
@@ -165,10 +165,10 @@ func stripDecorations(id string) string {
 		if rest, ok := strings.CutPrefix(id, `="`); ok && strings.HasSuffix(rest, `"`) {
 			id = rest[:len(rest)-1]
 		}
-		if rest, ok := strings.CutPrefix(id, "'"); ok && digits(rest) {
+		if rest, ok := strings.CutPrefix(id, "'"); ok && allDigits(rest) {
 			id = rest
 		}
-		if rest, ok := strings.CutSuffix(id, ".0"); ok && digits(rest) {
+		if rest, ok := strings.CutSuffix(id, ".0"); ok && allDigits(rest) {
 			id = rest
 		}
 

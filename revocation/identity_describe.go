@@ -21,7 +21,7 @@ func (p *Policy) Identify(c *Claims) Identity {
 		m, _ := p.roleMatch(c, role)
 		for _, o := range m.claims {
 			if place := rolePlaces[role]; o.name == knownClaims[place] {
-				o.name = c.namedBy(place) // the claim that the token really has, such as user_id for sub
+				o.name = c.sourceClaim(place) // the claim that the token really has, such as user_id for sub
 			}
 			if o.name != "iss" || len(m.claims) == 1 {
 				id = ID{o.name, textOf(o.value), role == userRole || p.SessionRepeats(c)}
@@ -31,7 +31,7 @@ func (p *Policy) Identify(c *Claims) Identity {
 	}
 
 	ids := Identity{User: roleID(userRole), Session: roleID(sessionRole)}
-	if v := c.known[placeID]; v.names() {
+	if v := c.known[placeJTI]; v.isID() {
 		ids.Token = ID{"jti", textOf(v), p.uniqueness(c, v).repeats()}
 	}
 	return ids

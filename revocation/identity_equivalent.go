@@ -15,16 +15,16 @@ import (
 // An integer is equivalent to its decimal string, and the reverse. If namesSomebody is set, because the claim names a
 // user, client or tenant, a UUID is also equivalent in upper and lower case, and other text in the Unicode forms NFC
 // and NFD.
-func spellValue(name string, v Value, namesSomebody bool) []Value {
+func equivalentForms(name string, v Value, namesSomebody bool) []Value {
 	switch i := knownIndex(name); {
-	case (i == placeID || i == placeSession) && isUUID(v.s):
+	case (i == placeJTI || i == placeSession) && isUUID(v.s):
 		// Some databases print UUIDs in upper case. A lower-case id gets no second record, because token and session
 		// ids are the bulk of all revocations.
 		if strings.ContainsAny(v.s, "ABCDEF") {
 			return []Value{String(strings.ToLower(v.s))}
 		}
 		return nil
-	case i == placeIssuer || i == placeID || i >= placeKey,
+	case i == placeIssuer || i == placeJTI || i >= placeKID,
 		v.kind == KindInt && (name == IAT || name == "exp" || name == authTime):
 		return nil
 	case v.kind == KindInt:
@@ -35,7 +35,7 @@ func spellValue(name string, v Value, namesSomebody bool) []Value {
 
 	// v is a string. It may be an integer that was printed as a float, such as "1.2e+01", or a plain one. The caller
 	// keeps v itself too, because tokens may have exactly that text.
-	if n, exact, _ := printedNumber(v.s); exact {
+	if n, exact, _ := parsePrintedNumber(v.s); exact {
 		return []Value{Int(n), String(strconv.FormatInt(n, 10))}
 	}
 	if v.s[0] <= '9' {
@@ -59,7 +59,7 @@ func spellValue(name string, v Value, namesSomebody bool) []Value {
 // a form that is too long for a match.
 func unicodeForms(s string) (list []Value) {
 	for _, form := range []norm.Form{norm.NFC, norm.NFD} {
-		if v := String(form.String(s)); v.names() && !slices.Contains(list, v) {
+		if v := String(form.String(s)); v.isID() && !slices.Contains(list, v) {
 			list = append(list, v)
 		}
 	}

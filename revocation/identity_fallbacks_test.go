@@ -36,7 +36,7 @@ func TestEveryFallbackClaimFillsItsRole(t *testing.T) {
 			if got := c.Find(knownClaims[place]); got != Int(7) {
 				t.Errorf("Find(%q) = %v, want the 7 from %s", knownClaims[place], got, name)
 			}
-			if got := c.namedBy(place); got != name {
+			if got := c.sourceClaim(place); got != name {
 				t.Errorf("sourceClaim(place of %s) = %q, want %q", knownClaims[place], got, name)
 			}
 			if !strings.Contains(string(page), "`"+name+"`") {
@@ -68,15 +68,15 @@ func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 		`"sub":1,"act":{"sub":"bot","clientId":"x"}`:           "client_id=bot",
 		`"sub":1,"tid":"a","act":{"sub":"bot","tenantId":"b"}`: "sub=bot,tenant_id=a",
 	} {
-		table := newTable(t, oneFlag)
-		carryOut(t, table, Request{Match: match(t, stored)}, t0)
+		table := newTable(t, oneDomainPolicy)
+		applyRequest(t, table, Request{Match: match(t, stored)}, t0)
 		wantStatus(t, claims, table.Check(datedClaims(t, claims), t0), Revoked)
 	}
 
 	// That release found no user in this token, and so revoked it by its times alone. The verdict must still be
 	// Unknown.
-	table, c := newTable(t, oneFlag), datedClaims(t, `"userID":1`)
-	carryOut(t, table, Request{Match: Match{claims: []claim{{tokenMaybe, c.times}}}}, t0)
+	table, c := newTable(t, oneDomainPolicy), datedClaims(t, `"userID":1`)
+	applyRequest(t, table, Request{Match: Match{claims: []claim{{tokenMaybe, c.packedTimes}}}}, t0)
 	if v := table.Check(c, t0); v.Cause != CauseText {
 		t.Errorf("Check(a token that was revoked by its times) = %+v, want the cause %s", v, CauseText)
 	}
@@ -85,8 +85,8 @@ func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 // withoutLateFallbacks changes c to what a replica of commit 68432e6 would have parsed, and returns it.
 func withoutLateFallbacks(c *Claims) *Claims {
 	for _, place := range rolePlaces {
-		if late(place, c.ranks[place]) {
-			c.known[place], c.ranks[place] = missing, 0
+		if isLateFallback(place, c.fallbackRanks[place]) {
+			c.known[place], c.fallbackRanks[place] = missingValue, 0
 		}
 	}
 	return c
@@ -97,7 +97,7 @@ func withoutLateFallbacks(c *Claims) *Claims {
 func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 	const phone, laptop = `"userID":1,"sessionId":"p","jti":"1"`, `"userID":1,"sessionId":"l","jti":"2"`
 	const other, bare = `"userID":2,"sessionId":"o","jti":"3"`, `"userID":1,"orgId":"a"`
-	policy := newTable(t, oneFlag).Policy()
+	policy := newTable(t, oneDomainPolicy).Policy()
 	keep, err := policy.Keep(datedClaims(t, laptop))
 	if err != nil {
 		t.Fatalf("Keep: %v", err)
@@ -118,7 +118,7 @@ func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 		"token without jti": {Request{Match: token.Match}, []string{bare}},
 	} {
 		// Plan and store the request on a node that has seen all four tokens.
-		table, seen := newTable(t, oneFlag), NewSeen()
+		table, seen := newTable(t, oneDomainPolicy), NewSeen()
 		all := []string{phone, laptop, other, bare}
 		for _, claims := range all {
 			seen.Add(policy, datedClaims(t, claims), t0)
@@ -131,7 +131,7 @@ func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 			t.Errorf("%s: Main().Match = %+v, want it to contain %+v", name, plan.Main().Match, c.request.Match)
 		}
 		for _, r := range plan.Revocations {
-			put(t, table, r, t0)
+			putRevocation(t, table, r, t0)
 		}
 
 		// Check each token as a current replica reads it, and as an earlier one does.
@@ -161,7 +161,7 @@ func TestPlanAddsNoNeedlessFallbackCopies(t *testing.T) {
 		"also seen beside sub":  {Request{Match: user}, []string{`"userID":1`, `"sub":"bob","userID":2`}},
 		"the match lacks roles": {Request{Match: match(t, "role=x")}, []string{`"userID":1`}},
 	} {
-		table, seen := newTable(t, oneFlag), NewSeen()
+		table, seen := newTable(t, oneDomainPolicy), NewSeen()
 		for _, claims := range c.tokens {
 			seen.Add(table.Policy(), datedClaims(t, claims), t0)
 		}
@@ -184,26 +184,26 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 		claims, match string
 		want          []string // substrings of the note; nil if there must be no note
 	}{
-		{oneFlag, `"sub":"ann","userId":42`, "sub=42", []string{
+		{oneDomainPolicy, `"sub":"ann","userId":42`, "sub=42", []string{
 			"by sub, and not by userId", "--match userId=", "--user-claim userId",
 		}},
-		{oneFlag, `"email":"a@x","userID":42`, "sub=42", []string{"by email, and not by userID"}},
-		{oneFlag, `"sub":"u","email":"a@x","uid":1`, "sub=u", []string{"not by uid or email"}},
-		{oneFlag, `"sid":"a","sessionId":"b"`, "sid=b", []string{
+		{oneDomainPolicy, `"email":"a@x","userID":42`, "sub=42", []string{"by email, and not by userID"}},
+		{oneDomainPolicy, `"sub":"u","email":"a@x","uid":1`, "sub=u", []string{"not by uid or email"}},
+		{oneDomainPolicy, `"sid":"a","sessionId":"b"`, "sid=b", []string{
 			"the session was matched by sid", "--session-claim sessionId",
 		}},
-		{oneFlag, `"client_id":"a","azp":"b"`, "client_id=b", []string{
+		{oneDomainPolicy, `"client_id":"a","azp":"b"`, "client_id=b", []string{
 			"the client was matched by client_id, and not by azp",
 		}},
 		{issuersFile, `"tid":"a","orgId":"b"`, "tenant_id=b", []string{
 			"by tid, and not by orgId", "tenant_claim in the issuers file",
 		}},
 		{byUserID, `"sub":"ann","userId":42`, "userId=42", []string{"by userId, and not by sub"}},
-		{oneFlag, `"sub":"ann","userId":42`, "userId=42", nil},
-		{oneFlag, `"sub":"ann","userId":42`, "jti=1", nil},
-		{oneFlag, `"sub":"42","user_id":42`, "sub=42", nil},
-		{oneFlag, `"sid":"a","session_state":"a","sub":"u","email":"a@x"`, "sid=a", nil},
-		{oneFlag, `"userId":42`, "sub=42", nil},
+		{oneDomainPolicy, `"sub":"ann","userId":42`, "userId=42", nil},
+		{oneDomainPolicy, `"sub":"ann","userId":42`, "jti=1", nil},
+		{oneDomainPolicy, `"sub":"42","user_id":42`, "sub=42", nil},
+		{oneDomainPolicy, `"sid":"a","session_state":"a","sub":"u","email":"a@x"`, "sid=a", nil},
+		{oneDomainPolicy, `"userId":42`, "sub=42", nil},
 	} {
 		policy := newTable(t, c.policy).Policy()
 		before, seen := NewSeen(), NewSeen()
@@ -254,8 +254,8 @@ func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 		{`"orig_iat":1,"identity":"x","Username":["5"]`, "sub=5", Revoked},
 		{`"orig_iat":1,"identity":"x","user_id":["5"]`, "sub=x", Active},
 	} {
-		table := newTable(t, oneFlag)
-		carryOut(t, table, Request{Match: match(t, c.revoked)}, t0)
+		table := newTable(t, oneDomainPolicy)
+		applyRequest(t, table, Request{Match: match(t, c.revoked)}, t0)
 		wantStatus(t, c.claims, table.Check(datedClaims(t, c.claims), t0), c.want)
 	}
 
@@ -280,7 +280,7 @@ func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 				t.Fatalf("setting %s: %v", name, err)
 			}
 		}
-		if got := c.namedBy(placeUser); got != want {
+		if got := c.sourceClaim(placeUser); got != want {
 			t.Errorf("after setting %v, sourceClaim(placeUser) = %q, want %q", names, got, want)
 		}
 	}
@@ -289,9 +289,9 @@ func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 	for claims, want := range map[string]bool{
 		`"account":"bob","identity":"admin"`: true, `"identity":"bob","orig_iat":1`: false,
 	} {
-		table, seen := newTable(t, oneFlag), NewSeen()
+		table, seen := newTable(t, oneDomainPolicy), NewSeen()
 		seen.Add(table.Policy(), datedClaims(t, claims), t0)
-		if role, _ := seen.lacking(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
+		if role, _ := seen.lackingRole(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
 			t.Errorf("after seeing %s, Seen finds that tokens lack a user = %v, want %v", claims, !want, want)
 		}
 	}

@@ -28,7 +28,7 @@ func (p *Policy) Find(w Who) (Place, error) {
 		return Place{}, &FieldError{Field: "who", Kind: "missing", Limit: "a user, a session, a client or a tenant"}
 	}
 	for i, field := range []string{"who.user", "who.session", "who.client", "who.tenant"} {
-		if v := ids[i]; v.kind != KindMissing && !v.names() {
+		if v := ids[i]; v.kind != KindMissing && !v.isID() {
 			const limit = "a string of 1 to 512 bytes, or an integer"
 			return Place{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
 		}
@@ -60,10 +60,10 @@ func (p *Policy) Find(w Who) (Place, error) {
 		}
 	}
 	for _, s := range settings {
-		add(s.roles())
+		add(s.roleClaims())
 		if s.ActorClaim != "" {
 			for _, role := range actorRoles {
-				names := s.roles()
+				names := s.roleClaims()
 				names[role] = s.ActorClaim
 				add(names)
 			}
@@ -111,13 +111,13 @@ func (p *Policy) Session(c *Claims) (Match, error) { return p.roleMatch(c, sessi
 // roleMatch returns the match for the id that the token c has in a role, such as userRole.
 func (p *Policy) roleMatch(c *Claims, roleMatch int) (Match, error) {
 	settings := p.settings(c.Issuer())
-	name := settings.roles()[roleMatch]
-	v := c.id(name, settings)
-	if !v.names() { // the configured claim has no id, so try the default claim
+	name := settings.roleClaims()[roleMatch]
+	v := c.idValue(name, settings)
+	if !v.isID() { // the configured claim has no id, so try the default claim
 		name = knownClaims[rolePlaces[roleMatch]]
-		v = c.id(name, settings)
+		v = c.idValue(name, settings)
 	}
-	if !v.names() {
+	if !v.isID() {
 		kind, limit := "missing", "the token has no such claim to revoke by"
 		if v.kind != KindMissing && !v.isEmptyString() {
 			kind, limit = "malformed", "a string or an integer to revoke by"
@@ -135,13 +135,13 @@ func (p *Policy) issuerValues(c *Claims) map[string]Value {
 	if p.Together {
 		return map[string]Value{}
 	}
-	return map[string]Value{"iss": *c.at(placeIssuer)}
+	return map[string]Value{"iss": *c.knownValue(placeIssuer)}
 }
 
 // idValue returns the value of the named claim. If that is an object or a float, it returns the id that checks would
 // read from it, if there is one. Among several ids it prefers an integer, then a string, and last an e-mail address,
 // because that can change.
-func (c *Claims) id(name string, s *Settings) Value {
+func (c *Claims) idValue(name string, s *Settings) Value {
 	n := newClaimName(name)
 	v := *c.value(&n)
 	if v.kind != KindUnusable {
@@ -149,14 +149,14 @@ func (c *Claims) id(name string, s *Settings) Value {
 	}
 
 	r := c.readings(&n, s)
-	if slices.Contains(r.possible, unusable) { // the id was rounded, so several users may share it
+	if slices.Contains(r.possible, unusableValue) { // the id was rounded, so several users may share it
 		return v
 	}
 
 	for _, fits := range []func(Value) bool{
 		func(id Value) bool { return id.kind == KindInt },
-		func(id Value) bool { return id.names() && idFormatOf(id) != formatEmail },
-		func(id Value) bool { return id.names() },
+		func(id Value) bool { return id.isID() && idFormatOf(id) != formatEmail },
+		func(id Value) bool { return id.isID() },
 	} {
 		if i := slices.IndexFunc(r.certain, fits); i >= 0 {
 			return r.certain[i]
@@ -170,30 +170,30 @@ func (c *Claims) id(name string, s *Settings) Value {
 func (p *Policy) Token(c *Claims) (Place, error) {
 	issuer := Match{}
 	if !p.Together {
-		issuer.claims = []claim{{"iss", *c.at(placeIssuer)}}
+		issuer.claims = []claim{{"iss", *c.knownValue(placeIssuer)}}
 	}
 	withIssuer := func(values map[string]Value) Match {
 		m := Match{}
 		for name, v := range values {
 			m.claims = append(m.claims, claim{name, v})
 		}
-		return issuer.with(m)
+		return issuer.merged(m)
 	}
 
-	if id := c.known[placeID]; id.names() {
+	if id := c.known[placeJTI]; id.isID() {
 		return Place{Match: withIssuer(map[string]Value{"jti": id})}, nil
 	}
-	if c.times.kind == KindMissing && !p.settings(c.Issuer()).ageless(c) {
+	if c.packedTimes.kind == KindMissing && !p.settings(c.Issuer()).hasUnboundedAge(c) {
 		const limit = "the token has neither jti, iat nor exp, so the next login gets the same token: " +
 			"add exp to your tokens"
 		return Place{}, &FieldError{Field: "token", Kind: "not_allowed", Limit: limit}
 	}
 
 	// Without jti, name the token by its times, together with its user if it has one, or else with its session.
-	claims := map[string]Value{tokenMaybe: *c.bothTimes()}
+	claims := map[string]Value{tokenMaybe: *c.timesValue()}
 	for _, place := range []int{placeSession, placeUser} {
-		if v := c.known[place]; v.names() {
-			claims = map[string]Value{knownClaims[place]: v, tokenTimes: *c.bothTimes()}
+		if v := c.known[place]; v.isID() {
+			claims = map[string]Value{knownClaims[place]: v, tokenTimes: *c.timesValue()}
 		}
 	}
 	byClaims := withIssuer(claims)
@@ -211,7 +211,7 @@ func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
 	if len(p.byName) == 0 {
 		return written, false
 	}
-	if _, ok := p.listed(written); ok {
+	if _, ok := p.listedName(written); ok {
 		return written, true
 	}
 
@@ -219,7 +219,7 @@ func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
 	if !hadSlash {
 		other += "/"
 	}
-	if _, ok := p.listed(other); ok {
+	if _, ok := p.listedName(other); ok {
 		return other, true
 	}
 	return written, false
@@ -227,7 +227,7 @@ func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
 
 // correctIssuer replaces the iss of m by the configured issuer if they differ only in a trailing slash. Its notes
 // report the replacement, or warn of an issuer that may match fewer tokens than intended, or none.
-func (p *Policy) correct(m Match) (Match, []Note, error) {
+func (p *Policy) correctIssuer(m Match) (Match, []Note, error) {
 	iss, ok := m.Get("iss")
 	written, isText := iss.AsString()
 	if !ok || !isText {
@@ -281,7 +281,7 @@ func (p *Policy) Single(m Match) bool {
 	}
 
 	for _, c := range m.claims {
-		if c.value.names() && namesSingle(settings, c.name) {
+		if c.value.isID() && namesSingle(settings, c.name) {
 			return true
 		}
 	}

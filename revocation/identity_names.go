@@ -46,24 +46,24 @@ const personWords = `user|account|member|customer|person|login|mail|profile|empl
 // These patterns help to tell the tokens of people from those of services, and to find the user's id.
 var (
 	// personClaimPattern matches the names of claims that describe a person, such as name or email.
-	personal = regexp.MustCompile(`(?i)^name$|` + personWords)
+	personClaimPattern = regexp.MustCompile(`(?i)^name$|` + personWords)
 
 	// personIDClaimPattern matches the names of claims that may hold the id of a person, such as account_id.
 	personIDClaimPattern = regexp.MustCompile(`(?i)(?:` + personWords + `)[/_]*(?:id)?$`)
 
 	// machineClaimPattern matches the names of claims that suggest a program, such as api_key.
-	mechanical = regexp.MustCompile(
+	machineClaimPattern = regexp.MustCompile(
 		`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`,
 	)
 
 	// genericClaimPattern matches the names of claims that any token may have, such as exp or roles.
-	generic = regexp.MustCompile(
+	genericClaimPattern = regexp.MustCompile(
 		`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(token_?)?(type?|use))$`,
 	)
 
 	// scopeClaimPattern matches the names of the claims that hold OAuth scopes.
-	scopes = regexp.MustCompile(`^(?:scopes?|scp)$`)
+	scopeClaimPattern = regexp.MustCompile(`^(?:scopes?|scp)$`)
 
 	// serviceIDPattern matches values, not names: ids that look like a service's, such as svc-billing.
-	service = regexp.MustCompile(`(?i)^(?:service|svc|machine|m2m|system)(?:[-_:|]|$)`)
+	serviceIDPattern = regexp.MustCompile(`(?i)^(?:service|svc|machine|m2m|system)(?:[-_:|]|$)`)
 )

@@ -46,7 +46,7 @@ func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 	issuers := []string{"https://id.example", "https://entra.example", "https://login.example/a/v2.0", ""}
 
 	for range sweep.Size(t, 600, 3000) {
-		p := []Policy{oneFlag, various}[r.IntN(2)]
+		p := []Policy{oneDomainPolicy, mixedIssuers}[r.IntN(2)]
 		issuer := issuers[r.IntN(len(issuers))]
 		iat := t0/1000 - 400 - r.Int64N(300)
 		payload := randomIdentityPayload(r, issuer, iat, t0/1000+600)
@@ -68,7 +68,7 @@ func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 		if err != nil {
 			continue // the token has no usable id to revoke by
 		}
-		carryOut(t, table, request, t0)
+		applyRequest(t, table, request, t0)
 
 		if v := table.Check(token, t0+second); v.Status != Revoked {
 			t.Errorf("seed %d: Check(%s) = %s (%s), want revoked", seed, payload, v.Status, v.Cause)
@@ -80,7 +80,7 @@ func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 		// The next login gets the same claims, with an iat after the revocation and a new jti.
 		backdated := int64(table.Policy().Settings(issuer).Backdated.Seconds())
 		next := strings.Replace(payload, fmt.Sprintf(`"iat":%d`, iat), fmt.Sprintf(`"iat":%d`, t0/1000+2-backdated), 1)
-		if token.known[placeID].names() {
+		if token.known[placeJTI].isID() {
 			next = strings.Replace(next, `"jti":`, `"jti":"next","was":`, 1)
 		}
 		if v := table.Check(claims(t, next), t0+3*second); v.Status == Revoked {

@@ -22,15 +22,15 @@ type Refresh struct {
 	Session    string // the session id, which all generations of the token share
 	Generation int32  // the gen claim, or 0 if the token has none
 
-	mark     Match // the match of the session's [Mark]
-	login    int64 // auth_time, or else the time of issue, in Unix seconds; -1 if unknown
-	nameless bool  // the token has no session claim, so Session comes from deriveSessionID
+	markMatch      Match // the match of the session's [Mark]
+	loginTime      int64 // auth_time, or else the time of issue, in Unix seconds; -1 if unknown
+	sessionDerived bool  // the token has no session claim, so Session comes from deriveSessionID
 }
 
 // Refresh reads the claims of a refresh token. payload returns the token's exact JSON, or nil if that is not known. It
 // is called only for a token without session and jti. Errors are *FieldError. For revokd's own packages only.
 func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error) {
-	r = Refresh{Claims: c, login: -1}
+	r = Refresh{Claims: c, loginTime: -1}
 	if v := c.Lookup("gen"); v.kind != KindMissing {
 		if v.kind != KindInt || v.n < 0 || v.n > MaxGeneration {
 			return r, integerError("gen", v, "an integer from 0 to 2147483646")
@@ -41,22 +41,22 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	// Find the time of the login.
 	s := p.settings(c.Issuer())
 	if v := c.Lookup(authTime); v.kind != KindMissing {
-		r.login = v.n
+		r.loginTime = v.n
 		if v.kind != KindInt || v.n < 0 || v.n > math.MaxUint32 {
 			return r, integerError(authTime, v, "whole seconds since 1970")
 		}
-	} else if issued := s.issued(c); issued != unknownTime {
-		r.login = min(max(issued-s.Backdated.Milliseconds(), 0)/1000, math.MaxUint32)
+	} else if issued := s.issuedAt(c); issued != unknownTime {
+		r.loginTime = min(max(issued-s.Backdated.Milliseconds(), 0)/1000, math.MaxUint32)
 	}
 
 	// Find the session id, or derive one.
-	name := s.roles()[sessionRole]
+	name := s.roleClaims()[sessionRole]
 	session := c.Find(name)
-	if !session.names() { // fall back to sid, as Policy.Session does
+	if !session.isID() { // fall back to sid, as Policy.Session does
 		name, session = DefaultSessionClaim, c.known[placeSession]
 	}
 	switch {
-	case session.names():
+	case session.isID():
 		r.Session = textOf(session)
 	case session.kind != KindMissing && !session.isEmptyString():
 		const limit = "a string or an integer"
@@ -66,14 +66,14 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 		if err != nil {
 			return r, err
 		}
-		r.nameless = true
+		r.sessionDerived = true
 	}
 
-	iss := c.at(placeIssuer)
+	iss := c.knownValue(placeIssuer)
 	if iss.kind != KindString {
 		return r, &FieldError{Field: "iss", Kind: "malformed", ValueKind: iss.kind.String(), Limit: "a string"}
 	}
-	r.mark = Match{claims: []claim{{"iss", *iss}, {tokenFamily, String(r.Session)}}}
+	r.markMatch = Match{claims: []claim{{"iss", *iss}, {tokenFamily, String(r.Session)}}}
 	return r, nil
 }
 
@@ -81,7 +81,7 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 // payload. The derivation must never change: a replayed token must find its [Mark], on every node and in every release.
 func deriveSessionID(c *Claims, payload func() []byte) (string, error) {
 	source, text := "jti", ""
-	if id := c.known[placeID]; id.names() {
+	if id := c.known[placeJTI]; id.isID() {
 		text = textOf(id)
 	} else {
 		source, text = "payload", string(payload())

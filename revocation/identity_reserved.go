@@ -26,12 +26,12 @@ const (
 const tokenFamily = "token.family"
 
 // hasAmbiguousClaim reports whether a match with these claim names can also match tokens that it was not meant for.
-func ambiguous(names []string) bool {
+func hasAmbiguousClaim(names []string) bool {
 	return slices.Contains(names, tokenMaybe) || slices.Contains(names, tokenNoKID)
 }
 
 // knownValue returns c.known[place], or the result of [Claims.implied] if that is missing.
-func (c *Claims) at(place int8) *Value {
+func (c *Claims) knownValue(place int8) *Value {
 	if v := &c.known[place]; v.kind != KindMissing {
 		return v
 	}
@@ -42,8 +42,8 @@ func (c *Claims) at(place int8) *Value {
 // token. For a token it is "" for iss, a computed value for a reserved claim that applies, and otherwise a missing
 // value.
 func (c *Claims) implied(place int8) *Value {
-	if token := c.token(); token != nil {
-		return token.at(place)
+	if token := c.enclosingToken(); token != nil {
+		return token.knownValue(place)
 	}
 
 	switch place {
@@ -51,19 +51,19 @@ func (c *Claims) implied(place int8) *Value {
 		return &noIssuer
 	case placeTimes:
 		if !c.hasExactID() {
-			return c.bothTimes()
+			return c.timesValue()
 		}
 	case placeMaybe:
 		// Earlier releases know fewer fallback claims, so they may have revoked this token as one without a user.
 		if !c.hasExactID() && !c.hasEarlyID(placeUser) && !c.hasEarlyID(placeSession) {
-			return c.bothTimes()
+			return c.timesValue()
 		}
-	case placeNoKey:
-		if c.known[placeKey].kind == KindMissing {
+	case placeNoKID:
+		if c.known[placeKID].kind == KindMissing {
 			return &noKey
 		}
 	case placeNoUser:
-		if c.known[placeUser].vacant() {
+		if c.known[placeUser].isMissingOrEmpty() {
 			return &noUser
 		}
 	case placeGiven:
@@ -71,7 +71,7 @@ func (c *Claims) implied(place int8) *Value {
 			return c.givenValue()
 		}
 	}
-	return &missing
+	return &missingValue
 }
 
 // The implied values of iss, tokenNoKID and tokenNoUser.
@@ -83,7 +83,7 @@ var (
 
 // hasExactID reports whether the claims identify the token exactly: by jti, or by token.sha256.
 func (c *Claims) hasExactID() bool {
-	return c.known[placeID].names() || c.known[placeSHA256].kind != KindMissing
+	return c.known[placeJTI].isID() || c.known[placeSHA256].kind != KindMissing
 }
 
 // The values of tokenGiven.
@@ -98,12 +98,12 @@ func (c *Claims) SetLookup() { c.known[placeGiven] = givenIDs }
 
 // givenValue returns the value of tokenGiven for a check that has the claims c but not the raw token.
 func (c *Claims) givenValue() *Value {
-	hasUser := !c.known[placeUser].vacant()
+	hasUser := !c.known[placeUser].isMissingOrEmpty()
 	isNotTime := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
 	switch {
 	case hasUser && c.hasExp:
 		return &givenClaims
-	case hasUser, !c.known[placeClient].vacant(), slices.ContainsFunc(c.others, isNotTime):
+	case hasUser, !c.known[placeClient].isMissingOrEmpty(), slices.ContainsFunc(c.others, isNotTime):
 		return &givenSome
 	}
 	return &givenIDs
@@ -111,33 +111,33 @@ func (c *Claims) givenValue() *Value {
 
 // The value of tokenTimes has the token's lifetime, in seconds, in its low bits.
 const (
-	lifetimeBits = 26
-	endless      = 1<<lifetimeBits - 1 // the lifetime of a token whose exp is missing or too far ahead
+	lifetimeBits    = 26
+	endlessLifetime = 1<<lifetimeBits - 1 // the lifetime of a token whose exp is missing or too far ahead
 )
 
 // noTimes is the value of tokenTimes for a token with neither iat nor exp.
 var noTimes = Int(0)
 
 // timesValue returns the value that tokenTimes and tokenMaybe have for c.
-func (c *Claims) bothTimes() *Value {
+func (c *Claims) timesValue() *Value {
 	if !c.hasIAT && !c.hasExp {
 		return &noTimes
 	}
-	return &c.times
+	return &c.packedTimes
 }
 
 // updatePackedTimes computes c.packedTimes, the value of tokenTimes, from iat and exp. It ignores orig_iat, because
 // stored records were made without it.
 func (c *Claims) updatePackedTimes() {
 	from, to := c.iat/1000, c.exp/1000
-	switch hasIAT := c.hasIAT && !c.origin; {
+	switch hasIAT := c.hasIAT && !c.usesOrigIAT; {
 	case !hasIAT && !c.hasExp:
-		c.times = Value{}
+		c.packedTimes = Value{}
 		return
 	case !hasIAT:
 		from = to
 	case !c.hasExp:
-		to = from + endless
+		to = from + endlessLifetime
 	}
-	c.times = Int(from<<lifetimeBits | min(max(to-from, 0), endless))
+	c.packedTimes = Int(from<<lifetimeBits | min(max(to-from, 0), endlessLifetime))
 }

@@ -11,14 +11,14 @@ import (
 )
 
 // applyRequest plans a request and stores all its revocations in the table, as a node does.
-func carryOut(t testing.TB, table *Table, r Request, now int64) Plan {
+func applyRequest(t testing.TB, table *Table, r Request, now int64) Plan {
 	t.Helper()
 	plan, err := table.Spell(r, now, now)
 	if err != nil {
 		t.Fatalf("Spell: %v", err)
 	}
 	for _, rev := range plan.Revocations {
-		put(t, table, rev, now)
+		putRevocation(t, table, rev, now)
 	}
 	return plan
 }
@@ -26,16 +26,16 @@ func carryOut(t testing.TB, table *Table, r Request, now int64) Plan {
 // The policies that many tests share.
 var (
 	// oneDomainPolicy treats all issuers as one, like a node without an issuers file.
-	oneFlag = Policy{Together: true, Default: Settings{MaxTokenLifetime: 90 * 24 * time.Hour, AgesOut: true}}
+	oneDomainPolicy = Policy{Together: true, Default: Settings{MaxTokenLifetime: 90 * 24 * time.Hour, AgesOut: true}}
 	// listedPolicy keeps issuers apart: two by name, the tokens without iss, and those of a pattern.
-	listed = Policy{Issuers: map[string]Settings{
+	listedPolicy = Policy{Issuers: map[string]Settings{
 		"https://id.example":           {OneDate: true},
 		"https://shop.example":         {OneDate: true},
 		"":                             {OneDate: true},
 		"https://login.example/*/v2.0": {OneDate: true},
 	}}
 	// entraPolicy is for Microsoft Entra ID, which names the user in oid and backdates iat by five minutes.
-	entra = Policy{Together: true, Default: Settings{
+	entraPolicy = Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 24 * time.Hour, AgesOut: true, UserClaim: "oid", Backdated: 5 * time.Minute,
 	}}
 )
@@ -59,12 +59,12 @@ func claimsFrom(t testing.TB, input checkInput, payload string) *Claims {
 }
 
 // The iat and exp that datedPayload adds, in Unix seconds: one minute before t0, and one hour after it.
-const issued, ends = t0/1000 - 60, t0/1000 + 3600
+const defaultIAT, defaultExp = t0/1000 - 60, t0/1000 + 3600
 
 // datedPayload wraps JSON members in braces, and adds iat and exp unless they are among the members. To leave one out,
 // give it the value none, which becomes null.
-func payloadOf(members string) string {
-	for _, member := range []string{fmt.Sprintf(`"iat":%d`, issued), fmt.Sprintf(`"exp":%d`, ends)} {
+func datedPayload(members string) string {
+	for _, member := range []string{fmt.Sprintf(`"iat":%d`, defaultIAT), fmt.Sprintf(`"exp":%d`, defaultExp)} {
 		if !strings.Contains(members, member[:len(`"iat":`)]) {
 			members += "," + member
 		}
@@ -74,7 +74,7 @@ func payloadOf(members string) string {
 }
 
 // optString returns s as a Value, or the missing Value if s is empty.
-func text(s string) Value {
+func optString(s string) Value {
 	if s == "" {
 		return Value{}
 	}
@@ -90,7 +90,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 		who    Who
 		tokens map[string]Status // the members of a payload, and its verdict after the revocation
 	}{
-		{oneFlag, Who{User: text("1")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("1")}, map[string]Status{
 			`"sub":"1"`:                             Revoked,
 			`"sub":1`:                               Revoked,
 			`"iss":"https://any.example","sub":"1"`: Revoked,
@@ -114,74 +114,74 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"sub":true`:         Active,
 			`"sub":1.0`:          Revoked,
 		}},
-		{oneFlag, Who{User: text("0042")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("0042")}, map[string]Status{
 			`"sub":42`:     Active,
 			`"sub":"0042"`: Revoked,
 		}},
-		{oneFlag, Who{User: text("true")}, map[string]Status{`"sub":true`: Active}},
-		{oneFlag, Who{User: text("9007199254740993")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("true")}, map[string]Status{`"sub":true`: Active}},
+		{oneDomainPolicy, Who{User: optString("9007199254740993")}, map[string]Status{
 			`"sub":9007199254740993`: Revoked,
 			`"sub":9007199254740992`: Active,
 		}},
-		{oneFlag, Who{User: text("a3bb189e-8bf9-3888-9912-ace4e6543002")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("a3bb189e-8bf9-3888-9912-ace4e6543002")}, map[string]Status{
 			`"sub":"A3BB189E-8BF9-3888-9912-ACE4E6543002"`: Revoked,
 		}},
-		{oneFlag, Who{User: text("Zoe\u0308")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("Zoe\u0308")}, map[string]Status{
 			`"sub":"Zo\u00eb"`:  Revoked,
 			`"sub":"Zoe\u0308"`: Revoked,
 			`"sub":"Zoe"`:       Active,
 		}},
-		{oneFlag, Who{User: text("zo\u00eb")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("zo\u00eb")}, map[string]Status{
 			`"sub":"zo\u00eb"`:       Revoked,
 			`"username":"zoe\u0308"`: Revoked,
 		}},
-		{oneFlag, Who{User: text("ann@x.example")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("ann@x.example")}, map[string]Status{
 			`"sub":"Ann@x.example"`:   Active,
 			`"email":"ann@x.example"`: Revoked,
 		}},
-		{oneFlag, Who{Client: text("shop")}, map[string]Status{
+		{oneDomainPolicy, Who{Client: optString("shop")}, map[string]Status{
 			`"azp":"shop"`:                   Revoked,
 			`"azp":"shop","client_id":"web"`: Active,
 			`"appid":"shop"`:                 Revoked,
 		}},
-		{oneFlag, Who{Tenant: text("t1")}, map[string]Status{
+		{oneDomainPolicy, Who{Tenant: optString("t1")}, map[string]Status{
 			`"org_id":"t1"`:            Revoked,
 			`"tid":"t1"`:               Revoked,
 			`"o":{"id":"t1"}`:          Revoked,
 			`"tid":"t2","org_id":"t1"`: Active,
 		}},
-		{oneFlag, Who{Session: text("s1")}, map[string]Status{
-			fmt.Sprintf(`"session_id":"s1","iat":%d`, ends-10): Revoked,
+		{oneDomainPolicy, Who{Session: optString("s1")}, map[string]Status{
+			fmt.Sprintf(`"session_id":"s1","iat":%d`, defaultExp-10): Revoked,
 			`"session_id":"s2"`: Active,
 		}},
-		{oneFlag, Who{User: text("1"), Tenant: text("t1")}, map[string]Status{
+		{oneDomainPolicy, Who{User: optString("1"), Tenant: optString("t1")}, map[string]Status{
 			`"id":1,"tid":"t1"`: Revoked,
 			`"id":1`:            Active,
 			`"id":1,"tid":"t2"`: Active,
 		}},
-		{entra, Who{User: text("u")}, map[string]Status{
-			fmt.Sprintf(`"oid":"u","sub":"p","iat":%d`, issued-300): Revoked,
+		{entraPolicy, Who{User: optString("u")}, map[string]Status{
+			fmt.Sprintf(`"oid":"u","sub":"p","iat":%d`, defaultIAT-300): Revoked,
 			`"sub":"u"`: Active,
 		}},
-		{listed, Who{Issuer: withoutIssuer, User: text("1")}, map[string]Status{
+		{listedPolicy, Who{Issuer: withoutIssuer, User: optString("1")}, map[string]Status{
 			`"user_id":1`:                        Revoked,
 			`"iss":null,"user_id":1`:             Revoked,
 			`"iss":"","user_id":1`:               Revoked,
 			`"iss":"https://id.example","sub":1`: Active,
 		}},
-		{listed, Who{Issuer: idIssuer, User: text("1")}, map[string]Status{
+		{listedPolicy, Who{Issuer: idIssuer, User: optString("1")}, map[string]Status{
 			`"iss":"https://id.example","sub":1`:  Revoked,
 			`"sub":1`:                             Active,
 			`"iss":"https://id.example/","sub":1`: Active,
 		}},
-		{listed, Who{User: text("1")}, map[string]Status{
+		{listedPolicy, Who{User: optString("1")}, map[string]Status{
 			`"iss":"https://id.example","sub":1`: Revoked,
 			`"user_id":1`:                        Revoked,
 		}},
-		{listed, Who{Issuer: String("https://id.example/"), User: text("1")}, map[string]Status{
+		{listedPolicy, Who{Issuer: String("https://id.example/"), User: optString("1")}, map[string]Status{
 			`"iss":"https://id.example","sub":1`: Revoked,
 		}},
-		{listed, Who{Issuer: String("https://login.example/a/v2.0"), User: text("1")}, map[string]Status{
+		{listedPolicy, Who{Issuer: String("https://login.example/a/v2.0"), User: optString("1")}, map[string]Status{
 			`"iss":"https://login.example/a/v2.0","sub":1`: Revoked,
 			`"iss":"https://login.example/b/v2.0","sub":1`: Active,
 		}},
@@ -191,11 +191,11 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 		if err != nil {
 			t.Fatalf("Find: %v", err)
 		}
-		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 
 		for payload, want := range c.tokens {
 			for _, input := range []checkInput{rawToken, payloadOnly} {
-				if v := ask(t, table, claimsFrom(t, input, payloadOf(payload)), t0); v.Status != want {
+				if v := checkAllWays(t, table, claimsFrom(t, input, datedPayload(payload)), t0); v.Status != want {
 					t.Errorf("after revoking %+v, Check(%s, by %s) = %s (%s), want %s",
 						c.who, payload, input, v.Status, v.Cause, want)
 				}
@@ -213,10 +213,10 @@ func TestExplicitMatchComparesNamedClaim(t *testing.T) {
 		"sub=u":        {`"oid":"u","sub":"p"`: Active},
 		"department=x": {`"sub":"ann"`: Active, `"department":{"name":"x"}`: Unknown},
 	} {
-		table := newTable(t, oneFlag)
-		carryOut(t, table, Request{Match: match(t, text)}, t0)
+		table := newTable(t, oneDomainPolicy)
+		applyRequest(t, table, Request{Match: match(t, text)}, t0)
 		for payload, want := range tokens {
-			wantStatus(t, text+" "+payload, ask(t, table, claims(t, payloadOf(payload)), t0), want)
+			wantStatus(t, text+" "+payload, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func TestExplicitMatchComparesNamedClaim(t *testing.T) {
 // A token without jti is revoked by its hash, and for checks that have only the payload, by its user and times. Such a
 // check cannot tell it from another token with the same user and times. Without a user, equal times give Unknown.
 func TestRevokingTokenWithoutJTI(t *testing.T) {
-	times := fmt.Sprintf(`"iat":%d,"exp":%d`, issued, ends)
+	times := fmt.Sprintf(`"iat":%d,"exp":%d`, defaultIAT, defaultExp)
 	type verdicts map[checkInput]Status
 	for _, c := range []struct {
 		token string   // the token that is revoked
@@ -235,11 +235,11 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 		{`"sub":1,` + times, `"sub":1,` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 		{`"sub":1,` + times, `"sub":2,` + times, verdicts{rawToken: Active, payloadOnly: Active}},
 		{
-			`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, issued+1, ends),
+			`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, defaultIAT+1, defaultExp),
 			verdicts{rawToken: Active, payloadOnly: Active},
 		},
 		{
-			`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, issued, ends+1),
+			`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, defaultIAT, defaultExp+1),
 			verdicts{rawToken: Active, payloadOnly: Active},
 		},
 		{`"sub":1,` + times, `"sub":1,"aud":"b",` + times, verdicts{rawToken: Active, payloadOnly: Revoked}},
@@ -248,23 +248,23 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 		{`"sub":1,"iat":none`, `"sub":1,"iat":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 		{`"sub":1,"exp":none`, `"sub":1,"exp":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 		{
-			fmt.Sprintf(`"sub":1,"iat":%d.5`, issued), fmt.Sprintf(`"sub":2,"iat":%d.5`, issued),
+			fmt.Sprintf(`"sub":1,"iat":%d.5`, defaultIAT), fmt.Sprintf(`"sub":2,"iat":%d.5`, defaultIAT),
 			verdicts{rawToken: Active, payloadOnly: Active},
 		},
 		{`"sub":1,"jti":"",` + times, `"sub":1,"jti":"",` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 	} {
-		for name, p := range map[string]Policy{"one flag": oneFlag, "listed": listed} {
+		for name, p := range map[string]Policy{"one flag": oneDomainPolicy, "listed": listedPolicy} {
 			table := newTable(t, p)
-			place, err := table.Policy().Token(claimsFrom(t, rawToken, payloadOf(c.token)))
+			place, err := table.Policy().Token(claimsFrom(t, rawToken, datedPayload(c.token)))
 			if err != nil {
 				t.Fatalf("Token: %v", err)
 			}
-			carryOut(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: ends * 1000}, t0)
+			applyRequest(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: defaultExp * 1000}, t0)
 
-			revoked := claimsFrom(t, rawToken, payloadOf(c.token))
-			wantStatus(t, name+": the token "+c.token, ask(t, table, revoked, t0), Revoked)
+			revoked := claimsFrom(t, rawToken, datedPayload(c.token))
+			wantStatus(t, name+": the token "+c.token, checkAllWays(t, table, revoked, t0), Revoked)
 			for input, want := range c.want {
-				if v := ask(t, table, claimsFrom(t, input, payloadOf(c.other)), t0); v.Status != want {
+				if v := checkAllWays(t, table, claimsFrom(t, input, datedPayload(c.other)), t0); v.Status != want {
 					t.Errorf("%s: after revoking %s, Check(%s, by %s) = %s, want %s",
 						name, c.token, c.other, input, v.Status, want)
 				}
@@ -273,8 +273,8 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 	}
 
 	// Without jti and times, the next login would get the same token, so it cannot be revoked by itself.
-	_, err := newTable(t, oneFlag).Policy().Token(claimsFrom(t, rawToken, `{"sub":1}`))
-	wantField(t, err, "token", "not_allowed")
+	_, err := newTable(t, oneDomainPolicy).Policy().Token(claimsFrom(t, rawToken, `{"sub":1}`))
+	wantFieldError(t, err, "token", "not_allowed")
 }
 
 // "Log out everywhere else" exempts the caller's token, whichever ids it has, and revokes the user's other tokens.
@@ -282,11 +282,11 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 	for _, exempt := range []string{
 		`"sub":"1"`, `"sub":1`, `"user_id":1`, `"id":1,"jti":"a"`, `"sub":"1","session_id":"s"`, `"sub":"1","sid":7`,
 	} {
-		for name, p := range map[string]Policy{"one flag": oneFlag, "listed": listed} {
+		for name, p := range map[string]Policy{"one flag": oneDomainPolicy, "listed": listedPolicy} {
 			// Revoke user 1, with an exemption for one token.
 			table := newTable(t, p)
 			policy := table.Policy()
-			keep, err := policy.Keep(claimsFrom(t, rawToken, payloadOf(exempt)))
+			keep, err := policy.Keep(claimsFrom(t, rawToken, datedPayload(exempt)))
 			if err != nil {
 				t.Fatalf("Keep: %v", err)
 			}
@@ -295,17 +295,17 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 				who.Issuer = String("")
 			}
 			place, _ := policy.Find(who)
-			carryOut(t, table, Request{Match: place.Match, Also: place.Also, Keep: keep}, t0)
+			applyRequest(t, table, Request{Match: place.Match, Also: place.Also, Keep: keep}, t0)
 
 			for _, input := range []checkInput{rawToken, payloadOnly} {
-				v := ask(t, table, claimsFrom(t, input, payloadOf(exempt)), t0)
+				v := checkAllWays(t, table, claimsFrom(t, input, datedPayload(exempt)), t0)
 				wantStatus(t, name+": the exempt token "+exempt, v, Active)
 				for _, other := range []string{
-					fmt.Sprintf(`"sub":1,"iat":%d`, issued-1),
+					fmt.Sprintf(`"sub":1,"iat":%d`, defaultIAT-1),
 					`"sub":"1","jti":"b"`,
-					fmt.Sprintf(`"user_id":1,"sid":"other","exp":%d`, ends+1),
+					fmt.Sprintf(`"user_id":1,"sid":"other","exp":%d`, defaultExp+1),
 				} {
-					v := ask(t, table, claimsFrom(t, input, payloadOf(other)), t0)
+					v := checkAllWays(t, table, claimsFrom(t, input, datedPayload(other)), t0)
 					wantStatus(t, name+": with "+exempt+" exempt, the token "+other, v, Revoked)
 				}
 			}
@@ -318,16 +318,16 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 func TestCheckWithoutKeyIDIsUnknownAfterKeyRevocation(t *testing.T) {
 	const unknownKID = "-" // the check is not told the key id; "" is a token without one
 	check := func(table *Table, payload, kid string) Status {
-		c := claims(t, payloadOf(payload))
+		c := claims(t, datedPayload(payload))
 		if kid != unknownKID {
 			c.SetHeaderKID(kid)
 		}
-		return ask(t, table, c, t0+minute).Status
+		return checkAllWays(t, table, c, t0+minute).Status
 	}
 
 	later := fmt.Sprintf(`,"iat":%d`, t0/1000+30)
-	table := newTable(t, listed)
-	carryOut(t, table, Request{Match: match(t, "iss=https://id.example,header.kid=k1")}, t0)
+	table := newTable(t, listedPolicy)
+	applyRequest(t, table, Request{Match: match(t, "iss=https://id.example,header.kid=k1")}, t0)
 	const ofIssuer = `"iss":"https://id.example","sub":"x"`
 	for _, c := range []struct {
 		payload, kid string
@@ -349,8 +349,8 @@ func TestCheckWithoutKeyIDIsUnknownAfterKeyRevocation(t *testing.T) {
 
 	// A key that is revoked for all issuers has no effect on such checks. It is stored as a single record, as all keys
 	// were by an earlier release.
-	table = newTable(t, listed)
-	carryOut(t, table, Request{Match: match(t, "header.kid=k1")}, t0)
+	table = newTable(t, listedPolicy)
+	applyRequest(t, table, Request{Match: match(t, "header.kid=k1")}, t0)
 	if got := check(table, ofIssuer, unknownKID); got != Active {
 		t.Errorf("Check(without key id) after revoking a key of any issuer = %s, want active", got)
 	}
@@ -362,7 +362,7 @@ func TestKeyRevocationWarnsOfChecksWithoutKeyID(t *testing.T) {
 		"iss=https://id.example,header.kid=k1": "older tokens of all keys are unknown",
 		"header.kid=k1":                        "all tokens of this key are accepted",
 	} {
-		plan, err := newTable(t, listed).Spell(Request{Match: match(t, key)}, t0, t0)
+		plan, err := newTable(t, listedPolicy).Spell(Request{Match: match(t, key)}, t0, t0)
 		isWanted := func(n Note) bool { return n.Kind == NoteKeyIDNeeded && strings.Contains(n.Message, want) }
 		if err != nil || !slices.ContainsFunc(plan.Notes, isWanted) {
 			t.Errorf("Spell(%s) has the notes %v, %v, want a note with %q", key, plan.Notes, err, want)
@@ -392,29 +392,29 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 		want    Status
 		cause   Cause
 	}{
-		{"30 days", oneFlag, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(30)), Active, 0},
-		{"a year", oneFlag, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(365)), Active, 0},
-		{"ten years", oneFlag, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(3650)), Active, 0},
+		{"30 days", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(30)), Active, 0},
+		{"a year", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(365)), Active, 0},
+		{"ten years", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(3650)), Active, 0},
 		{
-			"a year, of which 91 days are over", oneFlag,
+			"a year, of which 91 days are over", oneDomainPolicy,
 			fmt.Sprintf(`"iat":%d,"exp":%d`, now-days(91), now+days(274)), Unknown, CauseExpired,
 		},
 		{
-			"7 days in an issuers file", listed,
+			"7 days in an issuers file", listedPolicy,
 			fmt.Sprintf(`"iss":"https://id.example","iat":%d,"exp":%d`, now-60, now+days(7)), Unknown, CauseLifetime,
 		},
-		{"no exp, 89 days old", oneFlag, fmt.Sprintf(`"iat":%d,"exp":none`, now-days(89)), Active, 0},
+		{"no exp, 89 days old", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":none`, now-days(89)), Active, 0},
 		{
-			"no exp, 91 days old", oneFlag,
+			"no exp, 91 days old", oneDomainPolicy,
 			fmt.Sprintf(`"iat":%d,"exp":none`, now-days(91)), Unknown, CauseExpired,
 		},
-		{"no exp in an issuers file", listed, fmt.Sprintf(`"iat":%d,"exp":none`, now-60), Active, 0},
+		{"no exp in an issuers file", listedPolicy, fmt.Sprintf(`"iat":%d,"exp":none`, now-60), Active, 0},
 		{
-			"ten years in an issuers file, a day old", listed,
+			"ten years in an issuers file, a day old", listedPolicy,
 			fmt.Sprintf(`"iat":%d,"exp":%d`, now-days(1)-1, now+days(3650)), Unknown, CauseExpired,
 		},
-		{"neither", oneFlag, `"iat":none,"exp":none`, Unknown, CauseLifetime},
-		{"only exp, nothing stated", oneFlag, `"iat":none`, Active, 0},
+		{"neither", oneDomainPolicy, `"iat":none,"exp":none`, Unknown, CauseLifetime},
+		{"only exp, nothing stated", oneDomainPolicy, `"iat":none`, Active, 0},
 		{
 			"only exp, further away than any lifetime", short,
 			fmt.Sprintf(`"iat":none,"exp":%d`, now+1900), Unknown, CauseLifetime,
@@ -429,7 +429,7 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 			fmt.Sprintf(`"sid":"s","iat":%d,"exp":%d`, now-days(31), now+days(300)), Active, 0,
 		},
 	} {
-		v := newTable(t, c.policy).Check(claims(t, payloadOf(c.payload)), t0)
+		v := newTable(t, c.policy).Check(claims(t, datedPayload(c.payload)), t0)
 		if v.Status != c.want || v.Cause != c.cause {
 			t.Errorf("%s: Check = %s (%s), want %s (%s)", c.name, v.Status, v.Cause, c.want, c.cause)
 		}
@@ -443,7 +443,7 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 	for payload, want := range map[string]Status{
 		`"sid":"s"`: Unknown, `"session_id":"s"`: Unknown, `"sub":"x"`: Active,
 	} {
-		old := claims(t, payloadOf(payload+fmt.Sprintf(`,"iat":%d`, now-days(8))))
+		old := claims(t, datedPayload(payload+fmt.Sprintf(`,"iat":%d`, now-days(8))))
 		wantStatus(t, "day 8, "+payload, newTable(t, session).Check(old, t0), want)
 	}
 }
@@ -460,10 +460,10 @@ func TestCutoffUsesEstimatedTimeOfIssue(t *testing.T) {
 		who       Who
 		payloadAt func(login int64) string
 	}{
-		{"Entra dates its tokens back", entra, Who{User: text("u")}, func(login int64) string {
+		{"Entra dates its tokens back", entraPolicy, Who{User: optString("u")}, func(login int64) string {
 			return fmt.Sprintf(`"oid":"u","iat":%d`, login-300)
 		}},
-		{"only exp", short, Who{User: text("u")}, func(login int64) string {
+		{"only exp", short, Who{User: optString("u")}, func(login int64) string {
 			return fmt.Sprintf(`"sub":"u","iat":none,"exp":%d`, login+1800)
 		}},
 	} {
@@ -472,19 +472,19 @@ func TestCutoffUsesEstimatedTimeOfIssue(t *testing.T) {
 		if err != nil {
 			t.Fatalf("Find: %v", err)
 		}
-		carryOut(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
 
-		before := claims(t, payloadOf(c.payloadAt(t0/1000-10)))
-		wantStatus(t, c.name+": login before", ask(t, table, before, t0+minute), Revoked)
-		after := claims(t, payloadOf(c.payloadAt(t0/1000+10)))
-		wantStatus(t, c.name+": login after", ask(t, table, after, t0+minute), Active)
+		before := claims(t, datedPayload(c.payloadAt(t0/1000-10)))
+		wantStatus(t, c.name+": login before", checkAllWays(t, table, before, t0+minute), Revoked)
+		after := claims(t, datedPayload(c.payloadAt(t0/1000+10)))
+		wantStatus(t, c.name+": login after", checkAllWays(t, table, after, t0+minute), Active)
 	}
 }
 
 // A policy keeps its settings when it is marshaled and parsed again. That is how it reaches clients, including those of
 // earlier releases.
 func TestPolicySurvivesJSONRoundTrip(t *testing.T) {
-	b, err := json.Marshal(policy(t, entra))
+	b, err := json.Marshal(validPolicy(t, entraPolicy))
 	if err != nil {
 		t.Fatalf("json.Marshal: %v", err)
 	}
@@ -517,7 +517,7 @@ func TestHintExplainsInvalidExp(t *testing.T) {
 		if err != nil {
 			t.Fatalf("ParseClaims: %v", err)
 		}
-		if got := oneFlag.Hint(c, CauseLifetime); !strings.Contains(got, want) {
+		if got := oneDomainPolicy.Hint(c, CauseLifetime); !strings.Contains(got, want) {
 			t.Errorf("Hint(%s) = %q, want it to contain %q", payload, got, want)
 		}
 	}

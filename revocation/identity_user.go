@@ -13,7 +13,7 @@ import (
 // revokd's own packages only.
 func (c *Claims) UserID(claim string) (id string, ok bool) {
 	name := cmp.Or(claim, "sub")
-	v := c.id(name, &Settings{UserClaim: claim})
+	v := c.idValue(name, &Settings{UserClaim: claim})
 
 	// The parser does not use a fallback claim whose value is unusable, such as 5.0. Look for the best one here.
 	if name == "sub" && (v.kind == KindMissing || v.isEmptyString()) {
@@ -22,11 +22,11 @@ func (c *Claims) UserID(claim string) (id string, ok bool) {
 			place, rank := fallbackFor(o.name)
 			if rank != 0 && rank < bestRank && place == placeUser &&
 				o.name != ginUser && o.value.kind == KindUnusable {
-				v, bestRank = c.id(o.name, &Settings{UserClaim: o.name}), rank
+				v, bestRank = c.idValue(o.name, &Settings{UserClaim: o.name}), rank
 			}
 		}
 	}
-	return c.idText(v), v != unusable
+	return c.idText(v), v != unusableValue
 }
 
 // idText returns v, a value of c, as text. An array of equal values, which .NET writes for a claim that is added twice,

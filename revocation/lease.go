@@ -84,7 +84,7 @@ func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 		if actor.known[placeIssuer].kind == KindMissing {
 			issuerFrom = c
 		}
-		ok = ok && l.addToken(actor.under(l.snapshot.policy.settings(issuerFrom.Issuer())))
+		ok = ok && l.addToken(actor.withRoleClaims(l.snapshot.policy.settings(issuerFrom.Issuer())))
 	}
 
 	slices.Sort(l.slots)
@@ -108,7 +108,7 @@ type slotCollector struct {
 func (l *slotCollector) addToken(c *Claims) bool {
 	var lastNames []string // shapes with the same names are adjacent, and have the same slots
 	for _, s := range l.snapshot.shapes {
-		if s.Keep || len(s.classes) == 0 || c.token() != nil && !c.canMatchActor(s.names) {
+		if s.Keep || len(s.classes) == 0 || c.enclosingToken() != nil && !c.canMatchActor(s.names) {
 			continue
 		}
 		if !slices.Equal(lastNames, s.Names) && !l.addShape(s, c) {
@@ -116,7 +116,7 @@ func (l *slotCollector) addToken(c *Claims) bool {
 		}
 		lastNames = s.Names
 
-		for _, exemptionShape := range s.keeps {
+		for _, exemptionShape := range s.exemptionShapes {
 			if !l.addShape(exemptionShape, c) {
 				return false
 			}

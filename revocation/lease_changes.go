@@ -119,7 +119,7 @@ func (c *Changes) Next(run string, position uint64) <-chan struct{} {
 
 // logMerge logs the slot of a record that checks can now see. It does so even if the table had the record: the writer
 // that stored it may not have logged it yet, and the caller is about to acknowledge the record.
-func (c *Changes) merged(r *Record, s *shape) {
+func (c *Changes) logMerge(r *Record, s *shape) {
 	if r.IsMark() { // rotation state changes no verdict
 		return
 	}

@@ -81,7 +81,7 @@ func TestMergeOfKnownRecordStillLogsItsSlot(t *testing.T) {
 	}
 
 	// The second writer brings the same record.
-	if put(t, table, plan.Main(), t0).Changed {
+	if putRevocation(t, table, plan.Main(), t0).Changed {
 		t.Fatal("Merge(the same record again) changed the table, want no change")
 	}
 	if status, _ := l.check(c, t0); status != Revoked {

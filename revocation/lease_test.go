@@ -206,7 +206,7 @@ func (w *leaseSimulation) step() {
 	case n < 88:
 		w.now += w.Int64N(50 * second)
 	case n < 90:
-		w.table.SetPolicy(policy(w, w.policy()))
+		w.table.SetPolicy(validPolicy(w, w.policy()))
 	case n < 98:
 		w.rotate()
 	default:
@@ -292,7 +292,7 @@ func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 		if r.Class == ClassKeep {
 			r.ExpiresAt -= 60
 		}
-		put(t, table, r, t0)
+		putRevocation(t, table, r, t0)
 	}
 	wantStatus(t, "between the two ends", table.Check(user("kept", t0+hour/2), t0+90*second), Revoked)
 

@@ -27,11 +27,11 @@ func NewMatch(values map[string]Value) (Match, error) {
 func newMatch(values map[string]Value) (Match, error) {
 	m := Match{claims: make([]claim, 0, len(values))}
 	for name, v := range values {
-		canonical, err := writtenName(name)
+		canonical, err := canonicalNameForWrite(name)
 		if err != nil {
 			return Match{}, err
 		}
-		if !v.scalar() {
+		if !v.isScalar() {
 			const limit = "a string of at most 512 bytes of valid UTF-8, a 64-bit integer or a boolean"
 			field := "match." + canonical
 			return Match{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
@@ -152,7 +152,7 @@ func (m Match) With(name string, v Value) (Match, error) {
 
 // merged returns a match with the claims of both m and other. If both have a claim, the value of other wins. It does
 // not enforce [MaxMatchClaims].
-func (m Match) with(other Match) Match {
+func (m Match) merged(other Match) Match {
 	values := make(map[string]Value, len(m.claims)+len(other.claims))
 	for _, c := range m.claims {
 		values[c.name] = c.value
@@ -171,7 +171,9 @@ func (m Match) with(other Match) Match {
 
 // withClaim returns m with a claim added or replaced. Unlike [Match.With] it checks nothing: name must be canonical,
 // and v a scalar.
-func (m Match) plus(name string, v Value) Match { return m.with(Match{claims: []claim{{name, v}}}) }
+func (m Match) withClaim(name string, v Value) Match {
+	return m.merged(Match{claims: []claim{{name, v}}})
+}
 
 // MarshalJSON writes a JSON object from names to values.
 func (m Match) MarshalJSON() ([]byte, error) {

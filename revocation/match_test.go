@@ -70,7 +70,7 @@ func TestParseMatch(t *testing.T) {
 		`token.sha256:=7`:                           {"match.token.sha256", "malformed"},
 	} {
 		_, err := ParseMatch(text)
-		t.Run(text[:min(len(text), 30)], func(t *testing.T) { wantField(t, err, want.field, want.kind) })
+		t.Run(text[:min(len(text), 30)], func(t *testing.T) { wantFieldError(t, err, want.field, want.kind) })
 	}
 }
 

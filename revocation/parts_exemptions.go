@@ -34,7 +34,7 @@ func (r *partReader) storedWithoutParts(rev *Revocation) (earlier Revocation, ok
 	t := r.check.table
 	now := int64(r.check.now) * 1000
 	rec, ok := t.Get(t.Record(*rev).Fingerprint, now)
-	if !ok || r.latest(r.check.snapshot.parents(rev)[rec.KeyNumber()&1], pathCutoffs) != noPart {
+	if !ok || r.latestInTrie(r.check.snapshot.parents(rev)[rec.KeyNumber()&1], pathCutoffs) != noPart {
 		return earlier, false
 	}
 
@@ -57,9 +57,9 @@ func (r *partReader) hasStoredExemption(exemptions []Revocation, cutoff int64) b
 
 // isExempt reports whether the token is exempt from all cutoffs that were merged into r. If an earlier cutoff does not
 // exempt it, isExempt sets r.Value to that cutoff. If sure is false, exempt may be wrong.
-func (p *Pending) kept(r *Record, q *probe) (exempt, sure bool) {
+func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
 	exempt, sure = p.isExemptFromLatest(q, r.Value)
-	if !exempt && sure || p.snapshot.parts == nil {
+	if !exempt && sure || p.snapshot.partShape == nil {
 		return exempt, sure
 	}
 
@@ -87,7 +87,7 @@ func (p *Pending) kept(r *Record, q *probe) (exempt, sure bool) {
 // exemption that p.rest could not confirm.
 func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bool) {
 	sure = true
-	for _, exemptionShape := range q.step.shape.keeps {
+	for _, exemptionShape := range q.step.shape.exemptionShapes {
 		for i := range exemptionShape.classes { // one for each fingerprint key
 			e := &exemptionShape.classes[i]
 			if e.class != ClassKeep || e.horizon.Load() < p.now {
@@ -111,7 +111,7 @@ func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bo
 // isInExemptionList reports whether the list of exemptions with the given id exempts the token from cutoff. It reads
 // all candidates even after a hit, so that the [Rest] learns all needed records in one pass.
 func (p *Pending) isInExemptionList(r *partReader, q *probe, id uint64, cutoff int64) (found bool) {
-	for _, exemptionShape := range q.step.shape.keeps {
+	for _, exemptionShape := range q.step.shape.exemptionShapes {
 		if e := exemptionShape.findClass(ClassKeep, q.step.slot); e != nil && id != 0 {
 			f, ok := exemptionShape.fingerprint(e, p.claims, q.elem)
 			found = ok && r.timeAt(parent{f.xor(e.tweak), e.tweak.Hi}, pathListMember.to(id)) >= cutoff || found

@@ -16,7 +16,7 @@ const maxPartLookups = 1 << 14
 const noPart = -1
 
 // newPartReader returns a partReader for use outside a check. now is in Unix milliseconds.
-func (t *Table) reader(now int64) *partReader {
+func (t *Table) newPartReader(now int64) *partReader {
 	return &partReader{
 		check: &Pending{table: t, snapshot: t.snapshot.Load(), filter: t.store.Filter(), now: unixSeconds(now)},
 	}
@@ -27,21 +27,21 @@ func (r *partReader) exhausted() bool { return r.lookups > maxPartLookups }
 
 // timeAt returns the time in the part at a path, or noPart. For a [Doubtful] part it returns math.MaxInt64 and sets
 // r.uncertain.
-func (r *partReader) timeAt(of parent, at path) int64 {
+func (r *partReader) timeAt(of parent, at partPath) int64 {
 	time, _ := r.read(of, at)
 	return time
 }
 
 // read is like timeAt, and also returns the part's ExpiresAt, or 0 if there is no such part.
-func (r *partReader) read(of parent, at path) (time int64, expires uint32) {
+func (r *partReader) read(of parent, at partPath) (time int64, expires uint32) {
 	p := r.check
 	f := of.partFingerprint(at)
 	r.lookups++
-	if p.snapshot.parts == nil || of == (parent{}) || r.exhausted() || p.rest == nil && !p.filter.MayHave(f.Hi) {
+	if p.snapshot.partShape == nil || of == (parent{}) || r.exhausted() || p.rest == nil && !p.filter.MayHave(f.Hi) {
 		return noPart, 0
 	}
 
-	switch rec, holding := p.lookupRecord(f, p.snapshot.parts, ClassKeep); {
+	switch rec, holding := p.lookupRecord(f, p.snapshot.partShape, ClassKeep); {
 	case holding == Doubtful:
 		r.uncertain = true
 		return math.MaxInt64, math.MaxUint32
@@ -61,7 +61,7 @@ func (r *partReader) liftedAt(of *parents, number uint64) int64 {
 
 // latestInTrie returns the latest time in a trie, or noPart. Only the top level is read, since each node has the
 // maximum of its subtree.
-func (r *partReader) latest(of parent, trie path) (time int64) {
+func (r *partReader) latestInTrie(of parent, trie partPath) (time int64) {
 	time = noPart
 	for digits := range uint64(maxDigits + 1) {
 		time = max(time, r.timeAt(of, trie.to(digits)))
@@ -73,14 +73,14 @@ func (r *partReader) latest(of parent, trie path) (time int64) {
 // since.
 type trieIterator struct {
 	of    parent
-	since int64               // never negative, so that missing parts are skipped too
-	depth int                 // current index into paths and steps; -1 at the end
-	paths [maxDigits + 1]path // from the root to the current part
-	steps [maxDigits + 1]int8 // the child last visited at each depth
+	since int64                   // never negative, so that missing parts are skipped too
+	depth int                     // current index into paths and steps; -1 at the end
+	paths [maxDigits + 1]partPath // from the root to the current part
+	steps [maxDigits + 1]int8     // the child last visited at each depth
 }
 
 // iterateTrie returns an iterator over the numbers in a trie whose time is since or later.
-func iterateTrie(of parent, trie path, since int64) (it trieIterator) {
+func iterateTrie(of parent, trie partPath, since int64) (it trieIterator) {
 	it.of = of
 	it.since = max(since, 0)
 	it.paths[0] = trie
@@ -138,5 +138,5 @@ func (r *partReader) allLifted(of *parents, slot uint8) (all bool) {
 func (p *Pending) parents(q *probe) parents {
 	var buf [maxShapeNames]*Value
 	s := q.step.shape
-	return p.snapshot.parentsOf(&s.starts, s.values(p.claims, q.elem, &buf), q.step.tweak)
+	return p.snapshot.parentsOf(&s.statesAfterNames, s.values(p.claims, q.elem, &buf), q.step.tweak)
 }

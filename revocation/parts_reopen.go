@@ -39,15 +39,15 @@ func isReopenable(s *Shape, c Class) bool {
 // credential and the kind of logout that wrote it.
 func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	p := t.Policy()
-	reader := t.reader(now)
+	reader := t.newPartReader(now)
 	l := p.rejectedLoginOf(r, plan.Main())
 
 	// The cutoff that replaces the denies is at the current time, and must still revoke the token of the request.
 	cutoff := wall + p.skew(r.Match).Milliseconds()
-	issued := l.settings.issued(l.claims)
+	issued := l.settings.issuedAt(l.claims)
 	if issued > max(cutoff, wall+MaxAhead.Milliseconds()) {
 		return &FieldError{Field: "token", Kind: "not_allowed", Limit: "one with an iat in the past, " +
-			"or new logins cannot be told from old ones. If the tokens have no iat, " + stateLifetime}
+			"or new logins cannot be told from old ones. If the tokens have no iat, " + setLifetimeAdvice}
 	}
 	cutoff = max(cutoff, issued+1)
 
@@ -116,7 +116,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 // if it also admits undated tokens.
 func (r *partReader) rulesToReopen(matches []Match, shape Shape, class Class, undated bool) (list []Revocation) {
 	for _, m := range matches {
-		for _, m := range r.check.snapshot.policy.spellings(nil, m) {
+		for _, m := range r.check.snapshot.policy.equivalentMatches(nil, m) {
 			for _, of := range r.check.snapshot.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
 				rec, found := r.check.table.Get(of.base.xor(shape.Tweak(class)), int64(r.check.now)*1000)
 				_, isWithdrawn := r.reopenedCutoff(of, rec.ExpiresAt)
@@ -126,7 +126,7 @@ func (r *partReader) rulesToReopen(matches []Match, shape Shape, class Class, un
 				if found && !listed && (!isWithdrawn || rec.Flags&flagReopened == 0) {
 					list = append(list, Revocation{
 						Match: m, Shape: shape, Class: class, Value: rec.Value, ExpiresAt: rec.ExpiresAt,
-						Reason: rec.Reason, stored: &stored{of.base, rec.Flags | flagReopened},
+						Reason: rec.Reason, stored: &storedRef{of.base, rec.Flags | flagReopened},
 					})
 				}
 			}
@@ -143,11 +143,11 @@ func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff
 
 	// The writer's scope is not known, so look for an entry under every subset of the claims.
 	for subset := uint(1); subset < 1<<len(rule.Shape.Names); subset++ {
-		entry := rule.withWildcards(subset, missing)
+		entry := rule.withWildcards(subset, missingValue)
 		entry.stored = nil
 		of := r.check.snapshot.parents(entry)[key&1]
 		if time, expires := r.read(of, pathStamps.to(0)); time != noPart {
-			entry.stored = &stored{of.base, uint16(key)}
+			entry.stored = &storedRef{of.base, uint16(key)}
 			entry.ExpiresAt = expires
 			list = append(list, entry.partAt(pathReopened, cutoff, false))
 		}
@@ -202,8 +202,8 @@ func (r *partReader) admitsUndated(of parent, rec *Record) bool {
 func (t *Table) overrideWithdrawals(plan *Plan, token *Claims, now int64) {
 	for i := range plan.Revocations {
 		rev := &plan.Revocations[i]
-		if t.reopened.Load() && (rev.Class == ClassDeny || rev.Class == ClassIssuedBefore) {
-			t.reader(now).outliveWithdrawal(rev)
+		if t.hasReopenedRecords.Load() && (rev.Class == ClassDeny || rev.Class == ClassIssuedBefore) {
+			t.newPartReader(now).outliveWithdrawal(rev)
 		}
 		if token == nil || !isReopenable(&rev.Shape, rev.Class) {
 			continue
@@ -213,7 +213,7 @@ func (t *Table) overrideWithdrawals(plan *Plan, token *Claims, now int64) {
 		// knowing yet. Outlive the stored deny, and with it any such withdrawal.
 		existing, _, _ := t.Covering(*rev, t.Record(*rev), now)
 		if existing.ExpiresAt > rev.ExpiresAt &&
-			t.Policy().settings(token.Issuer()).issued(token) > existing.Value {
+			t.Policy().settings(token.Issuer()).issuedAt(token) > existing.Value {
 			rev.ExpiresAt = existing.ExpiresAt + 1
 		}
 	}

@@ -32,13 +32,13 @@ func (p *Policy) rejectedLoginOf(r *Request, main Revocation) rejectedLogin {
 
 	// The family of a token without a session is derived from the token, so a match alone does not tell it.
 	refresh, _ := p.Refresh(c, func() []byte { return nil }) // after an error there is no family
-	if refresh.nameless && r.Token == nil {
+	if refresh.sessionDerived && r.Token == nil {
 		refresh.Session = ""
 	}
 
 	l := rejectedLogin{claims: c, settings: p.settings(c.Issuer()), family: refresh.Session}
 	if r.Token != nil {
-		l.undated = l.settings.issued(c) == unknownTime
+		l.undated = l.settings.issuedAt(c) == unknownTime
 		l.idRepeats = p.TokenRepeats(c)
 	} else if main.Class == ClassIssuedBefore {
 		l.undated = true
@@ -94,9 +94,9 @@ func (l *rejectedLogin) matches(s *shape) (list []Match, lacking []string) {
 	list = []Match{{}}
 	for i, name := range s.Names {
 		var longer []Match
-		for _, v := range slices.DeleteFunc(l.values(&s.names[i]), func(v Value) bool { return !v.scalar() }) {
+		for _, v := range slices.DeleteFunc(l.values(&s.names[i]), func(v Value) bool { return !v.isScalar() }) {
 			for _, m := range list {
-				longer = append(longer, m.with(Match{claims: []claim{{name, v}}}))
+				longer = append(longer, m.merged(Match{claims: []claim{{name, v}}}))
 			}
 		}
 		if longer == nil {
@@ -121,14 +121,14 @@ func (l *rejectedLogin) values(n *claimName) []Value {
 	case n.known == placeGiven:
 		return []Value{givenIDs, givenSome, givenClaims}
 	case n.known == placeTimes, n.known == placeMaybe:
-		return []Value{*c.bothTimes()}
+		return []Value{*c.timesValue()}
 	case l.isSessionClaim(n.name) && l.family != "":
 		return []Value{*v, String(l.family)}
 	case v.kind == KindArray:
 		return slices.Clone(c.elements(v))
 	case v.kind == KindUnusable:
 		return c.readings(n, l.settings).certain
-	case v.kind == KindMissing && late(place, rank): // see Seen.addFallbackCopies
+	case v.kind == KindMissing && isLateFallback(place, rank): // see Seen.addFallbackCopies
 		return []Value{c.known[place]}
 	}
 	return []Value{*v}

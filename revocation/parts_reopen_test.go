@@ -22,7 +22,7 @@ func TestDeniesAndWithdrawalsOfAnIDCanAlternate(t *testing.T) {
 			writer := rapid.IntRange(0, 1).Draw(t, "node")
 			if rapid.Bool().Draw(t, "denies") {
 				expires := rapid.SampledFrom([]int64{0, t0 + hour, t0 + 2*hour}).Draw(t, "expiry")
-				nodes[writer].do(t, Request{Match: m, ExpiresAt: expires}, now)
+				nodes[writer].mustWrite(t, Request{Match: m, ExpiresAt: expires}, now)
 				denied = true
 			} else {
 				_, err := nodes[writer].tryWrite(t, Request{Action: Withdraw, Match: m}, now)
@@ -62,16 +62,16 @@ func TestConcurrentDenyWinsOverWithdrawal(t *testing.T) {
 		later := token(t, t0+1500, map[string]any{"iss": "a", "jti": "x"})
 
 		// Both nodes have the deny, but only node 0 has its withdrawal.
-		nodes[0].do(t, Request{Match: m}, t0)
+		nodes[0].mustWrite(t, Request{Match: m}, t0)
 		nodes[1].syncFrom(t, nodes[0], 0)
-		nodes[0].do(t, Request{Action: Withdraw, Match: m}, t0+1000)
+		nodes[0].mustWrite(t, Request{Action: Withdraw, Match: m}, t0+1000)
 
 		// Node 1 denies the id again.
 		again := Request{Match: m}
 		if rapid.Bool().Draw(t, "by token") { // expires before the first deny
 			again.Token, again.ExpiresAt = later, later.exp
 		}
-		nodes[1].do(t, again, t0+2000)
+		nodes[1].mustWrite(t, again, t0+2000)
 
 		nodes[0].syncFrom(t, nodes[1], 0)
 		wantStatus(t, "the later token", nodes[0].Check(later, t0), Revoked)
@@ -119,7 +119,7 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			// Revoke the old token.
 			c.payload["iss"], c.payload["sub"] = "a", "ann"
 			old, next := token(t, t0-1, c.payload), token(t, t0+1000, c.payload)
-			n := &replica{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}
+			n := &testNode{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}
 			seen := NewSeen()
 			seen.Add(n.Policy(), old, t0)
 			for _, r := range c.writes(n.Policy(), old) {
@@ -138,7 +138,7 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			if !byToken {
 				r.Match, r.Token = match(t, c.ids), nil
 			}
-			effect := n.do(t, r, t0+1000).Effect
+			effect := n.mustWrite(t, r, t0+1000).Effect
 			if strings.Contains(effect, "Rotate") != strings.HasPrefix(name, "family") {
 				t.Errorf("%s: Effect = %q, want a warning about Rotate for a family only", name, effect)
 			}
@@ -164,19 +164,19 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 // The withdrawal of a deny that a tenant's credential wrote must name that tenant. It then also applies to lookups
 // without a tenant, but does not hide a later deny by another tenant.
 func TestWithdrawalOfScopedDenyAppliesToItsTenantOnly(t *testing.T) {
-	n := &replica{Table: newTable(t, Policy{})}
+	n := &testNode{Table: newTable(t, Policy{})}
 	deny := func(tenant string, expires int64) {
 		scope := match(t, "tenant_id="+tenant)
-		n.do(t, Request{Match: scope.with(match(t, "iss=a,sid=s")), Within: scope, ExpiresAt: expires}, t0)
+		n.mustWrite(t, Request{Match: scope.merged(match(t, "iss=a,sid=s")), Within: scope, ExpiresAt: expires}, t0)
 	}
 	narrowed := func(iat int64) bool { return n.Narrowed(token(t, iat, map[string]any{"iss": "a", "sid": "s"}), t0) }
 
 	deny("x", 0)
-	n.do(t, Request{Match: match(t, "iss=a,sid=s")}, t0)
+	n.mustWrite(t, Request{Match: match(t, "iss=a,sid=s")}, t0)
 	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s")}, t0+1000)
-	wantField(t, err, "match.tenant_id", "missing")
+	wantFieldError(t, err, "match.tenant_id", "missing")
 
-	n.do(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s,tenant_id=x")}, t0+1000)
+	n.mustWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s,tenant_id=x")}, t0+1000)
 	if !narrowed(t0 + 999) {
 		t.Error("Narrowed(issued before the withdrawal) = false, want true")
 	}
@@ -193,14 +193,14 @@ func TestWithdrawalOfScopedDenyAppliesToItsTenantOnly(t *testing.T) {
 // Reopening an id tells new logins from old ones by iat. So a withdrawal by a token whose iat is in the future is
 // refused, and after a withdrawal by id a token without iat stays revoked.
 func TestReopeningAnIDNeedsTheTimeOfIssue(t *testing.T) {
-	n, m := &replica{Table: newTable(t, Policy{})}, match(t, "sid=s")
-	n.do(t, Request{Match: m}, t0)
+	n, m := &testNode{Table: newTable(t, Policy{})}, match(t, "sid=s")
+	n.mustWrite(t, Request{Match: m}, t0)
 
 	future := token(t, t0+30_000, map[string]any{"sid": "s"})
 	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: m, Token: future}, t0)
-	wantField(t, err, "token", "not_allowed")
+	wantFieldError(t, err, "token", "not_allowed")
 
-	n.do(t, Request{Action: Withdraw, Match: m}, t0)
+	n.mustWrite(t, Request{Action: Withdraw, Match: m}, t0)
 	wantStatus(t, "without iat", n.Check(token(t, t0, map[string]any{"sid": "s", "iat": nil}), t0), Revoked)
 }
 
@@ -208,8 +208,8 @@ func TestReopeningAnIDNeedsTheTimeOfIssue(t *testing.T) {
 var acceptsUndated = Policy{Default: Settings{OneDate: true}}
 
 // undatedToken returns the claims of a token without iat. more has further JSON members, each with a leading comma.
-func undatedToken(t testing_, user, more string) *Claims {
-	return claims(t, `{"iss":"a","exp":`+milliseconds(t0+hour)+`,"sub":"`+user+`"`+more+`}`)
+func undatedToken(t testingT, user, more string) *Claims {
+	return claims(t, `{"iss":"a","exp":`+numericDate(t0+hour)+`,"sub":"`+user+`"`+more+`}`)
 }
 
 // Withdrawing a user's cutoff admits tokens without iat until the next cutoff, even a backdated one, and changes
@@ -221,7 +221,7 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 		m := match(t, "iss=a,sub=41")
 		withoutIAT := undatedToken(t, "41", `,"jti":"k"`)
 		for i, n := range nodes {
-			nodes[i] = &replica{Table: ringTable(t, n.Ring(), acceptsUndated)}
+			nodes[i] = &testNode{Table: newRingTable(t, n.Ring(), acceptsUndated)}
 		}
 
 		// The model: whether tokens without iat are revoked, and the latest cutoff.
@@ -230,7 +230,7 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 			writer := rapid.IntRange(0, 1).Draw(t, "node")
 			if rapid.Bool().Draw(t, "revokes") {
 				at := now - rapid.SampledFrom([]int64{0, 600, minute}).Draw(t, "age")
-				nodes[writer].do(t, Request{Match: m, IssuedBefore: at}, now)
+				nodes[writer].mustWrite(t, Request{Match: m, IssuedBefore: at}, now)
 				denied = true
 				cutoff = max(cutoff, at)
 			} else {
@@ -264,13 +264,13 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 // A logout revokes tokens without iat again even if its node has not heard of the withdrawal, or runs a release that
 // does not know such withdrawals.
 func TestConcurrentLogoutRevokesUndatedTokensAgain(t *testing.T) {
-	here, there := &replica{Table: newTable(t, acceptsUndated)}, &replica{Table: newTable(t, acceptsUndated)}
+	here, there := &testNode{Table: newTable(t, acceptsUndated)}, &testNode{Table: newTable(t, acceptsUndated)}
 	m := match(t, "iss=a,sub=ann")
-	here.do(t, Request{Match: m}, t0+1)
+	here.mustWrite(t, Request{Match: m}, t0+1)
 	there.syncFrom(t, here, 0)
 
-	here.do(t, Request{Action: Withdraw, Match: m}, t0+5)
-	there.do(t, Request{Match: m}, t0+2) // in the same second, so the expiry stays
+	here.mustWrite(t, Request{Action: Withdraw, Match: m}, t0+5)
+	there.mustWrite(t, Request{Match: m}, t0+2) // in the same second, so the expiry stays
 	here.syncFrom(t, there, 0)
 	wantStatus(t, "the token without iat", here.Check(undatedToken(t, "ann", ""), t0), Revoked)
 }
@@ -291,10 +291,10 @@ func TestAdmittingUndatedTokensLeavesOtherRules(t *testing.T) {
 				continue
 			}
 
-			n, m := &replica{Table: newTable(t, acceptsUndated)}, match(t, "iss=a,sub=ann")
-			n.do(t, Request{Match: match(t, rule)}, t0)
-			n.do(t, Request{Match: m}, t0)
-			n.do(t, Request{Action: Withdraw, Match: m, Token: token}, t0)
+			n, m := &testNode{Table: newTable(t, acceptsUndated)}, match(t, "iss=a,sub=ann")
+			n.mustWrite(t, Request{Match: match(t, rule)}, t0)
+			n.mustWrite(t, Request{Match: m}, t0)
+			n.mustWrite(t, Request{Action: Withdraw, Match: m, Token: token}, t0)
 			wantStatus(t, "beside "+rule, n.Check(rejected, t0), Revoked)
 		}
 	}
@@ -303,15 +303,15 @@ func TestAdmittingUndatedTokensLeavesOtherRules(t *testing.T) {
 // Both the withdrawal of a deny and a new deny after it invalidate cached verdicts, and only in the slot of that
 // session.
 func TestWithdrawalOfDenyInvalidatesCachedVerdicts(t *testing.T) {
-	n, m := &replica{Table: newTable(t, Policy{})}, match(t, "sid=s")
+	n, m := &testNode{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	c := token(t, t0+1000, map[string]any{"sid": "s"})
-	n.do(t, Request{Match: match(t, "sub=other")}, t0) // a table's first part invalidates all slots, so write it now
-	n.do(t, Request{Match: m}, t0)
+	n.mustWrite(t, Request{Match: match(t, "sub=other")}, t0) // a table's first part invalidates all slots, so write it now
+	n.mustWrite(t, Request{Match: m}, t0)
 
 	for _, action := range []Action{Withdraw, Revoke} {
 		position, _ := n.Changes().Since("", 0)
 		lease := n.Lease(c, n.Check(c, t0).Status, t0, t0)
-		n.do(t, Request{Action: action, Match: m}, t0+1000)
+		n.mustWrite(t, Request{Action: action, Match: m}, t0+1000)
 		_, changed := n.Changes().Since(n.Changes().Run(), position)
 		if len(changed) != 1 || len(lease.Slots) != 1 || changed[0] != lease.Slots[0] {
 			t.Errorf("Since(before action %d) = %v, want the lease's single slot, %v", action, changed, lease.Slots)
@@ -322,8 +322,8 @@ func TestWithdrawalOfDenyInvalidatesCachedVerdicts(t *testing.T) {
 // A withdrawal that omits the issuer of a stored cutoff is refused with an error that asks for it, and not with
 // ErrNoRule.
 func TestWithdrawalOfCutoffAsksForMissingIssuer(t *testing.T) {
-	n := &replica{Table: newTable(t, acceptsUndated)}
-	n.do(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)
+	n := &testNode{Table: newTable(t, acceptsUndated)}
+	n.mustWrite(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)
 	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, "sub=ann")}, t0)
-	wantField(t, err, "match.iss", "missing")
+	wantFieldError(t, err, "match.iss", "missing")
 }

@@ -22,22 +22,22 @@ func (t *Table) RulesOut(c *Claims, names []string, class Class, now int64) bool
 		values := s.shape.values(c, 0, &buf)
 		wildcards := uint(0)
 		for j, value := range values {
-			if !value.scalar() {
-				values[j] = &unusable
+			if !value.isScalar() {
+				values[j] = &unusableValue
 				wildcards |= 1 << j
 			}
 		}
 
 		// The index proves nothing if it has no entries for this set of wildcards, or if some live record was written
 		// without entries.
-		if snap.parts == nil || wildcards == 0 || wildcards&^s.shape.openable != 0 ||
+		if snap.partShape == nil || wildcards == 0 || wildcards&^s.shape.wildcardMask != 0 ||
 			bits.OnesCount(wildcards) == len(values) ||
-			s.shape.findClass(s.class, s.slot).unmarked.Load() >= nowSeconds {
+			s.shape.findClass(s.class, s.slot).unindexedUntil.Load() >= nowSeconds {
 			return false
 		}
 
-		reader := t.reader(now)
-		if reader.timeAt(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
+		reader := t.newPartReader(now)
+		if reader.timeAt(parent{s.shape.statesAfterNames[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
 			return false
 		}
 	}

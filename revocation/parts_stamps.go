@@ -49,7 +49,7 @@ func (r *partReader) latestStamps(rules []Revocation) (latest, lifted int64) {
 	for i := range rules {
 		if rule := &rules[i]; rule.withdrawable() && !rule.isNoKIDRule() {
 			of := r.check.snapshot.parents(rule)
-			latest = max(latest, r.latest(of[0], pathStamps), r.latest(of[1], pathStamps))
+			latest = max(latest, r.latestInTrie(of[0], pathStamps), r.latestInTrie(of[1], pathStamps))
 			lifted = max(lifted, r.liftedAt(&of, 0))
 		}
 	}
@@ -74,7 +74,7 @@ func signingKeyTrieNumber(m Match) uint64 {
 // so that it outlives those writes.
 func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revocation {
 	p := r.partAt(pathLifted.to(number), stamp, false)
-	p.ExpiresAt = seconds(wall + ceiling(t.flags()).Milliseconds())
+	p.ExpiresAt = ceilSeconds(wall + ceiling(t.newRecordFlags()).Milliseconds())
 	return p
 }
 

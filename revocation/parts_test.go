@@ -13,7 +13,7 @@ import (
 )
 
 // testNode is a table with a log of everything that it has merged, so that a test can replicate that in any order.
-type replica struct {
+type testNode struct {
 	*Table
 	log []shapedRecord
 }
@@ -25,7 +25,7 @@ type shapedRecord struct {
 }
 
 // merge stores a record and appends it to the log.
-func (r *replica) merge(t testing_, s shapedRecord) {
+func (r *testNode) merge(t testingT, s shapedRecord) {
 	t.Helper()
 	if _, err := r.Define(s.shape, s.RetainUntil(), t0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)
@@ -37,7 +37,7 @@ func (r *replica) merge(t testing_, s shapedRecord) {
 }
 
 // tryWrite plans a request and stores its records, as a node does. It returns the error of the planner.
-func (r *replica) tryWrite(t testing_, req Request, now int64) (Plan, error) {
+func (r *testNode) tryWrite(t testingT, req Request, now int64) (Plan, error) {
 	t.Helper()
 	plan, err := r.Spell(req, now, now)
 	if err != nil || plan.AlreadyExpired {
@@ -62,7 +62,7 @@ func (r *replica) tryWrite(t testing_, req Request, now int64) (Plan, error) {
 }
 
 // mustWrite is like tryWrite, but fails the test if the request is refused.
-func (r *replica) do(t testing_, req Request, now int64) Plan {
+func (r *testNode) mustWrite(t testingT, req Request, now int64) Plan {
 	t.Helper()
 	plan, err := r.tryWrite(t, req, now)
 	if err != nil {
@@ -72,7 +72,7 @@ func (r *replica) do(t testing_, req Request, now int64) Plan {
 }
 
 // syncFrom merges the records that from has and r lacks, in a random order that seed determines.
-func (r *replica) syncFrom(t testing_, from *replica, seed uint64) {
+func (r *testNode) syncFrom(t testingT, from *testNode, seed uint64) {
 	for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(len(from.log)) {
 		s := from.log[i]
 		if !slices.ContainsFunc(r.log, func(o shapedRecord) bool { return o.Record == s.Record }) {
@@ -105,11 +105,11 @@ func (a *filterClient) Held(f Fingerprint) (Record, Holding) {
 
 // status returns the node's verdict for c at t0. It fails the test unless a client with only a filter reaches the same
 // verdict within three rounds.
-func (r *replica) status(t testing_, c *Claims) Status {
+func (r *testNode) status(t testingT, c *Claims) Status {
 	t.Helper()
 	want := r.Check(c, t0)
 
-	client := ringTable(t, r.Ring(), *r.Policy())
+	client := newRingTable(t, r.Ring(), *r.Policy())
 	for _, l := range r.LiveClasses(t0) {
 		if err := client.Await(l, t0); err != nil {
 			t.Fatalf("Await: %v", err)
@@ -134,13 +134,13 @@ func (r *replica) status(t testing_, c *Claims) Status {
 
 // twoNodes returns two nodes that have the same two fingerprint keys. A random draw decides whether they write under
 // the same one.
-func twoNodes(t *rapid.T) [2]*replica {
-	first := added(t, NewRing(testKey), otherKey)
+func twoNodes(t *rapid.T) [2]*testNode {
+	first := withKeyAdded(t, NewRing(testKey), otherKey)
 	other := first
 	if rapid.Bool().Draw(t, "keys differ") {
-		other = used(t, first, otherKey)
+		other = withPrimaryKey(t, first, otherKey)
 	}
-	return [2]*replica{{Table: ringTable(t, first, Policy{})}, {Table: ringTable(t, other, Policy{})}}
+	return [2]*testNode{{Table: newRingTable(t, first, Policy{})}, {Table: newRingTable(t, other, Policy{})}}
 }
 
 // A token is exempt only if every cutoff since its issue exempts it. That holds for any times of the cutoffs, on
@@ -166,7 +166,7 @@ func TestExemptionAppliesOnlyToItsOwnCutoff(t *testing.T) {
 				r.Keep = append(r.Keep, match(t, k))
 			}
 			n := rapid.IntRange(0, 1).Draw(t, "node")
-			nodes[n].do(t, r, t0)
+			nodes[n].mustWrite(t, r, t0)
 			all = append(all, c)
 			if rapid.Bool().Draw(t, "connected") {
 				nodes[1-n].syncFrom(t, nodes[n], 0)
@@ -208,10 +208,10 @@ func TestExemptionDoesNotHideCutoffWithoutParts(t *testing.T) {
 		"the same keep again":    {Request{Keep: session}, Request{Keep: session}, Active},
 		"a late event":           {Request{Keep: session}, Request{IssuedBefore: t0 - 10*minute}, Revoked},
 	} {
-		n := &replica{Table: newTable(t, Policy{})}
+		n := &testNode{Table: newTable(t, Policy{})}
 		c.earlier.Match, c.now.Match = user, user
 		write(t, n.Table, c.earlier, t0-minute) // write uses Table.Plan, which adds no parts
-		n.do(t, c.now, t0)
+		n.mustWrite(t, c.now, t0)
 		if got := n.status(t, old); got != c.want {
 			t.Errorf("%s: Check(an old token of the session) = %s, want %s", name, got, c.want)
 		}
@@ -233,7 +233,7 @@ func TestWithdrawalTakesBackOnlySeenThresholds(t *testing.T) {
 			n := rapid.IntRange(0, 1).Draw(t, "node")
 			value := values.Draw(t, "value")
 			if rapid.IntRange(0, 2).Draw(t, "withdraws") > 0 { // perhaps on a node that lacks the last withdrawal
-				nodes[n].do(t, Request{Match: user, Below: &Below{"ver", value}}, now)
+				nodes[n].mustWrite(t, Request{Match: user, Below: &Below{"ver", value}}, now)
 				inForce = append(inForce, value)
 				continue
 			}
@@ -272,19 +272,19 @@ func TestWithdrawalTakesBackOnlySeenThresholds(t *testing.T) {
 
 // A withdrawal does not take back a threshold that its node has not seen, even an earlier one.
 func TestWithdrawalLeavesUnseenThresholdInForce(t *testing.T) {
-	a, b := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}
+	a, b := &testNode{Table: newTable(t, Policy{})}, &testNode{Table: newTable(t, Policy{})}
 	user := match(t, "sub=u")
 
 	// b writes the threshold 8, and a writes 7000 by mistake. Writing 7 does not correct that, and a note says so.
-	b.do(t, Request{Match: user, Below: &Below{"ver", 8}}, t0-2*second)
-	a.do(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0-second)
-	notes := a.do(t, Request{Match: user, Below: &Below{"ver", 7}}, t0).Notes
+	b.mustWrite(t, Request{Match: user, Below: &Below{"ver", 8}}, t0-2*second)
+	a.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0-second)
+	notes := a.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7}}, t0).Notes
 	if len(notes) != 1 || notes[0].Kind != NoteHigherThreshold {
 		t.Errorf("Notes of a lower threshold = %v, want one NoteHigherThreshold", notes)
 	}
 
 	// a withdraws down to 7, and only then learns of 8.
-	a.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 7}}, t0)
+	a.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 7}}, t0)
 	a.syncFrom(t, b, 0)
 	for ver, want := range map[int]Status{7: Revoked, 8: Active} {
 		if got := a.status(t, token(t, t0, map[string]any{"sub": "u", "ver": ver})); got != want {
@@ -296,9 +296,9 @@ func TestWithdrawalLeavesUnseenThresholdInForce(t *testing.T) {
 // An exemption from one signing key's cutoff does not apply to a check without a key id, because the token may be
 // signed by another revoked key.
 func TestExemptionDoesNotApplyWithoutKeyID(t *testing.T) {
-	n := &replica{Table: newTable(t, Policy{})}
-	n.do(t, Request{Match: match(t, "iss=i,header.kid=k1")}, t0-second)
-	n.do(t, Request{Match: match(t, "iss=i,header.kid=k2"), Keep: []Match{match(t, "sid=s")}}, t0)
+	n := &testNode{Table: newTable(t, Policy{})}
+	n.mustWrite(t, Request{Match: match(t, "iss=i,header.kid=k1")}, t0-second)
+	n.mustWrite(t, Request{Match: match(t, "iss=i,header.kid=k2"), Keep: []Match{match(t, "sid=s")}}, t0)
 
 	c := token(t, t0-minute, map[string]any{"iss": "i", "sid": "s"})
 	wantUnknown(t, "without a key id", n.Check(c, t0), CauseText)
@@ -322,16 +322,16 @@ func TestRevocationMatchesUUIDCaseAndFallbackArrays(t *testing.T) {
 		{"sub=7", `"nameid":["7"],"sub":"ann"`, Active},
 		{"sub=7", `"sub":["ann"],"nameid":"7"`, Active},
 	} {
-		n := &replica{Table: newTable(t, Policy{})}
-		n.do(t, Request{Match: match(t, c.revoked)}, t0)
-		wantStatus(t, c.token, n.Check(claims(t, payloadOf(c.token)), t0), c.want)
+		n := &testNode{Table: newTable(t, Policy{})}
+		n.mustWrite(t, Request{Match: match(t, c.revoked)}, t0)
+		wantStatus(t, c.token, n.Check(claims(t, datedPayload(c.token)), t0), c.want)
 	}
 }
 
 // Withdrawing the revocation of a signing key accepts that key's tokens again, and leaves other rules alone. Checks
 // without a key id stay Unknown as long as any key is revoked.
 func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
-	a, b := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}
+	a, b := &testNode{Table: newTable(t, Policy{})}, &testNode{Table: newTable(t, Policy{})}
 	key := func(kid string) Match { return match(t, "iss=i,header.kid="+kid) }
 	want := func(what, sub, kid string, status Status) {
 		t.Helper()
@@ -348,13 +348,13 @@ func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
 	}
 
 	// Revoke two keys and a user.
-	a.do(t, Request{Match: key("k1")}, t0-9*second)
-	a.do(t, Request{Match: key("k2")}, t0-8*second)
-	a.do(t, Request{Match: match(t, "iss=i,sub=gone")}, t0-7*second)
+	a.mustWrite(t, Request{Match: key("k1")}, t0-9*second)
+	a.mustWrite(t, Request{Match: key("k2")}, t0-8*second)
+	a.mustWrite(t, Request{Match: match(t, "iss=i,sub=gone")}, t0-7*second)
 	b.syncFrom(t, a, 0)
 
 	// Withdraw the first key.
-	if !asksForKeyID(a.do(t, Request{Action: Withdraw, Match: key("k1")}, t0-6*second)) {
+	if !asksForKeyID(a.mustWrite(t, Request{Action: Withdraw, Match: key("k1")}, t0-6*second)) {
 		t.Error("the withdrawal of k1 has no NoteKeyIDNeeded, want one because k2 is still revoked")
 	}
 	want("withdrawn", "u", "k1", Active)
@@ -366,31 +366,31 @@ func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
 	}
 
 	// Withdraw the second key.
-	if asksForKeyID(a.do(t, Request{Action: Withdraw, Match: key("k2")}, t0-5*second)) {
+	if asksForKeyID(a.mustWrite(t, Request{Action: Withdraw, Match: key("k2")}, t0-5*second)) {
 		t.Error("the withdrawal of k2 has a NoteKeyIDNeeded, want none because no key is revoked")
 	}
 	want("without a key id, when no key is revoked", "u", "", Active)
 
 	// A new revocation counts, even from a node that lacks the withdrawal and whose clock is behind.
-	b.do(t, Request{Match: key("k1")}, t0-20*second)
+	b.mustWrite(t, Request{Match: key("k1")}, t0-20*second)
 	a.syncFrom(t, b, 0)
 	want("revoked again", "u", "k1", Revoked)
 	want("revoked again, without a key id", "u", "", Unknown)
 
 	// A revocation by a release without parts can be withdrawn too.
 	write(t, a.Table, Request{Match: key("k3")}, t0-second)
-	a.do(t, Request{Action: Withdraw, Match: key("k3")}, t0)
+	a.mustWrite(t, Request{Action: Withdraw, Match: key("k3")}, t0)
 	want("a revocation without a stamp", "u", "k3", Active)
 }
 
 // A token.nokid record from a release without parts does not say which signing keys it stands for. So checks without a
 // key id stay Unknown after another key is revoked and withdrawn.
 func TestKeyWithdrawalLeavesNoKIDRuleWithoutParts(t *testing.T) {
-	n := &replica{Table: newTable(t, Policy{})}
+	n := &testNode{Table: newTable(t, Policy{})}
 	noKeyID, _ := n.Policy().noKeyIDMatch(Request{Match: match(t, "iss=i,header.kid=old")})
 	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-minute)
-	n.do(t, Request{Match: match(t, "iss=i,header.kid=new")}, t0-second)
-	n.do(t, Request{Action: Withdraw, Match: match(t, "iss=i,header.kid=new")}, t0)
+	n.mustWrite(t, Request{Match: match(t, "iss=i,header.kid=new")}, t0-second)
+	n.mustWrite(t, Request{Action: Withdraw, Match: match(t, "iss=i,header.kid=new")}, t0)
 
 	c := token(t, t0-hour/2, map[string]any{"iss": "i"})
 	wantUnknown(t, "without a key id", n.Check(c, t0), CauseText)
@@ -398,31 +398,31 @@ func TestKeyWithdrawalLeavesNoKIDRuleWithoutParts(t *testing.T) {
 
 // The deny of one specific token cannot be withdrawn. Only rules that also reject later logins can.
 func TestDenyOfSingleTokenCannotBeWithdrawn(t *testing.T) {
-	n := &replica{Table: newTable(t, Policy{})}
+	n := &testNode{Table: newTable(t, Policy{})}
 	for _, text := range []string{"iss=i,jti=1,exp:=1", "iss=i,token.sha256=" + strings.Repeat("a", 64)} {
-		n.do(t, Request{Match: match(t, text)}, t0)
+		n.mustWrite(t, Request{Match: match(t, text)}, t0)
 		_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, text)}, t0)
-		wantField(t, err, "match", "not_allowed")
+		wantFieldError(t, err, "match", "not_allowed")
 	}
 }
 
 // A threshold that was written while the clock was a day ahead does not prevent a later, higher threshold from being
 // written and enforced.
 func TestThresholdCanBeRaisedAfterClockWasAhead(t *testing.T) {
-	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "sub=u")
-	n.do(t, Request{Match: user, Below: &Below{"ver", 2}}, t0+day)
-	n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
+	n, user := &testNode{Table: newTable(t, Policy{})}, match(t, "sub=u")
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 2}}, t0+day)
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
 	wantStatus(t, "version 2", n.Check(token(t, t0, map[string]any{"sub": "u", "ver": 2}), t0), Revoked)
 }
 
 // A withdrawal lasts as long as the record that it applies to. The withdrawn threshold stays in that record, and each
 // later revocation extends the record's life, here far beyond the 400 days of the first tombstone.
 func TestWithdrawalOutlivesItsRule(t *testing.T) {
-	n := &replica{Table: newTable(t, Policy{Default: Settings{MaxTokenLifetime: 200 * 24 * time.Hour}})}
+	n := &testNode{Table: newTable(t, Policy{Default: Settings{MaxTokenLifetime: 200 * 24 * time.Hour}})}
 	user := match(t, "sub=u")
-	n.do(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0)
-	n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
-	plan := n.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0)
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
+	plan := n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
 	for _, want := range []string{"from 2 to 6999 are accepted again", "thresholds 3, 7000"} {
 		if !strings.Contains(plan.Effect, want) {
 			t.Errorf("Effect = %q, want it to contain %q", plan.Effect, want)
@@ -431,7 +431,7 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 
 	// Keep the record alive with the threshold 3. The threshold 7000 must never come back.
 	for now := t0; now < t0+900*day; now += 150 * day {
-		n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, now)
+		n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 3}}, now)
 		later := now + 149*day
 		wantStatus(t, "version 3", n.Check(token(t, later, map[string]any{"sub": "u", "ver": 3}), later), Active)
 		wantStatus(t, "version 2", n.Check(token(t, later, map[string]any{"sub": "u", "ver": 2}), later), Revoked)
@@ -442,26 +442,26 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 // record. The wildcard index rules out the other records.
 func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
 	for _, r := range []Request{{Action: Block}, {}, {Below: &Below{"ver", 2}}} {
-		n := &replica{Table: newTable(t, Policy{})}
+		n := &testNode{Table: newTable(t, Policy{})}
 		r.Match = match(t, "iss=a,tenant_id=acme,groups=contractors")
-		n.do(t, r, t0)
-		n.do(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)
+		n.mustWrite(t, r, t0)
+		n.mustWrite(t, Request{Match: match(t, "iss=a,sub=ann")}, t0)
 
 		for _, c := range []struct {
 			iss, sub, tenant, groups any
 			want                     Status
 		}{
-			{"a", "u", "acme", rounded, Unknown},
-			{"a", "u", "acme", []any{"staff", rounded}, Unknown},
-			{"a", "u", "acme", []any{rounded, "contractors"}, Revoked},
-			{"a", "u", rounded, "contractors", Unknown},
-			{"a", "u", rounded, rounded, Unknown},
+			{"a", "u", "acme", roundedFloat, Unknown},
+			{"a", "u", "acme", []any{"staff", roundedFloat}, Unknown},
+			{"a", "u", "acme", []any{roundedFloat, "contractors"}, Revoked},
+			{"a", "u", roundedFloat, "contractors", Unknown},
+			{"a", "u", roundedFloat, roundedFloat, Unknown},
 			{"a", map[string]any{"no": "ann"}, "zeta", "staff", Unknown},
-			{"a", rounded, "zeta", "staff", Active},
-			{"a", "u", "zeta", rounded, Active},
-			{"a", "u", rounded, "staff", Active},
-			{"b", "u", "acme", rounded, Active},
-			{"b", rounded, rounded, []any{1.5}, Active},
+			{"a", roundedFloat, "zeta", "staff", Active},
+			{"a", "u", "zeta", roundedFloat, Active},
+			{"a", "u", roundedFloat, "staff", Active},
+			{"b", "u", "acme", roundedFloat, Active},
+			{"b", roundedFloat, roundedFloat, []any{1.5}, Active},
 		} {
 			payload := map[string]any{"iss": c.iss, "sub": c.sub, "tenant_id": c.tenant, "groups": c.groups}
 			if got := n.status(t, token(t, t0-minute, payload)); got != c.want {
@@ -471,7 +471,7 @@ func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
 
 		// A record of an earlier release has no index entries, so it may match any such token.
 		write(t, n.Table, Request{Match: match(t, "iss=a,sid=bea")}, t0)
-		if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "b", "sid": rounded})); got != Unknown {
+		if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "b", "sid": roundedFloat})); got != Unknown {
 			t.Errorf("Check(beside a record without index entries) = %s, want %s", got, Unknown)
 		}
 	}
@@ -480,10 +480,10 @@ func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
 // Narrowed tells a lookup without a tenant that a credential scoped to some tenant may have revoked the token. It
 // follows denies, cutoffs, blocks and unblocks.
 func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
-	n := &replica{Table: newTable(t, Policy{})}
+	n := &testNode{Table: newTable(t, Policy{})}
 	writeAs := func(tenant string, action Action, text string) {
 		scope := "iss=i,tenant_id=" + tenant
-		n.do(t, Request{Action: action, Match: match(t, scope+text), Within: match(t, scope)}, t0-minute)
+		n.mustWrite(t, Request{Action: action, Match: match(t, scope+text), Within: match(t, scope)}, t0-minute)
 	}
 	wantNarrowed := func(payload string, age int64, want bool) {
 		t.Helper()
@@ -509,7 +509,7 @@ func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 	writeAs("zeta", Block, ",sub=7")
 	writeAs("zeta", Unblock, ",sub=7")
 	wantNarrowed(`"iss":"i","sub":7`, 0, true)
-	n.do(t, Request{Action: Unblock, Match: match(t, "iss=i,tenant_id=acme,sub=7")}, t0-minute) // by an admin
+	n.mustWrite(t, Request{Action: Unblock, Match: match(t, "iss=i,tenant_id=acme,sub=7")}, t0-minute) // by an admin
 	wantNarrowed(`"iss":"i","sub":7`, 0, false)
 	writeAs("zeta", Block, ",sub=7")
 	wantNarrowed(`"iss":"i","sub":"7"`, 0, true)
@@ -517,7 +517,7 @@ func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 	// A block that is shortened to an hour stops counting when it expires.
 	scope := match(t, "iss=i,tenant_id=zeta")
 	blocked := match(t, "iss=i,tenant_id=zeta,sub=7")
-	n.do(t, Request{Action: Block, Match: blocked, Within: scope, ExpiresAt: t0 + hour}, t0)
+	n.mustWrite(t, Request{Action: Block, Match: blocked, Within: scope, ExpiresAt: t0 + hour}, t0)
 	c := claims(t, `{"iss":"i","sub":7}`)
 	if !n.Narrowed(c, t0) {
 		t.Error("Narrowed(during the shortened block) = false, want true")
@@ -527,19 +527,19 @@ func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 	}
 
 	// If all issuers belong together, a lookup may lack the issuer too.
-	n = &replica{Table: newTable(t, oneFlag)}
-	n.do(t, Request{Match: match(t, "iss=i,jti=1")}, t0)
+	n = &testNode{Table: newTable(t, oneDomainPolicy)}
+	n.mustWrite(t, Request{Match: match(t, "iss=i,jti=1")}, t0)
 	wantNarrowed(`"jti":"1"`, 0, true)
 	wantNarrowed(`"jti":"2"`, 0, false)
 }
 
 // Check and Narrowed allocate nothing when they read parts: those of exemptions, withdrawals and the wildcard index.
 func TestReadingPartsAllocatesNothing(t *testing.T) {
-	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u")
-	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}}, t0)
-	n.do(t, Request{Match: user, Below: &Below{"ver", 9}}, t0)
-	n.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
-	n.do(t, Request{Match: match(t, "iss=other,g=x,jti=1"), Within: match(t, "g=x")}, t0)
+	n, user := &testNode{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u")
+	n.mustWrite(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}}, t0)
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 9}}, t0)
+	n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
+	n.mustWrite(t, Request{Match: match(t, "iss=other,g=x,jti=1"), Within: match(t, "g=x")}, t0)
 
 	c := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "a", "ver": 2, "g": 1.5, "jti": "1"})
 	wantStatus(t, "the token", n.Check(c, t0), Active)
@@ -551,15 +551,15 @@ func TestReadingPartsAllocatesNothing(t *testing.T) {
 // The fingerprints and values of parts never change, because journals store them. The test compares a checksum over the
 // records of several kinds of writes.
 func TestStoredFormatOfPartsIsStable(t *testing.T) {
-	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u,tenant_id=acme")
-	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}, Within: match(t, "tenant_id=acme")}, t0)
-	n.do(t, Request{Action: Block, Match: user, Within: match(t, "tenant_id=acme")}, t0)
-	n.do(t, Request{Match: match(t, "iss=i,header.kid=k")}, t0)
-	n.do(t, Request{Match: user, Below: &Below{"ver", 300}}, t0)
-	n.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
+	n, user := &testNode{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u,tenant_id=acme")
+	n.mustWrite(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}, Within: match(t, "tenant_id=acme")}, t0)
+	n.mustWrite(t, Request{Action: Block, Match: user, Within: match(t, "tenant_id=acme")}, t0)
+	n.mustWrite(t, Request{Match: match(t, "iss=i,header.kid=k")}, t0)
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 300}}, t0)
+	n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
 
 	var sum uint64
-	records := content(n.Table, t0)
+	records := liveRecords(n.Table, t0)
 	for _, r := range records {
 		sum = mix(sum^r.Fingerprint.Hi) + r.Fingerprint.Lo + uint64(r.Shape) + uint64(r.Value)
 	}
@@ -586,7 +586,7 @@ func TestUnindexedBlockStopsCausingUnknownWhenItEnds(t *testing.T) {
 	for at, want := range map[int64]Status{t0 + 11*minute: Unknown, t0 + 11*minute + second: Active} {
 		c := token(t, at, map[string]any{"iss": "b", "g": 1e30})
 		wantStatus(t, "the table", table.Check(c, at), want)
-		wantStatus(t, "a filter", client.CheckWith(c, at, older{table, at, false}), want)
+		wantStatus(t, "a filter", client.CheckWith(c, at, tableRest{table, at, false}), want)
 	}
 }
 
@@ -608,7 +608,7 @@ func TestWriteWithoutPartsOverridesWithdrawal(t *testing.T) {
 		},
 	} {
 		for _, mistakeHasParts := range []bool{true, false} {
-			n := &replica{Table: newTable(t, Policy{})}
+			n := &testNode{Table: newTable(t, Policy{})}
 			tok := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "ver": 8})
 			tok.SetHeaderKID("k")
 
@@ -628,22 +628,22 @@ func TestWriteWithoutPartsOverridesWithdrawal(t *testing.T) {
 			}
 
 			if mistakeHasParts {
-				n.do(t, c.mistake, t0-9*second)
+				n.mustWrite(t, c.mistake, t0-9*second)
 			} else {
 				write(t, n.Table, c.mistake, t0-9*second)
 			}
-			n.do(t, c.withdrawal, t0-8*second)
+			n.mustWrite(t, c.withdrawal, t0-8*second)
 			want("the withdrawal", Active)
 
 			write(t, n.Table, c.earlier, t0-7*second)
 			want("the earlier release", Revoked)
-			n.do(t, c.withdrawal, t0-6*second)
+			n.mustWrite(t, c.withdrawal, t0-6*second)
 			want("a second withdrawal", Active)
 
 			write(t, n.Table, c.earlier, t0-5*second)
-			n.do(t, c.later, t0-4*second)
+			n.mustWrite(t, c.later, t0-4*second)
 			want("a later write", Revoked)
-			n.do(t, c.withdrawal, t0-3*second)
+			n.mustWrite(t, c.withdrawal, t0-3*second)
 			want("a third withdrawal", Active)
 		}
 	}
@@ -651,9 +651,9 @@ func TestWriteWithoutPartsOverridesWithdrawal(t *testing.T) {
 
 // If a release without parts revokes a signing key after a withdrawal, checks without a key id are Unknown again.
 func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
-	n, key := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,header.kid=k")
-	n.do(t, Request{Match: key}, t0-3*second)
-	n.do(t, Request{Action: Withdraw, Match: key}, t0-2*second)
+	n, key := &testNode{Table: newTable(t, Policy{})}, match(t, "iss=i,header.kid=k")
+	n.mustWrite(t, Request{Match: key}, t0-3*second)
+	n.mustWrite(t, Request{Action: Withdraw, Match: key}, t0-2*second)
 
 	noKeyID, _ := n.Policy().noKeyIDMatch(Request{Match: key})
 	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-second)
@@ -665,12 +665,12 @@ func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
 // A withdrawal in the format of commit cbd89d5 is honored, and a later revocation overrides it. That commit withdraws a
 // record without timestamps by a single tombstone with the time 0.
 func TestWithdrawalInOlderFormatIsHonored(t *testing.T) {
-	n, key := &replica{Table: newTable(t, Policy{})}, Request{Match: match(t, "iss=i,header.kid=k")}
+	n, key := &testNode{Table: newTable(t, Policy{})}, Request{Match: match(t, "iss=i,header.kid=k")}
 	tok := token(t, t0-minute, map[string]any{"iss": "i"})
 	tok.SetHeaderKID("k")
 
 	rule := write(t, n.Table, key, t0-3*second).Main()
-	put(t, n.Table, rule.tombstone(n.Table, 0, 0, t0-2*second), t0)
+	putRevocation(t, n.Table, rule.tombstone(n.Table, 0, 0, t0-2*second), t0)
 	wantStatus(t, "withdrawn", n.Check(tok, t0), Active)
 
 	write(t, n.Table, key, t0-second)

@@ -27,15 +27,15 @@ import (
 
 // flagWildcardIndexed is set in a record that was written with index entries for tokens whose claim is an object, a
 // float or too long. Earlier releases write no index entries.
-const flagMarked = 1 << 8
+const flagWildcardIndexed = 1 << 8
 
 // wildcardMask returns a bit mask of the names that an index entry may replace by the wildcard for values that cannot
 // be compared. It excludes the issuer, reserved claims, and token and session ids. Those ids are strings in practice,
 // and their revocations are the most frequent.
-func openable(names []string) (mask uint) {
+func wildcardMask(names []string) (mask uint) {
 	for i, name := range names {
 		switch place := knownIndex(name); {
-		case place == placeIssuer, place == placeID, place == placeSession, place >= placeKey:
+		case place == placeIssuer, place == placeJTI, place == placeSession, place >= placeKID:
 		default:
 			mask |= 1 << i
 		}
@@ -45,7 +45,7 @@ func openable(names []string) (mask uint) {
 
 // needsWildcardIndex reports whether records with these claim names get index entries for tokens in which one of the
 // claims is an object, a float or too long.
-func markable(names []string) bool { return len(names) > 1 && openable(names) != 0 }
+func needsWildcardIndex(names []string) bool { return len(names) > 1 && wildcardMask(names) != 0 }
 
 // withWildcards returns a copy of r in which the claims selected by the bit mask have the value wildcard.
 func (r *Revocation) withWildcards(mask uint, wildcard Value) *Revocation {
@@ -71,12 +71,12 @@ func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, scop
 	all := uint(1)<<len(names) - 1
 
 	// Add an entry for each non-empty subset of the claims that a token may have in a form that cannot be compared.
-	rev.marked = markable(names) && rev.Class != ClassUnblock
-	if rev.marked {
-		allowed := openable(names)
+	rev.hasIndexEntries = needsWildcardIndex(names) && rev.Class != ClassUnblock
+	if rev.hasIndexEntries {
+		allowed := wildcardMask(names)
 		for subset := allowed; subset != 0; subset = (subset - 1) & allowed {
 			if subset != all {
-				list = append(list, rev.withWildcards(subset, unusable).partAt(pathWildcard, 0, false))
+				list = append(list, rev.withWildcards(subset, unusableValue).partAt(pathWildcard, 0, false))
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, scop
 	for i, name := range names {
 		_, inScope := scope.Get(name)
 		switch {
-		case knownIndex(name) >= placeKey: // a lookup by jti or user id never has a claim such as header.kid
+		case knownIndex(name) >= placeKID: // a lookup by jti or user id never has a claim such as header.kid
 			return list
 		case name == "iss" && !r.check.snapshot.policy.Together: // every lookup has an issuer, so it is not counted
 			all &^= 1 << i
@@ -105,7 +105,7 @@ func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, scop
 // appendScopeEntry appends the index entry for lookups that lack the claims selected by the bit mask. [Table.Narrowed]
 // reads it.
 func (r *partReader) appendScopeEntry(list []Revocation, rev *Revocation, mask uint, wall int64) []Revocation {
-	entry := rev.withWildcards(mask, missing)
+	entry := rev.withWildcards(mask, missingValue)
 	switch rev.Class {
 	case ClassIssuedBefore:
 		return entry.appendTrieEntry(list, pathStamps, 0, rev.Value)
@@ -161,8 +161,8 @@ func (p *Pending) noteUncomparable(s *step) {
 	values := s.shape.values(p.claims, p.elem, &buf)
 	wildcards := uint(0)
 	for i, v := range values {
-		if !v.scalar() {
-			values[i] = &unusable
+		if !v.isScalar() {
+			values[i] = &unusableValue
 			wildcards |= 1 << i
 		}
 	}
@@ -170,13 +170,13 @@ func (p *Pending) noteUncomparable(s *step) {
 	// The index proves nothing if it has no entries for this set of wildcards, or if some live record was written
 	// without entries.
 	e := s.shape.findClass(s.class, s.slot)
-	if wildcards&^s.shape.openable != 0 || bits.OnesCount(wildcards) == len(values) || e.unmarked.Load() >= p.now {
+	if wildcards&^s.shape.wildcardMask != 0 || bits.OnesCount(wildcards) == len(values) || e.unindexedUntil.Load() >= p.now {
 		p.cause = CauseClaim
 		return
 	}
 
 	reader := partReader{check: p}
-	if reader.timeAt(parent{s.shape.starts[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
+	if reader.timeAt(parent{s.shape.statesAfterNames[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
 		p.cause = CauseClaim
 		p.undecided = p.undecided || reader.uncertain
 	}
@@ -188,7 +188,7 @@ func (p *Pending) noteUncomparable(s *step) {
 func (t *Table) Narrowed(c *Claims, now int64) bool {
 	snap := t.snapshot.Load()
 	nowSeconds := unixSeconds(now)
-	if snap.parts == nil {
+	if snap.partShape == nil {
 		return false
 	}
 
@@ -205,8 +205,8 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 		known, wildcards := 0, 0
 		for j, value := range values {
 			switch iss := s.shape.names[j].known == placeIssuer; {
-			case !value.scalar(), iss && c.known[placeIssuer].kind == KindMissing:
-				values[j] = &missing
+			case !value.isScalar(), iss && c.known[placeIssuer].kind == KindMissing:
+				values[j] = &missingValue
 				wildcards++
 			case !iss || snap.policy.Together:
 				known++
@@ -219,10 +219,10 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 		// Read the entry that appendScopeEntry writes for this class.
 		p := Pending{table: t, snapshot: snap, filter: t.store.Filter(), now: nowSeconds}
 		reader := partReader{check: &p}
-		of := snap.parentsOf(&s.shape.starts, values, s.tweak)
+		of := snap.parentsOf(&s.shape.statesAfterNames, values, s.tweak)
 		switch s.class {
 		case ClassIssuedBefore:
-			if reader.timeAt(of[s.slot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issued(c), noPart) {
+			if reader.timeAt(of[s.slot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issuedAt(c), noPart) {
 				return true
 			}
 		case ClassBlock:
@@ -235,7 +235,7 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 				continue
 			}
 			cutoff, ok := reader.reopenedCutoff(of[s.slot], expires)
-			if !ok || snap.policy.settings(c.Issuer()).issued(c) < cutoff {
+			if !ok || snap.policy.settings(c.Issuer()).issuedAt(c) < cutoff {
 				return true
 			}
 		}

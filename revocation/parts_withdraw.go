@@ -50,7 +50,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	}
 
 	// The withdrawal must be later than all writes that this node has seen.
-	reader := t.reader(now)
+	reader := t.newPartReader(now)
 	latest, lifted := reader.latestStamps(plan.Revocations)
 	stamp := max(latest+1, lifted, 1) // 0 identifies withdrawals by an older release: see hasUnstampedWrite
 	if stamp > wall+MaxAheadAbsolute.Milliseconds() {
@@ -161,12 +161,12 @@ func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamp
 func (r *partReader) noKIDRuleRemains(parts []Revocation) bool {
 	for i := range parts {
 		tombstone := &parts[i]
-		if !isNoKIDRule(&tombstone.part.of, tombstone.part.class) {
+		if !isNoKIDRule(&tombstone.part.parentShape, tombstone.part.parentClass) {
 			continue
 		}
 
 		of := r.check.snapshot.parents(tombstone)
-		rule := Revocation{Match: tombstone.Match, Shape: tombstone.part.of, Class: tombstone.part.class}
+		rule := Revocation{Match: tombstone.Match, Shape: tombstone.part.parentShape, Class: tombstone.part.parentClass}
 		if _, ok := r.storedUnstamped(&rule); ok {
 			return true
 		}
@@ -241,10 +241,10 @@ func (r *partReader) addWithdrawableNotes(plan *Plan) {
 
 // isWithdrawn reports whether the token is accepted in spite of r, because r was withdrawn in full or down to a
 // threshold that the token reaches. If sure is false, the result may be wrong.
-func (p *Pending) withdrawn(r *Record, q *probe) (accepted, sure bool) {
+func (p *Pending) isWithdrawn(r *Record, q *probe) (accepted, sure bool) {
 	s := q.step.shape
 	undated := p.issued == unknownTime && r.Flags&flagReopened != 0
-	if p.snapshot.parts == nil || !s.slowDeny && r.Class != ClassBelow && !undated {
+	if p.snapshot.partShape == nil || !s.denyMayNotRevoke && r.Class != ClassBelow && !undated {
 		return false, true
 	}
 

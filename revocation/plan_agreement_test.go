@@ -21,7 +21,7 @@ func (e remoteRecords) Held(f Fingerprint) (Record, Holding) {
 }
 
 // checkAllWays returns the verdict of Table.Check, and fails the test if another way to check the token disagrees.
-func ask(t testing.TB, table *Table, c *Claims, now int64) Verdict {
+func checkAllWays(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 	t.Helper()
 	v := table.Check(c, now)
 
@@ -69,11 +69,11 @@ func ask(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 func verdictAfterWrite(t testing.TB, p Policy, r Request, c *Claims, now int64) Verdict {
 	t.Helper()
 	table := newTable(t, p)
-	before := ask(t, table, c, now)
+	before := checkAllWays(t, table, c, now)
 	s := NewSample(1)
 	s.AddFor(table.Policy(), c, before.Status, now)
-	caught := s.Catch(carryOut(t, table, r, now), 0)
-	after := ask(t, table, c, now)
+	caught := s.Catch(applyRequest(t, table, r, now), 0)
+	after := checkAllWays(t, table, c, now)
 	if (after.Status == Revoked) != (caught.Refused == 1) {
 		t.Errorf("Catch() = %+v, want Refused = 1 exactly if the write revokes the token; it is %s (%s)",
 			caught, after.Status, after.Cause)
@@ -82,9 +82,9 @@ func verdictAfterWrite(t testing.TB, p Policy, r Request, c *Claims, now int64) 
 }
 
 // requestFor returns the request that revokes the user or session w under the policy p.
-func who(t testing.TB, p Policy, w Who) Request {
+func requestFor(t testing.TB, p Policy, w Who) Request {
 	t.Helper()
-	found, err := policy(t, p).Find(w)
+	found, err := validPolicy(t, p).Find(w)
 	if err != nil {
 		t.Fatalf("Find: %v", err)
 	}
@@ -92,7 +92,7 @@ func who(t testing.TB, p Policy, w Who) Request {
 }
 
 // mixedIssuers has issuers that differ in their user and session claims, token lifetimes and backdating.
-var various = Policy{Default: Settings{MaxTokenLifetime: 7 * 24 * time.Hour}, Issuers: map[string]Settings{
+var mixedIssuers = Policy{Default: Settings{MaxTokenLifetime: 7 * 24 * time.Hour}, Issuers: map[string]Settings{
 	"https://id.example":           {OneDate: true, SessionClaim: "login_id"},
 	"https://entra.example":        {OneDate: true, UserClaim: "oid", Backdated: 5 * time.Minute},
 	"https://login.example/*/v2.0": {OneDate: true, MaxTokenLifetime: time.Hour},
@@ -109,23 +109,23 @@ func TestRevocationByRoleReachesEveryIssuer(t *testing.T) {
 		payload string
 		want    Status
 	}{
-		{Who{User: text("1")}, `"iss":"https://id.example","sub":1`, Revoked},
-		{Who{User: text("1")}, `"iss":"https://entra.example","oid":"1","sub":"p"` + earlier, Revoked},
-		{Who{User: text("1")}, `"user_id":1`, Revoked},
-		{Who{Session: text("s")}, `"iss":"https://id.example","login_id":"s"` + later, Revoked},
-		{Who{Session: text("s")}, `"session_id":"s"` + later, Revoked},
+		{Who{User: optString("1")}, `"iss":"https://id.example","sub":1`, Revoked},
+		{Who{User: optString("1")}, `"iss":"https://entra.example","oid":"1","sub":"p"` + earlier, Revoked},
+		{Who{User: optString("1")}, `"user_id":1`, Revoked},
+		{Who{Session: optString("s")}, `"iss":"https://id.example","login_id":"s"` + later, Revoked},
+		{Who{Session: optString("s")}, `"session_id":"s"` + later, Revoked},
 		{
-			Who{Issuer: String("https://entra.example/"), User: text("1")},
+			Who{Issuer: String("https://entra.example/"), User: optString("1")},
 			`"iss":"https://entra.example","oid":"1","sub":"p"` + earlier,
 			Revoked,
 		},
 		{
-			Who{Issuer: String("https://id.example/"), Session: text("s")},
+			Who{Issuer: String("https://id.example/"), Session: optString("s")},
 			`"iss":"https://id.example","login_id":"s"` + later,
 			Revoked,
 		},
 	} {
-		v := verdictAfterWrite(t, various, who(t, various, c.who), claims(t, payloadOf(c.payload)), t0)
+		v := verdictAfterWrite(t, mixedIssuers, requestFor(t, mixedIssuers, c.who), claims(t, datedPayload(c.payload)), t0)
 		if v.Status != c.want {
 			t.Errorf("Check(%s) after revoking %+v = %s (%s), want %s", c.payload, c.who, v.Status, v.Cause, c.want)
 		}
@@ -153,13 +153,13 @@ func TestExemptionAppliesToExactlyTheGivenToken(t *testing.T) {
 			`"iss":"https://id.example","sub":"2","a":1,"b":1,"c":1`,
 		},
 	} {
-		table := newTable(t, various)
-		r := who(t, various, Who{User: text("1")})
+		table := newTable(t, mixedIssuers)
+		r := requestFor(t, mixedIssuers, Who{User: optString("1")})
 		if c.match != "" {
 			r = Request{Match: match(t, c.match)}
 		}
 
-		exempt := claims(t, payloadOf(c.token))
+		exempt := claims(t, datedPayload(c.token))
 		var err error
 		r.Keep, err = table.Policy().Keep(exempt)
 		if err != nil {
@@ -167,15 +167,15 @@ func TestExemptionAppliesToExactlyTheGivenToken(t *testing.T) {
 		}
 
 		// A restarted node must be able to parse every shape that the write has defined.
-		for _, rev := range carryOut(t, table, r, t0).Revocations {
+		for _, rev := range applyRequest(t, table, r, t0).Revocations {
 			b, _ := rev.Shape.AppendBinary(nil)
 			if _, err := ParseShape(b); err != nil {
 				t.Errorf("%s: ParseShape(%s) = %v, want no error", c.token, rev.Shape, err)
 			}
 		}
 
-		wantStatus(t, "kept "+c.token, ask(t, table, exempt, t0), Active)
-		wantStatus(t, "not kept "+c.other, ask(t, table, claims(t, payloadOf(c.other)), t0), Revoked)
+		wantStatus(t, "kept "+c.token, checkAllWays(t, table, exempt, t0), Active)
+		wantStatus(t, "not kept "+c.other, checkAllWays(t, table, claims(t, datedPayload(c.other)), t0), Revoked)
 	}
 }
 
@@ -189,24 +189,24 @@ func TestSigningKeyRulesMakeChecksWithoutKeyIDUnknown(t *testing.T) {
 		"below":         {Match: key, Below: &Below{Claim: "ver", Value: 7}},
 		"issued before": {Match: key, IssuedBefore: t0 - second},
 	} {
-		table := newTable(t, listed)
-		carryOut(t, table, r, t0)
+		table := newTable(t, listedPolicy)
+		applyRequest(t, table, r, t0)
 
-		c := claims(t, payloadOf(`"iss":"https://id.example","sub":"x"`))
-		wantStatus(t, name, ask(t, table, c, t0+minute), Unknown)
+		c := claims(t, datedPayload(`"iss":"https://id.example","sub":"x"`))
+		wantStatus(t, name, checkAllWays(t, table, c, t0+minute), Unknown)
 		c.SetHeaderKID("k2")
-		wantStatus(t, name+", another key", ask(t, table, c, t0+minute), Active)
+		wantStatus(t, name+", another key", checkAllWays(t, table, c, t0+minute), Active)
 		c.SetHeaderKID("k1")
-		wantStatus(t, name+", this key", ask(t, table, c, t0+minute), Revoked)
+		wantStatus(t, name+", this key", checkAllWays(t, table, c, t0+minute), Revoked)
 
 		// Without a key id, a block affects only tokens from before it, and only until the unblock.
 		if r.Action == Block {
-			login := claims(t, payloadOf(`"iss":"https://id.example","iat":`+fmt.Sprint(t0/1000+30)))
-			wantStatus(t, "a login after the block", ask(t, table, login, t0+minute), Active)
+			login := claims(t, datedPayload(`"iss":"https://id.example","iat":`+fmt.Sprint(t0/1000+30)))
+			wantStatus(t, "a login after the block", checkAllWays(t, table, login, t0+minute), Active)
 			r.Action = Unblock
-			carryOut(t, table, r, t0+second)
-			old := claims(t, payloadOf(`"iss":"https://id.example","sub":"x"`))
-			wantStatus(t, "unblocked", ask(t, table, old, t0+minute), Active)
+			applyRequest(t, table, r, t0+second)
+			old := claims(t, datedPayload(`"iss":"https://id.example","sub":"x"`))
+			wantStatus(t, "unblocked", checkAllWays(t, table, old, t0+minute), Active)
 		}
 	}
 }
@@ -233,7 +233,7 @@ func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 		{"a session that may be old", session, fmt.Sprintf(`"sid":"s","iat":none,"exp":%d`, now+days(20)), Unknown},
 		{"no session", session, fmt.Sprintf(`"iat":none,"exp":%d`, now+days(20)), Active},
 	} {
-		wantStatus(t, c.name, ask(t, newTable(t, c.policy), claims(t, payloadOf(c.payload)), t0), c.want)
+		wantStatus(t, c.name, checkAllWays(t, newTable(t, c.policy), claims(t, datedPayload(c.payload)), t0), c.want)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 // shorter one. Released clients check the tokens of such an issuer by the default.
 func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
 	const defaultLifetime = 7 * day / second
-	plan := carryOut(t, newTable(t, various), Request{Match: match(t, "iss=https://login.example/a/v2.0,sub=x")}, t0)
+	plan := applyRequest(t, newTable(t, mixedIssuers), Request{Match: match(t, "iss=https://login.example/a/v2.0,sub=x")}, t0)
 	if left := int64(plan.Main().ExpiresAt) - t0/1000; left < defaultLifetime {
 		t.Errorf("the cutoff is kept for %d s, want at least %d s", left, defaultLifetime)
 	}
@@ -250,7 +250,7 @@ func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
 // One node blocks the user "1", and another then blocks or unblocks the user 1. Once they have exchanged their records,
 // the later write decides on both nodes, for both forms of the id.
 func TestBlocksConvergeForNumericAndStringIDs(t *testing.T) {
-	a, b := newTable(t, oneFlag), newTable(t, oneFlag)
+	a, b := newTable(t, oneDomainPolicy), newTable(t, oneDomainPolicy)
 
 	// planRecords returns the timestamped records of a write on table, and defines their shapes on both nodes.
 	planRecords := func(table *Table, r Request, now int64) []Record {
@@ -297,8 +297,8 @@ func TestBlocksConvergeForNumericAndStringIDs(t *testing.T) {
 			if action == Unblock {
 				want = Active
 			}
-			wantStatus(t, payload, ask(t, a, claims(t, payloadOf(payload)), now+2), want)
-			wantStatus(t, payload, ask(t, b, claims(t, payloadOf(payload)), now+2), want)
+			wantStatus(t, payload, checkAllWays(t, a, claims(t, datedPayload(payload)), now+2), want)
+			wantStatus(t, payload, checkAllWays(t, b, claims(t, datedPayload(payload)), now+2), want)
 		}
 	}
 }
@@ -309,9 +309,9 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 	now := t0 / 1000
 	a, shop := String("https://id.example"), String("https://shop.example")
 	year := Policy{Together: true, Default: Settings{MaxTokenLifetime: 365 * 24 * time.Hour, AgesOut: true}}
-	below := who(t, oneFlag, Who{User: text("1")})
+	below := requestFor(t, oneDomainPolicy, Who{User: optString("1")})
 	below.Below = &Below{Claim: "tokenVersion", Value: 3}
-	blocked, unblocked := who(t, listed, Who{User: text("1")}), who(t, listed, Who{Issuer: String(""), User: text("1")})
+	blocked, unblocked := requestFor(t, listedPolicy, Who{User: optString("1")}), requestFor(t, listedPolicy, Who{Issuer: String(""), User: optString("1")})
 	blocked.Action, unblocked.Action = Block, Unblock
 
 	for _, c := range []struct {
@@ -323,8 +323,8 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 		note   string            // kind of the only note of the last write; empty: not checked
 	}{
 		{
-			"an issuer is named after a start with one flag", oneFlag,
-			[]Request{who(t, oneFlag, Who{Issuer: shop, User: text("1")})},
+			"an issuer is named after a start with one flag", oneDomainPolicy,
+			[]Request{requestFor(t, oneDomainPolicy, Who{Issuer: shop, User: optString("1")})},
 			t0,
 			map[string]Status{
 				`"iss":"https://shop.example/api/login","sub":"1"`: Active,
@@ -333,20 +333,20 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 			NoteIssuerNamed,
 		},
 		{
-			"the issuer with a slash", listed,
-			[]Request{who(t, listed, Who{Issuer: String("https://id.example/"), User: text("ann")})},
+			"the issuer with a slash", listedPolicy,
+			[]Request{requestFor(t, listedPolicy, Who{Issuer: String("https://id.example/"), User: optString("ann")})},
 			t0,
 			map[string]Status{`"iss":"https://id.example","sub":"ann"`: Revoked},
 			NoteIssuerTaken,
 		},
 		{
-			"unblocked for one issuer only", listed,
+			"unblocked for one issuer only", listedPolicy,
 			[]Request{blocked, unblocked},
 			t0,
 			map[string]Status{`"sub":1`: Revoked},
 			NoteStillBlocked,
 		},
-		{"below a version", oneFlag, []Request{below}, t0, map[string]Status{
+		{"below a version", oneDomainPolicy, []Request{below}, t0, map[string]Status{
 			`"id":1,"tokenVersion":3`:   Active,
 			`"id":1,"tokenVersion":2`:   Revoked,
 			`"id":1`:                    Revoked,
@@ -354,7 +354,7 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 		}, ""},
 		{
 			"a session on day 31", year,
-			[]Request{who(t, year, Who{Session: text("s1")})},
+			[]Request{requestFor(t, year, Who{Session: optString("s1")})},
 			t0 + 31*day,
 			map[string]Status{
 				fmt.Sprintf(`"sid":"s1","exp":%d`, now+300*24*3600): Revoked,
@@ -363,7 +363,7 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 			"",
 		},
 		{
-			"a long list", listed,
+			"a long list", listedPolicy,
 			[]Request{{Match: match(t, "iss=,roles=x")}},
 			t0,
 			map[string]Status{
@@ -373,15 +373,15 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 			"",
 		},
 		{
-			"a key, asked with an id and without", listed,
+			"a key, asked with an id and without", listedPolicy,
 			[]Request{{Match: match(t, "iss=https://id.example,header.kid=k1")}},
 			t0,
 			map[string]Status{`"iss":"https://id.example"`: Unknown, `"iss":"https://shop.example"`: Active},
 			"",
 		},
 		{
-			"a user of one issuer", listed,
-			[]Request{who(t, listed, Who{Issuer: a, User: text("1")})},
+			"a user of one issuer", listedPolicy,
+			[]Request{requestFor(t, listedPolicy, Who{Issuer: a, User: optString("1")})},
 			t0,
 			map[string]Status{`"user_id":1`: Active},
 			"",
@@ -390,14 +390,14 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 		table := newTable(t, c.policy)
 		var plan Plan
 		for i, r := range c.writes {
-			plan = carryOut(t, table, r, t0+int64(i))
+			plan = applyRequest(t, table, r, t0+int64(i))
 		}
 
 		if c.note != "" && (len(plan.Notes) != 1 || plan.Notes[0].Kind != c.note) {
 			t.Errorf("%s: Notes = %v, want one of the kind %s", c.name, plan.Notes, c.note)
 		}
 		for payload, want := range c.tokens {
-			wantStatus(t, c.name+": "+payload, ask(t, table, claims(t, payloadOf(payload)), c.at), want)
+			wantStatus(t, c.name+": "+payload, checkAllWays(t, table, claims(t, datedPayload(payload)), c.at), want)
 		}
 	}
 }
@@ -405,17 +405,17 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 // A record that names issuer and user, as an earlier release wrote it, still revokes when all issuers belong
 // together.
 func TestRecordWithIssuerAppliesWhenIssuersBelongTogether(t *testing.T) {
-	table := newTable(t, oneFlag)
+	table := newTable(t, oneDomainPolicy)
 	write(t, table, Request{Match: match(t, "iss=https://a.example,sub=1")}, t0)
 
-	c := claims(t, payloadOf(`"iss":"https://a.example","sub":"1"`))
-	wantStatus(t, "a record of an earlier release", ask(t, table, c, t0), Revoked)
+	c := claims(t, datedPayload(`"iss":"https://a.example","sub":"1"`))
+	wantStatus(t, "a record of an earlier release", checkAllWays(t, table, c, t0), Revoked)
 }
 
 // An exemption is refused if it has more than six claims together with its cutoff, because nodes of an earlier
 // release cannot read such a shape.
 func TestSpellRefusesExemptionWithTooManyClaims(t *testing.T) {
 	r := Request{Match: match(t, "a=1,b=1,c=1,d=1"), Keep: []Match{match(t, "iss=i,sub=1,token.times:=1")}}
-	_, err := newTable(t, various).Spell(r, t0, t0)
-	wantField(t, err, "keep", "not_allowed")
+	_, err := newTable(t, mixedIssuers).Spell(r, t0, t0)
+	wantFieldError(t, err, "keep", "not_allowed")
 }

@@ -63,12 +63,12 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 	}
 
 	r.at = now
-	r.issued = p.settings(c.Issuer()).issued(c)
+	r.issued = p.settings(c.Issuer()).issuedAt(c)
 	r.status = verdict
 	r.truncated = false
 	r.n = 0
 	for i := range c.known {
-		s.addClaim(r, c, knownClaims[i], c.at(int8(i)))
+		s.addClaim(r, c, knownClaims[i], c.knownValue(int8(i)))
 	}
 	for i := range c.others {
 		s.addClaim(r, c, c.others[i].name, &c.others[i].value)
@@ -76,7 +76,7 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 
 	// The claims of an actor count as further values of the token's claims.
 	for _, a := range c.actors() {
-		a = a.under(p.settings(a.Issuer()))
+		a = a.withRoleClaims(p.settings(a.Issuer()))
 		for i := range a.known {
 			if a.known[i] != c.known[i] {
 				s.addClaim(r, a, knownClaims[i], &a.known[i])
@@ -193,7 +193,7 @@ func (s *Sample) sampleRules(p Plan) (list []sampleRule) {
 		}
 		if r.Class.Revokes() {
 			list = append(list,
-				sampleRule{r, s.hashMatch(r), exemptions, s.hashName(r.Shape.Compared), ambiguous(r.Shape.Names)})
+				sampleRule{r, s.hashMatch(r), exemptions, s.hashName(r.Shape.Compared), hasAmbiguousClaim(r.Shape.Names)})
 		}
 		exemptions = nil
 	}
@@ -237,7 +237,7 @@ func (s *Sample) hashMatch(r Revocation) []claimHash {
 	hashes := make([]claimHash, len(r.Match.claims))
 	for i := range r.Match.claims {
 		c := &r.Match.claims[i]
-		hashes[i] = claimHash{s.hashName(c.name), s.hashClaim(c.name, &c.value), s.hashClaim(c.name, &unusable)}
+		hashes[i] = claimHash{s.hashName(c.name), s.hashClaim(c.name, &c.value), s.hashClaim(c.name, &unusableValue)}
 	}
 	return hashes
 }

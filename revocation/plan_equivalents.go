@@ -4,12 +4,12 @@ import "slices"
 
 // equivalentMatches returns m with every combination of the equivalent forms of its values, under each name of its
 // issuer. For example, sub="1" also yields sub=1. m itself comes last. list is a buffer for the result, and may be nil.
-func (p *Policy) spellings(list []Match, m Match) []Match {
+func (p *Policy) equivalentMatches(list []Match, m Match) []Match {
 	list = append(list[:0], m)
 
 	// Each further form of a value adds a copy of all matches so far.
 	for i, c := range m.claims {
-		forms := spellValue(c.name, c.value, p.namesSomebody(c.name))
+		forms := equivalentForms(c.name, c.value, p.namesSomebody(c.name))
 		for _, v := range forms {
 			if v == c.value {
 				continue
@@ -23,7 +23,7 @@ func (p *Policy) spellings(list []Match, m Match) []Match {
 	}
 
 	for _, equivalent := range list {
-		list = append(list, p.underOtherNames(equivalent)...)
+		list = append(list, p.matchesForOtherNames(equivalent)...)
 	}
 
 	slices.Reverse(list)
@@ -34,7 +34,7 @@ func (p *Policy) spellings(list []Match, m Match) []Match {
 // it on every claim that both name. It sets used[i] if exemptions[i] has such a form.
 func (p *Policy) applicableExemptions(cutoff Match, exemptions []Match, used []bool) (out []Match) {
 	for i, exemption := range exemptions {
-		for _, equivalent := range p.spellings(nil, exemption) {
+		for _, equivalent := range p.equivalentMatches(nil, exemption) {
 			if !slices.ContainsFunc(equivalent.claims, func(c claim) bool {
 				value, ok := cutoff.Get(c.name)
 				return ok && value != c.value

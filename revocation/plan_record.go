@@ -3,7 +3,7 @@ package revocation
 // Record returns the record of a revocation under this key.
 func (k Key) Record(r Revocation) Record {
 	if r.IsPart() {
-		of := parent{k.start(r.part.of.Names).hash(r.Match.values()), tweak(r.part.of, r.part.class).Hi}
+		of := parent{k.stateAfterNames(r.part.parentShape.Names).hash(r.Match.values()), tweak(r.part.parentShape, r.part.parentClass).Hi}
 		return partRecord(&r, of, 0)
 	}
 	return Record{
@@ -20,8 +20,8 @@ func (k Key) Record(r Revocation) Record {
 // flags returns the flags of r's record, without the number of the fingerprint key.
 func (r *Revocation) flags() uint16 {
 	flags := uint16(writtenFlags)
-	if r.marked {
-		flags |= flagMarked
+	if r.hasIndexEntries {
+		flags |= flagWildcardIndexed
 	}
 	if r.tagged {
 		flags |= flagTagged

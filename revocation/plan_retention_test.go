@@ -8,16 +8,16 @@ import (
 )
 
 // hasOutlivedNote reports whether p warns that a token may outlive its revocation.
-func outlived(p Plan) bool {
+func hasOutlivedNote(p Plan) bool {
 	return slices.ContainsFunc(p.Notes, func(n Note) bool { return n.Kind == NoteOutlived })
 }
 
 // A revoked token is accepted again later if and only if the write has warned of that with NoteOutlived. The test
 // revokes tokens with unusual time claims, and checks each twice a day for 600 days.
 func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
-	stated := oneFlag
+	stated := oneDomainPolicy
 	stated.Default.LifetimeWithoutIAT = 90 * 24 * time.Hour
-	policies := map[string]Policy{"default": oneFlag, "stated": stated, "file": {Default: Settings{OneDate: true}}}
+	policies := map[string]Policy{"default": oneDomainPolicy, "stated": stated, "file": {Default: Settings{OneDate: true}}}
 	inDays := func(days int64) int64 { return (t0 + days*day) / 1000 }
 
 	for name, policy := range policies {
@@ -38,15 +38,15 @@ func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
 					continue // no cutoff revokes a token from the future
 				}
 
-				n := &replica{Table: newTable(t, policy)}
-				plan := n.do(t, Request{Match: match(t, target), Token: c}, t0)
+				n := &testNode{Table: newTable(t, policy)}
+				plan := n.mustWrite(t, Request{Match: match(t, target), Token: c}, t0)
 				acceptedAgain := false
 				for now := t0; now < t0+600*day; now += day / 2 {
 					exp, hasExp := c.ExpiresAt()
 					acceptedAgain = acceptedAgain || (!hasExp || now < exp) && n.Check(c, now).Status == Active
 				}
 
-				if acceptedAgain != outlived(plan) {
+				if acceptedAgain != hasOutlivedNote(plan) {
 					t.Errorf("%s, %s, %s: Notes = %v, want a NoteOutlived: %t",
 						name, times, target, plan.Notes, acceptedAgain)
 				}
@@ -67,14 +67,14 @@ func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
 
 // An expiry that the caller states is not extended, even if the token lives longer. The plan warns instead.
 func TestStatedExpiryBeforeTokenExpiryWarns(t *testing.T) {
-	n := &replica{Table: newTable(t, oneFlag)}
+	n := &testNode{Table: newTable(t, oneDomainPolicy)}
 	c := token(t, t0, map[string]any{"sid": "s"}) // lives for an hour
 
-	plan := n.do(t, Request{Match: match(t, "sid=s"), Token: c, ExpiresAt: t0 + minute}, t0)
-	if !outlived(plan) {
+	plan := n.mustWrite(t, Request{Match: match(t, "sid=s"), Token: c, ExpiresAt: t0 + minute}, t0)
+	if !hasOutlivedNote(plan) {
 		t.Errorf("Notes = %v, want a NoteOutlived", plan.Notes)
 	}
-	if got, want := plan.Main().ExpiresAt, seconds(t0+minute); got != want {
+	if got, want := plan.Main().ExpiresAt, ceilSeconds(t0+minute); got != want {
 		t.Errorf("ExpiresAt = %d, want the stated %d", got, want)
 	}
 }
@@ -96,7 +96,7 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 		{nil, 90, Request{Match: match(t, "sub=u")}, false},
 		{t0 / 1000, 500, Request{Match: match(t, "sub=u")}, false},
 	} {
-		table, seen := newTable(t, oneFlag), NewSeen()
+		table, seen := newTable(t, oneDomainPolicy), NewSeen()
 		seen.Add(table.Policy(),
 			token(t, t0, map[string]any{"sub": "u", "iat": c.iat, "exp": (t0 + c.days*day) / 1000}), t0)
 
@@ -104,7 +104,7 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 		if err != nil {
 			t.Errorf("%+v: SpellFor() = %v, want no error", c, err)
 		}
-		if outlived(plan) != c.want {
+		if hasOutlivedNote(plan) != c.want {
 			t.Errorf("%+v: Notes = %v, want a NoteOutlived: %t", c, plan.Notes, c.want)
 		}
 	}
@@ -113,7 +113,7 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 // A token without iat is not rejected as too old because of its nbf, or an orig_iat of a few days ago: issuers keep
 // both through renewals. Only a very old orig_iat makes it Unknown.
 func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
-	short := oneFlag
+	short := oneDomainPolicy
 	short.Default.MaxTokenLifetime, short.Default.LifetimeWithoutIAT = time.Hour, time.Hour
 
 	for _, c := range []struct {
@@ -122,14 +122,14 @@ func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
 		age    int64 // how long ago the time in that claim is, in milliseconds
 		want   Status
 	}{
-		{oneFlag, "nbf", 400 * day, Active}, // nbf tells no age: it may be a constant, or be kept through renewals
-		{oneFlag, "nbf", 89 * day, Active},
-		{oneFlag, "nbf", t0, Active},
-		{oneFlag, "nbf", t0 - 1444478400*second, Active}, // the constant in the example of golang-jwt
-		{short, "nbf", hour + 5*minute, Active},          // dated back for clock skew
+		{oneDomainPolicy, "nbf", 400 * day, Active}, // nbf tells no age: it may be a constant, or be kept through renewals
+		{oneDomainPolicy, "nbf", 89 * day, Active},
+		{oneDomainPolicy, "nbf", t0, Active},
+		{oneDomainPolicy, "nbf", t0 - 1444478400*second, Active}, // the constant in the example of golang-jwt
+		{short, "nbf", hour + 5*minute, Active},                  // dated back for clock skew
 		{short, "nbf", hour + 1000*second, Active},
 		{short, "nbf", 6 * day, Active},
-		{oneFlag, "orig_iat", 499 * day, Unknown},
+		{oneDomainPolicy, "orig_iat", 499 * day, Unknown},
 		{short, "orig_iat", 6 * day, Active}, // kept through renewals, as by djangorestframework-jwt
 		{Policy{Default: Settings{OneDate: true}}, "orig_iat", 6 * day, Active},
 	} {
@@ -147,21 +147,21 @@ func TestLogoutRevokesGinJWTTokensByOrigIAT(t *testing.T) {
 		return claims(t, fmt.Sprintf(`{"exp":%d,"identity":%q,"orig_iat":%d}`, (at+hour)/1000, user, at/1000))
 	}
 
-	for _, policy := range []Policy{oneFlag, {Default: Settings{OneDate: true}}} {
-		n := &replica{Table: newTable(t, policy)}
+	for _, policy := range []Policy{oneDomainPolicy, {Default: Settings{OneDate: true}}} {
+		n := &testNode{Table: newTable(t, policy)}
 		user, err := n.Policy().User(gin("ann", t0))
 		if err != nil {
 			t.Fatalf("User: %v", err)
 		}
-		plan := n.do(t, Request{Match: user}, t0-minute+1)
+		plan := n.mustWrite(t, Request{Match: user}, t0-minute+1)
 		wantStatus(t, "before the logout", n.Check(gin("ann", t0-minute), t0), Revoked)
 		wantStatus(t, "the next login", n.Check(gin("ann", plan.UsableAfter), t0), Active)
 		wantStatus(t, "another user", n.Check(gin("bob", t0-minute), t0), Active)
 	}
 
 	// Stored records name a token without jti by its times. orig_iat must not change that name.
-	got := gin("ann", t0).times
-	want := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+hour)/1000)).times
+	got := gin("ann", t0).packedTimes
+	want := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+hour)/1000)).packedTimes
 	if got != want {
 		t.Errorf("token.times is %d, want %d", got.n, want.n)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // exchange gives each table what the other one has, as two nodes do after a partition.
-func exchange(t testing_, a, b *Table, now int64) {
+func exchange(t testingT, a, b *Table, now int64) {
 	t.Helper()
 	for _, way := range [][2]*Table{{a, b}, {b, a}} {
 		var all []Record
@@ -63,7 +63,7 @@ func TestBlocksConverge(t *testing.T) {
 			switch rapid.SampledFrom([]string{"block", "unblock", "sweep", "exchange"}).Draw(t, "what") {
 			case "block":
 				rev.Class, rev.Value = ClassBlock, now
-				rev.ExpiresAt = seconds(now + rapid.SampledFrom([]int64{second, day, 400 * day}).Draw(t, "for"))
+				rev.ExpiresAt = ceilSeconds(now + rapid.SampledFrom([]int64{second, day, 400 * day}).Draw(t, "for"))
 			case "unblock":
 				rev.Class, rev.Value, rev.ExpiresAt = ClassUnblock, now, unblockExpiry(now)
 			case "sweep":
@@ -73,7 +73,7 @@ func TestBlocksConverge(t *testing.T) {
 				exchange(t, tables[0], tables[1], now)
 				continue
 			}
-			put(t, table, rev, now)
+			putRevocation(t, table, rev, now)
 			latest = testKey.Record(rev)
 		}
 
@@ -101,10 +101,10 @@ func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 		rev.Class = rapid.SampledFrom([]Class{ClassBlock, ClassUnblock}).Draw(t, "class")
 		stamps := rapid.OneOf(rapid.Int64Range(t0-30*day, t0+30*day), rapid.Int64Range(t0, maxStamp))
 		rev.Value = stamps.Draw(t, "stamp")
-		rev.ExpiresAt = rapid.Uint32Range(seconds(t0), unblockExpiry(rev.Value)).Draw(t, "expires")
+		rev.ExpiresAt = rapid.Uint32Range(ceilSeconds(t0), unblockExpiry(rev.Value)).Draw(t, "expires")
 
 		want := testKey.Record(rev)
-		put(t, table, rev, t0)
+		putRevocation(t, table, rev, t0)
 		got, dot, ok := table.Held(want, t0)
 		if !ok || got != want {
 			t.Fatalf("Held() = %+v, %t, want %+v", got, ok, want)
@@ -127,22 +127,22 @@ func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 // that the time of its eviction does not fit into a record. No writer makes either.
 func TestBlockTimesOutOfRangeAreInvalid(t *testing.T) {
 	r := Record{Class: ClassBlock, Value: t0, ExpiresAt: unblockExpiry(t0), Shape: 1}
-	if err := r.valid(); err != nil {
+	if err := r.validate(); err != nil {
 		t.Errorf("valid(the longest block) = %v, want no error", err)
 	}
 	r.ExpiresAt++
-	if err := r.valid(); !isErr(err, ErrRecord) {
+	if err := r.validate(); !isErr(err, ErrRecord) {
 		t.Errorf("valid(a block that is 1 s longer) = %v, want ErrRecord", err)
 	}
 
 	r.Class = ClassUnblock
 	r.Value = maxStamp
 	r.ExpiresAt = unblockExpiry(maxStamp)
-	if err := r.valid(); err != nil {
+	if err := r.validate(); err != nil {
 		t.Errorf("valid(the latest unblock) = %v, want no error", err)
 	}
 	r.Value++
-	if err := r.valid(); !isErr(err, ErrRecord) {
+	if err := r.validate(); !isErr(err, ErrRecord) {
 		t.Errorf("valid(an unblock that is 1 ms later) = %v, want ErrRecord", err)
 	}
 }

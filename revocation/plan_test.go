@@ -10,7 +10,7 @@ import (
 // Each kind of request is planned as one revocation with the right shape, rule, value and expiry. The match decides
 // between a deny and a cutoff, and the issuer's settings decide how long the record is kept.
 func TestPlanChoosesRuleAndExpiry(t *testing.T) {
-	p := policy(t, Policy{Issuers: map[string]Settings{
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{
 		"i": {
 			MaxTokenLifetime:   2 * time.Hour,
 			MaxSessionLifetime: 5 * time.Hour,
@@ -147,7 +147,7 @@ func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 			if got.Value != c.value {
 				t.Errorf("Main().Value = %d, want %d", got.Value, c.value)
 			}
-			if got.ExpiresAt != seconds(c.expires) {
+			if got.ExpiresAt != ceilSeconds(c.expires) {
 				t.Errorf("Main().ExpiresAt = now %+d ms, want now %+d ms", int64(got.ExpiresAt)*1000-now, c.expires-now)
 			}
 			if got.Reason != c.Reason {
@@ -175,7 +175,7 @@ func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 // In a plan for "log out all other devices", the exemptions come before their cutoff, carry its time and expire with
 // it.
 func TestExemptionsPrecedeTheirCutoffAndShareItsTimes(t *testing.T) {
-	p := policy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
 	user := match(t, "iss=i,sub=u")
 	plan, err := p.plan(Request{
 		Match:        user,
@@ -227,7 +227,7 @@ func TestExemptionsPrecedeTheirCutoffAndShareItsTimes(t *testing.T) {
 // An exemption must name exactly one token or session among those that the cutoff revokes, and a request may have
 // at most MaxKeeps of them.
 func TestPlanValidatesExemptions(t *testing.T) {
-	p := policy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
 	user := match(t, "iss=i,sub=u")
 	session := match(t, "iss=i,sid=s")
 	now := clocks{wall: t0, filtered: t0}
@@ -245,7 +245,7 @@ func TestPlanValidatesExemptions(t *testing.T) {
 		"a token and a session": "jti=1,sid=s",
 	} {
 		_, err := p.plan(Request{Match: user, Keep: []Match{match(t, exempted)}}, now)
-		t.Run(name, func(t *testing.T) { wantField(t, err, "keep", "not_allowed") })
+		t.Run(name, func(t *testing.T) { wantFieldError(t, err, "keep", "not_allowed") })
 	}
 
 	// The cutoff of a session can exempt one token, but not the session itself.
@@ -253,11 +253,11 @@ func TestPlanValidatesExemptions(t *testing.T) {
 		t.Errorf("plan(a session except one token) = %v, want no error", err)
 	}
 	_, err := p.plan(Request{Match: session, Keep: []Match{session}}, now)
-	wantField(t, err, "keep", "not_allowed")
+	wantFieldError(t, err, "keep", "not_allowed")
 
 	// MaxKeeps is the limit.
 	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps+1)}, now)
-	wantField(t, err, "keep", "too_large")
+	wantFieldError(t, err, "keep", "too_large")
 	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps)}, now)
 	if err != nil {
 		t.Errorf("plan(MaxKeeps exemptions) = %v, want no error", err)
@@ -275,7 +275,7 @@ func must[T any](v T, err error) T {
 // A request that is just within a limit is planned, and one just beyond it is refused with an error that names the
 // field. A value is never clamped, because a shortened expiry would let a revoked token be accepted.
 func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
-	p := policy(t, Policy{Ceiling: 100 * 24 * time.Hour})
+	p := validPolicy(t, Policy{Ceiling: 100 * 24 * time.Hour})
 	user, tok, key := match(t, "iss=i,sub=u"), match(t, "iss=i,jti=1"), match(t, "iss=i,header.kid=k")
 	below := &Below{Claim: "ver", Value: 1}
 	now := t0 + 1
@@ -389,7 +389,7 @@ func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
 				t.Errorf("plan(within the limit) = %+v, %v, want revocations and no error", plan, err)
 			}
 			plan, err := p.plan(c.bad, clocks{wall: now, filtered: now})
-			wantField(t, err, c.field, c.kind)
+			wantFieldError(t, err, c.field, c.kind)
 			if len(plan.Revocations) > 0 {
 				t.Errorf("plan(beyond the limit) = %+v, want no revocations", plan)
 			}
@@ -405,14 +405,14 @@ func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
 	// A clock whose time does not fit into a record is refused too.
 	for name, wall := range map[string]int64{"before 1970": -1, "where 32 bits end": (1 << 32) * 1000} {
 		_, err := p.plan(Request{Match: user}, clocks{wall: wall, filtered: wall})
-		t.Run(name, func(t *testing.T) { wantField(t, err, "now", "out_of_range") })
+		t.Run(name, func(t *testing.T) { wantFieldError(t, err, "now", "out_of_range") })
 	}
 }
 
 // A request whose tokens have all expired is reported as AlreadyExpired and stores nothing. One millisecond earlier it
 // is still planned.
 func TestPlanStoresNothingForExpiredTokens(t *testing.T) {
-	p := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
+	p := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
 	now := clocks{wall: t0, filtered: t0}
 
 	for name, c := range map[string]struct{ gone, alive Request }{
@@ -460,7 +460,7 @@ func TestPlanStoresNothingForExpiredTokens(t *testing.T) {
 // When the wall clock and the jump-filtered clock disagree, cutoffs and timestamps come from the wall clock. Expiries
 // count from the later of the two, so that neither clock evicts a record early.
 func TestPlanTakesTimesFromWallClockAndExpiriesFromLaterClock(t *testing.T) {
-	p := policy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 2 * time.Hour}})
+	p := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 2 * time.Hour}})
 	user, tok := match(t, "sub=u"), match(t, "jti=1")
 	for name, c := range map[string]struct{ wall, filtered int64 }{
 		"wall ahead":  {t0 + day, t0},
@@ -500,7 +500,7 @@ func TestPlanTakesTimesFromWallClockAndExpiriesFromLaterClock(t *testing.T) {
 				t.Errorf("plan(cutoff 5 s ahead of the wall clock) = %v, want no error", err)
 			}
 			_, err := p.plan(Request{Match: user, IssuedBefore: c.wall + 5*second + 1}, now)
-			wantField(t, err, "issued_before", "out_of_range")
+			wantFieldError(t, err, "issued_before", "out_of_range")
 		})
 	}
 }
@@ -575,7 +575,7 @@ func TestPolicyRefusesSettingsOutOfRange(t *testing.T) {
 				return
 			}
 
-			wantField(t, err, c.field, "out_of_range")
+			wantFieldError(t, err, c.field, "out_of_range")
 			if _, err := NewTable(TableConfig{Policy: c.p}); !isErr(err, ErrInvalid) {
 				t.Errorf("NewTable() = %v, want ErrInvalid", err)
 			}
@@ -585,7 +585,7 @@ func TestPolicyRefusesSettingsOutOfRange(t *testing.T) {
 
 // Validate fills in the default settings, for listed and unlisted issuers alike.
 func TestPolicyValidateFillsInDefaults(t *testing.T) {
-	p := policy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {Skew: 55 * time.Second}}}) // the largest skew
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {Skew: 55 * time.Second}}}) // the largest skew
 
 	want := Settings{MaxTokenLifetime: 24 * time.Hour, MaxSessionLifetime: 30 * 24 * time.Hour, SessionClaim: "sid"}
 	for name, got := range map[string]Settings{
@@ -617,6 +617,6 @@ func TestPolicyValidateFillsInDefaults(t *testing.T) {
 func TestNewTableRefusesSlackOutOfRange(t *testing.T) {
 	for _, slack := range []time.Duration{-1, 24*time.Hour + 1} {
 		_, err := NewTable(TableConfig{Slack: slack})
-		wantField(t, err, "slack", "out_of_range")
+		wantFieldError(t, err, "slack", "out_of_range")
 	}
 }

@@ -215,7 +215,7 @@ func (p *Policy) settings(issuer string) *Settings {
 }
 
 // listedName returns the name or pattern under which an issuer is configured. Former issuers do not count.
-func (p *Policy) listed(issuer string) (name string, ok bool) {
+func (p *Policy) listedName(issuer string) (name string, ok bool) {
 	if s := p.byName[issuer]; s != nil && !s.Former {
 		return issuer, true
 	}

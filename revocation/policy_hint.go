@@ -16,7 +16,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 
 	// Find the setting that limits the lifetime of this token.
 	longest, setting := s.MaxTokenLifetime, "max_token_lifetime"
-	if !s.dated(c) && s.LifetimeWithoutIAT > 0 {
+	if !s.hasUsableIAT(c) && s.LifetimeWithoutIAT > 0 {
 		longest, setting = s.LifetimeWithoutIAT, "lifetime_without_iat"
 	}
 
@@ -27,10 +27,10 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 	case cause == CauseText:
 		return "a token like this one, or a key of its issuer, was revoked: " +
 			"send the token itself, or its key_id or tenant"
-	case cause == CauseClaim && c.chain != nil && c.chain.partial:
+	case cause == CauseClaim && c.chain != nil && c.chain.incomplete:
 		return fmt.Sprintf("the token's act names more than %d actors, or one that is neither an object nor a string",
 			MaxActors)
-	case cause == CauseClaim && c.known[placeUser].nested():
+	case cause == CauseClaim && c.known[placeUser].isNested():
 		return "the token's sub is an object, and a revocation may mean this token: name the member that holds the " +
 			"user id with --user-claim /sub/NAME (user_claim in an issuers file), and log the user out by that id"
 	case cause == CauseClaim:
@@ -48,11 +48,11 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 		return fmt.Sprintf("the token may live longer than the %s set for its issuer, or revocations of an "+
 			"actor in act may be gone: give both issuers the same max_token_lifetime, long enough for the token",
 			longest)
-	case c.expKind == "milliseconds":
+	case c.expProblem == "milliseconds":
 		return "the token's exp is in milliseconds, but JWTs use seconds"
-	case c.expKind != "":
+	case c.expProblem != "":
 		return "the token's exp is not a number: write it as a number of seconds"
-	case s.ageless(c):
+	case s.hasUnboundedAge(c):
 		return "the token has no iat, and revoked sessions are evicted: add iat, or make max_session_lifetime unlimited"
 	case !c.hasIAT && !c.hasExp:
 		return "the token has neither iat nor exp: add both to your tokens. For keys that are valid until revoked, " +
@@ -74,7 +74,7 @@ func (p *Policy) expiredHint(c *Claims) string {
 	s := p.settings(c.Issuer())
 	_, hint := p.End(c)
 	longest := s.longestUndated()
-	if !s.dated(c) && !s.ageless(c) && s.lifetime(c.exp-longest) < longest {
+	if !s.hasUsableIAT(c) && !s.hasUnboundedAge(c) && s.lifetime(c.exp-longest) < longest {
 		return "unless it has passed its exp, the token may be from before " + lifetimeSetting + " was raised, and " +
 			"too old for the former limit. If new tokens are refused too, add iat, or state lifetime_without_iat"
 	}
@@ -93,12 +93,12 @@ func (p *Policy) evictsActorEarly(c *Claims, s *Settings) bool {
 		return false
 	}
 
-	issued := s.earliest(c)
+	issued := s.earliestIssuedAt(c)
 	ownRetention := s.retention(c, issued)
 	return slices.ContainsFunc(c.actors(), func(a *Claims) bool {
 		actorSettings := p.settings(a.Issuer())
 		return actorSettings.retention(a, issued) < ownRetention ||
-			s.ageless(c) && !actorSettings.keepsForever(a)
+			s.hasUnboundedAge(c) && !actorSettings.retainsForever(a)
 	})
 }
 

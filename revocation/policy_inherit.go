@@ -26,7 +26,7 @@ func (p *Policy) Inherit(old *Policy, at int64) (next Policy, notes []string) {
 	next.Issuers = maps.Clone(p.Issuers)
 
 	for _, name := range slices.Sorted(maps.Keys(p.Issuers)) {
-		if _, listed := old.listed(name); !listed && !old.Together {
+		if _, listed := old.listedName(name); !listed && !old.Together {
 			continue // the issuer is new, so none of its tokens was accepted before
 		}
 		s, note := p.Issuers[name].inherit(old.Settings(name), false, longest, at)

@@ -17,7 +17,7 @@ const oneDay = 24 * time.Hour
 func replacePolicy(t *testing.T, p Policy, old *Policy, at int64) *Policy {
 	t.Helper()
 	p, _ = p.Inherit(old, at)
-	next := policy(t, p)
+	next := validPolicy(t, p)
 	next.Succeed(old, at)
 	return next
 }
@@ -107,8 +107,8 @@ func TestInheritKeepsOmittedLifetimesAndWarnsOfLoweredOnes(t *testing.T) {
 		},
 		{"sessions follow", fromFile("a", long), fromFile("a", short), lifetimes{time.Hour, 30 * oneDay}, "lowered"},
 	} {
-		p, notes := c.given.Inherit(policy(t, c.old), t0)
-		s := policy(t, p).Settings("a")
+		p, notes := c.given.Inherit(validPolicy(t, c.old), t0)
+		s := validPolicy(t, p).Settings("a")
 		note := strings.Join(notes, "\n")
 		if got := (lifetimes{s.MaxTokenLifetime, s.MaxSessionLifetime, s.LifetimeWithoutIAT}); got != c.want {
 			t.Errorf("%s: Inherit gives the lifetimes %v, want %v", c.name, got, c.want)
@@ -122,7 +122,7 @@ func TestInheritKeepsOmittedLifetimesAndWarnsOfLoweredOnes(t *testing.T) {
 // Just after a lifetime was lowered, each kind of request is stored exactly as long as before, so that the operator can
 // still go back. That holds even if the request states an expiry that only suffices for the lower lifetime.
 func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
-	long := policy(t, Policy{Default: Settings{MaxTokenLifetime: 10 * Year, AgesOut: true}})
+	long := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: 10 * Year, AgesOut: true}})
 	short := Policy{Default: Settings{MaxTokenLifetime: time.Hour, AgesOut: true}}
 	original := newTable(t, *long)
 	lowered := newTable(t, *replacePolicy(t, short, long, t0))
@@ -204,7 +204,7 @@ func (h *policyCluster) randomPolicy() Policy {
 func (h *policyCluster) restart(n int) {
 	stored := roundTripPolicy(h.T, h.inForce[n], h.isOldRelease[n])
 	if h.isOldRelease[n] {
-		h.inForce[n] = policy(h.T, h.configured[n])
+		h.inForce[n] = validPolicy(h.T, h.configured[n])
 		h.inForce[n].Succeed(stored, h.now)
 		return
 	}
@@ -269,7 +269,7 @@ func TestRevokedTokensStayRejectedAcrossLifetimeChanges(t *testing.T) {
 			long := Policy{Default: Settings{MaxTokenLifetime: 2 * Year, AgesOut: true}}
 			for range pickOne(h, 1, 1, 2, 3) {
 				h.configured = append(h.configured, first)
-				h.inForce = append(h.inForce, policy(t, first))
+				h.inForce = append(h.inForce, validPolicy(t, first))
 				h.isOldRelease = append(h.isOldRelease, false)
 			}
 

@@ -50,7 +50,7 @@ func UsableAfter(cutoff int64) int64 { return (cutoff + 999) / 1000 * 1000 }
 
 // maxTokenLifetime returns how long revocations of the tokens that m can match are kept.
 func (p *Policy) maxTokenLifetime(m Match) time.Duration {
-	return p.longest(m, func(s Settings) time.Duration { return s.Retained().MaxTokenLifetime })
+	return p.longestLifetime(m, func(s Settings) time.Duration { return s.Retained().MaxTokenLifetime })
 }
 
 // maxSessionLifetime returns how long revocations of the sessions that m can match are kept.
@@ -75,7 +75,7 @@ func (p *Policy) shortestLifetime() time.Duration {
 // longestLifetime returns the largest value of lifetime among the issuers whose tokens m can match, including the other
 // names of m's issuer. The records for all names thus expire together, and a late write is not dropped while one of the
 // names still needs it.
-func (p *Policy) longest(m Match, lifetime func(Settings) time.Duration) time.Duration {
+func (p *Policy) longestLifetime(m Match, lifetime func(Settings) time.Duration) time.Duration {
 	iss, ok := m.Get("iss")
 	if !ok {
 		return p.largestSetting(m, lifetime)

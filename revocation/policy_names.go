@@ -81,7 +81,7 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 			tenant, ok := tenantIn(group, known)
 			for i := 0; ok && i < len(group); i++ {
 				name := strings.Replace(group[i], "*", tenant, 1)
-				_, listed := p.listed(name)
+				_, listed := p.listedName(name)
 				otherPool := p.settings(name).UserPool
 				if listed && (otherPool == pool || otherPool == "" || pool == "") && !found[name] {
 					all = append(all, name)
@@ -105,7 +105,7 @@ func (p *Policy) NamesKnown(issuer string) bool {
 
 // matchesForOtherNames returns a copy of m for each other name of its issuer. Each copy uses the claims that name
 // users, sessions, clients and tenants under that name.
-func (p *Policy) underOtherNames(m Match) (list []Match) {
+func (p *Policy) matchesForOtherNames(m Match) (list []Match) {
 	iss, _ := m.Get("iss")
 	// A token's hash or times are derived from one actual token. Under another name of the issuer, the same times would
 	// identify a different token.
@@ -114,14 +114,14 @@ func (p *Policy) underOtherNames(m Match) (list []Match) {
 		return nil
 	}
 	for _, name := range p.OtherNames(iss.s) {
-		list = append(list, p.renamed(m, iss.s, name))
+		list = append(list, p.translateMatch(m, iss.s, name))
 	}
 	return list
 }
 
 // translateMatch translates m from one name of an issuer to another.
-func (p *Policy) renamed(m Match, from, to string) Match {
-	fromRoles, toRoles := p.settings(from).roles(), p.settings(to).roles()
+func (p *Policy) translateMatch(m Match, from, to string) Match {
+	fromRoles, toRoles := p.settings(from).roleClaims(), p.settings(to).roleClaims()
 	other := Match{claims: []claim{{"iss", String(to)}}}
 	for _, c := range m.claims {
 		if role := slices.Index(fromRoles[:], c.name); role >= 0 {
@@ -131,7 +131,7 @@ func (p *Policy) renamed(m Match, from, to string) Match {
 			}
 		}
 		if c.name != "iss" {
-			other = other.with(Match{claims: []claim{c}})
+			other = other.merged(Match{claims: []claim{c}})
 		}
 	}
 	return other

@@ -41,7 +41,7 @@ func TestIssuerPatternsMatchWithinPathSegments(t *testing.T) {
 
 // An issuer gets the settings of its exact name, or else of the longest pattern that it fits, or else the defaults.
 func TestSettingsComeFromTheMostSpecificIssuer(t *testing.T) {
-	p := policy(t, Policy{Issuers: map[string]Settings{
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{
 		"https://x.example/*":     {SessionClaim: "short"},
 		"https://x.example/a*":    {SessionClaim: "long"},
 		"https://x.example/exact": {SessionClaim: "exact"},
@@ -104,7 +104,7 @@ func TestRaisedSessionLifetimeDoesNotReviveRevokedSessions(t *testing.T) {
 	// Revoke the session s under the old policy, and then raise the lifetime. The tokens live for 20 days.
 	table := newTable(t, old)
 	oldTimes := fmt.Sprintf(`"iat":%d,"exp":%d`, t0/1000-3600, t0/1000+20*24*3600)
-	carryOut(t, table, Request{Match: match(t, "sid=s")}, t0-second)
+	applyRequest(t, table, Request{Match: match(t, "sid=s")}, t0-second)
 	table.SetPolicy(&next)
 
 	for _, c := range []struct {

@@ -111,7 +111,7 @@ func TestMergeReturnsExactlyWhatChanged(t *testing.T) {
 		Shape:     Shape{Names: []string{"iss", "sub"}, Compared: IAT},
 		Class:     ClassIssuedBefore,
 		Value:     t0,
-		ExpiresAt: seconds(t0 + day),
+		ExpiresAt: ceilSeconds(t0 + day),
 	}
 	if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)
@@ -172,7 +172,7 @@ func TestMergeReturnsExactlyWhatChanged(t *testing.T) {
 	// and those that have not.
 	rev.Match = match(t, "iss=i,sub=past")
 	rev.Value = t0 - day
-	rev.ExpiresAt = seconds(t0 - hour)
+	rev.ExpiresAt = ceilSeconds(t0 - hour)
 	past := testKey.Record(rev)
 	if d := merge(past, 6); d.Changed {
 		t.Fatalf("Merge(an expired record) = %+v, want no change", d)
@@ -188,13 +188,13 @@ func TestMergeRefusesForgedRecords(t *testing.T) {
 		Shape:     Shape{Names: []string{"iss", "jti"}},
 		Class:     ClassDeny,
 		Value:     t0,
-		ExpiresAt: seconds(t0 + day),
+		ExpiresAt: ceilSeconds(t0 + day),
 	}
 	cutoff := deny
 	cutoff.Shape.Compared = IAT
 	cutoff.Class = ClassIssuedBefore
-	put(t, table, deny, t0)
-	put(t, table, cutoff, t0)
+	putRevocation(t, table, deny, t0)
+	putRevocation(t, table, cutoff, t0)
 
 	good := testKey.Record(deny)
 	forge := func(change func(*Record)) Record { r := good; change(&r); return r }

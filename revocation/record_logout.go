@@ -20,8 +20,8 @@ func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 
 	// Other users may have the same session id, so add the user to the match. If later logins may have it too, use a
 	// cutoff, which accepts them. A second match covers the session's tokens that name no user.
-	r := Request{Match: session.with(user), Cutoff: idMayRepeat}
-	anonymous := session.plus(tokenNoUser, noUser)
+	r := Request{Match: session.merged(user), Cutoff: idMayRepeat}
+	anonymous := session.withClaim(tokenNoUser, noUser)
 	if userErr == nil && id != idConstant { // with a constant id, the tokens without a user may be anybody's
 		r.Also = []Match{anonymous}
 	}
@@ -30,5 +30,5 @@ func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 	}
 
 	// A lookup by id counts as issued now and would pass the cutoff, so it needs a request of its own.
-	return []Request{r, {Match: anonymous.plus(tokenGiven, givenIDs)}}
+	return []Request{r, {Match: anonymous.withClaim(tokenGiven, givenIDs)}}
 }

@@ -21,7 +21,7 @@ func policyWithLifetime(ms int64) Policy {
 }
 
 // writeValidated writes all records of a request, and passes each through the validation that a peer would apply.
-func writeValidated(t testing_, table *Table, r Request, now int64) Plan {
+func writeValidated(t testingT, table *Table, r Request, now int64) Plan {
 	t.Helper()
 	plan, err := table.Spell(r, now, now)
 	if err != nil {
@@ -75,7 +75,7 @@ func TestRevocationsLastAsLongAsLongLivedTokens(t *testing.T) {
 			wantStatus(t, what, table.Check(r.Token, t0), Active)
 			wantStatus(t, what, table.Check(r.Token, late), Active)
 
-			if plan := writeValidated(t, table, r, t0); outlived(plan) {
+			if plan := writeValidated(t, table, r, t0); hasOutlivedNote(plan) {
 				t.Errorf("%s: Spell has the notes %v, want none of the kind %s", what, plan.Notes, NoteOutlived)
 			}
 			table.Sweep(late)
@@ -103,12 +103,12 @@ func TestLiftedLongRulesStayLifted(t *testing.T) {
 			rule := writeValidated(t, table, pair[0], t0).Main()
 			wantStatus(t, "before", table.Check(login, late), Revoked)
 
-			table.SetPolicy(policy(t, policyWithLifetime(life)))
+			table.SetPolicy(validPolicy(t, policyWithLifetime(life)))
 			writeValidated(t, table, pair[1], t0+minute)
 
 			// Twenty years later, the rule arrives again.
 			table.Sweep(late)
-			put(t, table, rule, late)
+			putRevocation(t, table, rule, late)
 			wantStatus(t, fmt.Sprintf("%+v", pair[1]), table.Check(login, late), Active)
 		}
 	}
@@ -138,7 +138,7 @@ func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 
 	// Whoever revokes such a token is warned.
 	r := Request{Match: match(t, "iss=years,jti=j"), Token: claims(t, `{"iss":"years","jti":"j"}`)}
-	if !outlived(writeValidated(t, table, r, t0)) {
+	if !hasOutlivedNote(writeValidated(t, table, r, t0)) {
 		t.Errorf("Spell(a token without iat and exp) has no note of the kind %s, want one", NoteOutlived)
 	}
 }
@@ -161,7 +161,7 @@ func TestRaisedLifetimeAppliesOnlyToNewTokens(t *testing.T) {
 		revokedAt := t0 + second + hours("revoked", 30)
 		by := rapid.SampledFrom([]string{"sub=a", "sid=a", "jti=a"}).Draw(t, "by")
 		writeValidated(t, table, Request{Match: match(t, by)}, revokedAt)
-		next := policy(t, long)
+		next := validPolicy(t, long)
 		raisedAt := revokedAt + hours("raised", 30)
 		next.Succeed(table.Policy(), raisedAt)
 		table.SetPolicy(next)
@@ -185,8 +185,8 @@ func TestRaisedLifetimeRejectsTokensWithoutIATThatMayBeOld(t *testing.T) {
 	short, long := policyWithLifetime(day), policyWithLifetime(7*day)
 	short.Default.LifetimeWithoutIAT = 24 * time.Hour
 	long.Default.LifetimeWithoutIAT = 7 * 24 * time.Hour
-	next := policy(t, long)
-	next.Succeed(policy(t, short), t0)
+	next := validPolicy(t, long)
+	next.Succeed(validPolicy(t, short), t0)
 	table := newTable(t, *next)
 
 	for untilExp, want := range map[int64]Cause{
@@ -206,8 +206,8 @@ func TestRaisedLifetimeRejectsTokensWithoutIATThatMayBeOld(t *testing.T) {
 // a limited time. Other tokens cause neither.
 func TestTokensThatEndBeforeTheirExpGetAHintAndAWarning(t *testing.T) {
 	apiKey := token(t, t0, map[string]any{"exp": (t0 + 10*leapYear) / 1000})
-	standard := policy(t, policyWithLifetime(90*day))
-	unlimited := policy(t, policyWithLifetime(ms(Unlimited)))
+	standard := validPolicy(t, policyWithLifetime(90*day))
+	unlimited := validPolicy(t, policyWithLifetime(ms(Unlimited)))
 	raised := *unlimited
 	raised.Succeed(standard, t0)
 

@@ -25,28 +25,28 @@ type Revocation struct {
 	ExpiresAt uint32
 	Reason    Reason
 
-	part   partRef // zero unless the revocation is a part
-	marked bool    // the plan includes this revocation's entries in the wildcard index: see flagMarked
-	stored *stored // replaces Match when only the record's fingerprint is known
-	tagged bool    // Value also identifies a shared attachment value: see flagTagged
+	part            partRef    // zero unless the revocation is a part
+	hasIndexEntries bool       // the plan includes this revocation's entries in the wildcard index: see flagMarked
+	stored          *storedRef // replaces Match when only the record's fingerprint is known
+	tagged          bool       // Value also identifies a shared attachment value: see flagTagged
 }
 
 // partRef locates a [Revocation] that is a part, relative to its parent record.
 type partRef struct {
-	of    Shape // the shape of the parent
-	class Class // the [Class.group] of the parent
-	path  path  // 0: the revocation is not a part
-	extra bool  // the parent can have any number of such parts: see [Revocation.Incidental]
+	parentShape Shape    // the shape of the parent
+	parentClass Class    // the [Class.group] of the parent
+	path        partPath // 0: the revocation is not a part
+	unbounded   bool     // the parent can have any number of such parts: see [Revocation.Incidental]
 
-	place Fingerprint // for a part of an attachment: its fingerprint under the primary key
+	fingerprint Fingerprint // for a part of an attachment: its fingerprint under the primary key
 }
 
 // partPath identifies a part among those of one parent record. It is XORed into the high half of the parent's
 // fingerprint.
-type path uint64
+type partPath uint64
 
 // storedRef identifies an existing record by its hash, for a revocation whose claim values are not known.
-type stored struct {
+type storedRef struct {
 	base  Fingerprint // the hash of the match
 	flags uint16      // as in [Record]: the number of the key, and flags to set
 }

@@ -33,7 +33,7 @@ func TestValidRecordsSurviveEncoding(t *testing.T) {
 		}
 
 		got, err := ParseRecord(append(b[len("before"):], "behind"...))
-		valid := r.valid() == nil
+		valid := r.validate() == nil
 		if valid != (err == nil) {
 			t.Fatalf("ParseRecord(%+v) error = %v, want an error: %v", r, err, !valid)
 		}
@@ -164,7 +164,7 @@ func TestReasonsParseAndPrintByName(t *testing.T) {
 		t.Errorf("ParseReason of an empty name = %v, %v, want unspecified", r, err)
 	}
 	_, err := ParseReason("because")
-	wantField(t, err, "reason", "malformed")
+	wantFieldError(t, err, "reason", "malformed")
 	if got := Reason(99).String(); got != "reason 99" {
 		t.Errorf("Reason(99).String() = %q, want %q", got, "reason 99")
 	}

@@ -91,7 +91,7 @@ func TestMarksAreSeparateFromRevocations(t *testing.T) {
 	}
 
 	for _, action := range []Action{Revoke, Block, Withdraw} {
-		_, err := table.Spell(Request{Action: action, Match: r.mark, Below: &Below{"gen", 1 << 40}}, now, now)
+		_, err := table.Spell(Request{Action: action, Match: r.markMatch, Below: &Below{"gen", 1 << 40}}, now, now)
 		if field, ok := errors.AsType[*FieldError](err); !ok || field.Field != "match.token.family" {
 			t.Errorf("Spell(action %d on a mark) = %v, want an error for match.token.family", action, err)
 		}

@@ -49,8 +49,8 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newTable(t, Policy{Together: true}).Policy()
 			seen := NewSeen()
-			seen.Add(p, claims(t, payloadOf(ann+c.first)), t0)
-			seen.Add(p, claims(t, payloadOf(c.second)), t0)
+			seen.Add(p, claims(t, datedPayload(ann+c.first)), t0)
+			seen.Add(p, claims(t, datedPayload(c.second)), t0)
 
 			// Pass on what was seen, by a report and by a restart.
 			peer, restarted := NewSeen(), NewSeen()
@@ -74,7 +74,7 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 				if (len(notes) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(notes), c.want) {
 					t.Errorf("Survivors = %v, want %q", notes, c.want)
 				}
-				if notes := s.Survivors(p, r, ClassIssuedBefore, 2*ends*1000-t0); notes != nil {
+				if notes := s.Survivors(p, r, ClassIssuedBefore, 2*defaultExp*1000-t0); notes != nil {
 					t.Errorf("Survivors after the tokens have expired = %v, want nil", notes)
 				}
 			}
@@ -95,7 +95,7 @@ func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": {}, "b": {}}}).Policy()
 	seen := NewSeen()
 	for _, token := range []string{`"a","sub":"7"`, `"a","sub":"8"`, `"b","sub":"ann"`, `"b","sub":"bob"`} {
-		seen.Add(p, claims(t, payloadOf(`"iss":`+token)), t0)
+		seen.Add(p, claims(t, datedPayload(`"iss":`+token)), t0)
 	}
 
 	for m, warns := range map[string]bool{"sub=7": false, "sub=bob": false, "iss=b,sub=7": true, "sub=a@b": true} {
@@ -111,9 +111,9 @@ func TestSurvivorsWarnsOfIDFormatsWithinAUserPool(t *testing.T) {
 	pool := Settings{UserPool: "shop"}
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": pool, "b": pool}}).Policy()
 	seen := NewSeen()
-	seen.Add(p, claims(t, payloadOf(`"iss":"a","sub":"7"`)), t0)
-	seen.Add(p, claims(t, payloadOf(`"iss":"b","sub":"ann"`)), t0)
-	seen.Add(p, claims(t, payloadOf(`"iss":"b","sub":"bob"`)), t0)
+	seen.Add(p, claims(t, datedPayload(`"iss":"a","sub":"7"`)), t0)
+	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"ann"`)), t0)
+	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"bob"`)), t0)
 	if seen.Survivors(p, &Request{Match: match(t, "iss=a,sub=7")}, ClassIssuedBefore, t0) == nil {
 		t.Error("Survivors(iss=a,sub=7) = nil, want a note")
 	}
@@ -125,7 +125,7 @@ func TestSeenLimitsTheTokenKindsOfAnIssuer(t *testing.T) {
 	seen := NewSeen()
 	for i, name := range fallbacks[placeUser].early {
 		for _, id := range []string{`7`, `"ann"`, `"a@b"`, `7,"sid":"s"`} {
-			seen.Add(p, claims(t, payloadOf(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, ends+int64(i)*1000))), t0)
+			seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, defaultExp+int64(i)*1000))), t0)
 		}
 	}
 	if n := len(seen.issuers[""].Kinds); n != maxSeenKinds {

@@ -9,13 +9,13 @@ func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	role, name := s.lacking(p, place.Match)
+	role, name := s.lackingRole(p, place.Match)
 	if role < 0 {
 		return Note{}, false
 	}
 
 	var seen []*seenTokens
-	for _, t := range s.of(p, place.Match) {
+	for _, t := range s.entriesFor(p, place.Match) {
 		seen = append(seen, t)
 	}
 	for _, m := range place.Also { // no note if one of the alternative matches can match a token
@@ -54,10 +54,10 @@ func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 
 // lackingRole returns a role that m names by a claim that no token has had, and that claim. role is an index in
 // rolePlaces, or -1 if there is none. The caller holds s.mu.
-func (s *Seen) lacking(p *Policy, m Match) (role int, name string) {
+func (s *Seen) lackingRole(p *Policy, m Match) (role int, name string) {
 	var room [maxSeenIssuers]*seenTokens // on the stack, because every write comes here
 	seen := room[:0]
-	for _, t := range s.of(p, m) {
+	for _, t := range s.entriesFor(p, m) {
 		seen = append(seen, t)
 	}
 
@@ -76,7 +76,7 @@ func (s *Seen) lacking(p *Policy, m Match) (role int, name string) {
 // claims.
 func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
 	place := knownIndex(c.name)
-	if place == placeIssuer || place >= placeKey {
+	if place == placeIssuer || place >= placeKID {
 		return true
 	}
 
@@ -113,7 +113,7 @@ func (p *Policy) roleNamed(m Match, name string) int {
 
 	// The claim may be one that is configured for m's issuer or, if m has no iss, for any issuer.
 	roleIn := func(s *Settings) int {
-		names := s.roles()
+		names := s.roleClaims()
 		return slices.Index(names[:], name)
 	}
 	if iss, named := m.Get("iss"); named || len(p.byName) == 0 {
@@ -168,7 +168,7 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, t := range s.of(p, m) {
+	for _, t := range s.entriesFor(p, m) {
 		if t.Floats {
 			return true
 		}
@@ -181,8 +181,8 @@ func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 func (s *Seen) roundedUsers(p *Policy, m Match, name string) (rounded, others bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for issuer, t := range s.of(p, m) {
-		rounded = rounded || t.Rounded && name == p.settings(issuer).roles()[0]
+	for issuer, t := range s.entriesFor(p, m) {
+		rounded = rounded || t.Rounded && name == p.settings(issuer).roleClaims()[0]
 		others = others || t.Unrounded
 	}
 	return rounded, others

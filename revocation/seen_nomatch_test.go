@@ -76,16 +76,16 @@ func TestLogoutFindsFloatUserIDInEveryPrintedForm(t *testing.T) {
 		"%!s(float64=1.2345678901234568e+18)",
 	} {
 		for _, token := range []string{`"sub":X`, `"sub":{"id":X}`, `"sub":[X]`, `"sub":1,"act":{"sub":X}`} {
-			n := &replica{Table: newTable(t, oneFlag)}
+			n := &testNode{Table: newTable(t, oneDomainPolicy)}
 			place, _ := n.Policy().Find(Who{User: String(id)})
-			n.do(t, Request{Match: place.Match}, t0)
+			n.mustWrite(t, Request{Match: place.Match}, t0)
 
 			for user, want := range map[string]Status{
 				"1.2345678901234568e18": Revoked, "1234567890123456789.0": Revoked, "1.234567890123457e18": Active,
 				"1e999": Active,
 			} {
-				tok := claims(t, payloadOf(strings.Replace(token, "X", user, 1)))
-				if got := ask(t, n.Table, tok, t0).Status; got != want {
+				tok := claims(t, datedPayload(strings.Replace(token, "X", user, 1)))
+				if got := checkAllWays(t, n.Table, tok, t0).Status; got != want {
 					t.Errorf("revoked %s: Check(%s with X = %s) = %s, want %s", id, token, user, got, want)
 				}
 				if got := n.status(t, tok); got != want {

@@ -178,7 +178,7 @@ func (s *Seen) mergeRoles(t *seenTokens, r *issuerReport) {
 
 // mergeTimes adds what a report says about iat and lifetimes to t, as far as it is plausible. The caller holds s.mu.
 func (s *Seen) mergeTimes(t *seenTokens, r *issuerReport, p *Policy, issuer string, now int64) {
-	longest := p.longestSeen()
+	longest := p.seenLifetimeCap()
 	if r.CutAge > 0 && r.CutSeen > now-cutShortWarningPeriod && r.CutSeen < now+cutShortWarningPeriod {
 		s.recordCutShort(t, p.settings(issuer), r.CutAge, r.CutSeen)
 	}

@@ -190,7 +190,7 @@ func TestIDsPrintedAsFloatsAreRecoveredOnlyIfExact(t *testing.T) {
 		"": other, "42": other, "1e5": other, "12e345": other, "1.5": other,
 		"10.0.0.1": other, "1+1": other, "%": other,
 	} {
-		n, exact, printed := printedNumber(text)
+		n, exact, printed := parsePrintedNumber(text)
 		if !printed {
 			n = other
 		} else if !exact {
@@ -213,15 +213,15 @@ func TestLogoutFindsTheUserInAnObjectOrFloatSub(t *testing.T) {
 	} {
 		c := claimsf(t, `{"sub":%s}`, sub)
 		m, err := p.User(c)
-		if got, _ := m.Get("sub"); got != want || (err == nil) != want.names() {
+		if got, _ := m.Get("sub"); got != want || (err == nil) != want.isID() {
 			t.Errorf("User(sub %s) = %v, %v, want %v", sub, got, err, want)
 		}
 
 		seen := NewSeen()
 		seen.Add(p, c, reportNow)
 		place, _ := p.Find(Who{User: String("5")})
-		if _, lacking := seen.Lacking(p, place); lacking == want.names() {
-			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !want.names())
+		if _, lacking := seen.Lacking(p, place); lacking == want.isID() {
+			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !want.isID())
 		}
 	}
 }

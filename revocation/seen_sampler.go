@@ -9,25 +9,25 @@ import (
 // Variety recognizes the first token of each kind, so that a sample has the rare kinds too. Tokens are of different
 // kinds if one names a user, session, client or tenant, or has iat, and the other does not. The zero value is ready,
 // and methods may be called concurrently. For revokd's own packages only.
-type Variety struct{ met [varietySize]atomic.Bool }
+type Variety struct{ wasSampled [varietySize]atomic.Bool }
 
 // varietySize is the number of kinds that a [Variety] tells apart. It is a power of two.
 const varietySize = 1 << 10
 
 // First reports whether c is the first token of its kind. For all later ones it costs one atomic load.
 func (v *Variety) First(c *Claims) bool {
-	return v.first(kindOf(c))
+	return v.firstOfKind(varietyIndex(c))
 }
 
 // firstOfKind is [Variety.First] for a result of varietyIndex.
-func (v *Variety) first(kind int) bool {
-	sampled := &v.met[kind]
+func (v *Variety) firstOfKind(kind int) bool {
+	sampled := &v.wasSampled[kind]
 	return !sampled.Load() && !sampled.Swap(true)
 }
 
 // varietyIndex returns the index of a token's kind in Variety.wasSampled. It is a cheap hash, so two kinds may share an
 // index.
-func kindOf(c *Claims) int {
+func varietyIndex(c *Claims) int {
 	bit := func(set bool) int {
 		if set {
 			return 1
@@ -38,7 +38,7 @@ func kindOf(c *Claims) int {
 
 	// The user's claim, the length of a UUID and the first byte of the id tell most formats of user ids apart.
 	user := &c.known[placeUser]
-	format := 7*int(c.ranks[placeUser]) + 11*bit(len(user.s) == 36) + 3*bit(user.s == "" || user.s[0] <= '9')
+	format := 7*int(c.fallbackRanks[placeUser]) + 11*bit(len(user.s) == 36) + 3*bit(user.s == "" || user.s[0] <= '9')
 	// The magnitude of the lifetime tells long-lived tokens apart. 2^26 ms is about 19 hours.
 	format += bits.Len64(uint64(c.exp-c.iat) >> 26)
 
@@ -50,9 +50,9 @@ func kindOf(c *Claims) int {
 
 // Reset forgets the kinds, so that those still in use are sampled again.
 func (v *Variety) Reset() {
-	for i := range v.met {
-		if v.met[i].Load() {
-			v.met[i].Store(false)
+	for i := range v.wasSampled {
+		if v.wasSampled[i].Load() {
+			v.wasSampled[i].Store(false)
 		}
 	}
 }
@@ -67,13 +67,13 @@ type Sampler struct {
 	numTokens int // the number of elements of tokens in use
 	numOthers int // the number of elements of others in use
 	tokens    [16]Claims
-	chains    [16]chain  // chains[i] backs tokens[i].chain
-	others    [512]claim // backs the others of all tokens
+	chains    [16]actorChain // chains[i] backs tokens[i].chain
+	others    [512]claim     // backs the others of all tokens
 }
 
 // Offer takes c if it is the first of its kind since the last Drain. The caller may change c afterwards.
 func (s *Sampler) Offer(c *Claims) {
-	if s.kinds.first(kindOf(c)) {
+	if s.kinds.firstOfKind(varietyIndex(c)) {
 		s.store(c)
 	}
 }

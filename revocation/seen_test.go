@@ -8,7 +8,7 @@ import (
 // The plan of a write has a note if its issuer is unknown or a pattern, or if an unblock finds no block. The cases run
 // in order on one table.
 func TestWritesNoteUnknownIssuersAndNeedlessUnblocks(t *testing.T) {
-	table := newTable(t, listed)
+	table := newTable(t, listedPolicy)
 	for i, c := range []struct {
 		name, match string
 		action      Action
@@ -23,7 +23,7 @@ func TestWritesNoteUnknownIssuersAndNeedlessUnblocks(t *testing.T) {
 		{"its end", "iss=https://id.example,sub:=1", Unblock, nil},
 		{"its end again", "iss=https://id.example,sub=1", Unblock, []string{NoteNotBlocked}},
 	} {
-		plan := carryOut(t, table, Request{Match: match(t, c.match), Action: c.action}, t0+int64(i)*1000)
+		plan := applyRequest(t, table, Request{Match: match(t, c.match), Action: c.action}, t0+int64(i)*1000)
 		var kinds []string
 		for _, n := range plan.Notes {
 			kinds = append(kinds, n.Kind)
@@ -37,7 +37,7 @@ func TestWritesNoteUnknownIssuersAndNeedlessUnblocks(t *testing.T) {
 // The plan that revokes a signing key names no time from which its tokens are accepted, because whoever has the key can
 // sign any iat.
 func TestRevokedKeyHasNoUsableAfter(t *testing.T) {
-	plan := carryOut(t, newTable(t, oneFlag), Request{Match: match(t, "header.kid=k1")}, t0)
+	plan := applyRequest(t, newTable(t, oneDomainPolicy), Request{Match: match(t, "header.kid=k1")}, t0)
 	rules := slices.DeleteFunc(plan.Revocations, func(r Revocation) bool { return r.IsPart() })
 	if plan.UsableAfter != 0 {
 		t.Errorf("UsableAfter = %d, want 0", plan.UsableAfter)

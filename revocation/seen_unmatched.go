@@ -15,7 +15,7 @@ func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 
 	var room [maxSeenIssuers]*seenTokens // on the stack, because every write calls Unmatched
 	seen := room[:0]
-	for _, t := range s.of(p, m) {
+	for _, t := range s.entriesFor(p, m) {
 		seen = append(seen, t)
 	}
 	if len(seen) == 0 {
@@ -24,7 +24,7 @@ func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 	}
 
 	for _, c := range m.claims {
-		if knownIndex(c.name) >= placeKey || c.name == "iss" {
+		if knownIndex(c.name) >= placeKID || c.name == "iss" {
 			continue
 		}
 		if slices.ContainsFunc(seen, func(t *seenTokens) bool { return t.has(c.name) }) {
@@ -61,7 +61,7 @@ func formatMismatch(seen []*seenTokens, c claim) (Note, bool) {
 	}
 	f := idFormatOf(c.value)
 	// A number is plausible among strings, except for a user, because a hexadecimal id can consist of digits only.
-	if f.among(formats) || c.name != "sub" && f == formatNumber && formats&formatText != 0 {
+	if f.canOccurIn(formats) || c.name != "sub" && f == formatNumber && formats&formatText != 0 {
 		return Note{}, false
 	}
 
@@ -106,12 +106,12 @@ func (s *Seen) actorMismatch(p *Policy, m Match) (Note, bool) {
 	for _, c := range m.claims {
 		var actors []*seenTokens
 		found := false
-		for issuer, t := range s.of(p, m) {
+		for issuer, t := range s.entriesFor(p, m) {
 			if settings := p.settings(issuer); t.Actors != nil && settings.namesUserOrClient(c.name) {
 				actors = append(actors, t.Actors)
 				found = found || t.Actors.has(c.name) ||
-					c.name == settings.UserClaim && idFormatOf(c.value).among(t.Actors.Forms["sub"]) ||
-					c.name == settings.ClientClaim && idFormatOf(c.value).among(t.Actors.Forms["client_id"])
+					c.name == settings.UserClaim && idFormatOf(c.value).canOccurIn(t.Actors.Forms["sub"]) ||
+					c.name == settings.ClientClaim && idFormatOf(c.value).canOccurIn(t.Actors.Forms["client_id"])
 			}
 		}
 

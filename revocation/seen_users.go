@@ -49,7 +49,7 @@ func (s *Seen) describeUserFormat(u *userFormats, user, session Value) {
 		addBits(s, &u.Many, f)
 	}
 
-	if !session.names() {
+	if !session.isID() {
 		return
 	}
 	hash = maphash.Comparable(idSeed, session)

@@ -23,14 +23,14 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 		p := newTable(t, Policy{Together: true}).Policy()
 		seen, peer, restarted := NewSeen(), NewSeen(), NewSeen()
 		for token := range strings.FieldsSeq(c.tokens) {
-			seen.Add(p, claims(t, payloadOf(token)), t0)
+			seen.Add(p, claims(t, datedPayload(token)), t0)
 		}
 		peer.Merge(p, seen.Report(), t0)
 		stored, _ := seen.Marshal()
 		restarted.Unmarshal(stored)
 
 		for _, s := range []*Seen{seen, peer, restarted} {
-			for token, want := range map[*Claims]bool{claims(t, payloadOf(bob)): c.byToken, nil: c.byID} {
+			for token, want := range map[*Claims]bool{claims(t, datedPayload(bob)): c.byToken, nil: c.byID} {
 				notes := s.Survivors(p, &Request{Match: match(t, "sub=bob"), Token: token}, ClassIssuedBefore, t0)
 				if (notes != nil) != want {
 					t.Errorf("%s: Survivors, by token %v = %v; want a note: %v", c.name, token != nil, notes, want)
@@ -45,7 +45,7 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T) {
 	p := newTable(t, Policy{Together: true}).Policy()
 	seen, node := NewSeen(), NewSeen()
-	seen.Add(p, claims(t, payloadOf(`"sub":5`)), t0)
+	seen.Add(p, claims(t, datedPayload(`"sub":5`)), t0)
 	seen.issuers[""].Users = userFormats{}
 	node.Merge(p, seen.Report(), t0)
 	if node.Survivors(p, &Request{Match: match(t, "sub=bob")}, ClassIssuedBefore, t0) == nil {

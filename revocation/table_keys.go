@@ -23,7 +23,7 @@ func (t *Table) SetRing(next Ring, now int64) error {
 	shapes := slices.Clone(old.shapes)
 	for i, s := range shapes {
 		updated := *s
-		updated.starts = next.starts(s.Names)
+		updated.statesAfterNames = next.statesAfterNames(s.Names)
 		updated.classes = slices.DeleteFunc(slices.Clone(s.classes), func(e shapeClass) bool {
 			return next.keys[e.slot] != old.ring.keys[e.slot]
 		})

@@ -32,7 +32,7 @@ type Delta struct {
 // time in milliseconds. If limited is set, the store refuses a new record when only its reserved capacity is left.
 // Errors match [ErrFull], [ErrUnknownShape], [ErrRecord] and [ErrKey].
 func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, error) {
-	if err := r.valid(); err != nil {
+	if err := r.validate(); err != nil {
 		return Delta{}, err
 	}
 	deadline := t.deadline(r.RetainUntil())
@@ -47,7 +47,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 		return Delta{}, err
 	}
 	if r.Flags&flagReopened != 0 {
-		t.reopened.Store(true)
+		t.hasReopenedRecords.Store(true)
 	}
 	if r.Flags&flagLong != 0 && !t.hasLongRecords.Load() {
 		t.hasLongRecords.Store(true)
@@ -97,7 +97,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 
 	// Invalidate the cached verdicts that r may affect.
 	if c := t.changes.Load(); c != nil {
-		c.merged(&r, s)
+		c.logMerge(&r, s)
 	}
 	return d, nil
 }
@@ -107,7 +107,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	number := r.KeyNumber()
 	unindexedUntil := uint32(0) // stays 0 if r has its entries in the wildcard index, or needs none
-	if r.Flags&flagMarked == 0 && r.Class != ClassUnblock {
+	if r.Flags&flagWildcardIndexed == 0 && r.Class != ClassUnblock {
 		unindexedUntil = min(deadline, t.deadline(r.ExpiresAt))
 	}
 
@@ -130,7 +130,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 		return nil, fmt.Errorf("%w: key number %d", ErrKey, number)
 	case s == nil:
 		return nil, ErrUnknownShape
-	case !s.fits(r.Class):
+	case !s.allowsClass(r.Class):
 		return nil, fmt.Errorf("%w: class %s in shape %s", ErrRecord, r.Class, s.text)
 	case s.raiseHorizons(r.Class, number&1, deadline, unindexedUntil): // another writer was faster
 		return s, nil
@@ -141,7 +141,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	group := r.Class.group()
 	updated := *s
 	added := shapeClass{group, number & 1, tweak(s.Shape, group), t.newHorizon(deadline), new(atomic.Uint32)}
-	added.unmarked.Store(unindexedUntil)
+	added.unindexedUntil.Store(unindexedUntil)
 	updated.classes = append(slices.Clone(s.classes), added)
 
 	next := old.withShape(&updated)

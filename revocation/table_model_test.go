@@ -343,7 +343,7 @@ func (m *model) isExempt(cutoff Revocation, threshold int64, tok modelToken, now
 
 // roundedFloat is a number so large that its issuer may have rounded it, so it can stand for any id. In sub it stands
 // only for its own text.
-const rounded = 1e30
+const roundedFloat = 1e30
 
 // modelReadings returns the values that a claim certainly stands for, and those that it may stand for. isRole says that
 // the claim names a user or a session, so that the member "id" of an object is certain.
@@ -357,7 +357,7 @@ func modelReadings(claim any, isRole bool) (certain, possible []any) {
 		}
 		return nil, []any{v["id"]}
 	case float64:
-		if v == rounded {
+		if v == roundedFloat {
 			return nil, []any{v}
 		}
 		return []any{fmt.Sprint(v)}, nil
@@ -381,7 +381,7 @@ func (m *model) withReadings(tok modelToken, includePossible bool) modelToken {
 		if v := tok[name]; !isComparable(v) {
 			session := m.policy.Settings(iss).SessionClaim
 			certain, possible := modelReadings(v, name == "sub" || name == "sid" || name == session)
-			if name == "sub" && v == any(rounded) {
+			if name == "sub" && v == any(roundedFloat) {
 				certain, possible = []any{fmt.Sprint(v)}, nil
 			}
 			if name == "sid" && session != name && tok[session] != nil {
@@ -576,7 +576,7 @@ func drawToken(t *rapid.T, now int64) modelToken {
 		case 1:
 			v = map[string]any{"id": v}
 		case 2:
-			v = rapid.SampledFrom([]float64{1.5, rounded}).Draw(t, n+" float")
+			v = rapid.SampledFrom([]float64{1.5, roundedFloat}).Draw(t, n+" float")
 		}
 		if n == "/org/id" {
 			tok["org"] = map[string]any{"id": v}
@@ -687,7 +687,7 @@ func (tok modelToken) payload() string {
 
 // checkExplain stops the test unless Explain returns the verdict v, and has a step that revokes exactly if v is
 // Revoked.
-func explained(t *rapid.T, table *Table, c *Claims, now int64, v Verdict) {
+func checkExplain(t *rapid.T, table *Table, c *Claims, now int64, v Verdict) {
 	again, steps := table.Explain(c, now)
 	if again != v {
 		t.Fatalf("Explain = %+v, want %+v as from Check", again, v)
@@ -719,7 +719,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 					continue
 				}
 				for _, r := range plan.Revocations {
-					put(t, table, r, now)
+					putRevocation(t, table, r, now)
 					m.merge(r, now)
 				}
 			}
@@ -733,7 +733,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 					t.Fatalf("at t0%+d: Check(%s) = %s (cause %q, rule %+v), want %s as in the model",
 						now-t0, tok.payload(), v.Status, v.Cause, v.Rule, want)
 				}
-				explained(t, table, c, now, v)
+				checkExplain(t, table, c, now, v)
 			}
 		}
 	})
@@ -758,13 +758,13 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 		other := newTable(t, worldPolicy)
 		random := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "order"), 0))
 		for _, r := range all {
-			put(t, table, r, t0)
+			putRevocation(t, table, r, t0)
 			m.merge(r, t0)
 		}
 		for _, i := range append(random.Perm(len(all)), random.Perm(len(all))...) {
-			put(t, other, all[i], t0)
+			putRevocation(t, other, all[i], t0)
 		}
-		if a, b := content(table, t0), content(other, t0); !slices.Equal(a, b) {
+		if a, b := liveRecords(table, t0), liveRecords(other, t0); !slices.Equal(a, b) {
 			t.Fatalf("records after shuffled merges:\n%+v\nwant those after merges in order:\n%+v", b, a)
 		}
 
@@ -812,7 +812,7 @@ func TestRevokedStaysRevoked(t *testing.T) {
 			// Sometimes deliver one of the planned revocations, possibly again.
 			if len(pending) > 0 && rapid.Bool().Draw(t, "deliver") {
 				i := rapid.IntRange(0, len(pending)-1).Draw(t, "which")
-				put(t, table, pending[i], now)
+				putRevocation(t, table, pending[i], now)
 			}
 
 			// Remember a random token if it is revoked.

@@ -4,7 +4,7 @@ package revocation
 // table knows the shape.
 func (t *Table) Record(r Revocation) Record {
 	rec := t.primaryRecord(r)
-	rec.Flags |= t.flags()
+	rec.Flags |= t.newRecordFlags()
 	return rec
 }
 
@@ -24,7 +24,7 @@ func (t *Table) primaryRecord(r Revocation) Record {
 	}
 
 	// Use the precomputed hash state and tweak if the table has them for this shape and class.
-	s := v.find(r.Shape)
+	s := v.findShape(r.Shape)
 	if s == nil {
 		return v.ring.Record(r)
 	}
@@ -38,7 +38,7 @@ func (t *Table) primaryRecord(r Revocation) Record {
 // record returns the record of r under the key with this number. e is the state of its class under that key.
 func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 	return Record{
-		Fingerprint: s.starts[e.slot].hash(r.Match.values()).xor(e.tweak),
+		Fingerprint: s.statesAfterNames[e.slot].hash(r.Match.values()).xor(e.tweak),
 		Value:       r.Value,
 		Shape:       s.id,
 		ExpiresAt:   r.ExpiresAt,
@@ -66,7 +66,7 @@ func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 		return Record{}, false
 	}
 
-	s := v.find(r.Shape)
+	s := v.findShape(r.Shape)
 	if s == nil {
 		return Record{}, false
 	}
@@ -82,7 +82,7 @@ func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 func (t *Table) Long() bool { return t.hasLongRecords.Load() || t.Policy().Ceiling > MaxCeiling }
 
 // newRecordFlags returns the flags that all new records of the table have.
-func (t *Table) flags() uint16 {
+func (t *Table) newRecordFlags() uint16 {
 	if t.Long() {
 		return flagLong
 	}

@@ -21,14 +21,14 @@ func (r Ring) Names(s Shape, number uint8) (*Names, bool) {
 	if !r.has(number) {
 		return nil, false
 	}
-	state := &shape{Shape: s, starts: r.starts(s.Names), names: newClaimNames(s.Names)}
+	state := &shape{Shape: s, statesAfterNames: r.statesAfterNames(s.Names), names: newClaimNames(s.Names)}
 	return &Names{newStep(state, number&1)}, true
 }
 
 // AppendBases appends the base fingerprints of a token and its actors. There is one for each value of an array, and
 // for each value that an object or a float may stand for. There is none if a claim is missing.
 func (n *Names) AppendBases(dst []Fingerprint, c *Claims) []Fingerprint {
-	c = c.replaced(n.step.names, (*Claims).anyReading)
+	c = c.withReadings(n.step.names, (*Claims).anyReading)
 	dst = n.appendBases(dst, c)
 
 	for _, a := range c.actors() {
@@ -67,14 +67,14 @@ func (n *Names) appendBases(dst []Fingerprint, c *Claims) []Fingerprint {
 func (c *Claims) actorVariants(names []claimName) []*Claims {
 	list := []*Claims{c}
 	for i := range names {
-		if names[i].known == placeIssuer || names[i].known >= placeKey {
+		if names[i].known == placeIssuer || names[i].known >= placeKID {
 			continue
 		}
-		list = append(list, c.also(names[i].name, placeClient))
-		user := c.also(names[i].name, placeUser)
+		list = append(list, c.withAlias(names[i].name, placeClient))
+		user := c.withAlias(names[i].name, placeUser)
 		for j := range names { // also try the client in each of the other claims
-			if names[j].known != placeIssuer && names[j].known < placeKey {
-				list = append(list, user.also(names[j].name, placeClient))
+			if names[j].known != placeIssuer && names[j].known < placeKID {
+				list = append(list, user.withAlias(names[j].name, placeClient))
 			}
 		}
 	}
@@ -128,7 +128,7 @@ func (t *Table) Fingerprints(m Match) []Fingerprint {
 
 	var list []Fingerprint
 	for _, variant := range matches {
-		for _, equivalent := range p.spellings(nil, variant) {
+		for _, equivalent := range p.equivalentMatches(nil, variant) {
 			names := equivalent.Names()
 			for _, k := range ring.keys {
 				if k.key == (Key{}) {
@@ -149,7 +149,7 @@ func (t *Table) Fingerprints(m Match) []Fingerprint {
 // user finds the match. For any other match it returns nil. For revokd's own packages only.
 func (t *Table) About(m Match) (list []Fingerprint) {
 	iss, hasIssuer := m.Get("iss")
-	tenant := t.Policy().settings(iss.s).roles()[3] // the claim that names the tenant
+	tenant := t.Policy().settings(iss.s).roleClaims()[3] // the claim that names the tenant
 	if _, ok := m.Get(tenant); !ok || len(m.claims) == 1 || hasIssuer && len(m.claims) == 2 {
 		return nil
 	}

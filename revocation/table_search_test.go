@@ -10,7 +10,7 @@ import (
 func TestFingerprintsFindWritesAboutTheSameTokens(t *testing.T) {
 	p := Policy{Issuers: map[string]Settings{"https://a": {}, "https://b": {}}}
 	table := newTable(t, p)
-	if err := table.SetRing(twoKeys(t), t0); err != nil {
+	if err := table.SetRing(twoKeyRing(t), t0); err != nil {
 		t.Fatalf("SetRing: %v", err)
 	}
 

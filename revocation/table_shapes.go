@@ -19,7 +19,7 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 
 	// Usually the shape is live already, and only its horizon must be raised.
 	t.mu.RLock()
-	existing := t.snapshot.Load().find(s)
+	existing := t.snapshot.Load().findShape(s)
 	alreadyLive := existing != nil && existing.horizon.Load() >= sec
 	if alreadyLive {
 		raiseTo(existing.horizon, deadline)
@@ -66,20 +66,20 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 	// The shape is new.
 	t.nextIndex++
 	added := &shape{
-		Shape:     s,
-		id:        id,
-		definer:   by,
-		text:      s.String(),
-		index:     t.nextIndex,
-		starts:    old.ring.starts(s.Names),
-		horizon:   t.newHorizon(deadline),
-		names:     newClaimNames(s.Names),
-		compared:  newClaimName(s.Compared),
-		ambiguous: ambiguous(s.Names),
-		slowDeny:  ambiguous(s.Names) || slices.Contains(s.Names, HeaderKID),
+		Shape:            s,
+		id:               id,
+		definer:          by,
+		text:             s.String(),
+		index:            t.nextIndex,
+		statesAfterNames: old.ring.statesAfterNames(s.Names),
+		horizon:          t.newHorizon(deadline),
+		names:            newClaimNames(s.Names),
+		compared:         newClaimName(s.Compared),
+		ambiguous:        hasAmbiguousClaim(s.Names),
+		denyMayNotRevoke: hasAmbiguousClaim(s.Names) || slices.Contains(s.Names, HeaderKID),
 	}
-	if markable(s.Names) {
-		added.openable = openable(s.Names)
+	if needsWildcardIndex(s.Names) {
+		added.wildcardMask = wildcardMask(s.Names)
 	}
 	for _, n := range s.Names {
 		added.inCutoff = append(added.inCutoff, slices.Contains(s.KeepOf, n))
@@ -97,7 +97,7 @@ func (t *Table) Withdraw(s Shape, now int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	existing := t.snapshot.Load().find(s)
+	existing := t.snapshot.Load().findShape(s)
 	if existing == nil {
 		return
 	}
@@ -113,13 +113,13 @@ func (t *Table) Withdraw(s Shape, now int64) {
 // would refuse it as invalid or for lack of quota of the writer by. For revokd's own packages only.
 func (t *Table) Admits(s Shape, now int64, by Definer) (live bool, err error) {
 	sec := unixSeconds(now)
-	if existing := t.snapshot.Load().find(s); existing != nil && existing.horizon.Load() >= sec {
+	if existing := t.snapshot.Load().findShape(s); existing != nil && existing.horizon.Load() >= sec {
 		return true, nil
 	}
 	if !s.valid() {
 		return false, fmt.Errorf("%w: shape", ErrRecord)
 	}
-	if s.ofParts() {
+	if s.isPartShape() {
 		return false, nil
 	}
 	return false, t.checkShapeQuota(by, sec)

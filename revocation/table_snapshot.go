@@ -12,11 +12,11 @@ import (
 // Apart from the caches in byIssuer, only the horizons change in place. A horizon is an atomic Unix second after which
 // a shape or class has no live record, so that checks can skip it. Successive snapshots share their horizons.
 type snapshot struct {
-	steps   []step             // the lookups of a check, in the order of shapes
-	shapes  []*shape           // all defined shapes, sorted by their claim names
-	byID    map[ShapeID]*shape // the same shapes, by the id that records have
-	byIndex map[uint32]*shape  // the same shapes, by the index that store items have
-	parts   *shape             // the shape of parts ([Record.IsPart]); nil if it is not defined
+	steps     []step             // the lookups of a check, in the order of shapes
+	shapes    []*shape           // all defined shapes, sorted by their claim names
+	byID      map[ShapeID]*shape // the same shapes, by the id that records have
+	byIndex   map[uint32]*shape  // the same shapes, by the index that store items have
+	partShape *shape             // the shape of parts ([Record.IsPart]); nil if it is not defined
 
 	ring    Ring
 	retired [2]bool // by key slot: the key is about to be removed, and its records are refused
@@ -30,7 +30,7 @@ func (v *snapshot) accepts(number uint8) bool { return v.ring.has(number) && !v.
 
 // findShape returns the shape with this definition, or nil. A linear search is fast enough: there are few shapes, and
 // most differ in their first name.
-func (v *snapshot) find(s Shape) *shape {
+func (v *snapshot) findShape(s Shape) *shape {
 	for _, candidate := range v.shapes {
 		if candidate.equal(s) {
 			return candidate
@@ -65,7 +65,7 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 
 	for _, s := range shapes {
 		clone := *s
-		clone.keeps = nil
+		clone.exemptionShapes = nil
 		v.shapes = append(v.shapes, &clone)
 		v.byID[clone.id] = &clone
 		v.byIndex[clone.index] = &clone
@@ -80,10 +80,10 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 	// Find the shape of parts, and link each cutoff to the shapes of its exemptions.
 	for _, s := range v.shapes {
 		if s.id == partShapeID {
-			v.parts = s
+			v.partShape = s
 		} else if s.Keep {
-			if cutoff := v.byID[s.cutoff().ID()]; cutoff != nil {
-				cutoff.keeps = append(cutoff.keeps, s)
+			if cutoff := v.byID[s.cutoffShape().ID()]; cutoff != nil {
+				cutoff.exemptionShapes = append(cutoff.exemptionShapes, s)
 			}
 		}
 	}
@@ -119,29 +119,29 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 // shape is a [Shape] with its state in a table. Each snapshot has its own copies, which share their horizons.
 type shape struct {
 	Shape
-	id       ShapeID        // the result of Shape.ID
-	definer  Definer        // whose quota the shape is charged to
-	text     string         // the result of Shape.String
-	index    uint32         // identifies the shape in store items
-	starts   [2]sip         // SipHash state after the claim names, by key slot
-	horizon  *atomic.Uint32 // Unix second after which all its records, stored or about to be, are gone
-	classes  []shapeClass   // the classes that have had records
-	names    []claimName    // Shape.Names, prepared for reading the claims of a token
-	compared claimName      // Shape.Compared, prepared likewise
+	id               ShapeID        // the result of Shape.ID
+	definer          Definer        // whose quota the shape is charged to
+	text             string         // the result of Shape.String
+	index            uint32         // identifies the shape in store items
+	statesAfterNames [2]sip         // SipHash state after the claim names, by key slot
+	horizon          *atomic.Uint32 // Unix second after which all its records, stored or about to be, are gone
+	classes          []shapeClass   // the classes that have had records
+	names            []claimName    // Shape.Names, prepared for reading the claims of a token
+	compared         claimName      // Shape.Compared, prepared likewise
 
 	// ambiguous reports that a record can match the wrong token, so that a hit means Unknown: see tokenMaybe and
 	// tokenNoKID.
 	ambiguous bool
 	// denyMayNotRevoke reports that finding a deny does not settle the verdict, because the shape is ambiguous, or has
 	// header.kid and the deny may have been withdrawn.
-	slowDeny bool
+	denyMayNotRevoke bool
 	// wildcardMask has bit i set if the wildcard index may have a wildcard in place of Names[i]. It is 0 if the records
 	// of this shape get no index entries for claims that cannot be compared.
-	openable uint
+	wildcardMask uint
 	// inCutoff says, in the shape of an exemption, whether each of Names also belongs to its cutoff.
 	inCutoff []bool
 	// exemptionShapes lists, in the shape of a cutoff, the shapes of its exemptions in the same snapshot.
-	keeps []*shape
+	exemptionShapes []*shape
 }
 
 // shapeClass is the state of one class group within a shape, under one fingerprint key.
@@ -152,7 +152,7 @@ type shapeClass struct {
 	horizon *atomic.Uint32 // Unix second after which all records of this class are gone; at most the shape's horizon
 	// unindexedUntil is the latest deadline of the records that were written without entries in the wildcard index.
 	// Until then, the lack of an index entry proves nothing.
-	unmarked *atomic.Uint32
+	unindexedUntil *atomic.Uint32
 }
 
 // equal reports whether s has the definition o.
@@ -186,11 +186,11 @@ func (s *shape) fingerprint(e *shapeClass, c *Claims, elem int32) (Fingerprint, 
 	var buf [maxShapeNames]*Value
 	values := s.values(c, elem, &buf)
 	for _, v := range values {
-		if !v.scalar() {
+		if !v.isScalar() {
 			return Fingerprint{}, false // a claim is missing or cannot be compared
 		}
 	}
-	return s.starts[e.slot].hash(values).xor(e.tweak), true
+	return s.statesAfterNames[e.slot].hash(values).xor(e.tweak), true
 }
 
 // values returns the token's values for the claim names of s, in a slice of buf. elem selects the elements of arrays,
@@ -221,8 +221,8 @@ func (s *shape) raiseHorizons(class Class, slot uint8, deadline, unindexedUntil 
 	}
 	raiseTo(s.horizon, deadline)
 	raiseTo(e.horizon, deadline)
-	if s.openable != 0 {
-		raiseTo(e.unmarked, unindexedUntil)
+	if s.wildcardMask != 0 {
+		raiseTo(e.unindexedUntil, unindexedUntil)
 	}
 	return true
 }

@@ -35,8 +35,8 @@ func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 		{Request{Match: match(t, "iss=a,token.other=f"), Below: &Below{"n", 7}}, 1},
 		{Request{Match: match(t, "iss=a,sid=s"), Below: &Below{"token.other", 7}}, 1},
 	} {
-		r := &replica{Table: newTable(t, Policy{})}
-		r.do(t, c.request, t0)
+		r := &testNode{Table: newTable(t, Policy{})}
+		r.mustWrite(t, c.request, t0)
 		if all, _ := listStanding(r.Table, t0+5000); len(all) != c.want {
 			t.Errorf("EachStanding after %+v lists %d rules, want %d", c.request, len(all), c.want)
 		}
@@ -63,12 +63,12 @@ func TestStandingRuleCanBeLiftedAndMadeAgain(t *testing.T) {
 	} {
 		for _, how := range []string{"by records", "by records of the old key", "by name under the new key"} {
 			t.Run(fmt.Sprint(c.do.Match.Names(), c.undo.Action, how), func(t *testing.T) {
-				r := &replica{Table: newTable(t, Policy{})}
+				r := &testNode{Table: newTable(t, Policy{})}
 				login := token(t, t0, map[string]any{"iss": "a", "sub": 7, "ver": 7})
 				login.SetHeaderKID("k")
 
 				// Make the rule, and then change the primary key if the case asks for it.
-				r.do(t, c.do, t0)
+				r.mustWrite(t, c.do, t0)
 				before, records := listStanding(r.Table, t0)
 				if how != "by records" {
 					ring, _ := r.Ring().Add(Key{9})
@@ -86,7 +86,7 @@ func TestStandingRuleCanBeLiftedAndMadeAgain(t *testing.T) {
 					undo.Records = nil
 					undo.Match = c.do.Match
 				}
-				r.do(t, undo, t0+1)
+				r.mustWrite(t, undo, t0+1)
 				wantStatus(t, "taken back", r.Check(login, t0+1), Active)
 
 				// It is no longer listed. If it was lifted under the other key, it may be listed, but is overruled.
@@ -98,7 +98,7 @@ func TestStandingRuleCanBeLiftedAndMadeAgain(t *testing.T) {
 				}
 
 				// Make the rule again.
-				r.do(t, c.do, t0+2)
+				r.mustWrite(t, c.do, t0+2)
 				wantStatus(t, "made again", r.Check(login, t0+2), Revoked)
 				if again, _ := listStanding(r.Table, t0+2); len(again) < len(before) {
 					t.Errorf("EachStanding lists %+v, want at least %d rules as before", again, len(before))

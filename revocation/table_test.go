@@ -50,7 +50,7 @@ func TestZeroValuesAreNeverActive(t *testing.T) {
 	})
 
 	t.Run("Record", func(t *testing.T) {
-		if err := (Record{}).valid(); !errors.Is(err, ErrRecord) {
+		if err := (Record{}).validate(); !errors.Is(err, ErrRecord) {
 			t.Errorf("Record{}.valid() = %v, want ErrRecord", err)
 		}
 	})
@@ -182,10 +182,10 @@ func TestRecordOfUnknownClassMakesTokenUnknown(t *testing.T) {
 	} {
 		table := newTable(t, Policy{})
 		rev := Revocation{
-			Match: match(t, "iss=i,sub=u"), Shape: s, Class: futureClass, Value: -5, ExpiresAt: seconds(t0 + day),
+			Match: match(t, "iss=i,sub=u"), Shape: s, Class: futureClass, Value: -5, ExpiresAt: ceilSeconds(t0 + day),
 			Reason: 200,
 		}
-		put(t, table, rev, t0)
+		putRevocation(t, table, rev, t0)
 
 		c := token(t, t0, map[string]any{"iss": "i", "sub": "u"})
 		v, steps := table.Explain(c, t0)
@@ -196,7 +196,7 @@ func TestRecordOfUnknownClassMakesTokenUnknown(t *testing.T) {
 		other := token(t, t0, map[string]any{"iss": "i", "sub": "v"})
 		wantStatus(t, "a token that does not match", table.Check(other, t0), Active)
 
-		if got := content(table, t0); len(got) != 1 || got[0] != testKey.Record(rev) {
+		if got := liveRecords(table, t0); len(got) != 1 || got[0] != testKey.Record(rev) {
 			t.Errorf("stored records = %+v, want only %+v", got, testKey.Record(rev))
 		}
 
@@ -254,7 +254,7 @@ func TestEveryOneOfManyShapesCanRevoke(t *testing.T) {
 func TestShapesWithoutLiveRecordsAreSkipped(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "sid=s"), ExpiresAt: t0 + second}, t0)
-	if _, err := table.Define(Shape{Names: []string{"announced"}}, seconds(t0+day), t0, Admin); err != nil {
+	if _, err := table.Define(Shape{Names: []string{"announced"}}, ceilSeconds(t0+day), t0, Admin); err != nil {
 		t.Fatalf("Define: %v", err)
 	}
 
@@ -322,14 +322,14 @@ func TestRangeVisitsLiveRecordsInFingerprintOrder(t *testing.T) {
 		write(t, table, Request{Match: match(t, fmt.Sprint("jti=", i)), ExpiresAt: expires}, t0)
 	}
 
-	all := content(table, t0)
+	all := liveRecords(table, t0)
 	if len(all) != 100 {
 		t.Fatalf("Range visits %d records, want 100", len(all))
 	}
 	if !slices.IsSortedFunc(all, compareRecords) {
 		t.Fatalf("Range visits %+v, want them sorted by fingerprint", all)
 	}
-	if n := len(content(table, t0+hour)); n != 50 {
+	if n := len(liveRecords(table, t0+hour)); n != 50 {
 		t.Errorf("Range an hour later visits %d records, want 50", n)
 	}
 
@@ -365,7 +365,7 @@ func TestFullTableRefusesOnlyNewLimitedRecords(t *testing.T) {
 	merge := func(i int, value int64, limited bool) error {
 		rev := Revocation{
 			Match: match(t, fmt.Sprint("sub=", i)), Shape: Shape{Names: []string{"sub"}, Compared: IAT},
-			Class: ClassIssuedBefore, Value: value, ExpiresAt: seconds(t0 + day),
+			Class: ClassIssuedBefore, Value: value, ExpiresAt: ceilSeconds(t0 + day),
 		}
 		if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, map[bool]Definer{true: Admin}[limited]); err != nil {
 			t.Fatalf("Define: %v", err)
@@ -428,7 +428,7 @@ func TestCheckFindsMergedRecordWhileSnapshotsChange(t *testing.T) {
 				}
 				rev := Revocation{
 					Match: m, Shape: Shape{Names: []string{name}}, Class: ClassBlock, Value: n,
-					ExpiresAt: seconds(n + minute),
+					ExpiresAt: ceilSeconds(n + minute),
 				}
 				if i%3 == 0 {
 					rev.Shape.Compared = IAT

@@ -34,7 +34,7 @@ func TestVectors(t *testing.T) {
 	if err != nil {
 		t.Fatalf("os.ReadFile: %v", err)
 	}
-	p := policy(t, Policy{Issuers: map[string]Settings{
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{
 		"ahead":  {Skew: 2 * time.Second},
 		"family": {SessionClaim: "fam"},
 	}})
@@ -151,7 +151,7 @@ func vectorWrite(t *testing.T, out *bytes.Buffer, where string, table *Table, te
 		}
 		fmt.Fprintf(out, "shape %016x %s\n", uint64(rev.Shape.ID()), rev.Shape)
 		fmt.Fprintf(out, "record %s\n", hex.EncodeToString(b))
-		put(t, table, rev, now)
+		putRevocation(t, table, rev, now)
 		if read, err := ParseRecord(b); err != nil || read != record {
 			t.Fatalf("%s: ParseRecord = %+v, %v, want %+v", where, read, err, record)
 		}

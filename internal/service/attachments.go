@@ -11,7 +11,7 @@ import (
 
 // AttachmentLookup asks for the attachment (the stored Redis value) of a revocation that a check has found. A
 // connection can reuse one AttachmentLookup for many lookups.
-type Wanted struct {
+type AttachmentLookup struct {
 	revocation.Lookup // Attached fills in Issuers
 
 	Token  *revocation.Claims // the token that was checked; nil for a lookup by ids
@@ -24,7 +24,7 @@ type Wanted struct {
 }
 
 // Attached returns the value that was stored with a revocation.
-func (c *Checker) Attached(lookup *Wanted) revocation.Attached {
+func (c *Checker) Attached(lookup *AttachmentLookup) revocation.Attached {
 	// Choose the issuers under which the value may be stored.
 	policy := c.replica.Policy()
 	granted, limited := lookup.Caller.GrantedIssuer()
@@ -82,7 +82,7 @@ const MaxAttached = 128 << 10
 
 // CountFitting returns how many of the first items fit into one write, which is at least one unless there are none.
 // size returns the bytes of an item's attachment.
-func Fitting[T any](items []T, size func(*T) int) int {
+func CountFitting[T any](items []T, size func(*T) int) int {
 	n, room := min(len(items), MaxWrites), MaxAttached
 	for i := range n {
 		room -= size(&items[i])

@@ -47,7 +47,7 @@ func (w *Writer) Refused(ctx context.Context, by Call, err error) {
 }
 
 // CountIgnored counts a verified provider message that asks for no revocation.
-func (w *Writer) Ignored(by Call) { w.untrusted.count(&by, "ignored") }
+func (w *Writer) CountIgnored(by Call) { w.untrusted.count(&by, "ignored") }
 
 // Run writes a summary of the requests that got no audit line of their own: once a minute, and when ctx ends.
 func (w *Writer) Run(ctx context.Context) {

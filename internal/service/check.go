@@ -21,7 +21,7 @@ type Checker struct {
 
 	// OnSample is called for each check of a real token, so that a sidecar can pass samples on to a node, which learns
 	// from them which claims tokens have. It may be nil, and must be set before any check.
-	Sampled func(Sample)
+	OnSample func(Sample)
 	// UserClaim returns the claim that names the users of an issuer, in place of the verifier's setting. Its result may
 	// change only with the replica's policy, because cached tokens keep their user until then. It may be nil, and must
 	// be set before any check.

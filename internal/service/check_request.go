@@ -16,11 +16,11 @@ type CheckRequest struct {
 	// Message is the request message that Claims came from, for [Checker.OnSample]. It may be nil.
 	Message any
 
-	Freshness Freshness // how stale the replica may be
-	Read      *Read     // lets the checks of one call share a fresh read; may be nil
-	After     []string  // consistency tokens from Revokd-After: the writes that the check must see
-	NoWait    bool      // do not wait for After: the caller has done so with [Checker.Await]
-	Parse     bool      // the caller needs [CheckResult.Token] even if the status is Active
+	Freshness Freshness  // how stale the replica may be
+	Read      *FreshRead // lets the checks of one call share a fresh read; may be nil
+	After     []string   // consistency tokens from Revokd-After: the writes that the check must see
+	NoWait    bool       // do not wait for After: the caller has done so with [Checker.Await]
+	Parse     bool       // the caller needs [CheckResult.Token] even if the status is Active
 }
 
 // CheckResult is the result of a [CheckRequest].

@@ -10,7 +10,7 @@ import (
 
 // FreshRead caches the result of a fresh read, which waits for all writes that a majority has confirmed. The checks of
 // one call share it, so that the call waits only once. The zero value is a read that has not been tried yet.
-type Read struct {
+type FreshRead struct {
 	done     bool // the read has been tried
 	caughtUp bool // it has succeeded
 }
@@ -29,7 +29,7 @@ func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, 
 
 	caughtUp = c.replica.ReadNow(ctx) == nil
 	if req.Read != nil {
-		*req.Read = Read{done: true, caughtUp: caughtUp}
+		*req.Read = FreshRead{done: true, caughtUp: caughtUp}
 	}
 	return true, caughtUp
 }

@@ -17,7 +17,7 @@ import (
 func (c *Checker) EachStanding(fn func(revocation.Standing) bool) { c.node.EachStanding(fn) }
 
 // IsStanding reports whether the rule with fingerprint f is in force and also rejects future logins, as a block does.
-func (c *Checker) Stands(f revocation.Fingerprint) bool {
+func (c *Checker) IsStanding(f revocation.Fingerprint) bool {
 	_, ok := c.node.Standing(f)
 	return ok
 }

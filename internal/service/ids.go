@@ -23,8 +23,8 @@ type IDs struct {
 	Issued int64          // when the token was issued, in Unix milliseconds; 0 means now
 	Caller *access.Caller // its grants may name the issuer
 	// IgnoreExpired makes the check ignore a revocation of the jti that has expired but has not been evicted yet.
-	OnTime  bool
-	Scratch *Scratch // required for Check
+	IgnoreExpired bool
+	Scratch       *Scratch // required for Check
 }
 
 // Scratch is reusable memory for the checks of one connection. With it, a lookup by jti allocates nothing.
@@ -65,7 +65,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 	}
 
 	// A record stays in the table for a while after it has expired.
-	if ids.OnTime && res.Verdict.Status == revocation.Revoked {
+	if ids.IgnoreExpired && res.Verdict.Status == revocation.Revoked {
 		if now := min(c.Clocks()); int64(res.Verdict.Rule.ExpiresAt)*1000 <= now {
 			res.Verdict = c.checkIgnoringExpired(tokens, now, &ids.Scratch.check)
 		}

@@ -193,7 +193,7 @@ func (p *logoutPlan) exempt(c *revocation.Claims) {
 	switch {
 	case err != nil:
 		p.notes = append(p.notes, exemptionIgnoredNote(refusal.Of(err).Message))
-	case p.writer.isRevoked(Keep{Kind: KeepToken}, c):
+	case p.writer.isRevoked(Exemption{Kind: ExemptToken}, c):
 		p.notes = append(p.notes, exemptionIgnoredNote(alreadyRevoked))
 	default:
 		if p.policy.SessionRepeats(c) {

@@ -9,7 +9,7 @@ import (
 
 // NoMatchNotes returns warnings that the matches in place select no token, or may select none, for example because they
 // name an unknown signing key. The Checker must be a node's.
-func (c *Checker) Doubts(place revocation.Place) []revocation.Note {
+func (c *Checker) NoMatchNotes(place revocation.Place) []revocation.Note {
 	notes := c.node.Doubts(place)
 	if note, ok := c.unknownKeyNote(place.Match); ok {
 		notes = append(notes, note)

@@ -12,22 +12,22 @@ import (
 
 // ProviderLogout holds the revocations that a message from an identity provider asks for.
 type ProviderLogout struct {
-	Issuer   *token.Issuer      // the sender; nil if the message failed verification
-	Claims   *revocation.Claims // the claims of the message, if it is a token
-	Requests []WriteRequest     // may be empty: most events log nobody out
-	Ends     []int              // where each event ends in Requests, if the events are independent
-	Ahead    bool               // the provider's clock is so far ahead that the user's newest tokens may stay valid
+	Issuer     *token.Issuer      // the sender; nil if the message failed verification
+	Claims     *revocation.Claims // the claims of the message, if it is a token
+	Requests   []WriteRequest     // may be empty: most events log nobody out
+	EventEnds  []int              // where each event ends in Requests, if the events are independent
+	ClockAhead bool               // the provider's clock is so far ahead that the user's newest tokens may stay valid
 }
 
 // Add appends the write requests of another event of the same message.
 func (l *ProviderLogout) Add(other ProviderLogout) {
 	l.Requests = append(l.Requests, other.Requests...)
-	l.Ahead = l.Ahead || other.Ahead
+	l.ClockAhead = l.ClockAhead || other.ClockAhead
 }
 
 // ErrClockAhead is the error for a logout with [ProviderLogout.ClockAhead]. The same message takes full effect if it is
 // sent again after the node's clock has caught up.
-var ErrAhead = fmt.Errorf("%w: that of the identity provider is too far ahead of it", node.ErrClock)
+var ErrClockAhead = fmt.Errorf("%w: that of the identity provider is too far ahead of it", node.ErrClock)
 
 // ProviderLogoutReader converts a verified message into a [ProviderLogout]. now is in Unix milliseconds.
 type ProviderLogoutReader func(r *token.Report, p *revocation.Policy, now int64) (ProviderLogout, error)
@@ -74,7 +74,7 @@ func (c *Checker) ReadEvent(
 	logout, err := read(c.Policy(), wall)
 	if !trusted {
 		other, otherErr := read(c.Policy(), c.replica.Now())
-		if (err == nil) != (otherErr == nil) || logout.Ahead != other.Ahead {
+		if (err == nil) != (otherErr == nil) || logout.ClockAhead != other.ClockAhead {
 			err = node.ErrClock
 		}
 	}

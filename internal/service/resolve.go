@@ -39,7 +39,7 @@ func (w *Writer) resolveOne(
 		err = refusal.Bad("comment", "too_large", "string", "at most 256 bytes")
 	case !utf8.ValidString(req.Comment):
 		err = refusal.Bad("comment", "malformed", "string", "valid UTF-8")
-	case len(req.Keeps) > revocation.MaxKeeps:
+	case len(req.Exemptions) > revocation.MaxKeeps:
 		err = refusal.Bad("keeps", "too_large", "array", "at most 8")
 	case req.Target == ByLogout, req.Target == ByRecords: // req.Request is ready to use
 	case req.Target == ByToken:
@@ -54,8 +54,8 @@ func (w *Writer) resolveOne(
 		err = w.resolveWho(by, *req.Who, &resolved)
 	}
 
-	for i := 0; i < len(req.Keeps) && err == nil; i++ {
-		err = w.addExemption(ctx, req.Keeps[i], &resolved)
+	for i := 0; i < len(req.Exemptions) && err == nil; i++ {
+		err = w.addExemption(ctx, req.Exemptions[i], &resolved)
 	}
 
 	// Express the matches in the equivalent forms that the caller's grants use (1 or "1"), and find the grant that
@@ -195,7 +195,7 @@ func (w *Writer) resolveSingleToken(c *revocation.Claims, req *WriteRequest, res
 		return refusal.Bad("below", "conflict", "", wider)
 	case resolved.IssuedBefore != 0:
 		return refusal.Bad("issued_before", "conflict", "", wider)
-	case len(req.Keeps) > 0:
+	case len(req.Exemptions) > 0:
 		return refusal.Bad("keep", "conflict", "", wider)
 	case usesExp && resolved.ExpiresAt < exp:
 		return refusal.Bad("expires_at", "out_of_range", "time", "not before the token's exp")
@@ -222,12 +222,12 @@ func (w *Writer) resolveLogoutToken(
 	case err != nil:
 		return refusal.InField("token", err)
 	case resolved.Below != nil || resolved.IssuedBefore != 0 || resolved.ExpiresAt != 0 ||
-		len(req.Keeps) > 0 || req.Scope != ScopeDefault:
+		len(req.Exemptions) > 0 || req.Scope != ScopeDefault:
 		const limit = "a logout token already says what it revokes, " +
 			"so scope, times and exemptions (keeps) are not allowed"
 		return refusal.Bad("token", "conflict", "", limit)
-	case logout.Ahead:
-		return ErrAhead
+	case logout.ClockAhead:
+		return ErrClockAhead
 	}
 
 	*resolved = logout.Requests[0].Request

@@ -9,9 +9,9 @@ import (
 
 // addExemption exempts a token or a session from the request's cutoff. An exemption that matches no valid token is
 // ignored with a note, because refusing the logout would leave all other devices logged in.
-func (w *Writer) addExemption(ctx context.Context, exemption Keep, r *revocation.Request) error {
+func (w *Writer) addExemption(ctx context.Context, exemption Exemption, r *revocation.Request) error {
 	switch {
-	case exemption.Kind == 0 || exemption.Kind > KeepJTI:
+	case exemption.Kind == 0 || exemption.Kind > ExemptJTI:
 		return refusal.Bad("keep", "missing", "", "a token, a session or a jti")
 	case r.Below != nil:
 		return refusal.Bad("keep", "not_allowed", "", "only with an iat cutoff")
@@ -36,9 +36,9 @@ func (w *Writer) addExemption(ctx context.Context, exemption Keep, r *revocation
 // exemptionMatches returns the matches for an exemption from the cutoff with the given match. It also returns the
 // claims of an exempted token, which are synthetic if the exemption is an id.
 func (w *Writer) exemptionMatches(
-	ctx context.Context, exemption Keep, cutoff revocation.Match,
+	ctx context.Context, exemption Exemption, cutoff revocation.Match,
 ) ([]revocation.Match, *revocation.Claims, error) {
-	if exemption.Kind == KeepToken {
+	if exemption.Kind == ExemptToken {
 		t, err := w.checker.verify(ctx, "keep.token", exemption.Value)
 		if err != nil {
 			return nil, nil, err
@@ -56,7 +56,7 @@ func (w *Writer) exemptionMatches(
 }
 
 // exemptionByID returns the match for a session or a jti, with the issuer of the cutoff.
-func (w *Writer) exemptionByID(exemption Keep, cutoff revocation.Match) (revocation.Match, error) {
+func (w *Writer) exemptionByID(exemption Exemption, cutoff revocation.Match) (revocation.Match, error) {
 	policy := w.node.Policy()
 	values := map[string]revocation.Value{}
 	iss, hasIssuer := cutoff.Get("iss")
@@ -69,7 +69,7 @@ func (w *Writer) exemptionByID(exemption Keep, cutoff revocation.Match) (revocat
 	}
 
 	name := "jti"
-	if exemption.Kind == KeepSession {
+	if exemption.Kind == ExemptSession {
 		name = policy.Settings(issuer).SessionClaim
 	}
 	if exemption.Value == "" {
@@ -84,9 +84,9 @@ func (w *Writer) exemptionByID(exemption Keep, cutoff revocation.Match) (revocat
 // isRevoked reports whether the target of an exemption is revoked already. It avoids Check, which would sample the
 // claims as a real token's. For a session or a jti the claims are synthetic, and would fail any threshold rule (such as
 // a minimum token version), so only an outright deny counts.
-func (w *Writer) isRevoked(exemption Keep, claims *revocation.Claims) bool {
+func (w *Writer) isRevoked(exemption Exemption, claims *revocation.Claims) bool {
 	v, _ := w.node.Explain(claims)
-	return v.Status == revocation.Revoked && (exemption.Kind == KeepToken || v.Rule.Class == revocation.ClassDeny)
+	return v.Status == revocation.Revoked && (exemption.Kind == ExemptToken || v.Rule.Class == revocation.ClassDeny)
 }
 
 // alreadyRevoked is the reason for ignoring the exemption of a token or session that is revoked.

@@ -22,15 +22,15 @@ type Sample struct {
 // Message.
 func (c *Checker) sample(req *CheckRequest, res *CheckResult) {
 	switch {
-	case c.Sampled == nil:
+	case c.OnSample == nil:
 	case res.cacheHit():
-		c.Sampled(Sample{cached: res.cached})
+		c.OnSample(Sample{cached: res.cached})
 	case res.Token != nil:
-		c.Sampled(Sample{claims: res.claims, payload: res.Token.Payload})
+		c.OnSample(Sample{claims: res.claims, payload: res.Token.Payload})
 	case req.Claims == nil:
-		c.Sampled(Sample{claims: res.claims, text: req.Text.Value})
+		c.OnSample(Sample{claims: res.claims, text: req.Text.Value})
 	case req.Message != nil:
-		c.Sampled(Sample{Message: req.Message})
+		c.OnSample(Sample{Message: req.Message})
 	}
 }
 

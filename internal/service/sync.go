@@ -36,14 +36,14 @@ type Cursor struct {
 }
 
 // VerifiedToken is a token that the caller has verified. It is given by Signed or, if that is empty, by Payload.
-type Vouched struct {
+type VerifiedToken struct {
 	Signed  string // the token without its signature and the dot before it
 	Payload string
 	KeyID   *string // with Payload; nil if it is not known
 }
 
 // claims parses the token without verifying it.
-func (v *Vouched) claims() (*revocation.Claims, error) {
+func (v *VerifiedToken) claims() (*revocation.Claims, error) {
 	if raw := v.withDummySignature(); raw != "" {
 		return token.ParseUnverified(raw)
 	}
@@ -56,7 +56,7 @@ func (v *Vouched) claims() (*revocation.Claims, error) {
 
 // withDummySignature returns Signed with a dummy signature, so that it parses as a token, or "" if Signed is empty. No
 // claim depends on the signature.
-func (v *Vouched) withDummySignature() string {
+func (v *VerifiedToken) withDummySignature() string {
 	if v.Signed == "" {
 		return ""
 	}
@@ -64,19 +64,19 @@ func (v *Vouched) withDummySignature() string {
 }
 
 // SyncResult is the result of [Checker.Sync].
-type Synced struct {
+type SyncResult struct {
 	Cursor                     // the position that the result covers; the caller passes it to its next call
 	Changed  []revocation.Slot // the cached verdicts with one of these slots in their lease are no longer valid
 	FreshFor time.Duration     // how much longer the replica stays within its staleness limit
 	Lagging  bool              // the replica is staler than a healthy one, so the caller should look for another node
 	Cluster  bool              // the node has peers, so the caller's only address may lead to another one
 	Holds    bool              // the replica has the writes that the caller's consistency tokens name
-	Answers  []Leased          // one for each token
+	Results  []LeasedResult    // one for each token
 }
 
 // LeasedResult is the result of a check with a lease, which says how long the caller may cache it and which changes
 // invalidate it.
-type Leased struct {
+type LeasedResult struct {
 	CheckResult
 	Lease revocation.Lease
 }
@@ -92,7 +92,7 @@ func (c *Checker) NextChange(at Cursor) <-chan struct{} {
 //
 // The order of the steps matters. The feed position is read after Holds and FreshFor, so it includes every write that
 // those two results vouch for. The tokens are checked last, so their verdicts reflect all changes up to that position.
-func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []Vouched) (result Synced) {
+func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []VerifiedToken) (result SyncResult) {
 	feed := c.replica.Feed()
 	changes := feed.Changes()
 
@@ -109,9 +109,9 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 	if result.Holds {
 		after = nil
 	}
-	result.Answers = make([]Leased, len(tokens))
+	result.Results = make([]LeasedResult, len(tokens))
 	for i := range tokens {
-		res := &result.Answers[i]
+		res := &result.Results[i]
 		claims, err := tokens[i].claims()
 		if err != nil {
 			res.Status = Invalid
@@ -122,8 +122,8 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 
 		res.CheckResult = c.Check(ctx, CheckRequest{Claims: claims, After: after, NoWait: true})
 		res.Lease = feed.Lease(claims, res.Verdict.Status)
-		if c.Sampled != nil {
-			c.Sampled(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].withDummySignature()})
+		if c.OnSample != nil {
+			c.OnSample(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].withDummySignature()})
 		}
 	}
 	return result

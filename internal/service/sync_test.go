@@ -95,7 +95,7 @@ func (r *racingReplica) Lease(c *revocation.Claims, verdict revocation.Status) r
 // A revocation that arrives at any moment during Sync must not leave the caller with a cached Active verdict. Either
 // this call or the next one has to report the change, and this one must if it claims to be fresh or to hold the write.
 func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
-	tokens := []Vouched{{Payload: `{"iss":"i","jti":"j","iat":1800000000,"exp":1800000600}`}}
+	tokens := []VerifiedToken{{Payload: `{"iss":"i","jti":"j","iat":1800000000,"exp":1800000600}`}}
 	verdicts := map[Status]int{}
 
 	// Try each moment in turn, until Sync returns before the chosen one.
@@ -114,7 +114,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		r.revoke("other")
 		c := NewChecker(r, nil, hclog.NewNullLogger())
 		before := c.Sync(t.Context(), Cursor{}, nil, tokens)
-		invalidates := func(got Synced) bool { return slices.Equal(got.Changed, before.Answers[0].Lease.Slots) }
+		invalidates := func(got SyncResult) bool { return slices.Equal(got.Changed, before.Results[0].Lease.Slots) }
 
 		// The token is revoked during the second Sync.
 		r.momentsLeft = moment
@@ -124,7 +124,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		}
 
 		// If that Sync has leased an Active verdict, the third must invalidate it.
-		result := got.Answers[0]
+		result := got.Results[0]
 		next := c.Sync(t.Context(), got.Cursor, nil, nil)
 		arrivedDuringSync = r.arrived
 		leasedActive := result.Status == Active && result.Lease.For > 0

@@ -9,12 +9,12 @@ import (
 type WriteRequest struct {
 	revocation.Request // the action, the times, the threshold and the reason
 
-	Target  Target          // which field names the tokens
-	Who     *revocation.Who // with ByWho
-	Token   string          // with ByToken
-	Scope   Scope           // with ByToken and ByLogout
-	Keeps   []Keep          // the tokens and sessions to exempt; Resolve turns them into Request.Keep
-	Comment string          // free text for the audit log
+	Target     Target          // which field names the tokens
+	Who        *revocation.Who // with ByWho
+	Token      string          // with ByToken
+	Scope      Scope           // with ByToken and ByLogout
+	Exemptions []Exemption     // the tokens and sessions to exempt; Resolve turns them into Request.Keep
+	Comment    string          // free text for the audit log
 
 	Err   error    // why the request could not be parsed or planned; Write then refuses and audits it
 	Names []string // with Err: the names of the claims in the match, for the audit
@@ -44,17 +44,17 @@ const (
 )
 
 // Exemption names a token or a session that a cutoff does not revoke.
-type Keep struct {
-	Kind  KeepKind
+type Exemption struct {
+	Kind  ExemptionKind
 	Value string
 }
 
 // ExemptionKind says what the value of an [Exemption] is.
-type KeepKind uint8
+type ExemptionKind uint8
 
 // The kinds of exemptions. The zero ExemptionKind is refused.
 const (
-	KeepToken   KeepKind = iota + 1 // a raw token, which is verified first
-	KeepSession                     // a session id
-	KeepJTI                         // a token id
+	ExemptToken   ExemptionKind = iota + 1 // a raw token, which is verified first
+	ExemptSession                          // a session id
+	ExemptJTI                              // a token id
 )

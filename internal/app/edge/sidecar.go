@@ -75,7 +75,7 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 		return nil, err
 	}
 	e.Server, e.relay = s, relay.New(s, cfg.Nodes, now)
-	c.Sampled, c.UserClaim = e.relay.Sample, cfg.UserClaim
+	c.OnSample, c.UserClaim = e.relay.Sample, cfg.UserClaim
 	e.Redis, err = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: e.relay, AnyPassword: true, Now: now,
 		Logger: log.Named("redis"), Info: func() redis.Info {

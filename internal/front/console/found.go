@@ -148,7 +148,7 @@ func (v *request) doubts(s subject) (texts []string, void bool) {
 	if err != nil || len(place.Match.Names()) == 0 { // the lookup reports what is malformed
 		return nil, false
 	}
-	for _, note := range v.cfg.Checker.Doubts(place) {
+	for _, note := range v.cfg.Checker.NoMatchNotes(place) {
 		texts, void = append(texts, sentence(note.Message)), void || note.Void()
 	}
 	return texts, void

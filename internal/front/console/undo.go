@@ -157,7 +157,7 @@ func (v *request) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, erro
 func (v *request) undone(u *undo, now *finding) string {
 	stands := func(id string) bool {
 		f, err := revocation.ParseFingerprint(id)
-		return err == nil && v.cfg.Checker.Stands(f)
+		return err == nil && v.cfg.Checker.IsStanding(f)
 	}
 	text := cmp.Or(map[revokdv1.RuleKind]string{
 		revokdv1.RuleKind_RULE_KIND_BLOCK: "The block is lifted",

@@ -106,7 +106,7 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 	return 0
 }
 
-func (f *Front) count(q *question, s *service.Synced) {
+func (f *Front) count(q *question, s *service.SyncResult) {
 	if len(s.Changed) > 0 && s.Changed[0] == revocation.Everything && q.from.Run != "" {
 		if q.from.Run == s.Run {
 			f.voided.Inc()
@@ -114,8 +114,8 @@ func (f *Front) count(q *question, s *service.Synced) {
 			f.otherRun.Inc()
 		}
 	}
-	for i := range s.Answers {
-		if s.Answers[i].Lease.For > 0 {
+	for i := range s.Results {
+		if s.Results[i].Lease.For > 0 {
 			f.leased.Inc()
 		} else {
 			f.unleased.Inc()

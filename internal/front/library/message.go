@@ -24,7 +24,7 @@ type question struct {
 	from   service.Cursor
 	wait   time.Duration
 	after  []string
-	tokens []service.Vouched
+	tokens []service.VerifiedToken
 }
 
 // These errors quote nothing from the request, because any part of it may contain a token.
@@ -70,13 +70,13 @@ func read(body *server.Body, size int64) (*question, error) {
 	}
 	q := &question{
 		from: service.Cursor{Run: m.Run, Position: m.Position}, wait: time.Duration(m.Wait) * time.Millisecond,
-		after: m.After, tokens: make([]service.Vouched, len(m.Tokens)),
+		after: m.After, tokens: make([]service.VerifiedToken, len(m.Tokens)),
 	}
 	for i, t := range m.Tokens {
 		if (t.Signed == "") == (t.Payload == "") || t.Signed != "" && t.KeyID != nil {
 			return nil, errToken
 		}
-		q.tokens[i] = service.Vouched(t)
+		q.tokens[i] = service.VerifiedToken(t)
 	}
 	return q, nil
 }
@@ -133,8 +133,8 @@ func readVouched(r *quickjson.Reader) (v vouched) {
 }
 
 // encode returns the JSON response. Durations are rounded down, because a library may cache for their full length.
-func (f *Front) encode(s *service.Synced, pause time.Duration) []byte {
-	b := make([]byte, 0, 160+8*len(s.Changed)+96*len(s.Answers))
+func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
+	b := make([]byte, 0, 160+8*len(s.Changed)+96*len(s.Results))
 	b = append(append(b, `{"run":"`...), s.Run...)
 	b = strconv.AppendUint(append(b, `","position":`...), s.Position, 10)
 	b = appendSlots(append(b, `,"changed":`...), s.Changed)
@@ -148,16 +148,16 @@ func (f *Front) encode(s *service.Synced, pause time.Duration) []byte {
 		b = append(b, `,"cluster":true`...)
 	}
 	b = append(b, `,"features":[],"answers":[`...)
-	for i := range s.Answers {
+	for i := range s.Results {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = f.appendAnswer(b, &s.Answers[i])
+		b = f.appendAnswer(b, &s.Results[i])
 	}
 	return append(b, "]}\n"...)
 }
 
-func (f *Front) appendAnswer(b []byte, a *service.Leased) []byte {
+func (f *Front) appendAnswer(b []byte, a *service.LeasedResult) []byte {
 	status, cause, hint := a.Status, a.Cause, f.checker.Hint(&a.CheckResult)
 	if status == service.Invalid {
 		status, cause, hint = service.Unknown, causeMalformed, refusal.Of(a.Err).Message

@@ -109,7 +109,7 @@ func TestRead(t *testing.T) {
 				t.Fatal(jsonErr)
 			}
 			got = string(match)
-			if l.Ahead {
+			if l.ClockAhead {
 				got += " ahead"
 			}
 			if _, session := l.Requests[0].Match.Get("sub"); session != (l.Requests[0].Scope == service.ScopeUser) || l.Requests[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {

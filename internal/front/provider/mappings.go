@@ -179,7 +179,7 @@ func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now in
 			}
 			l.Add(one)
 		}
-		l.Ends = append(l.Ends, len(l.Requests))
+		l.EventEnds = append(l.EventEnds, len(l.Requests))
 	}
 	return l, nil
 }

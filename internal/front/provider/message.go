@@ -82,7 +82,7 @@ func cutoffAt(when, now int64) (cutoff int64, ahead bool) {
 // endUntil returns a logout of the matching tokens that were issued up to the time when, in Unix milliseconds.
 func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match) (l service.ProviderLogout) {
 	var r revocation.Request
-	r.IssuedBefore, l.Ahead = cutoffAt(when, now)
+	r.IssuedBefore, l.ClockAhead = cutoffAt(when, now)
 	for _, r.Match = range matches {
 		l.Requests = append(l.Requests, order(scope, r))
 	}

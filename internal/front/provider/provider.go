@@ -153,7 +153,7 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 		}
 	}
 	if len(all) == 0 { // the event was no reason to log anybody out
-		f.writer.Ignored(by)
+		f.writer.CountIgnored(by)
 		return nil
 	}
 	if !slices.ContainsFunc(all, service.Stored) { // it is so old that all its tokens have expired
@@ -163,7 +163,7 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	// tokens may exist that this node has not seen. l.Ends divides the results by event.
 	var miss error
 	from := 0
-	for _, to := range append(l.Ends, len(all)) {
+	for _, to := range append(l.EventEnds, len(all)) {
 		if to > from {
 			miss = cmp.Or(miss, missed(l.Requests[from:to], all[from:to]))
 		}
@@ -175,8 +175,8 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	switch {
 	case miss != nil:
 		return miss
-	case l.Ahead:
-		return service.ErrAhead
+	case l.ClockAhead:
+		return service.ErrClockAhead
 	}
 	f.done(l, all)
 	return nil
@@ -222,7 +222,7 @@ func classify(err error) (status int, why string) {
 	r := refusal.Of(err)
 	why = r.Message
 	switch {
-	case errors.Is(err, service.ErrAhead):
+	case errors.Is(err, service.ErrClockAhead):
 		return http.StatusServiceUnavailable, "the clock of the provider is too far ahead, so the youngest tokens stay"
 	case errors.Is(err, errSecretFile):
 		return http.StatusServiceUnavailable, "a file with a webhook secret cannot be read: revokd validate says why"

@@ -55,7 +55,7 @@ type link struct {
 
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
 	s := &logoutStats{
-		doubts: c.Doubts, clock: clock, log: log, lines: rate.NewLimiter(10, 100),
+		doubts: c.NoMatchNotes, clock: clock, log: log, lines: rate.NewLimiter(10, 100),
 		counted: map[logoutKind]counted{}, realms: map[string]link{}, streams: map[string]stream{},
 	}
 	s.CounterVec = meter.NewCounterVec("revokd_provider_logouts_total",
@@ -102,8 +102,8 @@ func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	s.WithLabelValues("done").Inc()
 	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
 	last := service.ProviderLogout{Issuer: l.Issuer, Claims: l.Claims, Requests: l.Requests}
-	if n := slices.IndexFunc(l.Ends, func(end int) bool { return end > 0 }); n >= 0 { // keep one event of a list
-		last.Requests = slices.Clone(l.Requests[:l.Ends[n]])
+	if n := slices.IndexFunc(l.EventEnds, func(end int) bool { return end > 0 }); n >= 0 { // keep one event of a list
+		last.Requests = slices.Clone(l.Requests[:l.EventEnds[n]])
 	}
 	s.mu.Lock()
 	s.good++

@@ -42,11 +42,11 @@ func (m moody) fails() error {
 	}).Draw(m.T, "error")
 }
 
-func (moody) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
-func (moody) Issuers() []string                            { return nil }
-func (moody) Hint(*service.CheckResult) string             { return "no\r\n+OK" }
-func (moody) Policy() *revocation.Policy                   { return new(revocation.Policy) }
-func (moody) Clocks() (wall, guarded int64)                { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
+func (moody) Attached(*service.AttachmentLookup) revocation.Attached { return revocation.Attached{} }
+func (moody) Issuers() []string                                      { return nil }
+func (moody) Hint(*service.CheckResult) string                       { return "no\r\n+OK" }
+func (moody) Policy() *revocation.Policy                             { return new(revocation.Policy) }
+func (moody) Clocks() (wall, guarded int64)                          { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
 
 func (moody) Logout(
 	context.Context, service.Call, service.LogoutRequest, service.Options,

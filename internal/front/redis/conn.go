@@ -25,8 +25,8 @@ type conn struct {
 	identity
 	ids     service.IDs // of the running check; kept here to save an allocation
 	scratch service.Scratch
-	wanted  service.Wanted // the running lookup of a value
-	group   []byte         // buffer for the lookup's group name
+	wanted  service.AttachmentLookup // the running lookup of a value
+	group   []byte                   // buffer for the lookup's group name
 	// room is the buffer for value lookups. shared caches the last value read that several keys have in common.
 	room   [128]byte
 	shared revocation.LastRead

@@ -79,7 +79,7 @@ func (c *conn) legacyCutoff(e *keyState) error {
 	if _, err := strconv.ParseUint(like, 10, 64); !ok || err != nil || digits != 10 && digits != 13 {
 		return nil
 	}
-	a, err := c.check(c.about(service.IDs{JTI: string(e.key[e.from:e.to]), OnTime: true}))
+	a, err := c.check(c.about(service.IDs{JTI: string(e.key[e.from:e.to]), IgnoreExpired: true}))
 	if rule := a.Verdict.Rule; a.Status == service.Revoked && rule.Class == revocation.ClassDeny && rule.Value <= until {
 		e.revoked, e.until, e.time = true, int64(rule.ExpiresAt), strconv.FormatInt(rule.Value, 10)[:digits]
 	}

@@ -58,7 +58,7 @@ func (c *conn) checkName(name *denylist.Name) (service.CheckResult, error) {
 	if name.JWT {
 		return c.check(service.CheckRequest{Token: string(name.ID)})
 	}
-	return c.check(c.about(service.IDs{JTI: text(name.ID), OnTime: true}))
+	return c.check(c.about(service.IDs{JTI: text(name.ID), IgnoreExpired: true}))
 }
 
 // errTimeLost means that some of the records that store a user's cutoff have not been replicated to this node yet.

@@ -23,7 +23,7 @@ import (
 type Checker interface {
 	Check(context.Context, service.CheckRequest) service.CheckResult
 	Hint(*service.CheckResult) string
-	Attached(*service.Wanted) revocation.Attached
+	Attached(*service.AttachmentLookup) revocation.Attached
 	Clocks() (wall, guarded int64)
 	Issuers() []string
 	Policy() *revocation.Policy

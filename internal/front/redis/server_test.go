@@ -24,11 +24,11 @@ func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 // fake is a node on which nothing is revoked.
 type fake struct{ revoke func([]service.WriteRequest) }
 
-func (fake) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
-func (fake) Issuers() []string                            { return nil }
-func (fake) Hint(*service.CheckResult) string             { return "" }
-func (fake) Policy() *revocation.Policy                   { return new(revocation.Policy) }
-func (fake) Clocks() (wall, guarded int64)                { return denylist.Year2000, denylist.Year2000 }
+func (fake) Attached(*service.AttachmentLookup) revocation.Attached { return revocation.Attached{} }
+func (fake) Issuers() []string                                      { return nil }
+func (fake) Hint(*service.CheckResult) string                       { return "" }
+func (fake) Policy() *revocation.Policy                             { return new(revocation.Policy) }
+func (fake) Clocks() (wall, guarded int64)                          { return denylist.Year2000, denylist.Year2000 }
 
 func (fake) Logout(
 	context.Context, service.Call, service.LogoutRequest, service.Options,

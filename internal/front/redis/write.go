@@ -62,7 +62,7 @@ func requestOf(name *denylist.Name) (r request) {
 // clients.
 func (c *conn) write(list []request) (all []service.Result, receipt service.Receipt, err error) {
 	for rest := list; len(rest) > 0; {
-		some := rest[:service.Fitting(rest, (*request).size)]
+		some := rest[:service.CountFitting(rest, (*request).size)]
 		rest = rest[len(some):]
 		orders, o := make([]service.WriteRequest, len(some)), service.Options{FirstItem: 1, WaitForRateLimit: len(some) > 1}
 		o.NoAfter = true

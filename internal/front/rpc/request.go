@@ -60,10 +60,10 @@ func revokeOrder(m *pb.RevokeRequest) (o service.WriteRequest) {
 		o.Below = &revocation.Below{Claim: b.GetClaim(), Value: b.GetValue()}
 	}
 	if m.GetKeep() != nil {
-		o.Keeps = append(o.Keeps, keepOf(m.GetKeep()))
+		o.Exemptions = append(o.Exemptions, keepOf(m.GetKeep()))
 	}
 	for _, k := range m.GetKeeps() {
-		o.Keeps = append(o.Keeps, keepOf(k))
+		o.Exemptions = append(o.Exemptions, keepOf(k))
 	}
 	return o
 }
@@ -82,16 +82,16 @@ func scopeOf(s pb.Scope) (service.Scope, error) {
 	return 0, refusal.Bad("scope", "out_of_range", "integer", "SCOPE_TOKEN, SCOPE_SESSION or SCOPE_SUBJECT")
 }
 
-func keepOf(k *pb.Keep) service.Keep {
+func keepOf(k *pb.Keep) service.Exemption {
 	switch k := k.GetKept().(type) {
 	case *pb.Keep_Token:
-		return service.Keep{Kind: service.KeepToken, Value: k.Token}
+		return service.Exemption{Kind: service.ExemptToken, Value: k.Token}
 	case *pb.Keep_Session:
-		return service.Keep{Kind: service.KeepSession, Value: k.Session}
+		return service.Exemption{Kind: service.ExemptSession, Value: k.Session}
 	case *pb.Keep_Jti:
-		return service.Keep{Kind: service.KeepJTI, Value: k.Jti}
+		return service.Exemption{Kind: service.ExemptJTI, Value: k.Jti}
 	}
-	return service.Keep{}
+	return service.Exemption{}
 }
 
 func blockOrder(m *pb.BlockRequest) service.WriteRequest {

@@ -75,7 +75,7 @@ func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest
 // been evicted. late says that the wait for the Revokd-After consistency token has already timed out. read, if not nil,
 // lets the items of a batch share one quorum read.
 func (f *Front) ask(
-	ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool, read *service.Read,
+	ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool, read *service.FreshRead,
 ) (*pb.CheckResponse, error) {
 	q, err := question(r, m)
 	if err != nil {
@@ -100,7 +100,7 @@ func (f *Front) checkBatch(
 	}
 	results := make([]*pb.CheckResult, len(m.GetItems()))
 	held := f.checker.Await(ctx, r.Header[server.HeaderAfter]) // once for all items
-	var read service.Read
+	var read service.FreshRead
 	for i, item := range m.GetItems() {
 		answer, err := f.ask(ctx, r, item, !held, &read)
 		if err != nil && ctx.Err() != nil {

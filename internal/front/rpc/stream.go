@@ -132,7 +132,7 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 		m = <-more
 	}
 	for len(items) > 0 { // items received before EOF or an error are still written
-		n := service.Fitting(items, func(m **pb.RevokeRequest) int { return len((*m).GetAttachment().GetValue()) })
+		n := service.CountFitting(items, func(m **pb.RevokeRequest) int { return len((*m).GetAttachment().GetValue()) })
 		if err := s.write(ctx, items[:n]); err != nil {
 			return false, err
 		}

@@ -59,7 +59,7 @@ func TestWho(t *testing.T) {
 	}
 }
 
-// Each claim in the table of docs/api/who.md says who a token is for. TestEveryStandInNamesItsRole of package
+// Each claim in the table of docs/api/who.md says who a token is for. TestEveryFallbackClaimFillsItsRole of package
 // revocation shows that the table lacks none.
 func TestWhoIsDocumented(t *testing.T) {
 	t.Parallel()

@@ -4,7 +4,7 @@
 // A known bug is a file NAME.txt in a folder of any name:
 //
 //	bug: records are evicted at their ExpiresAt
-//	fails: ./revocation TestNeverEarly
+//	fails: ./revocation TestRecordLastsUntilExpiresAtPlusSlack
 //
 //	in: revocation
 //	- return addSat(until, t.slack)

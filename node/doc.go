@@ -14,29 +14,32 @@
 // The node's life cycle is in node.go, its settings in config.go, and the limit of its records in limit.go. The other
 // files are grouped by job:
 //
-//	checks       check.go, check_after.go (consistency tokens), query.go (other reads of the table)
-//	writes       write.go (the steps), write_commit.go (sequence numbers, merge, fsync), write_ack.go (quorum),
-//	             write_result.go, write_idempotency.go, write_dryrun.go, write_safeguards.go (warnings),
-//	             write_releases.go (what must wait for a rolling upgrade),
+//	checks       check.go, check_after.go (consistency tokens), check_quorum.go (quorum reads),
+//	             check_summary.go (cached tokens), query.go (other reads of the table)
+//	writes       write.go (the steps), write_plan.go, write_commit.go (sequence numbers, merge, fsync),
+//	             write_ack.go (quorum), write_options.go, write_result.go, write_buffers.go, write_progress.go and
+//	             write_idempotency.go (retries), write_dryrun.go and write_sandbox.go (dry runs),
+//	             write_safeguards.go (warnings), write_releases.go (what must wait for a rolling upgrade),
 //	             token_stats.go (what tokens look like)
 //	rotation     refresh.go (refresh tokens)
-//	disk         journal.go (metadata), journal_replay.go (startup), journal_records.go (batches, backfill),
-//	             journal_origins.go, journal_maintenance.go, journal_tools.go (backup, restore, repair)
-//	replication  replicator.go (drives the state machine), replicator_session.go, replicator_filter.go (for client replicas),
-//	             replicator_gossip.go (datagrams)
+//	disk         journal.go, journal_meta.go, journal_replay.go (startup), journal_records.go (batches),
+//	             journal_backfill.go (after a disk failure), journal_origins*.go, journal_maintenance.go,
+//	             journal_backup.go, journal_tools.go (describe, repair)
+//	replication  replicator.go (drives the state machine), replicator_session.go, replicator_gossip.go (datagrams),
+//	             replicator_filter.go (for client replicas)
 //	membership   cluster.go, cluster_dial.go, cluster_voters.go, cluster_first.go (the first voters)
-//	keys         keyring.go, keyring_change.go (fingerprint keys)
-//	time         clock.go (guarded time, clock skew), policy*.go (token lifetimes)
+//	keys         keyring*.go (fingerprint keys)
+//	time         clock.go (jumps and skew), policy*.go (token lifetimes)
 //	settings     settings.go (differences from the data and from peers)
-//	monitoring   readiness.go, obstacles.go (why logouts fail), status.go
+//	monitoring   readiness*.go, lag.go (for load balancers), obstacles.go (why logouts fail), status*.go
 //
 // # Terms
 //
 //   - An origin is one run of one node in one lane, urgent or bulk. It gives its records sequence numbers.
 //   - A dot is an origin with a sequence number. It identifies a record for replication.
 //   - The version vector says, for each origin, up to which number a node holds all records.
-//   - A shape is the set of claim names in a match, such as {iss, sub}. A check makes one lookup per live shape.
-//   - Guarded time follows the wall clock but ignores its jumps. Records expire by it.
+//   - A replica is a client's copy of the table. The replicator is the part of a node that drives replication.
+//   - [revocation.Shape] explains shapes, and [Node.Now] the jump-filtered clock.
 //
 // # What it promises
 //
@@ -47,10 +50,9 @@
 //   - A check never waits for a writer, a disk or a sweep. While the journal is read after a start, a check answers
 //     Revoked or Unknown, but never Active.
 //   - When memory or disk is full, writes fail and checks continue. Live revocations are never dropped to make room.
-//   - Records expire by guarded time (package internal/shared/clock), so a jump of the wall clock does not make the node
-//     forget them.
+//   - Records expire by the jump-filtered clock, so a jump of the wall clock does not evict them early.
 //
-// # The order of a write
+// # The steps of a write
 //
 //	validate, plan -> record -> already covered? -> number, merge -> send and fsync, in parallel -> receipt
 //
@@ -67,16 +69,16 @@
 // [New] starts no goroutine. [Node.Run] must be called once. It ends when its context ends or the start fails, and
 // returns when everything that it has started has ended. Run starts these goroutines on every node:
 //
-//   - The ticker advances guarded time ten times a second. It must not wait for the disk or the network.
+//   - The ticker advances the jump-filtered clock every 100 ms. It must not wait for the disk or the network.
 //   - The reader of the journal feeds one merger for each processor. The mergers end when everything is read. No check
 //     may answer Active before that. The goroutines below start afterwards.
 //   - The sweeper frees expired records, counts the others, and evicts old results from the idempotency cache. It
 //     must not hold a shard of the table for long.
 //   - One goroutine ticks the state machine of replication and closes sessions that have timed out. It must not wait
-//     while it holds the lock of the replica.
+//     while it holds the lock of the replicator.
 //   - One goroutine reissues merged and repaired records as bulk writes of this node, so that they get a dot.
 //   - One goroutine adopts the fingerprint keys that peers offer: first in the file, then in the table. It must not
-//     hold the lock of the replica meanwhile.
+//     hold the lock of the replicator meanwhile.
 //   - One goroutine logs when checks become Unknown, and when they recover.
 //
 // With a journal, Run also starts these:
@@ -97,7 +99,7 @@
 //   - One goroutine tells the connected nodes what tokens look like, each in a goroutine that it waits for.
 //   - If the seeds name the first voters, one goroutine resolves them until there are voters. It waits for its lookups.
 //   - Gossip is [cluster.Members.Run].
-//   - One goroutine signs, sends and verifies datagrams. It must not hold the lock of the replica meanwhile.
+//   - One goroutine signs, sends and verifies datagrams. It must not hold the lock of the replicator meanwhile.
 //   - The dialer starts a goroutine for each session that this node begins. It must never give up on a member.
 //
 // [Node.Session] reads the stream in the goroutine of its caller, and starts one writer. Both end with the session. The

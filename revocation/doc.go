@@ -9,7 +9,7 @@
 //   - deny revokes every matching token.
 //   - issued-before and below revoke matching tokens whose iat, or another integer claim, is less than a threshold.
 //   - block revokes every matching token, whenever it was issued, until an unblock.
-//   - keep exempts tokens from one issued-before cutoff, the one that it was made with.
+//   - keep is an exemption. It exempts tokens from one issued-before cutoff, the one that it was made with.
 //
 // A deny of a signing key and a below can be undone: see [Withdraw].
 //
@@ -26,22 +26,21 @@
 //
 // # Guarantees
 //
-//   - A token is Revoked if a deny or an active block matches, or if its claim is below a threshold and no keep belongs
-//     to that threshold. No record can hide another.
+//   - A token is Revoked if a deny or an active block matches, or if its claim is below a threshold and it has no
+//     exemption from that threshold. No record can hide another.
 //   - A token that cannot be decided is Unknown, never Active. The zero [Verdict] is Unknown.
 //   - [Join] is commutative, associative and idempotent. Nodes with the same records therefore agree, whatever the
 //     order of arrival. A join never weakens a deny or a cutoff, and never shortens its life. The history that a join
 //     discards is kept in parts, auxiliary records that [Table.Spell] adds to a plan.
 //   - A request that exceeds a limit is refused with a [*FieldError]. Limits never change a value silently: a shortened
 //     deadline would let a revoked token be accepted.
-//   - A check finds a record until its ExpiresAt plus the slack (grace period) of the table, by the time that the
-//     caller passes.
+//   - A check finds a record until its ExpiresAt plus [TableConfig.Slack], by the time that the caller passes.
 //
 // # Time
 //
 // The package reads no clock. Callers pass times as Unix milliseconds (int64), and records store Unix seconds (uint32,
-// rounded up). The table takes guarded time: the wall clock, except that it does not follow a sudden jump ahead, so
-// that no record is evicted early. [Table.Plan] also takes the wall clock.
+// rounded up). The table takes the time of the jump-filtered clock. That is the wall clock, except that it does not
+// follow a sudden jump ahead, so that no record is evicted early. [Table.Plan] also takes the wall clock.
 //
 // # Concurrency
 //
@@ -49,22 +48,36 @@
 // they have found, and allocate only for the first tokens of an issuer. All methods of Table may be called
 // concurrently. Values such as Claims, Match and Record must not change while a check reads them.
 //
-// # Files
+// # Reading order
 //
-// The files of one job share a prefix:
+// The files form four layers, and the files of one job share a prefix. A file uses only names of its own layer and of
+// earlier ones; TestLayers holds that. Begin each job with the file that has no suffix.
 //
-//	claims*       a token's claims: values and names, the JSON parser
-//	identity_*    whom a token names: roles, fallback claims, actors, matches for them, repeated and pasted ids
+// 1. What a token says:
+//
+//	claims*       a token's claims: values, names and times, the JSON parser
+//	match.go      the claims and values that select tokens
+//	identity_*    whom a token names: roles, fallback claims, actors, and the matches for them
 //	policy*       the settings of issuers, and the token lifetimes that follow from them
-//	record*       the stored form: records and their join, matches, shapes
-//	fingerprint*  the keyed hash of a match: SipHash, the key ring, searches by fingerprint
-//	table*        the live records: merging, the copy-on-write view of the shapes, scans and listings
-//	check*        the read path: probes, lanes, the effect of each rule, verdicts, Explain, partial tables, summaries
-//	plan*         the write path: from a request to revocations, their spellings and timestamps
-//	parts*        auxiliary records: tries, exemptions, wildcard markers, withdrawals; start with parts.go
-//	warn*         warnings about a write, from the tokens seen so far; dry runs
-//	attachment_*  the values of Redis keys
+//	note.go       warnings that accompany a result
+//	errors.go     sentinel errors and FieldError
+//
+// 2. What is requested and stored:
+//
+//	record*       records and their join, shapes, requests, plans
+//	fingerprint*  the keyed hash of a match: SipHash, the key ring
+//
+// 3. Statistics of tokens:
+//
+//	seen*         what valid tokens have looked like, and the warnings that follow for a write
+//
+// 4. Reads and writes:
+//
+//	table*        the live records: merging, the snapshot of the shapes, scans and listings
+//	check*        the read path: the algorithm, its shortcuts, the effect of each rule, Explain
+//	plan*         the write path: from a request to the revocations that it stores; dry runs
+//	parts*        auxiliary records: exemptions, the wildcard index, withdrawals
+//	attachment*   the values of Redis keys
 //	lease*        how long libraries may cache a verdict, and the invalidation log
 //	rotation.go   refresh token rotation
-//	errors.go     sentinel errors and FieldError
 package revocation

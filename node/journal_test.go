@@ -500,7 +500,8 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 		Match: user, Shape: *long.Shape, Class: long.Class, Value: long.Value, ExpiresAt: long.ExpiresAt,
 	})
 	clk.Advance(time.Second)
-	mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: start.Add(time.Hour).UnixMilli()})
+	mustWrite(t, n,
+		revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: start.Add(time.Hour).UnixMilli()})
 
 	// Four days pass, with restarts, in which the journal's files are closed, sorted and swept.
 	for range 4 {

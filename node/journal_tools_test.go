@@ -138,7 +138,8 @@ func TestDescribeJournalCountsLiveAndExpiredRecords(t *testing.T) {
 	clk.Advance(time.Second)
 	mustWrite(t, n, long)
 	// This rule has three parts, so there are six records in all.
-	mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}})
+	mustWrite(t, n,
+		revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}})
 
 	describe := func(now time.Time) (JournalReport, []JournalRecord) {
 		t.Helper()

@@ -79,7 +79,8 @@ type Node struct {
 	// givenPolicy is the configured policy with what it has inherited from the journal or from peers. It has not been
 	// validated.
 	givenPolicy atomic.Pointer[revocation.Policy]
-	// inheritedFrom has the policies that Node.join has inherited from, by the name of the peer. policyMu guards it.
+	// inheritedFrom has the policies that Node.inheritFromPeer has inherited from, by the name of the peer.
+	// policyMu guards it.
 	inheritedFrom map[string]*revocation.Policy
 
 	// changedSettings lists the settings that differed from those in the journal at the start. It may be nil.

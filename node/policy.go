@@ -32,7 +32,7 @@ func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
 	return n.replacePolicy(ctx, n.inheritLifetimes(configured, n.Policy(), "the former settings"))
 }
 
-// replacePolicy puts given, a result of [revocation.Policy.Inherit], in force. The caller holds n.settings.
+// replacePolicy puts given, a result of [revocation.Policy.Inherit], in force. The caller holds n.policyMu.
 func (n *Node) replacePolicy(ctx context.Context, given revocation.Policy) error {
 	plain := given
 	if err := plain.Validate(); err != nil {
@@ -48,7 +48,7 @@ func (n *Node) replacePolicy(ctx context.Context, given revocation.Policy) error
 	return n.putInForce(ctx, &housekeeping{nextPolicy: next, policyIfBlank: &plain, configured: &given})
 }
 
-// putInForce stores the policy of w, if there is a journal, and then applies it. The caller holds n.settings.
+// putInForce stores the policy of w, if there is a journal, and then applies it. The caller holds n.policyMu.
 func (n *Node) putInForce(ctx context.Context, w *housekeeping) error {
 	if n.journal != nil {
 		if _, err := encodePolicy(w.nextPolicy); err != nil {

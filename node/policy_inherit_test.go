@@ -182,7 +182,8 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 				t.Errorf("b keeps its revocations for %s, want %s", got, tenYears)
 			}
 			if b.journal != nil {
-				if stored, _ := b.getLargeValue(metaPolicy); !strings.Contains(string(stored), fmt.Sprint(int64(tenYears))) {
+				stored, _ := b.getLargeValue(metaPolicy)
+				if !strings.Contains(string(stored), fmt.Sprint(int64(tenYears))) {
 					t.Errorf("b has stored %s, want ten years", stored)
 				}
 			}

@@ -21,7 +21,7 @@ import (
 func (n *Node) joining() bool { return n.Policy().Unused }
 
 // inheritFromPeer lets a joining node inherit from a peer's validated policy, as it otherwise does from its journal.
-// The caller holds n.settings.
+// The caller holds n.policyMu.
 func (n *Node) inheritFromPeer(ctx context.Context, name string, theirs *revocation.Policy) error {
 	// Inherit from each policy only once. Otherwise every poll would restart the week during which a lowered lifetime
 	// still keeps revocations for the former one.

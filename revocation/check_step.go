@@ -36,7 +36,8 @@ type step struct {
 // also set horizon, tweak and class.
 func newStep(s *shape, slot uint8) step {
 	st := step{
-		onlyPlace: -1, prefix: s.statesAfterNames[slot].asPrefix(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
+		onlyPlace: -1, prefix: s.statesAfterNames[slot].asPrefix(),
+		n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
 		sharing: sharingOf(s.names),
 	}
 	for i, n := range s.names {

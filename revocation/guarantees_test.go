@@ -628,7 +628,8 @@ func TestShapesFromPeersMayExceedTheLimit(t *testing.T) {
 		if !isErr(err, ErrShapes) {
 			t.Fatalf("Define(an 81st shape) = %v, want ErrShapes", err)
 		}
-		if _, err := table.Define(Shape{Names: []string{"a1"}, Compared: IAT}, ceilSeconds(t0+day), t0, Admin); err != nil {
+		cutoff := Shape{Names: []string{"a1"}, Compared: IAT}
+		if _, err := table.Define(cutoff, ceilSeconds(t0+day), t0, Admin); err != nil {
 			t.Fatalf("Define(a live shape) = %v, want nil", err)
 		}
 	}

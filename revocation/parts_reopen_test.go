@@ -305,7 +305,8 @@ func TestAdmittingUndatedTokensLeavesOtherRules(t *testing.T) {
 func TestWithdrawalOfDenyInvalidatesCachedVerdicts(t *testing.T) {
 	n, m := &testNode{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	c := token(t, t0+1000, map[string]any{"sid": "s"})
-	n.mustWrite(t, Request{Match: match(t, "sub=other")}, t0) // a table's first part invalidates all slots, so write it now
+	// A table's first part invalidates all slots, so write it now.
+	n.mustWrite(t, Request{Match: match(t, "sub=other")}, t0)
 	n.mustWrite(t, Request{Match: m}, t0)
 
 	for _, action := range []Action{Withdraw, Revoke} {

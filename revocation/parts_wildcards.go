@@ -170,7 +170,8 @@ func (p *Pending) noteUncomparable(s *step) {
 	// The index proves nothing if it has no entries for this set of wildcards, or if some live record was written
 	// without entries.
 	e := s.shape.findClass(s.class, s.slot)
-	if wildcards&^s.shape.wildcardMask != 0 || bits.OnesCount(wildcards) == len(values) || e.unindexedUntil.Load() >= p.now {
+	if wildcards&^s.shape.wildcardMask != 0 || bits.OnesCount(wildcards) == len(values) ||
+		e.unindexedUntil.Load() >= p.now {
 		p.cause = CauseClaim
 		return
 	}

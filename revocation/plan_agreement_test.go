@@ -125,7 +125,8 @@ func TestRevocationByRoleReachesEveryIssuer(t *testing.T) {
 			Revoked,
 		},
 	} {
-		v := verdictAfterWrite(t, mixedIssuers, requestFor(t, mixedIssuers, c.who), claims(t, datedPayload(c.payload)), t0)
+		v := verdictAfterWrite(t, mixedIssuers, requestFor(t, mixedIssuers, c.who),
+			claims(t, datedPayload(c.payload)), t0)
 		if v.Status != c.want {
 			t.Errorf("Check(%s) after revoking %+v = %s (%s), want %s", c.payload, c.who, v.Status, v.Cause, c.want)
 		}
@@ -241,7 +242,8 @@ func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 // shorter one. Released clients check the tokens of such an issuer by the default.
 func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
 	const defaultLifetime = 7 * day / second
-	plan := applyRequest(t, newTable(t, mixedIssuers), Request{Match: match(t, "iss=https://login.example/a/v2.0,sub=x")}, t0)
+	plan := applyRequest(t, newTable(t, mixedIssuers),
+		Request{Match: match(t, "iss=https://login.example/a/v2.0,sub=x")}, t0)
 	if left := int64(plan.Main().ExpiresAt) - t0/1000; left < defaultLifetime {
 		t.Errorf("the cutoff is kept for %d s, want at least %d s", left, defaultLifetime)
 	}
@@ -311,7 +313,8 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 	year := Policy{Together: true, Default: Settings{MaxTokenLifetime: 365 * 24 * time.Hour, AgesOut: true}}
 	below := requestFor(t, oneDomainPolicy, Who{User: optString("1")})
 	below.Below = &Below{Claim: "tokenVersion", Value: 3}
-	blocked, unblocked := requestFor(t, listedPolicy, Who{User: optString("1")}), requestFor(t, listedPolicy, Who{Issuer: String(""), User: optString("1")})
+	blocked := requestFor(t, listedPolicy, Who{User: optString("1")})
+	unblocked := requestFor(t, listedPolicy, Who{Issuer: String(""), User: optString("1")})
 	blocked.Action, unblocked.Action = Block, Unblock
 
 	for _, c := range []struct {

@@ -192,8 +192,9 @@ func (s *Sample) sampleRules(p Plan) (list []sampleRule) {
 			continue
 		}
 		if r.Class.Revokes() {
-			list = append(list,
-				sampleRule{r, s.hashMatch(r), exemptions, s.hashName(r.Shape.Compared), hasAmbiguousClaim(r.Shape.Names)})
+			list = append(list, sampleRule{
+				r, s.hashMatch(r), exemptions, s.hashName(r.Shape.Compared), hasAmbiguousClaim(r.Shape.Names),
+			})
 		}
 		exemptions = nil
 	}

@@ -3,7 +3,10 @@ package revocation
 // Record returns the record of a revocation under this key.
 func (k Key) Record(r Revocation) Record {
 	if r.IsPart() {
-		of := parent{k.stateAfterNames(r.part.parentShape.Names).hash(r.Match.values()), tweak(r.part.parentShape, r.part.parentClass).Hi}
+		of := parent{
+			k.stateAfterNames(r.part.parentShape.Names).hash(r.Match.values()),
+			tweak(r.part.parentShape, r.part.parentClass).Hi,
+		}
 		return partRecord(&r, of, 0)
 	}
 	return Record{

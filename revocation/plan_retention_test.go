@@ -17,7 +17,9 @@ func hasOutlivedNote(p Plan) bool {
 func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
 	stated := oneDomainPolicy
 	stated.Default.LifetimeWithoutIAT = 90 * 24 * time.Hour
-	policies := map[string]Policy{"default": oneDomainPolicy, "stated": stated, "file": {Default: Settings{OneDate: true}}}
+	policies := map[string]Policy{
+		"default": oneDomainPolicy, "stated": stated, "file": {Default: Settings{OneDate: true}},
+	}
 	inDays := func(days int64) int64 { return (t0 + days*day) / 1000 }
 
 	for name, policy := range policies {
@@ -122,7 +124,8 @@ func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
 		age    int64 // how long ago the time in that claim is, in milliseconds
 		want   Status
 	}{
-		{oneDomainPolicy, "nbf", 400 * day, Active}, // nbf tells no age: it may be a constant, or be kept through renewals
+		// nbf tells no age: it may be a constant, or be kept through renewals.
+		{oneDomainPolicy, "nbf", 400 * day, Active},
 		{oneDomainPolicy, "nbf", 89 * day, Active},
 		{oneDomainPolicy, "nbf", t0, Active},
 		{oneDomainPolicy, "nbf", t0 - 1444478400*second, Active}, // the constant in the example of golang-jwt

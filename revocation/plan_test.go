@@ -585,7 +585,8 @@ func TestPolicyRefusesSettingsOutOfRange(t *testing.T) {
 
 // Validate fills in the default settings, for listed and unlisted issuers alike.
 func TestPolicyValidateFillsInDefaults(t *testing.T) {
-	p := validPolicy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {Skew: 55 * time.Second}}}) // the largest skew
+	const largestSkew = 55 * time.Second
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {Skew: largestSkew}}})
 
 	want := Settings{MaxTokenLifetime: 24 * time.Hour, MaxSessionLifetime: 30 * 24 * time.Hour, SessionClaim: "sid"}
 	for name, got := range map[string]Settings{

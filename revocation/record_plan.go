@@ -26,7 +26,7 @@ type Revocation struct {
 	Reason    Reason
 
 	part            partRef    // zero unless the revocation is a part
-	hasIndexEntries bool       // the plan includes this revocation's entries in the wildcard index: see flagMarked
+	hasIndexEntries bool       // the plan has its entries in the wildcard index: see flagWildcardIndexed
 	stored          *storedRef // replaces Match when only the record's fingerprint is known
 	tagged          bool       // Value also identifies a shared attachment value: see flagTagged
 }

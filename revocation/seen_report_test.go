@@ -197,7 +197,7 @@ func TestIDsPrintedAsFloatsAreRecoveredOnlyIfExact(t *testing.T) {
 			n = lost
 		}
 		if n != want {
-			t.Errorf("printedNumber(%q) = %d, want %d (%d: lost digits, %d: no float)", text, n, want, lost, other)
+			t.Errorf("parsePrintedNumber(%q) = %d, want %d (%d: lost digits, %d: no float)", text, n, want, lost, other)
 		}
 	}
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// crashes kills a node again and again under load, at a random moment after its first acknowledgement, and sometimes while
-// it starts. It returns how many acknowledged revocations it had forgotten; with untilLoss it stops there. A node with a
-// control file also loses writes that it already enforces.
+// crashes kills a node again and again under load, at a random moment after its first acknowledgement, and sometimes
+// while it starts. It returns how many acknowledged revocations it had forgotten; with untilLoss it stops there. A node
+// with a control file also loses writes that it already enforces.
 func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss bool) (forgotten int) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(seed, 0))

@@ -836,7 +836,10 @@ func TestNemesis(t *testing.T) {
 	tr.dumps(-1)
 	gate := history.Gate{Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds)}
 	if rounds >= 8 && only == "" {
-		gate.Faults = map[string]int{"kill": rounds / 4, "pause": rounds / 3, "partition/isolate": 1, "partition/oneway": 1, "clock": rounds / 6, "disk": rounds / 6, "disk/lost-write": rounds / 20}
+		gate.Faults = map[string]int{
+			"kill": rounds / 4, "pause": rounds / 3, "partition/isolate": 1, "partition/oneway": 1,
+			"clock": rounds / 6, "disk": rounds / 6, "disk/lost-write": rounds / 20,
+		}
 	} else if strings.Contains(only, "disk/lost-write") {
 		gate.Faults = map[string]int{"disk/lost-write": 1}
 	}

@@ -58,7 +58,10 @@ func published(l server.Limits) []struct {
 		{"message nesting depth", server.MaxNesting, 128, "internal/front/rpc TestParts"},
 		{"claims of a check", revocation.MaxPayloadBytes, 64 << 10, "revocation TestParseClaimsRefuses"},
 		{"claim nesting depth, excluding `act`", revocation.MaxDepth, 8, "revocation TestParseClaimsRefuses"},
-		{"actors in `act` (more give unknown)", revocation.MaxActors, 16, "revocation TestRevocationMatchesActorsInAct"},
+		{
+			"actors in `act` (more give unknown)", revocation.MaxActors, 16,
+			"revocation TestRevocationMatchesActorsInAct",
+		},
 		{"claim value", revocation.MaxValueBytes, 512, "revocation TestParseMatch"},
 		{"live claim sets", revocation.MaxLiveShapes, 64, "internal/app/edge TestShapes"},
 		{"of these, introduced by one writer", revocation.WriterShapes, 16, "internal/app/edge TestShapesOfWriters"},

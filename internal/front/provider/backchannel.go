@@ -36,7 +36,8 @@ func logoutTokenIn(body []byte) (string, error) {
 	return server.OnlyValue(form, "logout_token")
 }
 
-// LogoutToken is the [service.ProviderLogoutReader] for an OpenID Connect logout token. It revokes one user or one session.
+// LogoutToken is the [service.ProviderLogoutReader] for an OpenID Connect logout token. It revokes one user or one
+// session.
 func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var claims, events object
 	switch {

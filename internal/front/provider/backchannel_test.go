@@ -112,7 +112,9 @@ func TestRead(t *testing.T) {
 			if l.ClockAhead {
 				got += " ahead"
 			}
-			if _, session := l.Requests[0].Match.Get("sub"); session != (l.Requests[0].Scope == service.ScopeUser) || l.Requests[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {
+			_, session := l.Requests[0].Match.Get("sub")
+			if session != (l.Requests[0].Scope == service.ScopeUser) ||
+				l.Requests[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {
 				t.Errorf("%s: %+v", name, l)
 			}
 		} else {

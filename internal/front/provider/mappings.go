@@ -160,7 +160,9 @@ func validRule(r rule) error {
 }
 
 // webhook returns the revocations that an authenticated webhook asks for. The body is one event or a list of events.
-func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64) (l service.ProviderLogout, err error) {
+func webhook(
+	from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64,
+) (l service.ProviderLogout, err error) {
 	var all any
 	body = []byte(textfile.TrimMark(string(body)))
 	d := json.NewDecoder(bytes.NewReader(body))
@@ -184,7 +186,9 @@ func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now in
 	return l, nil
 }
 
-func endByRule(r rule, e document, issuer string, p *revocation.Policy, sent, now int64) (service.ProviderLogout, error) {
+func endByRule(
+	r rule, e document, issuer string, p *revocation.Policy, sent, now int64,
+) (service.ProviderLogout, error) {
 	id := e.text(r.User + r.Session)
 	when, dated := e.time(r.Time)
 	switch {

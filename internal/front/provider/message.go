@@ -91,7 +91,9 @@ func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match)
 
 // endSession revokes a session's tokens that were issued up to the time when, for each issuer. Later tokens stay valid,
 // because providers reuse a session id for later logins.
-func endSession(p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string) (service.ProviderLogout, error) {
+func endSession(
+	p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string,
+) (service.ProviderLogout, error) {
 	l, err := denySession(p, id, issuers...)
 	// If the provider's clock is too far ahead, the cutoff would miss tokens. Then set none: revoke the whole session.
 	if cutoff, ahead := cutoffAt(when, now); !ahead {

@@ -110,7 +110,9 @@ func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	s.counted[kind] = counted{s.counted[kind].n + 1, last}
 	s.mu.Unlock()
 	if slices.ContainsFunc(results, service.Changed) && s.lines.Allow() { // a repeated logout is not logged
-		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool { return o.Scope == service.ScopeUser })
+		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool {
+			return o.Scope == service.ScopeUser
+		})
 		s.log.Info("an identity provider has logged somebody out", "issuer", l.Issuer.Name, "user", user)
 	}
 }

@@ -46,7 +46,8 @@ func (moody) Attached(*service.AttachmentLookup) revocation.Attached { return re
 func (moody) Issuers() []string                                      { return nil }
 func (moody) Hint(*service.CheckResult) string                       { return "no\r\n+OK" }
 func (moody) Policy() *revocation.Policy                             { return new(revocation.Policy) }
-func (moody) Clocks() (wall, guarded int64)                          { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
+
+func (moody) Clocks() (wall, guarded int64) { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
 
 func (moody) Logout(
 	context.Context, service.Call, service.LogoutRequest, service.Options,

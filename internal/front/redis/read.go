@@ -160,8 +160,8 @@ func (c *conn) number(key []byte, missing int64, of func(*keyState) int64) {
 
 const noKey = -2 // the reply of TTL and similar commands for a missing key
 
-// left returns the milliseconds until a time in Unix seconds. If the wall clock and the guarded clock (which ignores
-// jumps) differ, the earlier one counts.
+// left returns the milliseconds until a time in Unix seconds. If the wall clock and the jump-filtered clock
+// differ, the earlier one counts.
 func (c *conn) left(until int64) int64 {
 	wall, guarded := c.server.cfg.Checker.Clocks()
 	return max(0, until*1000-min(wall, guarded))

@@ -31,7 +31,9 @@ type Checker interface {
 
 // Writer is the part of [service.Writer] that a Server uses.
 type Writer interface {
-	Write(context.Context, service.Call, []service.WriteRequest, service.Options) ([]service.Result, service.Receipt, error)
+	Write(
+		context.Context, service.Call, []service.WriteRequest, service.Options,
+	) ([]service.Result, service.Receipt, error)
 	Logout(
 		context.Context, service.Call, service.LogoutRequest, service.Options,
 	) (service.Result, service.Receipt, error)

@@ -28,7 +28,8 @@ func (fake) Attached(*service.AttachmentLookup) revocation.Attached { return rev
 func (fake) Issuers() []string                                      { return nil }
 func (fake) Hint(*service.CheckResult) string                       { return "" }
 func (fake) Policy() *revocation.Policy                             { return new(revocation.Policy) }
-func (fake) Clocks() (wall, guarded int64)                          { return denylist.Year2000, denylist.Year2000 }
+
+func (fake) Clocks() (wall, guarded int64) { return denylist.Year2000, denylist.Year2000 }
 
 func (fake) Logout(
 	context.Context, service.Call, service.LogoutRequest, service.Options,

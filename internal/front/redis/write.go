@@ -64,7 +64,8 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 	for rest := list; len(rest) > 0; {
 		some := rest[:service.CountFitting(rest, (*request).size)]
 		rest = rest[len(some):]
-		orders, o := make([]service.WriteRequest, len(some)), service.Options{FirstItem: 1, WaitForRateLimit: len(some) > 1}
+		orders := make([]service.WriteRequest, len(some))
+		o := service.Options{FirstItem: 1, WaitForRateLimit: len(some) > 1}
 		o.NoAfter = true
 		for i := range some {
 			orders[i], o.NoAfter = some[i].order(), o.NoAfter && !some[i].Told

@@ -138,7 +138,9 @@ func (f *Front) rehearsedOrder(ctx context.Context, m *pb.RehearseRequest) servi
 	case *pb.RehearseRequest_Withdraw:
 		return f.withdrawOrder(ctx, r.Withdraw)
 	}
-	return service.WriteRequest{Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw")}
+	return service.WriteRequest{
+		Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw"),
+	}
 }
 
 // setWords sets the order's reason and comment. The protobuf enum and revocation.Reason use the same numbers, which

@@ -1,8 +1,8 @@
 // Package clock provides revokd's clocks, and the time by which records expire.
 //
 // [Clock] has a wall clock, which may be wrong and may jump, and a monotonic clock. Where the system supports it, the
-// monotonic clock keeps counting while the machine is suspended. [Guard] derives guarded time from both: wall time that
-// does not follow forward jumps. Lookups, inserts, sweeps and file removal use guarded time, so a jump of the wall
+// monotonic clock keeps counting while the machine is suspended. [Guard] derives the jump-filtered clock from both:
+// wall time that does not follow forward jumps. Lookups, inserts, sweeps and file removal use it, so a jump of the wall
 // clock cannot make a node evict revocations early.
 package clock
 

@@ -94,12 +94,22 @@ var quantities = []struct {
 	{"revocations of which nobody knows", Least{}, Least{}, func(c Counts) int64 { return c.Unsure }},
 	{"checks", Least{5_000_000, 0}, Least{200_000_000, 0}, func(c Counts) int64 { return c.Checks }},
 	{"checks that could have shown a loss", Least{}, Least{}, func(c Counts) int64 { return c.Judged }},
-	{"kill -9 and start", Least{60, 0}, Least{3000, 0}, faults("kill", "kill/all", "disk", "disk/lost-write", "wipe", "damage")},
+	{
+		"kill -9 and start",
+		Least{60, 0},
+		Least{3000, 0},
+		faults("kill", "kill/all", "disk", "disk/lost-write", "wipe", "damage"),
+	},
 	{"kills between sending and fsync", Least{1, 0}, Least{20, 0}, faults("disk/lost-write")},
 	{"partitions", Least{2, 30}, Least{0, 500}, faults("partition/halves", "partition/isolate", "partition/oneway", "partition/bridge", "partition/other")},
 	{"pauses", Least{3, 30}, Least{0, 500}, faults("pause")},
 	{"clock steps", Least{0, 50}, Least{0, 500}, faults("clock")},
-	{"disk faults, damage, lost directories", Least{0, 100}, Least{0, 1000}, faults("disk", "disk/recovers", "wipe", "damage")},
+	{
+		"disk faults, damage, lost directories",
+		Least{0, 100},
+		Least{0, 1000},
+		faults("disk", "disk/recovers", "wipe", "damage"),
+	},
 	{"rolling upgrades and roll-backs", Least{1, 0}, Least{20, 0}, faults("upgrade/rolling")},
 	{Broken, Least{}, Least{}, func(c Counts) int64 {
 		sum := 0

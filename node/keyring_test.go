@@ -440,7 +440,7 @@ func TestNodeRestartsAfterItsAddedKeyLost(t *testing.T) {
 	n, stop := runNode(t, cfg)
 	for i, ring := range rings {
 		if err := n.adoptRing(ring); err != nil {
-			t.Fatalf("adopt: %v", err)
+			t.Fatalf("adoptRing: %v", err)
 		}
 		r := revocation.Request{
 			Match: match(t, "iss=i,jti="+strconv.Itoa(i)), ExpiresAt: now.Add(time.Hour).UnixMilli(),

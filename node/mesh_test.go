@@ -87,7 +87,7 @@ type mesh struct {
 	voting  bool
 	nodes   map[string]*Node
 	stops   map[string]func() // by name: stops and closes the node; may be called twice
-	mu      sync.Mutex        // guards writes to links
+	mu      sync.Mutex        // guards writes to cutLink
 	cutLink map[string]func() // cuts a link; the key is the two names passed to link, such as "ab"
 	wg      sync.WaitGroup    // the goroutines of the sessions
 }

@@ -397,9 +397,9 @@ func TestLargePolicySurvivesRestarts(t *testing.T) {
 }
 
 // A value that spans several metadata keys is read back exactly, even if a longer one was put under its key in the same
-// commit. The batches of one group commit do not see each other's values, so putLong cannot delete the longer one's
+// commit. The batches of one group commit do not see each other's values, so putLargeValue cannot delete the longer one's
 // pieces.
-func TestPutLongReplacesLongerUncommittedValue(t *testing.T) {
+func TestPutLargeValueReplacesLongerUncommittedValue(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)})
 	defer stop()
 
@@ -412,7 +412,7 @@ func TestPutLongReplacesLongerUncommittedValue(t *testing.T) {
 			t.Fatalf("Append: %v", err)
 		}
 		if got, _ := n.getLargeValue("key"); !bytes.Equal(got, want) {
-			t.Errorf("getLong returned %d bytes, want the %d bytes that were put last", len(got), size)
+			t.Errorf("getLargeValue returned %d bytes, want the %d bytes that were put last", len(got), size)
 		}
 	}
 }

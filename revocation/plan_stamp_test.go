@@ -128,22 +128,22 @@ func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 func TestBlockTimesOutOfRangeAreInvalid(t *testing.T) {
 	r := Record{Class: ClassBlock, Value: t0, ExpiresAt: unblockExpiry(t0), Shape: 1}
 	if err := r.validate(); err != nil {
-		t.Errorf("valid(the longest block) = %v, want no error", err)
+		t.Errorf("validate(the longest block) = %v, want no error", err)
 	}
 	r.ExpiresAt++
 	if err := r.validate(); !isErr(err, ErrRecord) {
-		t.Errorf("valid(a block that is 1 s longer) = %v, want ErrRecord", err)
+		t.Errorf("validate(a block that is 1 s longer) = %v, want ErrRecord", err)
 	}
 
 	r.Class = ClassUnblock
 	r.Value = maxStamp
 	r.ExpiresAt = unblockExpiry(maxStamp)
 	if err := r.validate(); err != nil {
-		t.Errorf("valid(the latest unblock) = %v, want no error", err)
+		t.Errorf("validate(the latest unblock) = %v, want no error", err)
 	}
 	r.Value++
 	if err := r.validate(); !isErr(err, ErrRecord) {
-		t.Errorf("valid(an unblock that is 1 ms later) = %v, want ErrRecord", err)
+		t.Errorf("validate(an unblock that is 1 ms later) = %v, want ErrRecord", err)
 	}
 }
 

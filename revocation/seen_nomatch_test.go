@@ -89,7 +89,7 @@ func TestLogoutFindsFloatUserIDInEveryPrintedForm(t *testing.T) {
 					t.Errorf("revoked %s: Check(%s with X = %s) = %s, want %s", id, token, user, got, want)
 				}
 				if got := n.status(t, tok); got != want {
-					t.Errorf("revoked %s: replica status(%s with X = %s) = %s, want %s", id, token, user, got, want)
+					t.Errorf("revoked %s: testNode.status(%s with X = %s) = %s, want %s", id, token, user, got, want)
 				}
 			}
 		}

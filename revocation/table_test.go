@@ -51,7 +51,7 @@ func TestZeroValuesAreNeverActive(t *testing.T) {
 
 	t.Run("Record", func(t *testing.T) {
 		if err := (Record{}).validate(); !errors.Is(err, ErrRecord) {
-			t.Errorf("Record{}.valid() = %v, want ErrRecord", err)
+			t.Errorf("Record{}.validate() = %v, want ErrRecord", err)
 		}
 	})
 

@@ -54,9 +54,9 @@ func (c *Claims) Parse(payload string) error {
 
 // scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
 type scratch struct {
-	names    [48]string
-	unclosed [48]Member
-	others   [48]claim
+	names    [48]string // for parser.names
+	unclosed [48]Member // for parser.openMembers
+	others   [48]claim  // for Claims.others
 }
 
 var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
@@ -68,13 +68,14 @@ type parser struct {
 	claims *Claims  // receives the claims: the token, or in the second pass the actor that is being read
 	names  []string // names of the members read so far in all open objects, to detect duplicates
 
-	// The first pass only notes where the act claim is. A second pass reads the actors.
+	// The act claim lists the actors, who act for the user. The first pass over the payload treats it like any claim
+	// and notes where it is. A second pass then reads each actor into its own Claims.
 	actOffset    int     // offset of the value of act in the input; 0 if there are no actors
 	innermostAct string  // canonical name of the innermost act object so far, such as /act/act
 	actDepth     int     // number of nested act objects so far
 	token        *Claims // the token whose actors are being read; nil in the first pass
 
-	// These fields serve [ParseObject].
+	// Only [ParseObject] uses these fields, to build the decoded [Object] while the claims are read.
 	decode   bool     // also decode the values as encoding/json would
 	decoded  any      // the value that was read last
 	unclosed []Member // stack of the members and elements of all unclosed objects and arrays
@@ -104,13 +105,14 @@ func (p *parser) parse(payload string) error {
 		return p.errExpected("nothing after the object")
 	}
 
-	// gin-jwt's time of issue and user depend on other claims, so they are resolved when all have been read.
+	// Tokens of the gin-jwt library have the time of issue in orig_iat and the user in identity. These count only if
+	// the usual claims are missing, which is not known until all claims have been read.
 	p.claims.sortOthers()
 	p.claims.useOrigIAT()
 	p.claims.useGinUser()
 
-	// Read the actors in a second pass. An error there does not refuse the token, but a check can then no longer find
-	// it Active.
+	// Read the actors in a second pass. An error there does not fail the parse. But an unread actor might be revoked,
+	// so checks of the token then give Unknown instead of Active.
 	if p.actOffset > 0 {
 		p.claims.chain = new(actorChain)
 		secondPass := parser{in: p.in, pos: p.actOffset, claims: p.claims, token: p.claims}
@@ -121,8 +123,8 @@ func (p *parser) parse(payload string) error {
 	return nil
 }
 
-// readObject reads an object whose canonical name is parent. If store is set, its members become claims. Inside arrays
-// it is not set.
+// readObject reads an object whose canonical name is parent, or "" for the payload itself. If store is set, its members
+// become claims. store is false for objects inside arrays, whose members no claim name can reach.
 func (p *parser) readObject(parent string, depth int, store bool) error {
 	if depth > MaxDepth {
 		return errTooDeep()
@@ -204,7 +206,8 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 		store = len(name) <= MaxNameBytes // no revocation can use such a long name
 	}
 
-	// The first pass notes where the actors are. The second pass gets here for the act claim of an actor.
+	// In the first pass, only note where the act claim is. In the second pass (p.token is set) this act is nested in an
+	// actor, and names earlier actors.
 	if key == "act" && store && parent == "" {
 		if p.token != nil {
 			return p.readActors()
@@ -217,7 +220,8 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 	isTime := store && parent == "" && (name == "iat" || name == "exp")
 	start := p.pos
 
-	// An object is stored twice: member by member under JSON pointers, and as a whole, as an unusable value.
+	// An object is stored twice: each member as a claim named by a JSON pointer, and the whole text as a Value of
+	// KindUnusable, in which a check can look for an id.
 	if p.peek() == '{' {
 		if isTime {
 			p.claims.setTime(name, "")
@@ -255,7 +259,8 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 	return nil
 }
 
-// rawSince returns the object or array between start and the current position as a Value of KindUnusable.
+// rawSince returns the JSON text from the offset start to the current position, which is an object or an array, as a
+// Value of KindUnusable.
 func (p *parser) rawSince(start int) Value {
 	return Value{kind: KindUnusable, s: p.in[start:p.pos], n: rawJSON}
 }
@@ -280,7 +285,7 @@ func (p *parser) readValue(depth int, storeElems bool) (Value, error) {
 		if p.decode {
 			p.decoded = s
 		}
-		if len(s) <= MaxValueBytes { // parse has validated the UTF-8
+		if len(s) <= MaxValueBytes { // skip the UTF-8 check in String: parse has checked the whole input
 			return Value{kind: KindString, s: s}, err
 		}
 		return String(s), err
@@ -436,7 +441,7 @@ func (p *parser) readString() (string, error) {
 // skipOrdinaryBytes returns the index of the first quote, backslash or control character in s from i on. It tests eight
 // bytes at a time, so it may stop early, within the last seven bytes of s.
 func skipOrdinaryBytes(s string, i int) int {
-	const ones, tops = 0x0101010101010101, 0x8080808080808080
+	const ones, tops = 0x0101010101010101, 0x8080808080808080 // the lowest and the top bit of every byte
 	for ; i+8 <= len(s); i += 8 {
 		// The XORs turn quotes and backslashes into zero bytes. Each subtraction then sets the top bit of the bytes
 		// that underflow, and &^ w drops the bytes that are not ASCII. A borrow can set a wrong bit only in a later

@@ -63,8 +63,8 @@ func canonicalNameForWrite(name string) (string, error) {
 	return "", &FieldError{Field: "claim name", Kind: "malformed", ValueKind: "string", Limit: "no control characters"}
 }
 
-// NodeClaim reports whether name is a reserved claim that only nodes write, such as token.times. For revokd's own
-// packages only.
+// NodeClaim reports whether name is one of the reserved claims that revokd computes itself, such as token.times. Only
+// nodes may write revocations that name them. For revokd's own packages only.
 func NodeClaim(name string) bool {
 	return name == tokenTimes || name == tokenMaybe || name == tokenNoKID || name == tokenFamily ||
 		name == tokenNoUser || name == tokenGiven
@@ -100,7 +100,7 @@ var (
 type claimName struct {
 	name          string
 	known         int8        // index in Claims.known, or -1 if the claim has no place there
-	mayIndexArray bool        // a segment of the JSON pointer begins with a digit, as in /roles/0
+	mayIndexArray bool        // a segment of the JSON pointer begins with a digit, like the index in /roles/0
 	ancestors     []claimName // for a JSON pointer: the claims that enclose it, innermost first
 }
 
@@ -118,6 +118,7 @@ func newClaimName(name string) claimName {
 	return n
 }
 
+// newClaimNames calls [newClaimName] for each name.
 func newClaimNames(names []string) []claimName {
 	list := make([]claimName, len(names))
 	for i, n := range names {

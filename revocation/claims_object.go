@@ -30,14 +30,16 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 	return p.claims, p.decoded.(Object), nil
 }
 
-// pushDecoded adds p.decoded to the innermost open object as the member name, or to the innermost open array.
+// pushDecoded saves p.decoded, the value just read, on the stack p.openMembers until its object or array ends. name is
+// the name of the member, or "" for an element of an array.
 func (p *parser) pushDecoded(name string) {
 	if p.decode {
 		p.unclosed = append(p.unclosed, Member{name, p.decoded})
 	}
 }
 
-// endObject pops the members p.unclosed[first:], and stores them in p.decoded as an Object.
+// endObject completes a decoded object: it pops its members, p.openMembers[first:], and stores them in p.decoded as an
+// [Object].
 func (p *parser) endObject(first int) {
 	if p.decode {
 		p.decoded = append(Object{}, p.unclosed[first:]...)
@@ -45,7 +47,8 @@ func (p *parser) endObject(first int) {
 	}
 }
 
-// endArray pops the elements p.unclosed[first:], and stores them in p.decoded as a []any.
+// endArray completes a decoded array: it pops its elements, p.openMembers[first:], and stores them in p.decoded as a
+// []any.
 func (p *parser) endArray(first int) {
 	if !p.decode {
 		return

@@ -10,7 +10,7 @@ import (
 
 // ParseObject agrees with ParseClaims about the claims and with encoding/json about the object.
 func FuzzParseObject(f *testing.F) {
-	var wide strings.Builder // more members than fit into a scratch
+	var wide strings.Builder // more members than fit into the parser's pooled memory
 	for i := range 100 {
 		fmt.Fprintf(&wide, `"n%d":[%[1]d,{}],`, i)
 	}
@@ -28,7 +28,7 @@ func FuzzParseObject(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, o, err := ParseObject(b)
 
-		// Another call reuses the pooled scratch, which must not change the first result.
+		// A second call reuses the parser's pooled memory, which must not change the first result.
 		_, _, _ = ParseObject([]byte(`{"other":"token","with":["the same scratch"]}`))
 		want, wantErr := ParseClaims(b)
 		if !reflect.DeepEqual(c, want) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
@@ -59,6 +59,7 @@ func TestObjectEqualDetectsEveryChange(t *testing.T) {
 		t.Fatalf("ParseObject: %v", err)
 	}
 
+	// Each case replaces the first occurrence of from in text.
 	for _, change := range []struct{ from, to string }{
 		{`"x"`, `"y"`},
 		{`1`, `2`},
@@ -105,6 +106,7 @@ func TestCopyIsIndependentOfOriginal(t *testing.T) {
 		"a time":        func(c *Claims, v string) { c.SetIssuedAt(int64(len(v)) * 1000) },
 		"the key":       func(c *Claims, v string) { c.SetHeaderKID(v) },
 	} {
+		// Make the same change to a copy and to freshly parsed claims, and a different change to a second copy.
 		original, want := parse(), parse()
 		got := original.Copy()
 		change(got, "mine")

@@ -95,15 +95,27 @@ func TestLookupReturnsParsedValues(t *testing.T) {
 		"`+strings.Repeat("n", MaxNameBytes)+`":1,"`+strings.Repeat("m", MaxNameBytes+1)+`":1}`)
 
 	for name, want := range map[string]Value{
-		"s": String("xA/\n😀😀"), "n": Int(-7), "b": Bool(false), "null": {}, "nothing": {},
+		// Scalars keep their value. null and absent claims give the zero Value.
+		"s": String("xA/\n😀😀"), "n": Int(-7), "b": Bool(false), "aud": String("x"), "sub": Int(7),
+		"null": {}, "nothing": {}, "jti": {},
+
+		// An object is unusable and keeps its text. Pointers reach its members.
 		"o": {`{"in":{"deep":1}}`, rawJSON, KindUnusable}, "/o/in": {`{"deep":1}`, rawJSON, KindUnusable},
-		"/o/in/deep": Int(1), "/o/in/nothing": {},
-		"empty": {kind: KindArray}, "aud": String("x"), "sub": Int(7), "jti": {},
+		"/o/in/deep": Int(1), "/o/in/nothing": {}, "/s/x": {},
+
+		// Floats and integers beyond 64 bits are unusable and keep their text.
 		"f": {"1.0", rawNumber, KindUnusable}, "e": {"1e2", rawNumber, KindUnusable},
 		"big": Int(1<<63 - 1), "bigger": {"9223372036854775808", rawNumber, KindUnusable},
+
+		// Members with odd names are reached by escaped pointers, and cannot pose as reserved claims.
 		"/a~1b/c~0d": String("p"), "/a/b": {}, "/": String("empty name"), "/~1x": String("slash"),
 		"/header.kid": String("payload"), HeaderKID: {}, TokenSHA256: {},
-		"/org/id": unusableValue, "/org/0/id": unusableValue, "/list/0": unusableValue, "/s/x": {},
+
+		// An empty array is still an array. A pointer into an array could mean any value.
+		"empty":   {kind: KindArray},
+		"/org/id": unusableValue, "/org/0/id": unusableValue, "/list/0": unusableValue,
+
+		// A claim whose name is too long is dropped.
 		strings.Repeat("n", MaxNameBytes): Int(1), strings.Repeat("m", MaxNameBytes+1): {},
 	} {
 		got := c.Lookup(name)
@@ -130,22 +142,23 @@ func TestNumericDatesRoundDownToMilliseconds(t *testing.T) {
 	}
 
 	for lit, want := range map[string]date{
-		"0":                    {0, ""},
-		"1735689600":           {1735689600000, ""},
-		"1735689600.999":       {1735689600999, ""},
-		"1735689600.9999":      {1735689600999, ""},
-		"1735689600.0":         {1735689600000, ""},
-		"1735689600.001":       {1735689600001, ""},
-		"1735689600.5":         {1735689600500, ""},
-		"1735689600.29":        {1735689600290, ""},
-		"1.735689600999e9":     {1735689600999, ""},
-		"1735689600e0":         {1735689600000, ""},
-		"17356896e2":           {1735689600000, ""},
-		"1e-3":                 {1, ""},
-		"1e-300":               {0, ""},
-		"0.0009":               {0, ""},
-		"0e0":                  {0, ""},
-		"99999999999.999":      {99999999999999, ""},
+		"0":                {0, ""},
+		"1735689600":       {1735689600000, ""},
+		"1735689600.999":   {1735689600999, ""},
+		"1735689600.9999":  {1735689600999, ""},
+		"1735689600.0":     {1735689600000, ""},
+		"1735689600.001":   {1735689600001, ""},
+		"1735689600.5":     {1735689600500, ""},
+		"1735689600.29":    {1735689600290, ""},
+		"1.735689600999e9": {1735689600999, ""},
+		"1735689600e0":     {1735689600000, ""},
+		"17356896e2":       {1735689600000, ""},
+		"1e-3":             {1, ""},
+		"1e-300":           {0, ""},
+		"0.0009":           {0, ""},
+		"0e0":              {0, ""},
+		"99999999999.999":  {99999999999999, ""},
+		// From the year 5138 on, a number is taken for milliseconds. Larger and negative ones are refused too.
 		"100000000000":         {0, "milliseconds"},
 		"1735689600000":        {0, "milliseconds"},
 		"1.7356896e12":         {0, "milliseconds"},
@@ -261,7 +274,7 @@ func decodeWithEncodingJSON(payload []byte) (claims map[string]any, duplicate, t
 	var names []map[string]bool // for each open object the names so far; nil for an open array
 	var nameIsNext []bool       // for each open object, whether the next token is a name
 	actors := 0                 // nested act objects, which do not count towards the depth
-	lastName := "act"
+	lastName := "act"           // the latest member name; this start value makes the payload count as an act object
 	for {
 		tok, err := d.Token()
 		if errors.Is(err, io.EOF) {
@@ -388,7 +401,7 @@ func compareWithEncodingJSON(payload []byte) error {
 	return nil
 }
 
-// sameValue reports whether got is want, where unusable stands for the JSON text of any object or array.
+// sameValue reports whether got equals want. If want is unusableValue, got may be any object or nested array.
 func sameValue(got, want Value) bool {
 	if want == unusableValue {
 		return got.kind == KindUnusable && got.n == rawJSON && json.Valid([]byte(got.s))
@@ -400,6 +413,7 @@ func sameValue(got, want Value) bool {
 // purpose.
 func TestParseClaimsAgreesWithEncodingJSON(t *testing.T) {
 	var value func(depth int) *rapid.Generator[string]
+	// text generates the inside of a JSON string: an awkward one, or printable ASCII without quote and backslash.
 	text := rapid.OneOf(
 		rapid.SampledFrom([]string{
 			"a", "b", "iss", "iat", `\u0061`, `\"`, `\\`, "", "😀", `\ud83d\ude00`, `\ud800`, "/", "header.kid",

@@ -8,7 +8,7 @@ import (
 // This file reads the time claims of a token. Their values are NumericDates (RFC 7519): seconds since 1970, possibly
 // with a fraction. Claims stores them as Unix milliseconds.
 
-// IAT is the claim that issued-before rules compare.
+// IAT is the name of the claim that holds the time of issue. Issued-before rules compare it with their cutoff.
 const IAT = "iat"
 
 // origIAT is the claim in which the gin-jwt library writes the time of issue.
@@ -42,8 +42,8 @@ func (c *Claims) CheckExpiresAt() error {
 	return &FieldError{Field: "exp", Kind: "malformed", ValueKind: c.expProblem, Limit: limit}
 }
 
-// SetIssuedAt sets iat in Unix milliseconds. A token whose iat has whole seconds counts as issued at the start of that
-// second.
+// SetIssuedAt sets iat in Unix milliseconds. Cutoffs are compared to the millisecond, so an iat in whole seconds counts
+// as the start of that second.
 func (c *Claims) SetIssuedAt(ms int64) {
 	c.iat, c.hasIAT = ms, inTimeRange(ms)
 	c.usesOrigIAT = false
@@ -60,8 +60,8 @@ func (c *Claims) SetExpiresAt(ms int64) {
 
 // setTime sets iat or exp from the JSON literal of a NumericDate. lit is "" for a value that is not a number.
 func (c *Claims) setTime(name, lit string) {
-	ms, kind := parseNumericDate(lit)
-	c.setParsedTime(name, ms, kind)
+	ms, problem := parseNumericDate(lit)
+	c.setParsedTime(name, ms, problem)
 }
 
 // setParsedTime sets iat or exp from the results of [parseNumericDate].
@@ -109,10 +109,11 @@ func (c *Claims) numericDate(name string) (ms int64, ok bool) {
 // issuer has written milliseconds.
 const maxNumericDate = 100_000_000_000
 
+// inTimeRange reports whether ms, in Unix milliseconds, is acceptable as iat or exp.
 func inTimeRange(ms int64) bool { return ms >= 0 && ms < maxNumericDate*1000 }
 
-// parseNumericDate converts a JSON number to Unix milliseconds, rounded down. If lit is not a time, problem says what
-// it is instead, in words for [FieldError.ValueKind].
+// parseNumericDate converts lit, a JSON number of seconds, to Unix milliseconds, rounded down. If lit is not a valid
+// time, problem describes it for [FieldError.ValueKind], for example as "negative number".
 func parseNumericDate(lit string) (ms int64, problem string) {
 	if lit == "" {
 		return 0, "no number"

@@ -15,11 +15,11 @@ const (
 	MaxPayloadBytes = 64 << 10 // length of a token's payload
 	MaxDepth        = 8        // nesting depth of the payload
 	MaxLiveShapes   = 64       // number of shapes (see [Shape]) in live revocations, of all writers together
-	AdminShapes     = 8        // how many of MaxLiveShapes are reserved for admins
+	AdminShapes     = 8        // number of shapes, out of MaxLiveShapes, that only admins may use
 	WriterShapes    = 16       // number of live shapes of one writer who is not an admin
 )
 
-// Limits of earlier releases.
+// The limits that earlier releases had on the length of an array claim and on the number of lookups in one check.
 //
 // Deprecated: A check compares lists of any length, with any number of shapes.
 const (
@@ -32,10 +32,10 @@ type Kind uint8
 
 // The kinds of values.
 //
-// KindUnusable is for values that cannot be compared: objects, numbers that are not 64-bit integers in plain notation,
-// strings longer than [MaxValueBytes], and arrays within arrays. A match cannot have such a value. If a token has one,
-// a check compares what the value stands for, such as 5 for 5.0 or for the user {"id":5}. The verdict is Unknown if
-// that is in doubt.
+// KindUnusable is for values that cannot be compared directly: objects, numbers that are not 64-bit integers in plain
+// notation, strings longer than [MaxValueBytes], and arrays within arrays. A match cannot have such a value. If a token
+// has one, a check compares the scalar that it stands for: 5.0 is compared as 5, and so is a sub of {"id":5}. If the
+// check cannot tell whether the value stands for a revoked one, the verdict is Unknown.
 const (
 	KindMissing Kind = iota
 	KindString
@@ -64,13 +64,19 @@ func (k Kind) String() string {
 // Value is the value of a claim. The zero Value is a missing claim. Two values are equal if their types and bytes are
 // equal: String("1") and Int(1) differ.
 type Value struct {
-	s    string // the string; for KindUnusable, see rawString
-	n    int64  // the integer; 0 or 1 for a boolean; for an array, start<<32|length in Claims.elems
+	// s is the string of a KindString, and the original text of a KindUnusable. For a KindArray it is ownedByActor if
+	// the array belongs to an actor, and otherwise empty.
+	s string
+	// n is the integer of a KindInt, and 0 or 1 for a KindBool. For a KindArray it locates the elements in
+	// Claims.elems, as start<<32|length. For a KindUnusable it says what sort of text s is: rawString, rawNumber or
+	// rawJSON.
+	n int64
+
 	kind Kind
 }
 
-// In a Value of KindUnusable, n is one of these constants and says what s holds. If n is 0, nothing is known about the
-// value.
+// A [Value] of KindUnusable keeps its original text in Value.s. Value.n is one of these constants and says what sort of
+// text that is. If Value.n is 0 there is no text, and the claim could have any value.
 const (
 	rawString = 1 + iota // a string that is too long or is not valid UTF-8
 	rawNumber            // the JSON literal of a number
@@ -132,8 +138,8 @@ func (v Value) AsInt() (int64, bool) {
 // AsBool returns the boolean, and whether v is one.
 func (v Value) AsBool() (value, ok bool) { return v.kind == KindBool && v.n != 0, v.kind == KindBool }
 
-// Version returns the whole number that a below rule compares, and whether v is one. It also accepts a string such as
-// "3" and a float such as 3.0.
+// Version reads v as a version number, which a below rule compares with its threshold. It accepts an integer, a string
+// such as "3" and a float such as 3.0, and returns false for anything else.
 func (v Value) Version() (int64, bool) {
 	switch v.kind {
 	case KindInt:

@@ -11,11 +11,12 @@
 //   - block revokes every matching token, whenever it was issued, until an unblock.
 //   - keep is an exemption. It exempts tokens from one issued-before cutoff, the one that it was made with.
 //
-// A deny of a signing key and a below can be undone: see [Withdraw].
+// A [Withdraw] request undoes the deny of a signing key, or a below rule.
 //
-// The [Shape] of a revocation is the list of claim names in its match, with the claim that the rule compares. A check
-// computes one keyed [Fingerprint] for each list of names that has live records. Shapes need no configuration, and
-// unused shapes cost nothing. Records contain the fingerprints only, never the identifiers.
+// The [Shape] of a revocation is the list of claim names in its match, with the claim that the rule compares. The table
+// stores a revocation as a [Record], which has a keyed hash of the match, its [Fingerprint], and never the identifiers.
+// A check computes one fingerprint for each list of names that has live records. Shapes need no configuration, and
+// unused shapes cost nothing.
 //
 //	table, err := revocation.NewTable(revocation.TableConfig{Key: key}) // the secret key of the cluster
 //	claims, err := revocation.ParseClaims(payload)                      // of a token whose signature is verified
@@ -23,6 +24,9 @@
 //
 // Most applications need only [Claims], [Match], [Request] and [Verdict], and get verdicts from package client or node.
 // Names that are marked "For revokd's own packages only" are exported because those packages need them.
+//
+// A node is a revokd server. A replica is a client's own copy of the table, and may run an earlier release. The actors
+// of a token are the parties that act for its user, as listed in its act claim.
 //
 // # Guarantees
 //
@@ -51,7 +55,7 @@
 // # Reading order
 //
 // The files form four layers, and the files of one job share a prefix. A file uses only names of its own layer and of
-// earlier ones; TestLayers holds that. Begin each job with the file that has no suffix.
+// earlier ones; TestLayers checks that. Begin each job with the file that has no suffix.
 //
 // 1. What a token says:
 //

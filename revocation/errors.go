@@ -11,9 +11,10 @@ var (
 	ErrInvalid = errors.New("invalid")
 	// ErrDuplicateClaim: a JSON object has a claim twice, and parsers would disagree about its value.
 	ErrDuplicateClaim = errors.New("claim named twice")
-	// ErrFull: the table has reached the limit for writers. No record was dropped. Retry when some have expired.
+	// ErrFull: the table has no room for a new revocation. No record was dropped to make room. Retry when some have
+	// expired.
 	ErrFull = errors.New("table is full")
-	// ErrShapes: the number of live shapes (see [Shape]) has reached the limit for writers.
+	// ErrShapes: the revocation needs a new [Shape], and the limit on the number of live shapes has been reached.
 	ErrShapes = errors.New("too many combinations of claim names")
 	// ErrWriterShapes: one writer has used up its quota of live shapes. It matches [ErrShapes].
 	ErrWriterShapes = fmt.Errorf("%w of one writer", ErrShapes)
@@ -23,8 +24,8 @@ var (
 	ErrShapeConflict = errors.New("shape id names another shape")
 	// ErrRecord: the bytes are not a valid record.
 	ErrRecord = errors.New("malformed record")
-	// ErrKey: the current key ring lacks the key of a record, or a new ring is malformed or is not a successor of the
-	// current one.
+	// ErrKey: a record was made with a fingerprint key that is not in the table's [Ring]. It is also the error for a
+	// new ring that is malformed or is not a successor of the current one.
 	ErrKey = errors.New("fingerprint key is not in the ring")
 )
 

@@ -27,9 +27,11 @@ func Example() {
 	// Store the planned revocations, as a node would.
 	for _, r := range plan.Revocations {
 		record := table.Record(r)
+		// Register the shape first. Admin is the writer whose quota of shapes it uses.
 		if _, err := table.Define(r.Shape, r.ExpiresAt, now, revocation.Admin); err != nil {
 			panic(err)
 		}
+		// 1 is the replication id of the record, and true leaves the reserved capacity of the table untouched.
 		if _, err := table.Merge(record, 1, now, true); err != nil {
 			panic(err)
 		}
@@ -50,6 +52,7 @@ func Example() {
 	// laptop revoked
 }
 
+// With = the value is a string, and with := it is an integer or a boolean.
 func ExampleParseMatch() {
 	m, err := revocation.ParseMatch("tenant_id=acme,level:=7")
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 // wantBoundedAllocation fails the test if fn allocates more memory than is allowed for n bytes of input.
 func wantBoundedAllocation(t *testing.T, n int, fn func()) {
 	t.Helper()
-	// A claim of six bytes takes 48 in memory, its pointer name up to 128 more, and slices grow by doubling.
+	// The limit is 4096 bytes plus 100 for each byte of input. The worst input is a claim of six bytes: it takes 48
+	// bytes in memory and up to 128 more for its name as a JSON pointer, and slices grow by doubling.
 	alloctest.AtMost(t, 4096+100*n, fn)
 }
 
@@ -47,7 +48,7 @@ func FuzzParseClaims(f *testing.F) {
 			t.Fatalf("compareWithEncodingJSON: %v", err)
 		}
 
-		// An actor takes 700 bytes of memory, which is the allowance for 7 bytes of input.
+		// Each actor takes 700 bytes of memory. At 100 bytes for each byte of input, it counts as 7 more bytes.
 		var c *Claims
 		wantBoundedAllocation(t, min(len(b), MaxPayloadBytes)+7*MaxActors, func() { c, _ = ParseClaims(b) })
 		if c == nil {
@@ -164,8 +165,8 @@ func FuzzParseRecord(f *testing.F) {
 	record := Record{Fingerprint: Fingerprint{1, 2}, Value: t0, Shape: 3, ExpiresAt: 4, Class: ClassDeny}
 	good := must(record.AppendBinary(nil))
 	f.Add(good)
-	f.Add(good[:RecordSize-1])
-	f.Add(append(good, 0))
+	f.Add(good[:RecordSize-1]) // too short
+	f.Add(append(good, 0))     // with a trailing byte
 	f.Add(make([]byte, RecordSize))
 	f.Add(bytes.Repeat([]byte{0xff}, RecordSize))
 
@@ -212,7 +213,8 @@ func FuzzParsePolicy(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var p Policy
 		var err error
-		// The allowance is doubled: an issuer takes seven bytes of input, but a hundred in each of two maps.
+		// Allow twice the usual memory: an issuer takes only seven bytes of input, but a hundred bytes in each of two
+		// maps.
 		wantBoundedAllocation(t, 2*len(b), func() { p, err = ParsePolicy(b) })
 		if err != nil {
 			if !errors.Is(err, ErrInvalid) || !reflect.DeepEqual(p, Policy{}) {
@@ -237,6 +239,7 @@ func FuzzParseShape(f *testing.F) {
 	} {
 		f.Add(must(s.AppendBinary(nil)))
 	}
+	// Malformed encodings.
 	f.Add([]byte{1, 0, 255, 255})
 	f.Add([]byte{2, 0, 0, 0, 0})
 	f.Add(append([]byte{1, 0, 1, 255}, make([]byte, 300)...))

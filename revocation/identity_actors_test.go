@@ -38,6 +38,7 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 		who    Who
 		tokens map[string]Status // the members of a payload, and its verdict after the revocation
 	}{
+		// A revoked user is found wherever act names it, but only under its own issuer and only in act.
 		{Who{Issuer: id, User: optString("planner")}, map[string]Status{
 			ann + actClaim("planner"):                                    Revoked,
 			ann + actClaim("coder", "planner"):                           Revoked,
@@ -63,27 +64,30 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"x":[{"act":{"sub":"planner"}}]`:                      Active,
 
 			// An actor that cannot be read may be the revoked one. An act that names nobody is ignored.
-			ann + `"act":{"sub":"coder","act":{"sub":{"no":"planner"}}}`:  Unknown,
-			ann + `"act":["coder",true]`:                                  Unknown,
-			ann + `"act":["coder",null,""]`:                               Active,
-			ann + `"act":7`:                                               Active,
-			ann + `"act":true`:                                            Active,
-			ann + `"act":""`:                                              Active,
-			ann + `"act":{}`:                                              Active,
-			ann + `"act":[]`:                                              Active,
-			ann + actClaim(agentNames(MaxActors)...):                      Active,
-			ann + actClaim(agentNames(MaxActors+1)...):                    Unknown,
-			ann + actClaim(append(agentNames(MaxActors-1), "planner")...): Revoked,
-			ann + `"act":["` + maxNames + `"]`:                            Active,
-			ann + `"act":["` + maxNames + `","planner"]`:                  Unknown,
-			ann + `"act":["planner","` + maxNames + `"]`:                  Revoked,
+			ann + `"act":{"sub":"coder","act":{"sub":{"no":"planner"}}}`: Unknown,
+			ann + `"act":["coder",true]`:                                 Unknown,
+			ann + `"act":["coder",null,""]`:                              Active,
+			ann + `"act":7`:                                              Active,
+			ann + `"act":true`:                                           Active,
+			ann + `"act":""`:                                             Active,
+			ann + `"act":{}`:                                             Active,
+			ann + `"act":[]`:                                             Active,
+			// Actors beyond MaxActors are not read. The token is then Unknown, unless a revoked actor was read.
+			ann + actClaim(agentNames(MaxActors)...):                                                  Active,
+			ann + actClaim(agentNames(MaxActors+1)...):                                                Unknown,
+			ann + actClaim(append(agentNames(MaxActors-1), "planner")...):                             Revoked,
+			ann + `"act":["` + maxNames + `"]`:                                                        Active,
+			ann + `"act":["` + maxNames + `","planner"]`:                                              Unknown,
+			ann + `"act":["planner","` + maxNames + `"]`:                                              Revoked,
 			ann + `"act":{"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `],"sub":"planner"}`: Revoked,
 			ann + `"act":[{}` + strings.Repeat(`,{"x":[1]}`, MaxActors) + `]`:                         Unknown,
 		}},
+		// An actor can have an issuer of its own. Without one it has that of the token.
 		{Who{Issuer: shop, User: optString("planner")}, map[string]Status{
 			ann + `"act":{"sub":"planner","iss":"https://shop.example"}`: Revoked,
 			ann + actClaim("planner"):                                    Active,
 		}},
+		// A numeric id matches as a number and as a string, but a bare number in act names no actor.
 		{Who{Issuer: id, User: optString("7")}, map[string]Status{
 			ann + `"act":{"sub":7}`: Revoked,
 			ann + `"act":["7"]`:     Revoked,
@@ -91,11 +95,13 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"act":{"id":7}`:  Revoked,
 			ann + `"act":7`:         Active,
 		}},
+		// A revoked client matches the sub of an actor only if the actor has no client id.
 		{Who{Issuer: id, Client: optString("planner")}, map[string]Status{
 			ann + actClaim("coder", "planner"):                Revoked,
 			ann + `"act":{"azp":"planner"}`:                   Revoked,
 			ann + `"act":{"sub":"planner","client_id":"app"}`: Active,
 		}},
+		// The token's own client and user still match if it has actors.
 		{Who{Issuer: id, Client: optString("web")}, map[string]Status{
 			ann + actClaim("coder"): Revoked,
 		}},
@@ -113,6 +119,7 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"groups":["blue"],"act":{"sub":"planner","groups":["green","red"]}`:       Revoked,
 			ann + `"groups":["blue","red"],"act":{"sub":"planner","groups":["green","one"]}`: Active,
 		}},
+		// A session matches in the token and in an actor.
 		{Who{Issuer: id, Session: optString("s1")}, map[string]Status{
 			ann + `"sid":"s1",` + actClaim("coder"):  Revoked,
 			ann + `"act":{"sub":"coder","sid":"s1"}`: Revoked,
@@ -155,7 +162,7 @@ func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 			`"sub":"ann","chain":{"agents":["coder"]}`:                     Active,
 			`"sub":"ann","act":{"sub":"planner"}`:                          Revoked,
 			`"sub":"ann","chain":{"agents":"planner"}`:                     Revoked,
-			`"sub":"ann","chain":{"agents":[{"sub":"planner"}]}`:           Unknown,
+			`"sub":"ann","chain":{"agents":[{"sub":"planner"}]}`:           Unknown, // an object is not an id
 			`"sub":"ann","client_id":"web","chain":{"agents":["planner"]}`: Revoked,
 		} {
 			wantStatus(t, payload, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
@@ -190,6 +197,7 @@ func TestActorsMatchUnderConfiguredRoleClaims(t *testing.T) {
 // token does not extend to tokens in which its user is an actor.
 func TestEveryRuleAppliesToActors(t *testing.T) {
 	const iss = "iss=https://id.example,"
+	// delegated returns a token of ann, issued before t0, with the actors coder and planner. more adds claims.
 	delegated := func(more string) *Claims {
 		return claims(t, datedPayload(`"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,`+
 			more+actClaim("coder", "planner")))
@@ -197,7 +205,7 @@ func TestEveryRuleAppliesToActors(t *testing.T) {
 	later := fmt.Sprintf(`"iat":%d,`, t0/1000+30)
 	table := newTable(t, listedPolicy)
 
-	// A cutoff for one actor exempts the session. A cutoff for the other one does not.
+	// The cutoff for the planner exempts the token's session. The cutoff for the coder does not.
 	applyRequest(t, table, Request{Match: match(t, iss+"sub=planner"), Keep: []Match{match(t, iss+"sid=s1")}}, t0)
 	wantStatus(t, "an exempt session", checkAllWays(t, table, delegated(""), t0+minute), Active)
 	applyRequest(t, table, Request{Match: match(t, iss+"sub=coder")}, t0)
@@ -210,7 +218,8 @@ func TestEveryRuleAppliesToActors(t *testing.T) {
 	applyRequest(t, table, Request{Action: Unblock, Match: match(t, iss+"sub=planner")}, t0+1)
 	wantStatus(t, "no longer blocked", checkAllWays(t, table, delegated(later), t0+minute), Active)
 
-	// The token has version 9, but that is the version of its user. An actor does not inherit it.
+	// Require version 7 of the planner. The ver 9 in the token belongs to ann and is not inherited, so the planner has
+	// no version and is revoked.
 	applyRequest(t, table, Request{Match: match(t, iss+"sub=planner"), Below: &Below{"ver", 7}}, t0+1)
 	wantStatus(t, "an actor without a version", checkAllWays(t, table, delegated(later), t0+minute), Revoked)
 
@@ -239,14 +248,17 @@ func TestActorOfShorterLivedIssuerMakesTokenUnknown(t *testing.T) {
 		after   int64 // time of the check, in milliseconds after t0
 		want    Status
 	}{
+		// An actor of the issuer "short" makes the token Unknown once that issuer's hour has passed.
 		{`"iss":"long","act":{"iss":"short","sub":"planner"}`, 59 * minute, Active},
 		{`"iss":"long","act":{"iss":"short","sub":"planner"}`, 75 * minute, Unknown},
+		// Actors of other issuers do not.
 		{`"iss":"long","act":{"iss":"other","sub":"planner"}`, 75 * minute, Active},
 		{`"iss":"long","act":{"sub":"planner"}`, 75 * minute, Active},
+		// The same holds for a token without iat.
 		{`"iss":"long","iat":none,"act":{"iss":"short","sub":"planner"}`, 75 * minute, Unknown},
 		{`"iss":"long","iat":none,"act":{"sub":"planner"}`, 75 * minute, Active},
 	} {
-		payload := c.payload + fmt.Sprintf(`,"exp":%d`, t0/1000+10*3600-60)
+		payload := c.payload + fmt.Sprintf(`,"exp":%d`, t0/1000+10*3600-60) // ten hours after the default iat
 		token := claims(t, datedPayload(payload))
 		v := checkAllWays(t, table, token, t0+c.after)
 		wantStatus(t, payload, v, c.want)
@@ -260,29 +272,37 @@ func TestActorOfShorterLivedIssuerMakesTokenUnknown(t *testing.T) {
 // actor.
 func TestHintBlamesActorOnlyIfItIsTheCause(t *testing.T) {
 	p := validPolicy(t, Policy{Issuers: map[string]Settings{
-		"day":      {},
+		"day":      {}, // the default lifetime is 24 h
 		"hour":     {MaxTokenLifetime: time.Hour},
-		"dated":    {OneDate: true},
+		"dated":    {OneDate: true}, // accepts tokens without a valid exp
 		"sessions": {MaxSessionLifetime: 30 * time.Minute},
 		"short":    {MaxSessionLifetime: 2 * time.Hour},
 	}})
 
+	// All tokens have the iat 1800000000, so the exp 1800003600 is a lifetime of one hour. want is a part of the hint.
 	const actor = "issuer of an actor"
 	for _, tt := range []struct{ payload, want string }{
+		// The token's own issuer accepts it, so the actor is blamed.
 		{`"iss":"day","exp":1800003600,"act":{"iss":"hour","sub":"a"}`, actor},
+		// The token's own issuer refuses a lifetime of 30 days, a missing exp and an invalid one.
 		{`"iss":"day","exp":1802592000,"act":{"iss":"hour","sub":"a"}`, "raise max_token_lifetime of the issuer"},
 		{`"iss":"day","act":{"iss":"hour","sub":"a"}`, "no exp"},
 		{`"iss":"day","exp":"tomorrow","act":{"iss":"hour","sub":"a"}`, "not a number"},
+		// This issuer tolerates the invalid exp, so the actor is blamed.
 		{`"iss":"dated","exp":"tomorrow","act":{"iss":"hour","sub":"a"}`, actor},
+		// A session limit of 30 minutes is blamed on whoever has it: the actor, or the token. One of two hours is not
+		// exceeded, which leaves the actor.
 		{`"iss":"day","exp":1800003600,"act":{"iss":"sessions","sub":"a","sid":"s"}`, actor},
 		{
 			`"iss":"sessions","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`,
 			"max_session_lifetime of the issuer",
 		},
 		{`"iss":"short","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`, actor},
+		// An actor of the token's own issuer is never blamed, but a nested actor of another issuer is.
 		{`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a"}`, "raise --token-lifetime"},
 		{`"iss":"day","exp":1800003600,"act":{"sub":"a"}`, "raise --token-lifetime"},
 		{`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a","act":{"sub":"b","iss":"hour"}}`, actor},
+		// Two hours are too long for the token's own issuer, whatever its actors are.
 		{
 			`"iss":"hour","exp":1800007200,"act":{"iss":"sessions","sub":"a","sid":"s","act":{"sub":"b"}}`,
 			"raise max_token_lifetime of the issuer",
@@ -306,22 +326,34 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 
 	for _, c := range []struct {
 		policy                Policy
-		token, match          string
+		token, match          string // the claims of the one token seen, and the match that is revoked
 		wantRevoked, wantNote bool
 	}{
-		{oneDomainPolicy, annWithBob, "email=bob@x.example", false, true},
-		{byMail, annWithBob, "email=bob@x.example", false, true},
-		{byMail, annWithBob, "sub=" + bob, true, false},
+		// The actor Bob has only a UUID in sub. Revoking his e-mail address misses the token, and gets the note.
+		{policy: oneDomainPolicy, token: annWithBob, match: "email=bob@x.example", wantNote: true},
+		{policy: byMail, token: annWithBob, match: "email=bob@x.example", wantNote: true},
+
+		// The actor has the revoked value, so the token is revoked and there is no note.
+		{policy: byMail, token: annWithBob, match: "sub=" + bob, wantRevoked: true},
 		{
-			byMail, annAlone + `,"act":{"sub":"` + bob + `","email":"bob@x.example"}`,
-			"email=bob@x.example", true, false,
+			policy: byMail, token: annAlone + `,"act":{"sub":"` + bob + `","email":"bob@x.example"}`,
+			match: "email=bob@x.example", wantRevoked: true,
 		},
-		{byMail, annAlone + `,"act":{"sub":"bob@x.example"}`, "email=bob@x.example", true, false},
-		{byMail, annAlone, "email=bob@x.example", false, false}, // no token has an actor
-		// The claim "role" does not identify a user or client.
-		{byMail, annAlone + `,"role":"admin","act":{"sub":"` + bob + `"}`, "role=admin", true, false},
-		{byNumber, `"sub":"x","uid":1,"act":{"sub":2}`, "uid=2", true, false},
-		{byNumber, `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, "uid=2", false, true},
+		{
+			policy: byMail, token: annAlone + `,"act":{"sub":"bob@x.example"}`,
+			match: "email=bob@x.example", wantRevoked: true,
+		},
+
+		// There is no note if no token has an actor, or if the claim does not identify a user or client.
+		{policy: byMail, token: annAlone, match: "email=bob@x.example"},
+		{
+			policy: byMail, token: annAlone + `,"role":"admin","act":{"sub":"` + bob + `"}`,
+			match: "role=admin", wantRevoked: true,
+		},
+
+		// Users are numbers in uid. An actor whose sub is a number is found; one with a UUID causes the note.
+		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":2}`, match: "uid=2", wantRevoked: true},
+		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, match: "uid=2", wantNote: true},
 	} {
 		table, seen := newTable(t, c.policy), NewSeen()
 		token := claims(t, datedPayload(c.token))
@@ -359,8 +391,11 @@ func TestSettersDefineActorsByName(t *testing.T) {
 		want Status
 	}{
 		{func(c *Claims) error { return c.SetStrings("act", "coder", "planner") }, Revoked},
+		// Too many actors to read.
 		{func(c *Claims) error { return c.SetStrings("act", agentNames(MaxActors+1)...) }, Unknown},
+		// A single name.
 		{func(c *Claims) error { return c.Set("act", String("planner")) }, Revoked},
+		// A number names no actor, and replaces the revoked one.
 		{func(c *Claims) error { _ = c.SetStrings("act", "planner"); return c.Set("act", Int(1)) }, Active},
 	} {
 		token := new(Claims)
@@ -391,7 +426,8 @@ func TestExplainNamesRevokedActor(t *testing.T) {
 		got += fmt.Sprintf("%d %s %s\n", s.Actor, s.Shape, s.Result)
 	}
 
-	// Actor 0 is the token itself, 1 is the coder and 2 the planner.
+	// Each line has the actor (0 is the token itself, 1 the coder, 2 the planner), the shape and the result.
+	// {iss,sub}<iat is the shape of a cutoff on iss and sub.
 	want := "0 {iss}<iat miss\n0 {iss,jti} missing_claim\n0 {iss,sub}<iat miss\n" +
 		"1 {iss,sub}<iat miss\n2 {iss,sub}<iat revokes\n"
 	if got != want {
@@ -410,6 +446,8 @@ func TestSeenSampleAndBasesIncludeActors(t *testing.T) {
 	seen.Add(table.Policy(), token, t0)
 	sample.AddFor(table.Policy(), token, Active, t0)
 
+	// wantMatches is 1 if the match names the token's user or its actor, and otherwise 0. The actor's sub also counts
+	// as its uid and its client_id.
 	for text, wantMatches := range map[string]int{
 		"uid=planner": 1, "sub=planner": 1, "client_id=planner": 1, "sub:=42": 1, "sub=coder": 0,
 	} {
@@ -427,7 +465,8 @@ func TestSeenSampleAndBasesIncludeActors(t *testing.T) {
 			t.Errorf("Catch(%s) = %+v, want %d refused and none unclear", text, caught, wantMatches)
 		}
 
-		// In the same cases, the record's fingerprint is among those of the token.
+		// In the same cases, one of the token's base fingerprints belongs to the record. A base becomes the fingerprint
+		// of a record by an XOR with the Tweak of its shape and class.
 		r := plan.Main()
 		names, ok := table.Ring().Names(r.Shape, 0)
 		if !ok {
@@ -459,12 +498,14 @@ func TestActorMatchesUserAndClientClaimsTogether(t *testing.T) {
 		t.Fatal("Ring().Names is not ok, want the names under the first key")
 	}
 
+	// The token's base fingerprints must include that of the record, which is its fingerprint without the Tweak.
 	token := claims(t, datedPayload(`"uid":"ann","app":"web","act":{"sub":"planner","client_id":"x"}`))
 	want := table.Record(r).Fingerprint.Xor(r.Shape.Tweak(r.Class))
 	if !slices.Contains(names.AppendBases(nil, token), want) {
 		t.Errorf("AppendBases lacks the base of the record, want it to contain %v", want)
 	}
 
+	// A check finds the record too.
 	applyRequest(t, table, Request{Match: match(t, "uid=planner,app=x")}, t0)
 	wantStatus(t, "the token", checkAllWays(t, table, token, t0), Revoked)
 }
@@ -472,16 +513,19 @@ func TestActorMatchesUserAndClientClaimsTogether(t *testing.T) {
 // An actor of the token's own issuer does not make the lifetime limits stricter, even after the issuer's maximum has
 // been raised. The check of a delegated token does not allocate.
 func TestActorOfSameIssuerAddsNoLimitsOrAllocations(t *testing.T) {
+	// The issuer's maximum lifetime was raised from one hour to ten at t0.
 	raised := Settings{
 		MaxTokenLifetime: 10 * time.Hour,
 		OneDate:          true,
 		Earlier:          []Limit{{IssuedBefore: t0, MaxTokenLifetime: time.Hour, MaxSessionLifetime: MaxCeiling}},
 	}
 	table := newTable(t, Policy{Issuers: map[string]Settings{"i": raised}})
+	// These revocations match none of the tokens, but give each check some shapes to look up.
 	for _, text := range []string{"iss=i,sub=other", "iss=i,team=red", "iss=i,/o/id=7"} {
 		applyRequest(t, table, Request{Match: match(t, text)}, t0)
 	}
 
+	// A token that expires in 30 minutes is Active with and without an actor.
 	for _, act := range []string{"", `,"act":{"sub":"planner"}`} {
 		token := claims(t, fmt.Sprintf(`{"iss":"i","sub":"ann","exp":%d%s}`, t0/1000+1800, act))
 		wantStatus(t, "a token without iat"+act, checkAllWays(t, table, token, t0), Active)

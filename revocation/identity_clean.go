@@ -32,8 +32,9 @@ func CleanClaim(name, text string) (string, error) {
 	return text, nil
 }
 
-// isClean is a fast test that recognizes most of the ids that cleanSlow would return unchanged. Without it, cleaning
-// takes a third of the time of a request in a bulk load.
+// isClean reports whether text is plainly an id that needs no cleaning. It may be false for such an id, but is never
+// true for text that cleanSlow would change or refuse. Without this shortcut, cleaning takes a third of the time of a
+// request in a bulk load.
 func isClean(text string) bool {
 	for _, c := range []byte(text) {
 		if !isIDByte[c] {
@@ -42,7 +43,7 @@ func isClean(text string) bool {
 	}
 	return text != "" && len(text) <= MaxValueBytes && !slices.Contains(nullWords, text) &&
 		!strings.EqualFold(text, "Bearer") && !strings.HasSuffix(text, ".0") &&
-		!strings.HasPrefix(text, "mailto:") && !strings.Contains(text, "ey")
+		!strings.HasPrefix(text, "mailto:") && !strings.Contains(text, "ey") // "ey" may be the start of a JWT
 }
 
 // isIDByte is true for the bytes that occur in ordinary ids, issuers and e-mail addresses.
@@ -53,7 +54,7 @@ var isIDByte = func() (in [256]bool) {
 	return in
 }()
 
-// cleanSlow is [Clean] without the fast test.
+// cleanSlow does the work of [Clean] for any input, without the shortcut isClean.
 func cleanSlow(name, text string) (string, error) {
 	refuse := func(kind, valueKind, limit string) (string, error) {
 		return "", &FieldError{Field: name, Kind: kind, ValueKind: valueKind, Limit: limit}

@@ -12,6 +12,7 @@ import (
 func TestCleanExtractsIDOrRefuses(t *testing.T) {
 	const token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 	for _, c := range []struct{ name, text, want string }{
+		// White space, quotes and "Bearer " around an id are stripped.
 		{"jti", "a1", "a1"},
 		{"jti", " a1 \r\n", "a1"},
 		{"jti", "\uFEFFa1\u00A0", "a1"},

@@ -18,6 +18,7 @@ func extractToken(text string) (token string, several bool) {
 		return joined, false // a JWT and nothing else
 	}
 
+	// Look for a JWT among other text, first as it is and then with its white space removed.
 	for _, text := range [...]string{text, joined} {
 		token, several = findJWT(text)
 		if token != "" || several {
@@ -64,8 +65,8 @@ func findJWT(text string) (found string, several bool) {
 	}
 }
 
-// leadingJWT returns the JWT at the start of text, or "" if there is none, and the number of bytes that a search can
-// skip.
+// leadingJWT returns the JWT at the start of text, without any line breaks in it, or "" if there is none. size is the
+// number of bytes that it has consumed, after which the caller can look for the next JWT.
 func leadingJWT(text string) (token string, size int) {
 	var b strings.Builder
 	dots := 0

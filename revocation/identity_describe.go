@@ -9,13 +9,14 @@ import (
 // For revokd's own packages only.
 type ID struct {
 	Claim, Text string // the name of the claim that holds the id, and its value
-	Repeats     bool   // other logins have the same id
+	Repeats     bool   // other logins have the same id; always true for the id of a user
 }
 
 // Identity holds the ids of a token. For revokd's own packages only.
 type Identity struct{ User, Session, Token ID }
 
-// Identify returns the ids of c, and says which of them other logins evidently share. For revokd's own packages only.
+// Identify returns the user id, session id and token id of c. For each it says whether other logins evidently have the
+// same id, as when the jti is a constant. For revokd's own packages only.
 func (p *Policy) Identify(c *Claims) Identity {
 	roleID := func(role int) (id ID) {
 		m, _ := p.roleMatch(c, role)

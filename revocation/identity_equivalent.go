@@ -9,8 +9,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// equivalentForms returns the forms in which a token may have the same value v in the named claim. A match compares
-// types and bytes, so each form needs a record of its own. The result may include v.
+// equivalentForms returns the values that mean the same as v in the named claim, such as "1" for 1. A match compares
+// types and bytes, so each of them needs a record of its own. The result may include v.
 //
 // An integer is equivalent to its decimal string, and the reverse. If namesSomebody is set, because the claim names a
 // user, client or tenant, a UUID is also equivalent in upper and lower case, and other text in the Unicode forms NFC
@@ -33,8 +33,8 @@ func equivalentForms(name string, v Value, namesSomebody bool) []Value {
 		return nil
 	}
 
-	// v is a string. It may be an integer that was printed as a float, such as "1.2e+01", or a plain one. The caller
-	// keeps v itself too, because tokens may have exactly that text.
+	// v is a string. It may hold an integer, either printed as a float ("1.2e+01") or plainly ("12"). The caller also
+	// revokes v itself, because tokens may have exactly that text.
 	if n, exact, _ := parsePrintedNumber(v.s); exact {
 		return []Value{Int(n), String(strconv.FormatInt(n, 10))}
 	}

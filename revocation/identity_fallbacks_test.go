@@ -58,6 +58,8 @@ func TestEveryFallbackClaimFillsItsRole(t *testing.T) {
 // A revocation that was stored before the late fallback claims existed (commit 68432e6) still matches its token. A late
 // fallback must not displace the claim by which that release identified the token.
 func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
+	// Each token has an id in a late fallback claim (userID, sessionId, clientId or tenantId) and another id that the
+	// earlier release used. The value is the match by which that release revoked the token.
 	for claims, stored := range map[string]string{
 		`"userID":1,"email":"ann@x.example"`:                   "sub=ann@x.example",
 		`"email":"ann@x.example","userID":1`:                   "sub=ann@x.example",
@@ -73,8 +75,8 @@ func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 		wantStatus(t, claims, table.Check(datedClaims(t, claims), t0), Revoked)
 	}
 
-	// That release found no user in this token, and so revoked it by its times alone. The verdict must still be
-	// Unknown.
+	// That release found no user in this token, and so revoked it by its times alone. Such a record makes the verdict
+	// Unknown, and must still do so.
 	table, c := newTable(t, oneDomainPolicy), datedClaims(t, `"userID":1`)
 	applyRequest(t, table, Request{Match: Match{claims: []claim{{tokenMaybe, c.packedTimes}}}}, t0)
 	if v := table.Check(c, t0); v.Cause != CauseText {
@@ -95,6 +97,8 @@ func withoutLateFallbacks(c *Claims) *Claims {
 // If the tokens seen use late fallback claims, such as userID, a plan has extra records with those claim names. A
 // replica that does not know the fallbacks then gives the same verdicts as a current one.
 func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
+	// phone, laptop and bare are tokens of user 1; bare has a tenant, but no session and no jti. other is a token of
+	// user 2.
 	const phone, laptop = `"userID":1,"sessionId":"p","jti":"1"`, `"userID":1,"sessionId":"l","jti":"2"`
 	const other, bare = `"userID":2,"sessionId":"o","jti":"3"`, `"userID":1,"orgId":"a"`
 	policy := newTable(t, oneDomainPolicy).Policy()
@@ -111,11 +115,21 @@ func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 		request Request
 		revoked []string
 	}{
-		"user":              {Request{Match: match(t, "sub=1")}, []string{phone, laptop, bare}},
-		"all but one":       {Request{Match: match(t, "sub=1"), Keep: keep}, []string{phone, bare}},
-		"session":           {Request{Match: match(t, "sid=p")}, []string{phone}},
-		"user of a tenant":  {Request{Match: match(t, "sub=1,tenant_id=a")}, []string{bare}},
-		"token without jti": {Request{Match: token.Match}, []string{bare}},
+		"revoking a user hits all their tokens": {
+			request: Request{Match: match(t, "sub=1")}, revoked: []string{phone, laptop, bare},
+		},
+		"the exempt laptop stays active": {
+			request: Request{Match: match(t, "sub=1"), Keep: keep}, revoked: []string{phone, bare},
+		},
+		"revoking a session hits only its token": {
+			request: Request{Match: match(t, "sid=p")}, revoked: []string{phone},
+		},
+		"revoking a user in a tenant hits only tokens with that tenant": {
+			request: Request{Match: match(t, "sub=1,tenant_id=a")}, revoked: []string{bare},
+		},
+		"revoking a token without jti hits only that token": {
+			request: Request{Match: token.Match}, revoked: []string{bare},
+		},
 	} {
 		// Plan and store the request on a node that has seen all four tokens.
 		table, seen := newTable(t, oneDomainPolicy), NewSeen()
@@ -147,19 +161,30 @@ func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 	}
 }
 
-// A plan has no extra record for earlier replicas if they do not need one, if the rule can be lifted later, or if the
-// copy could match another user.
+// Replicas of earlier releases do not know late fallback claims such as userID, so a plan may repeat a revocation under
+// such a claim. It must not if they need no copy, if the rule can be lifted later, or if the copy could match another
+// user.
 func TestPlanAddsNoNeedlessFallbackCopies(t *testing.T) {
 	user := match(t, "sub=ann")
 	for name, c := range map[string]struct {
 		request Request
-		tokens  []string
+		tokens  []string // the claims of the tokens that the node has seen
 	}{
-		"an early fallback":     {Request{Match: user}, []string{`"user_id":1`}},
-		"a block":               {Request{Match: user, Action: Block}, []string{`"userID":1`}},
-		"a threshold":           {Request{Match: user, Below: &Below{"ver", 1}}, []string{`"userID":1`}},
-		"also seen beside sub":  {Request{Match: user}, []string{`"userID":1`, `"sub":"bob","userID":2`}},
-		"the match lacks roles": {Request{Match: match(t, "role=x")}, []string{`"userID":1`}},
+		"no copy for user_id, which all releases know": {
+			request: Request{Match: user}, tokens: []string{`"user_id":1`},
+		},
+		"no copy of a block, which can be lifted": {
+			request: Request{Match: user, Action: Block}, tokens: []string{`"userID":1`},
+		},
+		"no copy of a below rule, which can be withdrawn": {
+			request: Request{Match: user, Below: &Below{"ver", 1}}, tokens: []string{`"userID":1`},
+		},
+		"no copy if userID also occurs beside sub, where it is not the user": {
+			request: Request{Match: user}, tokens: []string{`"userID":1`, `"sub":"bob","userID":2`},
+		},
+		"no copy of a match that names no user, session, client or tenant": {
+			request: Request{Match: match(t, "role=x")}, tokens: []string{`"userID":1`},
+		},
 	} {
 		table, seen := newTable(t, oneDomainPolicy), NewSeen()
 		for _, claims := range c.tokens {
@@ -181,9 +206,10 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 	issuersFile := Policy{Issuers: map[string]Settings{"": {}}}
 	for _, c := range []struct {
 		policy        Policy
-		claims, match string
+		claims, match string   // the claims of the one token seen, and the match of the write
 		want          []string // substrings of the note; nil if there must be no note
 	}{
+		// With the default claims, the note names the claim that was compared and those that were not.
 		{oneDomainPolicy, `"sub":"ann","userId":42`, "sub=42", []string{
 			"by sub, and not by userId", "--match userId=", "--user-claim userId",
 		}},
@@ -195,10 +221,14 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 		{oneDomainPolicy, `"client_id":"a","azp":"b"`, "client_id=b", []string{
 			"the client was matched by client_id, and not by azp",
 		}},
+		// With an issuers file, it advises a setting in that file instead of a flag.
 		{issuersFile, `"tid":"a","orgId":"b"`, "tenant_id=b", []string{
 			"by tid, and not by orgId", "tenant_claim in the issuers file",
 		}},
+		// If userId is the configured user claim, sub is the one that was not compared.
 		{byUserID, `"sub":"ann","userId":42`, "userId=42", []string{"by userId, and not by sub"}},
+		// There is no note if the write names a specific claim or a token, if the claims for its role have equal
+		// values, or if there is only one such claim.
 		{oneDomainPolicy, `"sub":"ann","userId":42`, "userId=42", nil},
 		{oneDomainPolicy, `"sub":"ann","userId":42`, "jti=1", nil},
 		{oneDomainPolicy, `"sub":"42","user_id":42`, "sub=42", nil},
@@ -241,14 +271,17 @@ func TestVersionAcceptsOnlyWholeNumbers(t *testing.T) {
 // In other tokens it is often a value that many users share, such as "admin".
 func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 	for _, c := range []struct {
-		claims, revoked string
+		claims, revoked string // the claims of the token, and the match that is revoked
 		want            Status
 	}{
+		// Beside orig_iat, identity is the user.
 		{`"identity":"ann","orig_iat":1`, "sub=ann", Revoked},
 		{`"orig_iat":1,"identity":5`, "sub=5", Revoked},
+		// Without orig_iat, or as an array, it is not.
 		{`"account":"bob","identity":"admin"`, "sub=admin", Active},
 		{`"account":"bob","identity":"admin","orig_iat":null`, "sub=admin", Active},
 		{`"identity":["admin"],"orig_iat":1`, "sub=admin", Active},
+		// Any other user claim wins over identity, even an array.
 		{`"user_id":["5"],"identity":"x"`, "sub=5", Revoked},
 		{`"user_id":["5"],"identity":"x","orig_iat":1`, "sub=5", Revoked},
 		{`"orig_iat":1,"identity":"x","Username":["5"]`, "sub=5", Revoked},

@@ -14,11 +14,11 @@ type Who struct {
 	Match                         Match // further claims that the tokens must have
 }
 
-// Place is the set of matches that together select some tokens: Match, and alternatives for tokens that use other
-// claims. See [Request.Also].
+// Place says where the tokens of a user, session or other target are found, as the matches to put into a [Request]. One
+// match may not be enough, because tokens can have the same id in different claims.
 type Place struct {
-	Match Match
-	Also  []Match
+	Match Match   // the main match, for Request.Match
+	Also  []Match // alternatives for tokens that use other claims, for Request.Also
 }
 
 // Find translates w into matches, using the claim names that each issuer is configured with. Errors are *FieldError.
@@ -37,7 +37,7 @@ func (p *Policy) Find(w Who) (Place, error) {
 	// Collect the settings of the issuers that w selects.
 	settings := []*Settings{&p.Default}
 	if iss, ok := w.Issuer.AsString(); ok {
-		issuer, _ := p.KnownIssuer(iss) // resolve a trailing slash as Table.Spell will
+		issuer, _ := p.KnownIssuer(iss) // tolerate a missing or extra trailing slash, as Table.Spell does
 		settings[0] = p.settings(issuer)
 	} else if names := p.IssuerNames(); len(names) > 0 { // issuers may name users in different claims
 		settings = settings[:0]
@@ -46,8 +46,8 @@ func (p *Policy) Find(w Who) (Place, error) {
 		}
 	}
 
-	// Collect the distinct ways in which these issuers name the roles of w. Each set has a claim name for each role, or
-	// "" if w does not have the role.
+	// Collect the distinct combinations of claim names that these issuers use for the ids in w. Each has the names for
+	// user, session, client and tenant, with "" where w has no id.
 	var claimSets [][4]string
 	add := func(names [4]string) {
 		for i := range names {
@@ -61,7 +61,7 @@ func (p *Policy) Find(w Who) (Place, error) {
 	}
 	for _, s := range settings {
 		add(s.roleClaims())
-		if s.ActorClaim != "" {
+		if s.ActorClaim != "" { // the user or client may also be listed there, as an actor
 			for _, role := range actorRoles {
 				names := s.roleClaims()
 				names[role] = s.ActorClaim
@@ -109,12 +109,12 @@ func (p *Policy) User(c *Claims) (Match, error) { return p.roleMatch(c, userRole
 func (p *Policy) Session(c *Claims) (Match, error) { return p.roleMatch(c, sessionRole) }
 
 // roleMatch returns the match for the id that the token c has in a role, such as userRole.
-func (p *Policy) roleMatch(c *Claims, roleMatch int) (Match, error) {
+func (p *Policy) roleMatch(c *Claims, role int) (Match, error) {
 	settings := p.settings(c.Issuer())
-	name := settings.roleClaims()[roleMatch]
+	name := settings.roleClaims()[role]
 	v := c.idValue(name, settings)
 	if !v.isID() { // the configured claim has no id, so try the default claim
-		name = knownClaims[rolePlaces[roleMatch]]
+		name = knownClaims[rolePlaces[role]]
 		v = c.idValue(name, settings)
 	}
 	if !v.isID() {
@@ -130,7 +130,8 @@ func (p *Policy) roleMatch(c *Claims, roleMatch int) (Match, error) {
 	return NewMatch(values)
 }
 
-// issuerValues returns the values with which a match for the token c begins: its iss, or none if p.Together is set.
+// issuerValues returns a new map for [NewMatch] that limits a match to the issuer of c. The map is empty if the policy
+// treats all issuers as one (p.Together).
 func (p *Policy) issuerValues(c *Claims) map[string]Value {
 	if p.Together {
 		return map[string]Value{}
@@ -189,7 +190,8 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 		return Place{}, &FieldError{Field: "token", Kind: "not_allowed", Limit: limit}
 	}
 
-	// Without jti, name the token by its times, together with its user if it has one, or else with its session.
+	// Without jti, match the token by its times and its user, or else by its times and its session. If it has neither,
+	// match it by its times alone (tokenMaybe), which makes checks Unknown rather than Revoked.
 	claims := map[string]Value{tokenMaybe: *c.timesValue()}
 	for _, place := range []int{placeSession, placeUser} {
 		if v := c.known[place]; v.isID() {
@@ -262,12 +264,12 @@ func (p *Policy) correctIssuer(m Match) (Match, []Note, error) {
 	return m, []Note{{NoteIssuerTaken, fmt.Sprintf("the known issuer %q was used", name)}}, err
 }
 
-// OneSession reports whether a match names a session.
+// OneSession reports whether m names a session id, and so is limited to one session.
 func (p *Policy) OneSession(m Match) bool {
 	return slices.ContainsFunc(m.claims, func(c claim) bool { return p.namesSession(m, c.name) })
 }
 
-// Single reports whether a match names a single user, session or token. Other matches can revoke the tokens of many
+// Single reports whether m is limited to a single user, session or token. Other matches can revoke the tokens of many
 // users: an issuer, a signing key, a tenant, a client, or a claim whose meaning the policy does not know.
 func (p *Policy) Single(m Match) bool {
 	settings := []*Settings{&p.Default}
@@ -288,8 +290,8 @@ func (p *Policy) Single(m Match) bool {
 	return false
 }
 
-// namesSingle reports whether the named claim identifies a user, a session or a token under at least one of the
-// settings, and a client or tenant under none of them.
+// namesUserSessionOrToken reports whether the named claim identifies a user, a session or a token for at least one of
+// the issuers with these settings, and is the client or tenant claim of none of them.
 func namesSingle(settings []*Settings, name string) bool {
 	place, rank := fallbackFor(name)
 	if rank == 0 {

@@ -7,8 +7,8 @@ import (
 
 // This file guesses from the name of a claim what the claim holds.
 
-// roleOf returns the place of the canonical claim, such as sub, for which the named claim is an alternative. ok is
-// false if it is not an alternative for any.
+// canonicalPlaceFor reports whether the named claim is another name for the user, session, client or tenant, and for
+// which: it returns placeUser for user_id or upn, for example. ok is false for the canonical names, such as sub.
 func roleOf(name string) (place int, ok bool) {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place, true

@@ -41,14 +41,16 @@ func randomIdentityPayload(r *rand.Rand, issuer string, iat, exp int64) string {
 // Whatever identity claims a token has, revoking it or its user rejects it, and a check by its claims alone does not
 // find it Active. The token of the next login is not revoked.
 func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
+	// sweep.Size returns its first value in an ordinary run, and its second in a long one.
 	seed := sweep.Size(t, 1, rand.Uint64())
 	r := rand.New(rand.NewPCG(seed, 0))
 	issuers := []string{"https://id.example", "https://entra.example", "https://login.example/a/v2.0", ""}
 
 	for range sweep.Size(t, 600, 3000) {
+		// Draw a token, and a policy that treats all issuers alike or gives each its own claims and lifetimes.
 		p := []Policy{oneDomainPolicy, mixedIssuers}[r.IntN(2)]
 		issuer := issuers[r.IntN(len(issuers))]
-		iat := t0/1000 - 400 - r.Int64N(300)
+		iat := t0/1000 - 400 - r.Int64N(300) // before a cutoff at t0, even for an issuer that backdates by 300 s
 		payload := randomIdentityPayload(r, issuer, iat, t0/1000+600)
 		token := claims(t, payload)
 		token.SetSigningInput(sha256.Sum256([]byte(payload)))
@@ -77,7 +79,7 @@ func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 			t.Errorf("seed %d: Check(%s, without the raw token) = active, want revoked or unknown", seed, payload)
 		}
 
-		// The next login gets the same claims, with an iat after the revocation and a new jti.
+		// The next login, two seconds after the revocation, gets the same claims but a new iat and a new jti.
 		backdated := int64(table.Policy().Settings(issuer).Backdated.Seconds())
 		next := strings.Replace(payload, fmt.Sprintf(`"iat":%d`, iat), fmt.Sprintf(`"iat":%d`, t0/1000+2-backdated), 1)
 		if token.known[placeJTI].isID() {

@@ -18,11 +18,11 @@ const MaxGeneration = math.MaxInt32 - 1
 // Refresh describes a refresh token that is about to be exchanged for a new one. [Policy.Refresh] makes it. For
 // revokd's own packages only.
 type Refresh struct {
-	Claims     *Claims
-	Session    string // the session id, which all generations of the token share
-	Generation int32  // the gen claim, or 0 if the token has none
+	Claims     *Claims // the claims of the refresh token
+	Session    string  // the session id, which all generations of the token share
+	Generation int32   // the gen claim, or 0 if the token has none
 
-	markMatch      Match // the match of the session's [Mark]
+	markMatch      Match // the match under which the session's newest generation (its [Mark]) is stored
 	loginTime      int64 // auth_time, or else the time of issue, in Unix seconds; -1 if unknown
 	sessionDerived bool  // the token has no session claim, so Session comes from deriveSessionID
 }
@@ -78,7 +78,8 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 }
 
 // deriveSessionID derives a session id for a token that has none, from its issuer and its jti or, without one, its
-// payload. The derivation must never change: a replayed token must find its [Mark], on every node and in every release.
+// payload. The derivation must never change: the record that shows a token to be spent (a [Mark]) is stored under this
+// id, and every node of every release must find it when the token is replayed.
 func deriveSessionID(c *Claims, payload func() []byte) (string, error) {
 	source, text := "jti", ""
 	if id := c.known[placeJTI]; id.isID() {

@@ -5,24 +5,27 @@ import "slices"
 // Some tokens and checks lack the claim by which a revocation would name them. For these, records name reserved claims,
 // which no payload has. This file defines those claims and computes their values for a check.
 
-// Only nodes write revocations with these claims. Earlier releases treat them as claims that no token has.
+// The names of reserved claims. Only nodes write revocations with them. Earlier releases treat them as claims that no
+// token has.
 const (
-	// tokenTimes identifies a token without jti by its times: the number t<<26 | exp-t in seconds, where t is iat, or
-	// exp if there is no iat. A match pairs it with the user or session, which is as exact as the claims allow.
+	// tokenTimes identifies a token without jti by its times. Its value is t<<lifetimeBits | (exp-t), in seconds, where
+	// t is iat, or exp if there is no iat. Many tokens have the same times, so a match also names the user or session.
 	tokenTimes = "token.times"
-	// tokenMaybe is the same number for tokens with neither a user nor a session. It can match somebody else's token,
-	// so a record that matches makes the verdict Unknown.
+	// tokenMaybe has the same value as tokenTimes, but is for tokens with neither a user nor a session. Times alone can
+	// also match somebody else's token, so a matching record makes the verdict Unknown instead of Revoked.
 	tokenMaybe = "token.maybe"
 	// tokenNoKID is true for a check that does not know the key id of its token.
 	tokenNoKID = "token.nokid"
 	// tokenNoUser is true for a check that has neither sub nor a fallback for it.
 	tokenNoUser = "token.nouser"
-	// tokenGiven says what the caller of a check has given in place of the raw token: see givenIDs. A check of a raw
-	// token lacks this claim.
+	// tokenGiven says how much the caller of a check has passed in place of the raw token: only ids, some claims, or
+	// claims with a user and exp. A logout uses it to match a jti that other tokens may share only in checks that have
+	// nothing better to compare. A check of a raw token lacks this claim.
 	tokenGiven = "token.given"
 )
 
-// tokenFamily is the reserved claim that holds the session id in the match of a [Mark].
+// tokenFamily is the reserved claim that names a family of refresh tokens by their session id. The family's newest
+// generation (its [Mark]) is stored under a match with this claim.
 const tokenFamily = "token.family"
 
 // hasAmbiguousClaim reports whether a match with these claim names can also match tokens that it was not meant for.
@@ -30,7 +33,8 @@ func hasAmbiguousClaim(names []string) bool {
 	return slices.Contains(names, tokenMaybe) || slices.Contains(names, tokenNoKID)
 }
 
-// knownValue returns c.known[place], or the result of [Claims.implied] if that is missing.
+// knownValue returns the value of a well-known claim, c.known[place]. If that is missing, it returns the default or
+// computed value from [Claims.impliedValue].
 func (c *Claims) knownValue(place int8) *Value {
 	if v := &c.known[place]; v.kind != KindMissing {
 		return v
@@ -38,9 +42,9 @@ func (c *Claims) knownValue(place int8) *Value {
 	return c.implied(place)
 }
 
-// implied returns the value that a match compares if c.known[place] is missing. For an actor that is the value of its
-// token. For a token it is "" for iss, a computed value for a reserved claim that applies, and otherwise a missing
-// value.
+// impliedValue returns the value that a match is compared with if c.known[place] is missing. An actor inherits the
+// value of its token. A token has "" for iss, a computed value for a reserved claim that applies to it, and otherwise
+// missingValue.
 func (c *Claims) implied(place int8) *Value {
 	if token := c.enclosingToken(); token != nil {
 		return token.knownValue(place)
@@ -54,7 +58,8 @@ func (c *Claims) implied(place int8) *Value {
 			return c.timesValue()
 		}
 	case placeMaybe:
-		// Earlier releases know fewer fallback claims, so they may have revoked this token as one without a user.
+		// An id from a late fallback claim does not count here. Earlier releases do not know that claim, so they may
+		// have revoked this token as one without a user or session.
 		if !c.hasExactID() && !c.hasEarlyID(placeUser) && !c.hasEarlyID(placeSession) {
 			return c.timesValue()
 		}
@@ -74,11 +79,11 @@ func (c *Claims) implied(place int8) *Value {
 	return &missingValue
 }
 
-// The implied values of iss, tokenNoKID and tokenNoUser.
+// The values that [Claims.impliedValue] returns when a check lacks the issuer, the key id or the user.
 var (
 	noIssuer = String("") // the issuer of a token without iss
-	noKey    = Bool(true)
-	noUser   = Bool(true)
+	noKey    = Bool(true) // the value of tokenNoKID
+	noUser   = Bool(true) // the value of tokenNoUser
 )
 
 // hasExactID reports whether the claims identify the token exactly: by jti, or by token.sha256.
@@ -86,17 +91,21 @@ func (c *Claims) hasExactID() bool {
 	return c.known[placeJTI].isID() || c.known[placeSHA256].kind != KindMissing
 }
 
-// The values of tokenGiven.
+// The values of the reserved claim tokenGiven. They say what the caller of a check has passed in place of the raw
+// token.
 var (
 	givenIDs    = String("ids")    // a lookup by jti or session id
 	givenSome   = String("some")   // claims without a user or without exp
 	givenClaims = String("claims") // claims with a user and exp
 )
 
-// SetLookup marks c as a lookup by ids, whose times are not those of a real token. For revokd's own packages only.
+// SetLookup declares that c is not the claims of a real token, but was built to look up a token id or session id. Its
+// times are made up, so it also matches the revocations that a logout writes for checks by id alone. For revokd's own
+// packages only.
 func (c *Claims) SetLookup() { c.known[placeGiven] = givenIDs }
 
-// givenValue returns the value of tokenGiven for a check that has the claims c but not the raw token.
+// givenValue classifies a check that has the claims c but not the raw token, by how complete these claims are. The
+// result is the value of the reserved claim tokenGiven.
 func (c *Claims) givenValue() *Value {
 	hasUser := !c.known[placeUser].isMissingOrEmpty()
 	isNotTime := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
@@ -115,7 +124,7 @@ const (
 	endlessLifetime = 1<<lifetimeBits - 1 // the lifetime of a token whose exp is missing or too far ahead
 )
 
-// noTimes is the value of tokenTimes for a token with neither iat nor exp.
+// noTimesValue is the value of tokenTimes for a token with neither iat nor exp.
 var noTimes = Int(0)
 
 // timesValue returns the value that tokenTimes and tokenMaybe have for c.
@@ -126,8 +135,8 @@ func (c *Claims) timesValue() *Value {
 	return &c.packedTimes
 }
 
-// updatePackedTimes computes c.packedTimes, the value of tokenTimes, from iat and exp. It ignores orig_iat, because
-// stored records were made without it.
+// updatePackedTimes computes c.packedTimes, the value of tokenTimes, from iat and exp. It ignores a time of issue that
+// comes from orig_iat: stored records were computed without that claim, and must still match.
 func (c *Claims) updatePackedTimes() {
 	from, to := c.iat/1000, c.exp/1000
 	switch hasIAT := c.hasIAT && !c.usesOrigIAT; {

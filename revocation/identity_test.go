@@ -25,9 +25,11 @@ func applyRequest(t testing.TB, table *Table, r Request, now int64) Plan {
 
 // The policies that many tests share.
 var (
-	// oneDomainPolicy treats all issuers as one, like a node without an issuers file.
+	// oneDomainPolicy treats all issuers as one, like a node without an issuers file. It accepts tokens up to the age
+	// of 90 days.
 	oneDomainPolicy = Policy{Together: true, Default: Settings{MaxTokenLifetime: 90 * 24 * time.Hour, AgesOut: true}}
-	// listedPolicy keeps issuers apart: two by name, the tokens without iss, and those of a pattern.
+	// listedPolicy keeps issuers apart, like a node with an issuers file. It lists two by name, one for tokens without
+	// iss, and a pattern. All have the default lifetime of 24 h, and accept tokens with only one of iat and exp.
 	listedPolicy = Policy{Issuers: map[string]Settings{
 		"https://id.example":           {OneDate: true},
 		"https://shop.example":         {OneDate: true},
@@ -40,7 +42,7 @@ var (
 	}}
 )
 
-// checkInput is what the caller of a check passes.
+// checkInput says whether the caller of a check passes the whole token or only its payload.
 type checkInput string
 
 const (
@@ -90,6 +92,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 		who    Who
 		tokens map[string]Status // the members of a payload, and its verdict after the revocation
 	}{
+		// The user is found in sub or in any fallback claim, as a string or a number.
 		{oneDomainPolicy, Who{User: optString("1")}, map[string]Status{
 			`"sub":"1"`:                             Revoked,
 			`"sub":1`:                               Revoked,
@@ -104,16 +107,19 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"username":"1"`:                        Revoked,
 			`"email":"1"`:                           Revoked,
 			`"http://schemas.xmlsoap.org/ws/2005/05/identity/claims/nameidentifier":"1"`: Revoked,
+			// An empty sub yields to a fallback claim. Otherwise sub wins, and user_id wins over id.
 			`"sub":"","id":1`:    Revoked,
 			`"id":1,"sub":""`:    Revoked,
 			`"sub":"ann","id":1`: Active,
 			`"id":1,"sub":"ann"`: Active,
 			`"user_id":2,"id":1`: Active,
 			`"id":1,"user_id":2`: Active,
-			`"sub":"01"`:         Active,
-			`"sub":true`:         Active,
-			`"sub":1.0`:          Revoked,
+			// "01" and true are not the id 1, but 1.0 is.
+			`"sub":"01"`: Active,
+			`"sub":true`: Active,
+			`"sub":1.0`:  Revoked,
 		}},
+		// Conversion between strings and other types is exact, also for 2^53+1, which no float64 can hold.
 		{oneDomainPolicy, Who{User: optString("0042")}, map[string]Status{
 			`"sub":42`:     Active,
 			`"sub":"0042"`: Revoked,
@@ -123,6 +129,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"sub":9007199254740993`: Revoked,
 			`"sub":9007199254740992`: Active,
 		}},
+		// A UUID matches in either case, and a name in either Unicode normal form. Other ids are case-sensitive.
 		{oneDomainPolicy, Who{User: optString("a3bb189e-8bf9-3888-9912-ace4e6543002")}, map[string]Status{
 			`"sub":"A3BB189E-8BF9-3888-9912-ACE4E6543002"`: Revoked,
 		}},
@@ -139,6 +146,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"sub":"Ann@x.example"`:   Active,
 			`"email":"ann@x.example"`: Revoked,
 		}},
+		// Clients, tenants and sessions have fallback claims too.
 		{oneDomainPolicy, Who{Client: optString("shop")}, map[string]Status{
 			`"azp":"shop"`:                   Revoked,
 			`"azp":"shop","client_id":"web"`: Active,
@@ -154,15 +162,18 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			fmt.Sprintf(`"session_id":"s1","iat":%d`, defaultExp-10): Revoked,
 			`"session_id":"s2"`: Active,
 		}},
+		// A token must have all the ids that were given.
 		{oneDomainPolicy, Who{User: optString("1"), Tenant: optString("t1")}, map[string]Status{
 			`"id":1,"tid":"t1"`: Revoked,
 			`"id":1`:            Active,
 			`"id":1,"tid":"t2"`: Active,
 		}},
+		// This policy names the user in oid, so sub does not count. Its issuer backdates iat by 300 s.
 		{entraPolicy, Who{User: optString("u")}, map[string]Status{
 			fmt.Sprintf(`"oid":"u","sub":"p","iat":%d`, defaultIAT-300): Revoked,
 			`"sub":"u"`: Active,
 		}},
+		// This policy keeps issuers apart. "" selects the tokens without iss, and a name only those with that iss.
 		{listedPolicy, Who{Issuer: withoutIssuer, User: optString("1")}, map[string]Status{
 			`"user_id":1`:                        Revoked,
 			`"iss":null,"user_id":1`:             Revoked,
@@ -174,13 +185,16 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"sub":1`:                             Active,
 			`"iss":"https://id.example/","sub":1`: Active,
 		}},
+		// Without an issuer, the user is revoked at all of them.
 		{listedPolicy, Who{User: optString("1")}, map[string]Status{
 			`"iss":"https://id.example","sub":1`: Revoked,
 			`"user_id":1`:                        Revoked,
 		}},
+		// A trailing slash in the request is corrected to the configured issuer.
 		{listedPolicy, Who{Issuer: String("https://id.example/"), User: optString("1")}, map[string]Status{
 			`"iss":"https://id.example","sub":1`: Revoked,
 		}},
+		// Two issuers that match the same configured pattern are still kept apart.
 		{listedPolicy, Who{Issuer: String("https://login.example/a/v2.0"), User: optString("1")}, map[string]Status{
 			`"iss":"https://login.example/a/v2.0","sub":1`: Revoked,
 			`"iss":"https://login.example/b/v2.0","sub":1`: Active,
@@ -211,7 +225,7 @@ func TestExplicitMatchComparesNamedClaim(t *testing.T) {
 		"id:=1":        {`"sub":"ann","id":1`: Revoked, `"sub":"ann","id":"1"`: Revoked},
 		"sub:=1":       {`"sub":"1"`: Revoked},
 		"sub=u":        {`"oid":"u","sub":"p"`: Active},
-		"department=x": {`"sub":"ann"`: Active, `"department":{"name":"x"}`: Unknown},
+		"department=x": {`"sub":"ann"`: Active, `"department":{"name":"x"}`: Unknown}, // an object may mean x
 	} {
 		table := newTable(t, oneDomainPolicy)
 		applyRequest(t, table, Request{Match: match(t, text)}, t0)
@@ -231,7 +245,9 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 		other string   // the token that is checked afterwards
 		want  verdicts // the verdicts for other
 	}{
+		// For comparison: tokens with a jti are told apart by it.
 		{`"jti":"a"`, `"jti":"b"`, verdicts{rawToken: Active, payloadOnly: Active}},
+		// The same token is revoked. One with another user, iat or exp is not.
 		{`"sub":1,` + times, `"sub":1,` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 		{`"sub":1,` + times, `"sub":2,` + times, verdicts{rawToken: Active, payloadOnly: Active}},
 		{
@@ -242,18 +258,22 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 			`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, defaultIAT, defaultExp+1),
 			verdicts{rawToken: Active, payloadOnly: Active},
 		},
+		// Only the hash tells apart two tokens with the same user and times.
 		{`"sub":1,` + times, `"sub":1,"aud":"b",` + times, verdicts{rawToken: Active, payloadOnly: Revoked}},
+		// The revoked token has no user. Equal times then give Unknown, unless the checked token has a user.
 		{`"aud":"a",` + times, `"aud":"b",` + times, verdicts{rawToken: Active, payloadOnly: Unknown}},
 		{`"aud":"a",` + times, `"sub":"b",` + times, verdicts{rawToken: Active, payloadOnly: Active}},
+		// One of iat and exp is enough, and iat may have a fraction.
 		{`"sub":1,"iat":none`, `"sub":1,"iat":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 		{`"sub":1,"exp":none`, `"sub":1,"exp":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 		{
 			fmt.Sprintf(`"sub":1,"iat":%d.5`, defaultIAT), fmt.Sprintf(`"sub":2,"iat":%d.5`, defaultIAT),
 			verdicts{rawToken: Active, payloadOnly: Active},
 		},
+		// An empty jti counts as none.
 		{`"sub":1,"jti":"",` + times, `"sub":1,"jti":"",` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
 	} {
-		for name, p := range map[string]Policy{"one flag": oneDomainPolicy, "listed": listedPolicy} {
+		for name, p := range map[string]Policy{"issuers as one": oneDomainPolicy, "issuers apart": listedPolicy} {
 			table := newTable(t, p)
 			place, err := table.Policy().Token(claimsFrom(t, rawToken, datedPayload(c.token)))
 			if err != nil {
@@ -279,10 +299,11 @@ func TestRevokingTokenWithoutJTI(t *testing.T) {
 
 // "Log out everywhere else" exempts the caller's token, whichever ids it has, and revokes the user's other tokens.
 func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
+	// Each of these is a token of user 1, who logs out everywhere else.
 	for _, exempt := range []string{
 		`"sub":"1"`, `"sub":1`, `"user_id":1`, `"id":1,"jti":"a"`, `"sub":"1","session_id":"s"`, `"sub":"1","sid":7`,
 	} {
-		for name, p := range map[string]Policy{"one flag": oneDomainPolicy, "listed": listedPolicy} {
+		for name, p := range map[string]Policy{"issuers as one": oneDomainPolicy, "issuers apart": listedPolicy} {
 			// Revoke user 1, with an exemption for one token.
 			table := newTable(t, p)
 			policy := table.Policy()
@@ -325,6 +346,7 @@ func TestCheckWithoutKeyIDIsUnknownAfterKeyRevocation(t *testing.T) {
 		return checkAllWays(t, table, c, t0+minute).Status
 	}
 
+	// Revoke the key k1 of one issuer at t0. Tokens are issued before that, unless they have the iat in later.
 	later := fmt.Sprintf(`,"iat":%d`, t0/1000+30)
 	table := newTable(t, listedPolicy)
 	applyRequest(t, table, Request{Match: match(t, "iss=https://id.example,header.kid=k1")}, t0)
@@ -347,8 +369,9 @@ func TestCheckWithoutKeyIDIsUnknownAfterKeyRevocation(t *testing.T) {
 		}
 	}
 
-	// A key that is revoked for all issuers has no effect on such checks. It is stored as a single record, as all keys
-	// were by an earlier release.
+	// If the key is revoked without an issuer, checks without a key id stay Active. Such a revocation is stored as a
+	// single record, without the second one that makes these checks Unknown. An earlier release stored all keys that
+	// way.
 	table = newTable(t, listedPolicy)
 	applyRequest(t, table, Request{Match: match(t, "header.kid=k1")}, t0)
 	if got := check(table, ofIssuer, unknownKID); got != Active {
@@ -375,6 +398,9 @@ func TestKeyRevocationWarnsOfChecksWithoutKeyID(t *testing.T) {
 func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 	days := func(n int64) int64 { return n * 24 * 3600 }
 	now := t0 / 1000
+	// With AgesOut, each of these policies accepts a token until it is as old as MaxTokenLifetime. So does
+	// oneDomainPolicy, with 90 days. listedPolicy has a limit of 24 h and no AgesOut, but accepts a token that lacks
+	// iat or exp.
 	week := Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 7 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true,
 	}}
@@ -392,41 +418,95 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 		want    Status
 		cause   Cause
 	}{
-		{"30 days", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(30)), Active, 0},
-		{"a year", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(365)), Active, 0},
-		{"ten years", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(3650)), Active, 0},
 		{
-			"a year, of which 91 days are over", oneDomainPolicy,
-			fmt.Sprintf(`"iat":%d,"exp":%d`, now-days(91), now+days(274)), Unknown, CauseExpired,
+			name:    "a lifetime of 30 days is within the limit of 90",
+			policy:  oneDomainPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(30)),
+			want:    Active,
 		},
 		{
-			"7 days in an issuers file", listedPolicy,
-			fmt.Sprintf(`"iss":"https://id.example","iat":%d,"exp":%d`, now-60, now+days(7)), Unknown, CauseLifetime,
-		},
-		{"no exp, 89 days old", oneDomainPolicy, fmt.Sprintf(`"iat":%d,"exp":none`, now-days(89)), Active, 0},
-		{
-			"no exp, 91 days old", oneDomainPolicy,
-			fmt.Sprintf(`"iat":%d,"exp":none`, now-days(91)), Unknown, CauseExpired,
-		},
-		{"no exp in an issuers file", listedPolicy, fmt.Sprintf(`"iat":%d,"exp":none`, now-60), Active, 0},
-		{
-			"ten years in an issuers file, a day old", listedPolicy,
-			fmt.Sprintf(`"iat":%d,"exp":%d`, now-days(1)-1, now+days(3650)), Unknown, CauseExpired,
-		},
-		{"neither", oneDomainPolicy, `"iat":none,"exp":none`, Unknown, CauseLifetime},
-		{"only exp, nothing stated", oneDomainPolicy, `"iat":none`, Active, 0},
-		{
-			"only exp, further away than any lifetime", short,
-			fmt.Sprintf(`"iat":none,"exp":%d`, now+1900), Unknown, CauseLifetime,
-		},
-		{"only exp, stated", short, fmt.Sprintf(`"iat":none,"exp":%d`, now+1800), Active, 0},
-		{
-			"8 days with a session of 7", week,
-			fmt.Sprintf(`"sid":"s","iat":%d,"exp":%d`, now-days(6), now+days(1)), Active, 0,
+			name:    "a new token that lives a year is accepted with AgesOut",
+			policy:  oneDomainPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(365)),
+			want:    Active,
 		},
 		{
-			"a session of a year, as stated", year,
-			fmt.Sprintf(`"sid":"s","iat":%d,"exp":%d`, now-days(31), now+days(300)), Active, 0,
+			name:    "a new token that lives ten years is accepted with AgesOut",
+			policy:  oneDomainPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":%d`, now-60, now+days(3650)),
+			want:    Active,
+		},
+		{
+			name:    "a token that lives a year has aged out after 91 days",
+			policy:  oneDomainPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":%d`, now-days(91), now+days(274)),
+			want:    Unknown, cause: CauseExpired,
+		},
+		{
+			name:    "a lifetime of 7 days exceeds 24 h without AgesOut",
+			policy:  listedPolicy,
+			payload: fmt.Sprintf(`"iss":"https://id.example","iat":%d,"exp":%d`, now-60, now+days(7)),
+			want:    Unknown, cause: CauseLifetime,
+		},
+		{
+			name:    "a token without exp is accepted after 89 days",
+			policy:  oneDomainPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":none`, now-days(89)),
+			want:    Active,
+		},
+		{
+			name:    "a token without exp has aged out after 91 days",
+			policy:  oneDomainPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":none`, now-days(91)),
+			want:    Unknown, cause: CauseExpired,
+		},
+		{
+			name:    "a new token without exp is accepted with OneDate",
+			policy:  listedPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":none`, now-60),
+			want:    Active,
+		},
+		{
+			name:    "a token that lives ten years counts as expired after the limit of 24 h",
+			policy:  listedPolicy,
+			payload: fmt.Sprintf(`"iat":%d,"exp":%d`, now-days(1)-1, now+days(3650)),
+			want:    Unknown, cause: CauseExpired,
+		},
+		{
+			name:    "a token with neither iat nor exp has an unknown lifetime",
+			policy:  oneDomainPolicy,
+			payload: `"iat":none,"exp":none`,
+			want:    Unknown, cause: CauseLifetime,
+		},
+		{
+			name:    "a token without iat that expires in an hour is accepted",
+			policy:  oneDomainPolicy,
+			payload: `"iat":none`,
+			want:    Active,
+		},
+		{
+			name:    "a token without iat may not expire more than 30 minutes ahead",
+			policy:  short,
+			payload: fmt.Sprintf(`"iat":none,"exp":%d`, now+1900),
+			want:    Unknown, cause: CauseLifetime,
+		},
+		{
+			name:    "a token without iat may expire exactly 30 minutes ahead",
+			policy:  short,
+			payload: fmt.Sprintf(`"iat":none,"exp":%d`, now+1800),
+			want:    Active,
+		},
+		{
+			name:    "a session token is accepted on day 6 of 7",
+			policy:  week,
+			payload: fmt.Sprintf(`"sid":"s","iat":%d,"exp":%d`, now-days(6), now+days(1)),
+			want:    Active,
+		},
+		{
+			name:    "a session token is accepted after 31 days if tokens may live a year",
+			policy:  year,
+			payload: fmt.Sprintf(`"sid":"s","iat":%d,"exp":%d`, now-days(31), now+days(300)),
+			want:    Active,
 		},
 	} {
 		v := newTable(t, c.policy).Check(claims(t, datedPayload(c.payload)), t0)
@@ -458,12 +538,12 @@ func TestCutoffUsesEstimatedTimeOfIssue(t *testing.T) {
 		name      string
 		policy    Policy
 		who       Who
-		payloadAt func(login int64) string
+		payloadAt func(login int64) string // the claims of a token from a login at this Unix second
 	}{
-		{"Entra dates its tokens back", entraPolicy, Who{User: optString("u")}, func(login int64) string {
+		{"iat is 300 s before the login", entraPolicy, Who{User: optString("u")}, func(login int64) string {
 			return fmt.Sprintf(`"oid":"u","iat":%d`, login-300)
 		}},
-		{"only exp", short, Who{User: optString("u")}, func(login int64) string {
+		{"only exp, 30 minutes after login", short, Who{User: optString("u")}, func(login int64) string {
 			return fmt.Sprintf(`"sub":"u","iat":none,"exp":%d`, login+1800)
 		}},
 	} {
@@ -484,6 +564,7 @@ func TestCutoffUsesEstimatedTimeOfIssue(t *testing.T) {
 // A policy keeps its settings when it is marshaled and parsed again. That is how it reaches clients, including those of
 // earlier releases.
 func TestPolicySurvivesJSONRoundTrip(t *testing.T) {
+	// entraPolicy sets Together, the user claim oid and a backdating of five minutes.
 	b, err := json.Marshal(validPolicy(t, entraPolicy))
 	if err != nil {
 		t.Fatalf("json.Marshal: %v", err)

@@ -14,6 +14,7 @@ import (
 func TestUniquenessClassifiesIDs(t *testing.T) {
 	const user = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
 	p := newTable(t, Policy{}).Policy()
+	// The token has the user ids 41, user, ann7@shop.test and 77, and the tenant t9. Its ver names nobody.
 	c := claims(t, `{"sub":41,"oid":"`+user+`","email":"ann7@shop.test","account":{"id":77},"tid":"t9","ver":2}`)
 
 	for want, ids := range map[uniqueness][]string{

@@ -7,15 +7,18 @@ import (
 	"strings"
 )
 
-// UserID returns the user id that checks read from the named claim, which is the issuer's [Settings.UserClaim]; ""
-// means sub. If the claim has a value but no single id, the result is the text of that value, so that different users
-// get different results. It is empty if the token lacks the claim. ok is false if the value has no text either. For
-// revokd's own packages only.
+// UserID returns the id of the token's user, as checks read it. claim is the issuer's [Settings.UserClaim], or "" for
+// sub. For revokd's own packages only.
+//
+// id is empty if the token lacks the claim. If the value contains no single id, id is the text of the whole value, so
+// that different users still get different results. ok is false if not even that text is known, as for a JSON pointer
+// into an array.
 func (c *Claims) UserID(claim string) (id string, ok bool) {
 	name := cmp.Or(claim, "sub")
 	v := c.idValue(name, &Settings{UserClaim: claim})
 
-	// The parser does not use a fallback claim whose value is unusable, such as 5.0. Look for the best one here.
+	// The parser skips a fallback claim, such as user_id, whose value is a float or an object. If the token has no
+	// other user, use the best-ranked of those claims.
 	if name == "sub" && (v.kind == KindMissing || v.isEmptyString()) {
 		bestRank := uint8(255)
 		for _, o := range c.others {
@@ -55,8 +58,9 @@ func (c *Claims) idText(v Value) string {
 var nonUserClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope scp role roles permissions groups " +
 	"typ type token_type token_use")
 
-// OnlyUser reports whether the token has no claim that could name a user other than id. A replica then need not know
-// [Settings.UserClaim]. For revokd's own packages only.
+// OnlyUser reports whether id is the only possible user id in the token: each other claim has the same value or cannot
+// name a user. A replica that does not know the issuer's [Settings.UserClaim] can then still rely on id. For revokd's
+// own packages only.
 func (c *Claims) OnlyUser(id string) bool {
 	for _, o := range c.others {
 		place, hasRole := roleOf(o.name)

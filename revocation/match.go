@@ -211,8 +211,8 @@ func (m *Match) UnmarshalJSON(b []byte) error {
 		return err
 	}
 
-	// ParseClaims has treated the keys as members of a payload: it stores "/org/id" as "/~1org~1id". In a match they
-	// are claim names, possibly pointers or reserved names, so read them again as they are written.
+	// The keys of a match are claim names, so "/org/id" is a JSON pointer. ParseClaims has taken each key for the
+	// literal name of a member, and escaped it ("/~1org~1id"). Decode the keys again to get them as written.
 	var keys map[string]json.RawMessage
 	if err := json.Unmarshal(b, &keys); err != nil {
 		return &FieldError{Field: "match", Kind: "malformed", ValueKind: "JSON", Limit: "an object of claims"}
@@ -221,7 +221,7 @@ func (m *Match) UnmarshalJSON(b []byte) error {
 	for key, raw := range keys {
 		v := claims.Lookup(topLevelName(key))
 		if string(raw) == "null" {
-			v = Value{kind: KindUnusable}
+			v = Value{kind: KindUnusable} // null cannot be matched, so NewMatch refuses it
 		}
 		values[key] = v
 	}

@@ -42,7 +42,7 @@ func TestParseMatch(t *testing.T) {
 		}
 	}
 
-	// Invalid matches, with the error.
+	// Invalid matches, with the Field and Kind of the FieldError that each must give.
 	for text, want := range map[string]struct{ field, kind string }{
 		`sub`:                    {"match", "malformed"},
 		`sub=u,`:                 {"match", "malformed"},
@@ -86,7 +86,7 @@ func TestStoredShapesMayHaveControlCharacters(t *testing.T) {
 	if read, err := ParseShape(b); err != nil || read.ID() != s.ID() {
 		t.Errorf("ParseShape = %q, %v, want %q", read, err, s)
 	}
-	if _, err := newTable(t, Policy{}).Define(s, 1, 0, Unbound); err != nil {
+	if _, err := newTable(t, Policy{}).Define(s, 1, 0, Unbound); err != nil { // until second 1, at time 0
 		t.Errorf("Define = %v, want no error", err)
 	}
 }
@@ -200,7 +200,7 @@ func TestFingerprintsDiffer(t *testing.T) {
 		add(text+" cutoff", m, cutoff, ClassIssuedBefore)
 		add(text+" below", m, Shape{Names: m.Names(), Compared: "ver"}, ClassBelow)
 		add(text+" below another", m, Shape{Names: m.Names(), Compared: "version"}, ClassBelow)
-		add(text+" unknown class", m, matchOnly, 77)
+		add(text+" unknown class", m, matchOnly, 77) // no Class has this number
 		if len(m.claims) > 0 {
 			add(text+" keep", m, Shape{Names: m.Names(), Compared: IAT, Keep: true, KeepOf: nil}, ClassKeep)
 		}

@@ -8,8 +8,8 @@ import (
 // Note is advice or a warning about a write. It contains no claim values, except the names of configured issuers.
 type Note struct{ Kind, Message string }
 
-// Void reports whether the note says that the write, although stored, matches no token. The kinds of such notes begin
-// with "void_", so that a caller also recognizes those of later releases.
+// Void reports whether the note warns that the write matches no token, and so has no effect although it was stored. The
+// kinds of such notes begin with "void_", so that a caller also recognizes those of later releases.
 func (n Note) Void() bool { return strings.HasPrefix(n.Kind, "void_") }
 
 // MayMiss reports whether the note says that tokens which the write was meant to revoke may stay valid. For revokd's
@@ -30,29 +30,34 @@ const (
 	// NoteVoidNumber: an id is a floating-point number that may have lost digits, such as 1e+21. It is also used
 	// if the user ids in tokens are such numbers, and the id in the match is not.
 	NoteVoidNumber = "void_number"
-	// NoteVoidIssuer: the issuer is a pattern, which no token has as its iss.
+	// NoteVoidIssuer: the match names a pattern with * as its issuer. Matches compare iss literally, so no token has
+	// it.
 	NoteVoidIssuer = "void_issuer"
 )
 
 // The other kinds of notes.
 const (
-	NoteIssuerTaken = "issuer_taken" // the issuer was replaced by a known one that differs in a trailing slash
-	NoteIssuerNamed = "issuer_named" // the write is limited to one iss, although Policy.Together is set
+	// NoteIssuerTaken: the issuer in the request was replaced by a configured one that differs only in a trailing
+	// slash.
+	NoteIssuerTaken = "issuer_taken"
+	// NoteIssuerNamed: the match names an issuer and so misses tokens with another iss, although the node treats all
+	// issuers as one ([Policy.Together]).
+	NoteIssuerNamed = "issuer_named"
 	// NoteIssuerUnknown: the match names an issuer that is not configured.
 	NoteIssuerUnknown = "issuer_unknown"
 	// NoteNotBlocked: there was no block to lift.
 	NoteNotBlocked = "not_blocked"
-	// NoteStillBlocked: an unblock for one issuer leaves a block for all issuers in force, or another rule refuses the
-	// logins after a cutoff.
+	// NoteStillBlocked: new tokens will still be refused. Either an unblock for one issuer has left a block for all
+	// issuers in force, or a cutoff was written while another revocation also refuses the later logins.
 	NoteStillBlocked = "still_blocked"
 	// NoteClaimNotSeen: the match has a claim that no token seen by the node has.
 	NoteClaimNotSeen = "claim_not_seen"
 	// NoteFormNotSeen: a value has a format that the claim has in no token that the node has seen, such as an e-mail
 	// address in place of a number.
 	NoteFormNotSeen = "form_not_seen"
-	// NoteLengthNotSeen: an id in a stream of revocations has a length that the claim has had in no token.
+	// NoteLengthNotSeen: an imported id has a length that its claim has had in no token that the node has seen.
 	NoteLengthNotSeen = "length_not_seen"
-	// NoteNoTokenSeen: the node has seen no token with which it could compare the ids in a stream of revocations.
+	// NoteNoTokenSeen: the node has seen no token yet, so it cannot tell whether imported ids look right.
 	NoteNoTokenSeen = "no_token_seen"
 	// NoteMayMiss: the write does not reach every kind of token in use, so tokens of the user may stay valid.
 	NoteMayMiss = "may_miss"
@@ -64,9 +69,11 @@ const (
 	NoteOtherIssuer = "other_issuer"
 	// NoteNumberRounded: an id looks like a long integer that was rounded to a float64.
 	NoteNumberRounded = "number_rounded"
-	// NoteActorNotSeen: the match names a user or client by a claim that no actor in an act claim has had.
+	// NoteActorNotSeen: the match names a user or client by a claim that the node has seen in no actor (act claim), so
+	// it may miss the tokens in which they act for somebody else.
 	NoteActorNotSeen = "actor_not_seen"
-	// NoteSeveralClaims: tokens name the user, session, client or tenant in several claims, and the match uses one.
+	// NoteSeveralClaims: tokens name the user, session, client or tenant in several claims, such as sub and userId, and
+	// the match compares only one of them.
 	NoteSeveralClaims = "several_claims"
 	// NoteNeedsIAT: the cutoff may also refuse later logins, if their tokens do not say when they were issued.
 	NoteNeedsIAT = "needs_iat"
@@ -77,10 +84,11 @@ const (
 	// NoteKeepIgnored: an exemption matches no valid token, for example because the token has expired. The logout still
 	// happened.
 	NoteKeepIgnored = "keep_ignored"
-	// NoteWithdrawn: the message says which tokens are accepted again after a withdrawal.
+	// NoteWithdrawn: a revocation was undone by [Withdraw]. The message says which tokens are accepted again.
 	NoteWithdrawn = "withdrawn"
-	// NoteHigherThreshold: a higher threshold of the same match stays in force.
+	// NoteHigherThreshold: a below rule with the same match and a higher threshold stays in force.
 	NoteHigherThreshold = "higher_threshold"
-	// NoteKeyIDNeeded: a key is revoked, so checks must know the key id of their token.
+	// NoteKeyIDNeeded: a signing key is revoked, so a check that passes only claims must also pass the key id of its
+	// token.
 	NoteKeyIDNeeded = "key_id_needed"
 )

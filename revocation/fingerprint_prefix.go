@@ -28,7 +28,7 @@ func (s sip) hash(values []*Value) Fingerprint {
 // asPrefix converts a state from [Key.stateAfterNames], which has absorbed only the names, to a hashPrefix.
 func (s sip) asPrefix() hashPrefix { return hashPrefix{sip: s, size: prefixSize} }
 
-// with returns the state after one more value.
+// with returns the state after absorbing the claim value v. It does not change p.
 func (p *hashPrefix) with(v *Value) hashPrefix {
 	var q hashPrefix
 	q.v0, q.v1, q.v2, q.v3, q.rest, q.used, q.size = p.absorb(v)
@@ -56,9 +56,10 @@ func (p *hashPrefix) endWith(v *Value) sip {
 	return sip{v0 ^ rest, v1, v2, v3}
 }
 
-// highOf absorbs text as the last value and returns the high half of the hash. It stores the state for [sip.low] in
-// *tail. text must have at least eight bytes, as most ids do. highOf fuses [hashPrefix.endWith] and [sip.high], so that
-// the state stays in registers.
+// highOf absorbs text as the last value and returns the high 64 bits of the 128-bit hash. It stores in *tail the state
+// from which [sip.low] computes the other 64, should the caller need them. text must have at least eight bytes, as most
+// ids do. highOf does the work of [hashPrefix.endWith] and [sip.high] in one function, so that the state stays in
+// registers.
 func (p *hashPrefix) highOf(text string, tail *sip) uint64 {
 	v0, v1, v2, v3 := p.v0, p.v1, p.v2, p.v3
 

@@ -134,7 +134,8 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 		t.Fatalf("Name() after Drop = %s, want %s", one.Name(), testKey.ID())
 	}
 
-	// A new key gets the next number that fits the free slot, whichever key was dropped.
+	// A new key gets the next number that fits the free slot: an odd one in place of key 1, so that 2 is skipped, and
+	// an even one in place of key 0.
 	again := withKeyAdded(t, withKeyDropped(t, two, otherKey), Key{7})
 	if again.keys[1].number != 3 {
 		t.Fatalf("Keys() after replacing key 1 = %+v, want the number 3", again.Keys())
@@ -246,24 +247,27 @@ func TestRingSurvivesEncodingAndPrintsNoKey(t *testing.T) {
 	}
 }
 
-// ParseRing refuses an encoding whose fields contradict each other. The offsets are those of the layout at ringVersion.
+// ParseRing refuses an encoding whose fields contradict each other. Each case damages the encoding of a ring with the
+// keys 1 (primary) and 0. These are the offsets:
+//
+//	0 version | 1 name | 9 uses | 13 changes | 17 last number | 18 primary | 19 key count | 20 keys
 func TestParseRingRefusesInconsistentRings(t *testing.T) {
 	good, _ := twoKeyRing(t).MarshalBinary()
 	for what, change := range map[string]func(b []byte) []byte{
-		"version":           func(b []byte) []byte { b[0] = 2; return b },
-		"name":              func(b []byte) []byte { b[1]++; return b },
-		"more uses":         func(b []byte) []byte { b[12] = 9; return b },
-		"number beyond":     func(b []byte) []byte { b[ringHeader] = 3; return b },
-		"primary not there": func(b []byte) []byte { b[18] = 2; return b },
-		"no keys":           func(b []byte) []byte { b[19] = 0; return b[:ringHeader] },
-		"three keys":        func(b []byte) []byte { b[19] = 3; return append(b, make([]byte, ringKeySize)...) },
-		"a key of zeros":    func(b []byte) []byte { clear(b[ringHeader+1 : ringHeader+ringKeySize]); return b },
-		"one slot":          func(b []byte) []byte { b[17], b[ringHeader] = 2, 2; return b },
+		"unknown version":        func(b []byte) []byte { b[0] = 2; return b },
+		"wrong name":             func(b []byte) []byte { b[1]++; return b },
+		"more uses than changes": func(b []byte) []byte { b[12] = 9; return b },
+		"number above the last":  func(b []byte) []byte { b[ringHeader] = 3; return b },
+		"primary key missing":    func(b []byte) []byte { b[18] = 2; return b },
+		"no keys":                func(b []byte) []byte { b[19] = 0; return b[:ringHeader] },
+		"three keys":             func(b []byte) []byte { b[19] = 3; return append(b, make([]byte, ringKeySize)...) },
+		"a key of zeros":         func(b []byte) []byte { clear(b[ringHeader+1 : ringHeader+ringKeySize]); return b },
+		"two even numbers":       func(b []byte) []byte { b[17], b[ringHeader] = 2, 2; return b },
 		"one key twice": func(b []byte) []byte {
 			copy(b[ringHeader+1:ringHeader+ringKeySize], b[ringHeader+ringKeySize+1:])
 			return b
 		},
-		"something behind it": func(b []byte) []byte { return append(b, 0) },
+		"a trailing byte": func(b []byte) []byte { return append(b, 0) },
 	} {
 		if got, err := ParseRing(change(append([]byte(nil), good...))); !errors.Is(err, ErrKey) {
 			t.Errorf("%s: ParseRing = %s, %v, want ErrKey", what, got, err)
@@ -302,6 +306,7 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	first := NewRing(testKey)
 	two := withKeyAdded(t, first, otherKey)
 	inUse := twoKeyRing(t)
+	// The test follows one revocation, of a token that expires in an hour.
 	rev := plannedRevocation(t, Request{Match: match(t, "iss=a,jti=1"), ExpiresAt: t0 + hour}, t0)
 	revokedToken := claims(t, fmt.Sprintf(`{"iss":"a","jti":"1","iat":%d,"exp":%d}`, t0/1000, (t0+hour)/1000))
 	table := newTable(t, Policy{})
@@ -316,7 +321,7 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	}
 
 	// Before the rotation, a record under the new key is refused. An empty table takes any later ring.
-	wantRefused("a record of a key to come", 1)
+	wantRefused("a record under a key that is not added yet", 1)
 	if err := newTable(t, Policy{}).SetRing(withKeyDropped(t, inUse, testKey), 0); err != nil {
 		t.Fatalf("SetRing(without the first key) on an empty table = %v, want nil", err)
 	}
@@ -353,7 +358,7 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 
 	// A forged record with the fingerprint of one under another key is refused.
 	forged := testKey.Record(rev)
-	forged.Flags = 1
+	forged.Flags = 1 // the number of the key
 	if _, err := table.Merge(forged, 1, t0, false); !errors.Is(err, ErrRecord) {
 		t.Fatalf("Merge(a fingerprint of key 0 with the number 1) = %v, want ErrRecord", err)
 	}
@@ -369,7 +374,8 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	}
 	wantStatus(t, "kept", table.Check(revokedToken, t0), Revoked)
 
-	// After Retire the table refuses records under the old key, even after a sweep, although the ring is unchanged.
+	// Retire is the step before a key is dropped. After it the table refuses records under the old key, even after a
+	// sweep, although the ring is unchanged. longer is a record that is still live by then.
 	longer := rev
 	longer.ExpiresAt += 9 * 3600
 	if err := table.Retire(one, lastLive+1000); err != nil {
@@ -459,6 +465,7 @@ func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 			}
 		}
 
+		// Check random tokens at random times.
 		latest = max(now, min(latest, now+6*hour))
 		for range 8 {
 			at := rapid.Int64Range(now, latest).Draw(t, "checked")
@@ -471,6 +478,8 @@ func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 			}
 			checkExplain(t, bothKeys, c, at, got)
 
+			// partial reads its missing records from remote: first directly, and then as through a Bloom filter, which
+			// may leave a check unanswered.
 			for _, doubts := range []bool{false, true} {
 				got := partial.CheckWith(c, at, tableRest{remote, at, doubts})
 				if doubts && got.Cause == CauseUnanswered {
@@ -507,7 +516,7 @@ func TestRulesCombineAcrossAKeyRotation(t *testing.T) {
 	type step struct {
 		key uint8 // 0 is the old key, and 1 the new one
 		Request
-		at int64
+		at int64 // when the request is made
 	}
 	for _, h := range []struct {
 		name  string
@@ -571,7 +580,9 @@ func TestBlockTimestampsAreComparedAcrossKeys(t *testing.T) {
 		putUnderKey(t, table, 1-number, stamped(Unblock, t0), t0)
 		wantStatus(t, "at a tie", table.Check(tok, t0), Revoked)
 
-		unblock := stamped(Unblock, t0-hour) // from a clock that is behind
+		// Make an unblock on a clock that is behind. Its twin is the same record under the other key, and Stamp must
+		// outdo what is stored under both.
+		unblock := stamped(Unblock, t0-hour)
 		twin, ok := table.Twin(unblock, t0)
 		if !ok || twin.KeyNumber() != 0 {
 			t.Fatalf("Twin = %+v, %v, want a record under key 0", twin, ok)
@@ -600,6 +611,7 @@ func TestBlockTimestampsAreComparedAcrossKeys(t *testing.T) {
 func TestSecondKeyDoesNotCountAgainstTheLookupLimit(t *testing.T) {
 	table := newRingTable(t, twoKeyRing(t), Policy{})
 	payload := map[string]any{"iss": "a"}
+	// Give the token one claim for each shape, and store under both keys a cutoff for another value of it.
 	for i := range MaxLiveShapes {
 		name := fmt.Sprintf("c%02d", i)
 		payload[name] = "x"
@@ -634,14 +646,15 @@ func TestCheckOfTwoKeysAllocatesNothing(t *testing.T) {
 	}
 }
 
-// A partial table that holds a block answers Unknown as long as an unblock under the other key may exist elsewhere, and
-// Revoked once that is ruled out.
+// A partial table, which has only some of the records, holds a block. It answers Unknown as long as an unblock under
+// the other key may exist elsewhere, and Revoked once that is ruled out.
 func TestBlockIsUnknownWhileAnUnblockMayExistUnderTheOtherKey(t *testing.T) {
 	table := newRingTable(t, twoKeyRing(t), Policy{})
 	block := func(action Action, at int64) Revocation {
 		return plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
 	}
 	putUnderKey(t, table, 0, block(Block, t0), t0)
+	// Tell the table that blocks or unblocks of this shape exist elsewhere under key 1.
 	r := block(Unblock, t0+second)
 	until := uint32(t0/1000) + 3600
 	if err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 1, Until: until}, t0); err != nil {
@@ -653,6 +666,7 @@ func TestBlockIsUnknownWhileAnUnblockMayExistUnderTheOtherKey(t *testing.T) {
 	wantUnknown(t, "an unblock may exist", table.CheckWith(c, t0, maybeUnblocked), CauseUnanswered)
 	wantStatus(t, "no unblock exists", table.CheckWith(c, t0, emptyRest{}), Revoked)
 
+	// The ring has no key 2, so records under it cannot be announced.
 	err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 2, Until: until}, t0)
 	if !errors.Is(err, ErrKey) {
 		t.Errorf("Await(a key that is not in the ring) = %v, want ErrKey", err)

@@ -21,7 +21,7 @@ func newSip(k Key) sip {
 	}
 }
 
-// after returns the state after a block of 16 bytes.
+// after returns the state after absorbing the 16 bytes of p.
 func (s sip) after(p [16]byte) sip {
 	s.word(binary.LittleEndian.Uint64(p[:8]))
 	s.word(binary.LittleEndian.Uint64(p[8:]))
@@ -36,8 +36,8 @@ func (s *sip) word(m uint64) {
 	s.v0 ^= m
 }
 
-// sum absorbs the rest of a message and returns its hash. The rest consists of words and the final word last, which has
-// the length of the message in its top byte.
+// sum absorbs the rest of a message and returns its hash. words are the remaining complete 8-byte words. last is
+// SipHash's final word, which has any leftover bytes, and the length of the message in its top byte.
 func (s sip) sum(words []uint64, last uint64) Fingerprint {
 	v0, v1, v2, v3 := s.v0, s.v1, s.v2, s.v3
 	for _, m := range words {

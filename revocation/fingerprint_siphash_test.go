@@ -52,6 +52,7 @@ func TestSipHashAgreesWithReferenceLibrary(t *testing.T) {
 func TestFusedStringHashAgreesWithGeneralHash(t *testing.T) {
 	text := strings.Repeat("0123456789abcdefghi", 30)
 	for before := range 8 {
+		// A first value of 0 to 7 bytes puts the string at each offset within an 8-byte word.
 		first := String(text[:before])
 		start := newSip(testKey).asPrefix()
 		p := start.with(&first)

@@ -10,19 +10,21 @@ import (
 	"time"
 )
 
-// Policy configures how requests become revocations and how long tokens may live: the TTL ceiling, and the settings of
-// each issuer.
+// Policy configures how requests become revocations and how long tokens may live. It has the upper limit for the life
+// of a revocation, and the settings of each issuer.
 type Policy struct {
-	// Ceiling is how far ahead ExpiresAt may be. The default and maximum is 400 days. If it is not set and a lifetime
-	// is longer, it is 50 years.
+	// Ceiling is how far in the future the ExpiresAt of a revocation may be. The default and maximum is 400 days. If
+	// Ceiling is not set and some issuer's tokens or sessions live longer than that, it becomes 50 years.
 	Ceiling time.Duration
 	Default Settings // for issuers that are not listed
 	// Issuers maps exact names of issuers, and patterns, to settings; see [MatchIssuer]. "" stands for tokens without
 	// iss.
 	Issuers map[string]Settings
-	// Together is set if all tokens belong to one trust domain, whatever their iss is. Matches then have no iss.
+	// Together is set if all issuers are treated as one, so that an id means the same whatever the iss of the token is.
+	// Matches then have no iss.
 	Together bool
-	// Unused is set if no revocation was ever made under this policy, so none can have been evicted.
+	// Unused is set if no revocation was ever made under this policy. None can have been evicted then, so
+	// [Policy.Succeed] need not hold old tokens to this policy's lifetimes.
 	Unused bool
 
 	// Validate derives these fields from Issuers.
@@ -56,19 +58,21 @@ type Settings struct {
 	// ActorClaim names a claim, besides act, that lists a token's actors as an array of strings. Default: none.
 	ActorClaim string
 	// UserPool is a label for issuers that have the same users. Their iss values count as names of one issuer: an id
-	// means the same under all of them, and a write for one applies to all. Patterns pair the issuers for which their *
-	// stands for the same text. The well-known names of Microsoft Entra, of Google and of Firebase are each grouped by
-	// default, unless they have different labels.
+	// means the same under all of them, and a write for one applies to all. If a pool has the patterns a/* and b/*,
+	// then a/x and b/x belong together, but a/x and b/y do not. The well-known names of Microsoft Entra, of Google and
+	// of Firebase are each grouped by default, unless they have different labels.
 	UserPool string `json:",omitempty"`
 	// LifetimeWithoutIAT is the lifetime of tokens without iat. They count as issued that long before their exp. It is
 	// at most MaxTokenLifetime, and 0 means that the lifetime is unknown.
 	LifetimeWithoutIAT time.Duration
-	// Backdated is how far the issuer sets iat into the past. At most one hour.
+	// Backdated is how far the issuer sets iat into the past. It is added to iat to get the real time of issue. At most
+	// one hour.
 	Backdated time.Duration
 	// OneDate accepts tokens that have only one of iat and exp. A token without exp counts as expired at the age of
 	// MaxTokenLifetime.
 	OneDate bool
-	// AgesOut is like OneDate, and also makes tokens with a longer lifetime expire at that age.
+	// AgesOut makes every token expire at the age of MaxTokenLifetime at the latest, so a token with a later exp is
+	// accepted until then instead of being Unknown. It implies OneDate.
 	AgesOut bool
 	// Earlier has the limits from before MaxTokenLifetime or MaxSessionLifetime was raised. They still apply to tokens
 	// issued back then. Only [Policy.Succeed] sets it.
@@ -77,15 +81,16 @@ type Settings struct {
 	Former bool
 	// Omitted is set if MaxTokenLifetime is a default that the operator has not stated. For revokd's own packages only.
 	Omitted bool `json:"-"`
-	// Lowered has the lifetimes from before they were lowered. Until its IssuedBefore, revocations are still written
-	// for them, while checks already use the lower ones. Only [Policy.Inherit] sets it. For revokd's own packages only.
+	// Lowered has the longer lifetimes from before the operator lowered them. Until the time Lowered.IssuedBefore, new
+	// revocations are still kept that long, so that the change can be undone. Checks use the lower lifetimes at once.
+	// Only [Policy.Inherit] sets it. For revokd's own packages only.
 	Lowered Limit `json:",omitzero"`
 }
 
 // Limit holds former lifetimes of an issuer, and the time until which they apply. See [Settings.Earlier] and
 // [Settings.Lowered].
 type Limit struct {
-	IssuedBefore       int64 // Unix milliseconds
+	IssuedBefore       int64 // Unix milliseconds; the lifetimes apply to tokens issued before this
 	MaxTokenLifetime   time.Duration
 	MaxSessionLifetime time.Duration // 0 means no limit; earlier releases did not store this field
 }
@@ -214,7 +219,8 @@ func (p *Policy) settings(issuer string) *Settings {
 	return &p.Default
 }
 
-// listedName returns the name or pattern under which an issuer is configured. Former issuers do not count.
+// listedName returns the name or pattern under which an issuer is configured. It skips the entries that only remain for
+// the old tokens of a removed issuer ([Settings.Former]).
 func (p *Policy) listedName(issuer string) (name string, ok bool) {
 	if s := p.byName[issuer]; s != nil && !s.Former {
 		return issuer, true
@@ -266,7 +272,8 @@ func matchSegment(pattern, text string) bool {
 	return fits && text == ""
 }
 
-// namesToken reports whether the claim with this name identifies a single token.
+// namesToken reports whether the claim with this name identifies a single token: jti, or one of the reserved claims
+// that are computed from the hash or the times of a token.
 func namesToken(name string) bool {
 	return name == "jti" || name == TokenSHA256 || name == tokenTimes || name == tokenMaybe
 }

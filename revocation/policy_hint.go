@@ -20,7 +20,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 		longest, setting = s.LifetimeWithoutIAT, "lifetime_without_iat"
 	}
 
-	// Revoked sessions may be evicted before the token expires.
+	// If sessions are kept for less time than the token may live, the revocation of its session may be evicted first.
 	outlivesSession := s.MaxSessionLifetime < longest && s.hasSession(c)
 
 	switch {
@@ -44,7 +44,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 	case p.evictsActorEarly(c, s) && c.hasIAT:
 		return "the issuer of an actor in act keeps revocations for a shorter time, so those of the actor may be " +
 			"gone: give both issuers the same max_token_lifetime and max_session_lifetime"
-	case p.evictsActorEarly(c, s): // Hint lacks the time of the check, so it names both possible causes
+	case p.evictsActorEarly(c, s): // without iat the cause depends on the time, which Hint lacks, so name both
 		return fmt.Sprintf("the token may live longer than the %s set for its issuer, or revocations of an "+
 			"actor in act may be gone: give both issuers the same max_token_lifetime, long enough for the token",
 			longest)
@@ -81,8 +81,8 @@ func (p *Policy) expiredHint(c *Claims) string {
 	return hint
 }
 
-// evictsActorEarly reports whether revocations of one of the token's actors are evicted while the token could still be
-// Active under s, the settings of its own issuer.
+// evictsActorEarly reports whether revocations of one of the token's actors (the parties in its act claim) are evicted
+// while the token could still be Active under s, the settings of its own issuer.
 func (p *Policy) evictsActorEarly(c *Claims, s *Settings) bool {
 	// Check the token at the time when its own lifetime is least likely to be an obstacle.
 	bestTime := c.exp
@@ -102,8 +102,8 @@ func (p *Policy) evictsActorEarly(c *Claims, s *Settings) bool {
 	})
 }
 
-// explainLimit returns a message that names the setting which expires tokens at this age in milliseconds, and the
-// remedy. It returns "" if no setting does.
+// explainAgeLimit returns a message for the operator about tokens that stop being accepted at this age, in
+// milliseconds. It names the setting that has this value, and the remedy. It returns "" if no setting has it.
 func (s *Settings) explainLimit(age int64) string {
 	const day = 24 * time.Hour
 	limit := time.Duration(age) * time.Millisecond

@@ -16,10 +16,10 @@ import (
 // loweredGracePeriod is how long revocations are still written for the former lifetime after it was lowered.
 const loweredGracePeriod = 7 * 24 * time.Hour
 
-// Inherit returns a copy of p that takes over two things from old: a longer lifetime in place of an omitted one, and
-// [Settings.Lowered]. old is the validated policy that p replaces at the time at, in Unix milliseconds. The notes tell
-// the operator what was taken over. Call Inherit before [Policy.Validate] and [Policy.Succeed]. For revokd's own
-// packages only.
+// Inherit returns a copy of p that is safe to put in place of old, a validated policy, at the time at (Unix
+// milliseconds). Where p omits a lifetime, the copy keeps a longer one from old. Where p lowers a lifetime, the copy
+// remembers the old one in [Settings.Lowered]. The notes tell the operator about both. Call Inherit before
+// [Policy.Validate] and [Policy.Succeed]. For revokd's own packages only.
 func (p *Policy) Inherit(old *Policy, at int64) (next Policy, notes []string) {
 	next = *p
 	longest := cmp.Or(p.Ceiling, Unlimited)
@@ -64,8 +64,8 @@ func (s Settings) inherit(old Settings, singleSetting bool, longest time.Duratio
 		}
 	}
 
-	// Nor does an omitted session lifetime, if the operator had stated the former one. If not, it was derived from the
-	// token lifetime, and will be derived again.
+	// An omitted session lifetime does not lower the former one either, if the operator had stated that. If not, it was
+	// derived from the token lifetime, and will be derived again.
 	wasStated := old.MaxSessionLifetime > max(DefaultMaxSessionLifetime, old.MaxTokenLifetime, s.MaxTokenLifetime)
 	if wasStated && !singleSetting && s.MaxSessionLifetime == 0 {
 		s.MaxSessionLifetime = takeOver("max_session_lifetime", old.MaxSessionLifetime)
@@ -107,8 +107,9 @@ func (l Limit) rollbackAdvice() string {
 		" revocations are kept as long as before, and going back restores all tokens"
 }
 
-// Retained returns s with the lifetimes that revocations are written for: see [Settings.Lowered]. Whatever decides how
-// long a revocation is kept must use them. For revokd's own packages only.
+// Retained returns s with the lifetimes for which new revocations must be kept. They are the configured ones, or the
+// longer ones in [Settings.Lowered] if those were lowered recently. Whatever decides how long a revocation is kept must
+// use them. For revokd's own packages only.
 func (s Settings) Retained() Settings {
 	s.MaxTokenLifetime = max(s.MaxTokenLifetime, s.Lowered.MaxTokenLifetime)
 	s.MaxSessionLifetime = max(s.MaxSessionLifetime, s.Lowered.MaxSessionLifetime)

@@ -43,10 +43,12 @@ func roundTripPolicy(t *testing.T, p *Policy, earlierRelease bool) *Policy {
 // A lifetime that the operator omits stays as long as it was, and one that is stated is lowered with a note. This holds
 // for settings from flags and from an issuers file, and for a change from one to the other.
 func TestInheritKeepsOmittedLifetimesAndWarnsOfLoweredOnes(t *testing.T) {
+	// fromFlags is the policy of a node that was started with flags only.
 	fromFlags := func(s Settings) Policy {
 		s.AgesOut = true
 		return Policy{Together: true, Default: s}
 	}
+	// fromFile is the policy of a node whose issuers file has one entry.
 	fromFile := func(name string, s Settings) Policy {
 		return Policy{Default: Settings{MaxTokenLifetime: s.MaxTokenLifetime}, Issuers: map[string]Settings{name: s}}
 	}
@@ -54,58 +56,96 @@ func TestInheritKeepsOmittedLifetimesAndWarnsOfLoweredOnes(t *testing.T) {
 		return Settings{MaxTokenLifetime: longest, LifetimeWithoutIAT: withoutIAT}
 	}
 
-	type lifetimes = [3]time.Duration // of tokens, of sessions, and of tokens without iat
-	noFlag := fromFlags(Settings{MaxTokenLifetime: 90 * oneDay, Omitted: true})
-	noField := fromFile("a", Settings{MaxTokenLifetime: oneDay, Omitted: true})
-	long, short := Settings{MaxTokenLifetime: 10 * Year}, Settings{MaxTokenLifetime: time.Hour}
-	exact := Settings{MaxTokenLifetime: 200 * oneDay, LifetimeWithoutIAT: 200 * oneDay}
-	sessions := Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 180 * oneDay}
+	// An operator who states no lifetime gets 90 days with flags, and one day with a file.
+	omittedFlag := fromFlags(Settings{MaxTokenLifetime: 90 * oneDay, Omitted: true})
+	omittedInFile := fromFile("a", Settings{MaxTokenLifetime: oneDay, Omitted: true})
+	tenYears, oneHour := Settings{MaxTokenLifetime: 10 * Year}, Settings{MaxTokenLifetime: time.Hour}
+	exactly200Days := Settings{MaxTokenLifetime: 200 * oneDay, LifetimeWithoutIAT: 200 * oneDay}
+	longSessions := Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 180 * oneDay}
 
+	// Unless it is stated, the session lifetime is the token lifetime, but at least 30 days.
+	type lifetimes struct{ token, session, withoutIAT time.Duration }
 	for _, c := range []struct {
 		name       string
-		old, given Policy
-		want       lifetimes
-		note       string // a part of the expected note; empty: no note
+		old, given Policy    // the policy in force, and the one that is configured in its place
+		want       lifetimes // of the issuer a
+		note       string    // a part of the expected note; empty: no note
 	}{
-		{"flag", fromFlags(long), noFlag, lifetimes{10 * Year, 10 * Year}, "stays 10y"},
-		{"exact flag", fromFlags(exact), noFlag, lifetimes{200 * oneDay, 200 * oneDay, 200 * oneDay}, "stays 4800h"},
-		{"shorter flag", fromFlags(short), noFlag, lifetimes{90 * oneDay, 90 * oneDay}, ""},
 		{
-			"the default is stated", fromFlags(long), fromFlags(Settings{MaxTokenLifetime: 90 * oneDay}),
-			lifetimes{90 * oneDay, 90 * oneDay},
-			"lowered",
-		},
-		{"field", fromFile("a", long), noField, lifetimes{10 * Year, 10 * Year}, `issuer "a"`},
-		{"pattern", fromFile("*", long), noField, lifetimes{10 * Year, 10 * Year}, "stays 10y"},
-		{"new issuer", fromFile("b", long), noField, lifetimes{oneDay, 30 * oneDay}, ""},
-		{
-			"lifetime_without_iat is removed", fromFile("a", exact), noField,
-			lifetimes{200 * oneDay, 200 * oneDay},
-			"stays",
+			name: "an omitted flag keeps the longer lifetime",
+			old:  fromFlags(tenYears), given: omittedFlag,
+			want: lifetimes{token: 10 * Year, session: 10 * Year}, note: "stays 10y",
 		},
 		{
-			"exact flag is lowered", fromFlags(exact), fromFlags(undated(100*oneDay, 100*oneDay)),
-			lifetimes{100 * oneDay, 100 * oneDay, 100 * oneDay},
-			"can miss",
+			name: "an omitted flag keeps the lifetime without iat too",
+			old:  fromFlags(exactly200Days), given: omittedFlag,
+			want: lifetimes{token: 200 * oneDay, session: 200 * oneDay, withoutIAT: 200 * oneDay}, note: "stays 4800h",
 		},
 		{
-			"only lifetime_without_iat is lowered", fromFile("a", exact), fromFile("a", undated(200*oneDay, oneDay)),
-			lifetimes{200 * oneDay, 200 * oneDay, oneDay},
-			"can miss",
+			name: "an omitted flag raises a shorter lifetime to the default",
+			old:  fromFlags(oneHour), given: omittedFlag,
+			want: lifetimes{token: 90 * oneDay, session: 90 * oneDay},
 		},
 		{
-			"exact flag stays", fromFlags(exact), fromFlags(exact),
-			lifetimes{200 * oneDay, 200 * oneDay, 200 * oneDay},
-			"",
+			name: "a flag that states the default lowers the lifetime",
+			old:  fromFlags(tenYears), given: fromFlags(Settings{MaxTokenLifetime: 90 * oneDay}),
+			want: lifetimes{token: 90 * oneDay, session: 90 * oneDay}, note: "lowered",
 		},
-		{"flag to file", fromFlags(long), noField, lifetimes{10 * Year, 10 * Year}, "stays 10y"},
-		{"file to flag", fromFile("a", long), noFlag, lifetimes{10 * Year, 10 * Year}, "stays 10y"},
 		{
-			"sessions", fromFile("a", sessions), fromFile("a", short),
-			lifetimes{time.Hour, 180 * oneDay},
-			"max_session_lifetime",
+			name: "a file that omits the lifetime keeps it, and the note names the issuer",
+			old:  fromFile("a", tenYears), given: omittedInFile,
+			want: lifetimes{token: 10 * Year, session: 10 * Year}, note: `issuer "a"`,
 		},
-		{"sessions follow", fromFile("a", long), fromFile("a", short), lifetimes{time.Hour, 30 * oneDay}, "lowered"},
+		{
+			name: "an issuer keeps the lifetime of the pattern that it fitted",
+			old:  fromFile("*", tenYears), given: omittedInFile,
+			want: lifetimes{token: 10 * Year, session: 10 * Year}, note: "stays 10y",
+		},
+		{
+			name: "a new issuer inherits nothing",
+			old:  fromFile("b", tenYears), given: omittedInFile,
+			want: lifetimes{token: oneDay, session: 30 * oneDay},
+		},
+		{
+			name: "a file that omits lifetime_without_iat removes it",
+			old:  fromFile("a", exactly200Days), given: omittedInFile,
+			want: lifetimes{token: 200 * oneDay, session: 200 * oneDay}, note: "stays",
+		},
+		{
+			name: "lowering both lifetimes by flag warns that logouts can miss tokens",
+			old:  fromFlags(exactly200Days), given: fromFlags(undated(100*oneDay, 100*oneDay)),
+			want: lifetimes{token: 100 * oneDay, session: 100 * oneDay, withoutIAT: 100 * oneDay}, note: "can miss",
+		},
+		{
+			name: "lowering only lifetime_without_iat warns too",
+			old:  fromFile("a", exactly200Days), given: fromFile("a", undated(200*oneDay, oneDay)),
+			want: lifetimes{token: 200 * oneDay, session: 200 * oneDay, withoutIAT: oneDay}, note: "can miss",
+		},
+		{
+			name: "unchanged flags cause no note",
+			old:  fromFlags(exactly200Days), given: fromFlags(exactly200Days),
+			want: lifetimes{token: 200 * oneDay, session: 200 * oneDay, withoutIAT: 200 * oneDay},
+		},
+		{
+			name: "a change from flags to a file keeps the lifetime",
+			old:  fromFlags(tenYears), given: omittedInFile,
+			want: lifetimes{token: 10 * Year, session: 10 * Year}, note: "stays 10y",
+		},
+		{
+			name: "a change from a file to flags keeps the lifetime",
+			old:  fromFile("a", tenYears), given: omittedFlag,
+			want: lifetimes{token: 10 * Year, session: 10 * Year}, note: "stays 10y",
+		},
+		{
+			name: "a session lifetime that was stated is kept when omitted",
+			old:  fromFile("a", longSessions), given: fromFile("a", oneHour),
+			want: lifetimes{token: time.Hour, session: 180 * oneDay}, note: "max_session_lifetime",
+		},
+		{
+			name: "a session lifetime that was derived falls with the token lifetime",
+			old:  fromFile("a", tenYears), given: fromFile("a", oneHour),
+			want: lifetimes{token: time.Hour, session: 30 * oneDay}, note: "lowered",
+		},
 	} {
 		p, notes := c.given.Inherit(validPolicy(t, c.old), t0)
 		s := validPolicy(t, p).Settings("a")
@@ -129,16 +169,17 @@ func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
 	futureToken := token(t, t0+ms(oneDay), map[string]any{"jti": "j", "exp": nil})
 
 	for name, r := range map[string]Request{
-		"token":                   {Match: match(t, "jti=j")},
-		"token with a future iat": {Match: match(t, "jti=j"), Token: futureToken},
-		"session":                 {Match: match(t, "sid=s")},
-		"cutoff":                  {Match: match(t, "sub=u")},
-		"old cutoff":              {Match: match(t, "sub=u"), IssuedBefore: t0 - 100*ms(oneDay)},
-		"block":                   {Match: match(t, "sub=u"), Action: Block},
-		"cutoff, stated":          {Match: match(t, "sub=u"), ExpiresAt: t0 + hour},
-		"key, stated":             {Match: match(t, "iss=a,"+HeaderKID+"=k"), ExpiresAt: t0 + hour},
-		"threshold, stated":       {Match: match(t, "sub=u"), Below: &Below{"ver", 3}, ExpiresAt: t0 + hour},
+		"token":                    {Match: match(t, "jti=j")},
+		"token with a future iat":  {Match: match(t, "jti=j"), Token: futureToken},
+		"session":                  {Match: match(t, "sid=s")},
+		"cutoff":                   {Match: match(t, "sub=u")},
+		"old cutoff":               {Match: match(t, "sub=u"), IssuedBefore: t0 - 100*ms(oneDay)},
+		"block":                    {Match: match(t, "sub=u"), Action: Block},
+		"cutoff with an expiry":    {Match: match(t, "sub=u"), ExpiresAt: t0 + hour},
+		"key with an expiry":       {Match: match(t, "iss=a,"+HeaderKID+"=k"), ExpiresAt: t0 + hour},
+		"threshold with an expiry": {Match: match(t, "sub=u"), Below: &Below{"ver", 3}, ExpiresAt: t0 + hour},
 	} {
+		// Compare the plan after the lowering with the plan from before it, made with the default expiry.
 		got, err := lowered.Spell(r, t0, t0)
 		r.ExpiresAt = 0
 		want, wantErr := original.Spell(r, t0, t0)
@@ -158,7 +199,7 @@ func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
 		t.Error("Spell(a cutoff that expires before the lifetime in force) succeeded, want an error")
 	}
 
-	// The mark of a refresh token is kept as long as before, too.
+	// The record that tracks the rotation of a refresh token (its [Mark]) is kept as long as before, too.
 	r := &Refresh{Claims: futureToken}
 	got, want := lowered.PlanMark(r, Mark{}, Record{}, 0, t0), original.PlanMark(r, Mark{}, Record{}, 0, t0)
 	if got.Main().ExpiresAt != want.Main().ExpiresAt {
@@ -211,7 +252,7 @@ func (h *policyCluster) restart(n int) {
 	h.inForce[n] = replacePolicy(h.T, h.configured[n], stored, h.now)
 }
 
-// exchangeLimits lets each node take over the limits of the others.
+// exchangeLimits lets each node take over the stricter lifetimes of the others, as its [Settings.Earlier].
 func (h *policyCluster) exchangeLimits() {
 	for n := range h.inForce {
 		for peer, theirs := range h.inForce {
@@ -265,6 +306,7 @@ func TestRevokedTokensStayRejectedAcrossLifetimeChanges(t *testing.T) {
 	for seed := range sweep.Size[uint64](t, 50, 1000) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &policyCluster{T: t, rand: rand.New(rand.NewPCG(seed, 0)), table: newTable(t, Policy{}), now: t0}
+			// Start one to three nodes with the same random policy.
 			first := h.randomPolicy()
 			long := Policy{Default: Settings{MaxTokenLifetime: 2 * Year, AgesOut: true}}
 			for range pickOne(h, 1, 1, 2, 3) {
@@ -273,6 +315,7 @@ func TestRevokedTokensStayRejectedAcrossLifetimeChanges(t *testing.T) {
 				h.isOldRelease = append(h.isOldRelease, false)
 			}
 
+			// Take random steps on random nodes, and check all revoked tokens on all nodes after each.
 			for range 40 {
 				n, step := h.rand.IntN(len(h.inForce)), ""
 				switch h.rand.IntN(12) {
@@ -301,8 +344,8 @@ func TestRevokedTokensStayRejectedAcrossLifetimeChanges(t *testing.T) {
 	}
 }
 
-// The limit from a raise of the lifetime has no effect while the lifetime is lowered again. It must be remembered all
-// the same, because it matters again when the operator goes back to the long lifetime.
+// After a lifetime is raised, older tokens stay under the former limit. That limit must be remembered while the
+// lifetime is lowered below it, because it matters again when the operator goes back to the long lifetime.
 func TestEarlierLimitSurvivesLoweringAndRestoringALifetime(t *testing.T) {
 	withLifetime := func(d time.Duration) Policy {
 		return Policy{Default: Settings{MaxTokenLifetime: d, AgesOut: true}}
@@ -319,6 +362,8 @@ func TestEarlierLimitSurvivesLoweringAndRestoringALifetime(t *testing.T) {
 	}
 	table.Sweep(now)
 
+	// A key without exp from before the cutoff must not become Active. One from after the first raise, which was on day
+	// 2, gets the full year.
 	apiKey := map[string]any{"sub": "u", "exp": nil}
 	wantUnknown(t, "its cutoff was evicted", table.Check(token(t, t0-second, apiKey), now), CauseExpired)
 	later := token(t, t0+3*ms(oneDay), apiKey)

@@ -9,7 +9,7 @@ import (
 const (
 	MaxAhead         = 5 * time.Second  // how far in the future a writer may set an issued-before cutoff
 	MaxAheadAbsolute = 60 * time.Second // hard limit for any cutoff or block timestamp, after skew is added
-	MaxAheadReported = 55 * time.Second // MaxAhead for a token issuer's own requests; see [Request.Reported]
+	MaxAheadReported = 55 * time.Second // replaces MaxAhead if the issuer sent the request: [Request.Reported]
 )
 
 // MaxCeiling is how long a revocation may last, unless an issuer's lifetime is longer.
@@ -20,11 +20,11 @@ const MaxCeiling = 400 * 24 * time.Hour
 const Year = (366*24 + 1) * time.Hour
 
 // Unlimited is the MaxTokenLifetime of tokens that are valid until they are revoked. They need neither exp nor iat. It
-// is 50 years and not infinite, because the expiry of a record has 32 bits, and because withdrawals rely on a later
-// write expiring later.
+// is 50 years and not infinite for two reasons: the expiry of a record has 32 bits, and a [Withdraw] relies on a record
+// that is written later also expiring later.
 const Unlimited = 50 * Year
 
-// longCeiling is the ceiling of a policy with a lifetime above MaxCeiling.
+// longCeiling is the [Policy.Ceiling] of a policy in which some lifetime exceeds MaxCeiling.
 const longCeiling = Unlimited + 24*time.Hour
 
 // maxSlack is the largest [TableConfig.Slack]. maxExpiresAt is the largest Record.ExpiresAt, which leaves room to add
@@ -45,7 +45,8 @@ func FormatLifetime(d time.Duration) string {
 	return d.String()
 }
 
-// UsableAfter rounds a cutoff up to a whole second: the first iat that it does not revoke. Both are Unix milliseconds.
+// UsableAfter returns the first iat that a cutoff does not revoke, which is the cutoff rounded up to a whole second.
+// Both are Unix milliseconds.
 func UsableAfter(cutoff int64) int64 { return (cutoff + 999) / 1000 * 1000 }
 
 // maxTokenLifetime returns how long revocations of the tokens that m can match are kept.
@@ -72,9 +73,9 @@ func (p *Policy) shortestLifetime() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// longestLifetime returns the largest value of lifetime among the issuers whose tokens m can match, including the other
-// names of m's issuer. The records for all names thus expire together, and a late write is not dropped while one of the
-// names still needs it.
+// longestLifetime returns the largest result of lifetime among the issuers whose tokens m can match. If m's issuer has
+// other names ([Policy.OtherNames]), their settings count too. The records for all names thus expire together, and a
+// write that arrives late is not dropped as expired while one of the names still needs it.
 func (p *Policy) longestLifetime(m Match, lifetime func(Settings) time.Duration) time.Duration {
 	iss, ok := m.Get("iss")
 	if !ok {
@@ -83,7 +84,7 @@ func (p *Policy) longestLifetime(m Match, lifetime func(Settings) time.Duration)
 	var d time.Duration
 	for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
 		d = max(d, lifetime(p.Settings(name)))
-		if _, listed := p.Issuers[name]; !listed { // earlier clients ignore patterns and use the default
+		if _, listed := p.Issuers[name]; !listed { // clients of earlier releases use the default, not patterns
 			d = max(d, lifetime(p.Default))
 		}
 	}

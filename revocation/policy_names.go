@@ -9,17 +9,19 @@ import (
 // One issuer may have several names, that is, values of iss. A write stores a record for each, so that checks need not
 // know about them, and replicas of earlier releases reach the same verdicts.
 
-// providerNames has the names of well-known issuers. Within a group, * stands for the same tenant or project.
+// issuerAliases lists well-known issuers that use several values of iss. Each row has the values of one issuer, and
+// within a row * stands for the same tenant or project.
 var providerNames = [][]string{
 	{"https://sts.windows.net/*/", "https://login.microsoftonline.com/*/v2.0"}, // Entra's versions 1 and 2
 	{"https://accounts.google.com", "accounts.google.com"},
 	{"https://securetoken.google.com/*", "https://session.firebase.google.com/*"}, // ID tokens and session cookies
 }
 
-// maxPool limits the names in a user pool, because each multiplies the records of a write.
+// maxUserPoolNames limits the names in a user pool, because each multiplies the records of a write.
 const maxPool = 256
 
-// groupNames sets p.groups from the user pools of the issuers. It returns a *FieldError for an invalid pool.
+// buildNameGroups sets p.nameGroups, the lists of iss values that mean one issuer, from issuerAliases and
+// [Settings.UserPool]. It returns a *FieldError for an invalid pool.
 func (p *Policy) groupNames() error {
 	pools := map[string][]string{}
 	for _, name := range p.IssuerNames() {
@@ -41,9 +43,9 @@ func (p *Policy) groupNames() error {
 		}
 	}
 
-	// OtherNames goes through the groups once, in order. A pool may have just one of a provider's names. So the
-	// providers come both before the pools, to lead from their other names into a pool, and after them, to lead out of
-	// it.
+	// OtherNames goes through the groups once, in order, so the aliases are listed both before and after the pools.
+	// Suppose that A and B are aliases, and that B and C form a pool. The first copy lets A reach C through B, and the
+	// second lets C reach A through B.
 	p.groups = slices.Concat(providerNames, slices.SortedFunc(maps.Values(pools), slices.Compare), providerNames)
 	return nil
 }
@@ -62,8 +64,9 @@ func tenantIn(group []string, issuer string) (tenant string, ok bool) {
 	return tenant, ok
 }
 
-// OtherNames returns the other values of iss that an issuer has, as far as they are listed or fit a listed pattern: see
-// [Settings.UserPool]. [Table.Spell] plans a write for all of them. For revokd's own packages only.
+// OtherNames returns the other values of iss that mean the same issuer, because they share its [Settings.UserPool] or
+// are well-known aliases. It leaves out those that the policy does not list by name or pattern. [Table.Spell] plans a
+// write for all of them. For revokd's own packages only.
 func (p *Policy) OtherNames(issuer string) (others []string) {
 	if len(p.byName) == 0 {
 		return nil
@@ -74,7 +77,8 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 	// found has the elements of all. A write calls OtherNames for each name, so a linear search would take cubic time.
 	found := map[string]bool{issuer: true}
 	for _, group := range p.groups {
-		if len(group) == 1 { // there is no other name, and tenantIn cannot handle the several * that this one may have
+		// A pool of one has no other name to offer. Its pattern may also have several *, which tenantIn cannot handle.
+		if len(group) == 1 {
 			continue
 		}
 		for _, known := range all {
@@ -103,8 +107,8 @@ func (p *Policy) NamesKnown(issuer string) bool {
 	})
 }
 
-// matchesForOtherNames returns a copy of m for each other name of its issuer. Each copy uses the claims that name
-// users, sessions, clients and tenants under that name.
+// matchesForOtherNames returns a copy of m for each of the [Policy.OtherNames] of its issuer, translated by
+// [Policy.translateMatch].
 func (p *Policy) matchesForOtherNames(m Match) (list []Match) {
 	iss, _ := m.Get("iss")
 	// A token's hash or times are derived from one actual token. Under another name of the issuer, the same times would
@@ -119,7 +123,8 @@ func (p *Policy) matchesForOtherNames(m Match) (list []Match) {
 	return list
 }
 
-// translateMatch translates m from one name of an issuer to another.
+// translateMatch returns m with the iss to in place of from. It also renames the claims for the user, session, client
+// and tenant, if the two issuers are configured with different ones.
 func (p *Policy) translateMatch(m Match, from, to string) Match {
 	fromRoles, toRoles := p.settings(from).roleClaims(), p.settings(to).roleClaims()
 	other := Match{claims: []claim{{"iss", String(to)}}}

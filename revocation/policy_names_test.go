@@ -13,13 +13,24 @@ import (
 func TestOtherNamesFollowUserPoolsAndProviders(t *testing.T) {
 	const v1, v2 = "https://sts.windows.net/", "https://login.microsoftonline.com/"
 	p := Policy{Issuers: map[string]Settings{
-		v1 + "*/": {}, v2 + "*/v2.0": {}, v2 + "own/v2.0": {UserPool: "own"}, "own": {UserPool: "own"},
-		v1 + "split/": {UserPool: "one"}, v2 + "split/v2.0": {UserPool: "two"},
+		// Entra's two versions are well-known aliases, for any tenant.
+		v1 + "*/":     {},
+		v2 + "*/v2.0": {},
+		// A pool gives the tenant "own" a third name.
+		v2 + "own/v2.0": {UserPool: "own"},
+		"own":           {UserPool: "own"},
+		// Different pools separate the aliases of the tenant "split".
+		v1 + "split/":     {UserPool: "one"},
+		v2 + "split/v2.0": {UserPool: "two"},
+		// Google's alias, accounts.google.com, is not listed.
 		"https://accounts.google.com": {},
-		"*.example":                   {UserPool: "shop"},
-		"*.eu.example":                {UserPool: "shop"},
-		"staff.example":               {UserPool: "staff"},
-		"":                            {UserPool: "app"}, "app": {UserPool: "app"},
+		// Two patterns form a pool, but staff.example is in another one.
+		"*.example":     {UserPool: "shop"},
+		"*.eu.example":  {UserPool: "shop"},
+		"staff.example": {UserPool: "staff"},
+		// Tokens without iss can be in a pool too.
+		"":    {UserPool: "app"},
+		"app": {UserPool: "app"},
 	}}
 	if err := p.Validate(); err != nil {
 		t.Fatalf("Validate: %v", err)

@@ -2,8 +2,9 @@ package revocation
 
 import "slices"
 
-// Succeed prepares p to replace the policy old. at is the time of the change in Unix milliseconds, the later of the
-// wall clock and jump-filtered time. Both policies must be validated.
+// Succeed makes p the successor of the policy old: it records in [Settings.Earlier] the limits of old that still apply
+// to existing tokens. at is the time of the change in Unix milliseconds, the later of the wall clock and jump-filtered
+// time. Both policies must be validated.
 //
 // Succeed matters when MaxTokenLifetime was raised. Cutoffs from before the change are evicted after the old lifetime,
 // and some are gone already. Tokens issued before the change therefore stay under the old limit: a token that lives
@@ -36,8 +37,8 @@ func (p *Policy) Succeed(old *Policy, at int64) {
 	p.indexIssuers()
 }
 
-// maxEarlier is the largest length of Settings.Earlier. Beyond it the oldest two limits are merged into one that is as
-// strict as both.
+// maxEarlierLimits is the largest length of Settings.Earlier. Beyond it the oldest two limits are merged into one that
+// is as strict as both.
 const maxEarlier = 8
 
 // withEarlierLimits returns the settings next, with Earlier set to the limits that still apply to tokens issued under
@@ -46,7 +47,8 @@ func withEarlierLimits(old, next Settings, at int64) (Settings, bool) {
 	if at < old.Lowered.IssuedBefore { // so far, revocations were still written for the longer lifetimes
 		old = old.Retained()
 	}
-	// Judge the limits by the lifetimes from before a lowering. They matter again if the operator goes back to those.
+	// If next has lowered a lifetime, compare the limits with the longer one from before. A limit that has no effect
+	// now matters again if the operator goes back to that.
 	retained := next.Retained()
 
 	// Collect the limits of both settings, and the old lifetimes as a new limit, without duplicates.

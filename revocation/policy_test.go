@@ -51,7 +51,7 @@ func TestSettingsComeFromTheMostSpecificIssuer(t *testing.T) {
 		"https://x.example/b":     "short",
 		"https://x.example/ab":    "long",
 		"https://x.example/exact": "exact",
-		"other":                   "sid",
+		"other":                   "sid", // the default
 	} {
 		if got := p.Settings(issuer).SessionClaim; got != want {
 			t.Errorf("Settings(%q).SessionClaim = %q, want %q", issuer, got, want)
@@ -74,10 +74,12 @@ func TestRemovedIssuerIsUnknownButKeepsItsLimits(t *testing.T) {
 		}
 	}
 
+	// The new policy removes the issuer a and the pattern p*. The time of the change does not matter.
 	next.Succeed(&old, 1_780_000_000_000)
 	if names := next.IssuerNames(); !slices.Equal(names, []string{"b"}) {
 		t.Errorf("IssuerNames() = %q, want only b", names)
 	}
+	// Neither a, with or without a trailing slash, nor an issuer that fitted p* is known any more.
 	for _, name := range []string{"a", "a/", "px"} {
 		if _, known := next.KnownIssuer(name); known {
 			t.Errorf("KnownIssuer(%q) = true, want false for a removed issuer", name)
@@ -101,20 +103,22 @@ func TestRaisedSessionLifetimeDoesNotReviveRevokedSessions(t *testing.T) {
 	}
 	next.Succeed(&old, t0)
 
-	// Revoke the session s under the old policy, and then raise the lifetime. The tokens live for 20 days.
+	// Revoke the session s under the old policy, and then raise the lifetime. The old tokens were issued an hour before
+	// that, and live for 20 days.
 	table := newTable(t, old)
 	oldTimes := fmt.Sprintf(`"iat":%d,"exp":%d`, t0/1000-3600, t0/1000+20*24*3600)
 	applyRequest(t, table, Request{Match: match(t, "sid=s")}, t0-second)
 	table.SetPolicy(&next)
 
 	for _, c := range []struct {
-		after   time.Duration
+		after   time.Duration // the time of the check, since the raise
 		payload string
 		want    Status
 	}{
-		{6 * day, `"sid":"s",` + oldTimes, Revoked},
-		{8 * day, `"sid":"s",` + oldTimes, Unknown},
-		{8 * day, `"sub":"x",` + oldTimes, Active},
+		{6 * day, `"sid":"s",` + oldTimes, Revoked}, // the record is still there
+		{8 * day, `"sid":"s",` + oldTimes, Unknown}, // the record is evicted
+		{8 * day, `"sub":"x",` + oldTimes, Active},  // no session
+		// Issued an hour after the raise.
 		{8 * day, fmt.Sprintf(`"sid":"t","iat":%d,"exp":%d`, t0/1000+3600, t0/1000+20*24*3600), Active},
 	} {
 		v := table.Check(claims(t, "{"+c.payload+"}"), t0+c.after.Milliseconds())

@@ -102,8 +102,9 @@ func TestJoinIsNeverLessStrict(t *testing.T) {
 	}
 }
 
-// The Delta of a merge says whether the table has changed, and which record and dot it holds now. A node writes and
-// forwards records by it, so a wrong Delta would lose a record or send it forever.
+// The Delta of a merge says whether the table has changed, which record it holds now, and that record's dot (the id
+// under which it is replicated). A node writes and forwards records by the Delta, so a wrong one would lose a record or
+// send it forever.
 func TestMergeReturnsExactlyWhatChanged(t *testing.T) {
 	table := newTable(t, Policy{})
 	rev := Revocation{
@@ -145,7 +146,8 @@ func TestMergeReturnsExactlyWhatChanged(t *testing.T) {
 	newer.ExpiresAt++
 	wantDelta("a later cutoff", merge(newer, 4), Delta{Changed: true, Record: newer, Dot: 4})
 
-	// An earlier cutoff that lasts longer yields a third record, which has no dot until it is merged with one.
+	// An earlier cutoff that lasts longer yields a third record (Joined). That has no dot (Loose) until it is itself
+	// merged with one.
 	longer := first
 	longer.ExpiresAt += 100
 	both := newer
@@ -183,6 +185,7 @@ func TestMergeReturnsExactlyWhatChanged(t *testing.T) {
 // damaged one can. The stored record stays as it is.
 func TestMergeRefusesForgedRecords(t *testing.T) {
 	table := newTable(t, Policy{})
+	// Store a deny and a cutoff, so that the table knows both shapes.
 	deny := Revocation{
 		Match:     match(t, "iss=i,jti=1"),
 		Shape:     Shape{Names: []string{"iss", "jti"}},
@@ -196,19 +199,22 @@ func TestMergeRefusesForgedRecords(t *testing.T) {
 	putRevocation(t, table, deny, t0)
 	putRevocation(t, table, cutoff, t0)
 
+	// Each forgery is the stored deny with one change.
 	good := testKey.Record(deny)
 	forge := func(change func(*Record)) Record { r := good; change(&r); return r }
 	for name, r := range map[string]Record{
-		"class 0":                  forge(func(r *Record) { r.Class = 0 }),
-		"no ExpiresAt":             forge(func(r *Record) { r.ExpiresAt = 0 }),
-		"endless":                  forge(func(r *Record) { r.ExpiresAt = ^uint32(0) }),
-		"time beyond times":        forge(func(r *Record) { r.Value = -1 }),
-		"cutoff of a plain shape":  forge(func(r *Record) { r.Class = ClassIssuedBefore }),
-		"keep of a plain shape":    forge(func(r *Record) { r.Class = ClassKeep }),
-		"below of a plain shape":   forge(func(r *Record) { r.Class = ClassBelow }),
-		"deny of a cutoff's shape": forge(func(r *Record) { r.Shape = cutoff.Shape.ID() }),
-		"key of another shape":     forge(func(r *Record) { r.Class, r.Shape = ClassIssuedBefore, cutoff.Shape.ID() }),
-		"key of another class":     forge(func(r *Record) { r.Class = ClassBlock }),
+		"class 0":                       forge(func(r *Record) { r.Class = 0 }),
+		"no ExpiresAt":                  forge(func(r *Record) { r.ExpiresAt = 0 }),
+		"ExpiresAt beyond the maximum":  forge(func(r *Record) { r.ExpiresAt = ^uint32(0) }),
+		"a negative time":               forge(func(r *Record) { r.Value = -1 }),
+		"cutoff with a deny's shape":    forge(func(r *Record) { r.Class = ClassIssuedBefore }),
+		"exemption with a deny's shape": forge(func(r *Record) { r.Class = ClassKeep }),
+		"threshold with a deny's shape": forge(func(r *Record) { r.Class = ClassBelow }),
+		"deny with a cutoff's shape":    forge(func(r *Record) { r.Shape = cutoff.Shape.ID() }),
+		"cutoff with the fingerprint of the stored deny": forge(func(r *Record) {
+			r.Class, r.Shape = ClassIssuedBefore, cutoff.Shape.ID()
+		}),
+		"block with the fingerprint of the stored deny": forge(func(r *Record) { r.Class = ClassBlock }),
 	} {
 		if _, err := table.Merge(r, 1, t0, false); !isErr(err, ErrRecord) {
 			t.Errorf("Merge(%s) = %v, want ErrRecord", name, err)

@@ -8,8 +8,9 @@ func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 	user, userErr := p.User(c)
 	_, dated := p.IssuedAt(c)
 
-	// If a token names no user, a short session id is often really the user's id, which the next login has too. Refresh
-	// tokens are the exception, because they commonly lack the user.
+	// Decide whether a later login may get the same session id. If a token names no user, a short session id is often
+	// really the user's id, which the next login has too. That suspicion does not apply to refresh tokens, which
+	// commonly lack the user.
 	idMayRepeat := id.repeats() || userErr != nil && dated && !refresh
 	switch {
 	case err != nil, id.repeats() && !dated, id == idConstant && userErr != nil:
@@ -29,6 +30,7 @@ func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 		return []Request{r}
 	}
 
-	// A lookup by id counts as issued now and would pass the cutoff, so it needs a request of its own.
+	// A check that gives only the session id, and no token, counts as issued now and would pass the cutoff. A second
+	// request denies such checks.
 	return []Request{r, {Match: anonymous.withClaim(tokenGiven, givenIDs)}}
 }

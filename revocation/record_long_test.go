@@ -70,11 +70,13 @@ func TestRevocationsLastAsLongAsLongLivedTokens(t *testing.T) {
 		for _, r := range requests {
 			table := newTable(t, policyWithLifetime(c.life))
 			late := t0 + c.life - minute
+			// Every request matches this token. Until it is revoked, it is Active for its whole life.
 			r.Token = claims(t, `{"sub":"ann","sid":"s","jti":"j","ver":1`+c.times+"}")
 			what := fmt.Sprintf("%v %+v", c, r)
 			wantStatus(t, what, table.Check(r.Token, t0), Active)
 			wantStatus(t, what, table.Check(r.Token, late), Active)
 
+			// The write does not warn that the token outlives it, and survives a sweep just before the end.
 			if plan := writeValidated(t, table, r, t0); hasOutlivedNote(plan) {
 				t.Errorf("%s: Spell has the notes %v, want none of the kind %s", what, plan.Notes, NoteOutlived)
 			}
@@ -99,14 +101,16 @@ func TestLiftedLongRulesStayLifted(t *testing.T) {
 	} {
 		for _, life := range []int64{ms(Unlimited), day} {
 			table := newTable(t, policyWithLifetime(ms(Unlimited)))
+			// Under an unlimited lifetime, the rule rejects even a login twenty years from now.
 			login := token(t, late, map[string]any{"sub": "ann", "sid": "s", "ver": 1})
 			rule := writeValidated(t, table, pair[0], t0).Main()
 			wantStatus(t, "before", table.Check(login, late), Revoked)
 
+			// Keep the lifetime or lower it to a day, and end the rule.
 			table.SetPolicy(validPolicy(t, policyWithLifetime(life)))
 			writeValidated(t, table, pair[1], t0+minute)
 
-			// Twenty years later, the rule arrives again.
+			// Twenty years later the rule arrives again, and must have no effect.
 			table.Sweep(late)
 			putRevocation(t, table, rule, late)
 			wantStatus(t, fmt.Sprintf("%+v", pair[1]), table.Check(login, late), Active)
@@ -123,6 +127,7 @@ func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 		"years":    {MaxTokenLifetime: Unlimited - time.Hour, OneDate: true},
 	}})
 
+	// No token has iat or a usable exp. Each maps to a part of the hint that it must get.
 	for payload, hint := range map[string]string{
 		`{"iss":"years"}`:                               "to unlimited",
 		`{"iss":"sessions","sid":"s"}`:                  "max_session_lifetime",
@@ -136,7 +141,7 @@ func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 		}
 	}
 
-	// Whoever revokes such a token is warned.
+	// Whoever revokes such a token is warned that it may outlive the revocation.
 	r := Request{Match: match(t, "iss=years,jti=j"), Token: claims(t, `{"iss":"years","jti":"j"}`)}
 	if !hasOutlivedNote(writeValidated(t, table, r, t0)) {
 		t.Errorf("Spell(a token without iat and exp) has no note of the kind %s, want one", NoteOutlived)
@@ -166,6 +171,7 @@ func TestRaisedLifetimeAppliesOnlyToNewTokens(t *testing.T) {
 		next.Succeed(table.Policy(), raisedAt)
 		table.SetPolicy(next)
 
+		// Check at a random later time. The login a is the revoked one, and b was never revoked.
 		now := raisedAt + hours("now", 100)
 		if v := table.Check(login("a", t0), now); v.Status != Revoked {
 			wantUnknown(t, "revoked", v, CauseExpired)
@@ -190,7 +196,11 @@ func TestRaisedLifetimeRejectsTokensWithoutIATThatMayBeOld(t *testing.T) {
 	table := newTable(t, *next)
 
 	for untilExp, want := range map[int64]Cause{
-		8 * day: CauseLifetime, 7 * day: CauseNone, 6 * day: CauseNone, 5 * day: CauseExpired, day: CauseNone,
+		8 * day: CauseLifetime, // would be issued tomorrow
+		7 * day: CauseNone,     // issued just now
+		6 * day: CauseNone,     // issued a day ago, so just within the former limit
+		5 * day: CauseExpired,  // issued two days ago, so older than the former limit
+		day:     CauseNone,     // fits the former lifetime of one day
 	} {
 		c := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+untilExp)/1000))
 		if v := table.Check(c, t0); v.Cause != want {
@@ -214,11 +224,14 @@ func TestTokensThatEndBeforeTheirExpGetAHintAndAWarning(t *testing.T) {
 	for _, c := range []struct {
 		policy *Policy
 		token  *Claims
-		end    int64
+		end    int64  // the expected result of End
 		hint   string // a part of the expected hint; empty: no hint
 	}{
+		// The lifetime of 90 days ends the ten-year key early.
 		{standard, apiKey, t0 + 90*day, "90d, even if their exp is later or missing: raise --token-lifetime"},
+		// It still does after a raise, because the key is from before it.
 		{&raised, apiKey, t0 + 90*day, "issue them again after 2027-01-15T08:01:00Z"},
+		// No setting ends these early: exp fits the lifetime, or the token has no times and never ends.
 		{standard, token(t, t0, map[string]any{"exp": (t0 + 90*day) / 1000}), t0 + 90*day, ""},
 		{unlimited, apiKey, t0 + 10*leapYear, ""},
 		{&raised, claims(t, `{}`), math.MaxInt64, ""},

@@ -2,13 +2,14 @@
 
 package revocation
 
-// writtenFlags are set in all records that this release makes. Upgrade tests replace the declarations in this file with
-// those in record_release_next.go, by the build tag nextversion.
+// writtenFlags are the bits of Record.Flags that this release sets in every record: none. The declarations in this file
+// exist so that upgrade tests can imitate a later release. The build tag nextversion replaces them with those in
+// record_release_next.go.
 const writtenFlags = 0
 
-// denyClass returns the class with which a plain deny of a match is written.
+// denyClass returns the class with which a deny of a match is written. Only the imitated later release has a choice.
 func denyClass(Match) Class { return ClassDeny }
 
-// laterDenies reports whether a class that record.go does not list denies every matching token. This release knows no
-// such class.
+// isNewDenyClass reports whether a class that was added after [ClassKeep] denies every matching token. This release has
+// no such class; the later one that upgrade tests imitate has.
 func laterDenies(Class) bool { return false }

@@ -20,5 +20,5 @@ func denyClass(m Match) Class {
 	return ClassDeny
 }
 
-// laterDenies reports whether a class that record.go does not list denies every matching token.
+// isNewDenyClass reports whether a class that was added after [ClassKeep] denies every matching token.
 func laterDenies(c Class) bool { return c == classNext }

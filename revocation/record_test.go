@@ -53,12 +53,13 @@ func TestParseRecordRefusesOnlyMalformedRecords(t *testing.T) {
 	change := func(f func(*Record)) []byte { r := good; f(&r); return must(r.AppendBinary(nil)) }
 
 	for name, b := range map[string][]byte{
-		"nothing": nil, "39 bytes": change(func(*Record) {})[:39],
-		"class 0":      change(func(r *Record) { r.Class = 0 }),
-		"ExpiresAt 0":  change(func(r *Record) { r.ExpiresAt = 0 }),
-		"no room":      change(func(r *Record) { r.ExpiresAt = maxExpiresAt + 1 }),
-		"before 1970":  change(func(r *Record) { r.Value = -1 }),
-		"microseconds": change(func(r *Record) { r.Value = t0 * 1000 }),
+		"empty input":            nil,
+		"one byte short":         change(func(*Record) {})[:39],
+		"class 0":                change(func(r *Record) { r.Class = 0 }),
+		"ExpiresAt 0":            change(func(r *Record) { r.ExpiresAt = 0 }),
+		"ExpiresAt too large":    change(func(r *Record) { r.ExpiresAt = maxExpiresAt + 1 }),
+		"a time before 1970":     change(func(r *Record) { r.Value = -1 }),
+		"a time in microseconds": change(func(r *Record) { r.Value = t0 * 1000 }),
 	} {
 		if _, err := ParseRecord(b); !errors.Is(err, ErrRecord) {
 			t.Errorf("ParseRecord(%s) = %v, want ErrRecord", name, err)
@@ -66,11 +67,11 @@ func TestParseRecordRefusesOnlyMalformedRecords(t *testing.T) {
 	}
 
 	for name, b := range map[string][]byte{
-		"all is well":          change(func(*Record) {}),
-		"room for the slack":   change(func(r *Record) { r.ExpiresAt = maxExpiresAt }),
-		"any threshold":        change(func(r *Record) { r.Class, r.Value = ClassBelow, -1<<63 }),
-		"unknown class":        change(func(r *Record) { r.Class, r.Value = 200, -1 }),
-		"unknown reason, flag": change(func(r *Record) { r.Reason, r.Flags = 255, 1<<15 }),
+		"a valid deny":          change(func(*Record) {}),
+		"the largest ExpiresAt": change(func(r *Record) { r.ExpiresAt = maxExpiresAt }),
+		"the lowest threshold":  change(func(r *Record) { r.Class, r.Value = ClassBelow, -1<<63 }),
+		"unknown class":         change(func(r *Record) { r.Class, r.Value = 200, -1 }),
+		"unknown reason, flag":  change(func(r *Record) { r.Reason, r.Flags = 255, 1<<15 }),
 	} {
 		if _, err := ParseRecord(b); err != nil {
 			t.Errorf("ParseRecord(%s) = %v, want no error", name, err)
@@ -115,26 +116,30 @@ func TestShapesSurviveEncodingAndHaveDistinctIDs(t *testing.T) {
 // ParseShape refuses definitions that are truncated, of a later version, or describe an invalid shape. Table.Define
 // refuses an invalid shape too.
 func TestMalformedShapesAreRefused(t *testing.T) {
+	// The raw bytes are: version, flags, the count of Names and each name after its length, the length of Compared, and
+	// the count of KeepOf. The shortest valid definition is {1, 0, 0, 0, 0}.
 	def := func(s Shape) []byte { return must(s.AppendBinary(nil)) }
 	for name, b := range map[string][]byte{
-		"nothing":             nil,
-		"a version to come":   {2, 0, 0, 0, 0},
-		"a flag to come":      {1, 2, 0, 0, 0},
-		"cut short":           {1, 0, 0, 0},
-		"more":                {1, 0, 0, 0, 0, 0},
-		"many names":          {1, 0, 255},
-		"a long name":         {1, 0, 1, 255, 'x'},
-		"the longest":         append([]byte{1, 0, 1, 255}, make([]byte, 300)...), // 1 + 255 overflows a byte
-		"names out of order":  def(Shape{Names: []string{"b", "a"}}),
-		"a name twice":        def(Shape{Names: []string{"a", "a"}}),
-		"no canonical name":   def(Shape{Names: []string{"/a"}}),
-		"no name":             def(Shape{Names: []string{""}}),
-		"five names":          def(Shape{Names: []string{"a", "b", "c", "d", "e"}}),
-		"compared to nothing": def(Shape{Compared: "/~"}),
-		"keep of itself":      def(Shape{Names: []string{"a"}, Keep: true, KeepOf: []string{"a"}, Compared: IAT}),
-		"keep of another":     def(Shape{Names: []string{"a", "b"}, Keep: true, KeepOf: []string{"c"}, Compared: IAT}),
-		"keep of a version":   def(Shape{Names: []string{"a"}, Keep: true, Compared: "ver"}),
-		"keep of, no keep":    def(Shape{Names: []string{"a", "b"}, KeepOf: []string{"a"}, Compared: IAT}),
+		"empty input":        nil,
+		"unknown version":    {2, 0, 0, 0, 0},
+		"unknown flag":       {1, 2, 0, 0, 0},
+		"one byte short":     {1, 0, 0, 0},
+		"one byte too many":  {1, 0, 0, 0, 0, 0},
+		"255 names":          {1, 0, 255},
+		"truncated name":     {1, 0, 1, 255, 'x'},
+		"name of 255 bytes":  append([]byte{1, 0, 1, 255}, make([]byte, 300)...), // 1 + 255 overflows a byte
+		"names out of order": def(Shape{Names: []string{"b", "a"}}),
+		"a name twice":       def(Shape{Names: []string{"a", "a"}}),
+		"name not canonical": def(Shape{Names: []string{"/a"}}),
+		"empty name":         def(Shape{Names: []string{""}}),
+		"five names":         def(Shape{Names: []string{"a", "b", "c", "d", "e"}}),
+		"malformed Compared": def(Shape{Compared: "/~"}),
+
+		// An exemption (Keep) must compare iat, and have all names of its cutoff (KeepOf) and one more.
+		"no extra name":       def(Shape{Names: []string{"a"}, Keep: true, KeepOf: []string{"a"}, Compared: IAT}),
+		"KeepOf not in Names": def(Shape{Names: []string{"a", "b"}, Keep: true, KeepOf: []string{"c"}, Compared: IAT}),
+		"Keep without iat":    def(Shape{Names: []string{"a"}, Keep: true, Compared: "ver"}),
+		"KeepOf without Keep": def(Shape{Names: []string{"a", "b"}, KeepOf: []string{"a"}, Compared: IAT}),
 	} {
 		if _, err := ParseShape(b); !errors.Is(err, ErrRecord) {
 			t.Errorf("ParseShape(%s) = %v, want ErrRecord", name, err)

@@ -18,33 +18,42 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 		within string // the scope of the caller's credential
 		want   string // a part of the expected warning; empty: no warning
 	}{
-		"one kind":             {second: `"sub":8,"role":"admin"`},
-		"renamed claim":        {second: `"user_id":8`},
-		"before sub":           {second: `"account":{"id":7}`, want: "name no user in sub"},
-		"before sub, obscure":  {second: `"data":{"n":7},"scope":"read"`, want: "name no user in sub"},
-		"before sub, a client": {second: `"memberNo":7,"azp":"web"`, want: "name no user in sub"},
-		"user in jti":          {second: `"jti":"7","role":"admin"`, want: "name no user in sub"},
-		"user in iss":          {second: `"iss":"7","scope":"read"`, want: "name no user in sub"},
-		"name and client":      {second: `"name":"ann","client_id":"web"`, want: "name no user in sub"},
-		"lookup by id":         {second: `"jti":"7"`},
-		"machine by role":      {second: `"role":"service"`},
-		"service in sub":       {second: `"sub":"service:billing"`},
-		"expired":              {second: fmt.Sprintf(`"account":7,"exp":%d`, t0/1000-1)},
-		"another format":       {first: `,"sid":"s"`, second: `"sub":"a@b","sid":"s"`, want: "by an e-mail address"},
-		"another id":           {first: `,"uid":9`, second: `"uid":9`, want: "in uid"},
-		"stated claim":         {first: `,"uid":7`, second: ann, match: "uid=7", want: "name no user in uid"},
-		"bare refresh token":   {second: `"type":"refresh","jti":"r"`, want: "some refresh tokens name no user"},
-		"machine":              {second: `"client_id":"cron","scope":"read"`},
-		"machine by name":      {second: `"service":"billing"`},
-		"machine by scope":     {second: `"scope":"read","jti":"j"`},
-		"machine in sub":       {second: `"sub":"cron@clients","azp":"cron"`},
-		"fast clock":           {second: fmt.Sprintf(`"sub":"8","iat":%d`, t0/1000+30), want: "dated ahead"},
-		"rounded iat":          {second: fmt.Sprintf(`"sub":"8","iat":%d`, t0/1000+1)},
-		"tenant asked for":     {first: `,"tid":"t"`, second: ann, match: "sub=7,tenant_id=t"},
-		"tenant of the credential": {
+		// No warning: the logout would find a user in the second token too.
+		"another user in sub":       {second: `"sub":8,"role":"admin"`},
+		"user_id stands in for sub": {second: `"user_id":8`},
+		"iat is only rounded up":    {second: fmt.Sprintf(`"sub":"8","iat":%d`, t0/1000+1)},
+
+		// No warning: the second token is not a person's, or is not in use.
+		"nothing but a jti":   {second: `"jti":"7"`},
+		"service by its role": {second: `"role":"service"`},
+		"service by its sub":  {second: `"sub":"service:billing"`},
+		"client with a scope": {second: `"client_id":"cron","scope":"read"`},
+		"claim named service": {second: `"service":"billing"`},
+		"only scope and jti":  {second: `"scope":"read","jti":"j"`},
+		"sub is the client":   {second: `"sub":"cron@clients","azp":"cron"`},
+		"expired token":       {second: fmt.Sprintf(`"account":7,"exp":%d`, t0/1000-1)},
+
+		// No warning: the caller chose a tenant or a session, so tokens without one are not meant.
+		"logout within a tenant": {first: `,"tid":"t"`, second: ann, match: "sub=7,tenant_id=t"},
+		"logout of a session":    {first: `,"sid":"s"`, second: ann, match: "sid=s"},
+
+		// A warning: the second token may be a person's, but lacks the claim that the logout matches.
+		"user in an object":        {second: `"account":{"id":7}`, want: "name no user in sub"},
+		"unknown claim and scope":  {second: `"data":{"n":7},"scope":"read"`, want: "name no user in sub"},
+		"unknown claim and client": {second: `"memberNo":7,"azp":"web"`, want: "name no user in sub"},
+		"user may be in jti":       {second: `"jti":"7","role":"admin"`, want: "name no user in sub"},
+		"user may be in iss":       {second: `"iss":"7","scope":"read"`, want: "name no user in sub"},
+		"name and client":          {second: `"name":"ann","client_id":"web"`, want: "name no user in sub"},
+		"logout by uid":            {first: `,"uid":7`, second: ann, match: "uid=7", want: "name no user in uid"},
+		"bare refresh token":       {second: `"type":"refresh","jti":"r"`, want: "some refresh tokens name no user"},
+
+		// A warning: the second token names a user, but the logout may still miss it.
+		"id of another format": {first: `,"sid":"s"`, second: `"sub":"a@b","sid":"s"`, want: "by an e-mail address"},
+		"another id in uid":    {first: `,"uid":9`, second: `"uid":9`, want: "in uid"},
+		"iat 30 s ahead":       {second: fmt.Sprintf(`"sub":"8","iat":%d`, t0/1000+30), want: "dated ahead"},
+		"credential limited to a tenant that the token lacks": {
 			first: `,"tid":"t"`, second: ann, match: "sub=7,tenant_id=t", within: "tenant_id=t", want: "lack tenant_id",
 		},
-		"other token without session": {first: `,"sid":"s"`, second: ann, match: "sid=s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newTable(t, Policy{Together: true}).Policy()
@@ -74,6 +83,7 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 				if (len(notes) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(notes), c.want) {
 					t.Errorf("Survivors = %v, want %q", notes, c.want)
 				}
+				// The tokens expire an hour after t0. Another hour later, they are no reason to warn.
 				if notes := s.Survivors(p, r, ClassIssuedBefore, 2*defaultExp*1000-t0); notes != nil {
 					t.Errorf("Survivors after the tokens have expired = %v, want nil", notes)
 				}
@@ -94,11 +104,17 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": {}, "b": {}}}).Policy()
 	seen := NewSeen()
+	// The users of the issuer a are numbers, and those of b are names.
 	for _, token := range []string{`"a","sub":"7"`, `"a","sub":"8"`, `"b","sub":"ann"`, `"b","sub":"bob"`} {
 		seen.Add(p, claims(t, datedPayload(`"iss":`+token)), t0)
 	}
 
-	for m, warns := range map[string]bool{"sub=7": false, "sub=bob": false, "iss=b,sub=7": true, "sub=a@b": true} {
+	for m, warns := range map[string]bool{
+		"sub=7":       false, // fits a
+		"sub=bob":     false, // fits b
+		"iss=b,sub=7": true,  // a number, but for b only
+		"sub=a@b":     true,  // an e-mail address fits neither
+	} {
 		if notes := seen.Survivors(p, &Request{Match: match(t, m)}, ClassIssuedBefore, t0); (notes != nil) != warns {
 			t.Errorf("Survivors(%s) = %v, want a note: %v", m, notes, warns)
 		}
@@ -123,6 +139,8 @@ func TestSurvivorsWarnsOfIDFormatsWithinAUserPool(t *testing.T) {
 func TestSeenLimitsTheTokenKindsOfAnIssuer(t *testing.T) {
 	p := newTable(t, Policy{Together: true}).Policy()
 	seen := NewSeen()
+	// Each claim that can stand in for sub yields four kinds: three formats of the id, and one with a session. Later
+	// tokens expire later, so that they replace earlier kinds.
 	for i, name := range fallbacks[placeUser].early {
 		for _, id := range []string{`7`, `"ann"`, `"a@b"`, `7,"sid":"s"`} {
 			seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, defaultExp+int64(i)*1000))), t0)

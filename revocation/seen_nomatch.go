@@ -2,9 +2,9 @@ package revocation
 
 import "slices"
 
-// Lacking returns a "matches no token" note if place names a user, session, client or tenant by a claim that no token
-// seen so far has had. It also does so for a user id that cannot occur in the tokens, such as a number where all users
-// are e-mail addresses. It returns no note until a token of the issuers concerned has been seen.
+// Lacking returns a "matches no token" note if the matches in place name a user, session, client or tenant by a claim
+// that all tokens seen so far have lacked. It also does so for a user id that cannot occur in the tokens, such as a
+// number where all users are e-mail addresses. It returns no note until a token of the issuers concerned has been seen.
 func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,8 +52,9 @@ func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 	return Note{NoteVoidClaim, text + ", and repeat the call. A member of an object is named as in " + member}, true
 }
 
-// lackingRole returns a role that m names by a claim that no token has had, and that claim. role is an index in
-// rolePlaces, or -1 if there is none. The caller holds s.mu.
+// lackingRole looks for a claim of m that names a user, session, client or tenant, and that can match none of the
+// tokens seen. It returns which of the four that is, as an index in rolePlaces, and the claim. role is -1 if there is
+// no such claim. The caller holds s.mu.
 func (s *Seen) lackingRole(p *Policy, m Match) (role int, name string) {
 	var room [maxSeenIssuers]*seenTokens // on the stack, because every write comes here
 	seen := room[:0]
@@ -72,8 +73,8 @@ func (s *Seen) lackingRole(p *Policy, m Match) (role int, name string) {
 	return -1, ""
 }
 
-// anyTokenMayMatch reports whether tokens may have a claim that c can match. That always holds for iss and the reserved
-// claims.
+// anyTokenMayMatch reports whether any of the tokens seen may satisfy c, one condition of a match. It always returns
+// true for iss and for the reserved claims, such as header.kid.
 func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
 	place := knownIndex(c.name)
 	if place == placeIssuer || place >= placeKID {
@@ -95,8 +96,9 @@ func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
 	})
 }
 
-// allUsersAreEmails reports whether all user ids have been e-mail addresses. No other format rules an id out: a user
-// name can consist of digits, and tokens of services can have UUIDs while people have numbers.
+// allUsersAreEmails reports whether all user ids have been e-mail addresses. That is the only format from which Seen
+// concludes that an id of another format matches nobody: a user name can consist of digits, and tokens of services can
+// have UUIDs while people have numbers.
 func (t *seenTokens) allUsersAreEmails() bool { return t.Forms["sub"] == formatEmail && !t.Rounded }
 
 // usersOnlyInEmailClaim reports whether nothing but the claim email has named a user. An id of another format then
@@ -105,7 +107,8 @@ func (t *seenTokens) usersOnlyInEmailClaim() bool {
 	return t.allUsersAreEmails() && slices.Equal(t.Roles[0].Used, []string{"email"}) && !slices.Contains(t.Names, "sub")
 }
 
-// roleNamed returns the role that a claim of m stands for, as an index in rolePlaces, or -1.
+// roleOfClaim says what the claim of m with this name identifies: a user (0), a session (1), a client (2) or a tenant
+// (3). The number is an index in rolePlaces. It returns -1 for any other claim.
 func (p *Policy) roleNamed(m Match, name string) int {
 	if role := slices.Index(rolePlaces[:], knownIndex(name)); role >= 0 {
 		return role
@@ -163,8 +166,8 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 	return Note{}, false
 }
 
-// hasInexactIDs reports whether tokens of the issuers that m covers have had a string with a float that may have lost
-// digits.
+// hasInexactIDs reports whether tokens of the issuers that m covers have had an id such as "1.23457e+07": a number that
+// was printed as a float, and may have lost digits.
 func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,8 +179,9 @@ func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 	return false
 }
 
-// roundedUsers reports whether name is the user claim of an issuer of m whose user ids have been floats of at least
-// 2^53, and whether there have been other user ids.
+// roundedUsers describes the user ids of the issuers that m covers. rounded is true if name is the user claim of such
+// an issuer, and some of its ids were floats of at least 2^53, which may have lost digits. others is true if there were
+// user ids of any other kind.
 func (s *Seen) roundedUsers(p *Policy, m Match, name string) (rounded, others bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,21 +8,23 @@ import (
 	"unicode"
 )
 
-// maxReport is the size in bytes of the largest report that [Seen.Merge] reads. A usual one has under 1 KiB for each
-// issuer.
+// maxReportBytes is the size in bytes of the largest report that [Seen.Merge] reads. A usual one has under 1 KiB for
+// each issuer.
 const maxReport = 256 << 10
 
-// issuerReport is the wire form of a seenTokens. It adds the fields that the journal does not store.
+// issuerReport is what a [Seen.Report] says about one issuer. It is a seenTokens, with exported copies of the fields
+// that [Seen.Marshal] does not save.
 type issuerReport struct {
 	seenTokens
 	Actors   *issuerReport `json:",omitempty"`
-	Others   []string      `json:",omitempty"` // see seenTokens.others
-	Complete bool          `json:",omitempty"` // see seenTokens.othersValid
-	Whole    []string      `json:",omitzero"`  // see seenTokens.integerClaims
+	Others   []string      `json:",omitempty"` // the claims that this package does not know
+	Complete bool          `json:",omitempty"` // Others is meaningful: a token has arrived since the start
+	Whole    []string      `json:",omitzero"`  // the claims that had a whole number in every token
 }
 
-// Report returns s for [Seen.Merge] in another process, or nil if s is empty. It has the names of claims and of
-// configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no value of a claim.
+// Report encodes s for [Seen.Merge] in another process, or returns nil if s is empty. The report has the names of
+// claims and of configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no value
+// of a claim.
 func (s *Seen) Report() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,8 +99,9 @@ func (t *seenTokens) version() uint64 {
 	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil+t.CutSeen) + t.Actors.version()
 }
 
-// Merge adds a report to s. A repeated report changes nothing, so nodes can pass reports on. The sender is not trusted:
-// s keeps its limits, and ignores issuers that p does not have and whatever is malformed. now is in Unix milliseconds.
+// Merge adds to s the result of [Seen.Report] in another process. A repeated report changes nothing, so nodes can pass
+// reports on. The sender is not trusted: s keeps its limits, and ignores issuers that p does not have and whatever is
+// malformed. now is in Unix milliseconds.
 func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 	var all map[string]*issuerReport
 	if len(report) > maxReport || json.Unmarshal(report, &all) != nil {
@@ -132,7 +135,7 @@ func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 	}
 }
 
-// printable reports whether a reported name of a claim is fit for a message.
+// isPrintableName reports whether a claim name from an untrusted report is safe to show in a message.
 func printable(name string) bool {
 	return name != "" && len(name) <= MaxNameBytes && !strings.ContainsFunc(name, unicode.IsControl)
 }
@@ -159,8 +162,8 @@ func (s *Seen) mergeNames(t *seenTokens, r *issuerReport) {
 	addBits(s, &t.Users.Switched, r.Users.Switched&allFormats)
 }
 
-// mergeRoles adds to t which claims a report has for each role. It takes only names that this package knows for that
-// role. The caller holds s.mu.
+// mergeRoles adds to t the claims that, according to a report, name the user, session, client and tenant. It takes only
+// names that this package knows for that purpose. The caller holds s.mu.
 func (s *Seen) mergeRoles(t *seenTokens, r *issuerReport) {
 	for role, place := range rolePlaces {
 		merge := func(list *[]string, names []string) {

@@ -29,7 +29,7 @@ func claimsf(t *testing.T, format string, a ...any) *Claims {
 	return c
 }
 
-// allFindings returns, as one string, all that s says about writes for the user 7.
+// allWarnings returns, as one string, all that s says about writes for the user 7.
 func allFindings(s *Seen, p *Policy) string {
 	place, _ := p.Find(Who{User: String("7")})
 	m := place.Match
@@ -41,20 +41,24 @@ func allFindings(s *Seen, p *Policy) string {
 		s.belowOutlook(p, m, "ver"))
 }
 
-// A node that gets a replica's report reaches the same findings as the replica that saw the tokens, however often
-// reports go back and forth. The report contains no value of a claim.
+// A node that gets a replica's report gives the same warnings as the replica that saw the tokens, however often reports
+// go back and forth. The report contains no value of a claim: the tokens have the word canary in their values, and the
+// report must not.
 func TestReportGivesTheSameFindingsWithoutClaimValues(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		settings Settings
-		tokens   []string
+		tokens   []string // the claims of each token that the replica sees
 	}{
-		{tokens: []string{`"sub":"canary","iat":1`}},
-		{tokens: []string{`"ID":"canary","iat":1`}},
-		{tokens: []string{`"sub":1e30,"iat":1`}},
-		{tokens: []string{`"sub":1e30,"iat":1`, `"sub":5,"iat":1`}},
+		{tokens: []string{`"sub":"canary","iat":1`}},                // an ordinary token
+		{tokens: []string{`"ID":"canary","iat":1`}},                 // no sub
+		{tokens: []string{`"sub":1e30,"iat":1`}},                    // a rounded user id
+		{tokens: []string{`"sub":1e30,"iat":1`, `"sub":5,"iat":1`}}, // rounded and exact user ids
+		// Two claims for the user, and a version that only some tokens have.
 		{tokens: []string{`"sub":"a@canary.example","userId":4,"ver":2`, `"sub":"b@canary.example"`}},
+		// An actor, and a version that is not a number.
 		{tokens: []string{`"sub":1,"ver":"canary","rev":3,"act":{"sub":"canary"}`}},
+		// A configured user claim that the token lacks, and a configured lifetime for a token without iat.
 		{Settings{UserClaim: "ID"}, []string{`"sub":"canary","iat":1`}},
 		{Settings{LifetimeWithoutIAT: 10 * time.Hour}, []string{`"sub":1`}},
 	} {
@@ -91,7 +95,8 @@ func TestMergeBoundsAndFiltersUntrustedReports(t *testing.T) {
 	p := reportPolicy(t, Policy{Issuers: map[string]Settings{"a": {}, "t*": {}}})
 	s := NewSeen()
 
-	// Each report invents new names and issuers.
+	// Each report invents new claim names and issuers. It also has a name that is a newline and one that is too long,
+	// an absurd lifetime, and actors of actors. The last report is not JSON.
 	for i := range 200 {
 		one := fmt.Sprintf(
 			`{"Names":["n%[1]d","\n",%[2]q],"Others":["o%[1]d"],"Forms":{"f%[1]d":1,"sub":255},`+
@@ -142,6 +147,7 @@ func TestSamplerCopiesRareTokensWithoutAllocating(t *testing.T) {
 	user := claimsf(t, `{"tid":1,"a":2}`)
 
 	allocs := testing.AllocsPerRun(100, func() {
+		// Empty the sampler by hand, because Drain would allocate.
 		s.numTokens, s.numOthers = 0, 0
 		s.kinds.Reset()
 		for range 1000 {
@@ -180,13 +186,16 @@ func TestIDsPrintedAsFloatsAreRecoveredOnlyIfExact(t *testing.T) {
 		other = -2 // not a printed float
 	)
 	for text, want := range map[string]int64{
+		// All digits are there, as Go, Java and C print them, even with the wrong verb.
 		"1.2345678e+07": 12345678, "1.234567e+06": 1234567, "1.2345678e+08": 123456780, "1.2345678E7": 12345678,
 		"1.0E7": 10000000, "42.000000": 42, "%!s(float64=1e+06)": 1000000, "%!s(int=5)": 5, "%!d(float64=5)": 5,
 		"9.007199254740991e+15": 1<<53 - 1,
 
+		// At least 2^53, or too few digits to be sure, or not a whole number.
 		"9.007199254740992e+15": lost, "1e+21": lost, "1.23457e+07": lost, "1.234568e+07": lost, "1e+06": lost,
 		"1.2345678901234568E18": lost, "1e+999": lost, "1.25e+01": lost,
 
+		// Not the way in which a program prints an integer id as a float.
 		"": other, "42": other, "1e5": other, "12e345": other, "1.5": other,
 		"10.0.0.1": other, "1+1": other, "%": other,
 	} {
@@ -208,15 +217,20 @@ func TestLogoutFindsTheUserInAnObjectOrFloatSub(t *testing.T) {
 	t.Parallel()
 	p := reportPolicy(t, Policy{Together: true})
 	for sub, want := range map[string]Value{
-		`5.0`: Int(5), `{"id":5,"email":"a@b.example"}`: Int(5), `{"email":"a@b.example","id":"u"}`: String("u"),
-		`{"no":5}`: {}, `1.344e30`: String("1.344e30"),
+		`5.0`:                              Int(5),
+		`{"id":5,"email":"a@b.example"}`:   Int(5),
+		`{"email":"a@b.example","id":"u"}`: String("u"),
+		`{"no":5}`:                         {},                 // no member is known to hold an id
+		`1.344e30`:                         String("1.344e30"), // too large for an integer
 	} {
 		c := claimsf(t, `{"sub":%s}`, sub)
+		// A logout by token.
 		m, err := p.User(c)
 		if got, _ := m.Get("sub"); got != want || (err == nil) != want.isID() {
 			t.Errorf("User(sub %s) = %v, %v, want %v", sub, got, err, want)
 		}
 
+		// A logout by id, after the node has seen the token.
 		seen := NewSeen()
 		seen.Add(p, c, reportNow)
 		place, _ := p.Find(Who{User: String("5")})

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// Variety recognizes the first token of each kind, so that a sample has the rare kinds too. Tokens are of different
-// kinds if one names a user, session, client or tenant, or has iat, and the other does not. The zero value is ready,
-// and methods may be called concurrently. For revokd's own packages only.
+// Variety remembers which kinds of tokens have been sampled, so that a sample can take the first of each kind and has
+// the rare kinds too. Tokens are of different kinds if one names a user, session, client or tenant, or has iat, and the
+// other does not. The zero value is ready, and methods may be called concurrently. For revokd's own packages only.
 type Variety struct{ wasSampled [varietySize]atomic.Bool }
 
 // varietySize is the number of kinds that a [Variety] tells apart. It is a power of two.
@@ -36,7 +36,8 @@ func varietyIndex(c *Claims) int {
 	}
 	has := func(place int) int { return bit(c.known[place].kind != KindMissing) }
 
-	// The user's claim, the length of a UUID and the first byte of the id tell most formats of user ids apart.
+	// Three cheap facts tell most formats of user ids apart: which claim holds the id, whether it is as long as a UUID,
+	// and whether it starts with a digit. The factors here and below only spread the results.
 	user := &c.known[placeUser]
 	format := 7*int(c.fallbackRanks[placeUser]) + 11*bit(len(user.s) == 36) + 3*bit(user.s == "" || user.s[0] <= '9')
 	// The magnitude of the lifetime tells long-lived tokens apart. 2^26 ms is about 19 hours.
@@ -68,7 +69,7 @@ type Sampler struct {
 	numOthers int // the number of elements of others in use
 	tokens    [16]Claims
 	chains    [16]actorChain // chains[i] backs tokens[i].chain
-	others    [512]claim     // backs the others of all tokens
+	others    [512]claim     // backs tokens[i].others for all i
 }
 
 // Offer takes c if it is the first of its kind since the last Drain. The caller may change c afterwards.
@@ -78,7 +79,8 @@ func (s *Sampler) Offer(c *Claims) {
 	}
 }
 
-// Kinds returns the kinds of tokens that s has taken since the last Drain, for [Table.Clears].
+// Kinds returns the kinds of tokens that s has taken since the last Drain. [Table.Clears] uses them to ask for the full
+// claims of a token whose kind is not sampled yet.
 func (s *Sampler) Kinds() *Variety { return &s.kinds }
 
 // store copies c into the buffers of s, or drops it if they are full.

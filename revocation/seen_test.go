@@ -8,20 +8,49 @@ import (
 // The plan of a write has a note if its issuer is unknown or a pattern, or if an unblock finds no block. The cases run
 // in order on one table.
 func TestWritesNoteUnknownIssuersAndNeedlessUnblocks(t *testing.T) {
+	// The policy lists https://id.example and the pattern https://login.example/*/v2.0.
 	table := newTable(t, listedPolicy)
 	for i, c := range []struct {
 		name, match string
 		action      Action
 		want        []string // the kinds of the notes
 	}{
-		{"an issuer of the file", "iss=https://id.example,sub=1", Revoke, nil},
-		{"one of a pattern", "iss=https://login.example/a/v2.0,sub=1", Revoke, nil},
-		{"a pattern", "iss=https://login.example/*/v2.0,sub=1", Revoke, []string{NoteIssuerUnknown, NoteVoidIssuer}},
-		{"another one", "iss=https://other.example,sub=1", Revoke, []string{NoteIssuerUnknown}},
-		{"no block", "iss=https://id.example,sub=1", Unblock, []string{NoteNotBlocked}},
-		{"a block", "iss=https://id.example,sub=1", Block, nil},
-		{"its end", "iss=https://id.example,sub:=1", Unblock, nil},
-		{"its end again", "iss=https://id.example,sub=1", Unblock, []string{NoteNotBlocked}},
+		{
+			name:  "a listed issuer gets no note",
+			match: "iss=https://id.example,sub=1", action: Revoke,
+		},
+		{
+			name:  "an issuer that fits a pattern gets no note",
+			match: "iss=https://login.example/a/v2.0,sub=1", action: Revoke,
+		},
+		{
+			name:  "the pattern itself is unknown and matches no token",
+			match: "iss=https://login.example/*/v2.0,sub=1", action: Revoke,
+			want: []string{NoteIssuerUnknown, NoteVoidIssuer},
+		},
+		{
+			name:  "an unlisted issuer is unknown",
+			match: "iss=https://other.example,sub=1", action: Revoke,
+			want: []string{NoteIssuerUnknown},
+		},
+		{
+			name:  "an unblock before any block is needless",
+			match: "iss=https://id.example,sub=1", action: Unblock,
+			want: []string{NoteNotBlocked},
+		},
+		{
+			name:  "a block gets no note",
+			match: "iss=https://id.example,sub=1", action: Block,
+		},
+		{
+			name:  "an unblock finds that block, even with the id as a number",
+			match: "iss=https://id.example,sub:=1", action: Unblock,
+		},
+		{
+			name:  "a second unblock is needless",
+			match: "iss=https://id.example,sub=1", action: Unblock,
+			want: []string{NoteNotBlocked},
+		},
 	} {
 		plan := applyRequest(t, table, Request{Match: match(t, c.match), Action: c.action}, t0+int64(i)*1000)
 		var kinds []string
@@ -42,6 +71,7 @@ func TestRevokedKeyHasNoUsableAfter(t *testing.T) {
 	if plan.UsableAfter != 0 {
 		t.Errorf("UsableAfter = %d, want 0", plan.UsableAfter)
 	}
+	// One rule is for the key, and one for checks that do not know the key id of their token.
 	if len(rules) != 2 {
 		t.Errorf("the plan has the rules %+v besides its parts, want 2", rules)
 	}

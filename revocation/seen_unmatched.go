@@ -43,7 +43,8 @@ func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 	return lengthMismatch(seen, m), false
 }
 
-// checkOneIDAdvice ends the notes for imported lists. It says how to verify that the ids have the right form.
+// checkOneIDAdvice ends the notes for somebody who imports a list of revocations. It says how to verify that the ids in
+// the list are written as in the tokens.
 const checkOneIDAdvice = ", and an id that is written otherwise than in the token matches nothing. " +
 	"To check one id, pass a token that has it to revokd check: the answer must be revoked"
 
@@ -60,7 +61,8 @@ func formatMismatch(seen []*seenTokens, c claim) (Note, bool) {
 		formats |= t.Forms[c.name]
 	}
 	f := idFormatOf(c.value)
-	// A number is plausible among strings, except for a user, because a hexadecimal id can consist of digits only.
+	// A number is plausible where the tokens have text, because a hexadecimal id can consist of digits only. User ids
+	// do not get this benefit of the doubt.
 	if f.canOccurIn(formats) || c.name != "sub" && f == formatNumber && formats&formatText != 0 {
 		return Note{}, false
 	}
@@ -92,7 +94,8 @@ func lengthMismatch(seen []*seenTokens, m Match) Note {
 	return Note{}
 }
 
-// lengthBit returns the length of an id as a member of a bit set, or 0 if its format says more than its length.
+// lengthBit returns 1<<n for an id of n bytes, with n capped at 63, so that a uint64 can hold a set of lengths. It
+// returns 0 for a number, a UUID or an e-mail address, whose format says more than its length.
 func lengthBit(v Value) uint64 {
 	if idFormatOf(v) != formatText {
 		return 0

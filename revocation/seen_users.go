@@ -13,13 +13,13 @@ import (
 // userFormats describes the formats of an issuer's user ids. Each exported field is a set of formats, and is stored and
 // sent as JSON.
 type userFormats struct {
-	// Any has the formats that some user had. A format that is in Any but not in Many is that of a single user.
-	// Releases before 0.6 record nothing here, so the formats that they report never count as such.
+	// Any has the formats that at least one user had. A format that is in Any but not in Many belongs to a single user.
+	// Reports from releases before 0.6 leave Any empty, so their formats are never taken for a single user's.
 	Any      idFormat
 	Many     idFormat // the formats that more than one user had
-	Switched idFormat // the formats that one session had besides another format
+	Switched idFormat // the formats between which the user id changed within one session
 
-	// These hashes never leave the process.
+	// These fields hold the hashes from which Many and Switched are derived. They are neither stored nor sent.
 	first    [4]uint64          // for each format, the hash of the first user who had it
 	sessions [256]sessionFormat // recent sessions, indexed by the low byte of their hash
 }
@@ -33,8 +33,8 @@ type sessionFormat struct {
 // idSeed is the seed for the hashes of user and session ids in userFormats.
 var idSeed = maphash.MakeSeed()
 
-// describeUserFormat records the format of a token's user id. It notices if another user has had the same format, or
-// the same session another one. The caller holds s.mu.
+// recordUserFormat records the format of a token's user id in u.Any. It adds the format to u.Many if a different user
+// had it before, and to u.Switched if this session had a user id of another format. The caller holds s.mu.
 func (s *Seen) describeUserFormat(u *userFormats, user, session Value) {
 	f := idFormatOf(user)
 	if f == 0 {
@@ -68,7 +68,8 @@ func (t *seenTokens) mayBeSameUser(f idFormat, r *Request) bool {
 		return true
 	}
 
-	// An id that was taken from a token is the one that the issuer uses. An id from a caller may be the wrong one, such
-	// as a row number. That is unlikely if only a single user has had the format f.
+	// If r was made from a token, its id is the one that the issuer uses, so the ids of format f are other people's. An
+	// id that the caller typed may be the wrong one, such as a row number. That is unlikely if only a single user has
+	// had the format f.
 	return r.Token == nil && f&t.Users.Any&^t.Users.Many == 0
 }

@@ -11,14 +11,34 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 	const bob, eve = `"sub":"bob","sid":"b"`, ` "sub":"eve","sid":"e" `
 
 	for _, c := range []struct {
-		name, tokens  string // bob's token comes first, and spaces separate them
-		byToken, byID bool   // whether a logout of bob warns
+		name    string
+		tokens  string // the claims of the tokens seen, separated by spaces
+		byToken bool   // whether a logout of bob by his token warns
+		byID    bool   // whether a logout of bob by his id warns
 	}{
-		{"one odd user", bob + eve + `"sub":"1337","sid":"x" "sub":"1337","sid":"y"`, false, false},
-		{"a SAML user", bob + ` "sub":"samlp|acme|ann@acme.example"`, false, false},
-		{"many odd users", bob + eve + `"sub":"1337","sid":"x" "sub":"1338","sid":"y"`, false, true},
-		{"a session has had both", bob + eve + `"sub":5,"sid":"e"`, true, true},
-		{"another claim", bob + ` "user_id":5`, true, true},
+		{
+			name:   "a single user with a numeric id is somebody else",
+			tokens: bob + eve + `"sub":"1337","sid":"x" "sub":"1337","sid":"y"`,
+		},
+		{
+			name:   "a single SAML user is somebody else",
+			tokens: bob + ` "sub":"samlp|acme|ann@acme.example"`,
+		},
+		{
+			name:   "with several numeric ids, the caller may have passed the wrong id",
+			tokens: bob + eve + `"sub":"1337","sid":"x" "sub":"1338","sid":"y"`,
+			byID:   true,
+		},
+		{
+			name:    "eve's session has had both formats, so bob's may have too",
+			tokens:  bob + eve + `"sub":5,"sid":"e"`,
+			byToken: true, byID: true,
+		},
+		{
+			name:    "a numeric id in another claim may be bob's",
+			tokens:  bob + ` "user_id":5`,
+			byToken: true, byID: true,
+		},
 	} {
 		p := newTable(t, Policy{Together: true}).Policy()
 		seen, peer, restarted := NewSeen(), NewSeen(), NewSeen()
@@ -46,7 +66,7 @@ func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T)
 	p := newTable(t, Policy{Together: true}).Policy()
 	seen, node := NewSeen(), NewSeen()
 	seen.Add(p, claims(t, datedPayload(`"sub":5`)), t0)
-	seen.issuers[""].Users = userFormats{}
+	seen.issuers[""].Users = userFormats{} // release 0.5 does not have this field
 	node.Merge(p, seen.Report(), t0)
 	if node.Survivors(p, &Request{Match: match(t, "sub=bob")}, ClassIssuedBefore, t0) == nil {
 		t.Error("Survivors = nil; want a note")

@@ -15,7 +15,7 @@ import (
 
 var update = flag.Bool("update", false, "write the shape and record lines of testdata/vectors.txt anew")
 
-// vectorRequest is the JSON of a write line.
+// vectorRequest is the JSON that follows the keyword "write" in testdata/vectors.txt.
 type vectorRequest struct {
 	Action       string `json:"action"`
 	Match        Match  `json:"match"`
@@ -85,6 +85,7 @@ func TestVectors(t *testing.T) {
 		}
 	}
 
+	// Guard against a file that has lost its contents and would pass trivially.
 	if cases < 15 || tokens < 40 || writes < 25 {
 		t.Errorf("ran %d cases, %d tokens and %d writes, want at least 15, 40 and 25", cases, tokens, writes)
 	}
@@ -103,7 +104,8 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// vectorWrite carries out the request of a write line as a node does, and prints its result lines to out.
+// vectorWrite carries out the request in text, a [vectorRequest], as a node does. It prints to out the lines that must
+// follow that request in testdata/vectors.txt. where is the file and line, for failures.
 func vectorWrite(t *testing.T, out *bytes.Buffer, where string, table *Table, text string, now int64) {
 	t.Helper()
 	var v vectorRequest

@@ -114,9 +114,8 @@ func forEachTableSize(b *testing.B, fn func(b *testing.B, n int)) {
 	}
 }
 
-// BenchmarkNegative measures one lookup of an absent key: the fingerprint of iss and jti, and then the store.
-// "back-to-back" gives the throughput. "single" times each lookup, so its p50 and p99 include one reading of the clock
-// (clock-ns).
+// BenchmarkNegative measures one lookup that finds no record: hashing iss and jti, and asking the store. "back-to-back"
+// gives the throughput. "single" times each lookup, so its p50 and p99 include one reading of the clock (clock-ns).
 func BenchmarkNegative(b *testing.B) {
 	tokens := benchTokens(b, 1<<15)
 	forEachTableSize(b, func(b *testing.B, n int) {
@@ -125,7 +124,7 @@ func BenchmarkNegative(b *testing.B) {
 		tweak := tweak(Shape{Names: []string{"iss", "jti"}}, ClassDeny)
 		now := unixSeconds(benchNow)
 		has := func(c *Claims) bool {
-			f := start.hash([]*Value{&c.known[0], &c.known[2]}).xor(tweak)
+			f := start.hash([]*Value{&c.known[0], &c.known[2]}).xor(tweak) // iss and jti
 			return t.store.Has(ttlstore.Key{Hi: f.Hi, Lo: f.Lo}, now)
 		}
 
@@ -196,7 +195,7 @@ func BenchmarkCheck(b *testing.B) {
 				revoked.SetExpiresAt(benchNow + 60_000)
 				ids := make([]Value, 1<<14)
 				for i := range ids {
-					ids[i] = String(fmt.Sprintf("jti-%032d", i*7919%n))
+					ids[i] = String(fmt.Sprintf("jti-%032d", i*7919%n)) // a prime stride spreads them over the table
 				}
 
 				i := 0
@@ -227,6 +226,7 @@ func BenchmarkCheckTwoKeys(b *testing.B) {
 				b.Fatalf("adding a second key: %v", err)
 			}
 			if keys == "both" {
+				// Make checks look up every shape under the second key too, without writing records.
 				for _, l := range t.LiveClasses(benchNow) {
 					l.Key = 1
 					if err := t.Await(l, benchNow); err != nil {
@@ -307,7 +307,8 @@ func BenchmarkCheckUnderWrites(b *testing.B) {
 	})
 }
 
-// benchRevokedTokens returns tokens whose jti is denied in a benchTable of size n.
+// benchRevokedTokens returns tokens whose jti is denied in a benchTable of size n. The prime stride 7919 spreads them
+// over its records.
 func benchRevokedTokens(b *testing.B, n int) []*Claims {
 	b.Helper()
 	list := make([]*Claims, 1<<14)
@@ -374,7 +375,7 @@ func (w *backgroundWriter) merge(b *testing.B, clock *atomic.Int64, done chan st
 		}
 
 		passed := time.Since(began)
-		now := benchNow + passed.Milliseconds()*1000
+		now := benchNow + passed.Milliseconds()*1000 // a thousand times as fast as real time
 		clock.Store(now)
 		for ; w.written < int(passed.Seconds()*float64(w.rate)); w.written++ {
 			r := Record{

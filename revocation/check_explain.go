@@ -5,11 +5,11 @@ type Step struct {
 	// Actor says whose claims were looked up: 0 is the token itself, 1 is the latest actor in act, and so on.
 	Actor int
 	Shape *Shape
-	Class Class // the class that was looked up; block also covers unblock
-	// Result is miss, missing_claim, unusable_claim, revokes, may_revoke, kept, not_below, lifted, withdrawn, ended or
-	// unknown_class.
+	Class Class // the class of Found, or else the one that was looked up (block includes unblock)
+	// Result is the outcome of the lookup: miss, missing_claim, unusable_claim, revokes, may_revoke, kept (the token is
+	// exempt), not_below, lifted, withdrawn, ended or unknown_class.
 	Result string
-	Found  *Rule // nil if nothing was found
+	Found  *Rule // the record that the lookup has found, or nil
 	// ComparedClaim says why a threshold could not be compared with the token's claim: the claim is "missing" or
 	// "malformed" (not an integer or not a time). Such a token counts as below the threshold. Otherwise it is "".
 	ComparedClaim string
@@ -22,18 +22,18 @@ func (t *Table) Explain(c *Claims, now int64) (Verdict, []Step) {
 	p := Pending{explanation: &e}
 	t.Begin(c, now, &p)
 	p.End()
-	// A check with an explanation does not stop at a hit, so its verdict is of no use.
+	// While it logs its steps, a check goes on after a hit and does not report it. So check again for the verdict.
 	return t.Check(c, now), e.steps
 }
 
 // explanation collects the steps of a check for [Table.Explain].
 type explanation struct {
-	steps  []Step
-	probes [maxPending]int // index in steps of each probe in flight
-	actor  int             // the current value for Step.Actor
+	steps  []Step          // the lookups so far
+	probes [maxPending]int // for each entry of Pending.probes, the index of its Step in steps
+	actor  int             // Step.Actor for the steps that are added next
 }
 
-// addLookup adds the Step for the n-th probe in flight. It counts as a miss unless setResult is called.
+// addLookup adds the Step for the lookup Pending.probes[n]. It counts as a miss unless setResult is called.
 func (e *explanation) addLookup(n int, s *step) {
 	e.probes[n] = len(e.steps)
 	e.add(s, miss)
@@ -51,11 +51,12 @@ func (e *explanation) addSkipped(s *step, outcome Kind) {
 	}
 }
 
+// add appends a Step with the result r for the lookup s.
 func (e *explanation) add(s *step, r result) {
 	e.steps = append(e.steps, Step{Actor: e.actor, Shape: &s.shape.Shape, Class: s.class, Result: r.String()})
 }
 
-// setResult completes the Step of the n-th probe in flight with the record r and its effect on the token.
+// setResult completes the Step for the lookup p.probes[n] with the record r and its effect on the token.
 func (e *explanation) setResult(p *Pending, n int, r *Record, outcome result) {
 	if r.Class == 0 {
 		return // no record was found

@@ -9,13 +9,13 @@ import (
 // issuerSteps is the list of lookup steps of a check, specialized for one issuer: whatever depends only on iss is
 // precomputed. The generic steps of an [issuerStepsCache] precompute nothing, and work for any issuer.
 type issuerSteps struct {
-	issuer   string
-	settings *Settings // nil in the generic steps, where they are looked up for each token
+	issuer   string    // the iss claim that the steps are specialized for
+	settings *Settings // the issuer's settings; nil in the generic steps, which look them up for each token
 	// ordinaryLifetime is the largest exp - iat, in milliseconds, that hasOrdinaryTimes accepts. It is math.MinInt64 if
 	// the verdict may depend on other settings too.
 	ordinaryLifetime int64
 	steps            []step // one for each of snapshot.steps, in the same order
-	lanes            lanes  // the steps that are hashed side by side; none in the generic steps
+	lanes            lanes  // the steps on jti, sid or sub, which are hashed together; none in the generic steps
 }
 
 // maxCachedIssuers is the number of issuers that get steps of their own. Tokens of further issuers use the generic
@@ -31,10 +31,11 @@ type issuerStepsCache struct {
 	count atomic.Int32
 	slots [2 * maxCachedIssuers]atomic.Pointer[issuerSteps] // hash table with linear probing
 
-	layouts layouts // the layouts of the summaries that were made from these steps
+	layouts layouts // the shared half of each [Summary] that was made from these steps
 }
 
-// newIssuerStepsCache returns the cache for v, prefilled for the issuers in old, which may be nil.
+// newIssuerStepsCache returns the cache for the snapshot v. It is prefilled for the issuers in old, the cache of the
+// previous snapshot, which may be nil.
 func newIssuerStepsCache(v *snapshot, old *issuerStepsCache) *issuerStepsCache {
 	cache := &issuerStepsCache{generic: issuerSteps{steps: v.steps, ordinaryLifetime: math.MinInt64}}
 	if old == nil {
@@ -81,7 +82,7 @@ func issuerSlot(issuer string) int {
 	return int(h * issuerMix >> 57) // the top 7 bits, for 128 slots
 }
 
-// issuerMix is the multiplier of issuerSlot's hash: an odd number with evenly spread bits.
+// issuerHashMultiplier mixes the bits in issuerSlot. It is 2^64 divided by the golden ratio, as in Fibonacci hashing.
 const issuerMix = 0x9e3779b97f4a7c15
 
 // findOrAdd returns the steps of an issuer, and creates them if needed. It returns the generic steps if the cache is

@@ -15,11 +15,15 @@ func TestPerIssuerStepsChangeNoVerdict(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := Policy{Issuers: map[string]Settings{"https://listed": {MaxTokenLifetime: 2 * time.Hour}}}
 		cached, generic := newTable(t, p), newTable(t, p)
+
+		// Few names and values make matches likely. The values lie on both sides of 8 bytes, where hashing differs.
 		names := []string{"iss", "sub", "jti", "sid", "client_id", "tenant_id", "azp", "aud", HeaderKID, "role"}
 		value := rapid.SampledFrom([]string{
 			"", "a", "b", "acme", "https://listed", "https://other/ab", "https://other/ba", "eight888",
 			"a text that is longer than one word",
 		})
+
+		// claim draws the value of a claim: mostly a string, and sometimes an integer, an array or an object.
 		claim := func(name string) any {
 			switch rapid.IntRange(0, 9).Draw(t, "kind") {
 			case 0:
@@ -92,7 +96,7 @@ func TestCheckWithMoreIssuersThanAreCached(t *testing.T) {
 	for w := range goroutines {
 		wg.Go(func() {
 			for i := range issuers {
-				i = (i*7 + w*50) % issuers
+				i = (i*7 + w*50) % issuers // 7 is coprime to issuers, so this visits each one
 				c := token(t, t0-minute, map[string]any{"iss": issuer(i), "sub": "1"})
 				if got := table.Check(c, t0).Status; (got == Revoked) != (i%2 == 0) {
 					t.Errorf("Check(token of issuer %d) = %s, want revoked exactly for even numbers", i, got)
@@ -116,13 +120,27 @@ func TestLifetimeFastPathAgreesWithSettings(t *testing.T) {
 		change       func(*Settings)
 		wantFastPath bool
 	}{
-		"defaults":        {func(*Settings) {}, true},
-		"one date":        {func(s *Settings) { s.OneDate = true }, true},
-		"ages out":        {func(s *Settings) { s.AgesOut = true }, true},
-		"backdated":       {func(s *Settings) { s.Backdated = time.Minute }, false},
-		"short sessions":  {func(s *Settings) { s.MaxSessionLifetime = time.Hour }, false},
-		"earlier limits":  {func(s *Settings) { s.Earlier = []Limit{{t0, time.Hour, time.Hour}} }, false},
-		"a stated length": {func(s *Settings) { s.LifetimeWithoutIAT = time.Hour }, true},
+		"default settings allow it": {
+			change: func(*Settings) {}, wantFastPath: true,
+		},
+		"accepting a token without iat or exp allows it": {
+			change: func(s *Settings) { s.OneDate = true }, wantFastPath: true,
+		},
+		"expiring tokens by their age allows it": {
+			change: func(s *Settings) { s.AgesOut = true }, wantFastPath: true,
+		},
+		"a backdated iat disables it": {
+			change: func(s *Settings) { s.Backdated = time.Minute }, wantFastPath: false,
+		},
+		"sessions that are shorter than tokens disable it": {
+			change: func(s *Settings) { s.MaxSessionLifetime = time.Hour }, wantFastPath: false,
+		},
+		"a formerly lower limit disables it": {
+			change: func(s *Settings) { s.Earlier = []Limit{{t0, time.Hour, time.Hour}} }, wantFastPath: false,
+		},
+		"a lifetime for tokens without iat allows it": {
+			change: func(s *Settings) { s.LifetimeWithoutIAT = time.Hour }, wantFastPath: true,
+		},
 	} {
 		s := oneDay
 		c.change(&s)
@@ -137,7 +155,7 @@ func TestLifetimeFastPathAgreesWithSettings(t *testing.T) {
 			0, t0 - 25*hour, t0 - 24*hour, t0 - 2*hour, t0 - minute, t0,
 			t0 + minute, t0 + 23*hour, t0 + 24*hour, t0 + 1000*24*hour,
 		}
-		times = append(times, t0-24*hour-1, t0-1) // a token that ages out gets no slack
+		times = append(times, t0-24*hour-1, t0-1) // 1 ms past the age limit, and 1 ms past exp
 		for _, iat := range times {
 			for _, exp := range times {
 				claims := new(Claims)

@@ -9,7 +9,8 @@ import (
 // once, each in one 64-bit lane of a SIMD register. The assembly in check_lanes_amd64.s and check_lanes_amd64.h reads
 // the fields of lanes and laneHashes by name, through go_asm.h.
 
-// kernel names an implementation of [lanes.hash]. A processor that supports one also supports those with lower numbers.
+// hashKernel names an implementation of [lanes.hash]: plain Go, or assembly for one SIMD instruction set. A processor
+// that supports one also supports those with lower numbers.
 type kernel uint8
 
 const (
@@ -21,20 +22,22 @@ const (
 // laneCount is the number of 64-bit lanes in a 256-bit vector.
 const laneCount = 4
 
-// lanes holds the first laneCount steps of an [issuerSteps] that hash only jti, sid or sub. Their SipHash states are
-// transposed, so that one SIMD instruction advances all of them. Spare lanes repeat the used ones.
+// lanes holds the inputs for hashing up to laneCount ids of a token at once, each in one 64-bit lane of a SIMD
+// register. A lane serves one lookup [step] that hashes only jti, sid or sub. Each array has an element for each lane,
+// so that one instruction loads all of them. If there are fewer such steps than lanes, the spare lanes repeat the used
+// ones.
 type lanes struct {
-	kernel         kernel
+	kernel         kernel           // the implementation that hash uses
 	n              uint8            // number of lanes in use
 	spillCount     uint8            // number of lanes, spare ones included, in which spillMask is set
-	coversAllSteps bool             // every step of the issuer has a lane
+	coversAllSteps bool             // every step of the issuer has a lane, so a check needs no other lookups
 	places         [laneCount]uint8 // index in Claims.known of the claim that each lane hashes
 	steps          [laneCount]*step // the step of each lane; nil in spare lanes
 
 	// The remaining fields precompute, for each lane, what [hashPrefix.highOf] derives from the step's prefix. SipHash
 	// absorbs words of 8 bytes, and a prefix may end inside a word. A string is hashed as a header of three bytes, with
 	// its type and length, followed by its text.
-	tweak          [laneCount]uint64    // high half of the step's tweak
+	tweak          [laneCount]uint64    // high half of step.tweak, which is XORed into the finished hash
 	v              [4][laneCount]uint64 // the four words of the SipHash state
 	partialWord    [laneCount]uint64    // the prefix's last, incomplete word, with the type byte appended
 	usedBits       [laneCount]uint64    // number of bits in partialWord before the type byte
@@ -45,12 +48,13 @@ type lanes struct {
 	sizeBeforeText [laneCount]uint64    // length of the prefix and the header, in bytes
 }
 
-// laneHashes is the result of [lanes.hash]. The masks have a bit for each lane.
+// laneHashes holds the hashes of a token's ids, one for each of the [lanes], as [lanes.hash] computes them.
 type laneHashes struct {
 	keys [laneCount]uint64    // the keys for the Bloom filter: the high halves of the fingerprints
 	v    [4][laneCount]uint64 // the SipHash states from which [sip.low] computes the low halves
 
-	// A lane that is in neither mask cannot match: its claim is missing, or the Bloom filter has ruled it out.
+	// hashed and deferred are masks with bit i for lane i. A lane that is in neither cannot match a record: its claim
+	// is missing, or [Table.CheckInto] has cleared its bit in hashed because the Bloom filter rules it out.
 	hashed   uint8 // lanes whose entries in keys and v are valid
 	deferred uint8 // lanes whose claim is an array or cannot be compared, and is left to [Pending.addProbes]
 }
@@ -70,7 +74,8 @@ func (l *lanes) assign(steps []step) {
 		l.kernel = bestKernel()
 	}
 
-	// Precompute the inputs of all lanes, including the spare ones. The header of a string has 3 bytes, or 24 bits.
+	// Precompute the inputs of all lanes, including the spare ones. The numbers 3 and 24 are the size, in bytes and in
+	// bits, of the header (type and length) that is hashed before a string.
 	for i := 0; i < laneCount && l.n > 0; i++ {
 		s := l.steps[i%int(l.n)]
 		p := &s.prefix
@@ -94,7 +99,7 @@ func (l *lanes) assign(steps []step) {
 
 // hash computes the hashes of the token's claims for all lanes, and stores them in *h.
 func (l *lanes) hash(c *Claims, h *laneHashes) {
-	h.hashed = 1<<(l.n&7) - 1
+	h.hashed = 1<<(l.n&7) - 1 // all lanes in use
 	h.deferred = 0
 	todo := h.hashed // the lanes that are left to the scalar code
 
@@ -139,21 +144,22 @@ func (l *lanes) hash(c *Claims, h *laneHashes) {
 // words.
 func (v *Value) isLongString() bool { return v.kind == KindString && len(v.s) >= 8 }
 
-// dummyText is what a SIMD kernel hashes in a lane whose value is not a long string. The result is not used.
+// dummyText stands in for a claim that the assembly cannot hash, because it needs a string of at least 8 bytes in every
+// lane. The hash of dummyText is not used.
 var dummyText = "........"
 
-// set stores the result of lane i.
+// set stores the result of lane i: its key for the Bloom filter, and the SipHash state that yields the low half.
 func (h *laneHashes) set(i int, key uint64, tail sip) {
 	h.keys[i] = key
 	h.v[0][i], h.v[1][i], h.v[2][i], h.v[3][i] = tail.v0, tail.v1, tail.v2, tail.v3
 }
 
-// high returns the high half of the hash in the lane of s, without the tweak.
+// high returns the high half of the hash that was computed for the step s, before s.tweak is XORed into it.
 func (h *laneHashes) high(s *step) uint64 {
 	return h.keys[bits.TrailingZeros8(s.lane)%laneCount] ^ s.tweak.Hi
 }
 
-// low returns the low half of the hash in the lane of s, without the tweak.
+// low returns the low half of the hash that was computed for the step s, before s.tweak is XORed into it.
 func (h *laneHashes) low(s *step) uint64 {
 	i := bits.TrailingZeros8(s.lane) % laneCount
 	return sip{h.v[0][i], h.v[1][i], h.v[2][i], h.v[3][i]}.low()

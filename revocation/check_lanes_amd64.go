@@ -4,7 +4,7 @@ package revocation
 
 import "golang.org/x/sys/cpu"
 
-// bestKernel returns the fastest kernel that this processor supports.
+// bestKernel returns the fastest implementation of [lanes.hash] that this processor supports.
 func bestKernel() kernel {
 	switch {
 	case !cpu.X86.HasAVX2:

@@ -6,9 +6,10 @@ import (
 	"testing"
 )
 
-// No kernel reads a byte before or after the strings that it hashes. The strings lie at the edges of a page whose
-// neighbors are unreadable, so such a read would crash the test.
+// No implementation of lanes.hash, in Go or in assembly, reads a byte before or after the strings that it hashes. The
+// strings lie at the edges of a page whose neighbors are unreadable, so such a read would crash the test.
 func TestLanesReadNothingOutsideTheirStrings(t *testing.T) {
+	// Map three inaccessible pages, and then open the middle one.
 	size := os.Getpagesize()
 	all, err := syscall.Mmap(-1, 0, 3*size, syscall.PROT_NONE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 	if err != nil {

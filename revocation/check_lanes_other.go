@@ -2,7 +2,7 @@
 
 package revocation
 
-// bestKernel returns the portable kernel, because this build has no assembly.
+// bestKernel selects the hash implementation in plain Go, because this build has no assembly.
 func bestKernel() kernel { return kernelPortable }
 
 // hashLanes exists only so that [lanes.hash] compiles. It is never called with the portable kernel.

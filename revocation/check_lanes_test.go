@@ -12,8 +12,8 @@ import (
 	"github.com/dchest/siphash"
 )
 
-// Each kernel that this machine supports computes the same 128 bits as an independent SipHash implementation, in every
-// lane.
+// Each implementation of lanes.hash that this machine supports (Go, AVX2, AVX-512) computes the same 128 bits as an
+// independent SipHash library, for each of the ids that it hashes side by side.
 func TestLanesHashLikeReferenceSipHash(t *testing.T) {
 	compareKernels(t, make([]byte, 2*MaxValueBytes))
 }
@@ -85,13 +85,15 @@ func checkWithoutLanes(t *Table, c *Claims) Verdict {
 	return p.End()
 }
 
-// For random tokens and revocations, Check and Begin give the verdict of a check without lanes, with every kernel. A
-// summary clears only tokens that are Active by that check.
+// Hashing a token's ids side by side (in lanes) changes no verdict: for random tokens and revocations, Check and Begin
+// agree with a check that hashes one by one, under every hashKernel. A Summary reports a token as Active only if that
+// check does.
 func TestLanesChangeNoVerdict(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	seen := map[string]int{} // counts the combinations of status and number of lanes
 	var reused Pending
 	for round := range 100 {
+		// Vary the policy, and the length of the issuer, which decides how the ids are aligned in the hash.
 		table := newTable(t, Policy{Together: round%2 == 0, Default: Settings{AgesOut: round%3 == 0}})
 		iss := strings.Repeat("i", 1+r.IntN(8))
 		for i := range 300 {
@@ -104,6 +106,7 @@ func TestLanesChangeNoVerdict(t *testing.T) {
 				write(t, table, randomRequest(t, r, iss), summaryNow)
 			}
 
+			// Get the expected verdict, and compare the summary with it.
 			want := checkWithoutLanes(table, s.claims)
 			l := &table.snapshot.Load().stepsFor(s.claims).lanes
 			seen[fmt.Sprint(want.Status, " with lanes: ", l.n)]++
@@ -111,6 +114,7 @@ func TestLanesChangeNoVerdict(t *testing.T) {
 				t.Fatalf("Clears(%s) = true, want false because the verdict is %v", text, want)
 			}
 
+			// Force each kernel in turn on the table's own lanes.
 			for l.kernel = range bestKernel() + 1 {
 				table.Begin(s.claims, summaryNow, &reused)
 				got, split := table.Check(s.claims, summaryNow), reused.End()

@@ -1,7 +1,7 @@
 package revocation
 
-// A partial table lacks the records that are older than itself, such as that of a client in Filter mode. A [Rest]
-// answers for those records, and this file has the checks that combine the two.
+// A partial table has only the records that were written after it was created. A client in Filter mode has such a
+// table. A [Rest] answers for the older records, and this file has the checks that combine the two.
 
 // Holding says whether a [Rest] has a record with a given fingerprint. For revokd's own packages only.
 type Holding uint8
@@ -9,13 +9,13 @@ type Holding uint8
 // The values of Holding.
 const (
 	Absent   Holding = iota // there is no record
-	Present                 // there is this record
+	Present                 // there is a record, and Held has returned it
 	Doubtful                // there may be a record
 )
 
-// Rest gives access to records that a partial table lacks because they are older than it. It may be approximate, such
-// as a Bloom filter. Held must be safe for concurrent use if [Table.CheckWith] is called concurrently. For revokd's own
-// packages only.
+// Rest stands in for the records that a table lacks because it holds only the recent ones, as in a client in Filter
+// mode. Held looks up one of the missing records. It may return [Doubtful] if all it has is a Bloom filter, and must be
+// safe for concurrent use if [Table.CheckWith] is called concurrently. For revokd's own packages only.
 type Rest interface {
 	Held(f Fingerprint) (Record, Holding)
 }
@@ -37,15 +37,15 @@ func (t *Table) CheckWith(c *Claims, now int64, rest Rest) Verdict {
 type LiveClass struct {
 	Shape Shape
 	Class Class
-	Key   uint8  // the number of the key
+	Key   uint8  // the number of the fingerprint key in the [Ring]
 	Until uint32 // Unix seconds, including [TableConfig.Slack]
-	// MarkedFrom is the first Unix second in which every live record has its entries in the wildcard index, which
-	// earlier releases do not write. 0 means never.
+	// MarkedFrom is the Unix second from which a check may rely on the wildcard index (parts_wildcards.go). By then the
+	// records of earlier releases, which have no index entries, are gone. 0 means never.
 	MarkedFrom uint32
 }
 
-// LiveClasses returns the shapes and classes that may have live records. Called after a scan, it covers every record
-// that the scan has seen. For revokd's own packages only.
+// LiveClasses returns the shapes and classes that may have live records. If it is called after a scan of the table,
+// such as [Table.Range], it covers every record that the scan has seen. For revokd's own packages only.
 func (t *Table) LiveClasses(now int64) []LiveClass {
 	sec := unixSeconds(now)
 	var list []LiveClass
@@ -78,15 +78,16 @@ func (t *Table) Keeps(now int64) bool {
 	return false
 }
 
-// Await makes checks look up a class whose records are not in the table but in a [Rest]. Errors are those of
-// [Table.Define]. They also match [ErrKey], and [ErrRecord] if the shape cannot have that class. For revokd's own
-// packages only.
+// Await makes checks look up the shape and class l although the table has no such records, because they are in a
+// [Rest]. It does not block. Errors are those of [Table.Define], or match [ErrKey], or [ErrRecord] if the shape cannot
+// have that class. For revokd's own packages only.
 func (t *Table) Await(l LiveClass, now int64) error {
 	if _, err := t.Define(l.Shape, min(l.Until, maxExpiresAt), now, Unbound); err != nil {
 		return err
 	}
 
-	// activate takes a record, so make one from which it derives l.MarkedFrom again.
+	// activate takes a record, so make one up. Its ExpiresAt and Flags are chosen such that the table ends up with the
+	// same MarkedFrom as l.
 	template := Record{Shape: l.Shape.ID(), Class: l.Class, ExpiresAt: l.Until, Flags: uint16(l.Key)}
 	switch {
 	case l.MarkedFrom > t.slack:

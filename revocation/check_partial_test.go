@@ -25,12 +25,15 @@ func (o tableRest) Held(f Fingerprint) (Record, Holding) {
 	return Record{}, Absent
 }
 
-// Records that are split between a table and a Rest give the same verdicts as the same records in one table. If the
-// Rest is only a filter, the verdict is the same or Unknown with CauseUnanswered.
+// CheckWith gives the same verdicts for records that are split between a table and a Rest as Check does with all of
+// them in one table. If the Rest only says which records it may have, like a Bloom filter, the verdict is the same or
+// Unknown with CauseUnanswered.
 func TestCheckWithAgreesWithOneTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		whole := newTable(t, worldPolicy)
 		olderHalf, newerHalf := newTable(t, worldPolicy), newTable(t, worldPolicy)
+
+		// Plan random requests from the last two hours.
 		var all []Revocation
 		now := t0
 		for range rapid.IntRange(1, 12).Draw(t, "requests") {
@@ -49,6 +52,8 @@ func TestCheckWithAgreesWithOneTable(t *testing.T) {
 				putRevocation(t, newerHalf, r, now)
 			}
 		}
+
+		// olderHalf will be the Rest of newerHalf, so newerHalf must look up its shapes and classes too.
 		for _, l := range olderHalf.LiveClasses(now) {
 			if err := newerHalf.Await(l, now); err != nil {
 				t.Fatalf("Await: %v", err)
@@ -64,19 +69,20 @@ func TestCheckWithAgreesWithOneTable(t *testing.T) {
 			}
 		}
 
+		// Check random tokens, first with an exact Rest and then with one that acts like a filter.
 		for range 8 {
 			at := now + rapid.Int64Range(0, maxDelay).Draw(t, "checked later")
 			tok := drawToken(t, at)
 			c := claims(t, tok.payload())
 			want := whole.Check(c, at)
 
-			got := newerHalf.CheckWith(c, at, tableRest{olderHalf, at, false})
+			got := newerHalf.CheckWith(c, at, tableRest{table: olderHalf, now: at})
 			if got.Status != want.Status || got.Cause != want.Cause {
 				t.Fatalf("at t0%+d: CheckWith(%s) = %s (%s), want %s (%s) as in one table",
 					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
 			}
 
-			got = newerHalf.CheckWith(c, at, tableRest{olderHalf, at, true})
+			got = newerHalf.CheckWith(c, at, tableRest{table: olderHalf, now: at, doubtful: true})
 			if got.Cause != CauseUnanswered && (got.Status != want.Status || got.Cause != want.Cause) {
 				t.Fatalf("at t0%+d: CheckWith(%s, a filter) = %s (%s), want unanswered, or %s (%s) as in one table",
 					at-t0, tok.payload(), got.Status, got.Cause, want.Status, want.Cause)
@@ -107,6 +113,8 @@ func TestCheckWithAllocatesNothing(t *testing.T) {
 func TestExemptionShapeWithoutRecordExemptsNoToken(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "iss=a,sub=u")}, t0)
+
+	// Define the shape that exempts one jti from this cutoff, for an hour, but merge no record.
 	keep := Shape{Names: []string{"iss", "jti", "sub"}, Compared: IAT, Keep: true, KeepOf: []string{"iss", "sub"}}
 	if _, err := table.Define(keep, uint32(t0/1000)+3600, t0, Unbound); err != nil {
 		t.Fatalf("Define: %v", err)

@@ -5,7 +5,8 @@ import "github.com/revokd/revokd/ttlstore"
 // Pending is a check in progress: it has hashed the claims and prefetched the Bloom filter's cache lines. It belongs to
 // one goroutine. The zero value is ready for [Table.Begin], and a Pending may be reused.
 type Pending struct {
-	// Mark is for the caller. Begin does not change it.
+	// Mark is a value of the caller's own, carried from Begin to End; a node stores its staleness there. This package
+	// neither reads nor changes it, and it is unrelated to the type [Mark].
 	Mark any
 
 	// table is the table that is checked. It is nil until the first Begin.
@@ -22,59 +23,63 @@ type Pending struct {
 	issued int64
 	// now is the time of the check, in Unix seconds.
 	now uint32
-	// cause says why the token cannot be Active, or is CauseNone. Once it is set, another cause may replace it, but it
-	// never goes back to CauseNone during the check.
+	// cause says why the token cannot be Active, or is CauseNone. It may change to another cause during the check, but
+	// never back to CauseNone.
 	cause Cause
-	// undecided reports that the verdict depends on a record that could not be read, usually because rest answered
-	// Doubtful. Once it is set, it stays set during the check.
+	// undecided reports that the verdict depends on a record that could not be read, usually because the [Rest]
+	// returned Doubtful. Once it is set, it stays set during the check.
 	undecided bool
-	// fastPath reports that idHashes and the hash caches may be used. If it is set, claims is the token itself and not
-	// an actor, and explanation is nil.
+	// fastPath reports that precomputed hashes may be used: those in idHashes and in step.hashCache. It is false while
+	// an actor is looked up, and in [Table.Explain] and [Pending.recheck].
 	fastPath bool
 	// stepsDone reports that all steps for claims have been started, so that only the probes in flight are left.
 	stepsDone bool
-	// inFlight is the number of valid entries in probes. It is at most maxPending.
+	// inFlight is the number of valid entries in probes. It is at most maxProbes.
 	inFlight uint8
 	// tailOwner is 1 + the index of the probe that tail belongs to, or 0 if there is none. It is at most inFlight.
 	tailOwner uint8
 
 	// lifetimeCause is the cause that follows from the token's times alone. [Pending.recheck] starts from it.
 	lifetimeCause Cause
-	// rereading reports that this check was started by [Pending.reread], so it must not call reread again.
+	// rereading reports that this check is the repeat that [Pending.reread] makes for a claim without a hash, such as
+	// an object. A repeat is not repeated again.
 	rereading bool
 
 	// nextStep is the index in issuer.steps at which startProbes resumes. It has no meaning once stepsDone is set.
 	nextStep int32
-	// elem is the combination of array elements at which startProbes resumes within that step. It is 0 between steps.
+	// combination says where startProbes resumes within that step, which needs one lookup for each combination of the
+	// elements of its array claims. It is 0 between steps.
 	elem int32
 
 	// idHashes has the hashes of the token's own jti, sid and sub. It is valid only while fastPath is set.
 	idHashes laneHashes
-	// probes[:inFlight] are the lookups of the current round, in the order of their steps.
+	// probes[:inFlight] are the lookups that have been started and not yet resolved, in the order of their steps. A
+	// check works in rounds: it fills probes, resolves them all, and fills it again if steps are left.
 	probes [maxPending]probe
 	// tail is the SipHash state that yields the low half of the fingerprint of one probe, so that a hit need not hash
 	// the claims again. It is valid only if tailOwner is not 0.
 	tail sip
 
-	// rest has the records that are not in the table. It is nil except in [Table.CheckWith].
+	// rest has the older records that a partial table lacks. It is nil except in [Table.CheckWith].
 	rest Rest
 	// explanation is nil except in [Table.Explain]. If it is set, the check logs every step and does not stop at a hit.
 	explanation *explanation
 }
 
-// maxPending is the number of probes that a check keeps in flight. Further probes wait for the next round.
+// maxProbes is the number of lookups that a check starts before it resolves any, so that their cache misses overlap.
+// Further lookups wait for the next round.
 const maxPending = 8
 
 // maxCombinations limits the lookups for a rule that names several array claims, which needs one lookup for each
 // combination of their elements. A single array never reaches the limit, because no token is that large.
 const maxCombinations = 1 << 16
 
-// probe is one lookup in flight. It has only the high half of the fingerprint: the Bloom filter needs no more, and most
-// probes end there.
+// probe is a lookup that has been started: its key is hashed, and its line of the Bloom filter is being prefetched. It
+// has only the high half of the fingerprint, because the filter needs no more and rules out most probes.
 type probe struct {
-	hi   uint64 // high half of the fingerprint, with the step's tweak applied
-	step *step
-	elem int32 // which combination of array elements was hashed; 0 if no claim is an array
+	hi   uint64 // high half of the fingerprint, which is the key for the Bloom filter
+	step *step  // the shape, class and key that are looked up
+	elem int32  // which combination of array elements was hashed; 0 if no claim is an array
 }
 
 // begin sets up p for a new check and starts the first probes. The caller has set p.idHashes.
@@ -99,7 +104,7 @@ func (t *Table) begin(snap *snapshot, issuer *issuerSteps, c *Claims, now int64,
 }
 
 // startProbes begins a new round of probes. It hashes the claims for the next steps and prefetches their Bloom filter
-// lines, until maxPending probes are in flight or no step is left.
+// lines, until maxProbes probes are in flight or no step is left.
 func (p *Pending) startProbes() {
 	p.inFlight = 0
 	p.tailOwner = 0
@@ -112,14 +117,14 @@ func (p *Pending) startProbes() {
 			continue // all records of this step have expired
 		}
 
-		// Fast paths for a step that hashes a single well-known claim. If there is no such claim, onlyPlace is -1 and
-		// converts to 255.
+		// Take a fast path if the step hashes just one well-known claim. Otherwise soleClaim is -1, which converts to
+		// 255 and fails the comparison.
 		if only := uint8(s.onlyPlace); only < numPlaces && p.fastPath && p.inFlight < maxPending {
 			switch v := &p.claims.known[only]; {
-			case s.lane&p.idHashes.hashed != 0: // its lane has the hash already
+			case s.lane&p.idHashes.hashed != 0: // p.idHashes has the hash already
 				p.filter.Request(p.addProbe(s, p.idHashes.high(s)))
 				continue
-			case s.lane&^p.idHashes.deferred != 0: // its lane has shown that nothing can match
+			case s.lane&^p.idHashes.deferred != 0: // the id is missing, or the Bloom filter has ruled it out
 				continue
 			case v.kind != KindString: // take the general path
 			case s.hashCache != nil:
@@ -153,7 +158,7 @@ func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 
 // addProbes is the general path of startProbes. It adds one probe for a step, or one for each combination of array
 // elements. It skips a step whose claim is missing, and notes a claim that has no hash, such as an object. It returns
-// false if p.probes filled up before the step was finished; p.elem then says where to resume.
+// false if p.probes filled up before the step was finished; p.combination then says where to resume.
 func (p *Pending) addProbes(s *step) bool {
 	if p.claims.enclosingToken() != nil && !p.claims.canMatchActor(s.shape.names) {
 		return true // p.claims is an actor, to which records of this shape do not apply
@@ -255,7 +260,7 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 	}
 	f.Lo ^= s.tweak.Lo
 
-	// CheckWith and Explain take the general path.
+	// CheckWith must also ask p.rest, and Explain must log the record, so neither can use the fast path below.
 	if p.rest != nil || p.explanation != nil {
 		r, holding := p.lookupRecord(f, s.shape, s.class)
 		return p.applyRecord(i, &r, holding, v)
@@ -266,7 +271,8 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 		return false
 	}
 
-	// Fast path: a deny that nothing can lift always revokes. See [Table.pack] for the layout of it.Data.
+	// Fast path: a plain deny always revokes, so the item need not be decoded. It is plain if its shape allows no doubt
+	// and it has never been withdrawn (flagReopened). [Table.pack] describes the layout of it.Data.
 	class := Class(it.Data[2] >> 24)
 	if class == ClassDeny && !s.shape.denyMayNotRevoke && it.Data[2]&flagReopened == 0 {
 		v.setRevoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))

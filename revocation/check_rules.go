@@ -2,7 +2,7 @@ package revocation
 
 import "github.com/revokd/revokd/internal/shared/stepresult"
 
-// result is the effect of a record on the token of a check.
+// lookupResult is the outcome of one lookup of a check: the effect that the record, if there is one, has on the token.
 type result uint8
 
 const (
@@ -36,9 +36,9 @@ func (r result) String() string {
 	}[r]
 }
 
-// evaluate returns the effect of the record r, found by probe q, on the token. r is the zero Record if there is none.
-// Unlike [effect], evaluate applies withdrawals, exemptions and unblocks. If the outcome is uncertain, it sets
-// p.undecided or p.cause.
+// evaluate returns the effect of the record r, found by probe q, on the token. r is the zero Record if there is none,
+// and holding says whether p.rest has or may have one. Unlike [effect], evaluate applies withdrawals, exemptions and
+// unblocks. If the outcome is uncertain, it sets p.undecided or p.cause.
 func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 	s := q.step.shape
 	if r.Class == 0 {
@@ -61,15 +61,16 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 		return outcome
 	}
 
-	// The rule revokes the token, unless it has been withdrawn. From here on, certain means that no record that could
-	// not be read can change the outcome.
+	// The rule revokes the token, unless it has been withdrawn. From here on, certain is false if the outcome depends
+	// on a record that could not be read.
 	isWithdrawn, certain := p.isWithdrawn(r, q)
 	if isWithdrawn && certain {
 		p.undecided = p.undecided || holding == Doubtful
 		return withdrawn
 	}
 
-	// A cutoff may have an exemption for the token, and a block may be overridden under the other fingerprint key.
+	// A cutoff may have an exemption for the token. A block may have been lifted by a write under the other fingerprint
+	// key, because two keys are in use during a key rotation.
 	switch r.Class {
 	case ClassIssuedBefore:
 		exempt, sure := p.isExempt(r, q)
@@ -114,12 +115,12 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 		}
 		return revokes
 	case ClassBlock:
-		// An expired block is kept only so that it wins over older writes that arrive late. A block of a signing key
-		// also applies to checks without a key id (an ambiguous shape), but only to tokens that were issued before the
-		// block.
+		// An expired block revokes nothing. It is still stored only so that it wins over older writes that arrive late.
 		if now > r.ExpiresAt {
 			return ended
 		}
+		// A block of a signing key also matches checks that lack a key id (an ambiguous shape). It applies to those
+		// only if the token was issued before the block.
 		if s.ambiguous && issued >= r.Value {
 			return notBelow
 		}
@@ -128,14 +129,14 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 		return lifted
 	}
 
-	if laterDenies(r.Class) {
+	if laterDenies(r.Class) { // a class that only the next release knows, and that acts as a deny
 		return revokes
 	}
 	return unknownClass
 }
 
-// blockOverridden reports whether the other fingerprint key has a later write that lifts the block r: an unblock, or a
-// block that has ended. If sure is false, p.rest may have such a record.
+// blockOverridden reports whether the block r was lifted during a key rotation, by a later write under the other
+// fingerprint key: an unblock, or a block that has ended. If sure is false, p.rest may have such a record.
 func (p *Pending) blockOverridden(r *Record, q *probe) (blockOverridden, sure bool) {
 	s := q.step.shape
 	e := s.liveUnderOtherKey(ClassBlock, q.step.slot, p.now)

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// step describes one lookup of a check: that for the records of one [Shape] and one group of classes, under one
-// fingerprint key. Some fields are set only by [step.forIssuer] and [lanes.assign].
+// step describes one lookup of a check. It finds the records of one [Shape] and one class, under one fingerprint key.
+// Blocks and unblocks count as one class. Some fields are set only by [step.forIssuer] and [lanes.assign].
 type step struct {
 	// horizon is the Unix second after which all of the step's records are gone. It is shared with the [shapeClass].
 	horizon *atomic.Uint32
@@ -14,22 +14,24 @@ type step struct {
 	prefix hashPrefix
 	// places has the index in Claims.known of each claim that is still to be hashed, or -1 if it is not well known.
 	places [maxShapeNames]int8
-	// n is the number of claims that are still to be hashed: the length of names, and the used length of places.
+	// claimCount is the number of claims that prefix does not include yet: the length of names, and the used length of
+	// places.
 	n int8
-	// onlyPlace is the index in Claims.known of the only claim whose value varies between the tokens of an issuer,
-	// which allows the fast paths. It is -1 if there is not exactly one such claim, if that claim is not well known,
-	// and in the generic steps.
+	// soleClaim is the index in Claims.known of the step's only claim besides iss. Such a step can take the fast paths.
+	// It is -1 if there is not exactly one such claim, if that claim is not well known, and in steps that are not
+	// specialized for an issuer.
 	onlyPlace int8
-	// hashCache has hashes for the claim at onlyPlace. It is nil unless many tokens share the values of that claim.
+	// hashCache has hashes for the claim at soleClaim. It is nil unless many tokens share the values of that claim.
 	hashCache *hashCache
-	// tweak is XORed with the hash of the values to give the fingerprint: see [Shape.Tweak].
+	// tweak is a constant of the shape and class. It is XORed with the hash of the values to give the fingerprint, so
+	// that different rules on the same values get different records.
 	tweak   Fingerprint
 	names   []claimName // the claims that are still to be hashed
 	shape   *shape
-	class   Class   // the group of classes: see [Class.group]
-	slot    uint8   // slot of the fingerprint key in the ring
+	class   Class   // the class of the records; ClassBlock includes unblocks
+	slot    uint8   // which of the ring's two fingerprint keys is used: 0 or 1
 	sharing sharing // how many tokens have the same values in these claims
-	lane    uint8   // a mask with the bit of the step's lane, or 0 if it has none: see [lanes]
+	lane    uint8   // 1<<i if the step is hashed in SIMD lane i (see [lanes]), and otherwise 0
 }
 
 // newStep returns a step that hashes the claims of s under the key in slot. To look up records with it, the caller must
@@ -119,8 +121,8 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 	return p.end(), elems, outcome // the step has no claim to hash
 }
 
-// highHash is like [step.hash], but returns only the high half of the hash. It has the same fast paths as
-// [Pending.startProbes].
+// highHash is like [step.hash], but returns only the high half of the hash, which is all that the Bloom filter needs.
+// For a single string claim it uses and fills s.hashCache, or calls the faster [hashPrefix.highOf].
 func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome Kind) {
 	if s.onlyPlace >= 0 && c.known[s.onlyPlace].kind == KindString {
 		text := c.known[s.onlyPlace].s
@@ -141,8 +143,8 @@ func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome 
 	return hi, elems, outcome
 }
 
-// sharedPlace returns the index in Claims.known of the step's only claim besides iss, if many tokens share that claim's
-// values. Otherwise it returns -1.
+// cacheableClaim returns the index in Claims.known of the step's only claim besides iss, if many tokens share that
+// claim's values, as they do a client id. Otherwise it returns -1.
 func (s *step) sharedPlace() int8 {
 	found := int8(-1)
 	for _, place := range s.places[:s.n] {
@@ -169,7 +171,7 @@ type hashCache struct {
 // cachedHash is an entry of a [hashCache]. It is immutable.
 type cachedHash struct {
 	value string
-	hi    uint64 // high half of the hash, before the tweak
+	hi    uint64 // high half of the hash of value, before step.tweak is XORed into it
 }
 
 // slot returns the only slot in which value can be cached. It may hold another value.

@@ -36,8 +36,8 @@ func (s *summarizedToken) clears(after time.Duration) bool {
 	return s.Clears(&s.summary, summaryNow+ms(after), &s.sampled)
 }
 
-// tableWithShapes returns a table with the policy of --jwt-secret-file and one live shape for each of the claim names.
-// Each shape has a revocation of the value "other".
+// tableWithShapes returns a table that has one live shape for each of the claim names, with a revocation of the value
+// "other". Its policy treats all issuers as one, and lets tokens expire by their age.
 func tableWithShapes(t *testing.T, names ...string) *Table {
 	t.Helper()
 	table := newTable(t, Policy{Together: true, Default: Settings{AgesOut: true}})
@@ -47,9 +47,10 @@ func tableWithShapes(t *testing.T, names ...string) *Table {
 	return table
 }
 
-// A summary clears a token without allocating while all the usual shapes are live. It stops doing so once any value of
-// the token is revoked.
+// Clears confirms from the summary alone, without allocating, that a token is Active while all the usual shapes are
+// live. It returns false once any value of the token is revoked.
 func TestSummaryClearsTokenUntilItIsRevoked(t *testing.T) {
+	// newSummarizedToken adds jti "j", sid "s", sub "u" and the key id "k" to these claims.
 	const extra = `,"client_id":"c","tenant_id":"t","aud":["a","b"],"role":"r"`
 	for _, revoked := range []string{
 		"jti=j", "sid=s", "sub=u", "client_id=c", "tenant_id=t", "header.kid=k", "aud=a", "aud=b", "role=r",
@@ -74,26 +75,39 @@ func TestSummaryClearsTokenUntilItIsRevoked(t *testing.T) {
 	}
 }
 
-// A summary clears a token although its user has a cutoff, as long as the cutoff is not later than the token's time of
+// Clears returns true for a token whose user has a cutoff, as long as the cutoff is not later than the token's time of
 // issue, which depends on the issuer's settings. Otherwise one logout would slow down all later logins of the user.
 func TestSummaryClearsTokenIssuedAfterCutoff(t *testing.T) {
-	const issued = summaryNow - 600_000
+	const issued = summaryNow - 600_000 // 1799999400 in seconds, an hour before the token's exp
 	for name, tt := range map[string]struct {
 		settings     Settings
 		iat          string // JSON for the claim, if the token has it
 		latestCutoff int64  // the latest cutoff at which the summary clears, in milliseconds after issued
 	}{
-		"plain":            {Settings{}, `,"iat":1799999400`, 0},
-		"ages out":         {Settings{AgesOut: true}, `,"iat":1799999400`, 0},
-		"fraction":         {Settings{}, `,"iat":1799999400.5`, 0},
-		"backdated":        {Settings{Backdated: time.Second}, `,"iat":1799999400`, 1000},
-		"dated by its exp": {Settings{OneDate: true, LifetimeWithoutIAT: time.Hour}, "", 0},
-		"undated":          {Settings{OneDate: true}, "", math.MinInt64},
+		"issued at iat": {
+			settings: Settings{}, iat: `,"iat":1799999400`, latestCutoff: 0,
+		},
+		"issued at iat, also if tokens expire by age": {
+			settings: Settings{AgesOut: true}, iat: `,"iat":1799999400`, latestCutoff: 0,
+		},
+		"a fraction of iat is rounded down": {
+			settings: Settings{}, iat: `,"iat":1799999400.5`, latestCutoff: 0,
+		},
+		"issued a second after a backdated iat": {
+			settings: Settings{Backdated: time.Second}, iat: `,"iat":1799999400`, latestCutoff: 1000,
+		},
+		"without iat, issued one lifetime before exp": {
+			settings: Settings{OneDate: true, LifetimeWithoutIAT: time.Hour}, iat: "", latestCutoff: 0,
+		},
+		"without iat and a lifetime, below every cutoff": {
+			settings: Settings{OneDate: true}, iat: "", latestCutoff: math.MinInt64,
+		},
 	} {
 		table := newTable(t, Policy{Together: true, Default: tt.settings})
+		// The user also has an unblock, which must not keep Clears from returning true either.
 		write(t, table, Request{Action: Unblock, Match: match(t, "sub=u")}, summaryNow)
 		s := summarizedToken{Table: table, claims: claims(t, `{"sub":"u","exp":1800003000`+tt.iat+"}")}
-		s.sampled.First(s.claims)
+		s.sampled.First(s.claims) // Clears returns false for a kind of token that was never sampled
 
 		// Raise the cutoff step by step past the time of issue.
 		for _, after := range []int64{-60_000, -1, 0, 1, 501, 1000, 1001, 60_000} {
@@ -117,6 +131,7 @@ func TestSummaryMadeBeforeIATIsRenewed(t *testing.T) {
 	s := newSummarizedToken(t, tableWithShapes(t), "", time.Hour)
 	write(t, s.Table, Request{Match: match(t, "sub=u"), IssuedBefore: summaryNow}, summaryNow)
 
+	// Summarize 50 ms before the token's iat, which is summaryNow, and again at iat.
 	s.Summarize(s.claims, summaryNow-50, &s.summary)
 	s.Summarize(s.claims, summaryNow, &s.summary)
 	if !s.clears(0) {
@@ -124,8 +139,9 @@ func TestSummaryMadeBeforeIATIsRenewed(t *testing.T) {
 	}
 }
 
-// A summary no longer clears its token once the table's shapes, classes or policy change. Nor does it clear it in
-// another table, when it is zero, or while a token of its kind is wanted as a sample.
+// Clears returns false for an Active token once the table's shapes, classes or policy change, because its summary may
+// lack a lookup. It also does for a summary of another table, for the zero Summary, and when the statistics need
+// another sample of this kind of token, which takes the full claims.
 func TestSummaryStopsClearingWhenTableChanges(t *testing.T) {
 	for name, change := range map[string]func(*summarizedToken){
 		"a new shape": func(s *summarizedToken) {
@@ -153,8 +169,8 @@ func TestSummaryStopsClearingWhenTableChanges(t *testing.T) {
 	}
 }
 
-// A token with an actor, or with a claim that a live shape names and that cannot be compared, is never cleared by a
-// summary. It needs the full check.
+// Clears always returns false for a token with an actor, or with a claim that a live shape names and that cannot be
+// compared. Such a token needs the full check.
 func TestSummaryNeverClearsActorsOrUncomparableClaims(t *testing.T) {
 	for _, extra := range []string{`,"act":{"sub":"agent"}`, `,"role":{"id":1}`, `,"role":1.5`, `,"role":["a",{}]`} {
 		if newSummarizedToken(t, tableWithShapes(t, "role"), extra, time.Hour).clears(0) {
@@ -163,11 +179,12 @@ func TestSummaryNeverClearsActorsOrUncomparableClaims(t *testing.T) {
 	}
 }
 
-// As time passes, a summary never clears a token that Check would not find Active, and a renewed summary clears it
-// whenever Check would.
+// As time passes, Clears never returns true for a token that Check would not find Active. With a renewed summary it
+// returns true whenever Check finds the token Active.
 func TestSummaryClearsOnlyWhileTokenIsActive(t *testing.T) {
 	for _, lifetime := range []time.Duration{time.Second, time.Minute, time.Hour, 72 * time.Hour} {
 		s := newSummarizedToken(t, tableWithShapes(t, "sub"), "", lifetime)
+		// Go from before iat to past the default limit of a day, in uneven steps that fall on ever different seconds.
 		for after := -time.Hour; after < 26*time.Hour; after += 37 * time.Second {
 			active := s.Check(s.claims, summaryNow+ms(after)).Status == Active
 			if s.clears(after) && !active {
@@ -182,15 +199,16 @@ func TestSummaryClearsOnlyWhileTokenIsActive(t *testing.T) {
 	}
 }
 
-// A snapshot holds at most maxLayouts layouts. After that, a token that needs a new layout gets no summary, and one
-// whose layout exists still does.
+// The layouts, which hold the hashes that do not fit into a Summary, take bounded memory: a snapshot has at most
+// maxLayouts. After that, a token that needs a new layout gets no summary, and one whose layout exists still does.
 func TestSummaryLayoutsAreBounded(t *testing.T) {
 	table := tableWithShapes(t, "jti", "sid", "sub", "tenant_id", "client_id")
 	tokenOfClient := func(client int) *summarizedToken {
 		return newSummarizedToken(t, table, fmt.Sprintf(`,"tenant_id":"t","client_id":"c%d"`, client), time.Hour)
 	}
 
-	// The other four claims fill the words of a summary, so each client needs a layout of its own.
+	// A summary has room for four hashes, which jti, sid, sub and tenant_id take. The hash of client_id goes into the
+	// layout, so each client needs one of its own.
 	for client := range maxLayouts {
 		tokenOfClient(client)
 	}

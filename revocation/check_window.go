@@ -13,7 +13,7 @@ type window uint64
 // start returns the first Unix millisecond of the window.
 func (w window) start() int64 { return int64(uint32(w)) * 1000 }
 
-// end returns the first Unix millisecond after the window.
+// end returns the first Unix millisecond after the window. Its length is (8 + mantissa) << exponent >> 4 seconds.
 func (w window) end() int64 { return w.start() + int64(8+w>>32&7)<<(w>>35&31)>>4*1000 }
 
 // contains reports whether now, in Unix milliseconds, is in the window.
@@ -26,8 +26,9 @@ func (w window) contains(now int64) bool { return w.start() <= now && now < w.en
 func (t *Table) activeWindow(v *snapshot, r *issuerSteps, c *Claims, now int64) (w window, startsAtIssue bool) {
 	s := v.policy.settings(c.Issuer())
 	if len(s.Earlier) > 0 && !s.hasUsableIAT(c) && !s.hasUnboundedAge(c) {
-		// Such a token, and no other, can be refused between two times at which it is allowed. Testing both ends of a
-		// window would prove nothing for it.
+		// The token has no iat, and its issuer's lifetime limit was once lower (s.Earlier). Such a token can be Unknown
+		// between two times at which it is Active. longestWindow tests only the two ends of a window, so give the token
+		// none.
 		return 0, false
 	}
 

@@ -32,12 +32,12 @@ func TestExemptionDoesNotProtectFromOtherRevocations(t *testing.T) {
 	}
 
 	for name, r := range map[string]Request{
-		"everywhere": {Match: user},
-		"global":     {},
-		"issuer":     {Match: match(t, "iss=i")},
-		"deny":       {Match: session},
-		"block":      {Action: Block, Match: user},
-		"version":    {Match: user, Below: &Below{Claim: "ver", Value: 2}},
+		"a logout of the user":    {Match: user},
+		"a global cutoff":         {},
+		"a cutoff for the issuer": {Match: match(t, "iss=i")},
+		"a deny of the session":   {Match: session},
+		"a block of the user":     {Action: Block, Match: user},
+		"a threshold on ver":      {Match: user, Below: &Below{Claim: "ver", Value: 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table, c := exemptThief(t)
@@ -102,8 +102,8 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 		t.Fatalf("timestamp of B's block = A's %+d ms, want +1 ms", stored.Value-(t0+30*second))
 	}
 
-	// If the stored timestamp is more than 60 s ahead, this node's clock must be behind. The write is then refused, and
-	// not clamped.
+	// If the stored timestamp is more than 60 s ahead, this node's clock must be behind. The write is then refused,
+	// because with a lower timestamp it would have no effect.
 	farAhead := fromA.Main()
 	farAhead.Value = now + 61*second
 	putRevocation(t, b, farAhead, now)
@@ -112,7 +112,7 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 }
 
 // A block that a partition has delayed must not take effect when it arrives long after a later unblock, even if the
-// policy's ceiling was lowered in between.
+// policy's Ceiling, the longest time that a revocation may last, was lowered in between.
 func TestDelayedBlockDoesNotOverrideLaterUnblock(t *testing.T) {
 	table := newTable(t, Policy{})
 	user := match(t, "iss=i,sub=u")
@@ -126,7 +126,7 @@ func TestDelayedBlockDoesNotOverrideLaterUnblock(t *testing.T) {
 	table.SetPolicy(low)
 	write(t, table, Request{Action: Unblock, Match: user}, t0+second)
 
-	// Deliver the old block at several times.
+	// Deliver the old block at once, after the new ceiling has passed, and at the end of the longest possible block.
 	for _, later := range []int64{2 * second, 40 * day, 400 * day} {
 		now := t0 + later
 		table.Sweep(now)
@@ -165,7 +165,7 @@ func TestClassesOnOneMatchAreSeparateRecords(t *testing.T) {
 	}
 
 	// Wait until the deny and the block have ended, slack included.
-	later := t0 + hour + 11*minute
+	later := t0 + hour + 11*minute // the slack is 10 minutes
 	table.Sweep(later)
 	newer := token(t, later, map[string]any{"iss": "i", "sid": "s"})
 	wantStatus(t, "issued after the cutoff", table.Check(newer, later), Active)
@@ -182,6 +182,8 @@ func TestNoRuleHidesAnother(t *testing.T) {
 		alone Status // the status of the token if this is the only rule
 	}
 	iat := t0 - hour/2
+	// rules returns the rules for the user u. The token that is checked was issued at iat, has ver 2, and has u as its
+	// user, session, jti, tenant and one of its roles.
 	rules := func(u string) []rule {
 		user := match(t, "iss=i,sub="+u)
 		return []rule{
@@ -212,7 +214,7 @@ func TestNoRuleHidesAnother(t *testing.T) {
 		u := fmt.Sprint("u", set)
 		all := rules(u)
 		want := Active
-		var versions, cutoffs int
+		var versions, cutoffs int // how many rules of these kinds are in the set
 		for _, i := range random.Perm(n) {
 			if set&(1<<i) == 0 {
 				continue
@@ -229,8 +231,8 @@ func TestNoRuleHidesAnother(t *testing.T) {
 			}
 		}
 
-		// The one exception: an exemption that was made with the newest cutoff also covers the older cutoff of that
-		// shape. It does so here because write plans no parts, which would remember the older cutoff.
+		// The one exception: "cutoff that keeps" exempts the token, and shares a record with the older "cutoff", so the
+		// exemption covers both. A node prevents that with parts ([Record.IsPart]), but the helper write stores none.
 		if cutoffs == 2 && want == Revoked {
 			want = Active
 			for i, r := range all {
@@ -263,6 +265,7 @@ func TestMissingOrMalformedClaimIsBelowEveryThreshold(t *testing.T) {
 	write(t, table, Request{Match: match(t, "sub=version"), Below: &Below{Claim: "ver", Value: 3}}, t0)
 
 	// Without a usable iat, a token is Revoked if its user has a cutoff, and Unknown if not.
+	// Unusable are also a string, a time in milliseconds, and a number that is out of range. t0 is 1800000000 s.
 	for _, iat := range []string{
 		``, `,"iat":null`, `,"iat":"1800000000"`, `,"iat":-1`, `,"iat":1800000001000`, `,"iat":1e300`,
 		`,"iat":[1800000060]`, `,"iat":{}`, `,"iat":true`,
@@ -290,23 +293,30 @@ func TestMissingOrMalformedClaimIsBelowEveryThreshold(t *testing.T) {
 // that value. If no live shape names the claim, its value does not matter.
 func TestUncomparableClaimIsNotActiveIfARecordMayMeanIt(t *testing.T) {
 	longest, tooLong := strings.Repeat("x", MaxValueBytes), strings.Repeat("x", MaxValueBytes+1)
+	// array returns a JSON array of n elements, of which the first is revoked.
 	array := func(n int) string { return `["hit"` + strings.Repeat(`,"x"`, n-1) + `]` }
 	// The status for each value of the claim g, when "hit", longest, 1 and true are revoked.
 	cases := map[string]Status{
+		// A scalar matches only a revoked value of the same type.
 		`"hit"`: Revoked, `"miss"`: Active, `1`: Revoked, `"1"`: Active, `true`: Revoked, `"true"`: Active,
 		`false`: Active, `0`: Active, `""`: Active, `null`: Active,
 		`"` + longest + `"`: Revoked, `"` + tooLong + `"`: Active,
+		// A whole float stands for its integer. 1e30 may have been rounded, so it can stand for anything.
 		`1.0`: Revoked, `1e0`: Revoked, `-0`: Active, `9223372036854775808`: Active, `1e30`: Unknown,
+		// An object that contains a revoked value may stand for it.
 		`{}`: Active, `{"a":"hit"}`: Unknown, `{"hit":0}`: Unknown,
 		`{"a":[{"b":"h\u0069t"}]}`: Unknown, `{"a":"miss"}`: Active,
+		// Each element of an array is looked up, however long the array is.
 		`[]`: Active, `["miss"]`: Active, `["miss","hit"]`: Revoked, `["miss",1]`: Revoked, `["1",true]`: Revoked,
 		array(16): Revoked, array(17): Revoked, array(10_000): Revoked,
 		`["x"` + strings.Repeat(`,"x"`, 15) + `]`: Active,
+		// An element that cannot be compared does not hide the others, and is treated like such a claim.
 		`[null,"hit"]`: Revoked, `[{},"hit"]`: Revoked, `[1.5,"hit"]`: Revoked, `["` + tooLong + `","hit"]`: Revoked,
 		`["miss",null]`: Active, `["miss",{}]`: Active, `["miss",["hit"]]`: Unknown, `["miss",1.5]`: Active,
 		`["miss","` + tooLong + `"]`: Active, `["miss",{"a":1.0}]`: Unknown, `["miss",1e30]`: Unknown,
 	}
 
+	// One table revokes the four values of g. The other has only a rule on another claim.
 	values := map[string]Value{"hit": String("hit"), "long": String(longest), "one": Int(1), "true": Bool(true)}
 	withRules, unrelated := newTable(t, Policy{}), newTable(t, Policy{})
 	for _, v := range values {
@@ -368,8 +378,8 @@ func TestEveryCombinationOfTwoArraysIsLookedUp(t *testing.T) {
 func TestJSONPointerMatchesNestedClaims(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "/org/id=acme")}, t0)
-	write(t, table, Request{Match: match(t, "/header.kid=payload")}, t0)
-	write(t, table, Request{Match: match(t, "/a~1b/c~0d=x")}, t0)
+	write(t, table, Request{Match: match(t, "/header.kid=payload")}, t0) // a payload claim, not the key id
+	write(t, table, Request{Match: match(t, "/a~1b/c~0d=x")}, t0)        // ~1 stands for / and ~0 for ~
 
 	for payload, want := range map[string]Status{
 		`"org":{"id":"acme"}`:        Revoked,
@@ -443,6 +453,7 @@ func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
 	old := token(t, t0-second, payload)
 	wantStatus(t, "before the raise", table.Check(old, t0), Revoked)
 
+	// setPolicy changes the policy as a node does: Succeed carries the old limits over, in Settings.Earlier.
 	setPolicy := func(p Policy, at int64) {
 		t.Helper()
 		next := validPolicy(t, p)
@@ -652,6 +663,7 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 		}
 		return s, err
 	}
+	// mustDefine defines count new shapes, and returns the last one.
 	mustDefine := func(count int, by Definer) (last Shape) {
 		t.Helper()
 		for i := range count {
@@ -662,6 +674,7 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 		}
 		return last
 	}
+	// wantRefused expects that a new shape is refused: for the writer's own quota, or else for the table's limit.
 	wantRefused := func(by Definer, byOwnQuota bool) {
 		t.Helper()
 		_, err := define(by, t0+hour)
@@ -702,6 +715,7 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 			t.Fatalf("Define(expired shape %d) = %v, %v, want false, nil", i, created, err)
 		}
 	}
+	// count is the number of live shapes that a has. Numbers from 1000 on give shapes that were never defined.
 	for i, count := 3, 1; ; i, count = i+1, count+1 {
 		_, err := table.Define(shape(1000+i), ceilSeconds(later+day), later, a)
 		if (err == nil) != (count < WriterShapes) || err != nil && !errors.Is(err, ErrWriterShapes) {
@@ -739,7 +753,7 @@ func TestExpiredShapesDoNotCountTowardsTheLimit(t *testing.T) {
 		}
 	}
 
-	// The shapes are live through the last second of the slack.
+	// The shapes are live through the last second of the slack. Until then there is no room for a new one, number 100.
 	last := t0 + hour + ms(DefaultSlack)
 	if _, err := table.Define(shape(100), ceilSeconds(t0+day), last+999, Admin); !isErr(err, ErrShapes) {
 		t.Fatalf("Define(while all shapes are live) = %v, want ErrShapes", err)

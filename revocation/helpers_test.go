@@ -65,8 +65,8 @@ func putRevocation(t testingT, table *Table, r Revocation, now int64) Delta {
 	return d
 }
 
-// write plans the request r and merges all its revocations, as a node does when both of its clocks say now. It returns
-// the plan.
+// write plans the request r and merges all its revocations, as a node does when its wall clock and its jump-filtered
+// clock both say now. It returns the plan. Unlike testNode.mustWrite, it writes no parts ([Record.IsPart]).
 func write(t testingT, table *Table, r Request, now int64) Plan {
 	t.Helper()
 	plan, err := table.Plan(r, now, now)
@@ -75,6 +75,7 @@ func write(t testingT, table *Table, r Request, now int64) Plan {
 	}
 
 	for _, rev := range plan.Revocations {
+		// A block or unblock needs a timestamp above that of the stored one, or it would not replace it.
 		if rev.Class == ClassBlock || rev.Class == ClassUnblock {
 			stamped, err := table.Stamp(testKey.Record(rev), Record{}, now, now)
 			if err != nil {
@@ -168,7 +169,7 @@ func wantFieldError(t testingT, err error, field, kind string) {
 // ms converts a duration to milliseconds.
 func ms(d time.Duration) int64 { return d.Milliseconds() }
 
-// isErr is errors.Is.
+// isErr is short for errors.Is.
 func isErr(err, target error) bool { return errors.Is(err, target) }
 
 // liveRecords returns the records of the table that are live at now, in the order of their fingerprints.

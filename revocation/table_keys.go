@@ -74,15 +74,16 @@ func (t *Table) Retire(next Ring, now int64) error {
 	return nil
 }
 
-// Leaving reports whether the primary key is retired (see [Table.Retire]). Until [Table.SetRing] is called, new records
-// would be made under that key and refused. For revokd's own packages only.
+// Leaving reports whether the primary fingerprint key is about to leave the ring: [Table.Retire] has retired it, and
+// [Table.SetRing] has not yet installed the next ring. Meanwhile new records would be made under that key and refused.
+// For revokd's own packages only.
 func (t *Table) Leaving() bool {
 	v := t.snapshot.Load()
 	return !v.accepts(v.ring.primary)
 }
 
-// LiveUntil returns the last Unix second in which there may be records under the key with this number. It returns 0 if
-// there have been none.
+// LiveUntil returns the last Unix second in which there may be records under the fingerprint key with this number. It
+// returns 0 if there have been none.
 func (t *Table) LiveUntil(number uint8) uint32 {
 	v := t.snapshot.Load()
 	if !v.ring.has(number) {

@@ -15,13 +15,13 @@ type Delta struct {
 	Changed bool
 	// Record is the stored record after the merge.
 	Record Record
-	// Joined reports that Record differs from both the old record and the merged one. It then has no dot until it is
-	// merged again with one.
+	// Joined reports that Record is a combination that differs from both the old record and the merged one. No node has
+	// written it, so it has no Dot until it is merged again with one.
 	Joined bool
 	// Dot is the replication id of the stored record, or 0 if it has none.
 	Dot uint64
-	// Loose reports that the stored record already covered the new one but had no dot, because it is the result of a
-	// join that no node has written yet.
+	// Loose reports that the merge has added nothing to a stored record that had no Dot. Such a record is the result of
+	// an earlier join (see Joined), and no node has written it yet.
 	Loose bool
 }
 
@@ -41,7 +41,8 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 		return Delta{Record: r, Dot: dot}, nil
 	}
 
-	// Whatever leads checks and writes to the record must be in place before the record is stored.
+	// Make checks look up the shape and class, and set the table's flags, before the record is stored. Otherwise a
+	// concurrent check or write could skip a record that is there.
 	s, err := t.activate(r, deadline)
 	if err != nil {
 		return Delta{}, err
@@ -111,7 +112,8 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 		unindexedUntil = min(deadline, t.deadline(r.ExpiresAt))
 	}
 
-	// Usually the snapshot has a step for this class already, and only its horizon must be raised.
+	// Usually checks look up this class already. Then only its horizon, the time until which they do so, must be
+	// raised.
 	t.mu.RLock()
 	v := t.snapshot.Load()
 	s := v.byID[r.Shape]
@@ -150,7 +152,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	return next.byID[r.Shape], nil
 }
 
-// MaxRun is the largest number of fingerprints for [Table.Ahead].
+// MaxRun is the largest number of records that one call of [Table.Ahead] prefetches.
 const MaxRun = ttlstore.MaxRun
 
 // Ahead prefetches the memory for merging records with these fingerprints, which speeds up a batch of merges. It
@@ -164,8 +166,8 @@ func (t *Table) Ahead(list []Fingerprint) {
 	t.store.Ahead(keys[:n])
 }
 
-// Rename replaces the dot of r, if the table holds exactly this record. It is for a record whose old dot may identify a
-// different record on other nodes. For revokd's own packages only.
+// Rename gives the record r a new dot (replication id), if the table holds exactly this record. It is for a record
+// whose old dot may identify a different record on other nodes. For revokd's own packages only.
 func (t *Table) Rename(r Record, dot uint64, now int64) {
 	s, ok := t.snapshot.Load().byID[r.Shape]
 	if !ok {
@@ -189,7 +191,8 @@ func (t *Table) Get(f Fingerprint, now int64) (Record, bool) {
 	return r, ok
 }
 
-// Held returns the live record that has the fingerprint of r, and its dot. ok is false if there is none.
+// Held returns the live record that has the fingerprint of r, and its dot (replication id). ok is false if there is
+// none.
 func (t *Table) Held(r Record, now int64) (held Record, dot uint64, ok bool) {
 	it, ok := t.store.Lookup(ttlstore.Key{Hi: r.Fingerprint.Hi, Lo: r.Fingerprint.Lo}, unixSeconds(now))
 	if !ok {

@@ -23,7 +23,7 @@ type model struct {
 	rules map[string][]Revocation
 	// liveUntil has the latest deadline of any record, in Unix seconds, for each shape and class group.
 	liveUntil map[string]int64
-	// inForceUntil is like liveUntil, but counts a record only for as long as it can revoke a token.
+	// inForceUntil is like liveUntil, but counts a record only until its ExpiresAt plus the slack, and no unblock.
 	inForceUntil map[string]int64
 }
 
@@ -47,7 +47,7 @@ func modelGroup(c Class) string {
 }
 
 // modelRetainUntil returns the Unix second until which a revocation must be stored. A block or unblock must stay until
-// the longest possible block with an older timestamp has ended.
+// the longest possible block with an older timestamp has ended: 400 days, and a minute for clocks that differ.
 func modelRetainUntil(r Revocation) int64 {
 	if modelGroup(r.Class) == "block" {
 		return (r.Value + 400*day + minute + 999) / 1000
@@ -108,7 +108,8 @@ func (m *model) merge(r Revocation, now int64) {
 // modelToken is the payload of a token, as a map of JSON values.
 type modelToken map[string]any
 
-// modelActor is the key under which the modelToken of an actor has the actor's own claims, without those of the token.
+// actorClaimsKey is a key that no real claim has. In the modelToken of an actor it holds the actor's own claims,
+// without those that it inherits from the token.
 const modelActor = "\x00"
 
 // actors returns one copy of the token for each actor, with the actor's claims in place of the token's. ok is false if
@@ -240,9 +241,9 @@ func (tok modelToken) matches(m Match) bool {
 	return true
 }
 
-// decidable reports whether a live shape with these claim names lets the token be Active. It does if a claim is
-// missing, or if all can be compared. If none of its records is in force, one comparable claim is enough, unless iss,
-// jti or sid is among the others.
+// decidable reports whether the token can be Active while a shape with these claim names is live. It can if one of the
+// claims is missing, or if all can be compared. If no record of the shape can still revoke (inForce is false), it is
+// enough that one can be compared, provided that those that cannot are not iss, jti or sid.
 func (tok modelToken) decidable(names []string, inForce bool) bool {
 	var uncomparable []string
 	for _, n := range names {
@@ -419,7 +420,7 @@ func (m *model) check(tok modelToken, now int64) Status {
 	return status
 }
 
-// checkAll returns the worst status of the token and its actors.
+// checkWithActors returns the worst status of the token and its actors.
 func (m *model) checkAll(tok modelToken, now int64) Status {
 	actors, ok := tok.actors()
 	worst := Active
@@ -485,7 +486,7 @@ var (
 	worldValues = []any{"a", "b", "1", int64(1), int64(2), true}
 )
 
-// worldPolicy is the policy of the random tests. Its issuers differ in lifetime, skew and session claim.
+// modelTestPolicy is the policy of the random tests. Its issuers differ in lifetime, skew and session claim.
 var worldPolicy = Policy{
 	Default: Settings{MaxTokenLifetime: 2 * time.Hour, MaxSessionLifetime: 6 * time.Hour},
 	Issuers: map[string]Settings{
@@ -494,7 +495,7 @@ var worldPolicy = Policy{
 	},
 }
 
-// drawValue draws one of worldValues.
+// drawValue draws one of randomValues.
 func drawValue(t *rapid.T, label string) Value {
 	switch v := rapid.SampledFrom(worldValues).Draw(t, label).(type) {
 	case string:
@@ -507,7 +508,7 @@ func drawValue(t *rapid.T, label string) Value {
 	panic("unreachable")
 }
 
-// drawMatch draws a match with up to maxClaims of worldNames.
+// drawMatch draws a match with up to maxClaims of randomNames.
 func drawMatch(t *rapid.T, label string, maxClaims int) Match {
 	names := rapid.SliceOfNDistinct(rapid.SampledFrom(worldNames), 0, maxClaims, rapid.ID[string]).Draw(t, label)
 	values := map[string]Value{}
@@ -787,10 +788,10 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 func TestRevokedStaysRevoked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := newTable(t, worldPolicy)
-		var pending []Revocation
+		var pending []Revocation // all that were planned, whether merged or not
 		type revoked struct {
 			c     *Claims
-			until int64
+			until int64 // ExpiresAt of the rule that revoked it, in milliseconds
 		}
 		var seen []revoked
 		now := t0

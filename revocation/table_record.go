@@ -8,22 +8,22 @@ func (t *Table) Record(r Revocation) Record {
 	return rec
 }
 
-// primaryRecord is [Table.Record] without the flags that the table adds. If r names a stored record by its fingerprint,
-// the result stays under that record's key, which may not be the primary one.
+// primaryRecord is [Table.Record] without [Table.newRecordFlags]. If r names a stored record by its fingerprint, the
+// result stays under that record's key, which may not be the primary one.
 func (t *Table) primaryRecord(r Revocation) Record {
 	if r.stored != nil {
 		return r.stored.record(&r)
 	}
 
 	v := t.snapshot.Load()
-	if r.Class == classData {
+	if r.Class == classData { // stores an [Attachment]
 		return partRecord(&r, parent{}, v.ring.primary)
 	}
 	if r.IsPart() {
 		return partRecord(&r, v.parents(&r)[v.ring.primary&1], v.ring.primary)
 	}
 
-	// Use the precomputed hash state and tweak if the table has them for this shape and class.
+	// If the table knows this shape and class, it has hashed the claim names already. Otherwise the ring hashes it all.
 	s := v.findShape(r.Shape)
 	if s == nil {
 		return v.ring.Record(r)
@@ -55,13 +55,13 @@ func (r *Ring) Record(v Revocation) Record {
 	return rec
 }
 
-// Twin returns the record that r would have under the non-primary fingerprint key. ok is false if the table cannot have
-// such a record now. For revokd's own packages only.
+// Twin returns the record that r would have under the non-primary fingerprint key, which the ring has during a key
+// rotation. ok is false if the table cannot have such a record now. For revokd's own packages only.
 func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	v := t.snapshot.Load()
 	otherSlot := 1 - v.ring.primary&1
-	// A part ([Record.IsPart]) exists only under the key of the record that it belongs to. A revocation that names a
-	// stored record has no claim values that could be hashed under another key.
+	// There is no twin without a second key. Nor has a part ([Record.IsPart]) one, because it exists only under the key
+	// of the record that it belongs to. A revocation that names a stored record has no claim values to hash.
 	if v.ring.keys[otherSlot].key == (Key{}) || r.IsPart() || r.stored != nil {
 		return Record{}, false
 	}

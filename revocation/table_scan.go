@@ -7,8 +7,9 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// Range calls fn with each record that is live at now and its dot, in the order of their fingerprints, beginning with
-// from. It stops when fn returns false. Records written meanwhile may be missed. fn must not call the table.
+// Range calls fn with each record that is live at now and its dot (replication id), in the order of their fingerprints,
+// beginning with from. It stops when fn returns false. Records written meanwhile may be missed. fn must not call the
+// table.
 func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool) {
 	v := t.snapshot.Load()
 	sec := unixSeconds(now)
@@ -46,9 +47,9 @@ func (t *Table) Select(
 	return Fingerprint{k.Hi, k.Lo}, more
 }
 
-// Each calls fn with each record that is live at now and its dot, in any order. It returns after about budget records.
-// from is zero in the first call, and then the next of the previous call. more is false at the end. fn must be fast and
-// must not call the table.
+// Each calls fn with each record that is live at now and its dot (replication id), in any order. It works in batches,
+// and returns after about budget records. Pass a zero from at first, and then the next of the previous call, until more
+// is false. fn must be fast and must not call the table.
 func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, uint64)) (next Fingerprint, more bool) {
 	sec := unixSeconds(now)
 	v := t.snapshot.Load()
@@ -67,8 +68,8 @@ func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, ui
 
 // Census is the result of counting all records.
 type Census struct {
-	Kinds []KindCount // in descending order of records
-	Keys  []KeyCount  // in the order of key numbers, without those that have no records
+	Kinds []KindCount // by shape and class, the most frequent first
+	Keys  []KeyCount  // by fingerprint key, in the order of their numbers; only keys that have records
 	// BlocksEnding counts the active blocks that may need renewal: those that end no later than the argument until of
 	// [Table.Census].
 	BlocksEnding int
@@ -84,7 +85,7 @@ type KindCount struct {
 	Until   uint32 // the latest ExpiresAt, Unix seconds
 }
 
-// KeyCount counts the live records that were made under one key.
+// KeyCount counts the live records that were made under one fingerprint key.
 type KeyCount struct {
 	Number  uint8
 	Records int

@@ -18,7 +18,7 @@ func TestCensusCountsBlocksThatEndSoon(t *testing.T) {
 		t.Errorf("BlocksEnding with only a deny = %d, want 0", n)
 	}
 
-	// Block five users, d for the default time, and unblock e again.
+	// Block five users, d for the default time of over a year, and unblock e again.
 	for name, expires := range map[string]int64{
 		"sub=a": t0 + day,
 		"sub=b": t0 + 7*day,
@@ -34,11 +34,11 @@ func TestCensusCountsBlocksThatEndSoon(t *testing.T) {
 		now  int64
 		want int
 	}{
-		{t0 + second, 3},       // a, b and c
-		{t0, 2},                // c ends a second too late
-		{t0 + day, 3},          // the last second of a
-		{t0 + day + second, 2}, // a has ended
-		{t0 + 8*day, 0},        // all but d have ended
+		{now: t0 + second, want: 3},       // a, b and c
+		{now: t0, want: 2},                // c ends a second too late
+		{now: t0 + day, want: 3},          // the last second of a
+		{now: t0 + day + second, want: 2}, // a has ended
+		{now: t0 + 8*day, want: 0},        // all but d have ended
 	} {
 		if n := count(tc.now); n != tc.want {
 			t.Errorf("BlocksEnding at t0 + %d s = %d, want %d", (tc.now-t0)/second, n, tc.want)
@@ -61,6 +61,7 @@ func TestCensusCountsLiveRecordsByShapeAndClass(t *testing.T) {
 	write(t, table, Request{Match: match(t, "iss=i,sub=a"), IssuedBefore: t0}, t0)
 	write(t, table, Request{Action: Block, Match: match(t, "iss=i,sub=a")}, t0)
 
+	// describe lists each kind as its claim names, compared claim (if any), class and number of records.
 	describe := func(now int64) (list []string) {
 		for _, k := range table.Census(now, now).Kinds {
 			names := strings.Join(k.Shape.Names, ",")
@@ -72,8 +73,9 @@ func TestCensusCountsLiveRecordsByShapeAndClass(t *testing.T) {
 		now  int64
 		want []string
 	}{
-		{t0, []string{"iss,jti  deny 5000", "iss,sub  block 1", "iss,sub iat issued_before 1"}},
-		{t0 + day + 3600*second, []string{"iss,jti  deny 2500", "iss,sub  block 1"}},
+		{now: t0, want: []string{"iss,jti  deny 5000", "iss,sub  block 1", "iss,sub iat issued_before 1"}},
+		// A day and an hour later, half of the denies and the cutoff have expired.
+		{now: t0 + day + 3600*second, want: []string{"iss,jti  deny 2500", "iss,sub  block 1"}},
 	} {
 		if got := describe(tc.now); !slices.Equal(got, tc.want) {
 			t.Errorf("Census(t0 + %d s).Kinds = %q, want %q", (tc.now-t0)/second, got, tc.want)

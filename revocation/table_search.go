@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// Names computes the base fingerprints of a token for one list of claim names. A base fingerprint is the hash of the
-// values, before [Shape.Tweak] is applied. A program that holds many tokens can index them by these, and find those
-// that a new record affects without checking each. Create it with [Ring.Names]. It is immutable.
-// For revokd's own packages only.
+// Names hashes the values that a token has for one list of claim names. Such a hash is called a base fingerprint: XORed
+// with [Shape.Tweak], it gives the fingerprint of a record that matches the token. A program that holds many tokens can
+// index them by base fingerprint, and find those that a new record affects without checking each. Create a Names with
+// [Ring.Names]. It is immutable. For revokd's own packages only.
 type Names struct {
 	step step
 }
 
-// Names returns the Names of the shape s, for records under the key with this number. ok is false if the ring has no
-// such key. For revokd's own packages only.
+// Names returns the hasher for the claim names of s, under the fingerprint key with this number. It returns false if
+// the ring has no such key. For revokd's own packages only.
 func (r Ring) Names(s Shape, number uint8) (*Names, bool) {
 	if !r.has(number) {
 		return nil, false
@@ -62,8 +62,9 @@ func (n *Names) appendBases(dst []Fingerprint, c *Claims) []Fingerprint {
 	}
 }
 
-// actorVariants returns the actor c, and copies of it that have its user or client under each of these claim names. The
-// actor's issuer may be configured to use any of them. A surplus variant only costs an unneeded check.
+// actorVariants returns the actor c, and copies of it in which these claim names hold its user id or its client id. The
+// settings of the actor's issuer could give either role to any of the names, and they are not known here. A surplus
+// variant only costs an unneeded check.
 func (c *Claims) actorVariants(names []claimName) []*Claims {
 	list := []*Claims{c}
 	for i := range names {
@@ -81,8 +82,9 @@ func (c *Claims) actorVariants(names []claimName) []*Claims {
 	return list
 }
 
-// Tweak returns the difference between the base fingerprint of a token and the fingerprint of a record with this shape
-// and class. [Fingerprint.Xor] applies and removes it. For revokd's own packages only.
+// Tweak returns the constant that makes the fingerprints of this shape and class differ from those of other rules on
+// the same claim values. A record's fingerprint is the hash of its values (see [Names]) XORed with the tweak.
+// For revokd's own packages only.
 func (s Shape) Tweak(c Class) Fingerprint { return tweak(s, c.group()) }
 
 // Xor returns the XOR of two fingerprints.
@@ -144,9 +146,10 @@ func (t *Table) Fingerprints(m Match) []Fingerprint {
 	return list
 }
 
-// About returns two search fingerprints for a match that names a tenant and other claims: one for the tenant, and one
-// for the other claims. Each is among the [Table.Fingerprints] of that half of the match, so a search by tenant or by
-// user finds the match. For any other match it returns nil. For revokd's own packages only.
+// About returns two extra fingerprints under which to index a write whose match names a tenant and other claims: one
+// for the tenant, and one for the other claims. Each is among the [Table.Fingerprints] of that half of the match, so a
+// search of the audit log by tenant or by user finds the write. For any other match it returns nil.
+// For revokd's own packages only.
 func (t *Table) About(m Match) (list []Fingerprint) {
 	iss, hasIssuer := m.Get("iss")
 	tenant := t.Policy().settings(iss.s).roleClaims()[3] // the claim that names the tenant
@@ -154,7 +157,7 @@ func (t *Table) About(m Match) (list []Fingerprint) {
 		return nil
 	}
 
-	// Both halves keep the issuer. Any class that Fingerprints covers would do; this uses a block.
+	// Both halves keep the issuer. A search tries every class, so it does not matter that these are hashed as blocks.
 	for _, tenantHalf := range [2]bool{true, false} {
 		half := Match{claims: slices.DeleteFunc(slices.Clone(m.claims), func(c claim) bool {
 			return c.name != "iss" && (c.name == tenant) != tenantHalf

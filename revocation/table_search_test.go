@@ -19,30 +19,63 @@ func TestFingerprintsFindWritesAboutTheSameTokens(t *testing.T) {
 		search    string // the match to search for
 		wantFound bool
 	}{
-		"log out everywhere": {Request{Match: match(t, "iss=https://a,sub=ann")}, "iss=https://a,sub=ann", true},
-		"without an issuer":  {Request{Match: match(t, "iss=https://a,sub=ann")}, "sub=ann", true},
-		"for all issuers":    {Request{Match: match(t, "sub=ann")}, "iss=https://b,sub=ann", true},
-		"a block":            {Request{Action: Block, Match: match(t, "sub=ann")}, "sub=ann", true},
-		"an unblock":         {Request{Action: Unblock, Match: match(t, "sub=ann")}, "sub=ann", true},
-		"a session":          {Request{Match: match(t, "iss=https://b,sid=1")}, "sid=1", true},
-		"a number":           {Request{Match: match(t, "sub=17")}, "sub=17", true},
-		"capital letters": {
-			Request{Match: match(t, "sub=0193ABCD-0000-7000-8000-000000000001")},
-			"sub=0193abcd-0000-7000-8000-000000000001", true,
+		"finds a logout by its own match": {
+			Request: Request{Match: match(t, "iss=https://a,sub=ann")},
+			search:  "iss=https://a,sub=ann", wantFound: true,
 		},
-		"a token version": {
-			Request{Match: match(t, "sub=ann"), Below: &Below{Claim: "ver", Value: 7}}, "sub=ann", true,
+		"finds a logout at one issuer without naming it": {
+			Request: Request{Match: match(t, "iss=https://a,sub=ann")},
+			search:  "sub=ann", wantFound: true,
 		},
-		"somebody else":          {Request{Match: match(t, "sub=bob")}, "sub=ann", false},
-		"another issuer":         {Request{Match: match(t, "iss=https://a,sub=ann")}, "iss=https://b,sub=ann", false},
-		"a session of that name": {Request{Match: match(t, "sid=ann")}, "sub=ann", false},
+		"finds a logout for all issuers by naming one": {
+			Request: Request{Match: match(t, "sub=ann")},
+			search:  "iss=https://b,sub=ann", wantFound: true,
+		},
+		"finds a block": {
+			Request: Request{Action: Block, Match: match(t, "sub=ann")},
+			search:  "sub=ann", wantFound: true,
+		},
+		"finds an unblock": {
+			Request: Request{Action: Unblock, Match: match(t, "sub=ann")},
+			search:  "sub=ann", wantFound: true,
+		},
+		"finds the deny of a session": {
+			Request: Request{Match: match(t, "iss=https://b,sid=1")},
+			search:  "sid=1", wantFound: true,
+		},
+		"finds a numeric id": {
+			Request: Request{Match: match(t, "sub=17")},
+			search:  "sub=17", wantFound: true,
+		},
+		"finds an upper-case UUID by its lower-case form": {
+			Request: Request{Match: match(t, "sub=0193ABCD-0000-7000-8000-000000000001")},
+			search:  "sub=0193abcd-0000-7000-8000-000000000001", wantFound: true,
+		},
+		"finds a threshold on a token version": {
+			Request: Request{Match: match(t, "sub=ann"), Below: &Below{Claim: "ver", Value: 7}},
+			search:  "sub=ann", wantFound: true,
+		},
+		"does not find another user": {
+			Request: Request{Match: match(t, "sub=bob")},
+			search:  "sub=ann", wantFound: false,
+		},
+		"does not find the user at another issuer": {
+			Request: Request{Match: match(t, "iss=https://a,sub=ann")},
+			search:  "iss=https://b,sub=ann", wantFound: false,
+		},
+		"does not find a session with the user's id": {
+			Request: Request{Match: match(t, "sid=ann")},
+			search:  "sub=ann", wantFound: false,
+		},
 	} {
+		// Write the request, so that the table knows its shape, and plan it again to get its main revocation.
 		write(t, table, c.Request, t0)
 		plan, err := table.Spell(c.Request, t0, t0)
 		if err != nil {
 			t.Fatalf("Spell: %v", err)
 		}
 
+		// testKey and otherKey are the two keys of the ring.
 		found := table.Fingerprints(match(t, c.search))
 		for number, key := range []Key{testKey, otherKey} {
 			if got := slices.Contains(found, key.Record(plan.Main()).Fingerprint); got != c.wantFound {

@@ -11,13 +11,13 @@ import (
 // [Record.RetainUntil] of the coming records, and now is jump-filtered time in milliseconds. created reports that the
 // shape is new, so that its definition must be stored and sent before the record.
 //
-// If the shape is not live yet, it is charged to the quota of the writer by. If that quota is used up, the error
+// If the shape is not live yet, it is charged to the quota of by, the writer. If that quota is used up, the error
 // matches [ErrShapes]. Other errors match [ErrRecord] for an invalid definition, and [ErrShapeConflict].
 func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bool, err error) {
 	deadline := t.deadline(until)
 	sec := unixSeconds(now)
 
-	// Usually the shape is live already, and only its horizon must be raised.
+	// Usually the shape is live already. Then only its horizon, the time until which it stays live, must be raised.
 	t.mu.RLock()
 	existing := t.snapshot.Load().findShape(s)
 	alreadyLive := existing != nil && existing.horizon.Load() >= sec
@@ -42,7 +42,7 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 		return false, ErrShapeConflict
 	}
 
-	// Making a shape live needs quota. The shape of parts is exempt.
+	// Making a shape live needs quota, except for the one shape that all parts ([Record.IsPart]) have.
 	live := existing != nil && existing.horizon.Load() >= sec
 	if id == partShapeID {
 		by = Unbound
@@ -110,7 +110,7 @@ func (t *Table) Withdraw(s Shape, now int64) {
 }
 
 // Admits is a dry run of [Table.Define]. live reports whether s is live already. If it is not, err says whether Define
-// would refuse it as invalid or for lack of quota of the writer by. For revokd's own packages only.
+// would refuse it, because it is invalid or the writer (by) has no quota left. For revokd's own packages only.
 func (t *Table) Admits(s Shape, now int64, by Definer) (live bool, err error) {
 	sec := unixSeconds(now)
 	if existing := t.snapshot.Load().findShape(s); existing != nil && existing.horizon.Load() >= sec {
@@ -149,19 +149,19 @@ type Definer uint64
 
 // Definers without a quota of their own. For all other writers, see [DefinerOf].
 const (
-	Unbound Definer = iota // shapes that the journal or another node has accepted already
+	Unbound Definer = iota // has no limit: for shapes that the journal or another node has accepted already
 	Admin                  // may use all [MaxLiveShapes]
 )
 
 // DefinerOf returns the definer for the name of a writer. A writer may make [WriterShapes] shapes live, and cannot use
-// the last [AdminShapes]. For revokd's own packages only.
+// the last [AdminShapes] of the table's [MaxLiveShapes]. For revokd's own packages only.
 func DefinerOf(name string) Definer {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name)) // never fails
 	return max(Definer(h.Sum64()), Admin+1)
 }
 
-// checkShapeQuota returns an error if the writer by may not make another shape live. Who defined a shape is neither
+// checkShapeQuota returns an error if the writer (by) may not make another shape live. Who defined a shape is neither
 // stored nor replicated, so shapes from the journal or from other nodes count only towards the total.
 func (t *Table) checkShapeQuota(by Definer, now uint32) error {
 	total, own := 0, 0
@@ -185,7 +185,7 @@ func (t *Table) checkShapeQuota(by Definer, now uint32) error {
 	return nil
 }
 
-// liveShapes counts the shapes that may have live records, except for the shape of parts.
+// liveShapes counts the shapes that may have live records, except for the one of parts ([Record.IsPart]).
 func (t *Table) liveShapes(now uint32) int {
 	n := 0
 	for _, s := range t.snapshot.Load().shapes {
@@ -196,8 +196,8 @@ func (t *Table) liveShapes(now uint32) int {
 	return n
 }
 
-// newHorizon allocates a horizon (see [snapshot]) with the value until. Horizons are packed into cache lines, because a
-// check reads those of all its steps. The caller holds t.mu exclusively.
+// newHorizon allocates a horizon, the Unix second until which a shape or class may have records, and sets it to until.
+// Horizons are packed into cache lines, because every check reads them all. The caller holds t.mu exclusively.
 func (t *Table) newHorizon(until uint32) *atomic.Uint32 {
 	if len(t.spareHorizons) == 0 {
 		t.spareHorizons = make([]atomic.Uint32, 16) // a cache line

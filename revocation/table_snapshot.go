@@ -18,8 +18,8 @@ type snapshot struct {
 	byIndex   map[uint32]*shape  // the same shapes, by the index that store items have
 	partShape *shape             // the shape of parts ([Record.IsPart]); nil if it is not defined
 
-	ring    Ring
-	retired [2]bool // by key slot: the key is about to be removed, and its records are refused
+	ring    Ring    // the fingerprint keys
+	retired [2]bool // for each slot of the ring: its key is about to be removed, and its records are refused
 
 	policy   *Policy
 	byIssuer *issuerStepsCache // steps, specialized for each issuer; never nil in a published snapshot
@@ -88,7 +88,8 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 		}
 	}
 
-	// Make the steps. rest[:n] is a run of shapes with the same claim names, whose steps are grouped by key.
+	// Make the steps. Each turn takes rest[:n], the shapes that have the same claim names, and orders their steps by
+	// fingerprint key.
 	for rest := v.shapes; len(rest) > 0; {
 		n := 1
 		for n < len(rest) && slices.Equal(rest[n].Names, rest[0].Names) {
@@ -98,7 +99,8 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 			for _, s := range rest[:n] {
 				for _, e := range s.classes {
 					// Three kinds of record need no step. Exemptions and parts are read only after a hit on the record
-					// that they belong to, and a [Mark] only when a refresh token is rotated.
+					// that they belong to. A [Mark], the state of a family of refresh tokens, is read only when one of
+					// them is rotated.
 					if e.slot == slot && e.class != ClassKeep && s.id != markShapeID && s.id != partShapeID {
 						st := newStep(s, slot)
 						st.horizon = e.horizon
@@ -129,29 +131,31 @@ type shape struct {
 	names            []claimName    // Shape.Names, prepared for reading the claims of a token
 	compared         claimName      // Shape.Compared, prepared likewise
 
-	// ambiguous reports that a record can match the wrong token, so that a hit means Unknown: see tokenMaybe and
-	// tokenNoKID.
+	// ambiguous reports that a record can match the wrong token, so that a hit means Unknown. Such a record identifies
+	// a token by its times alone (tokenMaybe), or matches every check that lacks a key id (tokenNoKID).
 	ambiguous bool
 	// denyMayNotRevoke reports that finding a deny does not settle the verdict, because the shape is ambiguous, or has
 	// header.kid and the deny may have been withdrawn.
 	denyMayNotRevoke bool
-	// wildcardMask has bit i set if the wildcard index may have a wildcard in place of Names[i]. It is 0 if the records
-	// of this shape get no index entries for claims that cannot be compared.
+	// wildcardMask is for the wildcard index (parts_wildcards.go), which rules out records when a token's claim cannot
+	// be compared. Bit i is set if an index entry may have a wildcard in place of Names[i]. The mask is 0 if the
+	// records of this shape get no such entries.
 	wildcardMask uint
-	// inCutoff says, in the shape of an exemption, whether each of Names also belongs to its cutoff.
+	// nameInCutoff is for the shape of an exemption. nameInCutoff[i] reports that Names[i] is also a claim of the
+	// cutoff, such as sub, and not one that picks the exempt token or session, such as sid.
 	inCutoff []bool
 	// exemptionShapes lists, in the shape of a cutoff, the shapes of its exemptions in the same snapshot.
 	exemptionShapes []*shape
 }
 
-// shapeClass is the state of one class group within a shape, under one fingerprint key.
+// shapeClass is the state of one class within a shape, under one fingerprint key. Blocks and unblocks share one.
 type shapeClass struct {
-	class   Class          // the result of Class.group
-	slot    uint8          // slot of the fingerprint key in the ring
-	tweak   Fingerprint    // see [Shape.Tweak]
+	class   Class          // ClassBlock also stands for unblocks: see [Class.group]
+	slot    uint8          // which of the ring's two fingerprint keys: 0 or 1
+	tweak   Fingerprint    // XORed with the hash of a match to give the record's fingerprint
 	horizon *atomic.Uint32 // Unix second after which all records of this class are gone; at most the shape's horizon
-	// unindexedUntil is the latest deadline of the records that were written without entries in the wildcard index.
-	// Until then, the lack of an index entry proves nothing.
+	// unindexedUntil is the Unix second until which there may be records without entries in the wildcard index
+	// (parts_wildcards.go), such as those of earlier releases. Until then, the lack of an entry proves nothing.
 	unindexedUntil *atomic.Uint32
 }
 
@@ -193,9 +197,9 @@ func (s *shape) fingerprint(e *shapeClass, c *Claims, elem int32) (Fingerprint, 
 	return s.statesAfterNames[e.slot].hash(values).xor(e.tweak), true
 }
 
-// values returns the token's values for the claim names of s, in a slice of buf. elem selects the elements of arrays,
-// as in [step.hash]. An array stays an array in a claim by which an exemption names its token or session, so it matches
-// nothing there.
+// values returns the token's values for the claim names of s, in a slice of buf. elem selects one element of each
+// array, as in [step.hash]. The exception is the claim by which an exemption picks its token or session: an array there
+// is returned whole, so that it is never exempt.
 func (s *shape) values(c *Claims, elem int32, buf *[maxShapeNames]*Value) []*Value {
 	values := buf[:len(s.names)]
 	for i := range values {

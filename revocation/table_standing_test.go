@@ -22,18 +22,23 @@ func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 		request Request
 		want    int // number of listed rules, five seconds after the write
 	}{
-		{Request{Action: Block, Match: match(t, "iss=a,sub=ann")}, 1},
-		{Request{Action: Block, Match: match(t, "iss=a,sub=7")}, 2}, // one for 7 and one for "7"
-		{Request{Action: Block, Match: match(t, "iss=a,sub=ann"), ExpiresAt: t0 + 1000}, 0},
-		{Request{Action: Unblock, Match: match(t, "iss=a,sub=ann")}, 0},
-		{Request{Match: match(t, "iss=a,header.kid=k")}, 1},
-		{Request{Match: match(t, "iss=a,sub=ann"), Below: &Below{"ver", 7}}, 1},
-		{Request{Match: match(t, "iss=a,sub=ann")}, 0},
-		{Request{Match: match(t, "iss=a,sid=s")}, 0},
-		{Request{Match: match(t, "iss=a,jti=j,header.kid=k")}, 0},
-		{Request{Action: Block, Match: match(t, "iss=a,token.type=api")}, 1},
-		{Request{Match: match(t, "iss=a,token.other=f"), Below: &Below{"n", 7}}, 1},
-		{Request{Match: match(t, "iss=a,sid=s"), Below: &Below{"token.other", 7}}, 1},
+		// A block is listed, and one of a numeric id twice: for 7 and for "7".
+		{request: Request{Action: Block, Match: match(t, "iss=a,sub=ann")}, want: 1},
+		{request: Request{Action: Block, Match: match(t, "iss=a,sub=7")}, want: 2},
+		// A block that has ended and an unblock are not.
+		{request: Request{Action: Block, Match: match(t, "iss=a,sub=ann"), ExpiresAt: t0 + 1000}, want: 0},
+		{request: Request{Action: Unblock, Match: match(t, "iss=a,sub=ann")}, want: 0},
+		// The deny of a signing key and a threshold are listed.
+		{request: Request{Match: match(t, "iss=a,header.kid=k")}, want: 1},
+		{request: Request{Match: match(t, "iss=a,sub=ann"), Below: &Below{"ver", 7}}, want: 1},
+		// The logout of a user, of a session, or of one token under a signing key is not.
+		{request: Request{Match: match(t, "iss=a,sub=ann")}, want: 0},
+		{request: Request{Match: match(t, "iss=a,sid=s")}, want: 0},
+		{request: Request{Match: match(t, "iss=a,jti=j,header.kid=k")}, want: 0},
+		// Claim names that merely look like those that nodes write do not hide a rule.
+		{request: Request{Action: Block, Match: match(t, "iss=a,token.type=api")}, want: 1},
+		{request: Request{Match: match(t, "iss=a,token.other=f"), Below: &Below{"n", 7}}, want: 1},
+		{request: Request{Match: match(t, "iss=a,sid=s"), Below: &Below{"token.other", 7}}, want: 1},
 	} {
 		r := &testNode{Table: newTable(t, Policy{})}
 		r.mustWrite(t, c.request, t0)
@@ -54,16 +59,18 @@ func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 // another fingerprint key has become the primary one. The same rule applies again if it is written later.
 func TestStandingRuleCanBeLiftedAndMadeAgain(t *testing.T) {
 	for _, c := range []struct{ do, undo Request }{
-		{Request{Action: Block, Match: match(t, "iss=a,sub=7")}, Request{Action: Unblock}},
-		{Request{Match: match(t, "iss=a,header.kid=k")}, Request{Action: Withdraw}},
+		{do: Request{Action: Block, Match: match(t, "iss=a,sub=7")}, undo: Request{Action: Unblock}},
+		{do: Request{Match: match(t, "iss=a,header.kid=k")}, undo: Request{Action: Withdraw}},
 		{
-			Request{Match: match(t, "iss=a,sub=7"), Below: &Below{"ver", 70}},
-			Request{Action: Withdraw, Below: &Below{"ver", NoThreshold}},
+			do:   Request{Match: match(t, "iss=a,sub=7"), Below: &Below{"ver", 70}},
+			undo: Request{Action: Withdraw, Below: &Below{"ver", NoThreshold}},
 		},
 	} {
+		// The undo names the rule either by its fingerprints ("records") or by its match ("name").
 		for _, how := range []string{"by records", "by records of the old key", "by name under the new key"} {
 			t.Run(fmt.Sprint(c.do.Match.Names(), c.undo.Action, how), func(t *testing.T) {
 				r := &testNode{Table: newTable(t, Policy{})}
+				// Each of the three rules revokes this token.
 				login := token(t, t0, map[string]any{"iss": "a", "sub": 7, "ver": 7})
 				login.SetHeaderKID("k")
 

@@ -120,6 +120,7 @@ func TestRecordLastsUntilExpiresAtPlusSlack(t *testing.T) {
 			slack = DefaultSlack
 		}
 
+		// The record expires in the middle of a second, and the token much later.
 		exp := t0 + 500
 		write(t, table, Request{Match: match(t, "jti=1"), ExpiresAt: exp}, t0)
 		c := token(t, t0-minute, map[string]any{"jti": "1", "exp": (t0 + day) / 1000})
@@ -159,6 +160,7 @@ func TestKeyIDAndTokenHashAreNotReadFromThePayload(t *testing.T) {
 	}
 	wantStatus(t, "payload claims of those names", table.Check(newToken(), t0), Active)
 
+	// The same values revoke the token once they are set as its real key id and hash.
 	c := newToken()
 	c.SetHeaderKID("k1")
 	wantStatus(t, "key id", table.Check(c, t0), Revoked)
@@ -175,11 +177,14 @@ func TestKeyIDAndTokenHashAreNotReadFromThePayload(t *testing.T) {
 // tokens that it matches Unknown. A known rule can still revoke them.
 func TestRecordOfUnknownClassMakesTokenUnknown(t *testing.T) {
 	const futureClass = 77
+
+	// The record may have the shape of a deny, of a threshold or of an exemption.
 	for _, s := range []Shape{
 		{Names: []string{"iss", "sub"}},
 		{Names: []string{"iss", "sub"}, Compared: "ver"},
 		{Names: []string{"iss", "sub"}, Compared: IAT, Keep: true, KeepOf: []string{"iss"}},
 	} {
+		// Store a record as a later release might write it, with a value and a reason that mean nothing here.
 		table := newTable(t, Policy{})
 		rev := Revocation{
 			Match: match(t, "iss=i,sub=u"), Shape: s, Class: futureClass, Value: -5, ExpiresAt: ceilSeconds(t0 + day),
@@ -200,6 +205,7 @@ func TestRecordOfUnknownClassMakesTokenUnknown(t *testing.T) {
 			t.Errorf("stored records = %+v, want only %+v", got, testKey.Record(rev))
 		}
 
+		// Log the user out with an ordinary cutoff.
 		write(t, table, Request{Match: match(t, "iss=i,sub=u")}, t0+second)
 		wantStatus(t, "a token that a known rule matches too", table.Check(c, t0+second), Revoked)
 	}
@@ -208,6 +214,8 @@ func TestRecordOfUnknownClassMakesTokenUnknown(t *testing.T) {
 // A check looks up every element of every array claim that a live shape names, even with eight arrays of 500 elements.
 func TestEveryElementOfLongArraysIsLookedUp(t *testing.T) {
 	table := newTable(t, Policy{})
+
+	// Give the token the arrays a0 to a7, each with x0 to x499, and make a shape live for each.
 	payload := map[string]any{}
 	for i := range 8 {
 		write(t, table, Request{Match: match(t, fmt.Sprintf("a%d=other", i))}, t0)
@@ -232,6 +240,7 @@ func TestEveryOneOfManyShapesCanRevoke(t *testing.T) {
 		write(t, table, Request{Match: match(t, fmt.Sprintf("c%02d=revoked", i))}, t0)
 	}
 
+	// The token has all n claims. First none of them has the revoked value, and then only the i-th.
 	for i := range n {
 		payload := map[string]any{}
 		for j := range n {
@@ -273,6 +282,8 @@ func TestShapesWithoutLiveRecordsAreSkipped(t *testing.T) {
 // arrays, long strings and nested claims.
 func TestCheckAllocatesNothing(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{"i": {}}})
+
+	// Make shapes of every kind live: a cutoff with exemptions, a threshold, nested and custom claims, denies, a block.
 	for _, r := range []Request{
 		{Match: match(t, "iss=i,sub=u"), Keep: []Match{match(t, "iss=i,sid=s"), match(t, "jti=1")}},
 		{Match: match(t, "iss=i,sub=other"), Below: &Below{Claim: "/deep/ver", Value: 2}},
@@ -290,17 +301,17 @@ func TestCheckAllocatesNothing(t *testing.T) {
 	long := strings.Repeat("x", MaxValueBytes)
 	list := slices.Repeat([]string{"x"}, 40)
 	for name, c := range map[string]*Claims{
-		"kept":    token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "s", "jti": "2"}),
+		"exempt":  token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "s", "jti": "2"}),
 		"revoked": token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "t", "jti": "2"}),
 		"blocked": token(t, t0, map[string]any{"iss": "i", "sub": "blocked", "deep": map[string]any{"ver": 2}}),
-		"usual": token(t, t0, map[string]any{
+		"active, with the usual claims": token(t, t0, map[string]any{
 			"iss": "i", "sub": "v", "sid": "t", "jti": "2", "aud": "a", "client_id": "c",
 		}),
-		"odd": token(t, t0, map[string]any{
+		"with arrays, long strings and nested claims": token(t, t0, map[string]any{
 			"iss": "i", "sub": long, "aud": list, "org": []int{1}, "a/b": map[string]any{"c~d": long},
 			"custom": list, "another": long, "jti": 5,
 		}),
-		"empty": new(Claims),
+		"without claims": new(Claims),
 	} {
 		var p Pending
 		if n := testing.AllocsPerRun(100, func() { table.Check(c, t0) }); n != 0 {
@@ -367,6 +378,7 @@ func TestFullTableRefusesOnlyNewLimitedRecords(t *testing.T) {
 			Match: match(t, fmt.Sprint("sub=", i)), Shape: Shape{Names: []string{"sub"}, Compared: IAT},
 			Class: ClassIssuedBefore, Value: value, ExpiresAt: ceilSeconds(t0 + day),
 		}
+		// The definer is Admin for a limited merge, and Unbound, the zero value, otherwise.
 		if _, err := table.Define(rev.Shape, rev.ExpiresAt, t0, map[bool]Definer{true: Admin}[limited]); err != nil {
 			t.Fatalf("Define: %v", err)
 		}
@@ -408,7 +420,9 @@ func TestCheckFindsMergedRecordWhileSnapshotsChange(t *testing.T) {
 	const shapes, rounds = 24, 4000
 	var writers, others sync.WaitGroup
 	done := make(chan struct{})
-	var missed, merged, late atomic.Int64
+	var missed atomic.Int64 // merged records that the next check did not find
+	var merged atomic.Int64 // successful merges
+	var late atomic.Int64   // merges that failed because their shape had been forgotten
 
 	// Each writer merges a block or a cutoff, and at once checks a token that it must revoke.
 	for w := range 2 {
@@ -450,6 +464,7 @@ func TestCheckFindsMergedRecordWhileSnapshotsChange(t *testing.T) {
 				}
 				merged.Add(1)
 
+				// A miss counts only if the clock has not advanced, because a sweep may then have removed the record.
 				if v := table.Check(c, n); v.Status != Revoked && now.Load() == n {
 					missed.Add(1)
 				}
@@ -505,6 +520,8 @@ func TestCheckFindsMergedRecordWhileSnapshotsChange(t *testing.T) {
 // Step.ComparedClaim.
 func TestExplainReportsMissingOrMalformedComparedClaim(t *testing.T) {
 	table := newTable(t, Policy{})
+
+	// User u has a threshold on ver, and user v a cutoff, which compares iat.
 	write(t, table, Request{Match: match(t, "sub=u"), Below: &Below{Claim: "ver", Value: 7}}, t0)
 	write(t, table, Request{Match: match(t, "sub=v")}, t0)
 
@@ -512,12 +529,12 @@ func TestExplainReportsMissingOrMalformedComparedClaim(t *testing.T) {
 		claims map[string]any
 		want   string // Step.ComparedClaim of the step that revokes
 	}{
-		{map[string]any{"sub": "u"}, "missing"},
-		{map[string]any{"sub": "u", "ver": "v9"}, "malformed"},
-		{map[string]any{"sub": "u", "ver": 6}, ""},
-		{map[string]any{"sub": "v", "iat": "x"}, "malformed"},
-		{map[string]any{"sub": "v", "iat": nil}, "missing"},
-		{map[string]any{"sub": "v", "iat": t0/1000 - 1}, ""},
+		{claims: map[string]any{"sub": "u"}, want: "missing"},
+		{claims: map[string]any{"sub": "u", "ver": "v9"}, want: "malformed"},
+		{claims: map[string]any{"sub": "u", "ver": 6}, want: ""},
+		{claims: map[string]any{"sub": "v", "iat": "x"}, want: "malformed"},
+		{claims: map[string]any{"sub": "v", "iat": nil}, want: "missing"}, // nil removes the claim
+		{claims: map[string]any{"sub": "v", "iat": t0/1000 - 1}, want: ""},
 	} {
 		v, steps := table.Explain(token(t, t0, tc.claims), t0)
 		wantStatus(t, fmt.Sprint(tc.claims), v, Revoked)

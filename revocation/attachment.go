@@ -2,17 +2,18 @@ package revocation
 
 import "hash/crc32"
 
-// Attachments are the values of Redis keys. This file has their stored format; attachment_write.go writes them and
-// attachment_read.go reads them.
+// An [Attachment] is a value that is stored with a revocation, so that a Redis client can read back what it has written
+// to a key. This file has the stored format; attachment_write.go writes it and attachment_read.go reads it.
 //
 // A value is encrypted with a key stream derived from its name, and split into 8-byte pieces, each stored as a part
-// (see parts.go). One more part, the head, selects the current version: its value is in the paths of that version's
-// pieces, and a merge keeps the highest head.
+// (see parts.go). One more part, the head, holds the number of the current version. That number is in the paths of the
+// version's pieces, and a merge keeps the highest one.
 //
-// A value that many names have is shared: it is stored once, under a tag from 0 to 999, and each deny carries that tag
-// in the milliseconds of its time. docs/contributing/adr/0018 has the reasons.
+// A value that many names have is shared: it is stored once for their group, under a number from 0 to 999, its tag.
+// Each deny carries that tag in the milliseconds of its time. docs/contributing/adr/0018 has the reasons.
 
-// MaxAttachment is the largest size of a value in bytes: 4 KiB and a few bytes for the caller's own header.
+// MaxAttachment is the largest size of the value of an [Attachment], in bytes: 4 KiB, and 8 bytes for the caller's own
+// header.
 const MaxAttachment = 4<<10 + 8
 
 // maxSharedSize is the largest size of a value that is stored once for many names.
@@ -22,21 +23,23 @@ const maxSharedSize = 256
 // unknown class they accept any 64-bit Value and keep the larger one in a merge.
 const classData Class = 128
 
-// HoldsValue reports whether r stores an attachment value that belongs to one name, as opposed to a shared value. For
-// revokd's own packages only.
+// HoldsValue reports whether r stores a piece of an [Attachment] whose value belongs to one name alone. It is false for
+// a value that is stored once for many names. For revokd's own packages only.
 func (r *Revocation) HoldsValue() bool { return r.Class == classData && r.part.unbounded }
 
 const (
-	// flagTagged is set in a deny whose Value (its time) modulo tagCount is the tag of a shared attachment value.
+	// flagTagged is set in a deny whose attachment value is stored once for many names. The deny's Value (its time)
+	// modulo tagCount is then the tag: the number under which that value is stored.
 	flagTagged = 1 << 14
-	// tagCount is the number of different tags in a group.
+	// tagCount is the number of different tags, and so of the shared values that one group of names can have.
 	tagCount = 1000
 )
 
-// tagged reports whether r is a deny that carries the tag of a shared value.
+// tagged reports whether r is a deny whose time also identifies a shared attachment value ([flagTagged]).
 func (r *Record) tagged() bool { return r.Class == ClassDeny && r.Flags&flagTagged != 0 }
 
-// The root paths of the parts within a namespace. They are part of the on-disk format.
+// The root paths of the parts within a [namespace]. Each leads to a head, the part that selects the current version of
+// a value. They are part of the on-disk format.
 const (
 	pathDenyValue   partPath = 101 + iota // the head of the value of a deny
 	pathCutoffValue                       // the head of the value of a cutoff
@@ -45,8 +48,8 @@ const (
 	pathDefault                           // a timestamp, and the tag of the group's default value
 )
 
-// versionBits is the number of low bits in a head that tell versions with the same timestamp apart. The bits above them
-// are the timestamp in milliseconds.
+// versionBits is the number of low bits in a value's version number (its head) that tell versions with the same
+// timestamp apart. The bits above them are the timestamp in milliseconds.
 const versionBits = 21
 
 // namespace derives the record keys and the key stream of the attachments for one name or group, one issuer and one
@@ -57,7 +60,8 @@ type namespace struct {
 	issuerHash partPath    // hash of the issuer; 0 for writers that are not scoped to one
 }
 
-// namespaceOf returns the namespace of a name or group for unscoped writers. start selects the fingerprint key.
+// namespaceOf returns the namespace of a name or group, for writers whose credential is not scoped to an issuer. start
+// is the initial hash state of partShape under one fingerprint key.
 func namespaceOf(start *sip, name string) (ns namespace) {
 	p := start.asPrefix()
 	ns.name = p.with(&Value{kind: KindString, s: name})
@@ -93,5 +97,6 @@ func (ns *namespace) keyStream(piece partPath) uint64 {
 // valueHeaderSize is the size of the prefix of a stored value: its length and its checksum, two bytes each.
 const valueHeaderSize = 4
 
-// checksum returns the checksum in the header of a stored value. It reveals pieces that a merge has mixed up.
+// checksum returns the checksum in the header of a stored value. It lets a lookup notice that the pieces come from two
+// different values, which concurrent writes gave the same version number.
 func checksum(value []byte) uint16 { return uint16(crc32.ChecksumIEEE(value)) }

@@ -12,38 +12,45 @@ type Lookup struct {
 	Name, Group string    // as in the [Attachment] that was written
 	Issuers     []string  // also read values written with credentials limited to these issuers
 	Cutoff      bool      // the value was stored with an issued-before cutoff, not a deny
-	Rule        Rule      // the deny that a check has found, if the value belongs to one
+	Rule        Rule      // the deny that a check has found for the name; locates a shared value
 	Buffer      []byte    // memory for the value; may be nil
 	Last        *LastRead // cache for a series of lookups; may be nil
 }
 
-// LastRead caches the shared value that a reader found last, since most lookups find the same value under another name.
-// Its zero value is ready for use. Only one lookup at a time may use it, and the next one may overwrite
-// [Attached.Value]. For revokd's own packages only.
+// LastRead caches the attachment value that the last [Lookup] found, if many names share it: the next lookup will most
+// likely find the same value under another name. Its zero value is ready for use. Only one lookup at a time may use it,
+// and the next one may overwrite [Attached.Value]. For revokd's own packages only.
 type LastRead struct {
-	snapshot     *snapshot // under which the value was read; nil if nothing is cached
-	issuers      []string  // of the lookup that found the value
+	snapshot     *snapshot // the table's snapshot at the time of the read; nil if nothing is cached
+	issuers      []string  // Lookup.Issuers of the lookup that found the value
 	group, value []byte    // the group of that lookup, and the value
-	tag, head    int64     // the value's tag, and the head that selected its version
+	tag, head    int64     // the value's number within its group, and its version number
 	namespace    namespace // where the value is stored
 }
 
-// Attached is the result of a [Lookup]. For revokd's own packages only.
+// Attached is the value that a [Lookup] has found attached to a revocation, or the reason why it found none. For
+// revokd's own packages only.
 type Attached struct {
-	Value []byte
-	Found bool
-	Usual bool // the name has no value, so Value is its group's default
-	// Lost: the name has a value that cannot be read. Some of its records are missing, or a merge mixed two values.
-	Lost      bool
-	Stamp     int64  // unless the value is shared: its write time or cutoff, in Unix milliseconds
-	ExpiresAt uint32 // unless the value is shared: Unix seconds; may be past by up to [TableConfig.Slack]
+	Value []byte // the stored value, decrypted
+	Found bool   // Value is valid
+	Usual bool   // the name has no value, so Value is its group's default
+	// Lost is set if the name has a value that cannot be read: some of its records are missing, or a merge has mixed
+	// two values.
+	Lost bool
 
-	head int64 // selects the version of the value (see attachment.go); 0 if none is stored
+	// Stamp is the time of the value's write, or its cutoff, in Unix milliseconds. It is 0 for a value that many names
+	// share.
+	Stamp int64
+	// ExpiresAt is the value's expiry in Unix seconds, which may be past by up to [TableConfig.Slack]. It too is 0 for
+	// a shared value.
+	ExpiresAt uint32
+
+	head int64 // number of the value's current version; 0 if none is stored
 }
 
-// Attached returns the attachment value of a name. It allocates only if the buffer is too small. now is the
-// jump-filtered time in Unix milliseconds. Call it after a check, because only a check knows whether the table is
-// fresh. For revokd's own packages only.
+// Attached looks up the value of the [Attachment] that was stored under l.Name. It allocates only if the buffer is too
+// small. now is the jump-filtered time in Unix milliseconds. Call it after a check, because only a check knows whether
+// the table is fresh. For revokd's own packages only.
 func (t *Table) Attached(l *Lookup, now int64) Attached {
 	v := t.snapshot.Load()
 	if v.partShape == nil {
@@ -55,7 +62,8 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 		return r.currentValue(l.Name, l.Issuers, pathCutoffValue, l.Buffer)
 	}
 
-	// For a deny, the name's own value comes first, and then the shared value whose tag the deny has.
+	// For a deny, prefer a value that is stored under the name itself. Without one, the deny may refer to a shared
+	// value.
 	a := r.currentValue(l.Name, l.Issuers, pathDenyValue, l.Buffer)
 	if a.head == 0 && l.Rule.Tagged {
 		a = r.taggedValue(l)
@@ -64,7 +72,8 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 		return a
 	}
 
-	// Fall back to the group's default. The low bits of its head are the tag of a shared value.
+	// Fall back to the group's default value. It is a shared value, whose tag is in the low bits of the head at
+	// pathDefault.
 	lost := a.Lost
 	a = r.currentValue(l.Group, l.Issuers, pathDefault, nil)
 	if a.head != 0 {
@@ -81,6 +90,7 @@ type attachedReader struct {
 	now      uint32 // Unix seconds
 }
 
+// attachedReader returns a reader of t's attachments under the snapshot v. now is in Unix milliseconds.
 func (t *Table) attachedReader(v *snapshot, now int64) attachedReader {
 	return attachedReader{t, v, t.store.Filter(), unixSeconds(now)}
 }
@@ -94,9 +104,9 @@ func (r *attachedReader) get(ns *namespace, at partPath) (value int64, until uin
 	return int64(it.Data[0]), it.Deadline - r.table.slack, true
 }
 
-// highestHead returns the highest head at a path, with the latest expiry of any head there. It searches under both
-// fingerprint keys, in the namespace of unscoped writers and in those of the issuers. It stores the namespace of that
-// head in *in. The head is 0 if there is none.
+// highestHead finds the current version of a value: it returns the highest version number (head) at a path, or 0, with
+// the latest expiry of any head there. It searches under both fingerprint keys, in the namespace of unscoped writers
+// and in those of the issuers. It stores the namespace of the winning head in *in.
 func (r *attachedReader) highestHead(name string, issuers []string, at partPath, in *namespace) (a Attached) {
 	if r.snapshot.partShape == nil {
 		return a
@@ -138,8 +148,9 @@ func (r *attachedReader) currentValue(name string, issuers []string, at partPath
 	return a
 }
 
-// taggedValue returns the shared value whose tag is in the deny l.Rule. It reads the head even on a cache hit, because
-// the tag may since have been given to a second or a different value.
+// taggedValue returns the shared value that the deny l.Rule refers to by the tag in its time. Even if l.Last has the
+// value, it checks that the stored version is unchanged, because the tag may since have been given to a second or a
+// different value.
 func (r *attachedReader) taggedValue(l *Lookup) Attached {
 	tag := l.Rule.Value % tagCount
 	last := l.Last
@@ -169,14 +180,15 @@ func (r *attachedReader) taggedValue(l *Lookup) Attached {
 	return a
 }
 
-// noCollision reports whether head is the only value with this tag. Each value writes both head and -head, and merging
-// keeps the maximum of each, so the two records are exact opposites only if there was one value.
+// noCollision reports whether only one value, the one with the version number head, was stored under this tag. Each
+// value writes both head and -head, and merging keeps the maximum of each, so the two records are exact opposites only
+// if there was one value.
 func (r *attachedReader) noCollision(ns *namespace, tag, head int64) bool {
 	negated, _, _ := r.get(ns, pathCollision.to(uint64(tag)))
 	return negated == -head
 }
 
-// sharedValue returns the value that has a tag in a group.
+// sharedValue returns the value that a group stores once for many names, under the number tag.
 func (r *attachedReader) sharedValue(group string, issuers []string, tag int64, buffer []byte) Attached {
 	return r.sharedValueIn(new(namespace), group, issuers, tag, buffer)
 }

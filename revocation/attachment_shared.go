@@ -14,8 +14,9 @@ func (a *attacher) canShare(value string, tag int64) bool {
 		return false
 	}
 
-	// If the tag is taken, only the same value can use it.
-	var issuers []string // a reader may search the namespaces of all issuers
+	// If a value is stored under the tag already, only the same value can use it. Look in the namespaces of all
+	// issuers, because a later [Lookup] may search them all and must not find two values.
+	var issuers []string
 	if p := a.snapshot.policy; !p.Together {
 		issuers = append(p.IssuerNames(), a.issuer)
 	}
@@ -23,12 +24,14 @@ func (a *attacher) canShare(value string, tag int64) bool {
 		return existing.Found && string(existing.Value) == value
 	}
 
+	// The tag is free in the table. Reserve it, if the value is likely to recur.
 	ns := a.namespace(a.Group)
 	id := ns.hash(Value{kind: KindString, s: value}).Hi ^ uint64(ns.issuerHash)
 	return a.table.sharedCandidates.admit(ns.base.Lo, id, tag, value == a.Usual, a.wall)
 }
 
-// tagOf returns the tag under which value would be shared. It is a keyed hash, so all nodes choose the same one.
+// tagOf returns the tag of value: the number under which it would be stored once for many names. It is a keyed hash, so
+// all nodes choose the same one.
 func (a *attacher) tagOf(value string) int64 {
 	return int64(namespaceOf(&a.starts[a.snapshot.ring.primary&1], value).base.Lo % tagCount)
 }
@@ -79,12 +82,12 @@ func (p *Plan) tagDenies(tag int64) {
 	}
 }
 
-// lastShared caches the last write of a shared value whose parts were all in the table already. Most writes store the
-// same value under another name, and can then skip the lookups.
+// lastShared remembers the last write of an attachment value that many names share, if all its parts were in the table
+// already. Most writes store the same value under another name, and can then skip the lookups.
 type lastShared struct {
 	snapshot                           *snapshot  // the entry is valid only under this snapshot
 	group, issuer, value, defaultValue string     // a write must have the same ones to use the entry
-	tag                                int64      // of value
+	tag                                int64      // the number under which value is stored
 	cachedAt                           int64      // when the entry was made, in Unix milliseconds
 	head                               Revocation // the part that is written last, so its presence implies the others
 }
@@ -93,7 +96,7 @@ type lastShared struct {
 const lastSharedTTL = 100
 
 // reuseLastShared is the fast path for a new deny with the value in table.lastShared, and reports whether it applied.
-// The plan still includes the record that points to the value, so that the write waits until it is durable.
+// Of the value's parts it adds only the last one, so that the write still waits until the value is durable.
 func (a *attacher) reuseLastShared(plan *Plan, until uint32) bool {
 	l := a.table.lastShared.Load()
 	if l == nil || l.snapshot != a.snapshot ||
@@ -109,8 +112,9 @@ func (a *attacher) reuseLastShared(plan *Plan, until uint32) bool {
 	return true
 }
 
-// updateLastShared clears table.lastShared unless all records of this write are stored already. If they are, and
-// withDefault says that the write has covered the group's default value too, it caches this write there.
+// updateLastShared maintains the cache table.lastShared after a shared value has been planned. If one of the planned
+// parts is not stored yet, it clears the cache. Otherwise it caches this write, provided that withDefault is set: the
+// write has planned the group's default value too.
 func (a *attacher) updateLastShared(tag int64, withDefault bool) {
 	for i := range a.parts {
 		r := a.table.Record(a.parts[i])
@@ -138,8 +142,8 @@ type sharedCandidates struct {
 		last     uint64      // hash of the value in the last write
 		admitted [8]struct { // the values that have reserved a tag
 			id  uint64 // hash of the value
-			tag int64
-			at  int64 // when the value was last admitted, in Unix milliseconds
+			tag int64  // the tag that it has reserved
+			at  int64  // when the value was last admitted, in Unix milliseconds
 		}
 	}
 }

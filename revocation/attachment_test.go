@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// attachedAt is the time of the tests in this file, in Unix milliseconds.
+// attachmentNow is the time of the tests in this file, in Unix milliseconds.
 const attachedAt = 1_793_620_800_000
 
 // planAttachment plans the deny of a jti with an attached value in the group "g", and returns the plan and its records.
@@ -65,6 +65,7 @@ func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 		}
 	}
 
+	// One table receives all records in random order.
 	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	table := newTable(t, Policy{})
 	mergeAttached(t, table, all)
@@ -74,6 +75,7 @@ func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 		}
 	}
 
+	// Read each value back. The plan only serves to find the id's stored deny, which a lookup needs.
 	lost := 0
 	for id, written := range values {
 		plan, _ := planAttachment(t, table, id, "", attachedAt)
@@ -87,14 +89,15 @@ func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 		}
 	}
 
-	// 240 shared values compete for 1000 tags, so a few must collide.
+	// The 240 values (4 on each of 60 nodes) are each stored under one of 1000 numbers, their tags. A few must collide,
+	// and are then reported as lost.
 	if lost == 0 || lost > len(values)/4 {
 		t.Errorf("%d of %d values are lost, want at least one and at most a quarter", lost, len(values))
 	}
 }
 
-// A lookup with a LastRead cache gets the same result as one without, even when another node's value takes the tag of
-// the cached one.
+// A lookup with a LastRead cache gets the same result as one without. That holds even when another node stores a
+// different value under the same number (tag) as the cached one, which makes both unreadable.
 func TestLastReadCacheDoesNotChangeResults(t *testing.T) {
 	table, last := newTable(t, Policy{}), new(LastRead)
 
@@ -110,6 +113,7 @@ func TestLastReadCacheDoesNotChangeResults(t *testing.T) {
 		return got
 	}
 
+	// 150 nodes each store one shared value. With only 1000 tags, that is enough for some to collide.
 	var shared []Lookup
 	collisions := 0
 	for node := range 150 {

@@ -11,15 +11,16 @@ const (
 	MaxSlots     = 64              // most hashes computed for one token; beyond that its verdict is not cached
 )
 
-// Lease says how long a verdict may be cached, unless [Everything] or one of the slots changes. The zero Lease forbids
-// caching. For revokd's own packages only.
+// Lease says how long a client library may cache a verdict. The library must drop it earlier if [Changes] reports
+// [Everything] or one of the Slots. The zero Lease forbids caching. For revokd's own packages only.
 type Lease struct {
-	For   time.Duration
-	Slots []Slot
+	For   time.Duration // how long the verdict may be cached
+	Slots []Slot        // the buckets of all records that could change the verdict
 }
 
 // Lease returns how long a verdict may be cached. The caller must have read the position of [Table.Changes] before the
-// check. wall is the wall clock and now the jump-filtered clock, in Unix milliseconds. For revokd's own packages only.
+// check, so that no later write goes unnoticed. wall is the wall clock and now the jump-filtered clock, in Unix
+// milliseconds. For revokd's own packages only.
 func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 	left := LongestLease.Milliseconds()
 	if c.hasExp {
@@ -37,7 +38,8 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 	}
 	left = observer.firstExpiry - now
 
-	// Second, the token can grow too old. It then stays so, and it is enough to check the last moment of the lease.
+	// Second, the token can exceed the longest allowed age. That is final, so it is enough to check the last moment of
+	// the lease, and to halve the lease until the verdict holds there.
 	for left > 0 && t.Check(c, now+left-1).Status != verdict {
 		left /= 2
 	}
@@ -73,7 +75,7 @@ func (e *expiryObserver) Held(f Fingerprint) (Record, Holding) {
 	return Record{}, Absent
 }
 
-// slots returns the slots of all records that a check of the token could ever read. ok is false if there are too many,
+// slots returns the [Slot] of each record that a check of the token could ever read. ok is false if there are too many,
 // or if a record under another slot could change the verdict.
 func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 	l := slotCollector{snapshot: t.snapshot.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
@@ -91,12 +93,12 @@ func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 	return slices.Compact(l.slots), ok
 }
 
-// slotCollector collects the slots of one token and its actors.
+// slotCollector collects the cache invalidation buckets ([Slot]) of one token and its actors.
 type slotCollector struct {
 	snapshot *snapshot
 	changes  *Changes
 	now      uint32 // Unix seconds
-	hashes   int    // computed so far; limited by MaxSlots
+	hashes   int    // how many hashes were computed so far; limited by MaxSlots
 	slots    []Slot // unsorted, and may have duplicates
 }
 

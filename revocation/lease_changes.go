@@ -22,14 +22,15 @@ const (
 	MaxChanges = 4096
 )
 
-// Changes is the invalidation log of a table: a ring buffer with the slots of the latest changes. Its position counts
-// all changes. It keeps no state for a reader, and may be used concurrently.
+// Changes is the invalidation log of a table: a ring buffer with the [Slot] of each recent change. Its position counts
+// all changes. Its readers, the libraries that cache verdicts, each remember their own position. It may be used
+// concurrently.
 //
 // A writer makes its change visible before it logs the slot. A reader takes the position before it checks a token. So
 // either a verdict reflects a change, or the change is logged after the verdict's position. For revokd's own packages
 // only.
 type Changes struct {
-	run    string // random id of this log: see [Changes.Run]
+	run    string // random id that tells this log from those of other tables and processes
 	secret uint64 // mixed into every slot, so that a slot does not reveal a fingerprint
 
 	mu       sync.Mutex
@@ -82,8 +83,9 @@ func (c *Changes) add(s Slot) {
 	}
 }
 
-// Since returns the current position, and the distinct slots that have changed since an earlier one. It returns just
-// [Everything] if that position has left the ring buffer or belongs to another run.
+// Since returns the current position, and the distinct slots that have changed since an earlier one. run is the
+// [Changes.Run] of the log that the earlier position came from. Since returns just [Everything] if that is another log,
+// or if the position has left the ring buffer.
 func (c *Changes) Since(run string, position uint64) (current uint64, changed []Slot) {
 	c.mu.Lock()
 	current, c.lastRead = c.position, c.position
@@ -120,11 +122,12 @@ func (c *Changes) Next(run string, position uint64) <-chan struct{} {
 // logMerge logs the slot of a record that checks can now see. It does so even if the table had the record: the writer
 // that stored it may not have logged it yet, and the caller is about to acknowledge the record.
 func (c *Changes) logMerge(r *Record, s *shape) {
-	if r.IsMark() { // rotation state changes no verdict
+	if r.IsMark() { // the state of refresh token rotation changes no verdict
 		return
 	}
 
-	// Undo the tweak of the shape and class, to get the hash of the match. The low half of a part has no tweak.
+	// A fingerprint is the hash of the match XORed with a constant for the shape and class ([Shape.Tweak]). Undo that,
+	// to get the hash. In a part, the low half is that of the hash already.
 	low := r.Fingerprint.Lo
 	if !r.IsPart() {
 		low ^= s.findClass(r.Class.group(), r.KeyNumber()&1).tweak.Lo

@@ -26,10 +26,22 @@ func TestChangesInvalidateEverythingForUnknownPosition(t *testing.T) {
 		run      string
 		position uint64
 	}{
-		"overwritten": {c.Run(), 0},
-		"ahead":       {c.Run(), MaxChanges + 2},
-		"first call":  {"", MaxChanges + 1},
-		"other run":   {NewChanges().Run(), MaxChanges + 1},
+		"the position has left the ring buffer": {
+			run:      c.Run(),
+			position: 0,
+		},
+		"the position is ahead of the log": {
+			run:      c.Run(),
+			position: MaxChanges + 2,
+		},
+		"the reader knows no log yet": {
+			run:      "",
+			position: MaxChanges + 1,
+		},
+		"the position is from another log": {
+			run:      NewChanges().Run(),
+			position: MaxChanges + 1,
+		},
 	} {
 		at, changed := c.Since(from.run, from.position)
 		if at != MaxChanges+1 {
@@ -54,6 +66,7 @@ func TestChangesWakeReadersAndSkipRepeatedSlots(t *testing.T) {
 	default:
 	}
 
+	// These five changes are logged as three: 9, 4, 9.
 	for _, s := range []Slot{9, 9, 9, 4, 9} {
 		c.add(s)
 	}
@@ -67,6 +80,8 @@ func TestChangesWakeReadersAndSkipRepeatedSlots(t *testing.T) {
 // and logging, and the second must not acknowledge the record while libraries still cache Active.
 func TestMergeOfKnownRecordStillLogsItsSlot(t *testing.T) {
 	table := newTable(t, Policy{})
+
+	// Define the shape first, since a new shape invalidates everything. Then let a library cache Active.
 	write(t, table, Request{Match: match(t, "iss=i,jti=other")}, t0)
 	l := newCachingLibrary(table)
 	c := token(t, t0, map[string]any{"iss": "i", "jti": "j"})
@@ -89,8 +104,8 @@ func TestMergeOfKnownRecordStillLogsItsSlot(t *testing.T) {
 	}
 }
 
-// A table keeps no log until somebody asks for it. Each log assigns its own slots, so a slot does not tell a reader
-// which token a change in another run was about.
+// A table keeps no invalidation log until somebody asks for it. Each log maps tokens to slots by its own secret, so the
+// same token has different slots in two tables, and a slot does not identify a token.
 func TestChangesStartOnDemandWithSlotsOfTheirOwn(t *testing.T) {
 	var slots [][]Slot
 	for range 2 {

@@ -12,8 +12,8 @@ import (
 // cachingLibrary caches verdicts as a client library does, by the rules of docs/contributing/sync.md.
 type cachingLibrary struct {
 	table    *Table
-	run      string
-	position uint64
+	run      string          // id of the invalidation log that position belongs to
+	position uint64          // how far the library has read that log
 	changed  map[Slot]uint64 // the position at which each slot was last seen to change
 	verdicts map[*Claims]cachedVerdict
 }
@@ -64,7 +64,7 @@ type leaseSimulation struct {
 	now    int64
 	tokens []*Claims
 	queued []shapedRecord // records that are planned but not merged yet
-	kinds  []int          // the cases of request that this run uses; with all of them, most tokens would be revoked
+	kinds  []int          // which kinds of writes this run makes; all at once would revoke most tokens
 }
 
 // oneOf returns a random element of list.
@@ -110,7 +110,7 @@ func (w *leaseSimulation) newToken() *Claims {
 	return c
 }
 
-// writeKinds is the number of cases in request.
+// writeKinds is the number of kinds of writes that [leaseSimulation.request] can make.
 const writeKinds = 7
 
 // request returns a random request of one of w.kinds.
@@ -176,7 +176,8 @@ func (w *leaseSimulation) deliverRecord() {
 	}
 }
 
-// rotate adds a second key, makes the other one primary, or drops it once it has no records.
+// rotate takes the next step in a rotation of the fingerprint key: it adds a second key, makes the other one primary,
+// or drops it once it has no records.
 func (w *leaseSimulation) rotate() {
 	ring := w.table.Ring()
 	next, err := ring.Add(Key{7, ring.last})
@@ -282,7 +283,8 @@ func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 	}
 	write(t, table, Request{Action: Block, Match: match(t, "iss=i,sub=blocked"), ExpiresAt: t0 + 20*second}, t0)
 
-	// The user "kept" is Active, then Revoked once its exemption expires, and Active again once the cutoff expires.
+	// The user "kept" has a cutoff that is evicted after two minutes, with an exemption that is evicted after one. So
+	// the token is Active, then Revoked, and then Active again.
 	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=kept"), Keep: []Match{match(t, "sid=s")}}, t0, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
@@ -296,6 +298,7 @@ func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 	}
 	wantStatus(t, "between the two ends", table.Check(user("kept", t0+hour/2), t0+90*second), Revoked)
 
+	// A record counts through the whole of its last second, hence 21 and 61 seconds.
 	for _, c := range []struct {
 		name    string
 		token   *Claims
@@ -303,14 +306,44 @@ func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 		wall    int64 // the wall clock; the jump-filtered clock is always t0
 		want    int64 // length of the lease, in milliseconds
 	}{
-		{"usual", user("u", t0+hour/2), Active, t0, 5 * minute},
-		{"exp", user("u", t0+minute), Active, t0, minute},
-		{"the wall clock is ahead", user("u", t0+minute), Active, t0 + 50*second, 10 * second},
-		{"past exp", user("u", t0-second), Active, t0, 0},
-		{"unknown", user("u", t0+400*day), Unknown, t0, 0},
-		{"the verdict was overtaken", user("blocked", t0+hour/2), Active, t0, 0},
-		{"block", user("blocked", t0+hour/2), Revoked, t0, 21 * second},
-		{"keep", user("kept", t0+hour/2), Active, t0, 61 * second},
+		{
+			name:    "nothing expires soon: the longest lease",
+			token:   user("u", t0+hour/2),
+			verdict: Active,
+			wall:    t0,
+			want:    5 * minute,
+		},
+		{name: "ends at the token's exp", token: user("u", t0+minute), verdict: Active, wall: t0, want: minute},
+		{
+			name:    "ends at exp by the wall clock, if that is ahead",
+			token:   user("u", t0+minute),
+			verdict: Active,
+			wall:    t0 + 50*second,
+			want:    10 * second,
+		},
+		{name: "none for an expired token", token: user("u", t0-second), verdict: Active, wall: t0, want: 0},
+		{name: "none for an Unknown verdict", token: user("u", t0+400*day), verdict: Unknown, wall: t0, want: 0},
+		{
+			name:    "none for a verdict that a block has overtaken",
+			token:   user("blocked", t0+hour/2),
+			verdict: Active,
+			wall:    t0,
+			want:    0,
+		},
+		{
+			name:    "ends with the block",
+			token:   user("blocked", t0+hour/2),
+			verdict: Revoked,
+			wall:    t0,
+			want:    21 * second,
+		},
+		{
+			name:    "ends with the exemption",
+			token:   user("kept", t0+hour/2),
+			verdict: Active,
+			wall:    t0,
+			want:    61 * second,
+		},
 	} {
 		if got := table.Lease(c.token, c.verdict, c.wall, t0); ms(got.For) != c.want {
 			t.Errorf("%s: Lease().For = %s, want %d ms", c.name, got.For, c.want)

@@ -18,8 +18,9 @@ func (r *partReader) appendCutoff(list []Revocation, cutoff *Revocation, exempti
 		list = append(list, exemptions[i].partAt(pathListMember.to(listID), cutoff.Value, true))
 	}
 
-	// A stored cutoff from a release without parts enters the trie as one without exemptions, unless this write repeats
-	// an exemption that it had.
+	// If a release without parts wrote the stored cutoff, its list of exemptions is not known. Enter it into the trie
+	// with the empty list, so that this write's exemptions do not apply to it. Skip that if it has one of these
+	// exemptions already.
 	earlier, ok := r.storedWithoutParts(cutoff)
 	if ok && !r.hasStoredExemption(exemptions, earlier.Value) {
 		list = earlier.appendTrieEntry(list, pathCutoffs, 0, earlier.Value)
@@ -55,8 +56,9 @@ func (r *partReader) hasStoredExemption(exemptions []Revocation, cutoff int64) b
 	return false
 }
 
-// isExempt reports whether the token is exempt from all cutoffs that were merged into r. If an earlier cutoff does not
-// exempt it, isExempt sets r.Value to that cutoff. If sure is false, exempt may be wrong.
+// isExempt reports whether the token is exempt from all cutoffs that were merged into r, the record that q has found.
+// If an earlier cutoff does not exempt it, isExempt sets r.Value to that cutoff. sure is false if a partial table could
+// not confirm a needed record ([Doubtful]); exempt may then be wrong.
 func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
 	exempt, sure = p.isExemptFromLatest(q, r.Value)
 	if !exempt && sure || p.snapshot.partShape == nil {
@@ -84,7 +86,7 @@ func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
 
 // isExemptFromLatest reports whether the token has an exemption from the latest cutoff, threshold. The exemption must
 // belong to the same shape and values, and its own cutoff must not be lower. If sure is false, there may be an
-// exemption that p.rest could not confirm.
+// exemption that a partial table could not confirm ([Doubtful]).
 func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bool) {
 	sure = true
 	for _, exemptionShape := range q.step.shape.exemptionShapes {
@@ -109,7 +111,7 @@ func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bo
 }
 
 // isInExemptionList reports whether the list of exemptions with the given id exempts the token from cutoff. It reads
-// all candidates even after a hit, so that the [Rest] learns all needed records in one pass.
+// all candidates even after a hit, so that a client that must fetch records ([Rest]) can fetch them in one round.
 func (p *Pending) isInExemptionList(r *partReader, q *probe, id uint64, cutoff int64) (found bool) {
 	for _, exemptionShape := range q.step.shape.exemptionShapes {
 		if e := exemptionShape.findClass(ClassKeep, q.step.slot); e != nil && id != 0 {

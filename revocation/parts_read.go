@@ -2,11 +2,11 @@ package revocation
 
 import "math"
 
-// partReader reads the parts of one record, and counts the lookups.
+// partReader reads the parts ([Record.IsPart]) of one record, and counts the lookups so that a check stays bounded.
 type partReader struct {
 	check     *Pending // supplies the table, the snapshot, the filter and the time
-	lookups   int      // made so far; see maxPartLookups
-	uncertain bool     // check.rest could not tell whether some part exists
+	lookups   int      // how many parts were looked up so far; limited by maxPartLookups
+	uncertain bool     // a partial table could not tell whether some part exists ([Doubtful])
 }
 
 // maxPartLookups limits the lookups for the parts of one record. It is enough to walk a trie of about 250 numbers.
@@ -25,8 +25,8 @@ func (t *Table) newPartReader(now int64) *partReader {
 // exhausted reports whether the reader has exceeded maxPartLookups, so that it may have missed parts.
 func (r *partReader) exhausted() bool { return r.lookups > maxPartLookups }
 
-// timeAt returns the time in the part at a path, or noPart. For a [Doubtful] part it returns math.MaxInt64 and sets
-// r.uncertain.
+// timeAt returns the time in the part at a path, or noPart. If a partial table cannot tell whether the part exists
+// ([Doubtful]), it returns math.MaxInt64 and sets r.uncertain.
 func (r *partReader) timeAt(of parent, at partPath) int64 {
 	time, _ := r.read(of, at)
 	return time
@@ -72,8 +72,8 @@ func (r *partReader) latestInTrie(of parent, trie partPath) (time int64) {
 // trieIterator walks a trie of parts depth first, from the largest number down. It skips subtrees whose time is before
 // since.
 type trieIterator struct {
-	of    parent
-	since int64                   // never negative, so that missing parts are skipped too
+	of    parent                  // the record that the trie belongs to
+	since int64                   // never negative, so that missing parts (noPart) are skipped too
 	depth int                     // current index into paths and steps; -1 at the end
 	paths [maxDigits + 1]partPath // from the root to the current part
 	steps [maxDigits + 1]int8     // the child last visited at each depth
@@ -120,14 +120,16 @@ func (it *trieIterator) next(r *partReader) (number uint64, time int64, ok bool)
 	return 0, 0, false
 }
 
-// allLifted reports whether the record's pathStamps trie is not empty and all its numbers have been withdrawn.
+// allLifted reports whether every recorded write of a rule has been withdrawn: its pathStamps trie, under the key in
+// slot, is not empty and has only withdrawn numbers.
 func (r *partReader) allLifted(of *parents, slot uint8) (all bool) {
 	for it := iterateTrie(of[slot], pathStamps, 0); ; all = true {
 		number, time, ok := it.next(r)
 		if !ok {
 			return all && !r.exhausted()
 		}
-		// If the result is uncertain anyway, keep walking, so that the [Rest] learns all needed records in one pass.
+		// If the result is uncertain anyway, keep walking, so that a client that must fetch records ([Rest]) can fetch
+		// them in one round.
 		if time >= r.liftedAt(of, number) && !r.uncertain {
 			return false
 		}

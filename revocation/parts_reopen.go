@@ -8,18 +8,18 @@ import (
 // This file withdraws the deny of a session or a jti. Such a deny rejects new logins if the issuer uses the id again.
 // Its withdrawal reopens the id: the deny then acts as a cutoff at the time of the withdrawal.
 //
-// These denies are the bulk of all records, so their writes store no timestamps as in parts_withdraw.go. Instead the
-// expiry serves as their version, because a merge keeps the latest one (and the earliest time). The part pathReopened
-// has the cutoff, and the expiry that the deny had when it was withdrawn. If the deny now expires later, it was written
-// again and counts in full.
+// These denies are the bulk of all records, so a write of one stores no part with its timestamp. The expiry serves as
+// their version, because a merge keeps the latest one (and the earliest time). The part pathReopened has the cutoff,
+// and the expiry that the deny had when it was withdrawn. If the deny now expires later, it was written again and
+// counts in full.
 //
 // A cutoff, too, rejects new tokens if they are undated: they have no time of issue, like personal keys without iat.
 // New undated tokens cannot be told from old ones, so the part pathUndated admits them all, and leaves the rule as it
 // is for dated tokens. It has the value and the expiry that the rule had when it was withdrawn. A later write raises
 // one of them, and so ends the withdrawal.
 
-// flagReopened is set in a record that may have the parts pathReopened or pathUndated, so that checks of other records
-// need not look for them.
+// flagReopened is set in a deny or cutoff that has been withdrawn at some time. Only for such a record does a check
+// look for the parts pathReopened and pathUndated.
 const flagReopened = 1 << 9
 
 // DeniesID reports whether the rule denies a session or a jti that later logins can have too. [Withdraw] turns it into
@@ -87,7 +87,8 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 		return ErrNoRule
 	}
 
-	// Shapes with reserved claims sort last. Their rules only accompany others, and must not become Plan.Main.
+	// The last rule becomes Plan.Main, which the response reports. So far the last ones are auxiliary rules with
+	// reserved claims, such as token.times, so reverse the order.
 	slices.Reverse(rules)
 	plan.Revocations = append(parts, rules...)
 	plan.UsableAfter = UsableAfter(cutoff)
@@ -103,7 +104,8 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 			"An iat in milliseconds, as a string or out of range counts as none. " +
 			"Older tokens with iat in seconds stay revoked, except in a check by claims that leaves iat out"
 	}
-	// A withdrawal does not remove the Mark of a refresh token family.
+	// If a rule was written because a refresh token was reused, warn that it will come back. The stored rotation state
+	// ([Mark]) outlasts the withdrawal, so a new login with the same id looks like another reuse.
 	if slices.ContainsFunc(rules, func(r Revocation) bool { return r.Reason == ReasonTokenReused }) {
 		plan.Effect += ". Rotate takes a new login with the same id for a reuse and revokes it again: use unique ids"
 	}
@@ -122,6 +124,8 @@ func (r *partReader) rulesToReopen(matches []Match, shape Shape, class Class, un
 				_, isWithdrawn := r.reopenedCutoff(of, rec.ExpiresAt)
 				isWithdrawn = isWithdrawn && (!undated || r.admitsUndated(of, &rec))
 
+				// List each record once. A withdrawal counts only if the record has flagReopened, since checks ignore
+				// it otherwise.
 				listed := slices.ContainsFunc(list, func(o Revocation) bool { return o.stored.base == of.base })
 				if found && !listed && (!isWithdrawn || rec.Flags&flagReopened == 0) {
 					list = append(list, Revocation{
@@ -141,7 +145,8 @@ func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff
 	key := uint8(rule.stored.flags)
 	cutoff = max(cutoff, rule.Value+1) // the deny may come from a node whose clock is ahead
 
-	// The writer's scope is not known, so look for an entry under every subset of the claims.
+	// The scope of the credential that wrote the rule is not known, so look for an index entry with wildcards in every
+	// subset of the claims.
 	for subset := uint(1); subset < 1<<len(rule.Shape.Names); subset++ {
 		entry := rule.withWildcards(subset, missingValue)
 		entry.stored = nil
@@ -167,8 +172,9 @@ func describeShape(s *Shape) string {
 	return "everything"
 }
 
-// evaluateReopened is [Pending.evaluate] for a deny with flagReopened. If the deny is withdrawn but the token is older
-// than the withdrawal, it changes r into that cutoff, for the verdict to report.
+// evaluateReopened returns the effect on the token of r, a deny of a session or jti that may have been withdrawn
+// (flagReopened). If the deny is withdrawn but the token is older than the withdrawal, it changes r into that cutoff,
+// for the verdict to report.
 func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result {
 	reader := partReader{check: p}
 	cutoff, ok := reader.reopenedCutoff(p.parents(q)[q.step.slot], r.ExpiresAt)
@@ -198,7 +204,8 @@ func (r *partReader) admitsUndated(of parent, rec *Record) bool {
 }
 
 // overrideWithdrawals raises the expiry of the plan's denies and cutoffs, so that they count in spite of earlier
-// withdrawals. token is that of the request, or nil.
+// withdrawals: a withdrawal applies only to a rule whose expiry has not grown since. token is that of the request, or
+// nil.
 func (t *Table) overrideWithdrawals(plan *Plan, token *Claims, now int64) {
 	for i := range plan.Revocations {
 		rev := &plan.Revocations[i]

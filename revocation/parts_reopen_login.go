@@ -8,11 +8,11 @@ import (
 
 // rejectedLogin is what a withdrawal knows about the tokens that it is to admit again.
 type rejectedLogin struct {
-	claims      *Claims   // of the request's token, or else of its matches
-	settings    *Settings // of the tokens' issuer
-	family      string    // the session id by which Rotate denies the tokens; may be empty
+	claims      *Claims   // the claims of the request's token, or else the values of its matches
+	settings    *Settings // the settings of the tokens' issuer
+	family      string    // the session id under which a reuse of their refresh token is denied; may be empty
 	undated     bool      // the tokens have no time of issue
-	idRepeats   bool      // see [Policy.TokenRepeats]
+	idRepeats   bool      // the next login's token will look just the same ([Policy.TokenRepeats])
 	cutoffShape *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
 }
 
@@ -30,7 +30,8 @@ func (p *Policy) rejectedLoginOf(r *Request, main Revocation) rejectedLogin {
 		}
 	}
 
-	// The family of a token without a session is derived from the token, so a match alone does not tell it.
+	// Find the session id that refresh token rotation uses for this login. Without a session claim that id is derived
+	// from the whole token, so one derived from a mere match would be wrong.
 	refresh, _ := p.Refresh(c, func() []byte { return nil }) // after an error there is no family
 	if refresh.sessionDerived && r.Token == nil {
 		refresh.Session = ""
@@ -75,8 +76,9 @@ func countNonIssuerClaims(s *Shape) int {
 	return len(slices.DeleteFunc(slices.Clone(s.Names), func(name string) bool { return name == "iss" }))
 }
 
-// hasIDsOf reports whether s names an id, and none of its ids is among the claims that the login lacks. An id is a jti
-// or a session. For a cutoff, all claims but the issuer count as ids.
+// hasAllIDsOf reports whether the login has all ids that the shape s names, and s names at least one. lacking lists the
+// claims of s that the login does not have. An id is a jti or a session; if a cutoff is being withdrawn, all claims but
+// the issuer count as ids.
 func (l *rejectedLogin) hasIDsOf(s *shape, lacking []string) bool {
 	isID := func(name string) bool {
 		return name == "jti" || l.isSessionClaim(name) || l.cutoffShape != nil && name != "iss"
@@ -128,7 +130,7 @@ func (l *rejectedLogin) values(n *claimName) []Value {
 		return slices.Clone(c.elements(v))
 	case v.kind == KindUnusable:
 		return c.readings(n, l.settings).certain
-	case v.kind == KindMissing && isLateFallback(place, rank): // see Seen.addFallbackCopies
+	case v.kind == KindMissing && isLateFallback(place, rank): // a copy for older replicas has the id under this name
 		return []Value{c.known[place]}
 	}
 	return []Value{*v}

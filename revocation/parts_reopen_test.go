@@ -18,7 +18,7 @@ func TestDeniesAndWithdrawalsOfAnIDCanAlternate(t *testing.T) {
 
 		// The model: whether a deny is in force, and the time of the last withdrawal.
 		denied, cutoff := false, int64(0)
-		for now := int64(t0); now < t0+2400; now += 300 {
+		for now := int64(t0); now < t0+2400; now += 300 { // eight writes, several within each second
 			writer := rapid.IntRange(0, 1).Draw(t, "node")
 			if rapid.Bool().Draw(t, "denies") {
 				expires := rapid.SampledFrom([]int64{0, t0 + hour, t0 + 2*hour}).Draw(t, "expiry")
@@ -81,7 +81,9 @@ func TestConcurrentDenyWinsOverWithdrawal(t *testing.T) {
 // A withdrawal finds all denies that reject a login, whether a logout, a detected reuse or a plain request wrote them,
 // and whether it is given a token or ids. Afterwards the old token stays revoked and the next one is accepted.
 func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
-	const none = "" // only the token names the rule
+	const none = "" // no ids can name the rule, so only the token can withdraw it
+
+	// Three ways to revoke a token: a logout, a plain deny of a match, and a detected reuse of a refresh token.
 	logout := func(p *Policy, c *Claims) []Request { return p.LogoutSession(c, false) }
 	deny := func(text string) func(*Policy, *Claims) []Request {
 		return func(*Policy, *Claims) []Request { return []Request{{Match: match(t, text)}} }
@@ -101,15 +103,42 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 		writes       func(*Policy, *Claims) []Request // what revokes the old token
 		ids          string                           // the match of a withdrawal without a token
 	}{
-		"short id":     {"", map[string]any{"sid": 77}, logout, "iss=a,sid=77,sub=ann"},
-		"repeated id":  {"", map[string]any{"sid": "ann"}, logout, "iss=a,sid=ann"},
-		"all issuers":  {"", map[string]any{"sid": "s"}, deny("sid=s"), "iss=a,sid=s"},
-		"literal copy": {"", map[string]any{"sessionId": "s"}, deny("iss=a,sid=s"), "iss=a,sid=s"},
-		"audience": {
-			"", map[string]any{"jti": "j", "aud": []string{"x", "y"}}, deny("aud=y,jti=j"), "aud=y,jti=j",
+		"logout of a short session id, which is denied together with the user": {
+			payload: map[string]any{"sid": 77},
+			writes:  logout,
+			ids:     "iss=a,sid=77,sub=ann",
 		},
-		"family":          {"fam", map[string]any{"fam": "f"}, reuse, "iss=a,fam=f"},
-		"family of a jti": {"", map[string]any{"jti": "j"}, reuse, none},
+		"logout of a session id that equals the user id": {
+			payload: map[string]any{"sid": "ann"},
+			writes:  logout,
+			ids:     "iss=a,sid=ann",
+		},
+		"deny without an issuer, withdrawn with one": {
+			payload: map[string]any{"sid": "s"},
+			writes:  deny("sid=s"),
+			ids:     "iss=a,sid=s",
+		},
+		"deny that was copied under the fallback claim sessionId": {
+			payload: map[string]any{"sessionId": "s"},
+			writes:  deny("iss=a,sid=s"),
+			ids:     "iss=a,sid=s",
+		},
+		"deny that names one of the token's audiences": {
+			payload: map[string]any{"jti": "j", "aud": []string{"x", "y"}},
+			writes:  deny("aud=y,jti=j"),
+			ids:     "aud=y,jti=j",
+		},
+		"family in the issuer's session claim, ended by a reuse": {
+			sessionClaim: "fam",
+			payload:      map[string]any{"fam": "f"},
+			writes:       reuse,
+			ids:          "iss=a,fam=f",
+		},
+		"family derived from a jti, ended by a reuse": {
+			payload: map[string]any{"jti": "j"},
+			writes:  reuse,
+			ids:     none,
+		},
 	} {
 		for _, byToken := range []bool{true, false} {
 			if !byToken && c.ids == none {
@@ -133,7 +162,8 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			}
 			written := n.log
 
-			// Withdraw that.
+			// Withdraw the revocation. Only the cases whose name begins with "family" must warn that Rotate will revoke
+			// the id again.
 			r := Request{Action: Withdraw, Match: match(t, "iss=a,sub=ann"), Token: old}
 			if !byToken {
 				r.Match, r.Token = match(t, c.ids), nil
@@ -169,13 +199,16 @@ func TestWithdrawalOfScopedDenyAppliesToItsTenantOnly(t *testing.T) {
 		scope := match(t, "tenant_id="+tenant)
 		n.mustWrite(t, Request{Match: scope.merged(match(t, "iss=a,sid=s")), Within: scope, ExpiresAt: expires}, t0)
 	}
+	// narrowed reports whether a lookup of the session without a tenant may be revoked by some tenant's rule.
 	narrowed := func(iat int64) bool { return n.Narrowed(token(t, iat, map[string]any{"iss": "a", "sid": "s"}), t0) }
 
+	// Tenant x and an unscoped writer deny the session. A withdrawal that names no tenant is refused.
 	deny("x", 0)
 	n.mustWrite(t, Request{Match: match(t, "iss=a,sid=s")}, t0)
 	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s")}, t0+1000)
 	wantFieldError(t, err, "match.tenant_id", "missing")
 
+	// With the tenant it succeeds, and the deny becomes a cutoff.
 	n.mustWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s,tenant_id=x")}, t0+1000)
 	if !narrowed(t0 + 999) {
 		t.Error("Narrowed(issued before the withdrawal) = false, want true")
@@ -184,6 +217,7 @@ func TestWithdrawalOfScopedDenyAppliesToItsTenantOnly(t *testing.T) {
 		t.Error("Narrowed(issued at the withdrawal) = true, want false")
 	}
 
+	// Another tenant's deny counts, although it expires before the withdrawn one.
 	deny("y", t0+hour)
 	if !narrowed(t0 + 1000) {
 		t.Error("Narrowed(after a later deny by another tenant) = false, want true")
@@ -226,7 +260,7 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 
 		// The model: whether tokens without iat are revoked, and the latest cutoff.
 		denied, cutoff := false, int64(0)
-		for now := int64(t0); now < t0+2400; now += 300 {
+		for now := int64(t0); now < t0+2400; now += 300 { // eight writes, several within each second
 			writer := rapid.IntRange(0, 1).Draw(t, "node")
 			if rapid.Bool().Draw(t, "revokes") {
 				at := now - rapid.SampledFrom([]int64{0, 600, minute}).Draw(t, "age")
@@ -266,9 +300,12 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 func TestConcurrentLogoutRevokesUndatedTokensAgain(t *testing.T) {
 	here, there := &testNode{Table: newTable(t, acceptsUndated)}, &testNode{Table: newTable(t, acceptsUndated)}
 	m := match(t, "iss=a,sub=ann")
+
+	// Both nodes have a first logout.
 	here.mustWrite(t, Request{Match: m}, t0+1)
 	there.syncFrom(t, here, 0)
 
+	// One node withdraws it, while the other logs the user out again.
 	here.mustWrite(t, Request{Action: Withdraw, Match: m}, t0+5)
 	there.mustWrite(t, Request{Match: m}, t0+2) // in the same second, so the expiry stays
 	here.syncFrom(t, there, 0)
@@ -279,6 +316,7 @@ func TestConcurrentLogoutRevokesUndatedTokensAgain(t *testing.T) {
 // or the issuer.
 func TestAdmittingUndatedTokensLeavesOtherRules(t *testing.T) {
 	const id = `,"jti":"6f1c2a9e1b7d4c3a"`
+	// Each key is the match of another rule, and its value a token that this rule must go on rejecting.
 	for rule, rejected := range map[string]*Claims{
 		"iss=a,jti=stolen":           undatedToken(t, "ann", `,"jti":"stolen"`),
 		"iss=a,sub=bob":              undatedToken(t, "bob", id),
@@ -287,10 +325,12 @@ func TestAdmittingUndatedTokensLeavesOtherRules(t *testing.T) {
 		"iss=a":                      undatedToken(t, "ann", id),
 	} {
 		for _, token := range []*Claims{nil, undatedToken(t, "ann", id)} {
-			if token != nil && rule == "iss=a" { // a token names all rules that reject it
+			// A withdrawal by token lifts all rules that reject that token, which would include the issuer's.
+			if token != nil && rule == "iss=a" {
 				continue
 			}
 
+			// Write the other rule and ann's cutoff, and withdraw only the cutoff.
 			n, m := &testNode{Table: newTable(t, acceptsUndated)}, match(t, "iss=a,sub=ann")
 			n.mustWrite(t, Request{Match: match(t, rule)}, t0)
 			n.mustWrite(t, Request{Match: m}, t0)
@@ -305,7 +345,8 @@ func TestAdmittingUndatedTokensLeavesOtherRules(t *testing.T) {
 func TestWithdrawalOfDenyInvalidatesCachedVerdicts(t *testing.T) {
 	n, m := &testNode{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	c := token(t, t0+1000, map[string]any{"sid": "s"})
-	// A table's first part invalidates all slots, so write it now.
+	// The first cutoff in a table defines the shape of parts, which invalidates all cached verdicts. Get that out of
+	// the way with another user.
 	n.mustWrite(t, Request{Match: match(t, "sub=other")}, t0)
 	n.mustWrite(t, Request{Match: m}, t0)
 

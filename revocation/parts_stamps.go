@@ -5,21 +5,25 @@ import "time"
 // This file maintains the trie pathStamps, which remembers when each threshold or signing key was revoked, so that a
 // withdrawal can lift exactly the writes that it has seen. parts_withdraw.go explains the scheme.
 
-// appendStamp appends the parts that remember this write of a withdrawable rule.
+// appendStamp appends the parts that record the time, stamp, of this write of a threshold or signing key deny, so that
+// a later withdrawal can lift exactly this write.
 func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
 	of := r.check.snapshot.parents(rule)
 	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
 	if lifted := r.liftedAt(&of, 0); lifted != noPart {
 		list = append(list, rule.tombstone(r.check.table, 0, lifted, stamp))
-		if earlier, ok := r.storedUnstamped(rule); ok { // an older release's write, which this one would hide
+		// If an older release has written the rule since, only its later expiry shows that. This write would hide the
+		// sign, so give that write a timestamp too.
+		if earlier, ok := r.storedUnstamped(rule); ok {
 			list = earlier.appendTrieEntry(list, pathStamps, earlier.trieNumber(), stamp)
 		}
 	}
 	return rule.appendTrieEntry(list, pathStamps, rule.trieNumber(), stamp)
 }
 
-// appendNoKIDParts appends the parts of a token.nokid rule that was planned for req. They record which signing key was
-// revoked. Revocations that cannot be withdrawn, such as cutoffs, get the number 0 in place of the key's.
+// appendNoKIDParts appends the parts of rule, the token.nokid rule that req writes for checks without a key id. All
+// signing keys share that rule, so the parts record which key was revoked. Revocations that cannot be withdrawn, such
+// as cutoffs, get the number 0 in place of the key's.
 func (r *partReader) appendNoKIDParts(list []Revocation, rule *Revocation, req *Request, stamp int64) []Revocation {
 	if earlier, ok := r.storedUnstamped(rule); ok {
 		list = earlier.appendTrieEntry(list, pathStamps, 0, stamp)
@@ -30,9 +34,11 @@ func (r *partReader) appendNoKIDParts(list []Revocation, rule *Revocation, req *
 	return rule.appendTrieEntry(list, pathStamps, signingKeyTrieNumber(req.Match), stamp)
 }
 
-// nextStamp returns the timestamp for a new revocation. It is late enough that no known withdrawal lifts it, nor a
-// concurrent withdrawal of the known writes on another node. An earlier write from a clock that ran far ahead causes an
-// error only once it has been withdrawn.
+// nextStamp returns the timestamp for a new write of the rules. It is no earlier than their last withdrawal, which
+// would otherwise lift it. It is also later than their known writes, which another node may be withdrawing right now.
+//
+// The timestamp is at most [MaxAheadAbsolute] ahead of wall. A known write beyond that limit is tolerated, but a
+// withdrawal beyond it is an error.
 func (r *partReader) nextStamp(rules []Revocation, wall int64) (int64, error) {
 	latest, lifted := r.latestStamps(rules)
 	limit := wall + MaxAheadAbsolute.Milliseconds()
@@ -64,7 +70,8 @@ func (r *Revocation) trieNumber() uint64 {
 	return uint64(max(r.Value, 0))
 }
 
-// signingKeyTrieNumber returns the number of m's signing key in the pathStamps trie of a token.nokid rule.
+// signingKeyTrieNumber returns the number that stands for m's signing key among the parts of the rule that all revoked
+// keys share ([Revocation.isNoKIDRule]). It is a hash of the key id.
 func signingKeyTrieNumber(m Match) uint64 {
 	kid, _ := m.Get(HeaderKID)
 	return matchSetID(Match{claims: []claim{{HeaderKID, kid}}})
@@ -84,8 +91,9 @@ func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revoc
 func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, slot uint8) bool {
 	until := r.stampedUntil(of, slot)
 	if until == 0 && r.liftedAt(of, 0) == 0 {
-		// The withdrawal came from a node at commit cbd89d5, which wrote no pathWithdrawn. Its time is the tombstone's
-		// expiry minus MaxCeiling, and a record written before then expires at most one token lifetime later.
+		// A tombstone with the time 0 comes from an older release (commit cbd89d5), which did not record the rule's
+		// expiry in pathExpiryAtWithdrawal. Estimate it: the withdrawal was made MaxCeiling before the tombstone
+		// expires, and a record written before then expires at most one token lifetime later.
 		_, first := r.read(of[0], pathLifted.to(0))
 		_, second := r.read(of[1], pathLifted.to(0))
 		until = max(first, second) -
@@ -107,7 +115,8 @@ func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
 	return until
 }
 
-// storedUnstamped returns the stored record for rule, if [partReader.hasUnstampedWrite] is true of it.
+// storedUnstamped returns the stored record for rule, if a release without parts has written it and no withdrawal has
+// seen that write ([partReader.hasUnstampedWrite]).
 func (r *partReader) storedUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
 	t := r.check.table
 	of := r.check.snapshot.parents(rule)

@@ -103,8 +103,8 @@ func (a *filterClient) Held(f Fingerprint) (Record, Holding) {
 	return Record{}, Absent
 }
 
-// status returns the node's verdict for c at t0. It fails the test unless a client with only a filter reaches the same
-// verdict within three rounds.
+// status returns the node's verdict for c at t0. It fails the test unless a client that has only a Bloom filter, and
+// fetches records on demand, reaches the same verdict within three rounds.
 func (r *testNode) status(t testingT, c *Claims) Status {
 	t.Helper()
 	want := r.Check(c, t0)
@@ -202,11 +202,23 @@ func TestExemptionDoesNotHideCutoffWithoutParts(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		earlier, now Request // written without parts, and a minute later with parts
-		want         Status
+		want         Status  // for a token of the session from before both
 	}{
-		"a keep revives nothing": {Request{}, Request{Keep: session}, Revoked},
-		"the same keep again":    {Request{Keep: session}, Request{Keep: session}, Active},
-		"a late event":           {Request{Keep: session}, Request{IssuedBefore: t0 - 10*minute}, Revoked},
+		"only the new cutoff exempts the session: revoked": {
+			earlier: Request{},
+			now:     Request{Keep: session},
+			want:    Revoked,
+		},
+		"both cutoffs exempt the session: active": {
+			earlier: Request{Keep: session},
+			now:     Request{Keep: session},
+			want:    Active,
+		},
+		"only the old cutoff exempts the session, and the new one is backdated: revoked": {
+			earlier: Request{Keep: session},
+			now:     Request{IssuedBefore: t0 - 10*minute},
+			want:    Revoked,
+		},
 	} {
 		n := &testNode{Table: newTable(t, Policy{})}
 		c.earlier.Match, c.now.Match = user, user
@@ -224,6 +236,7 @@ func TestWithdrawalTakesBackOnlySeenThresholds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := twoNodes(t)
 		user := match(t, "iss=i,sub=u")
+		// The thresholds differ in their number of hexadecimal digits, and so in their depth in the trie.
 		values := rapid.SampledFrom([]int64{1, 2, 15, 16, 17, 4096, 1 << 62})
 
 		var inForce []int64 // the model: the thresholds that should count
@@ -313,14 +326,18 @@ func TestRevocationMatchesUUIDCaseAndFallbackArrays(t *testing.T) {
 		token   string // claims of the checked token
 		want    Status
 	}{
-		{"jti=" + strings.ToUpper(uuid), `"jti":"` + uuid + `"`, Revoked},
-		{"sid=" + strings.ToUpper(uuid), `"sid":"` + uuid + `"`, Revoked},
-		{"sub=7", `"nameid":["7","7"]`, Revoked},
-		{"tenant_id=a", `"tid":["b","a"]`, Revoked},
-		{"sub=ann", `"nameid":["7"],"email":"ann"`, Revoked},
-		{"sub=ann", `"email":"ann","nameid":["7"]`, Revoked},
-		{"sub=7", `"nameid":["7"],"sub":"ann"`, Active},
-		{"sub=7", `"sub":["ann"],"nameid":"7"`, Active},
+		// The UUID is revoked in upper case, and the token has it in lower case.
+		{revoked: "jti=" + strings.ToUpper(uuid), token: `"jti":"` + uuid + `"`, want: Revoked},
+		{revoked: "sid=" + strings.ToUpper(uuid), token: `"sid":"` + uuid + `"`, want: Revoked},
+		// nameid stands in for sub, and tid for tenant_id, also as arrays.
+		{revoked: "sub=7", token: `"nameid":["7","7"]`, want: Revoked},
+		{revoked: "tenant_id=a", token: `"tid":["b","a"]`, want: Revoked},
+		// An array in nameid does not hide the user in email, in either order.
+		{revoked: "sub=ann", token: `"nameid":["7"],"email":"ann"`, want: Revoked},
+		{revoked: "sub=ann", token: `"email":"ann","nameid":["7"]`, want: Revoked},
+		// The token has sub, so nameid does not count.
+		{revoked: "sub=7", token: `"nameid":["7"],"sub":"ann"`, want: Active},
+		{revoked: "sub=7", token: `"sub":["ann"],"nameid":"7"`, want: Active},
 	} {
 		n := &testNode{Table: newTable(t, Policy{})}
 		n.mustWrite(t, Request{Match: match(t, c.revoked)}, t0)
@@ -333,6 +350,7 @@ func TestRevocationMatchesUUIDCaseAndFallbackArrays(t *testing.T) {
 func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
 	a, b := &testNode{Table: newTable(t, Policy{})}, &testNode{Table: newTable(t, Policy{})}
 	key := func(kid string) Match { return match(t, "iss=i,header.kid="+kid) }
+	// want checks, on node a, an old token of the user sub that is signed by kid. An empty kid is an unknown key id.
 	want := func(what, sub, kid string, status Status) {
 		t.Helper()
 		c := token(t, t0-hour/2, map[string]any{"iss": "i", "sub": sub})
@@ -383,12 +401,17 @@ func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
 	want("a revocation without a stamp", "u", "k3", Active)
 }
 
-// A token.nokid record from a release without parts does not say which signing keys it stands for. So checks without a
-// key id stay Unknown after another key is revoked and withdrawn.
+// Revoking a signing key also writes a rule, shared by all keys, that makes checks without a key id Unknown. If a
+// release without parts wrote that rule, nothing says which keys it stands for. So it stays in force after another key
+// is revoked and withdrawn.
 func TestKeyWithdrawalLeavesNoKIDRuleWithoutParts(t *testing.T) {
 	n := &testNode{Table: newTable(t, Policy{})}
+
+	// Write the rule for checks without a key id as an earlier release does: write adds no parts.
 	noKeyID, _ := n.Policy().noKeyIDMatch(Request{Match: match(t, "iss=i,header.kid=old")})
 	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-minute)
+
+	// Revoke another key, and withdraw that.
 	n.mustWrite(t, Request{Match: match(t, "iss=i,header.kid=new")}, t0-second)
 	n.mustWrite(t, Request{Action: Withdraw, Match: match(t, "iss=i,header.kid=new")}, t0)
 
@@ -420,6 +443,8 @@ func TestThresholdCanBeRaisedAfterClockWasAhead(t *testing.T) {
 func TestWithdrawalOutlivesItsRule(t *testing.T) {
 	n := &testNode{Table: newTable(t, Policy{Default: Settings{MaxTokenLifetime: 200 * 24 * time.Hour}})}
 	user := match(t, "sub=u")
+
+	// Write the thresholds 7000 and 3, and withdraw both, down to 2.
 	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0)
 	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
 	plan := n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
@@ -441,6 +466,8 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 // A claim that cannot be compared, such as a rounded number, makes a token Unknown only if its other claims match some
 // record. The wildcard index rules out the other records.
 func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
+	// A block, a cutoff or a threshold names acme's contractors, and a cutoff names the user ann. roundedFloat is a
+	// number too large to be exact, so it may stand for any tenant or group.
 	for _, r := range []Request{{Action: Block}, {}, {Below: &Below{"ver", 2}}} {
 		n := &testNode{Table: newTable(t, Policy{})}
 		r.Match = match(t, "iss=a,tenant_id=acme,groups=contractors")
@@ -451,16 +478,16 @@ func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
 			iss, sub, tenant, groups any
 			want                     Status
 		}{
-			{"a", "u", "acme", roundedFloat, Unknown},
+			{"a", "u", "acme", roundedFloat, Unknown}, // the group may be contractors
 			{"a", "u", "acme", []any{"staff", roundedFloat}, Unknown},
-			{"a", "u", "acme", []any{roundedFloat, "contractors"}, Revoked},
-			{"a", "u", roundedFloat, "contractors", Unknown},
+			{"a", "u", "acme", []any{roundedFloat, "contractors"}, Revoked}, // one group certainly matches
+			{"a", "u", roundedFloat, "contractors", Unknown},                // the tenant may be acme
 			{"a", "u", roundedFloat, roundedFloat, Unknown},
-			{"a", map[string]any{"no": "ann"}, "zeta", "staff", Unknown},
-			{"a", roundedFloat, "zeta", "staff", Active},
-			{"a", "u", "zeta", roundedFloat, Active},
-			{"a", "u", roundedFloat, "staff", Active},
-			{"b", "u", "acme", roundedFloat, Active},
+			{"a", map[string]any{"no": "ann"}, "zeta", "staff", Unknown}, // the user may be ann
+			{"a", roundedFloat, "zeta", "staff", Active},                 // in sub, a number stands only for itself
+			{"a", "u", "zeta", roundedFloat, Active},                     // the tenant rules the record out
+			{"a", "u", roundedFloat, "staff", Active},                    // the group rules it out
+			{"b", "u", "acme", roundedFloat, Active},                     // the issuer rules it out
 			{"b", roundedFloat, roundedFloat, []any{1.5}, Active},
 		} {
 			payload := map[string]any{"iss": c.iss, "sub": c.sub, "tenant_id": c.tenant, "groups": c.groups}
@@ -481,10 +508,12 @@ func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
 // follows denies, cutoffs, blocks and unblocks.
 func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 	n := &testNode{Table: newTable(t, Policy{})}
+	// writeAs writes a minute before t0, with a credential scoped to the tenant. text has further claims.
 	writeAs := func(tenant string, action Action, text string) {
 		scope := "iss=i,tenant_id=" + tenant
 		n.mustWrite(t, Request{Action: action, Match: match(t, scope+text), Within: match(t, scope)}, t0-minute)
 	}
+	// wantNarrowed looks up a token with these claims that was issued age milliseconds before t0.
 	wantNarrowed := func(payload string, age int64, want bool) {
 		t.Helper()
 		c := claims(t, fmt.Sprintf(`{%s,"iat":%d,"exp":%d}`, payload, (t0-age)/1000, t0/1000+1))
@@ -498,11 +527,11 @@ func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 	writeAs("acme", Revoke, ",sub=ann")
 	writeAs("acme", Revoke, "")
 	wantNarrowed(`"iss":"i","jti":"1"`, 0, true)
-	wantNarrowed(`"iss":"i","jti":"2"`, hour, false)
+	wantNarrowed(`"iss":"i","jti":"2"`, hour, false) // a rule for the whole tenant has no index entry
 	wantNarrowed(`"iss":"other","jti":"1"`, 0, false)
-	wantNarrowed(`"iss":"i","jti":"1","tenant_id":"zeta"`, 0, false)
+	wantNarrowed(`"iss":"i","jti":"1","tenant_id":"zeta"`, 0, false) // with a tenant, Check decides
 	wantNarrowed(`"iss":"i","sub":"ann"`, hour, true)
-	wantNarrowed(`"iss":"i","sub":"ann"`, 0, false)
+	wantNarrowed(`"iss":"i","sub":"ann"`, 0, false) // issued after the cutoff
 
 	// Two tenants block the same user. Each unblock lifts only its own tenant's block.
 	writeAs("acme", Block, ",sub=7")
@@ -536,11 +565,14 @@ func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 // Check and Narrowed allocate nothing when they read parts: those of exemptions, withdrawals and the wildcard index.
 func TestReadingPartsAllocatesNothing(t *testing.T) {
 	n, user := &testNode{Table: newTable(t, Policy{})}, match(t, "iss=i,sub=u")
+
+	// Write an exemption, a threshold with its withdrawal, and a scoped deny with wildcard index entries.
 	n.mustWrite(t, Request{Match: user, Keep: []Match{match(t, "sid=a")}}, t0)
 	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 9}}, t0)
 	n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
 	n.mustWrite(t, Request{Match: match(t, "iss=other,g=x,jti=1"), Within: match(t, "g=x")}, t0)
 
+	// This token makes a check read all three: it is exempt, has the remaining version, and has a fraction in g.
 	c := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "a", "ver": 2, "g": 1.5, "jti": "1"})
 	wantStatus(t, "the token", n.Check(c, t0), Active)
 	if allocs := testing.AllocsPerRun(20, func() { n.Check(c, t0); n.Narrowed(c, t0) }); allocs != 0 {
@@ -563,7 +595,7 @@ func TestStoredFormatOfPartsIsStable(t *testing.T) {
 	for _, r := range records {
 		sum = mix(sum^r.Fingerprint.Hi) + r.Fingerprint.Lo + uint64(r.Shape) + uint64(r.Value)
 	}
-	const want = "45 fca1e0b1c0716763"
+	const want = "45 fca1e0b1c0716763" // the number of records, and their checksum
 	if got := fmt.Sprintf("%d %016x", len(records), sum); got != want {
 		t.Errorf("number of records and their checksum = %s, want %s", got, want)
 	}
@@ -575,6 +607,7 @@ func TestUnindexedBlockStopsCausingUnknownWhenItEnds(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Action: Block, Match: match(t, "iss=a,g=x"), ExpiresAt: t0 + minute}, t0)
 
+	// The client knows which shapes are live, but has no records of its own.
 	client := newTable(t, Policy{})
 	for _, l := range table.LiveClasses(t0) {
 		if err := client.Await(l, t0); err != nil {
@@ -601,14 +634,28 @@ func TestWriteWithoutPartsOverridesWithdrawal(t *testing.T) {
 		earlier             Request // written by the earlier release, without parts
 		later               Request // written with parts after that
 	}{
-		"a threshold":  {below(Revoke, 7000), below(Withdraw, 7), below(Revoke, 9), below(Revoke, 8)},
-		"none remains": {below(Revoke, 7000), below(Withdraw, NoThreshold), below(Revoke, 9), below(Revoke, 1)},
-		"a key": {
-			Request{Match: key}, Request{Action: Withdraw, Match: key}, Request{Match: key}, Request{Match: key},
+		"a threshold that is withdrawn down to 7": {
+			mistake:    below(Revoke, 7000),
+			withdrawal: below(Withdraw, 7),
+			earlier:    below(Revoke, 9),
+			later:      below(Revoke, 8),
+		},
+		"a threshold that is withdrawn in full": {
+			mistake:    below(Revoke, 7000),
+			withdrawal: below(Withdraw, NoThreshold),
+			earlier:    below(Revoke, 9),
+			later:      below(Revoke, 1),
+		},
+		"a signing key": {
+			mistake:    Request{Match: key},
+			withdrawal: Request{Action: Withdraw, Match: key},
+			earlier:    Request{Match: key},
+			later:      Request{Match: key},
 		},
 	} {
 		for _, mistakeHasParts := range []bool{true, false} {
 			n := &testNode{Table: newTable(t, Policy{})}
+			// The token has version 8 and the key k, so both c.mistake and c.earlier revoke it.
 			tok := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "ver": 8})
 			tok.SetHeaderKID("k")
 
@@ -627,6 +674,7 @@ func TestWriteWithoutPartsOverridesWithdrawal(t *testing.T) {
 				}
 			}
 
+			// The mistake is written and withdrawn.
 			if mistakeHasParts {
 				n.mustWrite(t, c.mistake, t0-9*second)
 			} else {
@@ -635,11 +683,13 @@ func TestWriteWithoutPartsOverridesWithdrawal(t *testing.T) {
 			n.mustWrite(t, c.withdrawal, t0-8*second)
 			want("the withdrawal", Active)
 
+			// The earlier release revokes the token again, and that is withdrawn too.
 			write(t, n.Table, c.earlier, t0-7*second)
 			want("the earlier release", Revoked)
 			n.mustWrite(t, c.withdrawal, t0-6*second)
 			want("a second withdrawal", Active)
 
+			// It does so once more, and a write with parts must not hide that.
 			write(t, n.Table, c.earlier, t0-5*second)
 			n.mustWrite(t, c.later, t0-4*second)
 			want("a later write", Revoked)
@@ -655,6 +705,7 @@ func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
 	n.mustWrite(t, Request{Match: key}, t0-3*second)
 	n.mustWrite(t, Request{Action: Withdraw, Match: key}, t0-2*second)
 
+	// Write the rule for checks without a key id as the earlier release does: write adds no parts.
 	noKeyID, _ := n.Policy().noKeyIDMatch(Request{Match: key})
 	write(t, n.Table, Request{Match: noKeyID, Cutoff: true}, t0-second)
 	if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "i"})); got != Unknown {
@@ -669,6 +720,7 @@ func TestWithdrawalInOlderFormatIsHonored(t *testing.T) {
 	tok := token(t, t0-minute, map[string]any{"iss": "i"})
 	tok.SetHeaderKID("k")
 
+	// Revoke the key without parts, and add by hand the tombstone that the older release would write.
 	rule := write(t, n.Table, key, t0-3*second).Main()
 	putRevocation(t, n.Table, rule.tombstone(n.Table, 0, 0, t0-2*second), t0)
 	wantStatus(t, "withdrawn", n.Check(tok, t0), Active)

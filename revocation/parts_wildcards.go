@@ -25,8 +25,8 @@ import (
 // check_readings.go. The same token of bob finds no entry, and is Active. A lookup of alice without a tenant finds the
 // last entry, and learns that her tokens from before time 200 may be revoked.
 
-// flagWildcardIndexed is set in a record that was written with index entries for tokens whose claim is an object, a
-// float or too long. Earlier releases write no index entries.
+// flagWildcardIndexed is set in a record that was written with wildcard index entries, for tokens whose claim is an
+// object, a float or too long. Earlier releases write none, so a missing entry rules out only records with this flag.
 const flagWildcardIndexed = 1 << 8
 
 // wildcardMask returns a bit mask of the names that an index entry may replace by the wildcard for values that cannot
@@ -102,14 +102,14 @@ func (r *partReader) appendIndexEntries(list []Revocation, rev *Revocation, scop
 	return list
 }
 
-// appendScopeEntry appends the index entry for lookups that lack the claims selected by the bit mask. [Table.Narrowed]
-// reads it.
+// appendScopeEntry appends the wildcard index entry by which [Table.Narrowed] finds rev, for lookups that lack the
+// claims selected by the bit mask.
 func (r *partReader) appendScopeEntry(list []Revocation, rev *Revocation, mask uint, wall int64) []Revocation {
 	entry := rev.withWildcards(mask, missingValue)
 	switch rev.Class {
 	case ClassIssuedBefore:
 		return entry.appendTrieEntry(list, pathStamps, 0, rev.Value)
-	case ClassBlock, ClassUnblock:
+	case ClassBlock, ClassUnblock: // handled below
 	default:
 		r.outliveWithdrawal(entry)
 		return entry.appendTrieEntry(list, pathStamps, 0, 0)
@@ -150,8 +150,9 @@ func (r *partReader) hasBlockInForce(of *parents, slot uint8) bool {
 	}
 }
 
-// noteUncomparable handles a step for which the token has a claim that cannot be hashed, such as an object. It sets
-// p.cause, so that [Pending.reread] decides, unless the wildcard index shows that no record matches the other claims.
+// noteUncomparable handles the lookup s if the token has a claim that cannot be hashed, such as an object. If the
+// wildcard index shows that no record matches the token's other claims, it does nothing. Otherwise it sets p.cause to
+// CauseClaim, so that [Pending.reread] repeats the check with the values that the claim may stand for.
 func (p *Pending) noteUncomparable(s *step) {
 	if p.cause == CauseClaim {
 		return
@@ -183,9 +184,10 @@ func (p *Pending) noteUncomparable(s *step) {
 	}
 }
 
-// Narrowed reports whether a scoped credential may have revoked a token of which only some claims are known. Such a
-// revocation also has the claims of the scope, such as the tenant, so [Table.Check] cannot find it. now is the
-// jump-filtered time in Unix milliseconds. For revokd's own packages only.
+// Narrowed reports whether a token of which only some claims are known may be revoked by a narrower rule: one that a
+// scoped credential has written, and that also has the claims of the scope, such as the tenant. [Table.Check] cannot
+// find such a rule without those claims. now is the jump-filtered time in Unix milliseconds. For revokd's own packages
+// only.
 func (t *Table) Narrowed(c *Claims, now int64) bool {
 	snap := t.snapshot.Load()
 	nowSeconds := unixSeconds(now)
@@ -199,8 +201,8 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 			continue
 		}
 
-		// Put a wildcard in place of each claim that c lacks. Without any, Check finds the record itself. Without a
-		// known claim, there is no index entry.
+		// Put a wildcard in place of each claim that c lacks. Skip the shape if c lacks none, because Check then finds
+		// the record itself, or if it lacks all, because no index entry has only wildcards.
 		var buf [maxShapeNames]*Value
 		values := s.shape.values(c, 0, &buf)
 		known, wildcards := 0, 0

@@ -29,6 +29,7 @@ var ErrNoRule = errors.New("there is no such rule to withdraw")
 // Withdrawable reports whether the rule is the deny of a signing key or a threshold, which [Withdraw] undoes in full.
 func (r Rule) Withdrawable() bool { return r.Shape != nil && withdrawable(r.Shape, r.Class) }
 
+// withdrawable reports whether r is a threshold or the deny of a signing key.
 func (r *Revocation) withdrawable() bool { return withdrawable(&r.Shape, r.Class) }
 
 // withdrawable reports whether rules of this shape and class are thresholds or denies of a signing key.
@@ -52,7 +53,8 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	// The withdrawal must be later than all writes that this node has seen.
 	reader := t.newPartReader(now)
 	latest, lifted := reader.latestStamps(plan.Revocations)
-	stamp := max(latest+1, lifted, 1) // 0 identifies withdrawals by an older release: see hasUnstampedWrite
+	// The timestamp is never 0, because that time identifies the withdrawals of an older release.
+	stamp := max(latest+1, lifted, 1)
 	if stamp > wall+MaxAheadAbsolute.Milliseconds() {
 		return errStampTooFarAhead()
 	}
@@ -60,8 +62,8 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	var parts, rules []Revocation
 	var thresholds []int64
 	for _, rule := range plan.Revocations {
-		// Other signing keys share the token.nokid rule, so lift only this key's number, and only if no threshold
-		// remains.
+		// All signing keys share the rule for checks without a key id. Lift only this key's entry in it, and only if no
+		// threshold remains for the key.
 		if rule.isNoKIDRule() {
 			if r.Below == nil || r.Below.Value == NoThreshold {
 				parts = append(parts, rule.tombstone(t, signingKeyTrieNumber(r.Match), stamp, wall))
@@ -69,7 +71,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			continue
 		}
 
-		// Write the threshold that remains again, with the new timestamp.
+		// If a threshold is to remain, write it again with the new timestamp, so that it counts.
 		remaining := rule.Value
 		inForce, stamped := reader.valuesInForce(&rule, remaining)
 		if len(inForce) > 0 && rule.Class == ClassBelow && remaining != NoThreshold {
@@ -78,7 +80,8 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			parts = rule.appendTrieEntry(parts, pathStamps, rule.trieNumber(), stamp)
 		}
 
-		// Add a tombstone for each larger threshold, and note the expiry of a write that has left no timestamp.
+		// Add a tombstone for each larger threshold. If a release without parts wrote the record, there is no timestamp
+		// to lift, so remember the record's expiry in pathExpiryAtWithdrawal.
 		if len(inForce) > 0 {
 			rule.Value = inForce[0]
 			thresholds = append(append(thresholds, inForce...), stamped...)
@@ -93,7 +96,8 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			rules = append(rules, rule)
 		}
 
-		// The tombstone for 0 tells checks to read the trie.
+		// Always add the tombstone for the number 0. It tells checks that the rule has a withdrawal, so that they must
+		// read its trie.
 		parts = append(parts, rule.tombstone(t, 0, stamp, wall))
 	}
 
@@ -156,8 +160,8 @@ func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamp
 	return values, stamped
 }
 
-// noKIDRuleRemains reports whether a token.nokid rule stays in force after the withdrawal in parts, because another
-// signing key is revoked or an earlier release wrote the rule.
+// noKIDRuleRemains reports whether the rule for checks without a key id (token.nokid) stays in force after the
+// withdrawal in parts, because another signing key is revoked or an earlier release wrote the rule.
 func (r *partReader) noKIDRuleRemains(parts []Revocation) bool {
 	for i := range parts {
 		tombstone := &parts[i]
@@ -275,7 +279,7 @@ func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
 		case !ok:
 			return false
 		case time < r.liftedAt(of, number): // withdrawn
-		case r.uncertain: // keep walking, so that the [Rest] learns all needed records in one pass
+		case r.uncertain: // keep walking, so that a client can fetch all needed records in one round
 		case rec.Class == ClassBelow:
 			rec.Value = min(rec.Value, int64(number))
 			return true

@@ -53,7 +53,8 @@ func checkAllWays(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 		return v
 	}
 
-	// Callers that wait for a token's revocation find records by Names.AppendBases. That must lead to the rule too.
+	// Code that waits for a token's revocation locates records by [Names.AppendBases], and not by a check. That must
+	// lead to the revoking rule too.
 	names, _ := table.Ring().Names(*v.Rule.Shape, 0)
 	if !slices.ContainsFunc(names.AppendBases(nil, c), func(base Fingerprint) bool {
 		r, ok := table.Get(base.Xor(v.Rule.Shape.Tweak(v.Rule.Class)), now)
@@ -99,8 +100,9 @@ var mixedIssuers = Policy{Default: Settings{MaxTokenLifetime: 7 * 24 * time.Hour
 	"":                             {OneDate: true},
 }}
 
-// Revoking a user or session by its role reaches the tokens of every issuer, whichever claim the issuer uses for that
-// role. A trailing slash in the issuer's name does not matter.
+// Revoking "the user" or "the session" reaches the tokens of every issuer, whichever claim the issuer uses for it. A
+// trailing slash in the issuer's name does not matter. In mixedIssuers, entra.example has the user in oid, and
+// id.example has the session in login_id.
 func TestRevocationByRoleReachesEveryIssuer(t *testing.T) {
 	earlier := fmt.Sprintf(`,"iat":%d`, t0/1000-400) // before the cutoff, even if backdated by 5 minutes
 	later := fmt.Sprintf(`,"iat":%d`, t0/1000+60)
@@ -109,20 +111,35 @@ func TestRevocationByRoleReachesEveryIssuer(t *testing.T) {
 		payload string
 		want    Status
 	}{
-		{Who{User: optString("1")}, `"iss":"https://id.example","sub":1`, Revoked},
-		{Who{User: optString("1")}, `"iss":"https://entra.example","oid":"1","sub":"p"` + earlier, Revoked},
-		{Who{User: optString("1")}, `"user_id":1`, Revoked},
-		{Who{Session: optString("s")}, `"iss":"https://id.example","login_id":"s"` + later, Revoked},
-		{Who{Session: optString("s")}, `"session_id":"s"` + later, Revoked},
+		// The user as a number, although it was revoked as a string.
+		{who: Who{User: optString("1")}, payload: `"iss":"https://id.example","sub":1`, want: Revoked},
+		// The user in the issuer's configured claim.
 		{
-			Who{Issuer: String("https://entra.example/"), User: optString("1")},
-			`"iss":"https://entra.example","oid":"1","sub":"p"` + earlier,
-			Revoked,
+			who:     Who{User: optString("1")},
+			payload: `"iss":"https://entra.example","oid":"1","sub":"p"` + earlier,
+			want:    Revoked,
 		},
+		// The user in a fallback claim.
+		{who: Who{User: optString("1")}, payload: `"user_id":1`, want: Revoked},
+		// The session in the issuer's configured claim. Its deny also hits later tokens.
 		{
-			Who{Issuer: String("https://id.example/"), Session: optString("s")},
-			`"iss":"https://id.example","login_id":"s"` + later,
-			Revoked,
+			who:     Who{Session: optString("s")},
+			payload: `"iss":"https://id.example","login_id":"s"` + later,
+			want:    Revoked,
+		},
+		// The session in a fallback claim.
+		{who: Who{Session: optString("s")}, payload: `"session_id":"s"` + later, want: Revoked},
+		// The user of an issuer that is named with a trailing slash.
+		{
+			who:     Who{Issuer: String("https://entra.example/"), User: optString("1")},
+			payload: `"iss":"https://entra.example","oid":"1","sub":"p"` + earlier,
+			want:    Revoked,
+		},
+		// The session of an issuer that is named with a trailing slash.
+		{
+			who:     Who{Issuer: String("https://id.example/"), Session: optString("s")},
+			payload: `"iss":"https://id.example","login_id":"s"` + later,
+			want:    Revoked,
 		},
 	} {
 		v := verdictAfterWrite(t, mixedIssuers, requestFor(t, mixedIssuers, c.who),
@@ -141,17 +158,26 @@ func TestExemptionAppliesToExactlyTheGivenToken(t *testing.T) {
 		token string // the exempt token
 		other string // a token that is not exempt
 	}{
+		// The token has no id, so its times and its sub identify it. The user is in oid.
 		{
-			"",
-			`"iss":"https://entra.example","oid":"1","sub":"p","iat":1799999000`,
-			`"iss":"https://entra.example","oid":"1","sub":"q","iat":1799999000`,
+			token: `"iss":"https://entra.example","oid":"1","sub":"p","iat":1799999000`,
+			other: `"iss":"https://entra.example","oid":"1","sub":"q","iat":1799999000`,
 		},
-		{"", `"iss":"https://id.example","sub":"1"`, `"iss":"https://id.example","sub":"1","jti":"x"`},
-		{"", `"iss":"https://id.example","sub":"1","login_id":7`, `"iss":"https://id.example","sub":"1","login_id":8`},
+		// A token with the same user and times is not exempt if it has a jti.
 		{
-			"a=1,b=1,c=1",
-			`"iss":"https://id.example","sub":"1","a":1,"b":1,"c":1`,
-			`"iss":"https://id.example","sub":"2","a":1,"b":1,"c":1`,
+			token: `"iss":"https://id.example","sub":"1"`,
+			other: `"iss":"https://id.example","sub":"1","jti":"x"`,
+		},
+		// The session, in this issuer's claim login_id, identifies the token.
+		{
+			token: `"iss":"https://id.example","sub":"1","login_id":7`,
+			other: `"iss":"https://id.example","sub":"1","login_id":8`,
+		},
+		// The cutoff names three claims, and none of them is the user.
+		{
+			match: "a=1,b=1,c=1",
+			token: `"iss":"https://id.example","sub":"1","a":1,"b":1,"c":1`,
+			other: `"iss":"https://id.example","sub":"2","a":1,"b":1,"c":1`,
 		},
 	} {
 		table := newTable(t, mixedIssuers)
@@ -217,9 +243,11 @@ func TestSigningKeyRulesMakeChecksWithoutKeyIDUnknown(t *testing.T) {
 func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 	days := func(n int64) int64 { return n * 24 * 3600 }
 	now := t0 / 1000
+	// Tokens without iat are stated to live for 30 minutes.
 	stated := Policy{Default: Settings{
 		MaxTokenLifetime: 24 * time.Hour, LifetimeWithoutIAT: 30 * time.Minute, OneDate: true,
 	}}
+	// The deny of a session is kept for 7 days, although tokens may live for 90.
 	session := Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 90 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true,
 	}}
@@ -229,17 +257,38 @@ func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 		payload string
 		want    Status
 	}{
-		{"lives longer than was stated", stated, fmt.Sprintf(`"iat":none,"exp":%d`, now+3600*20), Unknown},
-		{"lives as stated", stated, fmt.Sprintf(`"iat":none,"exp":%d`, now+1800), Active},
-		{"a session that may be old", session, fmt.Sprintf(`"sid":"s","iat":none,"exp":%d`, now+days(20)), Unknown},
-		{"no session", session, fmt.Sprintf(`"iat":none,"exp":%d`, now+days(20)), Active},
+		{
+			name:    "20 hours left, more than the stated lifetime: unknown",
+			policy:  stated,
+			payload: fmt.Sprintf(`"iat":none,"exp":%d`, now+3600*20),
+			want:    Unknown,
+		},
+		{
+			name:    "30 minutes left, as stated: active",
+			policy:  stated,
+			payload: fmt.Sprintf(`"iat":none,"exp":%d`, now+1800),
+			want:    Active,
+		},
+		{
+			name:    "20 days left, more than the deny of its session would last: unknown",
+			policy:  session,
+			payload: fmt.Sprintf(`"sid":"s","iat":none,"exp":%d`, now+days(20)),
+			want:    Unknown,
+		},
+		{
+			name:    "20 days left, but no session to deny: active",
+			policy:  session,
+			payload: fmt.Sprintf(`"iat":none,"exp":%d`, now+days(20)),
+			want:    Active,
+		},
 	} {
 		wantStatus(t, c.name, checkAllWays(t, newTable(t, c.policy), claims(t, datedPayload(c.payload)), t0), c.want)
 	}
 }
 
 // A cutoff for an issuer that matches a pattern is kept for the default token lifetime, even if the pattern has a
-// shorter one. Released clients check the tokens of such an issuer by the default.
+// shorter one. Released clients check the tokens of such an issuer by the default. In mixedIssuers the default is 7
+// days, and the pattern for login.example has one hour.
 func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
 	const defaultLifetime = 7 * day / second
 	plan := applyRequest(t, newTable(t, mixedIssuers),
@@ -305,14 +354,21 @@ func TestBlocksConvergeForNumericAndStringIDs(t *testing.T) {
 	}
 }
 
-// A write reaches the intended tokens and no others in these less common cases, such as an issuer with a trailing
-// slash, a version as a string or a long array claim. Where the result may surprise the caller, the plan has a note.
+// A write revokes the intended tokens and no others, and has a note where the result may surprise the caller. Each case
+// is independent: it applies its writes to a new table, and then checks its tokens.
+//
+// oneDomainPolicy treats all issuers as one. listedPolicy keeps id.example, shop.example and the tokens without iss
+// apart. Unless a payload has its own times, it was issued a minute before the writes.
 func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 	now := t0 / 1000
-	a, shop := String("https://id.example"), String("https://shop.example")
-	year := Policy{Together: true, Default: Settings{MaxTokenLifetime: 365 * 24 * time.Hour, AgesOut: true}}
+	idIssuer, shop := String("https://id.example"), String("https://shop.example")
+	yearLongTokens := Policy{Together: true, Default: Settings{MaxTokenLifetime: 365 * 24 * time.Hour, AgesOut: true}}
+
+	// Revoke the tokens of user 1 whose version is below 3.
 	below := requestFor(t, oneDomainPolicy, Who{User: optString("1")})
 	below.Below = &Below{Claim: "tokenVersion", Value: 3}
+
+	// Block user 1 for all issuers, and unblock the user only for tokens without iss.
 	blocked := requestFor(t, listedPolicy, Who{User: optString("1")})
 	unblocked := requestFor(t, listedPolicy, Who{Issuer: String(""), User: optString("1")})
 	blocked.Action, unblocked.Action = Block, Unblock
@@ -326,68 +382,79 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 		note   string            // kind of the only note of the last write; empty: not checked
 	}{
 		{
-			"an issuer is named after a start with one flag", oneDomainPolicy,
-			[]Request{requestFor(t, oneDomainPolicy, Who{Issuer: shop, User: optString("1")})},
-			t0,
-			map[string]Status{
+			name:   "naming an issuer limits the write to that exact iss, even if all issuers are one",
+			policy: oneDomainPolicy,
+			writes: []Request{requestFor(t, oneDomainPolicy, Who{Issuer: shop, User: optString("1")})},
+			at:     t0,
+			tokens: map[string]Status{
 				`"iss":"https://shop.example/api/login","sub":"1"`: Active,
 				`"iss":"https://shop.example","sub":"1"`:           Revoked,
 			},
-			NoteIssuerNamed,
+			note: NoteIssuerNamed,
 		},
 		{
-			"the issuer with a slash", listedPolicy,
-			[]Request{requestFor(t, listedPolicy, Who{Issuer: String("https://id.example/"), User: optString("ann")})},
-			t0,
-			map[string]Status{`"iss":"https://id.example","sub":"ann"`: Revoked},
-			NoteIssuerTaken,
+			name:   "a trailing slash in the issuer is corrected",
+			policy: listedPolicy,
+			writes: []Request{
+				requestFor(t, listedPolicy, Who{Issuer: String("https://id.example/"), User: optString("ann")}),
+			},
+			at:     t0,
+			tokens: map[string]Status{`"iss":"https://id.example","sub":"ann"`: Revoked},
+			note:   NoteIssuerTaken,
 		},
 		{
-			"unblocked for one issuer only", listedPolicy,
-			[]Request{blocked, unblocked},
-			t0,
-			map[string]Status{`"sub":1`: Revoked},
-			NoteStillBlocked,
+			name:   "an unblock for one issuer leaves the block for all issuers in force",
+			policy: listedPolicy,
+			writes: []Request{blocked, unblocked},
+			at:     t0,
+			tokens: map[string]Status{`"sub":1`: Revoked},
+			note:   NoteStillBlocked,
 		},
-		{"below a version", oneDomainPolicy, []Request{below}, t0, map[string]Status{
-			`"id":1,"tokenVersion":3`:   Active,
-			`"id":1,"tokenVersion":2`:   Revoked,
-			`"id":1`:                    Revoked,
-			`"id":1,"tokenVersion":"3"`: Active,
-		}, ""},
 		{
-			"a session on day 31", year,
-			[]Request{requestFor(t, year, Who{Session: optString("s1")})},
-			t0 + 31*day,
-			map[string]Status{
+			name:   "a minimum version revokes lower and missing versions, and reads a string as a number",
+			policy: oneDomainPolicy,
+			writes: []Request{below},
+			at:     t0,
+			tokens: map[string]Status{
+				`"id":1,"tokenVersion":3`:   Active,
+				`"id":1,"tokenVersion":2`:   Revoked,
+				`"id":1`:                    Revoked,
+				`"id":1,"tokenVersion":"3"`: Active,
+			},
+		},
+		{
+			name:   "the deny of a session outlasts the default 30 days if tokens live for a year",
+			policy: yearLongTokens,
+			writes: []Request{requestFor(t, yearLongTokens, Who{Session: optString("s1")})},
+			at:     t0 + 31*day,
+			tokens: map[string]Status{
 				fmt.Sprintf(`"sid":"s1","exp":%d`, now+300*24*3600): Revoked,
 				fmt.Sprintf(`"sid":"s2","exp":%d`, now+300*24*3600): Active,
 			},
-			"",
 		},
 		{
-			"a long list", listedPolicy,
-			[]Request{{Match: match(t, "iss=,roles=x")}},
-			t0,
-			map[string]Status{
+			name:   "a rule for a role finds it as the 17th element of an array",
+			policy: listedPolicy,
+			writes: []Request{{Match: match(t, "iss=,roles=x")}},
+			at:     t0,
+			tokens: map[string]Status{
 				`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17]`:  Active,
 				`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,"x"]`: Revoked,
 			},
-			"",
 		},
 		{
-			"a key, asked with an id and without", listedPolicy,
-			[]Request{{Match: match(t, "iss=https://id.example,header.kid=k1")}},
-			t0,
-			map[string]Status{`"iss":"https://id.example"`: Unknown, `"iss":"https://shop.example"`: Active},
-			"",
+			name:   "a revoked signing key makes only its issuer's tokens without a key id unknown",
+			policy: listedPolicy,
+			writes: []Request{{Match: match(t, "iss=https://id.example,header.kid=k1")}},
+			at:     t0,
+			tokens: map[string]Status{`"iss":"https://id.example"`: Unknown, `"iss":"https://shop.example"`: Active},
 		},
 		{
-			"a user of one issuer", listedPolicy,
-			[]Request{requestFor(t, listedPolicy, Who{Issuer: a, User: optString("1")})},
-			t0,
-			map[string]Status{`"user_id":1`: Active},
-			"",
+			name:   "revoking one issuer's user leaves the same user without iss active",
+			policy: listedPolicy,
+			writes: []Request{requestFor(t, listedPolicy, Who{Issuer: idIssuer, User: optString("1")})},
+			at:     t0,
+			tokens: map[string]Status{`"user_id":1`: Active},
 		},
 	} {
 		table := newTable(t, c.policy)
@@ -405,8 +472,8 @@ func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
 	}
 }
 
-// A record that names issuer and user, as an earlier release wrote it, still revokes when all issuers belong
-// together.
+// A record that names issuer and user still revokes under a policy that treats all issuers as one. New writes omit the
+// issuer under that policy, but an earlier release included it.
 func TestRecordWithIssuerAppliesWhenIssuersBelongTogether(t *testing.T) {
 	table := newTable(t, oneDomainPolicy)
 	write(t, table, Request{Match: match(t, "iss=https://a.example,sub=1")}, t0)
@@ -415,8 +482,8 @@ func TestRecordWithIssuerAppliesWhenIssuersBelongTogether(t *testing.T) {
 	wantStatus(t, "a record of an earlier release", checkAllWays(t, table, c, t0), Revoked)
 }
 
-// An exemption is refused if it has more than six claims together with its cutoff, because nodes of an earlier
-// release cannot read such a shape.
+// An exemption is refused if it has more than six claims together with its cutoff, because nodes of an earlier release
+// cannot read such a shape. Here the cutoff has four claims and the exemption three.
 func TestSpellRefusesExemptionWithTooManyClaims(t *testing.T) {
 	r := Request{Match: match(t, "a=1,b=1,c=1,d=1"), Keep: []Match{match(t, "iss=i,sub=1,token.times:=1")}}
 	_, err := newTable(t, mixedIssuers).Spell(r, t0, t0)

@@ -16,7 +16,7 @@ const (
 // iat and a keyed hash of each claim's name and value; the key never leaves the Sample. The number of checks bounds its
 // memory. Methods may be called concurrently. For revokd's own packages only.
 type Sample struct {
-	start sip // the PRF with the secret key
+	start sip // initial SipHash state, with the Sample's own random key
 
 	mu     sync.Mutex
 	checks []sampledCheck // a ring buffer once it is full
@@ -30,8 +30,8 @@ type sampledCheck struct {
 	status    Status                   // the verdict of the check
 	truncated bool                     // the token had more than maxSampledClaims claims, and the rest were dropped
 	n         uint8                    // how many elements of names and values are in use
-	names     [maxSampledClaims]uint32 // from [Sample.hashName]
-	values    [maxSampledClaims]uint64 // from [Sample.hashClaim]
+	names     [maxSampledClaims]uint32 // the hash of each claim's name
+	values    [maxSampledClaims]uint64 // the hash of each claim's name and value together
 }
 
 // NewSample returns a Sample that keeps the given number of checks. For revokd's own packages only.
@@ -177,7 +177,7 @@ type sampleRule struct {
 	claims       []claimHash   // the claims of the match
 	exemptions   [][]claimHash // the claims of each exemption
 	comparedName uint32        // hash of the name of the claim that the rule compares
-	ambiguous    bool          // the match can hit the wrong token, so a hit decides nothing
+	ambiguous    bool          // the match can fit somebody else's token too, so it decides nothing
 }
 
 // sampleRules returns the revocations of a plan that can revoke a token, each with its exemptions.
@@ -210,7 +210,9 @@ func (rule *sampleRule) wouldRevoke(check *sampledCheck) (matches, decided bool)
 	case decided && !matches:
 		return false, true
 	case comparesIssueTime && check.issued >= rule.Value && (decided || check.truncated):
-		return false, true // too new for the rule; but an object or fraction claim is Unknown at any age
+		// The token is too new for the rule. That does not help if a claim is an object or a fraction, which makes it
+		// Unknown at any age.
+		return false, true
 	case rule.Class == ClassBelow:
 		// A hash cannot be compared with a threshold. Only a token without the claim is known to be revoked.
 		decided = decided && !check.truncated && !slices.Contains(check.names[:check.n], rule.comparedName)

@@ -39,6 +39,7 @@ func TestSampleIsBounded(t *testing.T) {
 		t.Errorf("Catch(since 1020) = %+v, want 5 checks, all refused", c)
 	}
 
+	// Even a token with an array and an object is added without allocation, and only as hashes.
 	c := sampleToken(t, `{"iss":"i","sub":"alice","aud":["a","b","c"],"x":{"y":1},"iat":1}`)
 	if n := testing.AllocsPerRun(100, func() { s.Add(c, Active, 5000) }); n != 0 {
 		t.Errorf("Add makes %v allocations, want 0", n)
@@ -88,7 +89,10 @@ func planOf(t testing.TB, r Request) Plan {
 // A dry run counts a remembered check as refused, already revoked, unclear or unaffected, according to the planned
 // rule. It says unclear where the hashes in the sample cannot decide.
 func TestDryRunClassifiesSampledChecks(t *testing.T) {
+	// Two values of iat: 100 seconds before and after the planned write.
 	old, young := fmt.Sprint(sampleNow/1000-100), fmt.Sprint(sampleNow/1000+100)
+
+	// many has 30 further claims, more than the maxSampledClaims that a sample keeps.
 	many := `{"iss":"i","sub":"alice","iat":` + old
 	for i := range 30 {
 		many += fmt.Sprintf(`,"c%d":%d`, i, i)
@@ -106,75 +110,147 @@ func TestDryRunClassifiesSampledChecks(t *testing.T) {
 		r       Request
 		payload string
 		status  Status // the verdict of the remembered check
-		want    string // refused, already, unclear or empty
+		want    string // the counter of Caught that goes up; empty if the check is unaffected
 	}{
-		{"another subject", cutoff, `{"iss":"i","sub":"bob","iat":` + old + `}`, Active, ""},
 		{
-			"another type",
-			Request{Action: Block, Match: matchOfText(t, "iss=i,sub:=1")},
-			`{"iss":"i","sub":"1"}`,
-			Active,
-			"",
-		},
-		{"before the cutoff", cutoff, `{"iss":"i","sub":"alice","iat":` + old + `}`, Active, "refused"},
-		{"unknown before", cutoff, `{"iss":"i","sub":"alice","iat":` + old + `}`, Unknown, "refused"},
-		{"revoked before", cutoff, `{"iss":"i","sub":"alice","iat":` + old + `}`, Revoked, "already"},
-		{"after the cutoff", cutoff, `{"iss":"i","sub":"alice","iat":` + young + `}`, Active, ""},
-		{"without iat", cutoff, `{"iss":"i","sub":"alice"}`, Active, "refused"},
-		{
-			"a block catches all",
-			Request{Action: Block, Match: matchOfText(t, "iss=i,sub=alice")},
-			`{"iss":"i","sub":"alice","iat":` + young + `}`,
-			Active,
-			"refused",
+			name:    "another user is unaffected",
+			r:       cutoff,
+			payload: `{"iss":"i","sub":"bob","iat":` + old + `}`,
+			status:  Active,
+			want:    "",
 		},
 		{
-			"an unblock none",
-			Request{Action: Unblock, Match: matchOfText(t, "iss=i,sub=alice")},
-			`{"iss":"i","sub":"alice","iat":` + young + `}`,
-			Active,
-			"",
-		},
-		{"everything", Request{}, `{"iss":"x","iat":` + old + `}`, Active, "refused"},
-		{
-			"an element",
-			Request{Match: matchOfText(t, "iss=i,aud=b")},
-			`{"iss":"i","aud":["a","b"],"iat":` + old + `}`,
-			Active,
-			"refused",
+			name:    "the string 1 is unaffected by a rule for the number 1",
+			r:       Request{Action: Block, Match: matchOfText(t, "iss=i,sub:=1")},
+			payload: `{"iss":"i","sub":"1"}`,
+			status:  Active,
+			want:    "",
 		},
 		{
-			"no element",
-			Request{Match: matchOfText(t, "iss=i,aud=c")},
-			`{"iss":"i","aud":["a","b"],"iat":` + old + `}`,
-			Active,
-			"",
+			name:    "an active token from before the cutoff is refused",
+			r:       cutoff,
+			payload: `{"iss":"i","sub":"alice","iat":` + old + `}`,
+			status:  Active,
+			want:    "refused",
 		},
 		{
-			"a pointer",
-			Request{Match: matchOfText(t, "iss=i,/act/sub=x")},
-			`{"iss":"i","act":{"sub":"x"},"iat":` + old + `}`,
-			Active,
-			"refused",
+			name:    "a token that was unknown is refused",
+			r:       cutoff,
+			payload: `{"iss":"i","sub":"alice","iat":` + old + `}`,
+			status:  Unknown,
+			want:    "refused",
 		},
 		{
-			"unusable",
-			Request{Match: matchOfText(t, "iss=i,x=1")},
-			`{"iss":"i","x":1.5,"iat":` + old + `}`,
-			Active,
-			"unclear",
+			name:    "a token that was revoked counts as already revoked",
+			r:       cutoff,
+			payload: `{"iss":"i","sub":"alice","iat":` + old + `}`,
+			status:  Revoked,
+			want:    "already",
 		},
-		{"kept", withExemption, `{"iss":"i","sub":"alice","sid":"s1","iat":` + old + `}`, Active, ""},
-		{"not kept", withExemption, `{"iss":"i","sub":"alice","sid":"s2","iat":` + old + `}`, Active, "refused"},
-		{"a version", below, `{"iss":"i","sub":"alice","ver":6,"iat":` + old + `}`, Active, "unclear"},
-		{"no version", below, `{"iss":"i","sub":"alice","iat":` + old + `}`, Active, "refused"},
-		{"more claims than are kept", Request{Match: matchOfText(t, "iss=i,c29:=29")}, many, Active, "unclear"},
 		{
-			"more claims than are kept, and another issuer",
-			Request{Match: matchOfText(t, "iss=j,sub=alice")},
-			many,
-			Active,
-			"unclear",
+			name:    "a token from after the cutoff is unaffected",
+			r:       cutoff,
+			payload: `{"iss":"i","sub":"alice","iat":` + young + `}`,
+			status:  Active,
+			want:    "",
+		},
+		{
+			name:    "a token without iat is refused",
+			r:       cutoff,
+			payload: `{"iss":"i","sub":"alice"}`,
+			status:  Active,
+			want:    "refused",
+		},
+		{
+			name:    "a block refuses even a later token",
+			r:       Request{Action: Block, Match: matchOfText(t, "iss=i,sub=alice")},
+			payload: `{"iss":"i","sub":"alice","iat":` + young + `}`,
+			status:  Active,
+			want:    "refused",
+		},
+		{
+			name:    "an unblock refuses nothing",
+			r:       Request{Action: Unblock, Match: matchOfText(t, "iss=i,sub=alice")},
+			payload: `{"iss":"i","sub":"alice","iat":` + young + `}`,
+			status:  Active,
+			want:    "",
+		},
+		{
+			name:    "an empty match refuses a token of any issuer",
+			r:       Request{},
+			payload: `{"iss":"x","iat":` + old + `}`,
+			status:  Active,
+			want:    "refused",
+		},
+		{
+			name:    "an array with the value is refused",
+			r:       Request{Match: matchOfText(t, "iss=i,aud=b")},
+			payload: `{"iss":"i","aud":["a","b"],"iat":` + old + `}`,
+			status:  Active,
+			want:    "refused",
+		},
+		{
+			name:    "an array without the value is unaffected",
+			r:       Request{Match: matchOfText(t, "iss=i,aud=c")},
+			payload: `{"iss":"i","aud":["a","b"],"iat":` + old + `}`,
+			status:  Active,
+			want:    "",
+		},
+		{
+			name:    "a nested claim that a JSON pointer names is refused",
+			r:       Request{Match: matchOfText(t, "iss=i,/act/sub=x")},
+			payload: `{"iss":"i","act":{"sub":"x"},"iat":` + old + `}`,
+			status:  Active,
+			want:    "refused",
+		},
+		{
+			name:    "a fraction in a matched claim is unclear",
+			r:       Request{Match: matchOfText(t, "iss=i,x=1")},
+			payload: `{"iss":"i","x":1.5,"iat":` + old + `}`,
+			status:  Active,
+			want:    "unclear",
+		},
+		{
+			name:    "the exempt session is unaffected",
+			r:       withExemption,
+			payload: `{"iss":"i","sub":"alice","sid":"s1","iat":` + old + `}`,
+			status:  Active,
+			want:    "",
+		},
+		{
+			name:    "another session than the exempt one is refused",
+			r:       withExemption,
+			payload: `{"iss":"i","sub":"alice","sid":"s2","iat":` + old + `}`,
+			status:  Active,
+			want:    "refused",
+		},
+		{
+			name:    "a version is unclear, because the sample has only its hash",
+			r:       below,
+			payload: `{"iss":"i","sub":"alice","ver":6,"iat":` + old + `}`,
+			status:  Active,
+			want:    "unclear",
+		},
+		{
+			name:    "a token without the version claim is refused",
+			r:       below,
+			payload: `{"iss":"i","sub":"alice","iat":` + old + `}`,
+			status:  Active,
+			want:    "refused",
+		},
+		{
+			name:    "a claim that the sample has dropped is unclear",
+			r:       Request{Match: matchOfText(t, "iss=i,c29:=29")},
+			payload: many,
+			status:  Active,
+			want:    "unclear",
+		},
+		{
+			name:    "another issuer is unclear too if the sample has dropped claims",
+			r:       Request{Match: matchOfText(t, "iss=j,sub=alice")},
+			payload: many,
+			status:  Active,
+			want:    "unclear",
 		},
 	} {
 		s := NewSample(4)

@@ -22,6 +22,7 @@ func (p *Policy) equivalentMatches(list []Match, m Match) []Match {
 		}
 	}
 
+	// Add each of these matches under the aliases of its issuer.
 	for _, equivalent := range list {
 		list = append(list, p.matchesForOtherNames(equivalent)...)
 	}
@@ -49,7 +50,7 @@ func (p *Policy) applicableExemptions(cutoff Match, exemptions []Match, used []b
 
 // noKeyIDMatch returns the match that accompanies a rule for a signing key, for checks that do not know the key id of
 // their token. It is r.Match with token.nokid in place of header.kid. The result is false if r names no signing key, or
-// if it names no issuer and the issuers do not belong together.
+// if it names no issuer although the policy keeps issuers apart (see [Policy.Together]).
 func (p *Policy) noKeyIDMatch(r Request) (Match, bool) {
 	_, hasIssuer := r.Match.Get("iss")
 	if _, ok := r.Match.Get(HeaderKID); !ok || !hasIssuer && !p.Together {

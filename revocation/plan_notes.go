@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Passes corrects [Plan.UsableAfter], the time from which new logins are accepted, for other rules in force. A later
-// cutoff raises it; a block or revoked session clears it and adds a note. now is the jump-filtered time in Unix
-// milliseconds. For revokd's own packages only.
+// Passes works out when a new login will pass all rules in force, and not only the planned one, and corrects
+// [Plan.UsableAfter] to that time. A later cutoff raises it. A block or a revoked session sets it to 0 and adds a note.
+// now is the jump-filtered time in Unix milliseconds. For revokd's own packages only.
 func (t *Table) Passes(plan *Plan, now int64) {
 	if plan.UsableAfter == 0 {
 		return
@@ -20,7 +20,9 @@ func (t *Table) Passes(plan *Plan, now int64) {
 	for _, c := range m.claims {
 		login.set(c.name, c.value)
 	}
-	login.known[placeGiven] = givenClaims // not a lookup by id
+	// Some rules apply only to checks that supply incomplete claims, such as a bare jti. Declare these claims complete,
+	// as those of a real login are.
+	login.known[placeGiven] = givenClaims
 	login.iat, login.hasIAT = plan.UsableAfter, true
 
 	// A match without an issuer applies to every issuer, and each may have rules of its own.

@@ -15,6 +15,8 @@ func hasOutlivedNote(p Plan) bool {
 // A revoked token is accepted again later if and only if the write has warned of that with NoteOutlived. The test
 // revokes tokens with unusual time claims, and checks each twice a day for 600 days.
 func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
+	// The policies: that of a node without an issuers file (tokens live for 90 days), the same with a stated lifetime
+	// for tokens without iat, and that of an issuers file (one day).
 	stated := oneDomainPolicy
 	stated.Default.LifetimeWithoutIAT = 90 * 24 * time.Hour
 	policies := map[string]Policy{
@@ -81,8 +83,8 @@ func TestStatedExpiryBeforeTokenExpiryWarns(t *testing.T) {
 	}
 }
 
-// A write by id has no token to look at. It warns if the node has seen tokens without iat that would outlive the
-// revocation.
+// A write that names an id, and has no token to look at, warns if the node has seen tokens without iat that would
+// outlive the revocation. Under oneDomainPolicy a revocation is kept for 90 days by default.
 func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 	for _, c := range []struct {
 		iat  any   // of the token that the node has seen; nil: it has none
@@ -90,13 +92,20 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 		r    Request
 		want bool // whether the plan has a NoteOutlived
 	}{
-		{nil, 500, Request{Match: match(t, "sub=u")}, true},
-		{nil, 500, Request{Match: match(t, "sid=s"), ExpiresAt: t0 + 400*day}, true},
-		{nil, 200, Request{Match: match(t, "jti=j")}, true},
-		{nil, 200, Request{Match: match(t, "header.kid=k")}, true},
-		{nil, 200, Request{Match: match(t, "jti=j"), ExpiresAt: t0 + hour}, false},
-		{nil, 90, Request{Match: match(t, "sub=u")}, false},
-		{t0 / 1000, 500, Request{Match: match(t, "sub=u")}, false},
+		// The seen token outlives the cutoff of a user.
+		{iat: nil, days: 500, r: Request{Match: match(t, "sub=u")}, want: true},
+		// It outlives the deny of a session, even with the latest possible expiry.
+		{iat: nil, days: 500, r: Request{Match: match(t, "sid=s"), ExpiresAt: t0 + 400*day}, want: true},
+		// It outlives the deny of a jti.
+		{iat: nil, days: 200, r: Request{Match: match(t, "jti=j")}, want: true},
+		// It outlives the deny of a signing key.
+		{iat: nil, days: 200, r: Request{Match: match(t, "header.kid=k")}, want: true},
+		// The caller has stated when this one token expires, so other tokens do not matter.
+		{iat: nil, days: 200, r: Request{Match: match(t, "jti=j"), ExpiresAt: t0 + hour}, want: false},
+		// The seen token lives no longer than the cutoff.
+		{iat: nil, days: 90, r: Request{Match: match(t, "sub=u")}, want: false},
+		// The seen token has iat, so a check rejects it once it is too old.
+		{iat: t0 / 1000, days: 500, r: Request{Match: match(t, "sub=u")}, want: false},
 	} {
 		table, seen := newTable(t, oneDomainPolicy), NewSeen()
 		seen.Add(table.Policy(),
@@ -115,6 +124,7 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 // A token without iat is not rejected as too old because of its nbf, or an orig_iat of a few days ago: issuers keep
 // both through renewals. Only a very old orig_iat makes it Unknown.
 func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
+	// Tokens live for 90 days under oneDomainPolicy, and for one hour under short.
 	short := oneDomainPolicy
 	short.Default.MaxTokenLifetime, short.Default.LifetimeWithoutIAT = time.Hour, time.Hour
 
@@ -127,7 +137,7 @@ func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
 		// nbf tells no age: it may be a constant, or be kept through renewals.
 		{oneDomainPolicy, "nbf", 400 * day, Active},
 		{oneDomainPolicy, "nbf", 89 * day, Active},
-		{oneDomainPolicy, "nbf", t0, Active},
+		{oneDomainPolicy, "nbf", t0, Active},                     // nbf is 0
 		{oneDomainPolicy, "nbf", t0 - 1444478400*second, Active}, // the constant in the example of golang-jwt
 		{short, "nbf", hour + 5*minute, Active},                  // dated back for clock skew
 		{short, "nbf", hour + 1000*second, Active},
@@ -162,7 +172,8 @@ func TestLogoutRevokesGinJWTTokensByOrigIAT(t *testing.T) {
 		wantStatus(t, "another user", n.Check(gin("bob", t0-minute), t0), Active)
 	}
 
-	// Stored records name a token without jti by its times. orig_iat must not change that name.
+	// A token without jti is revoked by a number that is packed from its iat and exp. orig_iat must not enter that
+	// number, or records that are stored already would stop matching.
 	got := gin("ann", t0).packedTimes
 	want := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+hour)/1000)).packedTimes
 	if got != want {
@@ -182,6 +193,7 @@ func TestIssuedAtFallsBackToOrigIAT(t *testing.T) {
 		}
 	}
 
+	// Set orig_iat to 1 s and then iat to 2 s. Each in turn becomes the time of issue.
 	var set Claims
 	for i, name := range []string{"orig_iat", "iat"} {
 		if err := set.Set(name, Int(int64(i+1))); err != nil {

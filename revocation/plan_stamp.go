@@ -45,7 +45,7 @@ func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int
 	// Find the latest timestamp that this write must exceed.
 	latest := above
 	for i, r := range records {
-		if !r.Stamped() { // a part
+		if !r.Stamped() { // skip the parts that accompany the block or unblock
 			continue
 		}
 		twin, _ := t.Twin(p.Revocations[i], now)
@@ -94,9 +94,9 @@ func (t *Table) Superseded(p Plan, stamp, now int64) bool {
 	return false
 }
 
-// Covering returns the stored record for rev, whose encoding is r, and the dot by which replication identifies it.
-// covers reports that writing r would change nothing. In that case the record may be the one under the other
-// fingerprint key. For revokd's own packages only.
+// Covering finds out whether the table has a revocation already. r is the encoding of rev. It returns the stored
+// record, and the dot by which replication identifies it. covers reports that writing r would change nothing; only then
+// may existing be the record under the other fingerprint key. For revokd's own packages only.
 func (t *Table) Covering(rev Revocation, r Record, now int64) (existing Record, dot uint64, covers bool) {
 	existing, dot, _ = t.Held(r, now)
 	if dot != 0 && Covers(existing, r) {

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// exchange gives each table what the other one has, as two nodes do after a partition.
+// exchangeRecords gives each table what the other one has, as two nodes do after a partition.
 func exchange(t testingT, a, b *Table, now int64) {
 	t.Helper()
 	for _, way := range [][2]*Table{{a, b}, {b, a}} {
@@ -113,6 +113,7 @@ func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 			t.Fatalf("Held() has the dot %d, want 1", dot)
 		}
 
+		// last is the last Unix second in which the table has the record.
 		last := int64(want.RetainUntil()) + int64(table.slack)
 		if _, _, ok := table.Held(want, last*1000+999); !ok {
 			t.Fatal("Held(in the record's last second) found nothing, want the record")
@@ -126,6 +127,7 @@ func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 // A block is invalid if it expires after its record would be evicted. An unblock is invalid if its timestamp is so late
 // that the time of its eviction does not fit into a record. No writer makes either.
 func TestBlockTimesOutOfRangeAreInvalid(t *testing.T) {
+	// unblockExpiry is also the latest expiry that a block with this timestamp may have.
 	r := Record{Class: ClassBlock, Value: t0, ExpiresAt: unblockExpiry(t0), Shape: 1}
 	if err := r.validate(); err != nil {
 		t.Errorf("validate(the longest block) = %v, want no error", err)

@@ -10,6 +10,8 @@ import (
 // Each kind of request is planned as one revocation with the right shape, rule, value and expiry. The match decides
 // between a deny and a cutoff, and the issuer's settings decide how long the record is kept.
 func TestPlanChoosesRuleAndExpiry(t *testing.T) {
+	// Only the issuer "i" has settings. Others have the defaults: a day for tokens, 30 days for sessions, and no skew.
+	// A match without an issuer gets the largest of each.
 	p := validPolicy(t, Policy{Issuers: map[string]Settings{
 		"i": {
 			MaxTokenLifetime:   2 * time.Hour,
@@ -31,101 +33,110 @@ func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 		Request
 		want
 	}{
-		"one token": {
+		"a token is denied until its stated expiry": {
 			Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: exp},
-			want{"{iss,jti}", ClassDeny, now, exp},
+			want{shape: "{iss,jti}", class: ClassDeny, value: now, expires: exp},
 		},
-		"one token, exp unknown": {
+		"a token without a stated expiry is denied for the token lifetime": {
 			Request{Match: match(t, "iss=i,jti=1")},
-			want{"{iss,jti}", ClassDeny, now, now + 2*hour},
+			want{shape: "{iss,jti}", class: ClassDeny, value: now, expires: now + 2*hour},
 		},
-		"one token of any issuer": {
+		"a token of any issuer is denied for the longest token lifetime": {
 			Request{Match: match(t, "jti=1")},
-			want{"{jti}", ClassDeny, now, now + day},
+			want{shape: "{jti}", class: ClassDeny, value: now, expires: now + day},
 		},
-		"token without jti": {
+		"a token is denied by its hash": {
 			Request{Match: match(t, "token.sha256="+strings.Repeat("0a", 32)), ExpiresAt: exp},
-			want{"{token.sha256}", ClassDeny, now, exp},
+			want{shape: "{token.sha256}", class: ClassDeny, value: now, expires: exp},
 		},
-		"token in a session": {
+		"a token in a session is denied for the token lifetime only": {
 			Request{Match: match(t, "iss=i,jti=1,sid=s")},
-			want{"{iss,jti,sid}", ClassDeny, now, now + 2*hour},
+			want{shape: "{iss,jti,sid}", class: ClassDeny, value: now, expires: now + 2*hour},
 		},
-		"session": {
+		"a session is denied for the session lifetime": {
 			Request{Match: match(t, "iss=i,sid=s")},
-			want{"{iss,sid}", ClassDeny, now, now + 5*hour},
+			want{shape: "{iss,sid}", class: ClassDeny, value: now, expires: now + 5*hour},
 		},
-		"session, end known": {
+		"a session is denied until its stated end": {
 			Request{Match: match(t, "iss=i,sid=s"), ExpiresAt: exp},
-			want{"{iss,sid}", ClassDeny, now, exp},
+			want{shape: "{iss,sid}", class: ClassDeny, value: now, expires: exp},
 		},
-		"refresh family reused": {
+		"the issuer's own session claim gets a deny": {
 			Request{Match: match(t, "iss=i,family=f"), Reason: ReasonTokenReused},
-			want{"{family,iss}", ClassDeny, now, now + 5*hour},
+			want{shape: "{family,iss}", class: ClassDeny, value: now, expires: now + 5*hour},
 		},
-		"session elsewhere": {
+		"another issuer's session is denied for the default lifetime": {
 			Request{Match: match(t, "iss=j,sid=s")},
-			want{"{iss,sid}", ClassDeny, now, now + 30*day},
+			want{shape: "{iss,sid}", class: ClassDeny, value: now, expires: now + 30*day},
 		},
-		"family claim elsewhere": {
+		"family is no session claim for another issuer, and gets a cutoff": {
 			Request{Match: match(t, "iss=j,family=f")},
-			want{"{family,iss}<iat", ClassIssuedBefore, now, now + day},
+			want{shape: "{family,iss}<iat", class: ClassIssuedBefore, value: now, expires: now + day},
 		},
-		"all devices": {
+		"a user gets a cutoff at now plus the skew": {
 			Request{Match: match(t, "iss=i,sub=u")},
-			want{"{iss,sub}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour},
+			want{
+				shape: "{iss,sub}<iat", class: ClassIssuedBefore,
+				value: now + 2*second, expires: now + 2*second + 2*hour,
+			},
 		},
-		"since a stated time": {
+		"a stated cutoff is kept for the token lifetime from then": {
 			Request{Match: match(t, "iss=i,sub=u"), IssuedBefore: now - hour},
-			want{"{iss,sub}<iat", ClassIssuedBefore, now - hour, now + hour},
+			want{shape: "{iss,sub}<iat", class: ClassIssuedBefore, value: now - hour, expires: now + hour},
 		},
-		"session by a cutoff": {
+		"a session gets a cutoff on request": {
 			Request{Match: match(t, "iss=i,sid=s"), Cutoff: true},
-			want{"{iss,sid}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour},
+			want{
+				shape: "{iss,sid}<iat", class: ClassIssuedBefore,
+				value: now + 2*second, expires: now + 2*second + 2*hour,
+			},
 		},
-		"token version": {
+		"a minimum version gets a threshold": {
 			Request{Match: match(t, "iss=i,sub=u"), Below: &Below{"ver", 7}},
-			want{"{iss,sub}<ver", ClassBelow, 7, now + 2*hour},
+			want{shape: "{iss,sub}<ver", class: ClassBelow, value: 7, expires: now + 2*hour},
 		},
-		"client": {
+		"a client gets a cutoff": {
 			Request{Match: match(t, "client_id=c")},
-			want{"{client_id}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + day},
+			want{
+				shape: "{client_id}<iat", class: ClassIssuedBefore,
+				value: now + 2*second, expires: now + 2*second + day,
+			},
 		},
-		"tenant": {
+		"a tenant gets a cutoff": {
 			Request{Match: match(t, "tenant_id=x,iss=j")},
-			want{"{iss,tenant_id}<iat", ClassIssuedBefore, now, now + day},
+			want{shape: "{iss,tenant_id}<iat", class: ClassIssuedBefore, value: now, expires: now + day},
 		},
-		"issuer": {
+		"an issuer gets a cutoff": {
 			Request{Match: match(t, "iss=i")},
-			want{"{iss}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + 2*hour},
+			want{shape: "{iss}<iat", class: ClassIssuedBefore, value: now + 2*second, expires: now + 2*second + 2*hour},
 		},
-		"everything": {
+		"an empty match gets a cutoff": {
 			Request{},
-			want{"{}<iat", ClassIssuedBefore, now + 2*second, now + 2*second + day},
+			want{shape: "{}<iat", class: ClassIssuedBefore, value: now + 2*second, expires: now + 2*second + day},
 		},
-		"signing key": {
+		"a signing key is denied for the token lifetime": {
 			Request{Match: match(t, "iss=i,header.kid=k")},
-			want{"{header.kid,iss}", ClassDeny, now, now + 2*hour},
+			want{shape: "{header.kid,iss}", class: ClassDeny, value: now, expires: now + 2*hour},
 		},
-		"signing key, longer": {
+		"a signing key is denied for longer on request": {
 			Request{Match: match(t, "iss=i,header.kid=k"), ExpiresAt: now + day},
-			want{"{header.kid,iss}", ClassDeny, now, now + day},
+			want{shape: "{header.kid,iss}", class: ClassDeny, value: now, expires: now + day},
 		},
-		"suspended": {
+		"a block lasts until the ceiling of 400 days": {
 			Request{Action: Block, Match: match(t, "iss=i,sub=u")},
-			want{"{iss,sub}", ClassBlock, now, now + 400*day},
+			want{shape: "{iss,sub}", class: ClassBlock, value: now, expires: now + 400*day},
 		},
-		"suspended for a while": {
+		"a block lasts until its stated end": {
 			Request{Action: Block, Match: match(t, "iss=i,sub=u"), ExpiresAt: exp},
-			want{"{iss,sub}", ClassBlock, now, exp},
+			want{shape: "{iss,sub}", class: ClassBlock, value: now, expires: exp},
 		},
-		"reinstated": {
+		"an unblock outlasts the longest block": {
 			Request{Action: Unblock, Match: match(t, "iss=i,sub=u")},
-			want{"{iss,sub}", ClassUnblock, now, now + 400*day + minute},
+			want{shape: "{iss,sub}", class: ClassUnblock, value: now, expires: now + 400*day + minute},
 		},
-		"all devices, kept for long": {
+		"a cutoff is kept for longer on request": {
 			Request{Match: match(t, "iss=i,sub=u"), ExpiresAt: now + 3*day},
-			want{"{iss,sub}<iat", ClassIssuedBefore, now + 2*second, now + 3*day},
+			want{shape: "{iss,sub}<iat", class: ClassIssuedBefore, value: now + 2*second, expires: now + 3*day},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -275,6 +286,7 @@ func must[T any](v T, err error) T {
 // A request that is just within a limit is planned, and one just beyond it is refused with an error that names the
 // field. A value is never clamped, because a shortened expiry would let a revoked token be accepted.
 func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
+	// No expiry may be more than 100 days ahead. Tokens have the default lifetime of one day.
 	p := validPolicy(t, Policy{Ceiling: 100 * 24 * time.Hour})
 	user, tok, key := match(t, "iss=i,sub=u"), match(t, "iss=i,jti=1"), match(t, "iss=i,header.kid=k")
 	below := &Below{Claim: "ver", Value: 1}
@@ -284,104 +296,131 @@ func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
 		ok, bad     Request // just within the limit, and just beyond it
 		field, kind string  // of the error for bad
 	}{
-		"cutoff ahead": {
-			Request{Match: user, IssuedBefore: now + 5*second},
-			Request{Match: user, IssuedBefore: now + 5*second + 1},
-			"issued_before", "out_of_range",
+		"cutoff more than 5 s ahead": {
+			ok:    Request{Match: user, IssuedBefore: now + 5*second},
+			bad:   Request{Match: user, IssuedBefore: now + 5*second + 1},
+			field: "issued_before",
+			kind:  "out_of_range",
 		},
-		"cutoff in seconds": {
-			Request{Match: user, IssuedBefore: now},
-			Request{Match: user, IssuedBefore: now / 1000},
-			"issued_before", "out_of_range",
+		"cutoff in seconds instead of milliseconds": {
+			ok:    Request{Match: user, IssuedBefore: now},
+			bad:   Request{Match: user, IssuedBefore: now / 1000},
+			field: "issued_before",
+			kind:  "out_of_range",
 		},
 		"negative cutoff": {
-			Request{Match: user, IssuedBefore: now},
-			Request{Match: user, IssuedBefore: -1},
-			"issued_before", "out_of_range",
+			ok:    Request{Match: user, IssuedBefore: now},
+			bad:   Request{Match: user, IssuedBefore: -1},
+			field: "issued_before",
+			kind:  "out_of_range",
 		},
-		"beyond the ceiling": {
-			Request{Match: tok, ExpiresAt: now + 100*day},
-			Request{Match: tok, ExpiresAt: now + 100*day + 1},
-			"expires_at", "out_of_range",
+		"deny that expires beyond the ceiling": {
+			ok:    Request{Match: tok, ExpiresAt: now + 100*day},
+			bad:   Request{Match: tok, ExpiresAt: now + 100*day + 1},
+			field: "expires_at",
+			kind:  "out_of_range",
 		},
-		"block beyond the ceiling": {
-			Request{Action: Block, Match: user, ExpiresAt: now + 100*day},
-			Request{Action: Block, Match: user, ExpiresAt: now + 100*day + 1},
-			"expires_at", "out_of_range",
+		"block that expires beyond the ceiling": {
+			ok:    Request{Action: Block, Match: user, ExpiresAt: now + 100*day},
+			bad:   Request{Action: Block, Match: user, ExpiresAt: now + 100*day + 1},
+			field: "expires_at",
+			kind:  "out_of_range",
 		},
-		"exp in milliseconds": {
-			Request{Match: tok, ExpiresAt: now + hour},
-			Request{Match: tok, ExpiresAt: (now + hour) * 1000},
-			"expires_at", "out_of_range",
+		"expiry multiplied by 1000 once too often": {
+			ok:    Request{Match: tok, ExpiresAt: now + hour},
+			bad:   Request{Match: tok, ExpiresAt: (now + hour) * 1000},
+			field: "expires_at",
+			kind:  "out_of_range",
 		},
-		"exp in seconds": {
-			Request{Match: tok, ExpiresAt: now + hour},
-			Request{Match: tok, ExpiresAt: (now + hour) / 1000},
-			"expires_at", "out_of_range",
+		"expiry in seconds instead of milliseconds": {
+			ok:    Request{Match: tok, ExpiresAt: now + hour},
+			bad:   Request{Match: tok, ExpiresAt: (now + hour) / 1000},
+			field: "expires_at",
+			kind:  "out_of_range",
 		},
-		"cutoff kept too short": {
-			Request{Match: user, IssuedBefore: now, ExpiresAt: now + day},
-			Request{Match: user, IssuedBefore: now, ExpiresAt: now + day - 1},
-			"expires_at", "out_of_range",
+		"cutoff that expires before its tokens": {
+			ok:    Request{Match: user, IssuedBefore: now, ExpiresAt: now + day},
+			bad:   Request{Match: user, IssuedBefore: now, ExpiresAt: now + day - 1},
+			field: "expires_at",
+			kind:  "out_of_range",
 		},
-		"version kept too short": {
-			Request{Match: user, Below: below, ExpiresAt: now + day},
-			Request{Match: user, Below: below, ExpiresAt: now + day - 1},
-			"expires_at", "out_of_range",
+		"minimum version that expires before its tokens": {
+			ok:    Request{Match: user, Below: below, ExpiresAt: now + day},
+			bad:   Request{Match: user, Below: below, ExpiresAt: now + day - 1},
+			field: "expires_at",
+			kind:  "out_of_range",
 		},
-		"signing key kept too short": {
-			Request{Match: key, ExpiresAt: now + day},
-			Request{Match: key, ExpiresAt: now + day - 1},
-			"expires_at", "out_of_range",
+		"signing key deny that expires before its tokens": {
+			ok:    Request{Match: key, ExpiresAt: now + day},
+			bad:   Request{Match: key, ExpiresAt: now + day - 1},
+			field: "expires_at",
+			kind:  "out_of_range",
 		},
-		"below and a cutoff": {
-			Request{Match: user, Below: below},
-			Request{Match: user, Below: below, IssuedBefore: now},
-			"below", "conflict",
+		"threshold together with a stated cutoff": {
+			ok:    Request{Match: user, Below: below},
+			bad:   Request{Match: user, Below: below, IssuedBefore: now},
+			field: "below",
+			kind:  "conflict",
 		},
-		"below and a cutoff at now": {
-			Request{Match: user, Below: below}, Request{Match: user, Below: below, Cutoff: true}, "below", "conflict",
+		"threshold together with a cutoff at now": {
+			ok:    Request{Match: user, Below: below},
+			bad:   Request{Match: user, Below: below, Cutoff: true},
+			field: "below",
+			kind:  "conflict",
 		},
-		"below iat": {
-			Request{Match: user, Below: below},
-			Request{Match: user, Below: &Below{Claim: "iat"}},
-			"below", "not_allowed",
+		"threshold on iat": {
+			ok:    Request{Match: user, Below: below},
+			bad:   Request{Match: user, Below: &Below{Claim: "iat"}},
+			field: "below",
+			kind:  "not_allowed",
 		},
-		"below nothing": {
-			Request{Match: user, Below: below}, Request{Match: user, Below: &Below{}}, "claim name", "missing",
+		"threshold without a claim name": {
+			ok:    Request{Match: user, Below: below},
+			bad:   Request{Match: user, Below: &Below{}},
+			field: "claim name",
+			kind:  "missing",
 		},
-		"below what nobody can read": {
-			Request{Match: user, Below: below},
-			Request{Match: user, Below: &Below{Claim: "ver\r"}},
-			"claim name", "malformed",
+		"threshold on a claim name with a control character": {
+			ok:    Request{Match: user, Below: below},
+			bad:   Request{Match: user, Below: &Below{Claim: "ver\r"}},
+			field: "claim name",
+			kind:  "malformed",
 		},
-		"below with a keep": {
-			Request{Match: user, Below: below},
-			Request{Match: user, Below: below, Keep: []Match{tok}},
-			"keep", "not_allowed",
+		"threshold with an exemption": {
+			ok:    Request{Match: user, Below: below},
+			bad:   Request{Match: user, Below: below, Keep: []Match{tok}},
+			field: "keep",
+			kind:  "not_allowed",
 		},
 		"block with a cutoff": {
-			Request{Action: Block, Match: user},
-			Request{Action: Block, Match: user, IssuedBefore: now},
-			"match", "conflict",
+			ok:    Request{Action: Block, Match: user},
+			bad:   Request{Action: Block, Match: user, IssuedBefore: now},
+			field: "match",
+			kind:  "conflict",
 		},
-		"unblock with a keep": {
-			Request{Action: Unblock, Match: user},
-			Request{Action: Unblock, Match: user, Keep: []Match{tok}},
-			"match", "conflict",
+		"unblock with an exemption": {
+			ok:    Request{Action: Unblock, Match: user},
+			bad:   Request{Action: Unblock, Match: user, Keep: []Match{tok}},
+			field: "match",
+			kind:  "conflict",
 		},
-		"unblock that expires": {
-			Request{Action: Unblock, Match: user},
-			Request{Action: Unblock, Match: user, ExpiresAt: now + day},
-			"expires_at", "not_allowed",
+		"unblock with an expiry": {
+			ok:    Request{Action: Unblock, Match: user},
+			bad:   Request{Action: Unblock, Match: user, ExpiresAt: now + day},
+			field: "expires_at",
+			kind:  "not_allowed",
 		},
-		"reason": {
-			Request{Match: user, Reason: reasonCount - 1},
-			Request{Match: user, Reason: reasonCount},
-			"reason", "out_of_range",
+		"unknown reason": {
+			ok:    Request{Match: user, Reason: reasonCount - 1},
+			bad:   Request{Match: user, Reason: reasonCount},
+			field: "reason",
+			kind:  "out_of_range",
 		},
-		"action": {
-			Request{Action: Unblock, Match: user}, Request{Action: Unblock + 1, Match: user}, "action", "out_of_range",
+		"unknown action": {
+			ok:    Request{Action: Unblock, Match: user},
+			bad:   Request{Action: Unblock + 1, Match: user},
+			field: "action",
+			kind:  "out_of_range",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -416,25 +455,25 @@ func TestPlanStoresNothingForExpiredTokens(t *testing.T) {
 	now := clocks{wall: t0, filtered: t0}
 
 	for name, c := range map[string]struct{ gone, alive Request }{
-		"token": {
-			Request{Match: match(t, "jti=1"), ExpiresAt: t0},
-			Request{Match: match(t, "jti=1"), ExpiresAt: t0 + 1},
+		"deny of a token": {
+			gone:  Request{Match: match(t, "jti=1"), ExpiresAt: t0},
+			alive: Request{Match: match(t, "jti=1"), ExpiresAt: t0 + 1},
 		},
-		"session": {
-			Request{Match: match(t, "sid=1"), ExpiresAt: t0},
-			Request{Match: match(t, "sid=1"), ExpiresAt: t0 + 1},
+		"deny of a session": {
+			gone:  Request{Match: match(t, "sid=1"), ExpiresAt: t0},
+			alive: Request{Match: match(t, "sid=1"), ExpiresAt: t0 + 1},
 		},
-		"cutoff": {
-			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour},
-			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour + 1},
+		"cutoff that is one token lifetime old": {
+			gone:  Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour},
+			alive: Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour + 1},
 		},
-		"keep": {
-			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour, Keep: []Match{match(t, "jti=1")}},
-			Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour + 1, Keep: []Match{match(t, "jti=1")}},
+		"the same cutoff with an exemption": {
+			gone:  Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour, Keep: []Match{match(t, "jti=1")}},
+			alive: Request{Match: match(t, "sub=1"), IssuedBefore: t0 - hour + 1, Keep: []Match{match(t, "jti=1")}},
 		},
 		"block": {
-			Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0},
-			Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0 + 1},
+			gone:  Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0},
+			alive: Request{Action: Block, Match: match(t, "sub=1"), ExpiresAt: t0 + 1},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -510,10 +549,22 @@ func TestPlanTakesTimesFromWallClockAndExpiriesFromLaterClock(t *testing.T) {
 // accepted from the cutoff on.
 func TestCutoffRevokesWholeSecondIATOfItsOwnSecond(t *testing.T) {
 	for name, c := range map[string]struct{ cutoff, usable int64 }{
-		"mid-second":   {t0 + 500, t0 + second},
-		"whole second": {t0, t0},
-		"its first ms": {t0 + 1, t0 + second},
-		"its last ms":  {t0 + 999, t0 + second},
+		"a cutoff in mid-second is usable from the next second": {
+			cutoff: t0 + 500,
+			usable: t0 + second,
+		},
+		"a cutoff at a whole second is usable at once": {
+			cutoff: t0,
+			usable: t0,
+		},
+		"a cutoff 1 ms into a second is usable from the next one": {
+			cutoff: t0 + 1,
+			usable: t0 + second,
+		},
+		"a cutoff in the last ms of a second is usable from the next one": {
+			cutoff: t0 + 999,
+			usable: t0 + second,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := newTable(t, Policy{})
@@ -546,24 +597,48 @@ func TestCutoffRevokesWholeSecondIATOfItsOwnSecond(t *testing.T) {
 // Validate and NewTable refuse a policy with a setting that is out of range, and name the field.
 func TestPolicyRefusesSettingsOutOfRange(t *testing.T) {
 	for name, c := range map[string]struct {
-		field string
+		field string // that the error names; for "claim name", any ErrInvalid will do
 		p     Policy
 	}{
-		"ceiling":          {"ceiling", Policy{Ceiling: MaxCeiling + 1}},
-		"negative ceiling": {"ceiling", Policy{Ceiling: -1}},
-		"lifetime": {
-			"max_token_lifetime",
-			Policy{Ceiling: time.Hour, Default: Settings{MaxTokenLifetime: time.Hour + 1}},
+		"ceiling above the maximum": {
+			field: "ceiling",
+			p:     Policy{Ceiling: MaxCeiling + 1},
 		},
-		"negative lifetime": {"max_token_lifetime", Policy{Default: Settings{MaxTokenLifetime: -1}}},
-		"session":           {"max_session_lifetime", Policy{Default: Settings{MaxSessionLifetime: Unlimited + 1}}},
-		"skew":              {"issuer_skew", Policy{Default: Settings{Skew: 55*time.Second + 1}}},
-		"negative skew":     {"issuer_skew", Policy{Default: Settings{Skew: -1}}},
-		"session claim":     {"claim name", Policy{Default: Settings{SessionClaim: "/a~"}}},
-		"skew of an issuer": {"issuer_skew", Policy{Issuers: map[string]Settings{"i": {Skew: time.Minute}}}},
-		"claim of an issuer": {
-			"claim name",
-			Policy{Issuers: map[string]Settings{"i": {SessionClaim: strings.Repeat("x", MaxNameBytes+1)}}},
+		"negative ceiling": {
+			field: "ceiling",
+			p:     Policy{Ceiling: -1},
+		},
+		"token lifetime above the ceiling": {
+			field: "max_token_lifetime",
+			p:     Policy{Ceiling: time.Hour, Default: Settings{MaxTokenLifetime: time.Hour + 1}},
+		},
+		"negative token lifetime": {
+			field: "max_token_lifetime",
+			p:     Policy{Default: Settings{MaxTokenLifetime: -1}},
+		},
+		"session lifetime above Unlimited": {
+			field: "max_session_lifetime",
+			p:     Policy{Default: Settings{MaxSessionLifetime: Unlimited + 1}},
+		},
+		"skew above 55 s": {
+			field: "issuer_skew",
+			p:     Policy{Default: Settings{Skew: 55*time.Second + 1}},
+		},
+		"negative skew": {
+			field: "issuer_skew",
+			p:     Policy{Default: Settings{Skew: -1}},
+		},
+		"session claim that is a malformed JSON pointer": {
+			field: "claim name",
+			p:     Policy{Default: Settings{SessionClaim: "/a~"}},
+		},
+		"one issuer's skew above 55 s": {
+			field: "issuer_skew",
+			p:     Policy{Issuers: map[string]Settings{"i": {Skew: time.Minute}}},
+		},
+		"one issuer's session claim too long": {
+			field: "claim name",
+			p:     Policy{Issuers: map[string]Settings{"i": {SessionClaim: strings.Repeat("x", MaxNameBytes+1)}}},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

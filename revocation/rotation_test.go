@@ -7,10 +7,14 @@ import (
 	"time"
 )
 
-// Joining marks in any order keeps the latest generation, and for that generation the earliest time. The encoded value
-// is pinned too, because journals store it.
+// Joining the rotation states (Mark) of a refresh token family in any order keeps the latest generation, and for that
+// generation the earliest time. The encoded value is pinned too, because journals store it.
 func TestMarksJoinToLatestGenerationAndEarliestTime(t *testing.T) {
-	marks := []Mark{{8, 1_800_000_000}, {8, 1_800_000_005}, {7, 1_700_000_000}}
+	marks := []Mark{
+		{Generation: 8, Second: 1_800_000_000},
+		{Generation: 8, Second: 1_800_000_005},
+		{Generation: 7, Second: 1_700_000_000},
+	}
 	const want = 36_854_705_663 // marks[0]: 8<<32 + (1<<32 - 1 - 1_800_000_000)
 	record := func(i int) Record { return Record{Class: ClassBelow, Value: marks[i].Value()} }
 	for _, order := range [][3]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
@@ -53,8 +57,8 @@ func TestDerivedFamilyIDsAreStable(t *testing.T) {
 	}
 }
 
-// Marks are separate from revocations: a new generation invalidates no cached verdict, no check looks a mark up, and no
-// request can write one.
+// The rotation state of refresh tokens (Mark) is separate from revocations: a new generation invalidates no cached
+// verdict, no check looks a mark up, and no request can write one.
 func TestMarksAreSeparateFromRevocations(t *testing.T) {
 	const now = 1_800_000_000_000
 	table, err := NewTable(TableConfig{Key: Key{1}})
@@ -66,6 +70,8 @@ func TestMarksAreSeparateFromRevocations(t *testing.T) {
 	// The token has the reserved claim of marks, so it would match if a check looked them up.
 	payload := fmt.Sprintf(`{"iss":"i","sid":"s","token.family":"s","iat":%d,"exp":%d}`, now/1000, now/1000+600)
 	r := refreshOf(t, table.Policy(), payload)
+
+	// Store the marks of two generations. Each lasts for the token's 600 s and a grace of 30 s.
 	changes := table.Changes()
 	for generation := range int32(2) {
 		position, _ := changes.Since(changes.Run(), 0)
@@ -86,10 +92,12 @@ func TestMarksAreSeparateFromRevocations(t *testing.T) {
 		}
 	}
 
+	// A check of the token reads no record.
 	if v, steps := table.Explain(r.Claims, now); v.Status != Active || len(steps) > 0 {
 		t.Errorf("Explain() = %+v, %+v, want active without any step", v, steps)
 	}
 
+	// A request that names the match of a mark is refused.
 	for _, action := range []Action{Revoke, Block, Withdraw} {
 		_, err := table.Spell(Request{Action: action, Match: r.markMatch, Below: &Below{"gen", 1 << 40}}, now, now)
 		if field, ok := errors.AsType[*FieldError](err); !ok || field.Field != "match.token.family" {

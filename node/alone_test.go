@@ -18,17 +18,20 @@ func TestAloneOnlyIfNoOtherNodeEverJoined(t *testing.T) {
 		name   string
 		peers  string        // the contents of the peers file
 		expect int           // ClusterConfig.BootstrapExpect
-		list   voters.Config // the list of voters in force
+		list   voters.Config // the list of voters in force; its Number counts the versions
 		want   bool
 	}{
-		{"it is starting", "", 1, voters.Config{}, true},
-		{"it has bootstrapped", "", 1, voters.Config{Number: 1, Voters: one}, true},
-		{"its only peer is down", "127.0.0.1:1 b\n", 1, voters.Config{Number: 1, Voters: one}, false},
-		{"it has taken the list of a cluster", "", 1, voters.Config{Number: 1, Voters: two}, false},
-		{"its cluster has shrunk", "", 1, voters.Config{Number: 3, Voters: one}, false},
-		{"it was restored", "", 1, voters.Config{Losses: 1, Number: 2, Voters: one}, false},
-		{"it waits for the first voters", "", 3, voters.Config{}, false},
-		{"it joins", "", 0, voters.Config{}, false},
+		{name: "alone while it bootstraps by itself", expect: 1, want: true},
+		{name: "alone after it has bootstrapped", expect: 1, list: voters.Config{Number: 1, Voters: one}, want: true},
+		{
+			name:  "not alone if it has had a peer, which is down",
+			peers: "127.0.0.1:1 b\n", expect: 1, list: voters.Config{Number: 1, Voters: one},
+		},
+		{name: "not alone with a second voter", expect: 1, list: voters.Config{Number: 1, Voters: two}},
+		{name: "not alone if its cluster has shrunk to it", expect: 1, list: voters.Config{Number: 3, Voters: one}},
+		{name: "not alone after a restore", expect: 1, list: voters.Config{Losses: 1, Number: 2, Voters: one}},
+		{name: "not alone while it waits for three first voters", expect: 3},
+		{name: "not alone while it joins a cluster", expect: 0},
 	} {
 		gossip := cluster.Config{Bind: "127.0.0.1:0", PeersFile: filepath.Join(t.TempDir(), "peers")}
 		if err := os.WriteFile(gossip.PeersFile, []byte(test.peers), 0o600); err != nil {

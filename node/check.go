@@ -25,7 +25,7 @@ const (
 
 // CheckOptions set the consistency that a check requires.
 type CheckOptions struct {
-	Freshness    Freshness
+	Freshness    Freshness     // with how many voters the node must have synced
 	MaxStaleness time.Duration // how long ago that sync may be; 0: Config.MaxStaleness
 	// Synthetic says that the claims do not come from a real token, so the node must not sample them for its warnings
 	// and dry runs. For revokd's own packages only.
@@ -55,7 +55,7 @@ func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Ve
 // verification. The check uses the revocations at the time of Begin. p belongs to the caller's goroutine and may be
 // reused.
 func (n *Node) Begin(c *revocation.Claims, p *revocation.Pending) {
-	p.Mark = n.freshness.Load()
+	p.Mark = n.freshness.Load() // Mark is a free slot in p, which carries the freshness to End
 	n.table.Begin(c, n.now.Load(), p)
 }
 

@@ -13,12 +13,13 @@ import (
 //
 // The verdict reflects the writes that the consistency tokens name, including unblocks and exemptions. If they have not
 // been replicated here yet, CheckAfter waits for half a second, or half of the time that ctx has left if that is less.
-// After that the verdict is Unknown, with the cause [revocation.CauseAfter]. If c is denied by its id, it is Revoked at
-// once. Consistency tokens that this cluster did not issue are ignored.
+// After that the verdict is Unknown, with the cause [revocation.CauseAfter]. If c is denied by its id, it is Revoked
+// without waiting. Consistency tokens that this cluster did not issue are ignored.
 func (n *Node) CheckAfter(
 	ctx context.Context, c *revocation.Claims, o CheckOptions, after []string,
 ) revocation.Verdict {
 	if o.Freshness == FreshnessNow {
+		// The quorum read takes the place of the limit on staleness. If it fails, AfterRead turns Active into Unknown.
 		err := n.ReadNow(ctx)
 		return view.AfterRead(n.CheckAfter(ctx, c, CheckOptions{Freshness: FreshnessAny}, after), err == nil)
 	}

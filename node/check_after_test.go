@@ -51,6 +51,7 @@ func TestRetriesShareOneConsistencyToken(t *testing.T) {
 		return receipt
 	}
 
+	// The argument of retry is NoAfter.
 	if r := retry(true); r.After != "" {
 		t.Errorf("After of a first call with NoAfter = %q, want none", r.After)
 	}
@@ -81,6 +82,8 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 		m.cutLink["ac"]()
 		after := revokeLocally(t, a, "secret", now)
 		again := revokeLocally(t, a, "secret", now) // covered by the first
+		// With any consistency token of that write, b answers Unknown, except for the token that it knows to be
+		// revoked. a has the write, and gives real verdicts.
 		for _, consistencyToken := range []string{after, again, known + ", " + after} {
 			wantCheckAfter(t, b, "secret", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
 			wantCheckAfter(t, b, "other", now, revocation.Unknown, revocation.CauseAfter, consistencyToken)
@@ -184,6 +187,7 @@ func TestCheckAfterDetectsWriteLostInRestore(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		clock := clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: filepath.Join(t.TempDir(), "journal"), Clock: clock})
+		// Revoke one token before the backup, and one after it.
 		kept := revokeLocally(t, n, "kept", start)
 		var backup bytes.Buffer
 		if _, err := n.Backup(t.Context(), &backup); err != nil {
@@ -193,6 +197,7 @@ func TestCheckAfterDetectsWriteLostInRestore(t *testing.T) {
 		stop()
 
 		dir := filepath.Join(t.TempDir(), "journal")
+		// Restore the backup. Only the consistency token of the lost write reveals that it is missing.
 		if _, err := RestoreJournal(t.Context(), dir, revocation.NewRing(testKey), &backup); err != nil {
 			t.Fatalf("RestoreJournal: %v", err)
 		}
@@ -213,8 +218,8 @@ func TestCheckAfterDetectsWriteLostInRestore(t *testing.T) {
 	})
 }
 
-// A consistency token expires before the node forgets the origin that it names. Otherwise the node would take the write
-// for one that it lacks, and answer Unknown.
+// A node forgets an origin some time after its records have expired. A consistency token that names the origin must
+// expire before that. Otherwise the node would take the write for one that it lacks, and answer Unknown.
 func TestConsistencyTokenExpiresBeforeItsOrigin(t *testing.T) {
 	t.Parallel()
 	clock := clocktest.New(start)
@@ -235,6 +240,7 @@ func TestConsistencyTokenExpiresBeforeItsOrigin(t *testing.T) {
 		return !n.replicator.core.ReachedOrigin(receipt.Positions[0].Origin, 1)
 	}
 
+	// Until then, and afterwards, a check with the consistency token must never be Unknown.
 	for passed := time.Duration(0); !forgotten(); passed += 10 * time.Minute {
 		if passed > 4*time.Hour {
 			t.Fatal("the node still knows the origin after four hours, want it forgotten")
@@ -252,6 +258,7 @@ func TestConsistencyTokenSurvivesKeyRotation(t *testing.T) {
 	t.Parallel()
 	m := newKeyringMesh(t, "a", "b")
 	now := time.Now()
+	// Write on a, then add a key and switch to it, then write on b.
 	before := revokeLocally(t, m.nodes["a"], "before", now)
 	m.changeKeys("a", KeyChange{New: true})
 	m.changeKeys("b", KeyChange{Use: m.nodes["a"].Ring().Keys()[1].ID})
@@ -291,7 +298,7 @@ func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 	block := func(name string) request { return request{Action: revocation.Block, Match: user(name)} }
 	unblock := func(name string) request { return request{Action: revocation.Unblock, Match: user(name)} }
 	kinds := []struct {
-		user   string
+		user   string // the sub and jti of the token, which also names the kind of write
 		write  []request
 		want   revocation.Status  // the verdict on the user's token after the write
 		claims *revocation.Claims // the user's token; filled in below
@@ -301,9 +308,11 @@ func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 		{user: "block", write: []request{block("block")}, want: revocation.Revoked},
 		{user: "unblock", write: []request{unblock("unblock")}, want: revocation.Active},
 		{user: "batch", write: []request{block("nobody"), unblock("batch")}, want: revocation.Active},
+		// A cutoff that exempts the token.
 		{user: "kept", want: revocation.Active, write: []request{
 			{Match: user("kept"), Keep: []revocation.Match{match(t, "iss=i,jti=kept")}},
 		}},
+		// A revocation of the versions below 2. The token has version 1.
 		{user: "below", want: revocation.Revoked, write: []request{
 			{Match: user("below"), Below: &revocation.Below{Claim: "version", Value: 2}},
 		}},

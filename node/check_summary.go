@@ -2,19 +2,20 @@ package node
 
 import "github.com/revokd/revokd/revocation"
 
-// Summarize returns the summary of verified claims for [Node.Clears]. s is their former summary, or zero. For revokd's
-// own packages only.
+// Summarize returns a compact summary of verified claims. A token cache stores it, so that [Node.Clears] can check the
+// token later without parsing it. s is the former summary of the same claims, or zero. For revokd's own packages only.
 func (n *Node) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
 	n.table.Summarize(c, n.now.Load(), &s)
 	return s
 }
 
-// Clears is [Node.CheckFresh] for a cached token that has not been parsed, and of which only the summary is known. Only
-// an Active verdict is final. After any other the caller must parse the token and check its claims.
+// Clears is a fast check of a cached token by its summary (see [Node.Summarize]), without parsing the token. It can
+// only prove a token Active. After any other verdict the caller must parse the token and call [Node.CheckFresh].
 // For revokd's own packages only.
 func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdict) {
 	f := n.freshness.Load() // loaded first, so that the table is at least as fresh as f says
-	// While the sample for dry runs wants more checks, the caller has to take the path that has the claims.
+	// Give no verdict while checks are being sampled for dry runs. Sampling needs the claims, so the caller must make a
+	// full check.
 	if o.Freshness == FreshnessNow || n.dryRuns.budget.Load() > 0 ||
 		!n.table.Clears(&s, n.now.Load(), &n.tokenStats.checkedKinds) {
 		return v

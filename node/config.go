@@ -42,13 +42,14 @@ type Config struct {
 	// replaced atomically. Without it keys cannot be rotated, unless Durability is memory.
 	RingFile string
 	Policy   revocation.Policy // what is known about the issuers and their tokens
-	Slack    time.Duration     // see [revocation.TableConfig.Slack]; fixed for the life of Dir: see [ErrSlack]
+	Slack    time.Duration     // how long records outlive their expiry; cannot change for a Dir: see [ErrSlack]
 	// Store limits the memory. The node is full at MaxItems-Reserve records, or earlier if MaxBytes requires it. It
 	// then refuses writes, except for an admin's blocks, and still accepts its peers' records.
 	Store ttlstore.Config
-	// Digests is token.Verifier.Digests. If it is set, the node compares them and Policy with the settings of its data
-	// and of its peers: see [Node.Warnings]. It then refuses a policy that leaves out a claim name of its data. For
-	// revokd's own packages only.
+	// Digests returns keyed hashes of the settings for verifying tokens, by name, as token.Verifier.Digests does. If it
+	// is set, the node compares them and Policy with the settings stored in its journal and with those of its peers,
+	// and reports differences in [Node.Warnings]. It then also refuses a policy that lacks a claim name which its data
+	// was written with. For revokd's own packages only.
 	Digests func(secret []byte) map[string]string
 
 	Clock  clock.Clock  // nil: the operating system's
@@ -59,12 +60,12 @@ type Config struct {
 	// Cluster makes the node a member of a cluster, whose nodes hold the same records. The node is ready when it has
 	// caught up with another one. Nil: a single node.
 	Cluster      *ClusterConfig
-	MaxStaleness time.Duration // for checks that do not set it; default 30 s
-	AckTimeout   time.Duration // for writes that do not set it; default 5 s
-	ProbeEvery   time.Duration // interval of staleness probes; default MaxStaleness/15, 50 ms to 2 s
+	MaxStaleness time.Duration // how long after the last sync a check may still answer Active; default 30 s
+	AckTimeout   time.Duration // how long a write waits for other nodes, unless it sets its own; default 5 s
+	ProbeEvery   time.Duration // how often the node syncs with peers; default MaxStaleness/15, from 50 ms to 2 s
 	// NodeRecords limits the live records that this node holds from any one node, itself included. NodeRate limits the
 	// records per second that it accepts from any one peer, averaged over ten seconds. Records beyond these limits are
-	// refused. The defaults are all that the table holds, and 250 000.
+	// refused. The defaults are the capacity of the table, and 250 000.
 	NodeRecords, NodeRate int
 	// IssuerRecords is the quota of live records that writers may create on this node for one issuer: see [Writer]. 0
 	// means no limit.
@@ -77,7 +78,7 @@ type Config struct {
 const (
 	defaultStaleness  = 30 * time.Second
 	defaultAckTimeout = 5 * time.Second
-	maxProbeEvery     = 2 * time.Second // must stay well below sessionTimeout
+	maxProbeEvery     = 2 * time.Second // caps the default ProbeEvery, which must stay well below sessionTimeout
 )
 
 // Intervals of background work.

@@ -17,9 +17,10 @@ func (n *Node) Lagging() bool {
 // Draining reports whether a load balancer should avoid the node, although it may still be ready.
 // For revokd's own packages only.
 //
-// A lagging node still gives verdicts until it is as stale as MaxStaleness. If all nodes drained, a balancer without a
-// fallback would fail requests during that time. So a node does not drain if too many voters have left for a quorum
-// without it, or if its operator has raised MaxStaleness to ride out outages.
+// A node drains when it lags (see [Node.Lagging]), with two exceptions, because a lagging node still gives verdicts
+// until it is as stale as MaxStaleness. It does not drain if the other voters cannot form a quorum: they would all lag
+// and drain too, and a balancer without a fallback would fail every request. And it does not drain if its operator has
+// raised MaxStaleness to ride out outages.
 func (n *Node) Draining() bool {
 	return n.Lagging() && n.cfg.MaxStaleness <= defaultStaleness && n.members.quorumElsewhere()
 }

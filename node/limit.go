@@ -23,7 +23,8 @@ func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 		return nil, 0, err
 	}
 
-	// The memory must also hold the reserve, which is a tenth of the limit.
+	// The memory must also hold the reserve for admins, a tenth of the limit. So the limit is at most 10/11 of the
+	// capacity.
 	asked := cmp.Or(cfg.Store.MaxItems, table.Stats(0).Limit) - cfg.Store.Reserve
 	return table, min(asked, table.Capacity()/11*10), nil
 }

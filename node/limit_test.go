@@ -13,7 +13,7 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// fillUp writes until the node is full. Every other revocation expires after a minute.
+// fillUp writes revocations until the node is full. Half of them expire after a minute, and the others an hour later.
 func fillUp(t *testing.T, n *Node) {
 	t.Helper()
 	for id := 0; ; {
@@ -53,6 +53,7 @@ func TestFullNodeNamesItsLimitAndRecoversOnExpiry(t *testing.T) {
 				clk.Advance(6 * time.Second)
 				n.replicator.step(replication.Tick{})
 			}
+			// The full node names the flag.
 			if got := n.Obstacles()["full"]; !strings.Contains(got, setting) {
 				t.Errorf("the obstacle of a full node is %q, want it to name %s", got, setting)
 			}
@@ -90,6 +91,7 @@ func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
 		return results[0].Err
 	}
 
+	// Only blocks and unblocks of an admin get through. The last argument of try says whether the writer is an admin.
 	if err := try(revocation.Block, "alice", false); !errors.Is(err, revocation.ErrFull) {
 		t.Errorf("Write(a writer's block) = %v, want ErrFull", err)
 	}
@@ -100,7 +102,8 @@ func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
 		t.Fatalf("Write(an admin's block and unblock) = %v, want no error", err)
 	}
 
-	// Use up the reserve of 1000 records. It ends before the table is full, so no admitted record fails in the commit.
+	// Use up the reserve of 1000 records beyond the limit of 100. It ends before the table is full, so no admitted
+	// record fails in the commit.
 	for i := 0; try(revocation.Block, "user"+strconv.Itoa(i), true) == nil; i++ {
 	}
 	if items := n.Status().Table.Items; items < 1100 || items > 1110 {

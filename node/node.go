@@ -39,8 +39,8 @@ var (
 	ErrAck = errors.New("not enough nodes have confirmed the write in time")
 	// ErrNoVoters comes together with [ErrAck] if this node has no list of voters yet. [Node.Ready] says why.
 	ErrNoVoters = errors.New("this node has no list of voters yet")
-	// ErrSlack: the journal was written with another Config.Slack. The slack cannot change, because records are sorted
-	// into files by their expiry time plus the slack.
+	// ErrSlack: the journal was written with another Config.Slack, the time for which records outlive their expiry. It
+	// cannot change, because records are sorted into files by their expiry time plus the slack.
 	ErrSlack = errors.New("the journal was written with another slack")
 	// ErrSuperseded: the block or unblock is not in force. Each time that the node wrote it, a concurrent opposite call
 	// had a later timestamp, until the attempts or the deadline ran out. Read the current state and decide again.
@@ -54,22 +54,22 @@ type Node struct {
 	cfg         Config
 	log         hclog.Logger
 	table       *revocation.Table
-	limit       int              // the number of records at which the node is full
-	journal     *journal.Journal // nil with DurabilityMemory
-	idempotency *idempotencyCache
-	ring        ringState
-	startedAt   time.Duration // when New ran, on the monotonic clock
+	limit       int               // the number of records at which the node is full
+	journal     *journal.Journal  // nil with DurabilityMemory
+	idempotency *idempotencyCache // the results of recent writes, for retries
+	ring        ringState         // coordinates changes of the fingerprint keys
+	startedAt   time.Duration     // when New ran, on the monotonic clock
 
-	now          atomic.Int64 // the value of Node.Now
-	replayed     atomic.Bool  // the journal has been read
-	caughtUp     atomic.Bool  // the journal was read and, in a cluster, the node has caught up once
-	clockOK      atomic.Bool  // the wall clock is trusted to validate the times in peers' records
-	policyOnDisk atomic.Bool  // the policy in force is on disk
-	writeCounts  writeCounts
+	now          atomic.Int64    // the value of Node.Now
+	replayed     atomic.Bool     // the journal has been read
+	caughtUp     atomic.Bool     // the journal was read and, in a cluster, the node has caught up once
+	clockOK      atomic.Bool     // the wall clock is trusted to validate the times in peers' records
+	policyOnDisk atomic.Bool     // the policy in force is on disk
+	writeCounts  writeCounts     // requests by their results, for Node.Status
 	gate         *admission.Gate // enforces the rights, rate limits and quotas of writers
-	census       census
+	census       census          // statistics from the last scan of the table
 
-	dryRuns dryRuns
+	dryRuns dryRuns // recent checks, for dry runs
 
 	tokenStats    tokenStats  // what valid tokens look like, for warnings to writers
 	warnedLockout atomic.Bool // warnIfLockedOut has logged its warning
@@ -86,18 +86,20 @@ type Node struct {
 	// changedSettings lists the settings that differed from those in the journal at the start. It may be nil.
 	changedSettings atomic.Pointer[[]settings.Difference]
 
-	filters    filterCache
+	filters    filterCache // the filters that were built for client replicas
 	replicator *replicator
 	members    *membership                    // nil on a single node
 	freshness  atomic.Pointer[view.Freshness] // when the node last synced with the voters; nil on a single node
 	elapsed    *clock.Elapsed                 // the clock for staleness and for the timers of replication
 	afterCodec *view.After                    // encodes and decodes consistency tokens
 
-	onDisk onDisk // owned by the committer of the journal; Run fills it before that starts
+	// onDisk tracks the metadata that the journal has stored. Run fills it at the start, and afterwards only the
+	// journal's committer goroutine uses it.
+	onDisk onDisk
 
 	mu             sync.Mutex       // guards the fields below
 	clockGuard     *clock.Guard     // filters the jumps out of the wall clock
-	reading        clock.Reading    // the latest reading of guard
+	reading        clock.Reading    // the latest reading of clockGuard
 	replayProgress journal.Progress // how much of the journal has been read
 	replayLoggedAt time.Duration    // when that progress was last logged, on the monotonic clock
 }
@@ -126,7 +128,7 @@ func New(cfg Config) (*Node, error) {
 	n.givenPolicy.Store(&cfg.Policy)
 	n.inheritedFrom = map[string]*revocation.Policy{}
 
-	// By default the quota of a node refuses nothing that the table has room for.
+	// NodeRecords defaults to the capacity of the table, so that it refuses nothing for which there is room.
 	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
 		Table: table, Key: cfg.Key, Now: cfg.Clock.Now, Deadline: n.deadlineOf,
@@ -187,7 +189,8 @@ func (n *Node) Run(ctx context.Context) error {
 		if err := n.start(ctx); err != nil {
 			return err
 		}
-		if n.Unused() && n.members != nil && n.members.cfg.Policy != nil { // see Node.joining
+		// A node that starts empty in a cluster is joining: peers must not adopt its token lifetimes (policy_join.go).
+		if n.Unused() && n.members != nil && n.members.cfg.Policy != nil {
 			p := *n.Policy()
 			p.Unused = true
 			n.table.SetPolicy(&p)
@@ -214,7 +217,7 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.ringLoop(ctx) })
 		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLoweredLifetimes(ctx) }) })
 
-		// This goroutine goes on as the sweeper.
+		// From here on, this goroutine frees expired records and cache entries.
 		warned := n.logLongWarnings("")
 		return n.every(ctx, n.cfg.SweepEvery, func() {
 			warned = n.logLongWarnings(warned)
@@ -276,7 +279,7 @@ func (n *Node) Secret(purpose string) (secret [32]byte) {
 	return secret
 }
 
-// Slack returns how long records are kept after their ExpiresAt: see [revocation.TableConfig.Slack].
+// Slack returns how long records are kept after their ExpiresAt. [revocation.TableConfig.Slack] says why.
 func (n *Node) Slack() time.Duration { return n.cfg.Slack }
 
 // Replayed reports whether the journal has been read. The node may still be waiting for peers: see [Node.Ready]. For

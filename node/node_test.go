@@ -30,7 +30,8 @@ var (
 	start   = time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC) // the time at which fake clocks and virtual time begin
 )
 
-// testNode is runNode for a node that runs until the test ends.
+// testNode starts a node that runs until the test ends, and waits until it has caught up. It has the defaults of
+// runNode: no disk, and a fake clock that stands at start.
 func testNode(t *testing.T, cfg Config) *Node {
 	t.Helper()
 	n, stop := runNode(t, cfg)
@@ -201,7 +202,7 @@ func TestBatchRefusesOnlyItsInvalidRequests(t *testing.T) {
 		t.Fatalf("receipt = %+v, want a quorum of one node", receipt)
 	}
 
-	// The limits of the size of a call.
+	// A call with no requests or too many fails as a whole, and one with exactly MaxBatch works.
 	for _, size := range []int{0, MaxBatch + 1} {
 		_, _, err := n.Write(t.Context(), make([]revocation.Request, size), WriteOptions{})
 		if !errors.Is(err, ErrTooMany) {
@@ -340,13 +341,13 @@ func TestUntrustedClockRefusesRequestsForNow(t *testing.T) {
 	wantErrClock(cutoff)
 	wantErrClock(revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
 	wantErrClock(revocation.Request{Match: match(t, "iss=i,sid=s1")})
-	mustWrite(t, n, deny(t, "j9"))
+	mustWrite(t, n, deny(t, "j9")) // has an explicit expiry
 
 	// Two minutes later the clock is trusted again.
 	clk.Advance(2 * time.Minute)
 	mustWrite(t, n, cutoff)
 
-	// A clock that shows 1970 was never set.
+	// A node whose clock shows 1970, and so was never set, refuses the cutoff too.
 	n = testNode(t, Config{Clock: clocktest.New(time.Unix(1000, 0))})
 	wantErrClock(cutoff)
 }
@@ -355,9 +356,10 @@ func TestUntrustedClockRefusesRequestsForNow(t *testing.T) {
 func TestClockJumpExpiresNoRecord(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
-	mustWrite(t, n, deny(t, "j1"))
-	c := aliceToken(t, start, "")
+	mustWrite(t, n, deny(t, "j1")) // expires after an hour
+	c := aliceToken(t, start, "")  // has the jti j1
 
+	// Both jumps go past that expiry.
 	for _, jump := range []time.Duration{2 * time.Hour, 30 * 24 * time.Hour} {
 		clk.Jump(jump)
 		n.tick()
@@ -388,7 +390,7 @@ func TestClockJumpExpiresNoRecord(t *testing.T) {
 func TestFullNodeRefusesOnlyNewRecords(t *testing.T) {
 	n := testNode(t, Config{Store: ttlstore.Config{MaxItems: 100, Reserve: 10}})
 
-	// There is room for 90 records, so 30 of 120 writes are refused.
+	// Ordinary writes have room for MaxItems-Reserve = 90 records, so 30 of 120 writes are refused.
 	var full int
 	for i := range 120 {
 		results, _, err := n.Write(t.Context(), []revocation.Request{deny(t, strconv.Itoa(i))}, WriteOptions{})
@@ -451,6 +453,7 @@ func TestRetryWithIdempotencyKeyDoesNotMoveCutoff(t *testing.T) {
 		t.Fatalf("Write(after 11 minutes) = %+v, %v; want a cutoff later than %d", later, err, first[0].Rule.Value)
 	}
 
+	// A key that is too long is refused.
 	long := make([]byte, maxIdempotencyKeyLen+1)
 	_, _, err = n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: string(long)})
 	if !errors.Is(err, revocation.ErrInvalid) {
@@ -462,7 +465,7 @@ func TestRetryWithIdempotencyKeyDoesNotMoveCutoff(t *testing.T) {
 // calls, it refuses new keys instead of evicting a result early.
 func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 	c := newIdempotencyCache()
-	c.limit = 3
+	c.limit = 3 // results
 	oneRequest := make([]revocation.Request, 1)
 	succeed := func() (writeProgress, error) { return writeProgress{results: []Result{{Outcome: OutcomeRevoked}}}, nil }
 	errFailed := errors.New("failed")
@@ -502,6 +505,7 @@ func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 			t.Errorf("do(a caller that waits) = %v, want no error", err)
 		}
 	})
+	// A third caller, whose context has ended, does not wait for the first call.
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := c.do(canceled, 0, "b", oneRequest, succeed); !errors.Is(err, context.Canceled) && err != nil {
@@ -526,6 +530,7 @@ func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 		t.Fatalf("do(a fourth key, after ten minutes) = %v, want no error", err)
 	}
 
+	// Long after that, a sweep empties the cache.
 	c.sweep(3 * idempotencyTTL)
 	if c.resultCount != 0 || c.order.Len() != 0 {
 		t.Fatalf("after the sweep the cache has %d results of %d calls, want none", c.resultCount, c.order.Len())
@@ -539,6 +544,7 @@ func TestAcknowledgedWriteIsSeenUnderConcurrency(t *testing.T) {
 	now := time.Now()
 
 	var wg sync.WaitGroup
+	// Four goroutines each revoke 300 tokens, check each right after its write, and sweep now and then.
 	for w := range 4 {
 		wg.Go(func() {
 			for i := range 300 {
@@ -586,11 +592,12 @@ func TestCheckAllocatesNothing(t *testing.T) {
 type unblockingClock struct {
 	clock.Clock
 	mu        sync.Mutex
-	node      *Node
+	node      *Node             // the node whose table gets the unblocks
 	block     revocation.Record // the block to override
 	remaining int               // how many more times to do so
 }
 
+// Mono overrides the block, if the table holds it and overrides remain, and then reads the clock.
 func (c *unblockingClock) Mono() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -608,6 +615,7 @@ func (c *unblockingClock) Mono() time.Duration {
 // A block that loses to a concurrent unblock is written again, up to maxRewrites times. If it still loses, it gets
 // ErrSuperseded instead of an acknowledgement. The other requests of its call are not affected.
 func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
+	// losses is how often an unblock overrides alice's block: from never to twice more than the rewrites allow.
 	for losses := range maxRewrites + 3 {
 		clk := &unblockingClock{Clock: clocktest.New(start)}
 		n := testNode(t, Config{Clock: clk})
@@ -617,6 +625,8 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 			{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")},
 			{Action: revocation.Unblock, Match: match(t, "iss=i,sub=carol")},
 		}
+
+		// Tell the clock, which plays the other node, which record to override and how often.
 		plan, err := n.plan(requests[1], nil, n.tick())
 		if err != nil {
 			t.Fatalf("plan: %v", err)
@@ -627,6 +637,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 		clk.remaining = losses
 		clk.mu.Unlock()
 
+		// The requests for bob and carol succeed however often alice's block loses.
 		o := WriteOptions{IdempotencyKey: "k"}
 		results, receipt, err := n.Write(t.Context(), requests, o)
 		if err != nil || len(receipt.Positions) != 1 {
@@ -639,6 +650,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 			t.Errorf("%d losses: result of carol's unblock = %+v, want unblocked", losses, results[3])
 		}
 
+		// Her block is in force only if a rewrite was left after the last loss.
 		c := aliceToken(t, start.Add(time.Second), "")
 		if losses <= maxRewrites {
 			if results[1].Err != nil || results[1].Outcome != OutcomeRevoked {

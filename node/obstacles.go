@@ -7,9 +7,10 @@ import (
 	"github.com/revokd/revokd/internal/settings"
 )
 
-// Obstacles returns the states in which logouts fail although the node may be ready. Each cause has an entry: a message
-// with the remedy, or "" if all is well. The messages reveal no more than [Node.Ready] does, because the readiness
-// endpoint is unauthenticated. For revokd's own packages only.
+// Obstacles returns the reasons why logouts fail although the node may be ready. The keys are always "full", "clock",
+// "quorum" and "claims". Each value is a message with the remedy, or "" if there is no such problem. The messages
+// reveal no more than [Node.Ready] does, because the readiness endpoint is unauthenticated.
+// For revokd's own packages only.
 func (n *Node) Obstacles() map[string]string {
 	found := map[string]string{"full": "", "clock": "", "quorum": "", "claims": ""}
 	if !n.caughtUp.Load() { // Ready says why
@@ -23,7 +24,8 @@ func (n *Node) Obstacles() map[string]string {
 		found["clock"] = "the wall clock has jumped, or has not agreed with those of the other nodes: check NTP"
 	}
 
-	// Even a healthy node becomes as stale as ProbeEvery between two probes, so the limit allows for that.
+	// There is no quorum if the node has not synced with a majority for longer than a write would wait. Even a healthy
+	// node syncs only every ProbeEvery, so the limit allows for that.
 	if f := n.freshness.Load(); n.members != nil && f != nil &&
 		f.Age(n.elapsed.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
 		found["quorum"] = "there is no quorum: start the voters that revokd members shows as down, " +
@@ -35,6 +37,7 @@ func (n *Node) Obstacles() map[string]string {
 		}
 	}
 
+	// roles lists the settings in which nodes disagree on the claim that names the user, the session and so on.
 	if list := n.members.peerDifferences().roles(); len(list) > 0 {
 		found["claims"] = "some nodes log out by the wrong claim: give all the same " + settings.Names(list)
 	}

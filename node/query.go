@@ -10,14 +10,14 @@ import (
 // [revocation.Table.EachStanding]. For revokd's own packages only.
 func (n *Node) EachStanding(fn func(revocation.Standing) bool) { n.table.EachStanding(n.Now(), fn) }
 
-// Standing returns the standing rule with a fingerprint: see [revocation.Table.Standing]. For revokd's own packages
-// only.
+// Standing returns the rule with this fingerprint if it is a [revocation.Standing] rule, one that also rejects later
+// logins, such as a block. For revokd's own packages only.
 func (n *Node) Standing(f revocation.Fingerprint) (revocation.Standing, bool) {
 	return n.table.Standing(f, n.Now())
 }
 
-// Overruled reports whether a write under the other fingerprint key has ended or replaced a standing rule: see
-// [revocation.Table.Overruled]. For revokd's own packages only.
+// Overruled reports whether the rule s, whose match is m, was lifted or replaced by a write under the other fingerprint
+// key. That can happen during a key rotation, when the node has two. For revokd's own packages only.
 func (n *Node) Overruled(s revocation.Standing, m revocation.Match) bool {
 	return n.table.Overruled(s, m, n.Now())
 }
@@ -26,8 +26,9 @@ func (n *Node) Overruled(s revocation.Standing, m revocation.Match) bool {
 // packages only.
 func (n *Node) Rotating() bool { return len(n.table.Ring().Keys()) > 1 }
 
-// About returns the fingerprints by which an audit search for a tenant or a user finds the match: see
-// [revocation.Table.About]. For revokd's own packages only.
+// About splits a match such as tenant_id=acme,sub=alice into the tenant and the rest, and returns a fingerprint for
+// each. With them, a search of the audit log for either finds the write. It returns nil for other matches.
+// For revokd's own packages only.
 func (n *Node) About(m revocation.Match) []revocation.Fingerprint { return n.table.About(m) }
 
 // AfterCutoff predicts, from the tokens seen so far, whether a new login would be accepted after all earlier tokens
@@ -47,18 +48,19 @@ func (n *Node) Doubts(place revocation.Place) []revocation.Note {
 	return notes
 }
 
-// Narrowed reports whether a scoped credential may have revoked a token of which the caller knows only some claims: see
-// [revocation.Table.Narrowed]. For revokd's own packages only.
+// Narrowed reports whether a credential that is limited to a scope, such as a tenant, may have revoked a token of which
+// the caller knows only some claims. Such a revocation also names the scope, so a check without that claim misses it.
+// For revokd's own packages only.
 func (n *Node) Narrowed(c *revocation.Claims) bool { return n.table.Narrowed(c, n.now.Load()) }
 
-// Attached returns the Redis value that is stored with a revocation: see [revocation.Table.Attached]. For revokd's own
-// packages only.
+// Attached looks up the value that a Redis client has stored together with a revocation, so that it can read the value
+// back. For revokd's own packages only.
 func (n *Node) Attached(l *revocation.Lookup) revocation.Attached {
 	return n.table.Attached(l, n.now.Load())
 }
 
-// DeniesEnd returns a time, in Unix milliseconds, by which all deny records in the table will have expired, or 0 if
-// there are none. For revokd's own packages only.
+// DeniesEnd returns when the last revocation of [revocation.ClassDeny] in the table ends, or 0 if there is none. The
+// time is an upper bound, in Unix milliseconds. For revokd's own packages only.
 func (n *Node) DeniesEnd() (ms int64) {
 	for _, c := range n.table.LiveClasses(n.now.Load()) {
 		if c.Class == revocation.ClassDeny {
@@ -85,7 +87,8 @@ func (n *Node) Lease(c *revocation.Claims, verdict revocation.Status) revocation
 	return n.table.Lease(c, verdict, n.cfg.Clock.Now().UnixMilli(), n.Now())
 }
 
-// MaxStaleness returns the greatest value of [Node.FreshFor]. For revokd's own packages only.
+// MaxStaleness returns Config.MaxStaleness: how long after its last sync the node still answers Active.
+// For revokd's own packages only.
 func (n *Node) MaxStaleness() time.Duration { return n.cfg.MaxStaleness }
 
 // FreshFor returns how much longer [Node.Check] could answer Active if no peer were heard from. For revokd's own

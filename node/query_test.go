@@ -20,7 +20,8 @@ func TestFreshForRunsDownWithoutAMajority(t *testing.T) {
 	a := m.nodes["a"]
 	m.waitUntil("a is fresh", func() bool { return a.FreshFor() > 25*time.Second })
 
-	// The default MaxStaleness is 30 s.
+	// Cut a off from b and c. A forward shift of the wall clock counts as staleness, so it uses up the default
+	// MaxStaleness of 30 s without a wait.
 	m.cutLink["ab"]()
 	m.cutLink["ac"]()
 	m.waitUntil("a is alone", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
@@ -29,19 +30,22 @@ func TestFreshForRunsDownWithoutAMajority(t *testing.T) {
 	clk.shift.Store(int64(31 * time.Second))
 	m.waitUntil("a has no time left", func() bool { return a.FreshFor() == 0 })
 
+	// With b, a has a majority again.
 	m.link("a", "b")
 	m.waitUntil("a is fresh again", func() bool { return a.FreshFor() > 25*time.Second })
 }
 
-// By the time that a node holds a write, its feed of changes invalidates the cached verdicts for the revoked token.
-// That is so whether the node took the write itself or got it from another one.
+// Libraries cache verdicts, each under the numbered slots in its lease, and follow a feed of the slots that have
+// changed. By the time that a node holds a write, its feed names the slot of the revoked token. That is so whether the
+// node took the write itself or got it from another one.
 func TestWriteIsInChangeFeedOnceNodeHoldsIt(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 	m.waitCaughtUp()
 	now := time.Now()
 	for name, n := range m.nodes {
-		// The first revocation makes the shape live, so that a lease names a slot for it.
+		// A lease has a slot only for shapes that are in use, so first revoke some other jti. Then note the position in
+		// the feed, and take a lease for a token whose jti is the name of the node.
 		first := revokeLocally(t, m.nodes["a"], "first", now)
 		m.waitUntil("the shape is known", func() bool { return n.Holds(t.Context(), []string{first}) })
 		changes := n.Changes()

@@ -12,7 +12,8 @@ import (
 // checks with default options can answer Active. Known revocations are reported as Revoked even before that.
 func (n *Node) Ready() []string { return notready.Messages(n.notReady()) }
 
-// The server gets the reasons with their codes through this hook, so that they need not be part of the public API.
+// The server needs the reasons of notReady with their codes, and not only the messages that Ready returns. It gets them
+// through the variable notready.OfNode, so that they need not be part of the public API.
 func init() { notready.OfNode = func(n any) []notready.Reason { return n.(*Node).notReady() } }
 
 // notReady returns the reasons behind [Node.Ready].
@@ -98,7 +99,7 @@ func (n *Node) logAvailability(state *availabilityLog) {
 
 	paused := n.replicator.writePauseReason()
 	switch paused {
-	case state.pauseReason:
+	case state.pauseReason: // no change
 	case "":
 		n.log.Info("writes are accepted again")
 	default:

@@ -29,6 +29,7 @@ func (m *membership) whyUnavailable() notready.Reason {
 		why = append(why, notready.Plain("no other node is connected"))
 	}
 	if m.gossip != nil {
+		// The members may know this node's name at another address, for example after it has moved.
 		if at, waits := m.gossip.Rival(); waits {
 			return notready.New(notready.OldAddress, fmt.Sprintf("the members know %s at %s, where nobody answers: "+
 				"this node waits until they have given that address up", m.n.cfg.Name, at))

@@ -11,15 +11,15 @@ func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		voters, down int
-		want         string // the beginning of the warning
+		want         string // the beginning of the warning; empty: none
 	}{
-		{1, 0, ""},
-		{2, 0, "two voters acknowledge a write from one disk"},
-		{3, 0, ""},
-		{3, 1, "one more failure loses the quorum: only 2 of 3"},
-		{3, 2, ""}, // the quorum is lost already
-		{4, 1, "one more failure loses the quorum: only 3 of 4"},
-		{5, 1, ""},
+		{voters: 1, down: 0, want: ""}, // a single voter is the operator's choice
+		{voters: 2, down: 0, want: "two voters acknowledge a write from one disk"},
+		{voters: 3, down: 0, want: ""},
+		{voters: 3, down: 1, want: "one more failure loses the quorum: only 2 of 3"},
+		{voters: 3, down: 2, want: ""}, // the quorum is lost already
+		{voters: 4, down: 1, want: "one more failure loses the quorum: only 3 of 4"},
+		{voters: 5, down: 1, want: ""}, // one more may fail
 	} {
 		inVirtualTime(t, func(t *testing.T) {
 			names := []string{"a", "b", "c", "d", "e"}[:c.voters]

@@ -26,8 +26,8 @@ type Turn uint8
 const (
 	TurnUnknown  Turn = iota // the verdict is Unknown, or there is an error; the token is not spent
 	TurnRotated              // the token is spent now
-	TurnRepeated             // it was spent within the grace period
-	TurnReused               // it was spent before the grace period: reuse is detected
+	TurnRepeated             // it was spent within the grace period, so this retry gets the same successor
+	TurnReused               // it was spent longer ago, or its successor is spent too: it may be stolen
 	TurnRevoked              // the token is revoked, so it has no successor
 )
 
@@ -37,9 +37,9 @@ func (t Turn) String() string {
 
 // Next has the claims of the successor of a refresh token.
 type Next struct {
-	Session    string
-	Generation int32
-	AuthTime   uint32 // Unix seconds
+	Session    string // the session id (sid), which all successors share
+	Generation int32  // the number of rotations since the login (gen)
+	AuthTime   uint32 // the time of the login (auth_time), in Unix seconds
 }
 
 // Rotation is the result of a [Renewal].
@@ -47,16 +47,16 @@ type Rotation struct {
 	Turn    Turn
 	Next    Next               // set with TurnRotated and TurnRepeated
 	Verdict revocation.Verdict // the verdict on the presented token
-	Err     error              // the mark was refused, for example by a quota or for lack of memory
+	Err     error              // the rotation could not be stored, for example for lack of quota or memory
 }
 
-// Rotate spends 1 to [MaxBatch] refresh tokens, with one quorum read and one write. It tells spent tokens from new ones
-// by the [revocation.Mark] of their session. For each [TurnReused] the caller must write
-// [revocation.Policy.EndSession]. The writer by may be nil.
+// Rotate spends 1 to [MaxBatch] refresh tokens, with one quorum read and one write. It recognizes a spent token by the
+// [revocation.Mark] of its session, a record of the newest generation. For each [TurnReused] the caller must end the
+// session, by writing the request from [revocation.Policy.EndSession]. The writer by may be nil.
 //
-// Rotate waits for a quorum of acknowledgements. If it gets none in time, the results are still valid and the receipt
-// shows the level reached, because an error would spend the tokens and give no successors. After an error of the disk
-// or of ctx the tokens may be spent. Other errors spend nothing: those of [Node.ReadNow], of a rate limit, [ErrClock],
+// Rotate waits for a quorum of acknowledgements. A timeout of that wait is not an error, because the tokens are spent
+// by then and the caller needs their successors. The receipt shows the level reached. After an error of the disk or of
+// ctx the tokens may be spent. Other errors spend nothing: those of [Node.ReadNow], of a rate limit, [ErrClock],
 // [ErrBusy] and [ErrTooMany].
 func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotation, Receipt, error) {
 	if len(list) == 0 || len(list) > MaxBatch {
@@ -77,7 +77,7 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 		return nil, Receipt{}, err
 	}
 
-	// The quorum read brings in the marks and logouts that other nodes have acknowledged.
+	// The quorum read brings in the rotations and logouts that other nodes have acknowledged.
 	if err := n.ReadNow(ctx); err != nil {
 		return nil, Receipt{}, err
 	}
@@ -86,7 +86,9 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	}
 
 	// Marks are replicated at bulk priority, so that logouts overtake them.
-	w := &pendingWrite{node: n, lane: replication.Bulk, ticket: n.gate.Ticket((*admission.Caller)(by), false)}
+	w := &pendingWrite{
+		node: n, lane: replication.Bulk, ticket: n.gate.Ticket((*admission.Caller)(by), false /* not a dry run */),
+	}
 	w.ack = AckQuorum
 	defer w.abandon()
 	if err := w.begin(); err != nil {
@@ -112,8 +114,9 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	return results, receipt, nil
 }
 
-// rotate decides the outcome for one token and stages the mark of its session. callSecond is the Unix second in which
-// the call began. Concurrent calls may both write the same generation; the merge then keeps the earlier time.
+// rotate decides the outcome for one token and stages its session's [revocation.Mark], the record of the newest
+// generation. callSecond is the Unix second in which the call began. Concurrent calls may both write the same
+// generation; the merge then keeps the earlier time.
 func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 	if w.node.tokenStats.rotatedKinds.First(r.Claims) {
 		w.node.SawAs(r.Claims, true)
@@ -137,8 +140,9 @@ func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 		result.Turn = TurnRepeated
 	}
 
-	// AuthTime moves the successor's auth_time past the cutoffs in the table. The token is checked afterwards, so that
-	// a logout which arrives in between revokes it, instead of being skipped by the successor.
+	// AuthTime returns the successor's auth_time, raised past the cutoffs that are in the table now. The token is
+	// checked only afterwards. In the opposite order, a logout that arrived in between would miss the token, and the
+	// raised auth_time would let the successor escape it.
 	authTime := table.AuthTime(&r.Refresh, mark, now)
 	result.Verdict = table.CheckRefresh(&r.Refresh, now)
 	switch {
@@ -149,7 +153,8 @@ func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 	case result.Turn == TurnReused:
 		return result
 	case result.Turn == TurnRepeated && dot != 0 && w.node.replicator.inVector(replication.Dot(dot)):
-		// A repeat waits for the stored mark. If no node can acknowledge that mark, the default case writes it again.
+		// A retry writes nothing, but waits until the stored mark is acknowledged. If that is impossible, because the
+		// mark has no dot or follows a gap, the default case writes it again.
 		w.progress.needs = append(w.progress.needs, replication.Dot(dot))
 	default:
 		plan := table.PlanMark(&r.Refresh, mark, stored, r.Grace, now)
@@ -162,7 +167,8 @@ func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 	return result
 }
 
-// stageMark applies the quotas to a session's mark and stages it. isFirst says that the session has no mark yet.
+// stageMark stages the plan's only record, the [revocation.Mark] of a session, unless a quota refuses it. isFirst says
+// that the session has no mark yet.
 func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, isFirst bool) error {
 	if err := w.node.checkLongExpiry(&plan, w.now()); err != nil {
 		return err
@@ -180,7 +186,9 @@ func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, isFirst bool)
 	return err
 }
 
-// EndSuccessors is [revocation.Table.EndSuccessors]. For revokd's own packages only.
+// EndSuccessors returns the request that revokes the tokens which rotation has issued in exchange for c, a token
+// without a session id, or false if there can be none. [revocation.Table.EndSuccessors] has the details.
+// For revokd's own packages only.
 func (n *Node) EndSuccessors(c *revocation.Claims, payload func() []byte, refresh bool) (revocation.Request, bool) {
 	return n.table.EndSuccessors(c, payload, refresh, n.Now())
 }

@@ -21,11 +21,11 @@ import (
 type rotationCluster struct {
 	*mesh
 	clock  *clocktest.Fake
-	mute   atomic.Bool  // if set, c's messages are dropped once c has a mark
+	mute   atomic.Bool  // if set, c's messages are dropped as soon as c has stored a rotation
 	lastID atomic.Int64 // the number in the jti of the last token issued
 }
 
-// lossyStream is one of c's streams. It drops what c sends if rotationCluster.mute says so.
+// lossyStream is one of c's streams. It drops what c sends if rotationCluster.muteC says so.
 type lossyStream struct {
 	Stream
 	m *rotationCluster
@@ -234,18 +234,20 @@ func (m *rotationCluster) rotateOnAll(payload string) []string {
 	return next
 }
 
-// rotationVectors are the numbered test vectors that specify the rotation of refresh tokens. Vector 15 is in
-// internal/front/rpc, 16 in package revocation, and 18 in TestMarksSurviveKeyRotation and TestPromisedRotation.
+// rotationVectors are scenarios, by name, that specify the rotation of refresh tokens. Each gets a new cluster of the
+// voters a, b and c. The numbers are those of the test vectors: 15 is in internal/front/rpc, 16 in package revocation,
+// and 18 in TestMarksSurviveKeyRotation and TestPromisedRotation.
 //
 // Each begins with r0, the refresh token of a login with the session s. r1 is its successor, and r2 that of r1. The
-// grace period is 30 s.
+// grace period is 30 s, and advanceTo takes seconds since the login. A mark is the record of a session's newest
+// generation.
 var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 string){
-	"01 the first rotation": func(t *testing.T, m *rotationCluster, r0 string) {
+	"01 the first rotation gives generation 1": func(t *testing.T, m *rotationCluster, r0 string) {
 		if _, next := m.rotate("a", r0, TurnRotated); next != (Next{"s", 1, uint32(start.Unix())}) {
 			t.Errorf("Next = %+v, want session s, generation 1 and the time of the login", next)
 		}
 	},
-	"02 a repeat does not move the mark": func(t *testing.T, m *rotationCluster, r0 string) {
+	"02 a repeat does not extend the grace period": func(t *testing.T, m *rotationCluster, r0 string) {
 		_, first := m.rotate("a", r0, TurnRotated)
 		for _, second := range []int{20, 30} {
 			m.advanceTo(second)
@@ -307,7 +309,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 		m.heal("bc")
 		m.rotate("c", r0, TurnRevoked)
 	},
-	"10 the majority is lost after the read": func(t *testing.T, m *rotationCluster, r0 string) {
+	"10 a rotation survives losing the majority after its read": func(t *testing.T, m *rotationCluster, r0 string) {
 		// c completes the quorum read and writes the mark, but no other node hears of that.
 		m.mute.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -333,6 +335,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 		m.advanceTo(10)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		m.advanceTo(20)
+		// The cutoff, at 5 s, is after the login but before r1 was issued. So r1 passes a check, but cannot be rotated.
 		m.write("b", revocation.Request{Match: match(t, "iss=i,sub=alice"), IssuedBefore: start.UnixMilli() + 5000})
 		m.check("a", r1, revocation.Active)
 		m.rotate("a", r1, TurnRevoked)
@@ -356,7 +359,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 		m.advanceTo(6)
 		m.rotate("c", r0, TurnRevoked)
 	},
-	"14 a token ahead of the mark": func(t *testing.T, m *rotationCluster, _ string) {
+	"14 a token ahead of the mark is rotated": func(t *testing.T, m *rotationCluster, _ string) {
 		m.rotate("a", m.issue(`,"sid":"s","gen":2`), TurnRotated)
 		if _, next := m.rotate("b", m.issue(`,"sid":"s","gen":7`), TurnRotated); next.Generation != 8 {
 			t.Errorf("Next after generation 7 = %+v, want generation 8", next)
@@ -374,7 +377,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 			}
 		}
 	},
-	"19 a token without a session": func(t *testing.T, m *rotationCluster, _ string) {
+	"19 a token without a session gets one, which reuse ends": func(t *testing.T, m *rotationCluster, _ string) {
 		r0 := m.issue("")
 		r1, first := m.rotate("a", r0, TurnRotated)
 		if _, next := m.rotate("b", r0, TurnRepeated); next != first || len(first.Session) != 22 {
@@ -387,6 +390,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 	},
 	"20 a cutoff revokes a cached row but not a new one": func(t *testing.T, m *rotationCluster, _ string) {
 		m.advanceTo(10)
+		// A row stands for an API key that a library has cached. Its iat is the time at which it was loaded.
 		row := m.issue("")
 		m.advanceTo(20)
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice")})
@@ -411,11 +415,12 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 	"a login in the second of a cutoff has successors": func(t *testing.T, m *rotationCluster, _ string) {
 		m.advanceTo(1)
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice"), IssuedBefore: start.UnixMilli() + 500})
+		// The login is at 0.7 s, just after the cutoff at 0.5 s. An auth_time in whole seconds would fall before it.
 		r0 := fmt.Sprintf(`{"iss":"i","sub":"alice","sid":"s","iat":%d.7,"exp":%d}`, start.Unix(), start.Unix()+600)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		m.rotate("a", r1, TurnRotated)
 	},
-	"a session that is a number": func(t *testing.T, m *rotationCluster, _ string) {
+	"reuse ends a session whose id is a number": func(t *testing.T, m *rotationCluster, _ string) {
 		r0 := m.issue(`,"session_id":42`)
 		r1, _ := m.rotate("a", r0, TurnRotated)
 		r2, _ := m.rotate("a", r1, TurnRotated)
@@ -463,6 +468,7 @@ func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 	m := &rotationCluster{clock: clock} // only to issue tokens
 
 	for range 20 {
+		// Issue 200 refresh tokens of alice, after the last round's logout and before this one's.
 		clock.Advance(2 * time.Second)
 		list := make([]Renewal, 200)
 		for i := range list {
@@ -470,6 +476,7 @@ func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 		}
 		clock.Advance(2 * time.Second)
 
+		// Log alice out everywhere while all of them are rotated.
 		var logout sync.WaitGroup
 		logout.Go(func() { mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")}) })
 		results, _, err := n.Rotate(t.Context(), list, nil)
@@ -478,6 +485,7 @@ func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 			t.Fatalf("Rotate: %v", err)
 		}
 
+		// Every successor that was issued must be revoked.
 		for _, result := range results {
 			if result.Turn != TurnRotated {
 				continue
@@ -490,29 +498,30 @@ func TestSuccessorsOfRotationDuringLogoutAreRevoked(t *testing.T) {
 	}
 }
 
-// A mark that was written under the former fingerprint key still counts after a key rotation. This is vector 18. It
-// repeats four of rotationVectors, by their numbers, with a new key after the first rotation.
+// A refresh token that was spent under the former fingerprint key still counts as spent after the key has changed. Each
+// case begins with r0 spent and r1 as its successor. This is vector 18, which repeats the numbered cases of
+// rotationVectors.
 func TestMarksSurviveKeyRotation(t *testing.T) {
 	t.Parallel()
 	for name, then := range map[string]func(m *rotationCluster, r0, r1 string){
-		"02": func(m *rotationCluster, r0, _ string) {
+		"02 a repeat works for the 30 s of grace, and is reuse afterwards": func(m *rotationCluster, r0, _ string) {
 			m.advanceTo(30)
 			m.rotate("c", r0, TurnRepeated)
 			m.advanceTo(31)
 			m.rotate("a", r0, TurnReused)
 		},
-		"04": func(m *rotationCluster, r0, r1 string) {
+		"04 a reuse ends the session": func(m *rotationCluster, r0, r1 string) {
 			m.advanceTo(900)
 			m.rotate("c", r0, TurnReused)
 			m.rotate("a", r1, TurnRevoked)
 		},
-		"05": func(m *rotationCluster, r0, r1 string) {
+		"05 a token two generations old has no grace period": func(m *rotationCluster, r0, r1 string) {
 			r2, _ := m.rotate("a", r1, TurnRotated)
 			m.rotate("c", r1, TurnRepeated)
 			m.rotate("c", r0, TurnReused)
 			m.check("a", r2, revocation.Revoked)
 		},
-		"08": func(m *rotationCluster, _, r1 string) {
+		"08 a node that was partitioned detects the reuse": func(m *rotationCluster, _, r1 string) {
 			m.cut("ac", "bc")
 			m.rotate("a", r1, TurnRotated)
 			m.wantNoMajority("c", r1)
@@ -527,6 +536,7 @@ func TestMarksSurviveKeyRotation(t *testing.T) {
 			r0 := m.login("s")
 			r1, _ := m.rotate("a", r0, TurnRotated)
 
+			// Add a second fingerprint key, and switch to it.
 			key := revocation.Key{9}
 			stop := m.runClock()
 			for _, c := range []KeyChange{{Add: key}, {Use: key.ID()}} {
@@ -541,8 +551,9 @@ func TestMarksSurviveKeyRotation(t *testing.T) {
 	}
 }
 
-// Compaction removes replaced marks from the journal, whichever node has written them, so its size depends on the
-// sessions and not on their rotations. A restart afterwards loses nothing.
+// Each rotation replaces the mark of its session, the record of the newest generation. Compaction removes replaced
+// marks from the journal, whichever node has written them, so its size depends on the sessions and not on their
+// rotations. A restart afterwards loses nothing.
 func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 	t.Parallel()
 	const sessions, rounds = 1000, 36
@@ -569,6 +580,7 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 		}
 	}
 
+	// Rotate every session once per round, on the three nodes in turn.
 	for i := range rounds {
 		rotateAll(m.names[i%3], i, TurnRotated)
 		if i == 2 { // move some marks to the journal's files by expiry while they are still live
@@ -579,6 +591,7 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 	}
 
 	for _, name := range m.names {
+		// After compaction the journal has little more than one entry per session.
 		(&compactor{n: m.nodes[name]}).run(t.Context())
 		const maxBytes = sessions*entrySize*3/2 + 64<<10 // one and a half entries per session, and the reserve
 		if stats := m.nodes[name].journal.Stats(); stats.Bytes > maxBytes {
@@ -602,6 +615,7 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 		m.restart(name)
 	}
 
+	// The restarted cluster still detects the reuse of an old generation, and rotates the newest.
 	rotateAll("a", rounds-2, TurnReused)
 	rotateAll("b", rounds, TurnRotated)
 }
@@ -612,18 +626,20 @@ func TestRotationsLeaveRoomForLogouts(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg  Config
 		by   Writer
-		want error
+		want error // the error of the rotation that reaches the limit
 	}{
-		"the rate of the node":       {Config{NodeRate: 2000}, Writer{Remote: true}, admission.ErrRotations},
-		"the rate of the credential": {Config{}, Writer{Remote: true, Rate: 10}, admission.ErrRotations},
-		"the quota":                  {Config{IssuerRecords: 500}, Writer{Remote: true}, ErrQuota},
+		"the rate of the node": {
+			cfg: Config{NodeRate: 2000}, by: Writer{Remote: true}, want: admission.ErrRotations,
+		},
+		"the rate of the credential": {by: Writer{Remote: true, Rate: 10}, want: admission.ErrRotations},
+		"the quota":                  {cfg: Config{IssuerRecords: 500}, by: Writer{Remote: true}, want: ErrQuota},
 		"the memory": {
-			Config{Store: ttlstore.Config{MaxItems: 1000}}, Writer{Remote: true}, revocation.ErrFull,
+			cfg: Config{Store: ttlstore.Config{MaxItems: 1000}}, by: Writer{Remote: true}, want: revocation.ErrFull,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(t, c.cfg)
-			n.SetRates(1, 1, 1)
+			n.SetRates(1, 1, 1) // one record per second: if rotations counted here, the logout would be refused
 			rotate := func(session, generation int) error {
 				payload := fmt.Sprintf(`{"iss":"i","sid":"s%d","gen":%d,"iat":%d,"exp":%d}`,
 					session, generation, start.Unix(), start.Unix()+600)
@@ -643,11 +659,12 @@ func TestRotationsLeaveRoomForLogouts(t *testing.T) {
 				t.Fatalf("the last Rotate = %v, want %v", err, c.want)
 			}
 
-			// A session that has a mark needs no new record, so only a rate limit may refuse it.
+			// A session that has rotated before needs no new record, so only a rate limit may refuse it.
 			if err := rotate(0, 1); err != nil && !strings.Contains(name, "rate") {
 				t.Errorf("Rotate(a session that has a mark) = %v, want no error", err)
 			}
 
+			// The same writer can still revoke a token.
 			results, _, err := n.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{Writer: &c.by})
 			if err != nil || results[0].Outcome != OutcomeRevoked {
 				t.Errorf("Write(a logout) = %+v, %v; want revoked", results, err)

@@ -17,9 +17,9 @@ const MaxNodeStats = 64
 // Status describes a node.
 type Status struct {
 	Name, Version string
-	Epoch         uint64   // changes with each start
-	Ready         bool     // WaitingFor is empty
-	WaitingFor    []string // the result of [Node.Ready]
+	Epoch         uint64   // identifies this run of the node; each start has another
+	Ready         bool     // the node is ready, so WaitingFor is empty
+	WaitingFor    []string // the reasons why it is not ready, from [Node.Ready]
 	Durability    Durability
 	Wall, Guarded time.Time             // the wall clock, and the jump-filtered clock of [Node.Now]
 	Clock         string                // "ok", or a description of the problem
@@ -30,7 +30,7 @@ type Status struct {
 	Writes        WriteStats
 	// EarlierClients is the number of connected clients of earlier releases, which do not recognise all revoked tokens.
 	EarlierClients int
-	Census         revocation.Census // at most ten minutes old
+	Census         revocation.Census // counts from the last scan of the table; at most ten minutes old
 	Journal        *journal.Stats    // nil with DurabilityMemory
 	JournalDir     string
 	Replication    replication.Stats
@@ -96,7 +96,7 @@ func (r *replicator) fillStatus(s *Status) {
 	s.Nodes = s.Nodes[:min(len(s.Nodes), MaxNodeStats)]
 
 	s.Voters = slices.Clone(r.voters.Names)
-	s.VotersNumber = r.voters.Number & (1<<40 - 1) // the bits above count the accepted losses of a quorum
+	s.VotersNumber = r.voters.Number & (1<<40 - 1) // the higher bits count the uses of revokd voters accept-loss
 	s.Votes = r.isVoter
 
 	if f := r.n.freshness.Load(); f != nil {
@@ -107,8 +107,8 @@ func (r *replicator) fillStatus(s *Status) {
 	}
 }
 
-// FilterWrong samples the false positive rate of the Bloom filter. That takes up to a millisecond, so [Node.Status]
-// has only the rate of the last census. For revokd's own packages only.
+// FilterWrong measures the false positive rate of the table's Bloom filter, by sampling. That takes up to a
+// millisecond, so [Node.Status] has only the rate from the last periodic scan. For revokd's own packages only.
 func (n *Node) FilterWrong() float64 { return n.table.FilterWrong() }
 
 // Peer describes a session with another node or with a client replica.

@@ -42,6 +42,7 @@ func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
 		m := match(t, "iss=i,sub="+user)
 		mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: m, ExpiresAt: start.Add(d).UnixMilli()})
 	}
+	// check runs the periodic scan. It expects soon blocks to be counted as expiring, and that many warnings in all.
 	check := func(when string, soon, warnings int) {
 		t.Helper()
 		n.refreshCensus()
@@ -53,6 +54,7 @@ func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
 		}
 	}
 
+	// The first block is counted and logged at once. Its user must never appear in the log.
 	block("canary", 48*time.Hour)
 	check("at once", 1, 1)
 

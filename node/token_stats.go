@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxReporters is the number of limited credentials whose reports are stored separately: see tokenStats. The one
-	// that has not reported for the longest time is evicted.
+	// maxReporters is how many limited credentials, those that may not revoke every user, get token statistics of their
+	// own. When there are more, the one that has not reported for the longest time is evicted.
 	maxReporters = 64
 	shareTimeout = time.Second // for one exchange of reports with another node
 )
@@ -21,9 +21,10 @@ const (
 // tokenStats is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
 // from other nodes.
 //
-// Reports cannot be verified, and a limited credential, one that may not revoke every user, must not be able to make
-// the logouts of others fail. So its reports can cause warnings for any writer, but the notes that make a logout report
-// an error only for its own writes.
+// Clients report what their tokens look like, and such reports cannot be verified. A limited credential, one that may
+// not revoke every user, must not be able to make the logouts of others fail. So its reports can cause plain warnings
+// for any writer. But a note that says "matches no token", which makes a logout report an error, they can cause only
+// for its own writes.
 type tokenStats struct {
 	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
 	all     *revocation.Seen // with those reports
@@ -57,8 +58,8 @@ func (s *tokenStats) reportedBy(name string) *revocation.Seen {
 	return r.seen
 }
 
-// confirms reports whether finding is true of statistics that the writer by can rely on: s.trusted, or the writer's own
-// reports. by may be nil.
+// reliablyShows reports whether finding is true of statistics that no other limited credential can have forged:
+// s.trusted, or the own reports of the writer by. by may be nil.
 func (s *tokenStats) confirms(by *Writer, finding func(*revocation.Seen) bool) bool {
 	if finding(s.trusted) {
 		return true
@@ -69,19 +70,21 @@ func (s *tokenStats) confirms(by *Writer, finding func(*revocation.Seen) bool) b
 	return by != nil && slices.ContainsFunc(s.reporters, own)
 }
 
-// Saw shows the node the claims of a token with a valid signature, so that it can warn of revocations that would match
-// no real token. Sampled checks do the same. For revokd's own packages only.
+// Saw adds the claims of a token with a valid signature to the node's token statistics, so that it can warn of
+// revocations that would match no real token. Sampled checks do the same. For revokd's own packages only.
 func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, false) }
 
-// SawAs is [Node.Saw]. refresh says that c was presented as a refresh token. For revokd's own packages only.
+// SawAs adds a token to the statistics as [Node.Saw] does. refresh says that c was presented as a refresh token.
+// For revokd's own packages only.
 func (n *Node) SawAs(c *revocation.Claims, refresh bool) {
 	policy := n.Policy()
-	now := n.cfg.Clock.Now().UnixMilli() // not Node.Now, which may lag, so that new tokens would seem to be ahead
+	now := n.cfg.Clock.Now().UnixMilli() // Node.Now may lag, and would make new tokens look issued in the future
 	n.tokenStats.trusted.AddAs(policy, c, refresh, now)
 	n.tokenStats.all.AddAs(policy, c, refresh, now)
 }
 
-// RefreshSurvives is [revocation.Seen.RefreshSurvives]. For revokd's own packages only.
+// RefreshSurvives reports whether the node has seen refresh tokens that would stay valid if c's session were revoked,
+// because either they or c have no session id. For revokd's own packages only.
 func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
 	return n.tokenStats.all.RefreshSurvives(n.Policy(), c, n.Now())
 }
@@ -89,7 +92,7 @@ func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
 // Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.Report]. For revokd's own
 // packages only.
 type Report struct {
-	Seen []byte
+	Seen []byte // the encoded statistics that the sender trusts
 	// Hearsay is like Seen, but includes the less trusted reports of credentials that may not revoke every user.
 	Hearsay []byte
 }
@@ -99,8 +102,9 @@ func (n *Node) Report() Report {
 	return Report{n.tokenStats.trusted.Report(), n.tokenStats.all.Report()}
 }
 
-// Learn takes the report of a node or a client replica. limited is the [Writer.ID] of the sender's credential if that
-// may not revoke every user, and otherwise empty. For revokd's own packages only.
+// Learn merges the report of another node or a client replica into the token statistics. limited is the [Writer.ID] of
+// the sender's credential if that may not revoke every user, and otherwise empty. The report of such a sender is not
+// trusted. For revokd's own packages only.
 func (n *Node) Learn(r Report, limited string) {
 	policy := n.Policy()
 	now := n.Now()
@@ -125,7 +129,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 	var lastReport map[string]state
 	return m.n.every(ctx, tickInterval, func() {
 		trusted, all := m.n.tokenStats.trusted.Version(), m.n.tokenStats.all.Version()
-		if all == 0 {
+		if all == 0 { // the node knows of no token yet
 			return
 		}
 
@@ -165,7 +169,7 @@ func (r *replicator) peerSessions() map[string]replication.PeerID {
 	return ids
 }
 
-// putSeen adds the trusted token statistics to a batch of the journal, if they have changed.
+// putTokenStats adds the trusted token statistics to a batch of the journal, if they have changed.
 func (n *Node) putSeen(b *journal.Batch) {
 	if seen, changed := n.tokenStats.trusted.Marshal(); changed {
 		n.putLargeValue(b, metaSeen, seen)

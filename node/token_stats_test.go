@@ -26,6 +26,7 @@ func logoutMatchesNoToken(t *testing.T, n *Node) bool {
 // and as they see more. Any node may take the next logout, and has to warn if that matches no token.
 func TestNodesShareTokenStatistics(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
+		// The mesh is built by hand, because b must start later than a.
 		m := &mesh{
 			t: t, names: []string{"a", "b"},
 			nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
@@ -37,6 +38,7 @@ func TestNodesShareTokenStatistics(t *testing.T) {
 			m.wg.Wait()
 		})
 
+		// Direct calls stand in for the requests by which nodes exchange their policies and their token statistics.
 		var nodes sync.Map
 		peer := func(name string) *Node { n, _ := nodes.Load(name); return n.(*Node) }
 		startNode := func(name string) *Node {
@@ -81,6 +83,8 @@ func TestNodesShareTokenStatistics(t *testing.T) {
 func TestBusyNodeSeesRareKindOfToken(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
 	withoutUser := parseClaimsf(t, `{"scope":"x","iat":%d}`, start.Unix())
+
+	// Use up the sampling budget with tokens that name no user. Then check a single token that does.
 	for range 10 * sampleBurst {
 		n.Check(withoutUser)
 	}
@@ -90,10 +94,12 @@ func TestBusyNodeSeesRareKindOfToken(t *testing.T) {
 	}
 }
 
-// The node stores the reports of at most maxReporters limited credentials, and passes none of them on as trusted.
+// Credentials that may not revoke every user can report what their tokens look like. The node stores such reports for
+// at most maxReporters credentials, and passes none of them on as trusted.
 func TestLimitedReportersAreBoundedAndUntrusted(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
 	for i := range 3 * maxReporters {
+		// The smallest report that is not empty, each time from another credential.
 		n.Learn(Report{Seen: []byte(`{"":{}}`)}, fmt.Sprint(i))
 	}
 

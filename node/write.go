@@ -2,11 +2,12 @@ package node
 
 // This file has the steps of a write, such as a logout, in the order in which they run:
 //
-//  1. plan turns each request into records, or refuses it.
-//  2. cover finds out whether the table already has records that deny at least as much.
-//  3. admit reserves room for the new records, and accept stages them.
-//  4. commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
-//  5. confirm waits until enough other nodes have them on disk (write_ack.go).
+//  1. endJoining makes the token lifetimes of a new node binding, because records rely on them (policy_join.go).
+//  2. plan turns each request into records, or refuses it.
+//  3. stampAndCheckCovered finds out whether the table already has records that deny at least as much.
+//  4. admit reserves room for the new records, and accept stages them.
+//  5. commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
+//  6. confirm waits until enough other nodes have them on disk (write_ack.go).
 //
 // Node.Write runs the steps once. Only a block or unblock that has lost to a concurrent opposite one takes them again
 // (write_progress.go).
@@ -24,8 +25,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Write carries out 1 to [MaxBatch] requests in one durable write. It returns when all of them have the durability of
-// the receipt.
+// Write carries out 1 to [MaxBatch] requests in one durable write. It returns when enough nodes have stored them (see
+// [Ack]), and the receipt names those nodes.
 //
 // A refused request has its error in its result. If the error of the call matches [ErrAck], results and receipt are
 // valid: the write is durable here, but too few nodes have confirmed it in time. After any other error nothing is
@@ -55,13 +56,14 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		return progress.results, Receipt{}, nil
 	}
 
+	// The loop runs once, unless a block or unblock loses to a concurrent opposite one and must be written again.
 	var receipt Receipt
 	var lost []plannedRequest
 	for attempt := range 1 + maxRewrites {
 		next, err := n.writeOnce(ctx, requests, progress, o)
 		if attempt > 0 && errors.Is(err, admission.ErrLate) {
-			// The caller's deadline has passed. It may have retried at another node and then made the opposite
-			// call itself, which a rewrite would undo.
+			// The caller's deadline has passed, so stop. For example, it may have repeated its block at another node
+			// and then unblocked the user. Writing the block again would undo that unblock.
 			break
 		}
 		if err != nil {
@@ -118,13 +120,13 @@ func (n *Node) writable() error {
 	if n.members.clockSkewed.Load() {
 		return fmt.Errorf("%w: it differs by %s from the median of the other nodes", ErrClock, n.ClockOffset())
 	}
-	if !n.members.clockVerified() { // the clock is unverified, and peers refuse records dated in their future
+	if !n.members.clockVerified() { // it may be ahead, and peers refuse records that are dated in their future
 		return fmt.Errorf("%w: since the start it has not agreed with the clock of another node", ErrClock)
 	}
 	return nil
 }
 
-// writeOnce calls write, or returns the result of an earlier call with the same idempotency key.
+// writeIdempotently calls writeLocally, or returns the result of an earlier call with the same idempotency key.
 func (n *Node) writeOnce(
 	ctx context.Context, requests []revocation.Request, progress writeProgress, o WriteOptions,
 ) (writeProgress, error) {
@@ -139,16 +141,20 @@ func (n *Node) writeOnce(
 	})
 }
 
-// write carries out the requests for which progress has no result yet: it prepares their records, merges them into the
-// table and makes them durable here. Waiting for other nodes is left to Write.
+// writeLocally carries out the requests for which progress has no result yet: it prepares their records, merges them
+// into the table and makes them durable here. Waiting for other nodes is left to Write.
 func (n *Node) write(
 	ctx context.Context, requests []revocation.Request, progress writeProgress, o WriteOptions,
 ) (writeProgress, error) {
+	// A record expires according to this node's token lifetimes. A node that started empty must therefore make them
+	// binding for its peers before its first write. Afterwards this does nothing.
 	if err := n.endJoining(ctx); err != nil {
 		return writeProgress{}, err
 	}
 
-	w := &pendingWrite{node: n, progress: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
+	w := &pendingWrite{
+		node: n, progress: progress, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false /* not a dry run */),
+	}
 	w.writer = o.Writer
 	w.confirmation = o.Confirmation
 	w.ack = o.Ack
@@ -178,8 +184,8 @@ type pendingWrite struct {
 	node         *Node
 	reading      clock.Reading        // taken once, so that all requests of the call have the same "now"
 	ticket       admission.Ticket     // the room that is reserved for the staged records, until release
-	writer       *Writer              // may be nil
-	confirmation string               // see [WriteOptions.Confirmation]
+	writer       *Writer              // the author of the write; nil: no limits apply
+	confirmation string               // the code by which the caller confirms a dangerous write, or empty
 	progress     writeProgress        // the results so far, and the records that the call must wait for
 	plans        []plannedRequest     // the group of up to revocation.MaxRun requests that is being prepared
 	records      []revocation.Record  // the records of those plans
@@ -189,10 +195,10 @@ type pendingWrite struct {
 	ack          Ack                  // the acknowledgement level that the caller will wait for
 	renumbers    bool                 // the records are in the table already, and only get new sequence numbers
 	relaxes      bool                 // a record can make a check accept a token that it rejects now
-	firstDot     replication.Dot      // the dot of staged[0]; the other records have the following ones
-	durable      chan error           // receives the result of the commit once: see [replicator.commit]
+	firstDot     replication.Dot      // the dot of staged[0]; staged[i] has firstDot+i
+	durable      chan error           // receives one value: nil when the records are durable here, or the error
 
-	holdsRing  bool // the write holds the read lock ringState.writes
+	holdsRing  bool // the write holds the read lock that keeps the fingerprint keys from changing
 	handedOver bool // the replicator has taken the write over, and will call release
 
 	// inline is the storage of plans and records for the common call with one request, which saves allocations.
@@ -210,7 +216,8 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 		return err
 	}
 
-	// staged has no inline storage in w: results point into it, and must not keep w's claim values alive.
+	// Unlike plans and records, staged is never stored inside w. The results point into staged and outlive the call, so
+	// they would keep all of w in memory, including its claim values.
 	w.staged = make([]stagedRecord, 0, len(requests))
 	if len(requests) == 1 {
 		w.plans, w.records = w.inline.plan[:0], w.inline.record[:0]
@@ -239,12 +246,17 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 	return nil
 }
 
-// begin pins the key ring and the clock reading for the write.
+// begin keeps the fingerprint keys from changing and reads the clock, so that all requests of the write use the same
+// keys and the same time.
 func (w *pendingWrite) begin() error {
 	w.holdRing()
-	if w.node.table.Leaving() { // the new keys could not be stored, and peers refuse records under the old key
+
+	// Leaving means that the cluster has retired the fingerprint key that this node still writes with, because the node
+	// could not store the new keys. Peers would refuse the records.
+	if w.node.table.Leaving() {
 		return fmt.Errorf("%w: the fingerprint keys of the cluster are not in use here", ErrNotReady)
 	}
+
 	w.reading = w.node.tick()
 	return nil
 }
@@ -255,7 +267,8 @@ func (w *pendingWrite) holdRing() {
 	w.holdsRing = true
 }
 
-// now returns the time of the write in Unix milliseconds, by the jump-filtered clock: see [Node.Now].
+// now returns the time of the write in Unix milliseconds. It uses the reading's Guarded time, which is the wall clock
+// without its forward jumps, as [Node.Now] is.
 func (w *pendingWrite) now() int64 { return w.reading.Guarded.UnixMilli() }
 
 // plan fills w.plans and w.records from up to revocation.MaxRun requests, starting at first. A request that is refused
@@ -279,7 +292,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 		if p.plan.AlreadyExpired {
 			result.Outcome = OutcomeAlreadyExpired
 		}
-		if result.Err == nil && p.plan.Effect != "" {
+		if result.Err == nil && p.plan.Effect != "" { // only a withdrawal has an Effect, and it may need confirmation
 			result.Err = w.ticket.ConfirmWithdrawal(&requests[i], p.plan.Effect, w.confirmation)
 		}
 		if result.decided() {
@@ -295,20 +308,23 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 		prefetch[last] = p.mainRecord().Fingerprint
 	}
 
-	table.Ahead(prefetch[:len(w.plans)])
+	table.Ahead(prefetch[:len(w.plans)]) // only prefetches memory, and changes nothing
 }
 
-// cover reports whether the table already covers the plan, so that writing it would change nothing, and returns the
-// table's record for the request. It first gives a block or unblock its timestamp.
+// stampAndCheckCovered reports whether the table already covers the whole plan, so that writing it would change
+// nothing. stored is the table's record for the requested revocation. The function also changes p in two ways: it gives
+// a block or unblock its timestamp, and it drops the auxiliary parts that the table already has.
 func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, covered bool, err error) {
 	table := w.node.table
+	// The timestamp comes first, because it is part of the records that are compared with the table.
 	p.stamp, err = table.StampPlan(p.plan, p.records, w.latestStamp(p.records), w.now(), w.reading.Wall.UnixMilli())
 	if err != nil {
 		return stored, false, err
 	}
 
-	// Many revocations can share a part (see [revocation.Record.IsPart]), so a part that the table has is dropped from
-	// the plan. The write must still wait until other nodes acknowledge that existing record.
+	// Look up each record. Many revocations can share a part (see [revocation.Record.IsPart]), so a part that the table
+	// has is dropped from the plan. The write must still wait until other nodes acknowledge that existing record. The
+	// requested record is the last of the plan, so stored is left with the result for that one.
 	var coveringDots []replication.Dot
 	remaining := 0 // the records that stay in the plan are moved to its front
 	allCovered := true
@@ -316,6 +332,7 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 		rev := &p.plan.Revocations[i]
 		var dot uint64
 		stored, dot, covered = table.Covering(*rev, r, w.now())
+		// A stored record does not count if earlier ones of its origin are missing: no node could acknowledge it.
 		covered = covered && w.node.replicator.inVector(replication.Dot(dot))
 		allCovered = allCovered && covered
 
@@ -340,10 +357,11 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 	return stored, allCovered, nil
 }
 
-// latestStamp returns the highest timestamp that earlier blocks or unblocks of the same call have given to these
-// records, or 0. The table does not have those timestamps yet, and the later request must win.
+// latestStamp returns the highest timestamp among the blocks and unblocks that this call has already staged for the
+// same fingerprints as records, or 0. If one call blocks and then unblocks a user, the unblock needs a higher timestamp
+// to win, but the table does not have the block yet.
 func (w *pendingWrite) latestStamp(records []revocation.Record) (latest int64) {
-	if !records[len(records)-1].Stamped() {
+	if !records[len(records)-1].Stamped() { // the requested record is neither a block nor an unblock
 		return 0
 	}
 	for i := range w.staged {
@@ -404,7 +422,8 @@ func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, out
 		}
 		result.Rule.Shape = &w.staged[len(w.staged)-1].shape
 
-		// Not only unblocks and withdrawals relax a rule: a block can replace a longer one.
+		// Unblocks and withdrawals relax a rule, and so can a block, by replacing a longer one. Stamped is true of
+		// blocks and unblocks, and only a withdrawal has an Effect.
 		w.relaxes = w.relaxes || main.Stamped() || p.plan.Effect != ""
 		if main.Class == revocation.ClassUnblock {
 			result.Outcome = OutcomeUnblocked
@@ -438,6 +457,7 @@ func (w *pendingWrite) release(failed bool) {
 	w.ticket.Close(failed)
 	if failed {
 		for i := range w.staged {
+			// This withdraws no revocation. It undoes Table.Define, so that a shape without records uses up no quota.
 			w.node.table.Withdraw(w.staged[i].shape, w.now())
 		}
 	}

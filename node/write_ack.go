@@ -32,8 +32,8 @@ func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, lim
 	return receipt, err
 }
 
-// Held reports which nodes hold the record that a step of [Node.Explain] found. ok is false if the node is not ready or
-// the record has no sequence number yet. For revokd's own packages only.
+// Held returns a receipt that lists the nodes which hold the record that a step of [Node.Explain] found. ok is false if
+// the node is not ready or the record has no sequence number yet. For revokd's own packages only.
 func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
 	if s.Dot == 0 || !n.caughtUp.Load() {
 		return r, false
@@ -48,8 +48,9 @@ func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
 // closed.
 type ackWaiter struct {
 	needs []replication.Dot // the last record of each origin that must be acknowledged
-	// barriers maps each node that has acknowledged to its version vector at that moment. The acknowledgement counts
-	// only once this node has caught up with that vector.
+	// barriers has, for each node that has acknowledged, that node's version vector at that moment. The acknowledgement
+	// counts only once this node holds all of those records too. That is how a block learns of an opposite unblock that
+	// the other node has already accepted.
 	barriers map[string][]replication.VectorEntry
 	level    Ack           // never AckDefault
 	done     chan struct{} // closed when the level is reached
@@ -65,7 +66,7 @@ func (r *replicator) confirm(
 		limit = r.n.cfg.AckTimeout
 	}
 
-	// The level may have been reached already, as it always has with AckLocal.
+	// Return at once if the level has been reached already, which is always so for AckLocal.
 	r.mu.Lock()
 	onStack := ackWaiter{needs: lastPerOrigin(needs), level: r.resolveAck(asked)}
 	if onStack.level > AckLocal {
@@ -97,7 +98,7 @@ func (r *replicator) confirm(
 		err = fmt.Errorf("%w: %w", ErrAck, ctx.Err())
 	}
 
-	// Under the lock, either the level has been reached by now or the waiter is removed.
+	// The wait has ended. Look once more under the lock, and unregister the waiter if its level is still not reached.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.wakeAckWaiters()
@@ -179,8 +180,9 @@ func (r *replicator) wakeAckWaiters() {
 func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	receipt = Receipt{Durability: r.n.cfg.Durability, Ack: AckLocal}
 
+	// Find out which nodes have the awaited records on disk.
 	durableHere := true
-	acked := make(map[string]int) // by node, how many of w.needs it has acknowledged
+	acked := make(map[string]int) // by node, how many of w.awaited it has acknowledged
 	for _, d := range w.needs {
 		durableHere = durableHere && r.core.Durable(d)
 		for _, name := range r.core.Confirmed(d.Index(), d.Number()) {
@@ -206,7 +208,7 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	for _, name := range names {
 		self := name == r.n.cfg.Name
 		if acked[name] < len(w.needs) {
-			delete(w.barriers, name) // the node may have crashed, and lost records that its barrier has
+			delete(w.barriers, name) // if it had acknowledged, it has crashed since, and its barrier may be lost
 		}
 		confirmed := self && durableHere || !self && acked[name] == len(w.needs) && r.caughtUpWith(w, name)
 		if !confirmed {
@@ -219,6 +221,7 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 		}
 	}
 
+	// Derive the level that was reached from the number of voters.
 	switch n := len(r.voters.Names); {
 	case n > 0 && confirmedVoters == n:
 		receipt.Ack = AckAll
@@ -244,8 +247,9 @@ func (r *replicator) caughtUpWith(w *ackWaiter, name string) bool {
 	return r.core.Reached(barrier)
 }
 
-// inVector reports whether the version vector covers d. If not, earlier records of d's origin are missing, and no node
-// can acknowledge d until they arrive. They never do if the node that wrote them has lost them in a crash.
+// inVector reports whether this node holds all records of d's origin up to d, so that its version vector includes d. If
+// there is a gap before d, no node can acknowledge d until the gap is filled. That never happens if the node that wrote
+// the missing records has lost them in a crash.
 func (r *replicator) inVector(d replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

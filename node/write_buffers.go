@@ -9,7 +9,7 @@ import (
 // plannedRequest is a request with its plan and records. The last record is the requested one. The others are
 // auxiliary, such as exemptions and equivalent forms of the match (1 and "1").
 type plannedRequest struct {
-	request int // index in the call
+	request int // the index of the request in the call of Node.Write
 	plan    revocation.Plan
 	records []revocation.Record // records[i] is the encoding of plan.Revocations[i]
 	stamp   int64               // last-writer-wins timestamp of a block or unblock
@@ -31,6 +31,7 @@ type planBuffer struct {
 	records [revocation.MaxRun]revocation.Record
 }
 
+// planBuffers is the pool of *planBuffer.
 var planBuffers = sync.Pool{New: func() any { return new(planBuffer) }}
 
 // free returns the buffer to the pool.

@@ -13,9 +13,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// commit enforces and replicates the staged records of w while the journal writes them. It returns when they, and the
-// records that cover the other requests, are durable on this node. After an error that matches [admission.ErrPending]
-// they may be in force. After any other, nothing has happened.
+// commit merges the staged records of w into the table and replicates them, while the journal writes them. It returns
+// when they are durable on this node, and so are the existing records that cover other requests of w. After an error
+// that matches [admission.ErrPending] they may be in force. After any other, nothing has happened.
 func (r *replicator) commit(ctx context.Context, w *pendingWrite) error {
 	w.encoded = make([]replication.Record, len(w.staged))
 	w.durable = make(chan error, 1)
@@ -67,7 +67,7 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 
 	j := r.n.journal
 	switch {
-	case j == nil:
+	case j == nil: // without a disk there is nothing to check or to wait for
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case j.Err() != nil:
@@ -88,8 +88,9 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 	return nil
 }
 
-// writeAhead journals the records of w without dots, and applies them only then. If a crash lost a write that relaxes a
-// rule, a client that has it would go on accepting tokens that all nodes reject. r.mu must be held.
+// writeAhead commits a write that relaxes a rule, such as an unblock. It first journals the records of w, without dots,
+// and numbers and applies them only when they are durable. If they were replicated first and then lost in a crash, a
+// client replica that had received them would go on accepting tokens that all nodes reject. r.mu must be held.
 func (r *replicator) writeAhead(w *pendingWrite) {
 	b := newRecordBatch(&replication.JournalWrite{Records: w.encoded, Dots: make([]replication.Dot, len(w.staged))})
 	b.User.(*recordWrite).onDone = func(err error) {
@@ -97,7 +98,7 @@ func (r *replicator) writeAhead(w *pendingWrite) {
 			err = r.assignDots(w)
 		}
 		if err != nil {
-			w.release(true)
+			w.release(true /* failed */)
 			w.durable <- err
 			return
 		}
@@ -116,7 +117,8 @@ func (r *replicator) assignDots(w *pendingWrite) error {
 	}
 
 	if *last == 0 || last.Number()+uint64(len(w.staged)) > replication.MaxNumber {
-		if why := r.writePauseReason(); why != "" { // checked again, because reissues do not call Node.writable
+		// Node.writable has checked this for callers' writes, but not for the records that the node itself reissues.
+		if why := r.writePauseReason(); why != "" {
 			return fmt.Errorf("%w: %s", ErrBusy, why)
 		}
 		index, err := r.core.NewOrigin(replication.MakeOrigin(random(), w.lane))
@@ -133,8 +135,9 @@ func (r *replicator) assignDots(w *pendingWrite) error {
 
 // apply merges the numbered records of w into the table, and hands them to replication, which sends and journals them.
 //
-// r.mu must be held throughout. A peer's record that one of these records covers is not journaled. If such a record
-// were processed in between, the version vector on disk could claim it before the covering record is there.
+// r.mu must be held from the merge until the records are queued for the journal. Otherwise a peer's record could arrive
+// in between, be covered by one of these, and therefore not be journaled. The version vector on disk would then include
+// it, although neither it nor the covering record is on disk yet.
 func (r *replicator) apply(w *pendingWrite) {
 	n := r.n
 	now := r.n.Now()
@@ -154,16 +157,18 @@ func (r *replicator) apply(w *pendingWrite) {
 			mergeErr = err
 			continue
 		}
-		delta, err := n.table.Merge(staged.record, dot, now, false) // admission has checked the limits
+		delta, err := n.table.Merge(staged.record, dot, now, false) // false: not limited, as admit has reserved room
 		if err != nil {
 			mergeErr = err
 		}
 
-		// The stored record is now a mix of the old and the new one, so it needs a dot of its own.
+		// The merge has combined the old and the new record into a third one, which no dot identifies. Listing it as
+		// Unnamed makes the node reissue it with a dot of its own.
 		if delta.Joined {
 			event.Unnamed = append(event.Unnamed, event.Records[i])
 		}
-		// A merge that changes nothing may leave the old dot, which a reissued record must lose.
+		// A record that is reissued is in the table already, so the merge changes nothing and may leave its old dot.
+		// Rename replaces that with the new one.
 		if w.renumbers && !delta.Changed && delta.Dot != dot {
 			n.table.Rename(staged.record, dot, now)
 		}
@@ -174,16 +179,18 @@ func (r *replicator) apply(w *pendingWrite) {
 		w.ticket.Save(w.quotas.Put)
 	}
 	if len(w.quotas.Meta) > 0 {
-		_ = n.journal.AppendLater(&w.quotas, func(error) {}) // the next write stores these counters again
+		_ = n.journal.AppendLater(&w.quotas, func(error) {}) // if this fails, the next write stores the counters
 	}
 	r.stepLocked(event)
-	w.release(false)
+	w.release(false /* not failed */)
 
 	if mergeErr != nil { // journaled, but not in the table
 		w.durable <- mergeErr
 		return
 	}
-	w.progress.needs = append(w.progress.needs, w.firstDot+replication.Dot(len(w.staged)-1)) // acks are cumulative
+
+	// It is enough to wait for the last record, because its acknowledgement includes the earlier ones.
+	w.progress.needs = append(w.progress.needs, w.firstDot+replication.Dot(len(w.staged)-1))
 	r.awaitDisk(w)
 }
 
@@ -197,10 +204,10 @@ func (n *Node) prefetchStaged(next []stagedRecord) {
 	n.table.Ahead(group)
 }
 
-// diskWaiter is a write that waits until the journal writes up to token are durable.
+// diskWaiter is a call of [Node.Write] that waits for the disk.
 type diskWaiter struct {
-	token  uint64       // a replication.JournalWrite.Token
-	result chan<- error // the write's pendingWrite.durable
+	token  uint64       // the number of the last journal write that must be durable (replication.JournalWrite.Token)
+	result chan<- error // receives nil then, or the error of the disk
 }
 
 // awaitDisk arranges that w.durable receives nil once all records that w needs are durable here, or else the error of
@@ -221,7 +228,8 @@ func (r *replicator) awaitDisk(w *pendingWrite) {
 	r.n.journal.Flush()
 }
 
-// wakeWriters gives err to the writes that wait for journal writes up to token. r.mu must be held.
+// wakeWriters ends the wait of the calls that need only the journal writes numbered up to token. They receive err,
+// which is nil if those writes are durable. r.mu must be held.
 func (r *replicator) wakeWriters(token uint64, err error) {
 	for len(r.diskWaiters) > 0 && r.diskWaiters[0].token <= token {
 		r.diskWaiters[0].result <- err

@@ -105,7 +105,7 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 				s.fs.hangNext.Store(op)
 				var calls []<-chan error
 				for _, level := range []Ack{AckLocal, AckLocal, AckQuorum, AckAll} {
-					o := WriteOptions{Ack: level, AckTimeout: 1}
+					o := WriteOptions{Ack: level, AckTimeout: 1} // 1 ns, which must not limit the wait for the disk
 					calls = append(calls, s.startWrite(t.Context(), deny(t, "x"), o))
 				}
 				s.wantEverywhere(claimsAt(t, start, "x"), revocation.Revoked)
@@ -151,6 +151,7 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 // retry of the write then makes it durable.
 func TestCrashedNodeGetsItsUnsyncedRecordBack(t *testing.T) {
 	t.Parallel()
+	// before is the number of records that a has stored before the one that it loses.
 	for before := range 3 {
 		withSlowDisk(t, fmt.Sprint(before, " writes before"), func(t *testing.T, s *slowDiskCluster) {
 			for i := range before {
@@ -174,6 +175,7 @@ func TestCrashedNodeGetsItsUnsyncedRecordBack(t *testing.T) {
 			s.waitUntil("a has caught up", s.nodes["a"].available)
 			s.wantEverywhere(claimsAt(t, start, "lost"), revocation.Revoked)
 
+			// Once a retry is acknowledged, the record is on a's disk.
 			if err := <-s.startWrite(t.Context(), deny(t, "lost"), WriteOptions{Ack: AckAll}); err != nil {
 				t.Fatalf("Write(retry) = %v, want no error", err)
 			}
@@ -200,6 +202,7 @@ func TestVersionVectorStopsAtGapInOwnRecords(t *testing.T) {
 		}
 		synctest.Wait()
 
+		// A node that starts from this disk enforces 1 and 3, but claims to have only the records up to 1.
 		n := s.replay(s.copyDisk())
 		for jti, want := range map[string]bool{"1": true, "2": false, "3": true} {
 			if got := n.Check(claimsAt(t, start, jti)).Status; (got == revocation.Revoked) != want {
@@ -231,6 +234,7 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 			withSlowDisk(t, fmt.Sprint(name, ", the fsync ends with ", result), func(t *testing.T, s *slowDiskCluster) {
 				mustWrite(t, s.nodes["a"], c.rule)
 				time.Sleep(time.Second) // virtual time, so that the rule is replicated and is older than the relaxation
+				// allRecords returns the contents of both tables as text, to detect any change.
 				allRecords := func() string {
 					var all []revocation.Record
 					for _, name := range s.names {
@@ -281,6 +285,7 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 		}
 		r.mu.Unlock()
 
+		// The next write is refused, and is still not in force when the disk has recovered.
 		err := <-s.startWrite(t.Context(), deny(t, "refused"), WriteOptions{})
 		if !errors.Is(err, ErrBusy) || errors.Is(err, admission.ErrPending) {
 			t.Errorf("Write = %v, want ErrBusy without ErrPending", err)
@@ -292,11 +297,13 @@ func TestBusyWriteHasNoEffect(t *testing.T) {
 	})
 }
 
-// The filter for client replicas claims to cover only the records that are durable. A crash could take the others back,
-// and a client refuses a filter that covers less than its last one.
+// A client replica can download a filter of the table, which states up to which sequence numbers it is complete. Those
+// numbers include only durable records. A crash could take the others back, and a client refuses a filter with lower
+// numbers than its last one.
 func TestFilterCoversOnlyDurableRecords(t *testing.T) {
 	t.Parallel()
 	withSlowDisk(t, "during an fsync", func(t *testing.T, s *slowDiskCluster) {
+		// Record 1 is durable. Record 2 is in the table, but its fsync hangs.
 		mustWrite(t, s.nodes["a"], deny(t, "durable"))
 		s.fs.hangNext.Store("fsync")
 		s.startWrite(t.Context(), deny(t, "sent"), WriteOptions{})
@@ -321,11 +328,21 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 		err        error              // the result of slow
 		want       revocation.Status  // alice's status in the end
 	}{
-		{"a late block", block, unblock, true, ErrSuperseded, revocation.Active},
-		{"a late unblock", unblock, block, true, ErrSuperseded, revocation.Revoked},
-		{"a block whose caller waits", block, unblock, false, nil, revocation.Revoked},
+		{
+			name: "a late block loses to the unblock",
+			slow: block, next: unblock, late: true, err: ErrSuperseded, want: revocation.Active,
+		},
+		{
+			name: "a late unblock loses to the block",
+			slow: unblock, next: block, late: true, err: ErrSuperseded, want: revocation.Revoked,
+		},
+		{
+			name: "a block whose caller still waits is rewritten and wins",
+			slow: block, next: unblock, late: false, err: nil, want: revocation.Revoked,
+		},
 	} {
 		withSlowDisk(t, c.name, func(t *testing.T, s *slowDiskCluster) {
+			// The slow call begins before its deadline, and hangs in the fsync. Meanwhile b takes the opposite call.
 			var late atomic.Bool
 			s.fs.hangNext.Store("fsync")
 			call := s.startWrite(admission.WithLate(t.Context(), late.Load), c.slow, WriteOptions{})
@@ -334,6 +351,7 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 			mustWrite(t, s.nodes["b"], c.next)
 			synctest.Wait()
 
+			// The disk answers, and the slow call finds that it has lost.
 			s.fs.release <- nil
 			if err := <-call; !errors.Is(err, c.err) {
 				t.Errorf("the slow Write = %v, want %v", err, c.err)
@@ -353,7 +371,8 @@ func TestRecordBehindGapCoversNothing(t *testing.T) {
 		mustWrite(t, s.nodes["b"], deny(t, "before the gap"))
 		synctest.Wait()
 
-		// Give a the record number 5 of b's origin, of which it has only number 1.
+		// Put the revocation of x into a's table as record 5 of b's origin. a has only record 1 of that, so 2 to 4 are
+		// a gap.
 		plan, err := a.plan(deny(t, "x"), nil, a.tick())
 		if err != nil {
 			t.Fatalf("plan: %v", err)
@@ -365,6 +384,7 @@ func TestRecordBehindGapCoversNothing(t *testing.T) {
 			t.Fatalf("Merge: %v", err)
 		}
 
+		// A write of x must make a new record. If it waited for record 5, it would time out.
 		if err := <-s.startWrite(t.Context(), deny(t, "x"), WriteOptions{Ack: AckAll}); err != nil {
 			t.Errorf("Write(the same revocation, AckAll) = %v, want no error", err)
 		}

@@ -17,14 +17,14 @@ type Rehearsal struct {
 	// estimated from a sample.
 	ShapeRecords          int64
 	ShapeRecordsEstimated bool
-	// Checks says how the request would affect the checks that [Node.CheckFresh] answered in the last five minutes.
-	// They are sampled at about 20 per second at most.
+	// Checks says how the request would have affected a sample of the checks that [Node.CheckFresh] answered in the
+	// last five minutes. The sample takes at most about 20 checks per second.
 	Checks revocation.Caught
 }
 
 // Rehearse is a dry run of [Node.Write]: it takes the same steps up to the commit, and changes nothing. It returns the
-// error that Write would return or put in the result. It also counts records, which takes time; [Node.Foresee] does
-// not.
+// error that Write would return or put in the result. It also scans the table for Rehearsal.ShapeRecords, which takes
+// time. [Node.Foresee] skips that.
 func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 	w, err := n.dryRun(r, by)
 	defer w.abandon()
@@ -47,8 +47,8 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 	return out, nil
 }
 
-// Foresee is [Node.Rehearse] for callers that need only the result. It takes no longer than a write. For revokd's own
-// packages only.
+// Foresee is a quick dry run: it returns the result that [Node.Write] would have, and changes nothing. Unlike
+// [Node.Rehearse] it gathers no statistics, so it takes no longer than a write. For revokd's own packages only.
 func (n *Node) Foresee(r revocation.Request, by *Writer) (Result, error) {
 	w, err := n.dryRun(r, by)
 	defer w.abandon()
@@ -62,7 +62,7 @@ func (n *Node) Foresee(r revocation.Request, by *Writer) (Result, error) {
 // error.
 func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 	w := &pendingWrite{
-		node: n, progress: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true),
+		node: n, progress: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true /* dry run */),
 	}
 	w.writer = by
 	err := n.writable()
@@ -104,17 +104,18 @@ const (
 	maxScannedRecords = 1 << 20         // how far countShape scans before it extrapolates
 )
 
-// dryRuns holds the sample of recent checks for dry runs.
+// checkSampler holds a sample of recent checks, from which a dry run estimates the effect of a request.
 type dryRuns struct {
-	recent *revocation.Sample
-	budget atomic.Int32 // how many more checks may be sampled now; near 0 on a busy node
+	recent *revocation.Sample // the sampled checks
+	budget atomic.Int32       // how many more checks may be sampled now; near 0 on a busy node
 }
 
-// refill adds one tick's share to the bucket. Concurrent checks can leave the budget negative, which counts as 0.
+// refill lets sampleRefill more checks be sampled, up to sampleBurst. Concurrent checks can leave the budget negative,
+// which counts as 0.
 func (r *dryRuns) refill() { r.budget.Store(min(max(r.budget.Load(), 0)+sampleRefill, sampleBurst)) }
 
-// sampleCheck adds a check to the sample and to the token statistics, unless the bucket is empty. In that case it
-// usually costs only two atomic loads of values that rarely change.
+// sampleCheck adds a check to the sample for dry runs and to the token statistics, unless the sampling budget is used
+// up. In that case it usually costs only two atomic loads of values that rarely change.
 func (n *Node) sampleCheck(c *revocation.Claims, v *revocation.Verdict) {
 	r := &n.dryRuns
 	if r.budget.Load() > 0 && r.budget.Add(-1) >= 0 {
@@ -122,7 +123,8 @@ func (n *Node) sampleCheck(c *revocation.Claims, v *revocation.Verdict) {
 		n.Saw(c)
 		n.warnIfLockedOut(c, v)
 	} else if n.tokenStats.checkedKinds.First(c) {
-		// The sample would miss a rare kind of token, and revocations of it would then seem to match nothing.
+		// The first token of each kind goes into the statistics even without budget. Sampling alone would miss a rare
+		// kind, and the node would then wrongly warn that revocations of such tokens match nothing.
 		n.Saw(c)
 	}
 }

@@ -70,7 +70,8 @@ func TestDryRunPredictsWriteAndChangesNothing(t *testing.T) {
 		t.Errorf("Write(block) = %+v, %v; want the result of Rehearse, %+v", results, err, r.Result)
 	}
 
-	// Further dry runs take the block into account.
+	// Further dry runs take the block into account. A 90-day cutoff for alice promises no next login, as she is
+	// blocked.
 	r, err = n.Rehearse(revocation.Request{Match: m, ExpiresAt: n.Now() + 90*24*3600_000, IssuedBefore: n.Now()}, nil)
 	if err != nil || r.ShapeLive {
 		t.Errorf("Rehearse(cutoff for alice) = %+v, %v; want ShapeLive false", r, err)
@@ -78,10 +79,12 @@ func TestDryRunPredictsWriteAndChangesNothing(t *testing.T) {
 	if r.UsableAfter != 0 || !strings.Contains(noteKinds(r.Notes()), "still_blocked") {
 		t.Errorf("Rehearse(cutoff for alice) = %+v, %v; want no UsableAfter, and still_blocked", r, r.Notes())
 	}
+	// A cutoff for bob does promise one.
 	r, err = n.Rehearse(revocation.Request{Match: match(t, "sub=bob")}, nil)
 	if err != nil || r.UsableAfter == 0 {
 		t.Errorf("Rehearse(cutoff for bob) = %+v, %v; want a UsableAfter", r, err)
 	}
+	// The shape of the block is now in use, by one record.
 	r, err = n.Rehearse(block, nil)
 	if err != nil || !r.ShapeLive {
 		t.Errorf("Rehearse(the block again) = %+v, %v; want ShapeLive true", r, err)
@@ -89,6 +92,7 @@ func TestDryRunPredictsWriteAndChangesNothing(t *testing.T) {
 	if r.ShapeRecords != 1 || r.ShapeRecordsEstimated {
 		t.Errorf("Rehearse(the block again) = %+v, want an exact ShapeRecords of 1", r)
 	}
+	// An invalid request, with an expiry in 1970, gets its error.
 	r, err = n.Rehearse(revocation.Request{Match: m, ExpiresAt: 1}, nil)
 	if err == nil {
 		t.Errorf("Rehearse(ExpiresAt 1) = %+v, want an error", r)
@@ -126,6 +130,7 @@ func TestBusyNodeSamplesFewChecks(t *testing.T) {
 		t.Errorf("CheckFresh allocates %v times, want 0", a)
 	}
 
+	// A dry run that blocks everybody counts the sample. It has the initial burst, and what the ticks have added since.
 	blockAll := revocation.Plan{Revocations: []revocation.Revocation{{Class: revocation.ClassBlock}}}
 	got := n.dryRuns.recent.Catch(blockAll, 0)
 	if got.Checks < sampleBurst || got.Checks > 500 {

@@ -37,15 +37,15 @@ type idempotencyCache struct {
 	resultCount int        // the sum of the calls' sizes; at most limit
 }
 
-// cachedCall is a call of [Node.Write] with an idempotency key. Its results and err are valid once done is closed.
+// cachedCall is a call of [Node.Write] with an idempotency key. Its progress and err are valid once done is closed.
 type cachedCall struct {
 	keyHash      [32]byte      // the HMAC of the idempotency key
 	requestsHash [32]byte      // the HMAC of the requests, to detect a key that is reused for others
 	size         int           // the number of requests, and so of results
-	expires      time.Duration // on the monotonic clock
-	done         chan struct{}
-	results      writeProgress
-	err          error
+	expires      time.Duration // when the call leaves the cache, on the monotonic clock
+	done         chan struct{} // closed when the call has finished
+	results      writeProgress // the results, and the records that a retry must wait for
+	err          error         // the error of the call as a whole
 	element      *list.Element // in idempotencyCache.order
 }
 
@@ -55,6 +55,7 @@ func newIdempotencyCache() *idempotencyCache {
 	return c
 }
 
+// hash returns the HMAC of b, so that the cache need not keep keys or claim values.
 func (c *idempotencyCache) hash(b []byte) (sum [32]byte) {
 	h := hmac.New(sha256.New, c.secret[:])
 	h.Write(b)
@@ -138,7 +139,8 @@ var errInterrupted = errors.New("the call was interrupted")
 func (c *idempotencyCache) execute(claimed *cachedCall, fn func() (writeProgress, error)) (writeProgress, error) {
 	claimed.err = errInterrupted // stays if fn panics
 	defer func() {
-		// A request for a confirmation code is not cached: the caller will retry with the code and the same key.
+		// A withdrawal that was refused for lack of a confirmation code is not cached either, because the caller will
+		// retry with the code and the same key.
 		r := claimed.results.results
 		if claimed.err != nil || len(r) == 1 && errors.Is(r[0].Err, admission.ErrWithdrawal) {
 			c.mu.Lock()
@@ -151,7 +153,7 @@ func (c *idempotencyCache) execute(claimed *cachedCall, fn func() (writeProgress
 	return claimed.results, claimed.err
 }
 
-// forgetKey removes the call with a key, so that it can be repeated.
+// forgetKey removes the cached call with this idempotency key, so that the next call with the key writes again.
 func (c *idempotencyCache) forgetKey(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -176,7 +178,7 @@ func (c *idempotencyCache) sweep(now time.Duration) {
 	c.expire(now)
 }
 
-// expire is sweep for a caller that holds c.mu.
+// expire removes the calls that have expired. c.mu must be held.
 func (c *idempotencyCache) expire(now time.Duration) {
 	for e := c.order.Front(); e != nil && e.Value.(*cachedCall).expires < now; e = c.order.Front() {
 		c.forget(e.Value.(*cachedCall))

@@ -12,7 +12,7 @@ const MaxBatch = 1000
 
 // WriteOptions are the options of [Node.Write].
 type WriteOptions struct {
-	Ack        Ack
+	Ack        Ack           // how many nodes must have stored the write before the call returns
 	AckTimeout time.Duration // limits the wait for other nodes; 0: the value in Config
 	// Bulk marks the write as part of a bulk load. It is replicated at a lower priority than other writes.
 	Bulk bool
@@ -24,7 +24,8 @@ type WriteOptions struct {
 	// Confirmation is the code from a [admission.ConfirmError]. A remote caller needs it to deny every token, or every
 	// token of an issuer.
 	Confirmation string
-	// NoAfter leaves [Receipt.After] empty. Making the consistency token takes about as long as planning a revocation.
+	// NoAfter saves the work of making a consistency token, for callers that need none: [Receipt.After] stays empty.
+	// That work takes about as long as planning a revocation.
 	NoAfter bool
 	// Timing, if not nil, receives the times at which the phases of the call ended.
 	Timing *Timing
@@ -58,25 +59,28 @@ type Timing struct {
 	began time.Duration        // the start of the call on that clock
 }
 
-// begin resets t and starts the measurement. Like the methods that end a phase, it does nothing if t is nil.
+// begin resets t and starts the measurement. t may be nil.
 func (t *Timing) begin(c clock.Clock) {
 	if t != nil {
 		*t = Timing{mono: c.Mono, began: c.Mono()}
 	}
 }
 
+// setValidated records the current time in t.Validated. t may be nil.
 func (t *Timing) validated() {
 	if t != nil {
 		t.Validated = t.elapsed()
 	}
 }
 
+// setDurable records the current time in t.Durable. t may be nil.
 func (t *Timing) durable() {
 	if t != nil {
 		t.Durable = t.elapsed()
 	}
 }
 
+// setConfirmed records the current time in t.Confirmed. t may be nil.
 func (t *Timing) confirmed() {
 	if t != nil {
 		t.Confirmed = t.elapsed()
@@ -102,6 +106,6 @@ func (e *QuotaError) Unwrap() error { return ErrQuota }
 // when some records have expired.
 var ErrQuota = admission.ErrQuota
 
-// MaxAccounts is the number of quotas that have a counter of their own. Further quotas share one counter until one of
-// those becomes free.
+// MaxAccounts is how many record quotas, of issuers and of grants, a node counts separately. Further quotas share one
+// counter until one of those becomes free.
 const MaxAccounts = admission.MaxAccounts

@@ -12,7 +12,7 @@ import (
 func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
 	wall := reading.Wall
 	switch {
-	case n.canDateCutoffs(reading):
+	case n.canDateCutoffs(reading): // the usual case: the wall clock is trusted
 	case needsClock(r):
 		return revocation.Plan{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(reading))
 	default:
@@ -20,6 +20,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		wall = reading.Guarded
 	}
 
+	// SpellFor makes the plan, including the equivalent forms of the match (1 and "1").
 	plan, err := n.table.SpellFor(n.tokenStats.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
@@ -33,15 +34,19 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 
 	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
 
-	// Warn if the request is likely to match no token, or else if it may miss some kind of token. A session that was
-	// taken from a token is real, even if it is a family of refresh tokens that no token names yet. Only an import of
-	// bare ids is also told of weaker doubts.
+	// Compare the request with the tokens seen so far. A session id that was taken from a token certainly exists, even
+	// if only refresh tokens have had it yet, so it gets no warning that it matches nothing.
 	sessionFromToken := r.Token != nil && n.Policy().OneSession(r.Match)
 	note, likelyUnmatched := n.tokenStats.all.Unmatched(n.Policy(), r.Match)
+
+	// A note without likelyUnmatched rests on weak evidence, such as the length of an id. It is shown only for an
+	// import, which is a stream of ids without tokens.
 	isImport := by != nil && by.Stream && r.Token == nil
 	if !likelyUnmatched && note.Kind != "" && isImport {
 		plan.Notes = append(plan.Notes, note)
 	}
+
+	// Warn if the request is likely to match no token, or else if some kind of token would survive it.
 	if likelyUnmatched && !sessionFromToken {
 		plan.Notes = append(plan.Notes, note)
 	} else if r.Action != revocation.Unblock {
@@ -71,5 +76,7 @@ func needsClock(r revocation.Request) bool {
 	if r.Action != revocation.Revoke {
 		return true
 	}
-	return r.IssuedBefore == 0 && r.ExpiresAt == 0 || r.IssuedBefore == 0 && r.Cutoff
+	// Without IssuedBefore, the current time is needed to compute a missing expiry, or as the time of a cutoff.
+	return r.IssuedBefore == 0 && r.ExpiresAt == 0 ||
+		r.IssuedBefore == 0 && r.Cutoff
 }

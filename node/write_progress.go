@@ -15,7 +15,7 @@ type writeProgress struct {
 	needs     []replication.Dot // the records that must be acknowledged before the call returns
 	blocks    []plannedRequest  // the call's last block or unblock for each match
 	isRewrite bool              // this is not the first attempt, so the requests have been counted in WriteStats
-	retry     *retryState       // nil without an idempotency key
+	retry     *retryState       // shared with retries under the same idempotency key; nil without a key
 }
 
 // newWriteProgress returns the progress of a call with that many requests. refused has the errors of those that were
@@ -28,8 +28,9 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 	return w
 }
 
-// noteBlock remembers a block or unblock, so that Write can check that it has won. It replaces an earlier one of the
-// same call for the same match, or for an equivalent form of it (1 and "1").
+// trackBlock remembers a block or unblock, so that Write can check afterwards that no concurrent opposite one has
+// overridden it. It replaces an earlier one of the same call for the same match, or for an equivalent form of it (1 and
+// "1").
 func (w *pendingWrite) noteBlock(p *plannedRequest) {
 	match := p.plan.Main().Match
 	w.progress.blocks = slices.DeleteFunc(w.progress.blocks, func(o plannedRequest) bool {
@@ -56,8 +57,8 @@ func (n *Node) superseded(progress writeProgress) (lost []plannedRequest) {
 // maxRewrites is how often a block or unblock is written again after losing to an opposite one with a later timestamp.
 const maxRewrites = 3
 
-// without returns a copy of w in which the lost requests have no result, so that they are written again. It copies
-// because retries may share w.
+// forRewriteOf returns the progress for the next attempt: a copy of w in which the lost blocks and unblocks have no
+// result, so that they are written again. w itself must not change, because the idempotency cache may share it.
 func (w writeProgress) without(lost []plannedRequest) writeProgress {
 	next := writeProgress{results: slices.Clone(w.results), needs: slices.Clip(w.needs), isRewrite: true}
 	if w.retry != nil {

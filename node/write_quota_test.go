@@ -172,8 +172,9 @@ func TestDuplicatesInOneCallCountOnceAgainstQuota(t *testing.T) {
 	wantOverQuota(t, "another token", writeAs(t, n, w, deny(t, "b")), "iss", 4)
 }
 
-// A block that a quota has refused is not among those that are rewritten after losing to an unblock, so its caller
-// learns of the refusal. An accepted block of the same call still is.
+// After a write, the node looks for blocks that have lost to a later unblock, and writes them again. A block that a
+// quota has refused must not be among them, or its caller would not learn of the refusal. An accepted block of the same
+// call must be.
 func TestRefusedBlockIsNotReportedSuperseded(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk, IssuerRecords: 1})
@@ -186,7 +187,7 @@ func TestRefusedBlockIsNotReportedSuperseded(t *testing.T) {
 	o := WriteOptions{Writer: &Writer{Name: "w"}}
 	progress, err := n.write(t.Context(), requests, newWriteProgress(2, nil), o)
 	if err != nil || progress.results[0].Err != nil {
-		t.Fatalf("write = %+v, %v; want no error for the first block", progress.results, err)
+		t.Fatalf("writeLocally = %+v, %v; want no error for the first block", progress.results, err)
 	}
 	wantOverQuota(t, "the second", progress.results[1], "iss", 1)
 
@@ -207,13 +208,15 @@ func TestRefusedBlockIsNotReportedSuperseded(t *testing.T) {
 	}
 }
 
-// A user who is logged out again and again never takes more than 17 records of a quota. The quota counts records in
-// buckets by expiry, and the cutoff is counted once in each live bucket that its expiry has reached.
+// A user who is logged out again and again never uses more than 17 records of a quota. The quota counts records in
+// buckets by their expiry. Each logout moves the expiry of the user's cutoff, which is counted once more whenever it
+// enters a new bucket, and at most 17 of those buckets are live at a time.
 func TestRepeatedLogoutUsesBoundedQuota(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk, IssuerRecords: 17})
 	w := &Writer{Name: "w"}
 	logout := revocation.Request{Match: match(t, "iss=i,sub=alice"), Cutoff: true}
+	// Log out 100 times per token lifetime, for six lifetimes. The quota of 17 must refuse none.
 	for range 600 {
 		wantOutcome(t, "logout", writeAs(t, n, w, logout), OutcomeRevoked)
 		clk.Advance(revocation.DefaultMaxTokenLifetime / 100)
@@ -264,7 +267,7 @@ func testFailedWriteFreesItsShapes(t *testing.T) {
 
 	// While the disk hangs, writes with many new shapes fail.
 	fs.hangNext.Store("write")
-	go func() { _ = n.runHousekeeping(t.Context()) }()
+	go func() { _ = n.runHousekeeping(t.Context()) }() // any journal write will do to make it hang
 	<-n.journal.Overdue()
 	for i := range 2 * revocation.WriterShapes {
 		_, _, err := n.Write(t.Context(), []revocation.Request{withShape(i + 1)}, WriteOptions{Writer: w})
@@ -308,6 +311,8 @@ func TestRewrittenRecordCountsOnceAgainstQuota(t *testing.T) {
 	unblock := revocation.Request{Match: block.Match, Action: revocation.Unblock}
 	cutoff := revocation.Request{Match: match(t, "iss=i,sub=bob"), Cutoff: true}
 
+	// The writes for alice share one record, and those for bob another. So they fill the quota of 2, but never exceed
+	// it.
 	for range 20 {
 		wantOutcome(t, "block", writeAs(t, n, w, block), OutcomeRevoked)
 		wantOutcome(t, "unblock", writeAs(t, n, w, unblock), OutcomeUnblocked)
@@ -334,7 +339,7 @@ func TestWritersOfOneGrantShareItsQuota(t *testing.T) {
 	revoke := func(m string) revocation.Request { return revokeUntil(match(t, m), start.Add(time.Hour)) }
 	acme := func(jti string) revocation.Request { return revoke("iss=i,tenant_id=acme,jti=" + jti) }
 
-	// The grant for the tenant.
+	// Under the tenant's grant, w1 is refused when the shared count is 2, and w2 when it is 3.
 	wantOutcome(t, "no quota", writeAs(t, n, unlimited, acme("a")), OutcomeRevoked)
 	wantOutcome(t, "no quota", writeAs(t, n, unlimited, acme("b")), OutcomeRevoked)
 	wantOutcome(t, "the first", writeAs(t, n, w1, acme("c")), OutcomeRevoked)
@@ -343,7 +348,7 @@ func TestWritersOfOneGrantShareItsQuota(t *testing.T) {
 	wantOutcome(t, "the third, with a limit of three", writeAs(t, n, w2, acme("e")), OutcomeRevoked)
 	wantOverQuota(t, "the fourth", writeAs(t, n, w2, acme("f")), "iss,tenant_id", 3)
 
-	// The second grant of w1.
+	// The second grant of w1 has a count of its own, with room for 2 more.
 	wantOutcome(t, "the other grant", writeAs(t, n, w1, revoke("iss=j,jti=a")), OutcomeRevoked)
 	wantOutcome(t, "the other grant", writeAs(t, n, w1, revoke("iss=j,jti=b")), OutcomeRevoked)
 	if r := writeAs(t, n, w1, revoke("iss=j,jti=c")); !errors.Is(r.Err, ErrQuota) {
@@ -436,7 +441,7 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 // and does not count again.
 func TestWriteThatDiskRefusedStillCountsAgainstQuota(t *testing.T) {
 	fs := &failingFS{gate: make(chan struct{})}
-	close(fs.gate)
+	close(fs.gate) // a failing write returns at once
 	n := testNode(t, Config{Dir: t.TempDir(), FS: fs, IssuerRecords: 2})
 	w := &Writer{Name: "w"}
 	wantOutcome(t, "the first", writeAs(t, n, w, deny(t, "a")), OutcomeRevoked)
@@ -448,6 +453,7 @@ func TestWriteThatDiskRefusedStillCountsAgainstQuota(t *testing.T) {
 		t.Fatalf("Write on a failing disk = %v, want ErrDisk", err)
 	}
 
+	// a and b fill the quota of 2.
 	wantOverQuota(t, "a third record", writeAs(t, n, w, deny(t, "d")), "iss", 2)
 	wantOutcome(t, "the retry of b", writeAs(t, n, w, deny(t, "b")), OutcomeCovered)
 }
@@ -461,6 +467,7 @@ func TestCanceledWriteCountsOnlyIfInForce(t *testing.T) {
 	_, _, err := n.Write(ctx, []revocation.Request{deny(t, "a")}, WriteOptions{Writer: w})
 	writeAs(t, n, nil, deny(t, "barrier")) // when this returns, the earlier write has been decided
 
+	// The quota of 1 must refuse b exactly if a is in force.
 	inForce := n.Check(claimsAt(t, start, "a")).Status == revocation.Revoked
 	r := writeAs(t, n, w, deny(t, "b"))
 	if inForce != errors.Is(r.Err, ErrQuota) {

@@ -10,9 +10,10 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrEarlierNode: a withdrawal was refused, because a node of the cluster may run a release that does not support
-// withdrawals. That node would keep rejecting the withdrawn rule's tokens, and if it wrote the rule again, would not
-// mark it as newer than the withdrawal. The same goes for a revocation of more than 400 days. Nothing was written.
+// ErrEarlierNode: the write was refused, because a node of the cluster may run an earlier release that does not support
+// it. Nothing was written. This concerns withdrawals and revocations of more than 400 days. After a withdrawal, for
+// example, that node would keep rejecting the tokens of the withdrawn rule, and if it wrote the rule again, would not
+// mark it as newer than the withdrawal.
 var ErrEarlierNode = errors.New("not every node is known to run a release that supports this write")
 
 // EarlierNodeError names the nodes that may not support a write. It matches [ErrEarlierNode].
@@ -24,8 +25,8 @@ func (e *EarlierNodeError) Error() string {
 
 func (e *EarlierNodeError) Unwrap() error { return ErrEarlierNode }
 
-// checkWithdrawal returns an error unless all nodes support this withdrawal. It also adds a note to plan if the cutoff
-// that the withdrawal leaves behind may reject the next login.
+// checkWithdrawal returns an error unless all nodes support this withdrawal. Withdrawing the revocation of a session or
+// a jti leaves a cutoff in its place, and checkWithdrawal adds a note to plan if that may reject the next login.
 func (n *Node) checkWithdrawal(r *revocation.Request, plan *revocation.Plan) error {
 	ofSessionOrJTI := plan.UsableAfter != 0 // only the withdrawal of a session or jti leaves a cutoff
 	if ofSessionOrJTI && r.Token == nil {
@@ -64,7 +65,8 @@ func checkWithdrawalSupport(voters []string, members []cluster.Member, ofSession
 	return nil
 }
 
-// countUniqueOnly counts the start or end of a session with [SessionPeer.UniqueIDsOnly], and tells the other nodes.
+// countUniqueIDsOnlyClient adds delta, 1 or -1, to the number of connected clients whose release assumes that ids are
+// unique ([SessionPeer.UniqueIDsOnly]). Gossip tells the other nodes whether there are any, for [Node.Upgraded].
 func (r *replicator) countUniqueOnly(delta int32) {
 	count := r.uniqueIDsOnlyClients.Add(delta)
 	if gossip := r.n.Gossip(); gossip != nil && count <= 1 {
@@ -72,8 +74,9 @@ func (r *replicator) countUniqueOnly(delta int32) {
 	}
 }
 
-// Upgraded reports whether a write may rely on the rules that [cluster.Meta.RepeatedIDs] announces. It is true unless a
-// voter, a live member or a client of either is known to run an earlier release. For revokd's own packages only.
+// Upgraded reports whether the whole cluster runs release 0.5 or later, so that a write may rely on its rules for ids
+// that are not unique ([cluster.Meta.RepeatedIDs]). It is true unless a voter, a live member or a client of either is
+// known to run an earlier release. For revokd's own packages only.
 func (n *Node) Upgraded() bool {
 	nodes, replicas := n.earlierReleases()
 	return len(nodes)+len(replicas) == 0
@@ -92,6 +95,7 @@ func (n *Node) earlierReleases() (nodes, replicas []string) {
 	}
 	for _, m := range gossip.Members() {
 		live := m.Status == cluster.Alive || m.Status == cluster.Suspect
+		// RepeatedIDs is announced from release 0.5 on. A State of 0 means that the member has announced nothing yet.
 		if !m.Meta.RepeatedIDs && m.Meta.State != 0 {
 			if voters, _ := n.otherVoters(); live || slices.Contains(voters, m.Name) {
 				nodes = append(nodes, m.Name)

@@ -21,7 +21,7 @@ type Result struct {
 	Err error
 
 	notes       *[]revocation.Note        // a pointer, so that Result stays comparable
-	equivalents *[]revocation.Fingerprint // see [Result.Also]; a pointer for the same reason
+	equivalents *[]revocation.Fingerprint // of equivalent forms of the match (1 and "1"); likewise a pointer
 }
 
 // decided reports whether the request has been carried out or refused.
@@ -51,7 +51,8 @@ func (r Result) Also() []revocation.Fingerprint {
 	return *r.equivalents
 }
 
-// equivalentFingerprints returns the value for [Result.Also].
+// equivalentFingerprints returns the fingerprints of the plan's records for equivalent forms of the match (1 and "1"),
+// or nil. It includes only rules that also reject later logins. [Result.Also] returns them.
 func (p *plannedRequest) equivalentFingerprints() *[]revocation.Fingerprint {
 	var list []revocation.Fingerprint
 	for i, r := range p.records[:len(p.records)-1] {
@@ -81,10 +82,10 @@ func (o Outcome) String() string {
 	return nameOf(o, "refused", "revoked", "covered", "already_expired", "unblocked", "withdrawn")
 }
 
-// nameOf returns names[at], or names[0] if at is out of range.
-func nameOf[T ~uint8](at T, names ...string) string {
-	if int(at) < len(names) {
-		return names[at]
+// enumName returns the name of a value of an enumeration: names[value], or names[0] if value is out of range.
+func nameOf[T ~uint8](value T, names ...string) string {
+	if int(value) < len(names) {
+		return names[value]
 	}
 	return names[0]
 }
@@ -102,7 +103,7 @@ type Receipt struct {
 	After string
 }
 
-// Position identifies a record by its origin and its sequence number there. The package comment explains origins.
+// Position identifies a record by its origin, which is one run of one node in one lane, and its sequence number there.
 type Position struct {
 	Origin replication.OriginID
 	Number uint64

@@ -13,13 +13,14 @@ var ErrLockout = errors.New("the next login would be refused too")
 
 // LockoutError says why the next login would be refused. It matches [ErrLockout].
 type LockoutError struct {
-	// Left is 0.
+	// Left is always 0. It remains for compatibility.
 	//
-	// Deprecated: Other tokens than those of the request cause the note [revocation.NoteNeedsIAT], and no error.
+	// Deprecated: If tokens other than that of the request suggest a lockout, the write is carried out with the note
+	// [revocation.NoteNeedsIAT] instead of this error.
 	Left time.Duration
-	// Code is empty.
+	// Code is always empty. It remains for compatibility.
 	//
-	// Deprecated: The writes that it confirmed are carried out at once.
+	// Deprecated: The writes that needed this confirmation code are now carried out without one.
 	Code string
 }
 
@@ -29,15 +30,16 @@ func (e *LockoutError) Unwrap() error { return ErrLockout }
 // Advice returns the cause, and what the operator can do.
 func (e *LockoutError) Advice() string { return revocation.UndatedAdvice(e.Left) }
 
-// noMatchNotes returns the notes which say that a request matches no token. by may be nil.
+// noMatchNotes returns warnings if the tokens seen so far show that a request matches none: they lack the claim that it
+// names, or its id has lost digits. by may be nil.
 func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocation.Note) {
 	// No warning is due for lifting a rule, or for a request whose ids were taken from an actual token.
 	if r.Action != revocation.Revoke && r.Action != revocation.Block || r.Token != nil {
 		return nil
 	}
 
-	// A note that the request matches no token makes a logout report an error, so it needs evidence that the writer
-	// can rely on: see tokenStats.
+	// A note that the request matches no token makes a logout report an error. Reports of other credentials could be
+	// forged to cause that, so the note is added only if reliablyShows finds the same without them.
 	policy := n.Policy()
 	place := revocation.Place{Match: r.Match, Also: r.Also}
 	lacksClaim := func(s *revocation.Seen) bool {
@@ -48,7 +50,8 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		notes = append(notes, note)
 	}
 
-	// An id that has been through a floating-point number may have lost digits.
+	// An id that has been through a floating-point number may have lost digits. Void means that the note says "matches
+	// no token", which needs reliable evidence as above.
 	misprinted := func(s *revocation.Seen) bool {
 		note, _ := s.Misprinted(policy, r.Match)
 		return note.Void()
@@ -60,13 +63,15 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 	return notes
 }
 
-// advise adds notes to a plan and corrects its UsableAfter, based on the tokens that the node has seen and on the other
-// rules in force. It never refuses the request: anybody can influence which tokens the node sees, and a refusal would
-// leave the tokens of others valid.
+// addAdvice adds notes to a plan and corrects its UsableAfter, based on the tokens that the node has seen and on the
+// other rules in force. It never refuses the request: anybody can influence which tokens the node sees, and could
+// otherwise make the logouts of others fail.
 func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) {
 	policy := n.Policy()
 	main := plan.Main()
 	now := n.Now()
+
+	// Warn if tokens have several claims for the user, session, client or tenant, and the request matches only one.
 	if note, ok := n.tokenStats.all.SeveralFor(policy, r); ok {
 		plan.Notes = append(plan.Notes, note)
 	}
@@ -81,6 +86,7 @@ func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) 
 		plan.UsableAfter = 0
 	}
 
+	// Raise or clear UsableAfter if another rule, such as a block, would reject the next login.
 	n.table.Passes(plan, now)
 }
 

@@ -35,8 +35,8 @@ func tryWrite(t *testing.T, n *Node, r revocation.Request, o WriteOptions) Resul
 	return results[0]
 }
 
-// A revocation of the tokens below a version is always carried out. It has the note needs_version unless all tokens
-// seen have that claim as an integer, because the next login might be rejected too.
+// A revocation of the tokens whose claim ver is below a threshold is always carried out. It gets the note needs_version
+// unless all tokens seen have ver as an integer, because the next login might be rejected too.
 func TestThresholdWarnsIfTokensLackItsClaim(t *testing.T) {
 	const uuidVersion = `"ver":"a3bb189e-8bf9-3888-9912-ace4e6543002"`
 	const someLackIt = "some or all tokens that this node has seen do not"
@@ -44,15 +44,23 @@ func TestThresholdWarnsIfTokensLackItsClaim(t *testing.T) {
 		seen []string // the claims of the tokens that the node has seen, besides sub and iat
 		says string   // a part of the note; empty: no note needs_version
 	}{
-		{[]string{`"ver":1`, `"ver":"1"`, `"ver":1.0`}, ""},
-		{nil, "has seen no token"},
-		{[]string{`"ver":1`, `"type":"refresh"`}, someLackIt},
-		{[]string{`"type":"refresh"`, `"ver":1`}, someLackIt},
-		{[]string{`"ver":1`, uuidVersion}, someLackIt},
-		{[]string{`"tokenVersion":1,"role":"x"`}, "They have sub, role, tokenVersion"},
-		{slices.Repeat([]string{`"role":"x"`}, 100), someLackIt},
-		{[]string{uuidVersion}, someLackIt},
-		{[]string{`"ver":1.5`}, someLackIt},
+		// No note if every token has an integer, in whatever form.
+		{seen: []string{`"ver":1`, `"ver":"1"`, `"ver":1.0`}, says: ""},
+
+		{seen: nil, says: "has seen no token"},
+
+		// Some tokens lack the claim, in whichever order they come, or have no integer in it.
+		{seen: []string{`"ver":1`, `"type":"refresh"`}, says: someLackIt},
+		{seen: []string{`"type":"refresh"`, `"ver":1`}, says: someLackIt},
+		{seen: []string{`"ver":1`, uuidVersion}, says: someLackIt},
+
+		// No token has the claim, and the note lists those that they do have.
+		{seen: []string{`"tokenVersion":1,"role":"x"`}, says: "They have sub, role, tokenVersion"},
+		{seen: slices.Repeat([]string{`"role":"x"`}, 100), says: someLackIt},
+
+		// The claim is never an integer.
+		{seen: []string{uuidVersion}, says: someLackIt},
+		{seen: []string{`"ver":1.5`}, says: someLackIt},
 	} {
 		n := nodeWithStatedLifetime(t, 0)
 		for _, claims := range c.seen {
@@ -85,6 +93,7 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 		}
 		return left
 	}
+	// 20 tokens that have about 15 minutes left, followed by 20 that have about a month.
 	twoLifetimes := append(spread(20, 15*time.Minute, time.Second), spread(20, month, -time.Hour)...)
 
 	for name, c := range map[string]struct {
@@ -93,16 +102,28 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 		undated []time.Duration // the time left on each token without iat that it has seen
 		want    string          // "promised" if the result has UsableAfter, and the kinds of its notes
 	}{
-		"iat":                        {month, true, nil, "promised"},
-		"no token":                   {month, false, nil, "promised needs_iat"},
-		"one lifetime, all ages":     {month, false, spread(700, time.Hour, time.Hour), "promised needs_iat"},
-		"one old token, asked often": {month, false, spread(100, time.Minute, 0), "promised needs_iat"},
-		"one of each lifetime":       {month, false, []time.Duration{15 * time.Minute, month}, "promised needs_iat"},
-		"two lifetimes":              {month, false, twoLifetimes, "promised needs_iat"},
-		"stated too long":            {month, false, twoLifetimes[:20], "promised needs_iat"},
-		"iat is being added":         {month, true, twoLifetimes, "promised needs_iat"},
-		"some have iat":              {0, true, twoLifetimes[:1], "promised needs_iat"},
-		"nothing stated":             {0, false, twoLifetimes[:1], "needs_iat"},
+		"all tokens have iat: a promise and no note": {stated: month, dated: true, want: "promised"},
+
+		// With a stated lifetime, any other tokens add the note needs_iat, but the promise stays.
+		"no token seen": {stated: month, want: "promised needs_iat"},
+		"tokens of the stated lifetime, of all ages": {
+			stated: month, undated: spread(700, time.Hour, time.Hour), want: "promised needs_iat",
+		},
+		"one old token, checked often": {
+			stated: month, undated: spread(100, time.Minute, 0), want: "promised needs_iat",
+		},
+		"one short-lived and one long-lived token": {
+			stated: month, undated: []time.Duration{15 * time.Minute, month}, want: "promised needs_iat",
+		},
+		"many tokens of two lifetimes": {stated: month, undated: twoLifetimes, want: "promised needs_iat"},
+		"only short-lived tokens":      {stated: month, undated: twoLifetimes[:20], want: "promised needs_iat"},
+		"tokens with and without iat":  {stated: month, dated: true, undated: twoLifetimes, want: "promised needs_iat"},
+
+		// Without a stated lifetime, the promise depends on the tokens.
+		"nothing stated, some tokens have iat: a promise": {
+			dated: true, undated: twoLifetimes[:1], want: "promised needs_iat",
+		},
+		"nothing stated, no token has iat: no promise": {undated: twoLifetimes[:1], want: "needs_iat"},
 	} {
 		n := nodeWithStatedLifetime(t, c.stated)
 		if c.dated {
@@ -130,6 +151,9 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
 	n.Saw(parseClaimsf(t, `{"sub":1,"sid":"s","client_id":"web","ver":1,"iat":%d}`, start.Unix()))
+
+	// The other rules: user 1 is blocked, session s is revoked, user 2 has a version threshold, and the client web has
+	// a cutoff 4 s from now. later is the UsableAfter of that cutoff, and now that of an ordinary one.
 	mustWrite(t, n, revocation.Request{Match: match(t, "sub=1"), Action: revocation.Block})
 	mustWrite(t, n, revocation.Request{Match: match(t, "sid=s")})
 	mustWrite(t, n, revocation.Request{Match: match(t, "sub=2"), Below: &revocation.Below{Claim: "ver", Value: 2}})
@@ -137,9 +161,10 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	later := mustWrite(t, n, laterCutoff).UsableAfter
 	now := mustWrite(t, n, revocation.Request{Match: match(t, "sub=3")}).UsableAfter
 
+	// Write a cutoff for each match, and compare its UsableAfter.
 	for text, want := range map[string]int64{
-		"sub=1":               0, // blocked
-		"sub=1,client_id=app": 0,
+		"sub=1":               0,     // blocked
+		"sub=1,client_id=app": 0,     // blocked too
 		"sid=s":               0,     // revoked
 		"sub=2":               now,   // a new login can pass the threshold
 		"sub=3,client_id=web": later, // the client has a later cutoff
@@ -152,17 +177,21 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	}
 }
 
-// A cutoff that may reject the next login needs no confirmation for that reason: a cutoff for everybody takes only its
-// usual one. A confirmation code that is not needed does no harm.
+// A cutoff that may also reject the next login, because tokens have no iat, gets a note but needs no confirmation for
+// that. A cutoff for everybody needs only the one confirmation that it always does. A confirmation code that is not
+// needed does no harm.
 func TestLockoutNeedsNoConfirmation(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
-	n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
+	n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800)) // a token without iat
+
+	// An empty request is a cutoff for everybody. Send it once to get its confirmation code.
 	o := WriteOptions{Writer: &Writer{Remote: true, Admin: true, ID: "a"}}
 	asked, ok := errors.AsType[*admission.ConfirmError](tryWrite(t, n, revocation.Request{}, o).Err)
 	if !ok {
 		t.Fatal("Write for everybody asks for no confirmation, want a ConfirmError")
 	}
 
+	// With that code, a cutoff for one user and the one for everybody are both carried out.
 	o.Confirmation = asked.Code
 	for _, request := range []revocation.Request{{Match: match(t, "sub=1")}, {}} {
 		r := tryWrite(t, n, request, o)
@@ -214,8 +243,11 @@ func TestWriteWarnsOfClaimThatNoTokenHas(t *testing.T) {
 	department := "claim_not_seen"
 	for range 2 {
 		for text, want := range map[string]string{
-			"department=x": department, "sub=1": "", "role=admin": "",
-			"client_id=web": "claim_not_seen void_claim", "jti=7": "claim_not_seen",
+			"department=x":  department,
+			"sub=1":         "", // user_id stands in for sub
+			"role=admin":    "",
+			"client_id=web": "claim_not_seen void_claim", // void_claim says that it matches no token
+			"jti=7":         "claim_not_seen",
 		} {
 			r := mustWrite(t, n, revocation.Request{Match: match(t, text)})
 			if got := noteKinds(r.Notes()); got != want {
@@ -237,6 +269,7 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	cfg := Config{Dir: t.TempDir(), Clock: clocktest.New(start), Policy: policy}
 	n, stop := runNode(t, cfg)
+	// In the token that the node sees, the user (id) is a number, the tenant (tid) a UUID, and the client (azp) a word.
 	n.Check(parseClaimsf(t, `{"id":1,"tid":"8f1c2f7e-6d7e-4c8c-9f53-0000000000ab","azp":"web","iat":%d}`, start.Unix()))
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
@@ -246,7 +279,7 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 	for range 2 {
 		for text, want := range map[string]string{
 			"sub=2":               "",
-			"sub:=2":              "",
+			"sub:=2":              "", // the number 2, not the string
 			"sub=ann@example.com": "this user is an e-mail address",
 			"sub=ann":             "the user is a number",
 			"sub=8f1c2f7e-6d7e-4c8c-9f53-0000000000ab":       "is a UUID",
@@ -284,12 +317,14 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	n := testNode(t, Config{Policy: policy, Clock: clocktest.New(start)})
 
+	// The node sees a token without iat that has 30 minutes left.
 	n.Check(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
 	if r := mustWrite(t, n, everywhere); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
 		t.Fatalf("Write = %+v, %v; want no UsableAfter, and a note with the lifetime seen", r, r.Notes())
 	}
 	mustWrite(t, n, revocation.Request{Match: match(t, "jti=1")}) // a revocation by id needs no iat
 
+	// Once the lifetime is stated, the same cutoff makes the promise.
 	policy.Default.LifetimeWithoutIAT = time.Hour
 	if err := n.SetPolicy(t.Context(), policy); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
@@ -313,11 +348,12 @@ func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 		stated time.Duration // how long the tokens of b live
 		locks  bool          // the next login may be rejected, so UsableAfter is 0
 	}{
-		{"sub=1", 0, true},
-		{"sub=1", time.Hour, false},
-		{"iss=a,sub=1", 0, false},
-		{"iss=b,sub=1", 0, true},
+		{match: "sub=1", stated: 0, locks: true},
+		{match: "sub=1", stated: time.Hour, locks: false},
+		{match: "iss=a,sub=1", stated: 0, locks: false}, // the tokens of a have iat
+		{match: "iss=b,sub=1", stated: 0, locks: true},
 	} {
+		// OneDate accepts tokens without iat. The node sees a token of a with iat, and one of b without.
 		policy := revocation.Policy{Issuers: map[string]revocation.Settings{
 			"a": {OneDate: true}, "b": {OneDate: true, LifetimeWithoutIAT: c.stated},
 		}}
@@ -331,19 +367,19 @@ func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 	}
 }
 
-// An import gets a note if the node has seen no token to compare its ids with, or if they have another length than the
-// generated ids in tokens. Single writes get no such note. A node that knows the tokens only from a peer's report does
-// the same.
+// An import, which is a write in a stream, gets a note if the node has seen no token to compare its ids with, or if
+// they have another length than the generated ids in tokens. Single writes get no such note. A node that knows the
+// tokens only from a peer's report does the same.
 func TestImportWarnsOfUnverifiedOrUnusualIDs(t *testing.T) {
-	const id = "65f1c2a9e1b7d4c3a9e21043"
+	const id = "65f1c2a9e1b7d4c3a9e21043" // a generated id of 24 hex digits
 	// seen is the sub and jti of a token that the node has seen, and want the kind of the note for an import.
 	for _, c := range []struct{ seen, match, want string }{
-		{"", "jti=" + id, "no_token_seen"},
-		{id, "sub=75f1c2a9e1b7d4c3a9e21044", ""},
-		{id, "sub=ObjectId(" + id + ")", "length_not_seen"},
-		{id, "jti=shop-" + id, "length_not_seen"},
-		{id, "sub=" + id[:20], "length_not_seen"},
-		{"ann", "sub=alexander", ""},
+		{seen: "", match: "jti=" + id, want: "no_token_seen"},
+		{seen: id, match: "sub=75f1c2a9e1b7d4c3a9e21044", want: ""}, // another id of the same length
+		{seen: id, match: "sub=ObjectId(" + id + ")", want: "length_not_seen"},
+		{seen: id, match: "jti=shop-" + id, want: "length_not_seen"},
+		{seen: id, match: "sub=" + id[:20], want: "length_not_seen"},
+		{seen: "ann", match: "sub=alexander", want: ""}, // names are not generated, so their length means nothing
 	} {
 		n, peer := nodeWithStatedLifetime(t, 0), nodeWithStatedLifetime(t, 0)
 		if c.seen != "" {
@@ -371,6 +407,8 @@ func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 		return cluster.Member{Name: name, Status: status, Meta: cluster.Meta{Withdraws: withdraws}}
 	}
 
+	// The names describe the nodes: "new" ones support withdrawals, and "old" ones do not. An old node counts if it
+	// votes or is alive, and so does a voter that gossip has never seen.
 	voters := []string{"new", "new and dead", "old", "old and dead", "never seen"}
 	err := checkWithdrawalSupport(voters, []cluster.Member{
 		member("this", cluster.Alive, true), member("new", cluster.Alive, true),
@@ -428,6 +466,7 @@ func TestRevocationSurvivesConcurrentWithdrawal(t *testing.T) {
 	writeThreshold("b", revocation.Revoke, 5, AckLocal, OutcomeRevoked)
 	writeThreshold("b", revocation.Revoke, 4, AckLocal, OutcomeRevoked)
 
+	// After the partition heals, the higher of b's thresholds is in force on both nodes.
 	m.link("a", "b")
 	for _, name := range m.names {
 		m.waitUntil("5 is the threshold on "+name, func() bool {
@@ -436,12 +475,13 @@ func TestRevocationSurvivesConcurrentWithdrawal(t *testing.T) {
 	}
 }
 
-// Exemptions, parts and equivalent forms multiply the records of a request, so a call can exceed one batch of the
-// journal. The requests that fit are carried out, and the others are refused.
+// One request can need many records, for example one for each exemption, so a call can exceed one batch of the journal.
+// The requests that fit are carried out, and the others are refused.
 func TestCallWithTooManyRecordsIsCarriedOutInPart(t *testing.T) {
 	t.Parallel()
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Store: ttlstore.Config{MaxItems: 1 << 17}})
 	defer stop()
+	// The largest call possible: MaxBatch cutoffs, each with as many exempted sessions as are allowed.
 	requests := make([]revocation.Request, MaxBatch)
 	for i := range requests {
 		requests[i].Match = match(t, fmt.Sprintf("iss=i,sub=%d,tenant_id=7", i))

@@ -14,7 +14,7 @@ type Sandbox struct {
 	// the real node's settings and peers, a copy of its token statistics, and a table of its own.
 	Node *Node
 
-	real *Node
+	real *Node // the node that the sandbox was made from, which decides whether a request is admitted
 }
 
 // Sandbox returns a Sandbox without revocations, which the caller must close. For revokd's own packages only.
@@ -47,6 +47,7 @@ func (s *Sandbox) Write(r revocation.Request, by *Writer) (Result, error) {
 
 	table := s.Node.table
 	now := s.Node.Now()
+	// Plan the request again, against the scratch table, and merge its records there.
 	plan, err := s.Node.plan(r, by, s.real.tick())
 	for _, rev := range plan.Revocations {
 		record := table.Record(rev)

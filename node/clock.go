@@ -21,7 +21,7 @@ func (n *Node) resetClockGuard(highWater time.Time) {
 }
 
 // tick reads the clocks, updates the time that [Node.Now] returns, and logs when the wall clock loses or regains trust.
-// A wall clock that is behind those of the peers is corrected in the result.
+// If the wall clock is behind those of the peers, the returned Wall is moved forward to match them.
 func (n *Node) tick() clock.Reading {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -127,22 +127,22 @@ func (m *membership) compareClocks() {
 	if v.hasMedian || v.majorityAgrees {
 		m.clockSkewed.Store(v.offset.Abs() > maxClockSkew)
 		m.n.mu.Lock()
-		m.n.clockGuard.Ahead(-v.offset)
+		m.n.clockGuard.Ahead(-v.offset) // tells the guard how far this wall clock is ahead of the median
 		m.n.mu.Unlock()
 	}
 	if v.hasMedian && v.majorityAgrees {
 		m.n.mu.Lock()
-		m.n.clockGuard.Confirm()
+		m.n.clockGuard.Confirm() // ends the grace period in which a start doubts the wall clock
 		m.n.mu.Unlock()
 	}
 }
 
-// measureLead finds out by how much the cluster's clocks are at least ahead of this node's, and stores that as the
-// correction that [Node.tick] adds to the wall clock. replicator.mu must be held.
+// updateClockCorrection finds out by how much the cluster's clocks are at least ahead of this node's, and stores that
+// as the correction that [Node.tick] adds to the wall clock. replicator.mu must be held.
 //
 // A cutoff from a slow clock would silently miss the latest tokens, while one that is too late only delays a login. So
-// of two clocks the later one counts, and the correction is never negative. Without peers the last result stays,
-// because a partition does not fix the clock.
+// the correction is never negative, and if the clocks have two medians, the later one counts. Without peers the last
+// result stays, because a partition does not fix the clock.
 func (m *membership) measureLead() {
 	r := m.n.replicator
 	leads := []time.Duration{0} // this node's own clock

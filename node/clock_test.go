@@ -24,6 +24,7 @@ func (c aheadClock) Now() time.Time { return c.Clock.Now().Add(20 * time.Second)
 // A block wins over an earlier unblock, even if that came from a node whose clock is ahead. The later call ends up with
 // the later timestamp.
 func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
+	// Start two linked voters. The clock of a is 20 seconds ahead.
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "b")
 	m.names = []string{"a", "b"}
 	cfg := Config{
@@ -34,7 +35,7 @@ func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 	m.nodes["b"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 	m.link("a", "b")
 	m.waitCaughtUp()
-	// b was ready even before it met a, as the only voter.
+	// b counted as caught up even before it met a, as the only voter, so wait for the comparison of clocks too.
 	m.waitUntil("b has compared its clock", m.nodes["b"].members.clockAgreed.Load)
 
 	// During a partition, a unblocks the user and b then blocks her.
@@ -86,7 +87,8 @@ func (c *adjustableClock) Mono() time.Duration {
 	return c.Clock.Mono() + time.Duration(c.passed.Load())
 }
 
-// newMeshWithClock starts the nodes a, b and c, of which a has the clock c. It links a with each of the others.
+// newMeshWithClock starts three linked voters named "a", "b" and "c". Node "a" runs on the given clock, and the others
+// on the right one.
 func newMeshWithClock(t *testing.T, c *adjustableClock) *mesh {
 	t.Helper()
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "b", "c")
@@ -102,8 +104,8 @@ func newMeshWithClock(t *testing.T, c *adjustableClock) *mesh {
 	return m
 }
 
-// A node whose wall clock has jumped still takes revocations that state their own times, and its peers accept them.
-// While its clock is off, it accepts their records whatever it thinks of their times.
+// A node whose wall clock has jumped still takes revocations that state their own expiry, and its peers accept them. It
+// also accepts their records, although by its own clock these are from the future or have expired.
 func TestReplicationContinuesAfterClockJump(t *testing.T) {
 	t.Parallel()
 	for _, jump := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
@@ -126,6 +128,7 @@ func TestReplicationContinuesAfterClockJump(t *testing.T) {
 				m.waitUntil("b and c trust their clocks", func() bool {
 					return m.nodes["b"].clockOK.Load() && m.nodes["c"].clockOK.Load()
 				})
+				// The clock of a jumps. Each write must be confirmed by all three nodes.
 				c.wallOffset.Store(int64(jump))
 				write("a", "1")
 				m.waitUntil("a knows that its clock is off", m.nodes["a"].members.clockSkewed.Load)
@@ -249,20 +252,35 @@ func TestNodeStartedWithWrongClockRefusesWrites(t *testing.T) {
 func TestJudgeClockNeedsMajorityNotJustMedian(t *testing.T) {
 	const s, h = time.Second, time.Hour
 	for _, c := range []struct {
-		offsets []time.Duration
+		offsets []time.Duration // how far each clock is ahead of this node's, which is the first
 		want    clockVerdict
 	}{
-		{[]time.Duration{0}, clockVerdict{majorityAgrees: true}},
-		{[]time.Duration{0, 5 * h}, clockVerdict{hasPeer: true, offset: 5 * h}},
-		{[]time.Duration{0, -5 * h}, clockVerdict{hasPeer: true, offset: -5 * h}},
-		{[]time.Duration{0, s}, clockVerdict{hasPeer: true, offset: s, majorityAgrees: true}},
-		{[]time.Duration{0, 0, s}, clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true}},
-		{[]time.Duration{0, -2 * s, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true}},
-		// This clock is 30 s ahead of the right one, and the third is two hours ahead of this one.
-		{[]time.Duration{0, -30 * s, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true}},
-		{[]time.Duration{0, 2 * h, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true, offset: 2 * h}},
-		{[]time.Duration{0, 0, 2 * h, 2 * h}, clockVerdict{hasPeer: true, hasMedian: true}},
-		{[]time.Duration{0, s, -s, 2 * h, -2 * h}, clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true}},
+		// A clock alone agrees with itself.
+		{offsets: []time.Duration{0}, want: clockVerdict{majorityAgrees: true}},
+		// The only other clock is far ahead, so there is no majority.
+		{offsets: []time.Duration{0, 5 * h}, want: clockVerdict{hasPeer: true, offset: 5 * h}},
+		// The only other clock is far behind.
+		{offsets: []time.Duration{0, -5 * h}, want: clockVerdict{hasPeer: true, offset: -5 * h}},
+		// Two clocks a second apart agree: the tolerance is 2 s.
+		{offsets: []time.Duration{0, s}, want: clockVerdict{hasPeer: true, offset: s, majorityAgrees: true}},
+		// Three clocks agree.
+		{offsets: []time.Duration{0, 0, s}, want: clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true}},
+		// One clock is just within the tolerance, which makes two of three.
+		{
+			offsets: []time.Duration{0, -2 * s, 2 * h},
+			want:    clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true},
+		},
+		// This clock is the median, but agrees with neither: it is 30 s ahead of one and 2 h behind the other.
+		{offsets: []time.Duration{0, -30 * s, 2 * h}, want: clockVerdict{hasPeer: true, hasMedian: true}},
+		// Two clocks that agree outvote this one.
+		{offsets: []time.Duration{0, 2 * h, 2 * h}, want: clockVerdict{hasPeer: true, hasMedian: true, offset: 2 * h}},
+		// Two against two is no majority, and the lower median counts.
+		{offsets: []time.Duration{0, 0, 2 * h, 2 * h}, want: clockVerdict{hasPeer: true, hasMedian: true}},
+		// Three of five agree.
+		{
+			offsets: []time.Duration{0, s, -s, 2 * h, -2 * h},
+			want:    clockVerdict{hasPeer: true, hasMedian: true, majorityAgrees: true},
+		},
 	} {
 		if got := judgeClock(slices.Clone(c.offsets)); got != c.want {
 			t.Errorf("judgeClock(%v) = %+v, want %+v", c.offsets, got, c.want)
@@ -321,11 +339,17 @@ func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 		cut    []string      // the peers that a loses after its first write
 		status string        // the expected Status().Clock
 	}{
-		{"25 s behind", -25 * time.Second, nil, "is 25s behind the other nodes"},
-		{"within the tolerance", -1900 * time.Millisecond, nil, "ok"},
-		{"one other clock", -25 * time.Second, []string{"b"}, "is 25s behind the other nodes"},
-		{"partitioned", -25 * time.Second, []string{"b", "c"}, "is 25s behind the other nodes"},
-		{"right", 0, nil, "ok"},
+		{name: "25 s behind is corrected and reported", by: -25 * time.Second, status: "is 25s behind the other nodes"},
+		{name: "under 2 s behind is corrected but not reported", by: -1900 * time.Millisecond, status: "ok"},
+		{
+			name: "one remaining peer keeps the correction",
+			by:   -25 * time.Second, cut: []string{"b"}, status: "is 25s behind the other nodes",
+		},
+		{
+			name: "losing all peers keeps the correction",
+			by:   -25 * time.Second, cut: []string{"b", "c"}, status: "is 25s behind the other nodes",
+		},
+		{name: "a right clock is left alone", by: 0, status: "ok"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
@@ -333,6 +357,7 @@ func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 				slow.wallOffset.Store(int64(c.by))
 				m := newMeshWithClock(t, slow)
 				a := m.nodes["a"]
+				// logout writes a cutoff at a, which must be within 10 ms before the true time.
 				logout := func(user string) {
 					t.Helper()
 					request := []revocation.Request{{Match: match(t, "iss=i,sub="+user)}}
@@ -348,6 +373,7 @@ func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 				m.waitUntil("a takes writes", func() bool { return a.writable() == nil })
 				logout("first")
 
+				// a loses the peers in c.cut, with a comparison of clocks before and after.
 				a.members.compareClocks()
 				for _, other := range c.cut {
 					m.cutLink["a"+other]()

@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrNoCluster: the node was not started as a member of a cluster.
+// ErrNoCluster means that the node was not started as a member of a cluster.
 var ErrNoCluster = errors.New("the node does not belong to a cluster")
 
 // ClusterConfig makes the node a member of a cluster.
@@ -32,7 +32,7 @@ type ClusterConfig struct {
 	Dial func(ctx context.Context, name, apiAddr string) (Stream, error)
 	// Policy fetches another node's policy. If it is nil, policies are not compared.
 	Policy func(ctx context.Context, name, apiAddr string) (revocation.Policy, error)
-	// Digests fetches another node's [Node.Digests]. If it is nil, only policies are compared.
+	// Digests fetches the hashes of another node's settings ([Node.Digests]). If it is nil, only policies are compared.
 	Digests func(ctx context.Context, name, apiAddr string) (map[string]string, error)
 	// Share sends ours, a report on which claims tokens have, to another node and returns that node's report. If Share
 	// is nil, a node's warnings about writes rest only on the tokens that it or its clients have seen.
@@ -40,9 +40,10 @@ type ClusterConfig struct {
 	// BootstrapExpect is the number of nodes that form the first list of voters, as soon as that many are connected. 0
 	// means that this node joins an existing cluster.
 	BootstrapExpect int
-	// FirstVoters names these nodes, and BootstrapExpect must be their number. All of them are needed, and any other
-	// node only joins. Without names any nodes count: if most voters lose their disks while the others are down, they
-	// can form a new cluster with empty nodes, which accepts revoked tokens.
+	// FirstVoters names the nodes that form the first list of voters, and BootstrapExpect must be their number. All of
+	// them are needed, and any other node only joins. If it is empty, any nodes count, which is a risk: if most voters
+	// lose their disks while the others are down, they can form a new cluster with empty nodes, which accepts revoked
+	// tokens.
 	FirstVoters []string
 	// SeedsVote is like FirstVoters, but names the nodes by their addresses in Gossip.Seeds, each as host:port.
 	SeedsVote bool
@@ -61,12 +62,16 @@ const (
 	maxDialBackoff        = 2 * time.Second
 	noSessionWarnDelay    = 3 * time.Second // how long a member may be unreachable before the first warning
 	noSessionWarnInterval = time.Minute     // between further warnings
-	crossDialWait         = 2 * time.Second // head start of the node whose name sorts first
-	votersTickInterval    = 100 * time.Millisecond
-	clockCompareInterval  = time.Second
-	refusedLogInterval    = 10 * time.Second // how often refused records of peers are logged
-	maxVoterQueue         = 1024             // events that may wait for the voters' state machine
-	autoVoterInterval     = 5 * time.Second  // between two proposals of AutoVoters
+
+	// Of two nodes, the one whose name sorts last waits for dialHeadStart before it dials, so that they do not both
+	// dial at once.
+	crossDialWait = 2 * time.Second
+
+	votersTickInterval   = 100 * time.Millisecond
+	clockCompareInterval = time.Second
+	refusedLogInterval   = 10 * time.Second // how often refused records of peers are logged
+	maxVoterQueue        = 1024             // events that may wait for the voters' state machine
+	autoVoterInterval    = 5 * time.Second  // between two proposals of AutoVoters
 
 	// warnClockSkew is the clock skew, measured against the cluster's median, beyond which the node logs a warning.
 	// Beyond maxClockSkew it refuses writes.
@@ -82,7 +87,7 @@ type membership struct {
 	gossip    *cluster.Members // nil without gossip
 	datagrams *datagramQueues  // nil without gossip
 
-	// Once begin has returned, only votersLoop uses machine, results, lastProposalID and lastAutoProposal.
+	// Once begin has returned, only votersLoop uses machine, proposalResults, lastProposalID and lastAutoProposal.
 	machine          *voters.Machine               // the consensus on the list of voters
 	dialWake         chan struct{}                 // wakes sessionsLoop, as when gossip changes the member list
 	events           chan voters.Event             // messages from peers
@@ -93,18 +98,23 @@ type membership struct {
 	status           atomic.Pointer[voters.Status] // the latest status of the state machine; never nil
 	seeds            atomic.Pointer[[]seed]        // nil unless SeedsVote is set and the seeds were resolved
 
-	clockOffset     atomic.Int64 // time.Duration; see Node.ClockOffset
+	clockOffset     atomic.Int64 // time.Duration by which the cluster's median clock is ahead of this node's
 	clockCorrection atomic.Int64 // time.Duration that Node.tick adds to the wall clock
-	clockSkewed     atomic.Bool  // the offset exceeds maxClockSkew, so writes are refused
-	refusedLogged   uint64       // refused peer records at the last log line; owned by reportRefused
+	clockSkewed     atomic.Bool  // clockOffset exceeds maxClockSkew, so writes are refused
+	refusedLogged   uint64       // count of refused peer records when reportRefused, its only user, last ran
 	clockAgreed     atomic.Bool  // the wall clock has agreed with a peer's since the start
 	clockJumped     atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
 	policiesKnown   atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
 
-	joined atomic.Bool // another node has had the same list of voters, or was a member during the last run
+	// hadPeers is set once this node has caught up with a peer that follows the same list of voters, or if it knew
+	// other members in its last run. [Node.Alone] is false from then on.
+	joined atomic.Bool
 
-	differences atomic.Pointer[differences] // written by policiesLoop
-	newcomer    atomic.Bool                 // the data directory is new, and no voter has agreed on its claim names
+	// differences says how each connected peer's settings differ from this node's. policiesLoop keeps it current.
+	differences atomic.Pointer[differences]
+	// newcomer is set while this node has a new data directory and has not yet found a voter that is configured with
+	// the same claim names.
+	newcomer atomic.Bool
 
 	mu    sync.Mutex            // guards dials and its values
 	dials map[string]*dialState // by node name
@@ -216,8 +226,8 @@ func (n *Node) Alone() bool {
 		return true
 	}
 
-	// A node that bootstraps by itself counts as alone even before it has a list of voters. Otherwise a caller would
-	// take it for a member of a cluster, and remember that.
+	// A node that bootstraps by itself counts as alone even before it has a list of voters (Number 0). Otherwise a
+	// caller that asks early would conclude for good that the node is one of several.
 	c := m.status.Load().Config
 	return m.cfg.BootstrapExpect == 1 && c.Number <= 1 && c.Losses == 0 && len(c.Voters) <= 1 && !m.joined.Load()
 }

@@ -15,14 +15,14 @@ import (
 // dialState is the reconnection state for one peer. membership.mu guards it. Times are on the monotonic clock.
 type dialState struct {
 	busy          bool          // a dial or its session is in progress
-	lastConnected time.Duration // when the peer was last seen connected, or else first wanted
+	lastConnected time.Duration // when the peer last had a session, or else when dialing it began
 	nextAttempt   time.Duration // earliest time of the next attempt
 	backoff       time.Duration // the current pause between attempts, before jitter
 	lastWarning   time.Duration // time of the last warning that there is no session; 0: none since the last session
 	err           error         // of the last attempt
 }
 
-// sessionsLoop keeps replication sessions open with this node's neighbours, until ctx ends.
+// sessionsLoop keeps replication sessions open with the members that [neighbours] selects, until ctx ends.
 func (m *membership) sessionsLoop(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	t := time.NewTicker(sessionCheckInterval)
@@ -52,7 +52,7 @@ func countWriters(members []cluster.Member) (n int) {
 }
 
 // dialMissing dials the neighbours that have no session. Of two nodes, the one whose name sorts first dials at once,
-// and the other only after crossDialWait.
+// and the other only after dialHeadStart.
 func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 	now := m.n.cfg.Clock.Mono()
 	m.mu.Lock()
@@ -135,8 +135,8 @@ func (m *membership) dialAndServe(ctx context.Context, name, addr string, d *dia
 	began := m.n.cfg.Clock.Mono()
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	stream, err := m.cfg.Dial(dialCtx, name, addr)
-	// A timeout is recognized by its duration, not by its error. For example, an unanswered ARP request ends in "no
-	// route to host".
+	// A dial that fails slowly counts as timed out, whatever its error says. For example, an unanswered ARP request
+	// ends in "no route to host" after seconds.
 	timedOut := err != nil && m.n.cfg.Clock.Mono()-began >= maxDialBackoff
 	if err == nil {
 		err = m.n.Session(ctx, stream, SessionPeer{Name: name, Dialed: true})

@@ -32,17 +32,21 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 		m := n.members
 		d := new(dialState)
 		for i, step := range []struct{ takes, backoff time.Duration }{
-			{0, minDialBackoff},
-			{0, 2 * minDialBackoff},
-			{0, 4 * minDialBackoff},
-			{0, maxDialBackoff},
-			{0, maxDialBackoff},
-			{3 * time.Second, 0},
-			{dialTimeout, 0},
-			{0, minDialBackoff},
+			// Dials that fail at once double the backoff, up to the limit.
+			{takes: 0, backoff: minDialBackoff},
+			{takes: 0, backoff: 2 * minDialBackoff},
+			{takes: 0, backoff: 4 * minDialBackoff},
+			{takes: 0, backoff: maxDialBackoff},
+			{takes: 0, backoff: maxDialBackoff},
+			// Dials that take maxDialBackoff or longer count as timed out, and are repeated at once.
+			{takes: 3 * time.Second, backoff: 0},
+			{takes: dialTimeout, backoff: 0},
+			// After that the backoff starts over.
+			{takes: 0, backoff: minDialBackoff},
 		} {
 			takes = step.takes
 			m.dialAndServe(t.Context(), "b", "b:7950", d)
+			// With jitter, the pause is between half of the backoff and all of it.
 			if pause := d.nextAttempt - cfg.Clock.Mono(); pause < step.backoff/2 || pause > step.backoff {
 				t.Errorf("dial %d: pause = %s, want %s to %s", i, pause, step.backoff/2, step.backoff)
 			}
@@ -61,6 +65,8 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 // node is still reached in three hops. A small cluster is fully connected.
 func TestNeighboursAreFewMutualAndReachEveryone(t *testing.T) {
 	t.Parallel()
+
+	// Of 200 members, n003 and n100 vote, and n007 and n100 are dead.
 	var members []cluster.Member
 	for i := range 200 {
 		members = append(members, cluster.Member{
@@ -76,7 +82,8 @@ func TestNeighboursAreFewMutualAndReachEveryone(t *testing.T) {
 		wanted[m.Name] = neighbours(members, config, m.Name)
 	}
 
-	// Search breadth first from n000.
+	// Follow the sessions breadth first from n000, and count the hops to each member. Only voters may have many
+	// neighbours.
 	hops := map[string]int{"n000": 0}
 	for queue := []string{"n000"}; len(queue) > 0; queue = queue[1:] {
 		list := wanted[queue[0]]

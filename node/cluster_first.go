@@ -16,9 +16,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// This file decides which nodes form the first list of voters. Counting them is not safe. In a cluster of three, two
-// voters that have lost their disks plus any empty node are also three, and would form a new cluster that knows no
-// revocation.
+// This file decides which nodes form the first list of voters. They can be named, because waiting for a mere number of
+// nodes is not safe. In a cluster of three, two voters that have lost their disks plus any empty node are also three,
+// and would form a new cluster that knows no revocation.
 
 const (
 	seedResolveInterval = time.Second
@@ -46,13 +46,14 @@ type seed struct {
 	local bool         // one of addrs belongs to this machine
 }
 
-// matches reports whether s is the address of the member p. wildcard says that p is this node and listens on all
-// interfaces. Then any local address matches, because a machine's own name often resolves to another address than the
-// one that it advertises.
-func (s *seed) matches(p cluster.Member, wildcard bool) bool {
+// matches reports whether s is the address of the member p. selfOnAllInterfaces says that p is this node and listens on
+// all interfaces. Then any local address matches, because a machine's own name often resolves to another address than
+// the one that it advertises.
+func (s *seed) matches(p cluster.Member, selfOnAllInterfaces bool) bool {
 	apiHost, _, _ := net.SplitHostPort(p.Meta.APIAddr)
 	return p.Addr.Port() == s.port &&
-		(slices.Contains(s.addrs, p.Addr.Addr()) || strings.EqualFold(apiHost, s.host) || wildcard && s.local)
+		(slices.Contains(s.addrs, p.Addr.Addr()) || strings.EqualFold(apiHost, s.host) ||
+			selfOnAllInterfaces && s.local)
 }
 
 // resolveSeeds resolves the seeds until there is a list of voters or ctx ends. It has its own goroutine, because DNS

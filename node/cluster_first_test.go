@@ -53,13 +53,20 @@ func TestEachSeedMustMatchExactlyOneMember(t *testing.T) {
 		self  string // this node, if it listens on all interfaces
 		want  string // the names found, and the unmatched seeds
 	}{
-		{"a:7956 b:7956 c:7956", "", "[n1 n2 n3] []"},
-		{"a:7956 b:7956 d.example:7956", "", "[n1 n2 n4] []"},
-		{"own:7956 b:7956 c:7956", "n1", "[n1 n2 n3] []"},
-		{"own:7956 b:7956 c:7956", "", "[n2 n3] [own:7956]"},
-		{"a:7956 b:7956 c:7957", "", "[n1 n2] [c:7957]"},
-		{"a:7956 b:7956 alias:7956", "", "[n1 n2] [alias:7956]"},
-		{"a:7956 several:7956 dead:7956 unknown:7956", "", "[n1] [several:7956 dead:7956 unknown:7956]"},
+		// Each seed resolves to the gossip address of one member.
+		{seeds: "a:7956 b:7956 c:7956", want: "[n1 n2 n3] []"},
+		// d.example does not resolve, but it is the host of the API of n4.
+		{seeds: "a:7956 b:7956 d.example:7956", want: "[n1 n2 n4] []"},
+		// own is a loopback address. It matches this node if that listens on all interfaces.
+		{seeds: "own:7956 b:7956 c:7956", self: "n1", want: "[n1 n2 n3] []"},
+		// Otherwise it matches nobody.
+		{seeds: "own:7956 b:7956 c:7956", want: "[n2 n3] [own:7956]"},
+		// A seed with another port matches nobody.
+		{seeds: "a:7956 b:7956 c:7957", want: "[n1 n2] [c:7957]"},
+		// alias stays unmatched, because b has matched n2 already.
+		{seeds: "a:7956 b:7956 alias:7956", want: "[n1 n2] [alias:7956]"},
+		// Seeds stay unmatched if they resolve to two members, to a dead one, or not at all.
+		{seeds: "a:7956 several:7956 dead:7956 unknown:7956", want: "[n1] [several:7956 dead:7956 unknown:7956]"},
 	} {
 		var seeds []seed
 		for text := range strings.FieldsSeq(c.seeds) {

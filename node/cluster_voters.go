@@ -14,7 +14,7 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// ErrVoters: a change of the voters was refused, or is not in force yet. The error message gives the reason.
+// ErrVoters means that a change of the voters was refused, or is not in force yet. The message gives the reason.
 var ErrVoters = errors.New("the voters were not changed")
 
 // proposal is a change of the voters on its way from [Node.ChangeVoters] to votersLoop.
@@ -69,7 +69,8 @@ func (m *membership) applyVoters() {
 		return
 	}
 
-	// Losses goes into the high bits, so that a list with more accepted losses always has the higher number.
+	// Replication orders lists of voters by one number. Losses, which counts how often an operator has continued
+	// without a quorum, goes into its high bits, so that such a list outranks all that were made before it.
 	v := replication.Voters{Number: uint64(st.Config.Losses)<<40 + st.Config.Number, Hash: st.Hash}
 	for _, voter := range st.Config.Voters {
 		v.Names = append(v.Names, voter.Name)
@@ -248,7 +249,8 @@ func (m *membership) receive(from string, data []byte) {
 	}
 }
 
-// VoterChange is a change of the voters. Exactly one field is set.
+// VoterChange is a change of the voters. Exactly one field is set, to the name of a node. Add and Remove need a quorum.
+// AcceptLoss removes a voter without one, at the risk of losing revocations that only that voter had.
 type VoterChange struct{ Add, Remove, AcceptLoss string }
 
 // ChangeVoters proposes a change and returns when it is in force on this node. limit is the timeout; 0 means 30

@@ -77,6 +77,7 @@ func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 			MaxStaleness: 300 * time.Millisecond,
 		}, "a", "b", "c")
 		m.waitCaughtUp()
+		// The other list has the same names, but another number and hash than the one that the mesh starts with.
 		other := replication.Voters{Number: 2, Hash: 8, Names: m.names}
 		switchList := func(name string) {
 			m.nodes[name].setVoters(other, true)
@@ -350,6 +351,7 @@ func TestDefaultAckWaitsForAListOfVoters(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 	m.waitCaughtUp()
 
+	// Take the list away from a. A write at the default level then times out, while one at AckLocal succeeds.
 	m.nodes["a"].setVoters(replication.Voters{}, false)
 	receipt, err := m.revoke("a", "early", AckDefault, 50*time.Millisecond)
 	if !errors.Is(err, ErrAck) || !errors.Is(err, ErrNoVoters) {

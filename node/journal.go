@@ -18,21 +18,21 @@ import (
 
 // Keys of the journal's metadata.
 const (
-	metaShape  = "shape/"  // + id: the definition of a [revocation.Shape]
-	metaOrigin = "origin/" // + index: an origin; see appendOrigin
+	metaShape  = "shape/"  // + shape id: the definition of that [revocation.Shape]
+	metaOrigin = "origin/" // + origin index: that origin, as appendOrigin encodes it
 	// metaRepaired exists from a repair until the node has caught up with a peer. Until then the version vector on disk
 	// may cover records that were lost.
 	metaRepaired = "repaired"
 	metaVector   = "vector/"          // + origin index: its version vector entry, 8 bytes
-	metaTime     = "time"             // the last Node.Now, 8 bytes: see clock.GuardConfig.HighWater
+	metaTime     = "time"             // the last Node.Now, 8 bytes; a start checks the wall clock against it
 	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; absent in old directories: the default
-	metaQuota    = admission.QuotaKey // + account and bucket: the number of records in it
-	metaPolicy   = "policy"           // the policy in force, JSON, in pieces: see revocation.Policy.Succeed
-	metaDigests  = "digests"          // Node.Digests, JSON; absent in the journals of earlier releases
+	metaQuota    = admission.QuotaKey // + account and bucket: its count of records, for the quota
+	metaPolicy   = "policy"           // the policy in force, as JSON; putLargeValue splits it into pieces
+	metaDigests  = "digests"          // hashes of the settings (Node.Digests), JSON; absent in old journals
 	metaNewcomer = "newcomer"         // present while a new node's claim names differ from the voters'
 	metaBlank    = "blank"            // present as long as the node has never held a record
-	metaSeen     = "seen"             // the claim names seen in tokens, in pieces: see revocation.Seen
-	metaNode     = "node"             // the node's name, once the journal has records or a former owner
+	metaSeen     = "seen"             // the claim names seen in tokens (revocation.Seen), in pieces
+	metaNode     = "node"             // the name of the node that owns the journal; absent in a new one
 )
 
 // entrySize is the size of a journal entry: a record followed by its dot.
@@ -111,7 +111,7 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 		})
 	})
 
-	// Remove replaced marks.
+	// Remove the records of refresh tokens that later rotations have replaced.
 	compaction := compactor{n: n}
 	g.Go(func() error {
 		return n.every(ctx, cmp.Or(n.cfg.compactEvery, compactEvery), func() { compaction.run(ctx) })
@@ -140,9 +140,10 @@ func (n *Node) entryDeadline(b []byte) int64 {
 // entryNeeded reports whether the journal still needs the entry b. An entry can be dropped once a later, durable record
 // from the same origin replaces it, or one from any origin if the entry has no dot.
 //
-// An entry that another origin's record replaces stays until its deadline, because a restart recovers the last sequence
-// number of an earlier release's origin from its records. The exception is a [revocation.Mark]: marks are too numerous
-// to keep that long. See markReplaced.
+// An entry that another origin's record replaces stays until its deadline. Releases up to 0.5 stored no version vector
+// entry for a node's own origins, so a restart finds their last sequence numbers from the records. The exception is a
+// [revocation.Mark], of which each rotation of a refresh token writes one: those are too numerous to keep that long,
+// and markReplaced decides about them.
 func (n *Node) entryNeeded(b []byte) bool {
 	r, rawDot, err := parseEntry(b)
 	if err != nil {
@@ -155,8 +156,8 @@ func (n *Node) entryNeeded(b []byte) bool {
 		return !n.replicator.markReplaced(r, current, dot, currentDot)
 	}
 
-	replaced := dot.Index() == currentDot.Index() && dot < currentDot || dot == 0 && found &&
-		revocation.Covers(current, r)
+	replaced := dot.Index() == currentDot.Index() && dot < currentDot ||
+		dot == 0 && found && revocation.Covers(current, r)
 	return !found || !replaced || !n.replicator.superseded(r, current, currentDot)
 }
 
@@ -178,7 +179,9 @@ type batchHooks interface {
 
 // assignBatch is the journal's Assign callback. It adds metadata to b just before b is written.
 func (n *Node) assignBatch(b *journal.Batch) {
-	if n.onDisk.inheritedVector != nil { // the first batch of any kind makes this node the owner of the journal
+	// If the journal comes from a node with another name, the first batch of any kind makes this node its owner, and
+	// stores the version vector entries of the former owner's records.
+	if n.onDisk.inheritedVector != nil {
 		b.Put(metaNode, []byte(n.cfg.Name))
 		for _, v := range n.onDisk.inheritedVector {
 			b.Put(vectorKey(v.Index), binary.BigEndian.AppendUint64(nil, v.Number))

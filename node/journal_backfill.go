@@ -9,7 +9,7 @@ import (
 // backfill is the state of the recovery after the disk has refused a batch of records. It scans the table and
 // writes every record that is not known to be durable, and then the version vector as of its start.
 type backfill struct {
-	token    uint64                    // the token of the latest journal write when the backfill began
+	token    uint64                    // the serial number of the latest journal write when the backfill began
 	vector   []replication.VectorEntry // the version vector at that time
 	resumeAt revocation.Fingerprint    // where the scan of the table continues
 	scanDone bool                      // the scan has ended, so the chunk being written is the last

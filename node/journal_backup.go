@@ -13,14 +13,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrNoJournal: the node stores nothing on disk.
+// ErrNoJournal is returned by [Node.Backup] if the node stores nothing on disk.
 var ErrNoJournal = errors.New("the node has no journal: durability memory")
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
-	KeyID   revocation.KeyID
-	Records int64 // some may be expired or occur twice
-	Shapes  int
+	KeyID   revocation.KeyID // the id of the cluster's first fingerprint key
+	Records int64            // the number of records, of which some may be expired or occur twice
+	Shapes  int              // the number of [revocation.Shape] definitions
 	Bytes   int64
 }
 

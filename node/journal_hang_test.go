@@ -65,6 +65,7 @@ func TestHungDiskFailsWritesAndRecovers(t *testing.T) {
 // testHungDisk makes op hang on the disk of node a, while it stores a record written at the node writer. The operation
 // later ends with result.
 func testHungDisk(t *testing.T, op, writer string, result error) {
+	// Start two linked voters: a, whose disk can be made to hang, and b, which has no disk.
 	fs := &hangingFS{FS: journal.OS(), release: make(chan error)}
 	cfg := Config{Name: "a", Key: testKey, Dir: t.TempDir(), FS: fs, Cluster: &ClusterConfig{}}
 	m := newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")

@@ -24,22 +24,22 @@ func (n *Node) runHousekeeping(ctx context.Context) error {
 type housekeeping struct {
 	// nextPolicy takes effect when the batch is durable. It is nil if the policy does not change.
 	nextPolicy *revocation.Policy
-	// policyIfBlank is nextPolicy without the limits that it inherits from earlier policies. It replaces nextPolicy if
-	// there has never been a record, because then none can have expired under an earlier policy. It is nil if peers
-	// have had records.
+	// policyIfNeverUsed replaces nextPolicy if this node has never held a record. It lacks the limits on token
+	// lifetimes that nextPolicy inherits from earlier policies, which matter only if records may have expired under
+	// those. It is nil if peers have had records.
 	policyIfBlank *revocation.Policy
 	// configured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
 	configured *revocation.Policy
 
 	// The remaining fields say what assign has put into the batch.
-	storedPolicy []byte // the encoded policy; nil if the disk has it already
-	storedTime   int64  // Node.Now; 0 if the time is not stored
-	origins      batchOrigins
+	storedPolicy []byte       // the encoded policy; nil if the disk has it already
+	storedTime   int64        // Node.Now; 0 if the time is not stored
+	origins      batchOrigins // requeued if the batch fails
 }
 
 // assign adds all metadata that has changed to b.
 func (w *housekeeping) assign(n *Node, b *journal.Batch) {
-	n.putSeen(b)
+	n.putSeen(b) // the claim names seen in tokens
 
 	// A new policy needs the limits of earlier ones only if this node or a peer has ever held a record.
 	switch {
@@ -51,7 +51,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	}
 
 	w.origins = n.putOrigins(b)
-	n.gate.Forget(b.Put)
+	n.gate.Forget(b.Put) // deletes expired quota counters
 	n.dropKeyIDs(b)
 
 	// Remove the definitions of shapes that are no longer needed.
@@ -127,20 +127,21 @@ func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 }
 
 const (
-	compactEvery      = 10 * time.Second
-	minCompactGarbage = 1 << 20 // in bytes; with less garbage a rewrite is not worth its cost
+	compactEvery      = 10 * time.Second // how often the compactor checks whether a rewrite is due
+	minCompactGarbage = 1 << 20          // in bytes; with less garbage a rewrite is not worth its cost
 )
 
-// compactor rewrites the journal when about half of it is replaced marks, for a write amplification near 2.
+// compactor removes replaced records of refresh tokens from the journal by rewriting it. It waits until they fill about
+// half of the journal, so that rewrites only about double the bytes written to disk.
 //
 // Each refresh token rotation writes a [revocation.Mark] that replaces the previous one. Without compaction the journal
 // would grow with the number of rotations instead of the number of sessions.
 type compactor struct {
 	n                *Node
-	sizeAfterRewrite int64 // in bytes, including garbage that a rewrite cannot remove
+	sizeAfterRewrite int64 // the journal's bytes after the last rewrite, with any garbage that it could not remove
 }
 
-// run rewrites the journal if it has grown to twice its necessary size and the table has marks.
+// run rewrites the journal if it has grown to twice its necessary size and the table has records of refresh tokens.
 func (c *compactor) run(ctx context.Context) {
 	n := c.n
 	records, _ := n.table.Size()
@@ -162,9 +163,9 @@ func (c *compactor) run(ctx context.Context) {
 	c.sizeAfterRewrite = after.Bytes - int64(after.Records-before.Records)*entrySize
 }
 
-// markReplaced reports whether the journal can drop mark, because current, the record in the table, has a later
-// generation and is on disk. The last record of each origin stays, so the record after mark must be durable too: see
-// [Node.entryNeeded].
+// markReplaced reports whether the journal can drop mark, a [revocation.Mark] of a refresh token. It can if current,
+// the record in the table, is from a later rotation and is on disk. The next record of mark's origin must be on disk
+// too, because a restart may need an origin's last record to find its last sequence number.
 func (r *replicator) markReplaced(mark, current revocation.Record, markDot, currentDot replication.Dot) bool {
 	if current.Value <= mark.Value || markDot.Number() == replication.MaxNumber {
 		return false
@@ -177,8 +178,9 @@ func (r *replicator) markReplaced(mark, current revocation.Record, markDot, curr
 // superseded reports whether the journal can drop the record older, because current, its replacement in the table, is
 // on disk. dot is the dot of current.
 //
-// A record of this run is journaled whole. A peer's record in the table may be the merge of two records, and the disk
-// may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
+// If this run wrote current, the journal has it exactly as the table does. A peer's record in the table may instead be
+// the merge of two records, and a restart may need both to rebuild it. So older must then stay, unless current is a
+// block or unblock with a later timestamp, which replaces an older one entirely.
 func (r *replicator) superseded(older, current revocation.Record, dot replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

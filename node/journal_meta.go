@@ -16,7 +16,7 @@ import (
 // goroutine uses it, once the replay has filled it.
 type onDisk struct {
 	shapes      map[revocation.ShapeID]*shapeDefinition
-	keyIDs      map[string]bool // the entries under metaKeyID that are on disk
+	keyIDs      map[string]bool // the names of the stored entries that list fingerprint keys (metaKeyID)
 	policy      []byte          // the stored policy, as JSON
 	time        int64           // the value of Node.Now last stored, Unix milliseconds
 	slackStored bool            // metaSlack is stored
@@ -31,7 +31,7 @@ type onDisk struct {
 // record that needs it. Files keep records for a while after their expiry, and a start with a wrong clock may load
 // them.
 type shapeDefinition struct {
-	unused bool // no file has a record with this shape
+	unused bool // no journal file has a record with this shape
 	// idleSince is the time, in Unix ms, since which the table has had no record with this shape. It is 0 if the table
 	// has one, or if housekeeping has not looked yet.
 	idleSince int64
@@ -103,8 +103,9 @@ func (n *Node) putLargeValue(b *journal.Batch, key string, value []byte) {
 		i++
 	}
 
-	// A reader stops at the first piece that is not full, so no old piece may follow a full last one. The first loop
-	// can miss such a piece, because Keys does not list those of a batch that is not durable yet.
+	// getLargeValue stops at the first piece that is not full. If the last piece is full, delete the one after it, so
+	// that a piece of an older value is not appended. The first loop can miss that piece, because Keys does not list
+	// the entries of a batch that is not durable yet.
 	if len(value)%journal.MaxMetaValue == 0 {
 		b.Put(pieceKey(key, i), nil)
 	}

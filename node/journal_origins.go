@@ -24,8 +24,8 @@ type originQueue struct {
 // originChanges is a set of changes to origins, by their local index. Indices are reused, so a batch stores the drops
 // before the origins.
 type originChanges struct {
-	origins map[uint32]replication.Origin
-	dropped map[uint32]bool
+	origins map[uint32]replication.Origin // the new or changed origins
+	dropped map[uint32]bool               // the indices whose origins were forgotten
 }
 
 func newOriginChanges() originChanges {
@@ -46,7 +46,7 @@ func (c originChanges) add(dropped []uint32, origins []replication.Origin) {
 // batchOrigins has the changes to origins that one batch stores. They are requeued if the batch fails.
 type batchOrigins struct {
 	origins []replication.Origin
-	dropped []uint32 // indices
+	dropped []uint32 // the indices of the origins to delete from the disk
 }
 
 // add queues the origins that one step of replication has changed, and the indices that it has dropped. The drops are
@@ -154,6 +154,7 @@ const (
 
 // parseOrigin is the inverse of appendOrigin. It does not set Index, which is in the metadata key.
 func parseOrigin(b []byte) (o replication.Origin, err error) {
+	// 20 bytes of fixed fields, and a name of at least one byte.
 	if len(b) < 21 {
 		return o, errors.New("an origin is too short")
 	}

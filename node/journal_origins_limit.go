@@ -8,7 +8,8 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// writePauseReason returns why this node may not start a new origin, and so takes no writes. It returns "" if it may.
+// writePauseReason returns why this node takes no writes after too many restarts, or "" if it takes them. Each run that
+// writes adds an origin, and replication has room for only so many.
 func (r *replicator) writePauseReason() string {
 	const restarted = "this node has restarted too often for replication"
 	switch pause := time.Duration(r.writePause.Load()); pause {
@@ -25,9 +26,9 @@ func (r *replicator) writePauseReason() string {
 // crashLoopAdvice ends the messages about too many restarts.
 const crashLoopAdvice = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
 
-// originWarnings returns a warning long before [replication.Replica.WritePause] stops the writes of a node. It covers
-// the peers too, because a node in a crash loop may not stay up long enough to warn. The alert RevokdManyRestarts has
-// the same thresholds.
+// originWarnings returns a warning if restarts have left so many origins that a node may later have to stop taking
+// writes ([replication.Replica.WritePause]). It counts the peers' origins too, because a node in a crash loop may not
+// stay up long enough to warn. The alert RevokdManyRestarts has the same thresholds.
 func (r *replicator) originWarnings() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

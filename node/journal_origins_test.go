@@ -43,6 +43,7 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 			b := new(journal.Batch)
 			for ; runs < total; runs++ {
 				id := replication.MakeOrigin(random(), replication.Urgent)
+				// The indices begin above 10, clear of those that the real runs have used.
 				b.Put(originKey(10+runs), appendOrigin(nil, replication.Origin{ID: id, Node: "a"}))
 				record.Fingerprint.Hi = random()
 				dot := uint64(replication.MakeDot(10+runs, 1))
@@ -76,14 +77,16 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 			}
 		}
 
-		// The warning begins with the 1025th origin.
+		// The warning begins when a node has more than 1024 origins, an eighth of replication.MaxOrigins. The write
+		// after the restart adds the 1025th.
 		simulateRuns(1024)
 		a := restart()
 		wantWarning(false)
 		wantSuccess(revokeAt(a, "early"))
 		wantWarning(true)
 
-		// One more run may write. Later ones must first stay up for a minute.
+		// The pause begins at 3072 origins, three quarters of what one node may have. The simulated runs and "early"
+		// make 3071, so one more run may write. Later ones must first stay up for a minute.
 		simulateRuns(3070)
 		wantSuccess(revokeAt(restart(), "last"))
 		for range 2 {
@@ -117,19 +120,24 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 	})
 }
 
-// A new origin may reuse the index of a dropped one before the drop is on disk, even across a failed batch. The next
-// batch deletes the old entries first, and then stores the latest state of the new origin.
+// The journal stores each origin under a small index, which a new origin may reuse before the old one's deletion is on
+// disk. Even after a failed batch, the next batch must delete the old entries first, and then store the latest state of
+// the new origin. In the other order it would delete the new origin.
 func TestReusedOriginIndexIsStoredAfterTheDrop(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: t.TempDir()})
 	defer stop()
 
+	// The origin at index 5 is dropped, and a new one takes the index. A batch takes both changes.
 	queue := &n.replicator.origins
 	queue.add(nil, []uint32{5})
 	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new"}}, nil)
 	failed := queue.take()
+
+	// While that batch is written, the new origin changes: it is sealed at sequence number 3. Then the batch fails.
 	queue.add([]replication.Origin{{Index: 5, ID: 9, Node: "new", Sealed: 3}}, nil)
 	queue.requeue(failed)
 
+	// The next batch deletes the old origin and its version vector entry (a nil value deletes), and stores the new one.
 	b := new(journal.Batch)
 	n.putOrigins(b)
 	if len(b.Meta) != 3 {
@@ -150,12 +158,16 @@ func TestReusedOriginIndexIsStoredAfterTheDrop(t *testing.T) {
 // stores the drop and only the new origin.
 func TestRequeuedBatchesKeepOnlyTheNewOriginOfAnIndex(t *testing.T) {
 	queue := &newReplicator(&Node{}).origins
+	// The first batch stores the origin 50 at index 5.
 	queue.add([]replication.Origin{{Index: 5, ID: 50}}, nil)
 	first := queue.take()
+
+	// The second batch drops it, and stores the origin 52 at the same index.
 	queue.add(nil, []uint32{5})
 	queue.add([]replication.Origin{{Index: 5, ID: 52}}, nil)
 	second := queue.take()
 
+	// Both fail, and one batch takes their changes again.
 	queue.requeue(first)
 	queue.requeue(second)
 	b := queue.take()

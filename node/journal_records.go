@@ -16,7 +16,9 @@ const maxUnwrittenBytes = 64 << 20
 
 // recordWrite is the state of a journal batch with records.
 type recordWrite struct {
-	token    uint64                    // replication.JournalWrite.Token; 0 if the batch must not count as durable yet
+	// token is the serial number of the write (replication.JournalWrite.Token), which is reported as durable when the
+	// batch is. It is 0 if the batch must not count as durable yet.
+	token    uint64
 	vector   []replication.VectorEntry // the version vector entries to store with the records
 	shapes   []revocation.ShapeID      // the shapes of the records, each once
 	origins  batchOrigins              // the changes to origins that the batch stores
@@ -28,8 +30,8 @@ type recordWrite struct {
 func (w *recordWrite) assign(n *Node, b *journal.Batch) {
 	n.clearBlank(b)
 
-	// Store this node's name as the journal's owner. With neither a name nor a version vector on disk, the next start
-	// would take a peer for the owner, and assume that all of that peer's records are here.
+	// Store this node's name as the journal's owner. If a journal has neither a name nor a version vector, readOrigins
+	// guesses the owner from its origins. It could pick a peer, and assume that all of that peer's records are here.
 	if owner, _ := n.journal.Get(metaNode); string(owner) != n.cfg.Name {
 		b.Put(metaNode, []byte(n.cfg.Name))
 	}
@@ -46,6 +48,8 @@ func (w *recordWrite) assign(n *Node, b *journal.Batch) {
 	}
 }
 
+// committed notes that the journal now has records with the shapes of b, unless b has failed, and passes the result to
+// the replicator.
 func (w *recordWrite) committed(n *Node, b *journal.Batch, err error) {
 	if err == nil {
 		for _, id := range w.shapes {
@@ -68,8 +72,9 @@ func (r *replicator) persist(w *replication.JournalWrite) {
 
 	b := newRecordBatch(w)
 	if r.diskLacksRecords {
-		// A backfill is running and may have passed these records, so they are written now. But their version vector is
-		// stored, and they count as durable, only when the backfill is complete.
+		// A backfill is rewriting the records that the disk has refused. Its scan of the table may be past these new
+		// records, so they are written now. But their version vector is stored, and they count as durable, only when
+		// the backfill is complete.
 		for _, v := range w.Vector {
 			r.deferredVector[v.Index] = max(r.deferredVector[v.Index], v.Number)
 		}
@@ -160,7 +165,8 @@ func (r *replicator) committed(b *journal.Batch, err error) {
 func (r *replicator) finishBatch(b *journal.Batch, err error) {
 	w := b.User.(*recordWrite)
 
-	// Release the batch's share of the limit, and wake the readers of sessions that wait for room.
+	// Stop counting the batch against maxUnwrittenBytes, and wake the sessions that have paused reading because of that
+	// limit.
 	wasFull := r.unwrittenBytes > maxUnwrittenBytes
 	r.unwrittenBytes -= len(b.Records) + 64
 	if wasFull && r.unwrittenBytes <= maxUnwrittenBytes {

@@ -21,10 +21,11 @@ func TestBackfillRestoresRefusedPeerRecords(t *testing.T) {
 	t.Run("later records", func(t *testing.T) { testBackfillOfPeerRecords(t, 10) })
 }
 
-// testBackfillOfPeerRecords has node a send records to node b. The disk of b stores the accepted first records, and
-// then fails once.
+// testBackfillOfPeerRecords has node a send records to node b, whose disk fails once. accepted is the number of records
+// that the disk stores before that.
 func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 	inVirtualTime(t, func(t *testing.T) {
+		// Start two linked nodes: a, which has no disk, and b, whose disk can be made to fail.
 		fs := &failingFS{gate: make(chan struct{})}
 		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
 		m.names = []string{"a", "b"}
@@ -130,13 +131,14 @@ func TestBacklogDrainsWithoutNewRecords(t *testing.T) {
 		n, stop := runNode(t, Config{Dir: t.TempDir()})
 		defer stop()
 
-		// Put a batch into the backlog, as enqueue does when the queue is full.
+		// Put a batch without records into the backlog, as enqueue does when the queue is full. Its content is
+		// arbitrary.
 		r := n.replicator
 		r.mu.Lock()
 		vector := []replication.VectorEntry{{Index: 9, Number: 1}}
 		b := newRecordBatch(&replication.JournalWrite{Token: 1, Vector: vector})
 		r.backlog = append(r.backlog, b)
-		r.unwrittenBytes += 64
+		r.unwrittenBytes += 64 // the overhead that enqueue counts for each batch
 		r.mu.Unlock()
 
 		deadline := time.Now().Add(20 * time.Second)
@@ -184,13 +186,14 @@ func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
 		ok = r.connected("x") && r.connected("y")
 	}
 
-	// Session x ends although its reader waits for the disk. The sleep usually lets the readers get that far, which the
-	// test cannot observe.
+	// Session x ends although its receiveLoop waits for the disk. The test cannot observe that wait, so the sleep gives
+	// both loops time to reach it.
 	time.Sleep(10 * time.Millisecond)
 	end()
 	<-ended
 
-	// The disk catches up after more than the timeout. Session y must survive.
+	// After more than the timeout, a finished batch brings the unwritten bytes back under the limit. Session y must
+	// survive.
 	clk.Advance(2 * sessionTimeout)
 	r.mu.Lock()
 	r.finishBatch(&journal.Batch{Records: make([]byte, 100), User: new(recordWrite)}, nil)

@@ -136,7 +136,7 @@ func (n *Node) mergeReplayed(records []byte, disk *replayState) error {
 			return fmt.Errorf("a record in the journal: %w", err)
 		}
 
-		if ring.Had(r.KeyNumber()) {
+		if ring.Had(r.KeyNumber()) { // the record's fingerprint key was removed
 			// A key is removed only after all its records have expired. If this record has not, the time on disk lags a
 			// little, or the key file was replaced.
 			if int64(r.RetainUntil()) > now/1000 {
@@ -148,6 +148,8 @@ func (n *Node) mergeReplayed(records []byte, disk *replayState) error {
 		if disk.invalidDot(replication.Dot(dot)) {
 			dot = 0
 		}
+
+		// The argument false lets the record use the table's reserved capacity too.
 		if _, err := n.table.Merge(r, dot, now, false); err != nil {
 			return fmt.Errorf("read the journal into memory: %w", err)
 		}
@@ -203,8 +205,9 @@ func (n *Node) readMeta(disk *replayState) error {
 		}
 		n.onDisk.policy = b
 
-		// A node that was still joining remains so. If it has copied records, its own lifetimes are the only guess at
-		// those of their writers, so the stored lifetimes remain a limit until a peer knows better.
+		// Policy.Unused is set while a node is still joining, and carries over to this run. If such a node has copied
+		// records, it does not know for which token lifetimes they were written, and its own stored lifetimes are the
+		// best guess. So Succeed keeps those as limits, which it would not do for an unused policy.
 		p.Unused = stored.Unused
 		stored.Unused = false
 		if _, blank := n.journal.Get(metaBlank); !blank {
@@ -214,6 +217,7 @@ func (n *Node) readMeta(disk *replayState) error {
 		n.table.SetPolicy(&p)
 	}
 
+	// Restore what earlier runs have learned about the claim names in tokens.
 	if b, ok := n.getLargeValue(metaSeen); ok {
 		n.tokenStats.trusted.Unmarshal(b)
 		n.tokenStats.all.Unmarshal(b)
@@ -285,9 +289,9 @@ type restoredOrigin struct {
 	vectorEntry   uint64 // the origin's entry in the version vector
 	highestNumber uint64 // highest sequence number among its replayed records
 	retainUntil   uint32 // latest retention time among them, in Unix seconds
-	// numbersInvalid is set if the origin's sequence numbers above vectorEntry are invalid, or all of them if the
-	// origin is fenced (another process has used it). Their records have been or will be written again under new
-	// numbers.
+	// numbersInvalid is set if peers cannot fetch some of the origin's records by their sequence numbers: those above
+	// vectorEntry if the origin is Partial, and all if it is Fenced (a copy of this node has used the same numbers).
+	// Those records have been or will be written again under new numbers.
 	numbersInvalid bool
 }
 
@@ -326,8 +330,8 @@ func (n *Node) readOrigins(disk *replayState) error {
 		}
 	}
 
-	// A backup can be restored under another node name. The owner matters because up to release 0.5 the version
-	// vector omits its origins.
+	// Prefer an owner's name that the journal states. It differs from this node's if a backup was restored under
+	// another name. The owner matters because up to release 0.5 the version vector omits the owner's origins.
 	if state, ok := n.journal.Get(metaVoters); ok {
 		if name, err := voters.Owner(state); err == nil {
 			disk.owner = name
@@ -339,7 +343,8 @@ func (n *Node) readOrigins(disk *replayState) error {
 	return nil
 }
 
-// invalidDot reports whether a replayed record must lose its dot: see restoredOrigin.numbersInvalid.
+// invalidDot reports whether a replayed record must lose its dot, because peers cannot fetch it by that sequence
+// number. The record is then written again under a new one.
 func (d *replayState) invalidDot(dot replication.Dot) bool {
 	o := d.origins[dot.Index()]
 	return o != nil && o.numbersInvalid && (o.Fenced || dot.Number() > o.vectorEntry)
@@ -364,7 +369,8 @@ func (d *replayState) distrustVector() (origins []replication.Origin) {
 	return origins
 }
 
-// replicationState returns the arguments of [replicator.begin] for the node with the given name.
+// replicationState returns the arguments of [replicator.begin] for the node with the given name. deadline adds the
+// slack to a retention time, and latest has the result for the longest-lived record of each origin, by index.
 //
 // Only the records that the stored version vector covers count as present. The exception is an origin that the
 // journal's owner wrote with a release up to 0.5. It is not marked Partial and has no entry in the vector, but each of
@@ -374,21 +380,24 @@ func (d *replayState) replicationState(name string, deadline func(uint32) uint32
 ) {
 	latest = make(map[uint32]uint32)
 	for _, o := range d.origins {
-		// Find the number up to which all records of the origin are present.
+		// Find the number up to which all records of the origin are present. own marks the exception described above.
 		own := (o.Node == name || o.Node == d.owner) && !o.Partial && !o.Fenced
 		if own {
 			o.vectorEntry = max(o.vectorEntry, o.highestNumber, o.Sealed)
 		}
-		if o.Fenced { // the entry may count this node's records, while peers have a clone's under those numbers
+		// Trust no number of a fenced origin: under the same numbers, peers may have the records of a copy of this
+		// node.
+		if o.Fenced {
 			o.vectorEntry = 0
 		} else if o.Node == name || o.Node == d.owner { // the run that wrote it has ended
 			o.Sealed = max(o.Sealed, o.vectorEntry)
 		}
 
-		if o.highestNumber == 0 && (own || o.Sealed > 0 && o.vectorEntry >= o.Sealed) { // all its records have expired
+		// An origin that has ended and has no records left on disk is sealed and marked as expired.
+		if o.highestNumber == 0 && (own || o.Sealed > 0 && o.vectorEntry >= o.Sealed) {
 			o.vectorEntry = max(1, o.vectorEntry)
 			o.Sealed = o.vectorEntry
-			o.Expires = 1 // a second long ago
+			o.Expires = 1 // in 1970, because 0 would mean that the time is not known yet
 		}
 
 		entry := replication.VectorEntry{Index: o.Index, Number: o.vectorEntry}

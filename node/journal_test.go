@@ -40,18 +40,19 @@ func TestEveryRuleSurvivesRestart(t *testing.T) {
 		mustWrite(t, n, r)
 	}
 
+	// The verdict for a token with these claims, besides iss, iat and exp.
 	wantByClaims := map[string]revocation.Status{
-		`"jti":"denied"`:              revocation.Revoked,
-		`"jti":"other"`:               revocation.Active,
-		`"sid":"gone"`:                revocation.Revoked,
-		`"sub":"alice"`:               revocation.Revoked,
-		`"sub":"alice","sid":"kept"`:  revocation.Active,
-		`"sub":"alice","sid":"other"`: revocation.Revoked,
-		`"sub":"bob","ver":6`:         revocation.Revoked,
-		`"sub":"bob"`:                 revocation.Revoked,
-		`"sub":"bob","ver":7`:         revocation.Active,
-		`"sub":"carol"`:               revocation.Revoked,
-		`"sub":"dave"`:                revocation.Active,
+		`"jti":"denied"`:              revocation.Revoked, // by its id
+		`"jti":"other"`:               revocation.Active,  // no rule matches
+		`"sid":"gone"`:                revocation.Revoked, // by its session
+		`"sub":"alice"`:               revocation.Revoked, // by the user's cutoff
+		`"sub":"alice","sid":"kept"`:  revocation.Active,  // exempt from that cutoff
+		`"sub":"alice","sid":"other"`: revocation.Revoked, // not exempt
+		`"sub":"bob","ver":6`:         revocation.Revoked, // ver is below 7
+		`"sub":"bob"`:                 revocation.Revoked, // a missing ver counts as below
+		`"sub":"bob","ver":7`:         revocation.Active,  // ver is not below 7
+		`"sub":"carol"`:               revocation.Revoked, // blocked
+		`"sub":"dave"`:                revocation.Active,  // blocked and unblocked
 	}
 	checkVerdicts := func(n *Node) {
 		t.Helper()
@@ -61,7 +62,7 @@ func TestEveryRuleSurvivesRestart(t *testing.T) {
 			if err != nil {
 				t.Fatalf("revocation.ParseClaims: %v", err)
 			}
-			c.SetHeaderKID("another")
+			c.SetHeaderKID("another") // not the revoked signing key k1
 			if v := n.Check(c); v.Status != want {
 				t.Errorf("Check(%s) = %s (%s), want %s", claims, v.Status, v.Cause, want)
 			}
@@ -129,8 +130,8 @@ func TestWrongClockAtRestartLosesNoRevocation(t *testing.T) {
 	for _, wrong := range []time.Duration{time.Hour, -time.Hour, 30 * day, -30 * day, -50 * 365 * day} {
 		dir, clk := t.TempDir(), clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-		mustWrite(t, n, deny(t, "j1"))
-		if err := n.runHousekeeping(t.Context()); err != nil {
+		mustWrite(t, n, deny(t, "j1"))                         // revokes aliceToken for an hour
+		if err := n.runHousekeeping(t.Context()); err != nil { // stores the right time on disk
 			t.Fatalf("runHousekeeping: %v", err)
 		}
 		stop()
@@ -213,7 +214,7 @@ func TestClockJumpsDoNotExpireRecordsEarly(t *testing.T) {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 		mustWrite(t, n, deny(t, "j1"))
 
-		// The clock jumps every seven minutes, until the jumps are used up.
+		// The clock jumps at minutes 3, 10, 17 and so on, until the jumps are used up. wrong is their sum.
 		wrong := time.Duration(0)
 		for minute := range 70 { // an hour, and 10 minutes of slack
 			if minute%7 == 3 && minute/7 < len(jumps) {
@@ -449,6 +450,7 @@ func TestSupersededRecordsLeaveTheDisk(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 
+	// alice is blocked and unblocked many times, and bob is blocked once.
 	for range sweep.Size(t, 100, 500) {
 		clk.Advance(time.Millisecond)
 		n.tick()
@@ -457,7 +459,9 @@ func TestSupersededRecordsLeaveTheDisk(t *testing.T) {
 	}
 	mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=bob")})
 
-	for range 4 { // the file is closed, then sorted by expiry
+	// Over some hours the journal closes its current file and rewrites it into files sorted by expiry. That rewrite
+	// drops the replaced records.
+	for range 4 {
 		runExpiry(t, n)
 		clk.Advance(time.Hour)
 	}
@@ -522,6 +526,7 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 	}
 	wantStatus(t, n, c, revocation.Active)
 
+	// The journal would keep the long block's entry for its retention time plus the default slack.
 	const slackSeconds = 600
 	want := int64(longRecord.RetainUntil()) + slackSeconds
 	if until := n.entryDeadline(ignoreErr(appendEntry(nil, longRecord, 0))); until != want {
@@ -576,7 +581,13 @@ func TestJournalRefusesAnotherSlack(t *testing.T) {
 	for _, c := range []struct {
 		slack   time.Duration
 		refused bool
-	}{{20 * time.Minute, false}, {10 * time.Minute, true}, {0, true}, {time.Hour, true}, {20 * time.Minute, false}} {
+	}{
+		{slack: 20 * time.Minute, refused: false},
+		{slack: 10 * time.Minute, refused: true},
+		{slack: 0, refused: true},
+		{slack: time.Hour, refused: true},
+		{slack: 20 * time.Minute, refused: false},
+	} {
 		if err := runWithSlack(c.slack); errors.Is(err, ErrSlack) != c.refused || !c.refused && err != nil {
 			t.Errorf("Run(slack %s) = %v, want ErrSlack: %t, and no other error", c.slack, err, c.refused)
 		}

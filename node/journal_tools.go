@@ -17,7 +17,7 @@ type Damage = journal.Damage
 type JournalReport struct {
 	Dir         string
 	KeyID       revocation.KeyID
-	Incarnation string
+	Incarnation string // the id of the data directory, which a repair or a restore changes
 	Files       int
 	Bytes       int64
 	Torn        int64 // bytes of a torn, unacknowledged last write, which the next start removes
@@ -25,7 +25,7 @@ type JournalReport struct {
 	Live        int64 // records whose deadline, including the slack, has not passed
 	Expired     int64
 	Unusable    int64 // records that cannot be parsed, or live ones whose list of claim names is lost
-	Shapes      int
+	Shapes      int   // readable definitions of a [revocation.Shape]
 
 	Oldest, Newest   time.Time // the earliest and latest time when live records were made; zero if unknown
 	Earliest, Latest time.Time // the earliest and latest ExpiresAt of live records; zero if there are none
@@ -33,13 +33,13 @@ type JournalReport struct {
 	Damage []Damage
 }
 
-// Whole reports whether a node can start with the journal.
+// Whole reports whether the journal has neither damage nor unusable records, so that a node can start with it.
 func (r *JournalReport) Whole() bool { return len(r.Damage) == 0 && r.Unusable == 0 }
 
 // JournalRecord has the fields of a record that can be read without the fingerprint key.
 type JournalRecord struct {
-	Fingerprint string // hex
-	Rule        string
+	Fingerprint string    // hex
+	Rule        string    // the name of its [revocation.Class], or "part": see [revocation.Record.IsPart]
 	Since       time.Time // time when it was made, or its cutoff; zero if the rule has none
 	ExpiresAt   time.Time
 }
@@ -164,9 +164,9 @@ type RepairReport struct {
 	Dir         string
 	Repaired    bool     // false: there was nothing to repair, and nothing changed
 	Damage      []Damage // the parts that were lost
-	Kept        int64    // number of records
+	Kept        int64    // the number of records that the repaired journal has
 	Unusable    int64    // readable records that were dropped, because their list of claim names was lost
-	Incarnation string   // new if Repaired is set
+	Incarnation string   // the id of the data directory; a repair gives it a new one
 	Quarantined []string // new places of damaged files, relative to Dir
 }
 

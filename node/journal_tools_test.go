@@ -35,7 +35,8 @@ func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 	for i := range 10 {
 		mustWrite(t, n, deny(t, fmt.Sprint("j", i)))
 	}
-	// A block also has a part, and both are journaled twice. That makes 12 records in 14 entries.
+	// A block is two records: the rule and a part ([revocation.Record.IsPart]). Both are journaled twice, so with the
+	// ten denies there are 12 records in 14 entries.
 	mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")})
 
 	var image bytes.Buffer
@@ -137,7 +138,8 @@ func TestDescribeJournalCountsLiveAndExpiredRecords(t *testing.T) {
 	mustWrite(t, n, short)
 	clk.Advance(time.Second)
 	mustWrite(t, n, long)
-	// This rule has three parts, so there are six records in all.
+	// This rule is stored as a main record and three parts ([revocation.Record.IsPart]). With the two denies there are
+	// six records. The rule expires after 24 hours, before the long deny.
 	mustWrite(t, n,
 		revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}})
 
@@ -263,7 +265,8 @@ func TestRepairDropsRecordsOfLostShape(t *testing.T) {
 		t.Errorf("Unusable = %d, want 1: the second deny", report.Unusable)
 	}
 
-	// The repair keeps the four entries of the block, and drops the second deny.
+	// The first deny is lost with the damaged batch. The repair drops the second, whose shape is now undefined, and
+	// keeps the block: two records that are each journaled twice.
 	repaired, err := RepairJournal(t.Context(), dir, start)
 	if err != nil {
 		t.Fatalf("RepairJournal: %v", err)
@@ -376,6 +379,7 @@ func TestBackupAwaitsRecordsOfPeers(t *testing.T) {
 	t.Parallel()
 	for _, result := range []error{nil, errInjected} {
 		inVirtualTime(t, func(t *testing.T) {
+			// Start two linked voters: a, whose disk can be made to hang, and b, which has no disk.
 			fs := &hangingFS{FS: journal.OS(), release: make(chan error, 1)}
 			m := newMesh(t, Config{Key: testKey, Durability: DurabilityMemory}, "b")
 			m.names = []string{"a", "b"}

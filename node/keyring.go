@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrKeys: a change of the fingerprint keys was refused, or is not in force on all nodes yet. The error message gives
-// the reason.
+// ErrKeys means that a change of the fingerprint keys was refused, or is not in force on all nodes yet. The message
+// gives the reason.
 var ErrKeys = errors.New("the fingerprint keys were not changed")
 
 // KeysError gives the reason why a change of the fingerprint keys was refused, or names the nodes where it is not in
@@ -29,8 +29,9 @@ func (e *KeysError) Error() string { return ErrKeys.Error() + ": " + e.Why }
 func (e *KeysError) Is(target error) bool { return target == ErrKeys }
 
 const (
-	// ringRetryInterval is how often a key ring that could not be adopted is retried. At the same interval the peers
-	// are told if the expiry of the last record under the older key has moved.
+	// ringRetryInterval is how often the node retries a key ring that it could not adopt. It is also how often the node
+	// tells its peers, if that has changed, until when it has live records under the older key. They need that time to
+	// decide whether the key may be removed.
 	ringRetryInterval = time.Second
 	// defaultRingTimeout is how long a change waits for the other voters.
 	defaultRingTimeout = 10 * time.Second
@@ -45,14 +46,16 @@ type ringState struct {
 	// takes effect only between writes.
 	writes sync.RWMutex
 
-	changing sync.Mutex      // serializes changes, from writing the file to updating the table
-	attempt  revocation.Ring // the newest ring that may be in the file; guarded by changing
+	changing sync.Mutex // serializes changes, from writing the file to updating the table
+	// lastAttempted is the newest ring that this node has tried to write to the key file. The file may have it even if
+	// that write failed. changing guards it.
+	attempt revocation.Ring
 
 	mu          sync.Mutex      // guards the fields below; not held across calls
 	offered     revocation.Ring // the newest ring that a peer has sent
 	tried       revocation.Ring // the last offered ring that this node has tried to use
-	lastFailure string          // why tried is not in force; it is logged once
-	changed     chan struct{}   // closed and replaced when a peer has sent its ring, or the ring in force changes
+	lastFailure string          // why lastTriedOffer is not in force; it is logged once
+	changed     chan struct{}   // closed and replaced when a peer sends its ring, or the ring in force changes
 	wake        chan struct{}   // tells ringLoop that there is an offer
 }
 
@@ -122,7 +125,8 @@ func (n *Node) adoptRingLocked(ring revocation.Ring) error {
 		return fmt.Errorf("%w: the node has no file for its keys", revocation.ErrKey)
 	}
 
-	// Writers must wait, because the table may refuse their key between Retire and SetRing.
+	// Retire makes the table refuse records under the keys that ring removes, and SetRing installs the new keys. In
+	// between the table may refuse the key that writes use, so they must wait.
 	state.writes.Lock()
 	defer state.writes.Unlock()
 	if err := n.table.Retire(ring, n.Now()); err != nil {

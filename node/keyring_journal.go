@@ -15,7 +15,8 @@ import (
 const metaKeyID = "key/"
 
 // putKeyIDs adds the ids of the keys that a batch's records use, unless they are on disk. Keys without records are left
-// out: such a key may yet lose against a concurrently added one, and its entry would then stop the next start.
+// out. If two nodes add different keys at once, only one key stays in the ring, and a start fails if the journal lists
+// a key that the ring lacks.
 func (n *Node) putKeyIDs(b *journal.Batch) {
 	if !anyKeyNumber(b.Records, func(number uint8) bool { return number > 0 }) { // the first key needs no entry
 		return

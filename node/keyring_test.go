@@ -118,11 +118,11 @@ func rotateUnderWrites(t *testing.T, pause time.Duration) {
 	type written struct {
 		jti   string
 		acked time.Time
-		until time.Time
+		until time.Time // when the revocation expires
 	}
 	var mu sync.Mutex
 	var acknowledged []written
-	var counts [3]int
+	var counts [3]int // acknowledged writes, by node
 	// A write or a restart takes its node out of the channel, so that they exclude each other. A mutex would stop
 	// virtual time.
 	var idleNode [3]chan *Node
@@ -171,6 +171,7 @@ func rotateUnderWrites(t *testing.T, pause time.Duration) {
 		mu.Lock()
 		list := append([]written(nil), acknowledged...)
 		mu.Unlock()
+		// Check only the latest thousand, to keep each round short.
 		for _, d := range list[max(0, len(list)-1000):] {
 			for _, name := range m.names {
 				before := time.Now()
@@ -230,6 +231,7 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newKeyringMesh(t, "a", "b", "c")
+		// Without its directory, c cannot write its key file.
 		if err := os.Remove(filepath.Dir(m.cfgs["c"].RingFile)); err != nil {
 			t.Fatalf("os.Remove: %v", err)
 		}
@@ -351,7 +353,7 @@ func TestOneOfTwoConcurrentKeyAdditionsWins(t *testing.T) {
 					i, err, has)
 			}
 		}
-		m.changeKeys("c", KeyChange{Drop: keys[1].ID})
+		m.changeKeys("c", KeyChange{Drop: keys[1].ID}) // back to one key for the next round
 	}
 }
 
@@ -394,7 +396,7 @@ func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	}
 
 	m.waitUntil("c has caught up and retired its key", func() bool {
-		return m.nodes["c"].caughtUp.Load() && m.nodes["c"].table.Leaving()
+		return m.nodes["c"].caughtUp.Load() && m.nodes["c"].table.Leaving() // Leaving: the key in use is retired
 	})
 	now := time.Now()
 	request := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
@@ -416,15 +418,15 @@ func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	})
 }
 
-// Of two keys that are added at once, one loses. A node that wrote records while the losing key was in its ring can
-// still restart, and restore its backup, with the winning ring.
+// If two nodes add different keys at once, only one of the two rings wins. A node that wrote records while it had the
+// losing ring can still restart, and restore its backup, with the winning ring.
 func TestNodeRestartsAfterItsAddedKeyLost(t *testing.T) {
 	cfg := Config{
 		Key: testKey, Clock: clock.System(), Dir: filepath.Join(t.TempDir(), "journal"),
 		RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Slack: time.Second,
 	}
 
-	// rings[0] loses against rings[1].
+	// Make two rings that each add another key, and order them so that rings[0] loses against rings[1].
 	var rings [2]revocation.Ring
 	for i := range rings {
 		var err error
@@ -436,6 +438,7 @@ func TestNodeRestartsAfterItsAddedKeyLost(t *testing.T) {
 		rings[0], rings[1] = rings[1], rings[0]
 	}
 
+	// The node adopts the losing ring and then the winning one, and writes a record with each.
 	now := time.Now()
 	n, stop := runNode(t, cfg)
 	for i, ring := range rings {
@@ -455,6 +458,7 @@ func TestNodeRestartsAfterItsAddedKeyLost(t *testing.T) {
 	}
 	stop()
 
+	// After a restart it has the winning ring and both records.
 	n, stop = runNode(t, cfg)
 	defer stop()
 	for i := range rings {
@@ -532,7 +536,7 @@ func TestOneOfTwoConflictingKeyChangesWins(t *testing.T) {
 		case use == nil && keys[0].ID != next.ID(), drop == nil && len(keys) != 1, use != nil && drop != nil:
 			t.Fatalf("Use = %v, Drop = %v, Keys() = %+v; want one success that the keys reflect", use, drop, keys)
 		}
-		if len(keys) == 2 {
+		if len(keys) == 2 { // Use has won: go back to one key for the next round
 			m.changeKeys("c", KeyChange{Drop: old})
 		}
 	}

@@ -83,7 +83,8 @@ type mesh struct {
 	t     testing.TB
 	names []string
 	wrap  func(node, peer string, s Stream) Stream // wraps each end of each stream; may be nil
-	// voting is set if the nodes agree on the voters by consensus. Otherwise start makes all of names voters.
+	// voting is set if the nodes agree on the voters by consensus. Otherwise mesh.start declares every node in names a
+	// voter.
 	voting  bool
 	nodes   map[string]*Node
 	stops   map[string]func() // by name: stops and closes the node; may be called twice
@@ -152,6 +153,7 @@ func (m *mesh) start(name string, c Config) {
 	})
 
 	if !m.voting {
+		// The number and the hash are arbitrary, but nodes count for each other only if theirs are the same.
 		n.setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 	}
 	m.waitUntil(name+" has read its journal", func() bool { return n.replayed.Load() })
@@ -211,7 +213,7 @@ func claimsAt(t testing.TB, iat time.Time, jti string) *revocation.Claims {
 // failingFS is a file system whose writes fail on demand. Its Sync is slow and makes nothing durable.
 type failingFS struct {
 	failuresLeft atomic.Int32  // how many of the next writes fail with errInjected
-	gate         chan struct{} // a failing write blocks until this is closed
+	gate         chan struct{} // a failing write blocks until the test closes this
 }
 
 func (f *failingFS) open(name string, flag int) (journal.File, error) {

@@ -18,15 +18,18 @@ import (
 // replicator drives the replication state machine: it feeds it events and carries out its outputs on the sessions, the
 // journal and the waiting calls.
 type replicator struct {
-	earlierClients       atomic.Int32 // number of sessions with [SessionPeer.Earlier]
-	uniqueIDsOnlyClients atomic.Int32 // number of sessions with [SessionPeer.UniqueIDsOnly]
-	n                    *Node
-	incarnation          replication.Incarnation // of the data directory
-	epoch                uint64                  // identifies this run; random, so a copied directory gets another
+	// These count the connected clients of earlier releases, which lack some rules: those with [SessionPeer.Earlier],
+	// and those with [SessionPeer.UniqueIDsOnly].
+	earlierClients       atomic.Int32
+	uniqueIDsOnlyClients atomic.Int32
+
+	n           *Node
+	incarnation replication.Incarnation // identifies the data directory; a wiped or restored one gets another
+	epoch       uint64                  // identifies this run; random, so a copied directory gets another
 
 	// mu guards the fields below. It is taken before the journal's locks, never after. No code blocks while holding it.
 	mu            sync.Mutex
-	core          *replication.Replica            // nil until the journal has been read
+	core          *replication.Replica            // the state machine; nil until the journal has been read
 	sessions      map[replication.PeerID]*session // with nodes and with clients
 	byName        map[string]*session             // sessions with nodes, not with clients
 	lastPeer      replication.PeerID              // the id of the newest session
@@ -35,10 +38,11 @@ type replicator struct {
 	readsDone     chan struct{}                   // closed when more quorum reads complete; nil while none is awaited
 	voters        replication.Voters              // the list in force
 	isVoter       bool                            // this node, with its present data directory, is a voter
-	caughtUpPeers []replication.CaughtUp          // peers that this node has durably caught up with; see takeCaughtUp
-	lastOwnDot    [2]replication.Dot              // the last dot that this run has assigned, by lane; 0: no origin yet
+	caughtUpPeers []replication.CaughtUp          // peers durably caught up with, until votersLoop collects them
+	lastOwnDot    [2]replication.Dot              // this run's last urgent and last bulk dot; 0: none yet
 
-	// Records on their way to the disk, in the order of their write tokens: see journal_records.go.
+	// These fields track records on their way to the disk. Each journal write has a token, a serial number that the
+	// state machine assigns, and writes become durable in that order.
 	backlog          []*journal.Batch  // batches for which the journal's queue had no room
 	unwrittenBytes   int               // size of the backlog and of unfinished batches in the journal
 	roomFreed        *sync.Cond        // signalled when unwrittenBytes falls, or the replicator or a session ends
@@ -47,22 +51,23 @@ type replicator struct {
 	diskLacksRecords bool              // the disk has refused a batch, so it lacks records that are in memory
 	backfill         *backfill         // set while the missing records are written
 	deferredVector   map[uint32]uint64 // version vector entries to store when the backfill is complete
-	lastSent         uint64            // replication.JournalWrite.Token of the latest write
+	lastSent         uint64            // the token of the latest journal write
 	lastDurable      uint64            // the token up to which all writes are durable
-	diskWaiters      []diskWaiter      // in the order of their tokens
+	diskWaiters      []diskWaiter      // writes that wait for the disk, in the order of their tokens
 
-	toReissue    []replication.Record // records that need a new dot: see reissueLoop
+	toReissue    []replication.Record // records that reissueLoop must write again, to give them a dot
 	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
 
 	nextTick time.Duration // time of the next tick, on the clock Node.elapsed
 	timer    *time.Timer   // fires at nextTick; nil until run begins
 
 	origins    originQueue  // has its own lock
-	writePause atomic.Int64 // the latest result of replication.Replica.WritePause; read without mu
+	writePause atomic.Int64 // time.Duration that this run must last before it may write; read without mu
 }
 
-// maxReissues limits the queue of records that wait for a new sequence number. If merged records do not fit, the state
-// machine asks for them again; it does not for records that anti-entropy has repaired.
+// maxReissues limits the queue of records that wait for a new dot. Records that do not fit are dropped. The state
+// machine offers a record again if it is the merge of two others, but not if it came from anti-entropy, the periodic
+// comparison of tables.
 const maxReissues = 1 << 14
 
 func newReplicator(n *Node) *replicator {
@@ -115,7 +120,7 @@ func random() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// now reads the three clocks that the state machine uses.
+// now reads the three clocks that the state machine uses: the monotonic, the wall and the jump-filtered one (Guarded).
 func (r *replicator) now() replication.Now {
 	return replication.Now{Mono: r.n.elapsed.Mono(), Wall: r.n.cfg.Clock.Now().UnixMilli(), Guarded: r.n.Now()}
 }
@@ -144,7 +149,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 			s.wakeSender()
 		}
 	}
-	if out.Signers {
+	if out.Signers { // the set of nodes that exchange datagrams with this one has changed
 		r.n.members.gossip.SetRecipients(r.core.Signers())
 	}
 	if len(out.Gossip) > 0 {
@@ -299,7 +304,8 @@ func (r *replicator) connected(name string) bool {
 // publishStaleness makes the current staleness visible to checks, and marks the node as caught up once it is. r.mu must
 // be held.
 func (r *replicator) publishStaleness() {
-	// Compare clocks at once: writes wait for that, and the peer may soon be gone.
+	// If no peer has confirmed the wall clock yet, compare now instead of waiting for compareClocks. Writes are refused
+	// until then, and the peer may soon be gone.
 	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
 		m.measureLead()
 		for _, p := range r.core.Peers() {
@@ -307,8 +313,9 @@ func (r *replicator) publishStaleness() {
 		}
 	}
 
-	// The node counts as caught up only after it has tried to adopt the peers' fingerprint keys. Otherwise it could
-	// write records under a key that they have removed.
+	// The node counts as caught up once it has a peer's records (Leveled) and the peers' policies, or needs no peer. It
+	// must also have tried to adopt the peers' fingerprint keys. Otherwise it could write records under a key that they
+	// have removed.
 	if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.triedOffered() &&
 		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.isOnlyVoterLocked() || r.n.cfg.Cluster.StartAlone) {
 		r.n.setCaughtUp()
@@ -358,8 +365,9 @@ func (r *replicator) isOnlyVoter() bool {
 	return r.isOnlyVoterLocked()
 }
 
-// reissueLoop writes records that have no valid dot again, as writes of this node, so that they can be replicated. It
-// runs until ctx ends. If the write of a merged record fails, the state machine asks again.
+// reissueLoop writes records that have no valid dot again, as writes of this node, so that they can be replicated. An
+// example is the merge of two nodes' cutoffs for one user, which neither node wrote. If the write of such a merge
+// fails, the state machine offers it again. The loop runs until ctx ends.
 func (r *replicator) reissueLoop(ctx context.Context) error {
 	for {
 		select {

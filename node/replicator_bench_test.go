@@ -34,8 +34,8 @@ func benchRecordCount() int {
 var departedOrigin = replication.Origin{Index: 1, ID: replication.MakeOrigin(42, replication.Bulk), Node: "gone"}
 
 // preload puts records of departedOrigin into a node without a disk, as a start from a journal would, so its
-// replication log stays empty. The origin has written records in all, of which the node gets the first held. Their
-// sequence numbers are unrelated to the order of their fingerprints.
+// replication log stays empty. The parameter records is how many the origin has written, and the node gets those with
+// the sequence numbers 1 to held. The numbers are unrelated to the order of the fingerprints.
 func preload(b *testing.B, n *Node, records, held int) {
 	b.Helper()
 	one := deny(b, "x")
@@ -58,6 +58,7 @@ func preload(b *testing.B, n *Node, records, held int) {
 		if number > uint64(held) {
 			continue
 		}
+		// Spread the times over an hour, and the fingerprints over their whole range in ascending order.
 		rec.Value = value - int64(number%3_600_000)
 		rec.ExpiresAt = expires + uint32(number%3600)
 		rec.Fingerprint = revocation.Fingerprint{Hi: i*step + i*0x9e3779b97f4a7c15%step, Lo: i * 0x9e3779b97f4a7c15}

@@ -152,5 +152,6 @@ func (n *Node) Lookup(
 	return records, quorum, all, nil
 }
 
-// KeyID returns the id of the first fingerprint key.
+// KeyID returns the id of Config.Key, the first fingerprint key of the cluster. It stays the same when keys are
+// rotated.
 func (n *Node) KeyID() revocation.KeyID { return n.cfg.Key.ID() }

@@ -7,11 +7,11 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// datagramQueues connects the replicator and memberlist with gossipLoop, which signs and verifies datagrams. A full
-// queue drops datagrams, which is harmless because the network may drop them too.
+// datagramQueues connects the replicator and the gossip transport with gossipLoop, which signs and verifies datagrams.
+// A full queue drops datagrams, which is harmless because the network may drop them too.
 type datagramQueues struct {
 	key ed25519.PrivateKey           // signs the datagrams of this run
-	out chan []*replication.Datagram // rounds of datagrams to sign and send
+	out chan []*replication.Datagram // datagrams to sign and send, grouped by the step that made them
 	in  chan []byte                  // received messages that are not verified yet
 }
 
@@ -20,7 +20,7 @@ func newDatagramQueues() *datagramQueues {
 	return &datagramQueues{key: key, out: make(chan []*replication.Datagram, 128), in: make(chan []byte, 512)}
 }
 
-// send queues one round of datagrams for the network. It never blocks.
+// send queues the datagrams of one step of the state machine for the network. It never blocks.
 func (q *datagramQueues) send(round []*replication.Datagram) {
 	select {
 	case q.out <- round:
@@ -71,7 +71,8 @@ func (r *replicator) receiveDatagram(message []byte) {
 
 	var key ed25519.PublicKey
 	r.mu.Lock()
-	if r.core != nil && r.unwrittenBytes <= maxUnwrittenBytes { // sessions pause too while the disk is that far behind
+	// While the disk is far behind, key stays nil, so the datagram is dropped. Sessions pause then too.
+	if r.core != nil && r.unwrittenBytes <= maxUnwrittenBytes {
 		key = r.core.Signer(d)
 	}
 	r.mu.Unlock()

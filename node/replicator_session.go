@@ -13,7 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// ErrSession: the session cannot begin, or a newer session with the same node has replaced it.
+// ErrSession means that a session cannot begin, or that a newer session with the same node has replaced it.
 var ErrSession = errors.New("the session is not wanted")
 
 // Stream carries whole messages, in order, between a node and another node or a client replica. Send and Receive are
@@ -27,11 +27,12 @@ type Stream interface {
 // SessionPeer describes the other end of a stream.
 type SessionPeer struct {
 	Name   string // from its certificate; on a loopback address it is not verified
-	Client bool
+	Client bool   // the peer is a client replica, not a node
 	// Earlier is set for a client of an earlier release, which matches tokens only by sub, sid, client_id, tenant_id
 	// and jti.
 	Earlier bool
-	// UniqueIDsOnly is set for a client of a release without the rules for ids that repeat: see [Node.Upgraded].
+	// UniqueIDsOnly is set for a client of a release that assumes that no two tokens share an id. It lacks the rules
+	// for ids that repeat, which [Node.Upgraded] reports on.
 	UniqueIDsOnly bool
 	Dialed        bool // this node opened the connection
 	// These describe a client in [Node.Followers].
@@ -102,7 +103,7 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 		s.fail(ctx.Err())
 		n.replicator.mu.Lock()
 		defer n.replicator.mu.Unlock()
-		n.replicator.roomFreed.Broadcast() // wake the session's reader if it waits for the disk
+		n.replicator.roomFreed.Broadcast() // wake receiveLoop if it waits for the disk
 	})()
 
 	var writer sync.WaitGroup
@@ -251,15 +252,17 @@ func (r *replicator) closeSilentSessions() {
 	for _, s := range r.sessions {
 		if now-s.lastHeard > sessionTimeout && r.unwrittenBytes <= maxUnwrittenBytes {
 			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
-			// Unregister now: the stream may block much longer, and other nodes' reports about the peer count towards
-			// freshness only while there is no session with it.
+			// Unregister now, because the stream may block much longer. While the session is registered, this node
+			// ignores what other nodes report about the peer, and so could become stale.
 			r.unregister(s)
 		}
 	}
 }
 
-// Reauthenticate stops gossiping records with the nodes that have no session or are about to lose it. Call it after
-// closing the connections whose credentials are no longer trusted. For revokd's own packages only.
+// Reauthenticate makes the node forget the datagram keys of nodes that have no session or are about to lose it, so that
+// it gossips no records with them until they authenticate again. Call it after closing the connections whose
+// credentials are no longer trusted.
+// For revokd's own packages only.
 func (n *Node) Reauthenticate() { n.replicator.step(replication.ForgetSigners{}) }
 
 // Follower is a client replica that has a session with this node.

@@ -136,7 +136,9 @@ func TestConcurrentCutoffsConverge(t *testing.T) {
 				lacksDot = lacksDot || dot == 0
 				return true
 			})
-			if len(set) != 2*50+1 || lacksDot { // each cutoff has a part, and all share an index entry
+			// Each of the 50 cutoffs is two records, the rule and a part, and all share one entry of the wildcard
+			// index.
+			if len(set) != 2*50+1 || lacksDot {
 				return false
 			}
 			all = append(all, set)
@@ -203,7 +205,8 @@ func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 		write("b", fmt.Sprint("y", i))
 	}
 
-	// The version vector of b also claims 9 records of an origin that no peer can supply.
+	// Make the version vector of b also claim 9 records of an origin, with the arbitrary index 77, that no peer can
+	// supply.
 	lost := &journal.Batch{Meta: []journal.Meta{
 		{Key: originKey(77), Value: appendOrigin(nil, replication.Origin{ID: 77, Node: "gone"})},
 		{Key: vectorKey(77), Value: []byte{0, 0, 0, 0, 0, 0, 0, 9}},
@@ -212,7 +215,7 @@ func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 		t.Fatalf("Append: %v", err)
 	}
 
-	// Damage and repair the journal of b, and start it again.
+	// Damage the journal of b in the middle, so that the repair loses some of the 100 records, and start b again.
 	m.stops["b"]()
 	if report := damageAndRepair(t, m.nodes["b"].cfg.Dir, 0.5); report.Kept >= 100 {
 		t.Fatalf("RepairJournal = %+v, want fewer than 100 records kept", report)
@@ -242,8 +245,8 @@ func TestRepairedNodeFetchesLostRecords(t *testing.T) {
 	}
 }
 
-// A write that another node's record covers writes nothing itself. Confirming it then needs as many nodes to hold that
-// record as if the write had made it.
+// A write that repeats another node's revocation is covered by that record, and stores nothing itself. Confirm must
+// then wait until enough nodes hold the covering record, just as for a new one.
 func TestConfirmWaitsForTheCoveringRecord(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
 	m.waitCaughtUp()
@@ -327,6 +330,7 @@ func (unclosableStream) Close() {}
 func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
+		// Start two linked nodes: a, which has no disk, and b, whose disk can be made to fail.
 		fs := &failingFS{gate: make(chan struct{})}
 		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
 		m.names = []string{"a", "b"}
@@ -408,13 +412,15 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 			write(fmt.Sprint("z", i), AckLocal)
 		}
 		b := m.nodes["b"]
-		id := b.replicator.core.OriginOf(replication.Dot(b.replicator.core.Own()[0]))
+		id := b.replicator.core.OriginOf(replication.Dot(b.replicator.core.Own()[0])) // the origin of these 80 records
 		m.stops["b"]()
 		if report := damageAndRepair(t, b.cfg.Dir, 0.7); report.Kept >= 80 || report.Kept < 60 {
 			t.Fatalf("RepairJournal = %+v, want 60 to 79 records kept", report)
 		}
 
-		survivors := map[string]int{} // by node; the count of b adds up over the runs
+		// Start b three times. survivors counts, by node, the unreplicated records that are in force. The count of b
+		// adds up over the runs, while that of a starts over in each.
+		survivors := map[string]int{}
 		for run := range 3 {
 			m.start("b", b.cfg)
 			n := m.nodes["b"]
@@ -473,6 +479,7 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 func TestFencedOriginStaysInvalidAcrossRestarts(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
+	// rec is the record that the write stores. The test needs it to look up its dot later.
 	rec := n.table.Record(ignoreErr(n.table.Plan(deny(t, "j1"), n.Now(), n.Now())).Main())
 	mustWrite(t, n, deny(t, "j1"))
 

@@ -43,7 +43,8 @@ func (b *balancer) freeze(except int32) {
 // that still works is not interrupted for that.
 func TestWriteReplacesDeadConnection(t *testing.T) {
 	t.Parallel()
-	const streamConn, noConn = 2, 0 // connection 1 is that of Open
+	// Open makes connection 1 for its first contact, and connection 2 for the replication stream. None is number 0.
+	const streamConn, noConn = 2, 0
 	for _, test := range []struct {
 		name     string
 		mode     Mode
@@ -53,7 +54,7 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 		{"the stream lives", Full, streamConn, 0},
 		{"the stream lives, with a deadline", Full, streamConn, 4 * time.Second},
 		{"all are dead", Full, noConn, 4 * time.Second},
-		{"HTTP/2", Filter, noConn, 4 * time.Second},
+		{"all are dead, in Filter mode, which shares one HTTP/2 connection", Filter, noConn, 4 * time.Second},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -83,8 +84,8 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 	}
 }
 
-// A load balancer may pick a silent node several times in a row. The client keeps hedging at the same address until a
-// call gets through.
+// A load balancer may pick a silent node several times in a row. The client keeps starting further calls to the same
+// address, without waiting for the earlier ones, until one gets through.
 func TestWriteRetriesPastSilentNodesBehindBalancer(t *testing.T) {
 	t.Parallel()
 	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, assumeBalancer: true})

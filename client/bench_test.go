@@ -24,8 +24,8 @@ import (
 
 var benchKey = revocation.Key{1, 2, 3}
 
-// offlineClient returns a ready client that has no node. It holds n denied tokens and a few records of two other
-// shapes. heap and mapped are the bytes that it uses on and outside the Go heap.
+// offlineClient returns a ready client that has no node. It holds n revoked token ids, ten users and ten sessions. heap
+// and mapped are the bytes that it uses on and outside the Go heap.
 func offlineClient(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	b.Helper()
 	cfg := Config{Addrs: []string{"127.0.0.1:1"}, Mode: mode, MaxStaleness: 24 * time.Hour}
@@ -100,7 +100,8 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// plannedRecord returns the record that revokes the match in text, and defines its shape in table.
+// plannedRecord returns the record that revokes the match in text, and makes checks in table look up matches of its
+// [revocation.Shape].
 func plannedRecord(b *testing.B, table *revocation.Table, text string, now int64) revocation.Record {
 	b.Helper()
 	p, err := table.Plan(revocation.Request{Match: parseMatch(b, text), ExpiresAt: statedExpiry(text, now)}, now, now)
@@ -143,7 +144,7 @@ func benchTokens(b *testing.B, n int) []*revocation.Claims {
 type fakeNode struct {
 	core     *replication.Replica
 	table    *revocation.Table
-	index    uint32            // of the origin that it writes under
+	index    uint32            // the index in core of the origin, the numbered sequence of records, that it writes
 	next     uint64            // the number of its next record
 	template revocation.Record // each record is a copy of this one with a random fingerprint
 	rng      *rand.Rand
@@ -322,7 +323,8 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// BenchmarkFilterHits counts how many of 1 M checks of unrevoked tokens need a node, with three shapes of live records.
+// BenchmarkFilterHits counts how many of 1 M checks of unrevoked tokens need a node. Each check probes the filter for
+// the token id, the user and the session.
 func BenchmarkFilterHits(b *testing.B) {
 	forEachSize(b, func(b *testing.B, n int) {
 		c, _, _ := offlineClient(b, Filter, n)

@@ -14,8 +14,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// With the policy Allow or DenyAfter, Open succeeds while no node can be reached. The client gives real verdicts as
-// soon as a node answers.
+// With Config.OnUnknown set to Allow or DenyAfter, Open succeeds while no node can be reached. The client gives real
+// verdicts as soon as a node answers.
 func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -97,7 +97,7 @@ func TestCloseWithoutANodeEndsReady(t *testing.T) {
 // must not silently turn the checks off.
 func TestOpenDoesNotFailOpenWhenRefused(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.Identity = nil })
+	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.Identity = nil }) // refuses the first call of Open
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var log logBuffer
@@ -128,8 +128,8 @@ func TestOpenDoesNotFailOpenWhenRefused(t *testing.T) {
 func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 	t.Parallel()
 
-	// rotated returns a node that has switched to key, and has then revoked the token old7 for key 7, or old8 for key
-	// 8.
+	// rotated returns a node that has switched to key as its second one, and has then revoked the token "old<key[0]>".
+	// So the two nodes have different keys under the same number, and have revoked old7 and old8.
 	rotated := func(key revocation.Key) *server {
 		s := newServer(t, "127.0.0.1:0")
 		s.revoke(t, denyOldTokens(t, 0, 1)...)
@@ -160,8 +160,8 @@ func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 	wantStatus(t, c, "old7", revocation.Revoked)
 }
 
-// If the node is replaced by one with another first fingerprint key, Status reports ErrKeyChanged. A gateway relies on
-// that to open a new client.
+// If the node is replaced by one that was set up with another fingerprint key, Status reports ErrKeyChanged. A gateway
+// relies on that to open a new client.
 func TestStatusReportsChangedFirstKey(t *testing.T) {
 	t.Parallel()
 	before := newServer(t, "127.0.0.1:0")

@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// itemsExpireAt is the expiry of all items of tokenItems. It is fixed, so that a repeated item counts as covered
-// however much later it is sent.
+// itemsExpireAt is the expiry of all items of tokenItems. It is fixed, so that an item that is sent again adds nothing
+// to the first revocation, and counts in Bulk.Covered.
 var itemsExpireAt = time.Now().Add(2 * time.Hour)
 
 // tokenItems yields items that revoke the token ids "t<from>" up to, but not including, "t<to>".
@@ -78,13 +78,14 @@ func TestRevokeAllListsRefusedItemsAndGoesOn(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
 
+	// Items 1 to 7 are invalid. The first and the last two are valid.
 	good := Item{Match: Match{"iss": "i", "jti": "t1"}}
 	items := []Item{
 		good,
 		{},                                     // no target
 		{Match: Match{"iss": "i", "jti": 1.5}}, // a value of an unsupported type
 		{Token: "not a token"},
-		// Items 1 to 7 are invalid. This one expires too late.
+		// This one expires too late.
 		{Match: Match{"iss": "i", "sub": "a"}, ExpiresAt: time.Now().Add(1000 * 24 * time.Hour)},
 		{Match: Match{"iss": "i", "jti": "t2"}, Reason: "no such reason"},
 		{Token: "t", BelowClaim: "v"},              // a threshold needs a match
@@ -148,6 +149,8 @@ func TestRevokeAllCountsNotesAcrossChunks(t *testing.T) {
 	for _, i := range []int{1, maxChunkItems + 1, maxChunkItems + 2} {
 		items[i].Match["iss"] = "e"
 	}
+
+	// Notes[0] says that the node has seen no token yet, and Notes[1] is about the issuer.
 	afterFirstChunk := 0
 	got, err := c.RevokeAll(t.Context(), slices.Values(items), func(b Bulk) {
 		if afterFirstChunk == 0 {
@@ -215,14 +218,15 @@ func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 	}
 
 	for _, test := range []struct {
-		name, path string
-		revoke     func(*Client) error
-		renewed    revocation.Status // of a token that is issued between the two attempts
+		name    string
+		path    string // of the call whose response is lost
+		revoke  func(*Client) error
+		renewed revocation.Status // of a token that is issued between the two attempts
 	}{
-		{"default", "/Revoke", subject(), revocation.Revoked},
-		{"in bulk", "/RevokeStream", inBulk, revocation.Revoked},
-		{"own cutoff", "/Revoke", subject(IssuedBefore(time.Now())), revocation.Active},
-		{"own key", "/Revoke", subject(IdempotencyKey("k")), revocation.Active},
+		{"by default the cutoff moves", "/Revoke", subject(), revocation.Revoked},
+		{"in RevokeAll the cutoff moves", "/RevokeStream", inBulk, revocation.Revoked},
+		{"IssuedBefore fixes the cutoff", "/Revoke", subject(IssuedBefore(time.Now())), revocation.Active},
+		{"IdempotencyKey fixes the cutoff", "/Revoke", subject(IdempotencyKey("k")), revocation.Active},
 	} {
 		s := newServer(t, "127.0.0.1:0")
 		old, renewed := aliceClaims(t, "old"), aliceClaims(t, "renewed")

@@ -36,6 +36,7 @@ func TestCheckBatchAgreesWithCheck(t *testing.T) {
 			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 			waitCaughtUp(t, c, s)
 
+			// agree compares both calls for all tokens, and checks how many are active.
 			agree := func(wantActive int) {
 				t.Helper()
 				got := c.CheckBatch(make([]revocation.Verdict, 1), tokens)[1:] // it must append to dst
@@ -59,7 +60,8 @@ func TestCheckBatchAgreesWithCheck(t *testing.T) {
 			agree(23)
 
 			if mode == Full {
-				// Wait for the first anti-entropy round, whose allocations would be counted too.
+				// The client compares its records with the node's in the background (anti-entropy). Wait for the end of
+				// the first round, whose allocations would be counted too.
 				waitFor(t, c, "the end of the first anti-entropy round", func() bool {
 					c.mu.Lock()
 					defer c.mu.Unlock()
@@ -83,7 +85,7 @@ func TestCheckBatchAgreesWithCheck(t *testing.T) {
 // pausableDialer makes connections whose outgoing data can be held back and delivered later.
 type pausableDialer struct {
 	mu   sync.Mutex
-	held map[net.Conn][]byte // nil while nothing is held back
+	held map[net.Conn][]byte // the data that is held back; nil while not paused
 }
 
 // pausableConn is a connection of a pausableDialer.
@@ -129,8 +131,8 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 	for _, test := range []struct {
 		name         string
 		clients      int
-		syncTime     time.Duration // MaxStaleness is 30 s
-		noBetterNode bool          // the result of the last survey
+		syncTime     time.Duration // how long the sync seems to take; MaxStaleness is 30 s
+		noBetterNode bool          // the last survey of the nodes has found none to move to
 	}{
 		{"the replica is too stale", 1, 40 * time.Second, false},
 		{"the replica is almost too stale", 1, 28 * time.Second, false},

@@ -196,7 +196,12 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 // The test is not parallel: tests that keep the scheduler busy delay the client, which then rightly dials again.
 func TestClientKeepsOneConnection(t *testing.T) {
 	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
-	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {2, 1}, Filter: {1, 1}} {
+
+	// A Full client dials once for its first contact and once for its stream. In Filter mode they share a connection.
+	for mode, each := range map[Mode]struct{ dialed, kept int64 }{
+		Full:   {dialed: 2, kept: 1},
+		Filter: {dialed: 1, kept: 1},
+	} {
 		// net/http pools a new HTTP/2 connection only after handing it to the first call. Without latency that call
 		// can end first, and the next one dials again.
 		d := countingDialer{latency: 50 * time.Millisecond}

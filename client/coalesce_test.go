@@ -101,6 +101,7 @@ func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option)
 // jtiMatch returns the match for the token with this id.
 func jtiMatch(id any) Match { return Match{"iss": "i", "jti": fmt.Sprint(id)} }
 
+// inAnHour is the expiry for the revocations of token ids in these tests.
 var inAnHour = ExpiresAt(time.Now().Add(time.Hour))
 
 // Each revocation in a batch gets the result that a call of its own would have had. Items that the node refuses, or
@@ -110,10 +111,11 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	var p revokeRecorder
 	c, release := busyClient(t, &p)
 
+	// Queue five revocations that end differently, and send them as one batch.
 	denied := enqueue(t.Context(), t, c, jtiMatch("a"), inAnHour)
 	user := enqueue(t.Context(), t, c, Match{"iss": "i", "sub": "bob"})
 	expired := enqueue(t.Context(), t, c, jtiMatch("b"), ExpiresAt(time.Now().Add(-time.Hour)))
-	invalid := enqueue(t.Context(), t, c, jtiMatch("c"), inAnHour, Comment(string(make([]byte, 300))))
+	invalid := enqueue(t.Context(), t, c, jtiMatch("c"), inAnHour, Comment(string(make([]byte, 300)))) // too long
 	asked := false
 	broad := enqueue(t.Context(), t, c, Match{"iss": "other"}, Confirm(func(Confirmation) bool {
 		asked = true
@@ -317,6 +319,7 @@ func TestSecondCallOpensABatch(t *testing.T) {
 			first, second)
 	}
 
+	// The first call never ends, and the delay does not pass. The batch must get its turn all the same.
 	q.delay = time.Hour
 	if !q.awaitTurn(t.Context(), second, AckDefault) {
 		t.Error("awaitTurn with one call in flight = false, want true")

@@ -91,7 +91,7 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 	}{
 		"of another authority": {with(foreign), "certificate is untrusted"},
 		"refused by the node":  {trusting, "remote error: tls: unknown certificate authority"},
-		"a reader":             {with(issue(pki.Request{Role: pki.RoleReader, Name: "looker"})), "role may not"},
+		"of a mere reader":     {with(issue(pki.Request{Role: pki.RoleReader, Name: "looker"})), "role may not"},
 		"without TLS":          {Config{Addrs: []string{s.addr}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -200,7 +200,7 @@ func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	}
 
 	// Once the client has had the time to read the file again, the node accepts only the new token.
-	mono.offset.Store(int64(6 * time.Second))
+	mono.offset.Store(int64(6 * time.Second)) // the file is read every 5 s
 	s.api.Guard.SetCredentials(known(tokens[1]))
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
 		t.Fatalf("Revoke after the rotation = %v, want success", err)
@@ -338,7 +338,8 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 		}
 	}
 
-	// Addrs replace only the addresses, and TLS without a certificate only the CA certificate.
+	// Config.Addrs replaces only the URL's addresses, and a Config.TLS without a client certificate only its CA. The
+	// URL's token is still used.
 	elsewhere := u
 	elsewhere.Addrs = []string{"127.0.0.1:1"}
 	t.Setenv(nodeurl.Variable, elsewhere.Secret())
@@ -392,6 +393,8 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 func TestInvalidConfigURLIsAlwaysAnError(t *testing.T) {
 	t.Setenv(nodeurl.Variable, "http://127.0.0.1:1") // a valid URL, which must not be used instead
 	token, local := bearer.New(), []string{"127.0.0.1:1"}
+
+	// Each key is a text that the error must contain.
 	for says, cfg := range map[string]Config{
 		"must begin with http":      {URL: token + "@127.0.0.1:1", Addrs: local},
 		"address 1: malformed":      {URL: "http://" + token},

@@ -16,7 +16,7 @@ import (
 // WithAfter adds each consistency token to the context once, and ignores text that is too short to be one. If there is
 // nothing to add, it returns the same context.
 func TestWithAfterCollectsDistinctTokens(t *testing.T) {
-	a, b := strings.Repeat("a", 40), strings.Repeat("b", 40)
+	a, b := strings.Repeat("a", 40), strings.Repeat("b", 40) // long enough to pass for consistency tokens
 	ctx := t.Context()
 	if WithAfter(ctx) != ctx || WithAfter(ctx, "", "short") != ctx {
 		t.Error("WithAfter without a usable token returned a new context, want the same one")
@@ -87,7 +87,8 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		t.Error("Holds(token of RevokeAll) on the other node = true, want false")
 	}
 
-	// known names a write that the client has. lost also names one that it never gets.
+	// known names a write that the client has, and lost also one that it never gets. foreign has a consistency token
+	// that this cluster has not made, and oversized exceeds the limit on the size of all of them.
 	known := WithAfter(t.Context(), receipt.After)
 	lostWrite := revocation.Request{Match: parseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}
 	lost := WithAfter(known, other.revoke(t, lostWrite))
@@ -99,10 +100,10 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		status    revocation.Status
 		cause     revocation.Cause
 	}{
-		{"own write", "own", known, revocation.Revoked, revocation.CauseNone},
-		{"another token", "x", known, revocation.Active, revocation.CauseNone},
-		{"a write that is not here", "lost", lost, revocation.Unknown, revocation.CauseAfter},
-		{"another token after it", "x", lost, revocation.Unknown, revocation.CauseAfter},
+		{"revoked by a write that has arrived", "own", known, revocation.Revoked, revocation.CauseNone},
+		{"untouched by a write that has arrived", "x", known, revocation.Active, revocation.CauseNone},
+		{"revoked by a missing write", "lost", lost, revocation.Unknown, revocation.CauseAfter},
+		{"untouched by a missing write", "x", lost, revocation.Unknown, revocation.CauseAfter},
 		{"a denied token needs no wait", "own", lost, revocation.Revoked, revocation.CauseNone},
 		{"a consistency token of no known cluster", "x", foreign, revocation.Active, revocation.CauseNone},
 		{"too many consistency tokens", "x", oversized, revocation.Unknown, revocation.CauseAfter},

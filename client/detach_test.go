@@ -43,13 +43,14 @@ func gatedClient(t *testing.T, s *server, log *logBuffer) (c *Client, release fu
 	return c, func() { close(open) }
 }
 
+// cancelledContext returns a context that has already ended.
 func cancelledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }
 
-// callerLeftMessage is part of the line that logDetachedFailure logs.
+// callerLeftMessage is part of the log line for a write that fails after its caller has stopped waiting.
 const callerLeftMessage = "after its caller left"
 
 // A logout, revocation or block takes effect even if its context is cancelled or expires, before or during the call.
@@ -99,8 +100,8 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 	}
 }
 
-// The idempotency key is copied, because a write may outlive its caller's memory. The copy that detach makes of a
-// revocation does not include the options.
+// The idempotency key is copied when the options are applied. A write may go on after its call has returned, and the
+// caller may then reuse the string's memory, as fiber does.
 func TestIdempotencyKeyIsCopied(t *testing.T) {
 	t.Parallel()
 	key := []byte("first")
@@ -178,7 +179,7 @@ func TestDetachedWritesAreBounded(t *testing.T) {
 			t.Errorf("%d failures are logged, want %d", n, maxDetached+1)
 		}
 
-		// drain returns even if a caller would wait for ever.
+		// Close calls drain, which must return even if the context of a running write never ends.
 		go func() { _, _ = detach(t.Context(), c, new(revokdv1.LogoutRequest), silent) }()
 		synctest.Wait()
 		c.detached.drain()

@@ -26,6 +26,7 @@ func TestDryRunReportsEffectAndWritesNothing(t *testing.T) {
 	before := time.Now().Add(-time.Minute)
 	ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
 
+	// One token. ShapeLive and ShapeRecords are about other revocations by the same claims (see [revocation.Shape]).
 	one, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"},
 		ExpiresAt(ends), Reason("logout"), Comment("a drill"))
 	if err != nil || one.Outcome != "revoked" || !one.ExpiresAt.Equal(ends) {
@@ -41,6 +42,7 @@ func TestDryRunReportsEffectAndWritesNothing(t *testing.T) {
 		t.Errorf("RehearseRevoke(token).Since = %s, want %s or later", one.Since, before)
 	}
 
+	// The user, which covers both tokens.
 	all, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"})
 	if err != nil || all.Outcome != "revoked" || all.WouldRefuse != 2 {
 		t.Errorf("RehearseRevoke(user) = %+v, %v, want revoked with 2 checks refused", all, err)
@@ -49,6 +51,7 @@ func TestDryRunReportsEffectAndWritesNothing(t *testing.T) {
 		t.Errorf("RehearseRevoke(user) = %+v, want a recent UsableAfter, and no earlier ExpiresAt", all)
 	}
 
+	// A cutoff from before both tokens.
 	anHourAgo := IssuedBefore(time.Now().Add(-time.Hour))
 	past, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"}, anHourAgo)
 	if err != nil || past.Outcome != "revoked" || past.WouldRefuse != 0 {

@@ -38,8 +38,8 @@ func TestWriteLeavesFrozenNode(t *testing.T) {
 	wantStatus(t, c, "t", revocation.Revoked)
 }
 
-// A silent address holds up a periodic survey, so the other nodes' answers are old when it ends. They must not lead the
-// client back to a node that has frozen since.
+// The client surveys all nodes for their staleness from time to time. A silent address holds up such a survey, so the
+// other nodes' answers are old when it ends. They must not lead the client back to a node that has frozen since.
 func TestSurveyDoesNotUndoFailover(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
@@ -56,7 +56,7 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 	// Start a periodic survey, which the frozen last node holds up.
 	n.frozen.Store(order[2], true)
 	waitFor(t, c, "a survey", locked(func() bool {
-		c.failover.balanceAt = 0
+		c.failover.balanceAt = 0 // makes the survey due
 		return c.failover.surveying
 	}))
 
@@ -77,7 +77,7 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 	}
 }
 
-// A stale replica abandons a running periodic survey, so that the survey cannot delay its failover.
+// A stale replica cancels a running periodic survey of the nodes' health, so that the survey cannot delay its failover.
 func TestStalenessAbandonsPeriodicSurvey(t *testing.T) {
 	c, _, _, _ := clientOnLeastPreferredNode(t)
 	survey, stop := context.WithCancel(t.Context())
@@ -196,17 +196,17 @@ func clientOnLeastPreferredNode(t *testing.T) (c *Client, current, best, second 
 // A stale client moves to its most preferred healthy node, or else to a node that is much fresher than its own. It
 // stays if its own node is healthy, or if no other is clearly better.
 func TestFailOverPicksFresherNode(t *testing.T) {
-	const s, silent = time.Second, view.Oldest
+	const s, silent = time.Second, view.Oldest // a node that does not answer has the highest possible staleness
 	const stay, toBest, toSecond = 0, 1, 2
 	for _, test := range []struct {
 		name string
-		ages [3]time.Duration // the staleness of the current, the best and the second node
+		ages [3]time.Duration // the staleness of the current node, the most preferred one and the second choice
 		want int
 	}{
-		{"partitioned", [3]time.Duration{4 * s, 2 * s, 0}, toBest},
-		{"not ready, or frozen", [3]time.Duration{silent, s, s}, toBest},
-		{"two are partitioned", [3]time.Duration{4 * s, 4 * s, s}, toSecond},
-		{"the client is only behind", [3]time.Duration{2 * s, 0, 0}, stay},
+		{"the current node is partitioned", [3]time.Duration{4 * s, 2 * s, 0}, toBest},
+		{"the current node is silent", [3]time.Duration{silent, s, s}, toBest},
+		{"only the second choice is healthy", [3]time.Duration{4 * s, 4 * s, s}, toSecond},
+		{"the current node is fresh enough", [3]time.Duration{2 * s, 0, 0}, stay},
 		{"no majority anywhere", [3]time.Duration{20 * s, 19 * s, 21 * s}, stay},
 		{"nothing answers", [3]time.Duration{silent, silent, silent}, stay},
 		{"a stale node is better than none", [3]time.Duration{silent, silent, 20 * s}, toSecond},
@@ -227,15 +227,15 @@ func TestRebalancePicksPreferredNearNode(t *testing.T) {
 	const stay, toBest, toSecond = 0, 1, 2
 	for _, test := range []struct {
 		name        string
-		rtts        [3]time.Duration // of the current, the best and the second node
+		rtts        [3]time.Duration // of the current node, the most preferred one and the second choice
 		bestIsStale bool
 		want        int
 	}{
-		{"one network", [3]time.Duration{ms / 10, 2 * ms, ms}, false, toBest},
-		{"in the own region", [3]time.Duration{ms, 30 * ms, 80 * ms}, false, stay},
-		{"in another region", [3]time.Duration{80 * ms, 30 * ms, ms}, false, toSecond},
+		{"all are near", [3]time.Duration{ms / 10, 2 * ms, ms}, false, toBest},
+		{"only the current node is near", [3]time.Duration{ms, 30 * ms, 80 * ms}, false, stay},
+		{"only the second choice is near", [3]time.Duration{80 * ms, 30 * ms, ms}, false, toSecond},
 		{"all far away", [3]time.Duration{80 * ms, 100 * ms, 90 * ms}, false, toBest},
-		{"near, but partitioned", [3]time.Duration{30 * ms, ms, 80 * ms}, true, stay},
+		{"the near node is stale", [3]time.Duration{30 * ms, ms, 80 * ms}, true, stay},
 	} {
 		c, current, best, second := clientOnLeastPreferredNode(t)
 		reports := []surveyReport{
@@ -260,7 +260,7 @@ func TestClientsPreferNodesEvenly(t *testing.T) {
 		count[preferred]++
 	}
 	for _, addr := range threeNodes {
-		if count[addr] < 200 {
+		if count[addr] < 200 { // 300 are expected
 			t.Errorf("%d of 900 clients prefer %s, want at least 200; all counts: %v", count[addr], addr, count)
 		}
 	}
@@ -275,11 +275,11 @@ func TestClusterRecoveredNeedsMajority(t *testing.T) {
 		outdated []string // the names of the nodes that have an older list
 		want     bool
 	}{
-		{"a stray node", []string{"n1", "n2", "n3"}, []string{"n1"}, false},
-		{"two of three", []string{"n1", "n2", "n3"}, []string{"n1", "n2"}, true},
+		{"one of three voters", []string{"n1", "n2", "n3"}, []string{"n1"}, false},
+		{"two of three voters", []string{"n1", "n2", "n3"}, []string{"n1", "n2"}, true},
 		{"the only voter", []string{"n1"}, []string{"n1"}, true},
 		{"a node that is no voter", []string{"n1"}, []string{"n2"}, false},
-		{"other names", []string{"n1", "n2", "n3"}, []string{"m1", "m2"}, true},
+		{"two of three addresses, with new names", []string{"n1", "n2", "n3"}, []string{"m1", "m2"}, true},
 	} {
 		c, _, _, _ := clientOnLeastPreferredNode(t)
 		c.core.Step(c.clockNow(), replication.SetVoters{

@@ -189,7 +189,7 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 		}
 
 		// Replace the filter in every fifth round. A node hands out its last filter for ten times as long as building
-		// it took, so poll until there is a new one.
+		// it took, so poll until there is a new one. Guarded is the jump-filtered time at which it was built.
 		if round%5 == 4 {
 			f, err := filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
 			for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; {
@@ -327,7 +327,7 @@ func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 	s.revoke(t, denyOldTokens(t, 0, 10)...)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 
-	// Find the fingerprint that a check of this token has to look up.
+	// Find the fingerprint that a check of this token has to look up. The high notBefore rules out cached answers.
 	token := aliceClaims(t, "old1")
 	h := c.data.Load()
 	q := &filterQuery{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
@@ -345,7 +345,8 @@ func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 		{31 * time.Second, revocation.Unknown}, // MaxStaleness is 30 s
 		{-1, revocation.Unknown},
 	} {
-		// Plant a cached answer that says "no record", from a node that has never heard from all voters.
+		// Plant a cached answer that says "no record". quorum and all are when its node last heard from a majority and
+		// from all voters, and math.MinInt64 means never.
 		mono := c.elapsed.Mono()
 		a := answer{holding: revocation.Absent, asked: mono, quorum: mono - tt.age, all: math.MinInt64}
 		if tt.age < 0 {
@@ -395,8 +396,8 @@ func TestFilterRefreshKeepsNewPolicy(t *testing.T) {
 	}
 }
 
-// Without the answer of a fresh node, no policy accepts a token that hits the filter, because it is probably revoked.
-// That also refuses the later logins of a user with a cutoff.
+// Without the answer of a fresh node, a token that hits the filter is refused whatever Config.OnUnknown says, because
+// it is probably revoked. That also refuses the later logins of a user who was logged out.
 func TestFilterMatchNeverFailsOpen(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*Client, *server){
@@ -409,7 +410,7 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 			h.table.CheckWith(userClaims(t, "ann", "old1"), c.now.Load(), q)
 			h.table.CheckWith(userClaims(t, "bob", "new"), c.now.Load(), q)
 
-			// Plant answers that say "no record", from a node that is a minute stale.
+			// Plant answers that say "no record", from a node that is a minute stale. They stay cached for an hour.
 			h.filtered.mu.Lock()
 			defer h.filtered.mu.Unlock()
 			for _, f := range q.missing {

@@ -44,6 +44,7 @@ func (g sessionGate) RoundTrip(r *http.Request) (*http.Response, error) {
 	return g.RoundTripper.RoundTrip(r)
 }
 
+// hangUntilCancelled is a beforeSession function for openWithoutWaiting that lets no session begin.
 func hangUntilCancelled(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
@@ -110,6 +111,7 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 
+		// The steps share the one second. CheckContext waits for half of its 200 ms, and Check for the rest.
 		for _, step := range []struct {
 			call  string
 			check func()

@@ -124,7 +124,8 @@ func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...fun
 	return sv
 }
 
-// oneIssuerConfig configures a node that treats all issuers as one, with the given maximum token lifetime.
+// oneIssuerConfig configures a node that treats all issuers as one, so that tokens and revocations need no iss.
+// lifetime is the maximum token lifetime.
 func oneIssuerConfig(lifetime time.Duration) node.Config {
 	settings := revocation.Settings{OneDate: true, MaxTokenLifetime: lifetime}
 	return node.Config{Key: testKey, Policy: revocation.Policy{Together: true, Default: settings}}
@@ -195,7 +196,7 @@ func unopenedClient(t *testing.T, cfg Config) *Client {
 	return newClient(cfg)
 }
 
-// waitFor polls ok for up to 30 s. On a timeout it ends the test, naming what it has waited for.
+// waitFor polls ok for up to 30 s. On a timeout it ends the test, naming what it has waited for and the status of c.
 func waitFor(t *testing.T, c *Client, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
@@ -325,7 +326,7 @@ func (a *shiftedMonoClock) Mono() time.Duration {
 	return a.Clock.Mono() + time.Duration(a.offset.Load())
 }
 
-// threeNodes are placeholder addresses. The tests' dialers decide where they lead.
+// threeNodes are placeholder addresses at which nothing listens. A test's Config.Dial decides where they lead.
 var threeNodes = []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
 
 // network makes one real node appear at any number of addresses. An address that is down refuses connections. One that

@@ -18,10 +18,11 @@ import (
 // delayingNetwork holds back a connection's data from a certain request on, so that the test can deliver it later, even
 // after the client has closed the connection. A kernel does that after packet loss, and for a frozen node.
 type delayingNetwork struct {
-	to, marker string // the node's address, and a text by which the request is recognized
+	to     string // the node's address
+	marker string // a text by which the requests to delay are recognized
 
 	mu   sync.Mutex
-	skip int          // requests with the marker that pass first
+	skip int          // how many requests with the marker still pass before one is held back
 	held *delayedConn // the connection whose data is held back; nil until there is one
 	data []byte       // what was held back
 }
@@ -78,7 +79,7 @@ func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()
 
-	// Delay first the request that asks for the node's time, and then the request that carries that time.
+	// A logout takes two requests: one asks for the node's time, and the next carries that time. Delay each in turn.
 	for skip := range 2 {
 		s, user := newServer(t, "127.0.0.1:0"), fmt.Sprint("late-user-", skip)
 		l := &delayingNetwork{to: s.addr, marker: user, skip: skip}

@@ -21,7 +21,8 @@ func TestTokenIssuedLongAfterSessionLogoutIsLoggedOnce(t *testing.T) {
 		t.Fatalf("Revoke: %v", err)
 	}
 
-	// after is the token's iat in seconds from the revocation, and lines is the total of warnings by then.
+	// after is the token's iat in seconds from the revocation, and lines is the total of warnings by then. A
+	// token of 5 s later may come from a refresh that raced with the logout, and causes no warning.
 	for _, step := range []struct{ after, lines int64 }{{-60, 0}, {5, 0}, {30, 1}, {40, 1}} {
 		iat := time.Now().Unix() + step.after
 		payload := fmt.Appendf(nil, `{"iss":"i","sid":"canary","iat":%d,"exp":%d}`, iat, iat+600)

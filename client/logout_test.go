@@ -111,6 +111,8 @@ func TestLogoutsRevokeTheirScopeAndAllowNextLogin(t *testing.T) {
 func TestLogoutTellsMissingMethodFromWrongRole(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
+
+	// Each key is the Limit in the refusal's detail, which names the roles that may call the method.
 	for limit, lacksMethod := range map[string]bool{"no role": true, "one of the roles writer, admin, node": false} {
 		earlier := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			refused := connect.NewError(connect.CodePermissionDenied, errors.New("the caller's role may not do this"))
@@ -144,7 +146,7 @@ func TestLogoutSkipsNodesWithoutTheMethod(t *testing.T) {
 	a, b := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{a.addr, b.addr}})
 
-	// earlier is the number of calls that reach such a node: only the first one, or all.
+	// earlier is the number of calls that reach a node of an earlier release: only the first one, or all.
 	for _, earlier := range []int32{1, 1000} {
 		var calls atomic.Int32
 		o := callLogout(t.Context(), c, func(ctx context.Context, addr string) (any, error) {
@@ -167,8 +169,8 @@ func TestLogoutSkipsNodesWithoutTheMethod(t *testing.T) {
 	}
 }
 
-// A hedged attempt that is still waiting for its turn is not sent once the logout has succeeded. A second logout would
-// move the cutoff past the login that follows the first.
+// If a logout is slow, a second attempt (a hedge) begins and waits for its turn. It is not sent once the first has
+// succeeded, because it would move the cutoff past the login that follows.
 func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
 	for _, addrs := range [][]string{{"127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:2"}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,8 +10,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// After the machine was paused, jump-filtered time lags behind the wall clock on the node and its replicas. A new token
-// without iat must still be Active, and not seem to come from the future.
+// After the machine was paused, jump-filtered time (see [node.Node.Now]) lags behind the wall clock on the node and its
+// replicas. A new token without iat is dated by its exp minus the token lifetime. It must still be Active, and not seem
+// to come from the future.
 func TestLoginAfterMachinePauseIsActive(t *testing.T) {
 	t.Parallel()
 	clk := &shiftedWallClock{Clock: clock.System()}

@@ -29,19 +29,26 @@ func noteKinds(r Receipt) (kinds []string) {
 func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name, claims string
-		mode         Mode
-		batch        bool     // check with CheckBatch
-		notes        []string // the kinds of notes for revoking the user 7
+		name   string
+		claims string // of the one token that the client has checked
+		mode   Mode
+		batch  bool     // check with CheckBatch
+		notes  []string // the kinds of notes for revoking the user 7
 	}{
-		{name: "healthy", claims: `"sub":"7","iat":$NOW`},
-		{name: "no user", claims: `"ID":"7","iat":$NOW`, notes: []string{"claim_not_seen", "void_claim"}},
-		{name: "no iat", claims: `"sub":"7"`, notes: []string{"needs_iat"}},
+		{name: "a token of that user gives no note", claims: `"sub":"7","iat":$NOW`},
 		{
-			name: "filter", claims: `"sub":"a@b.example","iat":$NOW`, mode: Filter,
-			notes: []string{"form_not_seen", "void_claim"},
+			name: "no user claim, so the write matches no token", claims: `"ID":"7","iat":$NOW`,
+			notes: []string{"claim_not_seen", "void_claim"},
 		},
-		{name: "batch", claims: `"sub":"7","userId":8,"iat":$NOW`, batch: true, notes: []string{"several_claims"}},
+		{name: "no iat, which a cutoff needs", claims: `"sub":"7"`, notes: []string{"needs_iat"}},
+		{
+			name: "users are emails and not numbers, in Filter mode", claims: `"sub":"a@b.example","iat":$NOW`,
+			mode: Filter, notes: []string{"form_not_seen", "void_claim"},
+		},
+		{
+			name: "two claims may name the user, in a batch", claims: `"sub":"7","userId":8,"iat":$NOW`, batch: true,
+			notes: []string{"several_claims"},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -84,7 +91,7 @@ func TestPossibleMissIsLogged(t *testing.T) {
 }
 
 // When a node restarts with another policy and without its state, the client has the new policy as soon as it has a
-// session. It also sends its report on tokens again, without waiting for a write.
+// session. It also reports the claim names of its tokens again, without waiting for a write.
 func TestReconnectRenewsPolicyAndReport(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
@@ -128,8 +135,8 @@ func (w withoutReport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.RoundTripper.RoundTrip(r)
 }
 
-// Writes work with a node of an earlier release that takes no reports. The client tries an unchanged report only once,
-// so that later writes do not pay for it.
+// Writes work with a node of an earlier release that takes no reports of the tokens' claim names. The client tries an
+// unchanged report only once, so that later writes do not pay for it.
 func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
@@ -165,8 +172,8 @@ func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
 	}
 }
 
-// A sidecar makes up claims to look up ids. They are not reported to the node, which would conclude that real tokens
-// name no user.
+// To check a bare id, a sidecar makes up claims that have only that id. They are not reported to the node, which would
+// conclude that real tokens name no user.
 func TestSyntheticClaimsAreNotReported(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))

@@ -24,7 +24,7 @@ import (
 func TestOnlyNodeSpecificErrorsAreRetriable(t *testing.T) {
 	for _, test := range []struct {
 		code connect.Code
-		kind string
+		kind string // of the ErrorDetail; empty: the error has none
 		want bool
 	}{
 		{connect.CodeUnavailable, "not_ready", true},
@@ -79,8 +79,8 @@ func unavailableError(kind string) error {
 	return refusal
 }
 
-// However many nodes are silent, the last address is called within half of the caller's time. Its answer wins, and no
-// call is left running.
+// While a node is silent, the client calls the next one too (hedging). However many are silent, the last address is
+// called within half of the caller's time. Its answer wins, and no call is left running.
 func TestHedgingReachesLastNodeInTime(t *testing.T) {
 	for _, n := range []int{2, 3, 64} {
 		c := unopenedClient(t, Config{})
@@ -115,8 +115,8 @@ func TestHedgingReachesLastNodeInTime(t *testing.T) {
 	}
 }
 
-// The call to a slow node goes on when the next node is called, and may still win. Its outcome is then marked as
-// hedged.
+// The call to a slow node goes on when the next node is called, and may still win. Its outcome then has hedged set,
+// which says that a later call may have been applied too.
 func TestHedgingKeepsSlowCallRunning(t *testing.T) {
 	c := unopenedClient(t, Config{})
 	c.cfg.Addrs = []string{"slow:1", "frozen:1"}
@@ -156,17 +156,17 @@ func TestUnconfirmedWriteTriesOtherNodes(t *testing.T) {
 
 	for _, test := range []struct {
 		name       string
-		answers    []error // of the nodes in the order in which they are called; errSilent: no answer
-		hedgeDelay time.Duration
-		calls      int64
-		confirmed  int // confirmations in the receipt of the returned error; 0: the write succeeds
+		answers    []error       // of the nodes in the order in which they are called; errSilent: no answer
+		hedgeDelay time.Duration // how long a silent node is waited for before the next one is called
+		calls      int64         // how many calls are expected
+		confirmed  int           // confirmations in the receipt of the returned error; 0: the write succeeds
 	}{
-		{"partitioned", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
+		{"the first is partitioned", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
 		{"partitioned, and one is dead", []error{confirmedBy(1), unavailableError(""), nil}, time.Hour, 3, 0},
 		{"all are partitioned", []error{confirmedBy(1), confirmedBy(1), confirmedBy(1)}, time.Hour, 3, 1},
 		{"the others refuse", []error{confirmedBy(1), unavailableError("not_ready"), invalid}, time.Hour, 3, 1},
 		{"the others are frozen", []error{confirmedBy(1), errSilent, errSilent}, time.Millisecond, 3, 1},
-		{"a majority is too few", []error{confirmedBy(2), nil, nil}, time.Hour, 1, 2},
+		{"a majority confirms, but the write needs more", []error{confirmedBy(2), nil, nil}, time.Hour, 1, 2},
 	} {
 		c := unopenedClient(t, Config{})
 		c.cfg.Addrs = []string{"a:1", "b:1", "c:1"}
@@ -199,14 +199,16 @@ func TestUnconfirmedWriteTriesOtherNodes(t *testing.T) {
 // limited, but there are more of them while a node says that it is starting.
 func TestWriteFindsWorkingNodeWithinAttemptLimit(t *testing.T) {
 	t.Parallel()
-	const always = 1000
+	const always = 1000 // more refusals than the client makes attempts
 	broken := func() *refusingNode { return &refusingNode{kind: "disk", refusals: always} }
 	for _, test := range []struct {
 		name     string
 		nodes    []*refusingNode
 		want     error
-		maxCalls int64
+		maxCalls int64 // to all nodes together
 	}{
+		// An empty refusingNode works. A write makes up to 5 attempts, or one for each node if there are more.
+		// Once a node has said that it is starting, the limit is 20.
 		{"one of three works", []*refusingNode{broken(), broken(), {}}, nil, 3},
 		{"one of five works", []*refusingNode{broken(), broken(), broken(), broken(), {}}, nil, 5},
 		{"one of seven works", []*refusingNode{broken(), broken(), broken(), broken(), broken(), broken(), {}}, nil, 7},

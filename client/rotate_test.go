@@ -47,6 +47,8 @@ func TestRotateAdvancesGenerationAndDetectsReuse(t *testing.T) {
 		t.Errorf("Check(access token of the session) = %s (Set: %v), want Revoked", c.Check(access).Status, err)
 	}
 
+	// r1 was revoked with its session. The others are malformed, have a wrong signature, have a gen that is no number,
+	// have expired, or live longer than the policy allows.
 	for token, want := range map[string]error{
 		r1: ErrRevoked, "a.b.c": ErrInvalid, "\xff": ErrInvalid, "": ErrInvalid,
 		signToken(t, "another"+secret, nil):                                  ErrInvalid,

@@ -171,7 +171,7 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 	t.Run("the writing node is behind", func(t *testing.T) {
 		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
 		var behind Option
-		r.db.afterRead = func() { behind = IssuedBefore(time.Now().Add(-4 * time.Second)) }
+		r.db.afterRead = func() { behind = IssuedBefore(time.Now().Add(-4 * time.Second)) } // Skew is 5 s
 		r.wantVersion("k", 1)
 		r.commitAndRevoke(2, Match{"sub": "ann"}, behind)
 		r.wantVersion("k", 2)
@@ -186,8 +186,8 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 	})
 }
 
-// A revoked row stays in the cache if nobody asks for it. It must not become Active again when the cutoff is evicted,
-// even with a MaxAge far above the token lifetime.
+// A revoked row stays in the cache if nobody asks for it. It must not become Active again when its revocation expires
+// after the token lifetime, even with a MaxAge far above that.
 func TestCachedRowExpiresBeforeItsCutoffIsEvicted(t *testing.T) {
 	t.Parallel()
 	policy := issuersTogether
@@ -273,6 +273,8 @@ func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 	// This node tells issuers apart, and finds the user in oid. So a row needs both iss and oid.
 	apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
 	r := newRowsRig(t, apart, Config{}, RowsConfig[int64]{})
+
+	// These have no claims, no iss, no oid, a value of an unsupported type, and an iat, which Rows sets itself.
 	for _, claims := range []Match{
 		nil, {"oid": "ann"}, {"iss": "i", "sub": "ann"}, {"iss": "i", "oid": 1.5}, {"iss": "i", "oid": "ann", "iat": 1},
 	} {

@@ -17,8 +17,9 @@ func changeKeys(t *testing.T, s *server, c node.KeyChange) {
 	}
 }
 
-// laterRing returns the key ring of another cluster that has changed its primary key twice. It compares as newer than
-// the rings of the test nodes, but no replica can adopt it.
+// laterRing returns the fingerprint keys of another cluster that has changed its primary key twice. No replica can
+// adopt that ring, but it compares as newer than those of the test nodes, so a client that was offered it ignores
+// theirs.
 func laterRing(t *testing.T) revocation.Ring {
 	t.Helper()
 	first, second := revocation.Key{8}, revocation.Key{9}

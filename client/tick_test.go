@@ -8,7 +8,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// awaitIdle waits until the client has planned a long pause before its next tick.
+// awaitIdle waits until the client has planned a long pause before its next tick, as it does while nobody checks
+// tokens.
 func awaitIdle(t *testing.T, c *Client) {
 	t.Helper()
 	waitFor(t, c, "an idle client", func() bool {
@@ -18,17 +19,20 @@ func awaitIdle(t *testing.T, c *Client) {
 	})
 }
 
-// A check notices the time that has passed even if no tick has run since. A frozen process or a suspended machine moves
-// the monotonic clock, and a paused virtual machine moves only the wall clock.
+// A check notices the time that has passed even if the client's periodic tick has not run since. A frozen process or a
+// suspended machine moves the monotonic clock, and a paused virtual machine moves only the wall clock.
 func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 	t.Parallel()
-	const pause = 31 * time.Second
+	const pause = 31 * time.Second // just above the default MaxStaleness
 	mono, wall := &shiftedMonoClock{Clock: clock.System()}, &shiftedWallClock{Clock: clock.System()}
 	for name, test := range map[string]struct {
 		clock   clock.Clock
 		pause   func(int64)   // moves the clock
 		expires time.Duration // how far the time by which records expire must advance
-	}{"frozen": {mono, mono.offset.Store, pause}, "paused": {wall, wall.offset.Store, 0}} {
+	}{
+		"frozen": {clock: mono, pause: mono.offset.Store, expires: pause},
+		"paused": {clock: wall, pause: wall.offset.Store, expires: 0},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newServer(t, "127.0.0.1:0")

@@ -225,8 +225,9 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 	}
 }
 
-// A token is exempted from a cutoff, and then a logout with an earlier cutoff arrives that revokes it. That changes
-// only a part (see revocation.Record.IsPart) and not the cutoff's own record, but the callback must still run.
+// A user's other devices are logged out, and one token is exempted. Then a logout of all devices arrives late, with an
+// earlier cutoff, and revokes that token too. This leaves the user's main record unchanged and changes only a part (see
+// [revocation.Record.IsPart]), but the callback must still run.
 func TestOnRevokedFiresWhenLateLogoutEndsExemption(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")

@@ -130,6 +130,8 @@ func TestBroadWritesNeedConfirmation(t *testing.T) {
 	if want := "every token of the issuer, old or new, until it is unblocked"; asked[0].Effect != want {
 		t.Errorf("the effect of the block = %q, want %q", asked[0].Effect, want)
 	}
+
+	// Held counts the node's records. The cutoff took two: its main record and a part (see [revocation.Record.IsPart]).
 	if asked[2].Held != 2 {
 		t.Errorf("Held in the last question = %d, want 2: the confirmed cutoff and its part", asked[2].Held)
 	}
@@ -139,9 +141,11 @@ func TestBroadWritesNeedConfirmation(t *testing.T) {
 type writeDropper struct {
 	http.RoundTripper
 	op   string      // the Op of the net.OpError that it returns: "dial" or "read"
-	drop atomic.Bool // set until a write was lost
+	drop atomic.Bool // true until the first revocation has been dropped
 }
 
+// dropWrite returns a writeDropper that fails with op. After "dial" the client knows that no node got the write, and
+// after "read" it does not.
 func dropWrite(op string) *writeDropper {
 	d := &writeDropper{op: op}
 	d.drop.Store(true)
@@ -193,12 +197,15 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 		issued time.Duration // the token's iat, counted from the start of the call
 		revoke func(c *Client, iss string) error
 	}{
+		// A session is revoked whatever the iat of its tokens. The policy below makes "family" the session claim.
 		{"session claim", 0, 30 * time.Second, byMatch("family")},
 		{"session", 0, 30 * time.Second, byWho(Who{Session: "7"})},
+		// A user's cutoff lies ahead by the skew, so it covers a token that seems to be issued a little later.
 		{"subject", 3 * time.Second, 2 * time.Second, byMatch("sub")},
 		{"user", 3 * time.Second, 2 * time.Second, byWho(Who{User: "7"})},
 		{"large skew", 30 * time.Second, 29 * time.Second, byMatch("sub")},
 		{"large skew in bulk", 30 * time.Second, 29 * time.Second, inBulk},
+		// The revocation of a whole issuer needs a confirmation too.
 		{"confirmed", 0, -time.Second, confirmed},
 	} {
 		for form, written := range map[string]string{

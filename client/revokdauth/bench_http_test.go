@@ -20,12 +20,14 @@ import (
 	"github.com/revokd/revokd/client/revokdhttp"
 )
 
+// userClaims are the typed claims of the benchmark's application.
 type userClaims struct {
 	jwt.RegisteredClaims
 	Session string `json:"sid"`
 	Role    string `json:"role"`
 }
 
+// claimsKey is the context key under which golangJWT stores the claims.
 type claimsKey struct{}
 
 // BenchmarkMiddleware measures the CPU time of a request through the middleware, as a ratio to middleware with
@@ -51,6 +53,7 @@ func BenchmarkMiddleware(b *testing.B) {
 		}
 		return headers
 	}
+
 	handler := func(ok func(context.Context) bool) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if !ok(r.Context()) {
@@ -65,8 +68,9 @@ func BenchmarkMiddleware(b *testing.B) {
 		}
 		return wrap(handler(ok))
 	}
+
 	own := handler(func(ctx context.Context) bool { return ctx.Value(claimsKey{}).(*userClaims).Role == "admin" })
-	user := func(ctx context.Context) bool { return len(revokdauth.User(ctx)) == 36 }
+	user := func(ctx context.Context) bool { return len(revokdauth.User(ctx)) == 36 } // the length of a UUID
 	usual := issue(0)
 	row := func(name string, headers []string, h http.Handler) {
 		measure := sync.OnceValues(func() (ns, ratio float64) { // the rounds are fixed, whatever b.N is
@@ -78,6 +82,7 @@ func BenchmarkMiddleware(b *testing.B) {
 			b.ReportMetric(ratio, "ratio")
 		})
 	}
+
 	row("user", usual, protect(user))
 	row("user_with_cutoffs", issue(30), protect(user))
 	row("decode_role", usual, protect(func(ctx context.Context) bool {
@@ -121,6 +126,7 @@ func takeTurns(headers []string, ours, theirs http.Handler) (ns, ratio float64) 
 	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
 	r.Header.Set("Authorization", "")
 	header := &r.Header["Authorization"][0]
+
 	serve := func(h http.Handler, headers []string) (took time.Duration) {
 		for batch := range slices.Chunk(headers, 32) {
 			for _, text := range batch { // a server has just read the token, so it is in the CPU's cache
@@ -137,6 +143,7 @@ func takeTurns(headers []string, ours, theirs http.Handler) (ns, ratio float64) 
 		}
 		return took
 	}
+
 	serve(ours, headers)
 	const passes = 2
 	var our, their time.Duration

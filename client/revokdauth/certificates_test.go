@@ -18,10 +18,13 @@ import (
 	"github.com/revokd/revokd/revokdtest"
 )
 
-// Firebase publishes a certificate for each key id, in place of JWKs.
-func TestCertificateMap(t *testing.T) {
+// A JWKSURL may serve a map from key ids to certificates in place of JWKs, as Firebase does. Its keys can be replaced
+// like those of a key set.
+func TestKeysFromCertificateMap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, set := revokdtest.New(t), new(keySet)
+
+		// publish makes a new key the only one in the map, and returns a token that it has signed.
 		publish := func(kid string) (raw string) {
 			key, template := ed25519.NewKeyFromSeed(bytes.Repeat([]byte(kid), 32)), new(x509.Certificate)
 			der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -32,6 +35,7 @@ func TestCertificateMap(t *testing.T) {
 			set.body.Store(new(fmt.Sprintf(`{%q:%q}`, kid, text)))
 			return signed(jwt.SigningMethodEdDSA, key, kid)
 		}
+
 		first := publish("a")
 		c := protections["http"](n.Client, revokdauth.Config{
 			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true,

@@ -17,6 +17,7 @@ import (
 
 const fileSecret = "a secret of more than thirty-two bytes"
 
+// writeSecret writes content to the file at path, and returns path.
 func writeSecret(t *testing.T, path, content string) string {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -25,7 +26,9 @@ func writeSecret(t *testing.T, path, content string) string {
 	return path
 }
 
-func TestSecretFile(t *testing.T) {
+// A secret file works whatever an editor or a shell has added to it, and also in base64 or hex. A missing or empty file
+// is refused, as are settings that contradict it.
+func TestSecretFileIsReadInAnyEncoding(t *testing.T) {
 	t.Parallel()
 	n, dir := revokdtest.New(t, revokdtest.WithSecret([]byte(fileSecret))), t.TempDir()
 	for name, content := range map[string]string{
@@ -45,11 +48,13 @@ func TestSecretFile(t *testing.T) {
 		}
 	}
 
+	// Config.Secret, in contrast, is used byte for byte.
 	v := must(revokdauth.New(n.Client, revokdauth.Config{Secret: []byte(fileSecret + "\n")}))
 	if _, err := v.Verify(t.Context(), n.Token("ann")); !errors.Is(err, revokdauth.ErrInvalidToken) {
 		t.Errorf("Verify with a newline in Secret = %v, want ErrInvalidToken", err)
 	}
 
+	// Each key is a text that the error must contain.
 	good := filepath.Join(dir, "LF")
 	for says, cfg := range map[string]revokdauth.Config{
 		"absent.txt":        {SecretFile: filepath.Join(dir, "absent.txt")},
@@ -64,7 +69,8 @@ func TestSecretFile(t *testing.T) {
 	}
 }
 
-// A service that kept a replaced secret would accept tokens that the nodes can no longer log out.
+// Within 5 s after the secret file is replaced, tokens of the former secret are refused. A service that kept that
+// secret would accept tokens that the nodes can no longer log out.
 func TestReplacedSecretFile(t *testing.T) {
 	t.Parallel()
 	path := writeSecret(t, filepath.Join(t.TempDir(), "secret.txt"), fileSecret)

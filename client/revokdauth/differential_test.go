@@ -27,13 +27,14 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// TestCacheChangesNothing asks a service and a node about the same tokens with and without the cache, while tokens,
-// revocations, shapes, keys, the policy and the clock change. Readers run beside the changes, to leave entries that a
-// race has made wrong. After each change every token is compared.
+// The token cache changes no result. A service and a node check the same tokens with and without it, while tokens,
+// revocations, keys, the policy and the clock change. All tokens are compared after each change.
 func TestCacheChangesNothing(t *testing.T) {
 	for seed := range uint64(sweep.Size(t, 1, 3)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(t, seed)
+
+			// Two goroutines check tokens during the changes, so that a race can leave a wrong entry in a cache.
 			var done atomic.Bool
 			var readers sync.WaitGroup
 			for reader := range uint64(2) {
@@ -46,20 +47,23 @@ func TestCacheChangesNothing(t *testing.T) {
 			}
 			defer readers.Wait()
 			defer done.Store(true)
-			w.story()
+
+			w.scriptedChanges()
 			for range sweep.Size(t, 60, 300) {
 				if t.Failed() {
 					return
 				}
 				w.change(w.randomChange)
 			}
+
+			// The run must have produced each kind of result. "cleared" means accepted from the cache, without parsing.
 			for _, want := range []string{
 				"service cleared", "service active", "service revoked", "service unknown", "service invalid",
 				"node cleared", "node active", "node revoked", "node unknown", "node expired",
 				"check cleared", "check active", "check revoked", "check unknown",
 			} {
 				if _, ok := w.seen.Load(want); !ok {
-					t.Errorf("no answer was %q", want)
+					t.Errorf("no check had the result %q, want at least one", want)
 				}
 			}
 		})
@@ -78,35 +82,42 @@ type world struct {
 	verifiers []*token.Verifier
 	keys      [3]atomic.Bool // which keys the issuer publishes
 	tokens    [24]atomic.Pointer[issued]
-	serial    int
+	serial    int                    // how many tokens have been issued
 	receipt   atomic.Pointer[string] // the consistency token of the last write
 
 	version atomic.Uint64 // odd during a change
-	seen    sync.Map      // the kinds of answers so far
+	seen    sync.Map      // the set of results so far, such as "node revoked"
 }
 
+// issued is a signed token, and the claims that it was made from.
 type issued struct {
 	raw    string
 	claims map[string]any // with header.kid
 }
 
-// way is a way to ask about a token. An answer begins with its status. cleared says that the token was not parsed.
+// way is one way to check a token, in a variant with the cache and a plain one without.
 type way struct {
 	name          string
 	cached, plain ask
 }
 
+// ask checks a token, with the consistency tokens in after. The answer begins with the status. cleared reports that the
+// cache has accepted the token without parsing it.
 type ask func(ctx context.Context, raw string, after []string) (answer string, cleared bool)
 
+// newWorld starts a node and a client, publishes all keys, and issues the first tokens.
 func newWorld(t *testing.T, seed uint64) *world {
 	// The clock stays half a minute from the times in tokens, so the lag of the client's clock does not matter.
 	w := &world{
-		t: t, random: rand.New(rand.NewPCG(seed, 0)), clock: clocktest.New(time.Now().Truncate(time.Minute).Add(30 * time.Second)),
+		t: t, random: rand.New(rand.NewPCG(seed, 0)),
+		clock: clocktest.New(time.Now().Truncate(time.Minute).Add(30 * time.Second)),
 	}
 	w.receipt.Store(new(""))
 	for i := range w.keys {
 		w.keys[i].Store(true)
 	}
+
+	// The node's verifiers: the first has a cache, and the second has none.
 	const url = "https://id.example/keys"
 	keys, algorithms := &http.Client{Transport: w}, []string{"HS256"}
 	for _, bytes := range []int64{1 << 20, 0} {
@@ -115,9 +126,11 @@ func newWorld(t *testing.T, seed uint64) *world {
 			Together: true, HTTPClient: keys, Remember: bytes,
 		})))
 	}
+
 	var open func(client.Config) *client.Client
 	w.node, open = startNode(t, w.verifiers[0], w.clock)
 	w.client = open(client.Config{ProbeEvery: 20 * time.Millisecond}) // probes bring the node's time
+
 	replica := service.OnNode(w.node, w.clock)
 	onNode := func(v *token.Verifier) ask { return askNode(service.NewChecker(replica, v, hclog.NewNullLogger())) }
 	inService := func(bytes int64) ask {
@@ -135,11 +148,13 @@ func newWorld(t *testing.T, seed uint64) *world {
 			return check(ctx, w.client, cache, raw, after)
 		})
 	}
+
 	w.ways = []way{
 		{"check", byCheck(1 << 20), byCheck(0)},
 		{"node", onNode(w.verifiers[0]), onNode(w.verifiers[1])},
-		{"service", inService(0), inService(-1)},
+		{"service", inService(0), inService(-1)}, // CacheBytes: 0 is the default size, and -1 is no cache
 	}
+
 	w.fetchKeys()
 	for i := range w.tokens {
 		w.issue(i)
@@ -147,6 +162,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
+// askNode returns an ask that checks tokens as a node's API does.
 func askNode(c *service.Checker) ask {
 	return func(ctx context.Context, raw string, after []string) (string, bool) {
 		a := c.Check(ctx, service.CheckRequest{Token: raw, After: after})
@@ -160,6 +176,7 @@ func askNode(c *service.Checker) ask {
 	}
 }
 
+// askService returns an ask that calls verify. For an accepted token, the answer includes all that a handler can read.
 func askService(verify func(context.Context, string, ...string) (context.Context, error)) ask {
 	return func(ctx context.Context, raw string, after []string) (string, bool) {
 		ctx, err := verify(ctx, raw, after...)
@@ -188,7 +205,8 @@ func lacksKey(err error) bool {
 		errors.Is(err, token.ErrSignature)
 }
 
-// compare asks about token i in all ways. variant chooses the consistency token.
+// compare checks token i in all ways, and fails if the cache changes a result. Variant 1 sends the consistency token of
+// the last write, variant 2 that of a write which never arrives, and the others send none.
 func (w *world) compare(i, variant int) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // nothing waits, neither for a write nor for keys
@@ -205,7 +223,8 @@ func (w *world) compare(i, variant int) {
 		got, cleared := way.cached(ctx, t.raw, after)
 		if got != want {
 			// The client's clock follows the node's with a delay, so an answer can also change between two changes.
-			if again, _ := way.plain(ctx, t.raw, after); again == want && version%2 == 0 && version == w.version.Load() {
+			again, _ := way.plain(ctx, t.raw, after)
+			if again == want && version%2 == 0 && version == w.version.Load() {
 				w.t.Errorf("%s, variant %d, %v: %q with the cache, %q without", way.name, variant, t.claims, got, want)
 			}
 		}
@@ -235,9 +254,10 @@ func (w *world) change(do func()) {
 	}
 }
 
-// story makes the changes that chance would seldom put in this order.
-func (w *world) story() {
-	// A shape whose records have all expired gets a new one, which brings no new view.
+// scriptedChanges makes the changes that chance would seldom put in this order.
+func (w *world) scriptedChanges() {
+	// All revocations by jti expire, and then new ones are written. The table knows their [revocation.Shape] already,
+	// so it publishes no new snapshot of its shapes, and the cache must notice them without one.
 	soon := func() int64 { return w.node.Now() + time.Minute.Milliseconds() }
 	w.change(func() { w.write(revocation.Request{Match: matchOf("jti", "gone"), ExpiresAt: soon()}) })
 	w.change(func() { w.moveClock(w.clock.Advance, 15*time.Minute) })
@@ -250,6 +270,7 @@ func (w *world) story() {
 			w.write(revocation.Request{Match: matchOf("jti", w.tokens[i].Load().claims["jti"]), ExpiresAt: soon()})
 		})
 	}
+
 	// Cutoffs move up to the time of issue of cached tokens, and then past it.
 	for _, after := range []int64{-60_000, 0, 1} {
 		w.change(func() {
@@ -260,13 +281,17 @@ func (w *world) story() {
 			}
 		})
 	}
+
+	// A key is removed, and comes back.
 	w.change(func() { w.toggleKey(0) })
 	w.change(func() { w.toggleKey(0) })
+
 	// The clock goes back to before the nbf of cached tokens.
 	w.change(func() { w.moveClock(w.clock.Jump, -5*time.Minute) })
 	w.change(func() { w.moveClock(w.clock.Advance, 20*time.Minute) })
 }
 
+// randomChange issues tokens, revokes, toggles a key, changes the token lifetime or moves the clock.
 func (w *world) randomChange() {
 	r := w.random
 	minutes := time.Duration(1+r.IntN(30)) * time.Minute
@@ -300,12 +325,15 @@ func (w *world) issue(i int) {
 	w.serial++
 	key := r.IntN(len(w.keys))
 	c := map[string]any{
-		"iss": "i", "jti": fmt.Sprint("j", w.serial), "sid": fmt.Sprint("s", w.serial/2), "sub": fmt.Sprint("u", r.IntN(40)),
-		"client_id": fmt.Sprint("c", r.IntN(8)), "tenant_id": fmt.Sprint("t", r.IntN(8)), "role": fmt.Sprint("r", r.IntN(8)),
-		"iat": now, "nbf": now, "exp": now + 60*(5+r.Int64N(90)),
+		"iss": "i", "jti": fmt.Sprint("j", w.serial), "sid": fmt.Sprint("s", w.serial/2),
+		"sub":       fmt.Sprint("u", r.IntN(40)),
+		"client_id": fmt.Sprint("c", r.IntN(8)), "tenant_id": fmt.Sprint("t", r.IntN(8)),
+		"role": fmt.Sprint("r", r.IntN(8)),
+		"iat":  now, "nbf": now, "exp": now + 60*(5+r.Int64N(90)),
 	}
 	kid := fmt.Sprint("k", key)
 	header := fmt.Sprintf(`{"alg":"HS256","kid":%q}`, kid)
+
 	switch w.serial % 24 {
 	case 3:
 		c["iat"] = float64(now) + 0.5
@@ -330,13 +358,16 @@ func (w *world) issue(i int) {
 	case 23:
 		c["exp"] = now
 	}
+
 	raw := sign(jwt.SigningMethodHS256, secretOf(key), header, string(must(json.Marshal(c))))
 	c[revocation.HeaderKID] = kid
 	w.tokens[i].Store(&issued{raw, c})
 }
 
+// secretOf returns the HS256 secret of the key with this number.
 func secretOf(key int) []byte { return fmt.Appendf(nil, "%032d", key) }
 
+// matchOf returns a match on one claim, with the value as a string.
 func matchOf(name string, value any) revocation.Match {
 	return must(revocation.NewMatch(map[string]revocation.Value{name: revocation.String(fmt.Sprint(value))}))
 }
@@ -362,7 +393,8 @@ func (w *world) revoke() {
 	w.write(req)
 }
 
-// write returns when the client has the result too. The node may refuse, as it does after a jump of its clock.
+// write writes req on the node, and waits until the client has caught up. A refusal is ignored, because the node may
+// refuse after a jump of its clock.
 func (w *world) write(req revocation.Request) {
 	_, receipt, err := w.node.Write(w.t.Context(), []revocation.Request{req}, node.WriteOptions{})
 	if err == nil {
@@ -393,6 +425,7 @@ func (w *world) toggleKey(key int) {
 	w.fetchKeys()
 }
 
+// fetchKeys makes all verifiers load the keys that are published now.
 func (w *world) fetchKeys() {
 	for _, v := range w.verifiers {
 		if err := v.Fetch(w.t.Context()); err != nil {
@@ -413,46 +446,55 @@ func (w *world) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(body)}, nil
 }
 
-// A node that answers from its cache still gives a sidecar its samples, and introspection the parsed token.
+// A check that a node serves from its cache still passes the token's payload and key id to Checker.OnSample, which a
+// sidecar needs. With Parse, as for introspection, it still returns the parsed token.
 func TestCachedTokenOnNode(t *testing.T) {
 	w := newWorld(t, 0)
 	c := service.NewChecker(service.OnNode(w.node, w.clock), w.verifiers[0], hclog.NewNullLogger())
 	var sampled string
-	c.Sampled = func(s service.Sample) {
+	c.OnSample = func(s service.Sample) {
 		payload, kid := s.Token()
 		sampled = kid + string(payload)
 	}
 	claims := fmt.Sprintf(`{"sub":"alice","iat":%d}`, w.clock.Now().Unix())
 	q := service.CheckRequest{Token: sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)}
-	for cleared := false; !cleared; { // the node first fills its own sample
+
+	// Check until the cache answers. The node parses the first tokens, to sample their claims.
+	for cleared := false; !cleared; {
 		a := c.Check(t.Context(), q)
 		if a.Status != service.Active || a.User() != "alice" || sampled != "k1"+claims {
-			t.Fatalf("%s, sampled as %s", a.Status, sampled)
+			t.Fatalf("Check = %s for %q, sampled as %s; want active for alice, sampled as k1%s",
+				a.Status, a.User(), sampled, claims)
 		}
 		cleared, sampled = a.Token == nil, ""
 	}
+
 	q.Parse = true
 	if a := c.Check(t.Context(), q); a.Token == nil || a.Token.Payload != claims {
-		t.Errorf("the token was not parsed: %+v", a.Token)
+		t.Errorf("Check with Parse has the token %+v, want the payload %s", a.Token, claims)
 	}
 }
 
-// Check believes its caller about the signature. A verifier must not believe Check.
+// Check trusts its caller to have verified the signature, so what it caches must not make a Verifier accept a forged
+// token. Nor may it make the client of another cluster accept a token that is revoked there.
 func TestCheckVerifiesNothing(t *testing.T) {
 	w := newWorld(t, 0)
 	now := time.Now().Unix()
 	claims := fmt.Sprintf(`{"sub":"alice","iat":%d,"exp":%d}`, now-60, now+600)
 	forged := sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)
 	v := must(New(w.client, Config{Secret: secretOf(2)}))
-	for cleared := false; !cleared; { // the client first takes a sample
+
+	// Check until the cache answers. The client parses the first tokens, to sample their claims.
+	for cleared := false; !cleared; {
 		cleared = requestOf(must(Check(t.Context(), w.client, forged))).parsed.Load() == nil
 		if _, err := v.Verify(t.Context(), forged); !errors.Is(err, token.ErrSignature) {
-			t.Fatalf("after Check: %v", err)
+			t.Fatalf("Verify(forged) after Check = %v, want ErrSignature", err)
 		}
 	}
+
 	other := newWorld(t, 0)
 	other.write(revocation.Request{Match: matchOf("sub", "alice")})
 	if _, err := Check(t.Context(), other.client, forged); !errors.Is(err, client.ErrRevoked) {
-		t.Errorf("the client of a cluster that has revoked the token: %v", err)
+		t.Errorf("Check in a cluster that has revoked the token = %v, want ErrRevoked", err)
 	}
 }

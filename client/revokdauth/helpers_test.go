@@ -21,10 +21,12 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
+// TestMain runs the tests, and fails if they leak goroutines.
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var fingerprintKey = revocation.Key{1, 2, 3}
 
+// must returns v, and panics if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -34,6 +36,7 @@ func must[T any](v T, err error) T {
 
 var encode = base64.RawURLEncoding.EncodeToString
 
+// sign returns a JWT with exactly this header and payload.
 func sign(method jwt.SigningMethod, key any, header, payload string) string {
 	signed := encode([]byte(header)) + "." + encode([]byte(payload))
 	return signed + "." + encode(must(method.Sign(signed, key)))
@@ -48,11 +51,12 @@ func startNode(t testing.TB, v *token.Verifier, c clock.Clock) (n *node.Node, op
 	cfg := edge.Config{Node: n, Verifier: v, Clock: c}
 	cfg.Identity = func() *pb.IdentityResponse { return &pb.IdentityResponse{FingerprintKey: fingerprintKey[:]} }
 	api, listener := must(edge.New(cfg)), must(net.Listen("tcp", "127.0.0.1:0"))
+
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	report := func(err error) {
 		if err != nil {
-			t.Error(err)
+			t.Errorf("running the node or its client: %v", err)
 		}
 	}
 	running.Go(func() { report(n.Run(ctx)) })
@@ -62,6 +66,7 @@ func startNode(t testing.TB, v *token.Verifier, c clock.Clock) (n *node.Node, op
 		running.Wait()
 		report(n.Close())
 	})
+
 	for len(n.Ready()) > 0 {
 		time.Sleep(time.Millisecond) // between polls
 	}

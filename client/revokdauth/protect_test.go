@@ -36,6 +36,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
+// must returns v, and panics if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -43,9 +44,11 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// call is a request to a protected service. It returns the HTTP status, and runs handler if the request passes.
+// call sends the token raw and the consistency token after to a protected service. It returns the HTTP status, and runs
+// handler if the request passes.
 type call func(raw, after string, handler func(context.Context)) int
 
+// overHTTP returns a call that goes through the middleware protect.
 func overHTTP(protect func(http.Handler) http.Handler) call {
 	return func(raw, after string, handler func(context.Context)) int {
 		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
@@ -90,7 +93,8 @@ var protections = map[string]func(*client.Client, revokdauth.Config) call{
 	},
 }
 
-// expect asks three times, so that the cache answers too.
+// expect fails unless a request with raw gets the status want, and reaches the handler exactly if that is 200. It asks
+// three times, so that the cache answers too.
 func (c call) expect(t *testing.T, what, raw string, want int) {
 	t.Helper()
 	for range 3 {
@@ -102,18 +106,23 @@ func (c call) expect(t *testing.T, what, raw string, want int) {
 	}
 }
 
+// eachProtection runs test for each of protections, with a new node and in virtual time. The service accepts the tokens
+// of that node, which have the issuer "i" and the audience "shop".
 func eachProtection(t *testing.T, test func(*testing.T, *revokdtest.Node, call), opts ...revokdtest.Option) {
 	for name, protect := range protections {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ours := revokdtest.WithClaims(revokdtest.Claims{"iss": "i", "aud": "shop"})
 				n := revokdtest.New(t, append([]revokdtest.Option{ours}, opts...)...)
-				test(t, n, protect(n.Client, revokdauth.Config{Secret: n.Secret, Issuer: "i", Audience: []string{"shop"}}))
+				cfg := revokdauth.Config{Secret: n.Secret, Issuer: "i", Audience: []string{"shop"}}
+				test(t, n, protect(n.Client, cfg))
 			})
 		})
 	}
 }
 
+// A good token gets 200, and a missing, invalid or revoked one 401, also if it was accepted before. While the client
+// cannot tell whether a token is revoked, the status is 503.
 func TestAnswers(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		good, revoked := n.Token("alice"), n.Token("bob")
@@ -121,6 +130,7 @@ func TestAnswers(t *testing.T) {
 		for _, raw := range []string{good, revoked, short} {
 			c.expect(t, "a good token", raw, 200)
 		}
+
 		must(n.Logout(t.Context(), revoked))
 		time.Sleep(2 * time.Second) // virtual: a short-lived token expires
 		payload := func(raw string) string { return strings.Split(raw, ".")[1] }
@@ -135,8 +145,9 @@ func TestAnswers(t *testing.T) {
 		}
 		c.expect(t, "a good token", good, 200)
 		if got := c(good, strings.Repeat("x", 4096), func(context.Context) {}); got != 503 {
-			t.Errorf("with a consistency token that cannot be read: %d", got)
+			t.Errorf("status with an unreadable consistency token = %d, want 503", got)
 		}
+
 		n.Outage()
 		c.expect(t, "a good token in an outage", good, 503)
 		c.expect(t, "a revoked token in an outage", revoked, 401)
@@ -145,6 +156,7 @@ func TestAnswers(t *testing.T) {
 	})
 }
 
+// With OnUnknown set to Allow, a good token still passes in an outage.
 func TestFailOpen(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		raw := n.Token("alice")
@@ -154,43 +166,53 @@ func TestFailOpen(t *testing.T) {
 	}, revokdtest.WithClient(client.Config{OnUnknown: client.Allow()}))
 }
 
-// In Filter mode the replica's table lacks the older revocations, so the cache must not answer from it.
+// In Filter mode the replica's table lacks the older revocations, so the cache must not answer from it. The client
+// therefore makes no [revocation.Summary], which the cache would check in place of the claims.
 func TestFilterMode(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		raw := n.Token("alice")
 		c.expect(t, "a good token", raw, 200)
 		claims := must(token.ParseUnverified(raw))
 		if s := client.InsideHost(n.Client).Summarize(claims, revocation.Summary{}); s != (revocation.Summary{}) {
-			t.Error("the token has a summary")
+			t.Errorf("Summarize = %+v, want the zero Summary", s)
 		}
 		must(n.Logout(t.Context(), raw))
 		c.expect(t, "a revoked token", raw, 401)
 	}, revokdtest.WithClient(client.Config{Mode: client.Filter}))
 }
 
-func TestLogouts(t *testing.T) {
+// Each of the three logouts ends the sessions that its name says, and neither those of other users nor later logins.
+// Outside a request it returns ErrNoToken.
+func TestLogoutsEndTheRightSessions(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		for i, l := range []struct {
 			logout      func(context.Context, ...client.Option) (client.Receipt, error)
-			this, other int
-		}{{revokdauth.Logout, 401, 200}, {revokdauth.LogoutEverywhere, 401, 401}, {revokdauth.LogoutOtherDevices, 200, 401}} {
-			this, other, stranger := n.Token(i), n.Token(i), n.Token("stranger")
-			for _, raw := range []string{this, other, stranger} {
+			this, other int // the status afterwards, of the session that logs out and of another of its user
+		}{
+			{logout: revokdauth.Logout, this: 401, other: 200},
+			{logout: revokdauth.LogoutEverywhere, this: 401, other: 401},
+			{logout: revokdauth.LogoutOtherDevices, this: 200, other: 401},
+		} {
+			this, other, otherUser := n.Token(i), n.Token(i), n.Token("stranger")
+			for _, raw := range []string{this, other, otherUser} {
 				c.expect(t, "before the logout", raw, 200)
 			}
+
 			c(this, "", func(ctx context.Context) { must(l.logout(ctx)) })
 			c.expect(t, fmt.Sprint("this session after logout ", i), this, l.this)
 			c.expect(t, fmt.Sprint("another session after logout ", i), other, l.other)
-			c.expect(t, "another user", stranger, 200)
+			c.expect(t, "another user", otherUser, 200)
 			c.expect(t, "a new login", n.Token(i), 200)
+
 			if _, err := l.logout(t.Context()); !errors.Is(err, revokdauth.ErrNoToken) {
-				t.Errorf("a logout without a request: %v", err)
+				t.Errorf("logout %d without a request = %v, want ErrNoToken", i, err)
 			}
 		}
 	})
 }
 
-// Each handler gets its own user and claims, by the claim that the nodes use, also after later requests.
+// A handler's context has the user and the claims of its own token, also after later requests. The user comes from the
+// claim that the nodes are configured with, here "account", and not from sub.
 func TestUserAndClaims(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		users := []any{"alice", 7, "<b>", "Zoë", strings.Repeat("u", 300)}
@@ -202,19 +224,28 @@ func TestUserAndClaims(t *testing.T) {
 			}
 		}
 		if len(contexts) != 3*len(users) {
-			t.Fatalf("%d requests passed", len(contexts))
+			t.Fatalf("%d requests passed, want %d", len(contexts), 3*len(users))
 		}
+
 		for i, ctx := range contexts {
 			var decoded struct{ Name string }
 			user, err := revokdauth.User(ctx), revokdauth.Decode(ctx, &decoded)
 			name, _ := revokdhttp.FromContext(ctx).Lookup("name").AsString()
-			if want := fmt.Sprint(users[i/3]); user != want || name != want || decoded.Name != want || err != nil {
-				t.Errorf("user %q, claim %q, decoded %q, %v; want %q", user, name, decoded.Name, err, want)
+			want := fmt.Sprint(users[i/3])
+			if user != want {
+				t.Errorf("User = %q, want %q", user, want)
 			}
-			if printed := fmt.Sprint(ctx); strings.Contains(printed, "eyJ") {
+			if name != want {
+				t.Errorf("the claim name = %q, want %q", name, want)
+			}
+			if decoded.Name != want || err != nil {
+				t.Errorf("Decode gives the name %q, %v; want %q, nil", decoded.Name, err, want)
+			}
+			if printed := fmt.Sprint(ctx); strings.Contains(printed, "eyJ") { // how each JWT begins
 				t.Error("a printed context shows the token")
 			}
 		}
+
 		ctx := t.Context()
 		if revokdauth.User(ctx) != "" || revokdauth.Claims(ctx) != nil || revokdauth.Decode(ctx, new(any)) == nil {
 			t.Error("a context without a request has a token")
@@ -222,15 +253,18 @@ func TestUserAndClaims(t *testing.T) {
 	}, revokdtest.WithUserClaim("account"))
 }
 
-func TestClaimRules(t *testing.T) {
+// Refresh tokens and tokens without exp are refused by default. Config.Require, Types and AllowNoExpiry change which
+// tokens pass.
+func TestConfigDecidesWhichClaimsPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type claims = revokdtest.Claims
 		n, access := revokdtest.New(t), map[string]string{"use": "access"}
 		for _, c := range []struct {
 			cfg    revokdauth.Config
-			claims claims
+			claims claims // added to those of a good token; nil removes a claim
 			want   int
 		}{
+			// A token that calls itself a refresh token, in any of the usual claims, is refused.
 			{claims: claims{"typ": "Bearer", "token_use": "access"}, want: 200},
 			{claims: claims{"typ": "Refresh"}, want: 401},
 			{claims: claims{"type": "refresh"}, want: 401},
@@ -238,6 +272,8 @@ func TestClaimRules(t *testing.T) {
 			{claims: claims{"tokenType": "REFRESH"}, want: 401},
 			{claims: claims{"token_use": "refresh_token"}, want: 401},
 			{claims: claims{"type": 7, "scope": "refresh_token"}, want: 200},
+
+			// Required claims must have their value. A refresh token passes only if Require asks for one.
 			{revokdauth.Config{Require: access}, claims{"use": "access", "typ": "refresh"}, 401},
 			{revokdauth.Config{Require: map[string]string{"/a/b": "c"}}, claims{"a": claims{"b": "c"}}, 200},
 			{revokdauth.Config{Require: map[string]string{"/typ": "refresh"}}, claims{"typ": "refresh"}, 200},
@@ -245,8 +281,12 @@ func TestClaimRules(t *testing.T) {
 			{revokdauth.Config{Require: access}, claims{"use": "access"}, 200},
 			{revokdauth.Config{Require: access}, claims{"use": "renew"}, 401},
 			{revokdauth.Config{Require: access}, nil, 401},
+
+			// Types must list the typ of the header, which is "JWT".
 			{revokdauth.Config{Types: []string{"at+jwt"}}, nil, 401},
 			{revokdauth.Config{Types: []string{"at+jwt", "JWT"}}, nil, 200},
+
+			// A token without exp needs AllowNoExpiry, and an iat from which its lifetime counts.
 			{claims: claims{"exp": nil}, want: 401},
 			{claims: claims{"exp": nil, "iat": nil}, want: 401},
 			{revokdauth.Config{AllowNoExpiry: true}, claims{"exp": nil}, 200},
@@ -260,6 +300,8 @@ func TestClaimRules(t *testing.T) {
 	})
 }
 
+// If the nodes allow an unlimited lifetime, a token with neither exp nor iat passes with AllowNoExpiry, and only then.
+// It can still be revoked.
 func TestUnlimitedLifetime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t, revokdtest.WithTokenLifetime(revocation.Unlimited))
@@ -272,7 +314,8 @@ func TestUnlimitedLifetime(t *testing.T) {
 	})
 }
 
-// Behind middleware for another credential, FromContext gives the claims of the JWT.
+// If a request passes middleware for two credentials, such as an API key and a JWT, FromContext returns the claims of
+// the one that was accepted last.
 func TestInnerClaimsWin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, key := revokdtest.New(t), new(revocation.Claims)
@@ -285,11 +328,12 @@ func TestInnerClaimsWin(t *testing.T) {
 			"Verify":           must(must(revokdauth.New(n.Client, cfg)).Verify(outer, raw)),
 			"revokdauth.Check": must(revokdauth.Check(outer, n.Client, raw)),
 			"revokdhttp.Check": checked.Context(),
-			"revokdhttp":       outer,
+			"revokdhttp":       outer, // replaced by the handler below
 		}
 		must(revokdhttp.Protect(n.Client, cfg))(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			inner["revokdhttp"] = r.Context()
 		})).ServeHTTP(w, r)
+
 		for name, ctx := range inner {
 			c := revokdauth.Claims(ctx)
 			if c == nil || revokdhttp.FromContext(ctx) != c {
@@ -302,7 +346,9 @@ func TestInnerClaimsWin(t *testing.T) {
 	})
 }
 
-func TestOptions(t *testing.T) {
+// With the option Cookie, the token is read from that cookie and not from the Authorization header. With OnError, the
+// callback gets the refusal and writes the response, here a 302.
+func TestCookieAndOnErrorOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		var refused revokdhttp.Refusal
@@ -333,10 +379,12 @@ func TestOptions(t *testing.T) {
 	})
 }
 
+// pemOf returns the public part of key as PEM.
 func pemOf(key crypto.Signer) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: must(x509.MarshalPKIXPublicKey(key.Public()))})
 }
 
+// signed returns a token of alice from the issuer "i" that is valid for an hour. An empty kid is left out.
 func signed(method jwt.SigningMethod, key any, kid string) string {
 	t := jwt.NewWithClaims(method, jwt.MapClaims{
 		"iss": "i", "sub": "alice", "iat": time.Now().Unix(), "exp": time.Now().Unix() + 3600,
@@ -347,7 +395,9 @@ func signed(method jwt.SigningMethod, key any, kid string) string {
 	return must(t.SignedString(key))
 }
 
-func TestKeys(t *testing.T) {
+// Config.PublicKey may be a parsed key, or PEM with one or more keys. A token of another key is refused, as is one that
+// uses the public key as an HMAC secret.
+func TestPublicKeyInAnyFormat(t *testing.T) {
 	ec, ed := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), ed25519.NewKeyFromSeed(make([]byte, 32))
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
@@ -362,11 +412,13 @@ func TestKeys(t *testing.T) {
 	})
 }
 
-// Whoever has stolen a key chooses kid and iat, so only the configuration can say which key has signed a token.
+// After the key id "old" is revoked, Config.KeyID and NoKeyID decide which tokens pass. Whoever has stolen a key
+// chooses kid and iat, so only the configuration can say which key has signed a token.
 func TestRevokedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ed := revokdtest.New(t), ed25519.NewKeyFromSeed(make([]byte, 32))
 		kids := [...]string{"old", "new", ""}
+		// issue returns a token for each kid, signed with the secret (tokens[0]) and with the Ed25519 key (tokens[1]).
 		issue := func() (tokens [2][len(kids)]string) {
 			for i, kid := range kids {
 				tokens[0][i] = signed(jwt.SigningMethodHS256, n.Secret, kid)
@@ -374,30 +426,36 @@ func TestRevokedKey(t *testing.T) {
 			}
 			return tokens
 		}
+
 		before := issue()
 		must(n.Revoke(t.Context(), client.Match{revocation.HeaderKID: "old"}))
 		time.Sleep(2 * time.Minute) // virtual: the next token is issued well after the revocation
 		after := issue()
+
 		// The node has the secret as a value, like an embedded one, and knows that it has no id.
 		node := must(token.NewVerifier(token.Config{Issuers: []token.Issuer{{Secret: n.Secret}}, Together: true}))
 		if err := n.Allow(must(node.Verify(t.Context(), before[0][2], time.Now().UnixMilli())).Claims); err != nil {
-			t.Errorf("a token without a kid, as a node sees it: %v", err)
+			t.Errorf("Allow(a token without a kid, as a node sees it) = %v, want nil", err)
 		}
+
 		for _, c := range []struct {
-			id            string
-			none          bool
-			before, after [len(kids)]int
+			keyID         string
+			noKeyID       bool
+			before, after [len(kids)]int // the status for each of kids, by when the token was issued
 		}{
-			{"old", false, [...]int{401, 401, 401}, [...]int{401, 401, 401}},
-			{"new", false, [...]int{401, 200, 200}, [...]int{401, 200, 200}},
-			{"", true, [...]int{401, 200, 200}, [...]int{401, 200, 200}},
-			{"", false, [...]int{401, 401, 503}, [...]int{401, 401, 200}},
+			// The configured key is the revoked one: nothing passes, whatever kid a token claims.
+			{keyID: "old", before: [...]int{401, 401, 401}, after: [...]int{401, 401, 401}},
+			// The key has another id, or none: only tokens that name the revoked id are refused.
+			{keyID: "new", before: [...]int{401, 200, 200}, after: [...]int{401, 200, 200}},
+			{noKeyID: true, before: [...]int{401, 200, 200}, after: [...]int{401, 200, 200}},
+			// The id is not configured: any kid is refused, and an older token without one may be of the revoked key.
+			{before: [...]int{401, 401, 503}, after: [...]int{401, 401, 200}},
 		} {
 			for key, cfg := range []revokdauth.Config{{Secret: n.Secret}, {PublicKey: ed.Public()}} {
-				cfg.KeyID, cfg.NoKeyID = c.id, c.none
+				cfg.KeyID, cfg.NoKeyID = c.keyID, c.noKeyID
 				service := protections["http"](n.Client, cfg)
 				for i, kid := range kids {
-					what := fmt.Sprintf("key %d, KeyID %q, NoKeyID %t, kid %q", key, c.id, c.none, kid)
+					what := fmt.Sprintf("key %d, KeyID %q, NoKeyID %t, kid %q", key, c.keyID, c.noKeyID, kid)
 					service.expect(t, what+", before", before[key][i], c.before[i])
 					service.expect(t, what+", after", after[key][i], c.after[i])
 				}
@@ -424,7 +482,8 @@ func (l *logBuffer) count(s string) int {
 	return strings.Count(l.text.String(), s)
 }
 
-// A 401 does not say which setting is missing, so the log does. Forged tokens must not cause that advice.
+// If a genuine token is refused for lack of a setting, the log names that setting once, because a 401 does not. Forged
+// tokens must not cause that advice.
 func TestLogNamesTheSetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := new(logBuffer)
@@ -434,16 +493,19 @@ func TestLogNamesTheSetting(t *testing.T) {
 		if log.count("Config.") != 0 {
 			t.Error("a forged token has caused advice")
 		}
+
 		c.expect(t, "no exp", n.Token("alice", revokdtest.Claims{"exp": nil}), 401)
 		c.expect(t, "a kid", signed(jwt.SigningMethodHS256, n.Secret, "k1"), 401)
 		for _, field := range []string{"Config.AllowNoExpiry", "Config.KeyID"} {
 			if got := log.count(field); got != 1 {
-				t.Errorf("the log names %s %d times", field, got)
+				t.Errorf("the log names %s %d times, want once", field, got)
 			}
 		}
 	})
 }
 
+// New returns ErrConfig for a configuration that is incomplete, contradictory or unsafe. In the labels, "a set" is a
+// key set at JWKSURL.
 func TestRefusedConfigs(t *testing.T) {
 	ec, ed := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), ed25519.NewKeyFromSeed(make([]byte, 32))
 	synctest.Test(t, func(t *testing.T) {
@@ -451,6 +513,7 @@ func TestRefusedConfigs(t *testing.T) {
 		n, set, shop := revokdtest.New(t), new(keySet), []string{"shop"}
 		set.publish("k", ed)
 		der := must(x509.MarshalPKIXPublicKey(ec.Public()))
+
 		for what, cfg := range map[string]revokdauth.Config{
 			"no key": {}, "an empty secret": {Secret: []byte("")}, "a private key": {PublicKey: ec},
 			"two keys":             {Secret: n.Secret, PublicKey: ec.Public()},
@@ -478,15 +541,16 @@ func TestRefusedConfigs(t *testing.T) {
 		} {
 			cfg.HTTPClient = &http.Client{Transport: set}
 			if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, revokdauth.ErrConfig) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("New with %s = %v, want ErrConfig", what, err)
 			}
 		}
 	})
 }
 
-// keySet serves one Ed25519 key, or fails.
+// keySet is an HTTP transport that serves body as the key set, or status 502 while body is nil.
 type keySet struct{ body atomic.Pointer[string] }
 
+// publish makes key the only one in the set.
 func (s *keySet) publish(kid string, key ed25519.PrivateKey) {
 	x := base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey))
 	s.body.Store(new(fmt.Sprintf(`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":%q,"x":%q}]}`, kid, x)))
@@ -500,8 +564,9 @@ func (s *keySet) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: code, Body: io.NopCloser(strings.NewReader(*cmp.Or(body, new(""))))}, nil
 }
 
-// The keys of a URL are refreshed until the client is closed. The bubble would not end while a goroutine is left.
-func TestKeySet(t *testing.T) {
+// The keys at a JWKSURL are refreshed until the client is closed, and known keys keep working while the URL is down.
+// synctest.Test fails if the goroutine that refreshes them is left.
+func TestKeySetIsRefreshedUntilClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, set := revokdtest.New(t), new(keySet)
 		cfg := revokdauth.Config{
@@ -509,8 +574,9 @@ func TestKeySet(t *testing.T) {
 			HTTPClient: &http.Client{Transport: set},
 		}
 		if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, token.ErrKeysUnavailable) {
-			t.Fatalf("without a key set: %v", err)
+			t.Fatalf("New while the key set is down = %v, want ErrKeysUnavailable", err)
 		}
+
 		old, next := ed25519.NewKeyFromSeed(make([]byte, 32)), ed25519.NewKeyFromSeed([]byte(strings.Repeat("n", 32)))
 		set.publish("old", old)
 		c := protections["http"](n.Client, cfg)
@@ -531,7 +597,7 @@ func TestKeySet(t *testing.T) {
 		}
 		c.expect(t, "a closed client", second, 503)
 		if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, client.ErrClosed) {
-			t.Errorf("with a closed client: %v", err)
+			t.Errorf("New with a closed client = %v, want ErrClosed", err)
 		}
 	})
 }

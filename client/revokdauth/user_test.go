@@ -13,13 +13,15 @@ import (
 	"github.com/revokd/revokd/revokdtest"
 )
 
+// User returns a string for a user claim of any JSON type. If the claim holds a single id of usual length, a block of
+// that string matches the token.
 func TestUserInAnyFormat(t *testing.T) {
 	long := strings.Repeat("u", 600)
 	for _, claim := range []string{"sub", "uid"} {
 		eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 			for _, id := range []struct {
 				json, want string
-				revocable  bool
+				revocable  bool // a block of want must refuse the token
 			}{
 				{`9223372036854775813`, "9223372036854775813", true},
 				{`5.0`, "5", true},
@@ -37,9 +39,10 @@ func TestUserInAnyFormat(t *testing.T) {
 					var got string
 					c(raw, "", func(ctx context.Context) { got = revokdauth.User(ctx) })
 					if got != id.want {
-						t.Errorf("%s %s: the user is %q", claim, id.json, got)
+						t.Errorf("User with %s = %s is %q, want %q", claim, id.json, got, id.want)
 					}
 				}
+
 				if id.revocable {
 					must(n.Client.BlockWho(t.Context(), client.User(id.want)))
 					c.expect(t, id.json, raw, 401)
@@ -49,13 +52,15 @@ func TestUserInAnyFormat(t *testing.T) {
 	}
 }
 
+// A client that fails open and has reached no node does not know which claim the nodes take for the user. User then
+// follows Config.UserClaim. Without it, User returns sub only if no other claim might name the user.
 func TestUserBeforeANodeHasAnswered(t *testing.T) {
 	t.Parallel()
 	n := revokdtest.New(t)
 	down := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
 	for _, test := range []struct {
-		claim  string
-		claims revokdtest.Claims
+		claim  string            // Config.UserClaim
+		claims revokdtest.Claims // added to a token whose sub is "7"
 		want   string
 	}{
 		{"", revokdtest.Claims{"role": "admin", "uid": 7}, "7"},
@@ -73,22 +78,27 @@ func TestUserBeforeANodeHasAnswered(t *testing.T) {
 		v, raw := must(revokdauth.New(c, revokdauth.Config{Secret: n.Secret})), n.Token("7", test.claims)
 		want := func(ctx context.Context, err error) {
 			if got := revokdauth.User(ctx); got != test.want || err != nil {
-				t.Errorf("%+v: user %q, %v", test, got, err)
+				t.Errorf("UserClaim %q, claims %v: User = %q, %v; want %q, nil",
+					test.claim, test.claims, got, err, test.want)
 			}
 		}
+
 		want(v.Verify(t.Context(), raw))
-		want(v.Verify(t.Context(), raw))
+		want(v.Verify(t.Context(), raw)) // from the cache
 		want(revokdauth.Check(t.Context(), c, raw))
 		_ = c.Close()
 		want(v.Verify(t.Context(), raw))
 	}
 }
 
-// A request that was accepted without a user can log nobody else out, and the cache does not keep the empty user.
+// A request that is accepted before any node has answered may have no user. Once a node answers, the same token has its
+// user, also from the cache, and a logout from the early request hits that user and nobody else.
 func TestUserOnceANodeAnswers(t *testing.T) {
 	t.Parallel()
 	n := revokdtest.New(t, revokdtest.WithUserClaim("uid"))
 	raw, other := n.Token(42, revokdtest.Claims{"sub": "7"}), n.Token(7)
+
+	// The token has uid 42 and sub "7", and 7 is also the uid of another user. No node says yet which claim counts.
 	n.Cut()
 	c := must(client.Open(t.Context(), client.Config{URL: n.URL(), OnUnknown: client.Allow()}))
 	defer c.Close()

@@ -13,7 +13,8 @@ import (
 	"github.com/revokd/revokd/revokdtest"
 )
 
-// A service without a log of its own learns that its key verifies nothing.
+// If the secret verifies none of many tokens, that is logged once, without the secret. A service that has configured no
+// logger gets the line in slog's default log.
 func TestWrongSecretIsLogged(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
 	var log bytes.Buffer

@@ -43,7 +43,8 @@ import (
 	revokdtoken "github.com/revokd/revokd/token"
 )
 
-// functions has the exported functions, because reflection finds only methods. TestBadArguments names a missing one.
+// functions lists the exported functions by name, because reflection finds only methods. TestBadArguments fails if one
+// is missing.
 var functions = map[string]any{
 	"client.Acknowledged": client.Acknowledged, "client.After": client.After, "client.Allow": client.Allow,
 	"client.Because": client.Because, "client.Comment": client.Comment, "client.Confirm": client.Confirm,
@@ -92,8 +93,9 @@ var receivers = map[string]reflect.Type{
 	"revokdjwt.Verifier":      reflect.TypeFor[*revokdjwt.Verifier](),
 }
 
-// A call with a bad argument may fail, or panic in its caller, as net/http would survive. But the replica must go on
-// following, its watchers must fire, and Close must return. A panic in another goroutine ends the test binary.
+// No exported call breaks the client when it gets a nil, zero or panicking argument. It may fail, or panic in its
+// caller, which net/http would survive. But the replica must go on receiving revocations, OnRevoked must fire, and
+// Close must return. A panic in another goroutine ends the test binary.
 func TestBadArguments(t *testing.T) {
 	t.Parallel()
 	for _, name := range exportedCalls(t) {
@@ -156,11 +158,12 @@ func exportedCalls(t *testing.T) (names []string) {
 		return nil
 	})
 	if err != nil || len(names) < len(functions)+len(receivers) {
-		t.Fatalf("found %d calls: %v", len(names), err)
+		t.Fatalf("found %d exported calls, %v; want at least %d, nil", len(names), err, len(functions)+len(receivers))
 	}
 	return names
 }
 
+// typeName returns the name of a receiver type, without a star or type parameters.
 func typeName(receiver ast.Expr) string {
 	for node := range ast.Preorder(receiver) {
 		if id, ok := node.(*ast.Ident); ok {
@@ -188,19 +191,19 @@ func startNode(t *testing.T) string {
 	go func() { ended <- api.Serve(t.Context(), listener) }()
 	t.Cleanup(func() {
 		if err := errors.Join(<-ended, <-ended, n.Close()); err != nil {
-			t.Error(err)
+			t.Errorf("running the node: %v", err)
 		}
 	})
 	return listener.Addr().String()
 }
 
-// service is an application with its node. It makes the arguments.
+// service is an application with its own node and client. It supplies the arguments for the calls under test.
 type service struct {
 	*testing.T
 	config client.Config
 	client *client.Client
-	keys   *httptest.Server
-	closes bool // the call under test closes its client, so it gets one of its own
+	keys   *httptest.Server // serves a key set
+	closes bool             // the call under test closes its client, so it gets one of its own
 }
 
 func newService(t *testing.T, mode client.Mode) *service {
@@ -217,12 +220,14 @@ func newService(t *testing.T, mode client.Mode) *service {
 	return s
 }
 
+// open returns a new client that is ready, and closes it when the test ends.
 func (s *service) open() *client.Client {
 	c := must(client.Open(s.Context(), s.config))
 	s.Cleanup(func() { s.within("Close", func() { _ = c.Close() }) })
 	return must(c, c.Ready(s.Context()))
 }
 
+// must returns v, and panics if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -230,9 +235,10 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// patience is exhausted only by a call that waits for a lock in vain.
+// patience is how long a call may take. It is so long that only a deadlock exceeds it.
 const patience = time.Minute
 
+// within runs f, and fails the test if f has not returned after patience.
 func (s *service) within(what string, f func()) {
 	done := make(chan struct{})
 	go func() {
@@ -268,13 +274,13 @@ func (s *service) watch(c *client.Client) (stillFollows func()) {
 		s.within("the replica", func() {
 			register()
 			if err := errors.Join(c.Ready(s.Context()), c.AllowNow(s.Context(), claims)); err != nil {
-				s.Errorf("a good token: %v", err)
+				s.Errorf("Ready and AllowNow(a good token) = %v, want nil", err)
 			}
 			if _, err := c.RevokeToken(s.Context(), raw); err != nil {
-				s.Errorf("a revocation: %v", err)
+				s.Errorf("RevokeToken = %v, want nil", err)
 			}
 			if err := c.Allow(claims); !errors.Is(err, client.ErrRevoked) {
-				s.Errorf("a revoked token: %v", err)
+				s.Errorf("Allow(a revoked token) = %v, want ErrRevoked", err)
 			}
 			<-fired
 			<-fired
@@ -386,6 +392,7 @@ func (s *service) use(what string, result reflect.Value, valid bool) {
 func badForms(valid reflect.Value) iter.Seq2[string, reflect.Value] {
 	t := valid.Type()
 	forms := map[string]reflect.Value{"zero": reflect.Zero(t)}
+
 	switch t.Kind() {
 	case reflect.Pointer:
 		forms["pointing to zero"] = reflect.New(t.Elem())
@@ -439,6 +446,7 @@ func stub(t reflect.Type) reflect.Value {
 	})
 }
 
+// auth returns a configuration that verifies the node's tokens.
 func (s *service) auth() revokdauth.Config {
 	return revokdauth.Config{Secret: []byte(nodeSecret), KeyID: "k"}
 }
@@ -476,7 +484,8 @@ func (s *service) arguments(fn reflect.Type) (args []reflect.Value) {
 		Keys: func(*jwt.Token) (any, error) { return []byte(nodeSecret), nil },
 	}
 	auth := s.auth()
-	if s.config.Mode == client.Filter { // any second run will do: a key set brings goroutines of its own
+	// A key set starts goroutines of its own, so it is tried too. The run in Filter mode merely serves as a second run.
+	if s.config.Mode == client.Filter {
 		auth = revokdauth.Config{JWKSURL: s.keys.URL, Issuer: "i", AnyAudience: true, HTTPClient: s.keys.Client()}
 	}
 	config := s.config
@@ -522,6 +531,7 @@ func (s *service) arguments(fn reflect.Type) (args []reflect.Value) {
 	return args
 }
 
+// serverStream is a stream that has only a context. Its other methods panic.
 type serverStream struct {
 	grpc.ServerStream
 	ctx context.Context

@@ -39,12 +39,19 @@ import (
 	revokdtoken "github.com/revokd/revokd/token"
 )
 
-// wantStatus checks the responses to err in HTTP and in gRPC. Only those for 503 may ask for a retry.
+// wantStatus checks that err maps to the HTTP status want, and to the corresponding gRPC code. Only a 503 may ask for a
+// retry. No response may show the word "secret", which tests put into the text of err.
 func wantStatus(t *testing.T, what string, err error, want int) {
 	t.Helper()
 	r := revokdhttp.RefusalOf(err)
-	if err == nil || r.Status != want || r.RetryAfter > 0 != (want == 503) || r.Challenge != "" != (want < 500) {
+	if err == nil || r.Status != want {
 		t.Errorf("%s: revokdhttp.RefusalOf(%v) = %+v, want status %d", what, err, r, want)
+	}
+	if (r.RetryAfter > 0) != (want == 503) {
+		t.Errorf("%s: RetryAfter = %v for status %d, want one exactly for 503", what, r.RetryAfter, want)
+	}
+	if (r.Challenge != "") != (want < 500) {
+		t.Errorf("%s: Challenge = %q for status %d, want one exactly below 500", what, r.Challenge, want)
 	}
 
 	code := map[int]codes.Code{
@@ -52,7 +59,7 @@ func wantStatus(t *testing.T, what string, err error, want int) {
 	}[want]
 	got := revokdgrpc.RefusalOf(err)
 	s := status.Convert(got)
-	if s.Code() != code || len(s.Details()) > 0 != (want == 503) || !errors.Is(got, err) {
+	if s.Code() != code || (len(s.Details()) > 0) != (want == 503) || !errors.Is(got, err) {
 		t.Errorf("%s: revokdgrpc.RefusalOf(%v) = %v with %v, want %v", what, err, got, s.Details(), code)
 	}
 	if strings.Contains(r.Description+s.Message(), "secret") {
@@ -60,7 +67,9 @@ func wantStatus(t *testing.T, what string, err error, want int) {
 	}
 }
 
-func TestSentinels(t *testing.T) {
+// Each exported error maps to the response that the comment of package client lists for it, also when it is wrapped. An
+// error that matches several gets the response that is listed first.
+func TestEachSentinelHasItsResponse(t *testing.T) {
 	type row struct {
 		err    error
 		status int
@@ -130,7 +139,7 @@ func exportedErrors() (names []string) {
 	return names
 }
 
-// refusing answers the calls whose path begins with prefix with err, in place of the node.
+// refusing is an HTTP transport that fails the calls whose path begins with prefix, as if the node had returned err().
 type refusing struct {
 	http.RoundTripper
 	prefix string
@@ -148,6 +157,7 @@ func (n refusing) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, err
 }
 
+// openRefused opens a client whose calls fail with err() if their path begins with prefix. It retries without delay.
 func openRefused(ctx context.Context, addr, prefix string, err func() error) (*client.Client, error) {
 	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Transport: func(base http.RoundTripper) http.RoundTripper {
 		return refusing{base, prefix, err}
@@ -158,10 +168,12 @@ func openRefused(ctx context.Context, addr, prefix string, err func() error) (*c
 	})
 }
 
-// The client says that a retry is useless exactly if the node does. That also holds without a detail, and so for the
-// kinds of any other release.
+// For each refusal that a node can send, a write returns ErrRefused if a retry is useless, and ErrUnavailable if not;
+// Rotate has its own errors for bad tokens. That also holds for a bare code without an ErrorDetail, so it does not
+// depend on the node's release.
 func TestRefusalsOfNodes(t *testing.T) {
 	t.Parallel()
+	// answers holds the error that all writes get at present. Each call puts it back for the next one.
 	answers := make(chan error, 1)
 	c := must(openRefused(t.Context(), startNode(t), "/"+revokdv1connect.RevocationServiceName, func() error {
 		err := <-answers
@@ -184,6 +196,7 @@ func TestRefusalsOfNodes(t *testing.T) {
 	}
 	sentinels := []error{client.ErrRefused, client.ErrUnavailable, client.ErrInvalid, client.ErrExpired}
 
+	// All declared refusals, and then some bare codes. Those that look alike to the client are tried once.
 	all := append(refusal.All(), refusal.Of(refusal.ErrNoNode), refusal.Of(refusal.ErrNotHere),
 		refusal.Of(refusal.ErrNoLogout),
 		refusal.Refusal{Code: "not_found"}, refusal.Refusal{Code: refusal.FailedPrecondition},
@@ -230,6 +243,7 @@ func TestRefusalsOfNodes(t *testing.T) {
 	}
 }
 
+// errorOf returns the error of a call with two results.
 func errorOf[T any](_ T, err error) error { return err }
 
 // Open waits for a node that accepts it. If none has by the end of ctx, the error says whether waiting longer helps.
@@ -254,11 +268,13 @@ func TestOpenRefused(t *testing.T) {
 	}
 }
 
-func TestFailuresWithARealNode(t *testing.T) {
+// Failures that come from the application's own mistakes map to 500, because neither a retry nor a new login helps. An
+// outage maps to 503.
+func TestMistakesGive500AndOutage503(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, other := revokdtest.New(t), revokdtest.New(t)
 		request := func(raw string) context.Context { return must(revokdauth.Check(t.Context(), n.Client, raw)) }
-		ahead := revokdtest.Claims{"iat": time.Now().Unix() + 50}
+		ahead := revokdtest.Claims{"iat": time.Now().Unix() + 50} // issued after the cutoff of a logout
 		decoded := revokdauth.Decode(request(n.Token("dan")), new(int))
 		for what, err := range map[string]error{
 			"a wrong key":          errorOf(revokdauth.Logout(request(other.Token("ann")))),
@@ -283,6 +299,8 @@ func TestFailuresWithARealNode(t *testing.T) {
 	})
 }
 
+// An error of revokdjwt maps to 401 if the token is at fault, and to 503 if the keys are unavailable or the context has
+// ended.
 func TestErrorsOfRevokdjwt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, other := revokdtest.New(t), revokdtest.New(t)

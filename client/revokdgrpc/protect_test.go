@@ -23,12 +23,14 @@ import (
 // interceptor runs method if the call with the incoming context ctx, whose token is raw, may pass.
 type interceptor func(ctx context.Context, raw string, method func(context.Context)) error
 
+// call makes a call with the token raw and the consistency token after, and returns its status code.
 func (i interceptor) call(raw, after string, method func(context.Context)) codes.Code {
 	md := metadata.Pairs("authorization", "Bearer "+raw, "revokd-after", after)
 	return status.Code(i(metadata.NewIncomingContext(context.Background(), md), raw, method))
 }
 
-// expect asks three times, so that the cache answers too.
+// expect fails unless a call with raw ends with want, and reaches the method exactly if that is OK. It calls three
+// times, so that the cache answers too.
 func (i interceptor) expect(t *testing.T, what, raw string, want codes.Code) {
 	t.Helper()
 	for range 3 {
@@ -40,6 +42,7 @@ func (i interceptor) expect(t *testing.T, what, raw string, want codes.Code) {
 	}
 }
 
+// streamHandler returns a handler that runs method with the stream's context.
 func streamHandler(method func(context.Context)) grpc.StreamHandler {
 	return func(_ any, s grpc.ServerStream) error {
 		method(s.Context())
@@ -47,10 +50,12 @@ func streamHandler(method func(context.Context)) grpc.StreamHandler {
 	}
 }
 
+// protect returns interceptors that accept the tokens of n. The method "/open" needs no token.
 func protect(n *revokdtest.Node) *revokdgrpc.Interceptors {
 	return must(revokdgrpc.Protect(n.Client, revokdauth.Config{Secret: n.Secret}, "/open"))
 }
 
+// protectStream returns the stream interceptor of protect, for calls of the method with this name.
 func protectStream(n *revokdtest.Node, name string) interceptor {
 	guard, info := protect(n), &grpc.StreamServerInfo{FullMethod: name}
 	return func(ctx context.Context, _ string, method func(context.Context)) error {
@@ -87,6 +92,7 @@ var interceptors = map[string]func(*revokdtest.Node) interceptor{
 	},
 }
 
+// eachInterceptor runs test for each of interceptors, with a new node and in virtual time.
 func eachInterceptor(t *testing.T, test func(*testing.T, *revokdtest.Node, interceptor), opts ...revokdtest.Option) {
 	for name, build := range interceptors {
 		t.Run(name, func(t *testing.T) {
@@ -98,6 +104,8 @@ func eachInterceptor(t *testing.T, test func(*testing.T, *revokdtest.Node, inter
 	}
 }
 
+// A good token gets OK, and a missing, malformed or revoked one Unauthenticated. While the client cannot tell whether a
+// token is revoked, the code is Unavailable.
 func TestAnswers(t *testing.T) {
 	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
 		good, revoked := n.Token("alice"), n.Token("bob")
@@ -119,6 +127,8 @@ func TestAnswers(t *testing.T) {
 	})
 }
 
+// The interceptors of Protect verify the token themselves, and refuse forged, expired and refresh tokens. A method that
+// is listed as open needs none.
 func TestProtectVerifies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, other := revokdtest.New(t), revokdtest.New(t)
@@ -135,6 +145,7 @@ func TestProtectVerifies(t *testing.T) {
 	})
 }
 
+// With OnUnknown set to Allow, a good token still passes in an outage.
 func TestFailOpen(t *testing.T) {
 	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
 		raw := n.Token("alice")
@@ -145,7 +156,7 @@ func TestFailOpen(t *testing.T) {
 }
 
 // A method gets the user, the claims and the consistency tokens, also behind an interceptor for another credential.
-func TestContext(t *testing.T) {
+func TestMethodGetsUserAndClaims(t *testing.T) {
 	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
 		key, after := new(revocation.Claims), must(n.Logout(t.Context(), n.Token("bob"))).After
 		behind := interceptor(func(ctx context.Context, raw string, method func(context.Context)) error {
@@ -166,7 +177,8 @@ func TestContext(t *testing.T) {
 	})
 }
 
-func TestStreamEnds(t *testing.T) {
+// Revoking the token of an open stream cancels the stream's context, and the stream ends with Unauthenticated.
+func TestRevocationEndsStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		for _, name := range []string{"Stream", "CheckStream"} {
@@ -182,7 +194,8 @@ func TestStreamEnds(t *testing.T) {
 	})
 }
 
-// No revocation cancels the stream here, so only the check before the message can stop it.
+// CheckStream checks the token again before each message. An outage does not cancel the stream as a revocation would,
+// so only that check can make SendMsg fail here.
 func TestCheckStreamAtMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)

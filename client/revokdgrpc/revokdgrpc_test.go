@@ -25,39 +25,49 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// TestMain runs the tests, and fails if they leak goroutines.
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
+// errBad is an error that matches no sentinel. Its text must not appear in a response.
 var errBad = errors.New("secret detail")
 
-// served is the health service of grpc-go as something to call: Watch is a stream.
-type served struct {
+// healthServer is the service behind the interceptors. It borrows grpc-go's health API, in which Check and List are
+// unary and Watch is a stream.
+type healthServer struct {
 	grpc_health_v1.UnimplementedHealthServer
 	stream func(grpc_health_v1.Health_WatchServer) error
 }
 
-func (served) Check(ctx context.Context, _ *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
+func (healthServer) Check(
+	ctx context.Context, _ *grpc_health_v1.HealthCheckRequest,
+) (*grpc_health_v1.HealthCheckResponse, error) {
 	if c := FromContext(ctx); c != nil && c.Lookup("jti").Kind() == revocation.KindMissing {
 		return nil, errors.New("other claims")
 	}
 	return &grpc_health_v1.HealthCheckResponse{Status: grpc_health_v1.HealthCheckResponse_SERVING}, nil
 }
 
-func (s served) Watch(_ *grpc_health_v1.HealthCheckRequest, stream grpc_health_v1.Health_WatchServer) error {
+func (s healthServer) Watch(_ *grpc_health_v1.HealthCheckRequest, stream grpc_health_v1.Health_WatchServer) error {
 	return s.stream(stream)
 }
 
-func (served) List(context.Context, *grpc_health_v1.HealthListRequest) (*grpc_health_v1.HealthListResponse, error) {
+func (healthServer) List(
+	context.Context, *grpc_health_v1.HealthListRequest,
+) (*grpc_health_v1.HealthListResponse, error) {
 	return &grpc_health_v1.HealthListResponse{}, nil
 }
 
-// env is a server over a pipe, and what it decides by.
+// env describes a test server. A test may change cfg and stream before it calls serve. An interceptor outside of ours
+// records its errors in lastErr.
 type env struct {
 	cfg     Config
-	revoked atomic.Bool // whatever is asked about
-	told    atomic.Value
-	stream  func(grpc_health_v1.Health_WatchServer) error
+	revoked atomic.Bool                                   // makes Allow report every token as revoked
+	lastErr atomic.Value                                  // a struct{ error } from the last unary call
+	stream  func(grpc_health_v1.Health_WatchServer) error // handles Watch
 }
 
+// newEnv returns an env whose tokens are plain words that choose the outcome. "bad", "nokeys" and "none" yield no
+// claims. "revoked", "expired", "unknown" and "odd" fail the check. Any other word passes. List needs no token.
 func newEnv() *env {
 	e := &env{}
 	e.cfg = Config{
@@ -93,54 +103,63 @@ func newEnv() *env {
 	return e
 }
 
+// serve starts the server on an in-memory connection, and returns its client. Both stop when the test ends.
 func (e *env) serve(t *testing.T, o ...grpc.DialOption) grpc_health_v1.HealthClient {
 	t.Helper()
 	i, err := New(e.cfg)
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
+
 	outer := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		res, err := handler(ctx, req)
-		e.told.Store(struct{ error }{err})
+		e.lastErr.Store(struct{ error }{err})
 		return res, err
 	}
 	s := grpc.NewServer(grpc.ChainUnaryInterceptor(outer, i.Unary), grpc.ChainStreamInterceptor(i.Stream))
-	grpc_health_v1.RegisterHealthServer(s, served{stream: e.stream})
+	grpc_health_v1.RegisterHealthServer(s, healthServer{stream: e.stream})
 	ln := bufconn.Listen(1 << 16)
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(ln) }()
-	o = append(o, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))
+
+	o = append(o, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))
 	conn, err := grpc.NewClient("passthrough:pipe", o...)
 	if err != nil {
 		t.Fatalf("grpc.NewClient: %v", err)
 	}
+
 	t.Cleanup(func() {
 		if err := conn.Close(); err != nil {
 			t.Errorf("Close: %v", err)
 		}
 		s.Stop()
 		if err := <-ended; err != nil {
-			t.Error(err)
+			t.Errorf("Serve = %v, want nil after Stop", err)
 		}
 	})
 	return grpc_health_v1.NewHealthClient(conn)
 }
 
-func with(ctx context.Context, authorization ...string) context.Context {
+// withAuthorization adds each value to the outgoing metadata as an authorization header.
+func withAuthorization(ctx context.Context, authorization ...string) context.Context {
 	for _, a := range authorization {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", a)
 	}
 	return ctx
 }
 
-func TestUnary(t *testing.T) {
+// The unary interceptor gives each kind of failure its status code, and asks for a retry only with Unavailable. An
+// outer interceptor gets the cause, but the caller does not. The token's word chooses the failure, as newEnv lists.
+func TestUnaryMapsFailuresToCodes(t *testing.T) {
 	e := newEnv()
 	api := e.serve(t)
+
 	for _, c := range []struct {
 		name          string
 		authorization []string
 		code          codes.Code
-		is            error
+		cause         error // what the error of the outer interceptor must match
 	}{
 		{"good", []string{"Bearer ok"}, codes.OK, nil},
 		{"no token", nil, codes.Unauthenticated, ErrNoToken},
@@ -155,30 +174,33 @@ func TestUnary(t *testing.T) {
 		{"no keys", []string{"Bearer nokeys"}, codes.Unavailable, client.ErrUnknown},
 		{"an error without a meaning", []string{"Bearer odd"}, codes.Unavailable, ErrNotDecided},
 	} {
-		_, err := api.Check(with(t.Context(), c.authorization...), &grpc_health_v1.HealthCheckRequest{})
+		_, err := api.Check(withAuthorization(t.Context(), c.authorization...), &grpc_health_v1.HealthCheckRequest{})
 		s := status.Convert(err)
 		if s.Code() != c.code || strings.Contains(s.Message(), "secret") {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: Check = %v, want %v without the text of the cause", c.name, err, c.code)
 		}
-		told := e.told.Load().(struct{ error }).error
-		if !errors.Is(told, c.is) || c.is == nil && told != nil {
-			t.Errorf("%s: an outer interceptor is told %v, want %v", c.name, told, c.is)
+		outerErr := e.lastErr.Load().(struct{ error }).error
+		if !errors.Is(outerErr, c.cause) || c.cause == nil && outerErr != nil {
+			t.Errorf("%s: an outer interceptor is told %v, want %v", c.name, outerErr, c.cause)
 		}
+
 		var retry *errdetails.RetryInfo
 		for _, d := range s.Details() {
 			retry, _ = d.(*errdetails.RetryInfo)
 		}
-		if (retry != nil) != (c.code == codes.Unavailable) || retry != nil && retry.GetRetryDelay().AsDuration() != 3*time.Second {
-			t.Errorf("%s: retry %v", c.name, retry)
+		if (retry != nil) != (c.code == codes.Unavailable) ||
+			retry != nil && retry.GetRetryDelay().AsDuration() != 3*time.Second {
+			t.Errorf("%s: RetryInfo = %v, want 3 s with Unavailable, and none otherwise", c.name, retry)
 		}
 	}
+
 	if _, err := api.List(t.Context(), &grpc_health_v1.HealthListRequest{}); err != nil {
-		t.Errorf("a method that needs no token: %v", err)
+		t.Errorf("List, which needs no token = %v, want nil", err)
 	}
 }
 
-// A stream whose token is revoked moves no further message.
-func TestStreamAtMessages(t *testing.T) {
+// Once the token of a stream is revoked, its next message is not sent, and the stream ends with Unauthenticated.
+func TestRevokedStreamSendsNoMore(t *testing.T) {
 	e := newEnv()
 	e.stream = func(s grpc_health_v1.Health_WatchServer) error {
 		for {
@@ -188,7 +210,7 @@ func TestStreamAtMessages(t *testing.T) {
 			e.revoked.Store(true)
 		}
 	}
-	s, err := e.serve(t).Watch(with(t.Context(), "Bearer ok"), &grpc_health_v1.HealthCheckRequest{})
+	s, err := e.serve(t).Watch(withAuthorization(t.Context(), "Bearer ok"), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil {
 		t.Fatalf("Watch: %v", err)
 	}
@@ -196,25 +218,26 @@ func TestStreamAtMessages(t *testing.T) {
 		t.Fatalf("Recv: %v", err)
 	}
 	if _, err := s.Recv(); status.Code(err) != codes.Unauthenticated {
-		t.Fatalf("after the revocation: %v", err)
+		t.Fatalf("Recv after the revocation = %v, want Unauthenticated", err)
 	}
 }
 
-// The first message of a stream is read before the handler runs it through the interceptor: a revoked token does not get so far.
-func TestStreamRefused(t *testing.T) {
+// A stream whose token fails the check never reaches its handler. The verdict here is unknown, so it ends with
+// Unavailable.
+func TestRefusedStreamSkipsHandler(t *testing.T) {
 	e := newEnv()
 	e.stream = func(grpc_health_v1.Health_WatchServer) error { return errors.New("reached") }
-	s, err := e.serve(t).Watch(with(t.Context(), "Bearer unknown"), &grpc_health_v1.HealthCheckRequest{})
+	s, err := e.serve(t).Watch(withAuthorization(t.Context(), "Bearer unknown"), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil {
 		t.Fatalf("Watch: %v", err)
 	}
 	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
-		t.Fatal(err)
+		t.Fatalf("Recv = %v, want Unavailable", err)
 	}
 }
 
-// A stream that waits is ended by OnRevoked, which is told when the stream has ended.
-func TestStreamWatched(t *testing.T) {
+// The callback of Config.OnRevoked ends a stream that sends nothing. The registration is then stopped, exactly once.
+func TestOnRevokedEndsIdleStream(t *testing.T) {
 	e := newEnv()
 	var stopped atomic.Int32
 	fire := make(chan func(), 1)
@@ -226,20 +249,23 @@ func TestStreamWatched(t *testing.T) {
 		<-s.Context().Done()
 		return nil
 	}
-	s, err := e.serve(t).Watch(with(t.Context(), "Bearer ok"), &grpc_health_v1.HealthCheckRequest{})
+	s, err := e.serve(t).Watch(withAuthorization(t.Context(), "Bearer ok"), &grpc_health_v1.HealthCheckRequest{})
 	if err != nil {
 		t.Fatalf("Watch: %v", err)
 	}
+
+	// Report the revocation, as a client would.
 	(<-fire)()
 	if _, err := s.Recv(); status.Code(err) != codes.Unauthenticated {
-		t.Fatal(err)
+		t.Fatalf("Recv after the callback = %v, want Unauthenticated", err)
 	}
 	if stopped.Load() != 1 {
-		t.Fatal("the watch was not stopped once")
+		t.Fatalf("stop was called %d times, want once", stopped.Load())
 	}
 }
 
-func TestConfig(t *testing.T) {
+// New returns ErrConfig if a required function is missing or RetryAfter is negative.
+func TestNewRefusesBadConfig(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"no Allow":      func(c *Config) { c.Allow = nil },
 		"no Claims":     func(c *Config) { c.Claims = nil },
@@ -248,13 +274,13 @@ func TestConfig(t *testing.T) {
 		e := newEnv()
 		change(&e.cfg)
 		if _, err := New(e.cfg); !errors.Is(err, ErrConfig) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("New with %s = %v, want ErrConfig", name, err)
 		}
 	}
 }
 
-// A client's methods are what the fields take.
-func TestFits(t *testing.T) {
+// The methods Allow and OnRevoked of a client can be used in a Config without an adapter.
+func TestConfigTakesClientMethods(t *testing.T) {
 	var c *client.Client
 	if _, err := New(Config{Allow: c.Allow, OnRevoked: c.OnRevoked, Claims: newEnv().cfg.Claims}); err != nil {
 		t.Errorf("New: %v", err)

@@ -19,6 +19,7 @@ import (
 	"github.com/revokd/revokd/revokdtest"
 )
 
+// must returns v, and panics if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -26,6 +27,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
+// protect puts h behind middleware that accepts the tokens of n.
 func protect(n *revokdtest.Node, h http.Handler, opts ...revokdhttp.Option) http.Handler {
 	return must(revokdhttp.Protect(n.Client, revokdauth.Config{Secret: n.Secret}, opts...))(h)
 }
@@ -43,11 +45,14 @@ func send(h http.Handler, method string, headers ...string) *httptest.ResponseRe
 
 const bearer = "Authorization: Bearer "
 
+// greet responds with "hello " and the user of the request.
 var greet = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "hello ", revokdauth.User(r.Context()))
 })
 
-func TestOptional(t *testing.T) {
+// With Optional, a request without credentials passes without a user, even in an outage. One that has credentials is
+// checked as usual, so a bad token never counts as none.
+func TestOptionalAdmitsOnlyMissingTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		good, revoked := n.Token("ann"), n.Token("bob")
@@ -124,14 +129,16 @@ func TestAnonymousRequest(t *testing.T) {
 	}
 }
 
-func TestLogoutHandler(t *testing.T) {
+// A LogoutHandler responds with 204 and ends the sessions that its function names. A safe method such as GET gets 405,
+// a request without a verified token 401, and neither logs anybody out.
+func TestLogoutHandlerEndsTheRightSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		me := protect(n, greet)
 		for name, c := range map[string]struct {
 			handler     http.Handler
 			method      string
-			this, other int
+			this, other int // the status afterwards, of the session that logs out and of another of its user
 		}{
 			"Logout":             {revokdhttp.LogoutHandler(revokdauth.Logout), http.MethodDelete, 401, 200},
 			"LogoutEverywhere":   {revokdhttp.LogoutHandler(revokdauth.LogoutEverywhere), http.MethodPost, 401, 401},
@@ -161,10 +168,11 @@ func TestLogoutHandler(t *testing.T) {
 	})
 }
 
+// A logout that the node refuses gets 500, and one in an outage 503. The log has the cause, but not the token.
 func TestLogoutHandlerFails(t *testing.T) {
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged) // that of slog.Default
+	log.SetOutput(&logged) // slog.Default writes there too
 
 	synctest.Test(t, func(t *testing.T) {
 		n, login := revokdtest.New(t), revokdtest.New(t)

@@ -16,12 +16,15 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// TestMain runs the tests, and fails if they leak goroutines.
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
+// errBad is an error that matches no sentinel. Its text must not appear in a response.
 var errBad = errors.New("secret detail")
 
-// by makes a Config that verifies and decides by the words in the token.
-func by() Config {
+// fakeConfig returns a Config whose tokens are plain words that choose the outcome. "bad", "nokeys" and "none" yield no
+// claims. "revoked", "expired", "unknown" and "odd" fail the check. Any other word passes.
+func fakeConfig() Config {
 	return Config{
 		Claims: Bearer(func(_ context.Context, token string) (*revocation.Claims, error) {
 			switch token {
@@ -51,6 +54,7 @@ func by() Config {
 	}
 }
 
+// wrap returns the middleware of cfg around a handler that responds with "hello " and the jti.
 func wrap(t *testing.T, cfg Config) http.Handler {
 	t.Helper()
 	mw, err := New(cfg)
@@ -63,21 +67,26 @@ func wrap(t *testing.T, cfg Config) http.Handler {
 	}))
 }
 
+// Each kind of failure gets its status, headers and body, with and without OnError. OnError gets the cause, but the
+// response does not show it. The token's word chooses the failure, as fakeConfig lists.
 func TestAnswers(t *testing.T) {
 	const invalid = `Bearer realm="r", error="invalid_token", error_description="The access token `
+	const malformed = `Bearer realm="r", error="invalid_request", ` +
+		`error_description="The credentials of the request are not well-formed"`
 	for _, c := range []struct {
-		name, authorization      string
-		status                   int
-		challenge, retry, reason string
-		is                       error
+		name, authorization string
+		status              int
+		challenge, retry    string // the headers WWW-Authenticate and Retry-After
+		inBody              string
+		cause               error // what the error for OnError must match
 	}{
 		{"good", "Bearer ok", 200, "", "", "hello ok", nil},
 		{"scheme in another case", "bearer ok", 200, "", "", "hello ok", nil},
 		{"no token", "", 401, `Bearer realm="r"`, "", "", ErrNoToken},
 		{"another scheme", "Basic YTpi", 401, `Bearer realm="r"`, "", "", ErrNoToken},
 		{"claims without an error", "Bearer none", 401, `Bearer realm="r"`, "", "", ErrNoToken},
-		{"empty", "Bearer ", 400, `Bearer realm="r", error="invalid_request", error_description="The credentials of the request are not well-formed"`, "", "invalid_request", ErrRequest},
-		{"two words", "Bearer a b", 400, `Bearer realm="r", error="invalid_request", error_description="The credentials of the request are not well-formed"`, "", "invalid_request", ErrRequest},
+		{"empty", "Bearer ", 400, malformed, "", "invalid_request", ErrRequest},
+		{"two words", "Bearer a b", 400, malformed, "", "invalid_request", ErrRequest},
 		{"not valid", "Bearer bad", 401, invalid + `is not valid"`, "", "invalid_token", ErrInvalidToken},
 		{"revoked", "Bearer revoked", 401, invalid + `has been revoked"`, "", "invalid_token", client.ErrRevoked},
 		{"too old", "Bearer expired", 401, invalid + `has expired"`, "", "invalid_token", client.ErrExpired},
@@ -86,13 +95,15 @@ func TestAnswers(t *testing.T) {
 		{"an error without a meaning", "Bearer odd", 503, "", "3", "temporarily_unavailable", ErrNotDecided},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg := by()
-			cfg.Realm, cfg.RetryAfter = "r", 2500*time.Millisecond
-			var told error
-			for _, hook := range []func(http.ResponseWriter, *http.Request, Refusal, error){nil, func(w http.ResponseWriter, _ *http.Request, r Refusal, err error) {
-				told = err
+			cfg := fakeConfig()
+			cfg.Realm, cfg.RetryAfter = "r", 2500*time.Millisecond // the header rounds up to 3 s
+			var reported error
+			onError := func(w http.ResponseWriter, _ *http.Request, r Refusal, err error) {
+				reported = err
 				r.Write(w)
-			}} {
+			}
+
+			for _, hook := range []func(http.ResponseWriter, *http.Request, Refusal, error){nil, onError} {
 				cfg.OnError = hook
 				r := httptest.NewRequest(http.MethodGet, "/", nil)
 				if c.authorization != "" {
@@ -100,41 +111,52 @@ func TestAnswers(t *testing.T) {
 				}
 				w := httptest.NewRecorder()
 				wrap(t, cfg).ServeHTTP(w, r)
-				if w.Code != c.status || w.Header().Get("WWW-Authenticate") != c.challenge || w.Header().Get("Retry-After") != c.retry {
-					t.Errorf("%d %q %q", w.Code, w.Header().Get("WWW-Authenticate"), w.Header().Get("Retry-After"))
+
+				if w.Code != c.status {
+					t.Errorf("status = %d, want %d", w.Code, c.status)
 				}
-				if !strings.Contains(w.Body.String(), c.reason) || strings.Contains(w.Body.String(), "secret") {
-					t.Errorf("body %q", w.Body)
+				if got := w.Header().Get("WWW-Authenticate"); got != c.challenge {
+					t.Errorf("WWW-Authenticate = %q, want %q", got, c.challenge)
+				}
+				if got := w.Header().Get("Retry-After"); got != c.retry {
+					t.Errorf("Retry-After = %q, want %q", got, c.retry)
+				}
+				if !strings.Contains(w.Body.String(), c.inBody) || strings.Contains(w.Body.String(), "secret") {
+					t.Errorf("body = %q, want %q in it, and not the text of the cause", w.Body, c.inBody)
 				}
 				if c.status != 200 && w.Header().Get("Cache-Control") != "no-store" {
-					t.Error("a refusal may be stored")
+					t.Errorf("Cache-Control = %q, want no-store", w.Header().Get("Cache-Control"))
 				}
 			}
-			if !errors.Is(told, c.is) || c.is == nil && told != nil {
-				t.Errorf("told %v, want %v", told, c.is)
+
+			if !errors.Is(reported, c.cause) || c.cause == nil && reported != nil {
+				t.Errorf("OnError got %v, want %v", reported, c.cause)
 			}
-			for _, other := range []error{client.ErrRevoked, client.ErrUnknown, ErrNoToken, ErrRequest, ErrInvalidToken, ErrNotDecided} {
-				if !errors.Is(c.is, other) && errors.Is(told, other) {
-					t.Errorf("%v is also %v", told, other)
+			for _, other := range []error{
+				client.ErrRevoked, client.ErrUnknown, ErrNoToken, ErrRequest, ErrInvalidToken, ErrNotDecided,
+			} {
+				if !errors.Is(c.cause, other) && errors.Is(reported, other) {
+					t.Errorf("OnError got %v, which must not match %v too", reported, other)
 				}
 			}
 		})
 	}
 }
 
-func TestTwoHeaders(t *testing.T) {
+// A request with two Authorization headers gets 400, so that a good token cannot hide a revoked one.
+func TestTwoAuthorizationHeadersAreRefused(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "/", nil)
 	r.Header["Authorization"] = []string{"Bearer ok", "Bearer revoked"}
 	w := httptest.NewRecorder()
-	wrap(t, by()).ServeHTTP(w, r)
+	wrap(t, fakeConfig()).ServeHTTP(w, r)
 	if w.Code != http.StatusBadRequest {
-		t.Fatalf("%d", w.Code)
+		t.Fatalf("status = %d, want 400", w.Code)
 	}
 }
 
 // What the handler gets is the server's own writer: flushing and hijacking work behind the middleware.
 func TestWriterIsNotWrapped(t *testing.T) {
-	mw, err := New(by())
+	mw, err := New(fakeConfig())
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
@@ -143,22 +165,23 @@ func TestWriterIsNotWrapped(t *testing.T) {
 	r.Header.Set("Authorization", "Bearer ok")
 	mw(http.HandlerFunc(func(got http.ResponseWriter, _ *http.Request) {
 		if got != http.ResponseWriter(w) {
-			t.Error("wrapped")
+			t.Errorf("the handler got a %T, want the server's own writer", got)
 		}
 	})).ServeHTTP(w, r)
 }
 
-func TestConfig(t *testing.T) {
+// New returns ErrConfig if a required function is missing, the realm has a quote, or RetryAfter is negative.
+func TestNewRefusesBadConfig(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"no Allow":      func(c *Config) { c.Allow = nil },
 		"no Claims":     func(c *Config) { c.Claims = nil },
 		"quoted realm":  func(c *Config) { c.Realm = `a"b` },
 		"negative wait": func(c *Config) { c.RetryAfter = -1 },
 	} {
-		cfg := by()
+		cfg := fakeConfig()
 		change(&cfg)
 		if _, err := New(cfg); !errors.Is(err, ErrConfig) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("New with %s = %v, want ErrConfig", name, err)
 		}
 	}
 }

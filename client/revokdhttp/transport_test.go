@@ -13,14 +13,15 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// The header of a request reaches the check, the handler, and the next service.
-func TestAfterTravels(t *testing.T) {
-	text := strings.Repeat("x", 60)
-	cfg := by()
+// The consistency token of a request reaches the check and the handler, and Transport passes it on to the next service.
+// The check of both services fails without it, which gives 503.
+func TestConsistencyTokenReachesNextService(t *testing.T) {
+	after := strings.Repeat("x", 60)
+	cfg := fakeConfig()
 	cfg.Allow = nil
 	cfg.AllowContext = func(ctx context.Context, _ *revocation.Claims) error {
-		if client.After(ctx) != text {
-			return errors.New("the check does not know of it")
+		if client.After(ctx) != after {
+			return errors.New("the check lacks the consistency token")
 		}
 		return nil
 	}
@@ -28,6 +29,8 @@ func TestAfterTravels(t *testing.T) {
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
+
+	// The first service calls the next one, and responds with its status.
 	next := httptest.NewServer(protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer next.Close()
 	calls := &http.Client{Transport: Transport(next.Client().Transport)}
@@ -40,7 +43,7 @@ func TestAfterTravels(t *testing.T) {
 		call.Header.Set("Authorization", r.Header.Get("Authorization"))
 		res, err := calls.Do(call)
 		if err != nil {
-			t.Error(err)
+			t.Errorf("calling the next service: %v", err)
 			return
 		}
 		defer res.Body.Close()
@@ -50,30 +53,38 @@ func TestAfterTravels(t *testing.T) {
 		w.WriteHeader(res.StatusCode)
 	})))
 	defer first.Close()
-	for name, want := range map[string]int{client.HeaderAfter: http.StatusOK, "X-Other": http.StatusServiceUnavailable} {
+
+	for name, want := range map[string]int{
+		client.HeaderAfter: http.StatusOK,
+		"X-Other":          http.StatusServiceUnavailable,
+	} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, first.URL, nil)
 		if err != nil {
 			t.Fatalf("http.NewRequestWithContext: %v", err)
 		}
 		r.Header.Set("Authorization", "Bearer ok")
-		r.Header.Set(name, text)
+		r.Header.Set(name, after)
 		res, err := first.Client().Do(r)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("calling the first service: %v", err)
 		}
 		res.Body.Close()
 		if res.StatusCode != want {
-			t.Errorf("%s: %s, want %d", name, res.Status, want)
+			t.Errorf("status with the token in %s = %s, want %d", name, res.Status, want)
 		}
 	}
 }
 
-// A proxy copies the header of its caller. The next service gets each text once, because all texts together have a limit.
+// Transport sends a consistency token once, even if both the context and the header have it, as in a proxy that copies
+// headers. Repeats would count against the limit on the size of all tokens.
 func TestTransportRepeatsNothing(t *testing.T) {
 	a, b, c := strings.Repeat("a", 60), strings.Repeat("b", 60), strings.Repeat("c", 60)
 	var got []string
-	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.Header.Values(client.HeaderAfter) }))
+	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		got = r.Header.Values(client.HeaderAfter)
+	}))
 	defer s.Close()
+
 	r, err := http.NewRequestWithContext(client.WithAfter(t.Context(), a, b), http.MethodGet, s.URL, nil)
 	if err != nil {
 		t.Fatalf("http.NewRequestWithContext: %v", err)
@@ -86,6 +97,6 @@ func TestTransportRepeatsNothing(t *testing.T) {
 	}
 	res.Body.Close()
 	if !slices.Equal(got, []string{a + ", " + b + ", " + c}) {
-		t.Errorf("%q", got)
+		t.Errorf("the server got %q, want one header with a, b and c once each", got)
 	}
 }

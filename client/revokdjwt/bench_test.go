@@ -10,7 +10,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// BenchmarkClaims is for profiles. The scenario request of bench has the revocation check, and the rivals.
+// BenchmarkClaims times Claims for new and for cached tokens, beside golang-jwt alone. It is meant for profiling. The
+// scenario "request" in bench/ also covers the revocation check and other libraries.
 func BenchmarkClaims(b *testing.B) {
 	secret := []byte("0123456789abcdef0123456789abcdef")
 	keys := func(*jwt.Token) (any, error) { return secret, nil }
@@ -24,12 +25,14 @@ func BenchmarkClaims(b *testing.B) {
 		t.Header["kid"] = "k1"
 		tokens[i] = must(t.SignedString(secret))
 	}
+
 	b.Run("golang-jwt", func(b *testing.B) {
 		p := jwt.NewParser(jwt.WithValidMethods([]string{"HS256"}), jwt.WithIssuer(issuer))
 		for i := 0; b.Loop(); i++ {
 			must(p.Parse(tokens[i%1000], keys))
 		}
 	})
+
 	for _, use := range []struct {
 		name   string
 		tokens int
@@ -45,6 +48,7 @@ func BenchmarkClaims(b *testing.B) {
 	}
 }
 
+// must returns v, and panics if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)

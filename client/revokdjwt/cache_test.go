@@ -18,61 +18,71 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// simple returns a configuration with one key.
-func simple(p pair) Config {
+// configFor returns a configuration that verifies with the key of p at the fixed time now, and finds nothing revoked.
+func configFor(p pair) Config {
 	return Config{
-		Allow: func(*revocation.Claims) error { return nil }, Keys: func(*jwt.Token) (any, error) { return p.public, nil },
+		Allow:      func(*revocation.Claims) error { return nil },
+		Keys:       func(*jwt.Token) (any, error) { return p.public, nil },
 		Algorithms: []string{p.method.Alg()}, Issuer: issuer, Now: func() time.Time { return now },
 	}
 }
 
-// mint returns a token that is valid for a minute. more are members, each with a comma before it.
+// mint returns a token that is valid for a minute. more has further JSON members, each with a comma before it.
 func (p pair) mint(more string) string {
 	return p.sign(`{"alg":"`+p.method.Alg()+`","kid":"k"}`,
 		fmt.Sprintf(`{"iss":%q,"exp":%d%s}`, issuer, now.Unix()+60, more))
 }
 
-// thrice expects the same answer for a token that is new, remembered, and has a spare.
-func thrice(t *testing.T, what string, v *Verifier, raw string, want error) {
+// wantClaimsErr ends the test unless the error of Claims matches want three times: for a new token, for a cached one,
+// and for one whose cache entry has a spare jwt.Token to reuse.
+func wantClaimsErr(t *testing.T, what string, v *Verifier, raw string, want error) {
 	t.Helper()
 	for range 3 {
 		if _, err := v.Claims(t.Context(), raw); !errors.Is(err, want) {
-			t.Fatalf("%s: %v, want %v", what, err, want)
+			t.Fatalf("%s: Claims = %v, want %v", what, err, want)
 		}
 	}
 }
 
-// To read a token or to verify a signature takes many allocations. The copy of the claims takes one.
+// A cached token is neither parsed nor verified again, even if Keys returns another copy of the key each time.
+// Allocations show that: those steps take many, and copying the cached claims takes one.
 func TestSeenIsNotVerifiedAgain(t *testing.T) {
 	for _, p := range pairs() {
-		for _, remember := range []int64{0, -1} {
-			copies, calls := []any{p.fresh(), jwt.VerificationKeySet{Keys: []jwt.VerificationKey{"other", p.fresh()}}}, 0
-			cfg := simple(p)
+		for _, remember := range []int64{0, -1} { // the default cache, and none
+			copies := []any{p.fresh(), jwt.VerificationKeySet{Keys: []jwt.VerificationKey{"other", p.fresh()}}}
+			calls := 0
+			cfg := configFor(p)
 			cfg.Remember, cfg.Keys = remember, func(*jwt.Token) (any, error) { calls++; return copies[calls%2], nil }
 			v, raw, ctx := must(New(cfg)), p.mint(""), t.Context()
-			thrice(t, p.method.Alg(), v, raw, nil)
+			wantClaimsErr(t, p.method.Alg(), v, raw, nil)
+
+			// Keys is called for every request: 3 above, and 11 here with the warm-up of AllocsPerRun.
 			n := testing.AllocsPerRun(10, func() { must(v.Claims(ctx, raw)) })
 			if (n == 1) != (remember == 0) || calls != 14 {
-				t.Errorf("%s, Remember %d: %v allocations, %d calls of Keys", p.method.Alg(), remember, n, calls)
+				t.Errorf("%s, Remember %d: %v allocations, %d calls of Keys; want 1 only with a cache, and 14",
+					p.method.Alg(), remember, n, calls)
 			}
 		}
 	}
 }
 
+// A cached token is refused while its key is overwritten in place with another one, and passes again when the key is
+// restored.
 func TestKeyChangedInPlace(t *testing.T) {
 	for n, p := range pairs() {
-		cfg, key := simple(p), p.fresh()
+		cfg, key := configFor(p), p.fresh()
 		cfg.Keys = func(*jwt.Token) (any, error) { return key, nil }
 		v, raw := must(New(cfg)), p.mint("")
-		thrice(t, "before", v, raw, nil)
-		pairs()[n^1].overwrite(key)
-		thrice(t, p.method.Alg(), v, raw, jwt.ErrTokenSignatureInvalid)
+		wantClaimsErr(t, "before", v, raw, nil)
+		pairs()[n^1].overwrite(key) // the other key of the same type
+		wantClaimsErr(t, p.method.Alg(), v, raw, jwt.ErrTokenSignatureInvalid)
 		p.overwrite(key)
-		thrice(t, "changed back", v, raw, nil)
+		wantClaimsErr(t, "changed back", v, raw, nil)
 	}
 }
 
-// The store of MicahParks/keyfunc loses a key, and gets another one with the same id.
+// A cached token is refused once its key is deleted from the key set, and also when another key takes its id. The set
+// is the store that MicahParks/keyfunc uses.
 func TestKeyLeavesItsSet(t *testing.T) {
 	ctx, store, p := t.Context(), jwkset.NewMemoryStorage(), pairs()[2]
 	publish := func(p pair) {
@@ -81,23 +91,25 @@ func TestKeyLeavesItsSet(t *testing.T) {
 			t.Fatalf("KeyReplaceAll: %v", err)
 		}
 	}
-	cfg := simple(p)
+	cfg := configFor(p)
 	cfg.Keys = func(t *jwt.Token) (any, error) {
 		jwk, err := store.KeyRead(ctx, t.Header["kid"].(string))
 		return jwk.Key(), err
 	}
 	v, raw := must(New(cfg)), p.mint("")
 	publish(p)
-	thrice(t, "published", v, raw, nil)
+	wantClaimsErr(t, "published", v, raw, nil)
 	must(store.KeyDelete(ctx, "k"))
-	thrice(t, "deleted", v, raw, jwkset.ErrKeyNotFound)
+	wantClaimsErr(t, "deleted", v, raw, jwkset.ErrKeyNotFound)
 	publish(pairs()[3])
-	thrice(t, "replaced", v, raw, jwt.ErrTokenSignatureInvalid)
+	wantClaimsErr(t, "replaced", v, raw, jwt.ErrTokenSignatureInvalid)
 }
 
+// The exp and nbf of a cached token are checked at each request, to the nanosecond. The token is valid from
+// token.MaxEarly before its nbf until 65 s after it: a minute, and 5 s of leeway.
 func TestTimesOfARememberedToken(t *testing.T) {
 	p, clock := pairs()[0], now
-	cfg := simple(p)
+	cfg := configFor(p)
 	cfg.Leeway, cfg.Now = 5*time.Second, func() time.Time { return clock }
 	v, raw := must(New(cfg)), p.mint(fmt.Sprintf(`,"nbf":%d`, now.Unix()))
 	for _, c := range []struct {
@@ -111,11 +123,11 @@ func TestTimesOfARememberedToken(t *testing.T) {
 		{-token.MaxEarly - 1, jwt.ErrTokenNotValidYet},
 	} {
 		clock = now.Add(c.at)
-		thrice(t, c.at.String(), v, raw, c.want)
+		wantClaimsErr(t, c.at.String(), v, raw, c.want)
 	}
 }
 
-// remote is a signing method that asks somebody else, whose answer can change.
+// remote is a signing method whose verdict can change, like that of a remote key service. Verify returns *answer.
 type remote struct {
 	jwt.SigningMethod
 	answer *error
@@ -124,19 +136,22 @@ type remote struct {
 func (remote) Alg() string                        { return "remote" }
 func (r remote) Verify(string, []byte, any) error { return *r.answer }
 
+// A signing method that the application has registered verifies every request, because its verdict on the same token
+// can change.
 func TestOwnMethodIsAskedEachTime(t *testing.T) {
 	var answer error
 	p := pairs()[0]
 	p.method = remote{p.method, &answer}
 	jwt.RegisterSigningMethod("remote", func() jwt.SigningMethod { return p.method })
-	v, raw := must(New(simple(p))), p.mint("")
-	thrice(t, "accepted", v, raw, nil)
+	v, raw := must(New(configFor(p))), p.mint("")
+	wantClaimsErr(t, "accepted", v, raw, nil)
 	answer = errors.New("the key is disabled")
-	thrice(t, "disabled", v, raw, answer)
+	wantClaimsErr(t, "disabled", v, raw, answer)
 }
 
-// The check gets the exact claim, whatever the caller's type or a float64 makes of it.
-func TestRevokedInAnotherReading(t *testing.T) {
+// The revocation check gets each claim exactly as the token has it. A name in another case, JSON escapes or a number
+// that a float64 would round must not hide a revoked token, whatever type the caller decodes into.
+func TestDecodingHidesNoRevokedClaim(t *testing.T) {
 	p := pairs()[0]
 	for _, newClaims := range []func() jwt.Claims{nil, func() jwt.Claims { return new(jwt.RegisteredClaims) }} {
 		for more, want := range map[string]error{
@@ -146,7 +161,7 @@ func TestRevokedInAnotherReading(t *testing.T) {
 			`,"uid":9007199254740993`:            client.ErrRevoked,
 			`,"uid":9007199254740992`:            nil,
 		} {
-			cfg := simple(p)
+			cfg := configFor(p)
 			cfg.NewClaims, cfg.Allow = newClaims, func(c *revocation.Claims) error {
 				if c.Lookup("jti") == revocation.String("revoked") || c.Lookup("uid") == revocation.Int(1<<53+1) {
 					return client.ErrRevoked
@@ -156,45 +171,49 @@ func TestRevokedInAnotherReading(t *testing.T) {
 			v := must(New(cfg))
 			for range 3 {
 				if _, err := v.Verify(t.Context(), p.mint(more)); !errors.Is(err, want) {
-					t.Errorf("%s: %v, want %v", more, err, want)
+					t.Errorf("Verify with %s = %v, want %v", more, err, want)
 				}
 			}
 		}
 	}
 }
 
-// Only the same text is a remembered token, also if the hash is the same or the caller uses its memory again.
+// The cache accepts only the exact text of a verified token, even if another text has the same hash, or the caller
+// overwrites the string's memory.
 func TestRememberedIsExact(t *testing.T) {
 	p := pairs()[0]
-	v, raw := must(New(simple(p))), p.mint(`,"jti":"a"`)
+	v, raw := must(New(configFor(p))), p.mint(`,"jti":"a"`)
 	buffer := []byte(raw)
 	text := unsafe.String(&buffer[0], len(buffer)) // as fasthttp has its headers
-	thrice(t, "genuine", v, text, nil)
+	wantClaimsErr(t, "genuine", v, text, nil)
+
+	// Change each byte in turn, and fake a hash collision by storing the genuine entry under the new hash.
 	_, e := v.memory.find(raw)
 	for i := range buffer {
 		buffer[i] ^= 1
 		hash, _ := v.memory.find(text)
 		v.memory.add(hash, e)
 		if _, err := v.Claims(t.Context(), text); err == nil {
-			t.Errorf("accepted with another character at %d", i)
+			t.Errorf("Claims with byte %d changed = nil, want an error", i)
 		}
 		buffer[i] ^= 1
 	}
 }
 
+// Refused tokens take no room in the cache, so they cannot evict good ones.
 func TestRefusedIsNotRemembered(t *testing.T) {
-	v := must(New(simple(pairs()[0])))
-	thrice(t, "forged", v, pairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
-	thrice(t, "early", v, pairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
+	v := must(New(configFor(pairs()[0])))
+	wantClaimsErr(t, "forged", v, pairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
+	wantClaimsErr(t, "early", v, pairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
 	if n := v.memory.entries.Size(); n != 0 {
-		t.Errorf("%d bytes", n)
+		t.Errorf("the cache holds %d bytes, want 0", n)
 	}
 }
 
 // Requests with the same token share nothing that Keys or a caller writes to.
 func TestConcurrentRequests(t *testing.T) {
 	p := pairs()[0]
-	cfg := simple(p)
+	cfg := configFor(p)
 	cfg.Keys = func(t *jwt.Token) (any, error) {
 		if t.Header["kid"] != "k" {
 			return nil, errors.New("the header of another request")
@@ -204,6 +223,7 @@ func TestConcurrentRequests(t *testing.T) {
 		return p.public, nil
 	}
 	v, raw := must(New(cfg)), p.mint(`,"jti":"a","roles":["a"],"o":{"l":[1,{"x":1}]}`)
+
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
@@ -216,7 +236,7 @@ func TestConcurrentRequests(t *testing.T) {
 				}
 				if err != nil || got.Revocation.Lookup("jti") != revocation.String("a") ||
 					got.Revocation.Lookup(revocation.HeaderKID) != revocation.String("found") {
-					t.Errorf("%+v, %v", got, err)
+					t.Errorf("request = %+v, %v; want the jti a and the kid that Keys has set", got, err)
 					return
 				}
 				spoil(got)
@@ -226,7 +246,8 @@ func TestConcurrentRequests(t *testing.T) {
 	wg.Wait()
 }
 
-// The heap of the remembered tokens is no larger than their sizes say, and these keep to the limit.
+// The cache uses no more heap than it counts, and counts no more than Config.Remember, whatever the structure of the
+// claims. It must use at least an eighth of that, or the test would show nothing.
 func TestMemoryIsBounded(t *testing.T) {
 	members := func(n int, value string) (text string) {
 		for i := range n {
@@ -241,9 +262,10 @@ func TestMemoryIsBounded(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}
+
 	const room = 2 << 20
 	p := pairs()[0]
-	cfg := simple(p)
+	cfg := configFor(p)
 	cfg.Remember = room
 	for name, more := range map[string]string{
 		"small":    "",
@@ -262,9 +284,11 @@ func TestMemoryIsBounded(t *testing.T) {
 			must(v.Claims(t.Context(), raw))
 			must(v.Claims(t.Context(), raw)) // leaves a spare token
 		}
+
 		used, counted := heap()-before, v.memory.entries.Size()
 		if used > counted || counted > room || used < room/8 {
-			t.Errorf("%s: %d bytes of heap, %d are counted, the limit is %d", name, used, counted, room)
+			t.Errorf("%s: %d bytes of heap, %d are counted, the limit is %d; want limit/8 <= heap <= counted <= limit",
+				name, used, counted, room)
 		}
 	}
 }

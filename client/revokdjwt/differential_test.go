@@ -26,12 +26,14 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// reference is Verifier.Verify of 68432e6 without the check: golang-jwt does everything, for each request.
+// reference is what Verifier.Verify must do, apart from the revocation check. It has no cache: golang-jwt parses and
+// verifies the token for each request.
 func reference(cfg Config, raw string) (*Token, error) {
 	claims, err := token.ParseUnverified(raw)
 	if err != nil {
 		return nil, err
 	}
+
 	options := []jwt.ParserOption{
 		jwt.WithValidMethods(cfg.Algorithms), jwt.WithStrictDecoding(), jwt.WithLeeway(cfg.Leeway),
 		jwt.WithTimeFunc(cfg.Now), jwt.WithAudience(cfg.Audience...), jwt.WithoutClaimsValidation(),
@@ -39,6 +41,7 @@ func reference(cfg Config, raw string) (*Token, error) {
 	if cfg.Issuer != "" {
 		options = append(options, jwt.WithExpirationRequired(), jwt.WithIssuer(cfg.Issuer))
 	}
+
 	var into jwt.Claims = jwt.MapClaims{}
 	if cfg.NewClaims != nil {
 		into = cfg.NewClaims()
@@ -47,6 +50,7 @@ func reference(cfg Config, raw string) (*Token, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = jwt.NewValidator(options...).Validate(early{parsed.Claims, max(token.MaxEarly-cfg.Leeway, 0)})
 	if err == nil && cfg.Issuer != "" && claims.Issuer() != cfg.Issuer {
 		err = jwt.ErrTokenInvalidIssuer
@@ -54,6 +58,7 @@ func reference(cfg Config, raw string) (*Token, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, err)
 	}
+
 	if kid, _ := parsed.Header["kid"].(string); kid != "" {
 		claims.SetHeaderKID(kid)
 	}
@@ -66,7 +71,8 @@ type pair struct {
 	private, public any
 }
 
-// pairs has two keys of each type, side by side.
+// pairs returns two keys each for HMAC, ECDSA, Ed25519 and RSA, in that order. So n^1 is the other key of the type of
+// n.
 var pairs = sync.OnceValue(func() (list []pair) {
 	for i := range 8 {
 		switch i / 2 {
@@ -81,7 +87,8 @@ var pairs = sync.OnceValue(func() (list []pair) {
 			list = append(list, pair{jwt.SigningMethodEdDSA, k, k.Public()})
 		case 3:
 			k := must(rsa.GenerateKey(cryptorand.Reader, 1024))
-			list = append(list, pair{[]jwt.SigningMethod{jwt.SigningMethodRS256, jwt.SigningMethodPS256}[i%2], k, k.Public()})
+			method := []jwt.SigningMethod{jwt.SigningMethodRS256, jwt.SigningMethodPS256}[i%2]
+			list = append(list, pair{method, k, k.Public()})
 		}
 	}
 	return list
@@ -89,6 +96,7 @@ var pairs = sync.OnceValue(func() (list []pair) {
 
 var algorithms = []string{"HS256", "ES256", "EdDSA", "RS256", "PS256"}
 
+// sign returns a JWT with exactly this header and payload.
 func (p pair) sign(header, payload string) string {
 	encode := base64.RawURLEncoding.EncodeToString
 	text := encode([]byte(header)) + "." + encode([]byte(payload))
@@ -110,7 +118,7 @@ func (p pair) fresh() any {
 	return nil
 }
 
-// overwrite gives a key the value of this one, in place.
+// overwrite copies the public key of p into the memory of key, which must have the same type.
 func (p pair) overwrite(key any) {
 	switch k := key.(type) {
 	case []byte:
@@ -126,7 +134,8 @@ func (p pair) overwrite(key any) {
 	}
 }
 
-// ownClaims are a caller's type, whose check depends on more than the token.
+// ownClaims is an application's claims type whose validation depends on more than the token: it fails while *closed is
+// true.
 type ownClaims struct {
 	jwt.RegisteredClaims
 	Roles  []string `json:"roles"`
@@ -140,6 +149,7 @@ func (c *ownClaims) Validate() error {
 	return nil
 }
 
+// pick returns a random element of list.
 func pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
 // randomToken returns a token of one of the pairs. Most parts are usual, and some are odd.
@@ -159,15 +169,17 @@ func randomToken(r *rand.Rand, id int) string {
 	raw := p.sign(header, fmt.Sprintf(`{"jti":"t%d","roles":["a","b"],"o":{"l":[1,{"x":null}]}`, id)+
 		mostly(`,"iss":"`+issuer+`"`, ``, `,"iss":7`, `,"iss":"other","ISS":"`+issuer+`"`)+
 		mostly(`,"aud":"web"`, ``, `,"aud":["x","web"]`, `,"aud":["web",1]`, `,"aud":"x"`, `,"AUD":"web"`)+
-		mostly(at("exp", 3), ``, `,"exp":0`, `,"exp":null`, `,"exp":"1"`, `,"exp":1e18`, at("exp", 2)+".7", at("EXP", 2))+
+		mostly(at("exp", 3), ``, `,"exp":0`, `,"exp":null`, `,"exp":"1"`, `,"exp":1e18`,
+			at("exp", 2)+".7", at("EXP", 2))+
 		mostly(pick(r, ``, at("nbf", 59)), `,"nbf":0`, `,"nbf":-5`, `,"nbf":true`, at("nbf", 61)+".5", at("nbf", 89))+
 		mostly(``, `,"jti":"twice"`, `,"JTI":"t0"`, `,"n":1e999`, `,"n":9007199254740993`, `,"s":"\ud83d\ude00\n"`,
 			`,"act":{"sub":"agent","act":{"sub":"first"}}`, `,"s":"\ud800"`, `,"sub":5`)+`}`)
 	return mostly(raw, raw[:len(raw)-8]+"AAAAAAAA", raw+"\n", raw[:len(raw)-1])
 }
 
-// Through random histories of requests, times, keys and revocations, each answer is that of the reference. That holds
-// for the errors, the claims, and the token that Keys sees. Every caller spoils what it gets.
+// The cache changes no result. While the time, the keys and the revocations change at random, the error, the claims and
+// the token that Keys sees are those of reference, which uses golang-jwt alone. Each result is then overwritten, to
+// show that it shares no memory with the cache.
 func TestSameAsGolangJWT(t *testing.T) {
 	var passed, refused int
 	seeds := sweep.Size(t, 25, 100)
@@ -178,7 +190,9 @@ func TestSameAsGolangJWT(t *testing.T) {
 		for n, p := range pairs() {
 			keys[fmt.Sprint(n)] = p.fresh()
 		}
-		var saw []string
+
+		var saw []string // the tokens that Keys has seen in this request
+		// writes names the part of the token that Keys modifies, if any.
 		writes := pick(r, "", "", "", "header", "claims", "nested", "signature")
 		cfg := Config{
 			Algorithms: algorithms, Issuer: pick(r, issuer, issuer, ""), Audience: pick(r, nil, []string{"web"}),
@@ -219,29 +233,36 @@ func TestSameAsGolangJWT(t *testing.T) {
 				return keys[kid], nil
 			},
 		}
+
 		cfg.AnyIssuer = cfg.Issuer == ""
 		v := must(New(cfg))
 		var tokens []string
 		for id := range 6 {
 			tokens = append(tokens, randomToken(r, id))
 		}
+
 		for step := range 100 {
 			n := r.IntN(len(pairs()))
 			kid, own, other := fmt.Sprint(n), pairs()[n], pairs()[n^1]
+			// Perhaps change the clock, a key, a revocation, or the outcome of ownClaims.Validate.
 			switch r.IntN(16) {
 			case 0, 1, 2:
-				clock = now.Add(pick[time.Duration](r, -2, -1, 0, 0, 1, 2, 3, 4, 93)*time.Second + pick(r, -1, 0, 0, time.Second/2))
+				clock = now.Add(pick[time.Duration](r, -2, -1, 0, 0, 1, 2, 3, 4, 93)*time.Second +
+					pick(r, -1, 0, 0, time.Second/2))
 			case 3:
 				keys[kid] = pick[any](r, nil, other.fresh(), jwt.VerificationKeySet{}, "no key")
 			case 4:
 				pick(r, own, other).overwrite(keys[kid])
 			case 5, 6:
-				keys[kid] = pick(r, own.fresh(), any(jwt.VerificationKeySet{Keys: []jwt.VerificationKey{other.public, own.public}}))
+				keys[kid] = pick(r, own.fresh(),
+					any(jwt.VerificationKeySet{Keys: []jwt.VerificationKey{other.public, own.public}}))
 			case 7:
 				revoked[fmt.Sprint("t", n)] = r.IntN(2) == 0
 			case 8:
 				closed = r.IntN(3) == 0
 			}
+
+			// Give the same token to the reference and to the verifier.
 			raw := pick(r, tokens...)
 			saw = nil
 			want, wantErr := reference(cfg, raw)
@@ -256,6 +277,7 @@ func TestSameAsGolangJWT(t *testing.T) {
 					wantErr = cfg.Allow(want.Revocation)
 				}
 			}
+
 			where := fmt.Sprintf("seed %d, step %d", seed, step)
 			if !sameError(err, wantErr) || !slices.Equal(saw, wantSaw) {
 				t.Fatalf("%s: %v, and Keys saw %v; want %v, %v", where, err, saw, wantErr, wantSaw)
@@ -285,6 +307,7 @@ func sameError(a, b error) bool {
 	return a.Error() == b.Error() && slices.Equal(causes(a), causes(b))
 }
 
+// causes returns the type and text of each innermost error that err wraps.
 func causes(err error) (list []string) {
 	switch err := err.(type) {
 	case interface{ Unwrap() error }:
@@ -298,7 +321,8 @@ func causes(err error) (list []string) {
 	return []string{strings.TrimSpace(fmt.Sprintf("%T %[1]v", err))}
 }
 
-// spoil changes all that a caller can reach.
+// spoil overwrites everything in t that a caller can reach. If the cache shared any of it, later requests would show
+// it.
 func spoil(t *Token) {
 	for _, name := range []string{"jti", "iss", "exp", "/o/l", "a new one"} {
 		_ = t.Revocation.Set(name, revocation.String("spoilt"))

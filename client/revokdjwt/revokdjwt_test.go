@@ -24,30 +24,34 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
+// TestMain runs the tests, and fails if they leak goroutines.
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 const issuer = "https://issuer.test"
 
+// now is the fixed time of the test verifiers.
 var now = time.Unix(1_800_000_000, 0)
 
-type issuing struct {
-	key *ecdsa.PrivateKey
-	cfg Config
-	ask []*revocation.Claims // that Allow was asked about
+// testIssuer signs tokens with an ES256 key, and has a configuration that verifies them.
+type testIssuer struct {
+	key     *ecdsa.PrivateKey
+	cfg     Config
+	checked []*revocation.Claims // the arguments of cfg.Allow so far
 }
 
-func newIssuing(t *testing.T) *issuing {
+// newTestIssuer returns an issuer with a new key. Its check refuses the token ids "revoked" and "unknown".
+func newTestIssuer(t *testing.T) *testIssuer {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatalf("ecdsa.GenerateKey: %v", err)
 	}
-	i := &issuing{key: key}
+	i := &testIssuer{key: key}
 	i.cfg = Config{
 		Keys:       func(*jwt.Token) (any, error) { return &key.PublicKey, nil },
 		Algorithms: []string{"ES256"}, Issuer: issuer, Now: func() time.Time { return now },
 		Allow: func(c *revocation.Claims) error {
-			i.ask = append(i.ask, c)
+			i.checked = append(i.checked, c)
 			switch jti, _ := c.Lookup("jti").AsString(); jti {
 			case "revoked":
 				return client.ErrRevoked
@@ -60,7 +64,7 @@ func newIssuing(t *testing.T) *issuing {
 	return i
 }
 
-func (i *issuing) verifier(t *testing.T) *Verifier {
+func (i *testIssuer) verifier(t *testing.T) *Verifier {
 	t.Helper()
 	v, err := New(i.cfg)
 	if err != nil {
@@ -69,7 +73,9 @@ func (i *issuing) verifier(t *testing.T) *Verifier {
 	return v
 }
 
-func (i *issuing) mint(t *testing.T, claims jwt.MapClaims) string {
+// mint returns a token of alice for the audience "web" that is valid for a minute. claims adds or replaces claims, and
+// a nil value removes one.
+func (i *testIssuer) mint(t *testing.T, claims jwt.MapClaims) string {
 	t.Helper()
 	all := jwt.MapClaims{"iss": issuer, "sub": "alice", "aud": "web", "iat": now.Unix() - 10, "exp": now.Unix() + 60}
 	for k, v := range claims {
@@ -88,9 +94,10 @@ func (i *issuing) mint(t *testing.T, claims jwt.MapClaims) string {
 }
 
 // sign signs a header and a payload as they are.
-func (i *issuing) sign(t *testing.T, header, payload string) string {
+func (i *testIssuer) sign(t *testing.T, header, payload string) string {
 	t.Helper()
-	text := base64.RawURLEncoding.EncodeToString([]byte(header)) + "." + base64.RawURLEncoding.EncodeToString([]byte(payload))
+	text := base64.RawURLEncoding.EncodeToString([]byte(header)) + "." +
+		base64.RawURLEncoding.EncodeToString([]byte(payload))
 	sig, err := jwt.SigningMethodES256.Sign(text, i.key)
 	if err != nil {
 		t.Fatalf("Sign: %v", err)
@@ -98,95 +105,136 @@ func (i *issuing) sign(t *testing.T, header, payload string) string {
 	return text + "." + base64.RawURLEncoding.EncodeToString(sig)
 }
 
-func TestVerify(t *testing.T) {
-	i := newIssuing(t)
+// Verify returns the parsed token and its claims for revocation, and checks those once. Claims verifies without that
+// check.
+func TestVerifyReturnsCheckedClaims(t *testing.T) {
+	i := newTestIssuer(t)
 	raw := i.mint(t, jwt.MapClaims{"jti": "t1"})
 	got, err := i.verifier(t).Verify(t.Context(), raw)
 	if err != nil || !got.Valid || got.Token.Claims.(jwt.MapClaims)["sub"] != "alice" {
-		t.Fatalf("%+v %v", got, err)
+		t.Fatalf("Verify = %+v, %v; want a valid token of alice", got, err)
 	}
-	if len(i.ask) != 1 || i.ask[0] != got.Revocation {
+	if len(i.checked) != 1 || i.checked[0] != got.Revocation {
 		t.Fatal("Allow was not asked once, about these claims")
 	}
+
 	sum := sha256.Sum256([]byte(raw[:strings.LastIndexByte(raw, '.')]))
-	for name, want := range map[string]string{"iss": issuer, "sub": "alice", "jti": "t1", "aud": "web", revocation.HeaderKID: "k1", "token.sha256": hex.EncodeToString(sum[:])} {
+	for name, want := range map[string]string{
+		"iss": issuer, "sub": "alice", "jti": "t1", "aud": "web", revocation.HeaderKID: "k1",
+		"token.sha256": hex.EncodeToString(sum[:]),
+	} {
 		if s, _ := got.Revocation.Lookup(name).AsString(); s != want {
 			t.Errorf("%s is %q, want %q", name, s, want)
 		}
 	}
+
 	if _, err := i.verifier(t).Claims(t.Context(), i.mint(t, jwt.MapClaims{"jti": "revoked"})); err != nil {
-		t.Errorf("Claims checks: %v", err)
+		t.Errorf("Claims(a revoked token) = %v, want nil", err)
 	}
 }
 
-func TestRefused(t *testing.T) {
-	i := newIssuing(t)
+// Verify refuses each kind of bad token with its own error. Only a token that is otherwise valid reaches the revocation
+// check.
+func TestVerifyRefusesBadTokens(t *testing.T) {
+	i := newTestIssuer(t)
 	i.cfg.Audience = []string{"web"}
 	v := i.verifier(t)
 	exp := now.Unix() + 60
 	good := i.mint(t, nil)
-	other := newIssuing(t)
+	other := newTestIssuer(t)
 	for _, c := range []struct {
 		name, raw string
-		is        error
-		asked     bool
+		want      error
+		asked     bool // whether Allow is called
 	}{
 		{"revoked", i.mint(t, jwt.MapClaims{"jti": "revoked"}), client.ErrRevoked, true},
 		{"unknown", i.mint(t, jwt.MapClaims{"jti": "unknown"}), client.ErrUnknown, true},
-		{"expired and revoked", i.mint(t, jwt.MapClaims{"jti": "revoked", "exp": now.Unix() - 1}), jwt.ErrTokenExpired, false},
+		{
+			"expired and revoked",
+			i.mint(t, jwt.MapClaims{"jti": "revoked", "exp": now.Unix() - 1}),
+			jwt.ErrTokenExpired, false,
+		},
 		{"not yet", i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 61}), jwt.ErrTokenNotValidYet, false},
-		{"a minute early, revoked", i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 60, "jti": "revoked"}), client.ErrRevoked, true},
+		{
+			"a minute early, revoked",
+			i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 60, "jti": "revoked"}),
+			client.ErrRevoked, true,
+		},
 		{"without exp", i.mint(t, jwt.MapClaims{"exp": nil}), jwt.ErrTokenRequiredClaimMissing, false},
 		{"another issuer", i.mint(t, jwt.MapClaims{"iss": "https://other.test"}), jwt.ErrTokenInvalidIssuer, false},
 		{"another audience", i.mint(t, jwt.MapClaims{"aud": "mobile"}), jwt.ErrTokenInvalidAudience, false},
 		{"another key", other.mint(t, nil), jwt.ErrTokenSignatureInvalid, false},
 		{"no token", "", token.ErrMalformed, false},
-		{"none", base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(good, ".")[1] + ".", token.ErrUnsigned, false},
+		{
+			"none",
+			base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(good, ".")[1] + ".",
+			token.ErrUnsigned, false,
+		},
 		{"another spelling of the signature", malleate(good), token.ErrMalformed, false},
-		{"jti twice", i.sign(t, `{"alg":"ES256"}`, fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d,"jti":"revoked","jti":"t"}`, issuer, exp)), token.ErrDuplicateClaim, false},
-		{"alg twice", i.sign(t, `{"alg":"none","alg":"ES256"}`, fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d}`, issuer, exp)), token.ErrDuplicateClaim, false},
-		{"crit", i.sign(t, `{"alg":"ES256","crit":["b64"],"b64":false}`, fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d}`, issuer, exp)), token.ErrMalformed, false},
+		{
+			"jti twice",
+			i.sign(t, `{"alg":"ES256"}`,
+				fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d,"jti":"revoked","jti":"t"}`, issuer, exp)),
+			token.ErrDuplicateClaim, false,
+		},
+		{
+			"alg twice",
+			i.sign(t, `{"alg":"none","alg":"ES256"}`,
+				fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d}`, issuer, exp)),
+			token.ErrDuplicateClaim, false,
+		},
+		{
+			"crit",
+			i.sign(t, `{"alg":"ES256","crit":["b64"],"b64":false}`,
+				fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d}`, issuer, exp)),
+			token.ErrMalformed, false,
+		},
 		{"too long", i.mint(t, jwt.MapClaims{"pad": strings.Repeat("x", 64<<10)}), token.ErrTooLarge, false},
 	} {
-		i.ask = nil
+		i.checked = nil
 		got, err := v.Verify(t.Context(), c.raw)
-		if !errors.Is(err, c.is) || got != nil {
-			t.Errorf("%s: %v, want %v", c.name, err, c.is)
+		if !errors.Is(err, c.want) || got != nil {
+			t.Errorf("%s: Verify = %v, want %v", c.name, err, c.want)
 		}
-		if (len(i.ask) > 0) != c.asked {
-			t.Errorf("%s: Allow was asked %d times", c.name, len(i.ask))
+		if (len(i.checked) > 0) != c.asked {
+			t.Errorf("%s: Allow was called %d times, want a call: %t", c.name, len(i.checked), c.asked)
 		}
 	}
+
 	for _, alg := range []*jwt.SigningMethodHMAC{jwt.SigningMethodHS256} {
-		raw, err := jwt.NewWithClaims(alg, jwt.MapClaims{"iss": issuer, "aud": "web", "exp": exp}).SignedString([]byte("the public key, to an attacker"))
+		claims := jwt.MapClaims{"iss": issuer, "aud": "web", "exp": exp}
+		raw, err := jwt.NewWithClaims(alg, claims).SignedString([]byte("the public key, to an attacker"))
 		if err != nil {
 			t.Fatalf("SignedString: %v", err)
 		}
 		if _, err := v.Verify(t.Context(), raw); !errors.Is(err, jwt.ErrTokenSignatureInvalid) {
-			t.Errorf("an algorithm that is not listed: %v", err)
+			t.Errorf("Verify with an algorithm that is not listed = %v, want ErrTokenSignatureInvalid", err)
 		}
 	}
 }
 
-// malleate changes bits of the last character that decode to nothing.
+// malleate flips an unused bit in the last base64 character of raw. A lenient decoder reads the same signature.
 func malleate(raw string) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	last := len(raw) - 1
 	return raw[:last] + string(alphabet[strings.IndexByte(alphabet, raw[last])^1])
 }
 
-// A struct decodes "ISS" as iss: the issuer is that of the exact name all the same.
-func TestIssuerByAnotherSpelling(t *testing.T) {
-	i := newIssuing(t)
+// Only the claim "iss" names the issuer, although encoding/json also decodes "ISS" into that field of a struct.
+func TestIssuerClaimIsCaseSensitive(t *testing.T) {
+	i := newTestIssuer(t)
 	i.cfg.NewClaims = func() jwt.Claims { return new(jwt.RegisteredClaims) }
-	raw := i.sign(t, `{"alg":"ES256"}`, fmt.Sprintf(`{"iss":"https://other.test","ISS":%q,"exp":%d}`, issuer, now.Unix()+60))
-	if _, err := i.verifier(t).Verify(t.Context(), raw); !errors.Is(err, jwt.ErrTokenInvalidIssuer) || len(i.ask) > 0 {
-		t.Errorf("%v, asked %d times", err, len(i.ask))
+	raw := i.sign(t, `{"alg":"ES256"}`,
+		fmt.Sprintf(`{"iss":"https://other.test","ISS":%q,"exp":%d}`, issuer, now.Unix()+60))
+	_, err := i.verifier(t).Verify(t.Context(), raw)
+	if !errors.Is(err, jwt.ErrTokenInvalidIssuer) || len(i.checked) > 0 {
+		t.Errorf("Verify = %v after %d calls of Allow, want ErrTokenInvalidIssuer after none", err, len(i.checked))
 	}
 }
 
-// What a node can be told about its issuers can be said here too.
-func TestIssuers(t *testing.T) {
+// Like a node, a Verifier can accept any issuer, only tokens without one, a pattern, or one issuer. In a pattern, *
+// does not match a slash.
+func TestIssuerSettingsSelectTokens(t *testing.T) {
 	tenants := "https://login.test/*/v2.0"
 	for _, c := range []struct {
 		name   string
@@ -204,39 +252,41 @@ func TestIssuers(t *testing.T) {
 		{"pattern", func(c *Config) { c.Issuer = tenants }, "https://login.test/t1/x/v2.0", false},
 		{"one", func(*Config) {}, nil, false},
 	} {
-		i := newIssuing(t)
+		i := newTestIssuer(t)
 		c.change(&i.cfg)
 		_, err := i.verifier(t).Verify(t.Context(), i.mint(t, jwt.MapClaims{"iss": c.iss, "jti": "t"}))
 		if c.ok != (err == nil) || !c.ok && !errors.Is(err, jwt.ErrTokenInvalidClaims) {
-			t.Errorf("%s, iss %v: %v", c.name, c.iss, err)
+			t.Errorf("%s, iss %v: Verify = %v, want accepted: %t, or else ErrTokenInvalidClaims",
+				c.name, c.iss, err, c.ok)
 		}
 	}
 }
 
-// A token that names no key has the id that Keys has found.
-func TestFoundKeyID(t *testing.T) {
-	i := newIssuing(t)
+// If a token has no kid and Keys writes one into its header, the revocation check gets that id.
+func TestKeysCanSupplyKeyID(t *testing.T) {
+	i := newTestIssuer(t)
 	i.cfg.Keys = func(t *jwt.Token) (any, error) {
 		t.Header["kid"] = "k7"
 		return &i.key.PublicKey, nil
 	}
-	got, err := i.verifier(t).Verify(t.Context(), i.sign(t, `{"alg":"ES256"}`, fmt.Sprintf(`{"iss":%q,"exp":%d}`, issuer, now.Unix()+60)))
+	raw := i.sign(t, `{"alg":"ES256"}`, fmt.Sprintf(`{"iss":%q,"exp":%d}`, issuer, now.Unix()+60))
+	got, err := i.verifier(t).Verify(t.Context(), raw)
 	if err != nil {
 		t.Fatalf("Verify: %v", err)
 	}
 	if kid, _ := got.Revocation.Lookup(revocation.HeaderKID).AsString(); kid != "k7" {
-		t.Errorf("key id %q", kid)
+		t.Errorf("key id = %q, want k7", kid)
 	}
 }
 
-// EdDSA has two names.
-func TestEd25519(t *testing.T) {
+// "EdDSA" and "Ed25519" name the same algorithm. Listing either one accepts tokens with both.
+func TestEdDSAHasTwoNames(t *testing.T) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatalf("ed25519.GenerateKey: %v", err)
 	}
 	for _, listed := range []string{"EdDSA", "Ed25519"} {
-		i := newIssuing(t)
+		i := newTestIssuer(t)
 		i.cfg.Algorithms, i.cfg.Keys = []string{listed}, func(*jwt.Token) (any, error) { return public, nil }
 		for _, named := range []string{"EdDSA", "Ed25519"} {
 			tok := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"iss": issuer, "exp": now.Unix() + 60})
@@ -246,30 +296,33 @@ func TestEd25519(t *testing.T) {
 				t.Fatalf("SignedString: %v", err)
 			}
 			if _, err := i.verifier(t).Verify(t.Context(), raw); err != nil {
-				t.Errorf("%s, listed %s: %v", named, listed, err)
+				t.Errorf("Verify(alg %s) with %s listed = %v, want nil", named, listed, err)
 			}
 		}
 	}
 }
 
+// If Keys fails with ErrUnknown, so does Verify. The middleware can then respond with 503 instead of 401.
 func TestKeysUnavailable(t *testing.T) {
-	i := newIssuing(t)
+	i := newTestIssuer(t)
 	i.cfg.Keys = func(*jwt.Token) (any, error) { return nil, fmt.Errorf("%w: no keys yet", client.ErrUnknown) }
 	if _, err := i.verifier(t).Verify(t.Context(), i.mint(t, nil)); !errors.Is(err, client.ErrUnknown) {
-		t.Error(err)
+		t.Errorf("Verify = %v, want ErrUnknown", err)
 	}
 }
 
-func TestEnded(t *testing.T) {
-	i := newIssuing(t)
+// Verify returns the error of a context that has ended, even for a good token.
+func TestVerifyFailsWithEndedContext(t *testing.T) {
+	i := newTestIssuer(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := i.verifier(t).Verify(ctx, i.mint(t, nil)); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("Verify = %v, want context.Canceled", err)
 	}
 }
 
-func TestConfig(t *testing.T) {
+// New returns ErrConfig for a configuration that is incomplete, contradictory or unsafe.
+func TestNewRefusesBadConfig(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"no Allow":          func(c *Config) { c.Allow = nil },
 		"no Keys":           func(c *Config) { c.Keys = nil },
@@ -281,15 +334,15 @@ func TestConfig(t *testing.T) {
 		"any and none":      func(c *Config) { c.Issuer, c.AnyIssuer, c.NoIssuer = "", true, true },
 		"leeway":            func(c *Config) { c.Leeway = 6 * time.Minute },
 	} {
-		i := newIssuing(t)
+		i := newTestIssuer(t)
 		change(&i.cfg)
 		if _, err := New(i.cfg); !errors.Is(err, ErrConfig) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: New = %v, want ErrConfig", name, err)
 		}
 	}
 }
 
-// A value that JSON cannot be decoded into would make every token look malformed.
+// New refuses a NewClaims whose result JSON cannot be decoded into. It would make every token look malformed.
 func TestNewClaimsMustBeDecodable(t *testing.T) {
 	type named struct{ jwt.MapClaims }
 	for _, c := range []struct {
@@ -304,7 +357,7 @@ func TestNewClaimsMustBeDecodable(t *testing.T) {
 		{jwt.MapClaims{}, nil},
 		{&jwt.MapClaims{}, nil},
 	} {
-		i := newIssuing(t)
+		i := newTestIssuer(t)
 		i.cfg.NewClaims = func() jwt.Claims { return c.claims }
 		v, err := New(i.cfg)
 		if err == nil {
@@ -316,9 +369,11 @@ func TestNewClaimsMustBeDecodable(t *testing.T) {
 	}
 }
 
+// If Keys returns a public key as an HMAC secret, the token is refused, because anybody could have signed it. That
+// holds each time, and a real secret works before and after.
 func TestPublicKeyIsNoSecret(t *testing.T) {
 	var secret []byte
-	cfg := newIssuing(t).cfg
+	cfg := newTestIssuer(t).cfg
 	cfg.Algorithms, cfg.Keys = []string{"HS256"}, func(*jwt.Token) (any, error) { return secret, nil }
 	v, err := New(cfg)
 	if err != nil {

@@ -55,17 +55,17 @@ const versionBits = 21
 // namespace derives the record keys and the key stream of the attachments for one name or group, one issuer and one
 // fingerprint key.
 type namespace struct {
-	name       hashPrefix  // state of the keyed hash after the name, from which the key stream continues
-	base       Fingerprint // keyed hash of the name
-	issuerHash partPath    // hash of the issuer; 0 for writers that are not scoped to one
+	stateAfterName hashPrefix  // state of the keyed hash after the name, from which the key stream continues
+	base           Fingerprint // keyed hash of the name
+	issuerHash     partPath    // hash of the issuer; 0 for writers that are not scoped to one
 }
 
 // namespaceOf returns the namespace of a name or group, for writers whose credential is not scoped to an issuer. start
 // is the initial hash state of partShape under one fingerprint key.
 func namespaceOf(start *sip, name string) (ns namespace) {
 	p := start.asPrefix()
-	ns.name = p.with(&Value{kind: KindString, s: name})
-	ns.base = ns.name.sum()
+	ns.stateAfterName = p.with(&Value{kind: KindString, s: name})
+	ns.base = ns.stateAfterName.sum()
 	return ns
 }
 
@@ -80,7 +80,7 @@ func (ns namespace) forIssuer(issuer string) namespace {
 
 // hash returns the keyed hash of the namespace's name followed by v.
 func (ns *namespace) hash(v Value) Fingerprint {
-	s := ns.name.endWith(&v)
+	s := ns.stateAfterName.endWith(&v)
 	return s.fingerprint()
 }
 

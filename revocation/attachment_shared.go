@@ -33,7 +33,7 @@ func (a *attacher) canShare(value string, tag int64) bool {
 // tagOf returns the tag of value: the number under which it would be stored once for many names. It is a keyed hash, so
 // all nodes choose the same one.
 func (a *attacher) tagOf(value string) int64 {
-	return int64(namespaceOf(&a.starts[a.snapshot.ring.primary&1], value).base.Lo % tagCount)
+	return int64(namespaceOf(&a.partHashStates[a.snapshot.ring.primary&1], value).base.Lo % tagCount)
 }
 
 // addShared adds the parts that store value under tag in the group, until at least the Unix second until.

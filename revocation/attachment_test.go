@@ -9,7 +9,7 @@ import (
 )
 
 // attachmentNow is the time of the tests in this file, in Unix milliseconds.
-const attachedAt = 1_793_620_800_000
+const attachmentNow = 1_793_620_800_000
 
 // planAttachment plans the deny of a jti with an attached value in the group "g", and returns the plan and its records.
 func planAttachment(t *testing.T, table *Table, id, value string, now int64) (Plan, []Record) {
@@ -34,13 +34,13 @@ func mergeAttached(t *testing.T, table *Table, records []Record) {
 		if r.IsPart() {
 			shape = partShape
 		}
-		if _, err := table.Define(shape, r.ExpiresAt, attachedAt, Unbound); err != nil {
+		if _, err := table.Define(shape, r.ExpiresAt, attachmentNow, Unbound); err != nil {
 			t.Fatalf("Define: %v", err)
 		}
-		if _, err := table.Merge(r, 1, attachedAt, false); err != nil {
+		if _, err := table.Merge(r, 1, attachmentNow, false); err != nil {
 			t.Fatalf("Merge: %v", err)
 		}
-		if err := r.Plausible(attachedAt + 1000); err != nil {
+		if err := r.Plausible(attachmentNow + 1000); err != nil {
 			t.Fatalf("Plausible(%+v) = %v, want no error", r, err)
 		}
 	}
@@ -58,7 +58,7 @@ func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 		table := newTable(t, Policy{})
 		for i := range 12 {
 			id, value := fmt.Sprint(node, "-", i%10), fmt.Sprint("a secret of ", node, "-", i/3)
-			_, records := planAttachment(t, table, id, value, attachedAt+rng.Int64N(1000))
+			_, records := planAttachment(t, table, id, value, attachmentNow+rng.Int64N(1000))
 			mergeAttached(t, table, records)
 			all = append(all, records...)
 			values[id] = append(values[id], value)
@@ -78,10 +78,10 @@ func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 	// Read each value back. The plan only serves to find the id's stored deny, which a lookup needs.
 	lost := 0
 	for id, written := range values {
-		plan, _ := planAttachment(t, table, id, "", attachedAt)
-		deny, _ := table.Get(table.Record(plan.Main()).Fingerprint, attachedAt)
+		plan, _ := planAttachment(t, table, id, "", attachmentNow)
+		deny, _ := table.Get(table.Record(plan.Main()).Fingerprint, attachmentNow)
 		rule := Rule{Value: deny.Value, Tagged: deny.tagged()}
-		a := table.Attached(&Lookup{Name: id, Group: "g", Rule: rule}, attachedAt)
+		a := table.Attached(&Lookup{Name: id, Group: "g", Rule: rule}, attachmentNow)
 		if a.Lost && !a.Found {
 			lost++
 		} else if string(a.Value) != written[len(written)-1] {
@@ -104,9 +104,9 @@ func TestLastReadCacheDoesNotChangeResults(t *testing.T) {
 	// lookUp reads a value with and without the cache, and compares the results.
 	lookUp := func(l Lookup) Attached {
 		t.Helper()
-		want := table.Attached(&l, attachedAt)
+		want := table.Attached(&l, attachmentNow)
 		l.Last = last
-		got := table.Attached(&l, attachedAt)
+		got := table.Attached(&l, attachmentNow)
 		if got.Found != want.Found || got.Lost != want.Lost || !bytes.Equal(got.Value, want.Value) {
 			t.Fatalf("Attached(%s) with the cache = %+v, want %+v as without", l.Name, got, want)
 		}
@@ -119,8 +119,8 @@ func TestLastReadCacheDoesNotChangeResults(t *testing.T) {
 	for node := range 150 {
 		other := newTable(t, Policy{})
 		id, value := fmt.Sprint("id", node), fmt.Sprint("value of ", node)
-		planAttachment(t, other, "first", value, attachedAt) // a value is shared from its second write on
-		plan, records := planAttachment(t, other, id, value, attachedAt)
+		planAttachment(t, other, "first", value, attachmentNow) // a value is shared from its second write on
+		plan, records := planAttachment(t, other, id, value, attachmentNow)
 		l := Lookup{Name: id, Group: "g", Rule: Rule{Value: plan.Main().Value, Tagged: true}}
 
 		// If an earlier node's value has the same tag, this lookup caches it, and the merge makes the two collide.

@@ -28,14 +28,14 @@ func (t *Table) Explain(c *Claims, now int64) (Verdict, []Step) {
 
 // explanation collects the steps of a check for [Table.Explain].
 type explanation struct {
-	steps  []Step          // the lookups so far
-	probes [maxPending]int // for each entry of Pending.probes, the index of its Step in steps
-	actor  int             // Step.Actor for the steps that are added next
+	steps       []Step         // the lookups so far
+	stepOfProbe [maxProbes]int // for each entry of Pending.probes, the index of its Step in steps
+	actor       int            // Step.Actor for the steps that are added next
 }
 
 // addLookup adds the Step for the lookup Pending.probes[n]. It counts as a miss unless setResult is called.
 func (e *explanation) addLookup(n int, s *step) {
-	e.probes[n] = len(e.steps)
+	e.stepOfProbe[n] = len(e.steps)
 	e.add(s, miss)
 }
 
@@ -52,19 +52,19 @@ func (e *explanation) addSkipped(s *step, outcome Kind) {
 }
 
 // add appends a Step with the result r for the lookup s.
-func (e *explanation) add(s *step, r result) {
+func (e *explanation) add(s *step, r lookupResult) {
 	e.steps = append(e.steps, Step{Actor: e.actor, Shape: &s.shape.Shape, Class: s.class, Result: r.String()})
 }
 
 // setResult completes the Step for the lookup p.probes[n] with the record r and its effect on the token.
-func (e *explanation) setResult(p *Pending, n int, r *Record, outcome result) {
+func (e *explanation) setResult(p *Pending, n int, r *Record, outcome lookupResult) {
 	if r.Class == 0 {
 		return // no record was found
 	}
 
 	s := p.probes[n].step.shape
 	rule := r.rule(s)
-	step := &e.steps[e.probes[n]]
+	step := &e.steps[e.stepOfProbe[n]]
 	step.Class = r.Class
 	step.Result = outcome.String()
 	step.Found = &rule

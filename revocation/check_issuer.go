@@ -76,14 +76,14 @@ func (v *snapshot) firstIssuerSteps(c *Claims) *issuerSteps {
 func issuerSlot(issuer string) int {
 	h := uint64(len(issuer))
 	if len(issuer) >= 8 {
-		h = h*issuerMix ^ uint64At(issuer, len(issuer)-8)
-		h = h*issuerMix ^ uint64At(issuer, (len(issuer)-8)/2)
+		h = h*issuerHashMultiplier ^ uint64At(issuer, len(issuer)-8)
+		h = h*issuerHashMultiplier ^ uint64At(issuer, (len(issuer)-8)/2)
 	}
-	return int(h * issuerMix >> 57) // the top 7 bits, for 128 slots
+	return int(h * issuerHashMultiplier >> 57) // the top 7 bits, for 128 slots
 }
 
 // issuerHashMultiplier mixes the bits in issuerSlot. It is 2^64 divided by the golden ratio, as in Fibonacci hashing.
-const issuerMix = 0x9e3779b97f4a7c15
+const issuerHashMultiplier = 0x9e3779b97f4a7c15
 
 // findOrAdd returns the steps of an issuer, and creates them if needed. It returns the generic steps if the cache is
 // full or the name is too long.

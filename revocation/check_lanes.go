@@ -11,10 +11,10 @@ import (
 
 // hashKernel names an implementation of [lanes.hash]: plain Go, or assembly for one SIMD instruction set. A processor
 // that supports one also supports those with lower numbers.
-type kernel uint8
+type hashKernel uint8
 
 const (
-	kernelPortable kernel = iota
+	kernelPortable hashKernel = iota
 	kernelAVX2
 	kernelAVX512
 )
@@ -27,7 +27,7 @@ const laneCount = 4
 // so that one instruction loads all of them. If there are fewer such steps than lanes, the spare lanes repeat the used
 // ones.
 type lanes struct {
-	kernel         kernel           // the implementation that hash uses
+	kernel         hashKernel       // the implementation that hash uses
 	n              uint8            // number of lanes in use
 	spillCount     uint8            // number of lanes, spare ones included, in which spillMask is set
 	coversAllSteps bool             // every step of the issuer has a lane, so a check needs no other lookups
@@ -63,7 +63,7 @@ type laneHashes struct {
 func (l *lanes) assign(steps []step) {
 	for i := range steps {
 		s := &steps[i]
-		if l.n < laneCount && (s.onlyPlace == placeJTI || s.onlyPlace == placeSession || s.onlyPlace == placeUser) {
+		if l.n < laneCount && (s.soleClaim == placeJTI || s.soleClaim == placeSession || s.soleClaim == placeUser) {
 			l.steps[l.n] = s
 			s.lane = 1 << l.n
 			l.n++
@@ -79,9 +79,9 @@ func (l *lanes) assign(steps []step) {
 	for i := 0; i < laneCount && l.n > 0; i++ {
 		s := l.steps[i%int(l.n)]
 		p := &s.prefix
-		used := uint64(s.prefix.used)
+		used := uint64(s.prefix.restBits)
 
-		l.places[i] = uint8(s.onlyPlace)
+		l.places[i] = uint8(s.soleClaim)
 		l.tweak[i] = s.tweak.Hi
 		l.v[0][i], l.v[1][i], l.v[2][i], l.v[3][i] = p.v0, p.v1, p.v2, p.v3
 		l.partialWord[i] = p.rest | uint64(KindString)<<used

@@ -5,7 +5,7 @@ package revocation
 import "golang.org/x/sys/cpu"
 
 // bestKernel returns the fastest implementation of [lanes.hash] that this processor supports.
-func bestKernel() kernel {
+func bestKernel() hashKernel {
 	switch {
 	case !cpu.X86.HasAVX2:
 		return kernelPortable

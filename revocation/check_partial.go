@@ -58,7 +58,7 @@ func (t *Table) LiveClasses(now int64) []LiveClass {
 				if s.wildcardMask != 0 {
 					markedFrom = addSaturating(e.unindexedUntil.Load(), 1)
 				}
-				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until, markedFrom})
+				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.keySlot].number, until, markedFrom})
 			}
 		}
 	}

@@ -30,8 +30,8 @@ func (o tableRest) Held(f Fingerprint) (Record, Holding) {
 // Unknown with CauseUnanswered.
 func TestCheckWithAgreesWithOneTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		whole := newTable(t, worldPolicy)
-		olderHalf, newerHalf := newTable(t, worldPolicy), newTable(t, worldPolicy)
+		whole := newTable(t, modelTestPolicy)
+		olderHalf, newerHalf := newTable(t, modelTestPolicy), newTable(t, modelTestPolicy)
 
 		// Plan random requests from the last two hours.
 		var all []Revocation

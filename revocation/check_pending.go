@@ -49,13 +49,13 @@ type Pending struct {
 	nextStep int32
 	// combination says where startProbes resumes within that step, which needs one lookup for each combination of the
 	// elements of its array claims. It is 0 between steps.
-	elem int32
+	combination int32
 
 	// idHashes has the hashes of the token's own jti, sid and sub. It is valid only while fastPath is set.
 	idHashes laneHashes
 	// probes[:inFlight] are the lookups that have been started and not yet resolved, in the order of their steps. A
 	// check works in rounds: it fills probes, resolves them all, and fills it again if steps are left.
-	probes [maxPending]probe
+	probes [maxProbes]probe
 	// tail is the SipHash state that yields the low half of the fingerprint of one probe, so that a hit need not hash
 	// the claims again. It is valid only if tailOwner is not 0.
 	tail sip
@@ -68,7 +68,7 @@ type Pending struct {
 
 // maxProbes is the number of lookups that a check starts before it resolves any, so that their cache misses overlap.
 // Further lookups wait for the next round.
-const maxPending = 8
+const maxProbes = 8
 
 // maxCombinations limits the lookups for a rule that names several array claims, which needs one lookup for each
 // combination of their elements. A single array never reaches the limit, because no token is that large.
@@ -77,9 +77,9 @@ const maxCombinations = 1 << 16
 // probe is a lookup that has been started: its key is hashed, and its line of the Bloom filter is being prefetched. It
 // has only the high half of the fingerprint, because the filter needs no more and rules out most probes.
 type probe struct {
-	hi   uint64 // high half of the fingerprint, which is the key for the Bloom filter
-	step *step  // the shape, class and key that are looked up
-	elem int32  // which combination of array elements was hashed; 0 if no claim is an array
+	hi          uint64 // high half of the fingerprint, which is the key for the Bloom filter
+	step        *step  // the shape, class and key that are looked up
+	combination int32  // which combination of array elements was hashed; 0 if no claim is an array
 }
 
 // begin sets up p for a new check and starts the first probes. The caller has set p.idHashes.
@@ -98,7 +98,7 @@ func (t *Table) begin(snap *snapshot, issuer *issuerSteps, c *Claims, now int64,
 	p.undecided = false
 	p.fastPath = p.explanation == nil
 	p.nextStep = 0
-	p.elem = 0
+	p.combination = 0
 
 	p.startProbes()
 }
@@ -119,7 +119,7 @@ func (p *Pending) startProbes() {
 
 		// Take a fast path if the step hashes just one well-known claim. Otherwise soleClaim is -1, which converts to
 		// 255 and fails the comparison.
-		if only := uint8(s.onlyPlace); only < numPlaces && p.fastPath && p.inFlight < maxPending {
+		if only := uint8(s.soleClaim); only < numPlaces && p.fastPath && p.inFlight < maxProbes {
 			switch v := &p.claims.known[only]; {
 			case s.lane&p.idHashes.hashed != 0: // p.idHashes has the hash already
 				p.filter.Request(p.addProbe(s, p.idHashes.high(s)))
@@ -151,7 +151,7 @@ func (p *Pending) startProbes() {
 // addProbe adds a probe for the hash hi to those in flight, and returns its key for the Bloom filter.
 func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 	hi ^= s.tweak.Hi
-	p.probes[p.inFlight%maxPending] = probe{hi, s, p.elem}
+	p.probes[p.inFlight%maxProbes] = probe{hi, s, p.combination}
 	p.inFlight++
 	return hi
 }
@@ -164,8 +164,8 @@ func (p *Pending) addProbes(s *step) bool {
 		return true // p.claims is an actor, to which records of this shape do not apply
 	}
 
-	for p.inFlight < maxPending {
-		state, elems, outcome := s.hash(p.claims, p.elem)
+	for p.inFlight < maxProbes {
+		state, elems, outcome := s.hash(p.claims, p.combination)
 		switch {
 		case outcome == KindMissing || elems == 0 || elems > maxCombinations:
 			if elems > maxCombinations {
@@ -190,14 +190,14 @@ func (p *Pending) addProbes(s *step) bool {
 			p.filter.Request(p.addProbe(s, hi))
 			p.tailOwner = p.inFlight
 			if s.hashCache != nil && p.fastPath {
-				s.hashCache.add(&p.claims.known[s.onlyPlace], hi)
+				s.hashCache.add(&p.claims.known[s.soleClaim], hi)
 			}
 		}
 
 		// Go on to the next combination. elems is -1 if no claim is an array.
-		p.elem++
-		if p.elem >= elems {
-			p.elem = 0
+		p.combination++
+		if p.combination >= elems {
+			p.combination = 0
 			return true
 		}
 	}
@@ -255,7 +255,7 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 	case p.fastPath && s.lane&p.idHashes.hashed != 0:
 		f.Lo = p.idHashes.low(s)
 	default:
-		state, _, _ := s.hash(p.claims, q.elem)
+		state, _, _ := s.hash(p.claims, q.combination)
 		f.Lo = state.fingerprint().Lo
 	}
 	f.Lo ^= s.tweak.Lo

@@ -3,32 +3,32 @@ package revocation
 import "github.com/revokd/revokd/internal/shared/stepresult"
 
 // lookupResult is the outcome of one lookup of a check: the effect that the record, if there is one, has on the token.
-type result uint8
+type lookupResult uint8
 
 const (
-	miss          result = iota // there is no record
-	revokes                     // the record revokes the token
-	mayRevoke                   // the record may be for another token, or a [Doubtful] record could override it
-	kept                        // the token has an exemption from the cutoff
-	notBelow                    // the token's time of issue or version has reached the threshold
-	lifted                      // the record is an unblock, an exemption, or an overridden block
-	ended                       // the record is a block that has expired
-	unknownClass                // the record has a class that this release does not know
-	missingClaim                // the token lacks a claim, so nothing was looked up
-	unusableClaim               // a claim cannot be compared, so nothing was looked up
-	withdrawn                   // the rule has been withdrawn, at least for this token
+	miss          lookupResult = iota // there is no record
+	revokes                           // the record revokes the token
+	mayRevoke                         // the record may be for another token, or a [Doubtful] record could override it
+	tokenExempt                       // the token has an exemption from the cutoff
+	notBelow                          // the token's time of issue or version has reached the threshold
+	lifted                            // the record is an unblock, an exemption, or an overridden block
+	blockEnded                        // the record is a block that has expired
+	unknownClass                      // the record has a class that this release does not know
+	missingClaim                      // the token lacks a claim, so nothing was looked up
+	unusableClaim                     // a claim cannot be compared, so nothing was looked up
+	withdrawn                         // the rule has been withdrawn, at least for this token
 )
 
 // String returns the value for [Step.Result].
-func (r result) String() string {
+func (r lookupResult) String() string {
 	return [...]string{
 		miss:          stepresult.Miss,
 		revokes:       stepresult.Revokes,
 		mayRevoke:     stepresult.MayRevoke,
-		kept:          stepresult.Kept,
+		tokenExempt:   stepresult.Kept,
 		notBelow:      stepresult.NotBelow,
 		lifted:        stepresult.Lifted,
-		ended:         stepresult.Ended,
+		blockEnded:    stepresult.Ended,
 		unknownClass:  stepresult.UnknownClass,
 		missingClaim:  stepresult.MissingClaim,
 		unusableClaim: stepresult.UnusableClaim,
@@ -39,7 +39,7 @@ func (r result) String() string {
 // evaluate returns the effect of the record r, found by probe q, on the token. r is the zero Record if there is none,
 // and holding says whether p.rest has or may have one. Unlike [effect], evaluate applies withdrawals, exemptions and
 // unblocks. If the outcome is uncertain, it sets p.undecided or p.cause.
-func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
+func (p *Pending) evaluate(r *Record, holding Holding, q *probe) lookupResult {
 	s := q.step.shape
 	if r.Class == 0 {
 		p.undecided = p.undecided || holding == Doubtful
@@ -75,7 +75,7 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 	case ClassIssuedBefore:
 		exempt, sure := p.isExempt(r, q)
 		if exempt && sure && holding != Doubtful {
-			return kept
+			return tokenExempt
 		}
 		certain = certain && sure && !exempt
 	case ClassBlock:
@@ -99,7 +99,7 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 
 // effect applies the rule of a matching record to a token that was issued at issued (Unix milliseconds). It ignores
 // exemptions, withdrawals and records under the other fingerprint key.
-func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
+func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) lookupResult {
 	switch r.Class {
 	case ClassDeny:
 		return revokes
@@ -117,7 +117,7 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 	case ClassBlock:
 		// An expired block revokes nothing. It is still stored only so that it wins over older writes that arrive late.
 		if now > r.ExpiresAt {
-			return ended
+			return blockEnded
 		}
 		// A block of a signing key also matches checks that lack a key id (an ambiguous shape). It applies to those
 		// only if the token was issued before the block.
@@ -129,7 +129,7 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 		return lifted
 	}
 
-	if laterDenies(r.Class) { // a class that only the next release knows, and that acts as a deny
+	if isNewDenyClass(r.Class) { // a class that only the next release knows, and that acts as a deny
 		return revokes
 	}
 	return unknownClass
@@ -139,11 +139,11 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 // fingerprint key: an unblock, or a block that has ended. If sure is false, p.rest may have such a record.
 func (p *Pending) blockOverridden(r *Record, q *probe) (blockOverridden, sure bool) {
 	s := q.step.shape
-	e := s.liveUnderOtherKey(ClassBlock, q.step.slot, p.now)
+	e := s.liveUnderOtherKey(ClassBlock, q.step.keySlot, p.now)
 	if e == nil {
 		return false, true
 	}
-	f, ok := s.fingerprint(e, p.claims, q.elem)
+	f, ok := s.fingerprint(e, p.claims, q.combination)
 	if !ok {
 		return false, true
 	}
@@ -152,7 +152,7 @@ func (p *Pending) blockOverridden(r *Record, q *probe) (blockOverridden, sure bo
 	// Only an unblock or an expired block matters here, and neither depends on the token's time of issue. If the other
 	// key has a block in force, the probe for that key handles it.
 	outcome := effect(&later, s, p.claims, unknownTime, p.now)
-	return later.Value > r.Value && (outcome == lifted || outcome == ended), holding != Doubtful
+	return later.Value > r.Value && (outcome == lifted || outcome == blockEnded), holding != Doubtful
 }
 
 // lookupRecord returns the record with fingerprint f, joined from the table and p.rest, or the zero Record if neither

@@ -16,11 +16,11 @@ type step struct {
 	places [maxShapeNames]int8
 	// claimCount is the number of claims that prefix does not include yet: the length of names, and the used length of
 	// places.
-	n int8
+	claimCount int8
 	// soleClaim is the index in Claims.known of the step's only claim besides iss. Such a step can take the fast paths.
 	// It is -1 if there is not exactly one such claim, if that claim is not well known, and in steps that are not
 	// specialized for an issuer.
-	onlyPlace int8
+	soleClaim int8
 	// hashCache has hashes for the claim at soleClaim. It is nil unless many tokens share the values of that claim.
 	hashCache *hashCache
 	// tweak is a constant of the shape and class. It is XORed with the hash of the values to give the fingerprint, so
@@ -29,7 +29,7 @@ type step struct {
 	names   []claimName // the claims that are still to be hashed
 	shape   *shape
 	class   Class   // the class of the records; ClassBlock includes unblocks
-	slot    uint8   // which of the ring's two fingerprint keys is used: 0 or 1
+	keySlot uint8   // which of the ring's two fingerprint keys is used: 0 or 1
 	sharing sharing // how many tokens have the same values in these claims
 	lane    uint8   // 1<<i if the step is hashed in SIMD lane i (see [lanes]), and otherwise 0
 }
@@ -38,8 +38,8 @@ type step struct {
 // also set horizon, tweak and class.
 func newStep(s *shape, slot uint8) step {
 	st := step{
-		onlyPlace: -1, prefix: s.statesAfterNames[slot].asPrefix(),
-		n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
+		soleClaim: -1, prefix: s.statesAfterNames[slot].asPrefix(),
+		claimCount: int8(len(s.names)), names: s.names, shape: s, keySlot: slot,
 		sharing: sharingOf(s.names),
 	}
 	for i, n := range s.names {
@@ -51,18 +51,18 @@ func newStep(s *shape, slot uint8) step {
 // forIssuer returns a copy of s that is specialized for the tokens of one issuer. If iss is the first claim, it is
 // hashed here, once for all tokens.
 func (s step) forIssuer(issuer *Value) step {
-	if s.n > 0 && s.places[0] == placeIssuer {
+	if s.claimCount > 0 && s.places[0] == placeIssuer {
 		s.prefix = s.prefix.with(issuer)
 		copy(s.places[:], s.places[1:])
 		s.names = s.names[1:]
-		s.n--
+		s.claimCount--
 	}
 
-	s.onlyPlace = s.sharedPlace()
-	if s.onlyPlace >= 0 {
+	s.soleClaim = s.cacheableClaim()
+	if s.soleClaim >= 0 {
 		s.hashCache = new(hashCache)
-	} else if s.n == 1 {
-		s.onlyPlace = s.places[0]
+	} else if s.claimCount == 1 {
+		s.soleClaim = s.places[0]
 	}
 	return s
 }
@@ -80,12 +80,12 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 	p := &s.prefix
 	var buf hashPrefix
 
-	for i := range s.n {
+	for i := range s.claimCount {
 		var v *Value
 		if place := s.places[i]; place >= 0 {
 			v = &c.known[place]
 			if v.kind == KindMissing {
-				v = c.implied(place)
+				v = c.impliedValue(place)
 			}
 		} else {
 			v = c.value(&s.names[i])
@@ -111,7 +111,7 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 			outcome = KindUnusable
 		}
 
-		if i == s.n-1 {
+		if i == s.claimCount-1 {
 			return p.endWith(v), elems, outcome
 		}
 		buf = p.with(v)
@@ -124,8 +124,8 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 // highHash is like [step.hash], but returns only the high half of the hash, which is all that the Bloom filter needs.
 // For a single string claim it uses and fills s.hashCache, or calls the faster [hashPrefix.highOf].
 func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome Kind) {
-	if s.onlyPlace >= 0 && c.known[s.onlyPlace].kind == KindString {
-		text := c.known[s.onlyPlace].s
+	if s.soleClaim >= 0 && c.known[s.soleClaim].kind == KindString {
+		text := c.known[s.soleClaim].s
 		if s.hashCache != nil {
 			if h := s.hashCache.slot(text).Load(); h != nil && h.value == text {
 				return h.hi, -1, KindString
@@ -138,16 +138,16 @@ func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome 
 	state, elems, outcome := s.hash(c, elem)
 	hi, _ = state.high()
 	if s.hashCache != nil && outcome == KindString {
-		s.hashCache.add(&c.known[s.onlyPlace], hi)
+		s.hashCache.add(&c.known[s.soleClaim], hi)
 	}
 	return hi, elems, outcome
 }
 
 // cacheableClaim returns the index in Claims.known of the step's only claim besides iss, if many tokens share that
 // claim's values, as they do a client id. Otherwise it returns -1.
-func (s *step) sharedPlace() int8 {
+func (s *step) cacheableClaim() int8 {
 	found := int8(-1)
-	for _, place := range s.places[:s.n] {
+	for _, place := range s.places[:s.claimCount] {
 		switch place {
 		case placeIssuer:
 		case placeClient, placeTenant, placeAZP, placeAudience, placeKID:

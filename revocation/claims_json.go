@@ -54,9 +54,9 @@ func (c *Claims) Parse(payload string) error {
 
 // scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
 type scratch struct {
-	names    [48]string // for parser.names
-	unclosed [48]Member // for parser.openMembers
-	others   [48]claim  // for Claims.others
+	names       [48]string // for parser.names
+	openMembers [48]Member // for parser.openMembers
+	others      [48]claim  // for Claims.others
 }
 
 var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
@@ -76,10 +76,10 @@ type parser struct {
 	token        *Claims // the token whose actors are being read; nil in the first pass
 
 	// Only [ParseObject] uses these fields, to build the decoded [Object] while the claims are read.
-	decode   bool     // also decode the values as encoding/json would
-	decoded  any      // the value that was read last
-	unclosed []Member // stack of the members and elements of all unclosed objects and arrays
-	overflow bool     // some number was too large for a float64
+	alsoDecode  bool     // also decode the values as encoding/json would
+	decoded     any      // the value that was read last
+	openMembers []Member // stack of the members and elements of all unclosed objects and arrays
+	overflow    bool     // some number was too large for a float64
 }
 
 // parse reads a whole payload into p.claims.
@@ -131,7 +131,7 @@ func (p *parser) readObject(parent string, depth int, store bool) error {
 	}
 
 	p.pos++ // {
-	firstDecoded := len(p.unclosed)
+	firstDecoded := len(p.openMembers)
 	p.skipSpace()
 	if p.peek() == '}' {
 		p.pos++
@@ -282,7 +282,7 @@ func (p *parser) readValue(depth int, storeElems bool) (Value, error) {
 	switch c := p.peek(); {
 	case c == '"':
 		s, err := p.readString()
-		if p.decode {
+		if p.alsoDecode {
 			p.decoded = s
 		}
 		if len(s) <= MaxValueBytes { // skip the UTF-8 check in String: parse has checked the whole input
@@ -327,7 +327,7 @@ func (p *parser) readArray(depth int, storeElems bool) (Value, error) {
 
 	p.pos++ // [
 	firstElem := len(p.claims.elems)
-	firstDecoded := len(p.unclosed)
+	firstDecoded := len(p.openMembers)
 	p.skipSpace()
 	if p.peek() == ']' {
 		p.pos++
@@ -405,7 +405,7 @@ func (p *parser) readNumber() (Value, error) {
 
 	v := parseNumber(p.in[start:p.pos])
 	switch {
-	case !p.decode:
+	case !p.alsoDecode:
 	case v.kind == KindInt:
 		p.decoded = float64(v.n)
 	default:

@@ -17,7 +17,7 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 	s := scratchPool.Get().(*scratch)
 	defer scratchPool.Put(s)
 
-	p := parser{claims: &Claims{others: s.others[:0]}, decode: true, names: s.names[:0], unclosed: s.unclosed[:0]}
+	p := parser{claims: &Claims{others: s.others[:0]}, alsoDecode: true, names: s.names[:0], openMembers: s.openMembers[:0]}
 	if err := p.parse(payloadString(payload)); err != nil {
 		return nil, nil, err
 	}
@@ -33,32 +33,32 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 // pushDecoded saves p.decoded, the value just read, on the stack p.openMembers until its object or array ends. name is
 // the name of the member, or "" for an element of an array.
 func (p *parser) pushDecoded(name string) {
-	if p.decode {
-		p.unclosed = append(p.unclosed, Member{name, p.decoded})
+	if p.alsoDecode {
+		p.openMembers = append(p.openMembers, Member{name, p.decoded})
 	}
 }
 
 // endObject completes a decoded object: it pops its members, p.openMembers[first:], and stores them in p.decoded as an
 // [Object].
 func (p *parser) endObject(first int) {
-	if p.decode {
-		p.decoded = append(Object{}, p.unclosed[first:]...)
-		p.unclosed = p.unclosed[:first]
+	if p.alsoDecode {
+		p.decoded = append(Object{}, p.openMembers[first:]...)
+		p.openMembers = p.openMembers[:first]
 	}
 }
 
 // endArray completes a decoded array: it pops its elements, p.openMembers[first:], and stores them in p.decoded as a
 // []any.
 func (p *parser) endArray(first int) {
-	if !p.decode {
+	if !p.alsoDecode {
 		return
 	}
-	list := make([]any, len(p.unclosed)-first)
+	list := make([]any, len(p.openMembers)-first)
 	for i := range list {
-		list[i] = p.unclosed[first+i].Value
+		list[i] = p.openMembers[first+i].Value
 	}
 	p.decoded = list
-	p.unclosed = p.unclosed[:first]
+	p.openMembers = p.openMembers[:first]
 }
 
 // Map returns the object as encoding/json would decode it. All maps and slices in the result are new.

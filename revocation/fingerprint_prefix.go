@@ -11,9 +11,9 @@ import (
 // function call would take longer than the rounds do.
 type hashPrefix struct {
 	sip
-	rest uint64 // the bytes of the next, incomplete word, from the low end
-	used uint32 // the number of bits in rest: a multiple of 8 below 64
-	size uint32 // the length of the message so far, in bytes
+	rest     uint64 // the bytes of the next, incomplete word, from the low end
+	restBits uint32 // the number of bits in rest: a multiple of 8 below 64
+	size     uint32 // the length of the message so far, in bytes
 }
 
 // hash returns the hash of scalar claim values, before [tweak] is applied. s has absorbed the claim names.
@@ -26,12 +26,12 @@ func (s sip) hash(values []*Value) Fingerprint {
 }
 
 // asPrefix converts a state from [Key.stateAfterNames], which has absorbed only the names, to a hashPrefix.
-func (s sip) asPrefix() hashPrefix { return hashPrefix{sip: s, size: prefixSize} }
+func (s sip) asPrefix() hashPrefix { return hashPrefix{sip: s, size: namesHashSize} }
 
 // with returns the state after absorbing the claim value v. It does not change p.
 func (p *hashPrefix) with(v *Value) hashPrefix {
 	var q hashPrefix
-	q.v0, q.v1, q.v2, q.v3, q.rest, q.used, q.size = p.absorb(v)
+	q.v0, q.v1, q.v2, q.v3, q.rest, q.restBits, q.size = p.absorb(v)
 	return q
 }
 
@@ -65,13 +65,13 @@ func (p *hashPrefix) highOf(text string, tail *sip) uint64 {
 
 	// Add three bytes to the incomplete word w: the type, and the length in big-endian order.
 	head := uint64(KindString) | uint64(bits.ReverseBytes16(uint16(len(text))))<<8
-	w, used := p.rest|head<<(p.used&63), p.used+24
+	w, used := p.rest|head<<(p.restBits&63), p.restBits+24
 	if used >= 64 {
 		v3 ^= w
 		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 		v0 ^= w
-		w, used = head>>(-p.used&63), used-64
+		w, used = head>>(-p.restBits&63), used-64
 	}
 
 	// Fill w from the start of text, and absorb all complete words. last is the final word: the bytes that will be left
@@ -108,7 +108,7 @@ func (p *hashPrefix) highOf(text string, tail *sip) uint64 {
 // absorb adds a value (type, length, bytes) to the message, and returns the fields of the resulting hashPrefix. It does
 // not change p.
 func (p *hashPrefix) absorb(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32) {
-	v0, v1, v2, v3, rest, used = p.v0, p.v1, p.v2, p.v3, p.rest, p.used
+	v0, v1, v2, v3, rest, used = p.v0, p.v1, p.v2, p.v3, p.rest, p.restBits
 	text := v.s
 	length := len(text)
 	if v.kind != KindString {

@@ -241,7 +241,7 @@ func TestRingSurvivesEncodingAndPrintsNoKey(t *testing.T) {
 		}
 
 		text := fmt.Sprintf("%v %+v %s", want, want, want)
-		if strings.Contains(text, fmt.Sprint(otherKey[:])) || strings.Contains(text, "15 0") {
+		if strings.Contains(text, fmt.Sprint(otherKey[:])) || strings.Contains(text, fmt.Sprint(testKey[:])) {
 			t.Errorf("the ring prints as %q, want no bytes of a key", text)
 		}
 	}
@@ -431,8 +431,8 @@ func plannedRevocation(t testingT, r Request, now int64) Revocation {
 func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ring := twoKeyRing(t)
-		oneKey, bothKeys := newTable(t, worldPolicy), newRingTable(t, ring, worldPolicy)
-		remote, partial := newRingTable(t, ring, worldPolicy), newRingTable(t, ring, worldPolicy)
+		oneKey, bothKeys := newTable(t, modelTestPolicy), newRingTable(t, ring, modelTestPolicy)
+		remote, partial := newRingTable(t, ring, modelTestPolicy), newRingTable(t, ring, modelTestPolicy)
 		now := t0
 		latest := int64(math.MaxInt64) // the last time at which the tables must agree
 

@@ -194,7 +194,7 @@ func FuzzParseRecord(f *testing.F) {
 func FuzzParsePolicy(f *testing.F) {
 	for _, p := range []Policy{
 		{},
-		worldPolicy,
+		modelTestPolicy,
 		{Issuers: map[string]Settings{"a": {Earlier: []Limit{{IssuedBefore: t0, MaxTokenLifetime: 1}}}}},
 	} {
 		f.Add(must(json.Marshal(p)))

@@ -500,8 +500,8 @@ func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
 	for i := range 100 {
 		now += minute
 		setPolicy(Policy{Default: Settings{MaxTokenLifetime: 25*time.Hour + time.Duration(i)*time.Hour}}, now)
-		if n := len(table.Policy().Default.Earlier); n == 0 || n > maxEarlier {
-			t.Fatalf("earlier limits after %d raises = %d, want 1 to %d", i+1, n, maxEarlier)
+		if n := len(table.Policy().Default.Earlier); n == 0 || n > maxEarlierLimits {
+			t.Fatalf("earlier limits after %d raises = %d, want 1 to %d", i+1, n, maxEarlierLimits)
 		}
 	}
 	setPolicy(Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+300*day)

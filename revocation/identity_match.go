@@ -283,7 +283,7 @@ func (p *Policy) Single(m Match) bool {
 	}
 
 	for _, c := range m.claims {
-		if c.value.isID() && namesSingle(settings, c.name) {
+		if c.value.isID() && namesUserSessionOrToken(settings, c.name) {
 			return true
 		}
 	}
@@ -292,7 +292,7 @@ func (p *Policy) Single(m Match) bool {
 
 // namesUserSessionOrToken reports whether the named claim identifies a user, a session or a token for at least one of
 // the issuers with these settings, and is the client or tenant claim of none of them.
-func namesSingle(settings []*Settings, name string) bool {
+func namesUserSessionOrToken(settings []*Settings, name string) bool {
 	place, rank := fallbackFor(name)
 	if rank == 0 {
 		place = knownIndex(name)

@@ -9,7 +9,7 @@ import (
 
 // canonicalPlaceFor reports whether the named claim is another name for the user, session, client or tenant, and for
 // which: it returns placeUser for user_id or upn, for example. ok is false for the canonical names, such as sub.
-func roleOf(name string) (place int, ok bool) {
+func canonicalPlaceFor(name string) (place int, ok bool) {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place, true
 	}

@@ -39,20 +39,20 @@ func (c *Claims) knownValue(place int8) *Value {
 	if v := &c.known[place]; v.kind != KindMissing {
 		return v
 	}
-	return c.implied(place)
+	return c.impliedValue(place)
 }
 
 // impliedValue returns the value that a match is compared with if c.known[place] is missing. An actor inherits the
 // value of its token. A token has "" for iss, a computed value for a reserved claim that applies to it, and otherwise
 // missingValue.
-func (c *Claims) implied(place int8) *Value {
+func (c *Claims) impliedValue(place int8) *Value {
 	if token := c.enclosingToken(); token != nil {
 		return token.knownValue(place)
 	}
 
 	switch place {
 	case placeIssuer:
-		return &noIssuer
+		return &noIssuerValue
 	case placeTimes:
 		if !c.hasExactID() {
 			return c.timesValue()
@@ -65,11 +65,11 @@ func (c *Claims) implied(place int8) *Value {
 		}
 	case placeNoKID:
 		if c.known[placeKID].kind == KindMissing {
-			return &noKey
+			return &noKIDValue
 		}
 	case placeNoUser:
 		if c.known[placeUser].isMissingOrEmpty() {
-			return &noUser
+			return &noUserValue
 		}
 	case placeGiven:
 		if c.known[placeSHA256].kind == KindMissing {
@@ -81,9 +81,9 @@ func (c *Claims) implied(place int8) *Value {
 
 // The values that [Claims.impliedValue] returns when a check lacks the issuer, the key id or the user.
 var (
-	noIssuer = String("") // the issuer of a token without iss
-	noKey    = Bool(true) // the value of tokenNoKID
-	noUser   = Bool(true) // the value of tokenNoUser
+	noIssuerValue = String("") // the issuer of a token without iss
+	noKIDValue    = Bool(true) // the value of tokenNoKID
+	noUserValue   = Bool(true) // the value of tokenNoUser
 )
 
 // hasExactID reports whether the claims identify the token exactly: by jti, or by token.sha256.
@@ -94,9 +94,9 @@ func (c *Claims) hasExactID() bool {
 // The values of the reserved claim tokenGiven. They say what the caller of a check has passed in place of the raw
 // token.
 var (
-	givenIDs    = String("ids")    // a lookup by jti or session id
-	givenSome   = String("some")   // claims without a user or without exp
-	givenClaims = String("claims") // claims with a user and exp
+	givenIDs        = String("ids")    // a lookup by jti or session id
+	givenSomeClaims = String("some")   // claims without a user or without exp
+	givenFullClaims = String("claims") // claims with a user and exp
 )
 
 // SetLookup declares that c is not the claims of a real token, but was built to look up a token id or session id. Its
@@ -111,9 +111,9 @@ func (c *Claims) givenValue() *Value {
 	isNotTime := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
 	switch {
 	case hasUser && c.hasExp:
-		return &givenClaims
+		return &givenFullClaims
 	case hasUser, !c.known[placeClient].isMissingOrEmpty(), slices.ContainsFunc(c.others, isNotTime):
-		return &givenSome
+		return &givenSomeClaims
 	}
 	return &givenIDs
 }
@@ -125,12 +125,12 @@ const (
 )
 
 // noTimesValue is the value of tokenTimes for a token with neither iat nor exp.
-var noTimes = Int(0)
+var noTimesValue = Int(0)
 
 // timesValue returns the value that tokenTimes and tokenMaybe have for c.
 func (c *Claims) timesValue() *Value {
 	if !c.hasIAT && !c.hasExp {
-		return &noTimes
+		return &noTimesValue
 	}
 	return &c.packedTimes
 }

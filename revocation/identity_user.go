@@ -24,7 +24,7 @@ func (c *Claims) UserID(claim string) (id string, ok bool) {
 		for _, o := range c.others {
 			place, rank := fallbackFor(o.name)
 			if rank != 0 && rank < bestRank && place == placeUser &&
-				o.name != ginUser && o.value.kind == KindUnusable {
+				o.name != ginUserClaim && o.value.kind == KindUnusable {
 				v, bestRank = c.idValue(o.name, &Settings{UserClaim: o.name}), rank
 			}
 		}
@@ -63,7 +63,7 @@ var nonUserClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope
 // own packages only.
 func (c *Claims) OnlyUser(id string) bool {
 	for _, o := range c.others {
-		place, hasRole := roleOf(o.name)
+		place, hasRole := canonicalPlaceFor(o.name)
 		notUser := hasRole && place != placeUser || o.value.kind == KindBool ||
 			slices.Contains(nonUserClaims, o.name)
 		if !notUser && c.idText(o.value) != id {

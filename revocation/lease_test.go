@@ -180,7 +180,7 @@ func (w *leaseSimulation) deliverRecord() {
 // or drops it once it has no records.
 func (w *leaseSimulation) rotate() {
 	ring := w.table.Ring()
-	next, err := ring.Add(Key{7, ring.last})
+	next, err := ring.Add(Key{7, ring.lastNumber})
 	if other := ring.keys[1-ring.primary&1]; err != nil {
 		next, err = ring.Use(other.key.ID())
 		if len(w.queued) == 0 && w.table.LiveUntil(other.number) < unixSeconds(w.now) {

@@ -67,7 +67,7 @@ func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
 
 	// Every other cutoff since the token's issue must exempt it too.
 	reader := partReader{check: p}
-	for it := iterateTrie(p.parents(q)[q.step.slot], pathCutoffs, p.issued+1); ; {
+	for it := iterateTrie(p.parents(q)[q.step.keySlot], pathCutoffs, p.issued+1); ; {
 		listID, cutoff, ok := it.next(&reader)
 		if !ok {
 			break
@@ -95,7 +95,7 @@ func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bo
 			if e.class != ClassKeep || e.horizon.Load() < p.now {
 				continue
 			}
-			f, ok := exemptionShape.fingerprint(e, p.claims, q.elem)
+			f, ok := exemptionShape.fingerprint(e, p.claims, q.combination)
 			if !ok {
 				continue
 			}
@@ -114,8 +114,8 @@ func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bo
 // all candidates even after a hit, so that a client that must fetch records ([Rest]) can fetch them in one round.
 func (p *Pending) isInExemptionList(r *partReader, q *probe, id uint64, cutoff int64) (found bool) {
 	for _, exemptionShape := range q.step.shape.exemptionShapes {
-		if e := exemptionShape.findClass(ClassKeep, q.step.slot); e != nil && id != 0 {
-			f, ok := exemptionShape.fingerprint(e, p.claims, q.elem)
+		if e := exemptionShape.findClass(ClassKeep, q.step.keySlot); e != nil && id != 0 {
+			f, ok := exemptionShape.fingerprint(e, p.claims, q.combination)
 			found = ok && r.timeAt(parent{f.xor(e.tweak), e.tweak.Hi}, pathListMember.to(id)) >= cutoff || found
 		}
 	}

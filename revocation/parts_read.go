@@ -140,5 +140,5 @@ func (r *partReader) allLifted(of *parents, slot uint8) (all bool) {
 func (p *Pending) parents(q *probe) parents {
 	var buf [maxShapeNames]*Value
 	s := q.step.shape
-	return p.snapshot.parentsOf(&s.statesAfterNames, s.values(p.claims, q.elem, &buf), q.step.tweak)
+	return p.snapshot.parentsOf(&s.statesAfterNames, s.values(p.claims, q.combination, &buf), q.step.tweak)
 }

@@ -65,7 +65,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 		// If the request lacks a claim of this shape, such as the tenant, its rules cannot be looked up. Refuse the
 		// request if one of them may still reject the login.
 		matches, lacking := l.matches(s)
-		if lacking != nil && r.Token == nil && l.hasIDsOf(s, lacking) &&
+		if lacking != nil && r.Token == nil && l.hasAllIDsOf(s, lacking) &&
 			!t.RulesOut(claimsFromMatches(matches[0]), s.Names, s.classes[i].class, now) {
 			return &FieldError{Field: "match." + lacking[0], Kind: "missing", Limit: "this id may be denied together " +
 				"with this claim: name it too (--user, --tenant, --issuer or --match), or pass a rejected token"}
@@ -175,9 +175,9 @@ func describeShape(s *Shape) string {
 // evaluateReopened returns the effect on the token of r, a deny of a session or jti that may have been withdrawn
 // (flagReopened). If the deny is withdrawn but the token is older than the withdrawal, it changes r into that cutoff,
 // for the verdict to report.
-func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) result {
+func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) lookupResult {
 	reader := partReader{check: p}
-	cutoff, ok := reader.reopenedCutoff(p.parents(q)[q.step.slot], r.ExpiresAt)
+	cutoff, ok := reader.reopenedCutoff(p.parents(q)[q.step.keySlot], r.ExpiresAt)
 	switch {
 	case reader.uncertain, ok && p.issued >= cutoff && holding == Doubtful:
 		p.undecided = true

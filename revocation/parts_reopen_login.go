@@ -8,12 +8,12 @@ import (
 
 // rejectedLogin is what a withdrawal knows about the tokens that it is to admit again.
 type rejectedLogin struct {
-	claims      *Claims   // the claims of the request's token, or else the values of its matches
-	settings    *Settings // the settings of the tokens' issuer
-	family      string    // the session id under which a reuse of their refresh token is denied; may be empty
-	undated     bool      // the tokens have no time of issue
-	idRepeats   bool      // the next login's token will look just the same ([Policy.TokenRepeats])
-	cutoffShape *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
+	claims          *Claims   // the claims of the request's token, or else the values of its matches
+	settings        *Settings // the settings of the tokens' issuer
+	rotationSession string    // the session id under which a reuse of their refresh token is denied; may be empty
+	undated         bool      // the tokens have no time of issue
+	tokenRepeats    bool      // the next login's token will look just the same ([Policy.TokenRepeats])
+	cutoffShape     *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
 }
 
 // rejectedLoginOf returns the login that the withdrawal r is about. main is what a revocation of r.Match would write.
@@ -24,7 +24,7 @@ func (p *Policy) rejectedLoginOf(r *Request, main Revocation) rejectedLogin {
 	if names := p.IssuerNames(); c.known[placeIssuer].kind == KindMissing {
 		c = c.Copy()
 		if r.Token != nil {
-			c.set("iss", noIssuer)
+			c.set("iss", noIssuerValue)
 		} else if len(names) == 1 && !strings.Contains(names[0], "*") {
 			c.set("iss", String(names[0]))
 		}
@@ -37,10 +37,10 @@ func (p *Policy) rejectedLoginOf(r *Request, main Revocation) rejectedLogin {
 		refresh.Session = ""
 	}
 
-	l := rejectedLogin{claims: c, settings: p.settings(c.Issuer()), family: refresh.Session}
+	l := rejectedLogin{claims: c, settings: p.settings(c.Issuer()), rotationSession: refresh.Session}
 	if r.Token != nil {
 		l.undated = l.settings.issuedAt(c) == unknownTime
-		l.idRepeats = p.TokenRepeats(c)
+		l.tokenRepeats = p.TokenRepeats(c)
 	} else if main.Class == ClassIssuedBefore {
 		l.undated = true
 		l.cutoffShape = &main.Shape
@@ -68,7 +68,7 @@ func (l *rejectedLogin) shouldWithdraw(s *Shape, c Class) bool {
 	case c == ClassIssuedBefore:
 		return l.undated && !isNoKIDRule(s, c)
 	}
-	return isReopenable(s, c) || l.idRepeats && c == ClassDeny && !withdrawable(s, c)
+	return isReopenable(s, c) || l.tokenRepeats && c == ClassDeny && !withdrawable(s, c)
 }
 
 // countNonIssuerClaims counts the claims of s besides the issuer.
@@ -79,7 +79,7 @@ func countNonIssuerClaims(s *Shape) int {
 // hasAllIDsOf reports whether the login has all ids that the shape s names, and s names at least one. lacking lists the
 // claims of s that the login does not have. An id is a jti or a session; if a cutoff is being withdrawn, all claims but
 // the issuer count as ids.
-func (l *rejectedLogin) hasIDsOf(s *shape, lacking []string) bool {
+func (l *rejectedLogin) hasAllIDsOf(s *shape, lacking []string) bool {
 	isID := func(name string) bool {
 		return name == "jti" || l.isSessionClaim(name) || l.cutoffShape != nil && name != "iss"
 	}
@@ -119,13 +119,13 @@ func (l *rejectedLogin) values(n *claimName) []Value {
 	case n.known == placeIssuer:
 		return []Value{c.known[placeIssuer]}
 	case n.known == placeNoUser:
-		return []Value{noUser}
+		return []Value{noUserValue}
 	case n.known == placeGiven:
-		return []Value{givenIDs, givenSome, givenClaims}
+		return []Value{givenIDs, givenSomeClaims, givenFullClaims}
 	case n.known == placeTimes, n.known == placeMaybe:
 		return []Value{*c.timesValue()}
-	case l.isSessionClaim(n.name) && l.family != "":
-		return []Value{*v, String(l.family)}
+	case l.isSessionClaim(n.name) && l.rotationSession != "":
+		return []Value{*v, String(l.rotationSession)}
 	case v.kind == KindArray:
 		return slices.Clone(c.elements(v))
 	case v.kind == KindUnusable:

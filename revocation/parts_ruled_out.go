@@ -32,12 +32,12 @@ func (t *Table) RulesOut(c *Claims, names []string, class Class, now int64) bool
 		// without entries.
 		if snap.partShape == nil || wildcards == 0 || wildcards&^s.shape.wildcardMask != 0 ||
 			bits.OnesCount(wildcards) == len(values) ||
-			s.shape.findClass(s.class, s.slot).unindexedUntil.Load() >= nowSeconds {
+			s.shape.findClass(s.class, s.keySlot).unindexedUntil.Load() >= nowSeconds {
 			return false
 		}
 
 		reader := t.newPartReader(now)
-		if reader.timeAt(parent{s.shape.statesAfterNames[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
+		if reader.timeAt(parent{s.shape.statesAfterNames[s.keySlot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
 			return false
 		}
 	}

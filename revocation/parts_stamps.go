@@ -109,7 +109,7 @@ func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
 		until = max(until, expires)
 	}
 	for _, underKey := range of {
-		_, expires := r.read(underKey, pathWithdrawn)
+		_, expires := r.read(underKey, pathExpiryAtWithdrawal)
 		until = max(until, expires)
 	}
 	return until

@@ -85,8 +85,8 @@ func (r *testNode) syncFrom(t testingT, from *testNode, seed uint64) {
 // it, which it does between two rounds of a check.
 type filterClient struct {
 	table   *Table
-	known   map[Fingerprint]bool // fetched already
-	missing map[Fingerprint]bool // needed by a check before they were fetched
+	fetched map[Fingerprint]bool // fetched already
+	toFetch map[Fingerprint]bool // needed by a check before they were fetched
 }
 
 func (a *filterClient) Held(f Fingerprint) (Record, Holding) {
@@ -94,8 +94,8 @@ func (a *filterClient) Held(f Fingerprint) (Record, Holding) {
 	switch {
 	case !ok && f.Hi%64 != 0: // the filter has a false positive for one in 64 absent records
 		return Record{}, Absent
-	case !a.known[f]:
-		a.missing[f] = true
+	case !a.fetched[f]:
+		a.toFetch[f] = true
 		return Record{}, Doubtful
 	case ok:
 		return r, Present
@@ -116,11 +116,11 @@ func (r *testNode) status(t testingT, c *Claims) Status {
 		}
 	}
 
-	a := &filterClient{table: r.Table, known: map[Fingerprint]bool{}, missing: map[Fingerprint]bool{}}
+	a := &filterClient{table: r.Table, fetched: map[Fingerprint]bool{}, toFetch: map[Fingerprint]bool{}}
 	got := client.CheckWith(c, t0, a)
 	for round := 1; round < 3 && got.Cause == CauseUnanswered; round++ {
-		for f := range a.missing {
-			a.known[f] = true
+		for f := range a.toFetch {
+			a.fetched[f] = true
 		}
 		got = client.CheckWith(c, t0, a)
 	}

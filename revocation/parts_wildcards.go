@@ -159,7 +159,7 @@ func (p *Pending) noteUncomparable(s *step) {
 	}
 
 	var buf [maxShapeNames]*Value
-	values := s.shape.values(p.claims, p.elem, &buf)
+	values := s.shape.values(p.claims, p.combination, &buf)
 	wildcards := uint(0)
 	for i, v := range values {
 		if !v.isScalar() {
@@ -170,7 +170,7 @@ func (p *Pending) noteUncomparable(s *step) {
 
 	// The index proves nothing if it has no entries for this set of wildcards, or if some live record was written
 	// without entries.
-	e := s.shape.findClass(s.class, s.slot)
+	e := s.shape.findClass(s.class, s.keySlot)
 	if wildcards&^s.shape.wildcardMask != 0 || bits.OnesCount(wildcards) == len(values) ||
 		e.unindexedUntil.Load() >= p.now {
 		p.cause = CauseClaim
@@ -178,7 +178,7 @@ func (p *Pending) noteUncomparable(s *step) {
 	}
 
 	reader := partReader{check: p}
-	if reader.timeAt(parent{s.shape.statesAfterNames[s.slot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
+	if reader.timeAt(parent{s.shape.statesAfterNames[s.keySlot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
 		p.cause = CauseClaim
 		p.undecided = p.undecided || reader.uncertain
 	}
@@ -225,19 +225,19 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 		of := snap.parentsOf(&s.shape.statesAfterNames, values, s.tweak)
 		switch s.class {
 		case ClassIssuedBefore:
-			if reader.timeAt(of[s.slot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issuedAt(c), noPart) {
+			if reader.timeAt(of[s.keySlot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issuedAt(c), noPart) {
 				return true
 			}
 		case ClassBlock:
-			if reader.hasBlockInForce(&of, s.slot) {
+			if reader.hasBlockInForce(&of, s.keySlot) {
 				return true
 			}
 		default:
-			time, expires := reader.read(of[s.slot], pathStamps.to(0))
+			time, expires := reader.read(of[s.keySlot], pathStamps.to(0))
 			if time == noPart {
 				continue
 			}
-			cutoff, ok := reader.reopenedCutoff(of[s.slot], expires)
+			cutoff, ok := reader.reopenedCutoff(of[s.keySlot], expires)
 			if !ok || snap.policy.settings(c.Issuer()).issuedAt(c) < cutoff {
 				return true
 			}

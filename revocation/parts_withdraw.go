@@ -90,7 +90,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			}
 			of := reader.check.snapshot.parents(&rule)
 			if reader.stampedUntil(&of, t.Record(rule).KeyNumber()&1) < rule.ExpiresAt {
-				parts = append(parts, rule.partAt(pathWithdrawn, stamp, false))
+				parts = append(parts, rule.partAt(pathExpiryAtWithdrawal, stamp, false))
 			}
 			parts = reader.appendIndexEntries(parts, &rule, Match{}, wall)
 			rules = append(rules, rule)
@@ -256,11 +256,11 @@ func (p *Pending) isWithdrawn(r *Record, q *probe) (accepted, sure bool) {
 	of := p.parents(q)
 	switch {
 	case undated:
-		accepted = reader.admitsUndated(of[q.step.slot], r)
+		accepted = reader.admitsUndated(of[q.step.keySlot], r)
 	case isNoKIDRule(&s.Shape, r.Class):
-		accepted = reader.allLifted(&of, q.step.slot) && !reader.hasUnstampedWrite(r, &of, q.step.slot)
+		accepted = reader.allLifted(&of, q.step.keySlot) && !reader.hasUnstampedWrite(r, &of, q.step.keySlot)
 	case withdrawable(&s.Shape, r.Class):
-		accepted = !reader.inForce(r, &of, q.step.slot) || effect(r, s, p.claims, p.issued, p.now) != revokes
+		accepted = !reader.inForce(r, &of, q.step.keySlot) || effect(r, s, p.claims, p.issued, p.now) != revokes
 	}
 	return accepted, !reader.uncertain && !reader.exhausted()
 }

@@ -16,7 +16,7 @@ const (
 // iat and a keyed hash of each claim's name and value; the key never leaves the Sample. The number of checks bounds its
 // memory. Methods may be called concurrently. For revokd's own packages only.
 type Sample struct {
-	start sip // initial SipHash state, with the Sample's own random key
+	keyedState sip // initial SipHash state, with the Sample's own random key
 
 	mu     sync.Mutex
 	checks []sampledCheck // a ring buffer once it is full
@@ -25,20 +25,20 @@ type Sample struct {
 
 // sampledCheck is one remembered check, with its claims as hashes.
 type sampledCheck struct {
-	at        int64                    // time of the check, in Unix milliseconds
-	issued    int64                    // the token's time of issue in Unix milliseconds, or unknownTime
-	status    Status                   // the verdict of the check
-	truncated bool                     // the token had more than maxSampledClaims claims, and the rest were dropped
-	n         uint8                    // how many elements of names and values are in use
-	names     [maxSampledClaims]uint32 // the hash of each claim's name
-	values    [maxSampledClaims]uint64 // the hash of each claim's name and value together
+	checkedAt  int64                    // time of the check, in Unix milliseconds
+	issued     int64                    // the token's time of issue in Unix milliseconds, or unknownTime
+	status     Status                   // the verdict of the check
+	truncated  bool                     // the token had more than maxSampledClaims claims, and the rest were dropped
+	claimCount uint8                    // how many elements of names and values are in use
+	names      [maxSampledClaims]uint32 // the hash of each claim's name
+	values     [maxSampledClaims]uint64 // the hash of each claim's name and value together
 }
 
 // NewSample returns a Sample that keeps the given number of checks. For revokd's own packages only.
 func NewSample(checks int) *Sample {
 	var k Key
 	rand.Read(k[:])
-	return &Sample{start: newSip(k), checks: make([]sampledCheck, 0, checks)}
+	return &Sample{keyedState: newSip(k), checks: make([]sampledCheck, 0, checks)}
 }
 
 // Add is [Sample.AddFor] for tokens whose time of issue is their iat.
@@ -62,11 +62,11 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 		s.next = 0
 	}
 
-	r.at = now
+	r.checkedAt = now
 	r.issued = p.settings(c.Issuer()).issuedAt(c)
 	r.status = verdict
 	r.truncated = false
-	r.n = 0
+	r.claimCount = 0
 	for i := range c.known {
 		s.addClaim(r, c, knownClaims[i], c.knownValue(int8(i)))
 	}
@@ -97,19 +97,19 @@ func (s *Sample) addClaim(r *sampledCheck, c *Claims, name string, v *Value) {
 			s.addClaim(r, c, name, &c.elements(v)[i])
 		}
 	default:
-		if r.n == maxSampledClaims {
+		if r.claimCount == maxSampledClaims {
 			r.truncated = true
 			return
 		}
-		r.names[r.n], r.values[r.n] = s.hashName(name), s.hashClaim(name, v)
-		r.n++
+		r.names[r.claimCount], r.values[r.claimCount] = s.hashName(name), s.hashClaim(name, v)
+		r.claimCount++
 	}
 }
 
 // hashName returns the keyed hash of a claim's name.
 func (s *Sample) hashName(name string) uint32 {
 	n := Value{kind: KindString, s: name}
-	return uint32(s.start.hash([]*Value{&n}).Lo)
+	return uint32(s.keyedState.hash([]*Value{&n}).Lo)
 }
 
 // hashClaim returns the keyed hash of a claim's name and value. Values that no rule can match, such as objects and
@@ -120,7 +120,7 @@ func (s *Sample) hashClaim(name string, v *Value) uint64 {
 	if w.kind == KindUnusable {
 		w = Value{kind: KindUnusable}
 	}
-	return s.start.hash([]*Value{&n, &w}).Lo
+	return s.keyedState.hash([]*Value{&n, &w}).Lo
 }
 
 // Caught counts the checks of a [Sample] that a revocation would have affected. For revokd's own packages only.
@@ -145,12 +145,12 @@ func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 
 	for i := range s.checks {
 		check := &s.checks[i]
-		if check.at < since {
+		if check.checkedAt < since {
 			continue
 		}
 		c.Checks++
-		if c.Since == 0 || check.at < c.Since {
-			c.Since = check.at
+		if c.Since == 0 || check.checkedAt < c.Since {
+			c.Since = check.checkedAt
 		}
 
 		refused, unclear := false, false
@@ -215,7 +215,7 @@ func (rule *sampleRule) wouldRevoke(check *sampledCheck) (matches, decided bool)
 		return false, true
 	case rule.Class == ClassBelow:
 		// A hash cannot be compared with a threshold. Only a token without the claim is known to be revoked.
-		decided = decided && !check.truncated && !slices.Contains(check.names[:check.n], rule.comparedName)
+		decided = decided && !check.truncated && !slices.Contains(check.names[:check.claimCount], rule.comparedName)
 	}
 
 	for _, exemption := range rule.exemptions {
@@ -251,10 +251,10 @@ func (check *sampledCheck) hasClaims(rule []claimHash) (matches, decided bool) {
 	matches, decided = true, true
 	for _, want := range rule {
 		switch {
-		case slices.Contains(check.values[:check.n], want.value):
-		case check.truncated || slices.Contains(check.values[:check.n], want.unusable):
+		case slices.Contains(check.values[:check.claimCount], want.value):
+		case check.truncated || slices.Contains(check.values[:check.claimCount], want.unusable):
 			matches, decided = false, false
-		case slices.Contains(check.names[:check.n], want.name):
+		case slices.Contains(check.names[:check.claimCount], want.name):
 			matches = false // keep looking: another claim may still make the result undecided
 		default:
 			return false, true // a token without the claim cannot match

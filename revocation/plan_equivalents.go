@@ -57,7 +57,7 @@ func (p *Policy) noKeyIDMatch(r Request) (Match, bool) {
 		return Match{}, false
 	}
 
-	values := map[string]Value{tokenNoKID: noKey}
+	values := map[string]Value{tokenNoKID: noKIDValue}
 	for _, c := range r.Match.claims {
 		if c.name != HeaderKID {
 			values[c.name] = c.value

@@ -7,7 +7,7 @@ import (
 )
 
 // exchangeRecords gives each table what the other one has, as two nodes do after a partition.
-func exchange(t testingT, a, b *Table, now int64) {
+func exchangeRecords(t testingT, a, b *Table, now int64) {
 	t.Helper()
 	for _, way := range [][2]*Table{{a, b}, {b, a}} {
 		var all []Record
@@ -32,7 +32,7 @@ func TestReplacedBlockStaysReplaced(t *testing.T) {
 
 	// Both nodes have the block of 30 days. Only a learns that it is shortened to an hour.
 	write(t, a, Request{Action: Block, Match: user, ExpiresAt: t0 + 30*day}, t0)
-	exchange(t, a, b, t0)
+	exchangeRecords(t, a, b, t0)
 	write(t, a, Request{Action: Block, Match: user, ExpiresAt: t0 + hour}, t0+second)
 
 	// A day later they disagree, until they exchange their records.
@@ -42,7 +42,7 @@ func TestReplacedBlockStaysReplaced(t *testing.T) {
 	b.Sweep(now)
 	wantStatus(t, "where the shorter block has ended", a.Check(tok, now), Active)
 	wantStatus(t, "where it was never seen", b.Check(tok, now), Revoked)
-	exchange(t, a, b, now)
+	exchangeRecords(t, a, b, now)
 	wantStatus(t, "where the shorter block has ended, after the exchange", a.Check(tok, now), Active)
 	wantStatus(t, "where it was never seen, after the exchange", b.Check(tok, now), Active)
 }
@@ -70,14 +70,14 @@ func TestBlocksConverge(t *testing.T) {
 				table.Sweep(now)
 				continue
 			case "exchange":
-				exchange(t, tables[0], tables[1], now)
+				exchangeRecords(t, tables[0], tables[1], now)
 				continue
 			}
 			putRevocation(t, table, rev, now)
 			latest = testKey.Record(rev)
 		}
 
-		exchange(t, tables[0], tables[1], now)
+		exchangeRecords(t, tables[0], tables[1], now)
 		if latest.Class == 0 {
 			return
 		}

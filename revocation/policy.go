@@ -28,9 +28,9 @@ type Policy struct {
 	Unused bool
 
 	// Validate derives these fields from Issuers.
-	byName   map[string]*Settings // Issuers by pointer, because a check must not copy the settings
-	patterns []string             // the patterns among Issuers, longest first
-	groups   [][]string           // each group has the names and patterns of one issuer; see [Policy.OtherNames]
+	byName     map[string]*Settings // Issuers by pointer, because a check must not copy the settings
+	patterns   []string             // the patterns among Issuers, longest first
+	nameGroups [][]string           // each group has the names and patterns of one issuer; see [Policy.OtherNames]
 }
 
 // Defaults of [Settings].
@@ -135,7 +135,7 @@ func (p *Policy) Validate() error {
 
 	p.Issuers = issuers
 	p.indexIssuers()
-	return p.groupNames()
+	return p.buildNameGroups()
 }
 
 // validateSettings returns s with its defaults filled in and its claim names in canonical form, or a *FieldError.

@@ -73,7 +73,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 func (p *Policy) expiredHint(c *Claims) string {
 	s := p.settings(c.Issuer())
 	_, hint := p.End(c)
-	longest := s.longestUndated()
+	longest := s.maxUndatedLifetime()
 	if !s.hasUsableIAT(c) && !s.hasUnboundedAge(c) && s.lifetime(c.exp-longest) < longest {
 		return "unless it has passed its exp, the token may be from before " + lifetimeSetting + " was raised, and " +
 			"too old for the former limit. If new tokens are refused too, add iat, or state lifetime_without_iat"
@@ -104,7 +104,7 @@ func (p *Policy) evictsActorEarly(c *Claims, s *Settings) bool {
 
 // explainAgeLimit returns a message for the operator about tokens that stop being accepted at this age, in
 // milliseconds. It names the setting that has this value, and the remedy. It returns "" if no setting has it.
-func (s *Settings) explainLimit(age int64) string {
+func (s *Settings) explainAgeLimit(age int64) string {
 	const day = 24 * time.Hour
 	limit := time.Duration(age) * time.Millisecond
 	text := FormatLifetime(limit)

@@ -11,18 +11,18 @@ import (
 
 // issuerAliases lists well-known issuers that use several values of iss. Each row has the values of one issuer, and
 // within a row * stands for the same tenant or project.
-var providerNames = [][]string{
+var issuerAliases = [][]string{
 	{"https://sts.windows.net/*/", "https://login.microsoftonline.com/*/v2.0"}, // Entra's versions 1 and 2
 	{"https://accounts.google.com", "accounts.google.com"},
 	{"https://securetoken.google.com/*", "https://session.firebase.google.com/*"}, // ID tokens and session cookies
 }
 
 // maxUserPoolNames limits the names in a user pool, because each multiplies the records of a write.
-const maxPool = 256
+const maxUserPoolNames = 256
 
 // buildNameGroups sets p.nameGroups, the lists of iss values that mean one issuer, from issuerAliases and
 // [Settings.UserPool]. It returns a *FieldError for an invalid pool.
-func (p *Policy) groupNames() error {
+func (p *Policy) buildNameGroups() error {
 	pools := map[string][]string{}
 	for _, name := range p.IssuerNames() {
 		s := p.Issuers[name]
@@ -30,7 +30,7 @@ func (p *Policy) groupNames() error {
 			continue
 		}
 		pools[s.UserPool] = append(pools[s.UserPool], name)
-		if len(pools[s.UserPool]) > maxPool {
+		if len(pools[s.UserPool]) > maxUserPoolNames {
 			return &FieldError{Field: "user_pool", Kind: "too_large", Limit: "at most 256 names of one issuer"}
 		}
 
@@ -46,7 +46,7 @@ func (p *Policy) groupNames() error {
 	// OtherNames goes through the groups once, in order, so the aliases are listed both before and after the pools.
 	// Suppose that A and B are aliases, and that B and C form a pool. The first copy lets A reach C through B, and the
 	// second lets C reach A through B.
-	p.groups = slices.Concat(providerNames, slices.SortedFunc(maps.Values(pools), slices.Compare), providerNames)
+	p.nameGroups = slices.Concat(issuerAliases, slices.SortedFunc(maps.Values(pools), slices.Compare), issuerAliases)
 	return nil
 }
 
@@ -76,7 +76,7 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 	pool := p.settings(issuer).UserPool
 	// found has the elements of all. A write calls OtherNames for each name, so a linear search would take cubic time.
 	found := map[string]bool{issuer: true}
-	for _, group := range p.groups {
+	for _, group := range p.nameGroups {
 		// A pool of one has no other name to offer. Its pattern may also have several *, which tenantIn cannot handle.
 		if len(group) == 1 {
 			continue
@@ -101,7 +101,7 @@ func (p *Policy) OtherNames(issuer string) (others []string) {
 // NamesKnown reports whether [Policy.OtherNames] can be taken as complete, because the issuer has a user pool or is a
 // well-known provider. For revokd's own packages only.
 func (p *Policy) NamesKnown(issuer string) bool {
-	return slices.ContainsFunc(p.groups, func(group []string) bool {
+	return slices.ContainsFunc(p.nameGroups, func(group []string) bool {
 		_, ok := tenantIn(group, issuer)
 		return ok
 	})

@@ -61,7 +61,7 @@ func TestOtherNamesFollowUserPoolsAndProviders(t *testing.T) {
 func TestValidateRefusesInvalidUserPools(t *testing.T) {
 	pool := Settings{UserPool: "shop"}
 	large := map[string]Settings{}
-	for i := range maxPool + 1 {
+	for i := range maxUserPoolNames + 1 {
 		large[strconv.Itoa(i)] = pool
 	}
 

@@ -39,7 +39,7 @@ func (p *Policy) Succeed(old *Policy, at int64) {
 
 // maxEarlierLimits is the largest length of Settings.Earlier. Beyond it the oldest two limits are merged into one that
 // is as strict as both.
-const maxEarlier = 8
+const maxEarlierLimits = 8
 
 // withEarlierLimits returns the settings next, with Earlier set to the limits that still apply to tokens issued under
 // the settings old. It reports whether there are any.
@@ -76,7 +76,7 @@ func withEarlierLimits(old, next Settings, at int64) (Settings, bool) {
 	}
 
 	// Merge the oldest ones until the list fits.
-	for len(limits) > maxEarlier {
+	for len(limits) > maxEarlierLimits {
 		a, b := limits[0], limits[1]
 		limits[1] = Limit{
 			max(a.IssuedBefore, b.IssuedBefore),

@@ -4,7 +4,7 @@ package revocation
 // no session, or if its session cannot be told from those of other users and of later logins. refresh says that c is a
 // refresh token. For revokd's own packages only.
 func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
-	session, id, err := p.sessionOf(c)
+	session, id, err := p.sessionAndUniqueness(c)
 	user, userErr := p.User(c)
 	_, dated := p.IssuedAt(c)
 
@@ -22,7 +22,7 @@ func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 	// Other users may have the same session id, so add the user to the match. If later logins may have it too, use a
 	// cutoff, which accepts them. A second match covers the session's tokens that name no user.
 	r := Request{Match: session.merged(user), Cutoff: idMayRepeat}
-	anonymous := session.withClaim(tokenNoUser, noUser)
+	anonymous := session.withClaim(tokenNoUser, noUserValue)
 	if userErr == nil && id != idConstant { // with a constant id, the tokens without a user may be anybody's
 		r.Also = []Match{anonymous}
 	}

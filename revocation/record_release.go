@@ -12,4 +12,4 @@ func denyClass(Match) Class { return ClassDeny }
 
 // isNewDenyClass reports whether a class that was added after [ClassKeep] denies every matching token. This release has
 // no such class; the later one that upgrade tests imitate has.
-func laterDenies(Class) bool { return false }
+func isNewDenyClass(Class) bool { return false }

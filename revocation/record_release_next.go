@@ -21,4 +21,4 @@ func denyClass(m Match) Class {
 }
 
 // isNewDenyClass reports whether a class that was added after [ClassKeep] denies every matching token.
-func laterDenies(c Class) bool { return c == classNext }
+func isNewDenyClass(c Class) bool { return c == classNext }

@@ -66,7 +66,7 @@ func (s *Seen) lackingRole(p *Policy, m Match) (role int, name string) {
 		if len(seen) == 0 || anyTokenMayMatch(seen, c) {
 			continue
 		}
-		if role := p.roleNamed(m, c.name); role >= 0 {
+		if role := p.roleOfClaim(m, c.name); role >= 0 {
 			return role, c.name
 		}
 	}
@@ -109,7 +109,7 @@ func (t *seenTokens) usersOnlyInEmailClaim() bool {
 
 // roleOfClaim says what the claim of m with this name identifies: a user (0), a session (1), a client (2) or a tenant
 // (3). The number is an index in rolePlaces. It returns -1 for any other claim.
-func (p *Policy) roleNamed(m Match, name string) int {
+func (p *Policy) roleOfClaim(m Match, name string) int {
 	if role := slices.Index(rolePlaces[:], knownIndex(name)); role >= 0 {
 		return role
 	}
@@ -152,7 +152,7 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 		// The request may have a rounded id, and the tokens the exact one.
 		lostDigits := isInexactFloat(c.value)
 		if !lostDigits && !looksRounded(c.value) ||
-			!p.namesSomebody(c.name) && p.roleNamed(m, c.name) < 0 ||
+			!p.namesSomebody(c.name) && p.roleOfClaim(m, c.name) < 0 ||
 			s.hasInexactIDs(p, m) {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 
 // maxReportBytes is the size in bytes of the largest report that [Seen.Merge] reads. A usual one has under 1 KiB for
 // each issuer.
-const maxReport = 256 << 10
+const maxReportBytes = 256 << 10
 
 // issuerReport is what a [Seen.Report] says about one issuer. It is a seenTokens, with exported copies of the fields
 // that [Seen.Marshal] does not save.
@@ -104,7 +104,7 @@ func (t *seenTokens) version() uint64 {
 // malformed. now is in Unix milliseconds.
 func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 	var all map[string]*issuerReport
-	if len(report) > maxReport || json.Unmarshal(report, &all) != nil {
+	if len(report) > maxReportBytes || json.Unmarshal(report, &all) != nil {
 		return
 	}
 
@@ -136,7 +136,7 @@ func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 }
 
 // isPrintableName reports whether a claim name from an untrusted report is safe to show in a message.
-func printable(name string) bool {
+func isPrintableName(name string) bool {
 	return name != "" && len(name) <= MaxNameBytes && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
@@ -148,7 +148,7 @@ func (s *Seen) mergeNames(t *seenTokens, r *issuerReport) {
 	s.setFlag(&t.Unrounded, r.Unrounded)
 
 	for _, name := range slices.Concat(r.Names, r.Others) {
-		if printable(name) {
+		if isPrintableName(name) {
 			s.addName(t, name)
 		}
 	}
@@ -168,7 +168,7 @@ func (s *Seen) mergeRoles(t *seenTokens, r *issuerReport) {
 	for role, place := range rolePlaces {
 		merge := func(list *[]string, names []string) {
 			for _, name := range names {
-				if to, ok := roleOf(name); ok && to == place || name == knownClaims[place] {
+				if to, ok := canonicalPlaceFor(name); ok && to == place || name == knownClaims[place] {
 					s.insertSorted(list, name)
 				}
 			}

@@ -30,7 +30,7 @@ func claimsf(t *testing.T, format string, a ...any) *Claims {
 }
 
 // allWarnings returns, as one string, all that s says about writes for the user 7.
-func allFindings(s *Seen, p *Policy) string {
+func allWarnings(s *Seen, p *Policy) string {
 	place, _ := p.Find(Who{User: String("7")})
 	m := place.Match
 	lacking, _ := s.Lacking(p, place)
@@ -73,7 +73,7 @@ func TestReportGivesTheSameFindingsWithoutClaimValues(t *testing.T) {
 		for range 2 {
 			node.Merge(p, replica.Report(), reportNow)
 			replica.Merge(p, node.Report(), reportNow)
-			got, want := allFindings(node, p), allFindings(replica, p)
+			got, want := allWarnings(node, p), allWarnings(replica, p)
 			if got != want {
 				t.Errorf("%s: the node's findings differ from the replica's:\n got %s\nwant %s", c.tokens, got, want)
 			}

@@ -20,8 +20,8 @@ type userFormats struct {
 	Switched idFormat // the formats between which the user id changed within one session
 
 	// These fields hold the hashes from which Many and Switched are derived. They are neither stored nor sent.
-	first    [4]uint64          // for each format, the hash of the first user who had it
-	sessions [256]sessionFormat // recent sessions, indexed by the low byte of their hash
+	firstUser [4]uint64          // for each format, the hash of the first user who had it
+	sessions  [256]sessionFormat // recent sessions, indexed by the low byte of their hash
 }
 
 // sessionFormat is the hash of a recent session, and the format of its user's id.
@@ -35,14 +35,14 @@ var idSeed = maphash.MakeSeed()
 
 // recordUserFormat records the format of a token's user id in u.Any. It adds the format to u.Many if a different user
 // had it before, and to u.Switched if this session had a user id of another format. The caller holds s.mu.
-func (s *Seen) describeUserFormat(u *userFormats, user, session Value) {
+func (s *Seen) recordUserFormat(u *userFormats, user, session Value) {
 	f := idFormatOf(user)
 	if f == 0 {
 		return
 	}
 
 	hash := maphash.Comparable(idSeed, user)
-	first := &u.first[bits.TrailingZeros8(uint8(f))]
+	first := &u.firstUser[bits.TrailingZeros8(uint8(f))]
 	*first = cmp.Or(*first, hash)
 	addBits(s, &u.Any, f)
 	if *first != hash {

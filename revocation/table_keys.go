@@ -25,7 +25,7 @@ func (t *Table) SetRing(next Ring, now int64) error {
 		updated := *s
 		updated.statesAfterNames = next.statesAfterNames(s.Names)
 		updated.classes = slices.DeleteFunc(slices.Clone(s.classes), func(e shapeClass) bool {
-			return next.keys[e.slot] != old.ring.keys[e.slot]
+			return next.keys[e.keySlot] != old.ring.keys[e.keySlot]
 		})
 		shapes[i] = &updated
 	}
@@ -96,7 +96,7 @@ func (t *Table) LiveUntil(number uint8) uint32 {
 func (v *snapshot) liveUntil(slot uint8) (until uint32) {
 	for _, s := range v.shapes {
 		for _, e := range s.classes {
-			if e.slot == slot {
+			if e.keySlot == slot {
 				until = max(until, e.horizon.Load())
 			}
 		}

@@ -110,7 +110,7 @@ type modelToken map[string]any
 
 // actorClaimsKey is a key that no real claim has. In the modelToken of an actor it holds the actor's own claims,
 // without those that it inherits from the token.
-const modelActor = "\x00"
+const actorClaimsKey = "\x00"
 
 // actors returns one copy of the token for each actor, with the actor's claims in place of the token's. ok is false if
 // there are too many actors, or some cannot be read.
@@ -136,7 +136,7 @@ func (tok modelToken) actors() (list []modelToken, ok bool) {
 			}
 			merged := maps.Clone(tok)
 			maps.Copy(merged, own)
-			merged[modelActor] = own
+			merged[actorClaimsKey] = own
 			list = append(list, merged)
 			read(v["act"])
 		default:
@@ -164,7 +164,7 @@ func (tok modelToken) actors() (list []modelToken, ok bool) {
 // canMatch reports whether a match with these claim names applies to tok. It always does to the token itself. For an
 // actor it must name one of the actor's own claims other than iss.
 func (tok modelToken) canMatch(names []string) bool {
-	own, isActor := tok[modelActor].(modelToken)
+	own, isActor := tok[actorClaimsKey].(modelToken)
 	return !isActor || slices.ContainsFunc(names, func(n string) bool { return n != "iss" && own.lookup(n) != nil })
 }
 
@@ -295,7 +295,7 @@ func (m *model) revokes(rules []Revocation, tok modelToken, now int64) bool {
 		return now/1000 <= until
 	case ClassBelow:
 		version := tok
-		if own, isActor := tok[modelActor].(modelToken); isActor {
+		if own, isActor := tok[actorClaimsKey].(modelToken); isActor {
 			version = own
 		}
 		switch v := version.lookup(first.Shape.Compared).(type) {
@@ -378,7 +378,7 @@ func (m *model) withReadings(tok modelToken, includePossible bool) modelToken {
 
 	iss, _ := tok["iss"].(string)
 	replaced := maps.Clone(tok)
-	for _, name := range worldNames {
+	for _, name := range randomNames {
 		if v := tok[name]; !isComparable(v) {
 			session := m.policy.Settings(iss).SessionClaim
 			certain, possible := modelReadings(v, name == "sub" || name == "sid" || name == session)
@@ -413,15 +413,15 @@ func (m *model) withReadings(tok modelToken, includePossible bool) modelToken {
 
 // check returns the status of a token. It is Unknown if only a possible reading of a claim is revoked.
 func (m *model) check(tok modelToken, now int64) Status {
-	status := m.checkAll(m.withReadings(tok, true), now)
-	if status == Revoked && m.checkAll(m.withReadings(tok, false), now) != Revoked {
+	status := m.checkWithActors(m.withReadings(tok, true), now)
+	if status == Revoked && m.checkWithActors(m.withReadings(tok, false), now) != Revoked {
 		return Unknown
 	}
 	return status
 }
 
 // checkWithActors returns the worst status of the token and its actors.
-func (m *model) checkAll(tok modelToken, now int64) Status {
+func (m *model) checkWithActors(tok modelToken, now int64) Status {
 	actors, ok := tok.actors()
 	worst := Active
 	for _, tok := range append([]modelToken{tok}, actors...) {
@@ -462,7 +462,7 @@ func (m *model) checkOne(tok modelToken, now int64) Status {
 	iat, hasIAT := tok.time("iat")
 	exp, hasExp := tok.time("exp")
 	iss, _ := tok["iss"].(string)
-	if own, isActor := tok[modelActor].(modelToken); isActor && own["iss"] != nil {
+	if own, isActor := tok[actorClaimsKey].(modelToken); isActor && own["iss"] != nil {
 		// The token's own times are checked in another call. Here only the retention of the actor's issuer counts.
 		if hasIAT && now-iat > m.policy.Settings(iss).MaxTokenLifetime.Milliseconds()+m.slack*1000 {
 			return Unknown
@@ -482,12 +482,12 @@ func (m *model) checkOne(tok modelToken, now int64) Status {
 
 // The random tests use few claim names and values, so that revocations often match tokens.
 var (
-	worldNames  = []string{"iss", "sub", "jti", "sid", "aud", "ver", "/org/id"}
-	worldValues = []any{"a", "b", "1", int64(1), int64(2), true}
+	randomNames  = []string{"iss", "sub", "jti", "sid", "aud", "ver", "/org/id"}
+	randomValues = []any{"a", "b", "1", int64(1), int64(2), true}
 )
 
 // modelTestPolicy is the policy of the random tests. Its issuers differ in lifetime, skew and session claim.
-var worldPolicy = Policy{
+var modelTestPolicy = Policy{
 	Default: Settings{MaxTokenLifetime: 2 * time.Hour, MaxSessionLifetime: 6 * time.Hour},
 	Issuers: map[string]Settings{
 		"a": {MaxTokenLifetime: time.Hour, Skew: 2 * time.Second},
@@ -497,7 +497,7 @@ var worldPolicy = Policy{
 
 // drawValue draws one of randomValues.
 func drawValue(t *rapid.T, label string) Value {
-	switch v := rapid.SampledFrom(worldValues).Draw(t, label).(type) {
+	switch v := rapid.SampledFrom(randomValues).Draw(t, label).(type) {
 	case string:
 		return String(v)
 	case int64:
@@ -510,7 +510,7 @@ func drawValue(t *rapid.T, label string) Value {
 
 // drawMatch draws a match with up to maxClaims of randomNames.
 func drawMatch(t *rapid.T, label string, maxClaims int) Match {
-	names := rapid.SliceOfNDistinct(rapid.SampledFrom(worldNames), 0, maxClaims, rapid.ID[string]).Draw(t, label)
+	names := rapid.SliceOfNDistinct(rapid.SampledFrom(randomNames), 0, maxClaims, rapid.ID[string]).Draw(t, label)
 	values := map[string]Value{}
 	for _, n := range names {
 		values[n] = drawValue(t, label+"."+n)
@@ -566,14 +566,14 @@ func drawRequest(t *rapid.T, now int64) Request {
 // it may have actors.
 func drawToken(t *rapid.T, now int64) modelToken {
 	tok := modelToken{}
-	for _, n := range worldNames {
+	for _, n := range randomNames {
 		if rapid.IntRange(0, 3).Draw(t, "has "+n) == 0 {
 			continue
 		}
-		var v any = rapid.SampledFrom(worldValues).Draw(t, n)
+		var v any = rapid.SampledFrom(randomValues).Draw(t, n)
 		switch rapid.IntRange(0, 19).Draw(t, n+" odd") {
 		case 0:
-			v = []any{rapid.SampledFrom(worldValues).Draw(t, n+"[0]"), v}
+			v = []any{rapid.SampledFrom(randomValues).Draw(t, n+"[0]"), v}
 		case 1:
 			v = map[string]any{"id": v}
 		case 2:
@@ -612,7 +612,7 @@ func drawToken(t *rapid.T, now int64) modelToken {
 // drawActors draws an act claim, nested up to depth levels. It is usually an object, and sometimes a scalar or an
 // array.
 func drawActors(t *rapid.T, depth int) any {
-	value := func(label string) any { return rapid.SampledFrom(worldValues).Draw(t, label) }
+	value := func(label string) any { return rapid.SampledFrom(randomValues).Draw(t, label) }
 	switch k := rapid.IntRange(0, 15).Draw(t, "act is"); {
 	case k == 0:
 		return value("act")
@@ -703,7 +703,7 @@ func checkExplain(t *rapid.T, table *Table, c *Claims, now int64, v Verdict) {
 // Explain agrees with Check throughout.
 func TestTableAgreesWithModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := newTable(t, worldPolicy)
+		table := newTable(t, modelTestPolicy)
 		m := newModel(table.Policy())
 		now := t0
 
@@ -744,7 +744,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 // order, and whether a record arrives once or twice.
 func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := newTable(t, worldPolicy)
+		table := newTable(t, modelTestPolicy)
 		m := newModel(table.Policy())
 		var all []Revocation
 		for range rapid.IntRange(1, 12).Draw(t, "requests") {
@@ -756,7 +756,7 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 		}
 
 		// One table gets the revocations in order. The other gets each twice, in random order.
-		other := newTable(t, worldPolicy)
+		other := newTable(t, modelTestPolicy)
 		random := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "order"), 0))
 		for _, r := range all {
 			putRevocation(t, table, r, t0)
@@ -787,7 +787,7 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 // merged in whatever order.
 func TestRevokedStaysRevoked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := newTable(t, worldPolicy)
+		table := newTable(t, modelTestPolicy)
 		var pending []Revocation // all that were planned, whether merged or not
 		type revoked struct {
 			c     *Claims

@@ -28,7 +28,7 @@ func (r Ring) Names(s Shape, number uint8) (*Names, bool) {
 // AppendBases appends the base fingerprints of a token and its actors. There is one for each value of an array, and
 // for each value that an object or a float may stand for. There is none if a claim is missing.
 func (n *Names) AppendBases(dst []Fingerprint, c *Claims) []Fingerprint {
-	c = c.withReadings(n.step.names, (*Claims).anyReading)
+	c = c.withReadings(n.step.names, (*Claims).readingsForAnySettings)
 	dst = n.appendBases(dst, c)
 
 	for _, a := range c.actors() {

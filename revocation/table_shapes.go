@@ -82,7 +82,7 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 		added.wildcardMask = wildcardMask(s.Names)
 	}
 	for _, n := range s.Names {
-		added.inCutoff = append(added.inCutoff, slices.Contains(s.KeepOf, n))
+		added.nameInCutoff = append(added.nameInCutoff, slices.Contains(s.KeepOf, n))
 	}
 	t.snapshot.Store(old.withShape(added))
 	return true, nil

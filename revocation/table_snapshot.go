@@ -101,7 +101,7 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 					// Three kinds of record need no step. Exemptions and parts are read only after a hit on the record
 					// that they belong to. A [Mark], the state of a family of refresh tokens, is read only when one of
 					// them is rotated.
-					if e.slot == slot && e.class != ClassKeep && s.id != markShapeID && s.id != partShapeID {
+					if e.keySlot == slot && e.class != ClassKeep && s.id != markShapeID && s.id != partShapeID {
 						st := newStep(s, slot)
 						st.horizon = e.horizon
 						st.tweak = e.tweak
@@ -143,7 +143,7 @@ type shape struct {
 	wildcardMask uint
 	// nameInCutoff is for the shape of an exemption. nameInCutoff[i] reports that Names[i] is also a claim of the
 	// cutoff, such as sub, and not one that picks the exempt token or session, such as sid.
-	inCutoff []bool
+	nameInCutoff []bool
 	// exemptionShapes lists, in the shape of a cutoff, the shapes of its exemptions in the same snapshot.
 	exemptionShapes []*shape
 }
@@ -151,7 +151,7 @@ type shape struct {
 // shapeClass is the state of one class within a shape, under one fingerprint key. Blocks and unblocks share one.
 type shapeClass struct {
 	class   Class          // ClassBlock also stands for unblocks: see [Class.group]
-	slot    uint8          // which of the ring's two fingerprint keys: 0 or 1
+	keySlot uint8          // which of the ring's two fingerprint keys: 0 or 1
 	tweak   Fingerprint    // XORed with the hash of a match to give the record's fingerprint
 	horizon *atomic.Uint32 // Unix second after which all records of this class are gone; at most the shape's horizon
 	// unindexedUntil is the Unix second until which there may be records without entries in the wildcard index
@@ -168,7 +168,7 @@ func (s *shape) equal(o Shape) bool {
 // findClass returns the shapeClass of a class group under a key, or nil if there never was such a record.
 func (s *shape) findClass(class Class, slot uint8) *shapeClass {
 	for i := range s.classes {
-		if s.classes[i].class == class && s.classes[i].slot == slot {
+		if s.classes[i].class == class && s.classes[i].keySlot == slot {
 			return &s.classes[i]
 		}
 	}
@@ -194,7 +194,7 @@ func (s *shape) fingerprint(e *shapeClass, c *Claims, elem int32) (Fingerprint, 
 			return Fingerprint{}, false // a claim is missing or cannot be compared
 		}
 	}
-	return s.statesAfterNames[e.slot].hash(values).xor(e.tweak), true
+	return s.statesAfterNames[e.keySlot].hash(values).xor(e.tweak), true
 }
 
 // values returns the token's values for the claim names of s, in a slice of buf. elem selects one element of each
@@ -204,7 +204,7 @@ func (s *shape) values(c *Claims, elem int32, buf *[maxShapeNames]*Value) []*Val
 	values := buf[:len(s.names)]
 	for i := range values {
 		v := c.value(&s.names[i])
-		if v.kind == KindArray && (!s.Keep || s.inCutoff[i]) {
+		if v.kind == KindArray && (!s.Keep || s.nameInCutoff[i]) {
 			if list := c.elements(v); len(list) > 0 {
 				v = &list[elem%int32(len(list))]
 				elem /= int32(len(list))

@@ -35,11 +35,17 @@
 //
 // # Terms
 //
-//   - An origin is one run of one node in one lane, urgent or bulk. It gives its records sequence numbers.
+//   - A lane is a priority of replication. Records in the urgent lane, such as logouts, overtake the bulk lane.
+//   - An origin is one run of one node, from start to exit, in one lane. It gives its records sequence numbers.
 //   - A dot is an origin with a sequence number. It identifies a record for replication.
 //   - The version vector says, for each origin, up to which number a node holds all records.
 //   - A replica is a client's copy of the table. The replicator is the part of a node that drives replication.
-//   - [revocation.Shape] explains shapes, and [Node.Now] the jump-filtered clock.
+//   - A voter is a node that counts for a majority (a quorum).
+//   - A write is covered if the table already has a record that revokes at least as much.
+//   - A shape is the set of claim names that a revocation matches on, such as {iss, sub}: see [revocation.Shape].
+//   - The jump-filtered clock follows the wall clock, but not its sudden jumps ahead: see [Node.Now].
+//   - The policy has the token lifetimes and claim names of the issuers. A node that has started empty in a cluster is
+//     joining until its lifetimes count for its peers: see policy_join.go.
 //
 // # What it promises
 //
@@ -85,7 +91,7 @@
 //
 //   - The committer is [journal.Journal.Run]. It wakes the writes whose records are durable.
 //   - The housekeeper stores the time and the policy, and removes the definitions of shapes without records.
-//   - One goroutine ends the time in which revocations are written for a lifetime that was lowered.
+//   - One goroutine makes revocations use a lowered token lifetime, a week after it was lowered.
 //   - One goroutine retries the metadata and backfills the records that the disk has refused.
 //   - One goroutine removes expired records from the disk. It must not delay an append.
 //   - The compactor removes replaced records of refresh tokens from the disk.

@@ -12,9 +12,10 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// SetPolicy replaces the policy in force: see [revocation.Policy.Succeed]. The new policy is durable before it is used
-// for a write, because a start must know how long records were kept. After an error the old policy stays in force. The
-// error matches [ErrNotReady] while the journal is being read. Calls must not overlap.
+// SetPolicy replaces the policy in force. A raised token lifetime does not apply to tokens that were issued before: see
+// [revocation.Policy.Succeed]. The new policy is durable before it is used for a write, because the next start must
+// know how long records were kept. After an error the old policy stays in force. The error matches [ErrNotReady] while
+// the journal is being read. Calls must not overlap.
 func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
 	configured := p // Validate fills in defaults, which must not count as configured
 	if err := p.Validate(); err != nil {
@@ -32,40 +33,41 @@ func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
 	return n.replacePolicy(ctx, n.inheritLifetimes(configured, n.Policy(), "the former settings"))
 }
 
-// replacePolicy puts given, a result of [revocation.Policy.Inherit], in force. The caller holds n.policyMu.
-func (n *Node) replacePolicy(ctx context.Context, given revocation.Policy) error {
-	plain := given
-	if err := plain.Validate(); err != nil {
+// replacePolicy validates a configured policy, adds the lifetime limits of the current one, and puts the result in
+// force. configured must have been through [revocation.Policy.Inherit]. The caller holds n.policyMu.
+func (n *Node) replacePolicy(ctx context.Context, configured revocation.Policy) error {
+	validated := configured
+	if err := validated.Validate(); err != nil {
 		return err
 	}
 
-	// The new policy takes over whether the node is joining. The old one must not count as unused here, or its limits
-	// would be dropped; see readMeta.
+	// Unused in the policy means that the node is joining (see policy_join.go), which the new policy takes over. Clear
+	// it in the copy of the old policy, because withLimitsOf ignores the limits of an unused policy.
 	current := *n.Policy()
-	plain.Unused = current.Unused
+	validated.Unused = current.Unused
 	current.Unused = false
-	next := withLimitsOf(&plain, &current, n.oldLimitsUntil())
-	return n.putInForce(ctx, &housekeeping{nextPolicy: next, policyIfBlank: &plain, configured: &given})
+	next := withLimitsOf(&validated, &current, n.oldLimitsUntil())
+	return n.putInForce(ctx, &housekeeping{nextPolicy: next, policyIfBlank: &validated, configured: &configured})
 }
 
-// putInForce stores the policy of w, if there is a journal, and then applies it. The caller holds n.policyMu.
-func (n *Node) putInForce(ctx context.Context, w *housekeeping) error {
+// putInForce stores change.nextPolicy, if there is a journal, and then applies it. The caller holds n.policyMu.
+func (n *Node) putInForce(ctx context.Context, change *housekeeping) error {
 	if n.journal != nil {
-		if _, err := encodePolicy(w.nextPolicy); err != nil {
+		if _, err := encodePolicy(change.nextPolicy); err != nil {
 			return err
 		}
-		return n.journal.Append(ctx, &journal.Batch{User: w})
+		return n.journal.Append(ctx, &journal.Batch{User: change})
 	}
 
 	// Without a journal, apply the policy here. The limits of earlier policies matter only if this node or a peer has
 	// held a record.
-	if w.policyIfBlank == nil {
+	if change.policyIfBlank == nil { // a peer has held a record
 		n.neverUsed.Store(false)
 	} else if n.Unused() {
-		w.nextPolicy = w.policyIfBlank
+		change.nextPolicy = change.policyIfBlank
 	}
-	n.table.SetPolicy(w.nextPolicy)
-	n.givenPolicy.Store(cmp.Or(w.configured, n.givenPolicy.Load()))
+	n.table.SetPolicy(change.nextPolicy)
+	n.givenPolicy.Store(cmp.Or(change.configured, n.givenPolicy.Load()))
 	return nil
 }
 
@@ -79,17 +81,19 @@ func (n *Node) Unused() bool {
 // cutoffs under the old one.
 const policyRolloutTime = time.Hour
 
-// oldLimitsUntil returns the time, in Unix milliseconds, until which newly issued tokens keep the old lifetime limits
-// if the limits are raised now.
+// oldLimitsUntil is for a token lifetime that is raised now. It returns the time, in Unix milliseconds, until which
+// newly issued tokens still get the old limit: now on a single node, and the end of the rollout in a cluster.
 func (n *Node) oldLimitsUntil() int64 {
 	now := max(n.Now(), n.cfg.Clock.Now().UnixMilli())
 	if n.members == nil {
 		return now
 	}
+	// Subtract MaxAheadAbsolute, because [revocation.Policy.Succeed] adds it again.
 	return now + (policyRolloutTime - revocation.MaxAheadAbsolute).Milliseconds()
 }
 
-// clearBlank records, in memory and in the batch, that this node or a peer has held a record.
+// clearNeverUsed records, in memory and in the batch, that this node or a peer has held a record. From then on, raising
+// a token lifetime leaves the old one as a limit for older tokens.
 func (n *Node) clearBlank(b *journal.Batch) {
 	n.neverUsed.Store(false)
 	if _, blank := n.journal.Get(metaBlank); blank {
@@ -99,12 +103,12 @@ func (n *Node) clearBlank(b *journal.Batch) {
 
 // PolicyJSON returns the policy in force as replicas and other nodes get it. For revokd's own packages only.
 func (n *Node) PolicyJSON() ([]byte, error) {
-	unused := n.Unused() // read this first, because the policy changes before the first write
+	unused := n.Unused() // read before the policy, which may still change until the first record is written
 	inForce := *n.Policy()
 	inForce.Unused = inForce.Unused || unused
 	if inForce.Ceiling > revocation.MaxCeiling {
-		// The reader derives the ceiling itself. Leaving it out lets releases before 0.5 accept a lowered lifetime at
-		// once.
+		// Leave out a ceiling that releases before 0.5 would refuse, so that they accept a policy with a lowered
+		// lifetime at once. Later releases compute the ceiling from the lifetimes.
 		inForce.Ceiling = 0
 	}
 	return json.Marshal(inForce)

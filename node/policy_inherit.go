@@ -9,7 +9,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// This file applies [revocation.Policy.Inherit] at a start, a reload, and when a lowered lifetime is due.
+// This file guards against a token lifetime that was omitted or lowered by mistake. The node keeps an omitted lifetime
+// as it was, and for a week still keeps revocations as long as before a lifetime was lowered. The rules are those of
+// [revocation.Policy.Inherit].
 
 // inheritLifetimes returns the configured policy with the lifetimes that it takes over from old, and logs those. from
 // names the source of old for the log.
@@ -21,18 +23,19 @@ func (n *Node) inheritLifetimes(configured revocation.Policy, old *revocation.Po
 	return next
 }
 
-// endLoweredLifetimes ends the period after a lifetime was lowered, during which revocations are still kept for the
-// former lifetime. It ends that period early if a node or replica of an earlier release could not hold such long
-// records, because lowering the lifetime is the remedy for that.
+// endLoweredLifetimes makes new revocations use a lowered token lifetime, once the week is over in which they are still
+// kept for the former one. It does so at once if the former lifetime needs records that a node or replica of an earlier
+// release cannot hold, because lowering the lifetime is the remedy for that.
 func (n *Node) endLoweredLifetimes(ctx context.Context) {
 	n.policyMu.Lock()
 	defer n.policyMu.Unlock()
 
-	// Peers count from oldLimitsUntil, an hour ahead, so they have adopted the lower lifetime an hour before this time.
+	// The week ends by the current time. Peers judge it by oldLimitsUntil, which is an hour ahead, so they adopt the
+	// lower lifetime as a limit before this node writes the first revocation with it.
 	at := n.Now()
 	current := n.Policy()
 	if n.table.Long() && !n.Upgraded() {
-		at = math.MaxInt64 / 2
+		at = math.MaxInt64 / 2 // after every deadline, with room to add to it
 	}
 
 	isOver := func(s revocation.Settings) bool { return s.Lowered.IssuedBefore != 0 && s.Lowered.IssuedBefore <= at }

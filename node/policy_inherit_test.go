@@ -22,7 +22,8 @@ func withLifetime(d time.Duration) revocation.Policy {
 	return revocation.Policy{Together: true, Default: s}
 }
 
-// serviceKey returns the claims of a long-lived token of user: it has no exp, and is 200 days old at the time start.
+// oldToken returns the claims of a long-lived token of user: it has no exp, and is 200 days old at the time start. It
+// is Active under a lifetime of ten years, and Unknown under the default of 90 days or less.
 func serviceKey(t *testing.T, user string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":%q,"iat":%d}`, user, start.AddDate(0, 0, -200).Unix()))
@@ -32,24 +33,45 @@ func serviceKey(t *testing.T, user string) *revocation.Claims {
 	return c
 }
 
-// A token lifetime that was omitted or lowered by mistake can be restored without losing old tokens, because
-// revocations are still kept for the former lifetime: always if it was omitted, and for a week if it was lowered.
-// Revoked tokens stay rejected in every case.
+// An operator who omits or lowers a token lifetime of ten years by mistake can restore it without losing old tokens.
+// The node keeps an omitted lifetime for good, and a lowered one can be restored for a week. Revoked tokens stay
+// rejected in every case.
 func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for _, c := range []struct {
-		name          string
-		lifetime      time.Duration     // replaces ten years; 0 means omitted
-		period        time.Duration     // how long until ten years are restored
-		reload        bool              // change it with SetPolicy instead of a restart
-		during, after revocation.Status // of an old token that is not revoked
+		name     string
+		lifetime time.Duration // the mistaken setting that replaces ten years; 0 means omitted
+		period   time.Duration // how long until ten years are restored
+		reload   bool          // change it with SetPolicy instead of a restart
+		// The status of a 200-day-old token that is not revoked, during the period and after it.
+		wantDuring, wantAfter revocation.Status
 	}{
-		{"omitted", 0, 30 * day, false, revocation.Active, revocation.Active},
-		{"omitted in a reload", 0, 30 * day, true, revocation.Active, revocation.Active},
-		{"lowered", time.Hour, 6 * day, false, revocation.Unknown, revocation.Active},
-		{"lowered by a reload", time.Hour, 6 * day, true, revocation.Unknown, revocation.Active},
-		{"lowered for over a week", time.Hour, 8 * day, false, revocation.Unknown, revocation.Unknown},
+		{
+			name:     "omitted at a restart: old tokens stay active",
+			lifetime: 0, period: 30 * day, reload: false,
+			wantDuring: revocation.Active, wantAfter: revocation.Active,
+		},
+		{
+			name:     "omitted in a reload: old tokens stay active",
+			lifetime: 0, period: 30 * day, reload: true,
+			wantDuring: revocation.Active, wantAfter: revocation.Active,
+		},
+		{
+			name:     "lowered at a restart for six days: old tokens come back",
+			lifetime: time.Hour, period: 6 * day, reload: false,
+			wantDuring: revocation.Unknown, wantAfter: revocation.Active,
+		},
+		{
+			name:     "lowered by a reload for six days: old tokens come back",
+			lifetime: time.Hour, period: 6 * day, reload: true,
+			wantDuring: revocation.Unknown, wantAfter: revocation.Active,
+		},
+		{
+			name:     "lowered for over a week: old tokens are lost",
+			lifetime: time.Hour, period: 8 * day, reload: false,
+			wantDuring: revocation.Unknown, wantAfter: revocation.Unknown,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -58,6 +80,7 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 			n, stop := runNode(t, cfg)
 			defer func() { stop() }()
 
+			// setLifetime changes the lifetime by a restart or a reload.
 			setLifetime := func(d time.Duration) {
 				cfg.Policy = withLifetime(d)
 				if !c.reload {
@@ -67,6 +90,7 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 					t.Fatalf("SetPolicy: %v", err)
 				}
 			}
+			// advance moves the clock, and does the work of the node's background goroutines.
 			advance := func(d time.Duration) {
 				clk.Advance(d)
 				n.tick()
@@ -76,14 +100,18 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 					t.Fatalf("runHousekeeping: %v", err)
 				}
 			}
+
+			// Revoke any token, because a node that has never held a record may change its lifetime freely.
 			mustWrite(t, n, deny(t, "j1"))
 
 			// Change the lifetime, and log one user out at the start of the period and one at its end.
 			setLifetime(c.lifetime)
-			wantStatus(t, n, serviceKey(t, "good"), c.during)
+			wantStatus(t, n, serviceKey(t, "good"), c.wantDuring)
 			mustWrite(t, n, revocation.Request{Match: match(t, "sub=early")})
 			advance(c.period)
 			late := mustWrite(t, n, revocation.Request{Match: match(t, "sub=late")})
+
+			// Only after the week is a new cutoff kept for the lowered lifetime, and no longer for ten years.
 			gotShort := int64(late.Rule.ExpiresAt)*1000 < n.Now()+day.Milliseconds()
 			if wantShort := c.period == 8*day; gotShort != wantShort {
 				t.Errorf("after %s, a new cutoff expires within a day = %v, want %v", c.period, gotShort, wantShort)
@@ -93,7 +121,7 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 			// Restore the lifetime, and wait until short-lived cutoffs are evicted.
 			setLifetime(tenYears)
 			advance(300 * day)
-			wantStatus(t, n, serviceKey(t, "good"), c.after)
+			wantStatus(t, n, serviceKey(t, "good"), c.wantAfter)
 			for _, user := range []string{"early", "late"} {
 				if v := n.Check(serviceKey(t, user)); v.Status == revocation.Active {
 					t.Errorf("Check(revoked token of %s) = %s, want anything else", user, v.Status)
@@ -110,11 +138,13 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 	for _, c := range []struct {
 		lifetime   time.Duration // of the empty node b; 0 means omitted
 		durability Durability
-		want       revocation.Status // b's verdict on an old token
+		want       revocation.Status // b's verdict on a 200-day-old token
 	}{
-		{0, DurabilityDisk, revocation.Active},
-		{0, DurabilityMemory, revocation.Active},
-		{time.Hour, DurabilityDisk, revocation.Unknown},
+		// Without a lifetime of its own, b takes over a's ten years, with or without a journal.
+		{lifetime: 0, durability: DurabilityDisk, want: revocation.Active},
+		{lifetime: 0, durability: DurabilityMemory, want: revocation.Active},
+		// A stated lifetime applies to b's own checks.
+		{lifetime: time.Hour, durability: DurabilityDisk, want: revocation.Unknown},
 	} {
 		inVirtualTime(t, func(t *testing.T) {
 			m := &mesh{
@@ -138,6 +168,7 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 				Cluster: &ClusterConfig{StartAlone: true},
 			})
 			a := m.nodes["a"]
+			// pollFromA gives b's policy to a, as a's poll would, and checks that a still accepts an old token.
 			pollFromA := func(b *Node) {
 				theirs, err := policyOf(b)
 				if err == nil {
@@ -178,6 +209,8 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 			m.waitCaughtUp()
 			pollFromA(b)
 			wantServiceKeyStatus(t, b, c.want)
+
+			// Whatever its own lifetime, b keeps revocations for ten years, and has stored that.
 			if got := b.Policy().Default.Retained().MaxTokenLifetime; got != tenYears {
 				t.Errorf("b keeps its revocations for %s, want %s", got, tenYears)
 			}
@@ -191,11 +224,11 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 	}
 }
 
-// wantServiceKeyStatus fails the test unless n's table gives a service key that is not revoked the status want.
+// wantOldTokenStatus fails the test unless n's table gives the status want to a 200-day-old token that is not revoked.
 func wantServiceKeyStatus(t *testing.T, n *Node, want revocation.Status) {
 	t.Helper()
 	if v := n.table.Check(serviceKey(t, "good"), n.Now()); v.Status != want {
-		t.Fatalf("%s: Check(service key) = %s (%s), want %s", n.cfg.Name, v.Status, v.Cause, want)
+		t.Fatalf("%s: Check(200-day-old token) = %s (%s), want %s", n.cfg.Name, v.Status, v.Cause, want)
 	}
 }
 
@@ -205,6 +238,9 @@ func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
 	t.Parallel()
 	n, stop := runNode(t, Config{Policy: withLifetime(tenYears)})
 	defer stop()
+
+	// Lower the lifetime from ten years to an hour. The policy that replicas get must at once be one that release 0.4
+	// accepts, which a ceiling above 400 days is not.
 	if err := n.SetPolicy(t.Context(), withLifetime(time.Hour)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
@@ -212,7 +248,7 @@ func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
 		t.Errorf("PolicyJSON = %s, want no ceiling that release 0.4 refuses", b)
 	}
 
-	// Pretend that a replica of an earlier release has connected.
+	// Pretend that a replica of an earlier release has connected. The week then ends at once.
 	n.replicator.uniqueIDsOnlyClients.Add(1)
 	n.endLoweredLifetimes(t.Context())
 	if got := n.Policy().Default.Retained().MaxTokenLifetime; got != time.Hour {

@@ -17,11 +17,12 @@ import (
 //
 // See docs/contributing/adr/0001-raised-lifetimes.md.
 
-// joining reports whether the node's token lifetimes are not yet a limit for its peers.
+// joining reports whether the node has started empty in a cluster, and its token lifetimes are not yet a limit for its
+// peers. The comment at the top of this file says when that ends.
 func (n *Node) joining() bool { return n.Policy().Unused }
 
-// inheritFromPeer lets a joining node inherit from a peer's validated policy, as it otherwise does from its journal.
-// The caller holds n.policyMu.
+// inheritFromPeer lets a joining node take over token lifetimes and their limits from a peer's validated policy, as an
+// established node does from its own journal. The caller holds n.policyMu.
 func (n *Node) inheritFromPeer(ctx context.Context, name string, theirs *revocation.Policy) error {
 	// Inherit from each policy only once. Otherwise every poll would restart the week during which a lowered lifetime
 	// still keeps revocations for the former one.
@@ -29,39 +30,42 @@ func (n *Node) inheritFromPeer(ctx context.Context, name string, theirs *revocat
 		return nil
 	}
 
-	given := n.inheritLifetimes(*n.givenPolicy.Load(), theirs, "node "+name)
-	if theirs.Unused {
-		err := n.replacePolicy(ctx, given)
+	configured := n.inheritLifetimes(*n.givenPolicy.Load(), theirs, "node "+name)
+	if theirs.Unused { // the peer is joining too, or has had no records, so this node goes on joining
+		err := n.replacePolicy(ctx, configured)
 		if err == nil {
 			n.inheritedFrom[name] = theirs
 		}
 		return err
 	}
 
-	// This node has planned no write, so the peer's limits replace those from its own former lifetimes.
-	plain := given
-	if err := plain.Validate(); err != nil {
+	// The peer has had records, which ends the joining. This node has planned no write, so its own former lifetimes do
+	// not matter, and only the peer's limits are kept.
+	validated := configured
+	if err := validated.Validate(); err != nil {
 		return err
 	}
-	next := withLimitsOf(&plain, theirs, n.oldLimitsUntil())
-	if !equalPolicies(next, &plain) {
+	next := withLimitsOf(&validated, theirs, n.oldLimitsUntil())
+	if !equalPolicies(next, &validated) {
 		n.log.Warn(lowerLifetimeWarning, "node", name)
 	}
-	return n.putInForce(ctx, &housekeeping{nextPolicy: next, configured: &given})
+	return n.putInForce(ctx, &housekeeping{nextPolicy: next, configured: &configured})
 }
 
-// endJoining makes the lifetimes in force a limit for all nodes. That must be durable before a write is planned.
+// endJoining ends the state of a node that has started empty (see [Node.joining]), so that its peers adopt its token
+// lifetimes as a limit. Call it before planning a write, whose revocations are kept only for those lifetimes. It
+// returns when the change is durable.
 func (n *Node) endJoining(ctx context.Context) error {
 	if !n.joining() {
 		return nil
 	}
-	var overdue <-chan struct{}
+	var overdue <-chan struct{} // signals that the disk hangs
 	if n.journal != nil {
 		overdue = n.journal.Overdue()
 	}
 
-	// The lock is held until the batch is done, even if the caller gives up. Otherwise inheritFromPeer could run next,
-	// and drop the limit for a write that has begun in between.
+	// Store the policy in a goroutine, which holds the lock until that is done, even if the caller gives up. Otherwise
+	// inheritFromPeer could run next, and drop this node's lifetimes as a limit although a write has begun under them.
 	done := make(chan error, 1)
 	go func() {
 		n.policyMu.Lock()

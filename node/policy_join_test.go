@@ -16,7 +16,7 @@ type policyMesh struct {
 	*mesh
 	t       *testing.T
 	dirs    map[string]string // the data directory of each node
-	running sync.Map          // of *Node by name, for the nodes' goroutines
+	running sync.Map          // the running nodes (*Node) by name; unlike mesh.nodes, safe for concurrent use
 	mute    atomic.Bool       // while set, node a does not send its policy
 }
 
@@ -53,7 +53,8 @@ func (m *policyMesh) stop(name string) {
 	}
 }
 
-// run starts or restarts a node and links it to peers. A lifetime of 0 leaves the setting out.
+// run starts or restarts a node with a token lifetime, and links it to peers. A lifetime of 0 leaves the setting out,
+// so that the default of 90 days applies.
 func (m *policyMesh) run(name string, lifetime time.Duration, peers ...string) {
 	m.stop(name)
 	m.start(name, Config{
@@ -67,8 +68,8 @@ func (m *policyMesh) run(name string, lifetime time.Duration, peers ...string) {
 	time.Sleep(3 * time.Second) // in virtual time: the nodes copy records and ask each other
 }
 
-// seed fills the directory of node a with the data of a single node that has revoked a token under a lifetime of ten
-// years.
+// seedNodeA fills the directory of node a with the data of a single node that has revoked a token under a lifetime of
+// ten years.
 func (m *policyMesh) seed() {
 	m.start("a", Config{Name: "a", Key: testKey, Dir: m.dirs["a"], Policy: withLifetime(tenYears)})
 	m.revoke("a")
@@ -100,39 +101,41 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.run("a", tenYears)
 			m.run("b", 0, "a")
 			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
-			time.Sleep(2 * policyWaitTimeout) // in virtual time: b gives up waiting
+			time.Sleep(2 * policyWaitTimeout) // in virtual time: longer than b waits for a's policy
 			m.run("b", lifetime, "a")
 			m.run("c", 0, "a", "b")
 			m.mute.Store(false)
 		}
 	}
 
+	// In the histories, m.run(name, lifetime, peers...) starts or restarts a node; lifetime 0 means the default of 90
+	// days. m.seedNodeA gives node a data that was written under ten years. All other nodes begin empty.
 	for _, c := range []struct {
 		name    string
 		history func(*policyMesh)
 		want    revocation.Status // of a 200-day-old token on all nodes: Unknown if the default is a limit
 	}{
-		{"the empty nodes start first", func(m *policyMesh) {
+		{"the empty nodes start before the one with data: no limit", func(m *policyMesh) {
 			m.seed()
 			m.run("b", 0)
 			m.run("c", 0, "b")
 			m.run("a", 0, "b", "c")
 		}, revocation.Active},
-		{"the records come through another empty node", func(m *policyMesh) {
+		{"the records come through another empty node: no limit", func(m *policyMesh) {
 			m.seed()
 			m.run("b", 0)
 			m.run("c", 0, "b")
 			m.run("a", 0, "b")
 		}, revocation.Active},
-		{"all are empty, and the last states the lifetime", func(m *policyMesh) {
+		{"all are empty, and the last states ten years before any write: no limit", func(m *policyMesh) {
 			m.run("b", 0)
 			m.run("c", 0, "b")
 			m.run("a", tenYears, "b", "c")
 			m.revoke("b")
 		}, revocation.Active},
-		{"a restart between the records and the answer", restartBeforeAnswer(0), revocation.Active},
-		{"the same with the lifetime stated", restartBeforeAnswer(tenYears), revocation.Active},
-		{"an empty node has taken a write", func(m *policyMesh) {
+		{"b restarts with a's records but not its policy: no limit", restartBeforeAnswer(0), revocation.Active},
+		{"b restarts likewise, and states ten years: no limit", restartBeforeAnswer(tenYears), revocation.Active},
+		{"an empty node has taken a write: the default is a limit", func(m *policyMesh) {
 			m.seed()
 			m.run("b", 0)
 			m.run("c", 0, "b")
@@ -140,14 +143,16 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.run("b", 0)
 			m.run("a", tenYears, "b", "c")
 		}, revocation.Unknown},
-		{"the only writer is lost before it is asked again", func(m *policyMesh) {
+		{"the only writer is lost before its peers learn of its policy: the default is a limit", func(m *policyMesh) {
 			m.run("a", 0)
 			m.run("b", 0, "a")
 			m.run("c", 0, "a", "b")
+			// Node a writes under the default, and goes away without having answered another poll.
 			m.mute.Store(true)
 			m.revoke("a")
 			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
 			m.stop("a")
+			// The lifetime is raised, and a comes back with an empty disk.
 			m.run("b", tenYears, "c")
 			m.dirs["a"] = m.t.TempDir()
 			m.mute.Store(false)

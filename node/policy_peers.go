@@ -28,12 +28,12 @@ const (
 // compares the settings: see settings.go.
 func (m *membership) policiesLoop(ctx context.Context) error {
 	// The state of the loop. Times are readings of the monotonic clock.
-	askedAt := map[string]time.Duration{} // when each peer was last asked; at startup, only peers that answered
-	var firstAskedAt time.Duration        // when the first peer was asked
-	var comparedAt time.Duration          // when the settings were last compared
-	waitingSince := m.n.cfg.Clock.Mono()  // when a joining node last had no records, no quorum or a silent peer
-	peers := map[string]*settings.Set{}   // the last answer of each connected peer
-	var sessions map[string]replication.PeerID
+	askedAt := map[string]time.Duration{}      // when each peer was last asked; at startup, only peers that answered
+	var firstAskedAt time.Duration             // when the first peer was asked
+	var comparedAt time.Duration               // when the settings were last compared
+	waitingSince := m.n.cfg.Clock.Mono()       // since when the conditions for endJoining, below, have held
+	peers := map[string]*settings.Set{}        // the last answer of each connected peer
+	var sessions map[string]replication.PeerID // the session of each peer at the last tick
 
 	return m.n.every(ctx, sessionCheckInterval, func() {
 		formerSessions := sessions
@@ -51,7 +51,8 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 		maps.DeleteFunc(peers, func(name string, _ *settings.Set) bool { return sessionEnded(name) })
 		maps.DeleteFunc(askedAt, func(name string, _ time.Duration) bool { return sessionEnded(name) })
 
-		// Compare before asking, so that a peer that seems to differ is asked again: it may have been changed too.
+		// Compare the settings before asking, so that the peers that differ are asked again below: their settings may
+		// have changed since their last answer.
 		var differing differences
 		if compareDue {
 			comparedAt = now
@@ -73,6 +74,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 					peers[name] = theirs
 				}
 			}
+			// During startup, leave out a peer that has not answered, so that it is asked again at the next tick.
 			if ok || m.policiesKnown.Load() {
 				next[name] = at
 			}
@@ -100,7 +102,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 			return
 		}
 		if firstAskedAt == 0 {
-			firstAskedAt = max(now, 1)
+			firstAskedAt = max(now, 1) // 0 means unset
 		}
 		allAnswered := len(askedAt) == len(names)
 		if !allAnswered && now-firstAskedAt < policyWaitTimeout {

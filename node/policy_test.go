@@ -94,12 +94,12 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 				m.waitUntil("b is ready", func() bool { return nodeB.caughtUp.Load() })
 
 				now := time.Now()
-				weekLong, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
+				sixDayToken, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
 					now.Add(-time.Hour).Unix(), now.Add(6*day).Unix()))
 				if err != nil {
 					t.Fatalf("revocation.ParseClaims: %v", err)
 				}
-				if v := nodeB.table.Check(weekLong, nodeB.Now()+day.Milliseconds()); v.Status != c.want {
+				if v := nodeB.table.Check(sixDayToken, nodeB.Now()+day.Milliseconds()); v.Status != c.want {
 					t.Errorf("b: Check(six-day token) = %s (%s), want %s", v.Status, v.Cause, c.want)
 				}
 			})
@@ -292,7 +292,8 @@ func TestLifetimeCanBeRaisedFreelyUntilFirstRevocation(t *testing.T) {
 	lifetime := func(d time.Duration) revocation.Policy {
 		return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
 	}
-	weekLong, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
+	// This token lives for six days, so it is Active under a lifetime of eight days, and Unknown under one of a day.
+	sixDayToken, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
 		start.Add(-time.Hour).Unix(), start.Add(6*24*time.Hour).Unix()))
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
@@ -302,15 +303,15 @@ func TestLifetimeCanBeRaisedFreelyUntilFirstRevocation(t *testing.T) {
 	_, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
 	stop()
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
-	wantStatus(t, n, weekLong, revocation.Active)
+	wantStatus(t, n, sixDayToken, revocation.Active)
 	if err := n.SetPolicy(t.Context(), lifetime(24*time.Hour)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
-	wantStatus(t, n, weekLong, revocation.Unknown)
+	wantStatus(t, n, sixDayToken, revocation.Unknown)
 	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
-	wantStatus(t, n, weekLong, revocation.Active)
+	wantStatus(t, n, sixDayToken, revocation.Active)
 
 	// Revoke a token under a lifetime of a day, in a journal that also has a list of voters. Then raise the lifetime.
 	votersMeta := journal.Meta{Key: metaVoters, Value: []byte("a cluster keeps its voters there")}
@@ -328,10 +329,10 @@ func TestLifetimeCanBeRaisedFreelyUntilFirstRevocation(t *testing.T) {
 	}
 
 	// The older token is accepted only until a revocation of it could have been evicted.
-	wantStatus(t, n, weekLong, revocation.Active)
+	wantStatus(t, n, sixDayToken, revocation.Active)
 	clk.Advance(25 * time.Hour)
 	n.tick()
-	wantStatus(t, n, weekLong, revocation.Unknown)
+	wantStatus(t, n, sixDayToken, revocation.Unknown)
 
 	// That limit survives a restart.
 	if err := n.runHousekeeping(t.Context()); err != nil {
@@ -340,11 +341,11 @@ func TestLifetimeCanBeRaisedFreelyUntilFirstRevocation(t *testing.T) {
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
 	defer stop()
-	wantStatus(t, n, weekLong, revocation.Unknown)
+	wantStatus(t, n, sixDayToken, revocation.Unknown)
 }
 
-// issuersOf returns a policy of count issuers with the given token lifetime. Their names begin with prefix and have 512
-// bytes.
+// policyWithIssuers returns a policy of count issuers with the given token lifetime. Their names begin with prefix, and
+// are padded to 512 bytes to make the policy large.
 func issuersOf(prefix string, count int, lifetime time.Duration) revocation.Policy {
 	p := revocation.Policy{Issuers: map[string]revocation.Settings{}}
 	for i := range count {
@@ -357,10 +358,16 @@ func issuersOf(prefix string, count int, lifetime time.Duration) revocation.Poli
 // has grown or shrunk.
 func TestLargePolicySurvivesRestarts(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
+
+	// Run a node on the same directory with each policy in turn. stored is the policy of the previous run.
 	var stored *revocation.Policy
 	for _, p := range []revocation.Policy{
-		issuersOf("a", 1000, 24*time.Hour), issuersOf("a", 200, 24*time.Hour), issuersOf("a", 3, 24*time.Hour),
-		issuersOf("a", 1000, time.Hour), issuersOf("b", 1000, time.Hour), issuersOf("b", 1000, 2*time.Hour),
+		issuersOf("a", 1000, 24*time.Hour), // needs many values
+		issuersOf("a", 200, 24*time.Hour),  // shrinks
+		issuersOf("a", 3, 24*time.Hour),    // fits into one value
+		issuersOf("a", 1000, time.Hour),    // grows again, and lowers the lifetime
+		issuersOf("b", 1000, time.Hour),    // replaces all issuers
+		issuersOf("b", 1000, 2*time.Hour),  // raises the lifetime, which leaves a limit for each issuer
 	} {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: p})
 		mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
@@ -397,13 +404,14 @@ func TestLargePolicySurvivesRestarts(t *testing.T) {
 }
 
 // A value that spans several metadata keys is read back exactly, even if a longer one was put under its key in the same
-// commit. The batches of one group commit do not see each other's values, so putLargeValue cannot delete the longer one's
-// pieces.
+// commit. The pieces of the longer value then stay behind, because putLargeValue deletes only committed ones, and
+// getLargeValue must not read them.
 func TestPutLargeValueReplacesLongerUncommittedValue(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)})
 	defer stop()
 
-	const full = journal.MaxMetaValue
+	// Try sizes around the ends of the first two pieces, each after a value of four pieces.
+	const full = journal.MaxMetaValue // the size of one piece
 	for _, size := range []int{1, full - 1, full, full + 1, 2 * full} {
 		b, want := new(journal.Batch), bytes.Repeat([]byte("s"), size)
 		n.putLargeValue(b, "key", bytes.Repeat([]byte("l"), 4*full))
@@ -420,7 +428,7 @@ func TestPutLargeValueReplacesLongerUncommittedValue(t *testing.T) {
 // A policy that can never fit into the journal is refused, by a reload and at the start. Otherwise the node would wait
 // forever for it to be stored.
 func TestPolicyTooLargeForJournalIsRefused(t *testing.T) {
-	huge := issuersOf("a", 6000, time.Hour)
+	huge := issuersOf("a", 6000, time.Hour) // 3 MB of names alone
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)})
 	defer stop()
 

@@ -10,8 +10,8 @@ func (n *Node) LifetimeWarnings() []string {
 	return append(n.tokenStats.all.CutShort(n.Policy(), n.Now()), n.longWarnings()...)
 }
 
-// longWarnings returns the warnings that concern long-lived records: too many origins from restarts, and the effects of
-// lifetimes above 400 days.
+// longRecordWarnings returns the warnings that concern long-lived records. Such records keep the origins of many past
+// runs alive, and lifetimes above 400 days can revive revoked tokens or need an upgrade of other nodes.
 func (n *Node) longWarnings() []string {
 	list := n.replicator.originWarnings()
 	if !n.table.Long() {
@@ -25,8 +25,8 @@ func (n *Node) longWarnings() []string {
 	return list
 }
 
-// logLongWarnings logs the current warnings of longWarnings as one text, unless that equals last. It returns the text,
-// for the next call.
+// logLongRecordWarnings logs the warnings of longRecordWarnings as one text, unless that equals last. It returns the
+// text, for the next call.
 func (n *Node) logLongWarnings(last string) string {
 	text := strings.Join(n.longWarnings(), "; ")
 	if text != last && text != "" {

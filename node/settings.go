@@ -30,8 +30,9 @@ const (
 	changeWarningDuration = 24 * time.Hour
 )
 
-// Digests returns the keyed digests of this node's issuers and keys, or nil without Config.Digests. Whoever also has
-// the fingerprint key can test guesses of a secret with them. For revokd's own packages only.
+// Digests returns keyed hashes of this node's issuers and signing keys, by which nodes compare these settings without
+// revealing them. It returns nil without Config.Digests. Whoever also has the fingerprint key can use the hashes to
+// test guesses of a secret. For revokd's own packages only.
 func (n *Node) Digests() map[string]string {
 	if n.cfg.Digests == nil {
 		return nil
@@ -40,13 +41,15 @@ func (n *Node) Digests() map[string]string {
 	return n.cfg.Digests(key[:])
 }
 
-// isRole reports whether d concerns the name of the claim for the user, session, client or tenant.
+// isClaimNameDifference reports whether d concerns the name of the claim for the user, session, client or tenant.
 func isRole(d settings.Difference) bool { return d.Role }
 
-// isOmittedRole reports whether d concerns such a claim name, and this node's settings leave it out.
+// isOmittedClaimName reports whether d concerns the name of the claim for the user, session, client or tenant, and this
+// node's settings leave that name out.
 func isOmittedRole(d settings.Difference) bool { return d.Role && d.Unset }
 
-// refuseOmittedRole returns an error if one of the differences from the data is a claim name that was left out.
+// refuseOmittedClaimName returns an error if the settings leave out a claim name that the stored data was written with.
+// list has the differences between the two.
 func refuseOmittedRole(list []settings.Difference) error {
 	i := slices.IndexFunc(list, isOmittedRole)
 	if i < 0 {
@@ -88,8 +91,8 @@ func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.
 	return nil
 }
 
-// checkReload returns an error if a reloaded policy leaves out a claim name that is in use, as compareWithData does at
-// the start. next must not be validated yet, because validation fills in the default names.
+// checkReloadedClaimNames returns an error if a reloaded policy leaves out a claim name that is in use, as
+// compareWithData does at the start. next must not be validated yet, because validation fills in the default names.
 func (n *Node) checkReload(next revocation.Policy) error {
 	if n.cfg.Digests == nil || n.Unused() {
 		return nil
@@ -109,7 +112,8 @@ func (n *Node) unstoredDigests() []byte {
 	return b
 }
 
-// changedAtStart returns the differences from the data that are still worth a warning.
+// recentSettingChanges returns how the settings differed from those of the stored data when the node started. After
+// changeWarningDuration it returns nil.
 func (n *Node) changedAtStart() []settings.Difference {
 	if list := n.changedSettings.Load(); list != nil && n.cfg.Clock.Mono()-n.startedAt < changeWarningDuration {
 		return *list
@@ -158,7 +162,8 @@ func (m *membership) publishDifferences(all differences) {
 	}
 }
 
-// agreesWith reports whether all these nodes are known to have the same claim names as this one.
+// sameClaimNamesAs reports whether all these nodes are known to use the same claims for the user, session, client and
+// tenant as this one. It is true if this node does not compare settings.
 func (m *membership) agreesWith(nodes []voters.Voter) bool {
 	if m.cfg.Policy == nil || m.n.cfg.Digests == nil {
 		return true
@@ -178,7 +183,7 @@ func (all differences) list() (list []settings.Difference) {
 	return list
 }
 
-// roles returns the differences in claim names.
+// ofClaimNames returns the differences in the names of the claims for the user, session, client and tenant.
 func (all differences) roles() []settings.Difference {
 	return slices.DeleteFunc(all.list(), func(d settings.Difference) bool { return !d.Role })
 }
@@ -199,7 +204,8 @@ func (m *membership) compareWithVoters() (list []settings.Difference, agreed boo
 	return ofVoters.roles(), false
 }
 
-// newcomerBlockReason returns the reason why this node, if it is a newcomer, must not serve yet, or "". m may be nil.
+// newcomerBlockReason says why this node must not serve yet, if it is new to its cluster and no voter has the same
+// claim names. Otherwise it returns "". m may be nil.
 func (m *membership) newcomerBlockReason() string {
 	if m == nil || !m.newcomer.Load() {
 		return ""
@@ -216,8 +222,8 @@ func (m *membership) newcomerBlockReason() string {
 	return ""
 }
 
-// initNewcomer finds out whether this node is new to its cluster. A node without a journal never counts as new. It
-// would otherwise do so at every start, and its claim names could never be changed.
+// initNewcomer finds out whether this node is new to its cluster, and so must have the claim names of a voter. A node
+// without a journal never counts as new: it would do so at every start, and its claim names could never be changed.
 func (m *membership) initNewcomer() {
 	if j := m.n.journal; j != nil && m.n.cfg.Digests != nil {
 		_, flagged := j.Get(metaNewcomer)
@@ -253,7 +259,8 @@ func (m *membership) updateNewcomer(ctx context.Context) {
 	m.newcomer.Store(!agreed)
 }
 
-// settingsWarnings names the settings that differ. It leaves out their values and the names of nodes.
+// settingsWarnings returns warnings that name the settings which differ from those of the stored data or of a peer.
+// Unlike [Node.Differences], it leaves out their values and the names of nodes.
 func (n *Node) settingsWarnings() (warnings []string) {
 	if list := n.changedAtStart(); len(list) > 0 {
 		warnings = append(warnings, "settings differ from those that the data was written with: "+settings.Names(list))

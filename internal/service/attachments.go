@@ -12,24 +12,25 @@ import (
 // AttachmentLookup asks for the attachment (the stored Redis value) of a revocation that a check has found. A
 // connection can reuse one AttachmentLookup for many lookups.
 type AttachmentLookup struct {
-	revocation.Lookup // Attached fills in Issuers
+	revocation.Lookup // the name to look up; [Checker.Attached] sets its field Issuers
 
 	Token  *revocation.Claims // the token that was checked; nil for a lookup by ids
-	Caller *access.Caller
+	Caller *access.Caller     // who asks; without Token, its grants may limit the lookup to one issuer
 
 	// These fields back Lookup.Issuers, so that a lookup allocates nothing.
-	policy *revocation.Policy // the policy that names was taken from
+	policy *revocation.Policy // the policy that allIssuers was taken from
 	names  []string           // all issuers of policy
-	one    [1]string          // a single issuer
+	one    [1]string          // the storage for a list of one issuer
 }
 
-// Attached returns the value that was stored with a revocation.
+// Attached returns the attachment (the Redis value) that was stored with a revocation.
 func (c *Checker) Attached(lookup *AttachmentLookup) revocation.Attached {
-	// Choose the issuers under which the value may be stored.
+	// A value that was written with a credential limited to one issuer is stored under that issuer. Choose the issuers
+	// to read from.
 	policy := c.replica.Policy()
 	granted, limited := lookup.Caller.GrantedIssuer()
 	switch {
-	case policy.Together:
+	case policy.Together: // all issuers count as one
 		lookup.Issuers = nil
 	case lookup.Token != nil:
 		lookup.one[0], _ = policy.KnownIssuer(lookup.Token.Issuer())
@@ -50,7 +51,8 @@ func (c *Checker) Attached(lookup *AttachmentLookup) revocation.Attached {
 		return attached
 	}
 
-	// The check stops at the first rule that revokes the token, such as a cutoff. Another rule may have the value.
+	// The name has no value of its own under the rule that the check found. But a check stops at the first rule that
+	// revokes the token, such as a cutoff, so look for another rule that has an attachment (Tagged).
 	_, steps := c.replica.Explain(lookup.Token)
 	if i := slices.IndexFunc(steps, func(s revocation.Step) bool { return s.Found != nil && s.Found.Tagged }); i >= 0 {
 		lookup.Rule = *steps[i].Found
@@ -70,14 +72,15 @@ func confineAttachment(req *WriteRequest, resolved *revocation.Request) error {
 		return admission.ErrGrant
 	}
 
-	// The default value is shared with other keys, so this caller must not set it.
+	// Usual is the default value of a whole group of Redis keys, so this caller must not set it.
 	own := *resolved.Attachment
 	own.Usual = ""
 	resolved.Attachment = &own
 	return nil
 }
 
-// MaxAttached limits the total bytes of the attachments (Redis values) in one write, so that their records fit in it.
+// MaxAttachedBytes limits the total size of the attachments (Redis values) in one write. It keeps the records that
+// store them within the size of a write.
 const MaxAttached = 128 << 10
 
 // CountFitting returns how many of the first items fit into one write, which is at least one unless there are none.

@@ -51,14 +51,15 @@ func (w *Writer) appendAudit(ctx context.Context, n int, line func(i int, e *aud
 	return nil
 }
 
-// auditJob writes an audit line for each write request of a job, or one line if the job has no write request.
+// auditJob writes an audit line for each write request of a job, or one line if the job has none. event is the kind of
+// these lines: "write", or "rehearsal" for a dry run.
 func (w *Writer) auditJob(ctx context.Context, j *job, event string) error {
 	if errors.Is(j.err, errWriteSeparately) {
 		return nil // the write requests are retried one by one, and audited then
 	}
 
 	line := func(i int, e *audit.Event) {
-		if j.calls != nil {
+		if j.calls != nil { // in a group commit, each write request has its own caller
 			describeCall(e, event, j.calls[i])
 			e.Item = j.options.FirstItem
 		} else {
@@ -68,7 +69,7 @@ func (w *Writer) auditJob(ctx context.Context, j *job, event string) error {
 			}
 		}
 
-		// A diagnosis has no write requests, for example.
+		// A job without write requests, such as that of [Writer.Diagnose], gets one line about the call as a whole.
 		if len(j.requests) == 0 {
 			if event == "rehearsal" {
 				e.Outcome = "done"
@@ -155,6 +156,7 @@ func (j *job) describeResult(e *audit.Event, i int) {
 	describeError(e, cmp.Or(r.Err, j.err))
 }
 
+// hexStrings returns the fingerprints in hexadecimal.
 func hexStrings(list []revocation.Fingerprint) (texts []string) {
 	for _, f := range list {
 		texts = append(texts, f.Hex())
@@ -181,7 +183,8 @@ func claimNames(req *WriteRequest) []string {
 	return names
 }
 
-// whoNames returns the standard claim names for the ids that are set in w.
+// whoNames returns the sorted names of the claims that w selects by, for the audit log. Ids get their standard claim
+// name, such as sub for the user.
 func whoNames(w *revocation.Who) []string {
 	names := w.Match.Names()
 	for name, v := range map[string]revocation.Value{

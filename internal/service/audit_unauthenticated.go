@@ -19,8 +19,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// auditUntrustedJob is [Writer.auditJob] for an unauthenticated caller. Only write requests that changed something are
-// sure to get an audit line; the others are counted or rate limited.
+// auditUntrustedJob audits the job of an unauthenticated caller; line fills in the audit line of the i-th write
+// request. Only requests that changed something are sure to get a line. Refused ones are rate limited, and the others
+// are counted for the next summary.
 func (w *Writer) auditUntrustedJob(ctx context.Context, j *job, line func(int, *audit.Event)) error {
 	var changed []int
 	for i, r := range j.results {
@@ -38,7 +39,8 @@ func (w *Writer) auditUntrustedJob(ctx context.Context, j *job, line func(int, *
 	return w.appendAudit(ctx, len(changed), func(i int, e *audit.Event) { line(changed[i], e) })
 }
 
-// Refused audits a request that was refused before it became a write request, subject to the rate limit for such lines.
+// AuditRefusal audits a call that was refused before it became a write request, for example for a wrong credential.
+// Such lines are rate limited.
 func (w *Writer) Refused(ctx context.Context, by Call, err error) {
 	var e audit.Event
 	describeCall(&e, "access", &by)
@@ -46,10 +48,12 @@ func (w *Writer) Refused(ctx context.Context, by Call, err error) {
 	w.auditRateLimited(ctx, &by, &e, err)
 }
 
-// CountIgnored counts a verified provider message that asks for no revocation.
+// CountIgnored counts a verified message of an identity provider that asks for no revocation. The count appears in the
+// next summary in the audit log.
 func (w *Writer) CountIgnored(by Call) { w.untrusted.count(&by, "ignored") }
 
-// Run writes a summary of the requests that got no audit line of their own: once a minute, and when ctx ends.
+// Run writes a summary to the audit log of the requests that got no line of their own: once a minute, and when ctx
+// ends.
 func (w *Writer) Run(ctx context.Context) {
 	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()
@@ -83,8 +87,8 @@ type untrustedAudit struct {
 	unchanged map[unchangedKey]unchangedCount // counts of requests that changed nothing, since the last summary
 }
 
-// unchangedKey groups the requests that changed nothing. Its strings come only from the program and its configuration,
-// so its cardinality is low.
+// unchangedKey groups the requests that changed nothing, for one line of the summary. Its strings come only from the
+// program and its configuration, so a caller cannot create ever more groups.
 type unchangedKey struct{ method, issuer, outcome string }
 
 // unchangedCount counts the requests with one unchangedKey.
@@ -93,9 +97,9 @@ type unchangedCount struct {
 	from  string // the address of all these requests; empty if there are several
 }
 
-// count adds a request that changed nothing to the next summary.
+// countUnchanged adds a request that changed nothing to the next summary.
 func (s *untrustedAudit) count(by *Call, outcome string) {
-	kind := unchangedKey{by.Method, by.Caller.Provider(), outcome}
+	key := unchangedKey{by.Method, by.Caller.Provider(), outcome}
 	from := access.HostOf(by.From)
 
 	s.mu.Lock()
@@ -103,11 +107,11 @@ func (s *untrustedAudit) count(by *Call, outcome string) {
 	if s.unchanged == nil {
 		s.unchanged = map[unchangedKey]unchangedCount{}
 	}
-	sum := s.unchanged[kind]
+	sum := s.unchanged[key]
 	if sum.count > 0 && sum.from != from {
 		from = ""
 	}
-	s.unchanged[kind] = unchangedCount{sum.count + 1, from}
+	s.unchanged[key] = unchangedCount{sum.count + 1, from}
 }
 
 // credentialRefusals lists the kinds of refusals that may indicate an attempted break-in.
@@ -144,7 +148,7 @@ func (s *untrustedAudit) withDroppedCount(lines []audit.Event) []audit.Event {
 	return lines
 }
 
-// auditBestEffort writes audit lines on a best-effort basis. The audit log counts the lines that it loses.
+// auditBestEffort writes audit lines and ignores a failure. The audit log itself counts the lines that it loses.
 func (w *Writer) auditBestEffort(ctx context.Context, lines []audit.Event) {
 	_ = w.appendAudit(ctx, len(lines), func(i int, e *audit.Event) { *e = lines[i] })
 }

@@ -17,14 +17,14 @@ import (
 // Checker checks tokens against a [Replica]. It is also the collector of revokd_checks_total.
 type Checker struct {
 	*meter.CounterVec
-	counters [NoToken]*meter.Counter // by Status, for the statuses that have no cause
+	counters [NoToken]*meter.Counter // the series of each Status with an empty cause, resolved in advance
 
-	// OnSample is called for each check of a real token, so that a sidecar can pass samples on to a node, which learns
-	// from them which claims tokens have. It may be nil, and must be set before any check.
+	// OnSample, if not nil, is called with the token of each check, except for checks by ids. A sidecar uses it to tell
+	// a node which claims tokens have. It must be set before any check.
 	OnSample func(Sample)
-	// UserClaim returns the claim that names the users of an issuer, in place of the verifier's setting. Its result may
-	// change only with the replica's policy, because cached tokens keep their user until then. It may be nil, and must
-	// be set before any check.
+	// UserClaim, if not nil, overrides the verifier's setting for the claim that names an issuer's users. known is
+	// false if claim is only a guess. The result may change only together with the replica's policy, because a cached
+	// token keeps its user until then. UserClaim must be set before any check.
 	UserClaim func(issuer string) (claim string, known bool)
 
 	replica      Replica
@@ -35,7 +35,8 @@ type Checker struct {
 	lateTokens   view.LateTokens // detects revoked tokens that were issued after their logout
 }
 
-// NewChecker returns a Checker. Hints on how to avoid Unknown verdicts go to log, because a gateway cannot show them.
+// NewChecker returns a Checker. It writes advice on how to avoid Unknown verdicts to log, because a proxy that asks for
+// a check shows such advice to nobody.
 func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	c := &Checker{replica: r, verifier: v, log: log, CounterVec: meter.NewCounterVec("revokd_checks_total",
 		"Checks over all protocols, by verdict and the cause of unknown.", "verdict", "cause")}
@@ -76,7 +77,7 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 	} else if req.IDs == nil && res.Err == nil {
 		didFreshRead, caughtUp := c.freshRead(ctx, &req)
 		if req.NoWait {
-			ctx = canceledCtx
+			ctx = canceledCtx // CheckAfter then looks for the writes in req.After, but does not wait
 		}
 		res.Verdict = c.replica.CheckAfter(ctx, res.claims, req.Freshness, req.After)
 
@@ -115,7 +116,8 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 // parseOrVerify gets the claims for a request without IDs, and sets res.claims or res.Err. If the verifier's cache
 // shows that the token is Active, it sets res.cached and res.Verdict instead.
 func (c *Checker) parseOrVerify(ctx context.Context, req *CheckRequest, res *CheckResult) {
-	// The shortcut neither parses the token nor waits for writes, so it serves only requests that need neither.
+	// The shortcut answers Active from the verifier's cache. It neither parses the token nor waits for writes, so it
+	// serves only requests that need neither.
 	var shortcut *cacheShortcut
 	if !req.Parse && len(req.After) == 0 && req.Freshness.Freshness != node.FreshnessNow {
 		shortcut = &cacheShortcut{req.Freshness, res}

@@ -76,16 +76,17 @@ type Explanation struct {
 	Steps []Step
 }
 
-// Step is the result of the lookup for one shape.
+// Step is the result of one lookup of a check: that for one combination of claim names (a [revocation.Shape]).
 type Step struct {
 	revocation.Step
-	Held *Receipt // which nodes hold the record that was found; may be nil
+	Held *Receipt // which nodes hold the record that the lookup found; nil if there is none, or that is unknown
 }
 
 // Claims returns the claims of the token that was explained. They are synthetic for a lookup by ids.
 func (e *Explanation) Claims() *revocation.Claims { return e.claims }
 
-// Advice says how to let new logins in, if a rule that rejects this token may reject them too. Otherwise it is empty.
+// LockoutAdvice says how to let new logins in, if a rule that rejects the explained token may reject them too.
+// Otherwise it is empty.
 func (c *Checker) Advice(e *Explanation) string {
 	if advice := e.Remedy(); advice != "" {
 		return advice
@@ -107,10 +108,11 @@ func (c *Checker) Advice(e *Explanation) string {
 	return ""
 }
 
-// Remedy returns advice on how to withdraw a rule that rejects both this token and the tokens of future logins, such as
+// WithdrawalAdvice says how to withdraw a rule that rejects both this token and the tokens of future logins, such as
 // the revocation of a signing key. It is empty if there is no such rule.
 func (e *Explanation) Remedy() string {
 	for _, s := range e.Steps {
+		// A record for token.nokid, a claim that no real token has, is found by checks that lack the key id.
 		if s.Result == stepresult.MayRevoke && slices.Contains(s.Shape.Names, "token.nokid") {
 			return "a signing key is revoked, and this check does not know the key id of its token: send it. If the " +
 				"revocation is a mistake, an administrator takes it back: revokd withdraw with the same --kid"

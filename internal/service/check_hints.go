@@ -18,8 +18,8 @@ func (c *Checker) Hint(res *CheckResult) string {
 // hintLogInterval is the shortest interval between two log lines of logHint.
 const hintLogInterval = time.Minute
 
-// logHint logs the setting that makes a token Unknown. A proxy shows no hint, so its users would be locked out and
-// nobody would know why.
+// logHint logs which setting would let a token be checked whose result is Unknown. A proxy does not pass such advice
+// on, so without the log its users would be locked out and nobody would know why.
 func (c *Checker) logHint(res *CheckResult) {
 	switch res.Verdict.Cause {
 	case revocation.CauseLifetime, revocation.CauseClaim, revocation.CauseText:

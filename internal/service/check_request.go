@@ -13,14 +13,15 @@ type CheckRequest struct {
 	With   []revocation.Match // further claims for the synthetic tokens of IDs; only for [Checker.Explain]
 	Text   Text               // a header or cookie that may contain the token
 	Token  string             // the raw token; may have quotes, spaces or an auth scheme around it
-	// Message is the request message that Claims came from, for [Checker.OnSample]. It may be nil.
+	// Message is the protocol's request message that Claims came from. It is only passed on to [Checker.OnSample], and
+	// may be nil.
 	Message any
 
 	Freshness Freshness  // how stale the replica may be
 	Read      *FreshRead // lets the checks of one call share a fresh read; may be nil
 	After     []string   // consistency tokens from Revokd-After: the writes that the check must see
 	NoWait    bool       // do not wait for After: the caller has done so with [Checker.Await]
-	Parse     bool       // the caller needs [CheckResult.Token] even if the status is Active
+	Parse     bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
 }
 
 // CheckResult is the result of a [CheckRequest].
@@ -30,7 +31,7 @@ type CheckResult struct {
 	Err     error              // why the check ended before the lookup, such as a bad signature
 	Verdict revocation.Verdict // the replica's verdict, if Err is nil
 	// Token is set if the token was verified here and has not expired. An Active result may lack it, unless
-	// [CheckRequest.Parse] is set.
+	// [CheckRequest.NeedsToken] is set.
 	Token *token.Token
 
 	claims *revocation.Claims // the claims that were checked; nil after a cache hit, and for a check by IDs
@@ -40,7 +41,7 @@ type CheckResult struct {
 // Verified reports whether the token was verified here and has not expired.
 func (r *CheckResult) Verified() bool { return r.Token != nil || r.cacheHit() }
 
-// User returns [token.Token.User] of a verified token.
+// User returns the id of the token's user ([token.Token.User]). Call it only if [CheckResult.Verified] is true.
 func (r *CheckResult) User() string {
 	if r.cacheHit() {
 		return r.cached.User()
@@ -76,5 +77,5 @@ func (s Status) String() string {
 const (
 	CauseKeys      = "keys"     // the keys of the issuer cannot be loaded
 	CauseClock     = "clock"    // the wall clock may have jumped, and the token's validity depends on it
-	CauseUntrusted = "stranger" // an untrusted caller sent an unverified token; see [Text.Untrusted]
+	CauseUntrusted = "stranger" // a caller claims to have verified the token, but is not trusted to
 )

@@ -15,8 +15,9 @@ type FreshRead struct {
 	caughtUp bool // it has succeeded
 }
 
-// freshRead makes a fresh read if req asks for one. It reports whether req did, and whether the replica has caught up
-// with a majority. The read takes the place of req's staleness limit, so freshRead removes that limit.
+// freshRead makes a fresh read (see [FreshRead]) if req asks for one. It reports whether req did, and whether the
+// replica has caught up with a majority. The read takes the place of req's staleness limit, so freshRead removes that
+// limit.
 func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, caughtUp bool) {
 	if req.Freshness.Freshness != node.FreshnessNow {
 		return false, false
@@ -43,7 +44,7 @@ func (c *Checker) Await(ctx context.Context, after []string) bool {
 // barrier enforces the Revokd-After header (read-your-writes) for checks that bypass [Replica.CheckAfter].
 type barrier struct {
 	missing  bool // the replica lacks a write that a consistency token names
-	readable bool // with missing: the consistency tokens were within the size limit
+	readable bool // with writeMissing: the header was not too long; if it was, Revoked stays Revoked
 }
 
 // awaitBarrier waits for the writes that the consistency tokens in after name. Call it before reading the table, so
@@ -55,7 +56,7 @@ func (c *Checker) awaitBarrier(ctx context.Context, after []string) barrier {
 	return barrier{missing: true, readable: view.Readable(after)}
 }
 
-// apply makes a verdict Unknown if a missing write could change it; see [view.Lacking].
+// apply makes a verdict Unknown if the replica lacks an awaited write that could change it.
 func (b barrier) apply(v *revocation.Verdict) {
 	if b.missing {
 		view.Lacking(v, b.readable)

@@ -10,7 +10,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// The methods of this file are for the console. They need the Checker of a node.
+// The methods of this file are for the web console. They work only with the Checker of a node, not of a sidecar or
+// gateway.
 
 // EachStanding calls fn for each rule that also rejects future logins, such as a block, until fn returns false. It
 // scans the whole table.
@@ -22,13 +23,14 @@ func (c *Checker) IsStanding(f revocation.Fingerprint) bool {
 	return ok
 }
 
-// RulesOut reports whether no rule with these claim names and this [revocation.Class] can match a token of which only
-// some claims are known; see [node.Node.RulesOut].
+// RulesOut is for a token of which only some claims are known. It reports whether those suffice to tell that no rule
+// with the given claim names and [revocation.Class] matches the token.
 func (c *Checker) RulesOut(claims *revocation.Claims, names []string, class revocation.Class) bool {
 	return c.node.RulesOut(claims, names, class)
 }
 
-// NeedsIssuer reports whether the caller's writes must name their issuer.
+// NeedsIssuer reports whether the caller's writes must name their issuer, because there is no default issuer for this
+// caller.
 func (w *Writer) NeedsIssuer(by *access.Caller) bool {
 	_, err := w.defaultIssuer(by)
 	return err != nil
@@ -78,7 +80,8 @@ func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Dura
 	req.ExpiresAt = max(w.checker.Clocks()) + left.Milliseconds()
 	req.Reason = revocation.ReasonLogout
 
-	// Write with a copy of the caller that has no grants, action limits or quota of its own.
+	// Anybody may sign out, so lift the caller's limits on grants, actions and records, in a copy. A read-only
+	// credential gets a small rate limit for this write.
 	if by.Caller != nil {
 		unrestricted := *by.Caller
 		unrestricted.Grants = nil

@@ -20,7 +20,8 @@ import (
 // maxDiagnosedTokens is the largest number of tokens for [Writer.Diagnose], besides the refresh token.
 const maxDiagnosedTokens = 8
 
-// maxNewLoginAge is the age up to which a token counts as coming from a new login.
+// maxNewLoginAge is how old a token that is passed to [Writer.Diagnose] may seem. Such tokens come from new logins, so
+// a greater age suggests a wrong setting.
 const maxNewLoginAge = 2 * time.Minute
 
 // Diagnosis is the result of [Writer.Diagnose]. Its messages number the tokens from 1, and contain no claim values.
@@ -31,13 +32,13 @@ type Diagnosis struct {
 	Notes    []revocation.Note // advice that need not mean a problem
 }
 
-// DiagnosedToken says how the node reads a token.
+// DiagnosedToken is what [Writer.Diagnose] has found out about one token, such as the claims that hold its ids.
 type DiagnosedToken struct {
 	revocation.Identity
 	Refresh bool   // it is a refresh token, or looks like one
 	Login   int    // which login it belongs to, from 1; 0 if it is not active, and so left out of the logouts
 	Key     string // the name of its signing key; empty if the token cannot be verified
-	End     int64  // when it stops being accepted; see [revocation.Policy.End]
+	End     int64  // when it stops being accepted, in Unix milliseconds; see [revocation.Policy.End]
 
 	name, raw string             // name is how messages refer to the token, such as "token 2"
 	claims    *revocation.Claims // nil unless the token is active
@@ -78,7 +79,8 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 	return d, j.err
 }
 
-// examine adds a token to d, with its claims if it is active. An error means that the node cannot tell at the moment.
+// examineToken verifies and checks a token, and adds it to d with the problems that it has. refresh says that it was
+// passed as the refresh token. An error means that the node cannot check it at the moment.
 func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh bool) error {
 	t := &DiagnosedToken{name: fmt.Sprint("token ", len(d.Tokens)+1), raw: raw, Refresh: refresh}
 	duplicate := slices.ContainsFunc(d.Tokens, func(other *DiagnosedToken) bool { return other.raw == raw })
@@ -106,7 +108,7 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 	switch {
 	case err != nil && !refused.Final() && !errors.Is(err, token.ErrKeysUnavailable):
 		return err
-	case duplicate && refresh: // some applications renew an access token with itself
+	case duplicate && refresh: // no problem: some applications use the access token as the refresh token
 	case duplicate:
 		d.addProblem("same_token", t.name+" was given before", "if two logins got it, give each token a random jti")
 	case refresh && errors.Is(err, token.ErrMalformed) && !hasJWTHeader(bare):
@@ -182,6 +184,7 @@ func groupLogins(tokens []*DiagnosedToken, firstRefresh string, now int64) *Diag
 		if t.raw == firstRefresh {
 			i = 0
 		}
+		// Logins count from 1, so 1+bySession is 0 if no access token has this session id.
 		bySession := slices.IndexFunc(access, func(a *DiagnosedToken) bool { return sameID(t.Session, a.Session) })
 		t.Login = cmp.Or(1+bySession, 1+i)
 	}
@@ -214,11 +217,12 @@ func (d *Diagnosis) findRepeats(tokens []*DiagnosedToken) {
 }
 
 const (
+	// Advice for [Problem.Fix] that several problems share.
 	fixKey     = "give the node all signing keys: one --jwt-secret-file for each, --jwks-url or --issuers"
 	fixSession = "give each login a random sid, or name a claim that has one with --session-claim"
 )
 
-// fixes maps each kind of refusal of a token to its remedy.
+// tokenRefusalFixes maps each reason why the verifier refuses a token (the kind of the refusal) to a [Problem.Fix].
 var fixes = map[string]string{
 	"signature": fixKey, "unknown_key": fixKey, "unsigned": "sign the tokens",
 	"algorithm":        fixKey + "; in an issuers file, see algorithms",

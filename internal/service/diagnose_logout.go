@@ -30,6 +30,7 @@ type logoutKind struct {
 	byID       bool // it names the user by id instead of by token
 }
 
+// logoutKinds lists the logouts that [Writer.Diagnose] tries.
 var logoutKinds = []logoutKind{
 	{name: "session", phrase: "a logout", scope: LogoutSession, endsOwn: true},
 	{name: "other_devices", phrase: "a logout of other devices", scope: LogoutOtherDevices, endsOthers: true},
@@ -40,8 +41,9 @@ var logoutKinds = []logoutKind{
 	},
 }
 
-// tryLogout logs out the token first in a sandbox, checks all tokens there, and adds the outcome to d. Like the logout
-// routes of most applications, it passes only the access token.
+// tryLogout tries one kind of logout in a sandbox, a temporary node whose writes are discarded. It logs out with first,
+// the access token of the first login, then checks all tokens there, and adds the outcome to d. Like the logout routes
+// of most applications, it passes no refresh token.
 func (w *Writer) tryLogout(
 	ctx context.Context, by *access.Caller, d *Diagnosis, kind logoutKind,
 	first *DiagnosedToken, tokens []*DiagnosedToken,
@@ -95,7 +97,7 @@ func (w *Writer) tryLogout(
 			"use a credential that may log this user out")
 	case first.User.Claim == "" && kind.endsOthers:
 		d.addProblemFromText("no_user", kind.phrase+" would fail: ", refused.Limit)
-	default: // the message may say that the logout was stored
+	default: // prefer Limit, because Message may say that the logout was stored, which a dry run does not do
 		d.addProblemFromText(refused.Kind, kind.phrase+" would fail: ", cmp.Or(refused.Limit, refused.Message))
 	}
 
@@ -121,13 +123,13 @@ func (w *Writer) tryLogout(
 	// Notes that suggest a wrong setting become problems. The others stay notes.
 	for _, n := range result.Notes() {
 		if n.Kind == revocation.NoteMayMiss && kind.byID {
-			continue // the id is from a token, so the logout everywhere has reported what it can miss
+			continue // the logout everywhere with the same user's token has already reported what it can miss
 		}
-		// For a token, the node warns of several claims only if sub looks like a constant.
+		// NoteSeveralClaims is normal for a logout by id. With a token it means that sub looks like a constant.
 		if n.MayMiss() || n.Kind == revocation.NoteOutlived || n.Kind == revocation.NoteEarlierClient ||
 			n.Kind == revocation.NoteSeveralClaims && !kind.byID {
 			d.addProblemFromText(n.Kind, kind.phrase+" would warn: ", n.Message)
-		} else if !out.Fails && n.Kind != revocation.NoteSeveralClaims { // the diagnosis names the claim anyway
+		} else if !out.Fails && n.Kind != revocation.NoteSeveralClaims { // out.Claims names the claim anyway
 			d.addNoteOnce(n)
 		}
 	}
@@ -135,9 +137,10 @@ func (w *Writer) tryLogout(
 	return nil
 }
 
-// whoOf names the user of t as an application would: by the id as a string, within the caller's grants.
-func whoOf(plan *revocation.Policy, by *access.Caller, t *DiagnosedToken) (*revocation.Who, error) {
-	user, err := userOf(plan, t.claims, "")
+// whoOf returns the ids with which an application would log out the user of t: the user's id as a string, and the
+// issuer and further claims that the caller's grants require.
+func whoOf(policy *revocation.Policy, by *access.Caller, t *DiagnosedToken) (*revocation.Who, error) {
+	user, err := userOf(policy, t.claims, "")
 	who := &revocation.Who{User: revocation.String(t.User.Text)}
 	granted := revocation.Request{Match: user}
 	err = cmp.Or(err, narrowToGrants(by, t.claims, &granted))
@@ -151,8 +154,8 @@ func whoOf(plan *revocation.Policy, by *access.Caller, t *DiagnosedToken) (*revo
 	return who, err
 }
 
-// repeats reports whether the session id or the jti of t is not unique. findRepeats has reported that already, so its
-// consequences are not reported as further problems.
+// hasRepeatedID reports whether the session id or the jti of t is not unique. [Diagnosis.findRepeats] has added a
+// problem for that, so callers do not report its consequences as further problems.
 func (t *DiagnosedToken) repeats() bool { return t.Session.Repeats || t.Token.Repeats }
 
 // checkOutcome adds a problem if a logout has revoked a token that it should leave valid, or the other way round.
@@ -170,7 +173,7 @@ func (d *Diagnosis) checkOutcome(kind logoutKind, t *DiagnosedToken, revoked boo
 		d.addProblemOnce(revocation.NoteNeedsRefreshToken, message+", the refresh token of this login",
 			"give all tokens of a login the same random sid; or pass the refresh token to each logout, "+
 				"and run doctor with --ignore "+revocation.NoteNeedsRefreshToken)
-	case !everywhere && t.repeats():
+	case !everywhere && t.repeats(): // follows from the repeated id, which has been reported
 	case revoked:
 		d.addProblemOnce("revokes_too_much", message, fixSession)
 	default:

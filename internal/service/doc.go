@@ -34,6 +34,6 @@
 // # Goroutines
 //
 // All types may be used concurrently, except for a [Scratch]. Constructors start nothing. Group commit
-// ([Options.Shared]) runs goroutines while write requests wait in its queue. They never wait for a client, and they
-// hand the queue to another goroutine before they wait for other nodes or for a slow audit log.
+// ([Options.GroupCommit]) runs goroutines while write requests wait in its queue. They never wait for a client, and
+// they hand the queue to another goroutine before they wait for other nodes or for a slow audit log.
 package service

@@ -17,8 +17,8 @@ import (
 // A wrong key or an exhausted quota makes all logouts fail, but only their callers see the errors. This file tracks
 // those errors, so that the operator learns of the cause too.
 
-// Warnings says why logouts fail, and what helps. It leaves out the causes that already make the node not ready, and
-// includes [Checker.Warnings].
+// Warnings returns a message for each cause that makes logouts fail, with its remedy, followed by [Checker.Warnings].
+// It leaves out the causes that already make the node not ready.
 func (w *Writer) Warnings() (list []string) {
 	causes := w.obstacles()
 	for _, cause := range slices.Sorted(maps.Keys(causes)) {
@@ -37,8 +37,8 @@ func (w *Writer) Collect(p *meter.Page) {
 	}
 }
 
-// obstacles returns the causes of failing logouts from [node.Node.Obstacles], and those that only refused requests
-// reveal. The message is empty for a cause that does not apply.
+// logoutObstacles maps each possible cause of failing logouts to a message, which is empty if the cause does not apply
+// now. To the causes that the node knows, it adds two that show only in recently refused requests.
 func (w *Writer) obstacles() map[string]string {
 	causes := w.node.Obstacles()
 	causes["limit"] = w.overLimit.describe("the last write was", 1)
@@ -46,8 +46,8 @@ func (w *Writer) obstacles() map[string]string {
 	return causes
 }
 
-// trackLimitRefusal records whether a write of any kind has succeeded, or has hit a limit that lasts until records
-// expire: a quota, or the number of live shapes ([revocation.Shape]). It ignores other errors.
+// trackLimitRefusal records the outcome of a write for [Writer.Warnings]. Only success counts, and the refusals that
+// last until records expire: for a quota, or for too many combinations of claim names ([revocation.Shape]).
 func (w *Writer) trackLimitRefusal(err error) {
 	if err == nil || errors.Is(err, node.ErrQuota) || errors.Is(err, revocation.ErrShapes) ||
 		errors.Is(err, revocation.ErrWriterShapes) {
@@ -65,7 +65,8 @@ type streakState struct {
 	at    time.Time // the time of the last refusal
 }
 
-// note records the result of a request. Concurrent refusals may count as one.
+// record ends the streak if err is nil, and extends it if err is a refusal that a setting can remedy. Concurrent
+// refusals may count as one.
 func (s *refusalStreak) note(err error) {
 	last := s.last.Load()
 	if err == nil {
@@ -87,14 +88,14 @@ func (s *refusalStreak) note(err error) {
 	s.last.Store(next)
 }
 
-// describe returns the cause and the remedy of a recent streak of at least minCount refusals, or "". The message begins
-// with what.
-func (s *refusalStreak) describe(what string, minCount int) string {
+// describe returns the cause and the remedy of a recent streak of at least minCount refusals, or "". subject begins the
+// message, as in "the last write was".
+func (s *refusalStreak) describe(subject string, minCount int) string {
 	r := s.last.Load()
 	if r == nil || r.count < minCount || time.Since(r.at) >= streakTTL {
 		return ""
 	}
-	return fmt.Sprintf("%s refused with %s: %s", what, r.kind, remedies[r.kind])
+	return fmt.Sprintf("%s refused with %s: %s", subject, r.kind, remedies[r.kind])
 }
 
 const (
@@ -105,7 +106,7 @@ const (
 	streakTTL = 10 * time.Minute
 )
 
-// remedies maps a kind of refusal to the settings that help.
+// logoutRemedies maps a kind of refusal to advice on the settings that help. Other kinds cause no warning.
 var remedies = map[string]string{
 	"signature": keySettings, "algorithm": keySettings, "unknown_key": keySettings, "keys_unavailable": keySettings,
 	"unknown_issuer": "check --issuer or --issuers", "audience": "check the audiences in --issuers",
@@ -117,6 +118,7 @@ var remedies = map[string]string{
 }
 
 const (
+	// Advice that several entries of logoutRemedies share.
 	keySettings    = "check --jwt-secret-file, --jwks-url or --issuers"
 	claimSettings  = "check --user-claim and --session-claim"
 	rightsSettings = "check the caller's actions and grants in --credentials, and --user-claim"

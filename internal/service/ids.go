@@ -18,13 +18,13 @@ import (
 // IDs identifies tokens by jti, or by their user, session, client or tenant. To check them, the Checker builds a
 // synthetic token with these ids for each issuer that they can belong to. It retains none of the strings.
 type IDs struct {
-	JTI string
-	wire.Roles
-	Issued int64          // when the token was issued, in Unix milliseconds; 0 means now
-	Caller *access.Caller // its grants may name the issuer
+	JTI        string
+	wire.Roles                // the issuer, user, session, client and tenant
+	Issued     int64          // when the token was issued, in Unix milliseconds; 0 means now
+	Caller     *access.Caller // who asks; if no issuer is given, the one in its grants is used
 	// IgnoreExpired makes the check ignore a revocation of the jti that has expired but has not been evicted yet.
 	IgnoreExpired bool
-	Scratch       *Scratch // required for Check
+	Scratch       *Scratch // reusable memory; required for [Checker.Check]
 }
 
 // Scratch is reusable memory for the checks of one connection. With it, a lookup by jti allocates nothing.
@@ -33,7 +33,7 @@ type Scratch struct {
 	caller   *access.Caller
 	tokens   []revocation.Claims // the synthetic tokens, one for each issuer
 	issuedAt int64               // the iat of tokens, Unix milliseconds
-	check    revocation.Pending
+	check    revocation.Pending  // the working memory of one check
 }
 
 // checkIDs checks the synthetic tokens for req.IDs, and sets res.Verdict or res.Err.
@@ -53,8 +53,9 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 	}
 	res.Verdict = c.checkAll(tokens, &ids.Scratch.check)
 
-	// The fast path takes iat from the jump-filtered clock, which lags after a start. Its tokens may then look older
-	// than a user's cutoff, so check again with the tokens of the slow path.
+	// The fast path dates its tokens by the jump-filtered clock, which lags after a start, so a cutoff may revoke them
+	// wrongly. If a cutoff has matched, or the jti alone has not sufficed for a verdict (CauseText), check again with
+	// the tokens of the slow path.
 	if v := &res.Verdict; fastPath &&
 		(v.Cause == revocation.CauseText || v.Rule.Class == revocation.ClassIssuedBefore) {
 		tokens, res.Err = c.syntheticTokens(ids)
@@ -80,7 +81,7 @@ func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v
 		c.unknownIfNarrowed(&next, &tokens[i])
 
 		switch {
-		// A revocation of the ids decides at once. One of a whole issuer does not: see the last case.
+		// A revocation that names the ids decides at once. One of a whole issuer counts only if all issuers agree.
 		case next.Status == revocation.Revoked && !slices.Equal(next.Rule.Shape.Names, []string{"iss"}):
 			return next
 		case i == 0 || next.Status == revocation.Unknown:
@@ -93,9 +94,9 @@ func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v
 	return v
 }
 
-// unknownIfNarrowed changes a synthetic token's verdict from Active to Unknown if a credential limited to, say, one
-// tenant may have revoked the real token. That revocation also names the tenant, so a lookup without the tenant misses
-// it.
+// unknownIfNarrowed changes a synthetic token's verdict from Active to Unknown if the lookup may have missed a
+// revocation. For example, a credential that is limited to one tenant adds that tenant to each of its revocations, so a
+// lookup by jti alone does not find them.
 func (c *Checker) unknownIfNarrowed(v *revocation.Verdict, synthetic *revocation.Claims) {
 	if v.Status == revocation.Active && c.replica.Narrowed(synthetic) {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseText
@@ -123,6 +124,7 @@ func (c *Checker) checkIgnoringExpired(
 // also returns false for some ids that are clean.
 func isCleanID(id string) bool {
 	for _, c := range []byte(id) {
+		// c|0x20 is the lower case of an ASCII letter.
 		if (c|0x20 < 'a' || 'z' < c|0x20) && (c < '0' || '9' < c) && c != '-' && c != '_' {
 			return false
 		}
@@ -130,7 +132,8 @@ func isCleanID(id string) bool {
 	return id != "" && len(id) <= revocation.MaxValueBytes
 }
 
-// syntheticTokensForJTI is the fast path of syntheticTokens for a clean jti. It reuses the tokens in ids.Scratch.
+// syntheticTokensForJTI is the fast path of syntheticTokens for ids that consist of a jti for which [isCleanID] is
+// true. It reuses the tokens in ids.Scratch.
 func (c *Checker) syntheticTokensForJTI(ids *IDs) (_ []revocation.Claims, err error) {
 	s, now := ids.Scratch, c.replica.Now()
 
@@ -158,7 +161,7 @@ func (c *Checker) syntheticTokensForJTI(ids *IDs) (_ []revocation.Claims, err er
 	return s.tokens, nil
 }
 
-// syntheticLifetimeMillis is the remaining lifetime of a synthetic token, in milliseconds. A token without exp would be
+// syntheticLifetimeMillis is how far ahead the exp of a synthetic token is. It needs an exp, or its verdict would be
 // Unknown.
 const syntheticLifetimeMillis = 1000
 
@@ -166,8 +169,8 @@ const syntheticLifetimeMillis = 1000
 var ErrTooOld = refusal.Because(token.ErrExpired,
 	"those of its issuer live no longer, by max_token_lifetime or --token-lifetime")
 
-// syntheticTokens builds a synthetic token for each issuer and claim layout that ids can refer to. It normalizes the
-// ids as a write does.
+// syntheticTokens builds the claims of each token that ids can refer to: one for each issuer, and for each choice of
+// claim names (see claimLayouts). It normalizes the ids as a write does, so that a check finds what was written.
 func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err error) {
 	who, err := ids.Who()
 	jti := ids.JTI
@@ -196,8 +199,8 @@ func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err err
 
 		for _, layout := range layouts {
 			var t revocation.Claims
-			// With both a user and a time of issue, the token is no bare lookup: those two tell apart tokens that share
-			// a jti.
+			// SetLookup tells the check that the token's times are made up. They are real enough if the caller has
+			// given both a user and a time of issue, which tell apart the tokens that share a jti.
 			if ids.Issued == 0 || who.User.Kind() == revocation.KindMissing {
 				t.SetLookup()
 			}
@@ -248,7 +251,8 @@ func claimLayouts(policy *revocation.Policy, who revocation.Who) (layouts [][]re
 // hasRole reports whether ids names a user, session, client or tenant.
 func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }
 
-// setClaims makes t a synthetic token with the claims of m. issued and now are in Unix milliseconds.
+// fillSyntheticToken gives t the claims of m, issued as its iat, and an exp shortly after now. Both times are in Unix
+// milliseconds.
 func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) error {
 	t.SetIssuedAt(issued)
 	t.SetExpiresAt(now + syntheticLifetimeMillis)
@@ -261,7 +265,8 @@ func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) erro
 	return nil
 }
 
-// maxIssuers is the largest number of issuers that a lookup without an issuer tries.
+// maxIssuers is the largest number of issuers that a check by ids tries if it names no issuer. An error message lists
+// no more than that either.
 const maxIssuers = 16
 
 // issuersFor returns the issuers that a lookup by ids can refer to. A single zero Value stands for any issuer, when

@@ -58,7 +58,9 @@ func (w *Writer) Logout(
 		return Result{}, receipt, refusal.Verbose(err)
 	}
 
-	// The plan itself lacks this note, because [Writer.Diagnose] shares the plan and checks the refresh token directly.
+	// Warn that a logout of the other devices may have revoked this device's refresh token too. The note is added here
+	// and not in planLogout, because [Writer.Diagnose] also plans logouts, and needs no such guess: it checks the
+	// refresh token itself.
 	if plan.mayRevokeOwnRefresh {
 		plan.notes = append(plan.notes, revocation.Note{
 			Kind: revocation.NoteNeedsRefreshToken,
@@ -69,7 +71,9 @@ func (w *Writer) Logout(
 	result := plan.summarize(results)
 	failure := w.logoutError(plan, results, opts)
 
-	// Return only when a new login would be accepted. The write is finished, so this wait blocks no other writes.
+	// Return only when a new login would be accepted. Usually result.UsableAfter is that time. It is 0 if the node
+	// cannot promise one, as for a blocked user, and then at least the cutoff must have passed. The write is finished,
+	// so this wait blocks no other writes.
 	err = w.awaitLogin(ctx, max(result.UsableAfter, roundedCutoff(&result)))
 	return result, receipt, refusal.Verbose(cmp.Or(failure, err))
 }
@@ -81,7 +85,7 @@ func (p *logoutPlan) summarize(results []Result) Result {
 	if results[0].Rule.Class == revocation.ClassIssuedBefore { // the caller needs to know the cutoff
 		r = results[0]
 	} else {
-		r.UsableAfter = p.distinctAfter
+		r.UsableAfter = p.distinctAfter // no cutoff, but a new token must differ from those revoked by hash
 	}
 
 	notes := p.notes
@@ -95,7 +99,8 @@ func (p *logoutPlan) summarize(results []Result) Result {
 	return r.WithNotes(notes)
 }
 
-// logoutError returns the error, if any, of a logout whose write requests have these results.
+// logoutError returns an error if a logout that was stored with these results may miss tokens, or may lock the user
+// out.
 func (w *Writer) logoutError(plan *logoutPlan, results []Result, opts Options) error {
 	return cmp.Or(w.missedTokensError(plan, results), lockoutError(&results[0], opts))
 }
@@ -111,7 +116,8 @@ func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 		return plan.err
 	}
 
-	// Unlike a verified token, a user id may be wrong and match nothing.
+	// Unlike a verified token, a user id may be wrong. Fail if the node has noted that the revocation matches no token,
+	// which is what [revocation.Note.Void] reports.
 	if plan.byID {
 		if i := slices.IndexFunc(results[0].Notes(), revocation.Note.Void); i >= 0 {
 			return refusal.Because(refusal.ErrVoid, results[0].Notes()[i].Message)
@@ -131,10 +137,12 @@ func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 // lockoutError returns an error if the node expects the logout's cutoff to reject the user's next login too. It returns
 // nil if that is intended: the user is blocked, or the caller has confirmed the lockout.
 func lockoutError(r *Result, opts Options) error {
+	// A nonzero UsableAfter is the node's promise that new logins are accepted from then on.
 	if r.UsableAfter != 0 || opts.Confirmation != "" {
 		return nil
 	}
 
+	// There is no such promise: either the write has no cutoff, or the user may be locked out. The notes tell which.
 	var err error
 	for _, n := range r.Notes() {
 		switch n.Kind {

@@ -27,7 +27,7 @@ func (w *Writer) RevokeToken(
 		p.endSession(t)
 	default:
 		p.endToken(t.Claims)
-		p.endSuccessors(t)
+		p.endSuccessors(t) // in case it is a refresh token that does not say so
 	}
 	for i := range p.requests {
 		p.requests[i].Reason = revocation.ReasonLogout

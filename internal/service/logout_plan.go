@@ -27,8 +27,8 @@ type logoutPlan struct {
 	byID       bool                 // the logout names a user id instead of a token
 	notes      []revocation.Note    // warnings for the caller
 	err        error                // why the logout fails even if all write requests are stored
-	// distinctAfter is the time, in Unix milliseconds, from which a login yields a token that differs from those
-	// revoked by their hash. It is 0 if no token was revoked by hash.
+	// newTokenDiffersAt is set if a token without a unique jti is revoked by its hash. A login in the same second would
+	// yield the same token again; one from this time on, in Unix milliseconds, yields another. Otherwise it is 0.
 	distinctAfter int64
 	// mayRevokeOwnRefresh is set if a logout of the other devices may revoke this device's refresh token too.
 	mayRevokeOwnRefresh bool
@@ -152,8 +152,8 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 		}
 	}
 
-	// Fit the cutoff to the tokens at hand. If a token's time of issue is unknown, a cutoff would reject all later
-	// logins too.
+	// Make the cutoff last as long as the tokens at hand, and revoke or exempt each. Refuse a token whose time of issue
+	// is unknown, because a cutoff would then reject all later logins too.
 	for _, c := range tokens {
 		if _, dated := p.policy.IssuedAt(c); !dated {
 			return &node.LockoutError{}
@@ -167,15 +167,17 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 		p.raiseCutoff(0, c, logout.Scope)
 	}
 
-	// If the logout came without its refresh token, only the exemption of the whole session keeps that token valid.
+	// A logout of the other devices cannot exempt a refresh token that it was not given. That token stays valid only if
+	// the whole session is exempt, and the token has the session's id.
 	session, sessionErr := p.policy.Session(c)
 	p.mayRevokeOwnRefresh = logout.Scope == LogoutOtherDevices && logout.RefreshToken == "" && !t.refresh &&
 		(sessionErr == nil && !p.exempts(session) || p.writer.node.RefreshSurvives(c))
 	return nil
 }
 
-// handleForeignRefresh handles a refresh token that does not name the same user as c, the request's token. The logout
-// reports an error, and writes no cutoff for the refresh token's user, who may be somebody else.
+// handleForeignRefresh handles a refresh token that does not name the same user as c, the request's token. It writes no
+// cutoff for the refresh token's user, who may be somebody else, and makes the logout report an error. A logout
+// everywhere still ends the refresh token's session.
 func (p *logoutPlan) handleForeignRefresh(c *revocation.Claims, refresh *requestToken, scope LogoutScope) {
 	if scope == LogoutEverywhere {
 		p.lastSession, _ = p.policy.Session(c) // zero without a session
@@ -187,7 +189,8 @@ func (p *logoutPlan) handleForeignRefresh(c *revocation.Claims, refresh *request
 		"that both have with --user-claim (user_claim in an issuers file), or add sub to both"))
 }
 
-// exempt exempts a token's session, or the token, from the cutoff.
+// exempt adds the session of c, or else c itself, to the exemptions of the user's cutoff, p.requests[0]. If that is not
+// possible, it adds a note instead.
 func (p *logoutPlan) exempt(c *revocation.Claims) {
 	exemptions, err := p.policy.LogoutKeep(c)
 	switch {
@@ -203,7 +206,7 @@ func (p *logoutPlan) exempt(c *revocation.Claims) {
 	}
 }
 
-// exempts reports whether the cutoff has the exemption m.
+// exempts reports whether m is among the exemptions of the user's cutoff, p.requests[0].
 func (p *logoutPlan) exempts(m revocation.Match) bool {
 	return slices.ContainsFunc(p.requests[0].Keep, func(k revocation.Match) bool { return sameMatch(k, m) })
 }
@@ -215,6 +218,7 @@ func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope)
 	wall, trusted := p.writer.checker.replica.Wall()
 	issued, _ := p.policy.IssuedAt(c)
 
+	// ahead is how far c's iat lies beyond the default cutoff, which is now plus the issuer's allowed clock skew.
 	switch ahead := issued - wall - p.policy.Settings(c.Issuer()).Skew.Milliseconds(); {
 	case ahead < 0, !trusted:
 		// The default cutoff covers c, or the node refuses the cutoff anyway because it does not trust its clock.
@@ -230,7 +234,8 @@ func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope)
 	}
 }
 
-// extendToExpiryOf sets r.Token to c if c expires later, so that the revocation lasts until both tokens have expired.
+// extendToExpiryOf makes the revocation r last until c has expired too. r.Token decides how long r lasts, so it becomes
+// c if c expires later.
 func extendToExpiryOf(r *revocation.Request, c *revocation.Claims) {
 	expiry := func(c *revocation.Claims) int64 {
 		if exp, ok := c.ExpiresAt(); ok {
@@ -243,7 +248,7 @@ func extendToExpiryOf(r *revocation.Request, c *revocation.Claims) {
 	}
 }
 
-// sameMatch reports whether two matches have the same claims, with values that are [admission.Alike].
+// sameMatch reports whether two matches have the same claims with equivalent values ([admission.Alike]).
 func sameMatch(a, b revocation.Match) bool {
 	names := a.Names()
 	return slices.Equal(names, b.Names()) && !slices.ContainsFunc(names, func(name string) bool {

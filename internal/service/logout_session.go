@@ -33,8 +33,8 @@ func (p *logoutPlan) endSession(t *requestToken) {
 	_, noUserErr := p.policy.User(c)
 	switch {
 	case !p.writer.node.Upgraded():
-		// With the proposed requests, earlier releases would miss the session's tokens that name no user. Deny the
-		// bare session id instead.
+		// A node or replica runs an earlier release. With the proposed requests it would miss the session's tokens that
+		// name no user, so deny the session id alone instead.
 		ends = []revocation.Request{{Match: session}}
 		if p.policy.SessionRepeats(c) {
 			p.noteRepeatedSession("later logins may be rejected too, because a node or replica runs an earlier release")
@@ -64,7 +64,8 @@ func (p *logoutPlan) endSession(t *requestToken) {
 	}
 }
 
-// addSession adds a write request for r, which ends the session or the refresh token family of c.
+// addSession adds r, a request that ends the session of c, to the plan. It restricts r to the caller's grants, and
+// chooses the time of the cutoff if r is one.
 func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 	req := WriteRequest{Request: r, Target: ByLogout, Scope: ScopeSession}
 	req.Request.Token = c
@@ -87,7 +88,8 @@ func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 	}
 }
 
-// endSuccessors plans the revocation of the token family that a rotation of t has started or would start.
+// endSuccessors plans the revocation of the refresh tokens that descend from t by rotation. If t has no session id, its
+// first rotation derives one from t, so that session can be revoked even before it has begun.
 func (p *logoutPlan) endSuccessors(t *requestToken) {
 	if r, ok := p.writer.node.EndSuccessors(t.Claims, func() []byte { return payloadOf(t.raw) }, t.refresh); ok {
 		t.refresh = true // only refresh tokens are rotated, whatever this one calls itself
@@ -104,8 +106,8 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 			"may get the same one: add iat to the tokens. To reject this token for good, revoke it")
 	}
 
-	// Use the policy's matches for a logout only if all nodes and replicas know them. Earlier releases would miss the
-	// revocation in a lookup by jti.
+	// LogoutToken narrows the matches, so that they leave out other tokens with the same jti. Do that only if no node
+	// or replica runs an earlier release, which would miss the revocation in a lookup by jti.
 	if req.Err == nil && p.writer.node.Upgraded() {
 		place := p.policy.LogoutToken(c, revocation.Place{Match: req.Match, Also: req.Also})
 		req.Match, req.Also = place.Match, place.Also
@@ -126,7 +128,7 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 	}
 }
 
-// add adds a write request, unless the plan has an equivalent one, and returns its index in p.requests.
+// addRequest adds a write request, unless the plan has an equivalent one, and returns its index in p.requests.
 func (p *logoutPlan) add(req WriteRequest) int {
 	existing := slices.IndexFunc(p.requests, func(other WriteRequest) bool {
 		return other.Err == nil && other.ExpiresAt == req.ExpiresAt && other.IssuedBefore == req.IssuedBefore &&

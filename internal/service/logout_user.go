@@ -8,7 +8,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// userOf returns the match for the user of a token. claim is [LogoutRequest.UserClaim].
+// userOf returns the match for all tokens of the same user as c. claim is the claim that names the user, if the caller
+// has chosen one ([LogoutRequest.UserClaim]).
 func userOf(p *revocation.Policy, c *revocation.Claims, claim string) (revocation.Match, error) {
 	if usesNodeUserClaim(p, c.Issuer(), claim) {
 		m, err := p.User(c)

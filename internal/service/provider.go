@@ -15,7 +15,7 @@ type ProviderLogout struct {
 	Issuer     *token.Issuer      // the sender; nil if the message failed verification
 	Claims     *revocation.Claims // the claims of the message, if it is a token
 	Requests   []WriteRequest     // may be empty: most events log nobody out
-	EventEnds  []int              // where each event ends in Requests, if the events are independent
+	EventEnds  []int              // if the message has independent events: the index in Requests after each of them
 	ClockAhead bool               // the provider's clock is so far ahead that the user's newest tokens may stay valid
 }
 
@@ -32,12 +32,13 @@ var ErrClockAhead = fmt.Errorf("%w: that of the identity provider is too far ahe
 // ProviderLogoutReader converts a verified message into a [ProviderLogout]. now is in Unix milliseconds.
 type ProviderLogoutReader func(r *token.Report, p *revocation.Policy, now int64) (ProviderLogout, error)
 
-// ReadLogout verifies the signed message of a provider, and reads it as [Checker.ReadEvent] does.
+// ReadLogout verifies the signed message of an identity provider, and converts it with read. It returns [node.ErrClock]
+// if the result depends on a wall clock that may have jumped.
 func (c *Checker) ReadLogout(ctx context.Context, raw string, read ProviderLogoutReader) (ProviderLogout, error) {
 	return c.readSigned(ctx, raw, c.verifier.VerifyReport, read)
 }
 
-// ReadAction is [Checker.ReadLogout] for a Keycloak admin action, a signed message that names no issuer.
+// ReadKeycloakAction is [Checker.ReadLogout] for a Keycloak admin action, a signed message that names no issuer.
 func (c *Checker) ReadAction(ctx context.Context, raw string, read ProviderLogoutReader) (ProviderLogout, error) {
 	return c.readSigned(ctx, raw, c.verifier.VerifyAction, read)
 }
@@ -88,5 +89,6 @@ func (c *Checker) IssuerSettings() []*token.Issuer { return c.verifier.Issuers()
 // RefetchKeys schedules a refetch of an issuer's key set, because its provider has reported a change.
 func (c *Checker) RefetchKeys(issuer string) { c.verifier.Refetch(issuer) }
 
-// Stored reports whether the revocation of a successful write request is in force, whether it is new or not.
+// IsInForce reports whether the revocation of a successful write request is in force, whether it is new or not. It is
+// not if all its tokens had already expired.
 func Stored(r Result) bool { return r.Outcome != node.OutcomeAlreadyExpired }

@@ -56,8 +56,8 @@ func (q *writeQueue) write(ctx context.Context, j *job) {
 	queued.done.Wait()
 }
 
-// take dequeues up to maxUrgent write requests with the same credential, which can share one write. It starts another
-// goroutine for the remaining write requests.
+// take dequeues up to maxUrgentRequests write requests with the same credential, which can share one write. It starts
+// another goroutine for the remaining write requests.
 func (q *writeQueue) take(ctx context.Context) []*queuedJob {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -80,8 +80,8 @@ func (q *writeQueue) take(ctx context.Context) []*queuedJob {
 	return jobs[:n:n]
 }
 
-// continueOrRetire reports whether write requests are waiting. If none is, the calling goroutine stops counting as a
-// writer.
+// continueOrRetire reports whether write requests are waiting. If none is, the calling goroutine no longer counts among
+// q.drainers, and must stop draining the queue.
 func (q *writeQueue) continueOrRetire() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -106,8 +106,9 @@ func (q *writeQueue) run(ctx context.Context) {
 
 // writeNext performs one shared write. It returns false if it has handed the queue to another goroutine.
 func (q *writeQueue) writeNext(ctx context.Context) (keepDraining bool) {
-	// A timer may run the callback at any moment, even after the write. Whoever sets released first decides: the
-	// callback hands the queue off, or this goroutine keeps it.
+	// writeShared calls the function below to have another goroutine take over the queue. It may do so from a timer,
+	// even after it has returned. Whoever sets released first decides: that function hands the queue off, or this
+	// goroutine keeps it.
 	var released atomic.Bool
 	if batch := q.take(ctx); len(batch) > 0 {
 		q.writer.writeShared(ctx, batch, func() {
@@ -120,7 +121,7 @@ func (q *writeQueue) writeNext(ctx context.Context) (keepDraining bool) {
 	return !released.Swap(true)
 }
 
-// maxAuditDelay is how long the audit log may delay the next shared write.
+// maxAuditDelay is how long a shared write may wait for the audit log before the next one begins without it.
 const maxAuditDelay = 20 * time.Millisecond
 
 // errWriteSeparately ends a shared write that may have failed because of one write request. Each write request is then
@@ -176,7 +177,7 @@ func (w *Writer) writeShared(ctx context.Context, batch []*queuedJob, handOff fu
 			handOff()
 			j.receipt, err = w.node.Confirm(ctx, j.receipt.Positions, node.AckDefault, 0)
 		}
-		// w.run writes the audit log next.
+		// After this function, w.runAudited writes the audit log. If that is slow, let the next write begin.
 		slowAuditTimer = time.AfterFunc(maxAuditDelay, handOff)
 		return err
 	})

@@ -122,7 +122,8 @@ func TestFailedSharedWriteGivesEachClientItsOwnResult(t *testing.T) {
 	ctx := t.Context()
 	expiresAt := time.Now().Add(time.Hour).UnixMilli()
 
-	// The jti "old" is revoked before anything fails. The jti "undefined" is always refused as invalid.
+	// Three ids are used below: "old" is revoked before anything fails, "new" is not, and "undefined" is always
+	// refused, because it looks like a missing JavaScript value.
 	if errs := revokeInSharedWrite(ctx, w, expiresAt, "old"); errs[0] != nil {
 		t.Fatalf("revoking on a healthy disk = %v, want nil", errs[0])
 	}
@@ -159,6 +160,7 @@ func TestFailedSharedWriteGivesEachClientItsOwnResult(t *testing.T) {
 func TestTimedOutUnauthenticatedCallsAreAuditedWithinRateLimit(t *testing.T) {
 	w := startWriter(t, journal.OS(), journal.OS())
 
+	// Make far more calls than the rate limit allows lines. Each has a request that could not be read in time.
 	const calls = 20 * refusalLinesBurst
 	for range calls {
 		_, _, err := w.Write(canceledCtx, Call{Untrusted: true}, []WriteRequest{{Err: refusal.ErrSlow}}, Options{})

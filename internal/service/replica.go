@@ -11,25 +11,34 @@ import (
 
 // Replica holds the revocations that a [Checker] looks tokens up in. It is a node, or a client that follows the nodes.
 type Replica interface {
-	// CheckAfter checks verified claims; see [node.Node.CheckAfter].
+	// CheckAfter checks verified claims. It first waits for the writes that the consistency tokens in after name.
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
 	// Wall returns the wall clock in Unix milliseconds. If trusted is false, that clock may have jumped, and the time
 	// from Now may be the correct one.
 	Wall() (ms int64, trusted bool)
 	// Now returns the time of the jump-filtered clock in Unix milliseconds; see [node.Node.Now].
 	Now() int64
-	// Feed returns the change feed, or [NoFeed]. A Feed stays bound to its table if the replica replaces the table.
+	// Feed returns the change feed of the current table, or [NoFeed] if there is none yet. If the replica later
+	// replaces its table, the returned Feed still describes the old one.
 	Feed() Feed
 
-	// [node.Node] documents the remaining methods.
+	// The remaining methods are those of [node.Node], which has the details.
 
+	// Policy returns the settings of the issuers.
 	Policy() *revocation.Policy
+	// ReadNow waits until the replica has every write that a majority of the nodes has acknowledged.
 	ReadNow(ctx context.Context) error
+	// Holds waits briefly for the writes that the consistency tokens in after name, and reports whether it has them.
 	Holds(ctx context.Context, after []string) bool
+	// Explain checks claims, and lists each lookup.
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
+	// Narrowed reports whether a limited credential may have revoked the token by further claims, which c lacks.
 	Narrowed(c *revocation.Claims) bool
+	// Attached returns the Redis value that was stored with a revocation.
 	Attached(l *revocation.Lookup) revocation.Attached
+	// Summarize returns the hashes that a check of c looks up, for a cache of tokens. s is the former result, or zero.
 	Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary
+	// Clears checks a token by its summary alone. Only Active is final: otherwise the claims must be checked.
 	Clears(s revocation.Summary, f Freshness) revocation.Verdict
 }
 

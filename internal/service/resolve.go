@@ -17,7 +17,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// MaxComment is the largest size of a comment in bytes.
+// MaxCommentBytes is the largest size of [WriteRequest.Comment].
 const MaxComment = 256
 
 // Resolve validates a write request and converts it into a request for the node, within the caller's grants. It
@@ -26,7 +26,8 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, req *WriteReque
 	return w.resolveOne(ctx, by, req, awaitRefetch)
 }
 
-// resolveOne is [Writer.Resolve] with a choice of what to do about a wrong signature.
+// resolveOne implements [Writer.Resolve]. mode says whether a token with a wrong signature waits for the issuer's keys
+// to be refetched.
 func (w *Writer) resolveOne(
 	ctx context.Context, by *access.Caller, req *WriteRequest, mode refetchMode,
 ) (resolved revocation.Request, err error) {
@@ -124,6 +125,7 @@ func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 	}
 
 	names := policy.IssuerNames()
+	// There is only one issuer if all other configured names are aliases of the first.
 	if len(names) > 0 && !slices.ContainsFunc(names, isPattern) && len(policy.OtherNames(names[0])) == len(names)-1 {
 		return revocation.String(names[0]), nil
 	}
@@ -137,13 +139,13 @@ func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 	return revocation.Value{}, refusal.Because(refusal.ErrAnyIssuer, "one of "+strings.Join(names, ", "))
 }
 
-// resolveToken fills in the request for a token. An expired token can still revoke its session or its user. If only the
-// token itself is to be revoked, the node answers already_expired.
+// resolveToken verifies req.Token, and fills in resolved to revoke that token, its session or its user. An expired
+// token is no error: it can still revoke its session or user, and for the token alone the node answers already_expired.
 func (w *Writer) resolveToken(
 	ctx context.Context, by *access.Caller, req *WriteRequest, mode refetchMode, resolved *revocation.Request,
 ) error {
 	t, err := w.checker.verifyToWrite(ctx, "token", req.Token, mode)
-	if errors.Is(err, token.ErrKind) {
+	if errors.Is(err, token.ErrKind) { // it may be the logout token of an identity provider
 		return w.resolveLogoutToken(ctx, by, req, resolved)
 	}
 	if t == nil {
@@ -246,7 +248,7 @@ func narrowToGrants(by *access.Caller, claims *revocation.Claims, r *revocation.
 	}
 	for i := range r.Also {
 		if m, err := by.Narrow(r.Also[i], claims.Find); err == nil {
-			r.Also[i] = m // on error (too many claims) the old match stays, which names only this token anyway
+			r.Also[i] = m // if Narrow fails (too many claims), the match stays: it names only this token anyway
 		}
 	}
 	r.Match, err = by.Narrow(r.Match, claims.Find)

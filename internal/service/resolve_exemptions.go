@@ -81,9 +81,9 @@ func (w *Writer) exemptionByID(exemption Exemption, cutoff revocation.Match) (re
 	return m, refusal.InField("keep", err)
 }
 
-// isRevoked reports whether the target of an exemption is revoked already. It avoids Check, which would sample the
-// claims as a real token's. For a session or a jti the claims are synthetic, and would fail any threshold rule (such as
-// a minimum token version), so only an outright deny counts.
+// isRevoked reports whether the token or session that an exemption names is revoked already. It uses Explain, because
+// Check would add the claims to the statistics of real tokens. For a session or a jti the claims are synthetic, and
+// would fail any threshold rule (such as a minimum token version), so only an outright deny counts.
 func (w *Writer) isRevoked(exemption Exemption, claims *revocation.Claims) bool {
 	v, _ := w.node.Explain(claims)
 	return v.Status == revocation.Revoked && (exemption.Kind == ExemptToken || v.Rule.Class == revocation.ClassDeny)

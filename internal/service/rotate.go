@@ -14,7 +14,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Limits and default of the grace period, in which a spent refresh token gets the same result again.
+// Limits and default of the grace period. A refresh token that is presented again within that time, for example by a
+// retry, gets the same successor and does not count as stolen.
 const (
 	MinGrace     = time.Second
 	DefaultGrace = 30 * time.Second
@@ -27,32 +28,32 @@ var ErrGrace = refusal.Bad("grace", "out_of_range", "duration", "1 s to 5 min")
 // Renewal asks for the successor of a refresh token.
 type Renewal struct {
 	Token   string             // the raw token, which is verified first; ignored if Claims is set
-	Claims  *revocation.Claims // of a token that the caller has verified
+	Claims  *revocation.Claims // instead of Token: the claims of a token that the caller has verified
 	Payload []byte             // the exact JSON of Claims; may be nil
-	Grace   time.Duration      // from MinGrace to MaxGrace
+	Grace   time.Duration      // the grace period, from MinGrace to MaxGrace
 	Err     error              // why the protocol could not parse the renewal
 }
 
 // Turn is the outcome of a refresh token's rotation.
 type Turn = node.Turn
 
-// The outcomes of a rotation; see [node.Turn].
+// The outcomes of a rotation. Only TurnRotated and TurnRepeated allow new tokens.
 const (
-	TurnUnknown  = node.TurnUnknown
-	TurnRotated  = node.TurnRotated
-	TurnRepeated = node.TurnRepeated
-	TurnReused   = node.TurnReused
-	TurnRevoked  = node.TurnRevoked
+	TurnUnknown  = node.TurnUnknown  // the token cannot be checked, and is not spent
+	TurnRotated  = node.TurnRotated  // the token is spent now
+	TurnRepeated = node.TurnRepeated // it was already spent, within the grace period
+	TurnReused   = node.TurnReused   // it was spent longer ago, so it may be stolen
+	TurnRevoked  = node.TurnRevoked  // it is revoked
 )
 
 // Rotation is the result of a [Renewal]. With TurnReused, the rule in the verdict is the one that has ended the
 // session.
 type Rotation struct {
 	node.Rotation
-	Hint string // with TurnUnknown: see [Checker.Hint]
+	Hint string // with TurnUnknown: which setting or claim would let the token be checked; may be empty
 }
 
-// Expired reports whether the token was not rotated because it has expired by its age; see [ErrTooOld].
+// Expired reports whether the token was not rotated because it is older than its issuer's maximum token lifetime.
 func (r *Rotation) Expired() bool { return r.Turn == TurnUnknown && expiredByAge(&r.Verdict) }
 
 // rotationCounters holds the counters of revokd_rotations_total, by outcome.
@@ -91,7 +92,7 @@ func (r *rotationCounters) count(results []Rotation, err error) {
 // case from an ordinary logout with the same reason code.
 const reuseComment = "a spent refresh token came back"
 
-// Rotations returns the collector of revokd_rotations_total.
+// RotationCollector returns the collector of revokd_rotations_total.
 func (w *Writer) Rotations() meter.Collector { return w.rotations }
 
 // Rotate spends refresh tokens, and revokes the sessions of those that were spent before. It returns one result for
@@ -206,8 +207,9 @@ func (w *Writer) endSessionRequest(by *access.Caller, r *revocation.Refresh) (re
 	return end, err
 }
 
-// endReusedSessions revokes the sessions of reused tokens, like any other logout. spent is the receipt of the write
-// that has rotated the call's tokens. The returned receipt covers both writes.
+// endReusedSessions writes logouts, which revoke the sessions of reused refresh tokens, and stores the outcome of
+// logouts[i] in reused[i]. spent is the receipt of the write that has rotated the call's other tokens. The returned
+// receipt covers both writes.
 func (w *Writer) endReusedSessions(
 	ctx context.Context, by Call, logouts []WriteRequest, reused []*Rotation, spent Receipt,
 ) Receipt {

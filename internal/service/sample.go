@@ -11,15 +11,15 @@ import (
 // Sample describes a checked token that has a valid signature, or claims that the caller vouches for. It is valid only
 // during the call of [Checker.OnSample].
 type Sample struct {
-	Message any // see [CheckRequest]; nil if the caller has sent a token
+	Message any // the request message, if the caller has sent claims; nil if it has sent a token
 
 	claims        *revocation.Claims
 	payload, text string       // the token's JSON payload, or else the raw token
 	cached        token.Cached // replaces the fields above after a cache hit; parsed only if Token is called
 }
 
-// sample passes the token of a check to [Checker.OnSample], if that is set. It skips claims that came without a
-// Message.
+// sample passes the token of a check to [Checker.OnSample], if that is set. Claims that the caller has parsed are
+// passed as their [CheckRequest.Message], and not at all without one.
 func (c *Checker) sample(req *CheckRequest, res *CheckResult) {
 	switch {
 	case c.OnSample == nil:

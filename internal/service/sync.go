@@ -19,6 +19,7 @@ func (r *nodeReplica) Feed() Feed { return r.Node }
 // NoFeed is the [Feed] of a replica that has no table yet. It never changes, is never fresh and grants no lease.
 type NoFeed struct{}
 
+// noChanges is the empty list of changes that every NoFeed returns.
 var noChanges = revocation.NewChanges()
 
 func (NoFeed) Changes() *revocation.Changes         { return noChanges }
@@ -31,15 +32,15 @@ func (NoFeed) Lease(*revocation.Claims, revocation.Status) revocation.Lease {
 
 // Cursor is a position in the change feed of a replica; see [revocation.Changes].
 type Cursor struct {
-	Run      string
-	Position uint64
+	Run      string // identifies the feed; positions of different runs cannot be compared
+	Position uint64 // grows with each change
 }
 
 // VerifiedToken is a token that the caller has verified. It is given by Signed or, if that is empty, by Payload.
 type VerifiedToken struct {
-	Signed  string // the token without its signature and the dot before it
-	Payload string
-	KeyID   *string // with Payload; nil if it is not known
+	Signed  string  // the token without its signature and the dot before it
+	Payload string  // the token's claims as JSON
+	KeyID   *string // with Payload: the kid in the token's header; nil if it is not known
 }
 
 // claims parses the token without verifying it.
@@ -66,10 +67,10 @@ func (v *VerifiedToken) withDummySignature() string {
 // SyncResult is the result of [Checker.Sync].
 type SyncResult struct {
 	Cursor                     // the position that the result covers; the caller passes it to its next call
-	Changed  []revocation.Slot // the cached verdicts with one of these slots in their lease are no longer valid
+	Changed  []revocation.Slot // hash buckets of tokens; a cached verdict whose lease names one is no longer valid
 	FreshFor time.Duration     // how much longer the replica stays within its staleness limit
 	Lagging  bool              // the replica is staler than a healthy one, so the caller should look for another node
-	Cluster  bool              // the node has peers, so the caller's only address may lead to another one
+	Cluster  bool              // the node is in a cluster, so reconnecting to its address may reach another node
 	Holds    bool              // the replica has the writes that the caller's consistency tokens name
 	Results  []LeasedResult    // one for each token
 }
@@ -90,8 +91,9 @@ func (c *Checker) NextChange(at Cursor) <-chan struct{} {
 // Sync reports which cached verdicts have been invalidated since a cursor, and checks tokens. ctx limits the wait for
 // the writes that the consistency tokens in after name.
 //
-// The order of the steps matters. The feed position is read after Holds and FreshFor, so it includes every write that
-// those two results vouch for. The tokens are checked last, so their verdicts reflect all changes up to that position.
+// The order of the steps matters. The feed position is read after HasAwaitedWrites and FreshFor are determined, so it
+// includes every write that those two results vouch for. The tokens are checked last, so their verdicts reflect all
+// changes up to that position.
 func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []VerifiedToken) (result SyncResult) {
 	feed := c.replica.Feed()
 	changes := feed.Changes()

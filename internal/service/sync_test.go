@@ -16,14 +16,14 @@ import (
 const syncNow = 1_800_000_000_000
 
 // racingReplica is a replica at which a revocation arrives at a chosen moment during a Sync. The moments are just
-// before and just after each call of Holds, FreshFor, CheckAfter and Lease. Only from then on does the replica report
-// that it is fresh and holds the caller's write.
+// before and just after each call of Holds, FreshFor, CheckAfter and Lease. Only after the arrival does the replica
+// report that it is fresh and has the write that the caller waits for.
 type racingReplica struct {
 	*testing.T
 	Replica
 	table       *revocation.Table
-	momentsLeft int // how many moments pass before the revocation arrives; negative: it does not
-	arrived     bool
+	momentsLeft int  // how many moments pass before the revocation arrives; negative: it does not
+	arrived     bool // the revocation is in the table
 }
 
 // revoke stores a deny of jti in the table.
@@ -108,15 +108,16 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = table.Close() })
 
-		// The caller caches a verdict. Another revocation makes the shape {iss, jti} live, so that the lease has a slot
-		// for it.
+		// The first Sync gives the caller an Active verdict to cache. Revoke another jti before it: a lease has slots
+		// only for the combinations of claim names that are in use, here {iss, jti}.
 		r := &racingReplica{T: t, table: table, momentsLeft: -1}
 		r.revoke("other")
 		c := NewChecker(r, nil, hclog.NewNullLogger())
 		before := c.Sync(t.Context(), Cursor{}, nil, tokens)
 		invalidates := func(got SyncResult) bool { return slices.Equal(got.Changed, before.Results[0].Lease.Slots) }
 
-		// The token is revoked during the second Sync.
+		// The token is revoked during the second Sync. If its result vouches for the revocation, it must also
+		// invalidate the cached verdict.
 		r.momentsLeft = moment
 		got := c.Sync(t.Context(), before.Cursor, []string{"the revocation"}, tokens)
 		if (got.Holds || got.FreshFor > 0) && !invalidates(got) {
@@ -135,7 +136,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		verdicts[result.Status]++
 	}
 
-	// The moments must lie on both sides of the check.
+	// Make sure that the loop has tried several moments on each side of the check of the token.
 	if verdicts[Active] < 3 || verdicts[Revoked] < 3 {
 		t.Errorf("verdicts = %v, want at least 3 each of active and revoked", verdicts)
 	}
@@ -151,7 +152,7 @@ func TestSyncWithoutTablePromisesNothing(t *testing.T) {
 		t.Error("Sync().Run is empty, want the id of a run")
 	}
 	if s.Holds {
-		t.Error("Sync().Holds = true, want false")
+		t.Error("Sync().HasAwaitedWrites = true, want false")
 	}
 	if s.FreshFor != 0 {
 		t.Errorf("Sync().FreshFor = %v, want 0", s.FreshFor)
@@ -182,19 +183,22 @@ func (r staleFeed) MaxStaleness() time.Duration { return r.limit }
 // of its staleness limit.
 func TestSyncReportsLaggingReplica(t *testing.T) {
 	for _, test := range []struct {
-		age, limit time.Duration
-		want       bool
+		age, limit  time.Duration // the replica's staleness, and its staleness limit
+		wantLagging bool
 	}{
-		{0, 30 * time.Second, false},
-		{4 * time.Second, 30 * time.Second, false},
-		{4001 * time.Millisecond, 30 * time.Second, true},
-		{time.Minute, 30 * time.Second, true},
-		{time.Second, 2 * time.Second, false},
-		{1001 * time.Millisecond, 2 * time.Second, true},
+		// With a high limit, the threshold is 4 s.
+		{age: 0, limit: 30 * time.Second, wantLagging: false},
+		{age: 4 * time.Second, limit: 30 * time.Second, wantLagging: false},
+		{age: 4001 * time.Millisecond, limit: 30 * time.Second, wantLagging: true},
+		{age: time.Minute, limit: 30 * time.Second, wantLagging: true},
+		// With a low limit, it is half of the limit.
+		{age: time.Second, limit: 2 * time.Second, wantLagging: false},
+		{age: 1001 * time.Millisecond, limit: 2 * time.Second, wantLagging: true},
 	} {
 		c := &Checker{replica: feedOnlyReplica{feed: staleFeed{age: test.age, limit: test.limit}}}
-		if got := c.Sync(t.Context(), Cursor{}, nil, nil).Lagging; got != test.want {
-			t.Errorf("staleness %v, limit %v: Sync().Lagging = %v, want %v", test.age, test.limit, got, test.want)
+		if got := c.Sync(t.Context(), Cursor{}, nil, nil).Lagging; got != test.wantLagging {
+			t.Errorf("staleness %v, limit %v: Sync().Lagging = %v, want %v",
+				test.age, test.limit, got, test.wantLagging)
 		}
 	}
 }

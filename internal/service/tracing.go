@@ -45,7 +45,8 @@ func (w *Writer) startSpan(ctx context.Context, by *Call) (_ context.Context, en
 	}
 }
 
-// tracePhases makes the node measure the phases of a write, if the trace is sampled. end adds a span for each phase.
+// tracePhases sets opts.Timing so that the node measures the phases of a write, if the trace is sampled. Call end after
+// the write: it adds a span for each phase.
 func (w *Writer) tracePhases(
 	ctx context.Context, opts *node.WriteOptions,
 ) (end func(requests int, r *Receipt, err error)) {

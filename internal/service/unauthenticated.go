@@ -24,7 +24,8 @@ func (w *Writer) WriteSigned(
 		return w.Write(ctx, by, requests, opts)
 	}
 
-	// Work on copies, because both the caller and the requests are modified.
+	// Work on copies, because both the caller and the requests are modified. Idle exempts the call from the rate limit,
+	// and stays set only if no request would change anything.
 	caller := *by.Caller
 	by.Caller = &caller
 	caller.Idle = true
@@ -58,19 +59,19 @@ func (w *Writer) resolveAndPredict(ctx context.Context, by *access.Caller, req *
 	return true
 }
 
-// Changed reports whether a write request has stored a new revocation.
+// IsNewRevocation reports whether a write request has stored a new revocation.
 func Changed(r Result) bool { return r.Outcome == node.OutcomeRevoked }
 
 // roundUpToHour rounds an expiry in Unix seconds up to a full hour, and returns it in milliseconds. The expiry is
 // computed from the current time, so without rounding each replay of a message would extend it, and count as a change.
-// The result is 0 if rounding up would exceed a configured ceiling on lifetimes.
+// The result is 0, for the default expiry, if rounding up would exceed a configured [revocation.Policy.Ceiling].
 func (w *Writer) roundUpToHour(seconds uint32) int64 {
 	const hour = int64(time.Hour / time.Millisecond)
 	wall, _ := w.checker.replica.Wall()
 	switch up, ceiling := (int64(seconds)*1000+hour-1)/hour*hour, w.node.Policy().Ceiling; {
 	case up <= wall+ceiling.Milliseconds():
 		return up
-	case ceiling >= revocation.MaxCeiling: // the session has no known end, so rounding down is as good
+	case ceiling >= revocation.MaxCeiling: // the highest possible ceiling: the expiry is arbitrary, so round down
 		return up - hour
 	}
 	return 0

@@ -23,7 +23,8 @@ type cacheShortcut struct {
 	result    *CheckResult
 }
 
-// verifyWithShortcut is like verify, but may take the shortcut if that is not nil.
+// verifyWithShortcut is like verify. But if shortcut is not nil and the verifier's cache shows that the token is
+// Active, it fills in shortcut.result and returns nil, nil.
 func (c *Checker) verifyWithShortcut(
 	ctx context.Context, field, raw string, shortcut *cacheShortcut,
 ) (*token.Token, error) {
@@ -62,8 +63,8 @@ func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, shortcut *
 	return t, err
 }
 
-// verifyUnlessCachedActive takes the shortcut if it can. Otherwise it verifies the token, and caches a
-// [revocation.Summary] of it for the next check.
+// verifyUnlessCachedActive fills in shortcut.result and returns nil, nil if the verifier's cache shows that the token
+// is Active. Otherwise it verifies the token, and caches a [revocation.Summary] of it for the next check.
 func (c *Checker) verifyUnlessCachedActive(
 	ctx context.Context, raw string, now int64, shortcut *cacheShortcut,
 ) (*token.Token, error) {
@@ -78,7 +79,8 @@ func (c *Checker) verifyUnlessCachedActive(
 
 	t, err := c.verifier.VerifyEntry(ctx, &e)
 	if err == nil {
-		// A refresh token must never take the shortcut, because [CheckResult.IsRefresh] needs the claims.
+		// A refresh token gets no summary, so that it is parsed at each check: [CheckResult.IsRefresh] needs its
+		// claims.
 		if !t.Claims.IsRefresh() {
 			e.Summary = c.replica.Summarize(t.Claims, e.Summary)
 		}
@@ -98,7 +100,7 @@ func (c *Checker) setUser(t *token.Token) {
 	claim, known := c.UserClaim(t.Issuer)
 	t.User = token.UserOf(t.Claims, claim)
 	if !known && !t.Claims.OnlyUser(t.User) {
-		t.User = "" // a guess might be another user's id
+		t.User = "" // the claim is only a guess, and another claim of the token may name the real user
 	}
 }
 
@@ -136,7 +138,8 @@ const (
 	ignoreRefetch                        // refuse the item: a retry would stall a stream at each forged token
 )
 
-// refetchModeFor returns the mode for a call with the given number of items.
+// refetchModeFor returns the refetchMode for a call with the given number of write requests or renewals. Only a call
+// with a single one waits for the keys.
 func refetchModeFor(items int, streamed bool) refetchMode {
 	switch {
 	case streamed:

@@ -13,8 +13,9 @@ import (
 // Text is a string from a request to an application that may contain a token, such as a header or a cookie.
 type Text struct {
 	Value string
-	// Found says that the caller has already extracted the token, and Value is that token. Otherwise only a bare token
-	// of a configured issuer is checked, and the status [NoToken] asks the caller to search Value for one.
+	// Extracted says that Value is exactly the token. If it is false, Value is checked only if it is a token of a
+	// configured issuer, perhaps after an auth scheme. For anything else the status is [NoToken], and the caller should
+	// search Value for a token and ask again.
 	Found        bool
 	OtherIssuers bool // a token of an issuer that is not configured counts as no token
 	Verified     bool // the caller has verified the token
@@ -26,8 +27,9 @@ var (
 	errUntrusted = errors.New("an untrusted proxy vouches for a token")
 )
 
-// verifyText verifies the token in a Text, after skipping an auth scheme such as "Bearer". Nearly all requests look
-// like that, so a cached token is found without a search.
+// verifyText verifies the token in a Text, after skipping an auth scheme such as "Bearer". That is the form of nearly
+// all requests. For a text with more around the token it returns errNoToken, so that the caller extracts the token and
+// asks again.
 func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheShortcut) (*token.Token, error) {
 	raw := text.Value
 	if word, rest, ok := strings.Cut(raw, " "); ok && len(word) <= maxSchemeLength {
@@ -44,11 +46,12 @@ func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheSho
 	return t, err
 }
 
-// maxSchemeLength is the length of the longest HTTP auth scheme, with some margin. Any token is longer.
+// maxSchemeLength is the longest first word of a Text that is skipped as an HTTP auth scheme. Every real scheme is
+// shorter, and every token is longer.
 const maxSchemeLength = 20
 
-// notBareTokenErrors lists the errors which suggest that a Text is not a bare token. The verifier returns them before
-// the costly signature check.
+// notBareTokenErrors lists the errors of the verifier which suggest that a Text is something other than just a token,
+// such as a whole cookie. Trying such a text is cheap, because these errors precede the signature check.
 var notBareTokenErrors = []error{
 	token.ErrMalformed, token.ErrTooLarge, token.ErrUnsigned, token.ErrDuplicateClaim, token.ErrUnknownIssuer,
 	token.ErrAlgorithm,

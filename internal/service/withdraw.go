@@ -6,8 +6,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Withdrawal returns the write request that takes back the denies of a token's session and jti. For a token without
-// iat, it also takes back the cutoffs that reject it. The token may have expired.
+// WithdrawalRequest returns the write request that takes back the denies of a token's session and jti. For a token
+// without iat, it also takes back the cutoffs that reject it. The token may have expired.
 func (w *Writer) Withdrawal(ctx context.Context, raw string) WriteRequest {
 	req := WriteRequest{Target: ByLogout, Request: revocation.Request{Action: revocation.Withdraw}}
 	t, err := w.checker.verify(ctx, "token", raw)
@@ -16,7 +16,8 @@ func (w *Writer) Withdrawal(ctx context.Context, raw string) WriteRequest {
 		return req
 	}
 
-	// The token selects the rules. The matches tie the confirmation code and the idempotency key to its ids.
+	// The node finds the rules to withdraw from Request.Token. The matches are set only so that a confirmation code or
+	// an idempotency key is valid for this token's ids and no others.
 	policy := w.node.Policy()
 	place, err := policy.Token(t.Claims)
 	req.Request.Token = t.Claims

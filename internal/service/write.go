@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Aliases for the protocol packages, which need not import the packages below this one.
+// These aliases let the protocol packages use the types without importing access or node.
 type (
 	Call     = access.Call
 	Result   = node.Result
@@ -30,12 +30,13 @@ type (
 // MaxWrites is the largest number of write requests in one write.
 const MaxWrites = node.MaxBatch
 
-// maxUrgent is the largest number of requests that a write can have and still be replicated ahead of bulk writes.
+// maxUrgentRequests is the largest number of requests in an urgent write. A larger write counts as bulk, and is
+// replicated after the urgent ones.
 const maxUrgent = 64
 
 // WriterConfig configures a [Writer].
 type WriterConfig struct {
-	LogoutToken ProviderLogoutReader // reads a logout token that a caller forwards; required
+	LogoutToken ProviderLogoutReader // reads an identity provider's logout token that a caller forwards; required
 	Deadline    time.Duration        // the longest duration of a write; required
 	AnyIssuer   bool                 // matches without iss are allowed; admins may always use them
 	// Panicked is called with a panic in a shared write, which has no single caller to pass the panic to. Required.
@@ -53,7 +54,7 @@ type Writer struct {
 	cfg            WriterConfig
 	checker        *Checker
 	node           *node.Node
-	queue          writeQueue     // group commit for [Options.Shared]
+	queue          writeQueue     // the queue for [Options.GroupCommit]
 	untrusted      untrustedAudit // limits the audit lines of unauthenticated callers
 	rotations      rotationCounters
 	warnLimiter    *rate.Limiter  // limits warnings about stored writes, so that a bulk load cannot flood the log
@@ -84,24 +85,25 @@ type Options struct {
 	FirstItem int
 	// WaitForRateLimit selects the rate limit for streams, and makes a write over that limit wait instead of failing.
 	WaitForRateLimit bool
-	// Streamed acknowledges the write requests when this node holds them. [Writer.Confirm] waits for the other nodes.
+	// Streamed makes Write return as soon as this node holds the write. The caller waits for the other nodes later,
+	// with [Writer.Confirm].
 	Streamed bool
-	// Shared lets a single write request join a group commit with other connections. The other options are then
-	// ignored.
+	// GroupCommit lets a single write request share one write with those of other connections. The other options are
+	// then ignored.
 	Shared bool
 }
 
 // job is the state of one write in progress.
 type job struct {
-	by       *Call
+	by       *Call   // who has asked for the write; in a shared write, the first of the callers
 	calls    []*Call // only in a shared write: the call of each request
 	requests []WriteRequest
 	options  Options
 
-	// The outcome. results, matches and about are indexed like requests.
+	// The outcome. results, matches and searchKeys are indexed like requests.
 	results []Result
 	matches []revocation.Match               // the resolved matches; nil unless AuditValues is set
-	about   map[int][]revocation.Fingerprint // search keys for the audit log
+	about   map[int][]revocation.Fingerprint // let an audit search by tenant or by user find the request
 	receipt Receipt
 	err     error // an error of the whole write
 }
@@ -122,8 +124,8 @@ func (w *Writer) Write(
 	return j.results, j.receipt, j.err
 }
 
-// run calls step, which is a write or a dry run, within the deadline and a trace span. It then audits the job under the
-// given event kind, even if step panics, and leaves the error in j.err.
+// runAudited calls step, which is a write or a dry run, within the deadline and a trace span. It then audits the job
+// under the given event kind, even if step panics, and leaves the error in j.err.
 func (w *Writer) run(ctx context.Context, j *job, event string, step func(context.Context, *job) error) {
 	if end, limited := ctx.Deadline(); !limited || time.Until(end) > w.cfg.Deadline {
 		var cancel context.CancelFunc
@@ -153,7 +155,7 @@ func (w *Writer) run(ctx context.Context, j *job, event string, step func(contex
 	j.err = step(ctx, j)
 }
 
-// resolve resolves the job's write requests, and records those that it refuses in j.results. It returns the others:
+// resolveJob resolves the job's write requests, and records those that it refuses in j.results. It returns the others:
 // resolved[i] comes from j.requests[index[i]].
 func (w *Writer) resolve(ctx context.Context, j *job) (resolved []revocation.Request, index []int, err error) {
 	resolved = make([]revocation.Request, 0, len(j.requests))
@@ -226,8 +228,9 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 	return err
 }
 
-// logNoMatch warns of a write that matches no token, or may miss some. Few callers read the notes of a successful call,
-// and OAuth and identity providers get none.
+// warnIfTokensMissed logs a warning if the notes of a write say that it matches no token ([revocation.Note.Void]), or
+// may miss some. The log is needed because few callers read the notes of a successful call, and OAuth clients and
+// identity providers get none.
 func (w *Writer) logNoMatch(by *Call, notes []revocation.Note) {
 	if i := slices.IndexFunc(notes, revocation.Note.Void); i >= 0 && w.warnLimiter.Allow() {
 		w.cfg.Logger.Warn("a write was stored, but matches no token",
@@ -251,8 +254,8 @@ func writerIdentity(by *access.Caller, waitForRateLimit bool) *node.Writer {
 	return &identity
 }
 
-// ConfirmError asks the caller to repeat a write request with a confirmation code. It adds the size of the node's
-// table.
+// ConfirmError asks the caller to repeat a write request with a confirmation code. It is an [admission.ConfirmError]
+// with the current size of the node's table.
 type ConfirmError struct {
 	*admission.ConfirmError
 	LiveRecords, LiveShapes int
@@ -315,7 +318,8 @@ func (w *Writer) Holders(ctx context.Context, positions []Position) (*Receipt, e
 	return &r, nil
 }
 
-// Change describes a change of the cluster for the audit.
+// Change describes an administrative change of the cluster for the audit log. What is the action, such as "join", and
+// Name is its object, such as a node, or empty.
 type Change struct{ What, Name string }
 
 // Change runs do, an administrative change of the cluster, with the same tracing and auditing as a write. It refuses

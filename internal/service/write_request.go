@@ -10,9 +10,9 @@ type WriteRequest struct {
 	revocation.Request // the action, the times, the threshold and the reason
 
 	Target     Target          // which field names the tokens
-	Who        *revocation.Who // with ByWho
-	Token      string          // with ByToken
-	Scope      Scope           // with ByToken and ByLogout
+	Who        *revocation.Who // with ByWho: the ids of a user, session, client or tenant
+	Token      string          // with ByToken: the raw token
+	Scope      Scope           // with ByToken and ByPrepared: the token, its session or its user
 	Exemptions []Exemption     // the tokens and sessions to exempt; Resolve turns them into Request.Keep
 	Comment    string          // free text for the audit log
 
@@ -25,11 +25,11 @@ type Target uint8
 
 // The targets. The zero Target is refused.
 const (
-	ByMatch   Target = iota + 1 // Request.Match; if it has no issuer, the only possible one is added
+	ByMatch   Target = iota + 1 // Request.Match; without an issuer, the default one is added
 	ByWho                       // Who; a missing issuer is added as for ByMatch
 	ByToken                     // Token, which is verified first
-	ByLogout                    // Request, used unchanged; it was built from a verified token or [ProviderLogout]
-	ByRecords                   // Request.Records
+	ByLogout                    // Request, used unchanged: revokd built it, e.g. from a verified token
+	ByRecords                   // Request.Records: the fingerprints of a rule to unblock or withdraw
 )
 
 // Scope says how much a write request with a token revokes: the token, its session or its user.

@@ -13,7 +13,7 @@ import (
 
 // BenchmarkCheck measures checks of tokens that are not revoked, with 100 000 live revocations.
 func BenchmarkCheck(b *testing.B) {
-	n, stop := benchNode(b, Config{
+	n, stop := runBenchNode(b, Config{
 		Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start),
 		Store: ttlstore.Config{MaxItems: 1 << 20},
 	})
@@ -46,7 +46,7 @@ func BenchmarkCheck(b *testing.B) {
 // BenchmarkCheckAfter measures a check without a consistency token, with one for a write that the node has, and with an
 // invalid one.
 func BenchmarkCheckAfter(b *testing.B) {
-	n, stop := benchNode(b, Config{
+	n, stop := runBenchNode(b, Config{
 		Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start),
 		Store: ttlstore.Config{MaxItems: 1 << 20},
 	})

@@ -16,7 +16,7 @@ func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdic
 	f := n.freshness.Load() // loaded first, so that the table is at least as fresh as f says
 	// Give no verdict while checks are being sampled for dry runs. Sampling needs the claims, so the caller must make a
 	// full check.
-	if o.Freshness == FreshnessNow || n.dryRuns.budget.Load() > 0 ||
+	if o.Freshness == FreshnessNow || n.checkSampler.budget.Load() > 0 ||
 		!n.table.Clears(&s, n.now.Load(), &n.tokenStats.checkedKinds) {
 		return v
 	}

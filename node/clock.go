@@ -94,7 +94,7 @@ func (m *membership) compareClocks() {
 		m.n.replicator.refreshStaleness()
 	}
 	m.n.replicator.mu.Lock()
-	m.measureLead()
+	m.updateClockCorrection()
 	m.n.replicator.mu.Unlock()
 
 	offsets := []time.Duration{0} // this node's own clock
@@ -143,7 +143,7 @@ func (m *membership) compareClocks() {
 // A cutoff from a slow clock would silently miss the latest tokens, while one that is too late only delays a login. So
 // the correction is never negative, and if the clocks have two medians, the later one counts. Without peers the last
 // result stays, because a partition does not fix the clock.
-func (m *membership) measureLead() {
+func (m *membership) updateClockCorrection() {
 	r := m.n.replicator
 	leads := []time.Duration{0} // this node's own clock
 	if r.core == nil {

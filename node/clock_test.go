@@ -76,15 +76,15 @@ func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 type adjustableClock struct {
 	clock.Clock
 	wallOffset atomic.Int64 // added to the wall clock only, like a jump
-	passed     atomic.Int64 // added to both clocks, like time that has passed
+	timePassed atomic.Int64 // added to both clocks, like time that has passed
 }
 
 func (c *adjustableClock) Now() time.Time {
-	return c.Clock.Now().Add(time.Duration(c.wallOffset.Load() + c.passed.Load()))
+	return c.Clock.Now().Add(time.Duration(c.wallOffset.Load() + c.timePassed.Load()))
 }
 
 func (c *adjustableClock) Mono() time.Duration {
-	return c.Clock.Mono() + time.Duration(c.passed.Load())
+	return c.Clock.Mono() + time.Duration(c.timePassed.Load())
 }
 
 // newMeshWithClock starts three linked voters named "a", "b" and "c". Node "a" runs on the given clock, and the others
@@ -152,7 +152,7 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 	// Two minutes after the jump, a deny is still not dated two hours ahead.
 	c.wallOffset.Store(int64(2 * time.Hour))
 	a.tick()
-	c.passed.Store(int64(2 * time.Minute))
+	c.timePassed.Store(int64(2 * time.Minute))
 	r := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	plan, err := a.plan(r, nil, a.tick())
 	if err != nil {
@@ -176,7 +176,7 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 	wantCutoffRefused()
 	c.wallOffset.Store(0) // the clock seems right again, but nobody confirms that
 	wantCutoffRefused()
-	c.passed.Store(int64(4 * time.Minute))
+	c.timePassed.Store(int64(4 * time.Minute))
 	wantCutoffRefused()
 }
 

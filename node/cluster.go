@@ -65,7 +65,7 @@ const (
 
 	// Of two nodes, the one whose name sorts last waits for dialHeadStart before it dials, so that they do not both
 	// dial at once.
-	crossDialWait = 2 * time.Second
+	dialHeadStart = 2 * time.Second
 
 	votersTickInterval   = 100 * time.Millisecond
 	clockCompareInterval = time.Second
@@ -91,24 +91,24 @@ type membership struct {
 	machine          *voters.Machine               // the consensus on the list of voters
 	dialWake         chan struct{}                 // wakes sessionsLoop, as when gossip changes the member list
 	events           chan voters.Event             // messages from peers
-	results          map[uint64]chan error         // where to send the result of each open proposal, by id
+	proposalResults  map[uint64]chan error         // where to send the result of each open proposal, by id
 	proposals        chan proposal                 // from Node.ChangeVoters
 	lastProposalID   uint64                        // the id of the latest proposal
 	lastAutoProposal time.Duration                 // when AutoVoters last proposed a voter, on the monotonic clock
 	status           atomic.Pointer[voters.Status] // the latest status of the state machine; never nil
 	seeds            atomic.Pointer[[]seed]        // nil unless SeedsVote is set and the seeds were resolved
 
-	clockOffset     atomic.Int64 // time.Duration by which the cluster's median clock is ahead of this node's
-	clockCorrection atomic.Int64 // time.Duration that Node.tick adds to the wall clock
-	clockSkewed     atomic.Bool  // clockOffset exceeds maxClockSkew, so writes are refused
-	refusedLogged   uint64       // count of refused peer records when reportRefused, its only user, last ran
-	clockAgreed     atomic.Bool  // the wall clock has agreed with a peer's since the start
-	clockJumped     atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
-	policiesKnown   atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
+	clockOffset      atomic.Int64 // time.Duration by which the cluster's median clock is ahead of this node's
+	clockCorrection  atomic.Int64 // time.Duration that Node.tick adds to the wall clock
+	clockSkewed      atomic.Bool  // clockOffset exceeds maxClockSkew, so writes are refused
+	lastRefusedCount uint64       // count of refused peer records when reportRefused, its only user, last ran
+	clockAgreed      atomic.Bool  // the wall clock has agreed with a peer's since the start
+	clockJumped      atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
+	policiesKnown    atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
 
 	// hadPeers is set once this node has caught up with a peer that follows the same list of voters, or if it knew
 	// other members in its last run. [Node.Alone] is false from then on.
-	joined atomic.Bool
+	hadPeers atomic.Bool
 
 	// differences says how each connected peer's settings differ from this node's. policiesLoop keeps it current.
 	differences atomic.Pointer[differences]
@@ -132,7 +132,8 @@ func newMembership(n *Node) (*membership, error) {
 
 	m := &membership{
 		n: n, cfg: &cfg, dialWake: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
-		results: make(map[uint64]chan error), dials: make(map[string]*dialState), proposals: make(chan proposal, 16),
+		proposalResults: make(map[uint64]chan error), dials: make(map[string]*dialState),
+		proposals: make(chan proposal, 16),
 	}
 	m.status.Store(&voters.Status{})
 	m.differences.Store(new(differences))
@@ -152,7 +153,7 @@ func newMembership(n *Node) (*membership, error) {
 
 	var err error
 	m.gossip, err = cluster.New(g)
-	m.joined.Store(err == nil && m.gossip.HadPeers())
+	m.hadPeers.Store(err == nil && m.gossip.HadPeers())
 	return m, err
 }
 
@@ -229,15 +230,15 @@ func (n *Node) Alone() bool {
 	// A node that bootstraps by itself counts as alone even before it has a list of voters (Number 0). Otherwise a
 	// caller that asks early would conclude for good that the node is one of several.
 	c := m.status.Load().Config
-	return m.cfg.BootstrapExpect == 1 && c.Number <= 1 && c.Losses == 0 && len(c.Voters) <= 1 && !m.joined.Load()
+	return m.cfg.BootstrapExpect == 1 && c.Number <= 1 && c.Losses == 0 && len(c.Voters) <= 1 && !m.hadPeers.Load()
 }
 
 // reportRefused logs why records from peers were refused. While that goes on, this node grows more and more stale.
 func (m *membership) reportRefused() {
 	s := m.n.Status().Replication
-	if s.Refused != m.refusedLogged {
+	if s.Refused != m.lastRefusedCount {
 		m.n.log.Warn("records of other nodes are refused",
-			"records", s.Refused-m.refusedLogged, "the_last", s.LastRefused)
+			"records", s.Refused-m.lastRefusedCount, "the_last", s.LastRefused)
 	}
-	m.refusedLogged = s.Refused
+	m.lastRefusedCount = s.Refused
 }

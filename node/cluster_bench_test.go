@@ -20,11 +20,11 @@ import (
 type observedStream struct {
 	Stream
 	onHandled func()        // called before each Receive
-	bytes     *atomic.Int64 // the number of bytes sent
+	bytesSent *atomic.Int64 // the number of bytes sent
 }
 
 func (w *observedStream) Send(b []byte) error {
-	w.bytes.Add(int64(len(b)))
+	w.bytesSent.Add(int64(len(b)))
 	return w.Stream.Send(b)
 }
 
@@ -35,20 +35,21 @@ func (w *observedStream) Receive() ([]byte, error) {
 
 // propagationTrial holds the revocations of one writer, and measures when each takes effect on the other nodes.
 type propagationTrial struct {
-	requests []revocation.Request
-	claims   []*revocation.Claims // for each request, a token that it revokes
-	written  []atomic.Int64       // when each write began, in nanoseconds since began; 0: not yet
-	began    time.Time
-	mu       sync.Mutex                 // guards the fields below
-	seen     map[string]int             // by node: how many of the revocations are in force there
-	delays   map[string][]time.Duration // by node: how long each of them took
+	requests     []revocation.Request
+	claims       []*revocation.Claims // for each request, a token that it revokes
+	writeBegan   []atomic.Int64       // when each write began, in nanoseconds since began; 0: not yet
+	began        time.Time
+	mu           sync.Mutex                 // guards the fields below
+	inForceCount map[string]int             // by node: how many of the revocations are in force there
+	delays       map[string][]time.Duration // by node: how long each of them took
 }
 
 // newPropagationTrial prepares count revocations whose token ids begin with name.
 func newPropagationTrial(t testing.TB, name string, count int) *propagationTrial {
 	now := time.Now()
 	tr := &propagationTrial{
-		written: make([]atomic.Int64, count), began: now, seen: map[string]int{}, delays: map[string][]time.Duration{},
+		writeBegan: make([]atomic.Int64, count), began: now,
+		inForceCount: map[string]int{}, delays: map[string][]time.Duration{},
 	}
 	for i := range count {
 		id := fmt.Sprintf("%s-%d", name, i)
@@ -63,15 +64,15 @@ func newPropagationTrial(t testing.TB, name string, count int) *propagationTrial
 func (tr *propagationTrial) observe(name string, n *Node) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	i := tr.seen[name]
+	i := tr.inForceCount[name]
 	for ; i < len(tr.claims); i++ {
-		at := tr.written[i].Load()
+		at := tr.writeBegan[i].Load()
 		if at == 0 || n.Check(tr.claims[i]).Status != revocation.Revoked {
 			break
 		}
 		tr.delays[name] = append(tr.delays[name], time.Since(tr.began)-time.Duration(at))
 	}
-	tr.seen[name] = i
+	tr.inForceCount[name] = i
 }
 
 // awaitDelays waits until all revocations are in force on the nodes in others. It returns for each revocation how long
@@ -81,14 +82,14 @@ func (tr *propagationTrial) awaitDelays(t testing.TB, others []string) []time.Du
 		tr.mu.Lock()
 		ok := true
 		for _, name := range others {
-			ok = ok && tr.seen[name] == len(tr.claims)
+			ok = ok && tr.inForceCount[name] == len(tr.claims)
 		}
 		tr.mu.Unlock()
 		if ok {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("revocations in force after a minute = %v, want %d on each node", tr.seen, len(tr.claims))
+			t.Fatalf("revocations in force after a minute = %v, want %d on each node", tr.inForceCount, len(tr.claims))
 		}
 	}
 
@@ -130,7 +131,7 @@ func newObservedMesh(
 	bytes = new(atomic.Int64)
 	var nodes atomic.Pointer[map[string]*Node]
 	m = newWrappedMesh(b, cfg, func(name, peer string, s Stream) Stream {
-		return &observedStream{Stream: s, bytes: bytes, onHandled: func() {
+		return &observedStream{Stream: s, bytesSent: bytes, onHandled: func() {
 			if list := nodes.Load(); list != nil {
 				observe(name, peer, (*list)[name])
 			}
@@ -161,7 +162,7 @@ func BenchmarkPropagation(b *testing.B) {
 				}
 				name := fiveNodes[i%len(fiveNodes)]
 				tr := trials[name]
-				tr.written[i/len(fiveNodes)].Store(int64(time.Since(tr.began)))
+				tr.writeBegan[i/len(fiveNodes)].Store(int64(time.Since(tr.began)))
 				request := tr.requests[i/len(fiveNodes):][:1]
 				if _, _, err := m.nodes[name].Write(b.Context(), request, WriteOptions{Ack: AckLocal}); err != nil {
 					b.Fatalf("Write: %v", err)
@@ -215,7 +216,7 @@ func BenchmarkBulk(b *testing.B) {
 							return
 						case <-t.C:
 						}
-						single.written[wrote].Store(int64(time.Since(single.began)))
+						single.writeBegan[wrote].Store(int64(time.Since(single.began)))
 						request := single.requests[wrote:][:1]
 						_, _, err := m.nodes["b"].Write(b.Context(), request, WriteOptions{Ack: AckLocal})
 						if err != nil {

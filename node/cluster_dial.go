@@ -14,7 +14,7 @@ import (
 
 // dialState is the reconnection state for one peer. membership.mu guards it. Times are on the monotonic clock.
 type dialState struct {
-	busy          bool          // a dial or its session is in progress
+	inProgress    bool          // a dial or its session is in progress
 	lastConnected time.Duration // when the peer last had a session, or else when dialing it began
 	nextAttempt   time.Duration // earliest time of the next attempt
 	backoff       time.Duration // the current pause between attempts, before jitter
@@ -72,10 +72,10 @@ func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
 				d.lastWarning = 0
 				m.n.log.Info("there is a session again", "node", name)
 			}
-		case d.busy || now < d.nextAttempt: // an attempt is running, or it is too early for the next
-		case m.n.cfg.Name > name && now-d.lastConnected < crossDialWait: // the peer dials first
+		case d.inProgress || now < d.nextAttempt: // an attempt is running, or it is too early for the next
+		case m.n.cfg.Name > name && now-d.lastConnected < dialHeadStart: // the peer dials first
 		default:
-			d.busy = true
+			d.inProgress = true
 			g.Go(func() error {
 				m.dialAndServe(ctx, name, addr, d)
 				return nil
@@ -95,7 +95,7 @@ func (m *membership) wantedPeers() map[string]string {
 	}
 
 	for name := range m.dials {
-		if list[name] == "" && !m.dials[name].busy {
+		if list[name] == "" && !m.dials[name].inProgress {
 			delete(m.dials, name)
 		}
 	}
@@ -152,7 +152,7 @@ func (m *membership) dialAndServe(ctx context.Context, name, addr string, d *dia
 		d.backoff = minDialBackoff
 	}
 	d.err = err
-	d.busy = false
+	d.inProgress = false
 	d.nextAttempt = now + d.backoff/2 + time.Duration(random()%uint64(d.backoff/2))
 	if timedOut { // a pause would only delay the recovery from a partition
 		d.backoff = 0

@@ -160,7 +160,7 @@ func (m *membership) bootstrapEvent(connected []voters.Voter) voters.Bootstrap {
 		}
 		return slices.ContainsFunc(members, func(p cluster.Member) bool { return p.Name == v.Name && p.Meta.Joins })
 	})
-	if m.cfg.BootstrapExpect > 1 && !m.agreesWith(connected) {
+	if m.cfg.BootstrapExpect > 1 && !m.sameClaimNamesAs(connected) {
 		return voters.Bootstrap{}
 	}
 	return voters.Bootstrap{Expect: m.cfg.BootstrapExpect, Seen: connected, Named: m.cfg.namesFirstVoters()}

@@ -106,7 +106,7 @@ func (m *membership) votersLoop(ctx context.Context) error {
 			}
 		case p := <-m.proposals:
 			m.lastProposalID++
-			m.results[m.lastProposalID] = p.result
+			m.proposalResults[m.lastProposalID] = p.result
 			err = m.step(ctx, p.event(m.lastProposalID, now()))
 		case <-t.C:
 			err = m.observePeers(ctx)
@@ -124,7 +124,7 @@ func (m *membership) votersLoop(ctx context.Context) error {
 // also proposes the first list of voters, and new voters if AutoVoters is set.
 func (m *membership) observePeers(ctx context.Context) error {
 	for _, c := range m.n.replicator.takeCaughtUp() {
-		m.joined.Store(true)
+		m.hadPeers.Store(true)
 		e := voters.CaughtUp{
 			Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation), Hash: c.Hash,
 			With: []voters.Voter{{Name: c.Name, Incarnation: voters.Incarnation(c.Incarnation)}},
@@ -211,8 +211,8 @@ func (m *membership) step(ctx context.Context, e voters.Event) error {
 		case voters.Adopted:
 			m.applyVoters()
 		case voters.Result:
-			if result := m.results[out.ID]; result != nil {
-				delete(m.results, out.ID)
+			if result := m.proposalResults[out.ID]; result != nil {
+				delete(m.proposalResults, out.ID)
 				result <- out.Err
 			}
 		}

@@ -76,9 +76,9 @@ type Config struct {
 }
 
 const (
-	defaultStaleness  = 30 * time.Second
-	defaultAckTimeout = 5 * time.Second
-	maxProbeEvery     = 2 * time.Second // caps the default ProbeEvery, which must stay well below sessionTimeout
+	defaultMaxStaleness = 30 * time.Second
+	defaultAckTimeout   = 5 * time.Second
+	maxProbeEvery       = 2 * time.Second // caps the default ProbeEvery, which must stay well below sessionTimeout
 )
 
 // Intervals of background work.
@@ -109,7 +109,7 @@ func (c *Config) validate() error {
 	}
 
 	if c.MaxStaleness == 0 {
-		c.MaxStaleness = defaultStaleness
+		c.MaxStaleness = defaultMaxStaleness
 	}
 	if c.AckTimeout == 0 {
 		c.AckTimeout = defaultAckTimeout

@@ -55,7 +55,7 @@ func (r *replicator) persistAll(ctx context.Context) error {
 	var w pendingWrite
 	r.mu.Lock()
 	for _, v := range r.core.Vector() {
-		w.progress.needs = append(w.progress.needs, replication.MakeDot(v.Index, v.Number))
+		w.progress.awaited = append(w.progress.awaited, replication.MakeDot(v.Index, v.Number))
 	}
 	r.mu.Unlock()
 	return r.commit(ctx, &w)

@@ -20,14 +20,14 @@ func BenchmarkStart(b *testing.B) {
 		}
 		b.Run(fmt.Sprint(records), func(b *testing.B) {
 			cfg := Config{Name: "n1", Key: testKey, Dir: b.TempDir(), Clock: clocktest.New(start)}
-			n, stop := benchNode(b, cfg)
+			n, stop := runBenchNode(b, cfg)
 			mustWrite(b, n, deny(b, "j1"))
 			stop()
 			addRecordCopies(b, cfg.Dir, records)
 
 			b.ResetTimer()
 			for range b.N {
-				n, stop := benchNode(b, cfg)
+				n, stop := runBenchNode(b, cfg)
 				b.StopTimer()
 				if got := n.Status().Table.Items; got < records {
 					b.Fatalf("the table has %d records, want at least %d", got, records)
@@ -81,8 +81,8 @@ func addRecordCopies(b *testing.B, dir string, records int) {
 	}
 }
 
-// benchNode runs a node until it is ready, and returns it with a function that stops and closes it.
-func benchNode(b *testing.B, cfg Config) (*Node, func()) {
+// runBenchNode runs a node until it is ready, and returns it with a function that stops and closes it.
+func runBenchNode(b *testing.B, cfg Config) (*Node, func()) {
 	b.Helper()
 	n, err := New(cfg)
 	if err != nil {

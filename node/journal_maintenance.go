@@ -27,7 +27,7 @@ type housekeeping struct {
 	// policyIfNeverUsed replaces nextPolicy if this node has never held a record. It lacks the limits on token
 	// lifetimes that nextPolicy inherits from earlier policies, which matter only if records may have expired under
 	// those. It is nil if peers have had records.
-	policyIfBlank *revocation.Policy
+	policyIfNeverUsed *revocation.Policy
 	// configured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
 	configured *revocation.Policy
 
@@ -39,15 +39,15 @@ type housekeeping struct {
 
 // assign adds all metadata that has changed to b.
 func (w *housekeeping) assign(n *Node, b *journal.Batch) {
-	n.putSeen(b) // the claim names seen in tokens
+	n.putTokenStats(b) // the claim names seen in tokens
 
 	// A new policy needs the limits of earlier ones only if this node or a peer has ever held a record.
 	switch {
 	case w.nextPolicy == nil:
-	case w.policyIfBlank == nil:
+	case w.policyIfNeverUsed == nil:
 		n.clearBlank(b)
 	case n.neverUsed.Load():
-		w.nextPolicy = w.policyIfBlank
+		w.nextPolicy = w.policyIfNeverUsed
 	}
 
 	w.origins = n.putOrigins(b)

@@ -31,7 +31,7 @@ type onDisk struct {
 // record that needs it. Files keep records for a while after their expiry, and a start with a wrong clock may load
 // them.
 type shapeDefinition struct {
-	unused bool // no journal file has a record with this shape
+	absentFromFiles bool // no journal file has a record with this shape
 	// idleSince is the time, in Unix ms, since which the table has had no record with this shape. It is 0 if the table
 	// has one, or if housekeeping has not looked yet.
 	idleSince int64
@@ -47,7 +47,7 @@ func (d *shapeDefinition) removable(now int64) bool {
 	if d.idleSince == 0 || d.idleSince > now {
 		d.idleSince = now
 	}
-	return d.unused || now-d.idleSince >= definitionRetention.Milliseconds()
+	return d.absentFromFiles || now-d.idleSince >= definitionRetention.Milliseconds()
 }
 
 // noteShapeUsed notes that the journal has a record with this shape, so its definition must stay.

@@ -26,7 +26,7 @@ func TestBackfillRestoresRefusedPeerRecords(t *testing.T) {
 func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 	inVirtualTime(t, func(t *testing.T) {
 		// Start two linked nodes: a, which has no disk, and b, whose disk can be made to fail.
-		fs := &failingFS{gate: make(chan struct{})}
+		fs := &failingFS{releaseFailure: make(chan struct{})}
 		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
 		m.names = []string{"a", "b"}
 		m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
@@ -71,7 +71,7 @@ func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 		for range 20 {
 			writeNext()
 		}
-		close(fs.gate)
+		close(fs.releaseFailure)
 		m.waitUntil("the disk refuses a batch", lacksRecords)
 		m.waitUntil("the disk takes the later batches", func() bool {
 			s := m.nodes["b"].journal.Stats()
@@ -201,7 +201,7 @@ func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
 	r.closeSilentSessions()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s := r.byName["y"]; s == nil || s.hasEnded() {
+	if s := r.nodeSessions["y"]; s == nil || s.hasEnded() {
 		t.Error("session y was closed as silent, want it open: the node was not reading from it")
 	}
 }

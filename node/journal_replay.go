@@ -237,7 +237,7 @@ func (n *Node) readMeta(disk *replayState) error {
 		if err != nil {
 			return fmt.Errorf("a shape in the journal: %w", err)
 		}
-		n.onDisk.shapes[s.ID()] = &shapeDefinition{unused: true} // until the replay finds a record with this shape
+		n.onDisk.shapes[s.ID()] = &shapeDefinition{absentFromFiles: true} // until the replay finds a record of it
 	}
 
 	for _, key := range n.journal.Keys(metaQuota) {
@@ -256,7 +256,7 @@ const progressLogInterval = 2 * time.Second
 func (n *Node) noteReplayProgress(p journal.Progress) {
 	if p.Files == 0 && p.Records == 0 {
 		// Presize the table. The journal may have many more expired records than there is memory for.
-		n.table.Expect(min(int(p.BytesTotal/entrySize), n.limit))
+		n.table.Expect(min(int(p.BytesTotal/entrySize), n.recordLimit))
 	}
 
 	n.mu.Lock()

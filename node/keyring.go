@@ -49,14 +49,14 @@ type ringState struct {
 	changing sync.Mutex // serializes changes, from writing the file to updating the table
 	// lastAttempted is the newest ring that this node has tried to write to the key file. The file may have it even if
 	// that write failed. changing guards it.
-	attempt revocation.Ring
+	lastAttempted revocation.Ring
 
-	mu          sync.Mutex      // guards the fields below; not held across calls
-	offered     revocation.Ring // the newest ring that a peer has sent
-	tried       revocation.Ring // the last offered ring that this node has tried to use
-	lastFailure string          // why lastTriedOffer is not in force; it is logged once
-	changed     chan struct{}   // closed and replaced when a peer sends its ring, or the ring in force changes
-	wake        chan struct{}   // tells ringLoop that there is an offer
+	mu             sync.Mutex      // guards the fields below; not held across calls
+	offered        revocation.Ring // the newest ring that a peer has sent
+	lastTriedOffer revocation.Ring // the last offered ring that this node has tried to use
+	lastFailure    string          // why lastTriedOffer is not in force; it is logged once
+	changed        chan struct{}   // closed and replaced when a peer sends its ring, or the ring in force changes
+	wake           chan struct{}   // tells ringLoop that there is an offer
 }
 
 func newRingState() ringState {
@@ -94,7 +94,7 @@ func (n *Node) loadRing() error {
 	if err != nil {
 		return err
 	}
-	n.ring.attempt = ring
+	n.ring.lastAttempted = ring
 	if ring == n.table.Ring() {
 		return nil
 	}
@@ -113,8 +113,8 @@ func (n *Node) adoptRing(ring revocation.Ring) error {
 // adoptRingLocked is adoptRing for callers that hold n.ring.changing.
 func (n *Node) adoptRingLocked(ring revocation.Ring) error {
 	state := &n.ring
-	if state.attempt.Compare(ring) > 0 { // never go back: the newer ring may be in the key file already
-		ring = state.attempt
+	if state.lastAttempted.Compare(ring) > 0 { // never go back: the newer ring may be in the key file already
+		ring = state.lastAttempted
 	}
 	switch {
 	case ring.Name() != n.cfg.Key.ID():
@@ -133,7 +133,7 @@ func (n *Node) adoptRingLocked(ring revocation.Ring) error {
 		return err
 	}
 
-	state.attempt = ring
+	state.lastAttempted = ring
 	if n.cfg.RingFile != "" {
 		b, _ := ring.MarshalBinary()
 		if err := atomicfile.Write(n.cfg.RingFile, b); err != nil {
@@ -189,7 +189,7 @@ func (k *ringState) offer(ring revocation.Ring) {
 func (k *ringState) triedOffered() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.tried == k.offered
+	return k.lastTriedOffer == k.offered
 }
 
 // ringLoop adopts the key rings that peers offer and retries failed changes, until ctx ends.
@@ -227,7 +227,7 @@ func (n *Node) ringLoop(ctx context.Context) error {
 		state.mu.Lock()
 		alreadyLogged := state.lastFailure == failure
 		state.lastFailure = failure
-		state.tried = offered
+		state.lastTriedOffer = offered
 		state.mu.Unlock()
 
 		if !n.caughtUp.Load() {
@@ -259,8 +259,8 @@ func (r *replicator) receivedRing(m replication.Keys) {
 func (r *replicator) peerRings() map[string]*view.Keys {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	announced := make(map[string]*view.Keys, len(r.byName))
-	for name, s := range r.byName {
+	announced := make(map[string]*view.Keys, len(r.nodeSessions))
+	for name, s := range r.nodeSessions {
 		announced[name] = s.keys
 	}
 	return announced

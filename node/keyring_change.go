@@ -88,7 +88,7 @@ func (n *Node) tryChangeRing(c KeyChange) (next revocation.Ring, lagging []strin
 
 	base := n.table.Ring()
 	switch {
-	case state.attempt != base:
+	case state.lastAttempted != base:
 		return next, nil, &KeysError{"an earlier change is not on the disk of this node yet"}
 	case c.Add != revocation.Key{}:
 		next, err = base.Add(c.Add)

@@ -22,7 +22,7 @@ func (n *Node) Lagging() bool {
 // and drain too, and a balancer without a fallback would fail every request. And it does not drain if its operator has
 // raised MaxStaleness to ride out outages.
 func (n *Node) Draining() bool {
-	return n.Lagging() && n.cfg.MaxStaleness <= defaultStaleness && n.members.quorumElsewhere()
+	return n.Lagging() && n.cfg.MaxStaleness <= defaultMaxStaleness && n.members.quorumElsewhere()
 }
 
 // quorumElsewhere reports whether the other voters may form a quorum without this node. Only a voter that has announced

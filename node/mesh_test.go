@@ -212,8 +212,8 @@ func claimsAt(t testing.TB, iat time.Time, jti string) *revocation.Claims {
 
 // failingFS is a file system whose writes fail on demand. Its Sync is slow and makes nothing durable.
 type failingFS struct {
-	failuresLeft atomic.Int32  // how many of the next writes fail with errInjected
-	gate         chan struct{} // a failing write blocks until the test closes this
+	failuresLeft   atomic.Int32  // how many of the next writes fail with errInjected
+	releaseFailure chan struct{} // a failing write blocks until the test closes this
 }
 
 func (f *failingFS) open(name string, flag int) (journal.File, error) {
@@ -265,7 +265,7 @@ type failingFile struct {
 
 func (f failingFile) WriteAt(b []byte, at int64) (int, error) {
 	if f.fs.failuresLeft.Load() > 0 && f.fs.failuresLeft.Add(-1) >= 0 {
-		<-f.fs.gate
+		<-f.fs.releaseFailure
 		return 0, errInjected
 	}
 	return f.File.WriteAt(b, at)

@@ -54,7 +54,7 @@ type Node struct {
 	cfg         Config
 	log         hclog.Logger
 	table       *revocation.Table
-	limit       int               // the number of records at which the node is full
+	recordLimit int               // the number of records at which the node is full
 	journal     *journal.Journal  // nil with DurabilityMemory
 	idempotency *idempotencyCache // the results of recent writes, for retries
 	ring        ringState         // coordinates changes of the fingerprint keys
@@ -69,7 +69,7 @@ type Node struct {
 	gate         *admission.Gate // enforces the rights, rate limits and quotas of writers
 	census       census          // statistics from the last scan of the table
 
-	dryRuns dryRuns // recent checks, for dry runs
+	checkSampler checkSampler // recent checks, for dry runs
 
 	tokenStats    tokenStats  // what valid tokens look like, for warnings to writers
 	warnedLockout atomic.Bool // warnIfLockedOut has logged its warning
@@ -124,7 +124,7 @@ func New(cfg Config) (*Node, error) {
 		elapsed:    clock.NewElapsed(cfg.Clock),
 		afterCodec: view.NewAfter(cfg.Key),
 	}
-	n.limit = limit
+	n.recordLimit = limit
 	n.givenPolicy.Store(&cfg.Policy)
 	n.inheritedFrom = map[string]*revocation.Policy{}
 
@@ -140,10 +140,10 @@ func New(cfg Config) (*Node, error) {
 
 	n.idempotency = newIdempotencyCache()
 	n.ring = newRingState()
-	n.dryRuns.recent = revocation.NewSample(sampleSize)
+	n.checkSampler.recent = revocation.NewSample(sampleSize)
 	n.tokenStats.trusted, n.tokenStats.all = revocation.NewSeen(), revocation.NewSeen()
 	n.tokenStats.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
-	n.dryRuns.budget.Store(sampleBurst)
+	n.checkSampler.budget.Store(sampleBurst)
 	n.replicator = newReplicator(n)
 	n.resetClockGuard(time.Time{})
 
@@ -178,7 +178,7 @@ func (n *Node) Run(ctx context.Context) error {
 	g.Go(func() error {
 		return n.every(ctx, tickInterval, func() {
 			n.tick()
-			n.dryRuns.refill()
+			n.checkSampler.refill()
 			n.tokenStats.checkedKinds.Reset()
 			n.tokenStats.rotatedKinds.Reset()
 		})
@@ -218,9 +218,9 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLoweredLifetimes(ctx) }) })
 
 		// From here on, this goroutine frees expired records and cache entries.
-		warned := n.logLongWarnings("")
+		warned := n.logLongRecordWarnings("")
 		return n.every(ctx, n.cfg.SweepEvery, func() {
-			warned = n.logLongWarnings(warned)
+			warned = n.logLongRecordWarnings(warned)
 			if records, _ := n.table.Size(); records > 0 {
 				n.neverUsed.Store(false)
 			}

@@ -38,7 +38,7 @@ func (n *Node) Obstacles() map[string]string {
 	}
 
 	// roles lists the settings in which nodes disagree on the claim that names the user, the session and so on.
-	if list := n.members.peerDifferences().roles(); len(list) > 0 {
+	if list := n.members.peerDifferences().ofClaimNames(); len(list) > 0 {
 		found["claims"] = "some nodes log out by the wrong claim: give all the same " + settings.Names(list)
 	}
 	return found

@@ -27,7 +27,7 @@ func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
 
 	n.policyMu.Lock()
 	defer n.policyMu.Unlock()
-	if err := n.checkReload(configured); err != nil {
+	if err := n.checkReloadedClaimNames(configured); err != nil {
 		return err
 	}
 	return n.replacePolicy(ctx, n.inheritLifetimes(configured, n.Policy(), "the former settings"))
@@ -47,7 +47,7 @@ func (n *Node) replacePolicy(ctx context.Context, configured revocation.Policy) 
 	validated.Unused = current.Unused
 	current.Unused = false
 	next := withLimitsOf(&validated, &current, n.oldLimitsUntil())
-	return n.putInForce(ctx, &housekeeping{nextPolicy: next, policyIfBlank: &validated, configured: &configured})
+	return n.putInForce(ctx, &housekeeping{nextPolicy: next, policyIfNeverUsed: &validated, configured: &configured})
 }
 
 // putInForce stores change.nextPolicy, if there is a journal, and then applies it. The caller holds n.policyMu.
@@ -61,10 +61,10 @@ func (n *Node) putInForce(ctx context.Context, change *housekeeping) error {
 
 	// Without a journal, apply the policy here. The limits of earlier policies matter only if this node or a peer has
 	// held a record.
-	if change.policyIfBlank == nil { // a peer has held a record
+	if change.policyIfNeverUsed == nil { // a peer has held a record
 		n.neverUsed.Store(false)
 	} else if n.Unused() {
-		change.nextPolicy = change.policyIfBlank
+		change.nextPolicy = change.policyIfNeverUsed
 	}
 	n.table.SetPolicy(change.nextPolicy)
 	n.givenPolicy.Store(cmp.Or(change.configured, n.givenPolicy.Load()))

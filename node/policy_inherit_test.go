@@ -24,7 +24,7 @@ func withLifetime(d time.Duration) revocation.Policy {
 
 // oldToken returns the claims of a long-lived token of user: it has no exp, and is 200 days old at the time start. It
 // is Active under a lifetime of ten years, and Unknown under the default of 90 days or less.
-func serviceKey(t *testing.T, user string) *revocation.Claims {
+func oldToken(t *testing.T, user string) *revocation.Claims {
 	t.Helper()
 	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":%q,"iat":%d}`, user, start.AddDate(0, 0, -200).Unix()))
 	if err != nil {
@@ -106,7 +106,7 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 
 			// Change the lifetime, and log one user out at the start of the period and one at its end.
 			setLifetime(c.lifetime)
-			wantStatus(t, n, serviceKey(t, "good"), c.wantDuring)
+			wantStatus(t, n, oldToken(t, "good"), c.wantDuring)
 			mustWrite(t, n, revocation.Request{Match: match(t, "sub=early")})
 			advance(c.period)
 			late := mustWrite(t, n, revocation.Request{Match: match(t, "sub=late")})
@@ -121,9 +121,9 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 			// Restore the lifetime, and wait until short-lived cutoffs are evicted.
 			setLifetime(tenYears)
 			advance(300 * day)
-			wantStatus(t, n, serviceKey(t, "good"), c.wantAfter)
+			wantStatus(t, n, oldToken(t, "good"), c.wantAfter)
 			for _, user := range []string{"early", "late"} {
-				if v := n.Check(serviceKey(t, user)); v.Status == revocation.Active {
+				if v := n.Check(oldToken(t, user)); v.Status == revocation.Active {
 					t.Errorf("Check(revoked token of %s) = %s, want anything else", user, v.Status)
 				}
 			}
@@ -177,7 +177,7 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 				if err != nil {
 					t.Fatalf("a adopting the limits of b: %v", err)
 				}
-				wantServiceKeyStatus(t, a, revocation.Active)
+				wantOldTokenStatus(t, a, revocation.Active)
 			}
 
 			// Node b starts empty, and gets a record from a before it gets a's policy.
@@ -208,7 +208,7 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 			close(letAAnswer)
 			m.waitCaughtUp()
 			pollFromA(b)
-			wantServiceKeyStatus(t, b, c.want)
+			wantOldTokenStatus(t, b, c.want)
 
 			// Whatever its own lifetime, b keeps revocations for ten years, and has stored that.
 			if got := b.Policy().Default.Retained().MaxTokenLifetime; got != tenYears {
@@ -225,9 +225,9 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 }
 
 // wantOldTokenStatus fails the test unless n's table gives the status want to a 200-day-old token that is not revoked.
-func wantServiceKeyStatus(t *testing.T, n *Node, want revocation.Status) {
+func wantOldTokenStatus(t *testing.T, n *Node, want revocation.Status) {
 	t.Helper()
-	if v := n.table.Check(serviceKey(t, "good"), n.Now()); v.Status != want {
+	if v := n.table.Check(oldToken(t, "good"), n.Now()); v.Status != want {
 		t.Fatalf("%s: Check(200-day-old token) = %s (%s), want %s", n.cfg.Name, v.Status, v.Cause, want)
 	}
 }

@@ -17,7 +17,7 @@ type policyMesh struct {
 	t       *testing.T
 	dirs    map[string]string // the data directory of each node
 	running sync.Map          // the running nodes (*Node) by name; unlike mesh.nodes, safe for concurrent use
-	mute    atomic.Bool       // while set, node a does not send its policy
+	muteA   atomic.Bool       // while set, node a does not send its policy
 }
 
 // newPolicyMesh returns a mesh in which no node runs yet. Its nodes are stopped when the test ends.
@@ -39,7 +39,7 @@ func newPolicyMesh(t *testing.T) *policyMesh {
 // policy implements [ClusterConfig.Policy]: it returns the policy that the named node would send.
 func (m *policyMesh) policy(_ context.Context, name, _ string) (revocation.Policy, error) {
 	n, ok := m.running.Load(name)
-	if !ok || name == "a" && m.mute.Load() {
+	if !ok || name == "a" && m.muteA.Load() {
 		return revocation.Policy{}, errors.New("no answer")
 	}
 	b, _ := n.(*Node).PolicyJSON()
@@ -70,7 +70,7 @@ func (m *policyMesh) run(name string, lifetime time.Duration, peers ...string) {
 
 // seedNodeA fills the directory of node a with the data of a single node that has revoked a token under a lifetime of
 // ten years.
-func (m *policyMesh) seed() {
+func (m *policyMesh) seedNodeA() {
 	m.start("a", Config{Name: "a", Key: testKey, Dir: m.dirs["a"], Policy: withLifetime(tenYears)})
 	m.revoke("a")
 	m.stops["a"]()
@@ -96,15 +96,15 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 	// given lifetime.
 	restartBeforeAnswer := func(lifetime time.Duration) func(*policyMesh) {
 		return func(m *policyMesh) {
-			m.seed()
-			m.mute.Store(true)
+			m.seedNodeA()
+			m.muteA.Store(true)
 			m.run("a", tenYears)
 			m.run("b", 0, "a")
 			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
 			time.Sleep(2 * policyWaitTimeout) // in virtual time: longer than b waits for a's policy
 			m.run("b", lifetime, "a")
 			m.run("c", 0, "a", "b")
-			m.mute.Store(false)
+			m.muteA.Store(false)
 		}
 	}
 
@@ -116,13 +116,13 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 		want    revocation.Status // of a 200-day-old token on all nodes: Unknown if the default is a limit
 	}{
 		{"the empty nodes start before the one with data: no limit", func(m *policyMesh) {
-			m.seed()
+			m.seedNodeA()
 			m.run("b", 0)
 			m.run("c", 0, "b")
 			m.run("a", 0, "b", "c")
 		}, revocation.Active},
 		{"the records come through another empty node: no limit", func(m *policyMesh) {
-			m.seed()
+			m.seedNodeA()
 			m.run("b", 0)
 			m.run("c", 0, "b")
 			m.run("a", 0, "b")
@@ -136,7 +136,7 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 		{"b restarts with a's records but not its policy: no limit", restartBeforeAnswer(0), revocation.Active},
 		{"b restarts likewise, and states ten years: no limit", restartBeforeAnswer(tenYears), revocation.Active},
 		{"an empty node has taken a write: the default is a limit", func(m *policyMesh) {
-			m.seed()
+			m.seedNodeA()
 			m.run("b", 0)
 			m.run("c", 0, "b")
 			m.revoke("b")
@@ -148,14 +148,14 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.run("b", 0, "a")
 			m.run("c", 0, "a", "b")
 			// Node a writes under the default, and goes away without having answered another poll.
-			m.mute.Store(true)
+			m.muteA.Store(true)
 			m.revoke("a")
 			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
 			m.stop("a")
 			// The lifetime is raised, and a comes back with an empty disk.
 			m.run("b", tenYears, "c")
 			m.dirs["a"] = m.t.TempDir()
-			m.mute.Store(false)
+			m.muteA.Store(false)
 			m.run("a", tenYears, "b", "c")
 		}, revocation.Unknown},
 	} {
@@ -166,12 +166,12 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 				c.history(m)
 				time.Sleep(policyPollInterval + time.Second) // in virtual time: each node polls its peers again
 				for _, n := range m.nodes {
-					wantServiceKeyStatus(t, n, c.want)
+					wantOldTokenStatus(t, n, c.want)
 				}
 
 				// The outcome survives a restart.
 				m.run("b", 0)
-				wantServiceKeyStatus(t, m.nodes["b"], c.want)
+				wantOldTokenStatus(t, m.nodes["b"], c.want)
 			})
 		})
 	}

@@ -346,7 +346,7 @@ func TestLifetimeCanBeRaisedFreelyUntilFirstRevocation(t *testing.T) {
 
 // policyWithIssuers returns a policy of count issuers with the given token lifetime. Their names begin with prefix, and
 // are padded to 512 bytes to make the policy large.
-func issuersOf(prefix string, count int, lifetime time.Duration) revocation.Policy {
+func policyWithIssuers(prefix string, count int, lifetime time.Duration) revocation.Policy {
 	p := revocation.Policy{Issuers: map[string]revocation.Settings{}}
 	for i := range count {
 		p.Issuers[fmt.Sprintf("%s%0*d", prefix, 512-len(prefix), i)] = revocation.Settings{MaxTokenLifetime: lifetime}
@@ -362,12 +362,12 @@ func TestLargePolicySurvivesRestarts(t *testing.T) {
 	// Run a node on the same directory with each policy in turn. stored is the policy of the previous run.
 	var stored *revocation.Policy
 	for _, p := range []revocation.Policy{
-		issuersOf("a", 1000, 24*time.Hour), // needs many values
-		issuersOf("a", 200, 24*time.Hour),  // shrinks
-		issuersOf("a", 3, 24*time.Hour),    // fits into one value
-		issuersOf("a", 1000, time.Hour),    // grows again, and lowers the lifetime
-		issuersOf("b", 1000, time.Hour),    // replaces all issuers
-		issuersOf("b", 1000, 2*time.Hour),  // raises the lifetime, which leaves a limit for each issuer
+		policyWithIssuers("a", 1000, 24*time.Hour), // needs many values
+		policyWithIssuers("a", 200, 24*time.Hour),  // shrinks
+		policyWithIssuers("a", 3, 24*time.Hour),    // fits into one value
+		policyWithIssuers("a", 1000, time.Hour),    // grows again, and lowers the lifetime
+		policyWithIssuers("b", 1000, time.Hour),    // replaces all issuers
+		policyWithIssuers("b", 1000, 2*time.Hour),  // raises the lifetime, which leaves a limit for each issuer
 	} {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: p})
 		mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
@@ -428,7 +428,7 @@ func TestPutLargeValueReplacesLongerUncommittedValue(t *testing.T) {
 // A policy that can never fit into the journal is refused, by a reload and at the start. Otherwise the node would wait
 // forever for it to be stored.
 func TestPolicyTooLargeForJournalIsRefused(t *testing.T) {
-	huge := issuersOf("a", 6000, time.Hour) // 3 MB of names alone
+	huge := policyWithIssuers("a", 6000, time.Hour) // 3 MB of names alone
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)})
 	defer stop()
 

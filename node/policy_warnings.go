@@ -7,12 +7,12 @@ import (
 // LifetimeWarnings describes the effects of the token lifetimes that an operator may not expect. For revokd's own
 // packages only.
 func (n *Node) LifetimeWarnings() []string {
-	return append(n.tokenStats.all.CutShort(n.Policy(), n.Now()), n.longWarnings()...)
+	return append(n.tokenStats.all.CutShort(n.Policy(), n.Now()), n.longRecordWarnings()...)
 }
 
 // longRecordWarnings returns the warnings that concern long-lived records. Such records keep the origins of many past
 // runs alive, and lifetimes above 400 days can revive revoked tokens or need an upgrade of other nodes.
-func (n *Node) longWarnings() []string {
+func (n *Node) longRecordWarnings() []string {
 	list := n.replicator.originWarnings()
 	if !n.table.Long() {
 		return list
@@ -27,8 +27,8 @@ func (n *Node) longWarnings() []string {
 
 // logLongRecordWarnings logs the warnings of longRecordWarnings as one text, unless that equals last. It returns the
 // text, for the next call.
-func (n *Node) logLongWarnings(last string) string {
-	text := strings.Join(n.longWarnings(), "; ")
+func (n *Node) logLongRecordWarnings(last string) string {
+	text := strings.Join(n.longRecordWarnings(), "; ")
 	if text != last && text != "" {
 		n.log.Warn(text)
 	}

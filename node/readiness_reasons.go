@@ -44,7 +44,7 @@ func (m *membership) whyUnavailable() notready.Reason {
 	}
 
 	// Then comes what the node lacks: a list of voters, the records of the others, or a quorum.
-	differentClaims := m.peerDifferences().roles()
+	differentClaims := m.peerDifferences().ofClaimNames()
 	switch {
 	case st.Config.IsZero() && len(differentClaims) > 0:
 		why = append(why, notready.New(notready.ClaimNames,

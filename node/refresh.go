@@ -32,7 +32,7 @@ const (
 )
 
 func (t Turn) String() string {
-	return nameOf(t, "unknown", "rotated", "repeated", "reused", "revoked")
+	return enumName(t, "unknown", "rotated", "repeated", "reused", "revoked")
 }
 
 // Next has the claims of the successor of a refresh token.
@@ -102,11 +102,11 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	if len(w.staged) == 0 {
 		w.abandon() // release the key ring before waiting for other nodes
 	}
-	if err := w.commit(ctx); err != nil || len(w.progress.needs) == 0 {
+	if err := w.commit(ctx); err != nil || len(w.progress.awaited) == 0 {
 		return results, Receipt{}, err
 	}
 
-	receipt, err := n.replicator.confirm(ctx, w.progress.needs, AckQuorum, 0)
+	receipt, err := n.replicator.confirm(ctx, w.progress.awaited, AckQuorum, 0)
 	if err != nil && !errors.Is(err, ErrAck) {
 		return nil, Receipt{}, err
 	}
@@ -155,7 +155,7 @@ func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 	case result.Turn == TurnRepeated && dot != 0 && w.node.replicator.inVector(replication.Dot(dot)):
 		// A retry writes nothing, but waits until the stored mark is acknowledged. If that is impossible, because the
 		// mark has no dot or follows a gap, the default case writes it again.
-		w.progress.needs = append(w.progress.needs, replication.Dot(dot))
+		w.progress.awaited = append(w.progress.awaited, replication.Dot(dot))
 	default:
 		plan := table.PlanMark(&r.Refresh, mark, stored, r.Grace, now)
 		if err := w.stageMark(plan, r, stored.Class == 0); err != nil {

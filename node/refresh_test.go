@@ -20,9 +20,9 @@ import (
 // rotationCluster is a cluster of the voters a, b and c for tests of refresh tokens. They share one fake clock.
 type rotationCluster struct {
 	*mesh
-	clock  *clocktest.Fake
-	mute   atomic.Bool  // if set, c's messages are dropped as soon as c has stored a rotation
-	lastID atomic.Int64 // the number in the jti of the last token issued
+	clock   *clocktest.Fake
+	muteC   atomic.Bool  // if set, c's messages are dropped as soon as c has stored a rotation
+	lastJTI atomic.Int64 // the number in the jti of the last token issued
 }
 
 // lossyStream is one of c's streams. It drops what c sends if rotationCluster.muteC says so.
@@ -32,7 +32,7 @@ type lossyStream struct {
 }
 
 func (s lossyStream) Send(b []byte) error {
-	if s.m.mute.Load() && s.m.node("c").table.HasMarks(start.UnixMilli()) {
+	if s.m.muteC.Load() && s.m.node("c").table.HasMarks(start.UnixMilli()) {
 		return nil
 	}
 	return s.Stream.Send(b)
@@ -125,7 +125,7 @@ func (m *rotationCluster) heal(links ...string) {
 func (m *rotationCluster) issue(claims string) string {
 	now := m.clock.Now().Unix()
 	return fmt.Sprintf(`{"iss":"i","sub":"alice","jti":"j%d","iat":%d,"exp":%d%s}`,
-		m.lastID.Add(1), now, now+3600, claims)
+		m.lastJTI.Add(1), now, now+3600, claims)
 }
 
 // login returns the payload of the first refresh token of a session.
@@ -311,7 +311,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 	},
 	"10 a rotation survives losing the majority after its read": func(t *testing.T, m *rotationCluster, r0 string) {
 		// c completes the quorum read and writes the mark, but no other node hears of that.
-		m.mute.Store(true)
+		m.muteC.Store(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var a Rotation
 		var receipt Receipt
@@ -327,7 +327,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 
 		// The successor works when the nodes are connected again.
 		m.cut("ac", "bc")
-		m.mute.Store(false)
+		m.muteC.Store(false)
 		m.heal("ac", "bc")
 		m.rotate("a", m.successor(a.Next), TurnRotated)
 	},
@@ -403,7 +403,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 	"a token that is exempted by its jti has successors": func(t *testing.T, m *rotationCluster, _ string) {
 		r0 := m.issue("")
 		m.advanceTo(5)
-		exempt := match(t, fmt.Sprint("jti=j", m.lastID.Load()))
+		exempt := match(t, fmt.Sprint("jti=j", m.lastJTI.Load()))
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice"), Keep: []revocation.Match{exempt}})
 		m.advanceTo(10)
 		r1, _ := m.rotate("a", r0, TurnRotated)

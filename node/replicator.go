@@ -31,8 +31,8 @@ type replicator struct {
 	mu            sync.Mutex
 	core          *replication.Replica            // the state machine; nil until the journal has been read
 	sessions      map[replication.PeerID]*session // with nodes and with clients
-	byName        map[string]*session             // sessions with nodes, not with clients
-	lastPeer      replication.PeerID              // the id of the newest session
+	nodeSessions  map[string]*session             // sessions with nodes, not with clients
+	lastSessionID replication.PeerID              // the id of the newest session
 	ackWaiters    []*ackWaiter                    // writes that wait for the acknowledgements of peers
 	afterWaiters  []*afterWaiter                  // checks that wait for the records of a consistency token
 	readsDone     chan struct{}                   // closed when more quorum reads complete; nil while none is awaited
@@ -72,7 +72,7 @@ const maxReissues = 1 << 14
 
 func newReplicator(n *Node) *replicator {
 	r := &replicator{
-		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), byName: make(map[string]*session),
+		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), nodeSessions: make(map[string]*session),
 		reissueReady: make(chan struct{}, 1),
 		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
 	}
@@ -280,7 +280,7 @@ func (n *Node) setVoters(v replication.Voters, votes bool) {
 func (n *Node) sendControl(to string, message []byte) {
 	n.replicator.mu.Lock()
 	defer n.replicator.mu.Unlock()
-	if s := n.replicator.byName[to]; s != nil {
+	if s := n.replicator.nodeSessions[to]; s != nil {
 		n.replicator.stepLocked(replication.SendControl{Peer: s.id, Message: message})
 	}
 }
@@ -298,7 +298,7 @@ func (r *replicator) takeCaughtUp() []replication.CaughtUp {
 func (r *replicator) connected(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.byName[name] != nil
+	return r.nodeSessions[name] != nil
 }
 
 // publishStaleness makes the current staleness visible to checks, and marks the node as caught up once it is. r.mu must
@@ -307,7 +307,7 @@ func (r *replicator) publishStaleness() {
 	// If no peer has confirmed the wall clock yet, compare now instead of waiting for compareClocks. Writes are refused
 	// until then, and the peer may soon be gone.
 	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
-		m.measureLead()
+		m.updateClockCorrection()
 		for _, p := range r.core.Peers() {
 			m.noteClockAgreement(p)
 		}

@@ -120,7 +120,7 @@ func BenchmarkDifference(b *testing.B) {
 					if node != "c" && peer != "c" {
 						return s
 					}
-					return &observedStream{Stream: s, bytes: &bytes, onHandled: func() {}}
+					return &observedStream{Stream: s, bytesSent: &bytes, onHandled: func() {}}
 				}, "a", "b", "c")
 
 				// Give a and b the records that c lacks.

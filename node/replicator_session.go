@@ -123,14 +123,14 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 		return nil, fmt.Errorf("%w: %w", ErrSession, ErrNotReady)
 	case peer.Name == "":
 		return nil, fmt.Errorf("%w: the peer has no name", ErrSession)
-	case peer.Client && len(r.sessions)-len(r.byName) >= maxClients:
+	case peer.Client && len(r.sessions)-len(r.nodeSessions) >= maxClients:
 		return nil, fmt.Errorf("%w: %d clients", ErrBusy, maxClients)
 	case !peer.Client && peer.Name == r.n.cfg.Name:
 		return nil, fmt.Errorf("%w: the peer has the same name as this node", ErrSession)
 	}
 
 	// There is one session per node. If both nodes have dialed, the one whose name sorts first keeps its connection.
-	if old := r.byName[peer.Name]; old != nil && !peer.Client {
+	if old := r.nodeSessions[peer.Name]; old != nil && !peer.Client {
 		if peer.Dialed != old.peer.Dialed && peer.Dialed != (r.n.cfg.Name < peer.Name) {
 			return nil, fmt.Errorf("%w: there is one already", ErrSession)
 		}
@@ -140,18 +140,18 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 		r.roomFreed.Broadcast()
 	}
 
-	r.lastPeer++
+	r.lastSessionID++
 	s := &session{
-		id: r.lastPeer, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}),
+		id: r.lastSessionID, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}),
 		lastHeard: r.n.cfg.Clock.Mono(),
 	}
 	s.began = s.lastHeard
 	r.sessions[s.id] = s
 	if !peer.Client {
-		r.byName[peer.Name] = s
+		r.nodeSessions[peer.Name] = s
 	}
 	if peer.UniqueIDsOnly {
-		r.countUniqueOnly(1)
+		r.countUniqueIDsOnlyClient(1)
 	}
 	if peer.Earlier && r.earlierClients.Add(1) == 1 {
 		r.n.log.Warn("a client of an earlier release is connected: "+
@@ -177,13 +177,13 @@ func (r *replicator) unregister(s *session) {
 
 	delete(r.sessions, s.id)
 	if s.peer.UniqueIDsOnly {
-		r.countUniqueOnly(-1)
+		r.countUniqueIDsOnlyClient(-1)
 	}
 	if s.peer.Earlier {
 		r.earlierClients.Add(-1)
 	}
-	if r.byName[s.peer.Name] == s {
-		delete(r.byName, s.peer.Name)
+	if r.nodeSessions[s.peer.Name] == s {
+		delete(r.nodeSessions, s.peer.Name)
 	}
 	r.stepLocked(replication.Disconnected{Peer: s.id})
 }

@@ -331,7 +331,7 @@ func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		// Start two linked nodes: a, which has no disk, and b, whose disk can be made to fail.
-		fs := &failingFS{gate: make(chan struct{})}
+		fs := &failingFS{releaseFailure: make(chan struct{})}
 		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
 		m.names = []string{"a", "b"}
 		m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
@@ -349,7 +349,7 @@ func TestCoveredWriteNeedsTheRecordOnDisk(t *testing.T) {
 			return m.nodes["b"].Check(c).Status == revocation.Revoked
 		})
 		_, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
-		close(fs.gate)
+		close(fs.releaseFailure)
 		if !errors.Is(err, journal.ErrDisk) { // ErrAck would claim that the record is durable here
 			t.Fatalf("Write(covered by a record that is not on disk) = %v, want ErrDisk", err)
 		}

@@ -42,16 +42,16 @@ func (n *Node) Digests() map[string]string {
 }
 
 // isClaimNameDifference reports whether d concerns the name of the claim for the user, session, client or tenant.
-func isRole(d settings.Difference) bool { return d.Role }
+func isClaimNameDifference(d settings.Difference) bool { return d.Role }
 
 // isOmittedClaimName reports whether d concerns the name of the claim for the user, session, client or tenant, and this
 // node's settings leave that name out.
-func isOmittedRole(d settings.Difference) bool { return d.Role && d.Unset }
+func isOmittedClaimName(d settings.Difference) bool { return d.Role && d.Unset }
 
 // refuseOmittedClaimName returns an error if the settings leave out a claim name that the stored data was written with.
 // list has the differences between the two.
-func refuseOmittedRole(list []settings.Difference) error {
-	i := slices.IndexFunc(list, isOmittedRole)
+func refuseOmittedClaimName(list []settings.Difference) error {
+	i := slices.IndexFunc(list, isOmittedClaimName)
 	if i < 0 {
 		return nil
 	}
@@ -79,8 +79,8 @@ func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.
 	list := settings.Compare(settings.Set{Policy: configured, Digests: n.Digests()}, before)
 	// If no record was ever written, only a claim name that was left out deserves a warning.
 	if _, blank := n.journal.Get(metaBlank); blank {
-		list = slices.DeleteFunc(list, func(d settings.Difference) bool { return !isOmittedRole(d) })
-	} else if err := refuseOmittedRole(list); err != nil {
+		list = slices.DeleteFunc(list, func(d settings.Difference) bool { return !isOmittedClaimName(d) })
+	} else if err := refuseOmittedClaimName(list); err != nil {
 		return err
 	}
 
@@ -93,11 +93,11 @@ func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.
 
 // checkReloadedClaimNames returns an error if a reloaded policy leaves out a claim name that is in use, as
 // compareWithData does at the start. next must not be validated yet, because validation fills in the default names.
-func (n *Node) checkReload(next revocation.Policy) error {
+func (n *Node) checkReloadedClaimNames(next revocation.Policy) error {
 	if n.cfg.Digests == nil || n.Unused() {
 		return nil
 	}
-	return refuseOmittedRole(settings.Compare(settings.Set{Policy: next}, settings.Set{Policy: *n.Policy()}))
+	return refuseOmittedClaimName(settings.Compare(settings.Set{Policy: next}, settings.Set{Policy: *n.Policy()}))
 }
 
 // unstoredDigests returns the encoded [Node.Digests], or nil if the journal already has them or there are none.
@@ -114,7 +114,7 @@ func (n *Node) unstoredDigests() []byte {
 
 // recentSettingChanges returns how the settings differed from those of the stored data when the node started. After
 // changeWarningDuration it returns nil.
-func (n *Node) changedAtStart() []settings.Difference {
+func (n *Node) recentSettingChanges() []settings.Difference {
 	if list := n.changedSettings.Load(); list != nil && n.cfg.Clock.Mono()-n.startedAt < changeWarningDuration {
 		return *list
 	}
@@ -164,14 +164,14 @@ func (m *membership) publishDifferences(all differences) {
 
 // sameClaimNamesAs reports whether all these nodes are known to use the same claims for the user, session, client and
 // tenant as this one. It is true if this node does not compare settings.
-func (m *membership) agreesWith(nodes []voters.Voter) bool {
+func (m *membership) sameClaimNamesAs(nodes []voters.Voter) bool {
 	if m.cfg.Policy == nil || m.n.cfg.Digests == nil {
 		return true
 	}
 	all := m.peerDifferences()
 	return !slices.ContainsFunc(nodes, func(v voters.Voter) bool {
 		list, heard := all[v.Name]
-		return v.Name != m.n.cfg.Name && (!heard || slices.ContainsFunc(list, isRole))
+		return v.Name != m.n.cfg.Name && (!heard || slices.ContainsFunc(list, isClaimNameDifference))
 	})
 }
 
@@ -184,7 +184,7 @@ func (all differences) list() (list []settings.Difference) {
 }
 
 // ofClaimNames returns the differences in the names of the claims for the user, session, client and tenant.
-func (all differences) roles() []settings.Difference {
+func (all differences) ofClaimNames() []settings.Difference {
 	return slices.DeleteFunc(all.list(), func(d settings.Difference) bool { return !d.Role })
 }
 
@@ -196,12 +196,13 @@ func (m *membership) compareWithVoters() (list []settings.Difference, agreed boo
 	ofVoters := differences{}
 	for _, v := range config.Voters {
 		theirs, heard := all[v.Name]
-		if heard && !slices.ContainsFunc(theirs, isRole) || v.Name == m.n.cfg.Name && len(config.Voters) == 1 {
+		if heard && !slices.ContainsFunc(theirs, isClaimNameDifference) ||
+			v.Name == m.n.cfg.Name && len(config.Voters) == 1 {
 			return nil, true
 		}
 		ofVoters[v.Name] = theirs
 	}
-	return ofVoters.roles(), false
+	return ofVoters.ofClaimNames(), false
 }
 
 // newcomerBlockReason says why this node must not serve yet, if it is new to its cluster and no voter has the same
@@ -246,7 +247,7 @@ func (m *membership) updateNewcomer(ctx context.Context) {
 	switch {
 	case agreed && flagged:
 		b.Put(metaNewcomer, nil)
-	case !agreed && !flagged && len(m.peerDifferences().roles()) > 0:
+	case !agreed && !flagged && len(m.peerDifferences().ofClaimNames()) > 0:
 		b.Put(metaNewcomer, []byte{1})
 	}
 	if len(b.Meta) > 0 && m.n.journal.Append(ctx, b) != nil {
@@ -262,7 +263,7 @@ func (m *membership) updateNewcomer(ctx context.Context) {
 // settingsWarnings returns warnings that name the settings which differ from those of the stored data or of a peer.
 // Unlike [Node.Differences], it leaves out their values and the names of nodes.
 func (n *Node) settingsWarnings() (warnings []string) {
-	if list := n.changedAtStart(); len(list) > 0 {
+	if list := n.recentSettingChanges(); len(list) > 0 {
 		warnings = append(warnings, "settings differ from those that the data was written with: "+settings.Names(list))
 	}
 	if list := n.members.peerDifferences().list(); len(list) > 0 {
@@ -274,7 +275,7 @@ func (n *Node) settingsWarnings() (warnings []string) {
 // Differences describes each setting that differs from the data or from a peer, with both values unless they are keys.
 // For revokd's own packages only.
 func (n *Node) Differences() (texts []string) {
-	for _, d := range n.changedAtStart() {
+	for _, d := range n.recentSettingChanges() {
 		texts = append(texts, d.Text("in the data of the last run"))
 	}
 	all := n.members.peerDifferences()

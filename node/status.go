@@ -66,7 +66,7 @@ func (n *Node) Status() Status {
 		EarlierClients: int(n.replicator.earlierClients.Load()),
 	}
 
-	s.Table.Limit = n.limit
+	s.Table.Limit = n.recordLimit
 	if c := n.census.last.Load(); c != nil {
 		s.Census = *c
 	}

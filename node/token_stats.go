@@ -60,7 +60,7 @@ func (s *tokenStats) reportedBy(name string) *revocation.Seen {
 
 // reliablyShows reports whether finding is true of statistics that no other limited credential can have forged:
 // s.trusted, or the own reports of the writer by. by may be nil.
-func (s *tokenStats) confirms(by *Writer, finding func(*revocation.Seen) bool) bool {
+func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.Seen) bool) bool {
 	if finding(s.trusted) {
 		return true
 	}
@@ -162,15 +162,15 @@ func (m *membership) share(ctx context.Context, name string) {
 func (r *replicator) peerSessions() map[string]replication.PeerID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ids := make(map[string]replication.PeerID, len(r.byName))
-	for name, s := range r.byName {
+	ids := make(map[string]replication.PeerID, len(r.nodeSessions))
+	for name, s := range r.nodeSessions {
 		ids[name] = s.id
 	}
 	return ids
 }
 
 // putTokenStats adds the trusted token statistics to a batch of the journal, if they have changed.
-func (n *Node) putSeen(b *journal.Batch) {
+func (n *Node) putTokenStats(b *journal.Batch) {
 	if seen, changed := n.tokenStats.trusted.Marshal(); changed {
 		n.putLargeValue(b, metaSeen, seen)
 	}

@@ -60,7 +60,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	var receipt Receipt
 	var lost []plannedRequest
 	for attempt := range 1 + maxRewrites {
-		next, err := n.writeOnce(ctx, requests, progress, o)
+		next, err := n.writeIdempotently(ctx, requests, progress, o)
 		if attempt > 0 && errors.Is(err, admission.ErrLate) {
 			// The caller's deadline has passed, so stop. For example, it may have repeated its block at another node
 			// and then unblocked the user. Writing the block again would undo that unblock.
@@ -73,7 +73,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		progress = next
 
 		// The records are durable here. Wait for the other nodes.
-		receipt, err = n.replicator.confirm(ctx, progress.needs, o.Ack, o.AckTimeout)
+		receipt, err = n.replicator.confirm(ctx, progress.awaited, o.Ack, o.AckTimeout)
 		if !o.NoAfter {
 			receipt.After = n.consistencyToken(receipt.Positions)
 			progress.retry.reuseToken(&receipt)
@@ -81,7 +81,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		if err != nil {
 			return progress.results, receipt, err
 		}
-		o.Timing.confirmed()
+		o.Timing.setConfirmed()
 
 		lost = n.superseded(progress)
 		if len(lost) == 0 {
@@ -92,7 +92,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		// An opposite block or unblock has a later timestamp, because another node's clock is ahead. The later call
 		// must win, so the request is written again with a higher timestamp.
 		n.idempotency.forgetKey(o.IdempotencyKey)
-		progress = progress.without(lost)
+		progress = progress.forRewriteOf(lost)
 	}
 
 	// The attempts or the time have run out, and these requests are still not in force.
@@ -127,23 +127,23 @@ func (n *Node) writable() error {
 }
 
 // writeIdempotently calls writeLocally, or returns the result of an earlier call with the same idempotency key.
-func (n *Node) writeOnce(
+func (n *Node) writeIdempotently(
 	ctx context.Context, requests []revocation.Request, progress writeProgress, o WriteOptions,
 ) (writeProgress, error) {
 	if o.IdempotencyKey == "" {
-		return n.write(ctx, requests, progress, o)
+		return n.writeLocally(ctx, requests, progress, o)
 	}
 
 	// The closure captures copies, so that only calls with a key pay for moving them to the heap.
 	captured, options := progress, o
 	return n.idempotency.do(ctx, n.cfg.Clock.Mono(), o.IdempotencyKey, requests, func() (writeProgress, error) {
-		return n.write(ctx, requests, captured, options)
+		return n.writeLocally(ctx, requests, captured, options)
 	})
 }
 
 // writeLocally carries out the requests for which progress has no result yet: it prepares their records, merges them
 // into the table and makes them durable here. Waiting for other nodes is left to Write.
-func (n *Node) write(
+func (n *Node) writeLocally(
 	ctx context.Context, requests []revocation.Request, progress writeProgress, o WriteOptions,
 ) (writeProgress, error) {
 	// A record expires according to this node's token lifetimes. A node that started empty must therefore make them
@@ -166,12 +166,12 @@ func (n *Node) write(
 	if err := w.prepare(requests); err != nil {
 		return writeProgress{}, err
 	}
-	o.Timing.validated()
+	o.Timing.setValidated()
 
 	if err := w.commit(ctx); err != nil {
 		return writeProgress{}, err
 	}
-	o.Timing.durable()
+	o.Timing.setDurable()
 
 	if !progress.isRewrite {
 		n.writeCounts.count(w.progress.results)
@@ -232,7 +232,7 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 		w.plan(requests, first)
 		for i := range w.plans {
 			p := &w.plans[i]
-			if stored, covered, err := w.cover(p); err != nil {
+			if stored, covered, err := w.stampAndCheckCovered(p); err != nil {
 				w.progress.results[p.request].Err = err
 			} else if covered {
 				w.accept(p, &stored, OutcomeCovered)
@@ -314,7 +314,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 // stampAndCheckCovered reports whether the table already covers the whole plan, so that writing it would change
 // nothing. stored is the table's record for the requested revocation. The function also changes p in two ways: it gives
 // a block or unblock its timestamp, and it drops the auxiliary parts that the table already has.
-func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, covered bool, err error) {
+func (w *pendingWrite) stampAndCheckCovered(p *plannedRequest) (stored revocation.Record, covered bool, err error) {
 	table := w.node.table
 	// The timestamp comes first, because it is part of the records that are compared with the table.
 	p.stamp, err = table.StampPlan(p.plan, p.records, w.latestStamp(p.records), w.now(), w.reading.Wall.UnixMilli())
@@ -337,7 +337,7 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 		allCovered = allCovered && covered
 
 		if covered && rev.IsPart() {
-			w.progress.needs = append(w.progress.needs, replication.Dot(dot))
+			w.progress.awaited = append(w.progress.awaited, replication.Dot(dot))
 			continue
 		} else if allCovered {
 			coveringDots = append(coveringDots, replication.Dot(dot))
@@ -352,7 +352,7 @@ func (w *pendingWrite) cover(p *plannedRequest) (stored revocation.Record, cover
 
 	// A covered write stores nothing, but waits until the records that cover it are acknowledged.
 	if allCovered {
-		w.progress.needs = append(w.progress.needs, coveringDots...)
+		w.progress.awaited = append(w.progress.awaited, coveringDots...)
 	}
 	return stored, allCovered, nil
 }
@@ -437,7 +437,7 @@ func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, out
 		result.notes = &notes
 	}
 	if main.Stamped() {
-		w.noteBlock(p)
+		w.trackBlock(p)
 	}
 }
 

@@ -40,14 +40,14 @@ func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
 	}
 	n.replicator.mu.Lock()
 	defer n.replicator.mu.Unlock()
-	r, _ = n.replicator.receipt(&ackWaiter{needs: []replication.Dot{replication.Dot(s.Dot)}, level: AckLocal})
+	r, _ = n.replicator.receipt(&ackWaiter{awaited: []replication.Dot{replication.Dot(s.Dot)}, level: AckLocal})
 	return r, true
 }
 
 // ackWaiter is a write that waits for acknowledgements from other nodes. replicator.mu guards its fields until done is
 // closed.
 type ackWaiter struct {
-	needs []replication.Dot // the last record of each origin that must be acknowledged
+	awaited []replication.Dot // the last record of each origin that must be acknowledged
 	// barriers has, for each node that has acknowledged, that node's version vector at that moment. The acknowledgement
 	// counts only once this node holds all of those records too. That is how a block learns of an opposite unblock that
 	// the other node has already accepted.
@@ -68,7 +68,7 @@ func (r *replicator) confirm(
 
 	// Return at once if the level has been reached already, which is always so for AckLocal.
 	r.mu.Lock()
-	onStack := ackWaiter{needs: lastPerOrigin(needs), level: r.resolveAck(asked)}
+	onStack := ackWaiter{awaited: lastPerOrigin(needs), level: r.resolveAck(asked)}
 	if onStack.level > AckLocal {
 		onStack.barriers = make(map[string][]replication.VectorEntry)
 	}
@@ -82,7 +82,7 @@ func (r *replicator) confirm(
 	*w = onStack
 	w.done = make(chan struct{})
 	r.ackWaiters = append(r.ackWaiters, w)
-	for _, d := range w.needs {
+	for _, d := range w.awaited {
 		r.stepLocked(replication.Await{Dot: d, For: r.waitForAck(w.level)})
 	}
 	r.mu.Unlock()
@@ -183,18 +183,18 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	// Find out which nodes have the awaited records on disk.
 	durableHere := true
 	acked := make(map[string]int) // by node, how many of w.awaited it has acknowledged
-	for _, d := range w.needs {
+	for _, d := range w.awaited {
 		durableHere = durableHere && r.core.Durable(d)
 		for _, name := range r.core.Confirmed(d.Index(), d.Number()) {
 			acked[name]++
 		}
 	}
-	for _, d := range w.needs {
+	for _, d := range w.awaited {
 		if id := r.core.OriginOf(d); id != 0 {
 			receipt.Positions = append(receipt.Positions, Position{id, d.Number()})
 		}
 	}
-	if len(w.needs) == 0 { // nothing was written
+	if len(w.awaited) == 0 { // nothing was written
 		receipt.Ack, receipt.Confirmed = w.level, []string{r.n.cfg.Name}
 		return receipt, true
 	}
@@ -207,10 +207,10 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	}
 	for _, name := range names {
 		self := name == r.n.cfg.Name
-		if acked[name] < len(w.needs) {
+		if acked[name] < len(w.awaited) {
 			delete(w.barriers, name) // if it had acknowledged, it has crashed since, and its barrier may be lost
 		}
-		confirmed := self && durableHere || !self && acked[name] == len(w.needs) && r.caughtUpWith(w, name)
+		confirmed := self && durableHere || !self && acked[name] == len(w.awaited) && r.caughtUpWith(w, name)
 		if !confirmed {
 			receipt.Unconfirmed = append(receipt.Unconfirmed, name)
 			continue

@@ -14,7 +14,7 @@ import (
 func BenchmarkWrite(b *testing.B) {
 	for _, size := range []int{1, MaxBatch} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			n, stop := benchNode(b, Config{
+			n, stop := runBenchNode(b, Config{
 				Name: "n1", Key: testKey, Durability: DurabilityMemory, Store: ttlstore.Config{MaxItems: 1 << 24},
 			})
 			defer stop()
@@ -45,7 +45,7 @@ func BenchmarkWrite(b *testing.B) {
 
 // BenchmarkWriters measures 64 concurrent callers on a node with a journal. Each writes one new revocation at a time.
 func BenchmarkWriters(b *testing.B) {
-	n, stop := benchNode(b, Config{
+	n, stop := runBenchNode(b, Config{
 		Name: "n1", Key: testKey, Dir: b.TempDir(), Store: ttlstore.Config{MaxItems: 1 << 24},
 	})
 	defer stop()

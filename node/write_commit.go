@@ -190,7 +190,7 @@ func (r *replicator) apply(w *pendingWrite) {
 	}
 
 	// It is enough to wait for the last record, because its acknowledgement includes the earlier ones.
-	w.progress.needs = append(w.progress.needs, w.firstDot+replication.Dot(len(w.staged)-1))
+	w.progress.awaited = append(w.progress.awaited, w.firstDot+replication.Dot(len(w.staged)-1))
 	r.awaitDisk(w)
 }
 
@@ -214,7 +214,7 @@ type diskWaiter struct {
 // the disk. It does not block. r.mu must be held.
 func (r *replicator) awaitDisk(w *pendingWrite) {
 	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
-	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.progress.needs, pending) {
+	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.progress.awaited, pending) {
 		w.durable <- nil
 		return
 	}

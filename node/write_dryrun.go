@@ -39,7 +39,7 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 
 	p := &w.plans[0]
 	now := w.now()
-	out.Checks = n.dryRuns.recent.Catch(p.plan, now-sampleMaxAge.Milliseconds())
+	out.Checks = n.checkSampler.recent.Catch(p.plan, now-sampleMaxAge.Milliseconds())
 	out.ShapeLive, _ = n.table.Admits(p.plan.Main().Shape, now, revocation.Admin)
 	if out.ShapeLive {
 		out.ShapeRecords, out.ShapeRecordsEstimated = n.countShape(*p.mainRecord(), now)
@@ -105,19 +105,21 @@ const (
 )
 
 // checkSampler holds a sample of recent checks, from which a dry run estimates the effect of a request.
-type dryRuns struct {
+type checkSampler struct {
 	recent *revocation.Sample // the sampled checks
 	budget atomic.Int32       // how many more checks may be sampled now; near 0 on a busy node
 }
 
 // refill lets sampleRefill more checks be sampled, up to sampleBurst. Concurrent checks can leave the budget negative,
 // which counts as 0.
-func (r *dryRuns) refill() { r.budget.Store(min(max(r.budget.Load(), 0)+sampleRefill, sampleBurst)) }
+func (r *checkSampler) refill() {
+	r.budget.Store(min(max(r.budget.Load(), 0)+sampleRefill, sampleBurst))
+}
 
 // sampleCheck adds a check to the sample for dry runs and to the token statistics, unless the sampling budget is used
 // up. In that case it usually costs only two atomic loads of values that rarely change.
 func (n *Node) sampleCheck(c *revocation.Claims, v *revocation.Verdict) {
-	r := &n.dryRuns
+	r := &n.checkSampler
 	if r.budget.Load() > 0 && r.budget.Add(-1) >= 0 {
 		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
 		n.Saw(c)

@@ -132,7 +132,7 @@ func TestBusyNodeSamplesFewChecks(t *testing.T) {
 
 	// A dry run that blocks everybody counts the sample. It has the initial burst, and what the ticks have added since.
 	blockAll := revocation.Plan{Revocations: []revocation.Revocation{{Class: revocation.ClassBlock}}}
-	got := n.dryRuns.recent.Catch(blockAll, 0)
+	got := n.checkSampler.recent.Catch(blockAll, 0)
 	if got.Checks < sampleBurst || got.Checks > 500 {
 		t.Errorf("the sample has %d checks, want %d to 500", got.Checks, sampleBurst)
 	}
@@ -140,7 +140,8 @@ func TestBusyNodeSamplesFewChecks(t *testing.T) {
 
 // BenchmarkCheckSampled measures a check on an empty node, including its share of the sampling for dry runs.
 func BenchmarkCheckSampled(b *testing.B) {
-	n, stop := benchNode(b, Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start)})
+	n, stop := runBenchNode(b,
+		Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start)})
 	defer stop()
 	c := new(revocation.Claims)
 	c.SetIssuedAt(n.Now())

@@ -44,7 +44,7 @@ type cachedCall struct {
 	size         int           // the number of requests, and so of results
 	expires      time.Duration // when the call leaves the cache, on the monotonic clock
 	done         chan struct{} // closed when the call has finished
-	results      writeProgress // the results, and the records that a retry must wait for
+	progress     writeProgress // the results, and the records that a retry must wait for
 	err          error         // the error of the call as a whole
 	element      *list.Element // in idempotencyCache.order
 }
@@ -95,7 +95,7 @@ func (c *idempotencyCache) do(
 			return writeProgress{}, fmt.Errorf("%w: %w", ctx.Err(), admission.ErrPending)
 		}
 		if existing.err == nil {
-			return existing.results, nil
+			return existing.progress, nil
 		}
 		// The first call has failed, perhaps because its context was cancelled. This call takes over.
 	}
@@ -141,7 +141,7 @@ func (c *idempotencyCache) execute(claimed *cachedCall, fn func() (writeProgress
 	defer func() {
 		// A withdrawal that was refused for lack of a confirmation code is not cached either, because the caller will
 		// retry with the code and the same key.
-		r := claimed.results.results
+		r := claimed.progress.results
 		if claimed.err != nil || len(r) == 1 && errors.Is(r[0].Err, admission.ErrWithdrawal) {
 			c.mu.Lock()
 			c.forget(claimed)
@@ -149,8 +149,8 @@ func (c *idempotencyCache) execute(claimed *cachedCall, fn func() (writeProgress
 		}
 		close(claimed.done)
 	}()
-	claimed.results, claimed.err = fn()
-	return claimed.results, claimed.err
+	claimed.progress, claimed.err = fn()
+	return claimed.progress, claimed.err
 }
 
 // forgetKey removes the cached call with this idempotency key, so that the next call with the key writes again.

@@ -45,7 +45,7 @@ const (
 
 // String returns the name of the acknowledgement level.
 func (a Ack) String() string {
-	return nameOf(a, "default", "local", "quorum", "all")
+	return enumName(a, "default", "local", "quorum", "all")
 }
 
 // Timing has the times at which the phases of a call of [Node.Write] ended, measured from its start. 0 means that the
@@ -67,21 +67,21 @@ func (t *Timing) begin(c clock.Clock) {
 }
 
 // setValidated records the current time in t.Validated. t may be nil.
-func (t *Timing) validated() {
+func (t *Timing) setValidated() {
 	if t != nil {
 		t.Validated = t.elapsed()
 	}
 }
 
 // setDurable records the current time in t.Durable. t may be nil.
-func (t *Timing) durable() {
+func (t *Timing) setDurable() {
 	if t != nil {
 		t.Durable = t.elapsed()
 	}
 }
 
 // setConfirmed records the current time in t.Confirmed. t may be nil.
-func (t *Timing) confirmed() {
+func (t *Timing) setConfirmed() {
 	if t != nil {
 		t.Confirmed = t.elapsed()
 	}

@@ -62,7 +62,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 				"which may not apply this revocation",
 		})
 	}
-	n.advise(&r, &plan, by)
+	n.addAdvice(&r, &plan, by)
 	return plan, nil
 }
 

@@ -12,7 +12,7 @@ import (
 // blocks or unblocks have to be rewritten.
 type writeProgress struct {
 	results   []Result          // one for each request; zero while the request is still to be carried out
-	needs     []replication.Dot // the records that must be acknowledged before the call returns
+	awaited   []replication.Dot // the records that must be acknowledged before the call returns
 	blocks    []plannedRequest  // the call's last block or unblock for each match
 	isRewrite bool              // this is not the first attempt, so the requests have been counted in WriteStats
 	retry     *retryState       // shared with retries under the same idempotency key; nil without a key
@@ -31,7 +31,7 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 // trackBlock remembers a block or unblock, so that Write can check afterwards that no concurrent opposite one has
 // overridden it. It replaces an earlier one of the same call for the same match, or for an equivalent form of it (1 and
 // "1").
-func (w *pendingWrite) noteBlock(p *plannedRequest) {
+func (w *pendingWrite) trackBlock(p *plannedRequest) {
 	match := p.plan.Main().Match
 	w.progress.blocks = slices.DeleteFunc(w.progress.blocks, func(o plannedRequest) bool {
 		return slices.ContainsFunc(o.plan.Revocations, func(r revocation.Revocation) bool {
@@ -59,8 +59,8 @@ const maxRewrites = 3
 
 // forRewriteOf returns the progress for the next attempt: a copy of w in which the lost blocks and unblocks have no
 // result, so that they are written again. w itself must not change, because the idempotency cache may share it.
-func (w writeProgress) without(lost []plannedRequest) writeProgress {
-	next := writeProgress{results: slices.Clone(w.results), needs: slices.Clip(w.needs), isRewrite: true}
+func (w writeProgress) forRewriteOf(lost []plannedRequest) writeProgress {
+	next := writeProgress{results: slices.Clone(w.results), awaited: slices.Clip(w.awaited), isRewrite: true}
 	if w.retry != nil {
 		next.retry = new(retryState)
 	}
@@ -80,8 +80,8 @@ func (w writeProgress) without(lost []plannedRequest) writeProgress {
 type retryState struct {
 	// succeeded is set once a call has found its blocks and unblocks in force. A retry must not rewrite them after
 	// that, or it would undo an opposite call that the caller has made since.
-	succeeded atomic.Bool
-	after     atomic.Pointer[string] // the consistency token that all retries return: see [Receipt.After]
+	succeeded        atomic.Bool
+	consistencyToken atomic.Pointer[string] // the consistency token that all retries return: see [Receipt.After]
 }
 
 // reuseToken stores the consistency token of the first call, and puts it into the receipt of a retry. A new token would
@@ -90,8 +90,8 @@ func (s *retryState) reuseToken(r *Receipt) {
 	if s == nil {
 		return
 	}
-	if after := r.After; !s.after.CompareAndSwap(nil, &after) {
-		r.After = *s.after.Load()
+	if after := r.After; !s.consistencyToken.CompareAndSwap(nil, &after) {
+		r.After = *s.consistencyToken.Load()
 	}
 }
 

@@ -185,7 +185,7 @@ func TestRefusedBlockIsNotReportedSuperseded(t *testing.T) {
 
 	// The quota has room only for the first block.
 	o := WriteOptions{Writer: &Writer{Name: "w"}}
-	progress, err := n.write(t.Context(), requests, newWriteProgress(2, nil), o)
+	progress, err := n.writeLocally(t.Context(), requests, newWriteProgress(2, nil), o)
 	if err != nil || progress.results[0].Err != nil {
 		t.Fatalf("writeLocally = %+v, %v; want no error for the first block", progress.results, err)
 	}
@@ -440,8 +440,8 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 // A revocation that the disk has refused stays in force, so it still counts against the quota. Its retry is covered,
 // and does not count again.
 func TestWriteThatDiskRefusedStillCountsAgainstQuota(t *testing.T) {
-	fs := &failingFS{gate: make(chan struct{})}
-	close(fs.gate) // a failing write returns at once
+	fs := &failingFS{releaseFailure: make(chan struct{})}
+	close(fs.releaseFailure) // a failing write returns at once
 	n := testNode(t, Config{Dir: t.TempDir(), FS: fs, IssuerRecords: 2})
 	w := &Writer{Name: "w"}
 	wantOutcome(t, "the first", writeAs(t, n, w, deny(t, "a")), OutcomeRevoked)

@@ -67,7 +67,7 @@ func checkWithdrawalSupport(voters []string, members []cluster.Member, ofSession
 
 // countUniqueIDsOnlyClient adds delta, 1 or -1, to the number of connected clients whose release assumes that ids are
 // unique ([SessionPeer.UniqueIDsOnly]). Gossip tells the other nodes whether there are any, for [Node.Upgraded].
-func (r *replicator) countUniqueOnly(delta int32) {
+func (r *replicator) countUniqueIDsOnlyClient(delta int32) {
 	count := r.uniqueIDsOnlyClients.Add(delta)
 	if gossip := r.n.Gossip(); gossip != nil && count <= 1 {
 		gossip.UpdateMeta()

@@ -79,11 +79,11 @@ const (
 )
 
 func (o Outcome) String() string {
-	return nameOf(o, "refused", "revoked", "covered", "already_expired", "unblocked", "withdrawn")
+	return enumName(o, "refused", "revoked", "covered", "already_expired", "unblocked", "withdrawn")
 }
 
 // enumName returns the name of a value of an enumeration: names[value], or names[0] if value is out of range.
-func nameOf[T ~uint8](value T, names ...string) string {
+func enumName[T ~uint8](value T, names ...string) string {
 	if int(value) < len(names) {
 		return names[value]
 	}

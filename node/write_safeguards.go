@@ -46,7 +46,7 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		_, ok := s.Lacking(policy, place)
 		return ok
 	}
-	if note, ok := n.tokenStats.all.Lacking(policy, place); ok && n.tokenStats.confirms(by, lacksClaim) {
+	if note, ok := n.tokenStats.all.Lacking(policy, place); ok && n.tokenStats.reliablyShows(by, lacksClaim) {
 		notes = append(notes, note)
 	}
 
@@ -57,7 +57,7 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		return note.Void()
 	}
 	note, ok := n.tokenStats.all.Misprinted(policy, r.Match)
-	if ok && (!note.Void() || n.tokenStats.confirms(by, misprinted)) {
+	if ok && (!note.Void() || n.tokenStats.reliablyShows(by, misprinted)) {
 		notes = append(notes, note)
 	}
 	return notes
@@ -66,7 +66,7 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 // addAdvice adds notes to a plan and corrects its UsableAfter, based on the tokens that the node has seen and on the
 // other rules in force. It never refuses the request: anybody can influence which tokens the node sees, and could
 // otherwise make the logouts of others fail.
-func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) {
+func (n *Node) addAdvice(r *revocation.Request, plan *revocation.Plan, by *Writer) {
 	policy := n.Policy()
 	main := plan.Main()
 	now := n.Now()
@@ -82,7 +82,7 @@ func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) 
 		plan.Notes = append(plan.Notes, nextLogin.Note)
 	}
 	doubtful := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
-	if nextLogin.Doubtful && n.tokenStats.confirms(by, doubtful) {
+	if nextLogin.Doubtful && n.tokenStats.reliablyShows(by, doubtful) {
 		plan.UsableAfter = 0
 	}
 

@@ -17,7 +17,9 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 	s := scratchPool.Get().(*scratch)
 	defer scratchPool.Put(s)
 
-	p := parser{claims: &Claims{others: s.others[:0]}, alsoDecode: true, names: s.names[:0], openMembers: s.openMembers[:0]}
+	p := parser{
+		claims: &Claims{others: s.others[:0]}, alsoDecode: true, names: s.names[:0], openMembers: s.openMembers[:0],
+	}
 	if err := p.parse(payloadString(payload)); err != nil {
 		return nil, nil, err
 	}

@@ -241,7 +241,8 @@ func TestRingSurvivesEncodingAndPrintsNoKey(t *testing.T) {
 		}
 
 		text := fmt.Sprintf("%v %+v %s", want, want, want)
-		if strings.Contains(text, fmt.Sprint(otherKey[:])) || strings.Contains(text, fmt.Sprint(testKey[:])) {
+		if strings.Contains(text, fmt.Sprint(otherKey[:])) || strings.Contains(text, fmt.Sprint(testKey[:])) ||
+			strings.Contains(text, "15 0") {
 			t.Errorf("the ring prints as %q, want no bytes of a key", text)
 		}
 	}

@@ -13,7 +13,7 @@ type rejectedLogin struct {
 	rotationSession string    // the session id under which a reuse of their refresh token is denied; may be empty
 	undated         bool      // the tokens have no time of issue
 	tokenRepeats    bool      // the next login's token will look just the same ([Policy.TokenRepeats])
-	cutoffShape     *Shape    // the shape of the cutoff to withdraw, if the request names one and has no token; else nil
+	cutoffShape     *Shape    // of the cutoff to withdraw, if the request names one and has no token; else nil
 }
 
 // rejectedLoginOf returns the login that the withdrawal r is about. main is what a revocation of r.Match would write.

@@ -225,7 +225,8 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 		of := snap.parentsOf(&s.shape.statesAfterNames, values, s.tweak)
 		switch s.class {
 		case ClassIssuedBefore:
-			if reader.timeAt(of[s.keySlot], pathStamps.to(0)) > max(snap.policy.settings(c.Issuer()).issuedAt(c), noPart) {
+			if reader.timeAt(of[s.keySlot], pathStamps.to(0)) >
+				max(snap.policy.settings(c.Issuer()).issuedAt(c), noPart) {
 				return true
 			}
 		case ClassBlock:

@@ -469,7 +469,7 @@ func TestCachedTokenOnNode(t *testing.T) {
 		cleared, sampled = a.Token == nil, ""
 	}
 
-	q.Parse = true
+	q.NeedsToken = true
 	if a := c.Check(t.Context(), q); a.Token == nil || a.Token.Payload != claims {
 		t.Errorf("Check with Parse has the token %+v, want the payload %s", a.Token, claims)
 	}

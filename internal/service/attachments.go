@@ -18,9 +18,9 @@ type AttachmentLookup struct {
 	Caller *access.Caller     // who asks; without Token, its grants may limit the lookup to one issuer
 
 	// These fields back Lookup.Issuers, so that a lookup allocates nothing.
-	policy *revocation.Policy // the policy that allIssuers was taken from
-	names  []string           // all issuers of policy
-	one    [1]string          // the storage for a list of one issuer
+	policy     *revocation.Policy // the policy that allIssuers was taken from
+	allIssuers []string           // all issuers of policy
+	oneIssuer  [1]string          // the storage for a list of one issuer
 }
 
 // Attached returns the attachment (the Redis value) that was stored with a revocation.
@@ -33,17 +33,17 @@ func (c *Checker) Attached(lookup *AttachmentLookup) revocation.Attached {
 	case policy.Together: // all issuers count as one
 		lookup.Issuers = nil
 	case lookup.Token != nil:
-		lookup.one[0], _ = policy.KnownIssuer(lookup.Token.Issuer())
-		lookup.Issuers = lookup.one[:]
+		lookup.oneIssuer[0], _ = policy.KnownIssuer(lookup.Token.Issuer())
+		lookup.Issuers = lookup.oneIssuer[:]
 	case limited:
 		name, _ := granted.AsString()
-		lookup.one[0], _ = policy.KnownIssuer(name)
-		lookup.Issuers = lookup.one[:]
+		lookup.oneIssuer[0], _ = policy.KnownIssuer(name)
+		lookup.Issuers = lookup.oneIssuer[:]
 	default:
 		if lookup.policy != policy {
-			lookup.policy, lookup.names = policy, policy.IssuerNames()
+			lookup.policy, lookup.allIssuers = policy, policy.IssuerNames()
 		}
-		lookup.Issuers = lookup.names
+		lookup.Issuers = lookup.allIssuers
 	}
 
 	attached := c.replica.Attached(&lookup.Lookup)
@@ -81,12 +81,12 @@ func confineAttachment(req *WriteRequest, resolved *revocation.Request) error {
 
 // MaxAttachedBytes limits the total size of the attachments (Redis values) in one write. It keeps the records that
 // store them within the size of a write.
-const MaxAttached = 128 << 10
+const MaxAttachedBytes = 128 << 10
 
 // CountFitting returns how many of the first items fit into one write, which is at least one unless there are none.
 // size returns the bytes of an item's attachment.
 func CountFitting[T any](items []T, size func(*T) int) int {
-	n, room := min(len(items), MaxWrites), MaxAttached
+	n, room := min(len(items), MaxWrites), MaxAttachedBytes
 	for i := range n {
 		room -= size(&items[i])
 		if room < 0 {

@@ -103,7 +103,7 @@ func describeCall(e *audit.Event, event string, by *Call) {
 // because the write request may have been refused for its length.
 func describeRequest(e *audit.Event, req *WriteRequest) {
 	switch {
-	case req.Target != ByToken && req.Target != ByLogout, req.Reported && req.Scope == ScopeDefault:
+	case req.Target != ByToken && req.Target != ByPrepared, req.Reported && req.Scope == ScopeDefault:
 		e.Target = "match"
 	case req.Scope == ScopeSession:
 		e.Target = "session"
@@ -122,7 +122,7 @@ func describeRequest(e *audit.Event, req *WriteRequest) {
 		e.Rule = "withdraw"
 	}
 
-	e.Comment = truncate(req.Comment, MaxComment)
+	e.Comment = truncate(req.Comment, MaxCommentBytes)
 	if req.Reason != 0 {
 		e.Reason = req.Reason.String()
 	}
@@ -140,7 +140,7 @@ func (j *job) describeResult(e *audit.Event, i int) {
 	binary.BigEndian.PutUint64(e.Match[:8], r.Fingerprint.Hi)
 	binary.BigEndian.PutUint64(e.Match[8:], r.Fingerprint.Lo)
 	e.Also = hexStrings(r.Also())
-	e.About = hexStrings(j.about[i])
+	e.About = hexStrings(j.searchKeys[i])
 	if shape := r.Rule.Shape; shape != nil {
 		e.Rule = r.Rule.Class.String()
 		e.Expires = int64(r.Rule.ExpiresAt)

@@ -29,7 +29,7 @@ func (w *Writer) auditUntrustedJob(ctx context.Context, j *job, line func(int, *
 		line(i, &e)
 		switch {
 		case r.Err == nil && (r.Outcome == node.OutcomeCovered || r.Outcome == node.OutcomeAlreadyExpired):
-			w.untrusted.count(j.by, r.Outcome.String())
+			w.untrusted.countUnchanged(j.by, r.Outcome.String())
 		case r.Err != nil, e.Outcome == "refused", j.by.Caller.Idle && r.Outcome == 0:
 			w.auditRateLimited(ctx, j.by, &e, cmp.Or(r.Err, j.err))
 		default:
@@ -41,7 +41,7 @@ func (w *Writer) auditUntrustedJob(ctx context.Context, j *job, line func(int, *
 
 // AuditRefusal audits a call that was refused before it became a write request, for example for a wrong credential.
 // Such lines are rate limited.
-func (w *Writer) Refused(ctx context.Context, by Call, err error) {
+func (w *Writer) AuditRefusal(ctx context.Context, by Call, err error) {
 	var e audit.Event
 	describeCall(&e, "access", &by)
 	describeError(&e, err)
@@ -50,7 +50,7 @@ func (w *Writer) Refused(ctx context.Context, by Call, err error) {
 
 // CountIgnored counts a verified message of an identity provider that asks for no revocation. The count appears in the
 // next summary in the audit log.
-func (w *Writer) CountIgnored(by Call) { w.untrusted.count(&by, "ignored") }
+func (w *Writer) CountIgnored(by Call) { w.untrusted.countUnchanged(&by, "ignored") }
 
 // Run writes a summary to the audit log of the requests that got no line of their own: once a minute, and when ctx
 // ends.
@@ -80,8 +80,8 @@ const summaryInterval = time.Minute
 // untrustedAudit keeps unauthenticated callers from flooding the audit log. It limits the lines about refusals, and
 // counts the requests that changed nothing for a periodic summary.
 type untrustedAudit struct {
-	lines   *rate.Limiter // limits the lines about refusals
-	dropped atomic.Uint64 // refusals that the rate limit has dropped since the last line
+	refusalLimiter *rate.Limiter // limits the lines about refusals
+	dropped        atomic.Uint64 // refusals that the rate limit has dropped since the last line
 
 	mu        sync.Mutex                      // guards unchanged
 	unchanged map[unchangedKey]unchangedCount // counts of requests that changed nothing, since the last summary
@@ -98,7 +98,7 @@ type unchangedCount struct {
 }
 
 // countUnchanged adds a request that changed nothing to the next summary.
-func (s *untrustedAudit) count(by *Call, outcome string) {
+func (s *untrustedAudit) countUnchanged(by *Call, outcome string) {
 	key := unchangedKey{by.Method, by.Caller.Provider(), outcome}
 	from := access.HostOf(by.From)
 
@@ -125,13 +125,13 @@ var credentialRefusals = []string{
 func (w *Writer) auditRateLimited(ctx context.Context, by *Call, line *audit.Event, err error) {
 	s := &w.untrusted
 	if errors.Is(err, token.ErrExpired) {
-		s.count(by, "expired")
+		s.countUnchanged(by, "expired")
 		return
 	}
 
 	aboutCredential := slices.Contains(credentialRefusals, line.Error) || errors.Is(err, refusal.ErrRole)
-	reserved := !aboutCredential && s.lines.Tokens() < refusalLinesBurst/2
-	allowed := !reserved && s.lines.Allow()
+	reserved := !aboutCredential && s.refusalLimiter.Tokens() < refusalLinesBurst/2
+	allowed := !reserved && s.refusalLimiter.Allow()
 	if !allowed {
 		s.dropped.Add(1)
 		return

@@ -17,9 +17,9 @@ func (c *Checker) Explain(ctx context.Context, req CheckRequest) ([]Explanation,
 	var tokens []revocation.Claims
 	if req.IDs != nil {
 		tokens, res.Err = c.syntheticTokens(req.IDs)
-		addClaims(tokens, req.With)
+		addClaims(tokens, req.ExtraClaims)
 	} else {
-		req.Parse = true
+		req.NeedsToken = true
 		c.parseOrVerify(ctx, &req, &res)
 		if res.Err == nil {
 			tokens = append(tokens, *res.claims)
@@ -50,7 +50,7 @@ func (c *Checker) Explain(ctx context.Context, req CheckRequest) ([]Explanation,
 		for _, s := range steps {
 			step := Step{Step: s}
 			if receipt, ok := c.node.Held(s); ok {
-				step.Held = &receipt
+				step.HeldBy = &receipt
 			}
 			e.Steps = append(e.Steps, step)
 		}
@@ -79,7 +79,7 @@ type Explanation struct {
 // Step is the result of one lookup of a check: that for one combination of claim names (a [revocation.Shape]).
 type Step struct {
 	revocation.Step
-	Held *Receipt // which nodes hold the record that the lookup found; nil if there is none, or that is unknown
+	HeldBy *Receipt // which nodes hold the record that the lookup found; nil if there is none, or that is unknown
 }
 
 // Claims returns the claims of the token that was explained. They are synthetic for a lookup by ids.
@@ -87,8 +87,8 @@ func (e *Explanation) Claims() *revocation.Claims { return e.claims }
 
 // LockoutAdvice says how to let new logins in, if a rule that rejects the explained token may reject them too.
 // Otherwise it is empty.
-func (c *Checker) Advice(e *Explanation) string {
-	if advice := e.Remedy(); advice != "" {
+func (c *Checker) LockoutAdvice(e *Explanation) string {
+	if advice := e.WithdrawalAdvice(); advice != "" {
 		return advice
 	}
 
@@ -110,7 +110,7 @@ func (c *Checker) Advice(e *Explanation) string {
 
 // WithdrawalAdvice says how to withdraw a rule that rejects both this token and the tokens of future logins, such as
 // the revocation of a signing key. It is empty if there is no such rule.
-func (e *Explanation) Remedy() string {
+func (e *Explanation) WithdrawalAdvice() string {
 	for _, s := range e.Steps {
 		// A record for token.nokid, a claim that no real token has, is found by checks that lack the key id.
 		if s.Result == stepresult.MayRevoke && slices.Contains(s.Shape.Names, "token.nokid") {

@@ -8,20 +8,20 @@ import (
 // CheckRequest is the input of a check. It gives the token in one of four ways: as IDs, Claims, Text or Token. The
 // first of these that is set counts.
 type CheckRequest struct {
-	Claims *revocation.Claims // the claims of a token that the caller has verified
-	IDs    *IDs               // identifies tokens by jti, user or other ids
-	With   []revocation.Match // further claims for the synthetic tokens of IDs; only for [Checker.Explain]
-	Text   Text               // a header or cookie that may contain the token
-	Token  string             // the raw token; may have quotes, spaces or an auth scheme around it
+	Claims      *revocation.Claims // the claims of a token that the caller has verified
+	IDs         *IDs               // identifies tokens by jti, user or other ids
+	ExtraClaims []revocation.Match // further claims for the synthetic tokens of IDs; only for [Checker.Explain]
+	Text        Text               // a header or cookie that may contain the token
+	Token       string             // the raw token; may have quotes, spaces or an auth scheme around it
 	// Message is the protocol's request message that Claims came from. It is only passed on to [Checker.OnSample], and
 	// may be nil.
 	Message any
 
-	Freshness Freshness  // how stale the replica may be
-	Read      *FreshRead // lets the checks of one call share a fresh read; may be nil
-	After     []string   // consistency tokens from Revokd-After: the writes that the check must see
-	NoWait    bool       // do not wait for After: the caller has done so with [Checker.Await]
-	Parse     bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
+	Freshness  Freshness  // how stale the replica may be
+	SharedRead *FreshRead // lets the checks of one call share a fresh read; may be nil
+	After      []string   // consistency tokens from Revokd-After: the writes that the check must see
+	NoWait     bool       // do not wait for After: the caller has done so with [Checker.Await]
+	NeedsToken bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
 }
 
 // CheckResult is the result of a [CheckRequest].

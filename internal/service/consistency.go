@@ -24,13 +24,13 @@ func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, 
 	}
 
 	req.Freshness = Freshness{Freshness: node.FreshnessAny}
-	if req.Read != nil && req.Read.done {
-		return true, req.Read.caughtUp
+	if req.SharedRead != nil && req.SharedRead.done {
+		return true, req.SharedRead.caughtUp
 	}
 
 	caughtUp = c.replica.ReadNow(ctx) == nil
-	if req.Read != nil {
-		*req.Read = FreshRead{done: true, caughtUp: caughtUp}
+	if req.SharedRead != nil {
+		*req.SharedRead = FreshRead{done: true, caughtUp: caughtUp}
 	}
 	return true, caughtUp
 }
@@ -43,8 +43,8 @@ func (c *Checker) Await(ctx context.Context, after []string) bool {
 
 // barrier enforces the Revokd-After header (read-your-writes) for checks that bypass [Replica.CheckAfter].
 type barrier struct {
-	missing  bool // the replica lacks a write that a consistency token names
-	readable bool // with writeMissing: the header was not too long; if it was, Revoked stays Revoked
+	writeMissing    bool // the replica lacks a write that a consistency token names
+	withinSizeLimit bool // with writeMissing: the header was not too long; if it was, Revoked stays Revoked
 }
 
 // awaitBarrier waits for the writes that the consistency tokens in after name. Call it before reading the table, so
@@ -53,12 +53,12 @@ func (c *Checker) awaitBarrier(ctx context.Context, after []string) barrier {
 	if c.Await(ctx, after) {
 		return barrier{}
 	}
-	return barrier{missing: true, readable: view.Readable(after)}
+	return barrier{writeMissing: true, withinSizeLimit: view.Readable(after)}
 }
 
 // apply makes a verdict Unknown if the replica lacks an awaited write that could change it.
 func (b barrier) apply(v *revocation.Verdict) {
-	if b.missing {
-		view.Lacking(v, b.readable)
+	if b.writeMissing {
+		view.Lacking(v, b.withinSizeLimit)
 	}
 }

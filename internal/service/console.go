@@ -75,7 +75,7 @@ func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Dura
 	if !w.node.Policy().Together {
 		values["iss"] = revocation.String(signInIssuer)
 	}
-	req := WriteRequest{Target: ByLogout}
+	req := WriteRequest{Target: ByPrepared}
 	req.Match, req.Err = revocation.NewMatch(values)
 	req.ExpiresAt = max(w.checker.Clocks()) + left.Milliseconds()
 	req.Reason = revocation.ReasonLogout

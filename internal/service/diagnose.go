@@ -53,7 +53,7 @@ type Problem struct{ Kind, Message, Fix string }
 func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh string) (*Diagnosis, error) {
 	d := new(Diagnosis)
 	j := &job{by: &by}
-	w.run(ctx, j, "rehearsal", func(ctx context.Context, _ *job) (err error) {
+	w.runAudited(ctx, j, "rehearsal", func(ctx context.Context, _ *job) (err error) {
 		if len(tokens) == 0 || len(tokens) > maxDiagnosedTokens {
 			return refusal.Bad("tokens", "out_of_range", "array", "1 to 8 tokens")
 		}
@@ -61,7 +61,7 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 		// Examine each token on its own. Without an active first token there is nothing to log out.
 		for i, raw := range append(slices.Clip(tokens), refresh) {
 			if i < len(tokens) || raw != "" {
-				err = cmp.Or(err, w.examine(ctx, d, raw, i == len(tokens)))
+				err = cmp.Or(err, w.examineToken(ctx, d, raw, i == len(tokens)))
 			}
 		}
 		active := slices.DeleteFunc(slices.Clone(d.Tokens), func(t *DiagnosedToken) bool { return t.claims == nil })
@@ -81,7 +81,7 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 
 // examineToken verifies and checks a token, and adds it to d with the problems that it has. refresh says that it was
 // passed as the refresh token. An error means that the node cannot check it at the moment.
-func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh bool) error {
+func (w *Writer) examineToken(ctx context.Context, d *Diagnosis, raw string, refresh bool) error {
 	t := &DiagnosedToken{name: fmt.Sprint("token ", len(d.Tokens)+1), raw: raw, Refresh: refresh}
 	duplicate := slices.ContainsFunc(d.Tokens, func(other *DiagnosedToken) bool { return other.raw == raw })
 	d.Tokens = append(d.Tokens, t)
@@ -90,7 +90,7 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 	verified, err := w.checker.verify(ctx, "token", raw)
 	policy := w.node.Policy()
 	refused := refusal.Of(err)
-	fix := strings.Trim(refused.Limit+"; "+fixes[refused.Kind], "; ")
+	fix := strings.Trim(refused.Limit+"; "+tokenRefusalFixes[refused.Kind], "; ")
 	var verdict revocation.Verdict
 	var hint string
 	bare, _ := revocation.Clean("token", raw)
@@ -223,7 +223,7 @@ const (
 )
 
 // tokenRefusalFixes maps each reason why the verifier refuses a token (the kind of the refusal) to a [Problem.Fix].
-var fixes = map[string]string{
+var tokenRefusalFixes = map[string]string{
 	"signature": fixKey, "unknown_key": fixKey, "unsigned": "sign the tokens",
 	"algorithm":        fixKey + "; in an issuers file, see algorithms",
 	"unknown_issuer":   "start the node with the token's iss in --issuer, or add it to the file of --issuers",

@@ -115,7 +115,7 @@ func (w *Writer) tryLogout(
 
 		v, _ = w.node.Explain(w.node.Policy().NextLogin(t.claims, t.Identity, nextLoginAt))
 		out.LocksOut = out.LocksOut || v.Status == revocation.Revoked
-		if v.Status == revocation.Revoked && (kind.endsOthers || !t.repeats()) {
+		if v.Status == revocation.Revoked && (kind.endsOthers || !t.hasRepeatedID()) {
 			d.addProblemOnce("lockout", kind.phrase+" would reject the next login too", revocation.UndatedAdvice(0))
 		}
 	}
@@ -156,7 +156,7 @@ func whoOf(policy *revocation.Policy, by *access.Caller, t *DiagnosedToken) (*re
 
 // hasRepeatedID reports whether the session id or the jti of t is not unique. [Diagnosis.findRepeats] has added a
 // problem for that, so callers do not report its consequences as further problems.
-func (t *DiagnosedToken) repeats() bool { return t.Session.Repeats || t.Token.Repeats }
+func (t *DiagnosedToken) hasRepeatedID() bool { return t.Session.Repeats || t.Token.Repeats }
 
 // checkOutcome adds a problem if a logout has revoked a token that it should leave valid, or the other way round.
 func (d *Diagnosis) checkOutcome(kind logoutKind, t *DiagnosedToken, revoked bool) {
@@ -173,7 +173,7 @@ func (d *Diagnosis) checkOutcome(kind logoutKind, t *DiagnosedToken, revoked boo
 		d.addProblemOnce(revocation.NoteNeedsRefreshToken, message+", the refresh token of this login",
 			"give all tokens of a login the same random sid; or pass the refresh token to each logout, "+
 				"and run doctor with --ignore "+revocation.NoteNeedsRefreshToken)
-	case !everywhere && t.repeats(): // follows from the repeated id, which has been reported
+	case !everywhere && t.hasRepeatedID(): // follows from the repeated id, which has been reported
 	case revoked:
 		d.addProblemOnce("revokes_too_much", message, fixSession)
 	default:

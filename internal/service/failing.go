@@ -20,7 +20,7 @@ import (
 // Warnings returns a message for each cause that makes logouts fail, with its remedy, followed by [Checker.Warnings].
 // It leaves out the causes that already make the node not ready.
 func (w *Writer) Warnings() (list []string) {
-	causes := w.obstacles()
+	causes := w.logoutObstacles()
 	for _, cause := range slices.Sorted(maps.Keys(causes)) {
 		if causes[cause] != "" {
 			list = append(list, "logouts fail: "+causes[cause])
@@ -31,7 +31,7 @@ func (w *Writer) Warnings() (list []string) {
 
 // Collect implements [meter.Collector]. It exports the causes of [Writer.Warnings].
 func (w *Writer) Collect(p *meter.Page) {
-	for cause, message := range w.obstacles() {
+	for cause, message := range w.logoutObstacles() {
 		p.Gauge("revokd_logouts_failing", "1 while logouts fail for this cause; /readyz has the remedy.",
 			float64(min(len(message), 1)), "cause", cause)
 	}
@@ -39,9 +39,9 @@ func (w *Writer) Collect(p *meter.Page) {
 
 // logoutObstacles maps each possible cause of failing logouts to a message, which is empty if the cause does not apply
 // now. To the causes that the node knows, it adds two that show only in recently refused requests.
-func (w *Writer) obstacles() map[string]string {
+func (w *Writer) logoutObstacles() map[string]string {
 	causes := w.node.Obstacles()
-	causes["limit"] = w.overLimit.describe("the last write was", 1)
+	causes["limit"] = w.limitRefusals.describe("the last write was", 1)
 	causes["refused"] = w.failedLogouts.describe("the last logouts were", minFailedLogouts)
 	return causes
 }
@@ -51,7 +51,7 @@ func (w *Writer) obstacles() map[string]string {
 func (w *Writer) trackLimitRefusal(err error) {
 	if err == nil || errors.Is(err, node.ErrQuota) || errors.Is(err, revocation.ErrShapes) ||
 		errors.Is(err, revocation.ErrWriterShapes) {
-		w.overLimit.note(err)
+		w.limitRefusals.record(err)
 	}
 }
 
@@ -67,7 +67,7 @@ type streakState struct {
 
 // record ends the streak if err is nil, and extends it if err is a refusal that a setting can remedy. Concurrent
 // refusals may count as one.
-func (s *refusalStreak) note(err error) {
+func (s *refusalStreak) record(err error) {
 	last := s.last.Load()
 	if err == nil {
 		if last != nil {
@@ -77,7 +77,7 @@ func (s *refusalStreak) note(err error) {
 	}
 
 	r := refusal.Of(err)
-	if remedies[r.Kind] == "" || r.Kind == "missing" && (r.Field == "token" || r.Field == "who.user") {
+	if logoutRemedies[r.Kind] == "" || r.Kind == "missing" && (r.Field == "token" || r.Field == "who.user") {
 		return // no setting helps, for example if a visitor who was not logged in logs out
 	}
 
@@ -95,7 +95,7 @@ func (s *refusalStreak) describe(subject string, minCount int) string {
 	if r == nil || r.count < minCount || time.Since(r.at) >= streakTTL {
 		return ""
 	}
-	return fmt.Sprintf("%s refused with %s: %s", subject, r.kind, remedies[r.kind])
+	return fmt.Sprintf("%s refused with %s: %s", subject, r.kind, logoutRemedies[r.kind])
 }
 
 const (
@@ -107,20 +107,20 @@ const (
 )
 
 // logoutRemedies maps a kind of refusal to advice on the settings that help. Other kinds cause no warning.
-var remedies = map[string]string{
-	"signature": keySettings, "algorithm": keySettings, "unknown_key": keySettings, "keys_unavailable": keySettings,
+var logoutRemedies = map[string]string{
+	"signature": keyRemedy, "algorithm": keyRemedy, "unknown_key": keyRemedy, "keys_unavailable": keyRemedy,
 	"unknown_issuer": "check --issuer or --issuers", "audience": "check the audiences in --issuers",
-	"type": "check the token types in --issuers", "void": claimSettings, "missing": claimSettings,
-	"action": rightsSettings, "grant": rightsSettings, "not_allowed": rightsSettings,
-	"lockout": iatSettings, "next_login": iatSettings,
+	"type": "check the token types in --issuers", "void": claimRemedy, "missing": claimRemedy,
+	"action": rightsRemedy, "grant": rightsRemedy, "not_allowed": rightsRemedy,
+	"lockout": iatRemedy, "next_login": iatRemedy,
 	"quota":  "raise --issuer-records, or records in --credentials",
 	"shapes": "revoke by fewer combinations of claim names; each is freed when its revocations expire",
 }
 
 const (
 	// Advice that several entries of logoutRemedies share.
-	keySettings    = "check --jwt-secret-file, --jwks-url or --issuers"
-	claimSettings  = "check --user-claim and --session-claim"
-	rightsSettings = "check the caller's actions and grants in --credentials, and --user-claim"
-	iatSettings    = "add iat to the tokens, or correct --token-lifetime"
+	keyRemedy    = "check --jwt-secret-file, --jwks-url or --issuers"
+	claimRemedy  = "check --user-claim and --session-claim"
+	rightsRemedy = "check the caller's actions and grants in --credentials, and --user-claim"
+	iatRemedy    = "add iat to the tokens, or correct --token-lifetime"
 )

@@ -33,7 +33,7 @@ type Scratch struct {
 	caller   *access.Caller
 	tokens   []revocation.Claims // the synthetic tokens, one for each issuer
 	issuedAt int64               // the iat of tokens, Unix milliseconds
-	check    revocation.Pending  // the working memory of one check
+	pending  revocation.Pending  // the working memory of one check
 }
 
 // checkIDs checks the synthetic tokens for req.IDs, and sets res.Verdict or res.Err.
@@ -51,7 +51,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 	if res.Err != nil {
 		return
 	}
-	res.Verdict = c.checkAll(tokens, &ids.Scratch.check)
+	res.Verdict = c.checkAll(tokens, &ids.Scratch.pending)
 
 	// The fast path dates its tokens by the jump-filtered clock, which lags after a start, so a cutoff may revoke them
 	// wrongly. If a cutoff has matched, or the jti alone has not sufficed for a verdict (CauseText), check again with
@@ -62,13 +62,13 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 		if res.Err != nil {
 			return
 		}
-		res.Verdict = c.checkAll(tokens, &ids.Scratch.check)
+		res.Verdict = c.checkAll(tokens, &ids.Scratch.pending)
 	}
 
 	// A record stays in the table for a while after it has expired.
 	if ids.IgnoreExpired && res.Verdict.Status == revocation.Revoked {
 		if now := min(c.Clocks()); int64(res.Verdict.Rule.ExpiresAt)*1000 <= now {
-			res.Verdict = c.checkIgnoringExpired(tokens, now, &ids.Scratch.check)
+			res.Verdict = c.checkIgnoringExpired(tokens, now, &ids.Scratch.pending)
 		}
 	}
 	writes.apply(&res.Verdict)
@@ -206,7 +206,7 @@ func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err err
 			}
 			err := errors.Join(t.Set("iss", who.Issuer), t.Set("jti", revocation.String(jti)))
 			for _, m := range layout {
-				err = cmp.Or(err, setClaims(&t, m, issued, now))
+				err = cmp.Or(err, fillSyntheticToken(&t, m, issued, now))
 			}
 			if err != nil {
 				return nil, err
@@ -253,7 +253,7 @@ func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issu
 
 // fillSyntheticToken gives t the claims of m, issued as its iat, and an exp shortly after now. Both times are in Unix
 // milliseconds.
-func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) error {
+func fillSyntheticToken(t *revocation.Claims, m revocation.Match, issued, now int64) error {
 	t.SetIssuedAt(issued)
 	t.SetExpiresAt(now + syntheticLifetimeMillis)
 	for _, name := range m.Names() {

@@ -43,7 +43,7 @@ type LogoutRequest struct {
 func (w *Writer) Logout(
 	ctx context.Context, by Call, req LogoutRequest, opts Options,
 ) (_ Result, _ Receipt, err error) {
-	defer func() { w.failedLogouts.note(err) }()
+	defer func() { w.failedLogouts.record(err) }()
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
 	defer cancel()
 
@@ -81,11 +81,11 @@ func (w *Writer) Logout(
 // summarize merges the results of the plan's write requests into one, with the notes of all. It is based on the first
 // result if that is a cutoff, and otherwise on the first one that changed anything.
 func (p *logoutPlan) summarize(results []Result) Result {
-	r := results[max(0, slices.IndexFunc(results, Changed))]
+	r := results[max(0, slices.IndexFunc(results, IsNewRevocation))]
 	if results[0].Rule.Class == revocation.ClassIssuedBefore { // the caller needs to know the cutoff
 		r = results[0]
 	} else {
-		r.UsableAfter = p.distinctAfter // no cutoff, but a new token must differ from those revoked by hash
+		r.UsableAfter = p.newTokenDiffersAt // no cutoff, but a new token must differ from those revoked by hash
 	}
 
 	notes := p.notes

@@ -37,6 +37,6 @@ func (w *Writer) RevokeToken(
 	for i := range results {
 		err = cmp.Or(err, results[i].Err)
 	}
-	w.logNoMatch(&by, p.notes)
+	w.warnIfTokensMissed(&by, p.notes)
 	return receipt, err
 }

@@ -29,7 +29,7 @@ type logoutPlan struct {
 	err        error                // why the logout fails even if all write requests are stored
 	// newTokenDiffersAt is set if a token without a unique jti is revoked by its hash. A login in the same second would
 	// yield the same token again; one from this time on, in Unix milliseconds, yields another. Otherwise it is 0.
-	distinctAfter int64
+	newTokenDiffersAt int64
 	// mayRevokeOwnRefresh is set if a logout of the other devices may revoke this device's refresh token too.
 	mayRevokeOwnRefresh bool
 
@@ -135,7 +135,7 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 		return err
 	}
 
-	req := WriteRequest{Target: ByLogout, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
+	req := WriteRequest{Target: ByPrepared, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
 	if err := narrowToGrants(p.by, c, &req.Request); err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ func (p *logoutPlan) endSession(t *requestToken) {
 // addSession adds r, a request that ends the session of c, to the plan. It restricts r to the caller's grants, and
 // chooses the time of the cutoff if r is one.
 func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
-	req := WriteRequest{Request: r, Target: ByLogout, Scope: ScopeSession}
+	req := WriteRequest{Request: r, Target: ByPrepared, Scope: ScopeSession}
 	req.Request.Token = c
 	req.Err = narrowToGrants(p.by, c, &req.Request)
 
@@ -82,7 +82,7 @@ func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 		}
 	}
 
-	i := p.add(req)
+	i := p.addRequest(req)
 	if r.Cutoff && req.IssuedBefore == 0 {
 		p.raiseCutoff(i, c, LogoutSession)
 	}
@@ -99,7 +99,7 @@ func (p *logoutPlan) endSuccessors(t *requestToken) {
 
 // endToken plans the revocation of this one token.
 func (p *logoutPlan) endToken(c *revocation.Claims) {
-	req := WriteRequest{Target: ByLogout, Scope: ScopeToken, Request: revocation.Request{Token: c}}
+	req := WriteRequest{Target: ByPrepared, Scope: ScopeToken, Request: revocation.Request{Token: c}}
 	req.Err = p.writer.resolveSingleToken(c, &req, &req.Request)
 	if p.policy.TokenRepeats(c) {
 		req.Err = refusal.Because(&node.LockoutError{}, "the token has no iat, exp or unique jti, so the next login "+
@@ -115,7 +115,7 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 
 	req.Err = cmp.Or(req.Err, narrowToGrants(p.by, c, &req.Request))
 	p.mustRevoke = append(p.mustRevoke, c)
-	p.add(req)
+	p.addRequest(req)
 
 	if _, byHash := req.Match.Get(revocation.TokenSHA256); byHash {
 		// Without a unique jti, a login within the same second would yield an identical, and thus revoked, token.
@@ -124,12 +124,12 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 			at, _ := p.policy.IssuedAt(c)
 			issued = min(issued, at)
 		}
-		p.distinctAfter = max(p.distinctAfter, revocation.UsableAfter(issued+1))
+		p.newTokenDiffersAt = max(p.newTokenDiffersAt, revocation.UsableAfter(issued+1))
 	}
 }
 
 // addRequest adds a write request, unless the plan has an equivalent one, and returns its index in p.requests.
-func (p *logoutPlan) add(req WriteRequest) int {
+func (p *logoutPlan) addRequest(req WriteRequest) int {
 	existing := slices.IndexFunc(p.requests, func(other WriteRequest) bool {
 		return other.Err == nil && other.ExpiresAt == req.ExpiresAt && other.IssuedBefore == req.IssuedBefore &&
 			sameMatch(other.Match, req.Match)

@@ -39,7 +39,9 @@ func (c *Checker) ReadLogout(ctx context.Context, raw string, read ProviderLogou
 }
 
 // ReadKeycloakAction is [Checker.ReadLogout] for a Keycloak admin action, a signed message that names no issuer.
-func (c *Checker) ReadAction(ctx context.Context, raw string, read ProviderLogoutReader) (ProviderLogout, error) {
+func (c *Checker) ReadKeycloakAction(
+	ctx context.Context, raw string, read ProviderLogoutReader,
+) (ProviderLogout, error) {
 	return c.readSigned(ctx, raw, c.verifier.VerifyAction, read)
 }
 
@@ -91,4 +93,4 @@ func (c *Checker) RefetchKeys(issuer string) { c.verifier.Refetch(issuer) }
 
 // IsInForce reports whether the revocation of a successful write request is in force, whether it is new or not. It is
 // not if all its tokens had already expired.
-func Stored(r Result) bool { return r.Outcome != node.OutcomeAlreadyExpired }
+func IsInForce(r Result) bool { return r.Outcome != node.OutcomeAlreadyExpired }

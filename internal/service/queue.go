@@ -18,9 +18,9 @@ import (
 type writeQueue struct {
 	writer *Writer
 
-	mu      sync.Mutex // guards the fields below
-	waiting []*queuedJob
-	writing int // number of goroutines that are draining the queue
+	mu       sync.Mutex // guards the fields below
+	waiting  []*queuedJob
+	drainers int // number of goroutines that are draining the queue
 }
 
 // queuedJob is a job with one write request. Its caller waits on done until the job has its result.
@@ -37,10 +37,10 @@ func (q *writeQueue) write(ctx context.Context, j *job) {
 
 	q.mu.Lock()
 	q.waiting = append(q.waiting, queued)
-	first := q.writing == 0
-	full := len(q.waiting) == maxUrgent+1 // more jobs wait than one write can take
+	first := q.drainers == 0
+	full := len(q.waiting) == maxUrgentRequests+1 // more jobs wait than one write can take
 	if first || full {
-		q.writing++
+		q.drainers++
 	}
 	q.mu.Unlock()
 
@@ -66,7 +66,7 @@ func (q *writeQueue) take(ctx context.Context) []*queuedJob {
 	jobs, n := q.waiting, 0
 	for i, next := range jobs {
 		a, b := jobs[0].by.Caller, next.by.Caller
-		if n < maxUrgent && (a == b || a != nil && b != nil && a.Equal(b)) {
+		if n < maxUrgentRequests && (a == b || a != nil && b != nil && a.Equal(b)) {
 			jobs[n], jobs[i] = next, jobs[n]
 			n++
 		}
@@ -74,7 +74,7 @@ func (q *writeQueue) take(ctx context.Context) []*queuedJob {
 
 	q.waiting = jobs[n:]
 	if len(q.waiting) > 0 {
-		q.writing++
+		q.drainers++
 		go q.run(ctx)
 	}
 	return jobs[:n:n]
@@ -86,7 +86,7 @@ func (q *writeQueue) continueOrRetire() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.waiting) == 0 {
-		q.writing--
+		q.drainers--
 	}
 	return len(q.waiting) > 0
 }
@@ -168,7 +168,7 @@ func (w *Writer) writeShared(ctx context.Context, batch []*queuedJob, handOff fu
 	}()
 
 	// Write on this node first, and only then wait for the others.
-	w.run(ctx, shared, "write", func(ctx context.Context, j *job) error {
+	w.runAudited(ctx, shared, "write", func(ctx context.Context, j *job) error {
 		err := w.commit(ctx, j)
 		if err != nil && len(batch) > 1 && ctx.Err() == nil {
 			return errWriteSeparately

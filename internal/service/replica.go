@@ -51,8 +51,8 @@ func OnNode(n *node.Node, c clock.Clock) Replica { return &nodeReplica{Node: n, 
 // nodeReplica adapts a node to [Replica].
 type nodeReplica struct {
 	*node.Node
-	clock  clock.Clock
-	cached atomic.Int64 // the last result of Node.Wall: milliseconds << 1, with trusted in the low bit
+	clock    clock.Clock
+	lastWall atomic.Int64 // the last result of Node.Wall: milliseconds << 1, with trusted in the low bit
 }
 
 // trustCacheMillis is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the node
@@ -62,7 +62,7 @@ const trustCacheMillis = 100
 // Wall reads the clock, and asks the node whether to trust it only if the cached answer is out of date.
 func (r *nodeReplica) Wall() (ms int64, trusted bool) {
 	ms = r.clock.Now().UnixMilli()
-	if cached := r.cached.Load(); cached>>1 <= ms && ms < cached>>1+trustCacheMillis {
+	if cached := r.lastWall.Load(); cached>>1 <= ms && ms < cached>>1+trustCacheMillis {
 		return ms, cached&1 == 1
 	}
 
@@ -71,6 +71,6 @@ func (r *nodeReplica) Wall() (ms int64, trusted bool) {
 	if trusted {
 		cached++
 	}
-	r.cached.Store(cached)
+	r.lastWall.Store(cached)
 	return ms, trusted
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // MaxCommentBytes is the largest size of [WriteRequest.Comment].
-const MaxComment = 256
+const MaxCommentBytes = 256
 
 // Resolve validates a write request and converts it into a request for the node, within the caller's grants. It
 // verifies the tokens, and turns the target and the exemptions into matches.
@@ -36,13 +36,13 @@ func (w *Writer) resolveOne(
 	switch {
 	case req.Err != nil:
 		err = req.Err
-	case len(req.Comment) > MaxComment:
+	case len(req.Comment) > MaxCommentBytes:
 		err = refusal.Bad("comment", "too_large", "string", "at most 256 bytes")
 	case !utf8.ValidString(req.Comment):
 		err = refusal.Bad("comment", "malformed", "string", "valid UTF-8")
 	case len(req.Exemptions) > revocation.MaxKeeps:
 		err = refusal.Bad("keeps", "too_large", "array", "at most 8")
-	case req.Target == ByLogout, req.Target == ByRecords: // req.Request is ready to use
+	case req.Target == ByPrepared, req.Target == ByRecords: // req.Request is ready to use
 	case req.Target == ByToken:
 		err = w.resolveToken(ctx, by, req, mode, &resolved)
 	case req.Target != ByMatch && req.Target != ByWho:

@@ -50,7 +50,7 @@ func (w *Writer) exemptionMatches(
 	m, err := w.exemptionByID(exemption, cutoff)
 	claims := new(revocation.Claims)
 	if err == nil {
-		err = setClaims(claims, m, w.node.Now(), w.node.Now()) // issued now, so that no cutoff applies
+		err = fillSyntheticToken(claims, m, w.node.Now(), w.node.Now()) // issued now, so that no cutoff applies
 	}
 	return []revocation.Match{m}, claims, err
 }

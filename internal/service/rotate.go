@@ -93,7 +93,7 @@ func (r *rotationCounters) count(results []Rotation, err error) {
 const reuseComment = "a spent refresh token came back"
 
 // RotationCollector returns the collector of revokd_rotations_total.
-func (w *Writer) Rotations() meter.Collector { return w.rotations }
+func (w *Writer) RotationCollector() meter.Collector { return w.rotations }
 
 // Rotate spends refresh tokens, and revokes the sessions of those that were spent before. It returns one result for
 // each renewal, with Err set if that renewal is refused. If err is not nil, no result is valid. Only reuse is audited,
@@ -146,7 +146,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (results [
 		case TurnReused:
 			end, err := w.endSessionRequest(by.Caller, r)
 			logouts = append(logouts, WriteRequest{
-				Request: end, Target: ByLogout, Scope: ScopeSession, Comment: reuseComment, Err: err,
+				Request: end, Target: ByPrepared, Scope: ScopeSession, Comment: reuseComment, Err: err,
 			})
 			reused = append(reused, res)
 		}

@@ -13,9 +13,9 @@ import (
 type Sample struct {
 	Message any // the request message, if the caller has sent claims; nil if it has sent a token
 
-	claims        *revocation.Claims
-	payload, text string       // the token's JSON payload, or else the raw token
-	cached        token.Cached // replaces the fields above after a cache hit; parsed only if Token is called
+	claims       *revocation.Claims
+	payload, raw string       // the token's JSON payload, or else the raw token
+	cached       token.Cached // replaces the fields above after a cache hit; parsed only if Token is called
 }
 
 // sample passes the token of a check to [Checker.OnSample], if that is set. Claims that the caller has parsed are
@@ -28,7 +28,7 @@ func (c *Checker) sample(req *CheckRequest, res *CheckResult) {
 	case res.Token != nil:
 		c.OnSample(Sample{claims: res.claims, payload: res.Token.Payload})
 	case req.Claims == nil:
-		c.OnSample(Sample{claims: res.claims, text: req.Text.Value})
+		c.OnSample(Sample{claims: res.claims, raw: req.Text.Value})
 	case req.Message != nil:
 		c.OnSample(Sample{Message: req.Message})
 	}
@@ -46,8 +46,8 @@ func (s Sample) Token() (payload []byte, kid string) {
 
 	kid, _ = s.claims.Lookup(revocation.HeaderKID).AsString()
 	payload = []byte(s.payload)
-	if s.text != "" {
-		payload = jwtpart.Payload(s.text)
+	if s.raw != "" {
+		payload = jwtpart.Payload(s.raw)
 	}
 	return payload, strings.Clone(kid)
 }

@@ -66,13 +66,16 @@ func (v *VerifiedToken) withDummySignature() string {
 
 // SyncResult is the result of [Checker.Sync].
 type SyncResult struct {
-	Cursor                     // the position that the result covers; the caller passes it to its next call
-	Changed  []revocation.Slot // hash buckets of tokens; a cached verdict whose lease names one is no longer valid
-	FreshFor time.Duration     // how much longer the replica stays within its staleness limit
-	Lagging  bool              // the replica is staler than a healthy one, so the caller should look for another node
-	Cluster  bool              // the node is in a cluster, so reconnecting to its address may reach another node
-	Holds    bool              // the replica has the writes that the caller's consistency tokens name
-	Results  []LeasedResult    // one for each token
+	Cursor // the position that the result covers; the caller passes it to its next call
+	// Changed has hash buckets of tokens. A cached verdict whose lease names one is no longer valid.
+	Changed  []revocation.Slot
+	FreshFor time.Duration // how much longer the replica stays within its staleness limit
+	// Lagging is set if the replica is staler than a healthy one, so the caller should look for another node.
+	Lagging bool
+	// HasPeers is set if the node is in a cluster, so reconnecting to its address may reach another node.
+	HasPeers         bool
+	HasAwaitedWrites bool           // the replica has the writes that the caller's consistency tokens name
+	Results          []LeasedResult // one for each token
 }
 
 // LeasedResult is the result of a check with a lease, which says how long the caller may cache it and which changes
@@ -98,17 +101,17 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 	feed := c.replica.Feed()
 	changes := feed.Changes()
 
-	result.Holds = len(after) == 0 || feed.Holds(ctx, after)
+	result.HasAwaitedWrites = len(after) == 0 || feed.Holds(ctx, after)
 	result.FreshFor = feed.FreshFor()
 	result.Run = changes.Run()
 	limit := feed.MaxStaleness()
 	result.Lagging = limit-result.FreshFor > min(view.MaxHealthyStaleness, limit/2)
-	result.Cluster = c.node != nil && !c.node.Alone()
+	result.HasPeers = c.node != nil && !c.node.Alone()
 
 	result.Position, result.Changed = changes.Since(from.Run, from.Position)
 
 	// The checks need not look for writes that the replica is known to have.
-	if result.Holds {
+	if result.HasAwaitedWrites {
 		after = nil
 	}
 	result.Results = make([]LeasedResult, len(tokens))
@@ -125,7 +128,7 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 		res.CheckResult = c.Check(ctx, CheckRequest{Claims: claims, After: after, NoWait: true})
 		res.Lease = feed.Lease(claims, res.Verdict.Status)
 		if c.OnSample != nil {
-			c.OnSample(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].withDummySignature()})
+			c.OnSample(Sample{claims: claims, payload: tokens[i].Payload, raw: tokens[i].withDummySignature()})
 		}
 	}
 	return result

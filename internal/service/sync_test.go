@@ -120,7 +120,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		// invalidate the cached verdict.
 		r.momentsLeft = moment
 		got := c.Sync(t.Context(), before.Cursor, []string{"the revocation"}, tokens)
-		if (got.Holds || got.FreshFor > 0) && !invalidates(got) {
+		if (got.HasAwaitedWrites || got.FreshFor > 0) && !invalidates(got) {
 			t.Errorf("moment %d: Sync = %+v, want Changed to invalidate the cached verdict", moment, got)
 		}
 
@@ -151,7 +151,7 @@ func TestSyncWithoutTablePromisesNothing(t *testing.T) {
 	if s.Run == "" {
 		t.Error("Sync().Run is empty, want the id of a run")
 	}
-	if s.Holds {
+	if s.HasAwaitedWrites {
 		t.Error("Sync().HasAwaitedWrites = true, want false")
 	}
 	if s.FreshFor != 0 {

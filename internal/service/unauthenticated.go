@@ -47,10 +47,10 @@ func (w *Writer) resolveAndPredict(ctx context.Context, by *access.Caller, req *
 		return false
 	}
 	req.Request = r
-	req.Target = ByLogout // so that Write does not resolve it again
+	req.Target = ByPrepared // so that Write does not resolve it again
 
 	predicted, err := w.node.Foresee(r, writerIdentity(by, false))
-	if err != nil || !Changed(predicted) {
+	if err != nil || !IsNewRevocation(predicted) {
 		return false
 	}
 	if r.ExpiresAt == 0 && predicted.Rule.Class == revocation.ClassDeny {
@@ -60,7 +60,7 @@ func (w *Writer) resolveAndPredict(ctx context.Context, by *access.Caller, req *
 }
 
 // IsNewRevocation reports whether a write request has stored a new revocation.
-func Changed(r Result) bool { return r.Outcome == node.OutcomeRevoked }
+func IsNewRevocation(r Result) bool { return r.Outcome == node.OutcomeRevoked }
 
 // roundUpToHour rounds an expiry in Unix seconds up to a full hour, and returns it in milliseconds. The expiry is
 // computed from the current time, so without rounding each replay of a message would extend it, and count as a change.

@@ -8,8 +8,8 @@ import (
 
 // WithdrawalRequest returns the write request that takes back the denies of a token's session and jti. For a token
 // without iat, it also takes back the cutoffs that reject it. The token may have expired.
-func (w *Writer) Withdrawal(ctx context.Context, raw string) WriteRequest {
-	req := WriteRequest{Target: ByLogout, Request: revocation.Request{Action: revocation.Withdraw}}
+func (w *Writer) WithdrawalRequest(ctx context.Context, raw string) WriteRequest {
+	req := WriteRequest{Target: ByPrepared, Request: revocation.Request{Action: revocation.Withdraw}}
 	t, err := w.checker.verify(ctx, "token", raw)
 	if t == nil {
 		req.Err = err

@@ -32,7 +32,7 @@ const MaxWrites = node.MaxBatch
 
 // maxUrgentRequests is the largest number of requests in an urgent write. A larger write counts as bulk, and is
 // replicated after the urgent ones.
-const maxUrgent = 64
+const maxUrgentRequests = 64
 
 // WriterConfig configures a [Writer].
 type WriterConfig struct {
@@ -61,7 +61,7 @@ type Writer struct {
 	mayMissWarning rate.Sometimes // limits the warning that a write may miss tokens
 
 	// The recent refusals behind [Writer.Warnings].
-	overLimit     refusalStreak // of writes, for a quota or the limit on shapes
+	limitRefusals refusalStreak // of writes, for a quota or the limit on shapes
 	failedLogouts refusalStreak // of logouts, for any cause that a setting can remedy
 }
 
@@ -72,7 +72,7 @@ func NewWriter(c *Checker, cfg WriterConfig) *Writer {
 	w.warnLimiter = rate.NewLimiter(rate.Every(time.Second), 10)
 	w.mayMissWarning.Interval = time.Minute
 	w.queue.writer = w
-	w.untrusted.lines = rate.NewLimiter(refusalLinesPerSecond, refusalLinesBurst)
+	w.untrusted.refusalLimiter = rate.NewLimiter(refusalLinesPerSecond, refusalLinesBurst)
 	return w
 }
 
@@ -90,7 +90,7 @@ type Options struct {
 	Streamed bool
 	// GroupCommit lets a single write request share one write with those of other connections. The other options are
 	// then ignored.
-	Shared bool
+	GroupCommit bool
 }
 
 // job is the state of one write in progress.
@@ -101,11 +101,11 @@ type job struct {
 	options  Options
 
 	// The outcome. results, matches and searchKeys are indexed like requests.
-	results []Result
-	matches []revocation.Match               // the resolved matches; nil unless AuditValues is set
-	about   map[int][]revocation.Fingerprint // let an audit search by tenant or by user find the request
-	receipt Receipt
-	err     error // an error of the whole write
+	results    []Result
+	matches    []revocation.Match               // the resolved matches; nil unless AuditValues is set
+	searchKeys map[int][]revocation.Fingerprint // let an audit search by tenant or by user find the request
+	receipt    Receipt
+	err        error // an error of the whole write
 }
 
 // Write carries out requests in one durable write, and records them in the audit log before it returns. It returns one
@@ -116,17 +116,17 @@ func (w *Writer) Write(
 	ctx context.Context, by Call, requests []WriteRequest, opts Options,
 ) ([]Result, Receipt, error) {
 	j := &job{by: &by, requests: requests, options: opts}
-	if opts.Shared && len(requests) == 1 && by.Err == nil {
+	if opts.GroupCommit && len(requests) == 1 && by.Err == nil {
 		w.queue.write(ctx, j)
 	} else {
-		w.run(ctx, j, "write", w.commit)
+		w.runAudited(ctx, j, "write", w.commit)
 	}
 	return j.results, j.receipt, j.err
 }
 
 // runAudited calls step, which is a write or a dry run, within the deadline and a trace span. It then audits the job
 // under the given event kind, even if step panics, and leaves the error in j.err.
-func (w *Writer) run(ctx context.Context, j *job, event string, step func(context.Context, *job) error) {
+func (w *Writer) runAudited(ctx context.Context, j *job, event string, step func(context.Context, *job) error) {
 	if end, limited := ctx.Deadline(); !limited || time.Until(end) > w.cfg.Deadline {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, w.cfg.Deadline)
@@ -157,7 +157,7 @@ func (w *Writer) run(ctx context.Context, j *job, event string, step func(contex
 
 // resolveJob resolves the job's write requests, and records those that it refuses in j.results. It returns the others:
 // resolved[i] comes from j.requests[index[i]].
-func (w *Writer) resolve(ctx context.Context, j *job) (resolved []revocation.Request, index []int, err error) {
+func (w *Writer) resolveJob(ctx context.Context, j *job) (resolved []revocation.Request, index []int, err error) {
 	resolved = make([]revocation.Request, 0, len(j.requests))
 	index = make([]int, 0, len(j.requests))
 	if w.cfg.AuditValues {
@@ -176,10 +176,10 @@ func (w *Writer) resolve(ctx context.Context, j *job) (resolved []revocation.Req
 				j.matches[i] = r.Match
 			}
 			if about := w.node.About(r.Match); about != nil {
-				if j.about == nil {
-					j.about = map[int][]revocation.Fingerprint{}
+				if j.searchKeys == nil {
+					j.searchKeys = map[int][]revocation.Fingerprint{}
 				}
-				j.about[i] = about
+				j.searchKeys[i] = about
 			}
 		} else if ctx.Err() != nil {
 			return nil, nil, ctx.Err()
@@ -190,7 +190,7 @@ func (w *Writer) resolve(ctx context.Context, j *job) (resolved []revocation.Req
 
 // commit resolves the job's write requests and writes them. It is the only caller of [node.Node.Write].
 func (w *Writer) commit(ctx context.Context, j *job) error {
-	resolved, index, err := w.resolve(ctx, j)
+	resolved, index, err := w.resolveJob(ctx, j)
 	if len(resolved) == 0 {
 		return err
 	}
@@ -198,7 +198,7 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 	opts := j.options.WriteOptions
 	inList := j.options.FirstItem > 0
 	opts.Writer = writerIdentity(j.by.Caller, j.options.WaitForRateLimit)
-	opts.Bulk = opts.Bulk || len(resolved) > maxUrgent
+	opts.Bulk = opts.Bulk || len(resolved) > maxUrgentRequests
 	if inList {
 		opts.Confirmation = ""
 	}
@@ -218,7 +218,7 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 		}
 		j.results[index[i]] = r
 		w.trackLimitRefusal(r.Err)
-		w.logNoMatch(j.by, r.Notes())
+		w.warnIfTokensMissed(j.by, r.Notes())
 		if err := lockoutError(&r, Options{}); err != nil && w.warnLimiter.Allow() {
 			w.cfg.Logger.Warn("a write was stored, but refuses later logins too",
 				"method", j.by.Method, "request", j.by.ID, "hint", refusal.Of(err).Limit)
@@ -231,7 +231,7 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 // warnIfTokensMissed logs a warning if the notes of a write say that it matches no token ([revocation.Note.Void]), or
 // may miss some. The log is needed because few callers read the notes of a successful call, and OAuth clients and
 // identity providers get none.
-func (w *Writer) logNoMatch(by *Call, notes []revocation.Note) {
+func (w *Writer) warnIfTokensMissed(by *Call, notes []revocation.Note) {
 	if i := slices.IndexFunc(notes, revocation.Note.Void); i >= 0 && w.warnLimiter.Allow() {
 		w.cfg.Logger.Warn("a write was stored, but matches no token",
 			"method", by.Method, "request", by.ID, "kind", notes[i].Kind, "hint", notes[i].Message)
@@ -278,8 +278,8 @@ func (w *Writer) convertConfirmError(err error, list bool) error {
 // DryRun predicts the result of [Writer.Write] for one request. It takes the same steps, but stores no revocation.
 func (w *Writer) DryRun(ctx context.Context, by Call, req WriteRequest) (predicted node.Rehearsal, err error) {
 	j := &job{by: &by, requests: []WriteRequest{req}}
-	w.run(ctx, j, "rehearsal", func(ctx context.Context, j *job) error {
-		resolved, _, err := w.resolve(ctx, j)
+	w.runAudited(ctx, j, "rehearsal", func(ctx context.Context, j *job) error {
+		resolved, _, err := w.resolveJob(ctx, j)
 		if len(resolved) == 1 {
 			predicted, err = w.node.Rehearse(resolved[0], writerIdentity(by.Caller, false))
 			j.results[0] = predicted.Result
@@ -331,7 +331,7 @@ func (w *Writer) Change(ctx context.Context, by Call, c Change, do func(context.
 		auditErr := w.appendAudit(ctx, 1, func(_ int, e *audit.Event) {
 			describeCall(e, "cluster", &by)
 			e.Change = c.What
-			e.Name = truncate(c.Name, MaxComment)
+			e.Name = truncate(c.Name, MaxCommentBytes)
 			e.Outcome = "done"
 			describeError(e, err)
 		})

@@ -25,11 +25,11 @@ type Target uint8
 
 // The targets. The zero Target is refused.
 const (
-	ByMatch   Target = iota + 1 // Request.Match; without an issuer, the default one is added
-	ByWho                       // Who; a missing issuer is added as for ByMatch
-	ByToken                     // Token, which is verified first
-	ByLogout                    // Request, used unchanged: revokd built it, e.g. from a verified token
-	ByRecords                   // Request.Records: the fingerprints of a rule to unblock or withdraw
+	ByMatch    Target = iota + 1 // Request.Match; without an issuer, the default one is added
+	ByWho                        // Who; a missing issuer is added as for ByMatch
+	ByToken                      // Token, which is verified first
+	ByPrepared                   // Request, used unchanged: revokd built it, e.g. from a verified token
+	ByRecords                    // Request.Records: the fingerprints of a rule to unblock or withdraw
 )
 
 // Scope says how much a write request with a token revokes: the token, its session or its user.

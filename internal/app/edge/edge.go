@@ -138,7 +138,7 @@ func New(cfg Config) (_ *Edge, err error) {
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
 		Draining: cfg.Node.Draining, Alone: cfg.Alone,
-		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
+		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.AuditRefusal(ctx, by, err) },
 		Warnings: func() []string {
 			list := slices.Concat(cfg.Node.Warnings(), e.writer.Warnings(), KeyWarnings(cfg.Verifier))
 			if cfg.Warning != "" {
@@ -233,7 +233,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 		oauth.New(s.Guard, c, w),
 		library.New(s, c),
 		pages,
-	}, c, w, w.Rotations(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
+	}, c, w, w.RotationCollector(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
 		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds), cfg.Process)
 	return err
 }

@@ -66,7 +66,7 @@ func published(l server.Limits) []struct {
 		{"live claim sets", revocation.MaxLiveShapes, 64, "internal/app/edge TestShapes"},
 		{"of these, introduced by one writer", revocation.WriterShapes, 16, "internal/app/edge TestShapesOfWriters"},
 		{"of these, reserved for admins", revocation.AdminShapes, 8, "internal/app/edge TestShapesOfWriters"},
-		{"comment", service.MaxComment, 256, "internal/app/edge/edgetest TestScripts"},
+		{"comment", service.MaxCommentBytes, 256, "internal/app/edge/edgetest TestScripts"},
 		{"idempotency key", connectapi.MaxKey, 64, "internal/app/edge/edgetest TestScripts"},
 		{"timeout for headers and the TLS handshake", l.Headers, 10 * time.Second, "internal/app/edge TestSilence"},
 		{"timeout for reading a request or a stream's response", l.Read, 15 * time.Second, "internal/app/edge TestSlowBody"},

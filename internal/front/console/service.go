@@ -27,7 +27,7 @@ func (v *request) person() (Caller, error) {
 			return Caller{}, err // the person has not signed in yet
 		} else if err != nil {
 			if method := audited[v.r.URL.Path]; method != "" && v.r.Method == http.MethodPost {
-				v.cfg.Writer.Refused(ctx, service.Call{From: req.From, Method: method}, err)
+				v.cfg.Writer.AuditRefusal(ctx, service.Call{From: req.From, Method: method}, err)
 			}
 			return Caller{}, s.Error(err, Path, "")
 		}
@@ -73,7 +73,7 @@ func (v *request) about(s subject, issuer *string) (answers []explained, err err
 	if err != nil {
 		return nil, err
 	}
-	found, err := v.cfg.Checker.Explain(v.r.Context(), service.CheckRequest{IDs: ids, With: with})
+	found, err := v.cfg.Checker.Explain(v.r.Context(), service.CheckRequest{IDs: ids, ExtraClaims: with})
 	if err != nil {
 		return nil, v.cfg.Server.Error(err, Path, "")
 	}

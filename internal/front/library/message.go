@@ -139,12 +139,12 @@ func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
 	b = strconv.AppendUint(append(b, `","position":`...), s.Position, 10)
 	b = appendSlots(append(b, `,"changed":`...), s.Changed)
 	b = strconv.AppendInt(append(b, `,"fresh_ms":`...), s.FreshFor.Milliseconds(), 10)
-	b = strconv.AppendBool(append(b, `,"holds":`...), s.Holds)
+	b = strconv.AppendBool(append(b, `,"holds":`...), s.HasAwaitedWrites)
 	b = strconv.AppendInt(append(b, `,"pause_ms":`...), pause.Milliseconds(), 10)
 	if s.Lagging {
 		b = append(b, `,"lagging":true`...)
 	}
-	if s.Cluster {
+	if s.HasPeers {
 		b = append(b, `,"cluster":true`...)
 	}
 	b = append(b, `,"features":[],"answers":[`...)

@@ -20,7 +20,7 @@ const KeycloakPath = "/logout/keycloak"
 const actionLifetime = 30 * time.Second
 
 func (f *Front) readAction(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
-	return f.checker.ReadAction(ctx, string(body), action)
+	return f.checker.ReadKeycloakAction(ctx, string(body), action)
 }
 
 // action returns the revocations for an admin action that Keycloak pushes to an OAuth client. A not-before policy

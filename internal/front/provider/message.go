@@ -68,7 +68,7 @@ func eventTime(b json.RawMessage) (ms int64, ok bool) {
 
 func order(scope service.Scope, r revocation.Request) service.WriteRequest {
 	r.Reason, r.Reported = revocation.ReasonLogout, true
-	return service.WriteRequest{Request: r, Target: service.ByLogout, Scope: scope}
+	return service.WriteRequest{Request: r, Target: service.ByPrepared, Scope: scope}
 }
 
 // cutoffAt returns the cutoff that revokes the tokens issued up to when. It rounds up to the end of the second, because

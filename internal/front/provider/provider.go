@@ -156,7 +156,7 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 		f.writer.CountIgnored(by)
 		return nil
 	}
-	if !slices.ContainsFunc(all, service.Stored) { // it is so old that all its tokens have expired
+	if !slices.ContainsFunc(all, service.IsInForce) { // it is so old that all its tokens have expired
 		return nil
 	}
 	// Return an error if an event seems to match no token. Its revocations have been stored anyway, because matching

@@ -109,7 +109,7 @@ func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	s.good++
 	s.counted[kind] = counted{s.counted[kind].n + 1, last}
 	s.mu.Unlock()
-	if slices.ContainsFunc(results, service.Changed) && s.lines.Allow() { // a repeated logout is not logged
+	if slices.ContainsFunc(results, service.IsNewRevocation) && s.lines.Allow() { // a repeated logout is not logged
 		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool {
 			return o.Scope == service.ScopeUser
 		})

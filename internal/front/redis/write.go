@@ -70,7 +70,7 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 		for i := range some {
 			orders[i], o.NoAfter = some[i].order(), o.NoAfter && !some[i].Told
 		}
-		o.Shared = len(list) == 1 && o.NoAfter && list[0].JWT == ""
+		o.GroupCommit = len(list) == 1 && o.NoAfter && list[0].JWT == ""
 		var results []service.Result
 		if results, receipt, err = c.server.cfg.Writer.Write(c.ctx, c.call(c.caller), orders, o); err != nil {
 			break

@@ -50,7 +50,7 @@ func leftover(rest any) error {
 func checkOptions(o service.Options) error {
 	o.FirstItem = 0                              // the node sets this itself for every batch
 	o.WaitForRateLimit, o.NoAfter = false, false // Write uses them to choose between a batch and a stream
-	o.Shared = false                             // only an optimisation
+	o.GroupCommit = false                        // only an optimisation
 	return leftover(o)
 }
 

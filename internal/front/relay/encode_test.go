@@ -91,7 +91,7 @@ func TestUnencodedValuesAreRefused(t *testing.T) {
 	number := claimMatch(t, revocation.Int(7))
 	for name, o := range map[string]service.WriteRequest{
 		"no target":       {},
-		"logout":          {Target: service.ByLogout},
+		"logout":          {Target: service.ByPrepared},
 		"records":         {Target: service.ByRecords},
 		"scope":           {Target: service.ByToken, Scope: service.ScopeUser + 1},
 		"number in match": {Target: service.ByMatch, Request: revocation.Request{Match: number}},

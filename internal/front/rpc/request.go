@@ -115,7 +115,7 @@ func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) servic
 	case m.GetMatch() != nil, m.GetWho() != nil, len(m.GetRecords()) > 0, m.GetRemains() != nil:
 		o.Err = refusal.Bad("token", "conflict", "", "a token takes no match, who, records or threshold")
 	default:
-		o = f.writer.Withdrawal(ctx, m.GetToken())
+		o = f.writer.WithdrawalRequest(ctx, m.GetToken())
 	}
 	o.Action, o.Comment = revocation.Withdraw, m.GetComment()
 	switch r := m.GetRemains().(type) {

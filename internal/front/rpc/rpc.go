@@ -84,7 +84,7 @@ func (f *Front) ask(
 	if m.GetFreshness() == pb.Freshness_FRESHNESS_ANY {
 		server.FailOpen(ctx)
 	}
-	q.NoWait, q.Read = late, read
+	q.NoWait, q.SharedRead = late, read
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
 		return nil, a.Err

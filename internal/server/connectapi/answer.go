@@ -58,7 +58,7 @@ func rule(r revocation.Rule) *pb.Rule {
 // Explanation converts an explanation to its protobuf response.
 func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
 	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.CheckResult)}
-	m.Verdict.Hint = cmp.Or(c.Advice(e), m.Verdict.Hint)
+	m.Verdict.Hint = cmp.Or(c.LockoutAdvice(e), m.Verdict.Hint)
 	for _, s := range e.Steps {
 		step := &pb.ExplainResponse_Step{
 			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),
@@ -72,8 +72,8 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 		if s.Found != nil {
 			step.Found = rule(*s.Found)
 		}
-		if s.Held != nil {
-			step.Held = Receipt(s.Held)
+		if s.HeldBy != nil {
+			step.Held = Receipt(s.HeldBy)
 		}
 		m.Steps = append(m.Steps, step)
 	}

@@ -45,7 +45,7 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	switch {
 	case w.nextPolicy == nil:
 	case w.policyIfNeverUsed == nil:
-		n.clearBlank(b)
+		n.clearNeverUsed(b)
 	case n.neverUsed.Load():
 		w.nextPolicy = w.policyIfNeverUsed
 	}

@@ -28,7 +28,7 @@ type recordWrite struct {
 
 // assign adds the metadata that a restart needs in order to use the records of b.
 func (w *recordWrite) assign(n *Node, b *journal.Batch) {
-	n.clearBlank(b)
+	n.clearNeverUsed(b)
 
 	// Store this node's name as the journal's owner. If a journal has neither a name nor a version vector, readOrigins
 	// guesses the owner from its origins. It could pick a peer, and assume that all of that peer's records are here.

@@ -94,7 +94,7 @@ func (n *Node) oldLimitsUntil() int64 {
 
 // clearNeverUsed records, in memory and in the batch, that this node or a peer has held a record. From then on, raising
 // a token lifetime leaves the old one as a limit for older tokens.
-func (n *Node) clearBlank(b *journal.Batch) {
+func (n *Node) clearNeverUsed(b *journal.Batch) {
 	n.neverUsed.Store(false)
 	if _, blank := n.journal.Get(metaBlank); blank {
 		b.Put(metaBlank, nil)

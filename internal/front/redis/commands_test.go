@@ -59,7 +59,7 @@ func (moody) Rotate(context.Context, service.Call, []service.Renewal) ([]service
 	return make([]service.Rotation, 1), service.Receipt{}, nil
 }
 
-func (moody) Refused(context.Context, service.Call, error) {}
+func (moody) AuditRefusal(context.Context, service.Call, error) {}
 
 func (m moody) Check(context.Context, service.CheckRequest) service.CheckResult {
 	a := service.CheckResult{Status: service.Status(rapid.IntRange(0, int(service.Invalid)).Draw(m.T, "status"))}

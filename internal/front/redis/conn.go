@@ -149,7 +149,7 @@ func (c *conn) fail(text string) {
 	c.reply()
 	c.appendError(text, c.command)
 	if c.command != nil && c.command.Writes {
-		c.server.cfg.Writer.Refused(c.ctx, c.call(c.caller), errCommand)
+		c.server.cfg.Writer.AuditRefusal(c.ctx, c.call(c.caller), errCommand)
 	}
 }
 

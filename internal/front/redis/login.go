@@ -49,7 +49,7 @@ func (c *conn) allow(write bool) error {
 	if r.err == nil {
 		c.caller = r.caller // only on success: batched writes still need the caller, and nil would mean an admin
 	} else if write {
-		c.server.cfg.Writer.Refused(c.ctx, c.call(r.caller), r.err)
+		c.server.cfg.Writer.AuditRefusal(c.ctx, c.call(r.caller), r.err)
 	}
 	return r.err
 }

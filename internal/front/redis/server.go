@@ -38,7 +38,7 @@ type Writer interface {
 		context.Context, service.Call, service.LogoutRequest, service.Options,
 	) (service.Result, service.Receipt, error)
 	Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error)
-	Refused(context.Context, service.Call, error)
+	AuditRefusal(context.Context, service.Call, error)
 }
 
 // Config of a [Server]. All fields are required except Settings, AnyPassword and those for ValuesFile.

@@ -41,7 +41,7 @@ func (fake) Rotate(context.Context, service.Call, []service.Renewal) ([]service.
 	return make([]service.Rotation, 1), service.Receipt{}, nil
 }
 
-func (fake) Refused(context.Context, service.Call, error) {}
+func (fake) AuditRefusal(context.Context, service.Call, error) {}
 
 func (fake) Check(_ context.Context, q service.CheckRequest) service.CheckResult {
 	if q.IDs.JTI == "panic" {

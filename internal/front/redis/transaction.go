@@ -112,7 +112,7 @@ func (c *conn) exec([][]byte) {
 	abort := func(why string) {
 		c.fail(why)
 		if t.writes { // the aborted write may have been a logout, so audit it
-			c.server.cfg.Writer.Refused(c.ctx, c.call(c.caller), errCommand)
+			c.server.cfg.Writer.AuditRefusal(c.ctx, c.call(c.caller), errCommand)
 		}
 	}
 	if t.failed {

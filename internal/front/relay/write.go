@@ -65,8 +65,8 @@ func (f *Front) Write(
 	return results, receipt, nil
 }
 
-// Refused does nothing, because a sidecar has no audit log.
-func (*Front) Refused(context.Context, service.Call, error) {}
+// AuditRefusal does nothing, because a sidecar has no audit log.
+func (*Front) AuditRefusal(context.Context, service.Call, error) {}
 
 // fitting returns how many of the first items fit into one message.
 func (f *Front) fitting(items []*pb.RevokeRequest) int {

@@ -150,7 +150,8 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			// Node a writes under the default, and goes away without having answered another poll.
 			m.muteA.Store(true)
 			m.revoke("a")
-			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
+			// A record that is only in b's memory would be lost with a's disk, and then needs no limit.
+			m.waitUntil("b journals the record", func() bool { return !m.nodes["b"].neverUsed.Load() })
 			m.stop("a")
 			// The lifetime is raised, and a comes back with an empty disk.
 			m.run("b", tenYears, "c")

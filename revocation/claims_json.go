@@ -54,7 +54,7 @@ func (c *Claims) Parse(payload string) error {
 
 // scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
 type scratch struct {
-	names       [48]string // for parser.names
+	names       [48]string // for parser.memberNames
 	openMembers [48]Member // for parser.openMembers
 	others      [48]claim  // for Claims.others
 }
@@ -206,8 +206,8 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 		store = len(name) <= MaxNameBytes // no revocation can use such a long name
 	}
 
-	// In the first pass, only note where the act claim is. In the second pass (p.token is set) this act is nested in an
-	// actor, and names earlier actors.
+	// In the first pass, only note where the act claim is. In the second pass (p.enclosingToken is set) this act is
+	// nested in an actor, and names earlier actors.
 	if key == "act" && store && parent == "" {
 		if p.token != nil {
 			return p.readActors()
@@ -259,8 +259,8 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 	return nil
 }
 
-// rawSince returns the JSON text from the offset start to the current position, which is an object or an array, as a
-// Value of KindUnusable.
+// rawJSONSince returns the JSON text from the offset start to the current position, which is an object or an array, as
+// a Value of KindUnusable.
 func (p *parser) rawSince(start int) Value {
 	return Value{kind: KindUnusable, s: p.in[start:p.pos], n: rawJSON}
 }
@@ -319,7 +319,8 @@ func (p *parser) readValue(depth int, storeElems bool) (Value, error) {
 	return Value{}, p.errExpected("a value")
 }
 
-// readArray reads an array. If storeElems is set, the array is a claim and its elements are appended to p.claims.elems.
+// readArray reads an array. If storeElems is set, the array is a claim and its elements are appended to
+// p.claims.arrayElems.
 func (p *parser) readArray(depth int, storeElems bool) (Value, error) {
 	if depth > MaxDepth {
 		return Value{}, errTooDeep()

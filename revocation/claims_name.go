@@ -70,8 +70,8 @@ func NodeClaim(name string) bool {
 		name == tokenNoUser || name == tokenGiven
 }
 
-// topLevelName returns the canonical name of the member key of the payload. That is key itself, or a JSON pointer if
-// key is empty, begins with a slash or is a reserved name.
+// topLevelClaimName returns the canonical name of the member key of the payload. That is key itself, or a JSON pointer
+// if key is empty, begins with a slash or is a reserved name.
 func topLevelName(key string) string {
 	if key != "" && key[0] != '/' && key != HeaderKID && key != TokenSHA256 && !NodeClaim(key) {
 		return key
@@ -79,7 +79,8 @@ func topLevelName(key string) string {
 	return "/" + escapePointer.Replace(key)
 }
 
-// pointerName returns the canonical name of the member key of the object named parent. The parent "" is the payload.
+// memberClaimName returns the canonical name of the member key of the object named parent. The parent "" is the
+// payload.
 func pointerName(parent, key string) string {
 	if parent == "" {
 		return topLevelName(key)

@@ -6,8 +6,8 @@ type Object []Member
 // Member is a member of an [Object]. Its value is nil, a bool, a float64, a string, an Object, or a []any of these. For
 // revokd's own packages only.
 type Member struct {
-	Name  string
-	Value any
+	Name  string // the key in the JSON object, with its escapes resolved
+	Value any    // the decoded JSON value
 }
 
 // ParseObject is [ParseClaims] for a caller that also needs the payload as encoding/json would decode it. One pass
@@ -32,16 +32,16 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 	return p.claims, p.decoded.(Object), nil
 }
 
-// pushDecoded saves p.decoded, the value just read, on the stack p.openMembers until its object or array ends. name is
-// the name of the member, or "" for an element of an array.
+// pushDecoded saves p.lastDecoded, the value just read, on the stack p.openMembers until its object or array ends. name
+// is the name of the member, or "" for an element of an array.
 func (p *parser) pushDecoded(name string) {
 	if p.alsoDecode {
 		p.openMembers = append(p.openMembers, Member{name, p.decoded})
 	}
 }
 
-// endObject completes a decoded object: it pops its members, p.openMembers[first:], and stores them in p.decoded as an
-// [Object].
+// endObject completes a decoded object: it pops its members, p.openMembers[first:], and stores them in p.lastDecoded as
+// an [Object].
 func (p *parser) endObject(first int) {
 	if p.alsoDecode {
 		p.decoded = append(Object{}, p.openMembers[first:]...)
@@ -49,8 +49,8 @@ func (p *parser) endObject(first int) {
 	}
 }
 
-// endArray completes a decoded array: it pops its elements, p.openMembers[first:], and stores them in p.decoded as a
-// []any.
+// endArray completes a decoded array: it pops its elements, p.openMembers[first:], and stores them in p.lastDecoded as
+// a []any.
 func (p *parser) endArray(first int) {
 	if !p.alsoDecode {
 		return

@@ -15,58 +15,63 @@ import (
 	"pgregory.net/rapid"
 )
 
-// ParseClaims refuses invalid JSON, JSON that parsers read in different ways, and payloads beyond the limits of size
-// and depth. It accepts the closest valid payloads.
+// ParseClaims refuses a payload exactly if it is invalid JSON, is JSON that parsers read in different ways, or exceeds
+// the limit on size or depth.
 func TestParseClaimsRefuses(t *testing.T) {
 	nestedObjects := func(n int) string { return strings.Repeat(`{"a":`, n) + "1" + strings.Repeat("}", n) }
 	nestedArrays := func(n int) string { return `{"a":` + strings.Repeat("[", n) + strings.Repeat("]", n) + `}` }
 
-	for want, payloads := range map[error][]string{
-		ErrInvalid: {
-			// Not exactly one object.
-			``, ` `, `null`, `[]`, `"a"`, `{`, `{}}`, `{} {}`, "{}\x00",
-			// Malformed members.
-			`{"a"}`, `{"a":}`, `{"a":1,}`, `{,}`, `{a:1}`, `{'a':1}`, `{"a":1 "b":2}`, `{"a" 1}`,
-			// Malformed numbers.
-			`{"a":01}`, `{"a":+1}`, `{"a":.5}`, `{"a":1.}`, `{"a":1e}`, `{"a":-}`, `{"a":0x1}`, `{"a":NaN}`,
-			// Malformed keywords and arrays.
-			`{"a":tru}`, `{"a":True}`, `{"a":nul}`, `{"a":[1,]}`, `{"a":[1 2]}`, `{"a":[}`, `{"a":[`,
-			// Malformed strings.
-			`{"a":"`, `{"a":"\`, `{"a":"\x"}`, `{"a":"\u12"}`, `{"a":"\u+123"}`,
-			"{\"a\":\"\n\"}", "{\"a\":\"\\n\x01\"}",
-			// Lone surrogates.
-			`{"a":"\ud800"}`, `{"a":"\udc00"}`, `{"a":"\ud800\ud800"}`, `{"a":"\ud800x"}`, `{"\ud800":1}`,
-			// Invalid UTF-8, and a byte order mark.
-			"{\"a\":\"\xff\"}", "{\"\xff\":1}", "{\"a\":\"\xed\xa0\x80\"}", "\xef\xbb\xbf{}",
-			// Too large or too deep.
-			`{"a":"` + strings.Repeat("x", MaxPayloadBytes) + `"}`,
-			nestedObjects(MaxDepth + 1), nestedArrays(MaxDepth),
-			`{"a":` + strings.Repeat("[", 4000), strings.Repeat(`{"a":`, 1600),
-		},
-		ErrDuplicateClaim: {
-			`{"a":1,"a":1}`, `{"a":1,"\u0061":2}`, `{"\/":1,"/":2}`, `{"":1,"":2}`,
-			`{"o":{"a":1,"a":2}}`, `{"o":[{"a":1,"a":2}]}`, `{"iss":"a","x":{"iss":"c"},"iss":"b"}`,
-		},
-	} {
-		for _, payload := range payloads {
-			c, err := ParseClaims([]byte(payload))
-			if c != nil || !errors.Is(err, want) {
-				t.Errorf("ParseClaims(%.60q) = %v, %v, want nil, %v", payload, c, err, want)
+	t.Run("bad payloads are refused", func(t *testing.T) {
+		for want, payloads := range map[error][]string{
+			ErrInvalid: {
+				// Not exactly one object.
+				``, ` `, `null`, `[]`, `"a"`, `{`, `{}}`, `{} {}`, "{}\x00",
+				// Malformed members.
+				`{"a"}`, `{"a":}`, `{"a":1,}`, `{,}`, `{a:1}`, `{'a':1}`, `{"a":1 "b":2}`, `{"a" 1}`,
+				// Malformed numbers.
+				`{"a":01}`, `{"a":+1}`, `{"a":.5}`, `{"a":1.}`, `{"a":1e}`, `{"a":-}`, `{"a":0x1}`, `{"a":NaN}`,
+				// Malformed keywords and arrays.
+				`{"a":tru}`, `{"a":True}`, `{"a":nul}`, `{"a":[1,]}`, `{"a":[1 2]}`, `{"a":[}`, `{"a":[`,
+				// Malformed strings.
+				`{"a":"`, `{"a":"\`, `{"a":"\x"}`, `{"a":"\u12"}`, `{"a":"\u+123"}`,
+				"{\"a\":\"\n\"}", "{\"a\":\"\\n\x01\"}",
+				// Lone surrogates.
+				`{"a":"\ud800"}`, `{"a":"\udc00"}`, `{"a":"\ud800\ud800"}`, `{"a":"\ud800x"}`, `{"\ud800":1}`,
+				// Invalid UTF-8, and a byte order mark.
+				"{\"a\":\"\xff\"}", "{\"\xff\":1}", "{\"a\":\"\xed\xa0\x80\"}", "\xef\xbb\xbf{}",
+				// Too large or too deep.
+				`{"a":"` + strings.Repeat("x", MaxPayloadBytes) + `"}`,
+				nestedObjects(MaxDepth + 1), nestedArrays(MaxDepth),
+				`{"a":` + strings.Repeat("[", 4000), strings.Repeat(`{"a":`, 1600),
+			},
+			ErrDuplicateClaim: {
+				// One object has a name twice, possibly once with an escape.
+				`{"a":1,"a":1}`, `{"a":1,"\u0061":2}`, `{"\/":1,"/":2}`, `{"":1,"":2}`,
+				`{"o":{"a":1,"a":2}}`, `{"o":[{"a":1,"a":2}]}`, `{"iss":"a","x":{"iss":"c"},"iss":"b"}`,
+			},
+		} {
+			for _, payload := range payloads {
+				c, err := ParseClaims([]byte(payload))
+				if c != nil || !errors.Is(err, want) {
+					t.Errorf("ParseClaims(%.60q) = %v, %v, want nil, %v", payload, c, err, want)
+				}
 			}
 		}
-	}
+	})
 
 	// These payloads are just within the limits, or only seem to have a name twice.
-	for _, payload := range []string{
-		`{}`, " \t\r\n{ \"a\" : [ 1 , { } ] } \n", nestedObjects(MaxDepth), nestedArrays(MaxDepth - 1),
-		`{"a":1,"A":2}`, `{"a":{"b":1},"b":{"b":1}}`, `{"a":[{"b":1},{"b":1}]}`, `{"a/b":1,"a":{"b":2}}`,
-		`{"a":"\ud83d\ude00"}`,
-		`{"a":"` + strings.Repeat("x", MaxPayloadBytes-len(`{"a":""}`)) + `"}`,
-	} {
-		if _, err := ParseClaims([]byte(payload)); err != nil {
-			t.Errorf("ParseClaims(%.60q) = %v, want no error", payload, err)
+	t.Run("the closest valid payloads are accepted", func(t *testing.T) {
+		for _, payload := range []string{
+			`{}`, " \t\r\n{ \"a\" : [ 1 , { } ] } \n", nestedObjects(MaxDepth), nestedArrays(MaxDepth - 1),
+			`{"a":1,"A":2}`, `{"a":{"b":1},"b":{"b":1}}`, `{"a":[{"b":1},{"b":1}]}`, `{"a/b":1,"a":{"b":2}}`,
+			`{"a":"\ud83d\ude00"}`,
+			`{"a":"` + strings.Repeat("x", MaxPayloadBytes-len(`{"a":""}`)) + `"}`,
+		} {
+			if _, err := ParseClaims([]byte(payload)); err != nil {
+				t.Errorf("ParseClaims(%.60q) = %v, want no error", payload, err)
+			}
 		}
-	}
+	})
 }
 
 // The errors of ParseClaims contain no name or value from the payload, so that they are safe to log.
@@ -120,66 +125,74 @@ func TestLookupReturnsParsedValues(t *testing.T) {
 	} {
 		got := c.Lookup(name)
 		if got.kind == KindArray {
-			got.n &= 0xff // keep the length, and drop the position in Claims.elems
+			got.n &= 0xff // keep the length, and drop the position in Claims.arrayElems
 		}
 		if got != want {
 			t.Errorf("Lookup(%q) = %+v, want %+v", name, got, want)
 		}
 	}
+}
 
+// The elements of an array claim keep their order and their types.
+func TestParsedArrayKeepsItsElements(t *testing.T) {
+	// The array in aud is stored first, so the elements of list do not begin at index 0 of the shared slice.
+	c := claims(t, `{"aud":["x"],"list":["a",2,true],"empty":[]}`)
 	list := c.Lookup("list")
 	if got, want := c.elements(&list), []Value{String("a"), Int(2), Bool(true)}; !slices.Equal(got, want) {
 		t.Errorf("elements(list) = %+v, want %+v", got, want)
 	}
 }
 
-// A NumericDate is read without floating-point error and rounded down to the millisecond. For a number that is not a
-// time, the result says what it is.
+// parseNumericDate converts seconds to milliseconds without floating-point error, and rounds down.
 func TestNumericDatesRoundDownToMilliseconds(t *testing.T) {
-	type date struct {
-		ms      int64
-		problem string
-	}
-
-	for lit, want := range map[string]date{
-		"0":                {0, ""},
-		"1735689600":       {1735689600000, ""},
-		"1735689600.999":   {1735689600999, ""},
-		"1735689600.9999":  {1735689600999, ""},
-		"1735689600.0":     {1735689600000, ""},
-		"1735689600.001":   {1735689600001, ""},
-		"1735689600.5":     {1735689600500, ""},
-		"1735689600.29":    {1735689600290, ""},
-		"1.735689600999e9": {1735689600999, ""},
-		"1735689600e0":     {1735689600000, ""},
-		"17356896e2":       {1735689600000, ""},
-		"1e-3":             {1, ""},
-		"1e-300":           {0, ""},
-		"0.0009":           {0, ""},
-		"0e0":              {0, ""},
-		"99999999999.999":  {99999999999999, ""},
-		// From the year 5138 on, a number is taken for milliseconds. Larger and negative ones are refused too.
-		"100000000000":         {0, "milliseconds"},
-		"1735689600000":        {0, "milliseconds"},
-		"1.7356896e12":         {0, "milliseconds"},
-		"1735689600000000":     {0, "number"},
-		"9223372036854775807":  {0, "number"},
-		"99999999999999999999": {0, "number"},
-		"1e300":                {0, "number"},
-		"1e999":                {0, "number"},
-		"-1":                   {0, "negative number"},
-		"-0.5":                 {0, "negative number"},
-		"-1e300":               {0, "negative number"},
-		"":                     {0, "no number"},
+	for lit, want := range map[string]int64{
+		"0":                0,
+		"1735689600":       1735689600000,
+		"1735689600.999":   1735689600999,
+		"1735689600.9999":  1735689600999,
+		"1735689600.0":     1735689600000,
+		"1735689600.001":   1735689600001,
+		"1735689600.5":     1735689600500,
+		"1735689600.29":    1735689600290,
+		"1.735689600999e9": 1735689600999,
+		"1735689600e0":     1735689600000,
+		"17356896e2":       1735689600000,
+		"1e-3":             1,
+		"1e-300":           0,
+		"0.0009":           0,
+		"0e0":              0,
+		"99999999999.999":  99999999999999,
 	} {
-		ms, problem := parseNumericDate(lit)
-		if got := (date{ms, problem}); got != want {
-			t.Errorf("parseNumericDate(%q) = %+v, want %+v", lit, got, want)
+		if ms, problem := parseNumericDate(lit); ms != want || problem != "" {
+			t.Errorf("parseNumericDate(%q) = %d, %q, want %d and no problem", lit, ms, problem, want)
 		}
 	}
 }
 
-// CheckExpiresAt reports an exp that is not a time, and says what it is instead. A missing exp is not an error.
+// For a literal that is not a time, parseNumericDate says what it is instead. That word ends up in an error message.
+func TestInvalidNumericDateNamesItsProblem(t *testing.T) {
+	for lit, want := range map[string]string{
+		// From the year 5138 on, a number is taken for milliseconds. Larger and negative ones are refused too.
+		"100000000000":         "milliseconds",
+		"1735689600000":        "milliseconds",
+		"1.7356896e12":         "milliseconds",
+		"1735689600000000":     "number",
+		"9223372036854775807":  "number",
+		"99999999999999999999": "number",
+		"1e300":                "number",
+		"1e999":                "number",
+		"-1":                   "negative number",
+		"-0.5":                 "negative number",
+		"-1e300":               "negative number",
+		"":                     "no number",
+	} {
+		if ms, problem := parseNumericDate(lit); ms != 0 || problem != want {
+			t.Errorf("parseNumericDate(%q) = %d, %q, want 0, %q", lit, ms, problem, want)
+		}
+	}
+}
+
+// An exp that is not a time gives no time of expiry, and CheckExpiresAt says what it is instead.
 func TestCheckExpiresAtReportsInvalidExp(t *testing.T) {
 	for exp, kind := range map[string]string{
 		`1735689600000`: "milliseconds",
@@ -197,7 +210,10 @@ func TestCheckExpiresAtReportsInvalidExp(t *testing.T) {
 			t.Errorf("ExpiresAt(exp %s) is ok, want no time", exp)
 		}
 	}
+}
 
+// CheckExpiresAt has no error for an exp that is absent, null or a time with a fraction.
+func TestCheckExpiresAtAcceptsMissingOrValidExp(t *testing.T) {
 	for _, payload := range []string{`{}`, `{"exp":null}`, `{"exp":1735689600.5}`} {
 		if err := claims(t, payload).CheckExpiresAt(); err != nil {
 			t.Errorf("CheckExpiresAt(%s) = %v, want nil", payload, err)
@@ -205,8 +221,7 @@ func TestCheckExpiresAtReportsInvalidExp(t *testing.T) {
 	}
 }
 
-// Claims that are set one by one equal those parsed from a payload. The setters refuse bad names, and do not take an
-// invalid value for a time.
+// Claims that are set one by one equal those parsed from a payload.
 func TestSettersMatchParseClaims(t *testing.T) {
 	parsed := claims(t, `{"iss":"i","sub":"u","n":5,"b":true,"aud":["a","b"],`+
 		`"iat":1735689600,"exp":1735693200,"/x":1,"o":"p"}`)
@@ -214,10 +229,12 @@ func TestSettersMatchParseClaims(t *testing.T) {
 
 	for name, v := range map[string]Value{
 		"iss": String("i"), "sub": String("u"), "n": Int(5), "b": Bool(true),
-		"iat": Int(1735689600), "exp": Int(1735693200), "/~1x": Int(1), "/o": String("p"),
+		"iat": Int(1735689600), "exp": Int(1735693200),
+		"/~1x": Int(1),      // the pointer to the member "/x"
+		"/o":   String("p"), // the same claim as "o"
 	} {
 		if err := set.Set(name, v); err != nil {
-			t.Fatalf("Set: %v", err)
+			t.Fatalf("Set(%q): %v", name, err)
 		}
 	}
 	if err := set.SetStrings("aud", "a", "b"); err != nil {
@@ -226,35 +243,52 @@ func TestSettersMatchParseClaims(t *testing.T) {
 	if !reflect.DeepEqual(parsed, set) {
 		t.Errorf("claims from setters = %+v\nwant the parsed claims %+v", set, parsed)
 	}
+}
 
-	// Bad names are refused, and so is an array in Set.
+// Set and SetStrings return ErrInvalid for an argument that they cannot store.
+func TestSettersRefuseInvalidArguments(t *testing.T) {
 	for name, v := range map[string]Value{
+		// Bad names: empty, a malformed pointer, invalid UTF-8, too long.
 		"": Int(1), "/a~": Int(1), "\xff": Int(1), strings.Repeat("x", MaxNameBytes+1): Int(1),
+		// Only SetStrings can set an array.
 		"list": {kind: KindArray},
 	} {
 		if err := new(Claims).Set(name, v); !errors.Is(err, ErrInvalid) {
 			t.Errorf("Set(%.10q) = %v, want ErrInvalid", name, err)
 		}
 	}
-	if err := set.SetStrings("/~"); !errors.Is(err, ErrInvalid) {
+	if err := new(Claims).SetStrings("/~"); !errors.Is(err, ErrInvalid) {
 		t.Errorf("SetStrings(a malformed pointer) = %v, want ErrInvalid", err)
 	}
+}
 
-	// A time keeps its milliseconds, and an invalid value replaces a valid one.
+// SetIssuedAt replaces iat without rounding it to a second.
+func TestSetIssuedAtKeepsMilliseconds(t *testing.T) {
+	set := claims(t, `{"iat":1735689600}`)
 	set.SetIssuedAt(1735689600500)
 	if ms, ok := set.IssuedAt(); ms != 1735689600500 || !ok {
 		t.Errorf("IssuedAt() = %d, %v, want 1735689600500, true", ms, ok)
 	}
+}
+
+// After iat or exp is set to a value that is not a time, the claims no longer have the earlier, valid time.
+func TestSettingInvalidTimeClearsValidOne(t *testing.T) {
+	set := claims(t, `{"iat":1735689600.5,"exp":1735693200}`)
+
 	set.SetIssuedAt(-1)
 	if _, ok := set.IssuedAt(); ok {
 		t.Error("IssuedAt() is ok for an iat before 1970, want no time")
 	}
+
 	_ = set.Set("exp", String("soon"))
 	if _, ok := set.ExpiresAt(); ok {
 		t.Error(`ExpiresAt() is ok for the exp "soon", want no time`)
 	}
+}
 
-	// Arrays have no limit on their length.
+// A long list of strings is stored as an array, not as an unusable value: arrays have no limit on their length.
+func TestSetStringsAcceptsLongArrays(t *testing.T) {
+	set := claims(t, `{"aud":["a","b"]}`)
 	_ = set.SetStrings("aud", slices.Repeat([]string{"x"}, 1000)...)
 	if got := set.Lookup("aud").Kind(); got != KindArray {
 		t.Errorf("Lookup(an aud of 1000 strings).Kind() = %v, want array", got)
@@ -465,50 +499,52 @@ func TestParseClaimsAgreesWithEncodingJSON(t *testing.T) {
 	})
 }
 
-// CanonicalName turns a pointer with one segment into a plain name unless that would change its meaning, and refuses
-// malformed and oversized names. A canonical name stays as it is.
-func TestCanonicalNameSimplifiesOrRefusesNames(t *testing.T) {
+// CanonicalName turns a pointer with one segment into a plain name, unless that would change its meaning. All other
+// valid names stay as they are, and so does its own result.
+func TestCanonicalNameSimplifiesPointersWithOneSegment(t *testing.T) {
 	for in, want := range map[string]string{
+		// Pointers with one segment. In a pointer, ~1 stands for a slash and ~0 for a tilde.
+		"/sub":  "sub",
+		"/a~1b": "a/b",
+		"/~0":   "~",
+
+		// As plain names these would be empty, a pointer or a reserved claim.
+		"/":             "/",
+		"/~1a":          "/~1a",
+		"/header.kid":   "/header.kid",
+		"/token.sha256": "/token.sha256",
+
+		// Plain names of up to MaxNameBytes, and pointers with two to MaxDepth segments.
 		"sub":                    "sub",
-		"/sub":                   "sub",
-		"/a~1b":                  "a/b",
-		"/~0":                    "~",
-		"/a/b":                   "/a/b",
-		"/":                      "/",
-		"//":                     "//",
-		"/~1a":                   "/~1a",
-		"/header.kid":            "/header.kid",
 		"header.kid":             "header.kid",
 		"token.sha256":           "token.sha256",
-		"/token.sha256":          "/token.sha256",
 		"a/b":                    "a/b",
-		"/1/2/3/4/5/6/7/8":       "/1/2/3/4/5/6/7/8",
 		strings.Repeat("x", 128): strings.Repeat("x", 128),
-
-		// These names are refused.
-		"":                       "",
-		"/~":                     "",
-		"/~2":                    "",
-		"/a/~":                   "",
-		"/1/2/3/4/5/6/7/8/9":     "",
-		"\xff":                   "",
-		strings.Repeat("x", 129): "",
+		"/a/b":                   "/a/b",
+		"//":                     "//",
+		"/1/2/3/4/5/6/7/8":       "/1/2/3/4/5/6/7/8",
 	} {
 		got, err := CanonicalName(in)
-		if got != want {
-			t.Errorf("CanonicalName(%.20q) = %q, want %q", in, got, want)
+		if got != want || err != nil {
+			t.Errorf("CanonicalName(%.20q) = %q, %v, want %q", in, got, err, want)
 		}
-		if want == "" && !errors.Is(err, ErrInvalid) {
-			t.Errorf("CanonicalName(%.20q) fails with %v, want ErrInvalid", in, err)
+		if again, err := CanonicalName(got); again != got || err != nil {
+			t.Errorf("CanonicalName(%q) = %q, %v, want the canonical name unchanged", got, again, err)
 		}
-		if want != "" && err != nil {
-			t.Errorf("CanonicalName(%.20q) fails with %v, want no error", in, err)
-		}
+	}
+}
 
-		if want != "" {
-			if again, err := CanonicalName(got); again != got || err != nil {
-				t.Errorf("CanonicalName(%q) = %q, %v, want the canonical name unchanged", got, again, err)
-			}
+// CanonicalName returns ErrInvalid for a malformed or oversized name.
+func TestCanonicalNameRefusesInvalidNames(t *testing.T) {
+	for _, in := range []string{
+		"",
+		"/~", "/~2", "/a/~", // a tilde must be followed by 0 or 1
+		"/1/2/3/4/5/6/7/8/9",     // more than MaxDepth segments
+		"\xff",                   // invalid UTF-8
+		strings.Repeat("x", 129), // longer than MaxNameBytes
+	} {
+		if got, err := CanonicalName(in); got != "" || !errors.Is(err, ErrInvalid) {
+			t.Errorf("CanonicalName(%.20q) = %q, %v, want no name and ErrInvalid", in, got, err)
 		}
 	}
 }
@@ -517,6 +553,7 @@ func TestCanonicalNameSimplifiesOrRefusesNames(t *testing.T) {
 // match therefore refers to exactly one member of a token.
 func TestNamesOfMembersAreDistinct(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
+		// Draw two paths from member names that could be confused with pointers, escapes or reserved claims.
 		key := rapid.SampledFrom([]string{"", "a", "b", "/", "~", "~1", "a/b", "/a", HeaderKID, TokenSHA256})
 		path := rapid.SliceOfN(key, 1, 3)
 		a, b := path.Draw(t, "a"), path.Draw(t, "b")

@@ -58,7 +58,8 @@ func (c *Claims) SetExpiresAt(ms int64) {
 	c.updatePackedTimes()
 }
 
-// setTime sets iat or exp from the JSON literal of a NumericDate. lit is "" for a value that is not a number.
+// setTimeFromLiteral sets iat or exp from the JSON literal of a NumericDate. lit is "" for a value that is not a
+// number.
 func (c *Claims) setTime(name, lit string) {
 	ms, problem := parseNumericDate(lit)
 	c.setParsedTime(name, ms, problem)

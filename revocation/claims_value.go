@@ -23,8 +23,8 @@ const (
 //
 // Deprecated: A check compares lists of any length, with any number of shapes.
 const (
-	MaxArrayElements = 16
-	MaxProbes        = 64
+	MaxArrayElements = 16 // former limit on the elements of an array claim
+	MaxProbes        = 64 // former limit on the table lookups of one check
 )
 
 // Kind is the JSON type of a claim's value, as far as a match needs it.
@@ -37,14 +37,15 @@ type Kind uint8
 // has one, a check compares the scalar that it stands for: 5.0 is compared as 5, and so is a sub of {"id":5}. If the
 // check cannot tell whether the value stands for a revoked one, the verdict is Unknown.
 const (
-	KindMissing Kind = iota
-	KindString
-	KindInt
-	KindBool
-	KindArray
-	KindUnusable
+	KindMissing  Kind = iota // the claim is absent or null
+	KindString               // a string of valid UTF-8, of at most MaxValueBytes
+	KindInt                  // a 64-bit integer in plain notation
+	KindBool                 // true or false
+	KindArray                // a JSON array
+	KindUnusable             // any other value, such as an object or a float
 )
 
+// String returns the name of the kind as errors use it, such as "integer".
 func (k Kind) String() string {
 	switch k {
 	case KindMissing:
@@ -64,12 +65,12 @@ func (k Kind) String() string {
 // Value is the value of a claim. The zero Value is a missing claim. Two values are equal if their types and bytes are
 // equal: String("1") and Int(1) differ.
 type Value struct {
-	// s is the string of a KindString, and the original text of a KindUnusable. For a KindArray it is ownedByActor if
+	// s is the string of a KindString, and the original text of a KindUnusable. For a KindArray it is actorArrayFlag if
 	// the array belongs to an actor, and otherwise empty.
 	s string
 	// n is the integer of a KindInt, and 0 or 1 for a KindBool. For a KindArray it locates the elements in
-	// Claims.elems, as start<<32|length. For a KindUnusable it says what sort of text s is: rawString, rawNumber or
-	// rawJSON.
+	// Claims.arrayElems, as start<<32|length. For a KindUnusable it says what sort of text s is: rawString, rawNumber
+	// or rawJSON.
 	n int64
 
 	kind Kind

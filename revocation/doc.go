@@ -11,7 +11,8 @@
 //   - block revokes every matching token, whenever it was issued, until an unblock.
 //   - keep is an exemption. It exempts tokens from one issued-before cutoff, the one that it was made with.
 //
-// A [Withdraw] request undoes the deny of a signing key, or a below rule.
+// The [Class] of a revocation says which of these rules it has; an unblock has a class of its own. A [Withdraw] request
+// undoes the deny of a signing key, or a below rule.
 //
 // The [Shape] of a revocation is the list of claim names in its match, with the claim that the rule compares. The table
 // stores a revocation as a [Record], which has a keyed hash of the match, its [Fingerprint], and never the identifiers.

@@ -29,7 +29,7 @@ func agentNames(n int) (names []string) {
 }
 
 // The revocation of a user or client also matches the tokens that name it as an actor, in any form and at any depth of
-// the act claim, and no other tokens. If some actors cannot be read, the verdict is Unknown and has a hint.
+// the act claim. If some actors cannot be read, the verdict is Unknown and has a hint.
 func TestRevocationMatchesActorsInAct(t *testing.T) {
 	const ann = `"iss":"https://id.example","sub":"ann","client_id":"web",`
 	id, shop := String("https://id.example"), String("https://shop.example")
@@ -108,7 +108,7 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 		{Who{Issuer: id, User: optString("ann")}, map[string]Status{
 			ann + actClaim("coder"): Revoked,
 		}},
-		// An actor inherits the claims that it lacks from the token.
+		// An actor inherits the claims that it lacks from the token. tid is a fallback claim for the tenant.
 		{Who{Issuer: id, User: optString("planner"), Tenant: optString("t1")}, map[string]Status{
 			ann + `"tid":"t1",` + actClaim("planner"):             Revoked,
 			ann + `"tid":"t2",` + actClaim("planner"):             Active,
@@ -125,12 +125,8 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 			ann + `"act":{"sub":"coder","sid":"s1"}`: Revoked,
 		}},
 	} {
-		table := newTable(t, listedPolicy)
-		place, err := table.Policy().Find(c.who)
-		if err != nil {
-			t.Fatalf("Find: %v", err)
-		}
-		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		table := newTable(t, listedPolicy) // keeps the two issuers apart
+		revokeWho(t, table, c.who)
 
 		for payload, want := range c.tokens {
 			for _, input := range []checkInput{rawToken, payloadOnly} {
@@ -151,11 +147,7 @@ func TestRevocationMatchesActorsInAct(t *testing.T) {
 func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 	table := newTable(t, Policy{Together: true, Default: Settings{ActorClaim: "/chain/agents"}})
 	for _, who := range []Who{{User: optString("planner")}, {Client: optString("planner")}} {
-		place, err := table.Policy().Find(who)
-		if err != nil {
-			t.Fatalf("Find: %v", err)
-		}
-		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		revokeWho(t, table, who)
 
 		for payload, want := range map[string]Status{
 			`"sub":"ann","chain":{"agents":["coder","planner"]}`:           Revoked,
@@ -165,7 +157,8 @@ func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 			`"sub":"ann","chain":{"agents":[{"sub":"planner"}]}`:           Unknown, // an object is not an id
 			`"sub":"ann","client_id":"web","chain":{"agents":["planner"]}`: Revoked,
 		} {
-			wantStatus(t, payload, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
+			what := fmt.Sprintf("%s after revoking %+v", payload, who)
+			wantStatus(t, what, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
 		}
 	}
 }
@@ -175,11 +168,7 @@ func TestRevocationMatchesConfiguredActorClaim(t *testing.T) {
 func TestActorsMatchUnderConfiguredRoleClaims(t *testing.T) {
 	for _, who := range []Who{{User: optString("planner")}, {Client: optString("planner")}} {
 		table := newTable(t, Policy{Together: true, Default: Settings{UserClaim: "uid", ClientClaim: "aud"}})
-		place, err := table.Policy().Find(who)
-		if err != nil {
-			t.Fatalf("Find: %v", err)
-		}
-		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		revokeWho(t, table, who)
 
 		for payload, want := range map[string]Status{
 			`"sub":"x","uid":"ann","act":{"sub":"coder","act":{"sub":"planner"}}`:     Revoked,
@@ -188,58 +177,91 @@ func TestActorsMatchUnderConfiguredRoleClaims(t *testing.T) {
 			`"sub":"x","uid":"ann","act":{"sub":"coder"}`:                             Active,
 			`"sub":"planner","uid":"ann","client_id":"planner"`:                       Active,
 		} {
-			wantStatus(t, payload, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
+			what := fmt.Sprintf("%s after revoking %+v", payload, who)
+			wantStatus(t, what, checkAllWays(t, table, claims(t, datedPayload(payload)), t0), want)
 		}
 	}
 }
 
-// Cutoffs, exemptions, blocks and minimum versions apply to an actor as they do to a user. The revocation of a single
-// token does not extend to tokens in which its user is an actor.
-func TestEveryRuleAppliesToActors(t *testing.T) {
-	const iss = "iss=https://id.example,"
-	// delegated returns a token of ann, issued before t0, with the actors coder and planner. more adds claims.
-	delegated := func(more string) *Claims {
-		return claims(t, datedPayload(`"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,`+
-			more+actClaim("coder", "planner")))
-	}
-	later := fmt.Sprintf(`"iat":%d,`, t0/1000+30)
+// delegatedToken returns a token of the user ann, in the session s1 and with ver 9, whose actors are coder and planner.
+// It is issued at iat, in Unix seconds, by https://id.example.
+func delegatedToken(t *testing.T, iat int64) *Claims {
+	t.Helper()
+	const members = `"iss":"https://id.example","sub":"ann","sid":"s1","ver":9,"iat":%d,%s`
+	return claims(t, datedPayload(fmt.Sprintf(members, iat, actClaim("coder", "planner"))))
+}
+
+// A cutoff for an actor revokes the tokens with that actor that were issued before it, and no later ones.
+func TestCutoffForActorRevokesOnlyEarlierTokens(t *testing.T) {
 	table := newTable(t, listedPolicy)
+	applyRequest(t, table, Request{Match: match(t, "iss=https://id.example,sub=coder")}, t0)
 
-	// The cutoff for the planner exempts the token's session. The cutoff for the coder does not.
+	wantStatus(t, "issued before", checkAllWays(t, table, delegatedToken(t, defaultIAT), t0+minute), Revoked)
+	wantStatus(t, "issued after", checkAllWays(t, table, delegatedToken(t, t0/1000+30), t0+minute), Active)
+}
+
+// A session that is exempt from the cutoff for one actor is still subject to the cutoff for another.
+func TestExemptionAppliesOnlyToCutoffOfItsActor(t *testing.T) {
+	const iss = "iss=https://id.example,"
+	table := newTable(t, listedPolicy)
+	earlier, later := delegatedToken(t, defaultIAT), delegatedToken(t, t0/1000+30)
+
+	// The cutoff for the planner exempts s1, the session of the tokens.
 	applyRequest(t, table, Request{Match: match(t, iss+"sub=planner"), Keep: []Match{match(t, iss+"sid=s1")}}, t0)
-	wantStatus(t, "an exempt session", checkAllWays(t, table, delegated(""), t0+minute), Active)
+	wantStatus(t, "an exempt session", checkAllWays(t, table, earlier, t0+minute), Active)
+
+	// The cutoff for the coder does not.
 	applyRequest(t, table, Request{Match: match(t, iss+"sub=coder")}, t0)
-	wantStatus(t, "issued before", checkAllWays(t, table, delegated(""), t0+minute), Revoked)
-	wantStatus(t, "issued after", checkAllWays(t, table, delegated(later), t0+minute), Active)
+	wantStatus(t, "issued before both cutoffs", checkAllWays(t, table, earlier, t0+minute), Revoked)
+	wantStatus(t, "issued after both cutoffs", checkAllWays(t, table, later, t0+minute), Active)
+}
 
-	// A block also rejects later tokens, until it is lifted.
-	applyRequest(t, table, Request{Action: Block, Match: match(t, iss+"sub=planner")}, t0)
-	wantStatus(t, "blocked", checkAllWays(t, table, delegated(later), t0+minute), Revoked)
-	applyRequest(t, table, Request{Action: Unblock, Match: match(t, iss+"sub=planner")}, t0+1)
-	wantStatus(t, "no longer blocked", checkAllWays(t, table, delegated(later), t0+minute), Active)
+// A block of an actor rejects even the tokens that are issued after it, until it is lifted.
+func TestBlockOfActorHoldsUntilUnblock(t *testing.T) {
+	table := newTable(t, listedPolicy)
+	planner := match(t, "iss=https://id.example,sub=planner")
+	later := delegatedToken(t, t0/1000+30)
 
-	// Require version 7 of the planner. The ver 9 in the token belongs to ann and is not inherited, so the planner has
-	// no version and is revoked.
-	applyRequest(t, table, Request{Match: match(t, iss+"sub=planner"), Below: &Below{"ver", 7}}, t0+1)
-	wantStatus(t, "an actor without a version", checkAllWays(t, table, delegated(later), t0+minute), Revoked)
+	applyRequest(t, table, Request{Action: Block, Match: planner}, t0)
+	wantStatus(t, "blocked", checkAllWays(t, table, later, t0+minute), Revoked)
 
-	// Revoking the planner's own token does not affect a delegated token with the same times.
-	table = newTable(t, listedPolicy)
+	applyRequest(t, table, Request{Action: Unblock, Match: planner}, t0+1)
+	wantStatus(t, "no longer blocked", checkAllWays(t, table, later, t0+minute), Active)
+}
+
+// A minimum version for an actor is not satisfied by the version in the token, which belongs to the user.
+func TestActorDoesNotInheritVersionOfUser(t *testing.T) {
+	// Require version 7 of the planner. The token has ver 9, but the planner has no version of its own.
+	table := newTable(t, listedPolicy)
+	planner := match(t, "iss=https://id.example,sub=planner")
+	applyRequest(t, table, Request{Match: planner, Below: &Below{"ver", 7}}, t0+1)
+
+	later := delegatedToken(t, t0/1000+30)
+	wantStatus(t, "an actor without a version", checkAllWays(t, table, later, t0+minute), Revoked)
+}
+
+// The revocation of a single token does not extend to tokens in which its user is an actor.
+func TestRevokingOneTokenDoesNotMatchItsUserAsActor(t *testing.T) {
+	// The planner's own token has no jti, so it is revoked by its user and its times. The delegated token has the same
+	// times, and the planner as an actor.
+	table := newTable(t, listedPolicy)
+	delegated := delegatedToken(t, defaultIAT)
 	own := claimsFrom(t, rawToken, datedPayload(`"iss":"https://id.example","sub":"planner"`))
 	place, err := table.Policy().Token(own)
 	if err != nil {
 		t.Fatalf("Token: %v", err)
 	}
 	applyRequest(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: defaultExp * 1000}, t0)
+
 	wantStatus(t, "the token", checkAllWays(t, table, own, t0), Revoked)
-	wantStatus(t, "a token for the agent with the same times", checkAllWays(t, table, delegated(""), t0), Active)
+	wantStatus(t, "a delegated token with the same times", checkAllWays(t, table, delegated, t0), Active)
 }
 
 // If an actor belongs to an issuer with a shorter token lifetime, its revocation may be evicted while the token is
 // still valid. From then on the token is Unknown, with a hint about the actor.
 func TestActorOfShorterLivedIssuerMakesTokenUnknown(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{
-		"long":  {MaxTokenLifetime: 10 * time.Hour, OneDate: true},
+		"long":  {MaxTokenLifetime: 10 * time.Hour, OneDate: true}, // OneDate accepts the tokens without iat
 		"short": {MaxTokenLifetime: time.Hour},
 	}})
 
@@ -254,14 +276,14 @@ func TestActorOfShorterLivedIssuerMakesTokenUnknown(t *testing.T) {
 		// Actors of other issuers do not.
 		{`"iss":"long","act":{"iss":"other","sub":"planner"}`, 75 * minute, Active},
 		{`"iss":"long","act":{"sub":"planner"}`, 75 * minute, Active},
-		// The same holds for a token without iat.
+		// The same holds for a token without iat (none leaves the claim out).
 		{`"iss":"long","iat":none,"act":{"iss":"short","sub":"planner"}`, 75 * minute, Unknown},
 		{`"iss":"long","iat":none,"act":{"sub":"planner"}`, 75 * minute, Active},
 	} {
 		payload := c.payload + fmt.Sprintf(`,"exp":%d`, t0/1000+10*3600-60) // ten hours after the default iat
 		token := claims(t, datedPayload(payload))
 		v := checkAllWays(t, table, token, t0+c.after)
-		wantStatus(t, payload, v, c.want)
+		wantStatus(t, fmt.Sprintf("%s after %d minutes", payload, c.after/minute), v, c.want)
 		if c.want == Unknown && !strings.Contains(table.Policy().Hint(token, v.Cause), "actor") {
 			t.Errorf("Hint(%s) = %q, want it to mention the actor", payload, table.Policy().Hint(token, v.Cause))
 		}
@@ -316,7 +338,7 @@ func TestHintBlamesActorOnlyIfItIsTheCause(t *testing.T) {
 }
 
 // A write gets a note if it names a user or client by a claim that no actor has had, because it then misses the tokens
-// in which they act for others. The statistics behind the note survive a restart.
+// in which they act for others.
 func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 	const ann, bob = "8f1c2f7e-6d7e-4c8c-9f53-0000000000ab", "8f1c2f7e-6d7e-4c8c-9f53-0000000000ac"
 	const annAlone = `"sub":"` + ann + `","email":"ann@x.example"`
@@ -355,6 +377,7 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":2}`, match: "uid=2", wantRevoked: true},
 		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, match: "uid=2", wantNote: true},
 	} {
+		// Let the statistics see the token, and confirm whether the write really misses it.
 		table, seen := newTable(t, c.policy), NewSeen()
 		token := claims(t, datedPayload(c.token))
 		seen.Add(table.Policy(), token, t0)
@@ -387,30 +410,38 @@ func TestSettersDefineActorsByName(t *testing.T) {
 	applyRequest(t, table, Request{Match: match(t, "sub=planner")}, t0)
 
 	for _, c := range []struct {
+		name string
 		set  func(*Claims) error
 		want Status
 	}{
-		{func(c *Claims) error { return c.SetStrings("act", "coder", "planner") }, Revoked},
-		// Too many actors to read.
-		{func(c *Claims) error { return c.SetStrings("act", agentNames(MaxActors+1)...) }, Unknown},
-		// A single name.
-		{func(c *Claims) error { return c.Set("act", String("planner")) }, Revoked},
-		// A number names no actor, and replaces the revoked one.
-		{func(c *Claims) error { _ = c.SetStrings("act", "planner"); return c.Set("act", Int(1)) }, Active},
+		{"a list with the revoked actor", func(c *Claims) error {
+			return c.SetStrings("act", "coder", "planner")
+		}, Revoked},
+		{"too many actors to read", func(c *Claims) error {
+			return c.SetStrings("act", agentNames(MaxActors+1)...)
+		}, Unknown},
+		{"the revoked actor as a single string", func(c *Claims) error {
+			return c.Set("act", String("planner"))
+		}, Revoked},
+		{"the revoked actor replaced by a number, which names no actor", func(c *Claims) error {
+			_ = c.SetStrings("act", "planner")
+			return c.Set("act", Int(1))
+		}, Active},
 	} {
 		token := new(Claims)
 		token.SetIssuedAt(defaultIAT * 1000)
 		token.SetExpiresAt(defaultExp * 1000)
 		if err := c.set(token); err != nil {
-			t.Fatalf("setting act: %v", err)
+			t.Fatalf("setting act to %s: %v", c.name, err)
 		}
-		wantStatus(t, "act", checkAllWays(t, table, token, t0), c.want)
+		wantStatus(t, c.name, checkAllWays(t, table, token, t0), c.want)
 	}
 }
 
 // Explain says which actor was revoked. For an actor it repeats only the lookups that involve the actor's own claims.
 func TestExplainNamesRevokedActor(t *testing.T) {
 	table := newTable(t, listedPolicy)
+	// Only the first revocation matches. The other two add shapes that have no claim of an actor.
 	for _, text := range []string{
 		"iss=https://id.example,sub=planner",
 		"iss=https://id.example,jti=x",
@@ -435,42 +466,69 @@ func TestExplainNamesRevokedActor(t *testing.T) {
 	}
 }
 
-// Everything that a node derives from a checked token includes its actors: the statistics for warnings, the sample for
-// dry runs, and the fingerprints under which a client waits for the token's revocation.
-func TestSeenSampleAndBasesIncludeActors(t *testing.T) {
+// tokenWithActor returns an empty table whose policy names users in uid, and a token of the user 42 whose actor is
+// planner. The result wantMatches maps matches to 1 if they name the token's user or its actor, and otherwise to 0.
+func tokenWithActor(t *testing.T) (table *Table, token *Claims, wantMatches map[string]int) {
+	t.Helper()
 	byUID := oneDomainPolicy
 	byUID.Default.UserClaim = "uid"
-	table := newTable(t, byUID)
-	token := claims(t, datedPayload(`"sub":42,"act":{"sub":"planner"}`))
-	seen, sample := NewSeen(), NewSample(4)
-	seen.Add(table.Policy(), token, t0)
-	sample.AddFor(table.Policy(), token, Active, t0)
+	return newTable(t, byUID), claims(t, datedPayload(`"sub":42,"act":{"sub":"planner"}`)), map[string]int{
+		"sub:=42":           1, // the user
+		"sub=planner":       1, // the actor
+		"uid=planner":       1, // the sub of an actor also counts as the configured user claim
+		"client_id=planner": 1, // and as its client id
+		"sub=coder":         0, // somebody else
+	}
+}
 
-	// wantMatches is 1 if the match names the token's user or its actor, and otherwise 0. The actor's sub also counts
-	// as its uid and its client_id.
-	for text, wantMatches := range map[string]int{
-		"uid=planner": 1, "sub=planner": 1, "client_id=planner": 1, "sub:=42": 1, "sub=coder": 0,
-	} {
-		m := match(t, text)
-		if note, warned := seen.Unmatched(table.Policy(), m); warned {
+// The statistics of seen tokens include their actors. A write that names an actor therefore gets no warning that tokens
+// lack its claim or the format of its id.
+func TestSeenIncludesClaimsOfActors(t *testing.T) {
+	// The user is the number 42, so only the actor shows that ids can be words, or be in uid and client_id.
+	table, token, matches := tokenWithActor(t)
+	seen := NewSeen()
+	seen.Add(table.Policy(), token, t0)
+
+	for text := range matches {
+		if note, warned := seen.Unmatched(table.Policy(), match(t, text)); warned {
 			t.Errorf("Unmatched(%s) = %q, want no note", text, note.Message)
 		}
+	}
+}
 
-		// A dry run counts the token if the match revokes it.
-		plan, err := table.Spell(Request{Match: m}, t0, t0)
+// A dry run counts a sampled token as refused if the write names its actor, as it does if the write names its user.
+func TestDryRunCountsTokensOfRevokedActor(t *testing.T) {
+	table, token, matches := tokenWithActor(t)
+	sample := NewSample(4)
+	sample.AddFor(table.Policy(), token, Active, t0)
+
+	for text, wantMatches := range matches {
+		plan, err := table.Spell(Request{Match: match(t, text)}, t0, t0)
 		if err != nil {
-			t.Fatalf("Spell: %v", err)
+			t.Fatalf("Spell(%s): %v", text, err)
 		}
 		if caught := sample.Catch(plan, 0); caught.Refused != wantMatches || caught.Unclear != 0 {
 			t.Errorf("Catch(%s) = %+v, want %d refused and none unclear", text, caught, wantMatches)
 		}
+	}
+}
 
-		// In the same cases, one of the token's base fingerprints belongs to the record. A base becomes the fingerprint
-		// of a record by an XOR with the Tweak of its shape and class.
+// A client that waits for the revocation of a token watches the token's base fingerprints (AppendBases). These include
+// the fingerprints of its actors, so the client also notices the revocation of an actor.
+func TestBaseFingerprintsIncludeActors(t *testing.T) {
+	table, token, matches := tokenWithActor(t)
+	for text, wantMatches := range matches {
+		plan, err := table.Spell(Request{Match: match(t, text)}, t0, t0)
+		if err != nil {
+			t.Fatalf("Spell(%s): %v", text, err)
+		}
+
+		// Count the bases that belong to the planned record. A base is the hash of the claim values alone. An XOR with
+		// the Tweak of a shape and a class turns it into the fingerprint of a record.
 		r := plan.Main()
 		names, ok := table.Ring().Names(r.Shape, 0)
 		if !ok {
-			t.Fatal("Ring().Names is not ok, want the names under the first key")
+			t.Fatalf("%s: Ring().Names is not ok, want the names under the first key", text)
 		}
 		found := 0
 		for _, base := range names.AppendBases(nil, token) {
@@ -510,13 +568,13 @@ func TestActorMatchesUserAndClientClaimsTogether(t *testing.T) {
 	wantStatus(t, "the token", checkAllWays(t, table, token, t0), Revoked)
 }
 
-// An actor of the token's own issuer does not make the lifetime limits stricter, even after the issuer's maximum has
-// been raised. The check of a delegated token does not allocate.
-func TestActorOfSameIssuerAddsNoLimitsOrAllocations(t *testing.T) {
-	// The issuer's maximum lifetime was raised from one hour to ten at t0.
+// tableWithRaisedLifetime returns a table for the issuer "i", whose maximum token lifetime was raised from one hour to
+// ten at t0. It has a few revocations that do not concern ann, coder or planner.
+func tableWithRaisedLifetime(t *testing.T) *Table {
+	t.Helper()
 	raised := Settings{
 		MaxTokenLifetime: 10 * time.Hour,
-		OneDate:          true,
+		OneDate:          true, // accepts a token without iat
 		Earlier:          []Limit{{IssuedBefore: t0, MaxTokenLifetime: time.Hour, MaxSessionLifetime: MaxCeiling}},
 	}
 	table := newTable(t, Policy{Issuers: map[string]Settings{"i": raised}})
@@ -524,13 +582,25 @@ func TestActorOfSameIssuerAddsNoLimitsOrAllocations(t *testing.T) {
 	for _, text := range []string{"iss=i,sub=other", "iss=i,team=red", "iss=i,/o/id=7"} {
 		applyRequest(t, table, Request{Match: match(t, text)}, t0)
 	}
+	return table
+}
 
-	// A token that expires in 30 minutes is Active with and without an actor.
+// An actor of the token's own issuer does not make the lifetime limits stricter, even after the issuer's maximum has
+// been raised.
+func TestActorOfSameIssuerAddsNoLifetimeLimit(t *testing.T) {
+	table := tableWithRaisedLifetime(t)
+
+	// The token has no iat, so it may date from before the raise. It expires in 30 minutes, within the earlier limit
+	// of one hour, and is Active with and without an actor.
 	for _, act := range []string{"", `,"act":{"sub":"planner"}`} {
 		token := claims(t, fmt.Sprintf(`{"iss":"i","sub":"ann","exp":%d%s}`, t0/1000+1800, act))
 		wantStatus(t, "a token without iat"+act, checkAllWays(t, table, token, t0), Active)
 	}
+}
 
+// Checking a token with actors allocates no memory.
+func TestCheckOfDelegatedTokenDoesNotAllocate(t *testing.T) {
+	table := tableWithRaisedLifetime(t)
 	token := claims(t, datedPayload(`"iss":"i","sub":"ann",`+actClaim("coder", "planner")))
 	if n := testing.AllocsPerRun(100, func() { table.Check(token, t0) }); n != 0 {
 		t.Errorf("Check(a delegated token) makes %v allocations, want 0", n)

@@ -121,7 +121,7 @@ func isShortenedNumber(id string) bool {
 
 const bearerPrefix = "Bearer "
 
-// unwrap strips white space, quotes and "Bearer " from around an id, however they are nested.
+// trimQuotesAndBearer strips white space, quotes and "Bearer " from around an id, however they are nested.
 func unwrap(s string) string {
 	for {
 		before := s
@@ -150,8 +150,8 @@ func unwrap(s string) string {
 	}
 }
 
-// isBlank reports whether r is white space or invisible. Spreadsheets, web pages and mail programs leave invisible
-// characters in copied text.
+// isSpaceOrInvisible reports whether r is white space or invisible. Spreadsheets, web pages and mail programs leave
+// invisible characters in copied text.
 func isBlank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 // stripDecorations strips what other programs add to an id: ="0042", '0042 and 42.0 from spreadsheets, Ann

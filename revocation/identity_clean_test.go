@@ -7,9 +7,9 @@ import (
 	"unicode"
 )
 
-// Clean extracts the id or token from pasted text, and leaves alone an id that only looks decorated. It refuses text
-// that cannot be an id, with an error that says why.
-func TestCleanExtractsIDOrRefuses(t *testing.T) {
+// Clean extracts the id or token from pasted text, and changes nothing that belongs to it. The name "token" asks for a
+// raw token, and any other name for an id.
+func TestCleanExtractsIDFromPastedText(t *testing.T) {
 	const token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 	for _, c := range []struct{ name, text, want string }{
 		// White space, quotes and "Bearer " around an id are stripped.
@@ -80,18 +80,26 @@ func TestCleanExtractsIDOrRefuses(t *testing.T) {
 			t.Errorf("Clean(%q, %q) = %q, %v, want %q", c.name, c.text, got, err, c.want)
 		}
 	}
+}
 
-	// These texts are refused.
+// Clean refuses text that cannot be the id or token that the caller meant, with an error that says why. Revoking such
+// text would succeed and have no effect.
+func TestCleanRefusesTextThatCannotBeAnID(t *testing.T) {
+	const token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 	for _, c := range []struct{ name, text, wantInError string }{
+		// Nothing is left after cleaning.
 		{"user", "", "missing"},
 		{"user", " \r\n", "missing"},
 		{"user", `""`, "missing"},
 		{"token", "Bearer ", "missing"},
+		// A token in place of an id.
 		{"jti", token, "whole token"},
 		{"session", "Bearer " + token, "whole token"},
 		{"jti", "token=" + token, "whole token"},
+		// Two tokens, which differ in their last character.
 		{"token", token + "\n" + token[:len(token)-1] + "A", "several"},
 		{"token", `{"access":"` + token + `","refresh":"` + token[:len(token)-1] + `A"}`, "several"},
+		// What programs and templates write for a missing value.
 		{"user", "undefined", "missing value"},
 		{"user", "null", "missing value"},
 		{"user", "NaN", "missing value"},
@@ -100,8 +108,10 @@ func TestCleanExtractsIDOrRefuses(t *testing.T) {
 		{"token", "undefined", "missing value"},
 		{"tenant", "${TENANT}", "missing value"},
 		{"tenant", "{{ tenant.id }}", "missing value"},
+		// A long number that has lost its last digits.
 		{"user", "1.23457E+15", "spreadsheet"},
 		{"user", "1E+15", "spreadsheet"},
+		// Several lines, invalid UTF-8, and too many bytes.
 		{"user", "a\nb", "one id"},
 		{"user", "a\xff", "valid UTF-8"},
 		{"token", "a\xff", "valid UTF-8"},

@@ -12,7 +12,7 @@ type ID struct {
 	Repeats     bool   // other logins have the same id; always true for the id of a user
 }
 
-// Identity holds the ids of a token. For revokd's own packages only.
+// Identity holds the user id, the session id and the token id (jti) of a token. For revokd's own packages only.
 type Identity struct{ User, Session, Token ID }
 
 // Identify returns the user id, session id and token id of c. For each it says whether other logins evidently have the

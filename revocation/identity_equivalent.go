@@ -12,9 +12,9 @@ import (
 // equivalentForms returns the values that mean the same as v in the named claim, such as "1" for 1. A match compares
 // types and bytes, so each of them needs a record of its own. The result may include v.
 //
-// An integer is equivalent to its decimal string, and the reverse. If namesSomebody is set, because the claim names a
-// user, client or tenant, a UUID is also equivalent in upper and lower case, and other text in the Unicode forms NFC
-// and NFD.
+// An integer is equivalent to its decimal string, and the reverse. If namesUserClientOrTenant is set, because the claim
+// names a user, client or tenant, a UUID is also equivalent in upper and lower case, and other text in the Unicode
+// forms NFC and NFD.
 func equivalentForms(name string, v Value, namesSomebody bool) []Value {
 	switch i := knownIndex(name); {
 	case (i == placeJTI || i == placeSession) && isUUID(v.s):

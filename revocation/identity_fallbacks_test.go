@@ -19,40 +19,49 @@ func datedClaims(t *testing.T, claims string) *Claims {
 	return c
 }
 
-// Each fallback claim supplies the user, session, client or tenant of a token that lacks the canonical claim, and is
-// documented in docs/api/who.md.
+// Each fallback claim supplies the user, session, client or tenant of a token that lacks the canonical claim.
 func TestEveryFallbackClaimFillsItsRole(t *testing.T) {
-	page, err := os.ReadFile("../docs/api/who.md")
-	if err != nil {
-		t.Fatalf("os.ReadFile: %v", err)
-	}
-
-	for place, s := range fallbacks {
-		for _, name := range slices.Concat(s.early, s.late) {
-			c := claims(t, `{"orig_iat":1}`) // "identity" is a fallback only beside orig_iat
-			if err := c.Set(name, Int(7)); err != nil {
-				t.Errorf("Set(%q) = %v, want no error", name, err)
-			}
-			if got := c.Find(knownClaims[place]); got != Int(7) {
-				t.Errorf("Find(%q) = %v, want the 7 from %s", knownClaims[place], got, name)
-			}
-			if got := c.sourceClaim(place); got != name {
-				t.Errorf("sourceClaim(place of %s) = %q, want %q", knownClaims[place], got, name)
-			}
-			if !strings.Contains(string(page), "`"+name+"`") {
-				t.Errorf("docs/api/who.md does not mention %s, want every fallback claim there", name)
+	t.Run("when it is set", func(t *testing.T) {
+		for place, s := range fallbacks {
+			for _, name := range slices.Concat(s.early, s.late) {
+				c := claims(t, `{"orig_iat":1}`) // "identity" is a fallback only beside orig_iat
+				if err := c.Set(name, Int(7)); err != nil {
+					t.Errorf("Set(%q) = %v, want no error", name, err)
+				}
+				if got := c.Find(knownClaims[place]); got != Int(7) {
+					t.Errorf("Find(%q) = %v, want the 7 from %s", knownClaims[place], got, name)
+				}
+				if got := c.sourceClaim(place); got != name {
+					t.Errorf("sourceClaim(place of %s) = %q, want %q", knownClaims[place], got, name)
+				}
 			}
 		}
-	}
+	})
 
-	// The parser finds fallback claims too, also nested ones.
-	for _, claims := range []string{
-		`"data":{"user":{"id":"7"}}`, `"https://hasura.io/jwt/claims":{"x-hasura-user-id":"7"}`, `"UserId":"7"`,
-	} {
-		if got := datedClaims(t, claims).Find("sub"); got != String("7") {
-			t.Errorf(`Find(sub) in %s = %v, want "7"`, claims, got)
+	t.Run("as docs/api/who.md says", func(t *testing.T) {
+		page, err := os.ReadFile("../docs/api/who.md")
+		if err != nil {
+			t.Fatalf("os.ReadFile: %v", err)
 		}
-	}
+
+		for _, s := range fallbacks {
+			for _, name := range slices.Concat(s.early, s.late) {
+				if !strings.Contains(string(page), "`"+name+"`") {
+					t.Errorf("docs/api/who.md does not mention %s, want every fallback claim there", name)
+				}
+			}
+		}
+	})
+
+	t.Run("when it is parsed, also from a nested object", func(t *testing.T) {
+		for _, claims := range []string{
+			`"data":{"user":{"id":"7"}}`, `"https://hasura.io/jwt/claims":{"x-hasura-user-id":"7"}`, `"UserId":"7"`,
+		} {
+			if got := datedClaims(t, claims).Find("sub"); got != String("7") {
+				t.Errorf(`Find(sub) in %s = %v, want "7"`, claims, got)
+			}
+		}
+	})
 }
 
 // A revocation that was stored before the late fallback claims existed (commit 68432e6) still matches its token. A late
@@ -74,11 +83,17 @@ func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 		applyRequest(t, table, Request{Match: match(t, stored)}, t0)
 		wantStatus(t, claims, table.Check(datedClaims(t, claims), t0), Revoked)
 	}
+}
 
-	// That release found no user in this token, and so revoked it by its times alone. Such a record makes the verdict
-	// Unknown, and must still do so.
+// A release that did not know the late fallback claim userID found no user in a token that has only that claim, and so
+// revoked it by its iat and exp alone. Such a record must still make the verdict Unknown, although the token now has a
+// user.
+func TestLateFallbacksKeepRevocationByTimesInForce(t *testing.T) {
+	// Store the match that the earlier release wrote.
 	table, c := newTable(t, oneDomainPolicy), datedClaims(t, `"userID":1`)
 	applyRequest(t, table, Request{Match: Match{claims: []claim{{tokenMaybe, c.packedTimes}}}}, t0)
+
+	// CauseText says that only the raw token could tell whether this is the revoked one.
 	if v := table.Check(c, t0); v.Cause != CauseText {
 		t.Errorf("Check(a token that was revoked by its times) = %+v, want the cause %s", v, CauseText)
 	}
@@ -125,6 +140,7 @@ func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 			request: Request{Match: match(t, "sid=p")}, revoked: []string{phone},
 		},
 		"revoking a user in a tenant hits only tokens with that tenant": {
+			// orgId, which only bare has, is a late fallback for tenant_id.
 			request: Request{Match: match(t, "sub=1,tenant_id=a")}, revoked: []string{bare},
 		},
 		"revoking a token without jti hits only that token": {
@@ -191,6 +207,7 @@ func TestPlanAddsNoNeedlessFallbackCopies(t *testing.T) {
 			seen.Add(table.Policy(), datedClaims(t, claims), t0)
 		}
 
+		// Apart from parts, which are auxiliary records, the plan must have only the requested revocation.
 		plan, err := table.SpellFor(seen, c.request, t0, t0)
 		rules := slices.DeleteFunc(plan.Revocations, func(r Revocation) bool { return r.IsPart() })
 		if err != nil || len(rules) != 1 {
@@ -200,7 +217,7 @@ func TestPlanAddsNoNeedlessFallbackCopies(t *testing.T) {
 }
 
 // If tokens have different values in several claims for one role, such as sub and userId, a write by role gets a note
-// that says which claim was matched and how to choose another. The statistics behind the note survive a restart.
+// that says which claim was matched and how to choose another.
 func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 	byUserID := Policy{Together: true, Default: Settings{UserClaim: "userId", MaxTokenLifetime: time.Hour}}
 	issuersFile := Policy{Issuers: map[string]Settings{"": {}}}
@@ -221,7 +238,8 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 		{oneDomainPolicy, `"client_id":"a","azp":"b"`, "client_id=b", []string{
 			"the client was matched by client_id, and not by azp",
 		}},
-		// With an issuers file, it advises a setting in that file instead of a flag.
+		// With an issuers file, it advises a setting in that file instead of a flag. tid and orgId are both
+		// fallbacks for tenant_id, and tid has the better rank.
 		{issuersFile, `"tid":"a","orgId":"b"`, "tenant_id=b", []string{
 			"by tid, and not by orgId", "tenant_claim in the issuers file",
 		}},
@@ -236,10 +254,12 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 		{oneDomainPolicy, `"userId":42`, "sub=42", nil},
 	} {
 		policy := newTable(t, c.policy).Policy()
+
+		// Ask statistics that were saved and loaded again, so that the note is known to work after a restart too.
 		before, seen := NewSeen(), NewSeen()
 		before.Add(policy, datedClaims(t, c.claims), t0)
 		stored, _ := before.Marshal()
-		seen.Unmarshal(stored) // as after a restart
+		seen.Unmarshal(stored)
 
 		note, ok := seen.Several(policy, match(t, c.match))
 		if ok != (c.want != nil) {
@@ -291,8 +311,11 @@ func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 		applyRequest(t, table, Request{Match: match(t, c.revoked)}, t0)
 		wantStatus(t, c.claims, table.Check(datedClaims(t, c.claims), t0), c.want)
 	}
+}
 
-	// Claims that are set one by one name the same user, in any order.
+// In whichever order the claims are set, "identity" is the user if the token has orig_iat (as tokens of gin-jwt do),
+// unless it also has user_id.
+func TestGinJWTUserDoesNotDependOnOrderOfSetters(t *testing.T) {
 	for _, names := range [][]string{
 		{"identity", "orig_iat"},
 		{"orig_iat", "identity"},
@@ -305,7 +328,7 @@ func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 			var err error
 			if name == "user_id" {
 				want = name
-				err = c.SetStrings(name, "5")
+				err = c.SetStrings(name, "5") // an array, the weakest form of a fallback claim
 			} else {
 				err = c.Set(name, Int(7))
 			}
@@ -317,8 +340,12 @@ func TestIdentityIsTheUserOnlyForGinJWT(t *testing.T) {
 			t.Errorf("after setting %v, sourceClaim(placeUser) = %q, want %q", names, got, want)
 		}
 	}
+}
 
-	// If "identity" is not the user, the tokens name no user at all. Seen must notice, so that a write gets a warning.
+// "identity" names the user only beside orig_iat, as in tokens of gin-jwt. Without it Seen must notice that the tokens
+// name no user at all, so that the revocation of a user gets a warning.
+func TestSeenFindsNoUserInIdentityWithoutOrigIAT(t *testing.T) {
+	// Each token maps to whether it lacks a user. lackingRole returns a negative role if none is lacking.
 	for claims, want := range map[string]bool{
 		`"account":"bob","identity":"admin"`: true, `"identity":"bob","orig_iat":1`: false,
 	} {

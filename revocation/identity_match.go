@@ -10,12 +10,12 @@ import (
 // that are set.
 type Who struct {
 	Issuer                        Value // a string; "" selects tokens without iss, and the zero Value any issuer
-	User, Session, Client, Tenant Value
+	User, Session, Client, Tenant Value // each an id (string or integer), or the zero Value for any
 	Match                         Match // further claims that the tokens must have
 }
 
-// Place says where the tokens of a user, session or other target are found, as the matches to put into a [Request]. One
-// match may not be enough, because tokens can have the same id in different claims.
+// Place is the set of matches that together select the tokens of a user, session or other target, ready to be put into
+// a [Request]. One match may not be enough, because tokens can have the same id in different claims.
 type Place struct {
 	Match Match   // the main match, for Request.Match
 	Also  []Match // alternatives for tokens that use other claims, for Request.Also
@@ -191,7 +191,7 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 	}
 
 	// Without jti, match the token by its times and its user, or else by its times and its session. If it has neither,
-	// match it by its times alone (tokenMaybe), which makes checks Unknown rather than Revoked.
+	// match it by its times alone (tokenAmbiguousTimes), which makes checks Unknown rather than Revoked.
 	claims := map[string]Value{tokenMaybe: *c.timesValue()}
 	for _, place := range []int{placeSession, placeUser} {
 		if v := c.known[place]; v.isID() {

@@ -7,7 +7,7 @@ import (
 
 // This file guesses from the name of a claim what the claim holds.
 
-// canonicalPlaceFor reports whether the named claim is another name for the user, session, client or tenant, and for
+// placeOfAliasClaim reports whether the named claim is another name for the user, session, client or tenant, and for
 // which: it returns placeUser for user_id or upn, for example. ok is false for the canonical names, such as sub.
 func canonicalPlaceFor(name string) (place int, ok bool) {
 	if place, rank := fallbackFor(name); rank != 0 {
@@ -19,8 +19,8 @@ func canonicalPlaceFor(name string) (place int, ok bool) {
 // otherUserClaims are claims that identify a user, but are never a fallback for sub.
 var otherUserClaims = []string{"preferred_username", "upn", "oid"}
 
-// namesSomebody reports whether the named claim holds the id of a user, client or tenant, by default or in the settings
-// of any issuer. It is also true for the fallback claims of the session.
+// namesUserClientOrTenant reports whether the named claim holds the id of a user, client or tenant, by default or in
+// the settings of any issuer. It is also true for the fallback claims of the session.
 func (p *Policy) namesSomebody(name string) bool {
 	if _, rank := fallbackFor(name); rank != 0 || name == "sub" || name == "client_id" || name == "tenant_id" {
 		return true

@@ -38,8 +38,8 @@ func randomIdentityPayload(r *rand.Rand, issuer string, iat, exp int64) string {
 	return "{" + strings.Join(members, ",") + "}"
 }
 
-// Whatever identity claims a token has, revoking it or its user rejects it, and a check by its claims alone does not
-// find it Active. The token of the next login is not revoked.
+// Whatever identity claims a token has, revoking it or its user hits that token and not the one of the user's next
+// login. A check that has only the claims of the revoked token may be Unknown, but is never Active.
 func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 	// sweep.Size returns its first value in an ordinary run, and its second in a long one.
 	seed := sweep.Size(t, 1, rand.Uint64())
@@ -72,6 +72,7 @@ func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 		}
 		applyRequest(t, table, request, t0)
 
+		// The token is refused, both with its hash and by its claims alone.
 		if v := table.Check(token, t0+second); v.Status != Revoked {
 			t.Errorf("seed %d: Check(%s) = %s (%s), want revoked", seed, payload, v.Status, v.Cause)
 		}
@@ -83,6 +84,7 @@ func TestRandomTokenIsRevokedButNextLoginIsNot(t *testing.T) {
 		backdated := int64(table.Policy().Settings(issuer).Backdated.Seconds())
 		next := strings.Replace(payload, fmt.Sprintf(`"iat":%d`, iat), fmt.Sprintf(`"iat":%d`, t0/1000+2-backdated), 1)
 		if token.known[placeJTI].isID() {
+			// The old value of jti moves to the meaningless claim "was".
 			next = strings.Replace(next, `"jti":`, `"jti":"next","was":`, 1)
 		}
 		if v := table.Check(claims(t, next), t0+3*second); v.Status == Revoked {

@@ -8,19 +8,20 @@ import "slices"
 // The names of reserved claims. Only nodes write revocations with them. Earlier releases treat them as claims that no
 // token has.
 const (
-	// tokenTimes identifies a token without jti by its times. Its value is t<<lifetimeBits | (exp-t), in seconds, where
-	// t is iat, or exp if there is no iat. Many tokens have the same times, so a match also names the user or session.
+	// tokenTimes identifies a token without jti by its times. Its value is t<<packedLifetimeBits | (exp-t), in seconds,
+	// where t is iat, or exp if there is no iat. Many tokens have the same times, so a match also names the user or
+	// session.
 	tokenTimes = "token.times"
-	// tokenMaybe has the same value as tokenTimes, but is for tokens with neither a user nor a session. Times alone can
-	// also match somebody else's token, so a matching record makes the verdict Unknown instead of Revoked.
+	// tokenAmbiguousTimes has the same value as tokenTimes, but is for tokens with neither a user nor a session. Times
+	// alone can also match somebody else's token, so a matching record makes the verdict Unknown instead of Revoked.
 	tokenMaybe = "token.maybe"
 	// tokenNoKID is true for a check that does not know the key id of its token.
 	tokenNoKID = "token.nokid"
 	// tokenNoUser is true for a check that has neither sub nor a fallback for it.
 	tokenNoUser = "token.nouser"
-	// tokenGiven says how much the caller of a check has passed in place of the raw token: only ids, some claims, or
-	// claims with a user and exp. A logout uses it to match a jti that other tokens may share only in checks that have
-	// nothing better to compare. A check of a raw token lacks this claim.
+	// tokenGivenInput says how much the caller of a check has passed in place of the raw token: only ids, some claims,
+	// or claims with a user and exp. A logout uses it to match a jti that other tokens may share only in checks that
+	// have nothing better to compare. A check of a raw token lacks this claim.
 	tokenGiven = "token.given"
 )
 
@@ -86,12 +87,12 @@ var (
 	noUserValue   = Bool(true) // the value of tokenNoUser
 )
 
-// hasExactID reports whether the claims identify the token exactly: by jti, or by token.sha256.
+// hasJTIOrHash reports whether the claims identify the token exactly: by jti, or by token.sha256.
 func (c *Claims) hasExactID() bool {
 	return c.known[placeJTI].isID() || c.known[placeSHA256].kind != KindMissing
 }
 
-// The values of the reserved claim tokenGiven. They say what the caller of a check has passed in place of the raw
+// The values of the reserved claim tokenGivenInput. They say what the caller of a check has passed in place of the raw
 // token.
 var (
 	givenIDs        = String("ids")    // a lookup by jti or session id
@@ -104,8 +105,8 @@ var (
 // packages only.
 func (c *Claims) SetLookup() { c.known[placeGiven] = givenIDs }
 
-// givenValue classifies a check that has the claims c but not the raw token, by how complete these claims are. The
-// result is the value of the reserved claim tokenGiven.
+// givenInputValue classifies a check that has the claims c but not the raw token, by how complete these claims are. The
+// result is the value of the reserved claim tokenGivenInput.
 func (c *Claims) givenValue() *Value {
 	hasUser := !c.known[placeUser].isMissingOrEmpty()
 	isNotTime := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
@@ -120,14 +121,14 @@ func (c *Claims) givenValue() *Value {
 
 // The value of tokenTimes has the token's lifetime, in seconds, in its low bits.
 const (
-	lifetimeBits    = 26
+	lifetimeBits    = 26                  // the number of these bits, enough for two years
 	endlessLifetime = 1<<lifetimeBits - 1 // the lifetime of a token whose exp is missing or too far ahead
 )
 
 // noTimesValue is the value of tokenTimes for a token with neither iat nor exp.
 var noTimesValue = Int(0)
 
-// timesValue returns the value that tokenTimes and tokenMaybe have for c.
+// timesValue returns the value that tokenTimes and tokenAmbiguousTimes have for c.
 func (c *Claims) timesValue() *Value {
 	if !c.hasIAT && !c.hasExp {
 		return &noTimesValue

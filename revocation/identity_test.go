@@ -83,6 +83,16 @@ func optString(s string) Value {
 	return String(s)
 }
 
+// revokeWho revokes at t0 the tokens that who selects, under the policy of the table.
+func revokeWho(t *testing.T, table *Table, who Who) {
+	t.Helper()
+	place, err := table.Policy().Find(who)
+	if err != nil {
+		t.Fatalf("Find(%+v): %v", who, err)
+	}
+	applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+}
+
 // A revocation by user, session, client or tenant matches the tokens with that id, in whichever claim and equivalent
 // form they have it, and no other tokens.
 func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
@@ -146,7 +156,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"sub":"Ann@x.example"`:   Active,
 			`"email":"ann@x.example"`: Revoked,
 		}},
-		// Clients, tenants and sessions have fallback claims too.
+		// Clients, tenants and sessions have fallback claims too. client_id wins over azp, and tid over org_id.
 		{oneDomainPolicy, Who{Client: optString("shop")}, map[string]Status{
 			`"azp":"shop"`:                   Revoked,
 			`"azp":"shop","client_id":"web"`: Active,
@@ -159,6 +169,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"tid":"t2","org_id":"t1"`: Active,
 		}},
 		{oneDomainPolicy, Who{Session: optString("s1")}, map[string]Status{
+			// A session is revoked by a deny, which also hits a token that is issued after the revocation.
 			fmt.Sprintf(`"session_id":"s1","iat":%d`, defaultExp-10): Revoked,
 			`"session_id":"s2"`: Active,
 		}},
@@ -168,12 +179,12 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 			`"id":1`:            Active,
 			`"id":1,"tid":"t2"`: Active,
 		}},
-		// This policy names the user in oid, so sub does not count. Its issuer backdates iat by 300 s.
+		// entraPolicy names the user in oid, so sub does not count. Its issuer backdates iat by 300 s.
 		{entraPolicy, Who{User: optString("u")}, map[string]Status{
 			fmt.Sprintf(`"oid":"u","sub":"p","iat":%d`, defaultIAT-300): Revoked,
 			`"sub":"u"`: Active,
 		}},
-		// This policy keeps issuers apart. "" selects the tokens without iss, and a name only those with that iss.
+		// listedPolicy keeps issuers apart. "" selects the tokens without iss, and a name only those with that iss.
 		{listedPolicy, Who{Issuer: withoutIssuer, User: optString("1")}, map[string]Status{
 			`"user_id":1`:                        Revoked,
 			`"iss":null,"user_id":1`:             Revoked,
@@ -201,11 +212,7 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 		}},
 	} {
 		table := newTable(t, c.policy)
-		place, err := table.Policy().Find(c.who)
-		if err != nil {
-			t.Fatalf("Find: %v", err)
-		}
-		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		revokeWho(t, table, c.who)
 
 		for payload, want := range c.tokens {
 			for _, input := range []checkInput{rawToken, payloadOnly} {
@@ -218,14 +225,17 @@ func TestRevocationByRoleFindsAnyClaim(t *testing.T) {
 	}
 }
 
-// A match that is written with a claim name compares that claim, and not one that only resembles it, such as oid for
-// sub. An integer and its decimal string are equivalent there too.
+// A match that is written with a claim name, instead of a role such as "the user", compares the value of that claim.
 func TestExplicitMatchComparesNamedClaim(t *testing.T) {
+	// Each revoked match maps to tokens and their verdicts. In a match, ":=" gives an integer and "=" a string.
 	for text, tokens := range map[string]map[string]Status{
-		"id:=1":        {`"sub":"ann","id":1`: Revoked, `"sub":"ann","id":"1"`: Revoked},
-		"sub:=1":       {`"sub":"1"`: Revoked},
-		"sub=u":        {`"oid":"u","sub":"p"`: Active},
-		"department=x": {`"sub":"ann"`: Active, `"department":{"name":"x"}`: Unknown}, // an object may mean x
+		// id is compared although sub names the user, and the integer 1 also matches the string "1".
+		"id:=1":  {`"sub":"ann","id":1`: Revoked, `"sub":"ann","id":"1"`: Revoked},
+		"sub:=1": {`"sub":"1"`: Revoked},
+		// oid often names a user, but does not stand in for sub.
+		"sub=u": {`"oid":"u","sub":"p"`: Active},
+		// A token without the claim does not match. An object that contains x may mean x.
+		"department=x": {`"sub":"ann"`: Active, `"department":{"name":"x"}`: Unknown},
 	} {
 		table := newTable(t, oneDomainPolicy)
 		applyRequest(t, table, Request{Match: match(t, text)}, t0)
@@ -240,61 +250,69 @@ func TestExplicitMatchComparesNamedClaim(t *testing.T) {
 func TestRevokingTokenWithoutJTI(t *testing.T) {
 	times := fmt.Sprintf(`"iat":%d,"exp":%d`, defaultIAT, defaultExp)
 	type verdicts map[checkInput]Status
-	for _, c := range []struct {
-		token string   // the token that is revoked
-		other string   // the token that is checked afterwards
-		want  verdicts // the verdicts for other
-	}{
-		// For comparison: tokens with a jti are told apart by it.
-		{`"jti":"a"`, `"jti":"b"`, verdicts{rawToken: Active, payloadOnly: Active}},
-		// The same token is revoked. One with another user, iat or exp is not.
-		{`"sub":1,` + times, `"sub":1,` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
-		{`"sub":1,` + times, `"sub":2,` + times, verdicts{rawToken: Active, payloadOnly: Active}},
-		{
-			`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, defaultIAT+1, defaultExp),
-			verdicts{rawToken: Active, payloadOnly: Active},
-		},
-		{
-			`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, defaultIAT, defaultExp+1),
-			verdicts{rawToken: Active, payloadOnly: Active},
-		},
-		// Only the hash tells apart two tokens with the same user and times.
-		{`"sub":1,` + times, `"sub":1,"aud":"b",` + times, verdicts{rawToken: Active, payloadOnly: Revoked}},
-		// The revoked token has no user. Equal times then give Unknown, unless the checked token has a user.
-		{`"aud":"a",` + times, `"aud":"b",` + times, verdicts{rawToken: Active, payloadOnly: Unknown}},
-		{`"aud":"a",` + times, `"sub":"b",` + times, verdicts{rawToken: Active, payloadOnly: Active}},
-		// One of iat and exp is enough, and iat may have a fraction.
-		{`"sub":1,"iat":none`, `"sub":1,"iat":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
-		{`"sub":1,"exp":none`, `"sub":1,"exp":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
-		{
-			fmt.Sprintf(`"sub":1,"iat":%d.5`, defaultIAT), fmt.Sprintf(`"sub":2,"iat":%d.5`, defaultIAT),
-			verdicts{rawToken: Active, payloadOnly: Active},
-		},
-		// An empty jti counts as none.
-		{`"sub":1,"jti":"",` + times, `"sub":1,"jti":"",` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
-	} {
-		for name, p := range map[string]Policy{"issuers as one": oneDomainPolicy, "issuers apart": listedPolicy} {
-			table := newTable(t, p)
-			place, err := table.Policy().Token(claimsFrom(t, rawToken, datedPayload(c.token)))
-			if err != nil {
-				t.Fatalf("Token: %v", err)
-			}
-			applyRequest(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: defaultExp * 1000}, t0)
 
-			revoked := claimsFrom(t, rawToken, datedPayload(c.token))
-			wantStatus(t, name+": the token "+c.token, checkAllWays(t, table, revoked, t0), Revoked)
-			for input, want := range c.want {
-				if v := checkAllWays(t, table, claimsFrom(t, input, datedPayload(c.other)), t0); v.Status != want {
-					t.Errorf("%s: after revoking %s, Check(%s, by %s) = %s, want %s",
-						name, c.token, c.other, input, v.Status, want)
+	t.Run("other tokens are told apart as far as the check can", func(t *testing.T) {
+		for _, c := range []struct {
+			token string   // the token that is revoked
+			other string   // the token that is checked afterwards
+			want  verdicts // the verdicts for other
+		}{
+			// For comparison: tokens with a jti are told apart by it.
+			{`"jti":"a"`, `"jti":"b"`, verdicts{rawToken: Active, payloadOnly: Active}},
+			// The same token is revoked. One with another user, iat or exp is not.
+			{`"sub":1,` + times, `"sub":1,` + times, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
+			{`"sub":1,` + times, `"sub":2,` + times, verdicts{rawToken: Active, payloadOnly: Active}},
+			{
+				`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, defaultIAT+1, defaultExp),
+				verdicts{rawToken: Active, payloadOnly: Active},
+			},
+			{
+				`"sub":1,` + times, fmt.Sprintf(`"sub":1,"iat":%d,"exp":%d`, defaultIAT, defaultExp+1),
+				verdicts{rawToken: Active, payloadOnly: Active},
+			},
+			// Only the hash tells apart two tokens with the same user and times.
+			{`"sub":1,` + times, `"sub":1,"aud":"b",` + times, verdicts{rawToken: Active, payloadOnly: Revoked}},
+			// The revoked token has no user. Equal times then give Unknown, unless the checked token has a user.
+			{`"aud":"a",` + times, `"aud":"b",` + times, verdicts{rawToken: Active, payloadOnly: Unknown}},
+			{`"aud":"a",` + times, `"sub":"b",` + times, verdicts{rawToken: Active, payloadOnly: Active}},
+			// One of iat and exp is enough (none leaves a claim out), and iat may have a fraction.
+			{`"sub":1,"iat":none`, `"sub":1,"iat":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
+			{`"sub":1,"exp":none`, `"sub":1,"exp":none`, verdicts{rawToken: Revoked, payloadOnly: Revoked}},
+			{
+				fmt.Sprintf(`"sub":1,"iat":%d.5`, defaultIAT), fmt.Sprintf(`"sub":2,"iat":%d.5`, defaultIAT),
+				verdicts{rawToken: Active, payloadOnly: Active},
+			},
+			// An empty jti counts as none.
+			{
+				`"sub":1,"jti":"",` + times, `"sub":1,"jti":"",` + times,
+				verdicts{rawToken: Revoked, payloadOnly: Revoked},
+			},
+		} {
+			for name, p := range map[string]Policy{"issuers as one": oneDomainPolicy, "issuers apart": listedPolicy} {
+				table := newTable(t, p)
+				place, err := table.Policy().Token(claimsFrom(t, rawToken, datedPayload(c.token)))
+				if err != nil {
+					t.Fatalf("Token: %v", err)
+				}
+				applyRequest(t, table, Request{Match: place.Match, Also: place.Also, ExpiresAt: defaultExp * 1000}, t0)
+
+				revoked := claimsFrom(t, rawToken, datedPayload(c.token))
+				wantStatus(t, name+": the token "+c.token, checkAllWays(t, table, revoked, t0), Revoked)
+				for input, want := range c.want {
+					if v := checkAllWays(t, table, claimsFrom(t, input, datedPayload(c.other)), t0); v.Status != want {
+						t.Errorf("%s: after revoking %s, Check(%s, by %s) = %s, want %s",
+							name, c.token, c.other, input, v.Status, want)
+					}
 				}
 			}
 		}
-	}
+	})
 
-	// Without jti and times, the next login would get the same token, so it cannot be revoked by itself.
-	_, err := newTable(t, oneDomainPolicy).Policy().Token(claimsFrom(t, rawToken, `{"sub":1}`))
-	wantFieldError(t, err, "token", "not_allowed")
+	// Without jti and times, the next login would get the same token.
+	t.Run("a token that also lacks iat and exp cannot be revoked by itself", func(t *testing.T) {
+		_, err := newTable(t, oneDomainPolicy).Policy().Token(claimsFrom(t, rawToken, `{"sub":1}`))
+		wantFieldError(t, err, "token", "not_allowed")
+	})
 }
 
 // "Log out everywhere else" exempts the caller's token, whichever ids it has, and revokes the user's other tokens.
@@ -313,7 +331,7 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 			}
 			who := Who{User: String("1")}
 			if !policy.Together {
-				who.Issuer = String("")
+				who.Issuer = String("") // selects tokens without iss, like all those here
 			}
 			place, _ := policy.Find(who)
 			applyRequest(t, table, Request{Match: place.Match, Also: place.Also, Keep: keep}, t0)
@@ -321,6 +339,8 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 			for _, input := range []checkInput{rawToken, payloadOnly} {
 				v := checkAllWays(t, table, claimsFrom(t, input, datedPayload(exempt)), t0)
 				wantStatus(t, name+": the exempt token "+exempt, v, Active)
+
+				// The user's other tokens differ from the exempt one in a time, the jti or the session.
 				for _, other := range []string{
 					fmt.Sprintf(`"sub":1,"iat":%d`, defaultIAT-1),
 					`"sub":"1","jti":"b"`,
@@ -338,13 +358,6 @@ func TestCutoffExemptsOnlyTheKeptToken(t *testing.T) {
 // that issuer, because any of them may have that key. Later tokens and other issuers are not affected.
 func TestCheckWithoutKeyIDIsUnknownAfterKeyRevocation(t *testing.T) {
 	const unknownKID = "-" // the check is not told the key id; "" is a token without one
-	check := func(table *Table, payload, kid string) Status {
-		c := claims(t, datedPayload(payload))
-		if kid != unknownKID {
-			c.SetHeaderKID(kid)
-		}
-		return checkAllWays(t, table, c, t0+minute).Status
-	}
 
 	// Revoke the key k1 of one issuer at t0. Tokens are issued before that, unless they have the iat in later.
 	later := fmt.Sprintf(`,"iat":%d`, t0/1000+30)
@@ -364,17 +377,25 @@ func TestCheckWithoutKeyIDIsUnknownAfterKeyRevocation(t *testing.T) {
 		{`"iss":"https://shop.example","sub":"x"`, unknownKID, Active},
 		{`"sub":"x"`, unknownKID, Active},
 	} {
-		if got := check(table, c.payload, c.kid); got != c.want {
+		token := claims(t, datedPayload(c.payload))
+		if c.kid != unknownKID {
+			token.SetHeaderKID(c.kid)
+		}
+		if got := checkAllWays(t, table, token, t0+minute).Status; got != c.want {
 			t.Errorf("Check(%s, key id %q) = %s, want %s", c.payload, c.kid, got, c.want)
 		}
 	}
+}
 
-	// If the key is revoked without an issuer, checks without a key id stay Active. Such a revocation is stored as a
-	// single record, without the second one that makes these checks Unknown. An earlier release stored all keys that
-	// way.
-	table = newTable(t, listedPolicy)
+// If a signing key is revoked without naming an issuer, a check that does not know the key id stays Active. Such a
+// revocation is stored as a single record, without the second one that makes these checks Unknown. An earlier release
+// stored all keys that way.
+func TestKeyRevocationWithoutIssuerLeavesChecksWithoutKeyIDActive(t *testing.T) {
+	table := newTable(t, listedPolicy)
 	applyRequest(t, table, Request{Match: match(t, "header.kid=k1")}, t0)
-	if got := check(table, ofIssuer, unknownKID); got != Active {
+
+	token := claims(t, datedPayload(`"iss":"https://id.example","sub":"x"`)) // only the payload, so no key id
+	if got := checkAllWays(t, table, token, t0+minute).Status; got != Active {
 		t.Errorf("Check(without key id) after revoking a key of any issuer = %s, want active", got)
 	}
 }
@@ -400,7 +421,7 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 	now := t0 / 1000
 	// With AgesOut, each of these policies accepts a token until it is as old as MaxTokenLifetime. So does
 	// oneDomainPolicy, with 90 days. listedPolicy has a limit of 24 h and no AgesOut, but accepts a token that lacks
-	// iat or exp.
+	// iat or exp (OneDate). In a payload, none leaves a claim out.
 	week := Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 7 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true,
 	}}
@@ -514,16 +535,20 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 			t.Errorf("%s: Check = %s (%s), want %s (%s)", c.name, v.Status, v.Cause, c.want, c.cause)
 		}
 	}
+}
 
-	// The revocation of a session is evicted after the session lifetime, so an older token with a session id is
-	// Unknown.
+// The revocation of a session is evicted after MaxSessionLifetime, so an older token with a session id is Unknown. A
+// token of the same age without a session id is Active.
+func TestSessionTokenOlderThanSessionLifetimeIsUnknown(t *testing.T) {
+	// The tokens are 8 days old: beyond the 7 days of a session, but within the 90 days of a token.
+	const issued = (t0 - 8*day) / 1000
 	session := Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 90 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true,
 	}}
 	for payload, want := range map[string]Status{
 		`"sid":"s"`: Unknown, `"session_id":"s"`: Unknown, `"sub":"x"`: Active,
 	} {
-		old := claims(t, datedPayload(payload+fmt.Sprintf(`,"iat":%d`, now-days(8))))
+		old := claims(t, datedPayload(payload+fmt.Sprintf(`,"iat":%d`, issued)))
 		wantStatus(t, "day 8, "+payload, newTable(t, session).Check(old, t0), want)
 	}
 }
@@ -531,6 +556,8 @@ func TestTokensThatOutliveRevocationsAreUnknown(t *testing.T) {
 // A cutoff compares the time at which a token was really issued, even if the issuer backdates iat or writes only exp.
 // It revokes a login from ten seconds before, and accepts one from ten seconds after.
 func TestCutoffUsesEstimatedTimeOfIssue(t *testing.T) {
+	// Under short, a token without iat counts as issued 30 minutes before its exp. entraPolicy adds 300 s to iat, and
+	// has the user in oid.
 	short := Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 30 * time.Minute, LifetimeWithoutIAT: 30 * time.Minute, AgesOut: true,
 	}}
@@ -548,11 +575,7 @@ func TestCutoffUsesEstimatedTimeOfIssue(t *testing.T) {
 		}},
 	} {
 		table := newTable(t, c.policy)
-		place, err := table.Policy().Find(c.who)
-		if err != nil {
-			t.Fatalf("Find: %v", err)
-		}
-		applyRequest(t, table, Request{Match: place.Match, Also: place.Also}, t0)
+		revokeWho(t, table, c.who)
 
 		before := claims(t, datedPayload(c.payloadAt(t0/1000-10)))
 		wantStatus(t, c.name+": login before", checkAllWays(t, table, before, t0+minute), Revoked)

@@ -10,7 +10,7 @@ import (
 )
 
 // A token id or session id is classified by its value: derived from the user's id, a constant, too short to be sure, or
-// random. A logout relies on the id accordingly.
+// random. The class decides how far a logout can rely on the id to single out one login.
 func TestUniquenessClassifiesIDs(t *testing.T) {
 	const user = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
 	p := newTable(t, Policy{}).Policy()
@@ -18,12 +18,16 @@ func TestUniquenessClassifiesIDs(t *testing.T) {
 	c := claims(t, `{"sub":41,"oid":"`+user+`","email":"ann7@shop.test","account":{"id":77},"tid":"t9","ver":2}`)
 
 	for want, ids := range map[uniqueness][]string{
+		// One of the user ids, with at most a word beside it.
 		idOfUser: {"41", "user-41", "77", user, "user:" + user, "ann7@shop.test"},
+		// The tenant, placeholder numbers, and words.
 		idConstant: {
 			"t9", "0", "1", "12345", "abc123", "web",
 			"softtekJWT", "unique-token-id-123", "JWTServiceAccessToken", "00000000-0000-0000-0000-000000000000",
 		},
+		// Neither of the above, but shorter than 16 bytes. 410 and 141 only happen to contain the user's 41.
 		idShort: {"2", "17", "410", "141", "s1", "4f1g23a12aa", "1793620800123"},
+		// At least 16 bytes that look random.
 		idUnique: {
 			"6f1c2a9e-1b7d-4c3a-9e21-5b0c7d3e8f41", "41-6f1c2a9e1b7d4c3a", "1541815603606036480", "qzkvhwpxmtrbndlc",
 		},

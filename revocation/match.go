@@ -23,7 +23,7 @@ func NewMatch(values map[string]Value) (Match, error) {
 	return newMatch(values)
 }
 
-// newMatch is [NewMatch] without the limit on the number of claims.
+// newMatchOfAnySize is [NewMatch] without the limit on the number of claims.
 func newMatch(values map[string]Value) (Match, error) {
 	m := Match{claims: make([]claim, 0, len(values))}
 	for name, v := range values {

@@ -6,7 +6,10 @@ import (
 )
 
 // Note is advice or a warning about a write. It contains no claim values, except the names of configured issuers.
-type Note struct{ Kind, Message string }
+type Note struct {
+	Kind    string // for programs: one of the Note constants, such as NoteMayMiss
+	Message string // for people: the advice or warning in words
+}
 
 // Void reports whether the note warns that the write matches no token, and so has no effect although it was stored. The
 // kinds of such notes begin with "void_", so that a caller also recognizes those of later releases.

@@ -81,9 +81,8 @@ func newRingTable(t testingT, ring Ring, p Policy) *Table {
 	return table
 }
 
-// A rotation adds a key, makes it primary and drops the old one. The ring keeps its name throughout, and never gives a
-// number to a second key.
-func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
+// A new ring has only its first key, with the number 0, and is named after it. No number is used up yet.
+func TestNewRingHasOnlyItsFirstKey(t *testing.T) {
 	first := NewRing(testKey)
 	if !first.Single() {
 		t.Fatal("Single() of a new ring = false, want true")
@@ -97,9 +96,11 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	if first.Had(0) || first.Had(1) {
 		t.Fatalf("Had(0), Had(1) of a new ring = %v, %v, want false, false", first.Had(0), first.Had(1))
 	}
+}
 
-	// An added key is not primary yet.
-	two := withKeyAdded(t, first, otherKey)
+// Add puts a second key into the ring, and leaves the first one primary.
+func TestAddedKeyIsNotPrimaryYet(t *testing.T) {
+	two := withKeyAdded(t, NewRing(testKey), otherKey)
 	want := []RingKey{{testKey.ID(), 0, true}, {otherKey.ID(), 1, false}}
 	if got := two.Keys(); !slices.Equal(got, want) {
 		t.Fatalf("Keys() after Add = %+v, want %+v", got, want)
@@ -107,13 +108,16 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	if two.Single() {
 		t.Fatal("Single() after Add = true, want false")
 	}
+}
 
-	// Use makes it primary, and can also switch back.
-	inUse := withPrimaryKey(t, two, otherKey)
-	want = []RingKey{{otherKey.ID(), 1, true}, {testKey.ID(), 0, false}}
+// Use makes the other key of the ring primary. It can also switch back, which counts as a later ring.
+func TestUseSwitchesThePrimaryKey(t *testing.T) {
+	inUse := withPrimaryKey(t, withKeyAdded(t, NewRing(testKey), otherKey), otherKey)
+	want := []RingKey{{otherKey.ID(), 1, true}, {testKey.ID(), 0, false}}
 	if got := inUse.Keys(); !slices.Equal(got, want) {
 		t.Fatalf("Keys() after Use = %+v, want %+v", got, want)
 	}
+
 	back := withPrimaryKey(t, inUse, testKey)
 	if back.primary != 0 {
 		t.Fatalf("the primary key after switching back = %d, want 0", back.primary)
@@ -121,9 +125,11 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	if back.Compare(inUse) <= 0 {
 		t.Fatalf("Compare(switched back, before) = %d, want it positive", back.Compare(inUse))
 	}
+}
 
-	// The ring remembers a dropped key's number, and keeps its name.
-	one := withKeyDropped(t, inUse, testKey)
+// After the first key is dropped, the ring remembers it: its number stays used up, and its id stays the name.
+func TestRingRemembersADroppedKey(t *testing.T) {
+	one := withKeyDropped(t, twoKeyRing(t), testKey) // drops key 0, and leaves key 1
 	if got := one.Keys(); len(got) != 1 || got[0].ID != otherKey.ID() {
 		t.Fatalf("Keys() after Drop = %+v, want only %s", got, otherKey.ID())
 	}
@@ -133,9 +139,13 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	if one.Name() != testKey.ID() {
 		t.Fatalf("Name() after Drop = %s, want %s", one.Name(), testKey.ID())
 	}
+}
 
-	// A new key gets the next number that fits the free slot: an odd one in place of key 1, so that 2 is skipped, and
-	// an even one in place of key 0.
+// A new key never gets the number of a dropped one. A ring has one even and one odd number, so the new key gets the
+// next unused number with the parity of the key that it replaces.
+func TestRingNeverReusesAKeyNumber(t *testing.T) {
+	// Key 1 is replaced by key 3, which skips the number 2.
+	two := withKeyAdded(t, NewRing(testKey), otherKey)
 	again := withKeyAdded(t, withKeyDropped(t, two, otherKey), Key{7})
 	if again.keys[1].number != 3 {
 		t.Fatalf("Keys() after replacing key 1 = %+v, want the number 3", again.Keys())
@@ -143,6 +153,9 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 	if !again.Had(1) || !again.Had(2) {
 		t.Fatalf("Had(1), Had(2) after replacing key 1 = %v, %v, want true, true", again.Had(1), again.Had(2))
 	}
+
+	// Key 0 is replaced by key 2.
+	one := withKeyDropped(t, twoKeyRing(t), testKey)
 	if next := withKeyAdded(t, one, Key{7}); next.keys[0].number != 2 {
 		t.Fatalf("Keys() after replacing key 0 = %+v, want the number 2", next.Keys())
 	}
@@ -150,9 +163,9 @@ func TestRingRotatesKeysWithoutReusingNumbers(t *testing.T) {
 
 // Add, Use and Drop refuse a key that does not fit the state of the ring, with a FieldError of the right kind.
 func TestRingRefusesInvalidChanges(t *testing.T) {
-	first := NewRing(testKey)
-	two := withKeyAdded(t, first, otherKey)
-	one := withKeyDropped(t, withPrimaryKey(t, two, otherKey), testKey)
+	first := NewRing(testKey)                                           // only testKey
+	two := withKeyAdded(t, first, otherKey)                             // testKey, which is primary, and otherKey
+	one := withKeyDropped(t, withPrimaryKey(t, two, otherKey), testKey) // only otherKey
 
 	for _, refused := range []struct {
 		what string
@@ -197,12 +210,15 @@ func TestRingsAreOrderedFirstByChangesOfThePrimaryKey(t *testing.T) {
 	two := withKeyAdded(t, first, otherKey)
 	inUse := withPrimaryKey(t, two, otherKey)
 	ascending := []Ring{
+		// The primary key has never changed, and there were 0 to 3 other changes.
 		first,
 		two,
 		withKeyDropped(t, two, otherKey),
 		withKeyAdded(t, withKeyDropped(t, two, otherKey), Key{7}),
+		// It has changed once. The first of these has fewer changes in all than the ring above.
 		inUse,
 		withKeyDropped(t, inUse, testKey),
+		// It has changed twice.
 		withPrimaryKey(t, inUse, testKey),
 	}
 	for i, a := range ascending {
@@ -212,35 +228,55 @@ func TestRingsAreOrderedFirstByChangesOfThePrimaryKey(t *testing.T) {
 			}
 		}
 	}
+}
 
-	// If two nodes add different keys at the same time, one of the rings wins.
+// If two nodes add different keys at the same time, both agree on which of the two rings wins.
+func TestConcurrentlyChangedRingsHaveOneWinner(t *testing.T) {
+	first := NewRing(testKey)
 	x, y := withKeyAdded(t, first, Key{1, 1}), withKeyAdded(t, first, Key{1, 2})
 	if x.Compare(y) == 0 || x.Compare(y) != -y.Compare(x) {
 		t.Errorf("Compare(x, y), Compare(y, x) = %d, %d, want opposite signs", x.Compare(y), y.Compare(x))
 	}
 }
 
-// ParseRing returns the ring that MarshalBinary has encoded, and refuses every truncation of it. Printing a ring
-// reveals no key.
-func TestRingSurvivesEncodingAndPrintsNoKey(t *testing.T) {
-	rings := []Ring{
+// ringsOfARotation returns the ring at each stage of a rotation from testKey to otherKey.
+func ringsOfARotation(t *testing.T) []Ring {
+	t.Helper()
+	return []Ring{
 		NewRing(testKey),
 		withKeyAdded(t, NewRing(testKey), otherKey),
 		twoKeyRing(t),
 		withKeyDropped(t, twoKeyRing(t), testKey),
 	}
-	for _, want := range rings {
+}
+
+// ParseRing returns the ring that MarshalBinary has encoded.
+func TestRingSurvivesEncoding(t *testing.T) {
+	for _, want := range ringsOfARotation(t) {
 		b, _ := want.MarshalBinary()
 		if got, err := ParseRing(b); err != nil || got != want {
 			t.Fatalf("ParseRing = %s, %v, want %s", got, err, want)
 		}
+	}
+}
+
+// ParseRing refuses every truncation of an encoded ring.
+func TestParseRingRefusesTruncatedRings(t *testing.T) {
+	for _, ring := range ringsOfARotation(t) {
+		b, _ := ring.MarshalBinary()
 		for n := range b {
 			if _, err := ParseRing(b[:n]); !errors.Is(err, ErrKey) {
-				t.Fatalf("ParseRing(%d of %d bytes) = %v, want ErrKey", n, len(b), err)
+				t.Fatalf("ParseRing(%d of %d bytes of %s) = %v, want ErrKey", n, len(b), ring, err)
 			}
 		}
+	}
+}
 
-		text := fmt.Sprintf("%v %+v %s", want, want, want)
+// Printing a ring, as a log line might, reveals none of its secret keys.
+func TestPrintedRingRevealsNoKey(t *testing.T) {
+	for _, ring := range ringsOfARotation(t) {
+		text := fmt.Sprintf("%v %+v %s", ring, ring, ring)
+		// "15 0" would be the last byte of testKey, followed by a zero.
 		if strings.Contains(text, fmt.Sprint(otherKey[:])) || strings.Contains(text, fmt.Sprint(testKey[:])) ||
 			strings.Contains(text, "15 0") {
 			t.Errorf("the ring prints as %q, want no bytes of a key", text)
@@ -262,7 +298,7 @@ func TestParseRingRefusesInconsistentRings(t *testing.T) {
 		"primary key missing":    func(b []byte) []byte { b[18] = 2; return b },
 		"no keys":                func(b []byte) []byte { b[19] = 0; return b[:ringHeader] },
 		"three keys":             func(b []byte) []byte { b[19] = 3; return append(b, make([]byte, ringKeySize)...) },
-		"a key of zeros":         func(b []byte) []byte { clear(b[ringHeader+1 : ringHeader+ringKeySize]); return b },
+		"a key of zeros":         func(b []byte) []byte { clear(b[ringHeader:][1:ringKeySize]); return b },
 		"two even numbers":       func(b []byte) []byte { b[17], b[ringHeader] = 2, 2; return b },
 		"one key twice": func(b []byte) []byte {
 			copy(b[ringHeader+1:ringHeader+ringKeySize], b[ringHeader+ringKeySize+1:])
@@ -301,8 +337,8 @@ func FuzzParseRing(f *testing.F) {
 	})
 }
 
-// Through all steps of a key rotation, a table takes records under the keys of its ring and no others. The old key can
-// be dropped only when all its records have expired.
+// A table takes live records only under the keys of its ring. The test follows one table through the steps of a key
+// rotation, because each step changes which keys those are: add key 1, use it, retire key 0, and drop it.
 func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	first := NewRing(testKey)
 	two := withKeyAdded(t, first, otherKey)
@@ -321,25 +357,13 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 		}
 	}
 
-	// Before the rotation, a record under the new key is refused. An empty table takes any later ring.
+	// Before the rotation, a record under the new key is refused.
 	wantRefused("a record under a key that is not added yet", 1)
-	if err := newTable(t, Policy{}).SetRing(withKeyDropped(t, inUse, testKey), 0); err != nil {
-		t.Fatalf("SetRing(without the first key) on an empty table = %v, want nil", err)
-	}
 	wantStatus(t, "refused", table.Check(revokedToken, t0), Active)
 
-	// Add the new key. The table takes only later rings of its own cluster, and still writes under the old key.
+	// Add the new key. The table still writes under the old key.
 	if err := table.SetRing(two, t0); err != nil {
 		t.Fatalf("SetRing: %v", err)
-	}
-	if err := table.SetRing(two, t0); !errors.Is(err, ErrKey) {
-		t.Fatalf("SetRing(the same ring) = %v, want ErrKey", err)
-	}
-	if err := table.SetRing(first, t0); !errors.Is(err, ErrKey) {
-		t.Fatalf("SetRing(an older ring) = %v, want ErrKey", err)
-	}
-	if err := table.SetRing(withPrimaryKey(t, withKeyAdded(t, NewRing(Key{8}), Key{9}), Key{9}), t0); err == nil {
-		t.Fatal("SetRing(the ring of another cluster) succeeded, want an error")
 	}
 	if got := table.Record(rev); got.KeyNumber() != 0 || got != testKey.Record(rev) {
 		t.Fatalf("Record after Add = %+v, want %+v under key 0", got, testKey.Record(rev))
@@ -382,7 +406,7 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	if err := table.Retire(one, lastLive+1000); err != nil {
 		t.Fatalf("Retire: %v", err)
 	}
-	for _, number := range []uint8{0, 2} {
+	for _, number := range []uint8{0, 2} { // the retired key, and a number that was never assigned
 		record := recordUnderKey(Ring{keys: [2]ringKey{{key: testKey, number: number}}}, number, longer)
 		if _, err := table.Merge(record, 1, lastLive+1000, false); !errors.Is(err, ErrKey) {
 			t.Fatalf("Merge(under key %d) after Retire = %v, want ErrKey", number, err)
@@ -417,6 +441,33 @@ func TestTableTakesOnlyRecordsOfItsKeysThroughARotation(t *testing.T) {
 	}
 }
 
+// A table without records can skip the steps of a rotation, and go straight to a ring that lacks its key.
+func TestEmptyTableTakesARingWithoutItsKey(t *testing.T) {
+	if err := newTable(t, Policy{}).SetRing(withKeyDropped(t, twoKeyRing(t), testKey), 0); err != nil {
+		t.Fatalf("SetRing(without the first key) on an empty table = %v, want nil", err)
+	}
+}
+
+// SetRing refuses a ring that is not a later one of the table's own cluster.
+func TestSetRingRefusesAllButLaterRings(t *testing.T) {
+	first := NewRing(testKey)
+	two := withKeyAdded(t, first, otherKey)
+	table := newTable(t, Policy{}) // starts with the ring first
+	if err := table.SetRing(two, t0); err != nil {
+		t.Fatalf("SetRing: %v", err)
+	}
+
+	if err := table.SetRing(two, t0); !errors.Is(err, ErrKey) {
+		t.Fatalf("SetRing(the same ring) = %v, want ErrKey", err)
+	}
+	if err := table.SetRing(first, t0); !errors.Is(err, ErrKey) {
+		t.Fatalf("SetRing(an older ring) = %v, want ErrKey", err)
+	}
+	if err := table.SetRing(withPrimaryKey(t, withKeyAdded(t, NewRing(Key{8}), Key{9}), Key{9}), t0); err == nil {
+		t.Fatal("SetRing(the ring of another cluster) succeeded, want an error")
+	}
+}
+
 // plannedRevocation returns the main revocation that a table with the default policy plans for r.
 func plannedRevocation(t testingT, r Request, now int64) Revocation {
 	t.Helper()
@@ -448,7 +499,7 @@ func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 				putRevocation(t, oneKey, r, now)
 				number := rapid.Uint8Range(0, 1).Draw(t, "key")
 				putUnderKey(t, bothKeys, number, r, now)
-				if rapid.Bool().Draw(t, "older") {
+				if rapid.Bool().Draw(t, "in remote") {
 					putUnderKey(t, remote, number, r, now)
 				} else {
 					putUnderKey(t, partial, number, r, now)
@@ -567,42 +618,59 @@ func TestRulesCombineAcrossAKeyRotation(t *testing.T) {
 	}
 }
 
-// If a block and an unblock have the same timestamp, the block wins, whichever key each is under. A new unblock gets a
-// timestamp above those under both keys, so that it takes effect even if its node's clock is behind.
-func TestBlockTimestampsAreComparedAcrossKeys(t *testing.T) {
+// tableWithTiedBlock returns a table with two keys in which the user iss=a,sub=u has a block under the key with the
+// number blockKey, and an unblock under the other key. Both have the timestamp t0.
+func tableWithTiedBlock(t *testing.T, blockKey uint8) *Table {
+	t.Helper()
+	user := match(t, "iss=a,sub=u")
+	table := newRingTable(t, twoKeyRing(t), Policy{})
+	putUnderKey(t, table, blockKey, plannedRevocation(t, Request{Match: user, Action: Block}, t0), t0)
+	putUnderKey(t, table, 1-blockKey, plannedRevocation(t, Request{Match: user, Action: Unblock}, t0), t0)
+	return table
+}
+
+// If a block and an unblock have the same timestamp, the block wins, whichever key each is under.
+func TestBlockWinsATieAcrossKeys(t *testing.T) {
 	tok := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
-	stamped := func(action Action, at int64) Revocation {
-		return plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: action}, at)
+	for blockKey := range uint8(2) {
+		table := tableWithTiedBlock(t, blockKey)
+		wantStatus(t, fmt.Sprint("blocked under key ", blockKey), table.Check(tok, t0), Revoked)
 	}
+}
 
-	for number := range uint8(2) {
-		table := newRingTable(t, twoKeyRing(t), Policy{})
-		putUnderKey(t, table, number, stamped(Block, t0), t0)
-		putUnderKey(t, table, 1-number, stamped(Unblock, t0), t0)
-		wantStatus(t, "at a tie", table.Check(tok, t0), Revoked)
+// A new unblock gets a timestamp above those under both keys, so that it takes effect even if its node's clock is
+// behind.
+func TestUnblockIsStampedAboveTheRecordsOfBothKeys(t *testing.T) {
+	tok := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u"})
+	for blockKey := range uint8(2) {
+		table := tableWithTiedBlock(t, blockKey) // both records have the timestamp t0
+		what := fmt.Sprint("blocked under key ", blockKey)
 
-		// Make an unblock on a clock that is behind. Its twin is the same record under the other key, and Stamp must
-		// outdo what is stored under both.
-		unblock := stamped(Unblock, t0-hour)
+		// Make an unblock on a clock that is an hour behind. Key 1 is primary, so its twin, the same record under the
+		// other key, is under key 0.
+		unblock := plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: Unblock}, t0-hour)
 		twin, ok := table.Twin(unblock, t0)
 		if !ok || twin.KeyNumber() != 0 {
-			t.Fatalf("Twin = %+v, %v, want a record under key 0", twin, ok)
+			t.Fatalf("%s: Twin = %+v, %v, want a record under key 0", what, twin, ok)
 		}
 		r, err := table.Stamp(table.Record(unblock), twin, t0, t0)
 		if err != nil || r.Value != t0+1 || r.KeyNumber() != 1 {
-			t.Fatalf("Stamp = %+v, %v, want the timestamp %d under key 1", r, err, t0+1)
+			t.Fatalf("%s: Stamp = %+v, %v, want the timestamp %d under key 1", what, r, err, t0+1)
 		}
 		if _, err := table.Merge(r, 2, t0, false); err != nil {
-			t.Fatalf("Merge: %v", err)
+			t.Fatalf("%s: Merge: %v", what, err)
 		}
-		wantStatus(t, "lifted", table.Check(tok, t0), Active)
+		wantStatus(t, what+", then unblocked", table.Check(tok, t0), Active)
 	}
+}
 
-	// There is no twin to compare with if the other key has no records, or if there is no other key.
-	if _, ok := newRingTable(t, twoKeyRing(t), Policy{}).Twin(stamped(Block, t0), t0); ok {
+// A revocation has no twin (its record under the non-primary key) if that key has no records, or does not exist.
+func TestTwinNeedsRecordsUnderASecondKey(t *testing.T) {
+	block := plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: Block}, t0)
+	if _, ok := newRingTable(t, twoKeyRing(t), Policy{}).Twin(block, t0); ok {
 		t.Error("Twin in an empty table = true, want false")
 	}
-	if _, ok := newTable(t, Policy{}).Twin(stamped(Block, t0), t0); ok {
+	if _, ok := newTable(t, Policy{}).Twin(block, t0); ok {
 		t.Error("Twin in a table with one key = true, want false")
 	}
 }
@@ -666,8 +734,14 @@ func TestBlockIsUnknownWhileAnUnblockMayExistUnderTheOtherKey(t *testing.T) {
 	maybeUnblocked := doubtfulRest(recordUnderKey(table.Ring(), 1, r).Fingerprint)
 	wantUnknown(t, "an unblock may exist", table.CheckWith(c, t0, maybeUnblocked), CauseUnanswered)
 	wantStatus(t, "no unblock exists", table.CheckWith(c, t0, emptyRest{}), Revoked)
+}
 
-	// The ring has no key 2, so records under it cannot be announced.
+// Await, which tells a partial table of records that exist elsewhere, refuses a key that is not in the ring.
+func TestAwaitRefusesAKeyOutsideTheRing(t *testing.T) {
+	table := newRingTable(t, twoKeyRing(t), Policy{}) // has the keys 0 and 1
+	r := plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: Unblock}, t0+second)
+	until := uint32(t0/1000) + 3600
+
 	err := table.Await(LiveClass{Shape: r.Shape, Class: ClassBlock, Key: 2, Until: until}, t0)
 	if !errors.Is(err, ErrKey) {
 		t.Errorf("Await(a key that is not in the ring) = %v, want ErrKey", err)

@@ -21,14 +21,14 @@ func newSip(k Key) sip {
 	}
 }
 
-// after returns the state after absorbing the 16 bytes of p.
+// afterAbsorbing returns the state after absorbing the 16 bytes of p.
 func (s sip) after(p [16]byte) sip {
 	s.word(binary.LittleEndian.Uint64(p[:8]))
 	s.word(binary.LittleEndian.Uint64(p[8:]))
 	return s
 }
 
-// word absorbs one 8-byte word of the message.
+// absorbWord absorbs one 8-byte word of the message.
 func (s *sip) word(m uint64) {
 	s.v3 ^= m
 	s.v0, s.v1, s.v2, s.v3 = sipRound(s.v0, s.v1, s.v2, s.v3)

@@ -90,9 +90,9 @@ type Settings struct {
 // Limit holds former lifetimes of an issuer, and the time until which they apply. See [Settings.Earlier] and
 // [Settings.Lowered].
 type Limit struct {
-	IssuedBefore       int64 // Unix milliseconds; the lifetimes apply to tokens issued before this
-	MaxTokenLifetime   time.Duration
-	MaxSessionLifetime time.Duration // 0 means no limit; earlier releases did not store this field
+	IssuedBefore       int64         // Unix milliseconds; the lifetimes apply to tokens issued before this
+	MaxTokenLifetime   time.Duration // the former [Settings.MaxTokenLifetime]
+	MaxSessionLifetime time.Duration // likewise; 0 means no limit, because earlier releases did not store it
 }
 
 // maxBackdated is the largest Settings.Backdated.
@@ -184,7 +184,7 @@ func (s Settings) withDefaults() Settings {
 	return s
 }
 
-// indexIssuers rebuilds p.byName and p.patterns from p.Issuers.
+// indexIssuers rebuilds p.settingsByName and p.issuerPatterns from p.Issuers.
 func (p *Policy) indexIssuers() {
 	p.byName = make(map[string]*Settings, len(p.Issuers))
 	p.patterns = nil
@@ -272,14 +272,14 @@ func matchSegment(pattern, text string) bool {
 	return fits && text == ""
 }
 
-// namesToken reports whether the claim with this name identifies a single token: jti, or one of the reserved claims
+// isTokenIDClaim reports whether the claim with this name identifies a single token: jti, or one of the reserved claims
 // that are computed from the hash or the times of a token.
 func namesToken(name string) bool {
 	return name == "jti" || name == TokenSHA256 || name == tokenTimes || name == tokenMaybe
 }
 
-// namesSession reports whether the claim with this name identifies a session, or a family of refresh tokens. It uses
-// the settings of the issuer in m, or those of all issuers if m has no iss.
+// isSessionIDClaim reports whether the claim with this name identifies a session, or a family of refresh tokens. It
+// uses the settings of the issuer in m, or those of all issuers if m has no iss.
 func (p *Policy) namesSession(m Match, name string) bool {
 	if name == DefaultSessionClaim {
 		return true

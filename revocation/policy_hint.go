@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// lifetimeSetting is what messages to the operator call Settings.MaxTokenLifetime.
+// lifetimeFlagText is what messages to the operator call Settings.MaxTokenLifetime.
 const lifetimeSetting = "--token-lifetime (max_token_lifetime in an issuers file)"
 
 // Hint tells the operator how to avoid an Unknown verdict with this cause: which setting to change, or what to send

@@ -40,10 +40,11 @@ func roundTripPolicy(t *testing.T, p *Policy, earlierRelease bool) *Policy {
 	return &read
 }
 
-// A lifetime that the operator omits stays as long as it was, and one that is stated is lowered with a note. This holds
-// for settings from flags and from an issuers file, and for a change from one to the other.
-func TestInheritKeepsOmittedLifetimesAndWarnsOfLoweredOnes(t *testing.T) {
-	// fromFlags is the policy of a node that was started with flags only.
+// A lifetime falls only if the operator states a lower one; omitting it keeps the former value. Either way a note says
+// what has happened. This holds for flags, for an issuers file, and for a change from one to the other.
+func TestInheritLowersALifetimeOnlyIfItIsStated(t *testing.T) {
+	// fromFlags is the policy of a node that was started with flags only. Such a node treats all issuers as one
+	// (Together), and ends every token at the age of the lifetime (AgesOut).
 	fromFlags := func(s Settings) Policy {
 		s.AgesOut = true
 		return Policy{Together: true, Default: s}
@@ -52,6 +53,7 @@ func TestInheritKeepsOmittedLifetimesAndWarnsOfLoweredOnes(t *testing.T) {
 	fromFile := func(name string, s Settings) Policy {
 		return Policy{Default: Settings{MaxTokenLifetime: s.MaxTokenLifetime}, Issuers: map[string]Settings{name: s}}
 	}
+	// undated returns settings that also state the lifetime of tokens without iat.
 	undated := func(longest, withoutIAT time.Duration) Settings {
 		return Settings{MaxTokenLifetime: longest, LifetimeWithoutIAT: withoutIAT}
 	}
@@ -159,13 +161,19 @@ func TestInheritKeepsOmittedLifetimesAndWarnsOfLoweredOnes(t *testing.T) {
 	}
 }
 
+// tablesAroundALowering returns two empty tables: one with a token lifetime of ten years, and one in which that
+// lifetime was lowered to one hour at t0. In both, tokens need no exp, because they end by their age (AgesOut).
+func tablesAroundALowering(t *testing.T) (original, lowered *Table) {
+	t.Helper()
+	long := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: 10 * Year, AgesOut: true}})
+	short := Policy{Default: Settings{MaxTokenLifetime: time.Hour, AgesOut: true}}
+	return newTable(t, *long), newTable(t, *replacePolicy(t, short, long, t0))
+}
+
 // Just after a lifetime was lowered, each kind of request is stored exactly as long as before, so that the operator can
 // still go back. That holds even if the request states an expiry that only suffices for the lower lifetime.
 func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
-	long := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: 10 * Year, AgesOut: true}})
-	short := Policy{Default: Settings{MaxTokenLifetime: time.Hour, AgesOut: true}}
-	original := newTable(t, *long)
-	lowered := newTable(t, *replacePolicy(t, short, long, t0))
+	original, lowered := tablesAroundALowering(t) // ten years, and one hour
 	futureToken := token(t, t0+ms(oneDay), map[string]any{"jti": "j", "exp": nil})
 
 	for name, r := range map[string]Request{
@@ -193,13 +201,23 @@ func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
 			t.Errorf("%s: Spell keeps it until %d, want %d", name, got, want)
 		}
 	}
+}
 
-	// An expiry that is too early even for the lower lifetime is still refused.
+// After a lifetime was lowered, a cutoff that would expire even before the lower lifetime ends is still refused.
+func TestLoweredLifetimeStillRefusesTooEarlyAnExpiry(t *testing.T) {
+	_, lowered := tablesAroundALowering(t) // one hour, so a minute is too short
 	if _, err := lowered.Spell(Request{Match: match(t, "sub=u"), ExpiresAt: t0 + minute}, t0, t0); err == nil {
 		t.Error("Spell(a cutoff that expires before the lifetime in force) succeeded, want an error")
 	}
+}
 
-	// The record that tracks the rotation of a refresh token (its [Mark]) is kept as long as before, too.
+// Just after a lifetime was lowered, the record that tracks the rotation of a refresh token (its [Mark]) is stored as
+// long as before.
+func TestLoweredLifetimeKeepsRefreshMarksAsLongAsBefore(t *testing.T) {
+	original, lowered := tablesAroundALowering(t) // ten years, and one hour
+	// The token has no exp, so only the lifetime setting decides when its mark expires.
+	futureToken := token(t, t0+ms(oneDay), map[string]any{"jti": "j", "exp": nil})
+
 	r := &Refresh{Claims: futureToken}
 	got, want := lowered.PlanMark(r, Mark{}, Record{}, 0, t0), original.PlanMark(r, Mark{}, Record{}, 0, t0)
 	if got.Main().ExpiresAt != want.Main().ExpiresAt {
@@ -227,7 +245,7 @@ func pickOne[T any](h *policyCluster, list ...T) T { return list[h.rand.IntN(len
 // randomPolicy draws a policy as an operator might configure it.
 func (h *policyCluster) randomPolicy() Policy {
 	draw := func() Settings {
-		s := Settings{OneDate: true}
+		s := Settings{OneDate: true} // accept tokens that have only one of iat and exp
 		s.MaxTokenLifetime = pickOne(h, time.Hour, 3*oneDay, 20*oneDay, 60*oneDay, 2*Year, 2*Year)
 		s.MaxSessionLifetime = pickOne(h, 0, 0, 0, 2*oneDay, 90*oneDay)
 		s.Omitted = h.rand.IntN(5) == 0
@@ -346,7 +364,8 @@ func TestRevokedTokensStayRejectedAcrossLifetimeChanges(t *testing.T) {
 
 // After a lifetime is raised, older tokens stay under the former limit. That limit must be remembered while the
 // lifetime is lowered below it, because it matters again when the operator goes back to the long lifetime.
-func TestEarlierLimitSurvivesLoweringAndRestoringALifetime(t *testing.T) {
+func TestEarlierLimitSurvivesATemporarilyLowerLifetime(t *testing.T) {
+	// With AgesOut a token needs no exp: it ends at the age of the lifetime.
 	withLifetime := func(d time.Duration) Policy {
 		return Policy{Default: Settings{MaxTokenLifetime: d, AgesOut: true}}
 	}

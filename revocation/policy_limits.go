@@ -59,7 +59,7 @@ func (p *Policy) maxSessionLifetime(m Match) time.Duration {
 	return p.largestSetting(m, func(s Settings) time.Duration { return s.Retained().MaxSessionLifetime })
 }
 
-// skew returns the Skew of the issuer that m names, or the largest of all issuers if m has no iss.
+// maxSkew returns the Skew of the issuer that m names, or the largest of all issuers if m has no iss.
 func (p *Policy) skew(m Match) time.Duration {
 	return p.largestSetting(m, func(s Settings) time.Duration { return s.Skew })
 }
@@ -73,9 +73,9 @@ func (p *Policy) shortestLifetime() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// longestLifetime returns the largest result of lifetime among the issuers whose tokens m can match. If m's issuer has
-// other names ([Policy.OtherNames]), their settings count too. The records for all names thus expire together, and a
-// write that arrives late is not dropped as expired while one of the names still needs it.
+// longestAcrossIssuerNames returns the largest result of lifetime among the issuers whose tokens m can match. If m's
+// issuer has other names ([Policy.OtherNames]), their settings count too. The records for all names thus expire
+// together, and a write that arrives late is not dropped as expired while one of the names still needs it.
 func (p *Policy) longestLifetime(m Match, lifetime func(Settings) time.Duration) time.Duration {
 	iss, ok := m.Get("iss")
 	if !ok {

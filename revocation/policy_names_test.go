@@ -10,7 +10,7 @@ import (
 
 // Each name of an issuer leads to all its other names, through user pools, the well-known names of providers, or both.
 // Different pool labels keep names apart.
-func TestOtherNamesFollowUserPoolsAndProviders(t *testing.T) {
+func TestOtherNamesFindsEveryNameOfAnIssuer(t *testing.T) {
 	const v1, v2 = "https://sts.windows.net/", "https://login.microsoftonline.com/"
 	p := Policy{Issuers: map[string]Settings{
 		// Entra's two versions are well-known aliases, for any tenant.
@@ -65,15 +65,15 @@ func TestValidateRefusesInvalidUserPools(t *testing.T) {
 		large[strconv.Itoa(i)] = pool
 	}
 
-	for _, issuers := range []map[string]Settings{
-		large,                          // one name too many
-		{"a": pool, "b/*": pool},       // an exact name and a pattern
-		{"a/*/*": pool, "b/*/*": pool}, // more than one *
-		{"a": pool, "b": {UserPool: "shop", ActorClaim: "agents"}}, // different actor claims
+	for name, issuers := range map[string]map[string]Settings{
+		"one name too many":           large,
+		"an exact name and a pattern": {"a": pool, "b/*": pool},
+		"more than one *":             {"a/*/*": pool, "b/*/*": pool},
+		"different actor claims":      {"a": pool, "b": {UserPool: "shop", ActorClaim: "agents"}},
 	} {
 		p := Policy{Issuers: issuers}
 		if err := p.Validate(); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "user_pool") {
-			t.Errorf("Validate(issuers %q) = %v, want ErrInvalid for user_pool", p.IssuerNames(), err)
+			t.Errorf("Validate(a pool with %s) = %v, want ErrInvalid for user_pool", name, err)
 		}
 	}
 }

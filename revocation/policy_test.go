@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// A * in an issuer pattern matches any text within one path segment, and never a slash. Matching allocates nothing,
-// because checks do it.
+// A * in an issuer pattern matches any text within one path segment, and never a slash.
 func TestIssuerPatternsMatchWithinPathSegments(t *testing.T) {
 	for _, c := range []struct {
 		pattern, issuer string
@@ -30,7 +29,10 @@ func TestIssuerPatternsMatchWithinPathSegments(t *testing.T) {
 			t.Errorf("MatchIssuer(%q, %q) = %v, want %v", c.pattern, c.issuer, got, c.want)
 		}
 	}
+}
 
+// Matching an issuer pattern allocates nothing, because checks do it.
+func TestMatchIssuerAllocatesNothing(t *testing.T) {
 	allocs := testing.AllocsPerRun(10, func() {
 		MatchIssuer("https://login.example/*/v2.0", "https://login.example/a/v2.0")
 	})
@@ -59,23 +61,23 @@ func TestSettingsComeFromTheMostSpecificIssuer(t *testing.T) {
 	}
 }
 
-// An issuer that is removed from the policy is no longer listed or known to writers. Its older tokens stay under its
-// shorter lifetime, because its revocations were only kept that long.
-func TestRemovedIssuerIsUnknownButKeepsItsLimits(t *testing.T) {
-	old := Policy{Issuers: map[string]Settings{
+// policyAfterRemovingIssuers returns a policy that lists only the issuer b. It has replaced one that also listed the
+// issuer a and the pattern p*, both with a lifetime of one hour, which is below the default.
+func policyAfterRemovingIssuers(t *testing.T) *Policy {
+	t.Helper()
+	old := validPolicy(t, Policy{Issuers: map[string]Settings{
 		"a":  {MaxTokenLifetime: time.Hour},
 		"p*": {MaxTokenLifetime: time.Hour},
 		"b":  {},
-	}}
-	next := Policy{Issuers: map[string]Settings{"b": {}}}
-	for _, p := range []*Policy{&old, &next} {
-		if err := p.Validate(); err != nil {
-			t.Fatalf("Validate: %v", err)
-		}
-	}
+	}})
+	next := validPolicy(t, Policy{Issuers: map[string]Settings{"b": {}}})
+	next.Succeed(old, 1_780_000_000_000) // the time of the change does not matter
+	return next
+}
 
-	// The new policy removes the issuer a and the pattern p*. The time of the change does not matter.
-	next.Succeed(&old, 1_780_000_000_000)
+// An issuer that is removed from the policy is no longer listed or known to writers.
+func TestRemovedIssuerIsUnknown(t *testing.T) {
+	next := policyAfterRemovingIssuers(t) // removes a and p*, and keeps b
 	if names := next.IssuerNames(); !slices.Equal(names, []string{"b"}) {
 		t.Errorf("IssuerNames() = %q, want only b", names)
 	}
@@ -85,6 +87,12 @@ func TestRemovedIssuerIsUnknownButKeepsItsLimits(t *testing.T) {
 			t.Errorf("KnownIssuer(%q) = true, want false for a removed issuer", name)
 		}
 	}
+}
+
+// The policy remembers the short lifetime of a removed issuer as a limit for its older tokens, because its
+// revocations were only kept that long.
+func TestRemovedIssuerKeepsItsLifetimeLimit(t *testing.T) {
+	next := policyAfterRemovingIssuers(t) // removes a, whose lifetime was one hour
 	if len(next.Settings("a").Earlier) != 1 {
 		t.Errorf("Settings(a).Earlier = %+v, want one limit", next.Settings("a").Earlier)
 	}
@@ -95,7 +103,7 @@ func TestRemovedIssuerIsUnknownButKeepsItsLimits(t *testing.T) {
 func TestRaisedSessionLifetimeDoesNotReviveRevokedSessions(t *testing.T) {
 	const day = 24 * time.Hour
 	old := Policy{Default: Settings{MaxTokenLifetime: 30 * day, MaxSessionLifetime: 7 * day}}
-	next := Policy{Default: Settings{MaxTokenLifetime: 30 * day}}
+	next := Policy{Default: Settings{MaxTokenLifetime: 30 * day}} // sessions get the default, 30 days
 	for _, p := range []*Policy{&old, &next} {
 		if err := p.Validate(); err != nil {
 			t.Fatalf("Validate: %v", err)

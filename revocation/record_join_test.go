@@ -27,9 +27,9 @@ func joinableRecords(group Class) *rapid.Generator[Record] {
 // classGroups has every result of Class.group, and a class that this release does not know.
 var classGroups = []Class{ClassDeny, ClassIssuedBefore, ClassBelow, ClassBlock, ClassKeep, 77}
 
-// Join is commutative, associative and idempotent for every class, and Covers is the matching partial order. Nodes rely
-// on this to agree, in whatever order and however often records arrive.
-func TestJoinIsCommutativeAssociativeAndIdempotent(t *testing.T) {
+// For every class, Join obeys the laws of a semilattice: it is commutative, associative and idempotent, with Covers as
+// its order. Nodes rely on this to agree, in whatever order and however often records arrive.
+func TestJoinObeysTheSemilatticeLaws(t *testing.T) {
 	for _, group := range classGroups {
 		t.Run(group.String(), func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
@@ -47,6 +47,7 @@ func TestJoinIsCommutativeAssociativeAndIdempotent(t *testing.T) {
 					t.Fatalf("Join(a, a) = %+v, want a = %+v", Join(a, a), a)
 				}
 
+				// The join covers both records, and Covers is reflexive, antisymmetric and transitive.
 				if !Covers(ab, a) || !Covers(ab, b) {
 					t.Fatalf("Join(a, b) = %+v, want it to cover both %+v and %+v", ab, a, b)
 				}
@@ -118,6 +119,8 @@ func TestMergeReturnsExactlyWhatChanged(t *testing.T) {
 		t.Fatalf("Define: %v", err)
 	}
 	first := testKey.Record(rev)
+
+	// Each merge offers a dot, here an arbitrary number. The steps below build on each other.
 	merge := func(r Record, dot uint64) Delta {
 		t.Helper()
 		d, err := table.Merge(r, dot, t0, false)

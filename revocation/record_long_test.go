@@ -72,7 +72,7 @@ func TestRevocationsLastAsLongAsLongLivedTokens(t *testing.T) {
 			late := t0 + c.life - minute
 			// Every request matches this token. Until it is revoked, it is Active for its whole life.
 			r.Token = claims(t, `{"sub":"ann","sid":"s","jti":"j","ver":1`+c.times+"}")
-			what := fmt.Sprintf("%v %+v", c, r)
+			what := fmt.Sprintf("lifetime %d ms, claims %q, request %+v", c.life, c.times, r)
 			wantStatus(t, what, table.Check(r.Token, t0), Active)
 			wantStatus(t, what, table.Check(r.Token, late), Active)
 
@@ -104,7 +104,8 @@ func TestLiftedLongRulesStayLifted(t *testing.T) {
 			// Under an unlimited lifetime, the rule rejects even a login twenty years from now.
 			login := token(t, late, map[string]any{"sub": "ann", "sid": "s", "ver": 1})
 			rule := writeValidated(t, table, pair[0], t0).Main()
-			wantStatus(t, "before", table.Check(login, late), Revoked)
+			what := fmt.Sprintf("rule %+v, lifetime %d ms", pair[0], life)
+			wantStatus(t, what+", before it is ended", table.Check(login, late), Revoked)
 
 			// Keep the lifetime or lower it to a day, and end the rule.
 			table.SetPolicy(validPolicy(t, policyWithLifetime(life)))
@@ -113,7 +114,7 @@ func TestLiftedLongRulesStayLifted(t *testing.T) {
 			// Twenty years later the rule arrives again, and must have no effect.
 			table.Sweep(late)
 			putRevocation(t, table, rule, late)
-			wantStatus(t, fmt.Sprintf("%+v", pair[1]), table.Check(login, late), Active)
+			wantStatus(t, fmt.Sprintf("%s, ended by %+v", what, pair[1]), table.Check(login, late), Active)
 		}
 	}
 }
@@ -122,6 +123,8 @@ func TestLiftedLongRulesStayLifted(t *testing.T) {
 // hint names the cause.
 func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{
+		// Only the issuer "all" keeps every revocation forever. "sessions" evicts those of sessions, and "years" evicts
+		// all in the end. OneDate lets the tokens of "years" lack iat or exp, as an unlimited lifetime does.
 		"all":      {MaxTokenLifetime: Unlimited},
 		"sessions": {MaxTokenLifetime: Unlimited, MaxSessionLifetime: time.Hour},
 		"years":    {MaxTokenLifetime: Unlimited - time.Hour, OneDate: true},
@@ -140,8 +143,15 @@ func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 			t.Errorf("Hint(%s) = %q, want it to contain %q", payload, got, hint)
 		}
 	}
+}
 
-	// Whoever revokes such a token is warned that it may outlive the revocation.
+// Whoever revokes a token without iat and exp under a finite lifetime is warned that it may outlive the revocation.
+func TestRevokingATokenOfUnknownAgeWarnsThatItMayOutliveTheRecord(t *testing.T) {
+	// The lifetime is just short of unlimited. OneDate lets tokens lack one of iat and exp, but not both.
+	table := newTable(t, Policy{Issuers: map[string]Settings{
+		"years": {MaxTokenLifetime: Unlimited - time.Hour, OneDate: true},
+	}})
+
 	r := Request{Match: match(t, "iss=years,jti=j"), Token: claims(t, `{"iss":"years","jti":"j"}`)}
 	if !hasOutlivedNote(writeValidated(t, table, r, t0)) {
 		t.Errorf("Spell(a token without iat and exp) has no note of the kind %s, want one", NoteOutlived)
@@ -155,8 +165,10 @@ func TestRaisedLifetimeAppliesOnlyToNewTokens(t *testing.T) {
 		hours := func(name string, most int64) int64 { return rapid.Int64Range(0, most).Draw(t, name) * hour }
 		short := policyWithLifetime(day)
 		long := policyWithLifetime(rapid.SampledFrom([]int64{7 * day, ms(Unlimited)}).Draw(t, "lifetime"))
-		short.Default.AgesOut = rapid.Bool().Draw(t, "flag")
+		// The outcome must not depend on whether tokens with a later exp end at the age of the lifetime (AgesOut).
+		short.Default.AgesOut = rapid.Bool().Draw(t, "AgesOut")
 		long.Default.AgesOut = short.Default.AgesOut
+		// login returns a token that lives 7 days: longer than the old lifetime, and within the new one.
 		login := func(id string, iat int64) *Claims {
 			return token(t, iat, map[string]any{"sub": id, "sid": id, "jti": id, "exp": (iat + 7*day) / 1000})
 		}
@@ -212,39 +224,66 @@ func TestRaisedLifetimeRejectsTokensWithoutIATThatMayBeOld(t *testing.T) {
 	}
 }
 
-// If a lifetime setting ends a token before its exp, Policy.End names the setting, and a node warns of it once and for
-// a limited time. Other tokens cause neither.
-func TestTokensThatEndBeforeTheirExpGetAHintAndAWarning(t *testing.T) {
+// tokenEndCase is a token under a policy, with the time at which it stops being accepted.
+type tokenEndCase struct {
+	policy *Policy
+	token  *Claims
+	end    int64  // the expected result of Policy.End
+	hint   string // a part of the expected hint; empty: no setting ends the token before its exp
+}
+
+// tokenEndCases returns, by name, tokens that a lifetime setting ends before their exp, and tokens that none does.
+func tokenEndCases(t *testing.T) map[string]tokenEndCase {
+	t.Helper()
 	apiKey := token(t, t0, map[string]any{"exp": (t0 + 10*leapYear) / 1000})
-	standard := validPolicy(t, policyWithLifetime(90*day))
+	ninetyDays := validPolicy(t, policyWithLifetime(90*day))
 	unlimited := validPolicy(t, policyWithLifetime(ms(Unlimited)))
 	raised := *unlimited
-	raised.Succeed(standard, t0)
+	raised.Succeed(ninetyDays, t0)
 
-	for _, c := range []struct {
-		policy *Policy
-		token  *Claims
-		end    int64  // the expected result of End
-		hint   string // a part of the expected hint; empty: no hint
-	}{
-		// The lifetime of 90 days ends the ten-year key early.
-		{standard, apiKey, t0 + 90*day, "90d, even if their exp is later or missing: raise --token-lifetime"},
-		// It still does after a raise, because the key is from before it.
-		{&raised, apiKey, t0 + 90*day, "issue them again after 2027-01-15T08:01:00Z"},
-		// No setting ends these early: exp fits the lifetime, or the token has no times and never ends.
-		{standard, token(t, t0, map[string]any{"exp": (t0 + 90*day) / 1000}), t0 + 90*day, ""},
-		{unlimited, apiKey, t0 + 10*leapYear, ""},
-		{&raised, claims(t, `{}`), math.MaxInt64, ""},
-	} {
+	return map[string]tokenEndCase{
+		"a ten-year key ends after a lifetime of 90 days": {
+			policy: ninetyDays, token: apiKey,
+			end: t0 + 90*day, hint: "90d, even if their exp is later or missing: raise --token-lifetime",
+		},
+		"a key from before a raise ends after the former lifetime": {
+			policy: &raised, token: apiKey,
+			end: t0 + 90*day, hint: "issue them again after 2027-01-15T08:01:00Z", // t0 plus MaxAheadAbsolute
+		},
+		"a token that just fits the lifetime ends at its exp": {
+			policy: ninetyDays, token: token(t, t0, map[string]any{"exp": (t0 + 90*day) / 1000}), end: t0 + 90*day,
+		},
+		"a key under an unlimited lifetime ends at its exp": {policy: unlimited, token: apiKey, end: t0 + 10*leapYear},
+		"a token without times never ends": {
+			policy: &raised, token: claims(t, `{}`), end: math.MaxInt64,
+		},
+	}
+}
+
+// Policy.End says when a token stops being accepted, with a hint only if a lifetime setting ends it before its exp.
+func TestEndNamesTheSettingThatEndsATokenEarly(t *testing.T) {
+	for name, c := range tokenEndCases(t) {
 		end, hint := c.policy.End(c.token)
 		if end != c.end {
-			t.Errorf("End = %d, want %d", end, c.end)
+			t.Errorf("%s: End = %d, want %d", name, end, c.end)
 		}
 		if !strings.Contains(hint, c.hint) || (hint == "") != (c.hint == "") {
-			t.Errorf("End has the hint %q, want %q", hint, c.hint)
+			t.Errorf("%s: End has the hint %q, want %q", name, hint, c.hint)
+		}
+	}
+}
+
+// A node warns once, and for a limited time, of a token that a lifetime setting ends before its exp. Other tokens
+// cause no warning.
+func TestNodeWarnsOnceOfTokensThatEndEarly(t *testing.T) {
+	for name, c := range tokenEndCases(t) {
+		wantWarnings := 0
+		if c.hint != "" { // a setting ends this token early
+			wantWarnings = 1
 		}
 
-		// A node warns once, even of a token that only a replica has seen and reports three times.
+		// Only a replica sees the token, and reports it to the node three times. logged gets the warnings in the
+		// wording of CutShort, which puts "some" in front.
 		var logged []string
 		replica, node := NewSeen(), NewSeen()
 		node.OnCutShort = func(text string) { logged = append(logged, "some "+text) }
@@ -252,15 +291,16 @@ func TestTokensThatEndBeforeTheirExpGetAHintAndAWarning(t *testing.T) {
 			replica.Add(c.policy, c.token, t0+i)
 			node.Merge(c.policy, replica.Report(), t0+i)
 		}
+
 		shown := node.CutShort(c.policy, t0)
 		if !slices.Equal(shown, logged) {
-			t.Errorf("CutShort = %q, want what OnCutShort got, %q", shown, logged)
+			t.Errorf("%s: CutShort = %q, want what OnCutShort got, %q", name, shown, logged)
 		}
-		if len(shown) != min(len(hint), 1) {
-			t.Errorf("CutShort = %q for the hint %q, want %d warnings", shown, hint, min(len(hint), 1))
+		if len(shown) != wantWarnings {
+			t.Errorf("%s: CutShort = %q, want %d warnings", name, shown, wantWarnings)
 		}
 		if later := node.CutShort(c.policy, t0+2*day); later != nil {
-			t.Errorf("CutShort two days later = %q, want nil", later)
+			t.Errorf("%s: CutShort two days later = %q, want nil", name, later)
 		}
 	}
 }

@@ -20,12 +20,12 @@ func (p Plan) Main() Revocation { return p.Revocations[len(p.Revocations)-1] }
 
 // Revocation is a match, a rule and a deadline. [Table.Plan] makes it and [Key.Record] encodes it.
 type Revocation struct {
-	Match     Match
-	Shape     Shape
-	Class     Class
+	Match     Match  // the claims, with their values, that select the tokens
+	Shape     Shape  // the names of those claims, and the claim that the rule compares
+	Class     Class  // the type of the rule, such as a deny or a cutoff
 	Value     int64  // a time or a threshold, depending on Class, as in [Record.Value]
 	ExpiresAt uint32 // Unix seconds
-	Reason    Reason
+	Reason    Reason // why the tokens are revoked
 
 	// part is zero unless the revocation is an auxiliary record of another one ([Record.IsPart]).
 	part partRef
@@ -54,7 +54,7 @@ type partRef struct {
 // the parent's fingerprint.
 type partPath uint64
 
-// storedRef identifies an existing record by its hash, for a revocation whose claim values are not known.
+// storedRecordRef identifies an existing record by its hash, for a revocation whose claim values are not known.
 type storedRef struct {
 	base  Fingerprint // the hash of the match, before the [tweak] for shape and class
 	flags uint16      // as in [Record]: the number of the key, and flags to set

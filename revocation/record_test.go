@@ -46,32 +46,39 @@ func TestValidRecordsSurviveEncoding(t *testing.T) {
 	})
 }
 
-// ParseRecord refuses short input and fields that are out of range. It accepts unknown classes, reasons and flags,
-// because a later release may write them.
-func TestParseRecordRefusesOnlyMalformedRecords(t *testing.T) {
-	good := Record{Fingerprint: Fingerprint{1, 2}, Value: t0, Shape: 3, ExpiresAt: 4, Class: ClassDeny}
-	change := func(f func(*Record)) []byte { r := good; f(&r); return must(r.AppendBinary(nil)) }
+// encodeChangedDeny returns the encoding of a valid deny record to which change has been applied.
+func encodeChangedDeny(change func(*Record)) []byte {
+	r := Record{Fingerprint: Fingerprint{1, 2}, Value: t0, Shape: 3, ExpiresAt: 4, Class: ClassDeny}
+	change(&r)
+	return must(r.AppendBinary(nil))
+}
 
+// ParseRecord refuses short input and fields that are out of range.
+func TestParseRecordRefusesMalformedRecords(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"empty input":            nil,
-		"one byte short":         change(func(*Record) {})[:39],
-		"class 0":                change(func(r *Record) { r.Class = 0 }),
-		"ExpiresAt 0":            change(func(r *Record) { r.ExpiresAt = 0 }),
-		"ExpiresAt too large":    change(func(r *Record) { r.ExpiresAt = maxExpiresAt + 1 }),
-		"a time before 1970":     change(func(r *Record) { r.Value = -1 }),
-		"a time in microseconds": change(func(r *Record) { r.Value = t0 * 1000 }),
+		"one byte short":         encodeChangedDeny(func(*Record) {})[:RecordSize-1],
+		"class 0":                encodeChangedDeny(func(r *Record) { r.Class = 0 }),
+		"ExpiresAt 0":            encodeChangedDeny(func(r *Record) { r.ExpiresAt = 0 }),
+		"ExpiresAt too large":    encodeChangedDeny(func(r *Record) { r.ExpiresAt = maxExpiresAt + 1 }),
+		"a time before 1970":     encodeChangedDeny(func(r *Record) { r.Value = -1 }),
+		"a time in microseconds": encodeChangedDeny(func(r *Record) { r.Value = t0 * 1000 }),
 	} {
 		if _, err := ParseRecord(b); !errors.Is(err, ErrRecord) {
 			t.Errorf("ParseRecord(%s) = %v, want ErrRecord", name, err)
 		}
 	}
+}
 
+// ParseRecord accepts every well-formed record. That includes extreme values, and the unknown classes, reasons and
+// flags that a later release may write.
+func TestParseRecordAcceptsUnusualRecords(t *testing.T) {
 	for name, b := range map[string][]byte{
-		"a valid deny":          change(func(*Record) {}),
-		"the largest ExpiresAt": change(func(r *Record) { r.ExpiresAt = maxExpiresAt }),
-		"the lowest threshold":  change(func(r *Record) { r.Class, r.Value = ClassBelow, -1<<63 }),
-		"unknown class":         change(func(r *Record) { r.Class, r.Value = 200, -1 }),
-		"unknown reason, flag":  change(func(r *Record) { r.Reason, r.Flags = 255, 1<<15 }),
+		"a valid deny":          encodeChangedDeny(func(*Record) {}),
+		"the largest ExpiresAt": encodeChangedDeny(func(r *Record) { r.ExpiresAt = maxExpiresAt }),
+		"the lowest threshold":  encodeChangedDeny(func(r *Record) { r.Class, r.Value = ClassBelow, -1<<63 }),
+		"unknown class":         encodeChangedDeny(func(r *Record) { r.Class, r.Value = 200, -1 }),
+		"unknown reason, flag":  encodeChangedDeny(func(r *Record) { r.Reason, r.Flags = 255, 1<<15 }),
 	} {
 		if _, err := ParseRecord(b); err != nil {
 			t.Errorf("ParseRecord(%s) = %v, want no error", name, err)
@@ -94,10 +101,10 @@ func drawShape(t *rapid.T) Shape {
 	return s
 }
 
-// ParseShape returns the shape that AppendBinary has encoded, and two shapes have the same id only if they are equal.
-func TestShapesSurviveEncodingAndHaveDistinctIDs(t *testing.T) {
+// ParseShape returns the shape that AppendBinary has encoded.
+func TestShapesSurviveEncoding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		a, b := drawShape(t), drawShape(t)
+		a := drawShape(t)
 		def := must(a.AppendBinary(nil))
 		got, err := ParseShape(def)
 		if err != nil {
@@ -106,16 +113,21 @@ func TestShapesSurviveEncodingAndHaveDistinctIDs(t *testing.T) {
 		if !bytes.Equal(must(got.AppendBinary(nil)), def) || got.String() != a.String() {
 			t.Fatalf("ParseShape = %s, want %s", got, a)
 		}
+	})
+}
 
+// Two shapes have the same id exactly if they are equal. Records name their shape only by that id.
+func TestOnlyEqualShapesHaveTheSameID(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		a, b := drawShape(t), drawShape(t)
 		if same := a.String() == b.String(); same != (a.ID() == b.ID()) {
 			t.Fatalf("ID(%s) = %x and ID(%s) = %x, want equal ids: %v", a, a.ID(), b, b.ID(), same)
 		}
 	})
 }
 
-// ParseShape refuses definitions that are truncated, of a later version, or describe an invalid shape. Table.Define
-// refuses an invalid shape too.
-func TestMalformedShapesAreRefused(t *testing.T) {
+// ParseShape refuses definitions that are truncated, of a later version, or describe an invalid shape.
+func TestParseShapeRefusesMalformedDefinitions(t *testing.T) {
 	// The raw bytes are: version, flags, the count of Names and each name after its length, the length of Compared, and
 	// the count of KeepOf. The shortest valid definition is {1, 0, 0, 0, 0}.
 	def := func(s Shape) []byte { return must(s.AppendBinary(nil)) }
@@ -145,16 +157,18 @@ func TestMalformedShapesAreRefused(t *testing.T) {
 			t.Errorf("ParseShape(%s) = %v, want ErrRecord", name, err)
 		}
 	}
+}
 
+// Table.Define refuses an invalid shape, here one whose names are not sorted.
+func TestDefineRefusesAnInvalidShape(t *testing.T) {
 	unsorted := Shape{Names: []string{"b", "a"}}
 	if _, err := newTable(t, Policy{}).Define(unsorted, 1, 0, Unbound); !errors.Is(err, ErrRecord) {
 		t.Errorf("Define(names out of order) = %v, want ErrRecord", err)
 	}
 }
 
-// Each reason parses from its name and prints as it. An empty name means unspecified, an unknown name is refused, and
-// an unknown number is still printed.
-func TestReasonsParseAndPrintByName(t *testing.T) {
+// Each name of a reason parses to the reason that prints as that name.
+func TestReasonNamesRoundTrip(t *testing.T) {
 	for i, name := range Reasons() {
 		r, err := ParseReason(name)
 		if err != nil || r != Reason(i) {
@@ -164,19 +178,30 @@ func TestReasonsParseAndPrintByName(t *testing.T) {
 			t.Errorf("Reason(%d).String() = %q, want %q", r, r, name)
 		}
 	}
+}
 
+// A caller may omit the reason: the empty name parses as ReasonUnspecified.
+func TestEmptyReasonMeansUnspecified(t *testing.T) {
 	if r, err := ParseReason(""); r != ReasonUnspecified || err != nil {
 		t.Errorf("ParseReason of an empty name = %v, %v, want unspecified", r, err)
 	}
+}
+
+// A name that is not in the list of reasons is refused with a FieldError.
+func TestParseReasonRefusesAnUnknownName(t *testing.T) {
 	_, err := ParseReason("because")
 	wantFieldError(t, err, "reason", "malformed")
+}
+
+// A reason that only a later release knows prints as its number.
+func TestUnknownReasonPrintsAsItsNumber(t *testing.T) {
 	if got := Reason(99).String(); got != "reason 99" {
 		t.Errorf("Reason(99).String() = %q, want %q", got, "reason 99")
 	}
 }
 
-// The numbers of classes and reasons keep their meaning, because they are stored on disk and sent to other releases.
-func TestClassAndReasonNumbersNeverChange(t *testing.T) {
+// The numbers of classes keep their meaning, because they are stored on disk and sent to other releases.
+func TestClassNumbersNeverChange(t *testing.T) {
 	for class, name := range map[Class]string{
 		1: "deny", 2: "issued_before", 3: "below", 4: "block", 5: "unblock", 6: "keep", 7: "class 7",
 	} {
@@ -184,7 +209,11 @@ func TestClassAndReasonNumbersNeverChange(t *testing.T) {
 			t.Errorf("Class(%d).String() = %q, want %q", class, class, name)
 		}
 	}
+}
 
+// The numbers of reasons keep their meaning, because they are stored on disk and sent to other releases. The index in
+// the list is the number.
+func TestReasonNumbersNeverChange(t *testing.T) {
 	for reason, name := range []string{
 		"unspecified", "logout", "password-changed", "user-deleted", "user-suspended", "token-reused",
 		"credential-stolen", "client-disabled", "tenant-disabled", "key-compromised", "issuer-compromised",

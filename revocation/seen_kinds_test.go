@@ -6,18 +6,28 @@ import (
 	"testing"
 )
 
-// After two kinds of tokens were seen, a logout warns if it may miss the user's tokens of the second kind, and says
-// why. Tokens of services and expired tokens cause no warning. A peer that got a report and a restarted node say the
-// same.
-func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
+// twoKindsCase describes two tokens that a node sees, and a logout of the first one's user, whose sub is 7.
+type twoKindsCase struct {
+	first  string // the claims of the first token besides sub, each after a comma
+	second string // the claims of the second token
+	match  string // the match of the logout; default sub=7
+	within string // the scope of the caller's credential
+	want   string // a part of the expected warning; empty: no warning
+}
+
+// seeBoth returns a Seen that has seen the two tokens of c at t0. Unless c says otherwise, they expire an hour later.
+func (c twoKindsCase) seeBoth(t *testing.T, p *Policy) *Seen {
+	t.Helper()
+	seen := NewSeen()
+	seen.Add(p, claims(t, datedPayload(`"sub":"7"`+c.first)), t0)
+	seen.Add(p, claims(t, datedPayload(c.second)), t0)
+	return seen
+}
+
+// twoKindsCases returns the cases by name. In them, the claim tid stands in for tenant_id, and uid for sub.
+func twoKindsCases() map[string]twoKindsCase {
 	const ann = `"sub":"7"`
-	for name, c := range map[string]struct {
-		first  string // further claims of the first token, which is ann's
-		second string // the claims of the second token
-		match  string // the match of the logout; default sub=7
-		within string // the scope of the caller's credential
-		want   string // a part of the expected warning; empty: no warning
-	}{
+	return map[string]twoKindsCase{
 		// No warning: the logout would find a user in the second token too.
 		"another user in sub":       {second: `"sub":8,"role":"admin"`},
 		"user_id stands in for sub": {second: `"user_id":8`},
@@ -54,48 +64,67 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 		"credential limited to a tenant that the token lacks": {
 			first: `,"tid":"t"`, second: ann, match: "sub=7,tenant_id=t", within: "tenant_id=t", want: "lack tenant_id",
 		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			p := newTable(t, Policy{Together: true}).Policy()
-			seen := NewSeen()
-			seen.Add(p, claims(t, datedPayload(ann+c.first)), t0)
-			seen.Add(p, claims(t, datedPayload(c.second)), t0)
+	}
+}
 
-			// Pass on what was seen, by a report and by a restart.
-			peer, restarted := NewSeen(), NewSeen()
+// After two kinds of tokens were seen, a logout warns if it may miss the user's tokens of the second kind, and says
+// why. It does so on the node that saw them, on a peer that got its report, and after a restart.
+func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
+	p := validPolicy(t, Policy{Together: true})
+	for name, c := range twoKindsCases() {
+		t.Run(name, func(t *testing.T) {
+			seen, peer, restarted := c.seeBoth(t, p), NewSeen(), NewSeen()
 			peer.Merge(p, seen.Report(), t0)
-			urgent := seen.Urgent()
 			stored, _ := seen.Marshal()
-			if c.want != "" && !urgent {
-				t.Error("Urgent() = false after a second kind, want true")
-			}
-			if seen.Urgent() {
-				t.Error("Urgent() = true after Marshal, want false")
-			}
 			restarted.Unmarshal(stored)
 
 			if c.match == "" {
 				c.match = "sub=7"
 			}
 			r := &Request{Match: match(t, c.match), Within: match(t, c.within)}
-			for _, s := range []*Seen{seen, peer, restarted} {
+			for node, s := range map[string]*Seen{"original": seen, "peer": peer, "restarted": restarted} {
 				notes := s.Survivors(p, r, ClassIssuedBefore, t0)
 				if (len(notes) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(notes), c.want) {
-					t.Errorf("Survivors = %v, want %q", notes, c.want)
+					t.Errorf("%s node: Survivors = %v, want %q", node, notes, c.want)
 				}
 				// The tokens expire an hour after t0. Another hour later, they are no reason to warn.
-				if notes := s.Survivors(p, r, ClassIssuedBefore, 2*defaultExp*1000-t0); notes != nil {
-					t.Errorf("Survivors after the tokens have expired = %v, want nil", notes)
+				if notes := s.Survivors(p, r, ClassIssuedBefore, t0+2*hour); notes != nil {
+					t.Errorf("%s node: Survivors after the tokens have expired = %v, want nil", node, notes)
 				}
 			}
-
-			// A report that comes back must change nothing, or nodes would pass it around forever.
-			before := seen.Version()
-			seen.Merge(p, peer.Report(), t0)
-			if seen.Version() != before {
-				t.Errorf("Version() after its own report came back = %d, want %d", seen.Version(), before)
-			}
 		})
+	}
+}
+
+// A second kind of token that a logout may miss makes Seen urgent to save, so that a restart does not forget it. Saving
+// ends the urgency.
+func TestNewTokenKindIsUrgentUntilSaved(t *testing.T) {
+	p := validPolicy(t, Policy{Together: true})
+	for name, c := range twoKindsCases() {
+		seen := c.seeBoth(t, p)
+		if logoutWarns := c.want != ""; logoutWarns && !seen.Urgent() {
+			t.Errorf("%s: Urgent() = false after a second kind, want true", name)
+		}
+		seen.Marshal()
+		if seen.Urgent() {
+			t.Errorf("%s: Urgent() = true after Marshal, want false", name)
+		}
+	}
+}
+
+// A node's report that comes back from a peer does not change its Version. Nodes would otherwise pass it around
+// forever.
+func TestOwnReportComingBackChangesNothing(t *testing.T) {
+	p := validPolicy(t, Policy{Together: true})
+	for name, c := range twoKindsCases() {
+		seen, peer := c.seeBoth(t, p), NewSeen()
+		peer.Merge(p, seen.Report(), t0)
+
+		before := seen.Version()
+		seen.Merge(p, peer.Report(), t0)
+		if seen.Version() != before {
+			t.Errorf("%s: Version() after its own report came back = %d, want %d", name, seen.Version(), before)
+		}
 	}
 }
 
@@ -146,6 +175,7 @@ func TestSeenLimitsTheTokenKindsOfAnIssuer(t *testing.T) {
 			seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, defaultExp+int64(i)*1000))), t0)
 		}
 	}
+	// With Together, all tokens count for the issuer "".
 	if n := len(seen.issuers[""].Kinds); n != maxSeenKinds {
 		t.Errorf("Seen has %d kinds, want %d", n, maxSeenKinds)
 	}

@@ -179,9 +179,9 @@ func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 	return false
 }
 
-// roundedUsers describes the user ids of the issuers that m covers. rounded is true if name is the user claim of such
-// an issuer, and some of its ids were floats of at least 2^53, which may have lost digits. others is true if there were
-// user ids of any other kind.
+// hasRoundedUserIDs describes the user ids of the issuers that m covers. rounded is true if name is the user claim of
+// such an issuer, and some of its ids were floats of at least 2^53, which may have lost digits. others is true if there
+// were user ids of any other kind.
 func (s *Seen) roundedUsers(p *Policy, m Match, name string) (rounded, others bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

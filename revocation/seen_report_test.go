@@ -41,62 +41,88 @@ func allWarnings(s *Seen, p *Policy) string {
 		s.belowOutlook(p, m, "ver"))
 }
 
-// A node that gets a replica's report gives the same warnings as the replica that saw the tokens, however often reports
-// go back and forth. The report contains no value of a claim: the tokens have the word canary in their values, and the
-// report must not.
-func TestReportGivesTheSameFindingsWithoutClaimValues(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
+// forEachReplica runs f as a subtest for replicas that have seen various kinds of tokens under the policy p. Every
+// string value in those tokens contains the word canary.
+func forEachReplica(t *testing.T, f func(t *testing.T, replica *Seen, p *Policy)) {
+	for name, c := range map[string]struct {
 		settings Settings
 		tokens   []string // the claims of each token that the replica sees
 	}{
-		{tokens: []string{`"sub":"canary","iat":1`}},                // an ordinary token
-		{tokens: []string{`"ID":"canary","iat":1`}},                 // no sub
-		{tokens: []string{`"sub":1e30,"iat":1`}},                    // a rounded user id
-		{tokens: []string{`"sub":1e30,"iat":1`, `"sub":5,"iat":1`}}, // rounded and exact user ids
-		// Two claims for the user, and a version that only some tokens have.
-		{tokens: []string{`"sub":"a@canary.example","userId":4,"ver":2`, `"sub":"b@canary.example"`}},
-		// An actor, and a version that is not a number.
-		{tokens: []string{`"sub":1,"ver":"canary","rev":3,"act":{"sub":"canary"}`}},
-		// A configured user claim that the token lacks, and a configured lifetime for a token without iat.
-		{Settings{UserClaim: "ID"}, []string{`"sub":"canary","iat":1`}},
-		{Settings{LifetimeWithoutIAT: 10 * time.Hour}, []string{`"sub":1`}},
+		"an ordinary token":          {tokens: []string{`"sub":"canary","iat":1`}},
+		"no sub":                     {tokens: []string{`"ID":"canary","iat":1`}},
+		"a rounded user id":          {tokens: []string{`"sub":1e30,"iat":1`}},
+		"rounded and exact user ids": {tokens: []string{`"sub":1e30,"iat":1`, `"sub":5,"iat":1`}},
+		"two claims for the user, and a version that only some tokens have": {
+			tokens: []string{`"sub":"a@canary.example","userId":4,"ver":2`, `"sub":"b@canary.example"`},
+		},
+		"an actor, and a version that is not a number": {
+			tokens: []string{`"sub":1,"ver":"canary","rev":3,"act":{"sub":"canary"}`},
+		},
+		"a configured user claim that the token lacks": {
+			settings: Settings{UserClaim: "ID"}, tokens: []string{`"sub":"canary","iat":1`},
+		},
+		"a configured lifetime for a token without iat": {
+			settings: Settings{LifetimeWithoutIAT: 10 * time.Hour}, tokens: []string{`"sub":1`},
+		},
 	} {
-		p := reportPolicy(t, Policy{Together: true, Default: c.settings})
-		replica, node := NewSeen(), NewSeen()
-		for i := range 20 {
-			for _, token := range c.tokens {
-				replica.Add(p, claimsf(t, `{"iss":"canary",%s,"exp":%d}`, token, reportNow/1000+60+i), reportNow)
+		t.Run(name, func(t *testing.T) {
+			p := reportPolicy(t, Policy{Together: true, Default: c.settings})
+			replica := NewSeen()
+			for i := range 20 { // each token is seen repeatedly, with a later exp each time
+				for _, token := range c.tokens {
+					replica.Add(p, claimsf(t, `{"iss":"canary",%s,"exp":%d}`, token, reportNow/1000+60+i), reportNow)
+				}
 			}
-		}
+			f(t, replica, p)
+		})
+	}
+}
 
-		for range 2 {
+// A node that gets a replica's report gives the same warnings as the replica that saw the tokens, also after reports
+// have gone back and forth.
+func TestReportGivesANodeTheWarningsOfTheReplica(t *testing.T) {
+	t.Parallel()
+	forEachReplica(t, func(t *testing.T, replica *Seen, p *Policy) {
+		node := NewSeen()
+		for round := range 2 {
 			node.Merge(p, replica.Report(), reportNow)
 			replica.Merge(p, node.Report(), reportNow)
 			got, want := allWarnings(node, p), allWarnings(replica, p)
 			if got != want {
-				t.Errorf("%s: the node's findings differ from the replica's:\n got %s\nwant %s", c.tokens, got, want)
+				t.Errorf("round %d: the node's warnings differ from the replica's:\n got %s\nwant %s", round, got, want)
 			}
 			if node.Version() != replica.Version() {
-				t.Errorf("%s: the node's Version() = %d, want %d", c.tokens, node.Version(), replica.Version())
+				t.Errorf("round %d: the node's Version() = %d, want %d", round, node.Version(), replica.Version())
 			}
 		}
+	})
+}
+
+// A report contains no value of a claim: the tokens have the word canary in their values, and the report must not.
+func TestReportContainsNoClaimValues(t *testing.T) {
+	t.Parallel()
+	forEachReplica(t, func(t *testing.T, replica *Seen, p *Policy) {
+		// Exchange reports with a node first, so that what comes back is covered too.
+		node := NewSeen()
+		node.Merge(p, replica.Report(), reportNow)
+		replica.Merge(p, node.Report(), reportNow)
 
 		if report := string(replica.Report()); strings.Contains(report, "canary") {
 			t.Errorf("Report() = %s, want it without the claim value canary", report)
 		}
-	}
+	})
 }
 
-// Reports come from untrusted senders. Merge keeps every list within its limit, and ignores unknown issuers, unknown or
-// unprintable names, and malformed JSON.
-func TestMergeBoundsAndFiltersUntrustedReports(t *testing.T) {
+// Reports come from untrusted senders, so Merge takes only what is plausible and within its limits. The subtests look
+// at one Seen after a flood of bad reports.
+func TestMergeDistrustsReports(t *testing.T) {
 	t.Parallel()
 	p := reportPolicy(t, Policy{Issuers: map[string]Settings{"a": {}, "t*": {}}})
 	s := NewSeen()
 
 	// Each report invents new claim names and issuers. It also has a name that is a newline and one that is too long,
-	// an absurd lifetime, and actors of actors. The last report is not JSON.
+	// an absurd lifetime, and actors of actors. The last report is not JSON. Only the issuer a has a valid entry:
+	// t0, t1 and so on fit the pattern t*, but a report must use the pattern itself, and that entry is null.
 	for i := range 200 {
 		one := fmt.Sprintf(
 			`{"Names":["n%[1]d","\n",%[2]q],"Others":["o%[1]d"],"Forms":{"f%[1]d":1,"sub":255},`+
@@ -107,73 +133,109 @@ func TestMergeBoundsAndFiltersUntrustedReports(t *testing.T) {
 	}
 	s.Merge(p, []byte(`[`), reportNow)
 
+	// The other issuers are ignored.
 	a := s.issuers["a"]
 	if len(s.issuers) != 1 {
 		t.Fatalf("Seen has %d issuers, want only a: %s", len(s.issuers), s.Report())
 	}
-	if len(a.others) != maxSeenNames {
-		t.Errorf("Seen has %d other claims, want %d", len(a.others), maxSeenNames)
-	}
-	if len(a.integerClaims) > 2*maxSeenNames {
-		t.Errorf("Seen has %d integer claims, want at most %d", len(a.integerClaims), 2*maxSeenNames)
-	}
-	if len(a.Forms) != 1 {
-		t.Errorf("Forms = %v, want only sub", a.Forms)
-	}
-	if len(a.Roles[0].Used)+len(a.Roles[0].Beside) > 0 {
-		t.Errorf("the claims for the user = %+v, want none", a.Roles[0])
-	}
-	if a.Undated > MaxCeiling {
-		t.Errorf("Undated = %s, want at most %s", a.Undated, MaxCeiling)
-	}
-	if a.Actors.Actors != nil {
-		t.Errorf("the actors have the actors %+v, want nil", a.Actors.Actors)
-	}
-	if len(a.Actors.others) != maxSeenNames {
-		t.Errorf("the actors have %d other claims, want %d", len(a.Actors.others), maxSeenNames)
-	}
-	if strings.Contains(strings.Join(a.others, ""), "\n") {
-		t.Errorf("the other claims = %q, want none with a newline", a.others)
-	}
+
+	t.Run("lists of claim names stop at their limit", func(t *testing.T) {
+		if len(a.others) != maxSeenNames {
+			t.Errorf("Seen has %d other claims, want %d", len(a.others), maxSeenNames)
+		}
+		if len(a.integerClaims) > 2*maxSeenNames {
+			t.Errorf("Seen has %d integer claims, want at most %d", len(a.integerClaims), 2*maxSeenNames)
+		}
+		if len(a.Actors.others) != maxSeenNames {
+			t.Errorf("the actors have %d other claims, want %d", len(a.Actors.others), maxSeenNames)
+		}
+	})
+	t.Run("names with a newline are ignored", func(t *testing.T) {
+		if strings.Contains(strings.Join(a.others, ""), "\n") {
+			t.Errorf("the other claims = %q, want none with a newline", a.others)
+		}
+	})
+	t.Run("invented claims get no format and no role", func(t *testing.T) {
+		if len(a.Forms) != 1 {
+			t.Errorf("Forms = %v, want only sub", a.Forms)
+		}
+		if len(a.Roles[0].Used)+len(a.Roles[0].Beside) > 0 {
+			t.Errorf("the claims for the user = %+v, want none", a.Roles[0])
+		}
+	})
+	t.Run("an absurd lifetime is capped", func(t *testing.T) {
+		if a.Undated > MaxCeiling {
+			t.Errorf("Undated = %s, want at most %s", a.Undated, MaxCeiling)
+		}
+	})
+	t.Run("actors of actors are ignored", func(t *testing.T) {
+		if a.Actors.Actors != nil {
+			t.Errorf("the actors have the actors %+v, want nil", a.Actors.Actors)
+		}
+	})
 }
 
-// A Sampler catches a rare kind of token among many of another kind, without allocating. It keeps a copy, so the caller
-// may reuse its claims.
-func TestSamplerCopiesRareTokensWithoutAllocating(t *testing.T) {
-	p := reportPolicy(t, Policy{Together: true})
-	seen := NewSeen()
+// offerCommonThenRare offers s a thousand tokens of one kind, and then one of another kind.
+func offerCommonThenRare(s *Sampler, common, rare *Claims) {
+	for range 1000 {
+		s.Offer(common)
+	}
+	s.Offer(rare)
+}
+
+// Offer allocates nothing, whether it keeps a token or skips it, because checks call it.
+func TestSamplerOfferAllocatesNothing(t *testing.T) {
 	s := new(Sampler)
-	machine := claimsf(t, `{"scope":"x","act":{"client_id":"y"}}`)
-	user := claimsf(t, `{"tid":1,"a":2}`)
+	common := claimsf(t, `{"scope":"x","act":{"client_id":"y"}}`) // its actor must be copied too
+	rare := claimsf(t, `{"tid":1,"a":2}`)
 
 	allocs := testing.AllocsPerRun(100, func() {
 		// Empty the sampler by hand, because Drain would allocate.
 		s.numTokens, s.numOthers = 0, 0
 		s.kinds.Reset()
-		for range 1000 {
-			s.Offer(machine)
-		}
-		s.Offer(user) // one among many
+		offerCommonThenRare(s, common, rare)
 	})
 	if allocs != 0 {
 		t.Errorf("Offer allocates %v times, want 0", allocs)
 	}
+}
 
-	if err := user.Set("A", Int(1)); err != nil { // the caller reuses its claims
-		t.Fatalf("Set: %v", err)
-	}
-	s.Drain(seen, p, reportNow)
-	got := seen.issuers[""]
+// A Sampler keeps one token of each kind, so a rare kind is not crowded out by a common one.
+func TestSamplerCatchesARareKindOfToken(t *testing.T) {
+	s, seen := new(Sampler), NewSeen()
+	common := claimsf(t, `{"scope":"x","act":{"client_id":"y"}}`)
+	rare := claimsf(t, `{"tid":1,"a":2}`) // tid stands in for tenant_id, so Seen finds it under that name too
+	offerCommonThenRare(s, common, rare)
+	s.Drain(seen, reportPolicy(t, Policy{Together: true}), reportNow)
+
+	got := seen.issuers[""] // with Together, all tokens count for the issuer ""
 	for _, name := range []string{"scope", "tenant_id", "a"} {
 		if !got.has(name) {
-			t.Errorf("has(%q) after Drain = false, want true: %s", name, seen.Report())
+			t.Errorf("the claim %q is unknown after Drain, want it seen: %s", name, seen.Report())
 		}
 	}
-	if got.has("A") {
-		t.Error("has(A) after Drain = true, want false for a claim that was set after Offer")
-	}
 	if got.Actors == nil {
-		t.Error("Actors after Drain = nil, want the actor of the first token")
+		t.Error("Actors after Drain = nil, want the actor of the common token")
+	}
+}
+
+// A Sampler keeps a copy of a token, so the caller may reuse its Claims before the next Drain.
+func TestSamplerKeepsACopyOfTheClaims(t *testing.T) {
+	s, seen := new(Sampler), NewSeen()
+	c := claimsf(t, `{"tid":1,"a":2}`)
+	s.Offer(c)
+	// A sorts before a, so it could displace a if the sampler shared the caller's list of claims.
+	if err := c.Set("A", Int(1)); err != nil {
+		t.Fatalf("Set: %v", err)
+	}
+	s.Drain(seen, reportPolicy(t, Policy{Together: true}), reportNow)
+
+	got := seen.issuers[""] // with Together, all tokens count for the issuer ""
+	if !got.has("a") {
+		t.Errorf("the claim a is unknown after Drain, want it seen: %s", seen.Report())
+	}
+	if got.has("A") {
+		t.Error("the claim A is seen after Drain, want it unknown because it was set after Offer")
 	}
 }
 
@@ -211,31 +273,40 @@ func TestIDsPrintedAsFloatsAreRecoveredOnlyIfExact(t *testing.T) {
 	}
 }
 
-// If sub is an object or a float, a logout by token uses the id that checks would read from it. If there is no such id,
-// that logout fails, and a logout by id is told that it matches no token.
+// userIDsInSub maps the JSON of a sub that is an object or a float to the user id that checks read from it. The zero
+// Value means that they find none.
+var userIDsInSub = map[string]Value{
+	`5.0`:                              Int(5),
+	`{"id":5,"email":"a@b.example"}`:   Int(5),
+	`{"email":"a@b.example","id":"u"}`: String("u"),
+	`{"no":5}`:                         {},                 // no member is known to hold an id
+	`1.344e30`:                         String("1.344e30"), // too large for an integer
+}
+
+// If sub is an object or a float, a logout by token uses the id that checks would read from it, and fails if there is
+// none.
 func TestLogoutFindsTheUserInAnObjectOrFloatSub(t *testing.T) {
 	t.Parallel()
 	p := reportPolicy(t, Policy{Together: true})
-	for sub, want := range map[string]Value{
-		`5.0`:                              Int(5),
-		`{"id":5,"email":"a@b.example"}`:   Int(5),
-		`{"email":"a@b.example","id":"u"}`: String("u"),
-		`{"no":5}`:                         {},                 // no member is known to hold an id
-		`1.344e30`:                         String("1.344e30"), // too large for an integer
-	} {
-		c := claimsf(t, `{"sub":%s}`, sub)
-		// A logout by token.
-		m, err := p.User(c)
+	for sub, want := range userIDsInSub {
+		m, err := p.User(claimsf(t, `{"sub":%s}`, sub))
 		if got, _ := m.Get("sub"); got != want || (err == nil) != want.isID() {
 			t.Errorf("User(sub %s) = %v, %v, want %v", sub, got, err, want)
 		}
+	}
+}
 
-		// A logout by id, after the node has seen the token.
+// After a node has seen a token whose sub is an object or a float, Lacking says that a logout by id matches no token
+// only if checks can read no id at all from that sub.
+func TestLackingReportsOnlyASubWithoutAReadableID(t *testing.T) {
+	t.Parallel()
+	p := reportPolicy(t, Policy{Together: true})
+	for sub, id := range userIDsInSub {
 		seen := NewSeen()
-		seen.Add(p, c, reportNow)
-		place, _ := p.Find(Who{User: String("5")})
-		if _, lacking := seen.Lacking(p, place); lacking == want.isID() {
-			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !want.isID())
+		seen.Add(p, claimsf(t, `{"sub":%s}`, sub), reportNow)
+		place, _ := p.Find(Who{User: String("5")}) // need not be this token's user, because Seen keeps no values
+		if _, lacking := seen.Lacking(p, place); lacking == id.isID() {
+			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !id.isID())
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 // other does not. The zero value is ready, and methods may be called concurrently. For revokd's own packages only.
 type Variety struct{ wasSampled [varietySize]atomic.Bool }
 
-// varietySize is the number of kinds that a [Variety] tells apart. It is a power of two.
+// maxVarietyKinds is the number of kinds that a [Variety] tells apart. It is a power of two.
 const varietySize = 1 << 10
 
 // First reports whether c is the first token of its kind. For all later ones it costs one atomic load.
@@ -68,7 +68,7 @@ type Sampler struct {
 	numTokens int // the number of elements of tokens in use
 	numOthers int // the number of elements of others in use
 	tokens    [16]Claims
-	chains    [16]actorChain // chains[i] backs tokens[i].chain
+	chains    [16]actorChain // actorChains[i] backs tokens[i].chain
 	others    [512]claim     // backs tokens[i].others for all i
 }
 

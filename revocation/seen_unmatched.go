@@ -127,8 +127,8 @@ func (s *Seen) actorMismatch(p *Policy, m Match) (Note, bool) {
 	return Note{}, false
 }
 
-// namesUserOrClient reports whether a claim names a user or a client. It leaves out sub and client_id, by which actors
-// are always found.
+// isUserOrClientAlias reports whether a claim names a user or a client. It leaves out sub and client_id, by which
+// actors are always found.
 func (s *Settings) namesUserOrClient(name string) bool {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place == placeUser || place == placeClient

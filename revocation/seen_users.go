@@ -30,7 +30,7 @@ type sessionFormat struct {
 	user idFormat
 }
 
-// idSeed is the seed for the hashes of user and session ids in userFormats.
+// idHashSeed is the seed for the hashes of user and session ids in userFormats.
 var idSeed = maphash.MakeSeed()
 
 // recordUserFormat records the format of a token's user id in u.Any. It adds the format to u.Many if a different user

@@ -49,11 +49,13 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 		stored, _ := seen.Marshal()
 		restarted.Unmarshal(stored)
 
-		for _, s := range []*Seen{seen, peer, restarted} {
+		for node, s := range map[string]*Seen{"original": seen, "peer": peer, "restarted": restarted} {
+			// A logout by token has the token in its request, and a logout by id has nil.
 			for token, want := range map[*Claims]bool{claims(t, datedPayload(bob)): c.byToken, nil: c.byID} {
 				notes := s.Survivors(p, &Request{Match: match(t, "sub=bob"), Token: token}, ClassIssuedBefore, t0)
 				if (notes != nil) != want {
-					t.Errorf("%s: Survivors, by token %v = %v; want a note: %v", c.name, token != nil, notes, want)
+					t.Errorf("%s, %s node: Survivors, by token %v = %v; want a note: %v",
+						c.name, node, token != nil, notes, want)
 				}
 			}
 		}
@@ -68,6 +70,8 @@ func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T)
 	seen.Add(p, claims(t, datedPayload(`"sub":5`)), t0)
 	seen.issuers[""].Users = userFormats{} // release 0.5 does not have this field
 	node.Merge(p, seen.Report(), t0)
+
+	// The tokens have had a number, and this id is a name.
 	if node.Survivors(p, &Request{Match: match(t, "sub=bob")}, ClassIssuedBefore, t0) == nil {
 		t.Error("Survivors = nil; want a note")
 	}

@@ -4,8 +4,8 @@ package revocation
 type Step struct {
 	// Actor says whose claims were looked up: 0 is the token itself, 1 is the latest actor in act, and so on.
 	Actor int
-	Shape *Shape
-	Class Class // the class of Found, or else the one that was looked up (block includes unblock)
+	Shape *Shape // the claims that were looked up
+	Class Class  // the class of Found, or else the one that was looked up (block includes unblock)
 	// Result is the outcome of the lookup: miss, missing_claim, unusable_claim, revokes, may_revoke, kept (the token is
 	// exempt), not_below, lifted, withdrawn, ended or unknown_class.
 	Result string

@@ -11,8 +11,8 @@ import (
 type issuerSteps struct {
 	issuer   string    // the iss claim that the steps are specialized for
 	settings *Settings // the issuer's settings; nil in the generic steps, which look them up for each token
-	// ordinaryLifetime is the largest exp - iat, in milliseconds, that hasOrdinaryTimes accepts. It is math.MinInt64 if
-	// the verdict may depend on other settings too.
+	// maxOrdinaryLifetime is the largest exp - iat, in milliseconds, that hasOrdinaryTimes accepts. It is math.MinInt64
+	// if the verdict may depend on other settings too.
 	ordinaryLifetime int64
 	steps            []step // one for each of snapshot.steps, in the same order
 	lanes            lanes  // the steps on jti, sid or sub, which are hashed together; none in the generic steps
@@ -71,8 +71,8 @@ func (v *snapshot) firstIssuerSteps(c *Claims) *issuerSteps {
 	return nil
 }
 
-// issuerSlot returns the index in issuerStepsCache.slots at which the search for an issuer starts. It hashes the end
-// and the middle of the name, where the issuers of one provider differ.
+// issuerStartIndex returns the index in issuerStepsCache.slots at which the search for an issuer starts. It hashes the
+// end and the middle of the name, where the issuers of one provider differ.
 func issuerSlot(issuer string) int {
 	h := uint64(len(issuer))
 	if len(issuer) >= 8 {
@@ -82,7 +82,8 @@ func issuerSlot(issuer string) int {
 	return int(h * issuerHashMultiplier >> 57) // the top 7 bits, for 128 slots
 }
 
-// issuerHashMultiplier mixes the bits in issuerSlot. It is 2^64 divided by the golden ratio, as in Fibonacci hashing.
+// issuerHashMultiplier mixes the bits in issuerStartIndex. It is 2^64 divided by the golden ratio, as in Fibonacci
+// hashing.
 const issuerHashMultiplier = 0x9e3779b97f4a7c15
 
 // findOrAdd returns the steps of an issuer, and creates them if needed. It returns the generic steps if the cache is

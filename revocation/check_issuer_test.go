@@ -112,8 +112,8 @@ func TestCheckWithMoreIssuersThanAreCached(t *testing.T) {
 	}
 }
 
-// The fast path for a token's iat and exp gives the same result as Settings.checkLifetime. It is enabled for the
-// settings that nodes usually give their issuers, and disabled where other settings could change the result.
+// The fast path for a token's iat and exp gives the same result as Settings.checkLifetime. To that end it must be
+// disabled under settings that could change the result; each case says whether it is.
 func TestLifetimeFastPathAgreesWithSettings(t *testing.T) {
 	oneDay := Settings{MaxTokenLifetime: 24 * time.Hour}
 	for name, c := range map[string]struct {

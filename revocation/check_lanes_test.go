@@ -86,7 +86,7 @@ func checkWithoutLanes(t *Table, c *Claims) Verdict {
 }
 
 // Hashing a token's ids side by side (in lanes) changes no verdict: for random tokens and revocations, Check and Begin
-// agree with a check that hashes one by one, under every hashKernel. A Summary reports a token as Active only if that
+// agree with a check that hashes one by one, under every kernel. A Summary reports a token as Active only if that
 // check does.
 func TestLanesChangeNoVerdict(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))

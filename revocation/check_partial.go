@@ -35,10 +35,10 @@ func (t *Table) CheckWith(c *Claims, now int64, rest Rest) Verdict {
 // LiveClass says until when a shape may have live records of one class under one fingerprint key. ClassBlock includes
 // unblocks. For revokd's own packages only.
 type LiveClass struct {
-	Shape Shape
-	Class Class
+	Shape Shape  // the claims that the records name
+	Class Class  // their kind of rule
 	Key   uint8  // the number of the fingerprint key in the [Ring]
-	Until uint32 // Unix seconds, including [TableConfig.Slack]
+	Until uint32 // the last Unix second in which one may be live, including [TableConfig.Slack]
 	// MarkedFrom is the Unix second from which a check may rely on the wildcard index (parts_wildcards.go). By then the
 	// records of earlier releases, which have no index entries, are gone. 0 means never.
 	MarkedFrom uint32
@@ -86,8 +86,8 @@ func (t *Table) Await(l LiveClass, now int64) error {
 		return err
 	}
 
-	// activate takes a record, so make one up. Its ExpiresAt and Flags are chosen such that the table ends up with the
-	// same MarkedFrom as l.
+	// enableLookups takes a record, so make one up. Its ExpiresAt and Flags are chosen such that the table ends up with
+	// the same MarkedFrom as l.
 	template := Record{Shape: l.Shape.ID(), Class: l.Class, ExpiresAt: l.Until, Flags: uint16(l.Key)}
 	switch {
 	case l.MarkedFrom > t.slack:

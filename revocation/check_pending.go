@@ -15,49 +15,51 @@ type Pending struct {
 	snapshot *snapshot
 	// filter is the table's Bloom filter, loaded once when the check began.
 	filter *ttlstore.Filter
-	// issuer has the lookup steps for the issuer of claims. It belongs to snapshot, and changes along with claims.
+	// issuerSteps has the lookup steps for the issuer of claims. It belongs to snapshot, and changes along with claims.
 	issuer *issuerSteps
 	// claims are the claims that are being looked up: first those of the token, then those of each actor in turn.
 	claims *Claims
-	// issued is when the token was issued, in Unix milliseconds, or unknownTime. It also applies to the actors.
+	// issuedAt is when the token was issued, in Unix milliseconds, or unknownTime. It also applies to the actors.
 	issued int64
 	// now is the time of the check, in Unix seconds.
 	now uint32
-	// cause says why the token cannot be Active, or is CauseNone. It may change to another cause during the check, but
-	// never back to CauseNone.
+	// unknownCause says why the token cannot be Active, or is CauseNone. It may change to another cause during the
+	// check, but never back to CauseNone.
 	cause Cause
 	// undecided reports that the verdict depends on a record that could not be read, usually because the [Rest]
 	// returned Doubtful. Once it is set, it stays set during the check.
 	undecided bool
-	// fastPath reports that precomputed hashes may be used: those in idHashes and in step.hashCache. It is false while
-	// an actor is looked up, and in [Table.Explain] and [Pending.recheck].
+	// mayUseCachedHashes reports that precomputed hashes may be used: those in idHashes and in step.hashCache. It is
+	// false while an actor is looked up, and in [Table.Explain] and [Pending.recheck].
 	fastPath bool
-	// stepsDone reports that all steps for claims have been started, so that only the probes in flight are left.
+	// allStepsStarted reports that all steps for claims have been started, so that only the probes in flight are left.
 	stepsDone bool
-	// inFlight is the number of valid entries in probes. It is at most maxProbes.
+	// probeCount is the number of valid entries in probes. It is at most maxProbes.
 	inFlight uint8
-	// tailOwner is 1 + the index of the probe that tail belongs to, or 0 if there is none. It is at most inFlight.
+	// savedHashOwner is 1 + the index of the probe that savedHashState belongs to, or 0 if there is none. It is at most
+	// probeCount.
 	tailOwner uint8
 
 	// lifetimeCause is the cause that follows from the token's times alone. [Pending.recheck] starts from it.
 	lifetimeCause Cause
-	// rereading reports that this check is the repeat that [Pending.reread] makes for a claim without a hash, such as
-	// an object. A repeat is not repeated again.
+	// isRecheck reports that this check is the repeat that [Pending.recheckWithReadings] makes for a claim without a
+	// hash, such as an object. A repeat is not repeated again.
 	rereading bool
 
-	// nextStep is the index in issuer.steps at which startProbes resumes. It has no meaning once stepsDone is set.
+	// nextStep is the index in issuerSteps.steps at which startProbes resumes. It has no meaning once allStepsStarted
+	// is set.
 	nextStep int32
 	// combination says where startProbes resumes within that step, which needs one lookup for each combination of the
 	// elements of its array claims. It is 0 between steps.
 	combination int32
 
-	// idHashes has the hashes of the token's own jti, sid and sub. It is valid only while fastPath is set.
+	// idHashes has the hashes of the token's own jti, sid and sub. It is valid only while mayUseCachedHashes is set.
 	idHashes laneHashes
-	// probes[:inFlight] are the lookups that have been started and not yet resolved, in the order of their steps. A
+	// probes[:probeCount] are the lookups that have been started and not yet resolved, in the order of their steps. A
 	// check works in rounds: it fills probes, resolves them all, and fills it again if steps are left.
 	probes [maxProbes]probe
-	// tail is the SipHash state that yields the low half of the fingerprint of one probe, so that a hit need not hash
-	// the claims again. It is valid only if tailOwner is not 0.
+	// savedHashState is the SipHash state that yields the low half of the fingerprint of one probe, so that a hit need
+	// not hash the claims again. It is valid only if savedHashOwner is not 0.
 	tail sip
 
 	// rest has the older records that a partial table lacks. It is nil except in [Table.CheckWith].
@@ -117,8 +119,8 @@ func (p *Pending) startProbes() {
 			continue // all records of this step have expired
 		}
 
-		// Take a fast path if the step hashes just one well-known claim. Otherwise soleClaim is -1, which converts to
-		// 255 and fails the comparison.
+		// Take a fast path if the step hashes just one well-known claim. Otherwise soleClaimPlace is -1, which converts
+		// to 255 and fails the comparison.
 		if only := uint8(s.soleClaim); only < numPlaces && p.fastPath && p.inFlight < maxProbes {
 			switch v := &p.claims.known[only]; {
 			case s.lane&p.idHashes.hashed != 0: // p.idHashes has the hash already

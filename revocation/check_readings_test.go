@@ -96,7 +96,7 @@ func TestLogoutAffectsOnlyTokensThatCanMeanTheID(t *testing.T) {
 		{revoked: "/org/id=a", tokens: map[string]Status{`"org":[{"id":"a"}]`: Unknown, `"org":[{"id":"b"}]`: Active}},
 	} {
 		// Write the logout, and an unrelated rule on a member of sub that no token has.
-		policy := oneDomainPolicy
+		policy := oneDomainPolicy // treats all issuers as one, so neither tokens nor matches need iss
 		policy.Default.UserClaim = c.userClaim
 		n := &testNode{Table: newTable(t, policy)}
 		n.mustWrite(t, Request{Match: match(t, c.revoked)}, t0)
@@ -116,32 +116,45 @@ func TestLogoutAffectsOnlyTokensThatCanMeanTheID(t *testing.T) {
 	}
 }
 
-// Cutoffs, exemptions, blocks and lifetimes work for a token whose sub is an object as they do for a plain id.
+// Rules and lifetimes work for a token whose sub is an object as they do for a plain id.
 func TestRulesApplyWhenSubIsAnObject(t *testing.T) {
-	n := &testNode{Table: newTable(t, oneDomainPolicy)}
 	user := match(t, "sub=5")
 	// check returns the verdict at t0 for a token of one hour. sub is JSON.
-	check := func(sub, sid string, iat int64) Verdict {
+	check := func(t *testing.T, n *testNode, sub, sid string, iat int64) Verdict {
 		const payload = `{"sub":%s,"sid":%q,"iat":%d,"exp":%d}`
 		return n.Check(claims(t, fmt.Sprintf(payload, sub, sid, iat/1000, (iat+hour)/1000)), t0)
 	}
 
-	// User 5 logs out everywhere but here. The member "id" certainly names the user, and "no" only may.
-	n.mustWrite(t, Request{Match: user, Keep: []Match{match(t, "sid=here")}}, t0-minute)
-	for sub, old := range map[string]Status{`{"id":5}`: Revoked, `{"no":5}`: Unknown} {
-		wantStatus(t, sub+", another device", check(sub, "there", t0-2*minute), old)
-		wantStatus(t, sub+", this device", check(sub, "here", t0-2*minute), Active)
-		wantStatus(t, sub+", the next login", check(sub, "new", t0), Active)
-	}
-	wantUnknown(t, "long expired", check(`{"id":7}`, "s", t0-day), CauseExpired)
+	t.Run("a cutoff revokes earlier tokens unless they are exempt", func(t *testing.T) {
+		n := &testNode{Table: newTable(t, oneDomainPolicy)}
+		// User 5 logs out everywhere but here. The member "id" certainly names the user, and "no" only may.
+		n.mustWrite(t, Request{Match: user, Keep: []Match{match(t, "sid=here")}}, t0-minute)
+		for sub, old := range map[string]Status{`{"id":5}`: Revoked, `{"no":5}`: Unknown} {
+			wantStatus(t, sub+", another device", check(t, n, sub, "there", t0-2*minute), old)
+			wantStatus(t, sub+", this device", check(t, n, sub, "here", t0-2*minute), Active)
+			wantStatus(t, sub+", the next login", check(t, n, sub, "new", t0), Active)
+		}
+	})
 
-	// A block also rejects new logins, until the unblock.
-	n.mustWrite(t, Request{Action: Block, Match: user}, t0)
-	wantStatus(t, "blocked", check(`{"id":5}`, "new", t0), Revoked)
-	n.mustWrite(t, Request{Action: Unblock, Match: user}, t0)
-	wantStatus(t, "unblocked", check(`{"id":5}`, "new", t0), Active)
+	t.Run("an expired token is Unknown", func(t *testing.T) {
+		n := &testNode{Table: newTable(t, oneDomainPolicy)}
+		n.mustWrite(t, Request{Match: user}, t0-minute) // makes checks read sub
+		wantUnknown(t, "long expired", check(t, n, `{"id":7}`, "s", t0-day), CauseExpired)
+	})
 
-	// The hint for an Unknown verdict names the flag that makes the member certain.
+	t.Run("a block rejects new logins until the unblock", func(t *testing.T) {
+		n := &testNode{Table: newTable(t, oneDomainPolicy)}
+		n.mustWrite(t, Request{Match: user, Keep: []Match{match(t, "sid=here")}}, t0-minute) // an earlier logout
+		n.mustWrite(t, Request{Action: Block, Match: user}, t0)
+		wantStatus(t, "blocked", check(t, n, `{"id":5}`, "new", t0), Revoked)
+		n.mustWrite(t, Request{Action: Unblock, Match: user}, t0)
+		wantStatus(t, "unblocked", check(t, n, `{"id":5}`, "new", t0), Active)
+	})
+}
+
+// If a token is Unknown because its sub is an object, the hint names the flag that says which member is the user's id.
+func TestHintForObjectInSubNamesUserClaimFlag(t *testing.T) {
+	n := &testNode{Table: newTable(t, oneDomainPolicy)}
 	hint := n.Policy().Hint(claims(t, `{"sub":{"no":5}}`), CauseClaim)
 	if !strings.Contains(hint, "--user-claim /sub/") {
 		t.Errorf("Hint = %q, want it to contain %q", hint, "--user-claim /sub/")

@@ -36,9 +36,9 @@ func (r lookupResult) String() string {
 	}[r]
 }
 
-// evaluate returns the effect of the record r, found by probe q, on the token. r is the zero Record if there is none,
-// and holding says whether p.rest has or may have one. Unlike [effect], evaluate applies withdrawals, exemptions and
-// unblocks. If the outcome is uncertain, it sets p.undecided or p.cause.
+// evaluateRecord returns the effect of the record r, found by probe q, on the token. r is the zero Record if there is
+// none, and holding says whether p.rest has or may have one. Unlike [ruleEffect], evaluateRecord applies withdrawals,
+// exemptions and unblocks. If the outcome is uncertain, it sets p.undecided or p.unknownCause.
 func (p *Pending) evaluate(r *Record, holding Holding, q *probe) lookupResult {
 	s := q.step.shape
 	if r.Class == 0 {
@@ -97,7 +97,7 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) lookupResult {
 	return revokes
 }
 
-// effect applies the rule of a matching record to a token that was issued at issued (Unix milliseconds). It ignores
+// ruleEffect applies the rule of a matching record to a token that was issued at issued (Unix milliseconds). It ignores
 // exemptions, withdrawals and records under the other fingerprint key.
 func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) lookupResult {
 	switch r.Class {
@@ -119,7 +119,7 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) lookupResu
 		if now > r.ExpiresAt {
 			return blockEnded
 		}
-		// A block of a signing key also matches checks that lack a key id (an ambiguous shape). It applies to those
+		// A block of a signing key also matches checks that lack a key id (mayMatchWrongToken). It applies to those
 		// only if the token was issued before the block.
 		if s.ambiguous && issued >= r.Value {
 			return notBelow
@@ -137,7 +137,7 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) lookupResu
 
 // blockOverridden reports whether the block r was lifted during a key rotation, by a later write under the other
 // fingerprint key: an unblock, or a block that has ended. If sure is false, p.rest may have such a record.
-func (p *Pending) blockOverridden(r *Record, q *probe) (blockOverridden, sure bool) {
+func (p *Pending) blockOverridden(r *Record, q *probe) (overridden, sure bool) {
 	s := q.step.shape
 	e := s.liveUnderOtherKey(ClassBlock, q.step.keySlot, p.now)
 	if e == nil {

@@ -12,16 +12,18 @@ type step struct {
 	horizon *atomic.Uint32
 	// prefix is the SipHash state after the claim names, and after the issuer if forIssuer has hashed that.
 	prefix hashPrefix
-	// places has the index in Claims.known of each claim that is still to be hashed, or -1 if it is not well known.
+	// claimPlaces has the index in Claims.known of each claim that is still to be hashed, or -1 if it is not well
+	// known.
 	places [maxShapeNames]int8
 	// claimCount is the number of claims that prefix does not include yet: the length of names, and the used length of
-	// places.
+	// claimPlaces.
 	claimCount int8
-	// soleClaim is the index in Claims.known of the step's only claim besides iss. Such a step can take the fast paths.
-	// It is -1 if there is not exactly one such claim, if that claim is not well known, and in steps that are not
-	// specialized for an issuer.
+	// soleClaimPlace is the index in Claims.known of the step's only claim besides iss. Such a step can take the fast
+	// paths. It is -1 if there is not exactly one such claim, if that claim is not well known, and in steps that are
+	// not specialized for an issuer.
 	soleClaim int8
-	// hashCache has hashes for the claim at soleClaim. It is nil unless many tokens share the values of that claim.
+	// hashCache has hashes for the claim at soleClaimPlace. It is nil unless many tokens share the values of that
+	// claim.
 	hashCache *hashCache
 	// tweak is a constant of the shape and class. It is XORed with the hash of the values to give the fingerprint, so
 	// that different rules on the same values get different records.
@@ -143,7 +145,7 @@ func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome 
 	return hi, elems, outcome
 }
 
-// cacheableClaim returns the index in Claims.known of the step's only claim besides iss, if many tokens share that
+// cacheableClaimPlace returns the index in Claims.known of the step's only claim besides iss, if many tokens share that
 // claim's values, as they do a client id. Otherwise it returns -1.
 func (s *step) cacheableClaim() int8 {
 	found := int8(-1)

@@ -26,7 +26,7 @@ func newSummarizedToken(t *testing.T, table *Table, extra string, lifetime time.
 		`{"iss":"i","jti":"j","sid":"s","sub":"u","iat":%d,"exp":%d%s}`,
 		summaryNow/1000, (summaryNow+ms(lifetime))/1000, extra))}
 	s.claims.SetHeaderKID("k")
-	s.sampled.First(s.claims)
+	s.sampled.First(s.claims) // Clears returns false for a kind of token that was never sampled
 	table.Summarize(s.claims, summaryNow, &s.summary)
 	return s
 }
@@ -47,8 +47,8 @@ func tableWithShapes(t *testing.T, names ...string) *Table {
 	return table
 }
 
-// Clears confirms from the summary alone, without allocating, that a token is Active while all the usual shapes are
-// live. It returns false once any value of the token is revoked.
+// Clears confirms from the summary alone that a token is Active while all the usual shapes are live. It returns false
+// once any value of the token is revoked.
 func TestSummaryClearsTokenUntilItIsRevoked(t *testing.T) {
 	// newSummarizedToken adds jti "j", sid "s", sub "u" and the key id "k" to these claims.
 	const extra = `,"client_id":"c","tenant_id":"t","aud":["a","b"],"role":"r"`
@@ -56,11 +56,8 @@ func TestSummaryClearsTokenUntilItIsRevoked(t *testing.T) {
 		"jti=j", "sid=s", "sub=u", "client_id=c", "tenant_id=t", "header.kid=k", "aud=a", "aud=b", "role=r",
 	} {
 		table := tableWithShapes(t, "jti", "sid", "sub", "client_id", "tenant_id", HeaderKID, "aud", "role")
-		write(t, table, Request{Action: Block, Match: match(t, "sub=blocked")}, summaryNow)
+		write(t, table, Request{Action: Block, Match: match(t, "sub=blocked")}, summaryNow) // a second class on sub
 		s := newSummarizedToken(t, table, extra, time.Hour)
-		if n := testing.AllocsPerRun(10, func() { s.clears(0) }); n != 0 {
-			t.Fatalf("Clears allocates %v times, want 0", n)
-		}
 		if !s.clears(0) {
 			t.Fatalf("Clears(before the revocation of %s) = false, want true", revoked)
 		}
@@ -72,6 +69,17 @@ func TestSummaryClearsTokenUntilItIsRevoked(t *testing.T) {
 		if s.clears(2 * time.Second) {
 			t.Errorf("Clears(after the revocation of %s) = true, want false", revoked)
 		}
+	}
+}
+
+// Clears does not allocate, even while all the usual shapes are live.
+func TestClearsAllocatesNothing(t *testing.T) {
+	table := tableWithShapes(t, "jti", "sid", "sub", "client_id", "tenant_id", HeaderKID, "aud", "role")
+	write(t, table, Request{Action: Block, Match: match(t, "sub=blocked")}, summaryNow)
+	s := newSummarizedToken(t, table, `,"client_id":"c","tenant_id":"t","aud":["a","b"],"role":"r"`, time.Hour)
+
+	if n := testing.AllocsPerRun(10, func() { s.clears(0) }); n != 0 {
+		t.Fatalf("Clears allocates %v times, want 0", n)
 	}
 }
 
@@ -96,6 +104,7 @@ func TestSummaryClearsTokenIssuedAfterCutoff(t *testing.T) {
 		"issued a second after a backdated iat": {
 			settings: Settings{Backdated: time.Second}, iat: `,"iat":1799999400`, latestCutoff: 1000,
 		},
+		// OneDate accepts a token without iat. LifetimeWithoutIAT says how long before its exp it was issued.
 		"without iat, issued one lifetime before exp": {
 			settings: Settings{OneDate: true, LifetimeWithoutIAT: time.Hour}, iat: "", latestCutoff: 0,
 		},
@@ -139,11 +148,11 @@ func TestSummaryMadeBeforeIATIsRenewed(t *testing.T) {
 	}
 }
 
-// Clears returns false for an Active token once the table's shapes, classes or policy change, because its summary may
-// lack a lookup. It also does for a summary of another table, for the zero Summary, and when the statistics need
-// another sample of this kind of token, which takes the full claims.
-func TestSummaryStopsClearingWhenTableChanges(t *testing.T) {
+// Clears returns false for an Active token whenever its summary cannot stand in for the full claims. Each case starts
+// with a summary that clears the token, and changes one thing.
+func TestClearsRefusesSummaryThatCannotReplaceTheClaims(t *testing.T) {
 	for name, change := range map[string]func(*summarizedToken){
+		// After these changes the summary may lack a lookup, or rest on other settings.
 		"a new shape": func(s *summarizedToken) {
 			write(t, s.Table, Request{Match: match(t, "sid=x")}, summaryNow)
 		},
@@ -151,11 +160,13 @@ func TestSummaryStopsClearingWhenTableChanges(t *testing.T) {
 			write(t, s.Table, Request{Action: Block, Match: match(t, "sub=x")}, summaryNow)
 		},
 		"a new policy": func(s *summarizedToken) { s.SetPolicy(validPolicy(t, Policy{})) },
+		// These summaries were not made by the table that is asked.
 		"another table": func(s *summarizedToken) {
 			s.Table = newSummarizedToken(t, tableWithShapes(t, "sub"), "", time.Hour).Table
 		},
 		"the zero summary": func(s *summarizedToken) { s.summary = Summary{} },
-		"a sample is due":  func(s *summarizedToken) { s.sampled.Reset() },
+		// The statistics of tokens need the full claims of one token of each kind.
+		"a sample is due": func(s *summarizedToken) { s.sampled.Reset() },
 	} {
 		s := newSummarizedToken(t, tableWithShapes(t, "sub"), "", time.Hour)
 		if !s.clears(0) {

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// window is the time span in which a [Summary] is valid. The low 32 bits are its start in Unix seconds. The next eight
-// are its length in seconds, as a float with five bits of exponent and three of mantissa. Higher bits are ignored.
+// summaryWindow is the time span in which a [Summary] is valid. The low 32 bits are its start in Unix seconds. The next
+// eight are its length in seconds, as a float with five bits of exponent and three of mantissa. Higher bits are
+// ignored.
 type window uint64
 
 // start returns the first Unix millisecond of the window.

@@ -78,7 +78,7 @@ func TestExemptionNeedsExactClaimAndUser(t *testing.T) {
 }
 
 // Node A, whose clock is 30 s ahead, unblocks a user, and node B blocks the user again 10 s later. B must give its
-// block a timestamp above A's, or the block would silently have no effect.
+// block a timestamp above A's, or the block would silently have no effect. If A is too far ahead, B must refuse.
 func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 	b := newTable(t, Policy{})
 	user := match(t, "iss=i,sub=u")
@@ -93,22 +93,27 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 	putRevocation(t, b, fromA.Main(), t0)
 	wantStatus(t, "unblocked by A", b.Check(c, t0), Active)
 
-	// B's block gets the next millisecond after A's timestamp.
+	// B blocks the user again.
 	now := t0 + 10*second
 	plan := write(t, b, Request{Action: Block, Match: user}, now)
-	wantStatus(t, "blocked again by B", b.Check(c, now), Revoked)
-	stored, _, _ := b.Held(testKey.Record(plan.Main()), now)
-	if stored.Value != t0+30*second+1 {
-		t.Fatalf("timestamp of B's block = A's %+d ms, want +1 ms", stored.Value-(t0+30*second))
-	}
+
+	t.Run("the block gets the millisecond after the unblock", func(t *testing.T) {
+		wantStatus(t, "blocked again by B", b.Check(c, now), Revoked)
+		stored, _, _ := b.Held(testKey.Record(plan.Main()), now)
+		if stored.Value != t0+30*second+1 {
+			t.Fatalf("timestamp of B's block = A's %+d ms, want +1 ms", stored.Value-(t0+30*second))
+		}
+	})
 
 	// If the stored timestamp is more than 60 s ahead, this node's clock must be behind. The write is then refused,
 	// because with a lower timestamp it would have no effect.
-	farAhead := fromA.Main()
-	farAhead.Value = now + 61*second
-	putRevocation(t, b, farAhead, now)
-	_, err = b.Stamp(testKey.Record(plan.Main()), Record{}, now, now)
-	wantFieldError(t, err, "stamp", "out_of_range")
+	t.Run("a block is refused if the unblock is 61 s ahead", func(t *testing.T) {
+		farAhead := fromA.Main()
+		farAhead.Value = now + 61*second
+		putRevocation(t, b, farAhead, now)
+		_, err = b.Stamp(testKey.Record(plan.Main()), Record{}, now, now)
+		wantFieldError(t, err, "stamp", "out_of_range")
+	})
 }
 
 // A block that a partition has delayed must not take effect when it arrives long after a later unblock, even if the
@@ -214,7 +219,7 @@ func TestNoRuleHidesAnother(t *testing.T) {
 		u := fmt.Sprint("u", set)
 		all := rules(u)
 		want := Active
-		var versions, cutoffs int // how many rules of these kinds are in the set
+		cutoffs := 0 // how many of "cutoff" and "cutoff that keeps" are in the set
 		for _, i := range random.Perm(n) {
 			if set&(1<<i) == 0 {
 				continue
@@ -224,8 +229,6 @@ func TestNoRuleHidesAnother(t *testing.T) {
 				want = Revoked
 			}
 			switch all[i].name {
-			case "version":
-				versions++
 			case "cutoff", "cutoff that keeps":
 				cutoffs++
 			}
@@ -257,15 +260,13 @@ func TestNoRuleHidesAnother(t *testing.T) {
 	}
 }
 
-// If the claim that a cutoff or a threshold compares is missing or malformed, the token is revoked. Otherwise a token
+// A token whose iat is missing or malformed is Revoked if its user has a cutoff, and Unknown if not. Otherwise a token
 // could escape a logout by lacking the claim.
-func TestMissingOrMalformedClaimIsBelowEveryThreshold(t *testing.T) {
+func TestMissingOrMalformedIATIsBelowEveryCutoff(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "sub=cutoff")}, t0)
-	write(t, table, Request{Match: match(t, "sub=version"), Below: &Below{Claim: "ver", Value: 3}}, t0)
 
-	// Without a usable iat, a token is Revoked if its user has a cutoff, and Unknown if not.
-	// Unusable are also a string, a time in milliseconds, and a number that is out of range. t0 is 1800000000 s.
+	// A string, a time in milliseconds and a number that is out of range count as malformed. t0 is 1800000000 s.
 	for _, iat := range []string{
 		``, `,"iat":null`, `,"iat":"1800000000"`, `,"iat":-1`, `,"iat":1800000001000`, `,"iat":1e300`,
 		`,"iat":[1800000060]`, `,"iat":{}`, `,"iat":true`,
@@ -275,8 +276,14 @@ func TestMissingOrMalformedClaimIsBelowEveryThreshold(t *testing.T) {
 		c = claims(t, `{"sub":"nobody","exp":1800000060`+iat+`}`)
 		wantUnknown(t, "no cutoff"+iat, table.Check(c, t0), CauseLifetime)
 	}
+}
 
-	// A version passes only if it is an integer of at least 3, which may be written as a string or a float.
+// A threshold of 3 lets a token pass only if its version is an integer of at least 3, which may be written as a string
+// or a float. Otherwise a token could escape the threshold with a missing or malformed claim.
+func TestMissingOrMalformedVersionIsBelowEveryThreshold(t *testing.T) {
+	table := newTable(t, Policy{})
+	write(t, table, Request{Match: match(t, "sub=version"), Below: &Below{Claim: "ver", Value: 3}}, t0)
+
 	for ver, want := range map[string]Status{
 		``: Revoked, `,"ver":null`: Revoked, `,"ver":2`: Revoked, `,"ver":-9223372036854775808`: Revoked,
 		`,"ver":"3"`: Active, `,"ver":3.0`: Active, `,"ver":3e0`: Active,
@@ -337,14 +344,21 @@ func TestUncomparableClaimIsNotActiveIfARecordMayMeanIt(t *testing.T) {
 		}
 		wantStatus(t, "no live shape names it: "+value, unrelated.Check(c, t0), Active)
 	}
+}
 
-	// Revoked wins over Unknown, whether the shape that revokes is looked up before g or after it.
+// A token that one rule revokes is Revoked, even if another rule names a claim that cannot be compared.
+func TestRevokedWinsOverUncomparableClaim(t *testing.T) {
+	table := newTable(t, Policy{})
+	// The rule on g alone makes the tokens below Unknown, because 1e30 may have been rounded and can mean any value.
+	write(t, table, Request{Match: match(t, "g=hit")}, t0)
+
+	// Shapes are looked up in the order of their claim names, so a comes before g, and z after it.
 	for _, text := range []string{"a=1", "z=1"} {
-		write(t, withRules, Request{Match: match(t, text)}, t0)
+		write(t, table, Request{Match: match(t, text)}, t0)
 	}
 	for _, other := range []string{"a", "z"} {
 		c := claims(t, fmt.Sprintf(`{"g":1e30,%q:"1","iat":%d,"exp":%d}`, other, t0/1000-60, t0/1000+60))
-		wantStatus(t, "g cannot be compared, "+other+" is revoked", withRules.Check(c, t0), Revoked)
+		wantStatus(t, "g cannot be compared, "+other+" is revoked", table.Check(c, t0), Revoked)
 	}
 }
 
@@ -403,43 +417,83 @@ func TestJSONPointerMatchesNestedClaims(t *testing.T) {
 	}
 }
 
-// A token is Unknown if it lives longer than its issuer's cutoffs are stored, has no exp, or expired so long ago that
-// its revocation may be gone. A matching cutoff still makes it Revoked.
-func TestTokenThatOutlivesRetentionIsUnknown(t *testing.T) {
-	table := newTable(t, Policy{
+// newLifetimeLimitTable returns a table that lets tokens live one hour, and those of the issuer "long" three hours.
+func newLifetimeLimitTable(t *testing.T) *Table {
+	t.Helper()
+	return newTable(t, Policy{
 		Default: Settings{MaxTokenLifetime: time.Hour},
 		Issuers: map[string]Settings{"long": {MaxTokenLifetime: 3 * time.Hour}},
 	})
+}
+
+// A token is Unknown if it lives even a millisecond longer than its issuer's limit, because a cutoff that revokes it
+// could expire first. A matching cutoff still makes it Revoked.
+func TestTokenThatOutlivesRetentionIsUnknown(t *testing.T) {
+	table := newLifetimeLimitTable(t)
 	write(t, table, Request{Match: match(t, "sub=u")}, t0)
 	check := func(iss, sub string, iat, exp int64) Verdict {
 		c := token(t, iat, map[string]any{"iss": iss, "sub": sub, "exp": json.Number(numericDate(exp))})
 		return table.Check(c, t0+minute)
 	}
 
-	// The limit is the issuer's own, to the millisecond.
 	wantStatus(t, "the longest allowed lifetime", check("i", "x", t0, t0+hour), Active)
 	wantUnknown(t, "too long", check("i", "x", t0, t0+hour+1), CauseLifetime)
 	wantStatus(t, "an issuer with longer tokens", check("long", "x", t0, t0+3*hour), Active)
 	wantUnknown(t, "too long for that issuer", check("long", "x", t0, t0+3*hour+1), CauseLifetime)
 	wantStatus(t, "too long and revoked", check("i", "u", t0-second, t0+2*hour), Revoked)
+}
 
-	// A token without a plausible exp could live for ever.
+// A token without a plausible exp could live for ever, so it is Unknown unless a cutoff revokes it.
+func TestTokenWithoutPlausibleExpIsUnknown(t *testing.T) {
+	table := newLifetimeLimitTable(t)
+	write(t, table, Request{Match: match(t, "sub=u")}, t0)
+
 	noExp := table.Check(token(t, t0, map[string]any{"exp": nil}), t0)
 	wantUnknown(t, "no exp", noExp, CauseLifetime)
 	wantUnknown(t, "exp in milliseconds", table.Check(token(t, t0, map[string]any{"exp": t0}), t0), CauseLifetime)
 	revoked := token(t, t0-second, map[string]any{"sub": "u", "exp": nil})
 	wantStatus(t, "no exp and revoked", table.Check(revoked, t0), Revoked)
+}
 
-	// An expired token can be decided for as long as the slack lasts.
+// An expired token can be decided for as long as the slack lasts. After that its revocation may be gone.
+func TestExpiredTokenIsUnknownAfterTheSlack(t *testing.T) {
+	table := newLifetimeLimitTable(t)
+	write(t, table, Request{Match: match(t, "sub=u")}, t0) // of another user
+
 	expired := token(t, t0-hour, map[string]any{"exp": t0 / 1000})
 	wantStatus(t, "expired, within the leeway of verifiers", table.Check(expired, t0+ms(DefaultSlack)), Active)
 	wantUnknown(t, "expired, beyond the slack", table.Check(expired, t0+ms(DefaultSlack)+1), CauseExpired)
+}
 
-	// A cutoff without iss is stored for the longest lifetime of any issuer.
+// A cutoff without iss matches the tokens of all issuers, so it is stored for the longest lifetime of any: three hours.
+func TestCutoffWithoutIssuerLastsForTheLongestLifetime(t *testing.T) {
+	table := newLifetimeLimitTable(t)
 	plan := write(t, table, Request{Match: match(t, "sub=v")}, t0)
 	if got := plan.Main().ExpiresAt; got != ceilSeconds(t0+3*hour) {
 		t.Errorf("ExpiresAt of a cutoff without iss = t0 + %d s, want t0 + 3 h", int64(got)-t0/1000)
 	}
+}
+
+// succeedPolicy changes the table's policy as a node does: Succeed carries the old limits over, in Settings.Earlier.
+func succeedPolicy(t *testing.T, table *Table, p Policy, at int64) {
+	t.Helper()
+	next := validPolicy(t, p)
+	next.Succeed(table.Policy(), at)
+	table.SetPolicy(next)
+}
+
+// newRaisedLifetimeTable returns a table whose limit on the lifetime of tokens was raised from 1 h to 24 h at raisedAt.
+func newRaisedLifetimeTable(t *testing.T, raisedAt int64) *Table {
+	t.Helper()
+	table := newTable(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
+	succeedPolicy(t, table, Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour}}, raisedAt)
+	return table
+}
+
+// checkDates returns the verdict at now for a token that has only iat and exp.
+func checkDates(t *testing.T, table *Table, iat, exp, now int64) Verdict {
+	t.Helper()
+	return table.Check(token(t, iat, map[string]any{"exp": exp / 1000}), now)
 }
 
 // Raising max_token_lifetime does not prolong the cutoffs that were written before. A token that such a cutoff revoked
@@ -453,31 +507,36 @@ func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
 	old := token(t, t0-second, payload)
 	wantStatus(t, "before the raise", table.Check(old, t0), Revoked)
 
-	// setPolicy changes the policy as a node does: Succeed carries the old limits over, in Settings.Earlier.
-	setPolicy := func(p Policy, at int64) {
-		t.Helper()
-		next := validPolicy(t, p)
-		next.Succeed(table.Policy(), at)
-		table.SetPolicy(next)
-	}
-	checkToken := func(iat, exp, now int64) Verdict {
-		return table.Check(token(t, iat, map[string]any{"exp": exp / 1000}), now)
-	}
-
 	// Three hours later the cutoff is gone, and the token is Unknown. It stays so when the lifetime is raised.
 	at := t0 + 3*hour
 	table.Sweep(at)
 	wantUnknown(t, "after the cutoff was evicted", table.Check(old, at), CauseLifetime)
-	setPolicy(Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour}}, at)
+	succeedPolicy(t, table, Policy{Default: Settings{MaxTokenLifetime: 24 * time.Hour}}, at)
 	wantUnknown(t, "after the raise", table.Check(old, at), CauseExpired)
+}
 
-	// A cutoff may lie up to 60 s in the future, so the old limit still applies to tokens that are issued that soon.
-	wantUnknown(t, "issued 59 s after the raise", checkToken(at+59*second, at+5*hour, at+2*hour), CauseExpired)
-	wantStatus(t, "issued 60 s after the raise", checkToken(at+60*second, at+5*hour, at+2*hour), Active)
-	wantStatus(t, "issued before the raise, within the old limit", checkToken(at-second, at+minute, at), Active)
+// After a raise of the lifetime, the old limit still applies to tokens that are issued within 60 s, because a cutoff
+// from before the raise may lie that far in the future.
+func TestOldLifetimeAppliesUntilAMinuteAfterTheRaise(t *testing.T) {
+	at := t0 + 3*hour
+	table := newRaisedLifetimeTable(t, at)
 
-	// The old limit survives a restart, which reads the policy from JSON. It also applies to an issuer that gets
-	// settings of its own only then.
+	// Two hours after the raise, a token is too old for the old limit, but not for the new one.
+	v := checkDates(t, table, at+59*second, at+5*hour, at+2*hour)
+	wantUnknown(t, "issued 59 s after the raise", v, CauseExpired)
+	wantStatus(t, "issued 60 s after the raise", checkDates(t, table, at+60*second, at+5*hour, at+2*hour), Active)
+
+	v = checkDates(t, table, at-second, at+minute, at)
+	wantStatus(t, "issued before the raise, within the old limit", v, Active)
+}
+
+// The limit from before a raise of the lifetime survives a restart, which reads the policy from JSON.
+func TestOldLifetimeSurvivesARestart(t *testing.T) {
+	at := t0 + 3*hour
+	table := newRaisedLifetimeTable(t, at)
+	old := token(t, t0-second, map[string]any{"sub": "u", "exp": (t0 + 10*hour) / 1000}) // issued under the 1 h limit
+
+	// Restart an hour after the raise, with a policy that lists a further issuer.
 	b, err := json.Marshal(table.Policy())
 	if err != nil {
 		t.Fatalf("json.Marshal: %v", err)
@@ -487,29 +546,45 @@ func TestRaisingLifetimeDoesNotReviveRevokedTokens(t *testing.T) {
 		t.Fatalf("json.Unmarshal: %v", err)
 	}
 	table.SetPolicy(validPolicy(t, persisted))
-	setPolicy(Policy{
+	succeedPolicy(t, table, Policy{
 		Default: Settings{MaxTokenLifetime: 24 * time.Hour},
 		Issuers: map[string]Settings{"listed": {MaxTokenLifetime: 48 * time.Hour}},
 	}, at+hour)
 	wantUnknown(t, "after a restart", table.Check(old, at+hour), CauseExpired)
+
+	// That issuer inherits the limit of 24 h for the tokens that it issued before it was listed.
 	listed := token(t, at+30*minute, map[string]any{"iss": "listed", "exp": (at + 40*hour) / 1000})
 	wantUnknown(t, "issued under the default", table.Check(listed, at+25*hour), CauseExpired)
+}
 
-	// The list of earlier limits stays bounded, and empties when the tokens that they apply to have expired.
+// The list of earlier lifetime limits does not grow without end: it stays bounded over many raises, and empties when
+// the tokens that the limits apply to have expired.
+func TestEarlierLimitsDoNotPileUp(t *testing.T) {
+	at := t0 + 3*hour
+	table := newRaisedLifetimeTable(t, at)
+	succeedPolicy(t, table, Policy{
+		Default: Settings{MaxTokenLifetime: 24 * time.Hour},
+		Issuers: map[string]Settings{"listed": {MaxTokenLifetime: 48 * time.Hour}},
+	}, at+hour)
+
+	// Raise the lifetime by an hour every minute.
 	now := at + hour
 	for i := range 100 {
 		now += minute
-		setPolicy(Policy{Default: Settings{MaxTokenLifetime: 25*time.Hour + time.Duration(i)*time.Hour}}, now)
+		lifetime := 25*time.Hour + time.Duration(i)*time.Hour
+		succeedPolicy(t, table, Policy{Default: Settings{MaxTokenLifetime: lifetime}}, now)
 		if n := len(table.Policy().Default.Earlier); n == 0 || n > maxEarlierLimits {
 			t.Fatalf("earlier limits after %d raises = %d, want 1 to %d", i+1, n, maxEarlierLimits)
 		}
 	}
-	setPolicy(Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+300*day)
-	setPolicy(Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+600*day)
+
+	// Raise it once more. The same policy, set again much later, then needs no earlier limit.
+	succeedPolicy(t, table, Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+300*day)
+	succeedPolicy(t, table, Policy{Default: Settings{MaxTokenLifetime: 200 * time.Hour}}, now+600*day)
 	if n := len(table.Policy().Default.Earlier); n != 0 {
 		t.Fatalf("earlier limits after 600 days = %d, want 0", n)
 	}
-	wantStatus(t, "a new token of eight days", checkToken(now+600*day, now+608*day, now+600*day), Active)
+	wantStatus(t, "a new token of eight days", checkDates(t, table, now+600*day, now+608*day, now+600*day), Active)
 }
 
 // A token that a cutoff has revoked is never Active again, however the lifetimes in the policy change and however much
@@ -576,23 +651,30 @@ func TestCutoffHoldsWhileLifetimesChange(t *testing.T) {
 // at :00 says :02, and a plain cutoff at :01 would miss it.
 func TestCutoffAllowsForIssuerClockSkew(t *testing.T) {
 	table := newTable(t, Policy{Issuers: map[string]Settings{"ahead": {Skew: 2 * time.Second}}})
-	ahead := token(t, t0+2*second, map[string]any{"iss": "ahead", "sub": "u"})
-	plan := write(t, table, Request{Match: match(t, "iss=ahead,sub=u")}, t0+second)
-	wantStatus(t, "issued before the cutoff by a clock that is ahead", table.Check(ahead, t0+second), Revoked)
-	if plan.UsableAfter != t0+3*second {
-		t.Errorf("Plan.UsableAfter = t0%+d ms, want t0+3000 ms", plan.UsableAfter-t0)
-	}
-	next := token(t, plan.UsableAfter, map[string]any{"iss": "ahead", "sub": "u"})
-	wantStatus(t, "issued at UsableAfter", table.Check(next, plan.UsableAfter), Active)
 
-	// A cutoff for all issuers gets the largest skew. A cutoff that the caller states is not changed.
-	if got := write(t, table, Request{Match: match(t, "sub=x")}, t0).Main().Value; got != t0+2*second {
-		t.Errorf("cutoff for all issuers = t0%+d ms, want t0+2000 ms", got-t0)
-	}
-	stated := Request{Match: match(t, "iss=ahead,sub=x"), IssuedBefore: t0}
-	if got := write(t, table, stated, t0).Main().Value; got != t0 {
-		t.Errorf("stated cutoff = t0%+d ms, want t0", got-t0)
-	}
+	t.Run("a cutoff for the issuer gets its skew", func(t *testing.T) {
+		ahead := token(t, t0+2*second, map[string]any{"iss": "ahead", "sub": "u"})
+		plan := write(t, table, Request{Match: match(t, "iss=ahead,sub=u")}, t0+second)
+		wantStatus(t, "issued before the cutoff by a clock that is ahead", table.Check(ahead, t0+second), Revoked)
+		if plan.UsableAfter != t0+3*second {
+			t.Errorf("Plan.UsableAfter = t0%+d ms, want t0+3000 ms", plan.UsableAfter-t0)
+		}
+		next := token(t, plan.UsableAfter, map[string]any{"iss": "ahead", "sub": "u"})
+		wantStatus(t, "issued at UsableAfter", table.Check(next, plan.UsableAfter), Active)
+	})
+
+	t.Run("a cutoff for all issuers gets the largest skew", func(t *testing.T) {
+		if got := write(t, table, Request{Match: match(t, "sub=x")}, t0).Main().Value; got != t0+2*second {
+			t.Errorf("cutoff for all issuers = t0%+d ms, want t0+2000 ms", got-t0)
+		}
+	})
+
+	t.Run("a cutoff that the caller states is not moved", func(t *testing.T) {
+		stated := Request{Match: match(t, "iss=ahead,sub=x"), IssuedBefore: t0}
+		if got := write(t, table, stated, t0).Main().Value; got != t0 {
+			t.Errorf("stated cutoff = t0%+d ms, want t0", got-t0)
+		}
+	})
 }
 
 // Each side of a partition makes 40 shapes live. When it heals, both sides merge all 80, although the limit for writers
@@ -646,10 +728,12 @@ func TestShapesFromPeersMayExceedTheLimit(t *testing.T) {
 	}
 }
 
-// Each writer has a quota of live shapes, all writers together leave some shapes to admins, and shapes that were
-// accepted elsewhere are bound by neither limit. A shape is charged to whoever made it live.
-func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
-	table := newTable(t, Policy{})
+// useUpShapeQuotas returns a table in which the writers "a" to "d" and the admins have used up their quotas, and checks
+// on the way that each is refused at its limit. The shapes are {n0}, {n1} and so on, and expire at t0 + 1 h. The first
+// [WriterShapes] belong to "a". shapeOfA and shapeOfB are the last shapes of "a" and "b".
+func useUpShapeQuotas(t *testing.T) (table *Table, shapeOfA, shapeOfB Shape) {
+	t.Helper()
+	table = newTable(t, Policy{})
 	next := 0
 
 	// define defines a new shape, and checks that Admits agrees with the result.
@@ -686,23 +770,49 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 
 	// Use up the quotas of single writers, then the share of all writers, then that of the admins.
 	a, b, c, d := DefinerOf("a"), DefinerOf("b"), DefinerOf("c"), DefinerOf("d")
-	shapeOfA := mustDefine(WriterShapes, a)
+	shapeOfA = mustDefine(WriterShapes, a)
 	wantRefused(a, true)
-	shapeOfB := mustDefine(WriterShapes, b)
+	shapeOfB = mustDefine(WriterShapes, b)
 	wantRefused(b, true)
 	mustDefine(WriterShapes, c)
 	mustDefine(MaxLiveShapes-AdminShapes-3*WriterShapes, d)
 	wantRefused(d, false) // d is still below its own quota
 	mustDefine(AdminShapes, Admin)
 	wantRefused(Admin, false)
-	mustDefine(3, Unbound)
+	mustDefine(3, Unbound) // shapes that were accepted elsewhere have no limit
+	return table, shapeOfA, shapeOfB
+}
 
-	// Defining a shape that is already live needs no quota, whoever made it live.
-	for _, by := range []Definer{a, b, d, Admin, Unbound} {
+// New shapes are refused once a writer, all writers together, or the admins have reached their limit. Only shapes that
+// were accepted elsewhere, three here, go beyond it. useUpShapeQuotas checks each refusal.
+func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
+	table, _, _ := useUpShapeQuotas(t)
+	if got, want := table.Stats(t0).LiveShapes, MaxLiveShapes+3; got != want {
+		t.Errorf("Stats.LiveShapes = %d, want %d", got, want)
+	}
+}
+
+// Defining a shape that is already live needs no quota, whoever made it live.
+func TestLiveShapeNeedsNoQuota(t *testing.T) {
+	table, shapeOfA, shapeOfB := useUpShapeQuotas(t)
+	for _, by := range []Definer{DefinerOf("a"), DefinerOf("b"), DefinerOf("d"), Admin, Unbound} {
 		for _, s := range []Shape{shapeOfA, shapeOfB} {
 			if created, err := table.Define(s, ceilSeconds(t0+day), t0, by); created || err != nil {
-				t.Errorf("Define(live shape %s) = %v, %v, want false, nil", s, created, err)
+				t.Errorf("Define(live shape %s, by definer %d) = %v, %v, want false, nil", s, by, created, err)
 			}
+		}
+	}
+}
+
+// A shape that has expired and is defined again is charged to whoever revives it, and no longer to its first writer.
+func TestRevivedShapeIsChargedToItsNewWriter(t *testing.T) {
+	table, shapeOfA, shapeOfB := useUpShapeQuotas(t)
+	a, b := DefinerOf("a"), DefinerOf("b")
+
+	// Keep one shape of a and one of b live for a day. They stay charged to a and b, although an admin extends them.
+	for _, s := range []Shape{shapeOfA, shapeOfB} {
+		if _, err := table.Define(s, ceilSeconds(t0+day), t0, Admin); err != nil {
+			t.Fatalf("Define: %v", err)
 		}
 	}
 
@@ -715,6 +825,7 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 			t.Fatalf("Define(expired shape %d) = %v, %v, want false, nil", i, created, err)
 		}
 	}
+
 	// count is the number of live shapes that a has. Numbers from 1000 on give shapes that were never defined.
 	for i, count := 3, 1; ; i, count = i+1, count+1 {
 		_, err := table.Define(shape(1000+i), ceilSeconds(later+day), later, a)
@@ -729,8 +840,11 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 	if live, err := table.Admits(shape(2000), later, b); live || err != nil {
 		t.Errorf("Admits(a new shape of b, which has two) = %v, %v, want false, nil", live, err)
 	}
+}
 
-	// Each name has one Definer of its own, which is never Admin or Unbound.
+// Each writer's name has one Definer of its own, which is never Admin or Unbound, so writers do not share a quota.
+func TestEachWriterHasItsOwnDefiner(t *testing.T) {
+	a, b := DefinerOf("a"), DefinerOf("b")
 	if got := DefinerOf("a"); got != a {
 		t.Errorf(`DefinerOf("a") = %d, want %d as in the first call`, got, a)
 	}
@@ -742,8 +856,7 @@ func TestShapeQuotasOfWritersAndAdmins(t *testing.T) {
 	}
 }
 
-// The limit on shapes counts only live ones, so writers can define new shapes once the old ones have expired. Sweep
-// forgets an expired shape only after shapeRetentionSeconds.
+// The limit on shapes counts only live ones, so writers can define new shapes once the old ones have expired.
 func TestExpiredShapesDoNotCountTowardsTheLimit(t *testing.T) {
 	table := newTable(t, Policy{})
 	shape := func(i int) Shape { return Shape{Names: []string{fmt.Sprint("n", i)}} }
@@ -761,6 +874,24 @@ func TestExpiredShapesDoNotCountTowardsTheLimit(t *testing.T) {
 	if _, err := table.Define(shape(100), ceilSeconds(t0+day), last+second, Admin); err != nil {
 		t.Fatalf("Define(after all have expired) = %v, want nil", err)
 	}
+}
+
+// Sweep forgets an expired shape only after shapeRetentionSeconds, because a record of that shape may arrive late.
+func TestSweepForgetsExpiredShapesAfterTheirRetention(t *testing.T) {
+	table := newTable(t, Policy{})
+	define := func(name string, until, now int64) {
+		t.Helper()
+		if _, err := table.Define(Shape{Names: []string{name}}, ceilSeconds(until), now, Admin); err != nil {
+			t.Fatalf("Define(%s): %v", name, err)
+		}
+	}
+
+	// All shapes but {n100} are live only until last.
+	last := t0 + hour + ms(DefaultSlack)
+	for i := range MaxLiveShapes {
+		define(fmt.Sprint("n", i), t0+hour, t0)
+	}
+	define("n100", t0+day, last+second)
 
 	table.Sweep(last + second)
 	if n := len(table.Shapes()); n != MaxLiveShapes+1 {
@@ -803,7 +934,7 @@ func TestMergeAcceptsRecordsWhenClockSays1970(t *testing.T) {
 }
 
 // If NTP steps the wall clock two hours ahead, revocations that are live by the jump-filtered clock are still written
-// and found. A request counts as already expired only if both clocks say so.
+// and found.
 func TestWallClockJumpDoesNotExpireRevocations(t *testing.T) {
 	table := newTable(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
 	wall, filtered := t0+2*hour, t0
@@ -826,17 +957,25 @@ func TestWallClockJumpDoesNotExpireRevocations(t *testing.T) {
 		c := token(t, filtered-minute, map[string]any{"iss": "i", "jti": jti, "exp": exp / 1000})
 		wantStatus(t, jti, table.Check(c, filtered), Revoked)
 	}
+}
 
-	// At end no verifier accepts the token any more. Once both clocks have reached it, there is nothing to write.
+// A request counts as already expired, and so writes nothing, only if both the wall clock and the jump-filtered clock
+// say so.
+func TestRequestIsAlreadyExpiredOnlyByBothClocks(t *testing.T) {
+	table := newTable(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour}})
+	exp := t0 + minute
+	muchLater := t0 + 2*hour
+
+	// From end on, no verifier accepts the token any more.
 	end := exp + DefaultSlack.Milliseconds()
 	request := Request{Match: match(t, "iss=i,jti=new"), ExpiresAt: exp}
-	for _, clocks := range []struct{ wall, filtered int64 }{{end, end}, {wall, end}, {end, wall}} {
+	for _, clocks := range []struct{ wall, filtered int64 }{{end, end}, {muchLater, end}, {end, muchLater}} {
 		plan, err := table.Plan(request, clocks.wall, clocks.filtered)
 		if err != nil || !plan.AlreadyExpired || len(plan.Revocations) != 0 {
 			t.Errorf("Plan(at %+v) = %+v, %v, want AlreadyExpired and no revocations", clocks, plan, err)
 		}
 	}
-	if plan, err := table.Plan(request, end-1, wall); err != nil || plan.AlreadyExpired {
+	if plan, err := table.Plan(request, end-1, muchLater); err != nil || plan.AlreadyExpired {
 		t.Errorf("Plan(wall clock 1 ms before the end) = %+v, %v, want a plan that has not expired", plan, err)
 	}
 }

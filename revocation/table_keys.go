@@ -92,7 +92,7 @@ func (t *Table) LiveUntil(number uint8) uint32 {
 	return v.liveUntil(number & 1)
 }
 
-// liveUntil returns the latest deadline of any record under the key in a slot, or 0 if the key has had no records.
+// keyLiveUntil returns the latest deadline of any record under the key in a slot, or 0 if the key has had no records.
 func (v *snapshot) liveUntil(slot uint8) (until uint32) {
 	for _, s := range v.shapes {
 		for _, e := range s.classes {

@@ -103,8 +103,8 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	return d, nil
 }
 
-// activate makes checks look up the shape and class of r until deadline, and returns the shape. Merge calls it before
-// it stores r, so that no check can miss the record.
+// enableLookups makes checks look up the shape and class of r until deadline, and returns the shape. Merge calls it
+// before it stores r, so that no check can miss the record.
 func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	number := r.KeyNumber()
 	unindexedUntil := uint32(0) // stays 0 if r has its entries in the wildcard index, or needs none

@@ -21,9 +21,9 @@ type model struct {
 	policy *Policy
 	// rules groups the revocations that a table would merge into one record: same match, shape and class group.
 	rules map[string][]Revocation
-	// liveUntil has the latest deadline of any record, in Unix seconds, for each shape and class group.
+	// keyLiveUntil has the latest deadline of any record, in Unix seconds, for each shape and class group.
 	liveUntil map[string]int64
-	// inForceUntil is like liveUntil, but counts a record only until its ExpiresAt plus the slack, and no unblock.
+	// inForceUntil is like keyLiveUntil, but counts a record only until its ExpiresAt plus the slack, and no unblock.
 	inForceUntil map[string]int64
 }
 

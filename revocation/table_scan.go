@@ -79,19 +79,19 @@ type Census struct {
 
 // KindCount counts the live records of one shape and class.
 type KindCount struct {
-	Shape   Shape
-	Class   Class
-	Records int
+	Shape   Shape  // the claims that the records name
+	Class   Class  // their kind of rule
+	Records int    // how many are live
 	Until   uint32 // the latest ExpiresAt, Unix seconds
 }
 
 // KeyCount counts the live records that were made under one fingerprint key.
 type KeyCount struct {
-	Number  uint8
-	Records int
+	Number  uint8 // the key's number in the [Ring]
+	Records int   // how many live records it has
 }
 
-// scanBudget is about how many records a full scan reads in one call of [Table.Each].
+// recordsPerScanBatch is about how many records a full scan reads in one call of [Table.Each].
 const scanBudget = 4096
 
 // Census counts the records that are live at now, and the blocks that end by until. Both are jump-filtered times in

@@ -46,16 +46,12 @@ func TestCensusCountsBlocksThatEndSoon(t *testing.T) {
 	}
 }
 
-// Census counts the live records of each shape and class, lists the most frequent kind first, and reports a plausible
-// false positive rate for the Bloom filter.
+// Census counts the live records of each shape and class, and lists the most frequent kind first.
 func TestCensusCountsLiveRecordsByShapeAndClass(t *testing.T) {
 	table := newTable(t, Policy{})
-	if c := table.Census(t0, t0); len(c.Kinds) != 0 || c.FilterWrong != 0 {
-		t.Errorf("Census(empty table) = %+v, want no kinds and no false positives", c)
-	}
 
 	// Half of the denies expire after one day, and half after two.
-	for i := range 5000 { // more than scanBudget, so that the scan takes several batches
+	for i := range 5000 { // more than recordsPerScanBatch, so that the scan takes several batches
 		write(t, table, Request{Match: match(t, fmt.Sprintf("iss=i,jti=%d", i)), ExpiresAt: t0 + int64(1+i%2)*day}, t0)
 	}
 	write(t, table, Request{Match: match(t, "iss=i,sub=a"), IssuedBefore: t0}, t0)
@@ -82,7 +78,17 @@ func TestCensusCountsLiveRecordsByShapeAndClass(t *testing.T) {
 		}
 	}
 
-	if w := table.Census(t0, t0).FilterWrong; w < 0 || w > 0.02 {
-		t.Errorf("Census.FilterWrong = %v, want 0 to 0.02", w)
+	t.Run("the Bloom filter has at most 2% false positives", func(t *testing.T) {
+		if w := table.Census(t0, t0).FilterWrong; w < 0 || w > 0.02 {
+			t.Errorf("Census.FilterWrong = %v, want 0 to 0.02", w)
+		}
+	})
+}
+
+// The census of an empty table lists no kinds of record, and no false positives of the Bloom filter.
+func TestCensusOfEmptyTableIsEmpty(t *testing.T) {
+	table := newTable(t, Policy{})
+	if c := table.Census(t0, t0); len(c.Kinds) != 0 || c.FilterWrong != 0 {
+		t.Errorf("Census(empty table) = %+v, want no kinds and no false positives", c)
 	}
 }

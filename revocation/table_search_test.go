@@ -72,7 +72,7 @@ func TestFingerprintsFindWritesAboutTheSameTokens(t *testing.T) {
 		write(t, table, c.Request, t0)
 		plan, err := table.Spell(c.Request, t0, t0)
 		if err != nil {
-			t.Fatalf("Spell: %v", err)
+			t.Fatalf("%s: Spell: %v", name, err)
 		}
 
 		// testKey and otherKey are the two keys of the ring.

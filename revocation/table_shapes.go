@@ -185,7 +185,7 @@ func (t *Table) checkShapeQuota(by Definer, now uint32) error {
 	return nil
 }
 
-// liveShapes counts the shapes that may have live records, except for the one of parts ([Record.IsPart]).
+// countLiveShapes counts the shapes that may have live records, except for the one of parts ([Record.IsPart]).
 func (t *Table) liveShapes(now uint32) int {
 	n := 0
 	for _, s := range t.snapshot.Load().shapes {

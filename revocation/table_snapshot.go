@@ -25,7 +25,7 @@ type snapshot struct {
 	byIssuer *issuerStepsCache // steps, specialized for each issuer; never nil in a published snapshot
 }
 
-// accepts reports whether records under the key with this number may be merged.
+// acceptsKey reports whether records under the key with this number may be merged.
 func (v *snapshot) accepts(number uint8) bool { return v.ring.has(number) && !v.retired[number&1] }
 
 // findShape returns the shape with this definition, or nil. A linear search is fast enough: there are few shapes, and
@@ -131,11 +131,11 @@ type shape struct {
 	names            []claimName    // Shape.Names, prepared for reading the claims of a token
 	compared         claimName      // Shape.Compared, prepared likewise
 
-	// ambiguous reports that a record can match the wrong token, so that a hit means Unknown. Such a record identifies
-	// a token by its times alone (tokenMaybe), or matches every check that lacks a key id (tokenNoKID).
+	// mayMatchWrongToken reports that a record can match the wrong token, so that a hit means Unknown. Such a record
+	// identifies a token by its times alone (tokenMaybe), or matches every check that lacks a key id (tokenNoKID).
 	ambiguous bool
-	// denyMayNotRevoke reports that finding a deny does not settle the verdict, because the shape is ambiguous, or has
-	// header.kid and the deny may have been withdrawn.
+	// denyMayNotRevoke reports that finding a deny does not settle the verdict, because mayMatchWrongToken is set, or
+	// the shape has header.kid and the deny may have been withdrawn.
 	denyMayNotRevoke bool
 	// wildcardMask is for the wildcard index (parts_wildcards.go), which rules out records when a token's claim cannot
 	// be compared. Bit i is set if an index entry may have a wildcard in place of Names[i]. The mask is 0 if the

@@ -15,8 +15,7 @@ func listStanding(t *Table, now int64) (all []Standing, records []Fingerprint) {
 	return all, records
 }
 
-// EachStanding lists active blocks, denied signing keys and thresholds. It lists neither logouts nor the records that
-// nodes write for their own bookkeeping.
+// EachStanding lists active blocks, denied signing keys and thresholds, but no logouts.
 func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 	for _, c := range []struct {
 		request Request
@@ -46,8 +45,10 @@ func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 			t.Errorf("EachStanding after %+v lists %d rules, want %d", c.request, len(all), c.want)
 		}
 	}
+}
 
-	// Records with a claim that only nodes write never count.
+// A threshold whose match has a claim that only nodes write is their bookkeeping, and so is not a Standing rule.
+func TestBookkeepingRecordsAreNotStandingRules(t *testing.T) {
 	for _, name := range []string{tokenTimes, tokenMaybe, tokenNoKID, tokenFamily} {
 		if isStanding(&Shape{Names: []string{"iss", name}, Compared: "n"}, ClassBelow) {
 			t.Errorf("isStanding(threshold on a match with %s) = true, want false", name)
@@ -55,9 +56,10 @@ func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 	}
 }
 
-// A block, a denied signing key and a threshold can each be lifted by their fingerprints or by their match, also after
-// another fingerprint key has become the primary one. The same rule applies again if it is written later.
-func TestStandingRuleCanBeLiftedAndMadeAgain(t *testing.T) {
+// Lifting a block, a denied signing key or a threshold takes back only the writes so far: the token becomes Active, and
+// is Revoked once the rule is written again. That holds whether the rule is named by its fingerprints or by its match,
+// and also after another fingerprint key has become the primary one.
+func TestLiftingStandingRuleUndoesOnlyEarlierWrites(t *testing.T) {
 	for _, c := range []struct{ do, undo Request }{
 		{do: Request{Action: Block, Match: match(t, "iss=a,sub=7")}, undo: Request{Action: Unblock}},
 		{do: Request{Match: match(t, "iss=a,header.kid=k")}, undo: Request{Action: Withdraw}},
@@ -78,7 +80,7 @@ func TestStandingRuleCanBeLiftedAndMadeAgain(t *testing.T) {
 				r.mustWrite(t, c.do, t0)
 				before, records := listStanding(r.Table, t0)
 				if how != "by records" {
-					ring, _ := r.Ring().Add(Key{9})
+					ring, _ := r.Ring().Add(Key{9}) // any key other than testKey
 					ring, _ = ring.Use(Key{9}.ID())
 					if err := r.SetRing(ring, t0); err != nil {
 						t.Fatalf("SetRing: %v", err)

@@ -116,7 +116,7 @@ func TestRecordLastsUntilExpiresAtPlusSlack(t *testing.T) {
 		if err != nil {
 			t.Fatalf("NewTable: %v", err)
 		}
-		if slack == 0 {
+		if slack == 0 { // TableConfig.Slack 0 selects the default
 			slack = DefaultSlack
 		}
 
@@ -184,30 +184,32 @@ func TestRecordOfUnknownClassMakesTokenUnknown(t *testing.T) {
 		{Names: []string{"iss", "sub"}, Compared: "ver"},
 		{Names: []string{"iss", "sub"}, Compared: IAT, Keep: true, KeepOf: []string{"iss"}},
 	} {
-		// Store a record as a later release might write it, with a value and a reason that mean nothing here.
-		table := newTable(t, Policy{})
-		rev := Revocation{
-			Match: match(t, "iss=i,sub=u"), Shape: s, Class: futureClass, Value: -5, ExpiresAt: ceilSeconds(t0 + day),
-			Reason: 200,
-		}
-		putRevocation(t, table, rev, t0)
+		t.Run(s.String(), func(t *testing.T) {
+			// Store a record as a later release might write it, with a value and a reason that mean nothing here.
+			table := newTable(t, Policy{})
+			rev := Revocation{
+				Match: match(t, "iss=i,sub=u"), Shape: s, Class: futureClass, Value: -5, Reason: 200,
+				ExpiresAt: ceilSeconds(t0 + day),
+			}
+			putRevocation(t, table, rev, t0)
 
-		c := token(t, t0, map[string]any{"iss": "i", "sub": "u"})
-		v, steps := table.Explain(c, t0)
-		wantUnknown(t, "a token that matches", v, CauseClass)
-		if len(steps) != 1 || steps[0].Result != "unknown_class" || steps[0].Found.Class != futureClass {
-			t.Errorf("Explain steps = %+v, want one unknown_class step with class %d", steps, futureClass)
-		}
-		other := token(t, t0, map[string]any{"iss": "i", "sub": "v"})
-		wantStatus(t, "a token that does not match", table.Check(other, t0), Active)
+			c := token(t, t0, map[string]any{"iss": "i", "sub": "u"})
+			v, steps := table.Explain(c, t0)
+			wantUnknown(t, "a token that matches", v, CauseClass)
+			if len(steps) != 1 || steps[0].Result != "unknown_class" || steps[0].Found.Class != futureClass {
+				t.Errorf("Explain steps = %+v, want one unknown_class step with class %d", steps, futureClass)
+			}
+			other := token(t, t0, map[string]any{"iss": "i", "sub": "v"})
+			wantStatus(t, "a token that does not match", table.Check(other, t0), Active)
 
-		if got := liveRecords(table, t0); len(got) != 1 || got[0] != testKey.Record(rev) {
-			t.Errorf("stored records = %+v, want only %+v", got, testKey.Record(rev))
-		}
+			if got := liveRecords(table, t0); len(got) != 1 || got[0] != testKey.Record(rev) {
+				t.Errorf("stored records = %+v, want only %+v", got, testKey.Record(rev))
+			}
 
-		// Log the user out with an ordinary cutoff.
-		write(t, table, Request{Match: match(t, "iss=i,sub=u")}, t0+second)
-		wantStatus(t, "a token that a known rule matches too", table.Check(c, t0+second), Revoked)
+			// Log the user out with an ordinary cutoff.
+			write(t, table, Request{Match: match(t, "iss=i,sub=u")}, t0+second)
+			wantStatus(t, "a token that a known rule matches too", table.Check(c, t0+second), Revoked)
+		})
 	}
 }
 
@@ -234,7 +236,7 @@ func TestEveryElementOfLongArraysIsLookedUp(t *testing.T) {
 // With more live shapes than a check keeps in flight at once, the lookups take several rounds, and a record of any
 // shape revokes the token. This holds for Check, and for Begin and End with a reused Pending.
 func TestEveryOneOfManyShapesCanRevoke(t *testing.T) {
-	const n = MaxLiveShapes
+	const n = MaxLiveShapes // far more than maxProbes, the number of lookups in one round
 	table := newTable(t, Policy{})
 	for i := range n {
 		write(t, table, Request{Match: match(t, fmt.Sprintf("c%02d=revoked", i))}, t0)
@@ -248,7 +250,7 @@ func TestEveryOneOfManyShapesCanRevoke(t *testing.T) {
 		}
 		var p Pending
 		table.Begin(token(t, t0-minute, payload), t0, &p)
-		wantStatus(t, "no claim is revoked", p.End(), Active)
+		wantStatus(t, fmt.Sprint("no claim is revoked, round ", i), p.End(), Active)
 
 		payload[fmt.Sprintf("c%02d", i)] = "revoked"
 		c := token(t, t0-minute, payload)
@@ -323,8 +325,7 @@ func TestCheckAllocatesNothing(t *testing.T) {
 	}
 }
 
-// Range visits only the live records, in the order of their fingerprints. It starts at the given fingerprint, passes
-// the dot of each record, and stops when the callback returns false.
+// Range visits only the live records, in the order of their fingerprints. The helper liveRecords calls it.
 func TestRangeVisitsLiveRecordsInFingerprintOrder(t *testing.T) {
 	table := newTable(t, Policy{})
 	// Half of the records expire after a second, and half after a day.
@@ -343,8 +344,18 @@ func TestRangeVisitsLiveRecordsInFingerprintOrder(t *testing.T) {
 	if n := len(liveRecords(table, t0+hour)); n != 50 {
 		t.Errorf("Range an hour later visits %d records, want 50", n)
 	}
+}
 
-	// Read ten records from the middle. The helper write stores every record with the dot 1.
+// Range can read a part of the table: it starts at the given fingerprint, and stops when the callback returns false.
+func TestRangeReadsFromAFingerprintUntilStopped(t *testing.T) {
+	table := newTable(t, Policy{})
+	for i := range 100 {
+		write(t, table, Request{Match: match(t, fmt.Sprint("jti=", i)), ExpiresAt: t0 + day}, t0)
+	}
+	all := liveRecords(table, t0)
+
+	// Read ten records from the middle. The helper write stores every record with the dot 1, so a wrong dot ends
+	// the scan too early.
 	var from []Record
 	table.Range(all[40].Fingerprint, t0, func(r Record, dot uint64) bool {
 		from = append(from, r)
@@ -363,8 +374,7 @@ func compareRecords(a, b Record) int {
 	return map[bool]int{true: -1, false: 1}[a.Fingerprint.Lo < b.Fingerprint.Lo]
 }
 
-// A full table refuses a new record with ErrFull if the merge is limited. It keeps all its records, still lets a stored
-// cutoff be raised, and has a reserve for unlimited merges, such as those of records from peers.
+// A full table refuses only new records from limited merges, such as a client's writes, and loses none that it has.
 func TestFullTableRefusesOnlyNewLimitedRecords(t *testing.T) {
 	table, err := NewTable(TableConfig{Key: testKey, Store: ttlstore.Config{MaxItems: 64, Reserve: 16, Heap: true}})
 	if err != nil {
@@ -394,12 +404,17 @@ func TestFullTableRefusesOnlyNewLimitedRecords(t *testing.T) {
 		t.Fatalf("the table took %d records, want it to be full after 1 to 999", stored)
 	}
 
+	// A new record is refused.
 	if err := merge(stored, t0, true); !errors.Is(err, ErrFull) || !errors.Is(err, ttlstore.ErrFull) {
 		t.Fatalf("Merge(a new record, limited) = %v, want ErrFull and ttlstore.ErrFull", err)
 	}
+
+	// A stored cutoff can still be raised, because that needs no room.
 	if err := merge(0, t0+second, true); err != nil {
 		t.Errorf("Merge(a later cutoff for a stored record) = %v, want nil", err)
 	}
+
+	// An unlimited merge, such as that of a peer's record, may use the store's Reserve.
 	if err := merge(stored, t0, false); err != nil {
 		t.Errorf("Merge(a new record, not limited) = %v, want nil", err)
 	}

@@ -16,11 +16,11 @@ import "hash/crc32"
 // header.
 const MaxAttachment = 4<<10 + 8
 
-// maxSharedSize is the largest size of a value that is stored once for many names.
+// maxSharedValueBytes is the largest size of a value that is stored once for many names.
 const maxSharedSize = 256
 
-// classData is the class of the records that store attachments. Older releases replicate them correctly, because for an
-// unknown class they accept any 64-bit Value and keep the larger one in a merge.
+// classAttachment is the class of the records that store attachments. Older releases replicate them correctly, because
+// for an unknown class they accept any 64-bit Value and keep the larger one in a merge.
 const classData Class = 128
 
 // HoldsValue reports whether r stores a piece of an [Attachment] whose value belongs to one name alone. It is false for
@@ -44,11 +44,11 @@ const (
 	pathDenyValue   partPath = 101 + iota // the head of the value of a deny
 	pathCutoffValue                       // the head of the value of a cutoff
 	pathShared                            // followed by a tag: the head of a shared value
-	pathCollision                         // followed by a tag: the negated head, which reveals two values with one tag
+	pathCollision                         // followed by a tag: the negated head, to detect two values with one tag
 	pathDefault                           // a timestamp, and the tag of the group's default value
 )
 
-// versionBits is the number of low bits in a value's version number (its head) that tell versions with the same
+// versionSaltBits is the number of low bits in a value's version number (its head) that tell versions with the same
 // timestamp apart. The bits above them are the timestamp in milliseconds.
 const versionBits = 21
 

@@ -73,7 +73,7 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 	}
 
 	// Fall back to the group's default value. It is a shared value, whose tag is in the low bits of the head at
-	// pathDefault.
+	// pathGroupDefault.
 	lost := a.Lost
 	a = r.currentValue(l.Group, l.Issuers, pathDefault, nil)
 	if a.head != 0 {
@@ -82,7 +82,7 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 	return Attached{Value: a.Value, Found: a.Found, Usual: a.Found, Lost: lost}
 }
 
-// attachedReader reads the parts that store attachments, under one snapshot and at one time.
+// attachmentReader reads the parts that store attachments, under one snapshot and at one time.
 type attachedReader struct {
 	table    *Table
 	snapshot *snapshot
@@ -90,7 +90,7 @@ type attachedReader struct {
 	now      uint32 // Unix seconds
 }
 
-// attachedReader returns a reader of t's attachments under the snapshot v. now is in Unix milliseconds.
+// attachmentReader returns a reader of t's attachments under the snapshot v. now is in Unix milliseconds.
 func (t *Table) attachedReader(v *snapshot, now int64) attachedReader {
 	return attachedReader{t, v, t.store.Filter(), unixSeconds(now)}
 }
@@ -112,12 +112,12 @@ func (r *attachedReader) highestHead(name string, issuers []string, at partPath,
 		return a
 	}
 
-	for slot := range r.snapshot.partShape.statesAfterNames {
-		if r.snapshot.ring.keys[slot].key == (Key{}) {
+	for keySlot := range r.snapshot.partShape.statesAfterNames {
+		if r.snapshot.ring.keys[keySlot].key == (Key{}) {
 			continue
 		}
 
-		ns := namespaceOf(&r.snapshot.partShape.statesAfterNames[slot], name)
+		ns := namespaceOf(&r.snapshot.partShape.statesAfterNames[keySlot], name)
 		for i := 0; ; i++ {
 			if head, until, ok := r.get(&ns, at); ok {
 				a.ExpiresAt = max(a.ExpiresAt, until)
@@ -135,8 +135,8 @@ func (r *attachedReader) highestHead(name string, issuers []string, at partPath,
 	return a
 }
 
-// currentValue returns the current version of the value that is stored for name itself. For pathDefault it returns only
-// the head, which refers to a shared value.
+// currentValue returns the current version of the value that is stored for name itself. For pathGroupDefault it returns
+// only the head, which refers to a shared value.
 func (r *attachedReader) currentValue(name string, issuers []string, at partPath, buffer []byte) Attached {
 	var ns namespace
 	a := r.highestHead(name, issuers, at, &ns)

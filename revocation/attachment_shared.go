@@ -36,7 +36,7 @@ func (a *attacher) tagOf(value string) int64 {
 	return int64(namespaceOf(&a.partHashStates[a.snapshot.ring.primary&1], value).base.Lo % tagCount)
 }
 
-// addShared adds the parts that store value under tag in the group, until at least the Unix second until.
+// addSharedValue adds the parts that store value under tag in the group, until at least the Unix second until.
 func (a *attacher) addShared(value string, tag int64, until uint32) {
 	ns := a.namespace(a.Group)
 	head := int64(ns.hash(Value{kind: KindString, s: value}).Hi>>1 | 1)
@@ -46,7 +46,7 @@ func (a *attacher) addShared(value string, tag int64, until uint32) {
 	a.addPart(&ns, pathShared.to(uint64(tag)), head, until, false)
 }
 
-// addDefault adds the parts that make a.Usual the default value of the group. It adds none if that value cannot be
+// addGroupDefault adds the parts that make a.Usual the default value of the group. It adds none if that value cannot be
 // shared.
 func (a *attacher) addDefault(until uint32) {
 	tag := a.tagOf(a.Usual)
@@ -148,10 +148,11 @@ type sharedCandidates struct {
 	}
 }
 
-// candidateTTL is how long an admitted value reserves its tag, in milliseconds. It is longer than any write takes.
+// tagReservationMillis is how long an admitted value reserves its tag, in milliseconds. It is longer than any write
+// takes.
 const candidateTTL = 60_000
 
-// admit reports whether the value with the hash id may be shared. It must have been written twice in a row, or the
+// reserveTag reports whether the value with the hash id may be shared. It must have been written twice in a row, or the
 // caller must know that it recurs, and its tag must be free.
 func (s *sharedCandidates) admit(group, id uint64, tag int64, recurs bool, now int64) bool {
 	s.mu.Lock()

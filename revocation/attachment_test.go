@@ -47,7 +47,7 @@ func mergeAttached(t *testing.T, table *Table, records []Record) {
 }
 
 // Nodes that do not see each other write attachments, and their records are merged in random order. Each name then has
-// its last value or reports it as lost, and never has another name's value. No record contains plain text.
+// its last value or reports it as lost, and never has another name's value.
 func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 
@@ -69,31 +69,37 @@ func TestConcurrentAttachmentsAreCorrectOrReportedLost(t *testing.T) {
 	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	table := newTable(t, Policy{})
 	mergeAttached(t, table, all)
-	for _, r := range all {
-		if bytes.Contains(binary.BigEndian.AppendUint64(nil, uint64(r.Value)), []byte("secr")) {
-			t.Fatalf("record %+v contains plain text, want it encrypted", r)
-		}
-	}
 
-	// Read each value back. The plan only serves to find the id's stored deny, which a lookup needs.
-	lost := 0
-	for id, written := range values {
-		plan, _ := planAttachment(t, table, id, "", attachmentNow)
-		deny, _ := table.Get(table.Record(plan.Main()).Fingerprint, attachmentNow)
-		rule := Rule{Value: deny.Value, Tagged: deny.tagged()}
-		a := table.Attached(&Lookup{Name: id, Group: "g", Rule: rule}, attachmentNow)
-		if a.Lost && !a.Found {
-			lost++
-		} else if string(a.Value) != written[len(written)-1] {
-			t.Errorf("Attached(%s) = %q, want the last of %q", id, a.Value, written)
+	t.Run("no record contains plain text", func(t *testing.T) {
+		for _, r := range all {
+			// A record holds 8 bytes of a value, so look for a short piece of "a secret of".
+			if bytes.Contains(binary.BigEndian.AppendUint64(nil, uint64(r.Value)), []byte("secr")) {
+				t.Fatalf("record %+v contains plain text, want it encrypted", r)
+			}
 		}
-	}
+	})
 
-	// The 240 values (4 on each of 60 nodes) are each stored under one of 1000 numbers, their tags. A few must collide,
-	// and are then reported as lost.
-	if lost == 0 || lost > len(values)/4 {
-		t.Errorf("%d of %d values are lost, want at least one and at most a quarter", lost, len(values))
-	}
+	t.Run("each name has its last value or reports it as lost", func(t *testing.T) {
+		// Read each value back. The plan only serves to find the id's stored deny, which a lookup needs.
+		lost := 0
+		for id, written := range values {
+			plan, _ := planAttachment(t, table, id, "", attachmentNow)
+			deny, _ := table.Get(table.Record(plan.Main()).Fingerprint, attachmentNow)
+			rule := Rule{Value: deny.Value, Tagged: deny.tagged()}
+			a := table.Attached(&Lookup{Name: id, Group: "g", Rule: rule}, attachmentNow)
+			if a.Lost && !a.Found {
+				lost++
+			} else if string(a.Value) != written[len(written)-1] {
+				t.Errorf("Attached(%s) = %q, want the last of %q", id, a.Value, written)
+			}
+		}
+
+		// The 240 values (4 on each of 60 nodes) are each stored under one of 1000 numbers, their tags. A few must
+		// collide, and are then reported as lost.
+		if lost == 0 || lost > len(values)/4 {
+			t.Errorf("%d of %d values are lost, want at least one and at most a quarter", lost, len(values))
+		}
+	})
 }
 
 // A lookup with a LastRead cache gets the same result as one without. That holds even when another node stores a

@@ -8,7 +8,7 @@ import (
 // Limits of a [Lease].
 const (
 	LongestLease = 5 * time.Minute // longest time for which a verdict may be cached
-	MaxSlots     = 64              // most hashes computed for one token; beyond that its verdict is not cached
+	MaxSlots     = 64              // most slots ([Slot]) computed for one token; with more, it gets no lease
 )
 
 // Lease says how long a client library may cache a verdict. The library must drop it earlier if [Changes] reports

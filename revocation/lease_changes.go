@@ -16,9 +16,9 @@ type Slot uint32
 const (
 	// Everything is the slot that every token is in. A change to it invalidates all cached verdicts.
 	Everything Slot = 0
-	// SlotBits is the number of bits in a slot.
+	// SlotBits is the number of bits in a [Slot], so tokens are spread over 1<<SlotBits buckets.
 	SlotBits = 18
-	// MaxChanges is how many changes a table remembers.
+	// MaxChanges is how many entries [Changes] keeps. A reader that falls further behind drops all its verdicts.
 	MaxChanges = 4096
 )
 

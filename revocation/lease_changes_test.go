@@ -56,8 +56,8 @@ func TestChangesInvalidateEverythingForUnknownPosition(t *testing.T) {
 	}
 }
 
-// A change wakes a waiting reader. Consecutive changes to one slot are logged once, and Since returns each slot once.
-func TestChangesWakeReadersAndSkipRepeatedSlots(t *testing.T) {
+// A change closes the channel on which a reader waits, and nothing closes it earlier.
+func TestChangeWakesWaitingReader(t *testing.T) {
 	c := NewChanges()
 	next := c.Next(c.Run(), 0)
 	select {
@@ -66,11 +66,18 @@ func TestChangesWakeReadersAndSkipRepeatedSlots(t *testing.T) {
 	default:
 	}
 
+	c.add(9)
+	<-next
+}
+
+// Consecutive changes to one slot are logged once, and Since returns each slot once.
+func TestChangesSkipRepeatedSlots(t *testing.T) {
+	c := NewChanges()
+
 	// These five changes are logged as three: 9, 4, 9.
 	for _, s := range []Slot{9, 9, 9, 4, 9} {
 		c.add(s)
 	}
-	<-next
 	if at, changed := c.Since(c.Run(), 0); at != 3 || !slices.Equal(changed, []Slot{4, 9}) {
 		t.Errorf("Since(0) = %d, %v, want 3, [4 9]", at, changed)
 	}
@@ -104,17 +111,26 @@ func TestMergeOfKnownRecordStillLogsItsSlot(t *testing.T) {
 	}
 }
 
-// A table keeps no invalidation log until somebody asks for it. Each log maps tokens to slots by its own secret, so the
-// same token has different slots in two tables, and a slot does not identify a token.
-func TestChangesStartOnDemandWithSlotsOfTheirOwn(t *testing.T) {
+// A table keeps no invalidation log until somebody asks for it, so writes do not pay for a log that nobody reads.
+func TestWritesStartNoInvalidationLog(t *testing.T) {
+	table := newTable(t, Policy{})
+	for _, m := range []string{"iss=i,jti=x", "iss=i,sid=x", "iss=i,sub=x"} {
+		write(t, table, Request{Match: match(t, m)}, t0)
+	}
+	if table.changes.Load() != nil {
+		t.Fatal("the table has a log before the first call of Changes, want none")
+	}
+}
+
+// The same token has different slots in two tables with the same fingerprint key. Each invalidation log maps tokens to
+// slots by its own secret, so that a slot does not identify a token.
+func TestSlotsOfATokenDifferBetweenTables(t *testing.T) {
 	var slots [][]Slot
 	for range 2 {
 		table := newTable(t, Policy{})
+		// A token has a slot for each shape that has had a record, so write three shapes.
 		for _, m := range []string{"iss=i,jti=x", "iss=i,sid=x", "iss=i,sub=x"} {
 			write(t, table, Request{Match: match(t, m)}, t0)
-		}
-		if table.changes.Load() != nil {
-			t.Fatal("the table has a log before the first call of Changes, want none")
 		}
 
 		c := token(t, t0, map[string]any{"iss": "i", "jti": "j", "sid": "s", "sub": "u"})

@@ -4,7 +4,7 @@ package revocation
 // latest cutoff, so each cutoff is also stored in the trie pathCutoffs (see parts.go), under the id of its list of
 // exemptions. A token is exempt only if every cutoff since its issue has an exemption for it.
 
-// appendCutoff appends the parts that remember a cutoff and its list of exemptions.
+// appendCutoffParts appends the parts that remember a cutoff and its list of exemptions.
 func (r *partReader) appendCutoff(list []Revocation, cutoff *Revocation, exemptions []Revocation) []Revocation {
 	var listID uint64 // 0 stands for the empty list
 	if len(exemptions) > 0 {
@@ -84,8 +84,8 @@ func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
 	return exempt, sure && !reader.uncertain
 }
 
-// isExemptFromLatest reports whether the token has an exemption from the latest cutoff, threshold. The exemption must
-// belong to the same shape and values, and its own cutoff must not be lower. If sure is false, there may be an
+// isExemptFromLatestCutoff reports whether the token has an exemption from the latest cutoff, threshold. The exemption
+// must belong to the same shape and values, and its own cutoff must not be lower. If sure is false, there may be an
 // exemption that a partial table could not confirm ([Doubtful]).
 func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bool) {
 	sure = true

@@ -22,7 +22,7 @@ func (t *Table) newPartReader(now int64) *partReader {
 	}
 }
 
-// exhausted reports whether the reader has exceeded maxPartLookups, so that it may have missed parts.
+// overLookupLimit reports whether the reader has exceeded maxPartLookups, so that it may have missed parts.
 func (r *partReader) exhausted() bool { return r.lookups > maxPartLookups }
 
 // timeAt returns the time in the part at a path, or noPart. If a partial table cannot tell whether the part exists
@@ -37,7 +37,8 @@ func (r *partReader) read(of parent, at partPath) (time int64, expires uint32) {
 	p := r.check
 	f := of.partFingerprint(at)
 	r.lookups++
-	if p.snapshot.partShape == nil || of == (parent{}) || r.exhausted() || p.rest == nil && !p.filter.MayHave(f.Hi) {
+	if p.snapshot.partShape == nil || of == (parent{}) || r.exhausted() ||
+		p.rest == nil && !p.filter.MayHave(f.Hi) {
 		return noPart, 0
 	}
 
@@ -52,8 +53,8 @@ func (r *partReader) read(of parent, at partPath) (time int64, expires uint32) {
 	}
 }
 
-// liftedAt returns when number, such as a threshold, was last withdrawn under either fingerprint key, or noPart. Writes
-// of number before that time do not count.
+// withdrawnAt returns when number, such as a threshold, was last withdrawn under either fingerprint key, or noPart.
+// Writes of number before that time do not count.
 func (r *partReader) liftedAt(of *parents, number uint64) int64 {
 	at := pathLifted.to(number)
 	return max(r.timeAt(of[0], at), r.timeAt(of[1], at))
@@ -120,10 +121,10 @@ func (it *trieIterator) next(r *partReader) (number uint64, time int64, ok bool)
 	return 0, 0, false
 }
 
-// allLifted reports whether every recorded write of a rule has been withdrawn: its pathStamps trie, under the key in
-// slot, is not empty and has only withdrawn numbers.
-func (r *partReader) allLifted(of *parents, slot uint8) (all bool) {
-	for it := iterateTrie(of[slot], pathStamps, 0); ; all = true {
+// allWithdrawn reports whether every recorded write of a rule has been withdrawn: its pathStamps trie, under the key in
+// keySlot, is not empty and has only withdrawn numbers.
+func (r *partReader) allLifted(of *parents, keySlot uint8) (all bool) {
+	for it := iterateTrie(of[keySlot], pathStamps, 0); ; all = true {
 		number, time, ok := it.next(r)
 		if !ok {
 			return all && !r.exhausted()

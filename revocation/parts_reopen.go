@@ -14,12 +14,12 @@ import (
 // counts in full.
 //
 // A cutoff, too, rejects new tokens if they are undated: they have no time of issue, like personal keys without iat.
-// New undated tokens cannot be told from old ones, so the part pathUndated admits them all, and leaves the rule as it
-// is for dated tokens. It has the value and the expiry that the rule had when it was withdrawn. A later write raises
-// one of them, and so ends the withdrawal.
+// New undated tokens cannot be told from old ones, so the part pathUndatedAdmitted admits them all, and leaves the rule
+// as it is for dated tokens. It has the value and the expiry that the rule had when it was withdrawn. A later write
+// raises one of them, and so ends the withdrawal.
 
 // flagReopened is set in a deny or cutoff that has been withdrawn at some time. Only for such a record does a check
-// look for the parts pathReopened and pathUndated.
+// look for the parts pathReopened and pathUndatedAdmitted.
 const flagReopened = 1 << 9
 
 // DeniesID reports whether the rule denies a session or a jti that later logins can have too. [Withdraw] turns it into

@@ -91,7 +91,7 @@ func (l *rejectedLogin) isSessionClaim(name string) bool {
 	return name == DefaultSessionClaim || name == l.settings.SessionClaim
 }
 
-// matches returns every combination of the login's values for the claims of s, and the claims that it lacks.
+// matchesForShape returns every combination of the login's values for the claims of s, and the claims that it lacks.
 func (l *rejectedLogin) matches(s *shape) (list []Match, lacking []string) {
 	list = []Match{{}}
 	for i, name := range s.Names {
@@ -110,8 +110,8 @@ func (l *rejectedLogin) matches(s *shape) (list []Match, lacking []string) {
 	return list, lacking
 }
 
-// values returns all values of the claim n under which a rule for the login may be stored. Checks by token, by claims
-// and by id each look up different ones.
+// claimValues returns all values of the claim n under which a rule for the login may be stored. Checks by token, by
+// claims and by id each look up different ones.
 func (l *rejectedLogin) values(n *claimName) []Value {
 	c := l.claims
 	v := c.value(n)

@@ -98,10 +98,11 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 	reuse := func(p *Policy, c *Claims) []Request { return []Request{p.EndSession(refresh(p, c))} }
 
 	for name, c := range map[string]struct {
-		sessionClaim string                           // configured for the issuer
-		payload      map[string]any                   // of the tokens, besides iss and sub
-		writes       func(*Policy, *Claims) []Request // what revokes the old token
-		ids          string                           // the match of a withdrawal without a token
+		sessionClaim  string                           // configured for the issuer
+		payload       map[string]any                   // of the tokens, besides iss and sub
+		writes        func(*Policy, *Claims) []Request // what revokes the old token
+		ids           string                           // the match of a withdrawal without a token
+		warnsOfRotate bool                             // the effect must warn that Rotate will revoke the id again
 	}{
 		"logout of a short session id, which is denied together with the user": {
 			payload: map[string]any{"sid": 77},
@@ -129,15 +130,17 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			ids:     "aud=y,jti=j",
 		},
 		"family in the issuer's session claim, ended by a reuse": {
-			sessionClaim: "fam",
-			payload:      map[string]any{"fam": "f"},
-			writes:       reuse,
-			ids:          "iss=a,fam=f",
+			sessionClaim:  "fam",
+			payload:       map[string]any{"fam": "f"},
+			writes:        reuse,
+			ids:           "iss=a,fam=f",
+			warnsOfRotate: true,
 		},
 		"family derived from a jti, ended by a reuse": {
-			payload: map[string]any{"jti": "j"},
-			writes:  reuse,
-			ids:     none,
+			payload:       map[string]any{"jti": "j"},
+			writes:        reuse,
+			ids:           none,
+			warnsOfRotate: true,
 		},
 	} {
 		for _, byToken := range []bool{true, false} {
@@ -145,7 +148,7 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 				continue
 			}
 
-			// Revoke the old token.
+			// Revoke the old token. The node has seen it, so the writes also cover its fallback claims.
 			c.payload["iss"], c.payload["sub"] = "a", "ann"
 			old, next := token(t, t0-1, c.payload), token(t, t0+1000, c.payload)
 			n := &testNode{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}
@@ -162,15 +165,14 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			}
 			written := n.log
 
-			// Withdraw the revocation. Only the cases whose name begins with "family" must warn that Rotate will revoke
-			// the id again.
+			// Withdraw the revocation, by the old token or by ids.
 			r := Request{Action: Withdraw, Match: match(t, "iss=a,sub=ann"), Token: old}
 			if !byToken {
 				r.Match, r.Token = match(t, c.ids), nil
 			}
 			effect := n.mustWrite(t, r, t0+1000).Effect
-			if strings.Contains(effect, "Rotate") != strings.HasPrefix(name, "family") {
-				t.Errorf("%s: Effect = %q, want a warning about Rotate for a family only", name, effect)
+			if strings.Contains(effect, "Rotate") != c.warnsOfRotate {
+				t.Errorf("%s: Effect = %q, want a warning about Rotate: %t", name, effect, c.warnsOfRotate)
 			}
 
 			// Every deny is flagged and keeps its expiry, and none is listed as a standing rule any more.
@@ -191,24 +193,35 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 	}
 }
 
-// The withdrawal of a deny that a tenant's credential wrote must name that tenant. It then also applies to lookups
-// without a tenant, but does not hide a later deny by another tenant.
+// denyAsTenant denies the session iss=a,sid=s at t0, with a credential that is scoped to the tenant. expires is the
+// deny's expiry, or 0 for the default.
+func denyAsTenant(t *testing.T, n *testNode, tenant string, expires int64) {
+	t.Helper()
+	scope := match(t, "tenant_id="+tenant)
+	n.mustWrite(t, Request{Match: scope.merged(match(t, "iss=a,sid=s")), Within: scope, ExpiresAt: expires}, t0)
+}
+
+// The withdrawal of a deny that a tenant's credential wrote is refused unless it names a tenant, even if an unscoped
+// writer has denied the same session.
+func TestWithdrawalOfScopedDenyAsksForTenant(t *testing.T) {
+	n := &testNode{Table: newTable(t, Policy{})}
+	denyAsTenant(t, n, "x", 0)
+	n.mustWrite(t, Request{Match: match(t, "iss=a,sid=s")}, t0)
+
+	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s")}, t0+1000)
+	wantFieldError(t, err, "match.tenant_id", "missing")
+}
+
+// The withdrawal of one tenant's deny counts for lookups without a tenant too, until another tenant denies the same
+// session.
 func TestWithdrawalOfScopedDenyAppliesToItsTenantOnly(t *testing.T) {
 	n := &testNode{Table: newTable(t, Policy{})}
-	deny := func(tenant string, expires int64) {
-		scope := match(t, "tenant_id="+tenant)
-		n.mustWrite(t, Request{Match: scope.merged(match(t, "iss=a,sid=s")), Within: scope, ExpiresAt: expires}, t0)
-	}
 	// narrowed reports whether a lookup of the session without a tenant may be revoked by some tenant's rule.
 	narrowed := func(iat int64) bool { return n.Narrowed(token(t, iat, map[string]any{"iss": "a", "sid": "s"}), t0) }
 
-	// Tenant x and an unscoped writer deny the session. A withdrawal that names no tenant is refused.
-	deny("x", 0)
+	// Tenant x and an unscoped writer deny the session. The withdrawal turns the deny into a cutoff.
+	denyAsTenant(t, n, "x", 0)
 	n.mustWrite(t, Request{Match: match(t, "iss=a,sid=s")}, t0)
-	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s")}, t0+1000)
-	wantFieldError(t, err, "match.tenant_id", "missing")
-
-	// With the tenant it succeeds, and the deny becomes a cutoff.
 	n.mustWrite(t, Request{Action: Withdraw, Match: match(t, "iss=a,sid=s,tenant_id=x")}, t0+1000)
 	if !narrowed(t0 + 999) {
 		t.Error("Narrowed(issued before the withdrawal) = false, want true")
@@ -218,21 +231,28 @@ func TestWithdrawalOfScopedDenyAppliesToItsTenantOnly(t *testing.T) {
 	}
 
 	// Another tenant's deny counts, although it expires before the withdrawn one.
-	deny("y", t0+hour)
+	denyAsTenant(t, n, "y", t0+hour)
 	if !narrowed(t0 + 1000) {
 		t.Error("Narrowed(after a later deny by another tenant) = false, want true")
 	}
 }
 
-// Reopening an id tells new logins from old ones by iat. So a withdrawal by a token whose iat is in the future is
-// refused, and after a withdrawal by id a token without iat stays revoked.
-func TestReopeningAnIDNeedsTheTimeOfIssue(t *testing.T) {
+// A withdrawal by a token whose iat is in the future is refused. The withdrawal tells new logins from old ones by iat,
+// so it would take that revoked token for a new login.
+func TestWithdrawalByTokenFromTheFutureIsRefused(t *testing.T) {
 	n, m := &testNode{Table: newTable(t, Policy{})}, match(t, "sid=s")
 	n.mustWrite(t, Request{Match: m}, t0)
 
 	future := token(t, t0+30_000, map[string]any{"sid": "s"})
 	_, err := n.tryWrite(t, Request{Action: Withdraw, Match: m, Token: future}, t0)
 	wantFieldError(t, err, "token", "not_allowed")
+}
+
+// After a session's deny is withdrawn by its id, a token without iat stays revoked, because nothing shows that it comes
+// from a new login.
+func TestWithdrawalByIDLeavesUndatedTokenRevoked(t *testing.T) {
+	n, m := &testNode{Table: newTable(t, Policy{})}, match(t, "sid=s")
+	n.mustWrite(t, Request{Match: m}, t0)
 
 	n.mustWrite(t, Request{Action: Withdraw, Match: m}, t0)
 	wantStatus(t, "without iat", n.Check(token(t, t0, map[string]any{"sid": "s", "iat": nil}), t0), Revoked)
@@ -254,6 +274,7 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 		nodes := twoNodes(t)
 		m := match(t, "iss=a,sub=41")
 		withoutIAT := undatedToken(t, "41", `,"jti":"k"`)
+		// Keep the keys of the two nodes, but give them a policy that accepts tokens without iat.
 		for i, n := range nodes {
 			nodes[i] = &testNode{Table: newRingTable(t, n.Ring(), acceptsUndated)}
 		}
@@ -295,8 +316,8 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 	})
 }
 
-// A logout revokes tokens without iat again even if its node has not heard of the withdrawal, or runs a release that
-// does not know such withdrawals.
+// After a withdrawal has admitted a user's tokens without iat, a new logout revokes them again, even if its node has
+// not heard of the withdrawal.
 func TestConcurrentLogoutRevokesUndatedTokensAgain(t *testing.T) {
 	here, there := &testNode{Table: newTable(t, acceptsUndated)}, &testNode{Table: newTable(t, acceptsUndated)}
 	m := match(t, "iss=a,sub=ann")

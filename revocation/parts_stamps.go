@@ -5,8 +5,8 @@ import "time"
 // This file maintains the trie pathStamps, which remembers when each threshold or signing key was revoked, so that a
 // withdrawal can lift exactly the writes that it has seen. parts_withdraw.go explains the scheme.
 
-// appendStamp appends the parts that record the time, stamp, of this write of a threshold or signing key deny, so that
-// a later withdrawal can lift exactly this write.
+// appendStampParts appends the parts that record the time, stamp, of this write of a threshold or signing key deny, so
+// that a later withdrawal can lift exactly this write.
 func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
 	of := r.check.snapshot.parents(rule)
 	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
@@ -85,11 +85,11 @@ func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revoc
 	return p
 }
 
-// hasUnstampedWrite reports whether a release without parts has written rec, and no withdrawal has seen that write.
-// Such a write leaves no timestamp in pathStamps, and shows only in a later expiry. slot is that of rec's fingerprint
-// key.
-func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, slot uint8) bool {
-	until := r.stampedUntil(of, slot)
+// hasWriteByOlderRelease reports whether a release without parts has written rec, and no withdrawal has seen that
+// write. Such a write leaves no timestamp in pathStamps, and shows only in a later expiry. keySlot is where the key
+// ring has rec's fingerprint key.
+func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, keySlot uint8) bool {
+	until := r.stampedUntil(of, keySlot)
 	if until == 0 && r.liftedAt(of, 0) == 0 {
 		// A tombstone with the time 0 comes from an older release (commit cbd89d5), which did not record the rule's
 		// expiry in pathExpiryAtWithdrawal. Estimate it: the withdrawal was made MaxCeiling before the tombstone
@@ -102,10 +102,11 @@ func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, slot uint8) boo
 	return rec.ExpiresAt > until
 }
 
-// stampedUntil returns the latest expiry of the record's known writes and withdrawals under the key in slot, or 0.
-func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
+// latestKnownExpiry returns the latest expiry of the record's known writes and withdrawals under the key in keySlot, or
+// 0.
+func (r *partReader) stampedUntil(of *parents, keySlot uint8) (until uint32) {
 	for digits := range uint64(maxDigits + 1) {
-		_, expires := r.read(of[slot], pathStamps.to(digits))
+		_, expires := r.read(of[keySlot], pathStamps.to(digits))
 		until = max(until, expires)
 	}
 	for _, underKey := range of {
@@ -115,8 +116,8 @@ func (r *partReader) stampedUntil(of *parents, slot uint8) (until uint32) {
 	return until
 }
 
-// storedUnstamped returns the stored record for rule, if a release without parts has written it and no withdrawal has
-// seen that write ([partReader.hasUnstampedWrite]).
+// storedByOlderRelease returns the stored record for rule, if a release without parts has written it and no withdrawal
+// has seen that write ([partReader.hasWriteByOlderRelease]).
 func (r *partReader) storedUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
 	t := r.check.table
 	of := r.check.snapshot.parents(rule)

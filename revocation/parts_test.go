@@ -288,9 +288,11 @@ func TestWithdrawalLeavesUnseenThresholdInForce(t *testing.T) {
 	a, b := &testNode{Table: newTable(t, Policy{})}, &testNode{Table: newTable(t, Policy{})}
 	user := match(t, "sub=u")
 
-	// b writes the threshold 8, and a writes 7000 by mistake. Writing 7 does not correct that, and a note says so.
+	// b writes the threshold 8. a does not learn of that, and writes 7000 by mistake.
 	b.mustWrite(t, Request{Match: user, Below: &Below{"ver", 8}}, t0-2*second)
 	a.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0-second)
+
+	// Writing the intended 7 does not correct the mistake, and a note says that it takes a withdrawal.
 	notes := a.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7}}, t0).Notes
 	if len(notes) != 1 || notes[0].Kind != NoteHigherThreshold {
 		t.Errorf("Notes of a lower threshold = %v, want one NoteHigherThreshold", notes)
@@ -317,18 +319,24 @@ func TestExemptionDoesNotApplyWithoutKeyID(t *testing.T) {
 	wantUnknown(t, "without a key id", n.Check(c, t0), CauseText)
 }
 
-// A revocation finds its tokens if a UUID is in another case, or if the id is in an array under a fallback claim. A
-// fallback claim does not count if the token has sub.
-func TestRevocationMatchesUUIDCaseAndFallbackArrays(t *testing.T) {
+// The revocation of a UUID in upper case finds a token that has it in lower case.
+func TestRevocationMatchesUUIDInOtherCase(t *testing.T) {
 	const uuid = "0a1b2c3d-0000-4000-8000-00000000000a"
+	for _, claim := range []string{"jti", "sid"} {
+		n := &testNode{Table: newTable(t, Policy{})}
+		n.mustWrite(t, Request{Match: match(t, claim+"="+strings.ToUpper(uuid))}, t0)
+		wantStatus(t, claim, n.Check(claims(t, datedPayload(fmt.Sprintf("%q:%q", claim, uuid))), t0), Revoked)
+	}
+}
+
+// A revocation finds an id in an array under a fallback claim, which stands in for the revoked claim if the token lacks
+// that one.
+func TestRevocationMatchesArraysInFallbackClaims(t *testing.T) {
 	for _, c := range []struct {
 		revoked string // the match of the revocation
 		token   string // claims of the checked token
 		want    Status
 	}{
-		// The UUID is revoked in upper case, and the token has it in lower case.
-		{revoked: "jti=" + strings.ToUpper(uuid), token: `"jti":"` + uuid + `"`, want: Revoked},
-		{revoked: "sid=" + strings.ToUpper(uuid), token: `"sid":"` + uuid + `"`, want: Revoked},
 		// nameid stands in for sub, and tid for tenant_id, also as arrays.
 		{revoked: "sub=7", token: `"nameid":["7","7"]`, want: Revoked},
 		{revoked: "tenant_id=a", token: `"tid":["b","a"]`, want: Revoked},
@@ -345,60 +353,80 @@ func TestRevocationMatchesUUIDCaseAndFallbackArrays(t *testing.T) {
 	}
 }
 
-// Withdrawing the revocation of a signing key accepts that key's tokens again, and leaves other rules alone. Checks
-// without a key id stay Unknown as long as any key is revoked.
+// Withdrawing the revocation of a signing key accepts that key's tokens again. The subtests pin how far that goes.
 func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
-	a, b := &testNode{Table: newTable(t, Policy{})}, &testNode{Table: newTable(t, Policy{})}
 	key := func(kid string) Match { return match(t, "iss=i,header.kid="+kid) }
-	// want checks, on node a, an old token of the user sub that is signed by kid. An empty kid is an unknown key id.
-	want := func(what, sub, kid string, status Status) {
+	withdraw := func(kid string) Request { return Request{Action: Withdraw, Match: key(kid)} }
+	// newNode returns a node that has revoked the keys k1 and k2, and the user "gone".
+	newNode := func(t *testing.T) *testNode {
+		n := &testNode{Table: newTable(t, Policy{})}
+		n.mustWrite(t, Request{Match: key("k1")}, t0-9*second)
+		n.mustWrite(t, Request{Match: key("k2")}, t0-8*second)
+		n.mustWrite(t, Request{Match: match(t, "iss=i,sub=gone")}, t0-7*second)
+		return n
+	}
+	// want checks an old token of the user sub that is signed by kid. An empty kid is an unknown key id.
+	want := func(t *testing.T, n *testNode, sub, kid string, status Status) {
 		t.Helper()
 		c := token(t, t0-hour/2, map[string]any{"iss": "i", "sub": sub})
 		if kid != "" {
 			c.SetHeaderKID(kid)
 		}
-		if got := a.status(t, c); got != status {
-			t.Errorf("%s: Check(sub %q, key id %q) = %s, want %s", what, sub, kid, got, status)
+		if got := n.status(t, c); got != status {
+			t.Errorf("Check(sub %q, key id %q) = %s, want %s", sub, kid, got, status)
 		}
 	}
 	asksForKeyID := func(p Plan) bool {
 		return slices.ContainsFunc(p.Notes, func(n Note) bool { return n.Kind == NoteKeyIDNeeded })
 	}
 
-	// Revoke two keys and a user.
-	a.mustWrite(t, Request{Match: key("k1")}, t0-9*second)
-	a.mustWrite(t, Request{Match: key("k2")}, t0-8*second)
-	a.mustWrite(t, Request{Match: match(t, "iss=i,sub=gone")}, t0-7*second)
-	b.syncFrom(t, a, 0)
+	t.Run("other rules stay in force", func(t *testing.T) {
+		n := newNode(t)
+		n.mustWrite(t, withdraw("k1"), t0-6*second)
+		want(t, n, "u", "k1", Active)
+		want(t, n, "u", "k2", Revoked)
+		want(t, n, "gone", "k1", Revoked)
+	})
 
-	// Withdraw the first key.
-	if !asksForKeyID(a.mustWrite(t, Request{Action: Withdraw, Match: key("k1")}, t0-6*second)) {
-		t.Error("the withdrawal of k1 has no NoteKeyIDNeeded, want one because k2 is still revoked")
-	}
-	want("withdrawn", "u", "k1", Active)
-	want("the other key", "u", "k2", Revoked)
-	want("ended by another rule", "gone", "k1", Revoked)
-	want("without a key id", "u", "", Unknown)
-	if _, err := a.tryWrite(t, Request{Action: Withdraw, Match: key("k1")}, t0); !errors.Is(err, ErrNoRule) {
-		t.Errorf("Spell(withdraw k1 again) = %v, want ErrNoRule", err)
-	}
+	t.Run("a second withdrawal finds no rule", func(t *testing.T) {
+		n := newNode(t)
+		n.mustWrite(t, withdraw("k1"), t0-6*second)
+		if _, err := n.tryWrite(t, withdraw("k1"), t0); !errors.Is(err, ErrNoRule) {
+			t.Errorf("Spell(withdraw k1 again) = %v, want ErrNoRule", err)
+		}
+	})
 
-	// Withdraw the second key.
-	if asksForKeyID(a.mustWrite(t, Request{Action: Withdraw, Match: key("k2")}, t0-5*second)) {
-		t.Error("the withdrawal of k2 has a NoteKeyIDNeeded, want none because no key is revoked")
-	}
-	want("without a key id, when no key is revoked", "u", "", Active)
+	t.Run("checks need a key id until the last key is withdrawn", func(t *testing.T) {
+		n := newNode(t)
+		if !asksForKeyID(n.mustWrite(t, withdraw("k1"), t0-6*second)) {
+			t.Error("the withdrawal of k1 has no NoteKeyIDNeeded, want one because k2 is still revoked")
+		}
+		want(t, n, "u", "", Unknown)
 
-	// A new revocation counts, even from a node that lacks the withdrawal and whose clock is behind.
-	b.mustWrite(t, Request{Match: key("k1")}, t0-20*second)
-	a.syncFrom(t, b, 0)
-	want("revoked again", "u", "k1", Revoked)
-	want("revoked again, without a key id", "u", "", Unknown)
+		if asksForKeyID(n.mustWrite(t, withdraw("k2"), t0-5*second)) {
+			t.Error("the withdrawal of k2 has a NoteKeyIDNeeded, want none because no key is revoked")
+		}
+		want(t, n, "u", "", Active)
+	})
 
-	// A revocation by a release without parts can be withdrawn too.
-	write(t, a.Table, Request{Match: key("k3")}, t0-second)
-	a.mustWrite(t, Request{Action: Withdraw, Match: key("k3")}, t0)
-	want("a revocation without a stamp", "u", "k3", Active)
+	t.Run("a node that lacks the withdrawal can revoke the key again", func(t *testing.T) {
+		a, b := newNode(t), &testNode{Table: newTable(t, Policy{})}
+		b.syncFrom(t, a, 0)
+		a.mustWrite(t, withdraw("k1"), t0-6*second)
+		a.mustWrite(t, withdraw("k2"), t0-5*second)
+
+		b.mustWrite(t, Request{Match: key("k1")}, t0-20*second) // even with a clock that is behind
+		a.syncFrom(t, b, 0)
+		want(t, a, "u", "k1", Revoked)
+		want(t, a, "u", "", Unknown)
+	})
+
+	t.Run("a revocation by a release without parts can be withdrawn too", func(t *testing.T) {
+		n := newNode(t)
+		write(t, n.Table, Request{Match: key("k3")}, t0-second) // write adds no parts
+		n.mustWrite(t, withdraw("k3"), t0)
+		want(t, n, "u", "k3", Active)
+	})
 }
 
 // Revoking a signing key also writes a rule, shared by all keys, that makes checks without a key id Unknown. If a
@@ -422,10 +450,13 @@ func TestKeyWithdrawalLeavesNoKIDRuleWithoutParts(t *testing.T) {
 // The deny of one specific token cannot be withdrawn. Only rules that also reject later logins can.
 func TestDenyOfSingleTokenCannotBeWithdrawn(t *testing.T) {
 	n := &testNode{Table: newTable(t, Policy{})}
+	// A jti together with an exp, or the hash of a token, names one specific token.
 	for _, text := range []string{"iss=i,jti=1,exp:=1", "iss=i,token.sha256=" + strings.Repeat("a", 64)} {
-		n.mustWrite(t, Request{Match: match(t, text)}, t0)
-		_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, text)}, t0)
-		wantFieldError(t, err, "match", "not_allowed")
+		t.Run(text, func(t *testing.T) {
+			n.mustWrite(t, Request{Match: match(t, text)}, t0)
+			_, err := n.tryWrite(t, Request{Action: Withdraw, Match: match(t, text)}, t0)
+			wantFieldError(t, err, "match", "not_allowed")
+		})
 	}
 }
 
@@ -438,6 +469,20 @@ func TestThresholdCanBeRaisedAfterClockWasAhead(t *testing.T) {
 	wantStatus(t, "version 2", n.Check(token(t, t0, map[string]any{"sub": "u", "ver": 2}), t0), Revoked)
 }
 
+// The effect of a withdrawal says which versions are accepted again, and lists the thresholds that it takes back.
+func TestWithdrawalEffectListsThresholds(t *testing.T) {
+	n, user := &testNode{Table: newTable(t, Policy{})}, match(t, "sub=u")
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0)
+	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
+
+	plan := n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
+	for _, want := range []string{"from 2 to 6999 are accepted again", "thresholds 3, 7000"} {
+		if !strings.Contains(plan.Effect, want) {
+			t.Errorf("Effect = %q, want it to contain %q", plan.Effect, want)
+		}
+	}
+}
+
 // A withdrawal lasts as long as the record that it applies to. The withdrawn threshold stays in that record, and each
 // later revocation extends the record's life, here far beyond the 400 days of the first tombstone.
 func TestWithdrawalOutlivesItsRule(t *testing.T) {
@@ -447,14 +492,10 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 	// Write the thresholds 7000 and 3, and withdraw both, down to 2.
 	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0)
 	n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
-	plan := n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
-	for _, want := range []string{"from 2 to 6999 are accepted again", "thresholds 3, 7000"} {
-		if !strings.Contains(plan.Effect, want) {
-			t.Errorf("Effect = %q, want it to contain %q", plan.Effect, want)
-		}
-	}
+	n.mustWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
 
-	// Keep the record alive with the threshold 3. The threshold 7000 must never come back.
+	// Each write keeps the record for the token lifetime of 200 days, so writing the threshold 3 every 150 days keeps
+	// it alive. The threshold 7000 must never come back.
 	for now := t0; now < t0+900*day; now += 150 * day {
 		n.mustWrite(t, Request{Match: user, Below: &Below{"ver", 3}}, now)
 		later := now + 149*day
@@ -496,70 +537,90 @@ func TestUncomparableClaimMattersOnlyIfOtherClaimsMatch(t *testing.T) {
 			}
 		}
 
-		// A record of an earlier release has no index entries, so it may match any such token.
+		// The index never has a wildcard for sid (see wildcardMask), so it cannot rule out the deny of a session, even
+		// for a token of another issuer. TestUnindexedBlockStopsCausingUnknownWhenItEnds covers records that lack
+		// index entries because an earlier release wrote them.
 		write(t, n.Table, Request{Match: match(t, "iss=a,sid=bea")}, t0)
 		if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "b", "sid": roundedFloat})); got != Unknown {
-			t.Errorf("Check(beside a record without index entries) = %s, want %s", got, Unknown)
+			t.Errorf("Check(an uncomparable sid) after %+v = %s, want %s", r, got, Unknown)
 		}
 	}
 }
 
-// Narrowed tells a lookup without a tenant that a credential scoped to some tenant may have revoked the token. It
-// follows denies, cutoffs, blocks and unblocks.
+// Narrowed tells a lookup without a tenant that a credential scoped to some tenant may have revoked the token. Each
+// subtest covers one kind of rule.
 func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
-	n := &testNode{Table: newTable(t, Policy{})}
 	// writeAs writes a minute before t0, with a credential scoped to the tenant. text has further claims.
-	writeAs := func(tenant string, action Action, text string) {
+	writeAs := func(t *testing.T, n *testNode, tenant string, action Action, text string) {
 		scope := "iss=i,tenant_id=" + tenant
 		n.mustWrite(t, Request{Action: action, Match: match(t, scope+text), Within: match(t, scope)}, t0-minute)
 	}
 	// wantNarrowed looks up a token with these claims that was issued age milliseconds before t0.
-	wantNarrowed := func(payload string, age int64, want bool) {
+	wantNarrowed := func(t *testing.T, n *testNode, payload string, age int64, want bool) {
 		t.Helper()
 		c := claims(t, fmt.Sprintf(`{%s,"iat":%d,"exp":%d}`, payload, (t0-age)/1000, t0/1000+1))
 		if got := n.Narrowed(c, t0); got != want {
 			t.Errorf("Narrowed(%s, %d ms old) = %t, want %t", payload, age, got, want)
 		}
 	}
-
-	// The tenant acme revokes a token, a user and all of its own tokens.
-	writeAs("acme", Revoke, ",jti=1")
-	writeAs("acme", Revoke, ",sub=ann")
-	writeAs("acme", Revoke, "")
-	wantNarrowed(`"iss":"i","jti":"1"`, 0, true)
-	wantNarrowed(`"iss":"i","jti":"2"`, hour, false) // a rule for the whole tenant has no index entry
-	wantNarrowed(`"iss":"other","jti":"1"`, 0, false)
-	wantNarrowed(`"iss":"i","jti":"1","tenant_id":"zeta"`, 0, false) // with a tenant, Check decides
-	wantNarrowed(`"iss":"i","sub":"ann"`, hour, true)
-	wantNarrowed(`"iss":"i","sub":"ann"`, 0, false) // issued after the cutoff
-
-	// Two tenants block the same user. Each unblock lifts only its own tenant's block.
-	writeAs("acme", Block, ",sub=7")
-	writeAs("zeta", Block, ",sub=7")
-	writeAs("zeta", Unblock, ",sub=7")
-	wantNarrowed(`"iss":"i","sub":7`, 0, true)
-	n.mustWrite(t, Request{Action: Unblock, Match: match(t, "iss=i,tenant_id=acme,sub=7")}, t0-minute) // by an admin
-	wantNarrowed(`"iss":"i","sub":7`, 0, false)
-	writeAs("zeta", Block, ",sub=7")
-	wantNarrowed(`"iss":"i","sub":"7"`, 0, true)
-
-	// A block that is shortened to an hour stops counting when it expires.
-	scope := match(t, "iss=i,tenant_id=zeta")
-	blocked := match(t, "iss=i,tenant_id=zeta,sub=7")
-	n.mustWrite(t, Request{Action: Block, Match: blocked, Within: scope, ExpiresAt: t0 + hour}, t0)
-	c := claims(t, `{"iss":"i","sub":7}`)
-	if !n.Narrowed(c, t0) {
-		t.Error("Narrowed(during the shortened block) = false, want true")
-	}
-	if n.Narrowed(c, t0+2*hour) {
-		t.Error("Narrowed(after the shortened block) = true, want false")
+	// newNode returns a node on which the tenant acme has revoked a token, a user and all of its own tokens.
+	newNode := func(t *testing.T) *testNode {
+		n := &testNode{Table: newTable(t, Policy{})}
+		writeAs(t, n, "acme", Revoke, ",jti=1")
+		writeAs(t, n, "acme", Revoke, ",sub=ann")
+		writeAs(t, n, "acme", Revoke, "")
+		return n
 	}
 
-	// If all issuers belong together, a lookup may lack the issuer too.
-	n = &testNode{Table: newTable(t, oneDomainPolicy)}
-	n.mustWrite(t, Request{Match: match(t, "iss=i,jti=1")}, t0)
-	wantNarrowed(`"jti":"1"`, 0, true)
-	wantNarrowed(`"jti":"2"`, 0, false)
+	t.Run("a deny counts for its own token only", func(t *testing.T) {
+		n := newNode(t)
+		wantNarrowed(t, n, `"iss":"i","jti":"1"`, 0, true)
+		wantNarrowed(t, n, `"iss":"i","jti":"2"`, hour, false) // a rule for the whole tenant has no index entry
+		wantNarrowed(t, n, `"iss":"other","jti":"1"`, 0, false)
+		wantNarrowed(t, n, `"iss":"i","jti":"1","tenant_id":"zeta"`, 0, false) // with a tenant, Check decides
+	})
+
+	t.Run("a cutoff counts for earlier tokens only", func(t *testing.T) {
+		n := newNode(t)
+		wantNarrowed(t, n, `"iss":"i","sub":"ann"`, hour, true)
+		wantNarrowed(t, n, `"iss":"i","sub":"ann"`, 0, false)
+	})
+
+	t.Run("an unblock lifts only the block of its own tenant", func(t *testing.T) {
+		n := newNode(t)
+		writeAs(t, n, "acme", Block, ",sub=7")
+		writeAs(t, n, "zeta", Block, ",sub=7")
+		writeAs(t, n, "zeta", Unblock, ",sub=7")
+		wantNarrowed(t, n, `"iss":"i","sub":7`, 0, true)
+
+		// An unscoped credential lifts the other block, and then zeta blocks the user again.
+		n.mustWrite(t, Request{Action: Unblock, Match: match(t, "iss=i,tenant_id=acme,sub=7")}, t0-minute)
+		wantNarrowed(t, n, `"iss":"i","sub":7`, 0, false)
+		writeAs(t, n, "zeta", Block, ",sub=7")
+		wantNarrowed(t, n, `"iss":"i","sub":"7"`, 0, true)
+	})
+
+	t.Run("a block that is shortened to an hour stops counting then", func(t *testing.T) {
+		n := newNode(t)
+		writeAs(t, n, "zeta", Block, ",sub=7")
+		scope, blocked := match(t, "iss=i,tenant_id=zeta"), match(t, "iss=i,tenant_id=zeta,sub=7")
+		n.mustWrite(t, Request{Action: Block, Match: blocked, Within: scope, ExpiresAt: t0 + hour}, t0)
+
+		c := claims(t, `{"iss":"i","sub":7}`)
+		if !n.Narrowed(c, t0) {
+			t.Error("Narrowed(during the shortened block) = false, want true")
+		}
+		if n.Narrowed(c, t0+2*hour) {
+			t.Error("Narrowed(after the shortened block) = true, want false")
+		}
+	})
+
+	t.Run("a lookup may lack the issuer too if all issuers belong together", func(t *testing.T) {
+		n := &testNode{Table: newTable(t, oneDomainPolicy)}
+		n.mustWrite(t, Request{Match: match(t, "iss=i,jti=1")}, t0)
+		wantNarrowed(t, n, `"jti":"1"`, 0, true)
+		wantNarrowed(t, n, `"jti":"2"`, 0, false)
+	})
 }
 
 // Check and Narrowed allocate nothing when they read parts: those of exemptions, withdrawals and the wildcard index.
@@ -604,6 +665,7 @@ func TestStoredFormatOfPartsIsStable(t *testing.T) {
 // A block of an earlier release has no wildcard index entries, so it makes every token Unknown whose claim cannot be
 // compared. That ends with the block and the slack, for a client with only a filter as for the table.
 func TestUnindexedBlockStopsCausingUnknownWhenItEnds(t *testing.T) {
+	// write adds no parts, like an earlier release.
 	table := newTable(t, Policy{})
 	write(t, table, Request{Action: Block, Match: match(t, "iss=a,g=x"), ExpiresAt: t0 + minute}, t0)
 
@@ -615,7 +677,8 @@ func TestUnindexedBlockStopsCausingUnknownWhenItEnds(t *testing.T) {
 		}
 	}
 
-	// The block lasts one minute, and the slack is ten.
+	// The block lasts one minute, and the slack is ten. The token's g is too large to be exact, and its issuer is not
+	// the blocked one, so an index would have ruled the block out.
 	for at, want := range map[int64]Status{t0 + 11*minute: Unknown, t0 + 11*minute + second: Active} {
 		c := token(t, at, map[string]any{"iss": "b", "g": 1e30})
 		wantStatus(t, "the table", table.Check(c, at), want)

@@ -16,7 +16,7 @@ import (
 //
 //	 iss  sub    tenant_id
 //	{a,   alice, t}                                the cutoff, 200
-//	{a,   alice, ?} --- pathWildcard               read by Pending.noteUncomparable
+//	{a,   alice, ?} --- pathWildcard               read by Pending.handleUncomparableClaim
 //	{a,   ?,     t} --- pathWildcard
 //	{a,   ?,     ?} --- pathWildcard
 //	{a,   alice, -} --- pathStamps --- 0 [200]     read by Table.Narrowed
@@ -138,21 +138,21 @@ func (r *partReader) appendScopeEntry(list []Revocation, rev *Revocation, mask u
 
 // hasBlockInForce reports whether an index entry lists a block that is neither lifted nor expired. It also returns true
 // if the lookup limit is reached.
-func (r *partReader) hasBlockInForce(of *parents, slot uint8) bool {
-	for it := iterateTrie(of[slot], pathStamps, 0); ; {
+func (r *partReader) hasBlockInForce(of *parents, keySlot uint8) bool {
+	for it := iterateTrie(of[keySlot], pathStamps, 0); ; {
 		id, stamp, ok := it.next(r)
 		if !ok {
 			return r.exhausted()
 		}
-		if stamp >= r.liftedAt(of, id) && r.timeAt(of[slot], pathBlock.to(id).to(uint64(stamp))) != noPart {
+		if stamp >= r.liftedAt(of, id) && r.timeAt(of[keySlot], pathBlock.to(id).to(uint64(stamp))) != noPart {
 			return true
 		}
 	}
 }
 
-// noteUncomparable handles the lookup s if the token has a claim that cannot be hashed, such as an object. If the
-// wildcard index shows that no record matches the token's other claims, it does nothing. Otherwise it sets p.cause to
-// CauseClaim, so that [Pending.reread] repeats the check with the values that the claim may stand for.
+// handleUncomparableClaim handles the lookup s if the token has a claim that cannot be hashed, such as an object. If
+// the wildcard index shows that no record matches the token's other claims, it does nothing. Otherwise it sets p.cause
+// to CauseClaim, so that [Pending.reread] repeats the check with the values that the claim may stand for.
 func (p *Pending) noteUncomparable(s *step) {
 	if p.cause == CauseClaim {
 		return

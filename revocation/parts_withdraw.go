@@ -26,13 +26,14 @@ const NoThreshold = math.MinInt64
 // ErrNoRule is returned for a withdrawal that names no rule in force.
 var ErrNoRule = errors.New("there is no such rule to withdraw")
 
-// Withdrawable reports whether the rule is the deny of a signing key or a threshold, which [Withdraw] undoes in full.
+// Withdrawable reports whether [Withdraw] can undo the rule in full: it is a threshold, or a signing key's deny.
 func (r Rule) Withdrawable() bool { return r.Shape != nil && withdrawable(r.Shape, r.Class) }
 
 // withdrawable reports whether r is a threshold or the deny of a signing key.
 func (r *Revocation) withdrawable() bool { return withdrawable(&r.Shape, r.Class) }
 
-// withdrawable reports whether rules of this shape and class are thresholds or denies of a signing key.
+// withdrawable reports whether a rule of this shape and class can be withdrawn in full. Two kinds can: any threshold,
+// and a deny that names a signing key without naming a single token.
 func withdrawable(s *Shape, c Class) bool {
 	return c == ClassBelow ||
 		c == ClassDeny && slices.Contains(s.Names, HeaderKID) && !slices.ContainsFunc(s.Names, namesToken)
@@ -134,8 +135,8 @@ func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamp
 	rule.ExpiresAt = 0
 	for _, underKey := range [...]Record{t.Record(*rule), twin} {
 		rec, ok := t.Get(underKey.Fingerprint, now)
-		slot := rec.KeyNumber() & 1
-		if !ok || !r.inForce(&rec, &of, slot) {
+		keySlot := rec.KeyNumber() & 1
+		if !ok || !r.inForce(&rec, &of, keySlot) {
 			continue
 		}
 
@@ -144,7 +145,7 @@ func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamp
 		rule.Reason = rec.Reason
 
 		// Only a threshold has numbers to collect.
-		for it := iterateTrie(of[slot], pathStamps, 0); rec.Class == ClassBelow; {
+		for it := iterateTrie(of[keySlot], pathStamps, 0); rec.Class == ClassBelow; {
 			number, time, ok := it.next(r)
 			if !ok || int64(number) <= above {
 				break
@@ -176,8 +177,8 @@ func (r *partReader) noKIDRuleRemains(parts []Revocation) bool {
 		}
 
 		// Look for a key that neither this withdrawal nor an earlier one has lifted.
-		for slot := range of {
-			for it := iterateTrie(of[slot], pathStamps, 0); ; {
+		for keySlot := range of {
+			for it := iterateTrie(of[keySlot], pathStamps, 0); ; {
 				number, time, ok := it.next(r)
 				if !ok {
 					break
@@ -265,15 +266,15 @@ func (p *Pending) isWithdrawn(r *Record, q *probe) (accepted, sure bool) {
 	return accepted, !reader.uncertain && !reader.exhausted()
 }
 
-// inForce reports whether anything of rec, stored under the key in slot, is left after withdrawals. For a threshold it
-// lowers rec.Value to the largest one that was not withdrawn.
-func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
-	if r.liftedAt(of, 0) == noPart || r.hasUnstampedWrite(rec, of, slot) && !r.uncertain {
+// inForce reports whether anything of rec, stored under the key in keySlot, is left after withdrawals. For a threshold
+// it lowers rec.Value to the largest one that was not withdrawn.
+func (r *partReader) inForce(rec *Record, of *parents, keySlot uint8) bool {
+	if r.liftedAt(of, 0) == noPart || r.hasUnstampedWrite(rec, of, keySlot) && !r.uncertain {
 		return true
 	}
 
 	// The first number that was written after its last withdrawal is the largest one in force.
-	for it := iterateTrie(of[slot], pathStamps, 0); ; {
+	for it := iterateTrie(of[keySlot], pathStamps, 0); ; {
 		number, time, ok := it.next(r)
 		switch {
 		case !ok:

@@ -93,6 +93,7 @@ func requestFor(t testing.TB, p Policy, w Who) Request {
 }
 
 // mixedIssuers has issuers that differ in their user and session claims, token lifetimes and backdating.
+// OneDate makes them accept tokens that have only one of iat and exp.
 var mixedIssuers = Policy{Default: Settings{MaxTokenLifetime: 7 * 24 * time.Hour}, Issuers: map[string]Settings{
 	"https://id.example":           {OneDate: true, SessionClaim: "login_id"},
 	"https://entra.example":        {OneDate: true, UserClaim: "oid", Backdated: 5 * time.Minute},
@@ -181,28 +182,51 @@ func TestExemptionAppliesToExactlyTheGivenToken(t *testing.T) {
 		},
 	} {
 		table := newTable(t, mixedIssuers)
-		r := requestFor(t, mixedIssuers, Who{User: optString("1")})
-		if c.match != "" {
-			r = Request{Match: match(t, c.match)}
-		}
-
 		exempt := claims(t, datedPayload(c.token))
-		var err error
-		r.Keep, err = table.Policy().Keep(exempt)
-		if err != nil {
-			t.Fatalf("Keep: %v", err)
-		}
+		writeCutoffExempting(t, table, c.match, exempt)
 
-		// A restarted node must be able to parse every shape that the write has defined.
-		for _, rev := range applyRequest(t, table, r, t0).Revocations {
+		wantStatus(t, "kept "+c.token, checkAllWays(t, table, exempt, t0), Active)
+		wantStatus(t, "not kept "+c.other, checkAllWays(t, table, claims(t, datedPayload(c.other)), t0), Revoked)
+	}
+}
+
+// writeCutoffExempting writes a cutoff that exempts one token. text is the cutoff's match; if it is empty, the cutoff
+// is for the user "1" of mixedIssuers.
+func writeCutoffExempting(t *testing.T, table *Table, text string, exempt *Claims) Plan {
+	t.Helper()
+	r := requestFor(t, mixedIssuers, Who{User: optString("1")})
+	if text != "" {
+		r = Request{Match: match(t, text)}
+	}
+
+	var err error
+	r.Keep, err = table.Policy().Keep(exempt)
+	if err != nil {
+		t.Fatalf("Keep: %v", err)
+	}
+	return applyRequest(t, table, r, t0)
+}
+
+// Every shape that a cutoff with an exemption defines can be parsed again, as a node must do when it restarts.
+func TestShapesOfExemptionsCanBeParsed(t *testing.T) {
+	for _, c := range []struct {
+		match string // of the cutoff; if empty, the user "1"
+		token string // the exempt token
+	}{
+		// The first two tokens are identified by their times, and the third by its session (login_id).
+		{token: `"iss":"https://entra.example","oid":"1","sub":"p","iat":1799999000`},
+		{token: `"iss":"https://id.example","sub":"1"`},
+		{token: `"iss":"https://id.example","sub":"1","login_id":7`},
+		// The exemption adds its own claims to the cutoff's three, which makes a large shape.
+		{match: "a=1,b=1,c=1", token: `"iss":"https://id.example","sub":"1","a":1,"b":1,"c":1`},
+	} {
+		plan := writeCutoffExempting(t, newTable(t, mixedIssuers), c.match, claims(t, datedPayload(c.token)))
+		for _, rev := range plan.Revocations {
 			b, _ := rev.Shape.AppendBinary(nil)
 			if _, err := ParseShape(b); err != nil {
 				t.Errorf("%s: ParseShape(%s) = %v, want no error", c.token, rev.Shape, err)
 			}
 		}
-
-		wantStatus(t, "kept "+c.token, checkAllWays(t, table, exempt, t0), Active)
-		wantStatus(t, "not kept "+c.other, checkAllWays(t, table, claims(t, datedPayload(c.other)), t0), Revoked)
 	}
 }
 
@@ -225,17 +249,21 @@ func TestSigningKeyRulesMakeChecksWithoutKeyIDUnknown(t *testing.T) {
 		wantStatus(t, name+", another key", checkAllWays(t, table, c, t0+minute), Active)
 		c.SetHeaderKID("k1")
 		wantStatus(t, name+", this key", checkAllWays(t, table, c, t0+minute), Revoked)
-
-		// Without a key id, a block affects only tokens from before it, and only until the unblock.
-		if r.Action == Block {
-			login := claims(t, datedPayload(`"iss":"https://id.example","iat":`+fmt.Sprint(t0/1000+30)))
-			wantStatus(t, "a login after the block", checkAllWays(t, table, login, t0+minute), Active)
-			r.Action = Unblock
-			applyRequest(t, table, r, t0+second)
-			old := claims(t, datedPayload(`"iss":"https://id.example","sub":"x"`))
-			wantStatus(t, "unblocked", checkAllWays(t, table, old, t0+minute), Active)
-		}
 	}
+}
+
+// The block of a signing key makes a check without a key id Unknown only for tokens from before the block, and only
+// until the unblock.
+func TestBlockedKeyLeavesLaterChecksWithoutKeyIDActive(t *testing.T) {
+	table, key := newTable(t, listedPolicy), match(t, "iss=https://id.example,header.kid=k1")
+	applyRequest(t, table, Request{Action: Block, Match: key}, t0)
+
+	login := claims(t, datedPayload(`"iss":"https://id.example","iat":`+fmt.Sprint(t0/1000+30)))
+	wantStatus(t, "a login after the block", checkAllWays(t, table, login, t0+minute), Active)
+
+	applyRequest(t, table, Request{Action: Unblock, Match: key}, t0+second)
+	old := claims(t, datedPayload(`"iss":"https://id.example","sub":"x"`)) // issued a minute before the block
+	wantStatus(t, "unblocked", checkAllWays(t, table, old, t0+minute), Active)
 }
 
 // A token without iat is Unknown if its exp shows that it could outlive its revocation. Otherwise it would be accepted
@@ -243,11 +271,11 @@ func TestSigningKeyRulesMakeChecksWithoutKeyIDUnknown(t *testing.T) {
 func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 	days := func(n int64) int64 { return n * 24 * 3600 }
 	now := t0 / 1000
-	// Tokens without iat are stated to live for 30 minutes.
+	// Tokens without iat are stated to live for 30 minutes. OneDate accepts tokens that have only exp.
 	stated := Policy{Default: Settings{
 		MaxTokenLifetime: 24 * time.Hour, LifetimeWithoutIAT: 30 * time.Minute, OneDate: true,
 	}}
-	// The deny of a session is kept for 7 days, although tokens may live for 90.
+	// The deny of a session is kept for 7 days, although tokens may live for 90. AgesOut implies OneDate.
 	session := Policy{Together: true, Default: Settings{
 		MaxTokenLifetime: 90 * 24 * time.Hour, MaxSessionLifetime: 7 * 24 * time.Hour, AgesOut: true,
 	}}
@@ -348,128 +376,123 @@ func TestBlocksConvergeForNumericAndStringIDs(t *testing.T) {
 			if action == Unblock {
 				want = Active
 			}
-			wantStatus(t, payload, checkAllWays(t, a, claims(t, datedPayload(payload)), now+2), want)
-			wantStatus(t, payload, checkAllWays(t, b, claims(t, datedPayload(payload)), now+2), want)
+			what := fmt.Sprintf("%s after action %d", payload, action)
+			wantStatus(t, what+" on a", checkAllWays(t, a, claims(t, datedPayload(payload)), now+2), want)
+			wantStatus(t, what+" on b", checkAllWays(t, b, claims(t, datedPayload(payload)), now+2), want)
 		}
 	}
 }
 
-// A write revokes the intended tokens and no others, and has a note where the result may surprise the caller. Each case
-// is independent: it applies its writes to a new table, and then checks its tokens.
-//
-// oneDomainPolicy treats all issuers as one. listedPolicy keeps id.example, shop.example and the tokens without iss
-// apart. Unless a payload has its own times, it was issued a minute before the writes.
-func TestUncommonWritesReachOnlyTheirTokens(t *testing.T) {
-	now := t0 / 1000
-	idIssuer, shop := String("https://id.example"), String("https://shop.example")
-	yearLongTokens := Policy{Together: true, Default: Settings{MaxTokenLifetime: 365 * 24 * time.Hour, AgesOut: true}}
-
-	// Revoke the tokens of user 1 whose version is below 3.
-	below := requestFor(t, oneDomainPolicy, Who{User: optString("1")})
-	below.Below = &Below{Claim: "tokenVersion", Value: 3}
-
-	// Block user 1 for all issuers, and unblock the user only for tokens without iss.
-	blocked := requestFor(t, listedPolicy, Who{User: optString("1")})
-	unblocked := requestFor(t, listedPolicy, Who{Issuer: String(""), User: optString("1")})
-	blocked.Action, unblocked.Action = Block, Unblock
-
-	for _, c := range []struct {
-		name   string
-		policy Policy
-		writes []Request
-		at     int64             // time of the checks
-		tokens map[string]Status // the wanted verdict for each payload
-		note   string            // kind of the only note of the last write; empty: not checked
-	}{
-		{
-			name:   "naming an issuer limits the write to that exact iss, even if all issuers are one",
-			policy: oneDomainPolicy,
-			writes: []Request{requestFor(t, oneDomainPolicy, Who{Issuer: shop, User: optString("1")})},
-			at:     t0,
-			tokens: map[string]Status{
-				`"iss":"https://shop.example/api/login","sub":"1"`: Active,
-				`"iss":"https://shop.example","sub":"1"`:           Revoked,
-			},
-			note: NoteIssuerNamed,
-		},
-		{
-			name:   "a trailing slash in the issuer is corrected",
-			policy: listedPolicy,
-			writes: []Request{
-				requestFor(t, listedPolicy, Who{Issuer: String("https://id.example/"), User: optString("ann")}),
-			},
-			at:     t0,
-			tokens: map[string]Status{`"iss":"https://id.example","sub":"ann"`: Revoked},
-			note:   NoteIssuerTaken,
-		},
-		{
-			name:   "an unblock for one issuer leaves the block for all issuers in force",
-			policy: listedPolicy,
-			writes: []Request{blocked, unblocked},
-			at:     t0,
-			tokens: map[string]Status{`"sub":1`: Revoked},
-			note:   NoteStillBlocked,
-		},
-		{
-			name:   "a minimum version revokes lower and missing versions, and reads a string as a number",
-			policy: oneDomainPolicy,
-			writes: []Request{below},
-			at:     t0,
-			tokens: map[string]Status{
-				`"id":1,"tokenVersion":3`:   Active,
-				`"id":1,"tokenVersion":2`:   Revoked,
-				`"id":1`:                    Revoked,
-				`"id":1,"tokenVersion":"3"`: Active,
-			},
-		},
-		{
-			name:   "the deny of a session outlasts the default 30 days if tokens live for a year",
-			policy: yearLongTokens,
-			writes: []Request{requestFor(t, yearLongTokens, Who{Session: optString("s1")})},
-			at:     t0 + 31*day,
-			tokens: map[string]Status{
-				fmt.Sprintf(`"sid":"s1","exp":%d`, now+300*24*3600): Revoked,
-				fmt.Sprintf(`"sid":"s2","exp":%d`, now+300*24*3600): Active,
-			},
-		},
-		{
-			name:   "a rule for a role finds it as the 17th element of an array",
-			policy: listedPolicy,
-			writes: []Request{{Match: match(t, "iss=,roles=x")}},
-			at:     t0,
-			tokens: map[string]Status{
-				`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17]`:  Active,
-				`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,"x"]`: Revoked,
-			},
-		},
-		{
-			name:   "a revoked signing key makes only its issuer's tokens without a key id unknown",
-			policy: listedPolicy,
-			writes: []Request{{Match: match(t, "iss=https://id.example,header.kid=k1")}},
-			at:     t0,
-			tokens: map[string]Status{`"iss":"https://id.example"`: Unknown, `"iss":"https://shop.example"`: Active},
-		},
-		{
-			name:   "revoking one issuer's user leaves the same user without iss active",
-			policy: listedPolicy,
-			writes: []Request{requestFor(t, listedPolicy, Who{Issuer: idIssuer, User: optString("1")})},
-			at:     t0,
-			tokens: map[string]Status{`"user_id":1`: Active},
-		},
-	} {
-		table := newTable(t, c.policy)
-		var plan Plan
-		for i, r := range c.writes {
-			plan = applyRequest(t, table, r, t0+int64(i))
-		}
-
-		if c.note != "" && (len(plan.Notes) != 1 || plan.Notes[0].Kind != c.note) {
-			t.Errorf("%s: Notes = %v, want one of the kind %s", c.name, plan.Notes, c.note)
-		}
-		for payload, want := range c.tokens {
-			wantStatus(t, c.name+": "+payload, checkAllWays(t, table, claims(t, datedPayload(payload)), c.at), want)
-		}
+// wantVerdicts checks, at the time now, a token with each payload, and stops the test unless it has the wanted status.
+// Unless a payload has its own times, its token was issued a minute before t0.
+func wantVerdicts(t *testing.T, table *Table, now int64, want map[string]Status) {
+	t.Helper()
+	for payload, status := range want {
+		wantStatus(t, payload, checkAllWays(t, table, claims(t, datedPayload(payload)), now), status)
 	}
+}
+
+// wantOnlyNote fails the test unless the plan has exactly one note, of this kind.
+func wantOnlyNote(t *testing.T, plan Plan, kind string) {
+	t.Helper()
+	if len(plan.Notes) != 1 || plan.Notes[0].Kind != kind {
+		t.Errorf("Notes = %v, want one of the kind %s", plan.Notes, kind)
+	}
+}
+
+// A write that names an issuer reaches only tokens with exactly that iss, even under oneDomainPolicy, which treats all
+// issuers as one. That may surprise the caller, so a note says so.
+func TestNamedIssuerLimitsWriteToExactIssuer(t *testing.T) {
+	table := newTable(t, oneDomainPolicy)
+	r := requestFor(t, oneDomainPolicy, Who{Issuer: String("https://shop.example"), User: optString("1")})
+
+	wantOnlyNote(t, applyRequest(t, table, r, t0), NoteIssuerNamed)
+	wantVerdicts(t, table, t0, map[string]Status{
+		`"iss":"https://shop.example/api/login","sub":"1"`: Active,
+		`"iss":"https://shop.example","sub":"1"`:           Revoked,
+	})
+}
+
+// A write for an issuer with a trailing slash is corrected, with a note, to the issuer that the policy lists without
+// it.
+func TestTrailingSlashInIssuerIsCorrected(t *testing.T) {
+	table := newTable(t, listedPolicy) // lists https://id.example
+	r := requestFor(t, listedPolicy, Who{Issuer: String("https://id.example/"), User: optString("ann")})
+
+	wantOnlyNote(t, applyRequest(t, table, r, t0), NoteIssuerTaken)
+	wantVerdicts(t, table, t0, map[string]Status{`"iss":"https://id.example","sub":"ann"`: Revoked})
+}
+
+// An unblock for one issuer leaves a block of the same user for all issuers in force, and a note says so.
+func TestUnblockForOneIssuerLeavesBlockForAllIssuers(t *testing.T) {
+	table := newTable(t, listedPolicy) // keeps issuers apart; tokens without iss have the issuer ""
+	block := requestFor(t, listedPolicy, Who{User: optString("1")})
+	unblock := requestFor(t, listedPolicy, Who{Issuer: String(""), User: optString("1")})
+	block.Action, unblock.Action = Block, Unblock
+
+	applyRequest(t, table, block, t0)
+	wantOnlyNote(t, applyRequest(t, table, unblock, t0+1), NoteStillBlocked)
+	wantVerdicts(t, table, t0, map[string]Status{`"sub":1`: Revoked})
+}
+
+// A minimum version revokes the tokens of a user whose version is lower or missing.
+func TestMinimumVersionRevokesLowerOrMissingVersions(t *testing.T) {
+	table := newTable(t, oneDomainPolicy)
+	r := requestFor(t, oneDomainPolicy, Who{User: optString("1")})
+	r.Below = &Below{Claim: "tokenVersion", Value: 3}
+	applyRequest(t, table, r, t0)
+
+	// The tokens have no sub, so the fallback claim id names their user.
+	wantVerdicts(t, table, t0, map[string]Status{
+		`"id":1,"tokenVersion":3`:   Active,
+		`"id":1,"tokenVersion":2`:   Revoked,
+		`"id":1`:                    Revoked,
+		`"id":1,"tokenVersion":"3"`: Active, // a string is read as a number
+	})
+}
+
+// If tokens live for a year, the deny of a session outlasts the default session lifetime of 30 days.
+func TestSessionDenyOutlastsDefaultIfTokensLiveLonger(t *testing.T) {
+	yearLongTokens := Policy{Together: true, Default: Settings{MaxTokenLifetime: 365 * 24 * time.Hour, AgesOut: true}}
+	table := newTable(t, yearLongTokens)
+	applyRequest(t, table, requestFor(t, yearLongTokens, Who{Session: optString("s1")}), t0)
+
+	exp := (t0 + 300*day) / 1000
+	wantVerdicts(t, table, t0+31*day, map[string]Status{
+		fmt.Sprintf(`"sid":"s1","exp":%d`, exp): Revoked,
+		fmt.Sprintf(`"sid":"s2","exp":%d`, exp): Active,
+	})
+}
+
+// A rule finds its value at the end of a long array claim, here as the 17th element.
+func TestRuleFindsValueAtEndOfLongArray(t *testing.T) {
+	table := newTable(t, listedPolicy)
+	applyRequest(t, table, Request{Match: match(t, "iss=,roles=x")}, t0) // "iss=" stands for tokens without iss
+
+	wantVerdicts(t, table, t0, map[string]Status{
+		`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17]`:  Active,
+		`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,"x"]`: Revoked,
+	})
+}
+
+// A revoked signing key makes checks without a key id Unknown only for the tokens of that key's issuer.
+func TestRevokedKeyLeavesOtherIssuersActive(t *testing.T) {
+	table := newTable(t, listedPolicy) // keeps id.example and shop.example apart
+	applyRequest(t, table, Request{Match: match(t, "iss=https://id.example,header.kid=k1")}, t0)
+
+	wantVerdicts(t, table, t0, map[string]Status{
+		`"iss":"https://id.example"`:   Unknown,
+		`"iss":"https://shop.example"`: Active,
+	})
+}
+
+// Revoking one issuer's user leaves a token without iss active, although it has the same user id.
+func TestRevokingIssuersUserLeavesTokensWithoutIssuer(t *testing.T) {
+	table := newTable(t, listedPolicy) // treats tokens without iss as an issuer of their own
+	r := requestFor(t, listedPolicy, Who{Issuer: String("https://id.example"), User: optString("1")})
+	applyRequest(t, table, r, t0)
+
+	wantVerdicts(t, table, t0, map[string]Status{`"user_id":1`: Active}) // user_id is a fallback claim for sub
 }
 
 // A record that names issuer and user still revokes under a policy that treats all issuers as one. New writes omit the

@@ -29,7 +29,7 @@ type sampledCheck struct {
 	issued     int64                    // the token's time of issue in Unix milliseconds, or unknownTime
 	status     Status                   // the verdict of the check
 	truncated  bool                     // the token had more than maxSampledClaims claims, and the rest were dropped
-	claimCount uint8                    // how many elements of names and values are in use
+	claimCount uint8                    // how many elements of nameHashes and valueHashes are in use
 	names      [maxSampledClaims]uint32 // the hash of each claim's name
 	values     [maxSampledClaims]uint64 // the hash of each claim's name and value together
 }
@@ -215,7 +215,8 @@ func (rule *sampleRule) wouldRevoke(check *sampledCheck) (matches, decided bool)
 		return false, true
 	case rule.Class == ClassBelow:
 		// A hash cannot be compared with a threshold. Only a token without the claim is known to be revoked.
-		decided = decided && !check.truncated && !slices.Contains(check.names[:check.claimCount], rule.comparedName)
+		decided = decided && !check.truncated &&
+			!slices.Contains(check.names[:check.claimCount], rule.comparedName)
 	}
 
 	for _, exemption := range rule.exemptions {

@@ -11,20 +11,24 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// A Sample keeps only its latest checks, each of a bounded size. Adding a check allocates nothing and stores no claim
-// value in the clear.
-func TestSampleIsBounded(t *testing.T) {
+// One remembered check takes at most maxSampledCheckBytes, so the number of checks bounds a Sample's memory.
+func TestSampledCheckHasBoundedSize(t *testing.T) {
 	if n := unsafe.Sizeof(sampledCheck{}); n > maxSampledCheckBytes {
 		t.Errorf("Sizeof(sampledCheck) = %d, want at most %d", n, maxSampledCheckBytes)
 	}
+}
 
-	// AddFor takes the name of a known claim from its index.
+// knownClaims lists each claim at its knownIndex. Sample.AddFor relies on that to find a claim's name.
+func TestKnownClaimsAreListedAtTheirIndex(t *testing.T) {
 	for i, name := range knownClaims {
 		if knownIndex(name) != i {
 			t.Errorf("knownIndex(%q) = %d, want %d", name, knownIndex(name), i)
 		}
 	}
+}
 
+// A full Sample drops its oldest checks, so a dry run counts only the latest ones.
+func TestSampleKeepsOnlyLatestChecks(t *testing.T) {
 	// Of 25 checks at the times 1000 to 1024, the last 10 remain.
 	s := NewSample(10)
 	for i := range 25 {
@@ -35,15 +39,26 @@ func TestSampleIsBounded(t *testing.T) {
 	if got, want := s.Catch(plan, 0), (Caught{Checks: 10, Since: 1015, Refused: 10}); got != want {
 		t.Errorf("Catch(since 0) = %+v, want %+v", got, want)
 	}
+
+	// A start time narrows them further, to the checks at 1020 to 1024.
 	if c := s.Catch(plan, 1020); c.Checks != 5 || c.Refused != 5 {
 		t.Errorf("Catch(since 1020) = %+v, want 5 checks, all refused", c)
 	}
+}
 
-	// Even a token with an array and an object is added without allocation, and only as hashes.
+// Adding a check to a Sample allocates nothing, even for a token with an array and an object.
+func TestSampleAddAllocatesNothing(t *testing.T) {
+	s := NewSample(10)
 	c := sampleToken(t, `{"iss":"i","sub":"alice","aud":["a","b","c"],"x":{"y":1},"iat":1}`)
 	if n := testing.AllocsPerRun(100, func() { s.Add(c, Active, 5000) }); n != 0 {
 		t.Errorf("Add makes %v allocations, want 0", n)
 	}
+}
+
+// A Sample stores only hashes of claim values, so it does not reveal who was checked.
+func TestSampleStoresNoClaimValueInTheClear(t *testing.T) {
+	s := NewSample(10)
+	s.Add(sampleToken(t, `{"iss":"i","sub":"alice","aud":["a","b","c"],"x":{"y":1},"iat":1}`), Active, 5000)
 	if text := fmt.Sprintf("%+v", s.checks); strings.Contains(text, "alice") {
 		t.Error(`the sample contains "alice", want only hashes of claim values`)
 	}
@@ -270,7 +285,10 @@ func TestDryRunClassifiesSampledChecks(t *testing.T) {
 			t.Errorf("%s: Catch() = %+v, want %+v", tc.name, got, want)
 		}
 	}
+}
 
+// The dry run of a plan that is AlreadyExpired, and so has no revocations, counts nothing.
+func TestDryRunOfExpiredPlanCountsNothing(t *testing.T) {
 	if c := NewSample(4).Catch(Plan{AlreadyExpired: true}, 0); c != (Caught{}) {
 		t.Errorf("Catch(an expired plan) = %+v, want all counts zero", c)
 	}

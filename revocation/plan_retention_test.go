@@ -16,7 +16,8 @@ func hasOutlivedNote(p Plan) bool {
 // revokes tokens with unusual time claims, and checks each twice a day for 600 days.
 func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
 	// The policies: that of a node without an issuers file (tokens live for 90 days), the same with a stated lifetime
-	// for tokens without iat, and that of an issuers file (one day).
+	// for tokens without iat, and that of an issuers file (one day). All accept tokens that have only one of iat
+	// and exp: AgesOut in oneDomainPolicy and OneDate both allow that.
 	stated := oneDomainPolicy
 	stated.Default.LifetimeWithoutIAT = 90 * 24 * time.Hour
 	policies := map[string]Policy{
@@ -37,6 +38,7 @@ func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
 			fmt.Sprintf(`"iat":%d`, inDays(30)), fmt.Sprintf(`"iat":%d`, inDays(450)),
 		} {
 			c := claims(t, `{"sub":"u","jti":"j","sid":"s",`+times+`}`)
+			// Revoke the token by its id, its session or its user, each on a new node.
 			for _, target := range []string{"jti=j", "sid=s", "sub=u"} {
 				if iat, ok := c.IssuedAt(); ok && iat > t0 && target == "sub=u" {
 					continue // no cutoff revokes a token from the future
@@ -124,7 +126,8 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 // A token without iat is not rejected as too old because of its nbf, or an orig_iat of a few days ago: issuers keep
 // both through renewals. Only a very old orig_iat makes it Unknown.
 func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
-	// Tokens live for 90 days under oneDomainPolicy, and for one hour under short.
+	// Tokens live for 90 days under oneDomainPolicy, and for one hour under short. All policies here accept
+	// tokens without iat, through AgesOut or OneDate.
 	short := oneDomainPolicy
 	short.Default.MaxTokenLifetime, short.Default.LifetimeWithoutIAT = time.Hour, time.Hour
 
@@ -142,8 +145,10 @@ func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
 		{short, "nbf", hour + 5*minute, Active},                  // dated back for clock skew
 		{short, "nbf", hour + 1000*second, Active},
 		{short, "nbf", 6 * day, Active},
+		// orig_iat tells the age only if it is very old.
 		{oneDomainPolicy, "orig_iat", 499 * day, Unknown},
 		{short, "orig_iat", 6 * day, Active}, // kept through renewals, as by djangorestframework-jwt
+		// The same with the default token lifetime of one day.
 		{Policy{Default: Settings{OneDate: true}}, "orig_iat", 6 * day, Active},
 	} {
 		tok := token(t, t0, map[string]any{"iat": nil, c.claim: (t0 - c.age) / 1000, "exp": t0/1000 + 1})
@@ -153,46 +158,64 @@ func TestTokenWithoutIATIsNotAgedByNBFOrRecentOrigIAT(t *testing.T) {
 	}
 }
 
-// A logout revokes the earlier tokens of gin-jwt v2.10.3, and accepts the next login. That library writes no iat: it
-// writes exp and orig_iat at each login and renewal, and has the user in the claim identity.
-func TestLogoutRevokesGinJWTTokensByOrigIAT(t *testing.T) {
-	gin := func(user string, at int64) *Claims {
-		return claims(t, fmt.Sprintf(`{"exp":%d,"identity":%q,"orig_iat":%d}`, (at+hour)/1000, user, at/1000))
-	}
+// ginToken returns the claims that gin-jwt v2.10.3 issues to a user at the Unix millisecond at. That library writes no
+// iat: it writes exp and orig_iat at each login and renewal, and has the user in the claim identity.
+func ginToken(t *testing.T, user string, at int64) *Claims {
+	return claims(t, fmt.Sprintf(`{"exp":%d,"identity":%q,"orig_iat":%d}`, (at+hour)/1000, user, at/1000))
+}
 
-	for _, policy := range []Policy{oneDomainPolicy, {Default: Settings{OneDate: true}}} {
+// A logout revokes a user's earlier gin-jwt tokens and accepts the next login. These tokens have no iat, so their
+// orig_iat tells them apart.
+func TestLogoutRevokesGinJWTTokensByOrigIAT(t *testing.T) {
+	// Both policies accept tokens without iat: the first through AgesOut, the second through OneDate.
+	for name, policy := range map[string]Policy{
+		"no issuers file": oneDomainPolicy,
+		"issuers file":    {Default: Settings{OneDate: true}},
+	} {
 		n := &testNode{Table: newTable(t, policy)}
-		user, err := n.Policy().User(gin("ann", t0))
+		user, err := n.Policy().User(ginToken(t, "ann", t0))
 		if err != nil {
 			t.Fatalf("User: %v", err)
 		}
-		plan := n.mustWrite(t, Request{Match: user}, t0-minute+1)
-		wantStatus(t, "before the logout", n.Check(gin("ann", t0-minute), t0), Revoked)
-		wantStatus(t, "the next login", n.Check(gin("ann", plan.UsableAfter), t0), Active)
-		wantStatus(t, "another user", n.Check(gin("bob", t0-minute), t0), Active)
-	}
 
-	// A token without jti is revoked by a number that is packed from its iat and exp. orig_iat must not enter that
-	// number, or records that are stored already would stop matching.
-	got := gin("ann", t0).packedTimes
+		// ann logs out 1 ms after her login. The plan says from when a new login is accepted.
+		login := t0 - minute
+		plan := n.mustWrite(t, Request{Match: user}, login+1)
+		wantStatus(t, name+": before the logout", n.Check(ginToken(t, "ann", login), t0), Revoked)
+		wantStatus(t, name+": the next login", n.Check(ginToken(t, "ann", plan.UsableAfter), t0), Active)
+		wantStatus(t, name+": another user", n.Check(ginToken(t, "bob", login), t0), Active)
+	}
+}
+
+// A token without jti is revoked by token.times, a number that is packed from its iat and exp. orig_iat does not enter
+// that number, or records that are stored already would stop matching.
+func TestOrigIATDoesNotChangePackedTimes(t *testing.T) {
+	got := ginToken(t, "ann", t0).packedTimes
 	want := claims(t, fmt.Sprintf(`{"exp":%d}`, (t0+hour)/1000)).packedTimes
 	if got != want {
 		t.Errorf("token.times is %d, want %d", got.n, want.n)
 	}
 }
 
-// orig_iat is the time of issue only if the token has no iat, in whichever order the two are parsed or set.
+// orig_iat is the time of issue only if the token has no iat, in whichever order the payload has the two.
 func TestIssuedAtFallsBackToOrigIAT(t *testing.T) {
 	// The values are Unix milliseconds, and 0 means that there is no time of issue.
 	for payload, want := range map[string]int64{
-		`{"iat":2,"orig_iat":1}`: 2000, `{"orig_iat":1,"iat":2}`: 2000, `{"orig_iat":1.5,"iat":null}`: 1500,
-		`{"orig_iat":1,"iat":"2"}`: 0, `{"orig_iat":"1"}`: 0, `{"orig_iat":1800000000000}`: 0,
+		`{"iat":2,"orig_iat":1}`:      2000,
+		`{"orig_iat":1,"iat":2}`:      2000,
+		`{"orig_iat":1.5,"iat":null}`: 1500, // null counts as no iat
+		`{"orig_iat":1,"iat":"2"}`:    0,    // a malformed iat is not replaced
+		`{"orig_iat":"1"}`:            0,    // not a number
+		`{"orig_iat":1800000000000}`:  0,    // milliseconds instead of seconds
 	} {
 		if got, ok := claims(t, payload).IssuedAt(); got != want || ok != (want != 0) {
 			t.Errorf("IssuedAt(%s) = %d, %t, want %d, %t", payload, got, ok, want, want != 0)
 		}
 	}
+}
 
+// Claims.Set makes orig_iat the time of issue, until iat is set too.
+func TestSettingIATOverridesOrigIAT(t *testing.T) {
 	// Set orig_iat to 1 s and then iat to 2 s. Each in turn becomes the time of issue.
 	var set Claims
 	for i, name := range []string{"orig_iat", "iat"} {

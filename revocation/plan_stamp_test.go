@@ -55,7 +55,7 @@ func TestBlocksConverge(t *testing.T) {
 		user := match(t, "iss=i,sub=s")
 		rev := Revocation{Match: user, Shape: Shape{Names: []string{"iss", "sub"}}}
 
-		var latest Record
+		var latest Record // the model: the last block or unblock on either table
 		now := t0
 		for range rapid.IntRange(1, 20).Draw(t, "steps") {
 			table := rapid.SampledFrom(tables).Draw(t, "table")
@@ -78,7 +78,7 @@ func TestBlocksConverge(t *testing.T) {
 		}
 
 		exchangeRecords(t, tables[0], tables[1], now)
-		if latest.Class == 0 {
+		if latest.Class == 0 { // no step has written anything
 			return
 		}
 		want := Active
@@ -124,9 +124,8 @@ func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 	})
 }
 
-// A block is invalid if it expires after its record would be evicted. An unblock is invalid if its timestamp is so late
-// that the time of its eviction does not fit into a record. No writer makes either.
-func TestBlockTimesOutOfRangeAreInvalid(t *testing.T) {
+// A block is invalid if it expires after its record would be evicted. No writer makes such a block.
+func TestBlockThatOutlastsItsRecordIsInvalid(t *testing.T) {
 	// unblockExpiry is also the latest expiry that a block with this timestamp may have.
 	r := Record{Class: ClassBlock, Value: t0, ExpiresAt: unblockExpiry(t0), Shape: 1}
 	if err := r.validate(); err != nil {
@@ -136,10 +135,12 @@ func TestBlockTimesOutOfRangeAreInvalid(t *testing.T) {
 	if err := r.validate(); !isErr(err, ErrRecord) {
 		t.Errorf("validate(a block that is 1 s longer) = %v, want ErrRecord", err)
 	}
+}
 
-	r.Class = ClassUnblock
-	r.Value = maxStamp
-	r.ExpiresAt = unblockExpiry(maxStamp)
+// An unblock is invalid if its timestamp is so late that the time of its eviction does not fit into a record. No writer
+// makes such an unblock.
+func TestUnblockWithTooLateTimestampIsInvalid(t *testing.T) {
+	r := Record{Class: ClassUnblock, Value: maxStamp, ExpiresAt: unblockExpiry(maxStamp), Shape: 1}
 	if err := r.validate(); err != nil {
 		t.Errorf("validate(the latest unblock) = %v, want no error", err)
 	}

@@ -183,38 +183,56 @@ func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 	}
 }
 
-// In a plan for "log out all other devices", the exemptions come before their cutoff, carry its time and expire with
-// it.
-func TestExemptionsPrecedeTheirCutoffAndShareItsTimes(t *testing.T) {
+// planWithThreeExemptions plans "log out all other devices" for the user iss=i,sub=u, with a cutoff a second before t0.
+// It exempts a session by sid, a token by jti, and a session by the issuer's own session claim, family.
+func planWithThreeExemptions(t *testing.T) Plan {
+	t.Helper()
 	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
-	user := match(t, "iss=i,sub=u")
 	plan, err := p.plan(Request{
-		Match:        user,
+		Match:        match(t, "iss=i,sub=u"),
 		Keep:         []Match{match(t, "iss=i,sid=s"), match(t, "jti=1"), match(t, "family=f")},
 		IssuedBefore: t0 - second,
 	}, clocks{wall: t0, filtered: t0})
 	if err != nil {
 		t.Fatalf("plan: %v", err)
 	}
+	return plan
+}
 
+// Each exemption carries the time of its cutoff and expires with it.
+func TestExemptionsShareTheTimesOfTheirCutoff(t *testing.T) {
+	plan := planWithThreeExemptions(t)
 	main := plan.Main()
-	var shapes []string
 	for _, k := range plan.Revocations[:len(plan.Revocations)-1] {
-		if k.Class != ClassKeep {
-			t.Errorf("class of %s = %s, want %s", k.Shape, k.Class, ClassKeep)
-		}
 		if k.Value != main.Value {
 			t.Errorf("Value of %s = %d, want the cutoff's %d", k.Shape, k.Value, main.Value)
 		}
 		if k.ExpiresAt != main.ExpiresAt {
 			t.Errorf("ExpiresAt of %s = %d, want the cutoff's %d", k.Shape, k.ExpiresAt, main.ExpiresAt)
 		}
+	}
+}
 
-		// An exemption has all claims of the cutoff, so a credential that may write the cutoff may write it too.
+// An exemption has all claims of its cutoff, so a credential that may write the cutoff may write the exemption too.
+func TestExemptionsHaveAllClaimsOfTheirCutoff(t *testing.T) {
+	plan, user := planWithThreeExemptions(t), match(t, "iss=i,sub=u")
+	for _, k := range plan.Revocations[:len(plan.Revocations)-1] {
 		for _, c := range user.claims {
 			if v, ok := k.Match.Get(c.name); !ok || v != c.value {
 				t.Errorf("Match.Get(%q) of %s = %v, %t, want %v", c.name, k.Shape, v, ok, c.value)
 			}
+		}
+	}
+}
+
+// A plan lists the exemptions first, in the order of the request and each with a valid shape, and the cutoff last.
+func TestExemptionsPrecedeTheirCutoff(t *testing.T) {
+	plan := planWithThreeExemptions(t)
+
+	var shapes []string
+	for _, k := range plan.Revocations[:len(plan.Revocations)-1] {
+		if k.Class != ClassKeep {
+			t.Errorf("class of %s = %s, want %s", k.Shape, k.Class, ClassKeep)
 		}
 		if _, err := ParseShape(must(k.Shape.AppendBinary(nil))); err != nil {
 			t.Errorf("ParseShape(%s) = %v, want no error", k.Shape, err)
@@ -230,20 +248,17 @@ func TestExemptionsPrecedeTheirCutoffAndShareItsTimes(t *testing.T) {
 	if !slices.Equal(shapes, want) {
 		t.Errorf("shapes of the exemptions = %q, want %q", shapes, want)
 	}
-	if main.Class != ClassIssuedBefore || main.Value != t0-second {
+	if main := plan.Main(); main.Class != ClassIssuedBefore || main.Value != t0-second {
 		t.Errorf("Main() = %+v, want a cutoff at %d", main, t0-second)
 	}
 }
 
-// An exemption must name exactly one token or session among those that the cutoff revokes, and a request may have
-// at most MaxKeeps of them.
-func TestPlanValidatesExemptions(t *testing.T) {
+// The cutoff of a user refuses an exemption that does not name exactly one token or session of that user.
+func TestExemptionMustNameOneTokenOrSession(t *testing.T) {
 	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
 	user := match(t, "iss=i,sub=u")
-	session := match(t, "iss=i,sid=s")
 	now := clocks{wall: t0, filtered: t0}
 
-	// The cutoff of a user cannot exempt any of these.
 	for name, exempted := range map[string]string{
 		"a user":                "iss=i,sub=u",
 		"another user":          "sub=v,jti=1",
@@ -252,22 +267,34 @@ func TestPlanValidatesExemptions(t *testing.T) {
 		"another issuer":        "iss=j,jti=1",
 		"a client":              "client_id=c",
 		"a signing key":         "header.kid=k",
-		"a family elsewhere":    "grant=f",
+		"a family elsewhere":    "grant=f", // only family is the session claim of this issuer
 		"a token and a session": "jti=1,sid=s",
 	} {
 		_, err := p.plan(Request{Match: user, Keep: []Match{match(t, exempted)}}, now)
 		t.Run(name, func(t *testing.T) { wantFieldError(t, err, "keep", "not_allowed") })
 	}
+}
 
-	// The cutoff of a session can exempt one token, but not the session itself.
+// The cutoff of a session can exempt one token, but not the session itself.
+func TestSessionCutoffCanExemptOnlyAToken(t *testing.T) {
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
+	session := match(t, "iss=i,sid=s")
+	now := clocks{wall: t0, filtered: t0}
+
 	if _, err := p.plan(Request{Match: session, Keep: []Match{match(t, "jti=1")}}, now); err != nil {
 		t.Errorf("plan(a session except one token) = %v, want no error", err)
 	}
 	_, err := p.plan(Request{Match: session, Keep: []Match{session}}, now)
 	wantFieldError(t, err, "keep", "not_allowed")
+}
 
-	// MaxKeeps is the limit.
-	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps+1)}, now)
+// A request may have MaxKeeps exemptions, and no more.
+func TestPlanRefusesMoreThanMaxKeepsExemptions(t *testing.T) {
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
+	user := match(t, "iss=i,sub=u")
+	now := clocks{wall: t0, filtered: t0}
+
+	_, err := p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps+1)}, now)
 	wantFieldError(t, err, "keep", "too_large")
 	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps)}, now)
 	if err != nil {
@@ -434,14 +461,24 @@ func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
 			}
 		})
 	}
+}
 
-	// The error for a time in the wrong unit says so.
+// The error for an expiry that was multiplied by 1000 once too often names the right unit.
+func TestErrorForExpiryInWrongUnitMentionsMilliseconds(t *testing.T) {
+	p := validPolicy(t, Policy{Ceiling: 100 * 24 * time.Hour})
+	tok, now := match(t, "iss=i,jti=1"), t0+1
+
 	_, err := p.plan(Request{Match: tok, ExpiresAt: (now + hour) * 1000}, clocks{wall: now, filtered: now})
 	if err == nil || !strings.Contains(err.Error(), "milliseconds") {
 		t.Errorf("plan(ExpiresAt times 1000) = %v, want an error that mentions milliseconds", err)
 	}
+}
 
-	// A clock whose time does not fit into a record is refused too.
+// A request is refused if the time of the clock does not fit into a record, which has 32 bits for Unix seconds.
+func TestPlanRefusesClockOutOfRange(t *testing.T) {
+	p := validPolicy(t, Policy{Ceiling: 100 * 24 * time.Hour})
+	user := match(t, "iss=i,sub=u")
+
 	for name, wall := range map[string]int64{"before 1970": -1, "where 32 bits end": (1 << 32) * 1000} {
 		_, err := p.plan(Request{Match: user}, clocks{wall: wall, filtered: wall})
 		t.Run(name, func(t *testing.T) { wantFieldError(t, err, "now", "out_of_range") })
@@ -496,49 +533,74 @@ func TestPlanStoresNothingForExpiredTokens(t *testing.T) {
 	}
 }
 
-// When the wall clock and the jump-filtered clock disagree, cutoffs and timestamps come from the wall clock. Expiries
-// count from the later of the two, so that neither clock evicts a record early.
-func TestPlanTakesTimesFromWallClockAndExpiriesFromLaterClock(t *testing.T) {
+// disagreeingClocks has a wall clock that is a day ahead of the jump-filtered clock, and one that is a day behind.
+var disagreeingClocks = map[string]clocks{
+	"wall ahead":  {wall: t0 + day, filtered: t0},
+	"wall behind": {wall: t0 - day, filtered: t0},
+}
+
+// mainRevocation plans r under a policy in which tokens live for one hour and sessions for two, and returns the
+// requested revocation.
+func mainRevocation(t *testing.T, r Request, now clocks) Revocation {
+	t.Helper()
 	p := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 2 * time.Hour}})
-	user, tok := match(t, "sub=u"), match(t, "jti=1")
-	for name, c := range map[string]struct{ wall, filtered int64 }{
-		"wall ahead":  {t0 + day, t0},
-		"wall behind": {t0 - day, t0},
-	} {
+	plan, err := p.plan(r, now)
+	if err != nil || plan.AlreadyExpired {
+		t.Fatalf("plan(%+v) = %+v, %v, want revocations and no error", r, plan, err)
+	}
+	return plan.Main()
+}
+
+// When the wall clock and the jump-filtered clock disagree, cutoffs and timestamps come from the wall clock.
+func TestPlanTakesTimesFromWallClock(t *testing.T) {
+	user := match(t, "sub=u")
+	for name, now := range disagreeingClocks {
+		for what, r := range map[string]Request{
+			"a cutoff":   {Match: user},
+			"a block":    {Action: Block, Match: user},
+			"an unblock": {Action: Unblock, Match: user},
+			"a deny":     {Match: match(t, "jti=1")},
+		} {
+			if got := mainRevocation(t, r, now).Value; got != now.wall {
+				t.Errorf("%s: time of %s = t0 %+d ms, want t0 %+d ms", name, what, got-t0, now.wall-t0)
+			}
+		}
+	}
+}
+
+// When the wall clock and the jump-filtered clock disagree, expiries count from the later of the two, so that neither
+// clock evicts a record early.
+func TestPlanCountsExpiriesFromLaterClock(t *testing.T) {
+	user := match(t, "sub=u")
+	for name, now := range disagreeingClocks {
+		for what, c := range map[string]struct {
+			r        Request
+			lifetime int64 // under the policy of mainRevocation
+		}{
+			"a cutoff":  {r: Request{Match: user}, lifetime: hour},
+			"a deny":    {r: Request{Match: match(t, "jti=1")}, lifetime: hour},
+			"a session": {r: Request{Match: match(t, "sid=s")}, lifetime: 2 * hour},
+			"a version": {r: Request{Match: user, Below: &Below{"ver", 1}}, lifetime: hour},
+			"a key":     {r: Request{Match: match(t, "header.kid=k")}, lifetime: hour},
+		} {
+			got := int64(mainRevocation(t, c.r, now).ExpiresAt) * 1000
+			if want := max(now.wall, now.filtered) + c.lifetime; got != want {
+				t.Errorf("%s: expiry of %s = t0 %+d ms, want t0 %+d ms", name, what, got-t0, want-t0)
+			}
+		}
+	}
+}
+
+// A stated cutoff may be up to 5 s ahead of the wall clock, whatever the jump-filtered clock says.
+func TestStatedCutoffIsLimitedByWallClock(t *testing.T) {
+	p := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 2 * time.Hour}})
+	user := match(t, "sub=u")
+	for name, now := range disagreeingClocks {
 		t.Run(name, func(t *testing.T) {
-			now := clocks{wall: c.wall, filtered: c.filtered}
-			plan := func(r Request) Revocation {
-				t.Helper()
-				plan, err := p.plan(r, now)
-				if err != nil || plan.AlreadyExpired {
-					t.Fatalf("plan(%+v) = %+v, %v, want revocations and no error", r, plan, err)
-				}
-				return plan.Main()
-			}
-			expiry := func(r Request) int64 { return int64(plan(r).ExpiresAt) * 1000 }
-
-			later := max(c.wall, c.filtered)
-			for what, at := range map[string]struct{ got, want int64 }{
-				"time of a cutoff":    {plan(Request{Match: user}).Value, c.wall},
-				"time of a block":     {plan(Request{Action: Block, Match: user}).Value, c.wall},
-				"time of an unblock":  {plan(Request{Action: Unblock, Match: user}).Value, c.wall},
-				"time of a deny":      {plan(Request{Match: tok}).Value, c.wall},
-				"expiry of a cutoff":  {expiry(Request{Match: user}), later + hour},
-				"expiry of a deny":    {expiry(Request{Match: tok}), later + hour},
-				"expiry of a session": {expiry(Request{Match: match(t, "sid=s")}), later + 2*hour},
-				"expiry of a version": {expiry(Request{Match: user, Below: &Below{"ver", 1}}), later + hour},
-				"expiry of a key":     {expiry(Request{Match: match(t, "header.kid=k")}), later + hour},
-			} {
-				if at.got != at.want {
-					t.Errorf("%s = t0 %+d ms, want t0 %+d ms", what, at.got-t0, at.want-t0)
-				}
-			}
-
-			// A stated cutoff may be up to 5 s ahead of the wall clock.
-			if _, err := p.plan(Request{Match: user, IssuedBefore: c.wall + 5*second}, now); err != nil {
+			if _, err := p.plan(Request{Match: user, IssuedBefore: now.wall + 5*second}, now); err != nil {
 				t.Errorf("plan(cutoff 5 s ahead of the wall clock) = %v, want no error", err)
 			}
-			_, err := p.plan(Request{Match: user, IssuedBefore: c.wall + 5*second + 1}, now)
+			_, err := p.plan(Request{Match: user, IssuedBefore: now.wall + 5*second + 1}, now)
 			wantFieldError(t, err, "issued_before", "out_of_range")
 		})
 	}
@@ -660,7 +722,7 @@ func TestPolicyRefusesSettingsOutOfRange(t *testing.T) {
 
 // Validate fills in the default settings, for listed and unlisted issuers alike.
 func TestPolicyValidateFillsInDefaults(t *testing.T) {
-	const largestSkew = 55 * time.Second
+	const largestSkew = 55 * time.Second // one issuer's setting must not become the default of the others
 	p := validPolicy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {Skew: largestSkew}}})
 
 	want := Settings{MaxTokenLifetime: 24 * time.Hour, MaxSessionLifetime: 30 * 24 * time.Hour, SessionClaim: "sid"}
@@ -684,6 +746,11 @@ func TestPolicyValidateFillsInDefaults(t *testing.T) {
 	if p.Ceiling != MaxCeiling {
 		t.Errorf("Ceiling = %s, want %s", p.Ceiling, MaxCeiling)
 	}
+}
+
+// IssuerNames returns the listed issuers in sorted order.
+func TestIssuerNamesAreSorted(t *testing.T) {
+	p := validPolicy(t, Policy{Issuers: map[string]Settings{"z": {}, "a": {}}})
 	if !slices.Equal(p.IssuerNames(), []string{"a", "z"}) {
 		t.Errorf("IssuerNames() = %q, want a and z, sorted", p.IssuerNames())
 	}

@@ -9,7 +9,7 @@ import (
 
 // Joining the rotation states (Mark) of a refresh token family in any order keeps the latest generation, and for that
 // generation the earliest time. The encoded value is pinned too, because journals store it.
-func TestMarksJoinToLatestGenerationAndEarliestTime(t *testing.T) {
+func TestMarksJoinToFirstIssueOfLatestGeneration(t *testing.T) {
 	marks := []Mark{
 		{Generation: 8, Second: 1_800_000_000},
 		{Generation: 8, Second: 1_800_000_005},
@@ -57,91 +57,107 @@ func TestDerivedFamilyIDsAreStable(t *testing.T) {
 	}
 }
 
-// The rotation state of refresh tokens (Mark) is separate from revocations: a new generation invalidates no cached
-// verdict, no check looks a mark up, and no request can write one.
-func TestMarksAreSeparateFromRevocations(t *testing.T) {
-	const now = 1_800_000_000_000
-	table, err := NewTable(TableConfig{Key: Key{1}})
-	if err != nil {
-		t.Fatalf("NewTable: %v", err)
-	}
-	defer table.Close()
+// refreshWithFamilyClaim returns a refresh token that was issued at t0 and lives for 600 s. It has token.family, the
+// reserved claim of marks, so it would match a mark if a check looked them up.
+func refreshWithFamilyClaim(t *testing.T, table *Table) *Refresh {
+	t.Helper()
+	payload := fmt.Sprintf(`{"iss":"i","sid":"s","token.family":"s","iat":%d,"exp":%d}`, t0/1000, t0/1000+600)
+	return new(refreshOf(t, table.Policy(), payload))
+}
 
-	// The token has the reserved claim of marks, so it would match if a check looked them up.
-	payload := fmt.Sprintf(`{"iss":"i","sid":"s","token.family":"s","iat":%d,"exp":%d}`, now/1000, now/1000+600)
-	r := refreshOf(t, table.Policy(), payload)
+// storeMark stores the rotation state (Mark) of r's family at t0, with a grace of 30 s, and returns what it has stored.
+func storeMark(t *testing.T, table *Table, r *Refresh, generation int32) Revocation {
+	t.Helper()
+	mark := table.PlanMark(r, Mark{generation, uint32(t0 / 1000)}, Record{}, 30*time.Second, t0).Main()
+	putRevocation(t, table, mark, t0)
+	return mark
+}
 
-	// Store the marks of two generations. Each lasts for the token's 600 s and a grace of 30 s.
-	changes := table.Changes()
-	for generation := range int32(2) {
-		position, _ := changes.Since(changes.Run(), 0)
-		mark := table.PlanMark(&r, Mark{generation + 1, now / 1000}, Record{}, 30*time.Second, now).Main()
-		if _, err := table.Define(mark.Shape, mark.ExpiresAt, now, Unbound); err != nil {
-			t.Fatalf("Define: %v", err)
-		}
-		if _, err := table.Merge(table.Record(mark), 1, now, false); err != nil {
-			t.Fatalf("Merge: %v", err)
-		}
-		if mark.ExpiresAt != now/1000+630 {
-			t.Fatalf("PlanMark() expires at %d, want the token's exp plus the grace, %d", mark.ExpiresAt, now/1000+630)
-		}
+// The rotation state (Mark) of each generation lasts until the refresh token expires, plus the grace.
+func TestMarkExpiresWithItsTokenPlusGrace(t *testing.T) {
+	table := newTable(t, Policy{})
+	r := refreshWithFamilyClaim(t, table)
 
-		// The first mark defines a new shape, which does invalidate cached verdicts.
-		if _, changed := changes.Since(changes.Run(), position); generation > 0 && len(changed) > 0 {
-			t.Errorf("Since(before the second mark) = %v, want no changed slots", changed)
+	const want = uint32(t0/1000 + 600 + 30) // the token's lifetime, and the grace of storeMark
+	for _, generation := range []int32{1, 2} {
+		if got := storeMark(t, table, r, generation).ExpiresAt; got != want {
+			t.Fatalf("PlanMark(generation %d) expires at %d, want %d", generation, got, want)
 		}
 	}
+}
 
-	// A check of the token reads no record.
-	if v, steps := table.Explain(r.Claims, now); v.Status != Active || len(steps) > 0 {
+// Storing the rotation state (Mark) of a new generation invalidates no cached verdict, because it changes none.
+func TestNewGenerationInvalidatesNoCachedVerdict(t *testing.T) {
+	table := newTable(t, Policy{})
+	r, changes := refreshWithFamilyClaim(t, table), table.Changes()
+	storeMark(t, table, r, 1) // the first mark defines a new shape, which does invalidate cached verdicts
+
+	position, _ := changes.Since(changes.Run(), 0)
+	storeMark(t, table, r, 2)
+	if _, changed := changes.Since(changes.Run(), position); len(changed) > 0 {
+		t.Errorf("Since(before the second mark) = %v, want no changed slots", changed)
+	}
+}
+
+// A check never looks up the rotation state (Mark), even for a token that has the claims of its record.
+func TestCheckDoesNotReadMarks(t *testing.T) {
+	table := newTable(t, Policy{})
+	r := refreshWithFamilyClaim(t, table)
+	storeMark(t, table, r, 1)
+	storeMark(t, table, r, 2)
+
+	if v, steps := table.Explain(r.Claims, t0); v.Status != Active || len(steps) > 0 {
 		t.Errorf("Explain() = %+v, %+v, want active without any step", v, steps)
 	}
+}
 
-	// A request that names the match of a mark is refused.
+// No request can change the rotation state (Mark). It is stored as a threshold on the claim gen, and a request for such
+// a threshold is refused.
+func TestRequestCannotWriteAMark(t *testing.T) {
+	table := newTable(t, Policy{})
+	r := refreshWithFamilyClaim(t, table)
+	storeMark(t, table, r, 1)
+
 	for _, action := range []Action{Revoke, Block, Withdraw} {
-		_, err := table.Spell(Request{Action: action, Match: r.markMatch, Below: &Below{"gen", 1 << 40}}, now, now)
+		_, err := table.Spell(Request{Action: action, Match: r.markMatch, Below: &Below{"gen", 1 << 40}}, t0, t0)
 		if field, ok := errors.AsType[*FieldError](err); !ok || field.Field != "match.token.family" {
 			t.Errorf("Spell(action %d on a mark) = %v, want an error for match.token.family", action, err)
 		}
 	}
 }
 
-// If an issuer has its own session claim, a rotated token still gets sid. Both a detected reuse and a logout by the
-// issuer's claim revoke the family, whichever of the two claims a token has.
-func TestFamilyIsRevokedUnderSidAndCustomSessionClaim(t *testing.T) {
-	const now = 1_800_000_000_000
-	table, err := NewTable(TableConfig{Key: Key{1}, Policy: Policy{Default: Settings{SessionClaim: "family"}}})
-	if err != nil {
-		t.Fatalf("NewTable: %v", err)
-	}
-	defer table.Close()
-	token := func(claim, value string) Refresh {
-		payload := fmt.Sprintf(`{"iss":"i",%q:%q,"iat":%d,"exp":%d}`, claim, value, now/1000, now/1000+600)
-		return refreshOf(t, table.Policy(), payload)
-	}
+// refreshInSession returns a refresh token of the issuer "i" that was issued at t0, and has its session in claim.
+func refreshInSession(t *testing.T, table *Table, claim, session string) *Refresh {
+	t.Helper()
+	payload := fmt.Sprintf(`{"iss":"i",%q:%q,"iat":%d,"exp":%d}`, claim, session, t0/1000, t0/1000+600)
+	return new(refreshOf(t, table.Policy(), payload))
+}
 
-	// The family "reused" is ended by a reuse, and the family "out" by a logout.
-	logout, err := table.Policy().Find(Who{Issuer: String("i"), Session: String("out")})
+// A detected reuse revokes a session under the issuer's own session claim and under sid, because a rotated token gets
+// sid whatever the issuer's claim is.
+func TestReuseRevokesFamilyUnderEitherSessionClaim(t *testing.T) {
+	n := &testNode{Table: newTable(t, Policy{Default: Settings{SessionClaim: "family"}})}
+	n.mustWrite(t, n.Policy().EndSession(refreshInSession(t, n.Table, "family", "reused")), t0)
+
+	for _, claim := range []string{"family", "sid"} {
+		if v := n.Check(refreshInSession(t, n.Table, claim, "reused").Claims, t0); v.Status != Revoked {
+			t.Errorf("Check(token with %s, after a reuse) = %s, want %s", claim, v.Status, Revoked)
+		}
+	}
+}
+
+// A logout by the issuer's own session claim also revokes a refresh token that has the session in sid, as a rotated
+// token does.
+func TestLogoutRevokesFamilyUnderEitherSessionClaim(t *testing.T) {
+	n := &testNode{Table: newTable(t, Policy{Default: Settings{SessionClaim: "family"}})}
+	logout, err := n.Policy().Find(Who{Issuer: String("i"), Session: String("out")})
 	if err != nil {
 		t.Fatalf("Find: %v", err)
 	}
-	for _, r := range []Request{table.Policy().EndSession(new(token("family", "reused"))), {Match: logout.Match}} {
-		plan, err := table.Spell(r, now, now)
-		for _, rev := range plan.Revocations {
-			_, defineErr := table.Define(rev.Shape, rev.ExpiresAt, now, Unbound)
-			_, mergeErr := table.Merge(table.Record(rev), 1, now, false)
-			err = errors.Join(err, defineErr, mergeErr)
-		}
-		if err != nil {
-			t.Fatalf("writing %+v: %v", r, err)
-		}
-	}
+	n.mustWrite(t, Request{Match: logout.Match}, t0)
 
 	for _, claim := range []string{"family", "sid"} {
-		if v := table.Check(token(claim, "reused").Claims, now); v.Status != Revoked {
-			t.Errorf("Check(token with %s, after a reuse) = %s, want %s", claim, v.Status, Revoked)
-		}
-		if v := table.CheckRefresh(new(token(claim, "out")), now); v.Status != Revoked {
+		if v := n.CheckRefresh(refreshInSession(t, n.Table, claim, "out"), t0); v.Status != Revoked {
 			t.Errorf("CheckRefresh(token with %s, after a logout) = %s, want %s", claim, v.Status, Revoked)
 		}
 	}

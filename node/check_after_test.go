@@ -82,6 +82,7 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 		m.cutLink["ac"]()
 		after := revokeLocally(t, a, "secret", now)
 		again := revokeLocally(t, a, "secret", now) // covered by the first
+
 		// With any consistency token of that write, b answers Unknown, except for the token that it knows to be
 		// revoked. a has the write, and gives real verdicts.
 		for _, consistencyToken := range []string{after, again, known + ", " + after} {
@@ -92,7 +93,7 @@ func TestCheckAfterIsUnknownUntilTheWriteArrives(t *testing.T) {
 			wantCheckAfter(t, a, "other", now, revocation.Active, revocation.CauseNone, consistencyToken)
 		}
 
-		// Without a valid consistency token for the missing write, b cannot know of it.
+		// Without a valid consistency token for the missing write, b cannot know of it. "1"+after is a corrupted one.
 		wantCheckAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone)
 		wantCheckAfter(t, b, "secret", now, revocation.Active, revocation.CauseNone, known, "nonsense", "1"+after)
 
@@ -196,8 +197,8 @@ func TestCheckAfterDetectsWriteLostInRestore(t *testing.T) {
 		lost := revokeLocally(t, n, "lost", start)
 		stop()
 
-		dir := filepath.Join(t.TempDir(), "journal")
 		// Restore the backup. Only the consistency token of the lost write reveals that it is missing.
+		dir := filepath.Join(t.TempDir(), "journal")
 		if _, err := RestoreJournal(t.Context(), dir, revocation.NewRing(testKey), &backup); err != nil {
 			t.Fatalf("RestoreJournal: %v", err)
 		}

@@ -40,7 +40,7 @@ func (n *Node) ReadNow(ctx context.Context) error {
 	return nil
 }
 
-// beginRead starts a quorum read. It returns the read's number, and the result of awaitRead for it.
+// beginRead starts a quorum read. It returns the read's number, and the result of readProgressSignal for it.
 func (r *replicator) beginRead() (read uint64, next <-chan struct{}) {
 	r.mu.Lock()
 	if r.ended {
@@ -53,8 +53,8 @@ func (r *replicator) beginRead() (read uint64, next <-chan struct{}) {
 	return read, r.awaitRead(read)
 }
 
-// awaitRead returns nil if the read is complete. Otherwise it returns a channel that is closed when the next reads
-// complete, which may not include this one.
+// readProgressSignal returns nil if the read is complete. Otherwise it returns a channel that is closed when the next
+// reads complete, which may not include this one.
 func (r *replicator) awaitRead(read uint64) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -33,7 +33,7 @@ type Config struct {
 	Name    string // this node's name, which receipts show; required
 	Version string // the program's version, which Status shows
 
-	Durability Durability
+	Durability Durability // where writes are stored; default: on disk
 	Dir        string     // directory of the journal; required unless Durability is memory
 	FS         journal.FS // nil: the operating system's
 
@@ -42,7 +42,9 @@ type Config struct {
 	// replaced atomically. Without it keys cannot be rotated, unless Durability is memory.
 	RingFile string
 	Policy   revocation.Policy // what is known about the issuers and their tokens
-	Slack    time.Duration     // how long records outlive their expiry; cannot change for a Dir: see [ErrSlack]
+	// Slack is how long a record is kept after its expiry; default [revocation.DefaultSlack]. It cannot change once Dir
+	// has a journal: see [ErrSlack].
+	Slack time.Duration
 	// Store limits the memory. The node is full at MaxItems-Reserve records, or earlier if MaxBytes requires it. It
 	// then refuses writes, except for an admin's blocks, and still accepts its peers' records.
 	Store ttlstore.Config
@@ -133,5 +135,5 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// wall returns the wall clock in Unix milliseconds.
+// wallMillis returns the wall clock in Unix milliseconds.
 func (c *Config) wall() int64 { return c.Clock.Now().UnixMilli() }

@@ -25,8 +25,8 @@ func (n *Node) Draining() bool {
 	return n.Lagging() && n.cfg.MaxStaleness <= defaultMaxStaleness && n.members.quorumElsewhere()
 }
 
-// quorumElsewhere reports whether the other voters may form a quorum without this node. Only a voter that has announced
-// its leave is known to be down. A failed dial proves nothing, because a firewall can refuse connections too.
+// othersMayFormQuorum reports whether the other voters may form a quorum without this node. Only a voter that has
+// announced its leave is known to be down. A failed dial proves nothing, because a firewall can refuse connections too.
 func (m *membership) quorumElsewhere() bool {
 	var members []cluster.Member
 	if m.gossip != nil {

@@ -36,8 +36,9 @@ func fillUp(t *testing.T, n *Node) {
 	}
 }
 
-// A full node names the flag whose limit it has reached. It takes writes again as soon as expired records are evicted.
-func TestFullNodeNamesItsLimitAndRecoversOnExpiry(t *testing.T) {
+// A node reports the obstacle "full", with the flag whose limit it has reached, only while it is full: once expired
+// records are evicted, the obstacle is gone and writes succeed.
+func TestNodeReportsItsLimitOnlyWhileFull(t *testing.T) {
 	for setting, cfg := range map[string]Config{
 		"--max-memory":       {Store: ttlstore.Config{MaxBytes: 16 << 20}},
 		"--max-records":      {Store: ttlstore.Config{MaxItems: 500}},
@@ -61,7 +62,7 @@ func TestFullNodeNamesItsLimitAndRecoversOnExpiry(t *testing.T) {
 				t.Errorf("full at %d records, but the status shows a limit of %d", st.Items, st.Limit)
 			}
 
-			// Half of the records expire.
+			// The half of the records that fillUp gave one minute expire, and their slack passes.
 			clk.Advance(20 * time.Minute)
 			n.tick()
 			n.table.Sweep(n.Now())
@@ -102,8 +103,8 @@ func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
 		t.Fatalf("Write(an admin's block and unblock) = %v, want no error", err)
 	}
 
-	// Use up the reserve of 1000 records beyond the limit of 100. It ends before the table is full, so no admitted
-	// record fails in the commit.
+	// Block users until a block is refused. That happens when the reserve of 1000 records beyond the limit of 100 is
+	// used up. The table itself has more room, so no admitted record fails in the commit.
 	for i := 0; try(revocation.Block, "user"+strconv.Itoa(i), true) == nil; i++ {
 	}
 	if items := n.Status().Table.Items; items < 1100 || items > 1110 {

@@ -39,8 +39,8 @@ var (
 	ErrAck = errors.New("not enough nodes have confirmed the write in time")
 	// ErrNoVoters comes together with [ErrAck] if this node has no list of voters yet. [Node.Ready] says why.
 	ErrNoVoters = errors.New("this node has no list of voters yet")
-	// ErrSlack: the journal was written with another Config.Slack, the time for which records outlive their expiry. It
-	// cannot change, because records are sorted into files by their expiry time plus the slack.
+	// ErrSlack: Config.Slack, the time for which records are kept after their expiry, differs from the value that the
+	// journal was written with. It cannot change, because records are sorted into files by expiry time plus slack.
 	ErrSlack = errors.New("the journal was written with another slack")
 	// ErrSuperseded: the block or unblock is not in force. Each time that the node wrote it, a concurrent opposite call
 	// had a later timestamp, until the attempts or the deadline ran out. Read the current state and decide again.
@@ -86,8 +86,8 @@ type Node struct {
 	// changedSettings lists the settings that differed from those in the journal at the start. It may be nil.
 	changedSettings atomic.Pointer[[]settings.Difference]
 
-	filters    filterCache // the filters that were built for client replicas
-	replicator *replicator
+	filters    filterCache                    // the filters that were built for client replicas
+	replicator *replicator                    // commits writes, and exchanges records with peers and client replicas
 	members    *membership                    // nil on a single node
 	freshness  atomic.Pointer[view.Freshness] // when the node last synced with the voters; nil on a single node
 	elapsed    *clock.Elapsed                 // the clock for staleness and for the timers of replication

@@ -135,21 +135,17 @@ func deny(t testing.TB, jti string) revocation.Request {
 	return revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: start.Add(time.Hour).UnixMilli()}
 }
 
-// Once a revocation is written, Check, Begin with End, and Explain all report the token as revoked. The status counts
-// each write by its outcome.
+// Once a revocation is written, Check, Begin with End, and Explain all report the token as revoked.
 func TestWriteIsSeenByEveryKindOfCheck(t *testing.T) {
 	n := testNode(t, Config{})
 	c := aliceToken(t, start.Add(-time.Minute), "")
 	wantStatus(t, n, c, revocation.Active)
 
-	// The first write revokes the token, and the same write again is covered by it.
+	// j1 is the jti of that token.
 	if r := mustWrite(t, n, deny(t, "j1")); r.Outcome != OutcomeRevoked || r.Rule.Class != revocation.ClassDeny {
 		t.Fatalf("Write = %s with class %s, want revoked with class deny", r.Outcome, r.Rule.Class)
 	}
 	wantStatus(t, n, c, revocation.Revoked)
-	if r := mustWrite(t, n, deny(t, "j1")); r.Outcome != OutcomeCovered {
-		t.Fatalf("Write(the same again) = %s, want covered", r.Outcome)
-	}
 
 	// The other ways to check agree.
 	var p revocation.Pending
@@ -161,8 +157,18 @@ func TestWriteIsSeenByEveryKindOfCheck(t *testing.T) {
 	if v.Status != revocation.Revoked || len(steps) == 0 {
 		t.Fatalf("Explain = %s with %d steps, want revoked with at least one", v.Status, len(steps))
 	}
+}
 
-	// Nothing is stored for a token that has long expired.
+// The status counts each write under its outcome. Of a new, a repeated and an expired revocation, only the first adds a
+// record.
+func TestStatusCountsWritesByOutcome(t *testing.T) {
+	n := testNode(t, Config{})
+	mustWrite(t, n, deny(t, "j1"))
+	if r := mustWrite(t, n, deny(t, "j1")); r.Outcome != OutcomeCovered {
+		t.Fatalf("Write(the same again) = %s, want covered", r.Outcome)
+	}
+
+	// A record is kept for the slack after its expiry, so a token must have expired that long ago to need none.
 	past := deny(t, "old")
 	past.ExpiresAt = start.Add(-revocation.DefaultSlack).UnixMilli()
 	if r := mustWrite(t, n, past); r.Outcome != OutcomeAlreadyExpired {
@@ -178,8 +184,7 @@ func TestWriteIsSeenByEveryKindOfCheck(t *testing.T) {
 	}
 }
 
-// An invalid request is refused without stopping the other requests of its call. A call as a whole is refused if it has
-// no requests or more than MaxBatch.
+// An invalid request is refused without stopping the other requests of its call, which get a normal receipt.
 func TestBatchRefusesOnlyItsInvalidRequests(t *testing.T) {
 	n := testNode(t, Config{})
 	bad := deny(t, "j2")
@@ -201,8 +206,11 @@ func TestBatchRefusesOnlyItsInvalidRequests(t *testing.T) {
 	if receipt.Ack != AckQuorum || len(receipt.Confirmed) != 1 {
 		t.Fatalf("receipt = %+v, want a quorum of one node", receipt)
 	}
+}
 
-	// A call with no requests or too many fails as a whole, and one with exactly MaxBatch works.
+// A call with no requests or with more than MaxBatch fails as a whole. One with exactly MaxBatch works.
+func TestWriteTakesOneToMaxBatchRequests(t *testing.T) {
+	n := testNode(t, Config{})
 	for _, size := range []int{0, MaxBatch + 1} {
 		_, _, err := n.Write(t.Context(), make([]revocation.Request, size), WriteOptions{})
 		if !errors.Is(err, ErrTooMany) {
@@ -288,8 +296,7 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 	}
 }
 
-// Of a block and an unblock the later one wins, even within one millisecond, after the clock has gone back, or within
-// one call.
+// Of a block and an unblock the later one wins, even within one millisecond or after the clock has gone back.
 func TestLaterBlockOrUnblockWins(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
@@ -309,8 +316,19 @@ func TestLaterBlockOrUnblockWins(t *testing.T) {
 		}
 		wantStatus(t, n, c, revocation.Active)
 	}
+}
 
-	// Within one call, the last request wins.
+// If one call has several blocks and unblocks of a user, the last of them wins, although all have the same time.
+func TestLastBlockOrUnblockOfOneCallWins(t *testing.T) {
+	n := testNode(t, Config{})
+	c := aliceToken(t, start, "")
+	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
+	unblock := revocation.Request{Action: revocation.Unblock, Match: block.Match}
+
+	// The table already has an unblock from the same millisecond.
+	mustWrite(t, n, block)
+	mustWrite(t, n, unblock)
+
 	if _, _, err := n.Write(t.Context(), []revocation.Request{unblock, block, unblock}, WriteOptions{}); err != nil {
 		t.Fatalf("Write: %v", err)
 	}
@@ -326,13 +344,13 @@ func TestLaterBlockOrUnblockWins(t *testing.T) {
 func TestUntrustedClockRefusesRequestsForNow(t *testing.T) {
 	clk := clocktest.New(start)
 	n := testNode(t, Config{Clock: clk})
-	cutoff := revocation.Request{Match: match(t, "iss=i,sub=alice")}
+	cutoff := revocation.Request{Match: match(t, "iss=i,sub=alice")} // revokes her tokens issued before "now"
 	mustWrite(t, n, cutoff)
 	wantErrClock := func(r revocation.Request) {
 		t.Helper()
 		results, _, err := n.Write(t.Context(), []revocation.Request{r}, WriteOptions{})
 		if err != nil || !errors.Is(results[0].Err, ErrClock) {
-			t.Fatalf("Write = %+v, %v; want a result with ErrClock", results, err)
+			t.Fatalf("Write(%v) = %+v, %v; want a result with ErrClock", r.Match.Names(), results, err)
 		}
 	}
 
@@ -439,40 +457,62 @@ func TestRetryWithIdempotencyKeyDoesNotMoveCutoff(t *testing.T) {
 	}
 	wantStatus(t, n, aliceToken(t, start.Add(2*time.Minute), ""), revocation.Active)
 
-	// The key cannot be used for another request.
-	other := []revocation.Request{{Match: match(t, "iss=i,sub=bob")}}
-	_, _, err = n.Write(t.Context(), other, WriteOptions{IdempotencyKey: "k"})
-	if !errors.Is(err, ErrIdempotencyConflict) {
-		t.Fatalf("Write(another request, the same key) = %v, want ErrIdempotencyConflict", err)
-	}
-
-	// After more than ten minutes the key is forgotten.
+	// After more than ten minutes the key is forgotten, so the same call is a new write.
 	clk.Advance(6 * time.Minute)
 	later, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: "k"})
 	if err != nil || later[0].Rule.Value <= first[0].Rule.Value {
 		t.Fatalf("Write(after 11 minutes) = %+v, %v; want a cutoff later than %d", later, err, first[0].Rule.Value)
 	}
+}
 
-	// A key that is too long is refused.
+// An idempotency key that is used again for another request is refused. The cached result would acknowledge a
+// revocation that was never written.
+func TestIdempotencyKeyCannotBeReusedForAnotherRequest(t *testing.T) {
+	clk := clocktest.New(start)
+	n := testNode(t, Config{Clock: clk})
+	cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
+	_, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: "k"})
+	if err != nil {
+		t.Fatalf("Write: %v", err)
+	}
+
+	clk.Advance(5 * time.Minute) // the key is remembered for ten minutes
+	other := []revocation.Request{{Match: match(t, "iss=i,sub=bob")}}
+	_, _, err = n.Write(t.Context(), other, WriteOptions{IdempotencyKey: "k"})
+	if !errors.Is(err, ErrIdempotencyConflict) {
+		t.Fatalf("Write(another request, the same key) = %v, want ErrIdempotencyConflict", err)
+	}
+}
+
+// A call whose idempotency key is one byte longer than allowed is refused as invalid.
+func TestOverlongIdempotencyKeyIsRefused(t *testing.T) {
+	n := testNode(t, Config{})
+	cutoff := []revocation.Request{{Match: match(t, "iss=i,sub=alice")}}
 	long := make([]byte, maxIdempotencyKeyLen+1)
-	_, _, err = n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: string(long)})
+	_, _, err := n.Write(t.Context(), cutoff, WriteOptions{IdempotencyKey: string(long)})
 	if !errors.Is(err, revocation.ErrInvalid) {
 		t.Fatalf("Write(a key that is too long) = %v, want ErrInvalid", err)
 	}
 }
 
-// The idempotency cache forgets a call that fails, and lets a waiting caller take over. When it is full of successful
-// calls, it refuses new keys instead of evicting a result early.
-func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
-	c := newIdempotencyCache()
-	c.limit = 3 // results
-	oneRequest := make([]revocation.Request, 1)
-	succeed := func() (writeProgress, error) { return writeProgress{results: []Result{{Outcome: OutcomeRevoked}}}, nil }
-	errFailed := errors.New("failed")
-	fail := func() (writeProgress, error) { return writeProgress{}, errFailed }
+// errWriteFailed is the error of failingWrite.
+var errWriteFailed = errors.New("failed")
 
-	// A call that fails or panics is forgotten.
-	if _, err := c.do(t.Context(), 0, "a", oneRequest, fail); !errors.Is(err, errFailed) {
+// failingWrite stands in for a write that fails, in tests of the idempotency cache.
+func failingWrite() (writeProgress, error) { return writeProgress{}, errWriteFailed }
+
+// successfulWrite stands in for a write of one request that succeeds, in tests of the idempotency cache.
+func successfulWrite() (writeProgress, error) {
+	return writeProgress{results: []Result{{Outcome: OutcomeRevoked}}}, nil
+}
+
+// The idempotency cache forgets a call that fails or panics, so that a retry with its key is carried out.
+func TestIdempotencyCacheForgetsFailedCalls(t *testing.T) {
+	c := newIdempotencyCache()
+	oneRequest := make([]revocation.Request, 1)
+
+	// The arguments of do are the time on the monotonic clock, the key, the requests, and the write to carry out.
+	if _, err := c.do(t.Context(), 0, "a", oneRequest, failingWrite); !errors.Is(err, errWriteFailed) {
 		t.Fatalf("do(a failing call) = %v, want its error", err)
 	}
 	func() {
@@ -483,32 +523,43 @@ func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 		t.Fatalf("the cache has %d keys, %d calls and %d results, want none",
 			len(c.byKey), c.order.Len(), c.resultCount)
 	}
+}
 
-	// Callers with the same key wait for the first call. When that fails, one of them takes over.
+// A retry that comes while the first call with its key is running does not get the error of that call. If the call
+// fails, the retry is carried out in its place.
+func TestWaitingRetryTakesOverFromFailedCall(t *testing.T) {
+	c := newIdempotencyCache()
+	oneRequest := make([]revocation.Request, 1)
+
+	// The first call hangs until release is closed, and then fails.
 	entered, release := make(chan struct{}), make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		_, _ = c.do(t.Context(), 0, "b", oneRequest, func() (writeProgress, error) {
 			close(entered)
 			<-release
-			return fail()
+			return failingWrite()
 		})
 	})
 	<-entered
+
+	// The retry must succeed.
 	var calls int
 	wg.Go(func() {
 		countAndSucceed := func() (writeProgress, error) {
 			calls++
-			return succeed()
+			return successfulWrite()
 		}
 		if _, err := c.do(t.Context(), 0, "b", oneRequest, countAndSucceed); err != nil {
 			t.Errorf("do(a caller that waits) = %v, want no error", err)
 		}
 	})
-	// A third caller, whose context has ended, does not wait for the first call.
+
+	// Another retry, whose context has ended, does not wait for the first call.
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := c.do(canceled, 0, "b", oneRequest, succeed); !errors.Is(err, context.Canceled) && err != nil {
+	_, err := c.do(canceled, 0, "b", oneRequest, successfulWrite)
+	if !errors.Is(err, context.Canceled) && err != nil {
 		t.Errorf("do(a caller that gives up) = %v, want context.Canceled or no error", err)
 	}
 	close(release)
@@ -516,17 +567,28 @@ func TestIdempotencyCacheKeepsOnlySuccessfulCalls(t *testing.T) {
 	if calls > 1 {
 		t.Fatalf("%d calls took over, want at most 1", calls)
 	}
+	if c.resultCount != 1 {
+		t.Fatalf("the cache has %d results, want that of the retry", c.resultCount)
+	}
+}
 
-	// With b, c and d the cache is full, and stays so for ten minutes.
-	for _, key := range []string{"c", "d"} {
-		if _, err := c.do(t.Context(), 0, key, oneRequest, succeed); err != nil {
+// A full idempotency cache refuses new keys until its results expire. If it evicted one early, a retry of that call
+// would be written again.
+func TestFullIdempotencyCacheRefusesNewKeysUntilResultsExpire(t *testing.T) {
+	c := newIdempotencyCache()
+	c.limit = 3 // results
+	oneRequest := make([]revocation.Request, 1)
+
+	// Three calls at time 0 fill the cache. It is still full at idempotencyTTL, and has room a nanosecond later.
+	for _, key := range []string{"b", "c", "d"} {
+		if _, err := c.do(t.Context(), 0, key, oneRequest, successfulWrite); err != nil {
 			t.Fatalf("do(%s) = %v, want no error", key, err)
 		}
 	}
-	if _, err := c.do(t.Context(), idempotencyTTL, "e", oneRequest, succeed); !errors.Is(err, ErrBusy) {
+	if _, err := c.do(t.Context(), idempotencyTTL, "e", oneRequest, successfulWrite); !errors.Is(err, ErrBusy) {
 		t.Fatalf("do(a fourth key) = %v, want ErrBusy", err)
 	}
-	if _, err := c.do(t.Context(), idempotencyTTL+1, "e", oneRequest, succeed); err != nil {
+	if _, err := c.do(t.Context(), idempotencyTTL+1, "e", oneRequest, successfulWrite); err != nil {
 		t.Fatalf("do(a fourth key, after ten minutes) = %v, want no error", err)
 	}
 
@@ -650,7 +712,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 			t.Errorf("%d losses: result of carol's unblock = %+v, want unblocked", losses, results[3])
 		}
 
-		// Her block is in force only if a rewrite was left after the last loss.
+		// alice's block is in force only if a rewrite was left after the last loss.
 		c := aliceToken(t, start.Add(time.Second), "")
 		if losses <= maxRewrites {
 			if results[1].Err != nil || results[1].Outcome != OutcomeRevoked {
@@ -673,6 +735,7 @@ func TestBlockThatKeepsLosingIsReportedSuperseded(t *testing.T) {
 			}
 		}
 
+		// The rewrites have not brought back carol's block, which her unblock in the same call had lifted.
 		if v := n.Check(claimsWith(t, `"sub":"carol"`)); v.Status != revocation.Active {
 			t.Errorf("%d losses: Check(carol, blocked and unblocked in one call) = %s, want Active", losses, v.Status)
 		}

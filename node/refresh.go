@@ -44,7 +44,7 @@ type Next struct {
 
 // Rotation is the result of a [Renewal].
 type Rotation struct {
-	Turn    Turn
+	Turn    Turn               // the outcome, which says whether new tokens may be issued
 	Next    Next               // set with TurnRotated and TurnRepeated
 	Verdict revocation.Verdict // the verdict on the presented token
 	Err     error              // the rotation could not be stored, for example for lack of quota or memory

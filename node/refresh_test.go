@@ -553,7 +553,7 @@ func TestMarksSurviveKeyRotation(t *testing.T) {
 
 // Each rotation replaces the mark of its session, the record of the newest generation. Compaction removes replaced
 // marks from the journal, whichever node has written them, so its size depends on the sessions and not on their
-// rotations. A restart afterwards loses nothing.
+// rotations. The live marks stay, as a restart from the compacted journal shows.
 func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 	t.Parallel()
 	const sessions, rounds = 1000, 36

@@ -16,24 +16,24 @@ const MaxNodeStats = 64
 
 // Status describes a node.
 type Status struct {
-	Name, Version string
-	Epoch         uint64   // identifies this run of the node; each start has another
-	Ready         bool     // the node is ready, so WaitingFor is empty
-	WaitingFor    []string // the reasons why it is not ready, from [Node.Ready]
-	Durability    Durability
+	Name, Version string                // from Config
+	Epoch         uint64                // identifies this run of the node; each start has another
+	Ready         bool                  // the node is ready, so WaitingFor is empty
+	WaitingFor    []string              // the reasons why it is not ready, from [Node.Ready]
+	Durability    Durability            // from Config
 	Wall, Guarded time.Time             // the wall clock, and the jump-filtered clock of [Node.Now]
 	Clock         string                // "ok", or a description of the problem
 	Table         revocation.TableStats // its Limit is the number of records at which the node is full
-	Uptime        time.Duration
-	KeyID         revocation.KeyID // id of the first fingerprint key, even after its removal
-	Keys          []KeyStatus
-	Writes        WriteStats
+	Uptime        time.Duration         // the time since New
+	KeyID         revocation.KeyID      // id of the first fingerprint key, even after its removal
+	Keys          []KeyStatus           // the fingerprint keys, from [Node.Keys]
+	Writes        WriteStats            // the requests of this run, by their results
 	// EarlierClients is the number of connected clients of earlier releases, which do not recognise all revoked tokens.
 	EarlierClients int
-	Census         revocation.Census // counts from the last scan of the table; at most ten minutes old
-	Journal        *journal.Stats    // nil with DurabilityMemory
-	JournalDir     string
-	Replication    replication.Stats
+	Census         revocation.Census       // counts from the last scan of the table; at most ten minutes old
+	Journal        *journal.Stats          // nil with DurabilityMemory
+	JournalDir     string                  // Config.Dir; empty with DurabilityMemory
+	Replication    replication.Stats       // the counters of replication
 	Nodes          []replication.NodeStats // the nodes that have written most records, at most MaxNodeStats
 	Voters         []string                // names of the voters in force
 	VotersNumber   uint64                  // version of the list of voters

@@ -31,11 +31,12 @@ func (l *lockedLog) String() string {
 	return l.b.String()
 }
 
-// Blocks that expire within a week are counted every ten minutes, and logged at most once a day. The log does not name
-// the blocked users.
-func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
+// The node warns of blocks that expire within a week: in its status, which it recounts every ten minutes, and in its
+// log, at most once a day and without naming the users.
+func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 	var log lockedLog
 	c := clocktest.New(start)
+	// The long SweepEvery keeps the node from scanning the table by itself.
 	n := testNode(t, Config{Clock: c, SweepEvery: time.Hour, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 	block := func(user string, d time.Duration) {
 		t.Helper()
@@ -82,7 +83,7 @@ func TestExpiringBlocksAreCountedAndLoggedDaily(t *testing.T) {
 // calls cause no load.
 func TestRecountScansAtMostOnceASecond(t *testing.T) {
 	c := clocktest.New(start)
-	n := testNode(t, Config{Clock: c, SweepEvery: time.Hour})
+	n := testNode(t, Config{Clock: c, SweepEvery: time.Hour}) // no periodic scan during the test
 	live := func() int {
 		n.Recount()
 		return n.Keys()[0].Records

@@ -117,9 +117,9 @@ func (n *Node) Learn(r Report, limited string) {
 	to.Merge(policy, r.Seen, now)
 }
 
-// shareLoop exchanges reports on tokens with the connected nodes whenever this node has learned something, because any
-// node may take the next write. It runs until ctx ends. A failed exchange is not retried: the next one makes up for it,
-// as does the periodic poll of the peers' policies.
+// exchangeReportsLoop exchanges reports on tokens with the connected nodes whenever this node has learned something,
+// because any node may take the next write. It runs until ctx ends. A failed exchange is not retried: the next one
+// makes up for it, as does the periodic poll of the peers' policies.
 func (m *membership) shareLoop(ctx context.Context) error {
 	// A node gets a report when its session is new, or when the version of either statistic has changed.
 	type state struct {
@@ -146,7 +146,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 	})
 }
 
-// share sends this node's report to the named node, and learns from the report that comes back.
+// exchangeReports sends this node's report to the named node, and learns from the report that comes back.
 func (m *membership) share(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
 	defer cancel()

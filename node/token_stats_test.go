@@ -59,7 +59,7 @@ func TestNodesShareTokenStatistics(t *testing.T) {
 			return m.nodes[name]
 		}
 
-		// a sees a token without a user before b joins.
+		// Before b joins, a sees a token without a user: ID, in capitals, is not a claim that the node takes for one.
 		a := startNode("a")
 		a.Check(parseClaimsf(t, `{"ID":7,"iat":%d}`, time.Now().Unix()))
 		b := startNode("b")
@@ -95,8 +95,8 @@ func TestBusyNodeSeesRareKindOfToken(t *testing.T) {
 }
 
 // Credentials that may not revoke every user can report what their tokens look like. The node stores such reports for
-// at most maxReporters credentials, and passes none of them on as trusted.
-func TestLimitedReportersAreBoundedAndUntrusted(t *testing.T) {
+// at most maxReporters credentials, which bounds its memory.
+func TestLimitedReportersAreBounded(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
 	for i := range 3 * maxReporters {
 		// The smallest report that is not empty, each time from another credential.
@@ -106,6 +106,16 @@ func TestLimitedReportersAreBoundedAndUntrusted(t *testing.T) {
 	if len(n.tokenStats.reporters) != maxReporters {
 		t.Errorf("the node has %d reporters, want %d", len(n.tokenStats.reporters), maxReporters)
 	}
+}
+
+// What credentials that may not revoke every user report about tokens is not passed on to other nodes as trusted, which
+// is what Report.Seen is.
+func TestReportsOfLimitedCredentialsAreNotTrusted(t *testing.T) {
+	n := nodeWithStatedLifetime(t, 0)
+	for i := range 3 * maxReporters { // so many credentials that most of them are evicted again
+		n.Learn(Report{Seen: []byte(`{"":{}}`)}, fmt.Sprint(i)) // the smallest report that is not empty
+	}
+
 	if n.Report().Seen != nil {
 		t.Errorf("Report().Seen = %s, want nil", n.Report().Seen)
 	}

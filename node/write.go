@@ -1,16 +1,19 @@
 package node
 
-// This file has the steps of a write, such as a logout, in the order in which they run:
+// This file has the steps of a write, such as a logout, in the order in which they run. Node.Write calls
+// writeIdempotently, which calls writeLocally, which calls pendingWrite.prepare (steps 4 to 6) and pendingWrite.commit.
 //
-//  1. endJoining makes the token lifetimes of a new node binding, because records rely on them (policy_join.go).
-//  2. plan turns each request into records, or refuses it.
-//  3. stampAndCheckCovered finds out whether the table already has records that deny at least as much.
-//  4. admit reserves room for the new records, and accept stages them.
-//  5. commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
-//  6. confirm waits until enough other nodes have them on disk (write_ack.go).
+//  1. gate.Enter checks the caller's rights and rate limits.
+//  2. writeIdempotently skips steps 3 to 7 for a retry whose result is cached (write_idempotency.go).
+//  3. endJoining makes the token lifetimes of a new node binding, because records rely on them (policy_join.go).
+//  4. plan turns each request into records, or refuses it.
+//  5. stampAndCheckCovered finds out whether the table already has records that deny at least as much.
+//  6. admit reserves room for the new records, and accept stages them.
+//  7. commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
+//  8. Back in Node.Write, confirm waits until enough other nodes have them on disk (write_ack.go).
 //
-// Node.Write runs the steps once. Only a block or unblock that has lost to a concurrent opposite one takes them again
-// (write_progress.go).
+// An ordinary write takes each step once. Only a block or unblock that has lost to a concurrent opposite one goes back
+// to step 2 (write_progress.go).
 
 import (
 	"context"
@@ -31,7 +34,8 @@ import (
 // A refused request has its error in its result. If the error of the call matches [ErrAck], results and receipt are
 // valid: the write is durable here, but too few nodes have confirmed it in time. After any other error nothing is
 // acknowledged, and the write may or may not be in force. Such errors come from the disk ([journal.ErrDisk],
-// [journal.ErrFull]) or the context, or match [ErrNotReady], [ErrTooMany], [ErrBusy] or [ErrIdempotencyConflict].
+// [journal.ErrFull]) or the context, or match [ErrNotReady], [ErrClock], [ErrTooMany], [ErrBusy],
+// [ErrIdempotencyConflict] or [admission.ErrLate]. A rate limit of the writer can also refuse the whole call.
 func (n *Node) Write(ctx context.Context, requests []revocation.Request, o WriteOptions) ([]Result, Receipt, error) {
 	if len(requests) == 0 || len(requests) > MaxBatch {
 		return nil, Receipt{}, ErrTooMany
@@ -56,7 +60,8 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		return progress.results, Receipt{}, nil
 	}
 
-	// The loop runs once, unless a block or unblock loses to a concurrent opposite one and must be written again.
+	// An ordinary write passes through this loop once, and returns at len(lost) == 0. Further attempts are only for a
+	// block that has lost to a concurrent unblock, or the reverse, and must be written again.
 	var receipt Receipt
 	var lost []plannedRequest
 	for attempt := range 1 + maxRewrites {
@@ -102,7 +107,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	return progress.results, receipt, nil
 }
 
-// writable returns an error if the node cannot carry out requests at the moment.
+// checkWritable returns an error if the node cannot carry out requests at the moment.
 func (n *Node) writable() error {
 	if !n.caughtUp.Load() {
 		return ErrNotReady
@@ -261,7 +266,7 @@ func (w *pendingWrite) begin() error {
 	return nil
 }
 
-// holdRing keeps the fingerprint keys from changing until release is called.
+// lockKeyRing keeps the fingerprint keys from changing until release is called.
 func (w *pendingWrite) holdRing() {
 	w.node.ring.writes.RLock()
 	w.holdsRing = true
@@ -322,11 +327,11 @@ func (w *pendingWrite) stampAndCheckCovered(p *plannedRequest) (stored revocatio
 		return stored, false, err
 	}
 
-	// Look up each record. Many revocations can share a part (see [revocation.Record.IsPart]), so a part that the table
-	// has is dropped from the plan. The write must still wait until other nodes acknowledge that existing record. The
-	// requested record is the last of the plan, so stored is left with the result for that one.
-	var coveringDots []replication.Dot
-	remaining := 0 // the records that stay in the plan are moved to its front
+	// Look up each record, and note the dots of the stored records on which this write relies: it must wait until other
+	// nodes have acknowledged those. The requested record is the last of the plan, so after the loop stored is the
+	// table's record for that one.
+	var coveringDots []replication.Dot // relied on only if the whole plan turns out to be covered
+	remaining := 0                     // how many records stay in the plan
 	allCovered := true
 	for i, r := range p.records {
 		rev := &p.plan.Revocations[i]
@@ -336,6 +341,8 @@ func (w *pendingWrite) stampAndCheckCovered(p *plannedRequest) (stored revocatio
 		covered = covered && w.node.replicator.inVector(replication.Dot(dot))
 		allCovered = allCovered && covered
 
+		// Many revocations can share a part (see [revocation.Record.IsPart]), so one that the table has is always
+		// dropped from the plan. Any other record stays, because it is written unless the whole plan is covered.
 		if covered && rev.IsPart() {
 			w.progress.awaited = append(w.progress.awaited, replication.Dot(dot))
 			continue
@@ -343,6 +350,7 @@ func (w *pendingWrite) stampAndCheckCovered(p *plannedRequest) (stored revocatio
 			coveringDots = append(coveringDots, replication.Dot(dot))
 		}
 
+		// Move the record forward, over the parts that were dropped.
 		if remaining < i {
 			p.records[remaining], p.plan.Revocations[remaining] = r, *rev
 		}
@@ -374,7 +382,7 @@ func (w *pendingWrite) latestStamp(records []revocation.Record) (latest int64) {
 	return latest
 }
 
-// maxStaged is the largest number of records in a write. They must fit into one batch of the journal.
+// maxRecordsPerWrite is the largest number of records in a write. They must fit into one batch of the journal.
 const maxStaged = 1 << 16
 
 // admit reserves capacity for the records of a plan, or returns the limit that they would exceed.

@@ -48,9 +48,9 @@ func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
 // closed.
 type ackWaiter struct {
 	awaited []replication.Dot // the last record of each origin that must be acknowledged
-	// barriers has, for each node that has acknowledged, that node's version vector at that moment. The acknowledgement
-	// counts only once this node holds all of those records too. That is how a block learns of an opposite unblock that
-	// the other node has already accepted.
+	// vectorsAtAck has, for each node that has acknowledged, that node's version vector at that moment. The
+	// acknowledgement counts only once this node holds all of those records too. That is how a block learns of an
+	// opposite unblock that the other node has already accepted.
 	barriers map[string][]replication.VectorEntry
 	level    Ack           // never AckDefault
 	done     chan struct{} // closed when the level is reached
@@ -153,7 +153,8 @@ func (r *replicator) awaitsVoters() bool {
 	return len(r.voters.Names) == 0 && r.n.cfg.Cluster != nil && !r.n.cfg.Cluster.StartAlone
 }
 
-// waitForAck converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
+// replicationWaitOf converts a write's acknowledgement level to the replication state machine's type. r.mu must be
+// held.
 func (r *replicator) waitForAck(asked Ack) replication.Wait {
 	switch r.resolveAck(asked) {
 	case AckAll:
@@ -247,9 +248,9 @@ func (r *replicator) caughtUpWith(w *ackWaiter, name string) bool {
 	return r.core.Reached(barrier)
 }
 
-// inVector reports whether this node holds all records of d's origin up to d, so that its version vector includes d. If
-// there is a gap before d, no node can acknowledge d until the gap is filled. That never happens if the node that wrote
-// the missing records has lost them in a crash.
+// holdsAllUpTo reports whether this node holds all records of d's origin up to d, so that its version vector includes
+// d. If there is a gap before d, no node can acknowledge d until the gap is filled. That never happens if the node that
+// wrote the missing records has lost them in a crash.
 func (r *replicator) inVector(d replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

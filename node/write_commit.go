@@ -88,9 +88,9 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 	return nil
 }
 
-// writeAhead commits a write that relaxes a rule, such as an unblock. It first journals the records of w, without dots,
-// and numbers and applies them only when they are durable. If they were replicated first and then lost in a crash, a
-// client replica that had received them would go on accepting tokens that all nodes reject. r.mu must be held.
+// journalThenApply commits a write that relaxes a rule, such as an unblock. It first journals the records of w, without
+// dots, and numbers and applies them only when they are durable. If they were replicated first and then lost in a
+// crash, a client replica that had received them would go on accepting tokens that all nodes reject. r.mu must be held.
 func (r *replicator) writeAhead(w *pendingWrite) {
 	b := newRecordBatch(&replication.JournalWrite{Records: w.encoded, Dots: make([]replication.Dot, len(w.staged))})
 	b.User.(*recordWrite).onDone = func(err error) {

@@ -75,8 +75,8 @@ func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 	return w, err
 }
 
-// countShape returns the number of live records with the same shape and class as like. In a large table it extrapolates
-// from the first maxScannedRecords.
+// countRecordsLike returns the number of live records with the same shape and class as like. In a large table it
+// extrapolates from the first maxScannedRecords.
 func (n *Node) countShape(like revocation.Record, now int64) (count int64, estimated bool) {
 	scanned := int64(0)
 	_, more := n.table.Each(revocation.Fingerprint{}, maxScannedRecords, now, func(r revocation.Record, _ uint64) {
@@ -101,7 +101,7 @@ const (
 	sampleBurst       = 100             // checks in a burst: the capacity of the bucket
 	sampleSize        = 4096            // checks in the sample, which take about 2 MiB
 	sampleMaxAge      = 5 * time.Minute // older checks are ignored
-	maxScannedRecords = 1 << 20         // how far countShape scans before it extrapolates
+	maxScannedRecords = 1 << 20         // how far countRecordsLike scans before it extrapolates
 )
 
 // checkSampler holds a sample of recent checks, from which a dry run estimates the effect of a request.
@@ -110,8 +110,8 @@ type checkSampler struct {
 	budget atomic.Int32       // how many more checks may be sampled now; near 0 on a busy node
 }
 
-// refill lets sampleRefill more checks be sampled, up to sampleBurst. Concurrent checks can leave the budget negative,
-// which counts as 0.
+// refill lets samplesPerTick more checks be sampled, up to maxSampleBurst. Concurrent checks can leave the budget
+// negative, which counts as 0.
 func (r *checkSampler) refill() {
 	r.budget.Store(min(max(r.budget.Load(), 0)+sampleRefill, sampleBurst))
 }

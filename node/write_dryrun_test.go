@@ -10,40 +10,51 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A dry run returns the result or the error that the write would have, and changes nothing. It also says how many of
-// the recently checked tokens the write would reject.
-func TestDryRunPredictsWriteAndChangesNothing(t *testing.T) {
-	n := testNode(t, Config{})
-	tokenOf := func(sub string) *revocation.Claims {
-		c := new(revocation.Claims)
-		for name, v := range map[string]string{"iss": "i", "sub": sub} {
-			if err := c.Set(name, revocation.String(v)); err != nil {
-				t.Fatalf("Set: %v", err)
-			}
+// recentTokenOf returns the claims of a token of issuer i for this user. By n's clock it was issued a second ago, and
+// has a minute left.
+func recentTokenOf(t *testing.T, n *Node, sub string) *revocation.Claims {
+	t.Helper()
+	c := new(revocation.Claims)
+	for name, v := range map[string]string{"iss": "i", "sub": sub} {
+		if err := c.Set(name, revocation.String(v)); err != nil {
+			t.Fatalf("Set: %v", err)
 		}
-		c.SetIssuedAt(n.Now() - 1000)
-		c.SetExpiresAt(n.Now() + 60_000)
-		return c
 	}
-	m, err := revocation.ParseMatch("iss=i,sub=alice")
-	if err != nil {
-		t.Fatalf("revocation.ParseMatch: %v", err)
-	}
-	block := revocation.Request{Action: revocation.Block, Match: m}
+	c.SetIssuedAt(n.Now() - 1000)
+	c.SetExpiresAt(n.Now() + 60_000)
+	return c
+}
 
-	// Five of ten checks are for alice, so her block would reject five.
+// nodeAfterTenChecks returns a node that has checked five tokens of alice and five of bob, and the request that would
+// block alice.
+func nodeAfterTenChecks(t *testing.T) (n *Node, blockAlice revocation.Request) {
+	t.Helper()
+	n = testNode(t, Config{})
 	for i := range 10 {
-		n.CheckFresh(tokenOf([]string{"alice", "bob"}[i%2]), CheckOptions{})
+		n.CheckFresh(recentTokenOf(t, n, []string{"alice", "bob"}[i%2]), CheckOptions{})
 	}
+	return n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
+}
+
+// A dry run says how many of the recently checked tokens the write would reject.
+func TestDryRunCountsRecentChecksThatItWouldReject(t *testing.T) {
+	n, block := nodeAfterTenChecks(t)
+	r, err := n.Rehearse(block, nil)
+	if err != nil {
+		t.Fatalf("Rehearse: %v", err)
+	}
+	if r.Checks.Checks != 10 || r.Checks.Refused != 5 { // the five of alice
+		t.Fatalf("Rehearse(block).Checks = %+v, want 5 of 10 refused", r.Checks)
+	}
+}
+
+// Both kinds of dry run, Rehearse and Foresee, return the result that the write has afterwards, without changing the
+// node.
+func TestDryRunPredictsWriteWithoutMakingIt(t *testing.T) {
+	n, block := nodeAfterTenChecks(t)
 	r, err := n.Rehearse(block, nil)
 	if err != nil || r.Outcome != OutcomeRevoked {
 		t.Fatalf("Rehearse(block) = %+v, %v; want revoked", r, err)
-	}
-	if r.ShapeLive {
-		t.Fatal("Rehearse(block) on an empty table: ShapeLive = true, want false")
-	}
-	if r.Checks.Checks != 10 || r.Checks.Refused != 5 {
-		t.Fatalf("Rehearse(block).Checks = %+v, want 5 of 10 refused", r.Checks)
 	}
 	if r.Rule.ExpiresAt == 0 {
 		t.Fatal("Rehearse(block).Rule.ExpiresAt = 0, want a time")
@@ -57,7 +68,7 @@ func TestDryRunPredictsWriteAndChangesNothing(t *testing.T) {
 	if shapes := n.table.Shapes(); len(shapes) != 0 {
 		t.Errorf("shapes after the dry runs = %v, want none", shapes)
 	}
-	if got := n.Check(tokenOf("alice")).Status; got != revocation.Active {
+	if got := n.Check(recentTokenOf(t, n, "alice")).Status; got != revocation.Active {
 		t.Errorf("Check(alice) after the dry runs = %s, want Active", got)
 	}
 	if st := n.Status().Writes; st != (WriteStats{}) {
@@ -69,22 +80,45 @@ func TestDryRunPredictsWriteAndChangesNothing(t *testing.T) {
 	if err != nil || results[0].Outcome != r.Outcome || results[0].Fingerprint != r.Fingerprint {
 		t.Errorf("Write(block) = %+v, %v; want the result of Rehearse, %+v", results, err, r.Result)
 	}
+}
 
-	// Further dry runs take the block into account. A 90-day cutoff for alice promises no next login, as she is
-	// blocked.
-	r, err = n.Rehearse(revocation.Request{Match: m, ExpiresAt: n.Now() + 90*24*3600_000, IssuedBefore: n.Now()}, nil)
-	if err != nil || r.ShapeLive {
-		t.Errorf("Rehearse(cutoff for alice) = %+v, %v; want ShapeLive false", r, err)
+// The dry run of a cutoff takes the rules in force into account: it promises a time for the next login (UsableAfter)
+// only if the user is not blocked.
+func TestDryRunPromisesNoLoginToBlockedUser(t *testing.T) {
+	n, block := nodeAfterTenChecks(t)
+	mustWrite(t, n, block)
+
+	// alice is blocked.
+	cutoff := revocation.Request{Match: block.Match, ExpiresAt: n.Now() + 90*24*3600_000, IssuedBefore: n.Now()}
+	r, err := n.Rehearse(cutoff, nil)
+	if err != nil {
+		t.Fatalf("Rehearse: %v", err)
 	}
 	if r.UsableAfter != 0 || !strings.Contains(noteKinds(r.Notes()), "still_blocked") {
 		t.Errorf("Rehearse(cutoff for alice) = %+v, %v; want no UsableAfter, and still_blocked", r, r.Notes())
 	}
-	// A cutoff for bob does promise one.
+
+	// bob is not.
 	r, err = n.Rehearse(revocation.Request{Match: match(t, "sub=bob")}, nil)
 	if err != nil || r.UsableAfter == 0 {
 		t.Errorf("Rehearse(cutoff for bob) = %+v, %v; want a UsableAfter", r, err)
 	}
-	// The shape of the block is now in use, by one record.
+}
+
+// A dry run says whether the table already has records with the same claim names and class as the request (ShapeLive),
+// and how many.
+func TestDryRunReportsWhetherItsShapeIsLive(t *testing.T) {
+	n, block := nodeAfterTenChecks(t)
+	r, err := n.Rehearse(block, nil)
+	if err != nil {
+		t.Fatalf("Rehearse: %v", err)
+	}
+	if r.ShapeLive {
+		t.Fatal("Rehearse(block) on an empty table: ShapeLive = true, want false")
+	}
+
+	// Once the block is written, its shape is in use by one record.
+	mustWrite(t, n, block)
 	r, err = n.Rehearse(block, nil)
 	if err != nil || !r.ShapeLive {
 		t.Errorf("Rehearse(the block again) = %+v, %v; want ShapeLive true", r, err)
@@ -92,27 +126,38 @@ func TestDryRunPredictsWriteAndChangesNothing(t *testing.T) {
 	if r.ShapeRecords != 1 || r.ShapeRecordsEstimated {
 		t.Errorf("Rehearse(the block again) = %+v, want an exact ShapeRecords of 1", r)
 	}
-	// An invalid request, with an expiry in 1970, gets its error.
-	r, err = n.Rehearse(revocation.Request{Match: m, ExpiresAt: 1}, nil)
+
+	// A cutoff has the same claim names, but another class.
+	cutoff := revocation.Request{Match: block.Match, ExpiresAt: n.Now() + 90*24*3600_000, IssuedBefore: n.Now()}
+	r, err = n.Rehearse(cutoff, nil)
+	if err != nil || r.ShapeLive {
+		t.Errorf("Rehearse(cutoff for alice) = %+v, %v; want ShapeLive false", r, err)
+	}
+}
+
+// The dry run of an invalid request, here one with an expiry in 1970, returns an error.
+func TestDryRunRefusesInvalidRequest(t *testing.T) {
+	n := testNode(t, Config{})
+	r, err := n.Rehearse(revocation.Request{Match: match(t, "iss=i,sub=alice"), ExpiresAt: 1}, nil)
 	if err == nil {
 		t.Errorf("Rehearse(ExpiresAt 1) = %+v, want an error", r)
 	}
+}
 
-	// When all shapes are in use, a dry run with a new shape is refused as the write would be.
+// When the table has as many shapes as it may, a dry run with a new shape is refused, as the write would be.
+func TestDryRunRefusesShapeBeyondTheLimit(t *testing.T) {
+	n := testNode(t, Config{})
+
+	// Each block names another claim (c0, c1, ...), and so has a shape of its own.
 	for i := range revocation.MaxLiveShapes {
-		m, err := revocation.ParseMatch(fmt.Sprintf("iss=i,c%d=x", i))
-		if err != nil {
-			t.Fatalf("revocation.ParseMatch: %v", err)
-		}
+		m := match(t, fmt.Sprintf("iss=i,c%d=x", i))
 		requests := []revocation.Request{{Action: revocation.Block, Match: m}}
 		if _, _, err := n.Write(t.Context(), requests, WriteOptions{}); err != nil {
 			t.Fatalf("Write: %v", err)
 		}
 	}
-	if m, err = revocation.ParseMatch("iss=i,other=x"); err != nil {
-		t.Fatalf("revocation.ParseMatch: %v", err)
-	}
-	newShape := revocation.Request{Action: revocation.Block, Match: m}
+
+	newShape := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,other=x")}
 	if _, err := n.Rehearse(newShape, nil); !errors.Is(err, revocation.ErrShapes) {
 		t.Errorf("Rehearse(a new shape) = %v, want ErrShapes", err)
 	}

@@ -178,7 +178,7 @@ func (c *idempotencyCache) sweep(now time.Duration) {
 	c.expire(now)
 }
 
-// expire removes the calls that have expired. c.mu must be held.
+// sweepLocked removes the calls that have expired. c.mu must be held.
 func (c *idempotencyCache) expire(now time.Duration) {
 	for e := c.order.Front(); e != nil && e.Value.(*cachedCall).expires < now; e = c.order.Front() {
 		c.forget(e.Value.(*cachedCall))

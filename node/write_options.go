@@ -24,8 +24,8 @@ type WriteOptions struct {
 	// Confirmation is the code from a [admission.ConfirmError]. A remote caller needs it to deny every token, or every
 	// token of an issuer.
 	Confirmation string
-	// NoAfter saves the work of making a consistency token, for callers that need none: [Receipt.After] stays empty.
-	// That work takes about as long as planning a revocation.
+	// NoAfter leaves [Receipt.After], the consistency token, empty. A caller that needs no such token saves about as
+	// much time as it takes to plan a revocation.
 	NoAfter bool
 	// Timing, if not nil, receives the times at which the phases of the call ended.
 	Timing *Timing

@@ -41,7 +41,7 @@ func (w *pendingWrite) trackBlock(p *plannedRequest) {
 	w.progress.blocks = append(w.progress.blocks, plannedRequest{request: p.request, plan: p.plan, stamp: p.stamp})
 }
 
-// superseded returns the blocks and unblocks that have lost against an opposite one with a later timestamp.
+// supersededBlocks returns the blocks and unblocks that have lost against an opposite one with a later timestamp.
 func (n *Node) superseded(progress writeProgress) (lost []plannedRequest) {
 	if progress.retry.hasSucceeded() {
 		return nil

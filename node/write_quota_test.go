@@ -56,11 +56,10 @@ func revokeUntil(m revocation.Match, at time.Time) revocation.Request {
 	return revocation.Request{Match: m, ExpiresAt: at.UnixMilli()}
 }
 
-// All writers together may have only IssuerRecords live records for one issuer. The quota does not limit covered
-// writes, other issuers or admins, and it is freed when the records expire.
+// All writers together may have only IssuerRecords live records for one issuer. Covered writes, other issuers and
+// admins are outside that limit.
 func TestIssuerQuotaLimitsLiveRecordsOfAllWriters(t *testing.T) {
-	clk := clocktest.New(start)
-	n := testNode(t, Config{IssuerRecords: 3, Clock: clk})
+	n := testNode(t, Config{IssuerRecords: 3})
 	w1, w2 := &Writer{Name: "w1"}, &Writer{Name: "w2"}
 
 	// Two writers use up the quota.
@@ -82,8 +81,19 @@ func TestIssuerQuotaLimitsLiveRecordsOfAllWriters(t *testing.T) {
 	for _, jti := range []string{"a", "b", "c", "d", "e"} {
 		wantStatus(t, n, claimsAt(t, start, jti), revocation.Revoked)
 	}
+}
 
-	// Records count until they are evicted. The quota rounds their lifetime up, by an eighth at most.
+// A record counts against its issuer's quota until it is evicted, and not much longer.
+func TestIssuerQuotaIsFreedWhenRecordsExpire(t *testing.T) {
+	clk := clocktest.New(start)
+	n := testNode(t, Config{IssuerRecords: 3, Clock: clk})
+	w1 := &Writer{Name: "w1"}
+	for _, jti := range []string{"a", "b", "c"} {
+		wantOutcome(t, jti, writeAs(t, n, w1, deny(t, jti)), OutcomeRevoked)
+	}
+
+	// These records expire after an hour, and are evicted after the slack. The quota rounds that lifetime up, by an
+	// eighth at most.
 	live := time.Hour + revocation.DefaultSlack
 	clk.Advance(live - time.Second)
 	n.tick()
@@ -95,21 +105,12 @@ func TestIssuerQuotaLimitsLiveRecordsOfAllWriters(t *testing.T) {
 }
 
 // Of a batch, only the requests beyond the quota are refused. A request with several records gets all of them or none.
-// Dry runs and refused requests use up no quota.
 func TestQuotaRefusesOnlyTheRequestsBeyondIt(t *testing.T) {
 	n := testNode(t, Config{IssuerRecords: 3})
 	w := &Writer{Name: "w"}
 	var batch []revocation.Request
 	for i := range 5 {
 		batch = append(batch, deny(t, fmt.Sprint("j", i)))
-	}
-
-	// If dry runs counted, these would use up the quota.
-	dryRun := batch[4]
-	for range 10 {
-		if _, err := n.Rehearse(dryRun, w); err != nil {
-			t.Fatalf("Rehearse: %v", err)
-		}
 	}
 
 	// Two revocations leave room for one record, which is too little for a cutoff with an exemption.
@@ -136,6 +137,22 @@ func TestQuotaRefusesOnlyTheRequestsBeyondIt(t *testing.T) {
 	wantOverQuota(t, "the fifth", results[4], "iss", 3)
 	if all, _ := n.table.Size(); all != 3 {
 		t.Errorf("the table has %d records, want 3", all)
+	}
+}
+
+// Dry runs use up no quota, however often they are repeated.
+func TestDryRunsUseNoQuota(t *testing.T) {
+	n := testNode(t, Config{IssuerRecords: 3})
+	w := &Writer{Name: "w"}
+	for range 10 {
+		if _, err := n.Rehearse(deny(t, "dry"), w); err != nil {
+			t.Fatalf("Rehearse: %v", err)
+		}
+	}
+
+	// The whole quota is still free.
+	for _, jti := range []string{"a", "b", "c"} {
+		wantOutcome(t, jti, writeAs(t, n, w, deny(t, jti)), OutcomeRevoked)
 	}
 }
 
@@ -217,8 +234,8 @@ func TestRepeatedLogoutUsesBoundedQuota(t *testing.T) {
 	w := &Writer{Name: "w"}
 	logout := revocation.Request{Match: match(t, "iss=i,sub=alice"), Cutoff: true}
 	// Log out 100 times per token lifetime, for six lifetimes. The quota of 17 must refuse none.
-	for range 600 {
-		wantOutcome(t, "logout", writeAs(t, n, w, logout), OutcomeRevoked)
+	for i := range 600 {
+		wantOutcome(t, fmt.Sprint("logout ", i), writeAs(t, n, w, logout), OutcomeRevoked)
 		clk.Advance(revocation.DefaultMaxTokenLifetime / 100)
 		n.tick()
 	}
@@ -248,8 +265,8 @@ func TestRequestRefusedForItsShapeUsesNoQuota(t *testing.T) {
 	wantOverQuota(t, "beyond the quota", writeAs(t, n, w, withShape(0, "z")), "iss", revocation.WriterShapes+1)
 }
 
-// A write that fails frees the shapes that it has reserved, also if it fails because only some of its shapes fit.
-// Otherwise a disk that refuses writes for a while would use up all shapes of a writer.
+// A write that fails frees the shapes that it has reserved. Otherwise a disk that refuses writes for a while would use
+// up all shapes of a writer.
 func TestFailedWriteFreesItsShapes(t *testing.T) {
 	inVirtualTime(t, testFailedWriteFreesItsShapes)
 }
@@ -290,7 +307,8 @@ func testFailedWriteFreesItsShapes(t *testing.T) {
 		wantOutcome(t, "a shape within the limit", writeAs(t, n, w, withShape(i)), want)
 	}
 
-	// A cutoff with an exemption needs two shapes. It is refused, and leaves the last one free.
+	// A request of which only some shapes fit frees them too. A cutoff with an exemption needs two shapes, so it is
+	// refused, and leaves the last one free.
 	withExemption := withShape(revocation.WriterShapes)
 	withExemption.Keep = []revocation.Match{match(t, "jti=1")}
 	for range 2 {
@@ -327,8 +345,9 @@ func TestRewrittenRecordCountsOnceAgainstQuota(t *testing.T) {
 	wantOverQuota(t, "a longer cutoff", writeAs(t, n, w, longer), "iss", 2)
 }
 
-// Writers with the same grant share one count of records, and each is refused at its own limit. A writer without a
-// limit is not counted, and each grant of a writer has a count of its own.
+// A grant is a match within which a writer may revoke, and Writer.Records limits the records under each of its grants.
+// Every grant has one count, which all writers with that grant and a limit share. Each of them is refused when the
+// count reaches its own limit.
 func TestWritersOfOneGrantShareItsQuota(t *testing.T) {
 	n := testNode(t, Config{})
 	tenant, issuer := match(t, "iss=i,tenant_id=acme"), match(t, "iss=i")
@@ -339,7 +358,8 @@ func TestWritersOfOneGrantShareItsQuota(t *testing.T) {
 	revoke := func(m string) revocation.Request { return revokeUntil(match(t, m), start.Add(time.Hour)) }
 	acme := func(jti string) revocation.Request { return revoke("iss=i,tenant_id=acme,jti=" + jti) }
 
-	// Under the tenant's grant, w1 is refused when the shared count is 2, and w2 when it is 3.
+	// Under the tenant's grant, the records of the writer without a limit are not counted. w1 is refused when the
+	// shared count is 2, and w2 when it is 3.
 	wantOutcome(t, "no quota", writeAs(t, n, unlimited, acme("a")), OutcomeRevoked)
 	wantOutcome(t, "no quota", writeAs(t, n, unlimited, acme("b")), OutcomeRevoked)
 	wantOutcome(t, "the first", writeAs(t, n, w1, acme("c")), OutcomeRevoked)
@@ -355,15 +375,19 @@ func TestWritersOfOneGrantShareItsQuota(t *testing.T) {
 		t.Errorf("Write(beyond the other grant) = %+v, want ErrQuota", r)
 	}
 
-	// A grant that is listed twice counts a record once.
-	twice := &Writer{Name: "twice", Records: 1, Grants: []revocation.Match{match(t, "iss=k"), match(t, "iss=k")}}
-	wantOutcome(t, "a grant that is there twice", writeAs(t, n, twice, revoke("iss=k,jti=a")), OutcomeRevoked)
-
 	// The tenant's records do not count under a grant for the whole issuer.
 	wantOutcome(t, "the grant of the issuer", writeAs(t, n, wholeIssuer, revoke("iss=i,jti=x")), OutcomeRevoked)
 	if r := writeAs(t, n, wholeIssuer, revoke("iss=i,jti=y")); !errors.Is(r.Err, ErrQuota) {
 		t.Errorf("Write(beyond the grant of the issuer) = %+v, want ErrQuota", r)
 	}
+}
+
+// A record counts once under a grant that its writer lists twice. Otherwise it would not fit into a quota of 1.
+func TestGrantListedTwiceCountsRecordOnce(t *testing.T) {
+	n := testNode(t, Config{})
+	twice := &Writer{Name: "twice", Records: 1, Grants: []revocation.Match{match(t, "iss=k"), match(t, "iss=k")}}
+	r := revokeUntil(match(t, "iss=k,jti=a"), start.Add(time.Hour))
+	wantOutcome(t, "a grant that is there twice", writeAs(t, n, twice, r), OutcomeRevoked)
 }
 
 // Records from other nodes are not limited by a node's quotas or by the shapes of its writers, and use up neither.
@@ -385,8 +409,7 @@ func TestReplicatedRecordsIgnoreQuotas(t *testing.T) {
 	wantOverQuota(t, "the second on b", writeAs(t, b, w, revokeUntil(match(t, "iss=i,jti=b"), at)), "iss", 1)
 }
 
-// The counts of quotas are stored with the records, so a restart or a crash resets none, and they leave the disk when
-// they expire. A node whose quota was lowered still reads all of its records.
+// The counts of quotas stay on disk for as long as their records live, so neither a restart nor a crash resets them.
 func TestQuotaCountsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	clk := clocktest.New(start)
@@ -407,12 +430,13 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 	}
 	stop()
 
-	// Restart with the same limit, with a lower one, and from the disk of the crash.
+	// Restart with the same limit, with a lower one, and from the disk of the crash. Each time the quota is still used
+	// up, and all three records are in force, even beyond the lower limit.
 	for i, limit := range []int{3, 1, 3} {
 		cfg.IssuerRecords = limit
 		cfg.Dir = []string{dir, dir, killed}[i]
 		n, stop = runNode(t, cfg)
-		wantOverQuota(t, "after a restart", writeAs(t, n, w, deny(t, "d")), "iss", limit)
+		wantOverQuota(t, fmt.Sprint("after restart ", i), writeAs(t, n, w, deny(t, "d")), "iss", limit)
 		for _, jti := range []string{"a", "b", "c"} {
 			wantStatus(t, n, claimsAt(t, start, jti), revocation.Revoked)
 		}

@@ -9,7 +9,7 @@ import (
 
 // Result is the answer to one request.
 type Result struct {
-	Outcome     Outcome
+	Outcome     Outcome                // what the request has done; 0 if Err is set
 	Rule        revocation.Rule        // the rule in force now, or the withdrawn one; zero if nothing was stored
 	Fingerprint revocation.Fingerprint // fingerprint of the requested revocation; zero if there is none
 	// UsableAfter is a time in Unix milliseconds. Tokens issued at or after it are accepted. It is 0 without a cutoff,
@@ -21,7 +21,7 @@ type Result struct {
 	Err error
 
 	notes       *[]revocation.Note        // a pointer, so that Result stays comparable
-	equivalents *[]revocation.Fingerprint // of equivalent forms of the match (1 and "1"); likewise a pointer
+	equivalents *[]revocation.Fingerprint // what Also returns; a pointer for the same reason
 }
 
 // decided reports whether the request has been carried out or refused.
@@ -42,8 +42,9 @@ func (r Result) WithNotes(notes []revocation.Note) Result {
 	return r
 }
 
-// Also returns the fingerprints of the records for equivalent forms of the match (such as 1 and "1"), if the request
-// has written a rule that rejects later logins. For revokd's own packages only.
+// Also returns the fingerprints that the written rule has besides r.Fingerprint. One rule can need several records: a
+// block of the user 1 is stored both for the number 1 and for the string "1". Also returns nil unless the rule is one
+// that rejects later logins too, as a block does (see [revocation.Standing]). For revokd's own packages only.
 func (r Result) Also() []revocation.Fingerprint {
 	if r.equivalents == nil {
 		return nil
@@ -92,10 +93,10 @@ func enumName[T ~uint8](value T, names ...string) string {
 
 // Receipt says which nodes hold a write.
 type Receipt struct {
-	Durability  Durability
-	Ack         Ack      // the acknowledgement level that was reached
-	Confirmed   []string // the names of the nodes that are known to hold the write
-	Unconfirmed []string // the names of the other voters
+	Durability  Durability // whether this node stores writes on disk or only in memory
+	Ack         Ack        // the acknowledgement level that was reached
+	Confirmed   []string   // the names of the nodes that are known to hold the write
+	Unconfirmed []string   // the names of the other voters
 	// Positions identify the write: a replica that has reached all of them holds it.
 	Positions []Position
 	// After is the consistency token for the header Revokd-After: see [Node.CheckAfter]. It is empty if nothing was
@@ -105,14 +106,14 @@ type Receipt struct {
 
 // Position identifies a record by its origin, which is one run of one node in one lane, and its sequence number there.
 type Position struct {
-	Origin replication.OriginID
-	Number uint64
+	Origin replication.OriginID // who has written the record
+	Number uint64               // the sequence number of the record within Origin
 }
 
 // WriteStats counts requests by their results.
 type WriteStats struct {
-	Revoked, Covered, AlreadyExpired, Unblocked uint64
-	Withdrawn                                   uint64
+	Revoked, Covered, AlreadyExpired, Unblocked uint64 // requests with the Outcome of that name
+	Withdrawn                                   uint64 // requests with OutcomeWithdrawn
 	Refused                                     uint64 // invalid requests, and those beyond a limit
 	Failed                                      uint64 // failures of the disk, full queues and ended contexts
 }

@@ -38,8 +38,9 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 		return nil
 	}
 
-	// A note that the request matches no token makes a logout report an error. Reports of other credentials could be
-	// forged to cause that, so the note is added only if reliablyShows finds the same without them.
+	// A note that the request matches no token makes a logout report an error. The statistics in tokenStats.all include
+	// what any client claims to have seen, so a client could lie to make the logouts of others fail. The note is
+	// therefore added only if the trusted statistics, or those that this writer has sent itself, confirm it.
 	policy := n.Policy()
 	place := revocation.Place{Match: r.Match, Also: r.Also}
 	lacksClaim := func(s *revocation.Seen) bool {

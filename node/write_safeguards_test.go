@@ -16,7 +16,7 @@ import (
 )
 
 // nodeWithStatedLifetime returns a node whose policy states that tokens without iat live that long, as --token-lifetime
-// does. 0 states nothing.
+// does. 0 states nothing. Matches and tokens need no iss there (Together), and tokens may lack iat or exp (AgesOut).
 func nodeWithStatedLifetime(t *testing.T, stated time.Duration) *Node {
 	t.Helper()
 	settings := revocation.Settings{AgesOut: true, MaxTokenLifetime: 30 * 24 * time.Hour, LifetimeWithoutIAT: stated}
@@ -177,9 +177,8 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	}
 }
 
-// A cutoff that may also reject the next login, because tokens have no iat, gets a note but needs no confirmation for
-// that. A cutoff for everybody needs only the one confirmation that it always does. A confirmation code that is not
-// needed does no harm.
+// A cutoff that may also reject the next login, because tokens have no iat, gets the note needs_iat. It asks for no
+// confirmation beyond the one that a cutoff for everybody always needs.
 func TestLockoutNeedsNoConfirmation(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
 	n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800)) // a token without iat
@@ -191,7 +190,7 @@ func TestLockoutNeedsNoConfirmation(t *testing.T) {
 		t.Fatal("Write for everybody asks for no confirmation, want a ConfirmError")
 	}
 
-	// With that code, a cutoff for one user and the one for everybody are both carried out.
+	// With that code the cutoff for everybody is carried out. So is one for a single user, which ignores the code.
 	o.Confirmation = asked.Code
 	for _, request := range []revocation.Request{{Match: match(t, "sub=1")}, {}} {
 		r := tryWrite(t, n, request, o)
@@ -226,6 +225,7 @@ func noteKinds(notes []revocation.Note) string {
 // A revocation by a claim that no token has had is carried out, with a note that lists the claims that tokens do have.
 // The node still knows those after a restart.
 func TestWriteWarnsOfClaimThatNoTokenHas(t *testing.T) {
+	// Together lets matches and tokens omit iss, and AgesOut accepts tokens that lack iat or exp.
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	cfg := Config{Dir: t.TempDir(), Clock: clocktest.New(start), Policy: policy}
 	n, stop := runNode(t, cfg)
@@ -266,10 +266,12 @@ func TestWriteWarnsOfClaimThatNoTokenHas(t *testing.T) {
 // A revocation for an id in another format than tokens have, such as an email address where they have numbers, is
 // carried out with a note that it may match nothing. The node still knows the formats after a restart.
 func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
+	// Together lets matches and tokens omit iss, and AgesOut accepts tokens that lack iat or exp.
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	cfg := Config{Dir: t.TempDir(), Clock: clocktest.New(start), Policy: policy}
 	n, stop := runNode(t, cfg)
-	// In the token that the node sees, the user (id) is a number, the tenant (tid) a UUID, and the client (azp) a word.
+	// The node falls back on the claim id for sub, on tid for tenant_id, and on azp for client_id. So in the token that
+	// it sees, the user is a number, the tenant a UUID, and the client a word.
 	n.Check(parseClaimsf(t, `{"id":1,"tid":"8f1c2f7e-6d7e-4c8c-9f53-0000000000ab","azp":"web","iat":%d}`, start.Unix()))
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
@@ -286,7 +288,7 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 			"tenant_id=8F1C2F7E-6D7E-4C8C-9F53-0000000000AC": "",
 			"tenant_id=acme": "the tenant is a UUID",
 			"client_id=app":  "",
-			"client_id=7":    "",
+			"client_id=7":    "", // where tokens have text, an id other than the user may be all digits
 		} {
 			notes := mustWrite(t, n, revocation.Request{Match: match(t, text)}).Notes()
 			if want == "" && len(notes) > 0 {
@@ -299,21 +301,31 @@ func TestWriteWarnsOfIDInAnotherFormat(t *testing.T) {
 		stop()
 		n, stop = runNode(t, cfg)
 	}
+	stop()
+}
 
-	// If tokens have an email claim, a second note suggests revoking by that.
+// If a revocation gives an email address as the user, and tokens have it in the claim email instead, a second note
+// suggests revoking by that claim.
+func TestWriteForEmailAddressSuggestsEmailClaim(t *testing.T) {
+	// Together lets matches and tokens omit iss, and AgesOut accepts tokens that lack iat or exp.
+	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
+	n := testNode(t, Config{Clock: clocktest.New(start), Policy: policy})
+
+	// In the tokens that the node sees, the user (id or sub) is a number.
+	n.Check(parseClaimsf(t, `{"id":1,"iat":%d}`, start.Unix()))
 	n.Check(parseClaimsf(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
 	notes := mustWrite(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes()
 	if noteKinds(notes) != "form_not_seen several_claims" ||
 		!strings.Contains(notes[1].Message, "--match email=VALUE") {
 		t.Errorf("notes = %+v, want form_not_seen, and several_claims that suggests the email claim", notes)
 	}
-	stop()
 }
 
 // Tokens without iat all look as if they were issued before every cutoff. So "log out everywhere" is stored, but
 // promises no time for the next login until the policy states how long those tokens live.
 func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	everywhere := revocation.Request{Match: match(t, "sub=1")}
+	// Together lets matches and tokens omit iss, and AgesOut accepts tokens that lack iat or exp.
 	policy := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 	n := testNode(t, Config{Policy: policy, Clock: clocktest.New(start)})
 
@@ -332,8 +344,11 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	if r := mustWrite(t, n, everywhere); r.UsableAfter == 0 {
 		t.Errorf("Write with a stated lifetime = %+v, want a UsableAfter", r)
 	}
+}
 
-	// The logout is also carried out if only some tokens have iat.
+// "Log out everywhere" is not refused on a node that has seen tokens both with and without iat.
+func TestCutoffIsCarriedOutIfOnlySomeTokensHaveIAT(t *testing.T) {
+	everywhere := revocation.Request{Match: match(t, "sub=1")}
 	mixed := testNode(t, Config{Clock: clocktest.New(start)})
 	mixed.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
 	mixed.Saw(parseClaimsf(t, `{"sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
@@ -415,7 +430,7 @@ func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 		member("new and dead", cluster.Dead, true), member("old", cluster.Alive, false),
 		member("old and dead", cluster.Dead, false), member("old without a vote", cluster.Suspect, false),
 		member("old and gone", cluster.Left, false),
-	}, false)
+	}, false /* not the withdrawal of a session or jti */)
 	want := []string{"old", "old and dead", "never seen", "old without a vote"}
 	e, ok := errors.AsType[*EarlierNodeError](err)
 	if !errors.Is(err, ErrEarlierNode) || !ok {
@@ -431,8 +446,9 @@ func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
 	}
 
 	// Release 0.4 supports withdrawals, but not those of a session.
+	const ofSession = true
 	earlier := []cluster.Member{member("0.4", cluster.Alive, true)}
-	if err := checkWithdrawalSupport(nil, earlier, true); !errors.Is(err, ErrEarlierNode) {
+	if err := checkWithdrawalSupport(nil, earlier, ofSession); !errors.Is(err, ErrEarlierNode) {
 		t.Errorf("checkWithdrawalSupport(a session, with a node of 0.4) = %v, want ErrEarlierNode", err)
 	}
 }

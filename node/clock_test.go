@@ -32,6 +32,7 @@ func TestBlockOutranksEarlierUnblockFromFastClock(t *testing.T) {
 		Cluster: &ClusterConfig{},
 	}
 	m.start("a", cfg)
+	// Give b the list of voters that mesh.start has given to a.
 	m.nodes["b"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 	m.link("a", "b")
 	m.waitCaughtUp()
@@ -151,7 +152,7 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 
 	// Two minutes after the jump, a deny is still not dated two hours ahead.
 	c.wallOffset.Store(int64(2 * time.Hour))
-	a.tick()
+	a.tick() // notices the jump
 	c.timePassed.Store(int64(2 * time.Minute))
 	r := revocation.Request{Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	plan, err := a.plan(r, nil, a.tick())
@@ -162,22 +163,22 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 		t.Errorf("the record is dated %s ahead, want at most %s", ahead, revocation.MaxAheadAbsolute+2*time.Minute)
 	}
 
-	wantCutoffRefused := func() {
+	wantCutoffRefused := func(when string) {
 		t.Helper()
 		_, err := a.plan(revocation.Request{Match: match(t, "iss=i,sub=alice")}, nil, a.tick())
 		state := a.Status().Clock
 		if !errors.Is(err, ErrClock) || !strings.Contains(state, "jumped") {
-			t.Errorf("plan(a cutoff) = %v with the clock state %q, want ErrClock and \"jumped\"", err, state)
+			t.Errorf("plan(a cutoff, %s) = %v with the clock state %q, want ErrClock and \"jumped\"", when, err, state)
 		}
 		if !strings.Contains(err.Error(), state) {
-			t.Errorf("plan(a cutoff) = %v, want the clock state %q in it", err, state)
+			t.Errorf("plan(a cutoff, %s) = %v, want the clock state %q in it", when, err, state)
 		}
 	}
-	wantCutoffRefused()
+	wantCutoffRefused("after the jump")
 	c.wallOffset.Store(0) // the clock seems right again, but nobody confirms that
-	wantCutoffRefused()
+	wantCutoffRefused("after the jump back")
 	c.timePassed.Store(int64(4 * time.Minute))
-	wantCutoffRefused()
+	wantCutoffRefused("two minutes later")
 }
 
 // readyLog is a log output that inspects a node at the moment when it logs that it is ready.
@@ -231,7 +232,7 @@ func TestNodeStartedWithWrongClockRefusesWrites(t *testing.T) {
 	withOwnTimes := revocation.Request{
 		Match: match(t, "iss=i,jti=1"), ExpiresAt: time.Now().Add(3 * time.Hour).UnixMilli(),
 	}
-	for range 20 {
+	for range 20 { // repeated, because the refusal must hold whether or not a has compared its clock yet
 		for _, r := range []revocation.Request{cutoff[0], withOwnTimes} {
 			results, _, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal})
 			if !errors.Is(err, ErrClock) && !errors.Is(results[0].Err, ErrClock) {
@@ -302,7 +303,7 @@ func TestSkewedNodeRefusesWritesUntilAPeerAgrees(t *testing.T) {
 			return err
 		}
 
-		c.wallOffset.Store(int64(-50 * time.Second)) // too small to count as a jump
+		c.wallOffset.Store(int64(-50 * time.Second)) // beyond maxClockSkew, but too small to count as a jump
 		m.waitUntil("a knows that its clock is off", a.members.clockSkewed.Load)
 		wantRefused := func(when string) {
 			t.Helper()
@@ -435,7 +436,7 @@ func TestSuspendedMachineBecomesStale(t *testing.T) {
 		t.Fatalf("Check(just after the partition) = %+v, want active", v)
 	}
 
-	// The machine wakes up 31 seconds later.
+	// The machine wakes up 31 seconds later, which exceeds the default MaxStaleness of 30 seconds.
 	nowBefore := a.Now()
 	clk.shift.Store(int64(31 * time.Second))
 	m.waitUntil("a is stale", func() bool {

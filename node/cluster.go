@@ -57,7 +57,7 @@ type ClusterConfig struct {
 
 const (
 	sessionCheckInterval  = 250 * time.Millisecond // how often missing sessions are dialed
-	dialTimeout           = 5 * time.Second
+	dialTimeout           = 5 * time.Second        // for opening a stream to a peer
 	minDialBackoff        = 250 * time.Millisecond // after the first failure; it doubles up to maxDialBackoff
 	maxDialBackoff        = 2 * time.Second
 	noSessionWarnDelay    = 3 * time.Second // how long a member may be unreachable before the first warning
@@ -87,7 +87,8 @@ type membership struct {
 	gossip    *cluster.Members // nil without gossip
 	datagrams *datagramQueues  // nil without gossip
 
-	// Once begin has returned, only votersLoop uses machine, proposalResults, lastProposalID and lastAutoProposal.
+	// Once restoreVoters has returned, only votersLoop uses machine, proposalResults, lastProposalID and
+	// lastAutoProposal.
 	machine          *voters.Machine               // the consensus on the list of voters
 	dialWake         chan struct{}                 // wakes sessionsLoop, as when gossip changes the member list
 	events           chan voters.Event             // messages from peers
@@ -101,7 +102,7 @@ type membership struct {
 	clockOffset      atomic.Int64 // time.Duration by which the cluster's median clock is ahead of this node's
 	clockCorrection  atomic.Int64 // time.Duration that Node.tick adds to the wall clock
 	clockSkewed      atomic.Bool  // clockOffset exceeds maxClockSkew, so writes are refused
-	lastRefusedCount uint64       // count of refused peer records when reportRefused, its only user, last ran
+	lastRefusedCount uint64       // refused peer records at the last logRefusedRecords, its only user
 	clockAgreed      atomic.Bool  // the wall clock has agreed with a peer's since the start
 	clockJumped      atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
 	policiesKnown    atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
@@ -233,7 +234,7 @@ func (n *Node) Alone() bool {
 	return m.cfg.BootstrapExpect == 1 && c.Number <= 1 && c.Losses == 0 && len(c.Voters) <= 1 && !m.hadPeers.Load()
 }
 
-// reportRefused logs why records from peers were refused. While that goes on, this node grows more and more stale.
+// logRefusedRecords logs why records from peers were refused. While that goes on, this node grows more and more stale.
 func (m *membership) reportRefused() {
 	s := m.n.Status().Replication
 	if s.Refused != m.lastRefusedCount {

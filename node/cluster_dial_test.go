@@ -45,7 +45,7 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 			{takes: 0, backoff: minDialBackoff},
 		} {
 			takes = step.takes
-			m.dialAndServe(t.Context(), "b", "b:7950", d)
+			m.dialAndServe(t.Context(), "b", "b:7950", d) // the fake dial ignores the address
 			// With jitter, the pause is between half of the backoff and all of it.
 			if pause := d.nextAttempt - cfg.Clock.Mono(); pause < step.backoff/2 || pause > step.backoff {
 				t.Errorf("dial %d: pause = %s, want %s to %s", i, pause, step.backoff/2, step.backoff)
@@ -61,19 +61,25 @@ func TestDialBacksOffUnlessTimedOut(t *testing.T) {
 	})
 }
 
-// In a large cluster each node wants few sessions, which are mutual and include every voter, even a dead one. Every
-// node is still reached in three hops. A small cluster is fully connected.
-func TestNeighboursAreFewMutualAndReachEveryone(t *testing.T) {
-	t.Parallel()
-
-	// Of 200 members, n003 and n100 vote, and n007 and n100 are dead.
+// numberedMembers returns count live members named n000, n001 and so on.
+func numberedMembers(count int) []cluster.Member {
 	var members []cluster.Member
-	for i := range 200 {
+	for i := range count {
 		members = append(members, cluster.Member{
 			Name: fmt.Sprintf("n%03d", i), Status: cluster.Alive,
 			Meta: cluster.Meta{APIAddr: "a", State: cluster.Ready},
 		})
 	}
+	return members
+}
+
+// In a large cluster the sessions form a sparse graph that still reaches every node in three hops. Each session is
+// wanted by both of its ends, and each node wants one with every voter, even a dead one.
+func TestLargeClusterIsConnectedByFewSessions(t *testing.T) {
+	t.Parallel()
+
+	// Of 200 members, n003 and n100 vote, and n007 and n100 are dead.
+	members := numberedMembers(200)
 	members[7].Status = cluster.Dead
 	members[100].Status = cluster.Dead
 	config := voters.Config{Number: 1, Voters: []voters.Voter{{Name: "n003"}, {Name: "n100"}}}
@@ -112,8 +118,14 @@ func TestNeighboursAreFewMutualAndReachEveryone(t *testing.T) {
 	if len(hops) != 199 {
 		t.Fatalf("%d members are reached, want all but the dead one that does not vote", len(hops))
 	}
+}
 
-	if list := neighbours(members[:10], voters.Config{}, "n001"); len(list) != 8 {
+// In a small cluster a node wants a session with every other live member, even if none of them votes.
+func TestSmallClusterIsFullyConnected(t *testing.T) {
+	t.Parallel()
+	members := numberedMembers(10)
+	members[7].Status = cluster.Dead
+	if list := neighbours(members, voters.Config{}, "n001"); len(list) != 8 {
 		t.Fatalf("neighbours(in a cluster of 10) has %d members, want the 8 other live ones", len(list))
 	}
 }

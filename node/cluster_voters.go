@@ -29,7 +29,7 @@ const (
 	metaHistory = "voters.history"
 )
 
-// begin restores the voters' state machine from the journal.
+// restoreVoters restores the voters' state machine from the journal.
 func (m *membership) begin() error {
 	var state, history []byte
 	if m.n.journal != nil {
@@ -53,7 +53,8 @@ func (m *membership) begin() error {
 	return nil
 }
 
-// singleNode reports whether this node was bootstrapped as a cluster of one, and no other node is or was a voter.
+// isSingleNodeCluster reports whether this node was bootstrapped as a cluster of one, and no other node is or was a
+// voter.
 func (m *membership) singleNode() bool {
 	alone := func(c voters.Config) bool {
 		return c.IsZero() || len(c.Voters) == 1 && c.Voters[0].Name == m.n.cfg.Name
@@ -240,8 +241,8 @@ func (m *membership) persist(ctx context.Context, p voters.Persist) error {
 	return nil
 }
 
-// receive queues a peer's message for the voters' state machine. If the queue is full, the message is dropped and the
-// sender retransmits it.
+// queueVoterMessage queues a peer's message for the voters' state machine. If the queue is full, the message is dropped
+// and the sender retransmits it.
 func (m *membership) receive(from string, data []byte) {
 	select {
 	case m.events <- voters.Received{From: from, Data: data}:

@@ -306,12 +306,7 @@ func TestAcceptLossRestoresQuorum(t *testing.T) {
 			t.Fatalf("ChangeVoters(remove b, without a quorum) = %v, want ErrVoters", err)
 		}
 
-		// The loss of an unknown node or of this node cannot be accepted, but that of b can.
-		for _, name := range []string{"x", "a"} {
-			if err := a.ChangeVoters(t.Context(), VoterChange{AcceptLoss: name}, 0); !errors.Is(err, ErrVoters) {
-				t.Errorf("ChangeVoters(accept the loss of %s) = %v, want ErrVoters", name, err)
-			}
-		}
+		// Accepting the loss of b leaves a as the only voter.
 		if err := a.ChangeVoters(t.Context(), VoterChange{AcceptLoss: "b"}, 0); err != nil {
 			t.Fatalf("ChangeVoters: %v", err)
 		}
@@ -344,6 +339,23 @@ func TestAcceptLossRestoresQuorum(t *testing.T) {
 	})
 }
 
+// A node accepts neither its own loss nor that of a node that is no voter.
+func TestAcceptLossMustNameAnotherVoter(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newVotingMesh(t, []string{"a", "b"}, 2)
+		a := m.nodes["a"]
+		m.stops["b"]() // so that a has no quorum, and the loss of b could be accepted
+		m.waitUntil("b is gone", func() bool { return !a.replicator.connected("b") })
+
+		for _, name := range []string{"x", "a"} {
+			if err := a.ChangeVoters(t.Context(), VoterChange{AcceptLoss: name}, 0); !errors.Is(err, ErrVoters) {
+				t.Errorf("ChangeVoters(accept the loss of %s) = %v, want ErrVoters", name, err)
+			}
+		}
+	})
+}
+
 // A write at the default acknowledgement level waits until the node has a list of voters. A node with a new disk can
 // catch up before it has one. If it acknowledged alone, the voters would call a token Active that only this node has
 // revoked.
@@ -370,6 +382,7 @@ func TestDefaultAckWaitsForAListOfVoters(t *testing.T) {
 	m.waitUntil("b holds the write", func() bool {
 		return m.nodes["b"].Check(claimsAt(t, time.Now(), "waits")).Status == revocation.Revoked
 	})
+	// This is the list that b and c have. As with a new disk, a does not vote itself.
 	m.nodes["a"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, false)
 	write.Wait()
 	if err != nil {

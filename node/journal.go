@@ -143,7 +143,7 @@ func (n *Node) entryDeadline(b []byte) int64 {
 // An entry that another origin's record replaces stays until its deadline. Releases up to 0.5 stored no version vector
 // entry for a node's own origins, so a restart finds their last sequence numbers from the records. The exception is a
 // [revocation.Mark], of which each rotation of a refresh token writes one: those are too numerous to keep that long,
-// and markReplaced decides about them.
+// and canDropMark decides about them.
 func (n *Node) entryNeeded(b []byte) bool {
 	r, rawDot, err := parseEntry(b)
 	if err != nil {
@@ -161,7 +161,7 @@ func (n *Node) entryNeeded(b []byte) bool {
 	return !found || !replaced || !n.replicator.superseded(r, current, currentDot)
 }
 
-// deadlineOf adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
+// addSlack adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
 func (n *Node) deadlineOf(until uint32) uint32 {
 	if d := until + uint32(n.cfg.Slack/time.Second); d > until {
 		return d

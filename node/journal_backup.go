@@ -21,7 +21,7 @@ type BackupInfo struct {
 	KeyID   revocation.KeyID // the id of the cluster's first fingerprint key
 	Records int64            // the number of records, of which some may be expired or occur twice
 	Shapes  int              // the number of [revocation.Shape] definitions
-	Bytes   int64
+	Bytes   int64            // the size of the backup
 }
 
 // Backup writes all durable data to w: the records and the metadata that they need, such as the policy. Checks and

@@ -28,7 +28,7 @@ type housekeeping struct {
 	// lifetimes that nextPolicy inherits from earlier policies, which matter only if records may have expired under
 	// those. It is nil if peers have had records.
 	policyIfNeverUsed *revocation.Policy
-	// configured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
+	// nextConfigured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
 	configured *revocation.Policy
 
 	// The remaining fields say what assign has put into the batch.
@@ -163,7 +163,7 @@ func (c *compactor) run(ctx context.Context) {
 	c.sizeAfterRewrite = after.Bytes - int64(after.Records-before.Records)*entrySize
 }
 
-// markReplaced reports whether the journal can drop mark, a [revocation.Mark] of a refresh token. It can if current,
+// canDropMark reports whether the journal can drop mark, a [revocation.Mark] of a refresh token. It can if current,
 // the record in the table, is from a later rotation and is on disk. The next record of mark's origin must be on disk
 // too, because a restart may need an origin's last record to find its last sequence number.
 func (r *replicator) markReplaced(mark, current revocation.Record, markDot, currentDot replication.Dot) bool {
@@ -175,8 +175,8 @@ func (r *replicator) markReplaced(mark, current revocation.Record, markDot, curr
 	return r.core != nil && r.core.Durable(currentDot) && r.core.Durable(markDot+1)
 }
 
-// superseded reports whether the journal can drop the record older, because current, its replacement in the table, is
-// on disk. dot is the dot of current.
+// canDropReplaced reports whether the journal can drop the record older, because current, its replacement in the table,
+// is on disk. dot is the dot of current.
 //
 // If this run wrote current, the journal has it exactly as the table does. A peer's record in the table may instead be
 // the merge of two records, and a restart may need both to rebuild it. So older must then stay, unless current is a

@@ -16,7 +16,7 @@ import (
 // goroutine uses it, once the replay has filled it.
 type onDisk struct {
 	shapes      map[revocation.ShapeID]*shapeDefinition
-	keyIDs      map[string]bool // the names of the stored entries that list fingerprint keys (metaKeyID)
+	keyIDs      map[string]bool // the names of the stored entries that list fingerprint keys (metaKeyIDPrefix)
 	policy      []byte          // the stored policy, as JSON
 	time        int64           // the value of Node.Now last stored, Unix milliseconds
 	slackStored bool            // metaSlack is stored
@@ -37,8 +37,8 @@ type shapeDefinition struct {
 	idleSince int64
 }
 
-// definitionRetention is how long the definition of a shape stays on disk after its last live record. That is longer
-// than any journal file outlives its records, even if the clock goes back by a month.
+// shapeDefinitionRetention is how long the definition of a shape stays on disk after its last live record. That is
+// longer than any journal file outlives its records, even if the clock goes back by a month.
 const definitionRetention = 33 * 24 * time.Hour
 
 // removable reports whether the definition can be removed from the disk. It is called while the table has no record

@@ -146,7 +146,7 @@ func appendOrigin(b []byte, o replication.Origin) []byte {
 	return append(b, o.Node...)
 }
 
-// The flags of a stored origin. They share a word with Origin.Sealed.
+// These bits store the fields Partial and Fenced of a [replication.Origin], in the same word as its field Sealed.
 const (
 	originPartial = 1 << 63
 	originFenced  = 1 << 62

@@ -89,7 +89,7 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 		// make 3071, so one more run may write. Later ones must first stay up for a minute.
 		simulateRuns(3070)
 		wantSuccess(revokeAt(restart(), "last"))
-		for range 2 {
+		for range 2 { // another restart does not end the pause
 			a = restart()
 			err := revokeAt(a, "refused")
 			why := fmt.Sprint(a.Ready())

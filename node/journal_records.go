@@ -16,8 +16,8 @@ const maxUnwrittenBytes = 64 << 20
 
 // recordWrite is the state of a journal batch with records.
 type recordWrite struct {
-	// token is the serial number of the write (replication.JournalWrite.Token), which is reported as durable when the
-	// batch is. It is 0 if the batch must not count as durable yet.
+	// writeSerial is the serial number of the write (replication.JournalWrite.Token), which is reported as durable when
+	// the batch is. It is 0 if the batch must not count as durable yet.
 	token    uint64
 	vector   []replication.VectorEntry // the version vector entries to store with the records
 	shapes   []revocation.ShapeID      // the shapes of the records, each once
@@ -128,8 +128,8 @@ func (r *replicator) enqueue(b *journal.Batch) {
 	}
 }
 
-// flush hands the backlog to the journal and starts a commit, because the state machine may already have asked for an
-// fsync of these batches. r.mu must be held.
+// flushBacklog hands the backlog to the journal and starts a commit, because the state machine may already have asked
+// for an fsync of these batches. r.mu must be held.
 func (r *replicator) flush() {
 	if len(r.backlog) > 0 {
 		r.drainBacklog()
@@ -204,8 +204,8 @@ func (r *replicator) finishBatch(b *journal.Batch, err error) {
 	}
 }
 
-// markDurable tells the state machine and the waiting writes that all journal writes up to token are durable. r.mu must
-// be held.
+// markDurable tells the state machine and the waiting writes that all journal writes up to the serial number token
+// are durable. r.mu must be held.
 func (r *replicator) markDurable(token uint64) {
 	if token > r.lastDurable {
 		r.lastDurable = token

@@ -30,6 +30,7 @@ func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
 		m.names = []string{"a", "b"}
 		m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
+		// Give b the list of voters that mesh.start has given to a.
 		m.nodes["b"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
 		m.link("a", "b")
 		m.waitCaughtUp()
@@ -157,40 +158,56 @@ func TestBacklogDrainsWithoutNewRecords(t *testing.T) {
 	})
 }
 
+// openPausedSession pretends that the disk of n is far behind, so that n stops reading from its sessions, and opens a
+// session with the named peer. end cancels the session and waits until it has ended.
+func openPausedSession(t *testing.T, n *Node, peer string) (end func()) {
+	t.Helper()
+	r := n.replicator
+	r.mu.Lock()
+	r.unwrittenBytes = maxUnwrittenBytes + 100
+	r.mu.Unlock()
+
+	a, b := newStreamPair()
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- n.Session(ctx, a, SessionPeer{Name: peer}) }()
+	if err := b.Send(nil); err != nil { // receiveLoop pauses only when it has a message
+		t.Fatalf("Send: %v", err)
+	}
+	for !r.connected(peer) {
+		time.Sleep(time.Millisecond) // between polls
+	}
+
+	// The test cannot observe that receiveLoop waits for the disk, so the sleep gives it time to get there.
+	time.Sleep(10 * time.Millisecond)
+	return func() {
+		cancel()
+		<-ended
+	}
+}
+
 // While the disk is far behind, the node stops reading from its sessions. A session that is cancelled then ends without
-// waiting for the disk, and the pause does not count as silence of the other peers.
-func TestBackpressureNeitherBlocksNorTimesOutSessions(t *testing.T) {
+// waiting for the disk.
+func TestCancelledSessionDoesNotWaitForTheDisk(t *testing.T) {
+	t.Parallel()
+	n, stop := runNode(t, Config{Clock: clocktest.New(start), Cluster: &ClusterConfig{StartAlone: true}})
+	defer stop()
+
+	end := openPausedSession(t, n, "x")
+	end() // hangs if the session waits for the disk, which never catches up
+}
+
+// While the disk is far behind, the node stops reading from its sessions. That pause does not count as silence of the
+// peers, so their sessions do not time out.
+func TestBackpressureDoesNotTimeOutSessions(t *testing.T) {
 	clk := clocktest.New(start)
 	n, stop := runNode(t, Config{Clock: clk, Cluster: &ClusterConfig{StartAlone: true}})
 	defer stop()
 	r := n.replicator
-	openSession := func(name string) (end func(), ended chan error) {
-		a, b := newStreamPair()
-		ctx, cancel := context.WithCancel(t.Context())
-		ended = make(chan error, 1)
-		go func() { ended <- n.Session(ctx, a, SessionPeer{Name: name}) }()
-		if err := b.Send(nil); err != nil {
-			t.Fatalf("Send: %v", err)
-		}
-		return cancel, ended
-	}
-
-	// Pretend that the disk is far behind, and open two sessions.
-	r.mu.Lock()
-	r.unwrittenBytes = maxUnwrittenBytes + 100
-	r.mu.Unlock()
-	end, ended := openSession("x")
-	endOther, otherEnded := openSession("y")
-	defer func() { endOther(); <-otherEnded }()
-	for ok := false; !ok; time.Sleep(time.Millisecond) { // between polls
-		ok = r.connected("x") && r.connected("y")
-	}
-
-	// Session x ends although its receiveLoop waits for the disk. The test cannot observe that wait, so the sleep gives
-	// both loops time to reach it.
-	time.Sleep(10 * time.Millisecond)
-	end()
-	<-ended
+	endOther := openPausedSession(t, n, "x")
+	end := openPausedSession(t, n, "y")
+	defer end()
+	endOther() // wakes the receiveLoop of y too, which must go on waiting
 
 	// After more than the timeout, a finished batch brings the unwritten bytes back under the limit. Session y must
 	// survive.

@@ -369,8 +369,8 @@ func (d *replayState) distrustVector() (origins []replication.Origin) {
 	return origins
 }
 
-// replicationState returns the arguments of [replicator.begin] for the node with the given name. deadline adds the
-// slack to a retention time, and latest has the result for the longest-lived record of each origin, by index.
+// replicationState returns the arguments of [replicator.initStateMachine] for the node with the given name. deadline
+// adds the slack to a retention time, and latest has the result for the longest-lived record of each origin, by index.
 //
 // Only the records that the stored version vector covers count as present. The exception is an origin that the
 // journal's owner wrote with a release up to 0.5. It is not marked Partial and has no entry in the vector, but each of

@@ -16,11 +16,12 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// Every kind of rule gives the same verdicts after a restart as before it. No run reuses a dot of an earlier one.
+// Every kind of rule survives restarts: it gives the same verdicts as before, and its records keep dots that no later
+// run reuses.
 func TestEveryRuleSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
-	clk.Advance(time.Millisecond)
+	clk.Advance(time.Millisecond) // so that the rules are later than the tokens, which are issued at start
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 
 	// Write one rule of each kind.
@@ -108,15 +109,22 @@ func tableDots(t *testing.T, n *Node) map[uint64]bool {
 	return seen
 }
 
-// A data directory cannot be opened while another node uses it, nor with another fingerprint key.
-func TestNewRefusesLockedDirectoryAndWrongKey(t *testing.T) {
+// A data directory cannot be opened while another node uses it.
+func TestNewRefusesADirectoryInUse(t *testing.T) {
 	dir := t.TempDir()
 	_, stop := runNode(t, Config{Dir: dir})
+	defer stop()
 	if _, err := New(Config{Name: "n2", Key: testKey, Dir: dir}); !errors.Is(err, journal.ErrLocked) {
 		t.Fatalf("New(a directory in use) = %v, want ErrLocked", err)
 	}
+}
 
+// A data directory cannot be opened with another fingerprint key than the one that it was created with.
+func TestNewRefusesTheDirectoryOfAnotherKey(t *testing.T) {
+	dir := t.TempDir()
+	_, stop := runNode(t, Config{Dir: dir}) // uses testKey
 	stop()
+
 	if _, err := New(Config{Name: "n1", Key: revocation.Key{9}, Dir: dir}); !errors.Is(err, journal.ErrKeyMismatch) {
 		t.Fatalf("New(another key) = %v, want ErrKeyMismatch", err)
 	}
@@ -170,7 +178,7 @@ func TestWrongClockAtRestartLosesNoRevocation(t *testing.T) {
 		// A day later it has expired.
 		clk.Advance(24 * time.Hour)
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-		clk.Advance(11 * time.Minute) // until the node believes the clock
+		clk.Advance(11 * time.Minute) // a started node believes its clock after ten minutes
 		n.tick()
 		n.table.Sweep(n.Now())
 		if items := n.Status().Table.Items; items != 0 {
@@ -212,7 +220,7 @@ func TestClockJumpsDoNotExpireRecordsEarly(t *testing.T) {
 	} {
 		dir, clk := t.TempDir(), clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-		mustWrite(t, n, deny(t, "j1"))
+		mustWrite(t, n, deny(t, "j1")) // revokes aliceToken for an hour
 
 		// The clock jumps at minutes 3, 10, 17 and so on, until the jumps are used up. wrong is their sum.
 		wrong := time.Duration(0)
@@ -248,7 +256,7 @@ func TestRepeatedRestartsWithWrongClockExpireNothingEarly(t *testing.T) {
 	const day = 24 * time.Hour
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	mustWrite(t, n, deny(t, "j1"))
+	mustWrite(t, n, deny(t, "j1")) // revokes aliceToken for an hour
 	runExpiry(t, n)
 	stop()
 
@@ -304,15 +312,15 @@ func TestClockBehindStoredTimeRefusesCutoffs(t *testing.T) {
 	}
 }
 
-// A clock that is behind does not overwrite the time on disk, so later starts still notice that it is wrong.
+// A clock that went back while the node was down does not overwrite the time on disk. So every later start still
+// notices that the clock is behind, and refuses cutoffs.
 func TestWrongClockDoesNotRewindStoredTime(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	runExpiry(t, n)
+	runExpiry(t, n) // stores the right time on disk
 	stop()
 
-	// The clock goes back while the node is down.
 	clk.Jump(-30 * 24 * time.Hour)
 	for range 3 {
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
@@ -327,13 +335,22 @@ func TestWrongClockDoesNotRewindStoredTime(t *testing.T) {
 		}
 		stop()
 	}
+}
 
-	// The clock goes back while the node runs.
-	clk.Jump(30 * 24 * time.Hour)
+// A clock that goes back while the node runs does not overwrite the time on disk, so the next start notices that the
+// clock is behind.
+func TestClockJumpDoesNotRewindStoredTime(t *testing.T) {
+	t.Parallel()
+	dir, clk := t.TempDir(), clocktest.New(start)
+	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
+	runExpiry(t, n) // stores the right time on disk
+	stop()
+
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	clk.Jump(-30 * 24 * time.Hour)
-	runExpiry(t, n)
+	runExpiry(t, n) // must not store the wrong time
 	stop()
+
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	if s := n.Status().Clock; !strings.Contains(s, "behind") {
@@ -347,7 +364,7 @@ func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	mustWrite(t, n, deny(t, "j1"))
+	mustWrite(t, n, deny(t, "j1")) // revokes aliceToken for an hour
 	wantShapes := func(count int, when string) {
 		t.Helper()
 		if got := len(n.journal.Keys(metaShape)); got != count {
@@ -395,7 +412,7 @@ func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	clk.Advance(11 * time.Minute)
+	clk.Advance(11 * time.Minute) // a started node believes its clock after ten minutes
 	runExpiry(t, n)
 	wantShapes(0, "after a start that found no record with the shape")
 }
@@ -421,7 +438,7 @@ func TestOriginsAreForgottenWithTheirRecords(t *testing.T) {
 	// The records expire and are removed from the disk.
 	clk.Advance(3 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-	clk.Advance(11 * time.Minute) // until the node believes the clock
+	clk.Advance(11 * time.Minute) // a started node believes its clock after ten minutes
 	n.tick()
 	for range 2 { // the file is closed, then sorted by expiry
 		if err := n.journal.Expire(t.Context(), n.Now()/1000); err != nil {
@@ -500,10 +517,11 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 	// Block the user, and then shorten the block to an hour.
 	user := match(t, "iss=i,sub=alice")
 	long := mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: user}).Rule
+	// Keep a copy of the long block's record, to deliver it again later.
 	longRecord := n.table.Record(revocation.Revocation{
 		Match: user, Shape: *long.Shape, Class: long.Class, Value: long.Value, ExpiresAt: long.ExpiresAt,
 	})
-	clk.Advance(time.Second)
+	clk.Advance(time.Second) // of two blocks, the later one wins
 	mustWrite(t, n,
 		revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: start.Add(time.Hour).UnixMilli()})
 
@@ -513,7 +531,7 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 		runExpiry(t, n)
 		stop()
 		n, stop = runNode(t, Config{Dir: dir, Clock: clk})
-		clk.Advance(11 * time.Minute)
+		clk.Advance(11 * time.Minute) // a started node believes its clock after ten minutes
 		runExpiry(t, n)
 	}
 	defer func() { stop() }()
@@ -525,59 +543,71 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 		t.Fatalf("Merge: %v", err)
 	}
 	wantStatus(t, n, c, revocation.Active)
+}
 
-	// The journal would keep the long block's entry for its retention time plus the default slack.
-	const slackSeconds = 600
-	want := int64(longRecord.RetainUntil()) + slackSeconds
-	if until := n.entryDeadline(ignoreErr(appendEntry(nil, longRecord, 0))); until != want {
-		t.Errorf("entryDeadline(the long block) = %d, want %d", until, want)
+// The journal keeps an entry until its record's retention time plus the slack has passed.
+func TestEntryDeadlineIncludesTheSlack(t *testing.T) {
+	t.Parallel()
+	n := testNode(t, Config{})
+	user := match(t, "iss=i,sub=alice")
+	rule := mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: user}).Rule
+	block := n.table.Record(revocation.Revocation{
+		Match: user, Shape: *rule.Shape, Class: rule.Class, Value: rule.Value, ExpiresAt: rule.ExpiresAt,
+	})
+
+	const slackSeconds = 600 // the default
+	want := int64(block.RetainUntil()) + slackSeconds
+	if until := n.entryDeadline(ignoreErr(appendEntry(nil, block, 0))); until != want {
+		t.Errorf("entryDeadline(a block) = %d, want %d", until, want)
 	}
 }
 
 // ignoreErr returns v and drops the error.
 func ignoreErr[T any](v T, _ error) T { return v }
 
+// runWithSlack runs a node in dir until it is ready or has failed, and returns the result of Run.
+func runWithSlack(t *testing.T, dir string, slack time.Duration) error {
+	t.Helper()
+	n, err := New(Config{
+		Name: "n1", Key: testKey, Dir: dir, Clock: clocktest.New(start), Slack: slack,
+		Store: ttlstore.Config{Heap: true},
+	})
+	if err != nil {
+		t.Fatalf("New: %v", err)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- n.Run(ctx) }()
+	for deadline := time.After(20 * time.Second); ; {
+		select {
+		case err = <-done:
+			done <- err
+		case <-deadline:
+			t.Fatal("after 20 s the node is not ready and Run has not returned, want one of them")
+		case <-time.After(time.Millisecond):
+			if len(n.Ready()) > 0 {
+				continue
+			}
+		}
+		break
+	}
+
+	cancel()
+	err = <-done
+	if err := n.Close(); err != nil {
+		t.Errorf("Close: %v", err)
+	}
+	return err
+}
+
 // A data directory keeps the slack that it was created with. With another one, the table and the journal's files, which
 // are sorted by expiry, would disagree on what has expired.
 func TestJournalRefusesAnotherSlack(t *testing.T) {
 	t.Parallel()
-	dir, clk := t.TempDir(), clocktest.New(start)
+	dir := t.TempDir()
 
-	// runWithSlack runs a node in dir until it is ready or has failed, and returns the result of Run.
-	runWithSlack := func(slack time.Duration) error {
-		n, err := New(Config{
-			Name: "n1", Key: testKey, Dir: dir, Clock: clk, Slack: slack, Store: ttlstore.Config{Heap: true},
-		})
-		if err != nil {
-			t.Fatalf("New: %v", err)
-		}
-
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan error, 1)
-		go func() { done <- n.Run(ctx) }()
-		for deadline := time.After(20 * time.Second); ; {
-			select {
-			case err = <-done:
-				done <- err
-			case <-deadline:
-				t.Fatal("after 20 s the node is not ready and Run has not returned, want one of them")
-			case <-time.After(time.Millisecond):
-				if len(n.Ready()) > 0 {
-					continue
-				}
-			}
-			break
-		}
-
-		cancel()
-		err = <-done
-		if err := n.Close(); err != nil {
-			t.Errorf("Close: %v", err)
-		}
-		return err
-	}
-
-	// The first run fixes the slack. 0 stands for the default.
+	// The first run fixes the slack. 0 stands for the default, which is 10 minutes.
 	for _, c := range []struct {
 		slack   time.Duration
 		refused bool
@@ -588,15 +618,19 @@ func TestJournalRefusesAnotherSlack(t *testing.T) {
 		{slack: time.Hour, refused: true},
 		{slack: 20 * time.Minute, refused: false},
 	} {
-		if err := runWithSlack(c.slack); errors.Is(err, ErrSlack) != c.refused || !c.refused && err != nil {
+		if err := runWithSlack(t, dir, c.slack); errors.Is(err, ErrSlack) != c.refused || !c.refused && err != nil {
 			t.Errorf("Run(slack %s) = %v, want ErrSlack: %t, and no other error", c.slack, err, c.refused)
 		}
 	}
+}
 
-	// A directory of an earlier release has no stored slack, and counts as having the default. Make one by deleting the
-	// entry.
-	dir = t.TempDir()
-	if err := runWithSlack(0); err != nil {
+// A data directory of an earlier release has no stored slack, and counts as created with the default one.
+func TestJournalWithoutStoredSlackNeedsTheDefault(t *testing.T) {
+	t.Parallel()
+
+	// Make such a directory: run a node once, and then delete the slack from its journal with an entry without value.
+	dir := t.TempDir()
+	if err := runWithSlack(t, dir, 0); err != nil {
 		t.Fatalf("Run(a new directory): %v", err)
 	}
 	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: entrySize, KeyID: uint64(testKey.ID())})
@@ -617,10 +651,10 @@ func TestJournalRefusesAnotherSlack(t *testing.T) {
 		t.Fatalf("stop and close the journal: %v", err)
 	}
 
-	if err := runWithSlack(time.Minute); !errors.Is(err, ErrSlack) {
+	if err := runWithSlack(t, dir, time.Minute); !errors.Is(err, ErrSlack) {
 		t.Errorf("Run(an old directory, slack 1m) = %v, want ErrSlack", err)
 	}
-	if err := runWithSlack(0); err != nil {
+	if err := runWithSlack(t, dir, 0); err != nil {
 		t.Errorf("Run(an old directory, default slack) = %v, want nil", err)
 	}
 }

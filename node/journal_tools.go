@@ -15,22 +15,22 @@ type Damage = journal.Damage
 // JournalReport describes the journal in a directory. It counts the records in the files, so a revocation that was
 // repeated, or a block, unblock or withdrawal, counts twice until the older record is removed.
 type JournalReport struct {
-	Dir         string
-	KeyID       revocation.KeyID
-	Incarnation string // the id of the data directory, which a repair or a restore changes
-	Files       int
-	Bytes       int64
-	Torn        int64 // bytes of a torn, unacknowledged last write, which the next start removes
-	Records     int64
-	Live        int64 // records whose deadline, including the slack, has not passed
-	Expired     int64
-	Unusable    int64 // records that cannot be parsed, or live ones whose list of claim names is lost
-	Shapes      int   // readable definitions of a [revocation.Shape]
+	Dir         string           // the directory that was read
+	KeyID       revocation.KeyID // the id of the cluster's first fingerprint key
+	Incarnation string           // the id of the data directory, which a repair or a restore changes
+	Files       int              // the number of files that were read
+	Bytes       int64            // their total size
+	Torn        int64            // bytes of a torn, unacknowledged last write, which the next start removes
+	Records     int64            // all records in the files
+	Live        int64            // records whose deadline, including the slack, has not passed
+	Expired     int64            // records whose deadline has passed
+	Unusable    int64            // records that cannot be parsed, or live ones whose list of claim names is lost
+	Shapes      int              // readable definitions of a [revocation.Shape]
 
 	Oldest, Newest   time.Time // the earliest and latest time when live records were made; zero if unknown
 	Earliest, Latest time.Time // the earliest and latest ExpiresAt of live records; zero if there are none
 
-	Damage []Damage
+	Damage []Damage // the parts that cannot be read
 }
 
 // Whole reports whether the journal has neither damage nor unusable records, so that a node can start with it.
@@ -41,7 +41,7 @@ type JournalRecord struct {
 	Fingerprint string    // hex
 	Rule        string    // the name of its [revocation.Class], or "part": see [revocation.Record.IsPart]
 	Since       time.Time // time when it was made, or its cutoff; zero if the rule has none
-	ExpiresAt   time.Time
+	ExpiresAt   time.Time // when the record expires, not counting the slack
 }
 
 // DescribeJournal reads the journal in a directory without changing it. A node may be using it. now is the time of the
@@ -130,7 +130,7 @@ func pastRetention(r revocation.Record, slack time.Duration, now time.Time) bool
 	return time.Unix(int64(r.RetainUntil()), 0).Add(slack).Before(now)
 }
 
-// count adds one record to the report. shapes has the shapes that the journal defines.
+// addRecord adds one record to the report. shapes has the shapes that the journal defines.
 func (j *JournalReport) count(
 	r revocation.Record, slack time.Duration, now time.Time, shapes map[revocation.ShapeID]bool,
 ) {
@@ -161,7 +161,7 @@ func widenRange(from, to *time.Time, t time.Time) {
 
 // RepairReport is the result of [RepairJournal].
 type RepairReport struct {
-	Dir         string
+	Dir         string   // the directory of the journal
 	Repaired    bool     // false: there was nothing to repair, and nothing changed
 	Damage      []Damage // the parts that were lost
 	Kept        int64    // the number of records that the repaired journal has

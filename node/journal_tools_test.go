@@ -27,8 +27,8 @@ func claimsWith(t testing.TB, extra string) *revocation.Claims {
 	return c
 }
 
-// A backup of a running node, restored in another directory, revokes the same tokens. The restored node keeps the dots
-// of the records, and has a new incarnation so that it never assigns one twice.
+// A backup of a running node can be verified and restored, and the restored node revokes the same tokens. The subtests
+// share one backup.
 func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 	clk := clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clk})
@@ -44,35 +44,44 @@ func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Backup: %v", err)
 	}
-	if info.Records != 14 {
-		t.Fatalf("Backup: Records = %d, want 14", info.Records)
-	}
-	if info.Shapes != 3 {
-		t.Fatalf("Backup: Shapes = %d, want 3", info.Shapes)
-	}
-	if info.KeyID != testKey.ID() {
-		t.Fatalf("Backup: KeyID = %s, want %s", info.KeyID, testKey.ID())
-	}
-	if info.Bytes != int64(image.Len()) {
-		t.Fatalf("Backup: Bytes = %d, want the %d that were written", info.Bytes, image.Len())
-	}
 	before := tableDots(t, n)
 	incarnation := n.journal.Incarnation()
 	stop()
-	if bytes.Contains(image.Bytes(), []byte("carol")) {
-		t.Error("the backup contains a user's name, want only fingerprints")
-	}
-	if bytes.Contains(image.Bytes(), testKey[:]) {
-		t.Error("the backup contains the fingerprint key, want only its id")
-	}
 
-	// The backup is accepted only whole, and only with its key.
-	if checked, err := CheckBackup(bytes.NewReader(image.Bytes())); err != nil || checked != info {
-		t.Errorf("CheckBackup = %+v, %v; want %+v", checked, err, info)
-	}
-	if _, err := CheckBackup(bytes.NewReader(image.Bytes()[:image.Len()-1])); !errors.Is(err, journal.ErrBackup) {
-		t.Errorf("CheckBackup(without the last byte) = %v, want ErrBackup", err)
-	}
+	t.Run("Backup describes what it has written", func(t *testing.T) {
+		if info.Records != 14 {
+			t.Fatalf("Backup: Records = %d, want 14", info.Records)
+		}
+		if info.Shapes != 3 {
+			t.Fatalf("Backup: Shapes = %d, want 3", info.Shapes)
+		}
+		if info.KeyID != testKey.ID() {
+			t.Fatalf("Backup: KeyID = %s, want %s", info.KeyID, testKey.ID())
+		}
+		if info.Bytes != int64(image.Len()) {
+			t.Fatalf("Backup: Bytes = %d, want the %d that were written", info.Bytes, image.Len())
+		}
+	})
+
+	t.Run("the backup reveals no secrets", func(t *testing.T) {
+		if bytes.Contains(image.Bytes(), []byte("carol")) {
+			t.Error("the backup contains a user's name, want only fingerprints")
+		}
+		if bytes.Contains(image.Bytes(), testKey[:]) {
+			t.Error("the backup contains the fingerprint key, want only its id")
+		}
+	})
+
+	t.Run("CheckBackup accepts only the whole backup", func(t *testing.T) {
+		if checked, err := CheckBackup(bytes.NewReader(image.Bytes())); err != nil || checked != info {
+			t.Errorf("CheckBackup = %+v, %v; want %+v", checked, err, info)
+		}
+		if _, err := CheckBackup(bytes.NewReader(image.Bytes()[:image.Len()-1])); !errors.Is(err, journal.ErrBackup) {
+			t.Errorf("CheckBackup(without the last byte) = %v, want ErrBackup", err)
+		}
+	})
+
+	// A restore with another key is refused, and leaves the directory usable for one with the right key.
 	dir := filepath.Join(t.TempDir(), "journal")
 	_, err = RestoreJournal(t.Context(), dir, revocation.NewRing(revocation.Key{9}), bytes.NewReader(image.Bytes()))
 	if !errors.Is(err, journal.ErrKeyMismatch) {
@@ -85,35 +94,46 @@ func TestRestoredBackupRevokesTheSameTokens(t *testing.T) {
 
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	for i := range 10 {
-		wantStatus(t, n, claimsWith(t, fmt.Sprintf(`"jti":"j%d"`, i)), revocation.Revoked)
-	}
-	wantStatus(t, n, claimsWith(t, `"jti":"j10"`), revocation.Active)
-	wantStatus(t, n, claimsWith(t, `"sub":"carol"`), revocation.Revoked)
 
-	if n.journal.Incarnation() == incarnation {
-		t.Error("the restored journal has the old incarnation, want a new one")
-	}
-	mustWrite(t, n, deny(t, "later"))
-	for dot := range tableDots(t, n) {
-		delete(before, dot)
-	}
-	if len(before) != 0 {
-		t.Errorf("%d records lost their dots in the restore, want 0", len(before))
-	}
-	if len(tableDots(t, n)) != 13 {
-		t.Errorf("the table has %d dots, want 13: the 12 restored ones and a new one", len(tableDots(t, n)))
-	}
+	t.Run("the restored node gives the same verdicts", func(t *testing.T) {
+		for i := range 10 {
+			wantStatus(t, n, claimsWith(t, fmt.Sprintf(`"jti":"j%d"`, i)), revocation.Revoked)
+		}
+		wantStatus(t, n, claimsWith(t, `"jti":"j10"`), revocation.Active)
+		wantStatus(t, n, claimsWith(t, `"sub":"carol"`), revocation.Revoked)
+	})
+
+	t.Run("the restored journal has a new incarnation", func(t *testing.T) {
+		if n.journal.Incarnation() == incarnation {
+			t.Error("the restored journal has the old incarnation, want a new one")
+		}
+	})
+
+	t.Run("a new record takes no dot of a restored one", func(t *testing.T) {
+		mustWrite(t, n, deny(t, "later"))
+		for dot := range tableDots(t, n) {
+			delete(before, dot)
+		}
+		if len(before) != 0 {
+			t.Errorf("%d records lost their dots in the restore, want 0", len(before))
+		}
+		if len(tableDots(t, n)) != 13 {
+			t.Errorf("the table has %d dots, want 13: the 12 restored ones and a new one", len(tableDots(t, n)))
+		}
+	})
 }
 
-// A node refuses a backup if it has no journal, or has not read it yet.
-func TestBackupNeedsJournalAndReadyNode(t *testing.T) {
-	n, stop := runNode(t, Config{})
+// A node refuses a backup if it has no journal.
+func TestBackupNeedsAJournal(t *testing.T) {
+	n, stop := runNode(t, Config{}) // without Dir it keeps its records only in memory
+	defer stop()
 	if _, err := n.Backup(t.Context(), io.Discard); !errors.Is(err, ErrNoJournal) {
 		t.Errorf("Backup(without a journal) = %v, want ErrNoJournal", err)
 	}
-	stop()
+}
 
+// A node refuses a backup until Run has read its journal.
+func TestBackupNeedsAReadyNode(t *testing.T) {
 	n, err := New(Config{Name: "n1", Dir: t.TempDir(), Key: testKey, Clock: clocktest.New(start)})
 	if err != nil {
 		t.Fatalf("New: %v", err)
@@ -127,7 +147,7 @@ func TestBackupNeedsJournalAndReadyNode(t *testing.T) {
 }
 
 // The report on a journal counts live and expired records and gives the range of their times, also while a node uses
-// the directory. Errors of the callback and of a wrong directory reach the caller.
+// the directory.
 func TestDescribeJournalCountsLiveAndExpiredRecords(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
@@ -206,12 +226,24 @@ func TestDescribeJournalCountsLiveAndExpiredRecords(t *testing.T) {
 			t.Errorf("rule %s: Since = %s, want zero exactly for below and part", r.Rule, r.Since)
 		}
 	}
+}
+
+// DescribeJournal returns the error of its callback.
+func TestDescribeJournalReturnsTheCallbacksError(t *testing.T) {
+	dir := t.TempDir()
+	n, stop := runNode(t, Config{Dir: dir})
+	mustWrite(t, n, deny(t, "j1")) // the callback is called only for records
+	stop()
 
 	failed := errors.New("failed")
 	fail := func(JournalRecord) error { return failed }
 	if _, err := DescribeJournal(t.Context(), dir, start, fail); !errors.Is(err, failed) {
 		t.Errorf("DescribeJournal(a failing callback) = %v, want the callback's error", err)
 	}
+}
+
+// A directory without a journal is an error for DescribeJournal, and not an empty report.
+func TestDescribeJournalRefusesAnEmptyDirectory(t *testing.T) {
 	if _, err := DescribeJournal(t.Context(), t.TempDir(), start, nil); !errors.Is(err, journal.ErrNotJournal) {
 		t.Errorf("DescribeJournal(an empty directory) = %v, want ErrNotJournal", err)
 	}
@@ -245,7 +277,7 @@ func TestRepairDropsRecordsOfLostShape(t *testing.T) {
 
 	// The node refuses to start, and the report shows the same damage.
 	var damaged *journal.DamageError
-	cfg.Name = "n1"
+	cfg.Name = "n1" // unlike runNode, New does not fill in these three settings
 	cfg.Key = testKey
 	cfg.Store.Heap = true
 	if n, err := New(cfg); !errors.As(err, &damaged) {
@@ -293,18 +325,20 @@ func TestRepairDropsRecordsOfLostShape(t *testing.T) {
 		t.Errorf("DescribeJournal(after the repair) = %+v, %v; want a whole journal", report, err)
 	}
 
-	// A second repair changes nothing.
-	again, err := RepairJournal(t.Context(), dir, start)
-	if err != nil {
-		t.Errorf("second RepairJournal: %v", err)
-	}
-	if again.Repaired || len(again.Damage) > 0 {
-		t.Errorf("second RepairJournal = %+v, want no damage and no repair", again)
-	}
-	if again.Incarnation != repaired.Incarnation {
-		t.Errorf("second RepairJournal: Incarnation = %s, want %s", again.Incarnation, repaired.Incarnation)
-	}
+	t.Run("a second repair changes nothing", func(t *testing.T) {
+		again, err := RepairJournal(t.Context(), dir, start)
+		if err != nil {
+			t.Errorf("second RepairJournal: %v", err)
+		}
+		if again.Repaired || len(again.Damage) > 0 {
+			t.Errorf("second RepairJournal = %+v, want no damage and no repair", again)
+		}
+		if again.Incarnation != repaired.Incarnation {
+			t.Errorf("second RepairJournal: Incarnation = %s, want %s", again.Incarnation, repaired.Incarnation)
+		}
+	})
 
+	// The node starts again. It has lost the second deny, and can store it anew.
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
 	wantStatus(t, n, claimsWith(t, `"sub":"carol"`), revocation.Revoked)

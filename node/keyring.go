@@ -42,13 +42,13 @@ const (
 // under removed keys, write the key file, accept records under new keys, tell the peers. So the file always has the key
 // of every record on this disk.
 type ringState struct {
-	// writes is read-locked by each write from its planning until its records are in the table, so that a new ring
-	// takes effect only between writes.
+	// writeBarrier is read-locked by each write from its planning until its records are in the table, so that a new
+	// ring takes effect only between writes.
 	writes sync.RWMutex
 
 	changing sync.Mutex // serializes changes, from writing the file to updating the table
 	// lastAttempted is the newest ring that this node has tried to write to the key file. The file may have it even if
-	// that write failed. changing guards it.
+	// that write failed. changeMu guards it.
 	lastAttempted revocation.Ring
 
 	mu             sync.Mutex      // guards the fields below; not held across calls
@@ -110,7 +110,7 @@ func (n *Node) adoptRing(ring revocation.Ring) error {
 	return n.adoptRingLocked(ring)
 }
 
-// adoptRingLocked is adoptRing for callers that hold n.ring.changing.
+// adoptRingLocked is adoptRing for callers that hold n.ring.changeMu.
 func (n *Node) adoptRingLocked(ring revocation.Ring) error {
 	state := &n.ring
 	if state.lastAttempted.Compare(ring) > 0 { // never go back: the newer ring may be in the key file already
@@ -185,7 +185,7 @@ func (k *ringState) offer(ring revocation.Ring) {
 	}
 }
 
-// triedOffered reports whether the node has tried to adopt the newest ring that its peers have sent.
+// hasTriedOffer reports whether the node has tried to adopt the newest ring that its peers have sent.
 func (k *ringState) triedOffered() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// metaKeyID is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that records on
-// disk use. An entry is written with the first batch that has a record under its key. The first key needs none, because
-// the journal's format stores its id.
+// metaKeyIDPrefix is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that
+// records on disk use. An entry is written with the first batch that has a record under its key. The first key needs
+// none, because the journal's format stores its id.
 const metaKeyID = "key/"
 
 // putKeyIDs adds the ids of the keys that a batch's records use, unless they are on disk. Keys without records are left

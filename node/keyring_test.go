@@ -542,40 +542,68 @@ func TestOneOfTwoConflictingKeyChangesWins(t *testing.T) {
 	}
 }
 
-// A change of the keys is refused with its reason: at a node that is no voter, if it drops a key with live records,
-// while a voter is down, or if it changes nothing.
-func TestChangeKeysRefusesUnsafeChanges(t *testing.T) {
+// wantKeysRefused fails the test unless the named node refuses the change with a reason that contains why.
+func (m *keyringMesh) wantKeysRefused(name string, c KeyChange, why string) {
+	m.t.Helper()
+	err := m.nodes[name].ChangeKeys(m.t.Context(), c, 300*time.Millisecond)
+	if reason := new(KeysError); !errors.As(err, &reason) || !strings.Contains(reason.Why, why) {
+		m.t.Fatalf("ChangeKeys at %s = %v, want a KeysError with %q", name, err, why)
+	}
+}
+
+// A node that is not a voter refuses to change the keys.
+func TestOnlyAVoterChangesKeys(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newKeyringMesh(t, "a", "b", "c")
+		// Give c a later list of voters, which lacks it.
+		m.nodes["c"].setVoters(replication.Voters{Number: 2, Hash: 8, Names: []string{"a", "b"}}, false)
+		m.wantKeysRefused("c", KeyChange{Add: revocation.Key{2}}, "not a voter")
+	})
+}
+
+// A key cannot be dropped while there are live records under it, because their tokens would become active again.
+func TestKeyWithLiveRecordsCannotBeDropped(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newKeyringMesh(t, "a", "b", "c")
+		first, next := revocation.Key{1}, revocation.Key{2} // the mesh starts with first
+		m.changeKeys("a", KeyChange{Add: next})
+		if err := m.revoke("b", "1", time.Hour); err != nil { // under first, which is still in use
+			t.Fatalf("revoke: %v", err)
+		}
+		m.changeKeys("a", KeyChange{Use: next.ID()})
+
+		m.wantKeysRefused("a", KeyChange{Drop: first.ID()}, "may have live records under it for")
+	})
+}
+
+// While a voter is down, a change of the keys is refused with the name of that voter.
+func TestChangeKeysNeedsAllVoters(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newKeyringMesh(t, "a", "b", "c")
+		first, next := revocation.Key{1}, revocation.Key{2} // the mesh starts with first
+		m.changeKeys("a", KeyChange{Add: next})
+		m.changeKeys("a", KeyChange{Use: next.ID()})
+
+		m.stops["c"]()
+		m.waitUntil("a has lost its session with c", func() bool { return !m.nodes["a"].replicator.connected("c") })
+		m.wantKeysRefused("a", KeyChange{Use: first.ID()}, ": c") // the reason ends with the missing nodes
+	})
+}
+
+// A request to use the key that is in use already is invalid. The caller is told so even while a voter is down.
+func TestUsingTheKeyInUseIsInvalid(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		m := newKeyringMesh(t, "a", "b", "c")
 		next := revocation.Key{2}
-		wantRefused := func(name string, c KeyChange, why string) {
-			t.Helper()
-			err := m.nodes[name].ChangeKeys(t.Context(), c, 300*time.Millisecond)
-			if reason := new(KeysError); !errors.As(err, &reason) || !strings.Contains(reason.Why, why) {
-				t.Fatalf("ChangeKeys at %s = %v, want a KeysError with %q", name, err, why)
-			}
-		}
-
-		// c is not a voter.
-		m.nodes["c"].setVoters(replication.Voters{Number: 2, Hash: 8, Names: []string{"a", "b"}}, false)
-		wantRefused("c", KeyChange{Add: next}, "not a voter")
-		m.nodes["c"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, true)
-
-		// The first key has a live record.
 		m.changeKeys("a", KeyChange{Add: next})
-		if err := m.revoke("b", "1", time.Hour); err != nil {
-			t.Fatalf("revoke: %v", err)
-		}
 		m.changeKeys("a", KeyChange{Use: next.ID()})
-		wantRefused("a", KeyChange{Drop: revocation.Key{1}.ID()}, "may have live records under it for")
-
-		// A voter is down.
 		m.stops["c"]()
 		m.waitUntil("a has lost its session with c", func() bool { return !m.nodes["a"].replicator.connected("c") })
-		wantRefused("a", KeyChange{Use: revocation.Key{1}.ID()}, ": c")
 
-		// The key is in use already.
 		err := m.nodes["a"].ChangeKeys(t.Context(), KeyChange{Use: next.ID()}, time.Second)
 		if !errors.Is(err, revocation.ErrInvalid) {
 			t.Fatalf("ChangeKeys(use the key in use) = %v, want ErrInvalid", err)
@@ -585,7 +613,7 @@ func TestChangeKeysRefusesUnsafeChanges(t *testing.T) {
 
 // The key file is written before the journal uses a new key, so a crash can leave the file ahead of the journal, and
 // the node then starts. A file that lacks a key of the journal cannot come from a crash, and stops a start or a
-// restore.
+// restore. The subtests share one journal with records under two keys, and run in order.
 func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 	t.Parallel()
 	cfg := Config{
@@ -597,7 +625,7 @@ func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Add: %v", err)
 	}
-	writeKeyFile := func(r revocation.Ring) {
+	writeKeyFile := func(t *testing.T, r revocation.Ring) {
 		t.Helper()
 		b, _ := r.MarshalBinary()
 		if err := os.WriteFile(cfg.RingFile, b, 0o600); err != nil {
@@ -618,7 +646,7 @@ func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 	stop()
 
 	// A crash right after the key file was written.
-	writeKeyFile(ring)
+	writeKeyFile(t, ring)
 	n, stop = runNode(t, cfg)
 	if n.Ring() != ring {
 		t.Fatalf("Ring() = %s, want that of the file, %s", n.Ring(), ring)
@@ -641,78 +669,89 @@ func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 		t.Fatalf("Backup: %v", err)
 	}
 	stop()
-	n, stop = runNode(t, cfg)
-	for _, jti := range []string{"1", "2"} {
-		v := n.Check(claimsAt(t, now, jti))
-		if n.Ring() != used {
-			t.Fatalf("Ring() after a restart = %s, want %s", n.Ring(), used)
-		}
-		if v.Status != revocation.Revoked {
-			t.Fatalf("Check(token %s) after a restart = %v, want revoked", jti, v)
-		}
-	}
-	stop()
+	older := revocation.NewRing(cfg.Key) // lacks next
 
-	// The node does not start with an older key file, without one, or with that of another cluster.
-	wantStartRefused := func(cfg Config) {
-		t.Helper()
-		cfg.Name = "n"
-		n, err := New(cfg)
-		if err == nil {
-			err = errors.Join(n.Run(t.Context()), n.Close())
+	t.Run("a restart finds the records under both keys", func(t *testing.T) {
+		// The key file is the one that ChangeKeys has written.
+		n, stop := runNode(t, cfg)
+		for _, jti := range []string{"1", "2"} {
+			v := n.Check(claimsAt(t, now, jti))
+			if n.Ring() != used {
+				t.Fatalf("Ring() after a restart = %s, want %s", n.Ring(), used)
+			}
+			if v.Status != revocation.Revoked {
+				t.Fatalf("Check(token %s) after a restart = %v, want revoked", jti, v)
+			}
 		}
-		if !errors.Is(err, revocation.ErrKey) || !strings.Contains(err.Error(), cfg.RingFile) {
-			t.Fatalf("New and Run = %v, want ErrKey with the path of the key file", err)
+		stop()
+	})
+
+	t.Run("a start needs a key file with the keys of the journal", func(t *testing.T) {
+		wantStartRefused := func(keyFile string) {
+			t.Helper()
+			cfg := cfg
+			cfg.Name = "n"
+			n, err := New(cfg)
+			if err == nil {
+				err = errors.Join(n.Run(t.Context()), n.Close())
+			}
+			if !errors.Is(err, revocation.ErrKey) || !strings.Contains(err.Error(), cfg.RingFile) {
+				t.Fatalf("New and Run(%s) = %v, want ErrKey with the path of the key file", keyFile, err)
+			}
 		}
-	}
-	older := revocation.NewRing(cfg.Key)
-	writeKeyFile(older)
-	wantStartRefused(cfg)
-	if err := os.Remove(cfg.RingFile); err != nil {
-		t.Fatalf("os.Remove: %v", err)
-	}
-	wantStartRefused(cfg)
-	writeKeyFile(revocation.NewRing(next)) // of another cluster
-	wantStartRefused(cfg)
+		writeKeyFile(t, older)
+		wantStartRefused("an older key file")
+		if err := os.Remove(cfg.RingFile); err != nil {
+			t.Fatalf("os.Remove: %v", err)
+		}
+		wantStartRefused("no key file")
+		writeKeyFile(t, revocation.NewRing(next))
+		wantStartRefused("the key file of another cluster")
+	})
 
-	// A backup lists its keys, and can be restored only with a ring that has them.
-	writeKeyFile(used)
-	restored := cfg
-	restored.Dir = filepath.Join(t.TempDir(), "journal")
-	if _, err := RestoreJournal(t.Context(), restored.Dir, used, bytes.NewReader(backup.Bytes())); err != nil {
-		t.Fatalf("RestoreJournal: %v", err)
-	}
-	n, stop = runNode(t, restored)
-	if v := n.Check(claimsAt(t, now, "2")); v.Status != revocation.Revoked {
-		t.Fatalf("Check(token 2) after the restore = %v, want revoked", v)
-	}
-	stop()
-	_, err = RestoreJournal(t.Context(), filepath.Join(t.TempDir(), "journal"), older, bytes.NewReader(backup.Bytes()))
-	if !errors.Is(err, revocation.ErrKey) {
-		t.Fatalf("RestoreJournal(an older ring) = %v, want ErrKey", err)
-	}
+	t.Run("a restore needs a ring with the keys of the backup", func(t *testing.T) {
+		writeKeyFile(t, used)
+		restored := cfg
+		restored.Dir = filepath.Join(t.TempDir(), "journal")
+		if _, err := RestoreJournal(t.Context(), restored.Dir, used, bytes.NewReader(backup.Bytes())); err != nil {
+			t.Fatalf("RestoreJournal: %v", err)
+		}
+		n, stop := runNode(t, restored)
+		if v := n.Check(claimsAt(t, now, "2")); v.Status != revocation.Revoked {
+			t.Fatalf("Check(token 2) after the restore = %v, want revoked", v)
+		}
+		stop()
+		dir := filepath.Join(t.TempDir(), "journal")
+		_, err := RestoreJournal(t.Context(), dir, older, bytes.NewReader(backup.Bytes()))
+		if !errors.Is(err, revocation.ErrKey) {
+			t.Fatalf("RestoreJournal(an older ring) = %v, want ErrKey", err)
+		}
+	})
 
-	// A key is dropped only after its records have expired. So records under a dropped key are ignored with a warning,
-	// even if they seem live.
-	withoutFirstKey, err := used.Drop(cfg.Key.ID())
-	if err != nil {
-		t.Fatalf("Drop: %v", err)
-	}
-	writeKeyFile(withoutFirstKey)
-	var log lockedLog
-	cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
-	n, stop = runNode(t, cfg)
-	defer stop()
-	if !strings.Contains(log.String(), "live records are ignored") || !strings.Contains(log.String(), "records=1") {
-		t.Fatalf("log = %q, want a warning that 1 live record is ignored", log.String())
-	}
-	a, b := n.Check(claimsAt(t, now, "1")), n.Check(claimsAt(t, now, "2"))
-	if a.Status != revocation.Active {
-		t.Fatalf("Check(token 1, under the dropped key) = %v, want active", a)
-	}
-	if b.Status != revocation.Revoked {
-		t.Fatalf("Check(token 2, under the remaining key) = %v, want revoked", b)
-	}
+	t.Run("records under a dropped key are ignored", func(t *testing.T) {
+		// A key is dropped only after its records have expired. So records under a dropped key are ignored with a
+		// warning, even if they seem live.
+		withoutFirstKey, err := used.Drop(cfg.Key.ID())
+		if err != nil {
+			t.Fatalf("Drop: %v", err)
+		}
+		writeKeyFile(t, withoutFirstKey)
+		var log lockedLog
+		cfg := cfg
+		cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
+		n, stop := runNode(t, cfg)
+		defer stop()
+		if !strings.Contains(log.String(), "live records are ignored") || !strings.Contains(log.String(), "records=1") {
+			t.Fatalf("log = %q, want a warning that 1 live record is ignored", log.String())
+		}
+		a, b := n.Check(claimsAt(t, now, "1")), n.Check(claimsAt(t, now, "2"))
+		if a.Status != revocation.Active {
+			t.Fatalf("Check(token 1, under the dropped key) = %v, want active", a)
+		}
+		if b.Status != revocation.Revoked {
+			t.Fatalf("Check(token 2, under the remaining key) = %v, want revoked", b)
+		}
+	})
 }
 
 // A node with a journal but no key file refuses to add a key. After a restart it could not look up the records under

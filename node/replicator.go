@@ -41,8 +41,8 @@ type replicator struct {
 	caughtUpPeers []replication.CaughtUp          // peers durably caught up with, until votersLoop collects them
 	lastOwnDot    [2]replication.Dot              // this run's last urgent and last bulk dot; 0: none yet
 
-	// These fields track records on their way to the disk. Each journal write has a token, a serial number that the
-	// state machine assigns, and writes become durable in that order.
+	// These fields track records on their way to the disk. Each journal write gets a serial number from the
+	// state machine, which calls it a token, and writes become durable in that order.
 	backlog          []*journal.Batch  // batches for which the journal's queue had no room
 	unwrittenBytes   int               // size of the backlog and of unfinished batches in the journal
 	roomFreed        *sync.Cond        // signalled when unwrittenBytes falls, or the replicator or a session ends
@@ -51,9 +51,9 @@ type replicator struct {
 	diskLacksRecords bool              // the disk has refused a batch, so it lacks records that are in memory
 	backfill         *backfill         // set while the missing records are written
 	deferredVector   map[uint32]uint64 // version vector entries to store when the backfill is complete
-	lastSent         uint64            // the token of the latest journal write
-	lastDurable      uint64            // the token up to which all writes are durable
-	diskWaiters      []diskWaiter      // writes that wait for the disk, in the order of their tokens
+	lastSent         uint64            // the serial number of the latest journal write
+	lastDurable      uint64            // the serial number up to which all writes are durable
+	diskWaiters      []diskWaiter      // writes that wait for the disk, ordered by serial number
 
 	toReissue    []replication.Record // records that reissueLoop must write again, to give them a dot
 	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
@@ -65,7 +65,7 @@ type replicator struct {
 	writePause atomic.Int64 // time.Duration that this run must last before it may write; read without mu
 }
 
-// maxReissues limits the queue of records that wait for a new dot. Records that do not fit are dropped. The state
+// maxQueuedReissues limits the queue of records that wait for a new dot. Records that do not fit are dropped. The state
 // machine offers a record again if it is the merge of two others, but not if it came from anti-entropy, the periodic
 // comparison of tables.
 const maxReissues = 1 << 14
@@ -80,8 +80,8 @@ func newReplicator(n *Node) *replicator {
 	return r
 }
 
-// begin creates the state machine from the origins and the version vector on disk. latest has the deadline of each
-// origin's longest-lived record.
+// initStateMachine creates the state machine from the origins and the version vector on disk. latest has the deadline
+// of each origin's longest-lived record.
 func (r *replicator) begin(
 	origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32,
 ) error {
@@ -113,7 +113,7 @@ func (r *replicator) begin(
 	return nil
 }
 
-// random returns a cryptographically random number.
+// randomUint64 returns a cryptographically random number.
 func random() uint64 {
 	var b [8]byte
 	rand.Read(b[:])
@@ -365,9 +365,11 @@ func (r *replicator) isOnlyVoter() bool {
 	return r.isOnlyVoterLocked()
 }
 
-// reissueLoop writes records that have no valid dot again, as writes of this node, so that they can be replicated. An
-// example is the merge of two nodes' cutoffs for one user, which neither node wrote. If the write of such a merge
-// fails, the state machine offers it again. The loop runs until ctx ends.
+// reissueLoop commits the records in r.toReissue as new writes of this node, until ctx ends. These records lack a valid
+// dot (an origin and a sequence number), by which peers fetch a record. The commit gives them one.
+//
+// For example, two nodes write different cutoffs for one user, and the table merges them into a third record. No node
+// wrote that record, so it has no dot. If its commit fails, the state machine queues it again.
 func (r *replicator) reissueLoop(ctx context.Context) error {
 	for {
 		select {

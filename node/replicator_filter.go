@@ -27,7 +27,7 @@ type filterCache struct {
 	filter    *view.Filtered // nil if there is none
 	builtAt   time.Duration  // when the build of filter began, on the monotonic clock
 	buildTime time.Duration  // how long that build took
-	// building is closed when the build in progress ends. It is nil if there is none.
+	// buildDone is closed when the build in progress ends. It is nil if there is none.
 	building chan struct{}
 }
 

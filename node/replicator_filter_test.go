@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
@@ -10,35 +9,29 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Filter returns the cached filter until it exceeds the caller's age limit, and the sweep frees an old one. Filter and
-// Lookup fail until the node is ready.
-func TestFilterIsCachedUntilTooOldForTheCaller(t *testing.T) {
-	clock := clocktest.New(start)
-	n, err := New(Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clock})
+// A node that is not ready gives clients neither a filter nor records, because its table may lack revocations.
+func TestUnreadyNodeServesNoClientData(t *testing.T) {
+	n, err := New(Config{Name: "n1", Key: testKey, Durability: DurabilityMemory, Clock: clocktest.New(start)})
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
+	defer n.Close()
+
 	if _, err := n.Filter(t.Context(), 0); !errors.Is(err, ErrNotReady) {
 		t.Errorf("Filter(before Run) = %v, want ErrNotReady", err)
 	}
 	if _, _, _, err := n.Lookup(nil); !errors.Is(err, ErrNotReady) {
 		t.Errorf("Lookup(before Run) = %v, want ErrNotReady", err)
 	}
+}
 
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	defer func() {
-		cancel()
-		if err := errors.Join(<-done, n.Close()); err != nil {
-			t.Errorf("Run and Close: %v", err)
-		}
-	}()
-	for len(n.Ready()) > 0 {
-		time.Sleep(time.Millisecond) // between polls
-	}
+// Filter returns the cached filter until that exceeds the caller's age limit.
+func TestFilterIsCachedUntilTooOldForTheCaller(t *testing.T) {
+	clock := clocktest.New(start)
+	n, stop := runNode(t, Config{Clock: clock})
+	defer stop()
 
-	// The first filter is reused despite a write, as long as it is young enough.
+	// The first filter is reused despite a write, as long as it is young enough. A limit of 0 means maxFilterAge.
 	first, err := n.Filter(t.Context(), 0)
 	if err != nil || first.Filter.Meta().Count != 0 {
 		t.Fatalf("Filter(an empty table) = %+v, %v; want an empty filter", first, err)
@@ -71,6 +64,16 @@ func TestFilterIsCachedUntilTooOldForTheCaller(t *testing.T) {
 	}
 	if total != 1 {
 		t.Errorf("the filter's version vector covers %d records, want 1", total)
+	}
+}
+
+// The sweep frees a cached filter that is too old for any caller.
+func TestSweepDropsAnOldFilter(t *testing.T) {
+	clock := clocktest.New(start)
+	n, stop := runNode(t, Config{Clock: clock})
+	defer stop()
+	if _, err := n.Filter(t.Context(), 0); err != nil { // fills the cache
+		t.Fatalf("Filter: %v", err)
 	}
 
 	n.filters.sweep(clock.Mono() + maxFilterAge)

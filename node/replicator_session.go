@@ -35,7 +35,8 @@ type SessionPeer struct {
 	// for ids that repeat, which [Node.Upgraded] reports on.
 	UniqueIDsOnly bool
 	Dialed        bool // this node opened the connection
-	// These describe a client in [Node.Followers].
+	// Version, Address and Credential are the release of a client, its network address and the name of its
+	// credential. They serve only to describe it in [Node.Followers].
 	Version, Address, Credential string
 }
 

@@ -155,6 +155,7 @@ func TestConcurrentCutoffsConverge(t *testing.T) {
 // Anti-entropy compares the whole content of records, not only their dots. If two nodes hold different cutoffs under
 // the same dot, the later cutoff reaches the other node.
 func TestAntiEntropyRepairsCutoffUnderSameDot(t *testing.T) {
+	// AuditEvery is the interval of anti-entropy.
 	m := newMesh(t, Config{
 		Durability: DurabilityMemory, Key: revocation.Key{1}, AuditEvery: 20 * time.Millisecond,
 	}, "a", "b")
@@ -296,7 +297,7 @@ func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 	a, b := newStreamPair()
 	ended := make(chan error, 1)
 	go func() { ended <- n.Session(t.Context(), unclosableStream{a}, SessionPeer{Name: "x"}) }()
-	if err := b.Send(nil); err != nil {
+	if err := b.Send(nil); err != nil { // the peer's last message before it falls silent
 		t.Fatalf("Send: %v", err)
 	}
 	for !n.replicator.connected("x") {

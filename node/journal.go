@@ -25,7 +25,7 @@ const (
 	metaRepaired = "repaired"
 	metaVector   = "vector/"          // + origin index: its version vector entry, 8 bytes
 	metaTime     = "time"             // the last Node.Now, 8 bytes; a start checks the wall clock against it
-	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; absent in old directories: the default
+	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; if absent, the default
 	metaQuota    = admission.QuotaKey // + account and bucket: its count of records, for the quota
 	metaPolicy   = "policy"           // the policy in force, as JSON; putLargeValue splits it into pieces
 	metaDigests  = "digests"          // hashes of the settings (Node.Digests), JSON; absent in old journals

@@ -72,7 +72,8 @@ const maxReissues = 1 << 14
 
 func newReplicator(n *Node) *replicator {
 	r := &replicator{
-		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), nodeSessions: make(map[string]*session),
+		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session),
+		nodeSessions: make(map[string]*session),
 		reissueReady: make(chan struct{}, 1),
 		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
 	}

@@ -135,6 +135,7 @@ func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 // gets to a healthy node once the balancer has noticed.
 func TestClientLeavesPartitionedNodeBehindBalancer(t *testing.T) {
 	t.Parallel()
+	// A cluster node that is given no peers reaches no other node.
 	partitioned := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
 	healthy := newServer(t, "127.0.0.1:0")
 	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
@@ -198,6 +199,7 @@ func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
+	// The periodic rebalancing is an hour away, so it cannot be what moves the client.
 	c := openReady(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, firstBalanceInterval: time.Hour})
 	if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
 		t.Fatalf("RevokeSubject: %v", err)

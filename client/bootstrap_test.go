@@ -54,6 +54,8 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 					t.Errorf("CheckBatch = %+v and Decide = %v, want CauseNotReady and %v", v, err, test.want)
 				}
 			}
+
+			// Failing open does not extend to a check that names a write, to writes, or to the status.
 			if err := c.AllowContext(WithAfter(t.Context(), after), revoked); !errors.Is(err, ErrUnknown) {
 				t.Errorf("AllowContext with a consistency token = %v, want ErrUnknown", err)
 			}

@@ -31,9 +31,8 @@ func tokenItems(from, to int) iter.Seq[Item] {
 	}
 }
 
-// RevokeAll revokes a list of several chunks and reports its progress after each. Items that are sent again count as
-// covered, so an interrupted caller can safely resume early.
-func TestRevokeAllRevokesEveryItemAndReportsProgress(t *testing.T) {
+// RevokeAll revokes a list that takes three chunks. Its progress reports count up to the length of the list.
+func TestRevokeAllRevokesListOfSeveralChunks(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
@@ -60,12 +59,31 @@ func TestRevokeAllRevokesEveryItemAndReportsProgress(t *testing.T) {
 		wantStatus(t, c, fmt.Sprint("t", i), revocation.Revoked)
 	}
 	wantStatus(t, c, fmt.Sprint("t", n), revocation.Active)
+}
+
+// Items that are sent again count as covered, so an interrupted caller can safely resume early.
+func TestRevokeAllCountsRepeatedItemsAsCovered(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	const n = 100
+	if _, err := c.RevokeAll(t.Context(), tokenItems(0, n), nil); err != nil {
+		t.Fatalf("RevokeAll: %v", err)
+	}
 
 	// Resume ten items too early.
-	got, err = c.RevokeAll(t.Context(), tokenItems(n-10, n+10), nil)
+	got, err := c.RevokeAll(t.Context(), tokenItems(n-10, n+10), nil)
 	if err != nil || got.Revoked != 10 || got.Covered != 10 {
 		t.Errorf("RevokeAll(10 old and 10 new items) = %+v, %v, want 10 covered and 10 revoked", got, err)
 	}
+}
+
+// An empty list is not an error.
+func TestRevokeAllAcceptsEmptyList(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 
 	if got, err := c.RevokeAll(t.Context(), tokenItems(0, 0), nil); err != nil || got.Acknowledged != 0 {
 		t.Errorf("RevokeAll(no items) = %+v, %v, want success with none acknowledged", got, err)
@@ -73,7 +91,7 @@ func TestRevokeAllRevokesEveryItemAndReportsProgress(t *testing.T) {
 }
 
 // An invalid item does not stop RevokeAll. It is listed with its index, whether the node or the client has refused it.
-func TestRevokeAllListsRefusedItemsAndGoesOn(t *testing.T) {
+func TestRevokeAllGoesOnPastRefusedItems(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
@@ -112,18 +130,35 @@ func TestRevokeAllListsRefusedItemsAndGoesOn(t *testing.T) {
 		t.Errorf("the refused indexes are %v, want 1 to 7", where)
 	}
 	wantStatus(t, c, "t9", revocation.Revoked)
+}
 
-	// An unsuitable option fails the whole call.
-	for i, o := range []Option{ExpiresAt(time.Now()), IssuedBefore(time.Now()), IdempotencyKey("k"), Reason("none")} {
+// An option that is invalid, or that suits only a single write, fails the whole call.
+func TestRevokeAllRejectsUnsuitableOptions(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	for name, o := range map[string]Option{
+		"ExpiresAt":         ExpiresAt(time.Now()),
+		"IssuedBefore":      IssuedBefore(time.Now()),
+		"IdempotencyKey":    IdempotencyKey("k"),
+		"an unknown reason": Reason("none"),
+	} {
 		if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil, o); !errors.Is(err, ErrConfig) {
-			t.Errorf("RevokeAll with option %d = %v, want ErrConfig", i, err)
+			t.Errorf("RevokeAll with %s = %v, want ErrConfig", name, err)
 		}
 	}
+}
 
-	// All refusals are counted, but only the first MaxRefused are listed.
-	got, err = c.RevokeAll(t.Context(), func(yield func(Item) bool) {
+// All refusals are counted, but only MaxRefused of them are listed.
+func TestRevokeAllListsAtMostMaxRefused(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	got, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 		for range MaxRefused + 5 {
-			if !yield(Item{}) {
+			if !yield(Item{}) { // refused, because it has no target
 				return
 			}
 		}
@@ -252,8 +287,7 @@ func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 	}
 }
 
-// A chunk whose response is lost is sent again as a whole. If no attempt gets a response, RevokeAll fails and counts
-// none of the items as acknowledged.
+// A chunk whose response is lost is sent again as a whole, up to the last attempt that the client may make.
 func TestRevokeAllResendsChunkAfterLostResponse(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
@@ -267,12 +301,28 @@ func TestRevokeAllResendsChunkAfterLostResponse(t *testing.T) {
 			t.Errorf("RevokeAll with %d lost responses = %+v, %v, want 3000 items revoked or covered", lost, got, err)
 		}
 	}
+}
+
+// If no attempt gets a response, RevokeAll fails and counts none of the items as acknowledged, although the node has
+// got them.
+func TestRevokeAllFailsWhenEveryResponseIsLost(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	l := &responseDropper{path: "/RevokeStream"}
+	c := openWrapped(t, Config{Addrs: []string{s.addr}}, l.wrap)
 
 	l.toLose.Store(1000) // more than the client ever tries
 	got, err := c.RevokeAll(t.Context(), tokenItems(0, 10), nil)
 	if !errors.Is(err, ErrUnavailable) || got.Acknowledged != 0 {
 		t.Errorf("RevokeAll with all responses lost = %+v, %v, want none acknowledged and ErrUnavailable", got, err)
 	}
+}
+
+// RevokeAll returns the error of a context that has ended.
+func TestRevokeAllFailsWithCancelledContext(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

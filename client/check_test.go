@@ -15,24 +15,29 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// CheckBatch gives each token the verdict that Check gives it, before and after Close. In Full mode it does not
-// allocate.
+// mixedTokens returns 36 tokens, and revokes some of them on s. The first has no claims, so it is Unknown. Of the 35
+// others, which span three prefetch batches, every third is revoked and 23 stay active.
+func mixedTokens(t *testing.T, s *server) []*revocation.Claims {
+	t.Helper()
+	tokens := []*revocation.Claims{new(revocation.Claims)}
+	for i := range 2*prefetchBatch + 3 {
+		id := "token-id-" + strconv.Itoa(i)
+		tokens = append(tokens, aliceClaims(t, id))
+		if i%3 == 0 {
+			expires := time.Now().Add(time.Hour).UnixMilli()
+			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+id), ExpiresAt: expires})
+		}
+	}
+	return tokens
+}
+
+// CheckBatch gives each token the verdict that Check gives it, before and after Close.
 func TestCheckBatchAgreesWithCheck(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			s := newServer(t, "127.0.0.1:0")
 
-			// The first token has no claims, so it is Unknown. Of the 35 others, which span three prefetch batches,
-			// every third is revoked and 23 stay active.
-			tokens := []*revocation.Claims{new(revocation.Claims)}
-			for i := range 2*prefetchBatch + 3 {
-				id := "token-id-" + strconv.Itoa(i)
-				tokens = append(tokens, aliceClaims(t, id))
-				if i%3 == 0 {
-					expires := time.Now().Add(time.Hour).UnixMilli()
-					s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+id), ExpiresAt: expires})
-				}
-			}
+			tokens := mixedTokens(t, s)
 			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 			waitCaughtUp(t, c, s)
 
@@ -57,28 +62,35 @@ func TestCheckBatchAgreesWithCheck(t *testing.T) {
 					t.Errorf("%d tokens are active, want %d", active, wantActive)
 				}
 			}
-			agree(23)
-
-			if mode == Full {
-				// The client compares its records with the node's in the background (anti-entropy). Wait for the end of
-				// the first round, whose allocations would be counted too.
-				waitFor(t, c, "the end of the first anti-entropy round", func() bool {
-					c.mu.Lock()
-					defer c.mu.Unlock()
-					stats := c.core.Stats()
-					return stats.AuditsEqual+stats.AuditDifferences > 0
-				})
-				room := make([]revocation.Verdict, 0, len(tokens))
-				if n := testing.AllocsPerRun(1000, func() { c.CheckBatch(room, tokens) }); n != 0 {
-					t.Errorf("CheckBatch makes %v allocations, want 0", n)
-				}
-			}
+			agree(23) // all but the first token and the 12 revoked ones
 
 			if err := c.Close(); err != nil {
 				t.Fatalf("Close: %v", err)
 			}
-			agree(0)
+			agree(0) // a closed client accepts no token
 		})
+	}
+}
+
+// In Full mode CheckBatch does not allocate if its result slice has room. The test is not parallel, because it counts
+// the allocations of the whole process.
+func TestCheckBatchDoesNotAllocate(t *testing.T) {
+	s := newServer(t, "127.0.0.1:0")
+	tokens := mixedTokens(t, s)
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+	waitCaughtUp(t, c, s)
+
+	// The client compares its records with the node's in the background (anti-entropy). Wait for the end of
+	// the first round, whose allocations would be counted too.
+	waitFor(t, c, "the end of the first anti-entropy round", func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		stats := c.core.Stats()
+		return stats.AuditsEqual+stats.AuditDifferences > 0
+	})
+	room := make([]revocation.Verdict, 0, len(tokens))
+	if n := testing.AllocsPerRun(1000, func() { c.CheckBatch(room, tokens) }); n != 0 {
+		t.Errorf("CheckBatch makes %v allocations, want 0", n)
 	}
 }
 
@@ -186,12 +198,12 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 }
 
 // A token without iat and exp stays Unknown however often it is checked. The error therefore also matches ErrRefused,
-// and one warning in the log says what would help. A merely stale replica gives only ErrUnknown.
+// and one warning in the log says what would help.
 func TestPermanentUnknownMatchesErrRefused(t *testing.T) {
 	t.Parallel()
 	s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
-	token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`))
+	token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`)) // "canary" must not reach the log
 	if err != nil {
 		t.Fatalf("revocation.ParseClaims: %v", err)
 	}
@@ -206,6 +218,13 @@ func TestPermanentUnknownMatchesErrRefused(t *testing.T) {
 		strings.Contains(text, "canary") {
 		t.Errorf("the log is %q, want one warning that names iat and no value", text)
 	}
+}
+
+// A stale replica may recover, so its error matches ErrUnknown but not ErrRefused.
+func TestStaleVerdictDoesNotMatchErrRefused(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
 
 	stale := c.Decide(revocation.Verdict{Status: revocation.Unknown, Cause: revocation.CauseStale})
 	if !errors.Is(stale, ErrUnknown) || errors.Is(stale, ErrRefused) {

@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A client sees its own revocations as soon as the call returns. A client that is opened later sees the earlier ones.
-func TestClientSeesOwnAndEarlierRevocations(t *testing.T) {
+// A client sees its own revocation of a token or of a user as soon as the call returns.
+func TestClientSeesOwnRevocationsAtOnce(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	a := openReady(t, Config{Addrs: []string{s.addr}})
@@ -29,15 +29,26 @@ func TestClientSeesOwnAndEarlierRevocations(t *testing.T) {
 	}
 	wantStatus(t, a, "t1", revocation.Revoked)
 
-	// A second client copies the existing revocation.
-	b := openReady(t, Config{Addrs: []string{s.addr}})
-	wantStatus(t, b, "t1", revocation.Revoked)
-
 	// Revoking the user covers her other tokens too.
 	if _, err := a.RevokeSubject(t.Context(), "i", "alice"); err != nil {
 		t.Fatalf("RevokeSubject: %v", err)
 	}
 	wantStatus(t, a, "t2", revocation.Revoked)
+}
+
+// A client that is ready has the revocations that were made before it was opened.
+func TestNewClientSeesEarlierRevocations(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}, ExpiresAt(time.Now().Add(time.Hour)))
+	if err != nil {
+		t.Fatalf("Revoke: %v", err)
+	}
+
+	later := openReady(t, Config{Addrs: []string{s.addr}})
+	wantStatus(t, later, "t1", revocation.Revoked)
 }
 
 // A replica that has not finished its first sync answers Unknown instead of Active, at every freshness level. A full
@@ -260,10 +271,10 @@ func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
 			handlers.Go(func() {
 				for {
 					if v := c.Check(gone); v.Status == revocation.Active {
-						t.Error("Check(revoked token) during Close = Active, want Revoked or Unknown")
+						t.Errorf("mode %d: Check(revoked token) during Close = Active, want Revoked or Unknown", mode)
 						return
 					}
-					c.Status()
+					c.Status() // must not crash either
 					select {
 					case <-stop:
 						return
@@ -286,13 +297,18 @@ func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
 
 		for _, claims := range []*revocation.Claims{gone, other} {
 			if v := c.Check(claims); v.Status != revocation.Unknown {
-				t.Errorf("Check after Close = %s, want Unknown", v.Status)
+				t.Errorf("mode %d: Check after Close = %s, want Unknown", mode, v.Status)
 			}
 		}
 		if err := c.Allow(gone); !errors.Is(err, ErrUnknown) {
-			t.Errorf("Allow after Close = %v, want ErrUnknown", err)
+			t.Errorf("mode %d: Allow after Close = %v, want ErrUnknown", mode, err)
 		}
-		c.OnRevoked(gone, func(revocation.Verdict) { t.Error("OnRevoked has called back after Close") })()
+
+		// A registration after Close is never called, and can still be stopped.
+		unregister := c.OnRevoked(gone, func(revocation.Verdict) {
+			t.Errorf("mode %d: OnRevoked has called back after Close", mode)
+		})
+		unregister()
 	}
 }
 
@@ -314,10 +330,13 @@ func TestRenewPolicySurvivesWithoutAddresses(t *testing.T) {
 func TestOldTokenWithoutExpIsExpired(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
+
+	// This first client only waits until the node is ready for SetPolicy.
 	if err := openReady(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
 		t.Fatalf("Ready: %v", err)
 	}
 
+	// Together lets the token do without iss. AgesOut ends a token without exp after MaxTokenLifetime.
 	aging := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true, MaxTokenLifetime: time.Hour}}
 	if err := s.node.SetPolicy(t.Context(), aging); err != nil {
 		t.Fatalf("SetPolicy: %v", err)

@@ -151,22 +151,15 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	}
 }
 
-// Protobuf cannot send invalid UTF-8. The caller gets InvalidArgument instead of an error that looks like an outage,
-// and the other items of a batch are not affected.
+// Protobuf cannot send invalid UTF-8. The caller gets InvalidArgument instead of an error that looks like an outage.
 func TestInvalidUTF8IsInvalidArgument(t *testing.T) {
 	t.Parallel()
 	c, release := busyClient(t, new(revokeRecorder))
-
-	_, bad := c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)
-	good := enqueue(t.Context(), t, c, jtiMatch("b"), inAnHour)
-	release()
-	if r := <-good; r.err != nil {
-		t.Errorf("Revoke(valid id) after an invalid one = %v, want success", r.err)
-	}
+	release() // so that no call waits for its turn
 
 	failure := func(_ Receipt, err error) error { return err }
 	for name, err := range map[string]error{
-		"Revoke":      bad,
+		"Revoke":      failure(c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)),
 		"RevokeToken": failure(c.RevokeToken(t.Context(), "a\xff")),
 		"RevokeWho":   failure(c.RevokeWho(t.Context(), User("a\xff"))),
 		"BlockWho":    failure(c.BlockWho(t.Context(), User("a\xff"))),
@@ -179,8 +172,27 @@ func TestInvalidUTF8IsInvalidArgument(t *testing.T) {
 	}
 }
 
-// A full batch is sent at once, and revocations with different acknowledgement levels go into different batches.
-func TestBatchesAreSplitBySizeAndAckLevel(t *testing.T) {
+// A revocation with invalid UTF-8 fails before it joins a batch, where it would make the whole batch impossible to
+// send.
+func TestInvalidUTF8DoesNotSpoilBatch(t *testing.T) {
+	t.Parallel()
+	c, release := busyClient(t, new(revokeRecorder))
+
+	_, err := c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)
+	if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
+		t.Errorf("Revoke with invalid UTF-8 = %v, want InvalidArgument and not ErrUnavailable", err)
+	}
+
+	good := enqueue(t.Context(), t, c, jtiMatch("b"), inAnHour)
+	release()
+	if r := <-good; r.err != nil {
+		t.Errorf("Revoke(valid id) after an invalid one = %v, want success", r.err)
+	}
+}
+
+// A full batch is sent at once. Revocations with another acknowledgement level are not part of it, and go on waiting in
+// a batch of their own.
+func TestFullBatchIsSentWithoutOtherAckLevels(t *testing.T) {
 	t.Parallel()
 	var p revokeRecorder
 	c, release := busyClient(t, &p)
@@ -194,7 +206,7 @@ func TestBatchesAreSplitBySizeAndAckLevel(t *testing.T) {
 		results = append(results, enqueue(t.Context(), t, c, jtiMatch(i), inAnHour))
 	}
 
-	// The full batch returns without release.
+	// The full batch, which begins at results[2], returns without release.
 	if r := <-results[2]; r.err != nil {
 		t.Fatalf("Revoke in the full batch = %v, want success", r.err)
 	}
@@ -219,16 +231,22 @@ func TestBatchesAreSplitBySizeAndAckLevel(t *testing.T) {
 	}
 }
 
-// A revocation with an idempotency key, an acknowledgement timeout or a short deadline does not join a batch. If one
-// did here, it would wait for an hour.
+// A revocation with an idempotency key or an acknowledgement timeout does not join a batch. If one did here, it would
+// wait for an hour.
 func TestCallsWithOwnKeyOrTimeoutSkipBatch(t *testing.T) {
 	t.Parallel()
 	c, _ := busyClient(t, new(revokeRecorder))
 	for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
 		if _, err := c.Revoke(t.Context(), jtiMatch(i), inAnHour, o); err != nil {
-			t.Fatalf("Revoke: %v", err)
+			t.Fatalf("Revoke with option %d = %v, want success", i, err)
 		}
 	}
+}
+
+// A revocation whose deadline is near does not join a batch, which could take longer than the caller has.
+func TestCallWithShortDeadlineSkipsBatch(t *testing.T) {
+	t.Parallel()
+	c, _ := busyClient(t, new(revokeRecorder))
 
 	short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
 	defer cancel()

@@ -46,8 +46,8 @@ func newAuthority(t *testing.T, cluster string) func(pki.Request) pki.Issued {
 	}
 }
 
-// With mutual TLS, a subscriber may follow a node and an admin may also write. Open fails for an unsuitable
-// certificate, and both the error and one line in the log name the cause.
+// With mutual TLS, the client's certificate decides whether it may follow a node, also write, or not connect at all. If
+// Open fails for the certificate, both the error and one line in the log name the cause.
 func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 	t.Parallel()
 	issue := newAuthority(t, "prod")
@@ -65,34 +65,40 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 		return Config{Addrs: []string{s.addr}, TLS: cfg}
 	}
 
-	// A subscriber may follow the node, but not write.
-	c := openReady(t, with(issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"})))
-	wantStatus(t, c, "t1", revocation.Active)
-	_, err = c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"})
-	if connect.CodeOf(err) != connect.CodePermissionDenied {
-		t.Fatalf("Revoke as a subscriber = %v, want PermissionDenied", err)
-	}
+	subscriberCfg := with(issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"}))
+	adminCfg := with(issue(pki.Request{Role: pki.RoleAdmin, Name: "login"}))
 
-	// An admin may write.
-	admin := openReady(t, with(issue(pki.Request{Role: pki.RoleAdmin, Name: "login"})))
-	if _, err := admin.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); err != nil {
-		t.Fatalf("Revoke: %v", err)
-	}
-	wantStatus(t, admin, "t1", revocation.Revoked)
+	t.Run("a subscriber may follow but not write", func(t *testing.T) {
+		c := openReady(t, subscriberCfg)
+		wantStatus(t, c, "t0", revocation.Active)
+		_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t0"})
+		if connect.CodeOf(err) != connect.CodePermissionDenied {
+			t.Fatalf("Revoke as a subscriber = %v, want PermissionDenied", err)
+		}
+	})
+
+	t.Run("an admin may write", func(t *testing.T) {
+		admin := openReady(t, adminCfg)
+		if _, err := admin.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); err != nil {
+			t.Fatalf("Revoke: %v", err)
+		}
+		wantStatus(t, admin, "t1", revocation.Revoked)
+	})
 
 	// With a certificate of another CA, the client refuses the node first. Turn that off to see the node refuse.
 	foreign := newAuthority(t, "prod")(pki.Request{Role: pki.RoleAdmin, Name: "login"})
 	trusting := with(foreign)
 	trusting.TLS.InsecureSkipVerify = true
 	trusting.TLS.VerifyConnection = nil
+	reader := issue(pki.Request{Role: pki.RoleReader, Name: "looker"})
 	for name, tc := range map[string]struct {
 		cfg  Config
 		says string // in the error and in the log
 	}{
-		"of another authority": {with(foreign), "certificate is untrusted"},
-		"refused by the node":  {trusting, "remote error: tls: unknown certificate authority"},
-		"of a mere reader":     {with(issue(pki.Request{Role: pki.RoleReader, Name: "looker"})), "role may not"},
-		"without TLS":          {Config{Addrs: []string{s.addr}}, ""},
+		"Open fails with another authority":   {with(foreign), "certificate is untrusted"},
+		"Open fails if the node distrusts it": {trusting, "remote error: tls: unknown certificate authority"},
+		"Open fails for a mere reader":        {with(reader), "role may not"},
+		"Open fails without TLS":              {Config{Addrs: []string{s.addr}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each case waits for the timeout
@@ -117,7 +123,7 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 }
 
 // A service can check and revoke with one credential that is not an admin's: a bearer token or a certificate with the
-// role subscriber and writer. When the token file is replaced, the running client uses the new token.
+// role subscriber and writer.
 func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	t.Parallel()
 	issue := newAuthority(t, "prod")
@@ -130,7 +136,7 @@ func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	// The node knows the first of two tokens. known returns credentials that accept the given tokens.
 	now := time.Now()
 	tokens := []string{bearer.New(), bearer.New()}
-	known := func(tokens ...string) *access.Credentials {
+	known := func(t *testing.T, tokens ...string) *access.Credentials {
 		t.Helper()
 		text := []byte("tokens:\n")
 		for _, token := range tokens {
@@ -152,28 +158,22 @@ func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	}
 	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) {
 		c.TLS = source.ServerConfig()
-		c.Credentials = known(tokens[:1]...)
+		c.Credentials = known(t, tokens[:1]...)
 	})
 	onlyCA, err := LoadTLS("", "", node.Root)
 	if err != nil {
 		t.Fatalf("LoadTLS: %v", err)
 	}
 
-	// The token file must exist.
+	// Open one client with a token file, and one with a certificate.
 	path := filepath.Join(t.TempDir(), "token")
-	_, err = Open(t.Context(), Config{Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: path})
-	if !errors.Is(err, ErrConfig) {
-		t.Errorf("Open without the token file = %v, want ErrConfig", err)
-	}
-
-	// Both kinds of credential can check and revoke.
-	put := func(token string) {
+	put := func(t *testing.T, token string) {
 		t.Helper()
 		if err := os.WriteFile(path, []byte(token+"\n"), 0o600); err != nil {
 			t.Fatalf("os.WriteFile: %v", err)
 		}
 	}
-	put(tokens[0])
+	put(t, tokens[0])
 	mono := &shiftedMonoClock{Clock: clock.System()}
 	both := issue(pki.Request{Role: pki.RoleSubscriberWriter, Name: "shop"})
 	withCert, err := LoadTLS(both.Cert, both.Key, both.Root)
@@ -184,28 +184,41 @@ func TestOneCredentialChecksAndRevokes(t *testing.T) {
 		Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: path, clock: mono, MinBackoff: time.Millisecond,
 	})
 	byCert := openReady(t, Config{Addrs: []string{s.addr}, TLS: withCert})
-	for id, c := range map[string]*Client{"t2": byToken, "t3": byCert} {
-		wantStatus(t, c, id, revocation.Active)
-		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": id}); err != nil {
-			t.Fatalf("Revoke(%s): %v", id, err)
+
+	t.Run("the token file must exist", func(t *testing.T) {
+		missing := filepath.Join(t.TempDir(), "token")
+		_, err := Open(t.Context(), Config{Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: missing})
+		if !errors.Is(err, ErrConfig) {
+			t.Errorf("Open without the token file = %v, want ErrConfig", err)
 		}
-		wantStatus(t, c, id, revocation.Revoked)
-	}
+	})
 
-	// Rotate the token. At first the node accepts both the old and the new one.
-	s.api.Guard.SetCredentials(known(tokens...))
-	put(tokens[1])
-	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
-		t.Fatalf("Revoke: %v", err)
-	}
+	t.Run("both kinds of credential check and revoke", func(t *testing.T) {
+		for id, c := range map[string]*Client{"t2": byToken, "t3": byCert} {
+			wantStatus(t, c, id, revocation.Active)
+			if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": id}); err != nil {
+				t.Fatalf("Revoke(%s): %v", id, err)
+			}
+			wantStatus(t, c, id, revocation.Revoked)
+		}
+	})
 
-	// Once the client has had the time to read the file again, the node accepts only the new token.
-	mono.offset.Store(int64(6 * time.Second)) // the file is read every 5 s
-	s.api.Guard.SetCredentials(known(tokens[1]))
-	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
-		t.Fatalf("Revoke after the rotation = %v, want success", err)
-	}
-	wantStatus(t, byToken, "t5", revocation.Revoked)
+	t.Run("a running client uses a replaced token file", func(t *testing.T) {
+		// Rotate the token. At first the node accepts both the old and the new one.
+		s.api.Guard.SetCredentials(known(t, tokens...))
+		put(t, tokens[1])
+		if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
+			t.Fatalf("Revoke: %v", err)
+		}
+
+		// Once the client has had the time to read the file again, the node accepts only the new token.
+		mono.offset.Store(int64(6 * time.Second)) // the file is read every 5 s
+		s.api.Guard.SetCredentials(known(t, tokens[1]))
+		if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
+			t.Fatalf("Revoke after the rotation = %v, want success", err)
+		}
+		wantStatus(t, byToken, "t5", revocation.Revoked)
+	})
 }
 
 // LoadTLS returns ErrConfig if a file is not named, does not exist or has the wrong content.
@@ -285,10 +298,10 @@ func TestLoadTLSPresentsRenewedCertificate(t *testing.T) {
 	}
 }
 
-// REVOKD_URL alone connects a client to a node that requires TLS and a token. Fields of Config take precedence over it,
-// and its token is never printed or sent in plaintext to another machine.
+// Open takes from REVOKD_URL what the Config leaves unset. The subtests share a node that requires TLS and a
+// credential.
 func TestOpenCombinesURLAndConfig(t *testing.T) {
-	must := func(err error) {
+	must := func(t *testing.T, err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatalf("setup: %v", err)
@@ -298,94 +311,106 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 	// Start a node with TLS and one bearer token, and build its URL u.
 	dir, now := t.TempDir(), time.Now()
 	authority, err := pki.Create(filepath.Join(dir, "ca"), "test", 24*time.Hour, false, now)
-	must(err)
+	must(t, err)
 	files, err := authority.Issue(dir, pki.Request{Role: pki.RoleNode, Name: "n1", Lifetime: time.Hour}, false, now)
-	must(err)
+	must(t, err)
 	ca := filepath.Join(dir, pki.AuthorityCert)
 	source, err := pki.Load(pki.Config{CA: ca, Cert: files.Cert, Key: files.Key, Clock: clock.System()})
-	must(err)
+	must(t, err)
 	u := nodeurl.URL{TLS: true, Name: "app", Token: bearer.New()}
 	u.Authorities, err = os.ReadFile(ca)
-	must(err)
+	must(t, err)
 	entry, err := access.NewEntry(u.Token, u.Name, pki.RoleSubscriber, nil, 0, 0, now.Add(time.Hour), now)
-	must(err)
+	must(t, err)
 	text, err := entry.YAML()
-	must(err)
+	must(t, err)
 	credentials, err := access.Parse(append([]byte("tokens:\n"), text...), now)
-	must(err)
+	must(t, err)
 	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) {
 		c.TLS = source.ServerConfig()
 		c.Credentials = credentials
 	})
 	u.Addrs = []string{"127.0.0.1:1", s.addr}
 
-	// The environment alone is enough.
-	t.Setenv(nodeurl.FileVariable, "")
-	t.Setenv(nodeurl.Variable, u.Secret())
-	c := openReady(t, Config{})
-	wantStatus(t, c, "a", revocation.Active)
-	if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
-		t.Error("the printed status or configuration contains the token of REVOKD_URL, want it hidden")
-	}
-
-	// Config.URL wins over the environment, whatever that has.
-	for _, other := range []string{"", "junk", "http://127.0.0.1:1"} {
-		t.Setenv(nodeurl.Variable, other)
-		c := openReady(t, Config{URL: u.Secret() + "\r\n"})
-		wantStatus(t, c, "a", revocation.Active)
-		if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
-			t.Error("the printed status or configuration contains the token of Config.URL, want it hidden")
-		}
-	}
-
-	// Config.Addrs replaces only the URL's addresses, and a Config.TLS without a client certificate only its CA. The
-	// URL's token is still used.
+	// elsewhere is u with only an address at which nothing listens. plain is a node without TLS.
 	elsewhere := u
 	elsewhere.Addrs = []string{"127.0.0.1:1"}
-	t.Setenv(nodeurl.Variable, elsewhere.Secret())
-	onlyCA, err := LoadTLS("", "", ca)
-	must(err)
-	wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}}), "a", revocation.Active)
-	wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
-
-	// A configuration that is complete in itself works whatever REVOKD_URL says.
-	subscriber := pki.Request{Role: pki.RoleSubscriber, Name: "web", Lifetime: time.Hour}
-	files, err = authority.Issue(dir, subscriber, false, now)
-	must(err)
-	certified, err := LoadTLS(files.Cert, files.Key, ca)
-	must(err)
 	plain := newServer(t, "127.0.0.1:0")
-	elsewhere.Token = bearer.New()
-	plaintext := "http://" + elsewhere.Token + "@127.0.0.1:1"
-	for _, other := range []string{elsewhere.Secret(), plaintext, "https://a", "junk"} {
-		t.Setenv(nodeurl.Variable, other)
-		wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: certified}), "a", revocation.Active)
-		wantStatus(t, openReady(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)
-	}
+	t.Setenv(nodeurl.FileVariable, "")
 
-	// If any address is not loopback, a node that answers in plaintext cannot turn TLS off, and a URL that would send
-	// its token without TLS is ignored.
-	toPlain := func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, plain.addr)
-	}
-	remote := Config{Addrs: []string{plain.addr, "node.test:7950"}, Dial: toPlain, Logger: hclog.NewNullLogger()}
-	for text, withTLS := range map[string]bool{u.Secret(): true, "http://" + u.Token + "@127.0.0.1:1": false} {
-		t.Setenv(nodeurl.Variable, text)
-		cfg := remote
-		must(cfg.validate())
-		if (cfg.TLS != nil) != withTLS || (cfg.url != nil) != withTLS {
-			t.Errorf("validate with a remote address leaves the URL %v and TLS %t, want both in use: %t",
-				cfg.url, cfg.TLS != nil, withTLS)
+	t.Run("the environment alone is enough", func(t *testing.T) {
+		t.Setenv(nodeurl.Variable, u.Secret())
+		c := openReady(t, Config{})
+		wantStatus(t, c, "a", revocation.Active)
+		if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
+			t.Error("the printed status or configuration contains the token of REVOKD_URL, want it hidden")
 		}
-	}
+	})
 
-	// Without Addrs, a missing, incomplete or truncated URL is an error.
-	for _, bad := range []string{"", "https://" + s.addr, u.Secret()[:len(u.Secret())-9]} {
-		t.Setenv(nodeurl.Variable, bad)
-		if _, err := Open(t.Context(), Config{}); !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), u.Token) {
-			t.Errorf("Open with a bad URL of %d bytes = %v, want ErrConfig without the token", len(bad), err)
+	t.Run("Config.URL wins over the environment", func(t *testing.T) {
+		for _, other := range []string{"", "junk", "http://127.0.0.1:1"} {
+			t.Setenv(nodeurl.Variable, other)
+			c := openReady(t, Config{URL: u.Secret() + "\r\n"}) // with a line end, as if read from a file
+			wantStatus(t, c, "a", revocation.Active)
+			if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
+				t.Error("the printed status or configuration contains the token of Config.URL, want it hidden")
+			}
 		}
-	}
+	})
+
+	t.Run("the token of the URL is used with other Addrs or TLS", func(t *testing.T) {
+		// Config.Addrs replaces only the URL's addresses, and a Config.TLS without a client certificate only its CA.
+		t.Setenv(nodeurl.Variable, elsewhere.Secret())
+		onlyCA, err := LoadTLS("", "", ca)
+		must(t, err)
+		wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}}), "a", revocation.Active)
+		wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
+	})
+
+	t.Run("a complete Config ignores the environment", func(t *testing.T) {
+		subscriber := pki.Request{Role: pki.RoleSubscriber, Name: "web", Lifetime: time.Hour}
+		files, err := authority.Issue(dir, subscriber, false, now)
+		must(t, err)
+		certified, err := LoadTLS(files.Cert, files.Key, ca)
+		must(t, err)
+		wrong := elsewhere
+		wrong.Token = bearer.New()
+		plaintext := "http://" + wrong.Token + "@127.0.0.1:1"
+		for _, other := range []string{wrong.Secret(), plaintext, "https://a", "junk"} {
+			t.Setenv(nodeurl.Variable, other)
+			wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: certified}), "a", revocation.Active)
+			wantStatus(t, openReady(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)
+		}
+	})
+
+	t.Run("the token is not sent to another machine in plaintext", func(t *testing.T) {
+		// If any address is not loopback, a node that answers in plaintext cannot turn TLS off, and a URL that would
+		// send its token without TLS is ignored.
+		toPlain := func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, plain.addr)
+		}
+		remote := Config{Addrs: []string{plain.addr, "node.test:7950"}, Dial: toPlain, Logger: hclog.NewNullLogger()}
+		for text, withTLS := range map[string]bool{u.Secret(): true, "http://" + u.Token + "@127.0.0.1:1": false} {
+			t.Setenv(nodeurl.Variable, text)
+			cfg := remote
+			must(t, cfg.validate())
+			if (cfg.TLS != nil) != withTLS || (cfg.url != nil) != withTLS {
+				t.Errorf("validate with a remote address leaves the URL %v and TLS %t, want both in use: %t",
+					cfg.url, cfg.TLS != nil, withTLS)
+			}
+		}
+	})
+
+	t.Run("a bad URL is an error without Addrs", func(t *testing.T) {
+		// Without Addrs, a missing, incomplete or truncated URL is an error.
+		for _, bad := range []string{"", "https://" + s.addr, u.Secret()[:len(u.Secret())-9]} {
+			t.Setenv(nodeurl.Variable, bad)
+			_, err := Open(t.Context(), Config{})
+			if !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), u.Token) {
+				t.Errorf("Open with a bad URL of %d bytes = %v, want ErrConfig without the token", len(bad), err)
+			}
+		}
+	})
 }
 
 // An invalid Config.URL gives ErrConfig even if Addrs is set, unlike an invalid REVOKD_URL. The error names the problem

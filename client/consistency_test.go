@@ -13,17 +13,10 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// WithAfter adds each consistency token to the context once, and ignores text that is too short to be one. If there is
-// nothing to add, it returns the same context.
+// WithAfter adds each consistency token to the context once, however often it is given.
 func TestWithAfterCollectsDistinctTokens(t *testing.T) {
 	a, b := strings.Repeat("a", 40), strings.Repeat("b", 40) // long enough to pass for consistency tokens
 	ctx := t.Context()
-	if WithAfter(ctx) != ctx || WithAfter(ctx, "", "short") != ctx {
-		t.Error("WithAfter without a usable token returned a new context, want the same one")
-	}
-	if got := After(ctx); got != "" {
-		t.Errorf("After(context without tokens) = %q, want it empty", got)
-	}
 
 	// A header may list several tokens, with blanks and quotes.
 	first := WithAfter(ctx, a)
@@ -43,6 +36,17 @@ func TestWithAfterCollectsDistinctTokens(t *testing.T) {
 	}
 }
 
+// WithAfter ignores text that is too short to be a consistency token, and then returns the same context.
+func TestWithAfterIgnoresUnusableTokens(t *testing.T) {
+	ctx := t.Context()
+	if WithAfter(ctx) != ctx || WithAfter(ctx, "", "short") != ctx {
+		t.Error("WithAfter without a usable token returned a new context, want the same one")
+	}
+	if got := After(ctx); got != "" {
+		t.Errorf("After(context without tokens) = %q, want it empty", got)
+	}
+}
+
 // With a consistency token, CheckContext waits for the write that the token names. If the write does not arrive, the
 // verdict is Unknown, and not even the policy Allow accepts the token.
 func TestCheckContextWaitsForNamedWrites(t *testing.T) {
@@ -52,69 +56,76 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 	c := openReady(t, Config{Addrs: []string{s.addr}, OnUnknown: Allow()})
 	expires := time.Now().Add(time.Hour).UnixMilli()
 
-	// A check right after a write on the node never misses it.
-	for i := range 100 {
-		jti := "t" + string(rune('a'+i%26)) + string(rune('a'+i/26))
-		after := s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires})
-		ctx := WithAfter(t.Context(), after)
-		v := c.CheckContext(ctx, aliceClaims(t, jti))
-		for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
-			v = c.CheckContext(ctx, aliceClaims(t, jti))
+	t.Run("a check right after a write never misses it", func(t *testing.T) {
+		for i := range 100 {
+			jti := "t" + string(rune('a'+i%26)) + string(rune('a'+i/26))
+			after := s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires})
+			ctx := WithAfter(t.Context(), after)
+			v := c.CheckContext(ctx, aliceClaims(t, jti))
+			for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
+				v = c.CheckContext(ctx, aliceClaims(t, jti))
+			}
+			if v.Status != revocation.Revoked {
+				t.Fatalf("CheckContext after write %d = %s (%s), want Revoked", i, v.Status, v.Cause)
+			}
 		}
-		if v.Status != revocation.Revoked {
-			t.Fatalf("CheckContext after write %d = %s (%s), want Revoked", i, v.Status, v.Cause)
+	})
+
+	t.Run("the token of RevokeAll names its writes", func(t *testing.T) {
+		// The client builds this consistency token itself, from the receipts of two chunks.
+		bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
+		if err != nil {
+			t.Fatalf("RevokeAll: %v", err)
 		}
-	}
-
-	receipt, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "own"}, ExpiresAt(time.Now().Add(time.Hour)))
-	if err != nil || receipt.After == "" {
-		t.Fatalf("Revoke = %+v, %v, want a consistency token", receipt, err)
-	}
-
-	// The consistency token of RevokeAll, which the client builds from all chunks, is understood by nodes too.
-	bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
-	if err != nil {
-		t.Fatalf("RevokeAll: %v", err)
-	}
-	bulkAfter := []string{bulk.Receipt.After}
-	if needs, _ := c.afterCodec.Read(bulkAfter, c.now.Load()); len(needs) == 0 || !(afterReplica{c}).Holds(needs) {
-		t.Errorf("the consistency token of RevokeAll names %v, want writes that the client holds", needs)
-	}
-	if !s.node.Holds(t.Context(), bulkAfter) {
-		t.Error("Holds(token of RevokeAll) on the node that took the writes = false, want true")
-	}
-	if other.node.Holds(t.Context(), bulkAfter) {
-		t.Error("Holds(token of RevokeAll) on the other node = true, want false")
-	}
-
-	// known names a write that the client has, and lost also one that it never gets. foreign has a consistency token
-	// that this cluster has not made, and oversized exceeds the limit on the size of all of them.
-	known := WithAfter(t.Context(), receipt.After)
-	lostWrite := revocation.Request{Match: parseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}
-	lost := WithAfter(known, other.revoke(t, lostWrite))
-	foreign := WithAfter(t.Context(), strings.Repeat("1", 60))
-	oversized := WithAfter(t.Context(), strings.Repeat(strings.Repeat("1", 2000)+",", 2)+strings.Repeat("2", 2000))
-	for _, tt := range []struct {
-		name, jti string
-		ctx       context.Context
-		status    revocation.Status
-		cause     revocation.Cause
-	}{
-		{"revoked by a write that has arrived", "own", known, revocation.Revoked, revocation.CauseNone},
-		{"untouched by a write that has arrived", "x", known, revocation.Active, revocation.CauseNone},
-		{"revoked by a missing write", "lost", lost, revocation.Unknown, revocation.CauseAfter},
-		{"untouched by a missing write", "x", lost, revocation.Unknown, revocation.CauseAfter},
-		{"a denied token needs no wait", "own", lost, revocation.Revoked, revocation.CauseNone},
-		{"a consistency token of no known cluster", "x", foreign, revocation.Active, revocation.CauseNone},
-		{"too many consistency tokens", "x", oversized, revocation.Unknown, revocation.CauseAfter},
-	} {
-		if v := c.CheckContext(tt.ctx, aliceClaims(t, tt.jti)); v.Status != tt.status || v.Cause != tt.cause {
-			t.Errorf("%s: CheckContext = %s (%s), want %s (%s)", tt.name, v.Status, v.Cause, tt.status, tt.cause)
+		bulkAfter := []string{bulk.Receipt.After}
+		needs, _ := c.afterCodec.Read(bulkAfter, c.now.Load())
+		if len(needs) == 0 || !(afterReplica{c}).Holds(needs) {
+			t.Errorf("the consistency token of RevokeAll names %v, want writes that the client holds", needs)
 		}
-	}
-	if err := c.AllowContext(lost, aliceClaims(t, "lost")); !errors.Is(err, ErrUnknown) {
-		t.Errorf("AllowContext with a missing write = %v, want ErrUnknown despite the policy Allow", err)
-	}
+		if !s.node.Holds(t.Context(), bulkAfter) {
+			t.Error("Holds(token of RevokeAll) on the node that took the writes = false, want true")
+		}
+		if other.node.Holds(t.Context(), bulkAfter) {
+			t.Error("Holds(token of RevokeAll) on the other node = true, want false")
+		}
+	})
+
+	t.Run("a missing write makes the verdict Unknown", func(t *testing.T) {
+		receipt, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "own"}, ExpiresAt(time.Now().Add(time.Hour)))
+		if err != nil || receipt.After == "" {
+			t.Fatalf("Revoke = %+v, %v, want a consistency token", receipt, err)
+		}
+
+		// known names a write that the client has, and lost also one that it never gets. foreign has a consistency
+		// token that this cluster has not made, and oversized exceeds the limit on the size of all of them.
+		known := WithAfter(t.Context(), receipt.After)
+		lostWrite := revocation.Request{Match: parseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}
+		lost := WithAfter(known, other.revoke(t, lostWrite))
+		foreign := WithAfter(t.Context(), strings.Repeat("1", 60))
+		oversized := WithAfter(t.Context(), strings.Repeat(strings.Repeat("1", 2000)+",", 2)+strings.Repeat("2", 2000))
+		for _, tt := range []struct {
+			name, jti string
+			ctx       context.Context
+			status    revocation.Status
+			cause     revocation.Cause
+		}{
+			{"revoked by a write that has arrived", "own", known, revocation.Revoked, revocation.CauseNone},
+			{"untouched by a write that has arrived", "x", known, revocation.Active, revocation.CauseNone},
+			{"revoked by a missing write", "lost", lost, revocation.Unknown, revocation.CauseAfter},
+			{"untouched by a missing write", "x", lost, revocation.Unknown, revocation.CauseAfter},
+			{"a denied token needs no wait", "own", lost, revocation.Revoked, revocation.CauseNone},
+			{"a consistency token of no known cluster", "x", foreign, revocation.Active, revocation.CauseNone},
+			{"too many consistency tokens", "x", oversized, revocation.Unknown, revocation.CauseAfter},
+		} {
+			v := c.CheckContext(tt.ctx, aliceClaims(t, tt.jti))
+			if v.Status != tt.status || v.Cause != tt.cause {
+				t.Errorf("%s: CheckContext = %s (%s), want %s (%s)", tt.name, v.Status, v.Cause, tt.status, tt.cause)
+			}
+		}
+		if err := c.AllowContext(lost, aliceClaims(t, "lost")); !errors.Is(err, ErrUnknown) {
+			t.Errorf("AllowContext with a missing write = %v, want ErrUnknown despite the policy Allow", err)
+		}
+	})
 }
 
 // During an outage the policy Allow accepts tokens, but not if the caller's consistency token names a write that the
@@ -174,7 +185,7 @@ func (e lookupRedirector) CloseIdleConnections() {
 func TestFilterIgnoresNodeThatLacksNamedWrite(t *testing.T) {
 	t.Parallel()
 	s, behind := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	behind.revoke(t, denyOldTokens(t, 1000, 1)...)
+	behind.revoke(t, denyOldTokens(t, 1000, 1)...) // an unrelated write, which also waits until that node is ready
 	after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 10)...))
 	var redirect atomic.Bool
 	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
@@ -209,7 +220,7 @@ func TestCheckContextWaitsForUnblock(t *testing.T) {
 		other.revoke(t, r)
 		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 		if v := c.Check(aliceClaims(t, "x")); v.Status != revocation.Revoked {
-			t.Fatalf("Check(blocked token) = %s (%s), want Revoked", v.Status, v.Cause)
+			t.Fatalf("mode %v: Check(blocked token) = %s (%s), want Revoked", mode, v.Status, v.Cause)
 		}
 
 		// The unblock is written on a node that the client does not follow.
@@ -262,6 +273,7 @@ func TestCheckNowSeesEveryAcknowledgedWrite(t *testing.T) {
 				t.Errorf("CheckNow(token revoked before Open) = %+v, want Revoked", v)
 			}
 
+			// Without a node the client cannot learn of the latest writes, so the policy Allow must not apply.
 			s.stop()
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			defer cancel()

@@ -132,18 +132,27 @@ func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 	}
 }
 
-// An unblock ends with its context instead of going on in the background. It also waits for an earlier block that is
-// still running, which would otherwise overtake it and leave the user blocked.
-func TestUnblockIsCancellableAndWaitsForBlock(t *testing.T) {
+// Unlike a block, an unblock ends with its context instead of going on in the background.
+func TestUnblockEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
 	c, release := gatedClient(t, s, new(logBuffer))
+	defer release() // Close waits for the block
 
 	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
 	_, err := c.UnblockWho(cancelledContext(), alice)
 	if !errors.Is(err, context.Canceled) || errors.Is(err, errWriteContinues) {
 		t.Errorf("UnblockWho with a cancelled context = %v, want context.Canceled and not errWriteContinues", err)
 	}
+}
+
+// An unblock waits for an earlier block that is still running, which would otherwise overtake it and leave the user
+// blocked.
+func TestUnblockWaitsForEarlierBlock(t *testing.T) {
+	t.Parallel()
+	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
+	c, release := gatedClient(t, s, new(logBuffer))
+	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
 
 	// Unblock while the block is still held up.
 	time.AfterFunc(100*time.Millisecond, release)

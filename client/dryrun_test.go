@@ -10,9 +10,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A dry run reports what the write would do, including how many of the node's recent checks it would refuse, and stores
-// nothing. It fails where the write would fail.
-func TestDryRunReportsEffectAndWritesNothing(t *testing.T) {
+// A dry run reports what the write would do, including how many of the node's recent checks it would refuse, but does
+// not carry it out.
+func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := openReady(t, Config{Addrs: []string{s.addr}})
@@ -26,53 +26,67 @@ func TestDryRunReportsEffectAndWritesNothing(t *testing.T) {
 	before := time.Now().Add(-time.Minute)
 	ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
 
-	// One token. ShapeLive and ShapeRecords are about other revocations by the same claims (see [revocation.Shape]).
-	one, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"},
-		ExpiresAt(ends), Reason("logout"), Comment("a drill"))
-	if err != nil || one.Outcome != "revoked" || !one.ExpiresAt.Equal(ends) {
-		t.Errorf("RehearseRevoke(token) = %+v, %v, want revoked until %s", one, err, ends)
-	}
-	if one.ShapeLive || one.ShapeRecords != 0 {
-		t.Errorf("RehearseRevoke(token) = %+v, want no live records of its shape", one)
-	}
-	if one.Checks != 2 || one.WouldRefuse != 1 || one.AlreadyRefused != 0 {
-		t.Errorf("RehearseRevoke(token) = %+v, want 2 checks, 1 newly refused and none already refused", one)
-	}
-	if one.Since.Before(before) {
-		t.Errorf("RehearseRevoke(token).Since = %s, want %s or later", one.Since, before)
-	}
+	t.Run("revoking a token would refuse one check", func(t *testing.T) {
+		// ShapeLive and ShapeRecords are about other revocations by the same claims (see [revocation.Shape]).
+		one, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"},
+			ExpiresAt(ends), Reason("logout"), Comment("a drill"))
+		if err != nil || one.Outcome != "revoked" || !one.ExpiresAt.Equal(ends) {
+			t.Errorf("RehearseRevoke(token) = %+v, %v, want revoked until %s", one, err, ends)
+		}
+		if one.ShapeLive || one.ShapeRecords != 0 {
+			t.Errorf("RehearseRevoke(token) = %+v, want no live records of its shape", one)
+		}
+		if one.Checks != 2 || one.WouldRefuse != 1 || one.AlreadyRefused != 0 {
+			t.Errorf("RehearseRevoke(token) = %+v, want 2 checks, 1 newly refused and none already refused", one)
+		}
+		if one.Since.Before(before) {
+			t.Errorf("RehearseRevoke(token).Since = %s, want %s or later", one.Since, before)
+		}
+	})
 
-	// The user, which covers both tokens.
-	all, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"})
-	if err != nil || all.Outcome != "revoked" || all.WouldRefuse != 2 {
-		t.Errorf("RehearseRevoke(user) = %+v, %v, want revoked with 2 checks refused", all, err)
-	}
-	if all.UsableAfter.Before(before) || all.ExpiresAt.Before(all.UsableAfter) {
-		t.Errorf("RehearseRevoke(user) = %+v, want a recent UsableAfter, and no earlier ExpiresAt", all)
-	}
+	t.Run("revoking the user would refuse both checks", func(t *testing.T) {
+		all, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"})
+		if err != nil || all.Outcome != "revoked" || all.WouldRefuse != 2 {
+			t.Errorf("RehearseRevoke(user) = %+v, %v, want revoked with 2 checks refused", all, err)
+		}
+		if all.UsableAfter.Before(before) || all.ExpiresAt.Before(all.UsableAfter) {
+			t.Errorf("RehearseRevoke(user) = %+v, want a recent UsableAfter, and no earlier ExpiresAt", all)
+		}
+	})
 
-	// A cutoff from before both tokens.
-	anHourAgo := IssuedBefore(time.Now().Add(-time.Hour))
-	past, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"}, anHourAgo)
-	if err != nil || past.Outcome != "revoked" || past.WouldRefuse != 0 {
-		t.Errorf("RehearseRevoke(user, an hour ago) = %+v, %v, want revoked with no check refused", past, err)
-	}
+	t.Run("a cutoff from before both tokens would refuse none", func(t *testing.T) {
+		anHourAgo := IssuedBefore(time.Now().Add(-time.Hour))
+		past, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"}, anHourAgo)
+		if err != nil || past.Outcome != "revoked" || past.WouldRefuse != 0 {
+			t.Errorf("RehearseRevoke(user, an hour ago) = %+v, %v, want revoked with no check refused", past, err)
+		}
+	})
 
-	block, err := c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "alice"}, ExpiresAt(ends))
-	if err != nil || block.Outcome != "revoked" || block.WouldRefuse != 2 {
-		t.Errorf("RehearseBlock(user) = %+v, %v, want revoked with 2 checks refused", block, err)
-	}
-	if !block.ExpiresAt.Equal(ends) {
-		t.Errorf("RehearseBlock(user).ExpiresAt = %s, want %s", block.ExpiresAt, ends)
-	}
+	t.Run("blocking the user would refuse both checks", func(t *testing.T) {
+		block, err := c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "alice"}, ExpiresAt(ends))
+		if err != nil || block.Outcome != "revoked" || block.WouldRefuse != 2 {
+			t.Errorf("RehearseBlock(user) = %+v, %v, want revoked with 2 checks refused", block, err)
+		}
+		if !block.ExpiresAt.Equal(ends) {
+			t.Errorf("RehearseBlock(user).ExpiresAt = %s, want %s", block.ExpiresAt, ends)
+		}
+	})
 
 	// None of that was stored.
 	if n := s.node.Status().Table.Items; n != 0 {
 		t.Errorf("the node has %d records after the dry runs, want 0", n)
 	}
 	wantStatus(t, c, "a", revocation.Active)
+}
 
-	// After the real write, the same dry run finds it covered.
+// The dry run of a revocation that already exists reports it as covered. ShapeLive says that there are revocations by
+// the same claims (see [revocation.Shape]).
+func TestDryRunFindsEarlierWrite(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+	ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
+
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends)); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
@@ -80,8 +94,15 @@ func TestDryRunReportsEffectAndWritesNothing(t *testing.T) {
 	if err != nil || again.Outcome != "covered" || !again.ShapeLive {
 		t.Errorf("RehearseRevoke after the write = %+v, %v, want covered, with a live shape", again, err)
 	}
+}
 
-	// Invalid writes fail. The client rejects some itself, and those errors have no Connect code: CodeUnknown.
+// A dry run fails where the write would fail.
+func TestDryRunFailsForInvalidWrite(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+
+	// The client rejects some writes itself, and those errors have no Connect code: CodeUnknown.
 	for what, call := range map[string]struct {
 		fn   func() (Rehearsal, error)
 		code connect.Code

@@ -120,6 +120,7 @@ func TestAwaitWriteSwitchesAgainWithoutSession(t *testing.T) {
 // moves to a healthy node as soon as it can reach one.
 func TestClientLeavesPartitionedNode(t *testing.T) {
 	t.Parallel()
+	// A cluster node that is given no peers reaches no other node.
 	partitioned := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
 	healthy := newServer(t, "127.0.0.1:0")
 	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
@@ -146,9 +147,8 @@ func TestClientLeavesPartitionedNode(t *testing.T) {
 	wantStatus(t, c, "old0", revocation.Revoked)
 }
 
-// A client finds the only healthy node of three. Clients that have all started on one node spread out when the other
-// nodes are back.
-func TestClientsFindHealthyNodeAndSpreadOutAgain(t *testing.T) {
+// A client finds the only healthy node of three, although it is its last choice.
+func TestClientFindsOnlyHealthyNode(t *testing.T) {
 	t.Parallel()
 	n := &network{to: newServer(t, "127.0.0.1:0").addr}
 	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial, MaxStaleness: 300 * time.Millisecond})
@@ -158,9 +158,14 @@ func TestClientsFindHealthyNodeAndSpreadOutAgain(t *testing.T) {
 	n.down.Store(order[1], true)
 	n.frozen.Store(order[0], true)
 	waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
+}
 
-	// Twenty clients start while only the last address is up.
-	n = &network{to: n.to}
+// Clients that have all started on one node do not all stay there when the other nodes are back.
+func TestClientsSpreadOutWhenNodesReturn(t *testing.T) {
+	t.Parallel()
+	n := &network{to: newServer(t, "127.0.0.1:0").addr}
+
+	// Twenty clients start while only the last address is up. They look for a better node after about 20 ms.
 	n.down.Store(threeNodes[0], true)
 	n.down.Store(threeNodes[1], true)
 	var all []*Client

@@ -15,20 +15,28 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// In Filter mode a check asks a node only if it hits the Bloom filter, and caches the answer. Tokens that were revoked
-// after the filter was built, and nearly all valid tokens, are decided from memory.
-func TestFilterAsksNodeOnlyForFilterHits(t *testing.T) {
+// filterClient returns a client in Filter mode whose Bloom filter holds the revoked token ids old0 to old2999. In its
+// Status().Filter, Doubts counts the filter hits and Asks the lookups.
+func filterClient(t *testing.T) *Client {
+	t.Helper()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, denyOldTokens(t, 0, 3000)...)
+
 	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 	st := c.Status().Filter
 	if st.Filtered != 3000 || st.Recent != 0 {
 		t.Fatalf("Status().Filter = %+v, want 3000 records in the filter and no recent ones", st)
 	}
+	return c
+}
 
-	// A token in the filter takes one lookup, however often it is checked.
+// In Filter mode a token that hits the Bloom filter takes one lookup at a node, however often it is checked.
+func TestFilterHitIsLookedUpOnce(t *testing.T) {
+	t.Parallel()
+	c := filterClient(t)
+
 	wantStatus(t, c, "old1", revocation.Revoked)
-	st = c.Status().Filter
+	st := c.Status().Filter
 	if st.Asks != 1 {
 		t.Errorf("%d lookups after the first check of a token in the filter, want 1", st.Asks)
 	}
@@ -37,28 +45,42 @@ func TestFilterAsksNodeOnlyForFilterHits(t *testing.T) {
 	if st.Asks != 1 || st.Doubts != 2 {
 		t.Errorf("Status().Filter after the second check = %+v, want 2 filter hits and still 1 lookup", st)
 	}
+}
 
-	// Valid tokens hit the filter only by chance.
+// Valid tokens hit the Bloom filter only by chance, so fewer than 1% of them take a lookup.
+func TestFilterDecidesMostValidTokensFromMemory(t *testing.T) {
+	t.Parallel()
+	c := filterClient(t)
+
 	for i := range 2000 {
 		wantStatus(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
 	}
-	st = c.Status().Filter
-	if st.Asks > 20 {
-		t.Errorf("%d of 2000 valid tokens took a lookup, want fewer than 20", st.Asks-1)
+	if st := c.Status().Filter; st.Asks >= 20 {
+		t.Errorf("%d of 2000 valid tokens took a lookup, want fewer than 20", st.Asks)
 	}
+}
 
-	// A new revocation arrives by replication, and needs no lookup.
+// A revocation that is made after the filter was built arrives by replication, and is decided from memory.
+func TestRevocationNewerThanFilterNeedsNoLookup(t *testing.T) {
+	t.Parallel()
+	c := filterClient(t)
+
 	_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour)))
 	if err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
 	before := c.Status().Filter.Asks
 	wantStatus(t, c, "new", revocation.Revoked)
-	st = c.Status().Filter
+	st := c.Status().Filter
 	if st.Asks != before || st.Recent != 1 {
 		t.Errorf("Status().Filter = %+v, want 1 recent record and still %d lookups", st, before)
 	}
+}
 
+// In Filter mode the check of a valid token does not allocate. The test is not parallel, because it counts the
+// allocations of the whole process.
+func TestFilterCheckDoesNotAllocate(t *testing.T) {
+	c := filterClient(t)
 	if n := testing.AllocsPerRun(100, func() { c.Check(validClaims) }); n != 0 {
 		t.Errorf("Check(valid token) makes %v allocations, want 0", n)
 	}
@@ -419,10 +441,12 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 			}
 		},
 	} {
-		for _, policy := range []Policy{Allow(), DenyAfter(time.Hour)} {
-			t.Run(name, func(t *testing.T) {
+		for policyName, policy := range map[string]Policy{"Allow": Allow(), "DenyAfter": DenyAfter(time.Hour)} {
+			t.Run(name+"/"+policyName, func(t *testing.T) {
 				t.Parallel()
 				s := newServer(t, "127.0.0.1:0")
+
+				// The filter holds the token id old1 and the user bob. His later login is valid, but hits the filter.
 				cutoff := time.Now().Add(-time.Minute).UnixMilli()
 				s.revoke(t, append(denyOldTokens(t, 0, 100),
 					revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)

@@ -70,7 +70,7 @@ func TestFirstChecksWaitForFirstSync(t *testing.T) {
 		"full": {}, "filter": {Mode: Filter, AskTimeout: 10 * time.Second}, "fail open": {OnUnknown: Allow()},
 	} {
 		cfg.Addrs = []string{s.addr}
-		cfg.Store.Heap = true
+		cfg.Store.Heap = true // with one shard, this makes the many clients cheap to open
 		cfg.Store.Shards = 1
 		cfg.firstSyncWait = time.Minute // the speed of the machine must not matter
 
@@ -136,27 +136,34 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 func TestChecksDoNotWaitWithoutASession(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, OnUnknown: Allow(), firstSyncWait: time.Hour}
-	expectNoWait := func(c *Client, when string) {
+	expectNoWait := func(t *testing.T, c *Client, when string) {
 		t.Helper()
-		if c.firstSync.Load() != nil {
+		if c.firstSync.Load() != nil { // checks wait only while this is set
 			t.Errorf("checks wait %s, want no wait", when)
 		}
 	}
 
-	c := openWithoutWaiting(t, cfg, func(context.Context) error { return errors.New("connection refused") })
-	waitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
-	expectNoWait(c, "after a failed session")
+	t.Run("the session has failed", func(t *testing.T) {
+		c := openWithoutWaiting(t, cfg, func(context.Context) error { return errors.New("connection refused") })
+		waitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
+		expectNoWait(t, c, "after a failed session")
+	})
 
-	c = openWithoutWaiting(t, cfg, hangUntilCancelled)
-	_ = c.Close()
-	expectNoWait(c, "after Close")
+	t.Run("the client is closed", func(t *testing.T) {
+		c := openWithoutWaiting(t, cfg, hangUntilCancelled)
+		_ = c.Close()
+		expectNoWait(t, c, "after Close")
+	})
 
-	n := &network{to: cfg.Addrs[0]}
-	n.down.Store(cfg.Addrs[0], true)
-	cfg.Dial = n.dial
-	c = openWithoutWaiting(t, cfg, hangUntilCancelled)
-	expectNoWait(c, "without a node")
-	n.down.Clear()
-	waitFor(t, c, "a node", c.initialized.Load)
-	expectNoWait(c, "for a node that is found after Open")
+	t.Run("Open has reached no node", func(t *testing.T) {
+		n := &network{to: cfg.Addrs[0]}
+		n.down.Store(cfg.Addrs[0], true)
+		cfg := cfg
+		cfg.Dial = n.dial
+		c := openWithoutWaiting(t, cfg, hangUntilCancelled)
+		expectNoWait(t, c, "without a node")
+		n.down.Clear()
+		waitFor(t, c, "a node", c.initialized.Load)
+		expectNoWait(t, c, "for a node that is found after Open")
+	})
 }

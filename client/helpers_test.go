@@ -55,6 +55,9 @@ type server struct {
 	written map[replication.OriginID]uint64 // the highest record number of each origin that revoke has written
 }
 
+// issuerSecret is the HMAC key with which the test nodes verify the tokens of the issuer "i".
+const issuerSecret = "0123456789abcdef0123456789abcdef"
+
 // testKey is the fingerprint key of the test nodes.
 var testKey = revocation.Key{1, 2, 3}
 

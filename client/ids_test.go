@@ -18,7 +18,7 @@ func (accountID) String() string { return "not what a token has" }
 // An id of any integer or string type revokes the tokens that have it as a JSON number or as a string, and no others.
 func TestIDsOfAnyTypeMatchNumbersAndStrings(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(0))
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(0)) // so that tokens and blocks need no iss
 	c := openReady(t, Config{Addrs: []string{s.addr}})
 
 	for _, test := range []struct {
@@ -60,8 +60,14 @@ func TestIDsOfAnyTypeMatchNumbersAndStrings(t *testing.T) {
 	if err := c.Allow(claimsWith(t, `"sub":43,"team":43`)); err != nil {
 		t.Errorf("Allow(token with another id) = %v, want nil", err)
 	}
+}
 
-	// Other types are refused.
+// A claim value that is neither an integer nor a string gives ErrConfig.
+func TestIDsOfOtherTypesAreRefused(t *testing.T) {
+	t.Parallel()
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(0))
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+
 	for _, value := range []any{nil, 1.5, []byte("a"), new(1)} {
 		if _, err := c.Block(t.Context(), Match{"team": value}); !errors.Is(err, ErrConfig) {
 			t.Errorf("Block with a value of type %T = %v, want ErrConfig", value, err)

@@ -73,7 +73,6 @@ func (c *delayedConn) Close() error {
 // later cutoff would revoke the user's next login.
 func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 	t.Parallel()
-	const secret = "0123456789abcdef0123456789abcdef"
 
 	// The cases run in goroutines, because too few subtests run in parallel to share the wait.
 	var running sync.WaitGroup
@@ -89,7 +88,7 @@ func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 				t.Errorf("LogoutUser: %v", err)
 				return
 			}
-			login := signToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+			login := signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 
 			// The user has logged in again. Now deliver the delayed attempt.
 			l.mu.Lock()

@@ -21,12 +21,10 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Each kind of logout revokes exactly the tokens of its scope, and a token that is issued right after the call is
-// accepted. The test needs the real clock for that. Invalid arguments give an error instead of a logout that silently
-// does less.
-func TestLogoutsRevokeTheirScopeAndAllowNextLogin(t *testing.T) {
+// Each kind of logout revokes exactly the tokens of its scope. No scope includes a token that is issued right after the
+// call; the test needs the real clock for that.
+func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 	t.Parallel()
-	const secret = "0123456789abcdef0123456789abcdef"
 	s := newServer(t, "127.0.0.1:0")
 	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
@@ -58,13 +56,13 @@ func TestLogoutsRevokeTheirScopeAndAllowNextLogin(t *testing.T) {
 			defer func() { ended <- struct{}{} }()
 			tokens := map[rune]string{}
 			for _, name := range "ARO" {
-				tokens[name] = signToken(t, secret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
+				tokens[name] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
 			}
 			if r, err := tt.call(tokens['A'], tokens['R'], user); err != nil || r.Outcome != "revoked" {
 				t.Errorf("%s: the logout = %+v, %v, want the outcome revoked", user, r, err)
 			}
 
-			tokens['N'] = signToken(t, secret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+			tokens['N'] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 			for name, raw := range tokens {
 				want := revocation.Active
 				if strings.ContainsRune(tt.revoked, name) {
@@ -79,9 +77,15 @@ func TestLogoutsRevokeTheirScopeAndAllowNextLogin(t *testing.T) {
 	for range cases {
 		<-ended
 	}
+}
 
-	// A refresh token that is not a JWT fails the call, but the access token is revoked nevertheless.
-	raw := signToken(t, secret, jwt.MapClaims{"jti": "partial"})
+// A refresh token that is not a JWT fails the call, but the access token is revoked nevertheless.
+func TestLogoutWithOpaqueRefreshTokenRevokesAccessToken(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+
+	raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": "partial"})
 	_, err := c.Logout(ctx, raw, RefreshToken("opaque"))
 	if kindOf(err) != "malformed" {
 		t.Errorf("Logout with an opaque refresh token = %v, want the kind malformed", err)
@@ -89,6 +93,13 @@ func TestLogoutsRevokeTheirScopeAndAllowNextLogin(t *testing.T) {
 	if v := c.Check(aliceClaims(t, "partial")); v.Status != revocation.Revoked {
 		t.Errorf("Check(access token of that logout) = %s, want Revoked", v.Status)
 	}
+}
+
+// A logout that names no user, or whose token is malformed, fails with an error whose kind says so.
+func TestLogoutRefusesInvalidTarget(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
 	if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); kindOf(err) != "missing" {
 		t.Errorf("LogoutUser without a user = %v, want the kind missing", err)
@@ -96,8 +107,14 @@ func TestLogoutsRevokeTheirScopeAndAllowNextLogin(t *testing.T) {
 	if _, err := c.Logout(ctx, "\xff"); kindOf(err) != "malformed" {
 		t.Errorf("Logout(invalid UTF-8) = %v, want the kind malformed", err)
 	}
+}
 
-	// An option that the call would ignore is refused.
+// An option that does not apply to the call gives ErrConfig, instead of a write that silently does something else.
+func TestOptionThatCallWouldIgnoreIsRefused(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+
 	if _, err := c.LogoutEverywhere(ctx, "a.b.c", Keep("a.b.c")); !errors.Is(err, ErrConfig) {
 		t.Errorf("LogoutEverywhere with Keep = %v, want ErrConfig", err)
 	}

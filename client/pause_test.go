@@ -16,6 +16,8 @@ import (
 func TestLoginAfterMachinePauseIsActive(t *testing.T) {
 	t.Parallel()
 	clk := &shiftedWallClock{Clock: clock.System()}
+
+	// OneDate accepts tokens that have exp but no iat. Freshness Any keeps the pause from making checks stale.
 	policy := revocation.Policy{Default: revocation.Settings{LifetimeWithoutIAT: time.Hour, OneDate: true}}
 	s := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Clock: clk, Policy: policy})
 	c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk, Freshness: Any})

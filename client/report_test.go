@@ -90,18 +90,15 @@ func TestPossibleMissIsLogged(t *testing.T) {
 	}
 }
 
-// When a node restarts with another policy and without its state, the client has the new policy as soon as it has a
-// session. It also reports the claim names of its tokens again, without waiting for a write.
-func TestReconnectRenewsPolicyAndReport(t *testing.T) {
+// When a node restarts with another policy, the client has the new policy as soon as it has a session.
+func TestReconnectRenewsPolicy(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
 	c := openReady(t, Config{Addrs: []string{s.addr}})
-	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
-	c.sendReport(t.Context(), s.addr, false)
 
 	// Restart the node with a shorter token lifetime.
 	s.stop()
-	s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
+	newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := c.wait(ctx, func() bool { return c.sessions > 1 }); err != nil {
@@ -111,6 +108,22 @@ func TestReconnectRenewsPolicyAndReport(t *testing.T) {
 	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Hour {
 		t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, time.Hour)
 	}
+}
+
+// A node that restarts without its state has lost the client's report of its tokens' claim names. The client sends it
+// again, without waiting for a write.
+func TestReconnectRepeatsReport(t *testing.T) {
+	t.Parallel()
+	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
+	c.sendReport(t.Context(), s.addr, false)
+
+	s.stop()
+	s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+
 	for s.node.Report().Seen == nil {
 		if ctx.Err() != nil {
 			t.Fatal("the restarted node has got no report within 20 s, want one")

@@ -117,6 +117,8 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 		{"api_key_id": 7}, {"api_key_id": "7"}, {"api_key_id": 7, "sub": "ann"}, {"sub": "ann"}, {"tenant_id": "acme"},
 	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) {
+			// The row has api_key_id 7, sub ann and tenant_id acme, so m matches it. The small Skew lets it be cached
+			// again soon after a revocation.
 			r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
 			r.wantCached("k")
 
@@ -146,6 +148,8 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 	t.Parallel()
 	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
+
+	// The row is deleted (version 0) and its API key revoked after the database has read version 1.
 	r.db.afterRead = func() {
 		r.commitAndRevoke(0, Match{"api_key_id": 7})
 		cutoff := time.Now().UnixMilli()
@@ -233,8 +237,8 @@ func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 	r.wantVersion("k", 0)
 }
 
-// The cache holds at most MaxRows rows, also with concurrent callers, and evicts the row that was read first.
-func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
+// The cache holds at most MaxRows rows, also with concurrent callers.
+func TestRowsHoldAtMostMaxRows(t *testing.T) {
 	t.Parallel()
 	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
 
@@ -252,6 +256,12 @@ func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 	if len(r.rows.byKey) != 10 || r.rows.order.Len() != 10 {
 		t.Errorf("the cache has %d rows in its map and %d in its list, want 10", len(r.rows.byKey), r.rows.order.Len())
 	}
+}
+
+// A full cache evicts the row that was read first.
+func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
+	t.Parallel()
+	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
 
 	// The eleventh new row evicts the first one, and no other.
 	for i := range 11 {
@@ -265,8 +275,7 @@ func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 	}
 }
 
-// If Load returns claims that a revocation would silently miss, Get fails with ErrConfig. NewRows does so for an
-// invalid configuration.
+// If Load returns claims that a revocation would silently miss, Get fails with ErrConfig.
 func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 	t.Parallel()
 
@@ -274,13 +283,16 @@ func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 	apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
 	r := newRowsRig(t, apart, Config{}, RowsConfig[int64]{})
 
-	// These have no claims, no iss, no oid, a value of an unsupported type, and an iat, which Rows sets itself.
-	for _, claims := range []Match{
-		nil, {"oid": "ann"}, {"iss": "i", "sub": "ann"}, {"iss": "i", "oid": 1.5}, {"iss": "i", "oid": "ann", "iat": 1},
+	for name, claims := range map[string]Match{
+		"no claims":                      nil,
+		"no iss":                         {"oid": "ann"},
+		"no oid":                         {"iss": "i", "sub": "ann"},
+		"a value of an unsupported type": {"iss": "i", "oid": 1.5},
+		"an iat, which Rows sets itself": {"iss": "i", "oid": "ann", "iat": 1},
 	} {
 		r.db.claims = claims
 		if _, err := r.rows.Get(t.Context(), "k"); !errors.Is(err, ErrConfig) {
-			t.Errorf("Get with the claims %v = %v, want ErrConfig", claims, err)
+			t.Errorf("Get with %s = %v, want ErrConfig", name, err)
 		}
 	}
 
@@ -292,6 +304,12 @@ func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 		t.Fatalf("RevokeWho: %v", err)
 	}
 	r.wantVersion("k", 0)
+}
+
+// NewRows returns ErrConfig without a Load function, and for a negative Skew or MaxRows.
+func TestNewRowsRejectsInvalidConfig(t *testing.T) {
+	t.Parallel()
+	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
 
 	for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {
 		if _, err := NewRows(r.client, cfg); !errors.Is(err, ErrConfig) {

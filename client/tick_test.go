@@ -54,8 +54,8 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 	}
 }
 
-// A check makes an idle client tick at the short interval again, and its token is reported to the node without waiting
-// for a write. The client then becomes idle again.
+// A check wakes an idle client for a while: long enough to report the claim names of its token to the node, without
+// waiting for a write.
 func TestCheckEndsIdleTime(t *testing.T) {
 	t.Parallel()
 	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))

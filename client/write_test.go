@@ -40,6 +40,7 @@ func TestWhoFindsUserOutsideSub(t *testing.T) {
 		}
 	}
 
+	// The tokens have no iss, hence NoIssuer. No setting names user_id: it is one of the default user claims.
 	receipt, err := c.RevokeWho(t.Context(), Who{Issuer: NoIssuer, User: "7"}, Reason("password-changed"))
 	if err != nil || receipt.Outcome != "revoked" || receipt.UsableAfter.IsZero() {
 		t.Fatalf("RevokeWho = %+v, %v, want the outcome revoked and a UsableAfter", receipt, err)
@@ -114,16 +115,18 @@ func TestBroadWritesNeedConfirmation(t *testing.T) {
 		t.Errorf("the node has %d records after unconfirmed writes, want 0", n)
 	}
 
+	// With a callback that agrees, both writes succeed.
 	answer = true
-	for _, call := range []func() (Receipt, error){
+	for i, call := range []func() (Receipt, error){
 		func() (Receipt, error) { return c.Revoke(t.Context(), Match{}, ask) },
 		func() (Receipt, error) { return c.Block(t.Context(), Match{"iss": "i"}, ask) },
 	} {
 		if r, err := call(); err != nil || r.Outcome != "revoked" {
-			t.Errorf("the confirmed write = %v, %v, want the outcome revoked", r, err)
+			t.Errorf("confirmed write %d = %v, %v, want the outcome revoked", i, r, err)
 		}
 	}
 
+	// The callback was asked about the declined block, the revocation and the confirmed block, in that order.
 	if len(asked) != 3 {
 		t.Fatalf("Confirm was asked %+v, want 3 questions", asked)
 	}

@@ -47,10 +47,13 @@ func (n *Node) replacePolicy(ctx context.Context, configured revocation.Policy) 
 	validated.Unused = current.Unused
 	current.Unused = false
 	next := withLimitsOf(&validated, &current, n.oldLimitsUntil())
-	return n.putInForce(ctx, &housekeeping{nextPolicy: next, policyIfNeverUsed: &validated, configured: &configured})
+	return n.putInForce(ctx, &housekeeping{
+		nextPolicy: next, policyIfNeverUsed: &validated, configured: &configured,
+	})
 }
 
-// putInForce stores change.nextPolicy, if there is a journal, and then applies it. The caller holds n.policyMu.
+// storeAndApplyPolicy stores change.nextPolicy, if there is a journal, and then applies it. The caller holds
+// n.policyMu.
 func (n *Node) putInForce(ctx context.Context, change *housekeeping) error {
 	if n.journal != nil {
 		if _, err := encodePolicy(change.nextPolicy); err != nil {
@@ -81,8 +84,8 @@ func (n *Node) Unused() bool {
 // cutoffs under the old one.
 const policyRolloutTime = time.Hour
 
-// oldLimitsUntil is for a token lifetime that is raised now. It returns the time, in Unix milliseconds, until which
-// newly issued tokens still get the old limit: now on a single node, and the end of the rollout in a cluster.
+// oldLimitsUntil returns the time, in Unix milliseconds, until which newly issued tokens still get the old limit if a
+// token lifetime is raised now. That is now on a single node, and the end of the rollout in a cluster.
 func (n *Node) oldLimitsUntil() int64 {
 	now := max(n.Now(), n.cfg.Clock.Now().UnixMilli())
 	if n.members == nil {

@@ -13,7 +13,8 @@ import (
 
 const tenYears = 10 * revocation.Year
 
-// withLifetime returns the policy of a node started with --token-lifetime d, or without that flag if d is 0.
+// withLifetime returns the policy of a node started with --token-lifetime d, or without that flag if d is 0. As
+// on such a node, all issuers count as one (Together), and a token without exp expires at that age (AgesOut).
 func withLifetime(d time.Duration) revocation.Policy {
 	s := revocation.Settings{MaxTokenLifetime: d, AgesOut: true}
 	if d == 0 {
@@ -104,7 +105,8 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 			// Revoke any token, because a node that has never held a record may change its lifetime freely.
 			mustWrite(t, n, deny(t, "j1"))
 
-			// Change the lifetime, and log one user out at the start of the period and one at its end.
+			// Change the lifetime. Log the user "early" out at the start of the period, and "late" at its end. The user
+			// "good" is never logged out.
 			setLifetime(c.lifetime)
 			wantStatus(t, n, oldToken(t, "good"), c.wantDuring)
 			mustWrite(t, n, revocation.Request{Match: match(t, "sub=early")})
@@ -116,7 +118,9 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 			if wantShort := c.period == 8*day; gotShort != wantShort {
 				t.Errorf("after %s, a new cutoff expires within a day = %v, want %v", c.period, gotShort, wantShort)
 			}
-			setLifetime(c.lifetime) // a second start must not begin the week again
+
+			// Apply the same setting again. That must not restart the week.
+			setLifetime(c.lifetime)
 
 			// Restore the lifetime, and wait until short-lived cutoffs are evicted.
 			setLifetime(tenYears)
@@ -136,90 +140,101 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
+		name       string
 		lifetime   time.Duration // of the empty node b; 0 means omitted
 		durability Durability
 		want       revocation.Status // b's verdict on a 200-day-old token
 	}{
-		// Without a lifetime of its own, b takes over a's ten years, with or without a journal.
-		{lifetime: 0, durability: DurabilityDisk, want: revocation.Active},
-		{lifetime: 0, durability: DurabilityMemory, want: revocation.Active},
-		// A stated lifetime applies to b's own checks.
-		{lifetime: time.Hour, durability: DurabilityDisk, want: revocation.Unknown},
+		{
+			name:     "without a lifetime of its own, b takes over ten years",
+			lifetime: 0, durability: DurabilityDisk, want: revocation.Active,
+		},
+		{
+			name:     "without a lifetime or a journal, b takes over ten years",
+			lifetime: 0, durability: DurabilityMemory, want: revocation.Active,
+		},
+		{
+			name:     "a stated lifetime of an hour applies to the checks of b",
+			lifetime: time.Hour, durability: DurabilityDisk, want: revocation.Unknown,
+		},
 	} {
-		inVirtualTime(t, func(t *testing.T) {
-			m := &mesh{
-				t: t, names: []string{"a", "b"},
-				nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
-			}
-			t.Cleanup(func() {
-				for _, stop := range m.stops {
-					stop()
+		t.Run(c.name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				m := &mesh{
+					t: t, names: []string{"a", "b"},
+					nodes: map[string]*Node{}, stops: map[string]func(){}, cutLink: map[string]func(){},
 				}
-				m.wg.Wait()
+				t.Cleanup(func() {
+					for _, stop := range m.stops {
+						stop()
+					}
+					m.wg.Wait()
+				})
+				// policyOf returns n's policy as a peer would receive it.
+				policyOf := func(n *Node) (revocation.Policy, error) {
+					b, _ := n.PolicyJSON()
+					return revocation.ParsePolicy(b)
+				}
+
+				// Node a has a lifetime of ten years. Whatever it learns from b, it must accept old tokens.
+				m.start("a", Config{
+					Name: "a", Key: testKey, Dir: t.TempDir(), Policy: withLifetime(tenYears),
+					Cluster: &ClusterConfig{StartAlone: true},
+				})
+				a := m.nodes["a"]
+				// pollFromA gives b's policy to a, as a's poll would, and checks that a still accepts an old token.
+				pollFromA := func(b *Node) {
+					theirs, err := policyOf(b)
+					if err == nil {
+						err = a.adoptPeerLimits(t.Context(), "b", &theirs)
+					}
+					if err != nil {
+						t.Fatalf("a adopting the limits of b: %v", err)
+					}
+					wantOldTokenStatus(t, a, revocation.Active)
+				}
+
+				// Node b starts empty, and gets a record from a before it gets a's policy.
+				letAAnswer := make(chan struct{})
+				cfg := Config{Name: "b", Key: testKey, Durability: c.durability, Policy: withLifetime(c.lifetime)}
+				cfg.Cluster = &ClusterConfig{Policy: func(ctx context.Context, _, _ string) (revocation.Policy, error) {
+					select {
+					case <-letAAnswer:
+						return policyOf(a)
+					case <-ctx.Done():
+						return revocation.Policy{}, ctx.Err()
+					}
+				}}
+				if c.durability == DurabilityDisk {
+					cfg.Dir = t.TempDir()
+				}
+				m.start("b", cfg)
+				b := m.nodes["b"]
+				m.link("a", "b")
+				m.waitUntil("a takes writes", func() bool { return a.writable() == nil })
+				if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
+					t.Fatalf("Write: %v", err)
+				}
+				m.waitUntil("b has the record", func() bool { return !b.Unused() })
+
+				// Node a polls b before and after b has inherited the lifetime.
+				pollFromA(b)
+				close(letAAnswer)
+				m.waitCaughtUp()
+				pollFromA(b)
+				wantOldTokenStatus(t, b, c.want)
+
+				// Whatever its own lifetime, b keeps revocations for ten years, and has stored that.
+				if got := b.Policy().Default.Retained().MaxTokenLifetime; got != tenYears {
+					t.Errorf("b keeps its revocations for %s, want %s", got, tenYears)
+				}
+				if b.journal != nil {
+					stored, _ := b.getLargeValue(metaPolicy)
+					if !strings.Contains(string(stored), fmt.Sprint(int64(tenYears))) {
+						t.Errorf("b has stored %s, want ten years", stored)
+					}
+				}
 			})
-			policyOf := func(n *Node) (revocation.Policy, error) {
-				b, _ := n.PolicyJSON()
-				return revocation.ParsePolicy(b)
-			}
-
-			// Node a has a lifetime of ten years. Whatever it learns from b, it must accept old tokens.
-			m.start("a", Config{
-				Name: "a", Key: testKey, Dir: t.TempDir(), Policy: withLifetime(tenYears),
-				Cluster: &ClusterConfig{StartAlone: true},
-			})
-			a := m.nodes["a"]
-			// pollFromA gives b's policy to a, as a's poll would, and checks that a still accepts an old token.
-			pollFromA := func(b *Node) {
-				theirs, err := policyOf(b)
-				if err == nil {
-					err = a.adoptPeerLimits(t.Context(), "b", &theirs)
-				}
-				if err != nil {
-					t.Fatalf("a adopting the limits of b: %v", err)
-				}
-				wantOldTokenStatus(t, a, revocation.Active)
-			}
-
-			// Node b starts empty, and gets a record from a before it gets a's policy.
-			letAAnswer := make(chan struct{})
-			cfg := Config{Name: "b", Key: testKey, Durability: c.durability, Policy: withLifetime(c.lifetime)}
-			cfg.Cluster = &ClusterConfig{Policy: func(ctx context.Context, _, _ string) (revocation.Policy, error) {
-				select {
-				case <-letAAnswer:
-					return policyOf(a)
-				case <-ctx.Done():
-					return revocation.Policy{}, ctx.Err()
-				}
-			}}
-			if c.durability == DurabilityDisk {
-				cfg.Dir = t.TempDir()
-			}
-			m.start("b", cfg)
-			b := m.nodes["b"]
-			m.link("a", "b")
-			m.waitUntil("a takes writes", func() bool { return a.writable() == nil })
-			if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
-				t.Fatalf("Write: %v", err)
-			}
-			m.waitUntil("b has the record", func() bool { return !b.Unused() })
-
-			// Node a polls b before and after b has inherited the lifetime.
-			pollFromA(b)
-			close(letAAnswer)
-			m.waitCaughtUp()
-			pollFromA(b)
-			wantOldTokenStatus(t, b, c.want)
-
-			// Whatever its own lifetime, b keeps revocations for ten years, and has stored that.
-			if got := b.Policy().Default.Retained().MaxTokenLifetime; got != tenYears {
-				t.Errorf("b keeps its revocations for %s, want %s", got, tenYears)
-			}
-			if b.journal != nil {
-				stored, _ := b.getLargeValue(metaPolicy)
-				if !strings.Contains(string(stored), fmt.Sprint(int64(tenYears))) {
-					t.Errorf("b has stored %s, want ten years", stored)
-				}
-			}
 		})
 	}
 }
@@ -232,25 +247,36 @@ func wantOldTokenStatus(t *testing.T, n *Node, want revocation.Status) {
 	}
 }
 
-// A lowered lifetime takes effect at once, and not after a week, while a replica of an earlier release is connected.
-// Such a replica cannot hold long records, and lowering the lifetime is the remedy for that.
-func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
+// Once a lifetime of ten years is lowered, the policy that replicas get is one that release 0.4 accepts. That release
+// refuses a ceiling above 400 days, which the node itself keeps for another week.
+func TestLoweredLifetimeGivesPolicyThatEarlierReleaseAccepts(t *testing.T) {
 	t.Parallel()
 	n, stop := runNode(t, Config{Policy: withLifetime(tenYears)})
 	defer stop()
 
-	// Lower the lifetime from ten years to an hour. The policy that replicas get must at once be one that release 0.4
-	// accepts, which a ceiling above 400 days is not.
 	if err := n.SetPolicy(t.Context(), withLifetime(time.Hour)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
 	if b, _ := n.PolicyJSON(); !strings.Contains(string(b), `"Ceiling":0,`) {
 		t.Errorf("PolicyJSON = %s, want no ceiling that release 0.4 refuses", b)
 	}
+}
 
-	// Pretend that a replica of an earlier release has connected. The week then ends at once.
+// A lowered lifetime takes effect at once, and not after a week, while a replica of an earlier release is connected.
+// Such a replica cannot hold long records, and lowering the lifetime is the remedy for that.
+func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
+	t.Parallel()
+	n, stop := runNode(t, Config{Policy: withLifetime(tenYears)})
+	defer stop()
+	if err := n.SetPolicy(t.Context(), withLifetime(time.Hour)); err != nil {
+		t.Fatalf("SetPolicy: %v", err)
+	}
+
+	// Pretend that a replica of an earlier release has connected, and do the work of the background goroutine.
 	n.replicator.uniqueIDsOnlyClients.Add(1)
 	n.endLoweredLifetimes(t.Context())
+
+	// Retained has the lifetime for which new revocations are kept. It would otherwise stay ten years for a week.
 	if got := n.Policy().Default.Retained().MaxTokenLifetime; got != time.Hour {
 		t.Errorf("revocations are kept for %s, want 1h", got)
 	}

@@ -73,7 +73,8 @@ func (n *Node) endJoining(ctx context.Context) error {
 		var err error
 		if next := *n.Policy(); next.Unused { // false if a concurrent call has ended the joining
 			next.Unused = false
-			err = n.putInForce(context.WithoutCancel(ctx), &housekeeping{nextPolicy: &next, policyIfNeverUsed: &next})
+			err = n.putInForce(context.WithoutCancel(ctx),
+				&housekeeping{nextPolicy: &next, policyIfNeverUsed: &next})
 		}
 		done <- err
 	}()

@@ -109,7 +109,8 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 	}
 
 	// In the histories, m.run(name, lifetime, peers...) starts or restarts a node; lifetime 0 means the default of 90
-	// days. m.seedNodeA gives node a data that was written under ten years. All other nodes begin empty.
+	// days. m.seedNodeA gives node a a record that was written under a lifetime of ten years. All other nodes begin
+	// empty. While m.muteA is set, a replicates its records but does not send its policy.
 	for _, c := range []struct {
 		name    string
 		history func(*policyMesh)

@@ -15,17 +15,17 @@ const (
 	// policyPollInterval is how often a node asks each peer for its policy.
 	policyPollInterval = time.Minute
 
-	// policyWaitTimeout is how long a starting or joining node waits for the policies of other nodes.
+	// peerPolicyTimeout is how long a starting or joining node waits for the policies of other nodes.
 	policyWaitTimeout = 10 * time.Second
 
 	// lowerLifetimeWarning is logged when a node adopts a peer's lower limit.
 	lowerLifetimeWarning = "another node has or had a lower max_token_lifetime, so older tokens expire by it here too"
 )
 
-// policiesLoop polls the peers for their policies and applies their token lifetime limits here too, until ctx ends. A
-// revocation is kept only for the token lifetime that its writing node assumes. If this node allowed a longer lifetime,
-// it would accept revoked tokens once their revocation had expired, perhaps even before this node joined. The loop also
-// compares the settings: see settings.go.
+// pollPoliciesLoop polls the peers for their policies and applies their token lifetime limits here too, until ctx ends.
+// A revocation is kept only for the token lifetime that its writing node assumes. If this node allowed a longer
+// lifetime, it would accept revoked tokens once their revocation had expired, perhaps even before this node joined. The
+// loop also compares the settings: see settings.go.
 func (m *membership) policiesLoop(ctx context.Context) error {
 	// The state of the loop. Times are readings of the monotonic clock.
 	askedAt := map[string]time.Duration{}      // when each peer was last asked; at startup, only peers that answered

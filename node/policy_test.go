@@ -19,13 +19,27 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// policyWithMaxLifetime returns a policy that sets only the maximum token lifetime, to d for all issuers.
+func policyWithMaxLifetime(d time.Duration) revocation.Policy {
+	return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
+}
+
+// parseSixDayToken returns the claims of a token that was issued an hour before now and expires six days after now. It
+// is Active under a maximum token lifetime of eight days, and Unknown under one of a day.
+func parseSixDayToken(t *testing.T, now time.Time) *revocation.Claims {
+	t.Helper()
+	c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
+		now.Add(-time.Hour).Unix(), now.Add(6*24*time.Hour).Unix()))
+	if err != nil {
+		t.Fatalf("revocation.ParseClaims: %v", err)
+	}
+	return c
+}
+
 // A cutoff is kept only for the token lifetime of the node that wrote it. A node that joins later with a longer
 // lifetime must therefore answer Unknown for tokens whose cutoff may be gone, unless nothing was ever revoked.
 func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 	t.Parallel()
-	lifetime := func(d time.Duration) revocation.Policy {
-		return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
-	}
 	const day = 24 * time.Hour
 	for _, c := range []struct {
 		name         string
@@ -33,10 +47,22 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 		hadRecords   bool              // a has held records under the first one
 		want         revocation.Status // b's verdict, a day later, on a token that lives for six days
 	}{
-		{"raised before b came", []time.Duration{day, 8 * day}, true, revocation.Unknown},
-		{"not raised on a yet", []time.Duration{day}, true, revocation.Unknown},
-		{"nothing was revoked", []time.Duration{day}, false, revocation.Active},
-		{"alike", []time.Duration{8 * day}, true, revocation.Active},
+		{
+			name:         "a had records under one day and raised it before b came: b adopts the limit",
+			lifetimesOfA: []time.Duration{day, 8 * day}, hadRecords: true, want: revocation.Unknown,
+		},
+		{
+			name:         "a had records and still has one day: b adopts the limit",
+			lifetimesOfA: []time.Duration{day}, hadRecords: true, want: revocation.Unknown,
+		},
+		{
+			name:         "a has one day but never had records: no limit",
+			lifetimesOfA: []time.Duration{day}, hadRecords: false, want: revocation.Active,
+		},
+		{
+			name:         "a has eight days like b: no limit",
+			lifetimesOfA: []time.Duration{8 * day}, hadRecords: true, want: revocation.Active,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
@@ -53,7 +79,7 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 
 				// Node a runs alone, and goes through its lifetimes.
 				cfg := Config{
-					Name: "a", Key: testKey, Dir: t.TempDir(), Policy: lifetime(c.lifetimesOfA[0]),
+					Name: "a", Key: testKey, Dir: t.TempDir(), Policy: policyWithMaxLifetime(c.lifetimesOfA[0]),
 					Cluster: &ClusterConfig{StartAlone: true},
 				}
 				m.start("a", cfg)
@@ -68,12 +94,13 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 					}
 				}
 				for _, d := range c.lifetimesOfA[1:] {
-					if err := nodeA.SetPolicy(t.Context(), lifetime(d)); err != nil {
+					if err := nodeA.SetPolicy(t.Context(), policyWithMaxLifetime(d)); err != nil {
 						t.Fatalf("SetPolicy: %v", err)
 					}
 				}
 
-				// Node b joins. Every other request for a's policy fails, beginning with the first.
+				// Node b joins. Every other request for a's policy fails, beginning with the first, so b must ask
+				// again before it becomes ready.
 				answers := true
 				clusterOfB := &ClusterConfig{
 					Policy: func(_ context.Context, name, _ string) (revocation.Policy, error) {
@@ -87,18 +114,15 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 					},
 				}
 				m.start("b", Config{
-					Name: "b", Key: testKey, Dir: t.TempDir(), Policy: lifetime(8 * day), Cluster: clusterOfB,
+					Name: "b", Key: testKey, Dir: t.TempDir(), Policy: policyWithMaxLifetime(8 * day),
+					Cluster: clusterOfB,
 				})
 				m.link("a", "b")
 				nodeB := m.nodes["b"]
 				m.waitUntil("b is ready", func() bool { return nodeB.caughtUp.Load() })
 
-				now := time.Now()
-				sixDayToken, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
-					now.Add(-time.Hour).Unix(), now.Add(6*day).Unix()))
-				if err != nil {
-					t.Fatalf("revocation.ParseClaims: %v", err)
-				}
+				// Check a day later, when a cutoff that a wrote under a lifetime of one day could be gone.
+				sixDayToken := parseSixDayToken(t, time.Now())
 				if v := nodeB.table.Check(sixDayToken, nodeB.Now()+day.Milliseconds()); v.Status != c.want {
 					t.Errorf("b: Check(six-day token) = %s (%s), want %s", v.Status, v.Cause, c.want)
 				}
@@ -123,6 +147,7 @@ func TestReconnectedPeerIsAskedForPolicyAgain(t *testing.T) {
 			m.wg.Wait()
 		})
 
+		// Connect two nodes, and count how often b asks for a's policy.
 		var asked atomic.Int32
 		m.start("a", Config{Name: "a", Key: testKey, Dir: t.TempDir(), Cluster: &ClusterConfig{StartAlone: true}})
 		a := m.nodes["a"]
@@ -169,9 +194,12 @@ func TestRaisedLifetimeDoesNotApplyToOlderTokens(t *testing.T) {
 	// Restart with a lifetime of a day, after the cutoff has expired.
 	clk.Advance(2 * time.Hour)
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: day})
+	// Tokens issued up to a minute (MaxAheadAbsolute) after the raise still get the old limit. Move well beyond that.
 	clk.Advance(11 * time.Minute)
 	n.tick()
 	n.table.Sweep(n.Now()) // the cutoff has gone
+
+	// The logged-out token must not become active again. A new token may live for its 20 hours.
 	v := n.Check(issuedAt(start.Add(-time.Minute)))
 	if v.Status != revocation.Unknown || v.Cause != revocation.CauseExpired {
 		t.Fatalf("Check(token from before the raise) = %s (%s), want %s (%s)",
@@ -179,7 +207,7 @@ func TestRaisedLifetimeDoesNotApplyToOlderTokens(t *testing.T) {
 	}
 	wantStatus(t, n, issuedAt(clk.Now()), revocation.Active)
 
-	// The old limit survives another restart.
+	// The old limit survives another restart. Housekeeping first stores the time and the policy.
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
@@ -199,16 +227,18 @@ func TestNodeStaysUpButNotReadyIfPolicyCannotBeStored(t *testing.T) {
 	stop()
 
 	// Start again with another policy, step by step, so that the disk can fail before the policy is stored.
-	day := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: 25 * time.Hour}}
-	n, err := New(Config{Name: "n1", Key: testKey, Dir: dir, Clock: clk, Policy: day})
+	changed := policyWithMaxLifetime(25 * time.Hour) // any lifetime but the default
+	n, err := New(Config{Name: "n1", Key: testKey, Dir: dir, Clock: clk, Policy: changed})
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
 	if err := n.start(t.Context()); err != nil {
 		t.Fatalf("start: %v", err)
 	}
-	n.replayed.Store(true)
-	if err := os.Remove(filepath.Join(dir, "LOCK")); err != nil { // one way to make the journal refuse everything
+	n.replayed.Store(true) // as Run does after start
+
+	// A journal that has lost its lock file refuses every write. runJournal then tries to store the policy.
+	if err := os.Remove(filepath.Join(dir, "LOCK")); err != nil {
 		t.Fatalf("os.Remove: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -227,8 +257,8 @@ func TestNodeStaysUpButNotReadyIfPolicyCannotBeStored(t *testing.T) {
 		t.Errorf("stopping the node: %v", err)
 	}
 
-	// The disk works again.
-	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: day})
+	// The next start creates the lock file again, so the journal works.
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: changed})
 	defer stop()
 	if !n.policyOnDisk.Load() {
 		t.Error("the policy does not count as stored after a restart, want stored")
@@ -238,108 +268,119 @@ func TestNodeStaysUpButNotReadyIfPolicyCannotBeStored(t *testing.T) {
 	}
 }
 
-// SetPolicy stores a valid policy before it returns, and refuses an invalid one or a call before the journal is read.
-// The lifetime that it sets remains a limit after a restart with a longer one.
+// A token lifetime that SetPolicy has accepted is on disk when the call returns, so that it remains a limit for older
+// tokens after a restart with a longer one. The first two subtests cover the calls that SetPolicy does not accept.
 func TestSetPolicyIsDurableAndLimitsNextStart(t *testing.T) {
-	dir, clk := t.TempDir(), clocktest.New(start)
-	lifetime := func(d time.Duration) revocation.Policy {
-		return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
-	}
+	t.Run("a call before the journal is read is refused", func(t *testing.T) {
+		// The node never runs, so it does not read its journal.
+		n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Clock: clocktest.New(start)})
+		if err != nil {
+			t.Fatalf("New: %v", err)
+		}
+		if err := n.SetPolicy(t.Context(), policyWithMaxLifetime(time.Hour)); !errors.Is(err, ErrNotReady) {
+			t.Errorf("SetPolicy before the journal is read = %v, want %v", err, ErrNotReady)
+		}
+		if err := n.Close(); err != nil {
+			t.Fatalf("Close: %v", err)
+		}
+	})
 
-	// A node that has not read its journal refuses the call.
-	n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Clock: clk})
-	if err != nil {
-		t.Fatalf("New: %v", err)
-	}
-	if err := n.SetPolicy(t.Context(), lifetime(time.Hour)); !errors.Is(err, ErrNotReady) {
-		t.Errorf("SetPolicy before the journal is read = %v, want %v", err, ErrNotReady)
-	}
-	if err := n.Close(); err != nil {
-		t.Fatalf("Close: %v", err)
-	}
-
-	// A running node refuses an invalid policy, and applies and stores a valid one.
-	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
+	// The other subtests share a node with a lifetime of a day. It revokes a token, because a node that has never held
+	// a record keeps no limits.
+	clk := clocktest.New(start)
+	cfg := Config{Dir: t.TempDir(), Clock: clk, Policy: policyWithMaxLifetime(24 * time.Hour)}
+	n, stop := runNode(t, cfg)
 	mustWrite(t, n, deny(t, "j1"))
-	if err := n.SetPolicy(t.Context(), revocation.Policy{Ceiling: -1}); err == nil {
-		t.Error("SetPolicy(negative ceiling) = nil, want an error")
-	}
-	if err := n.SetPolicy(t.Context(), lifetime(time.Hour)); err != nil {
+
+	t.Run("an invalid policy is refused", func(t *testing.T) {
+		if err := n.SetPolicy(t.Context(), revocation.Policy{Ceiling: -1}); err == nil {
+			t.Error("SetPolicy(negative ceiling) = nil, want an error")
+		}
+	})
+
+	// Lower the lifetime to an hour.
+	if err := n.SetPolicy(t.Context(), policyWithMaxLifetime(time.Hour)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
-	if got := n.Policy().Default.MaxTokenLifetime; got != time.Hour {
-		t.Errorf("MaxTokenLifetime after SetPolicy = %s, want 1h", got)
-	}
-	if !bytes.Contains(n.onDisk.policy, []byte(fmt.Sprint(time.Hour.Nanoseconds()))) {
-		t.Errorf("policy on disk = %s, want a lifetime of 1h", n.onDisk.policy)
-	}
 
-	// Restart with the longer lifetime after more than a week. Until then, cutoffs are still kept for the former
-	// lifetime.
+	t.Run("the new lifetime is in force and on disk", func(t *testing.T) {
+		if got := n.Policy().Default.MaxTokenLifetime; got != time.Hour {
+			t.Errorf("MaxTokenLifetime after SetPolicy = %s, want 1h", got)
+		}
+		// The policy is stored as JSON, with durations in nanoseconds.
+		if !bytes.Contains(n.onDisk.policy, []byte(fmt.Sprint(time.Hour.Nanoseconds()))) {
+			t.Errorf("policy on disk = %s, want a lifetime of 1h", n.onDisk.policy)
+		}
+	})
+
+	// Stop the node after more than a week. Within the week, cutoffs are still kept for the former lifetime, so going
+	// back to it would need no limit.
 	clk.Advance(8 * 24 * time.Hour)
 	stop()
-	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
-	defer stop()
-	if earlier := n.Policy().Default.Earlier; len(earlier) != 1 || earlier[0].MaxTokenLifetime != time.Hour {
-		t.Errorf("Default.Earlier after the restart = %+v, want one limit of 1h", earlier)
-	}
+
+	t.Run("the new lifetime remains a limit after a restart with a day", func(t *testing.T) {
+		n, stop := runNode(t, cfg)
+		defer stop()
+		if earlier := n.Policy().Default.Earlier; len(earlier) != 1 || earlier[0].MaxTokenLifetime != time.Hour {
+			t.Errorf("Default.Earlier after the restart = %+v, want one limit of 1h", earlier)
+		}
+	})
 }
 
-// A lifetime that is too short can be raised for all tokens as long as nothing has been revoked, because no revocation
-// can have been evicted too early. After the first revocation the old limit stays for older tokens.
+// A token lifetime that is too short can be raised for all tokens, even older ones, as long as nothing has been
+// revoked, because no revocation can have been evicted too early. From the first revocation on, that is no longer so.
 func TestLifetimeCanBeRaisedFreelyUntilFirstRevocation(t *testing.T) {
+	const day = 24 * time.Hour
 	dir, clk := t.TempDir(), clocktest.New(start)
-	lifetime := func(d time.Duration) revocation.Policy {
-		return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
-	}
-	// This token lives for six days, so it is Active under a lifetime of eight days, and Unknown under one of a day.
-	sixDayToken, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`,
-		start.Add(-time.Hour).Unix(), start.Add(6*24*time.Hour).Unix()))
-	if err != nil {
-		t.Fatalf("revocation.ParseClaims: %v", err)
-	}
+	sixDayToken := parseSixDayToken(t, start) // Active under eight days, Unknown under one
 
-	// Nothing is revoked, so each change applies in full, by a restart or by SetPolicy.
-	_, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
+	// Nothing is revoked yet, so a raise from one day to eight by a restart applies in full.
+	_, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: policyWithMaxLifetime(day)})
 	stop()
-	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
+	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: policyWithMaxLifetime(8 * day)})
 	wantStatus(t, n, sixDayToken, revocation.Active)
-	if err := n.SetPolicy(t.Context(), lifetime(24*time.Hour)); err != nil {
+
+	// So does a raise by SetPolicy.
+	if err := n.SetPolicy(t.Context(), policyWithMaxLifetime(day)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
 	wantStatus(t, n, sixDayToken, revocation.Unknown)
-	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
+	if err := n.SetPolicy(t.Context(), policyWithMaxLifetime(8*day)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
 	wantStatus(t, n, sixDayToken, revocation.Active)
 
-	// Revoke a token under a lifetime of a day, in a journal that also has a list of voters. Then raise the lifetime.
+	// Make the journal look like that of a cluster's member, which has a list of voters. The rest of the test must hold
+	// for such a journal too. The content of the list does not matter.
 	votersMeta := journal.Meta{Key: metaVoters, Value: []byte("a cluster keeps its voters there")}
 	if err := n.journal.Append(t.Context(), &journal.Batch{Meta: []journal.Meta{votersMeta}}); err != nil {
 		t.Fatalf("Append: %v", err)
 	}
-	lowered := lifetime(24 * time.Hour) // set on the table, to skip the week for which the former lifetime lasts
+
+	// Revoke a token under a lifetime of one day, and then raise the lifetime again. The day is set directly on the
+	// table, because after Node.SetPolicy revocations would still be kept for the former lifetime for a week.
+	lowered := policyWithMaxLifetime(day)
 	if err := lowered.Validate(); err != nil {
 		t.Fatalf("Validate: %v", err)
 	}
 	n.table.SetPolicy(&lowered)
 	mustWrite(t, n, deny(t, "j1"))
-	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
+	if err := n.SetPolicy(t.Context(), policyWithMaxLifetime(8*day)); err != nil {
 		t.Fatalf("SetPolicy: %v", err)
 	}
 
-	// The older token is accepted only until a revocation of it could have been evicted.
+	// This time the day remains a limit: the older token is accepted only until a revocation of it could be evicted.
 	wantStatus(t, n, sixDayToken, revocation.Active)
 	clk.Advance(25 * time.Hour)
 	n.tick()
 	wantStatus(t, n, sixDayToken, revocation.Unknown)
 
-	// That limit survives a restart.
+	// That limit survives a restart. Housekeeping first stores the time and the policy.
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
 	stop()
-	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: policyWithMaxLifetime(8 * day)})
 	defer stop()
 	wantStatus(t, n, sixDayToken, revocation.Unknown)
 }
@@ -355,13 +396,13 @@ func policyWithIssuers(prefix string, count int, lifetime time.Duration) revocat
 }
 
 // A policy that is too large for one metadata value of the journal is read back whole after a restart, also after it
-// has grown or shrunk.
+// has grown or shrunk. It is split over as many values as it needs, of which the first never passes for the whole.
 func TestLargePolicySurvivesRestarts(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 
 	// Run a node on the same directory with each policy in turn. stored is the policy of the previous run.
 	var stored *revocation.Policy
-	for _, p := range []revocation.Policy{
+	for run, p := range []revocation.Policy{
 		policyWithIssuers("a", 1000, 24*time.Hour), // needs many values
 		policyWithIssuers("a", 200, 24*time.Hour),  // shrinks
 		policyWithIssuers("a", 3, 24*time.Hour),    // fits into one value
@@ -370,16 +411,17 @@ func TestLargePolicySurvivesRestarts(t *testing.T) {
 		policyWithIssuers("b", 1000, 2*time.Hour),  // raises the lifetime, which leaves a limit for each issuer
 	} {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: p})
+		// Revoke something, because a node that has never held a record keeps no limits from earlier runs.
 		mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
 
-		// The policy in force must have inherited from the whole policy of the previous run.
+		// The node has read the stored policy whole if the policy in force is what p and the stored one yield together.
 		if stored != nil {
 			p, _ = p.Inherit(stored, n.oldLimitsUntil())
 			if err := p.Validate(); err != nil {
 				t.Fatalf("Validate: %v", err)
 			}
 			if !equalPolicies(n.Policy(), withLimitsOf(&p, stored, n.oldLimitsUntil())) {
-				t.Errorf("%d issuers: Policy() lacks the limits of the previous run, want them kept", len(p.Issuers))
+				t.Errorf("run %d: Policy() lacks the limits of the previous run, want them kept", run)
 			}
 		}
 		stored = n.Policy()
@@ -390,14 +432,15 @@ func TestLargePolicySurvivesRestarts(t *testing.T) {
 		read, err := revocation.ParsePolicy(first)
 		gotWhole := err == nil && equalPolicies(&read, stored)
 		if wantWhole := len(p.Issuers) == 3; gotWhole != wantWhole {
-			t.Errorf("%d issuers: the first value is the whole policy = %v (error %v), want %v",
-				len(p.Issuers), gotWhole, err, wantWhole)
+			t.Errorf("run %d: the first value is the whole policy = %v (error %v), want %v",
+				run, gotWhole, err, wantWhole)
 		}
 
 		// No values of a longer policy are left behind.
 		wantKeys := len(n.onDisk.policy)/journal.MaxMetaValue + 1
 		if keys := n.journal.Keys(metaPolicy); len(keys) != wantKeys {
-			t.Errorf("a policy of %d bytes has the keys %q, want %d keys", len(n.onDisk.policy), keys, wantKeys)
+			t.Errorf("run %d: a policy of %d bytes has the keys %q, want %d keys",
+				run, len(n.onDisk.policy), keys, wantKeys)
 		}
 		stop()
 	}
@@ -425,16 +468,16 @@ func TestPutLargeValueReplacesLongerUncommittedValue(t *testing.T) {
 	}
 }
 
-// A policy that can never fit into the journal is refused, by a reload and at the start. Otherwise the node would wait
-// forever for it to be stored.
-func TestPolicyTooLargeForJournalIsRefused(t *testing.T) {
-	huge := policyWithIssuers("a", 6000, time.Hour) // 3 MB of names alone
-	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)})
+// oversizedPolicy returns a policy that can never fit into the journal: its issuers' names alone take 3 MB.
+func oversizedPolicy() revocation.Policy { return policyWithIssuers("a", 6000, time.Hour) }
+
+// SetPolicy refuses a policy that can never fit into the journal, and the node stays ready with its old policy.
+func TestSetPolicyRefusesPolicyTooLargeForJournal(t *testing.T) {
+	n, stop := runNode(t, Config{Dir: t.TempDir(), Clock: clocktest.New(start)}) // its policy lists no issuers
 	defer stop()
 
-	// A reload fails, and changes nothing.
-	if err := n.SetPolicy(t.Context(), huge); err == nil {
-		t.Error("SetPolicy(huge policy) = nil, want an error")
+	if err := n.SetPolicy(t.Context(), oversizedPolicy()); err == nil {
+		t.Error("SetPolicy(oversized policy) = nil, want an error")
 	}
 	if got := len(n.Policy().Issuers); got > 0 {
 		t.Errorf("the policy in force has %d issuers, want 0", got)
@@ -442,16 +485,20 @@ func TestPolicyTooLargeForJournalIsRefused(t *testing.T) {
 	if len(n.Ready()) > 0 {
 		t.Errorf("Ready() = %q, want no reasons", n.Ready())
 	}
+}
 
-	// A start fails.
-	n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Policy: huge})
+// A node does not start with a policy that can never fit into the journal. Otherwise it would wait forever for the
+// policy to be stored.
+func TestRunRefusesPolicyTooLargeForJournal(t *testing.T) {
+	n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Policy: oversizedPolicy()})
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
 	defer n.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // ends Run if it wrongly waits
 	defer cancel()
 	if err := n.Run(ctx); err == nil || !strings.Contains(err.Error(), "too large") {
-		t.Errorf("Run with a huge policy = %v, want an error with \"too large\"", err)
+		t.Errorf("Run with an oversized policy = %v, want an error with \"too large\"", err)
 	}
 }

@@ -26,7 +26,7 @@ import (
 const (
 	// compareSettingsInterval is how often the settings are compared, and a peer that differs is asked again.
 	compareSettingsInterval = 5 * time.Second
-	// changeWarningDuration is how long a node warns that it has started with other settings than its data had.
+	// settingChangeWarningDuration is how long a node warns that it has started with other settings than its data had.
 	changeWarningDuration = 24 * time.Hour
 )
 
@@ -61,9 +61,9 @@ func refuseOmittedClaimName(list []settings.Difference) error {
 		d.Text("in the data"), d.Setting, d.Theirs, d.Ours)
 }
 
-// compareWithData compares the configured settings with those that the journal was written with; stored is the
-// journal's policy. It logs the differences, and returns an error if a claim name was left out. It runs once, at the
-// start.
+// compareWithStoredSettings compares the configured settings with those that the journal was written with; stored is
+// the journal's policy. It logs the differences, and returns an error if a claim name was left out. It runs once, at
+// the start.
 func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.Policy) error {
 	if _, newcomer := n.journal.Get(metaNewcomer); newcomer || n.cfg.Digests == nil {
 		return nil // a newcomer has only copied the records of others
@@ -92,7 +92,8 @@ func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.
 }
 
 // checkReloadedClaimNames returns an error if a reloaded policy leaves out a claim name that is in use, as
-// compareWithData does at the start. next must not be validated yet, because validation fills in the default names.
+// compareWithStoredSettings does at the start. next must not be validated yet, because validation fills in the default
+// names.
 func (n *Node) checkReloadedClaimNames(next revocation.Policy) error {
 	if n.cfg.Digests == nil || n.Unused() {
 		return nil
@@ -113,7 +114,7 @@ func (n *Node) unstoredDigests() []byte {
 }
 
 // recentSettingChanges returns how the settings differed from those of the stored data when the node started. After
-// changeWarningDuration it returns nil.
+// settingChangeWarningDuration it returns nil.
 func (n *Node) recentSettingChanges() []settings.Difference {
 	if list := n.changedSettings.Load(); list != nil && n.cfg.Clock.Mono()-n.startedAt < changeWarningDuration {
 		return *list
@@ -121,8 +122,8 @@ func (n *Node) recentSettingChanges() []settings.Difference {
 	return nil
 }
 
-// differences maps the name of each connected peer that has sent its settings to how they differ from this node's. A
-// published map is never modified.
+// differencesByPeer maps the name of each connected peer that has sent its settings to how they differ from this
+// node's. A published map is never modified.
 type differences map[string][]settings.Difference
 
 // peerDifferences returns the result of the last comparison with the peers. m may be nil.
@@ -175,7 +176,7 @@ func (m *membership) sameClaimNamesAs(nodes []voters.Voter) bool {
 	})
 }
 
-// list returns the differences of all peers, in the order of their names.
+// flatten returns the differences of all peers, in the order of their names.
 func (all differences) list() (list []settings.Difference) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		list = append(list, all[name]...)
@@ -183,13 +184,13 @@ func (all differences) list() (list []settings.Difference) {
 	return list
 }
 
-// ofClaimNames returns the differences in the names of the claims for the user, session, client and tenant.
+// claimNameDifferences returns the differences in the names of the claims for the user, session, client and tenant.
 func (all differences) ofClaimNames() []settings.Difference {
 	return slices.DeleteFunc(all.list(), func(d settings.Difference) bool { return !d.Role })
 }
 
-// compareWithVoters returns how the claim names differ from those of the connected voters. agreed is true if one of
-// them has the same names, or if this node is the only voter.
+// compareClaimNamesWithVoters returns how the claim names differ from those of the connected voters. agreed is true if
+// one of them has the same names, or if this node is the only voter.
 func (m *membership) compareWithVoters() (list []settings.Difference, agreed bool) {
 	all := m.peerDifferences()
 	config := m.status.Load().Config

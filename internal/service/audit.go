@@ -88,8 +88,8 @@ func (w *Writer) auditJob(ctx context.Context, j *job, event string) error {
 }
 
 // describeCall fills in the kind of an audit event, and the fields that say who has called what.
-func describeCall(e *audit.Event, event string, by *Call) {
-	e.Kind = event
+func describeCall(e *audit.Event, kind string, by *Call) {
+	e.Kind = kind
 	e.Method = by.Method
 	e.Request = by.ID
 	e.From = by.From
@@ -183,8 +183,8 @@ func claimNames(req *WriteRequest) []string {
 	return names
 }
 
-// whoNames returns the sorted names of the claims that w selects by, for the audit log. Ids get their standard claim
-// name, such as sub for the user.
+// whoClaimNames returns the sorted names of the claims that w selects by, for the audit log. Ids get their standard
+// claim name, such as sub for the user.
 func whoNames(w *revocation.Who) []string {
 	names := w.Match.Names()
 	for name, v := range map[string]revocation.Value{

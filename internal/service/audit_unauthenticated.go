@@ -74,16 +74,16 @@ const (
 	refusalLinesBurst     = 100
 )
 
-// summaryInterval is the interval between the audit lines that summarize requests.
+// auditSummaryInterval is the interval between the audit lines that summarize requests.
 const summaryInterval = time.Minute
 
-// untrustedAudit keeps unauthenticated callers from flooding the audit log. It limits the lines about refusals, and
-// counts the requests that changed nothing for a periodic summary.
+// untrustedAuditThrottle keeps unauthenticated callers from flooding the audit log. It limits the lines about refusals,
+// and counts the requests that changed nothing for a periodic summary.
 type untrustedAudit struct {
 	refusalLimiter *rate.Limiter // limits the lines about refusals
 	dropped        atomic.Uint64 // refusals that the rate limit has dropped since the last line
 
-	mu        sync.Mutex                      // guards unchanged
+	mu        sync.Mutex                      // guards unchangedCounts
 	unchanged map[unchangedKey]unchangedCount // counts of requests that changed nothing, since the last summary
 }
 
@@ -114,7 +114,7 @@ func (s *untrustedAudit) countUnchanged(by *Call, outcome string) {
 	s.unchanged[key] = unchangedCount{sum.count + 1, from}
 }
 
-// credentialRefusals lists the kinds of refusals that may indicate an attempted break-in.
+// credentialRefusalKinds lists the kinds of refusals that may indicate an attempted break-in.
 var credentialRefusals = []string{
 	"unauthenticated", "attempts", "plaintext", "network", "signature", "unknown_key", "algorithm", "unsigned",
 }
@@ -153,7 +153,7 @@ func (w *Writer) auditBestEffort(ctx context.Context, lines []audit.Event) {
 	_ = w.appendAudit(ctx, len(lines), func(i int, e *audit.Event) { *e = lines[i] })
 }
 
-// writeSummary writes one audit line for each group of requests that changed nothing, and resets the counts.
+// writeAuditSummary writes one audit line for each group of requests that changed nothing, and resets the counts.
 func (w *Writer) writeSummary(ctx context.Context) {
 	s := &w.untrusted
 	s.mu.Lock()

@@ -20,7 +20,7 @@ type CheckRequest struct {
 	Freshness  Freshness  // how stale the replica may be
 	SharedRead *FreshRead // lets the checks of one call share a fresh read; may be nil
 	After      []string   // consistency tokens from Revokd-After: the writes that the check must see
-	NoWait     bool       // do not wait for After: the caller has done so with [Checker.Await]
+	NoWait     bool       // do not wait for After: the caller has done so with [Checker.AwaitWrites]
 	NeedsToken bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
 }
 

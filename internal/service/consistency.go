@@ -35,20 +35,20 @@ func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, 
 	return true, caughtUp
 }
 
-// Await waits briefly for the writes that the consistency tokens in after name, and reports whether the replica has
-// them.
+// AwaitWrites waits briefly for the writes that the consistency tokens in after name, and reports whether the replica
+// has them.
 func (c *Checker) Await(ctx context.Context, after []string) bool {
 	return len(after) == 0 || c.replica.Holds(ctx, after)
 }
 
-// barrier enforces the Revokd-After header (read-your-writes) for checks that bypass [Replica.CheckAfter].
+// consistencyBarrier enforces the Revokd-After header (read-your-writes) for checks that bypass [Replica.CheckAfter].
 type barrier struct {
 	writeMissing    bool // the replica lacks a write that a consistency token names
 	withinSizeLimit bool // with writeMissing: the header was not too long; if it was, Revoked stays Revoked
 }
 
 // awaitBarrier waits for the writes that the consistency tokens in after name. Call it before reading the table, so
-// that the verdicts include those writes, and pass each verdict to [barrier.apply].
+// that the verdicts include those writes, and pass each verdict to [consistencyBarrier.apply].
 func (c *Checker) awaitBarrier(ctx context.Context, after []string) barrier {
 	if c.Await(ctx, after) {
 		return barrier{}

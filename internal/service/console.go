@@ -23,8 +23,8 @@ func (c *Checker) IsStanding(f revocation.Fingerprint) bool {
 	return ok
 }
 
-// RulesOut is for a token of which only some claims are known. It reports whether those suffice to tell that no rule
-// with the given claim names and [revocation.Class] matches the token.
+// RulesOut reports whether it is certain that no rule with the given claim names and [revocation.Class] matches a
+// token, although claims may hold only some of the token's claims.
 func (c *Checker) RulesOut(claims *revocation.Claims, names []string, class revocation.Class) bool {
 	return c.node.RulesOut(claims, names, class)
 }
@@ -36,14 +36,17 @@ func (w *Writer) NeedsIssuer(by *access.Caller) bool {
 	return err != nil
 }
 
-// AfterCutoff predicts whether a new login would be accepted after a cutoff for m; see [node.Node.AfterCutoff].
-func (c *Checker) AfterCutoff(m revocation.Match) revocation.Outlook { return c.node.AfterCutoff(m) }
+// PredictLoginAfterCutoff predicts whether a new login would be accepted after a cutoff for m; see
+// [node.Node.AfterCutoff].
+func (c *Checker) AfterCutoff(m revocation.Match) revocation.Outlook {
+	return c.node.AfterCutoff(m)
+}
 
 // Fresh reports whether the node has caught up with a majority within its staleness limit.
 func (c *Checker) Fresh() bool { return c.node.FreshFor() > 0 }
 
-// signInIssuer is the iss under which console sessions are revoked. Checks do one lookup per set of claim names in use,
-// so reusing the set {iss, jti} of ordinary revocations costs them nothing.
+// consoleSessionIssuer is the iss under which console sessions are revoked. Checks do one lookup per set of claim names
+// in use, so reusing the set {iss, jti} of ordinary revocations costs them nothing.
 const signInIssuer = "revokd:console"
 
 // SignedOut reports whether a console session has been revoked. Only [Writer.SignOut] revokes one; rules for all tokens

@@ -38,7 +38,7 @@ type DiagnosedToken struct {
 	Refresh bool   // it is a refresh token, or looks like one
 	Login   int    // which login it belongs to, from 1; 0 if it is not active, and so left out of the logouts
 	Key     string // the name of its signing key; empty if the token cannot be verified
-	End     int64  // when it stops being accepted, in Unix milliseconds; see [revocation.Policy.End]
+	End     int64  // the end of its life in Unix milliseconds; see [revocation.Policy.End]
 
 	name, raw string             // name is how messages refer to the token, such as "token 2"
 	claims    *revocation.Claims // nil unless the token is active
@@ -152,9 +152,9 @@ func hasJWTHeader(raw string) bool {
 	return strings.Count(raw, ".") == 2 && json.Unmarshal(b, &header) == nil && header.Alg != ""
 }
 
-// groupLogins sets the Login of each token, and returns the access token of the first login. Each access token stands
-// for one login. A refresh token belongs to the login with the same session id, or else the n-th refresh token belongs
-// to the n-th login. firstRefresh is the raw refresh token that the caller gave for the first login.
+// groupLogins sets the LoginNumber of each token, and returns the access token of the first login. Each access token
+// stands for one login. A refresh token belongs to the login with the same session id, or else the n-th refresh token
+// belongs to the n-th login. firstRefresh is the raw refresh token that the caller gave for the first login.
 func groupLogins(tokens []*DiagnosedToken, firstRefresh string, now int64) *DiagnosedToken {
 	lifetime := func(t *DiagnosedToken) int64 {
 		if issued, ok := t.claims.IssuedAt(); ok {
@@ -194,8 +194,8 @@ func groupLogins(tokens []*DiagnosedToken, firstRefresh string, now int64) *Diag
 // sameID reports whether two ids are present and equal.
 func sameID(a, b revocation.ID) bool { return a.Text != "" && a.Text == b.Text }
 
-// findRepeats adds a problem for a session id or jti that is not unique: one that looks like a constant or the user's
-// id, or one that two logins share. The node cannot detect the second kind from a single token.
+// reportRepeatedIDs adds a problem for a session id or jti that is not unique: one that looks like a constant or the
+// user's id, or one that two logins share. The node cannot detect the second kind from a single token.
 func (d *Diagnosis) findRepeats(tokens []*DiagnosedToken) {
 	for _, t := range tokens {
 		find := func(kind, fix string, id func(*DiagnosedToken) *revocation.ID) {

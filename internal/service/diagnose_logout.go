@@ -34,7 +34,10 @@ type logoutKind struct {
 var logoutKinds = []logoutKind{
 	{name: "session", phrase: "a logout", scope: LogoutSession, endsOwn: true},
 	{name: "other_devices", phrase: "a logout of other devices", scope: LogoutOtherDevices, endsOthers: true},
-	{name: "everywhere", phrase: "a logout everywhere", scope: LogoutEverywhere, endsOwn: true, endsOthers: true},
+	{
+		name: "everywhere", phrase: "a logout everywhere", scope: LogoutEverywhere,
+		endsOwn: true, endsOthers: true,
+	},
 	{
 		name: "by_id", phrase: "a logout by user id", scope: LogoutEverywhere,
 		endsOwn: true, endsOthers: true, byID: true,
@@ -154,7 +157,7 @@ func whoOf(policy *revocation.Policy, by *access.Caller, t *DiagnosedToken) (*re
 	return who, err
 }
 
-// hasRepeatedID reports whether the session id or the jti of t is not unique. [Diagnosis.findRepeats] has added a
+// hasRepeatedID reports whether the session id or the jti of t is not unique. [Diagnosis.reportRepeatedIDs] has added a
 // problem for that, so callers do not report its consequences as further problems.
 func (t *DiagnosedToken) hasRepeatedID() bool { return t.Session.Repeats || t.Token.Repeats }
 

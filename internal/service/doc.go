@@ -27,8 +27,8 @@
 //   - A check returns Active only if the replica finds the claims active, and the token has a valid signature or the
 //     caller says that it has verified it.
 //   - Every write request has its line in the audit log before Write returns, even if it is refused. Unauthenticated
-//     callers are the exception: their refusals are logged up to a rate limit, and [Writer.Run] summarizes their
-//     requests that change nothing.
+//     callers are the exception: their refusals are logged up to a rate limit, and [Writer.RunAuditSummaries]
+//     summarizes their requests that change nothing.
 //   - Errors are meant for package refusal. Neither errors, spans nor the log contain a token or the value of a claim.
 //
 // # Goroutines

@@ -74,7 +74,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 	writes.apply(&res.Verdict)
 }
 
-// checkAll checks the synthetic tokens of a lookup by ids, and combines their verdicts into one.
+// checkSyntheticTokens checks the synthetic tokens of a lookup by ids, and combines their verdicts into one.
 func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
 	for i := range tokens {
 		next := c.checkSynthetic(&tokens[i], p)
@@ -103,7 +103,7 @@ func (c *Checker) unknownIfNarrowed(v *revocation.Verdict, synthetic *revocation
 	}
 }
 
-// checkIgnoringExpired is like checkAll, but ignores revocations of the jti whose TTL has ended by now.
+// checkIgnoringExpired is like checkSyntheticTokens, but ignores revocations of the jti whose TTL has ended by now.
 func (c *Checker) checkIgnoringExpired(
 	tokens []revocation.Claims, now int64, p *revocation.Pending,
 ) revocation.Verdict {
@@ -248,7 +248,7 @@ func claimLayouts(policy *revocation.Policy, who revocation.Who) (layouts [][]re
 	return layouts, err
 }
 
-// hasRole reports whether ids names a user, session, client or tenant.
+// hasUserSessionClientOrTenant reports whether ids names a user, session, client or tenant.
 func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }
 
 // fillSyntheticToken gives t the claims of m, issued as its iat, and an exp shortly after now. Both times are in Unix
@@ -265,8 +265,8 @@ func fillSyntheticToken(t *revocation.Claims, m revocation.Match, issued, now in
 	return nil
 }
 
-// maxIssuers is the largest number of issuers that a check by ids tries if it names no issuer. An error message lists
-// no more than that either.
+// maxListedIssuers is the largest number of issuers that a check by ids tries if it names no issuer. An error message
+// lists no more than that either.
 const maxIssuers = 16
 
 // issuersFor returns the issuers that a lookup by ids can refer to. A single zero Value stands for any issuer, when
@@ -297,7 +297,7 @@ func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]
 	return values, nil
 }
 
-// isPattern reports whether a configured issuer name has a wildcard.
+// isIssuerPattern reports whether a configured issuer name has a wildcard.
 func isPattern(issuer string) bool { return strings.Contains(issuer, "*") }
 
 // Issuers returns the accepted values of iss, or none if every value is accepted.

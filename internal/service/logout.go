@@ -47,10 +47,13 @@ func (w *Writer) Logout(
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
 	defer cancel()
 
-	// Decide what to revoke, and write it. If the first write request is refused, the logout has failed.
+	// Decide what to revoke, and write it. The first write request is the main one: if it is refused, the logout has
+	// failed.
 	plan := w.planLogout(ctx, by.Caller, &req)
 	results, receipt, err := w.Write(ctx, by, plan.requests, opts)
 	if err = cmp.Or(err, results[0].Err); err != nil {
+		// A credential that may only log users out is refused (ErrAction) if the node does not know that the caller's
+		// claim names a user. Tell the caller which setting helps.
 		if req.UserClaim != "" && errors.Is(err, admission.ErrAction) {
 			err = refusal.Because(err, "if the node does not know that a claim names one user, start it with "+
 				"--user-claim "+req.UserClaim+" (user_claim in an issuers file)")
@@ -68,24 +71,33 @@ func (w *Writer) Logout(
 				"or give all tokens of a login the same random session id of at least 16 characters",
 		})
 	}
+
+	// The main revocation is stored, but the logout may still miss tokens or lock the user out. outcomeErr says so.
 	result := plan.summarize(results)
-	failure := w.logoutError(plan, results, opts)
+	outcomeErr := w.logoutError(plan, results, opts)
 
 	// Return only when a new login would be accepted. Usually result.UsableAfter is that time. It is 0 if the node
 	// cannot promise one, as for a blocked user, and then at least the cutoff must have passed. The write is finished,
 	// so this wait blocks no other writes.
+	//
+	// Wait even after an outcomeErr: the revocations are in force all the same, and the user may log in again at once.
+	// If the wait fails too, outcomeErr is the error to report.
 	err = w.awaitLogin(ctx, max(result.UsableAfter, roundedCutoff(&result)))
-	return result, receipt, refusal.Verbose(cmp.Or(failure, err))
+	return result, receipt, refusal.Verbose(cmp.Or(outcomeErr, err))
 }
 
-// summarize merges the results of the plan's write requests into one, with the notes of all. It is based on the first
-// result if that is a cutoff, and otherwise on the first one that changed anything.
+// mergeResults merges the results of the plan's write requests into one, with the notes of all. It is based on the
+// first result if that is a cutoff, and otherwise on the first one that changed anything.
 func (p *logoutPlan) summarize(results []Result) Result {
+	// Start from the first result with a new revocation. If there is none, IndexFunc returns -1: take the first result.
 	r := results[max(0, slices.IndexFunc(results, IsNewRevocation))]
-	if results[0].Rule.Class == revocation.ClassIssuedBefore { // the caller needs to know the cutoff
+	if results[0].Rule.Class == revocation.ClassIssuedBefore {
+		// The main revocation is a cutoff. Report it even if it is not new, because the caller needs its time.
 		r = results[0]
 	} else {
-		r.UsableAfter = p.newTokenDiffersAt // no cutoff, but a new token must differ from those revoked by hash
+		// No cutoff delays the next login. But if a token was revoked by its hash, that login must wait until it
+		// yields a different token.
+		r.UsableAfter = p.newTokenDiffersAt
 	}
 
 	notes := p.notes
@@ -137,12 +149,14 @@ func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 // lockoutError returns an error if the node expects the logout's cutoff to reject the user's next login too. It returns
 // nil if that is intended: the user is blocked, or the caller has confirmed the lockout.
 func lockoutError(r *Result, opts Options) error {
-	// A nonzero UsableAfter is the node's promise that new logins are accepted from then on.
+	// A nonzero UsableAfter is the node's promise that new logins are accepted from then on. A confirmation code means
+	// that the caller was warned of a lockout, and has repeated the request to accept it.
 	if r.UsableAfter != 0 || opts.Confirmation != "" {
 		return nil
 	}
 
-	// There is no such promise: either the write has no cutoff, or the user may be locked out. The notes tell which.
+	// The node has promised nothing: either the write has no cutoff, or the user may be locked out. The notes tell
+	// which.
 	var err error
 	for _, n := range r.Notes() {
 		switch n.Kind {

@@ -108,16 +108,17 @@ func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool
 	return &requestToken{t.Claims, raw, refresh}, nil
 }
 
-// refreshToken returns the request's refresh token, or nil. One that cannot be verified fails the call, but does not
-// stop the rest of the logout.
+// verifyRefreshToken returns the request's refresh token, or nil. One that cannot be verified fails the call, but does
+// not stop the rest of the logout.
 func (p *logoutPlan) refreshToken(ctx context.Context, logout *LogoutRequest) *requestToken {
 	if logout.RefreshToken == "" {
 		return nil
 	}
 	t, err := p.verify(ctx, "refresh_token", logout.RefreshToken, true)
 	if err != nil {
-		p.err = refusal.Because(err, "this concerns the refresh token, and the rest of the logout was stored. Pass a "+
-			"refresh token only if it is a JWT that the node can verify")
+		p.err = refusal.Because(err,
+			"this concerns the refresh token, and the rest of the logout was stored. Pass a "+
+				"refresh token only if it is a JWT that the node can verify")
 	}
 	return t
 }
@@ -184,9 +185,10 @@ func (p *logoutPlan) handleForeignRefresh(c *revocation.Claims, refresh *request
 		p.lastSessionRequests = p.policy.LogoutSession(c, false)
 		p.endSession(refresh)
 	}
-	p.err = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete, "the refresh token does not name "+
-		"the same user and issuer as the token, so the refresh tokens of other devices may stay valid: name a claim "+
-		"that both have with --user-claim (user_claim in an issuers file), or add sub to both"))
+	p.err = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete,
+		"the refresh token does not name "+
+			"the same user and issuer as the token, so the refresh tokens of other devices may stay valid: name a "+
+			"claim that both have with --user-claim (user_claim in an issuers file), or add sub to both"))
 }
 
 // exempt adds the session of c, or else c itself, to the exemptions of the user's cutoff, p.requests[0]. If that is not
@@ -206,7 +208,7 @@ func (p *logoutPlan) exempt(c *revocation.Claims) {
 	}
 }
 
-// exempts reports whether m is among the exemptions of the user's cutoff, p.requests[0].
+// isExempt reports whether m is among the exemptions of the user's cutoff, p.requests[0].
 func (p *logoutPlan) exempts(m revocation.Match) bool {
 	return slices.ContainsFunc(p.requests[0].Keep, func(k revocation.Match) bool { return sameMatch(k, m) })
 }
@@ -228,9 +230,10 @@ func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope)
 		if scope != LogoutOtherDevices {
 			p.endToken(c)
 		}
-		p.err = refusal.Because(refusal.ErrIncomplete, "a token of the request is dated ahead of the node's clock, so "+
-			"the user's newest tokens may stay valid: correct the clocks, or set skew in an issuers file; for tokens "+
-			"without iat, correct --token-lifetime")
+		p.err = refusal.Because(refusal.ErrIncomplete,
+			"a token of the request is dated ahead of the node's clock, so "+
+				"the user's newest tokens may stay valid: correct the clocks, or set skew in an issuers file; for "+
+				"tokens without iat, correct --token-lifetime")
 	}
 }
 

@@ -64,8 +64,8 @@ func (p *logoutPlan) endSession(t *requestToken) {
 	}
 }
 
-// addSession adds r, a request that ends the session of c, to the plan. It restricts r to the caller's grants, and
-// chooses the time of the cutoff if r is one.
+// addSessionRequest adds r, a request that ends the session of c, to the plan. It restricts r to the caller's grants,
+// and chooses the time of the cutoff if r is one.
 func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 	req := WriteRequest{Request: r, Target: ByPrepared, Scope: ScopeSession}
 	req.Request.Token = c
@@ -147,9 +147,10 @@ func (p *logoutPlan) addRequest(req WriteRequest) int {
 func (p *logoutPlan) failIfSessionUnreadable(c *revocation.Claims) {
 	for _, name := range []string{p.policy.Settings(c.Issuer()).SessionClaim, revocation.DefaultSessionClaim} {
 		if v := c.Find(name); v.Kind() != revocation.KindMissing && v != revocation.String("") {
-			p.err = refusal.Because(refusal.ErrIncomplete, "the session claim "+name+" has no single id, so the "+
-				"token was revoked without its session: name another claim, or a member as in /sid/id, with "+
-				"--session-claim (session_claim in an issuers file)")
+			p.err = refusal.Because(refusal.ErrIncomplete,
+				"the session claim "+name+" has no single id, so the "+
+					"token was revoked without its session: name another claim, or a member as in /sid/id, with "+
+					"--session-claim (session_claim in an issuers file)")
 		}
 	}
 }

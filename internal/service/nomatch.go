@@ -43,7 +43,7 @@ func (c *Checker) unknownKeyNote(m revocation.Match) (revocation.Note, bool) {
 	}, len(issuers) > 0
 }
 
-// keyIssuers returns the configured names of the issuers whose tokens m can match.
+// issuersMatchedBy returns the configured names of the issuers whose tokens m can match.
 func (c *Checker) keyIssuers(m revocation.Match) (names []string) {
 	policy := c.replica.Policy()
 	if policy.Together {

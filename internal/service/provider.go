@@ -15,8 +15,8 @@ type ProviderLogout struct {
 	Issuer     *token.Issuer      // the sender; nil if the message failed verification
 	Claims     *revocation.Claims // the claims of the message, if it is a token
 	Requests   []WriteRequest     // may be empty: most events log nobody out
-	EventEnds  []int              // if the message has independent events: the index in Requests after each of them
-	ClockAhead bool               // the provider's clock is so far ahead that the user's newest tokens may stay valid
+	EventEnds  []int              // for each independent event in the message: where its Requests end
+	ClockAhead bool               // the provider's clock is so far ahead that the newest tokens may stay valid
 }
 
 // Add appends the write requests of another event of the same message.

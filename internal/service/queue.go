@@ -56,8 +56,8 @@ func (q *writeQueue) write(ctx context.Context, j *job) {
 	queued.done.Wait()
 }
 
-// take dequeues up to maxUrgentRequests write requests with the same credential, which can share one write. It starts
-// another goroutine for the remaining write requests.
+// takeBatch dequeues up to maxUrgentRequests write requests with the same credential, which can share one write. It
+// starts another goroutine for the remaining write requests.
 func (q *writeQueue) take(ctx context.Context) []*queuedJob {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -98,7 +98,7 @@ func (q *writeQueue) handOff(ctx context.Context) {
 	}
 }
 
-// run drains the queue until it is empty or another goroutine has taken over.
+// drain drains the queue until it is empty or another goroutine has taken over.
 func (q *writeQueue) run(ctx context.Context) {
 	for q.writeNext(ctx) && q.continueOrRetire() {
 	}
@@ -121,7 +121,7 @@ func (q *writeQueue) writeNext(ctx context.Context) (keepDraining bool) {
 	return !released.Swap(true)
 }
 
-// maxAuditDelay is how long a shared write may wait for the audit log before the next one begins without it.
+// auditWaitBeforeHandOff is how long a shared write may wait for the audit log before the next one begins without it.
 const maxAuditDelay = 20 * time.Millisecond
 
 // errWriteSeparately ends a shared write that may have failed because of one write request. Each write request is then

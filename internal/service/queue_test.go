@@ -114,45 +114,52 @@ func revokeInSharedWrite(ctx context.Context, w *Writer, expiresAt int64, ids ..
 	return errs
 }
 
+// invalidJTI is a jti that every write refuses, because it looks like a missing JavaScript value.
+const invalidJTI = "undefined"
+
+// isInvalidJTIError reports whether err is the refusal that a write of invalidJTI gets.
+func isInvalidJTIError(err error) bool { return refusal.Of(err).Field == "match.jti" }
+
 // When a shared write fails, each client still gets the result of its own request. One client's failure must not be
 // reported to another, nor hide why another's request was refused.
 func TestFailedSharedWriteGivesEachClientItsOwnResult(t *testing.T) {
 	disk, auditDisk := &failingFS{FS: journal.OS()}, &failingFS{FS: journal.OS()}
 	w := startWriter(t, disk, auditDisk)
-	ctx := t.Context()
 	expiresAt := time.Now().Add(time.Hour).UnixMilli()
 
-	// Three ids are used below: "old" is revoked before anything fails, "new" is not, and "undefined" is always
-	// refused, because it looks like a missing JavaScript value.
-	if errs := revokeInSharedWrite(ctx, w, expiresAt, "old"); errs[0] != nil {
+	// Revoke the jti "old" while the disks work. Revoking it again needs an audit line, but no new record.
+	if errs := revokeInSharedWrite(t.Context(), w, expiresAt, "old"); errs[0] != nil {
 		t.Fatalf("revoking on a healthy disk = %v, want nil", errs[0])
 	}
-	isBadJTI := func(err error) bool { return refusal.Of(err).Field == "match.jti" }
 
-	// With the journal's disk full, only the request that needs a new record fails for that reason.
-	disk.full.Store(true)
-	errs := revokeInSharedWrite(ctx, w, expiresAt, "new", "old", "undefined")
-	if !errors.Is(errs[0], journal.ErrFull) {
-		t.Errorf("disk full: revoking a new jti = %v, want %v", errs[0], journal.ErrFull)
-	}
-	if errs[1] != nil {
-		t.Errorf("disk full: revoking a revoked jti = %v, want nil", errs[1])
-	}
-	if !isBadJTI(errs[2]) {
-		t.Errorf("disk full: revoking an invalid jti = %v, want a refusal of match.jti", errs[2])
-	}
+	t.Run("a full journal fails only the request that needs a new record", func(t *testing.T) {
+		disk.full.Store(true)
+		defer disk.full.Store(false)
 
-	// With the audit log's disk full, the valid request fails, and the invalid one keeps its own error.
-	disk.full.Store(false)
-	auditDisk.full.Store(true)
-	defer auditDisk.full.Store(false)
-	errs = revokeInSharedWrite(ctx, w, expiresAt, "old", "undefined")
-	if !errors.Is(errs[0], refusal.ErrUnaudited) {
-		t.Errorf("audit log full: revoking a revoked jti = %v, want %v", errs[0], refusal.ErrUnaudited)
-	}
-	if !isBadJTI(errs[1]) {
-		t.Errorf("audit log full: revoking an invalid jti = %v, want a refusal of match.jti", errs[1])
-	}
+		errs := revokeInSharedWrite(t.Context(), w, expiresAt, "new", "old", invalidJTI)
+		if !errors.Is(errs[0], journal.ErrFull) {
+			t.Errorf("revoking a new jti = %v, want %v", errs[0], journal.ErrFull)
+		}
+		if errs[1] != nil {
+			t.Errorf("revoking a revoked jti = %v, want nil", errs[1])
+		}
+		if !isInvalidJTIError(errs[2]) {
+			t.Errorf("revoking an invalid jti = %v, want a refusal of match.jti", errs[2])
+		}
+	})
+
+	t.Run("a full audit log fails the valid request but leaves the invalid one its own error", func(t *testing.T) {
+		auditDisk.full.Store(true)
+		defer auditDisk.full.Store(false)
+
+		errs := revokeInSharedWrite(t.Context(), w, expiresAt, "old", invalidJTI)
+		if !errors.Is(errs[0], refusal.ErrUnaudited) {
+			t.Errorf("revoking a revoked jti = %v, want %v", errs[0], refusal.ErrUnaudited)
+		}
+		if !isInvalidJTIError(errs[1]) {
+			t.Errorf("revoking an invalid jti = %v, want a refusal of match.jti", errs[1])
+		}
+	})
 }
 
 // The rate limit on audit lines also applies to unauthenticated calls whose context has ended. Otherwise anybody could
@@ -169,7 +176,8 @@ func TestTimedOutUnauthenticatedCallsAreAuditedWithinRateLimit(t *testing.T) {
 		}
 	}
 
-	// These refusals may use only half of the burst. The other half is reserved for bad credentials.
+	// Some calls must have got no line. At least half of the burst must have got one: that is the share of such
+	// refusals, because the other half is reserved for bad credentials.
 	if lines := w.cfg.Audit.Stats().Lines; lines < refusalLinesBurst/2 || lines >= calls {
 		t.Errorf("the audit log has %d lines, want at least %d and fewer than the %d calls",
 			lines, refusalLinesBurst/2, calls)

@@ -55,8 +55,8 @@ type nodeReplica struct {
 	lastWall atomic.Int64 // the last result of Node.Wall: milliseconds << 1, with trusted in the low bit
 }
 
-// trustCacheMillis is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the node
-// takes four times as long as reading the clock. A clock jump invalidates the cache.
+// wallTrustCacheMillis is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the
+// node takes four times as long as reading the clock. A clock jump invalidates the cache.
 const trustCacheMillis = 100
 
 // Wall reads the clock, and asks the node whether to trust it only if the cached answer is out of date.

@@ -126,7 +126,8 @@ func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 
 	names := policy.IssuerNames()
 	// There is only one issuer if all other configured names are aliases of the first.
-	if len(names) > 0 && !slices.ContainsFunc(names, isPattern) && len(policy.OtherNames(names[0])) == len(names)-1 {
+	if len(names) > 0 && !slices.ContainsFunc(names, isPattern) &&
+		len(policy.OtherNames(names[0])) == len(names)-1 {
 		return revocation.String(names[0]), nil
 	}
 

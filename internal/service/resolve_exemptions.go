@@ -89,7 +89,7 @@ func (w *Writer) isRevoked(exemption Exemption, claims *revocation.Claims) bool 
 	return v.Status == revocation.Revoked && (exemption.Kind == ExemptToken || v.Rule.Class == revocation.ClassDeny)
 }
 
-// alreadyRevoked is the reason for ignoring the exemption of a token or session that is revoked.
+// alreadyRevokedReason is the reason for ignoring the exemption of a token or session that is revoked.
 const alreadyRevoked = "what it names is revoked already"
 
 // exemptionIgnoredNote returns the note that a logout was carried out without one of its exemptions.

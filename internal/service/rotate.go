@@ -88,8 +88,8 @@ func (r *rotationCounters) count(results []Rotation, err error) {
 	}
 }
 
-// reuseComment is the audit comment for a session that was revoked because a refresh token was reused. It tells this
-// case from an ordinary logout with the same reason code.
+// reuseAuditComment is the audit comment for a session that was revoked because a refresh token was reused. It tells
+// this case from an ordinary logout with the same reason code.
 const reuseComment = "a spent refresh token came back"
 
 // RotationCollector returns the collector of revokd_rotations_total.

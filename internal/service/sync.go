@@ -32,7 +32,7 @@ func (NoFeed) Lease(*revocation.Claims, revocation.Status) revocation.Lease {
 
 // Cursor is a position in the change feed of a replica; see [revocation.Changes].
 type Cursor struct {
-	Run      string // identifies the feed; positions of different runs cannot be compared
+	Run      string // from [revocation.Changes.Run]; positions in different feeds cannot be compared
 	Position uint64 // grows with each change
 }
 
@@ -67,7 +67,8 @@ func (v *VerifiedToken) withDummySignature() string {
 // SyncResult is the result of [Checker.Sync].
 type SyncResult struct {
 	Cursor // the position that the result covers; the caller passes it to its next call
-	// Changed has hash buckets of tokens. A cached verdict whose lease names one is no longer valid.
+	// ChangedSlots lists the slots (hash buckets of tokens) that have changed since the caller's cursor. A cached
+	// verdict is no longer valid if its lease names one of them, or if the list is [revocation.Everything].
 	Changed  []revocation.Slot
 	FreshFor time.Duration // how much longer the replica stays within its staleness limit
 	// Lagging is set if the replica is staler than a healthy one, so the caller should look for another node.

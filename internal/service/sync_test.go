@@ -95,8 +95,9 @@ func (r *racingReplica) Lease(c *revocation.Claims, verdict revocation.Status) r
 // A revocation that arrives at any moment during Sync must not leave the caller with a cached Active verdict. Either
 // this call or the next one has to report the change, and this one must if it claims to be fresh or to hold the write.
 func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
+	// The token is issued at syncNow, and has the jti "j", which racingReplica revokes at the chosen moment.
 	tokens := []VerifiedToken{{Payload: `{"iss":"i","jti":"j","iat":1800000000,"exp":1800000600}`}}
-	verdicts := map[Status]int{}
+	verdicts := map[Status]int{} // how often the racing Sync has returned each status
 
 	// Try each moment in turn, until Sync returns before the chosen one.
 	for moment, arrivedDuringSync := 0, true; arrivedDuringSync; moment++ {
@@ -114,14 +115,17 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		r.revoke("other")
 		c := NewChecker(r, nil, hclog.NewNullLogger())
 		before := c.Sync(t.Context(), Cursor{}, nil, tokens)
-		invalidates := func(got SyncResult) bool { return slices.Equal(got.Changed, before.Results[0].Lease.Slots) }
+		// invalidates reports whether a result names the slots of that verdict's lease, so that the caller drops it.
+		invalidates := func(got SyncResult) bool {
+			return slices.Equal(got.Changed, before.Results[0].Lease.Slots)
+		}
 
-		// The token is revoked during the second Sync. If its result vouches for the revocation, it must also
-		// invalidate the cached verdict.
+		// The token is revoked during the second Sync. The replica is fresh, and has the awaited write, only once the
+		// revocation has arrived. So a result that claims either must also invalidate the cached verdict.
 		r.momentsLeft = moment
 		got := c.Sync(t.Context(), before.Cursor, []string{"the revocation"}, tokens)
 		if (got.HasAwaitedWrites || got.FreshFor > 0) && !invalidates(got) {
-			t.Errorf("moment %d: Sync = %+v, want Changed to invalidate the cached verdict", moment, got)
+			t.Errorf("moment %d: Sync = %+v, want ChangedSlots to invalidate the cached verdict", moment, got)
 		}
 
 		// If that Sync has leased an Active verdict, the third must invalidate it.
@@ -130,7 +134,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		arrivedDuringSync = r.arrived
 		leasedActive := result.Status == Active && result.Lease.For > 0
 		if arrivedDuringSync && leasedActive && !invalidates(next) {
-			t.Errorf("moment %d: next Sync = %+v, want Changed to invalidate the Active verdict of position %d",
+			t.Errorf("moment %d: next Sync = %+v, want it to invalidate the Active verdict of position %d",
 				moment, next, got.Position)
 		}
 		verdicts[result.Status]++
@@ -142,20 +146,28 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 	}
 }
 
-// A sidecar that has not heard from a node yet has no table. Its Sync claims neither freshness nor any write, and gives
-// the caller a cursor to wait on.
+// A sidecar that has not heard from a node yet has no table, and so has NoFeed. Its Sync claims neither that it is
+// fresh nor that it has a write which the caller waits for.
 func TestSyncWithoutTablePromisesNothing(t *testing.T) {
 	c := NewChecker(feedOnlyReplica{feed: NoFeed{}}, nil, hclog.NewNullLogger())
 	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
 
-	if s.Run == "" {
-		t.Error("Sync().Run is empty, want the id of a run")
-	}
 	if s.HasAwaitedWrites {
 		t.Error("Sync().HasAwaitedWrites = true, want false")
 	}
 	if s.FreshFor != 0 {
 		t.Errorf("Sync().FreshFor = %v, want 0", s.FreshFor)
+	}
+}
+
+// Even a sidecar that has no table yet returns a cursor from Sync on which the caller can wait. A nil channel from
+// NextChange would mean that something has changed, and the caller would ask again without a pause.
+func TestSyncWithoutTableReturnsCursorToWaitOn(t *testing.T) {
+	c := NewChecker(feedOnlyReplica{feed: NoFeed{}}, nil, hclog.NewNullLogger())
+	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
+
+	if s.Run == "" {
+		t.Error("Sync().FeedID is empty, want an id")
 	}
 	if c.NextChange(s.Cursor) == nil {
 		t.Errorf("NextChange(%+v) = nil, want a channel to wait on", s.Cursor)

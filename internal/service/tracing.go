@@ -13,7 +13,7 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// beganKey is the context key for the time at which the span of a write began.
+// spanStartKey is the context key for the time at which the span of a write began.
 type beganKey struct{}
 
 // startSpan begins the span of a write. Many people may read traces, so a span holds no claim, no caller name and no

@@ -14,9 +14,9 @@ import (
 // who has seen that message can replay it without end. So only a request that changes something may cost an audit line
 // of its own, or use up a rate limit that others need.
 
-// WriteSigned is [Writer.Write] for the routes that need no credential. If the requests of an unauthenticated caller
-// change nothing, they are not charged to a rate limit. They still take the write path, because the response promises
-// that enough nodes hold them.
+// WriteWithoutCredential is [Writer.Write] for the routes that need no credential. If the requests of an
+// unauthenticated caller change nothing, they are not charged to a rate limit. They still take the write path, because
+// the response promises that enough nodes hold them.
 func (w *Writer) WriteSigned(
 	ctx context.Context, by Call, requests []WriteRequest, opts Options,
 ) ([]Result, Receipt, error) {

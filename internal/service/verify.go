@@ -104,7 +104,7 @@ func (c *Checker) setUser(t *token.Token) {
 	}
 }
 
-// withinValidity reports whether err is anything but a failed exp or nbf check.
+// passesTimeChecks reports whether err is anything but a failed exp or nbf check.
 func withinValidity(err error) bool {
 	return !errors.Is(err, token.ErrExpired) && !errors.Is(err, token.ErrNotYetValid)
 }

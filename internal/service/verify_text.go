@@ -13,7 +13,7 @@ import (
 // Text is a string from a request to an application that may contain a token, such as a header or a cookie.
 type Text struct {
 	Value string
-	// Extracted says that Value is exactly the token. If it is false, Value is checked only if it is a token of a
+	// IsBareToken says that Value is exactly the token. If it is false, Value is checked only if it is a token of a
 	// configured issuer, perhaps after an auth scheme. For anything else the status is [NoToken], and the caller should
 	// search Value for a token and ask again.
 	Extracted          bool

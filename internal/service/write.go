@@ -39,7 +39,7 @@ type WriterConfig struct {
 	LogoutToken ProviderLogoutReader // reads an identity provider's logout token that a caller forwards; required
 	Deadline    time.Duration        // the longest duration of a write; required
 	AnyIssuer   bool                 // matches without iss are allowed; admins may always use them
-	// Panicked is called with a panic in a shared write, which has no single caller to pass the panic to. Required.
+	// OnPanic is called with a panic in a shared write, which has no single caller to pass the panic to. Required.
 	Panicked func(method string, value any)
 
 	Audit         *audit.Log   // nil: nothing is recorded
@@ -318,13 +318,15 @@ func (w *Writer) Holders(ctx context.Context, positions []Position) (*Receipt, e
 	return &r, nil
 }
 
-// Change describes an administrative change of the cluster for the audit log. What is the action, such as "join", and
-// Name is its object, such as a node, or empty.
+// ClusterChange describes an administrative change of the cluster for the audit log. Action is what is done, such as
+// "join", and Name is its object, such as a node, or empty.
 type Change struct{ What, Name string }
 
-// Change runs do, an administrative change of the cluster, with the same tracing and auditing as a write. It refuses
-// the change if the audit log cannot be written.
-func (w *Writer) Change(ctx context.Context, by Call, c Change, do func(context.Context) error) (err error) {
+// ChangeCluster runs do, an administrative change of the cluster, with the same tracing and auditing as a write. It
+// refuses the change if the audit log cannot be written.
+func (w *Writer) Change(
+	ctx context.Context, by Call, c Change, do func(context.Context) error,
+) (err error) {
 	ctx, endSpan := w.startSpan(ctx, &by)
 	err = refusal.ErrPanic // this error remains if do panics
 	defer func() {

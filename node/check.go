@@ -85,6 +85,6 @@ func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o CheckO
 		if limit == 0 {
 			limit = n.cfg.MaxStaleness
 		}
-		f.Judge(v, n.elapsed, o.Freshness == FreshnessAll, o.Freshness == FreshnessAny, limit)
+		f.Judge(v, n.elapsedClock, o.Freshness == FreshnessAll, o.Freshness == FreshnessAny, limit)
 	}
 }

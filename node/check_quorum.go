@@ -30,7 +30,7 @@ func (n *Node) ReadNow(ctx context.Context) error {
 
 	ctx, cancel := clock.Within(ctx, n.cfg.AckTimeout/2)
 	defer cancel()
-	for ; next != nil; next = n.replicator.awaitRead(read) {
+	for ; next != nil; next = n.replicator.readProgressSignal(read) {
 		select {
 		case <-next:
 		case <-ctx.Done():
@@ -50,12 +50,12 @@ func (r *replicator) beginRead() (read uint64, next <-chan struct{}) {
 	r.stepLocked(replication.BeginRead{})
 	read, _ = r.core.Reads()
 	r.mu.Unlock()
-	return read, r.awaitRead(read)
+	return read, r.readProgressSignal(read)
 }
 
 // readProgressSignal returns nil if the read is complete. Otherwise it returns a channel that is closed when the next
 // reads complete, which may not include this one.
-func (r *replicator) awaitRead(read uint64) <-chan struct{} {
+func (r *replicator) readProgressSignal(read uint64) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, done := r.core.Reads(); done >= read {

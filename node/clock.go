@@ -16,8 +16,8 @@ func (n *Node) resetClockGuard(highWater time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.clockGuard = clock.NewGuard(n.cfg.Clock, clock.GuardConfig{HighWater: highWater})
-	n.reading = n.clockGuard.Read()
-	n.now.Store(n.reading.Guarded.UnixMilli())
+	n.clockReading = n.clockGuard.Read()
+	n.now.Store(n.clockReading.Guarded.UnixMilli())
 }
 
 // tick reads the clocks, updates the time that [Node.Now] returns, and logs when the wall clock loses or regains trust.
@@ -26,24 +26,24 @@ func (n *Node) tick() clock.Reading {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	before := n.reading
-	n.reading = n.clockGuard.Read()
-	n.now.Store(n.reading.Guarded.UnixMilli())
+	before := n.clockReading
+	n.clockReading = n.clockGuard.Read()
+	n.now.Store(n.clockReading.Guarded.UnixMilli())
 
-	if n.members != nil && !n.reading.Trusted {
+	if n.members != nil && !n.clockReading.Trusted {
 		n.members.clockJumped.Store(true)
 	}
-	n.clockOK.Store(wallTrusted(n.reading) && (n.members == nil || !n.members.clockSkewed.Load()))
+	n.wallClockTrusted.Store(wallTrusted(n.clockReading) && (n.members == nil || !n.members.clockSkewed.Load()))
 
-	if before.String() != n.reading.String() && (before.String() == "ok") != (n.reading.String() == "ok") {
+	if before.String() != n.clockReading.String() && (before.String() == "ok") != (n.clockReading.String() == "ok") {
 		level := hclog.Warn
-		if n.reading.String() == "ok" {
+		if n.clockReading.String() == "ok" {
 			level = hclog.Info
 		}
-		n.log.Log(level, "clock", "state", n.reading.String())
+		n.log.Log(level, "clock", "state", n.clockReading.String())
 	}
 
-	r := n.reading
+	r := n.clockReading
 	if n.members != nil {
 		r.Wall = r.Wall.Add(time.Duration(n.members.clockCorrection.Load()))
 	}
@@ -71,7 +71,7 @@ func (n *Node) clockProblem(r clock.Reading) string {
 func (n *Node) clockState() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.reading.String()
+	return n.clockReading.String()
 }
 
 // Now returns the jump-filtered clock in Unix milliseconds. That clock follows the wall clock in small steps, but goes
@@ -84,7 +84,7 @@ func (n *Node) Now() int64 { return n.now.Load() }
 // those of the peers is corrected.
 func (n *Node) Wall() (ms int64, believed bool) {
 	r := n.tick()
-	return r.Wall.UnixMilli(), n.clockOK.Load() && (n.members == nil || !n.members.jumpUnconfirmed())
+	return r.Wall.UnixMilli(), n.wallClockTrusted.Load() && (n.members == nil || !n.members.jumpUnconfirmed())
 }
 
 // compareClocks measures the skew between this node's wall clock and those of its peers. It logs a large skew, and
@@ -235,5 +235,5 @@ func wallTrusted(r clock.Reading) bool {
 
 // trustsClock reports whether the wall clock is reliable enough to refuse peers' records for their timestamps.
 func (n *Node) trustsClock() bool {
-	return n.clockOK.Load() && (n.members == nil || !n.members.clockSkewed.Load())
+	return n.wallClockTrusted.Load() && (n.members == nil || !n.members.clockSkewed.Load())
 }

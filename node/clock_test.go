@@ -127,7 +127,7 @@ func TestReplicationContinuesAfterClockJump(t *testing.T) {
 				}
 
 				m.waitUntil("b and c trust their clocks", func() bool {
-					return m.nodes["b"].clockOK.Load() && m.nodes["c"].clockOK.Load()
+					return m.nodes["b"].wallClockTrusted.Load() && m.nodes["c"].wallClockTrusted.Load()
 				})
 				// The clock of a jumps. Each write must be confirmed by all three nodes.
 				c.wallOffset.Store(int64(jump))
@@ -145,7 +145,7 @@ func TestPartitionedNodeDistrustsItsClockAfterJump(t *testing.T) {
 	c := &adjustableClock{Clock: newRuntimeClock()}
 	m := newMeshWithClock(t, c)
 	a := m.nodes["a"]
-	m.waitUntil("a trusts its clock", a.clockOK.Load)
+	m.waitUntil("a trusts its clock", a.wallClockTrusted.Load)
 	m.cutLink["ab"]()
 	m.cutLink["ac"]()
 	m.waitUntil("a is partitioned", func() bool { return !a.replicator.connected("b") && !a.replicator.connected("c") })
@@ -371,7 +371,7 @@ func TestSlowNodeDatesCutoffsByPeerClocks(t *testing.T) {
 					}
 				}
 
-				m.waitUntil("a takes writes", func() bool { return a.writable() == nil })
+				m.waitUntil("a takes writes", func() bool { return a.checkWritable() == nil })
 				logout("first")
 
 				// a loses the peers in c.cut, with a comparison of clocks before and after.

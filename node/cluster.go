@@ -70,7 +70,7 @@ const (
 	votersTickInterval   = 100 * time.Millisecond
 	clockCompareInterval = time.Second
 	refusedLogInterval   = 10 * time.Second // how often refused records of peers are logged
-	maxVoterQueue        = 1024             // events that may wait for the voters' state machine
+	maxQueuedVoterEvents = 1024             // events that may wait for the voters' state machine
 	autoVoterInterval    = 5 * time.Second  // between two proposals of AutoVoters
 
 	// warnClockSkew is the clock skew, measured against the cluster's median, beyond which the node logs a warning.
@@ -112,7 +112,7 @@ type membership struct {
 	hadPeers atomic.Bool
 
 	// differences says how each connected peer's settings differ from this node's. policiesLoop keeps it current.
-	differences atomic.Pointer[differences]
+	differences atomic.Pointer[differencesByPeer]
 	// newcomer is set while this node has a new data directory and has not yet found a voter that is configured with
 	// the same claim names.
 	newcomer atomic.Bool
@@ -132,12 +132,12 @@ func newMembership(n *Node) (*membership, error) {
 	}
 
 	m := &membership{
-		n: n, cfg: &cfg, dialWake: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
+		n: n, cfg: &cfg, dialWake: make(chan struct{}, 1), events: make(chan voters.Event, maxQueuedVoterEvents),
 		proposalResults: make(map[uint64]chan error), dials: make(map[string]*dialState),
 		proposals: make(chan proposal, 16),
 	}
 	m.status.Store(&voters.Status{})
-	m.differences.Store(new(differences))
+	m.differences.Store(new(differencesByPeer))
 	m.policiesKnown.Store(m.cfg.Policy == nil)
 	if m.cfg.Gossip.Bind == "" {
 		return m, nil
@@ -170,7 +170,7 @@ func (m *membership) wakeDialer() {
 func (n *Node) gossipMeta() cluster.Meta {
 	m := cluster.Meta{
 		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version,
-		Epoch: n.replicator.epoch, Incarnation: n.replicator.incarnation,
+		Epoch: n.replicator.runID, Incarnation: n.replicator.incarnation,
 		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
 		Joins: n.members.cfg.BootstrapExpect == 0, Withdraws: true, RepeatedIDs: true,
 		EarlierClients: n.replicator.uniqueIDsOnlyClients.Load() > 0,
@@ -193,13 +193,13 @@ func (n *Node) gossipMeta() cluster.Meta {
 func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return m.votersLoop(ctx) })
 	g.Go(func() error { return m.n.every(ctx, clockCompareInterval, m.compareClocks) })
-	g.Go(func() error { return m.n.every(ctx, refusedLogInterval, m.reportRefused) })
+	g.Go(func() error { return m.n.every(ctx, refusedLogInterval, m.logRefusedRecords) })
 
 	if m.cfg.Policy != nil {
-		g.Go(func() error { return m.policiesLoop(ctx) })
+		g.Go(func() error { return m.pollPoliciesLoop(ctx) })
 	}
 	if m.cfg.Share != nil {
-		g.Go(func() error { return m.shareLoop(ctx) })
+		g.Go(func() error { return m.exchangeReportsLoop(ctx) })
 	}
 	if m.cfg.SeedsVote {
 		g.Go(func() error { return m.resolveSeeds(ctx) })
@@ -235,7 +235,7 @@ func (n *Node) Alone() bool {
 }
 
 // logRefusedRecords logs why records from peers were refused. While that goes on, this node grows more and more stale.
-func (m *membership) reportRefused() {
+func (m *membership) logRefusedRecords() {
 	s := m.n.Status().Replication
 	if s.Refused != m.lastRefusedCount {
 		m.n.log.Warn("records of other nodes are refused",

@@ -19,7 +19,7 @@ type dialState struct {
 	nextAttempt   time.Duration // earliest time of the next attempt
 	backoff       time.Duration // the current pause between attempts, before jitter
 	lastWarning   time.Duration // time of the last warning that there is no session; 0: none since the last session
-	err           error         // of the last attempt
+	lastErr       error         // of the last attempt
 }
 
 // sessionsLoop keeps replication sessions open with the members that [neighbours] selects, until ctx ends.
@@ -151,9 +151,9 @@ func (m *membership) dialAndServe(ctx context.Context, name, addr string, d *dia
 	if now-began > sessionTimeout {
 		d.backoff = minDialBackoff
 	}
-	d.err = err
+	d.lastErr = err
 	d.inProgress = false
-	d.nextAttempt = now + d.backoff/2 + time.Duration(random()%uint64(d.backoff/2))
+	d.nextAttempt = now + d.backoff/2 + time.Duration(randomUint64()%uint64(d.backoff/2))
 	if timedOut { // a pause would only delay the recovery from a partition
 		d.backoff = 0
 		d.nextAttempt = now

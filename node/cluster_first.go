@@ -39,11 +39,11 @@ func (c *ClusterConfig) validate() error {
 
 // seed is an entry of Gossip.Seeds that stands for a first voter.
 type seed struct {
-	text  string // as configured
-	host  string
-	port  uint16
-	addrs []netip.Addr // none if host cannot be resolved
-	local bool         // one of addrs belongs to this machine
+	hostPort string // as configured
+	host     string
+	port     uint16
+	addrs    []netip.Addr // none if host cannot be resolved
+	isLocal  bool         // one of addrs belongs to this machine
 }
 
 // matches reports whether s is the address of the member p. selfOnAllInterfaces says that p is this node and listens on
@@ -53,7 +53,7 @@ func (s *seed) matches(p cluster.Member, selfOnAllInterfaces bool) bool {
 	apiHost, _, _ := net.SplitHostPort(p.Meta.APIAddr)
 	return p.Addr.Port() == s.port &&
 		(slices.Contains(s.addrs, p.Addr.Addr()) || strings.EqualFold(apiHost, s.host) ||
-			selfOnAllInterfaces && s.local)
+			selfOnAllInterfaces && s.isLocal)
 }
 
 // resolveSeeds resolves the seeds until there is a list of voters or ctx ends. It has its own goroutine, because DNS
@@ -82,7 +82,7 @@ func (m *membership) resolveSeeds(ctx context.Context) error {
 func resolveSeed(ctx context.Context, r cluster.Resolver, text string) seed {
 	host, service, _ := net.SplitHostPort(text)
 	port, _ := strconv.ParseUint(service, 10, 16)
-	s := seed{text: text, host: host, port: uint16(port)}
+	s := seed{hostPort: text, host: host, port: uint16(port)}
 	if r == nil {
 		r = net.DefaultResolver
 	}
@@ -94,7 +94,7 @@ func resolveSeed(ctx context.Context, r cluster.Resolver, text string) seed {
 	for _, addr := range addrs {
 		addr = addr.Unmap()
 		s.addrs = append(s.addrs, addr)
-		s.local = s.local || addr.IsLoopback() || slices.ContainsFunc(localAddrs, func(a net.Addr) bool {
+		s.isLocal = s.isLocal || addr.IsLoopback() || slices.ContainsFunc(localAddrs, func(a net.Addr) bool {
 			prefix, err := netip.ParsePrefix(a.String())
 			return err == nil && prefix.Addr().Unmap() == addr
 		})
@@ -114,7 +114,7 @@ func namesAtSeeds(seeds []seed, members []cluster.Member, self string) (names, u
 			}
 		}
 		if len(found) != 1 || slices.Contains(names, found[0]) {
-			unmatched = append(unmatched, s.text)
+			unmatched = append(unmatched, s.hostPort)
 			continue
 		}
 		names = append(names, found[0])

@@ -19,26 +19,26 @@ var ErrVoters = errors.New("the voters were not changed")
 
 // proposal is a change of the voters on its way from [Node.ChangeVoters] to votersLoop.
 type proposal struct {
-	event  func(id uint64, now int64) voters.Event // makes the event; now is monotonic time in ms
-	result chan error                              // buffered; gets the outcome once
+	makeEvent func(id uint64, now int64) voters.Event // makes the event; now is monotonic time in ms
+	result    chan error                              // buffered; gets the outcome once
 }
 
 // Keys of the voters' state in the journal's metadata.
 const (
-	metaVoters  = "voters"
-	metaHistory = "voters.history"
+	metaVoters        = "voters"
+	metaVotersHistory = "voters.history"
 )
 
 // restoreVoters restores the voters' state machine from the journal.
-func (m *membership) begin() error {
+func (m *membership) restoreVoters() error {
 	var state, history []byte
 	if m.n.journal != nil {
 		state, _ = m.n.journal.Get(metaVoters)
-		history, _ = m.n.journal.Get(metaHistory)
+		history, _ = m.n.journal.Get(metaVotersHistory)
 	}
 
 	self := voters.Voter{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}
-	machine, err := voters.Open(self, state, history, random())
+	machine, err := voters.Open(self, state, history, randomUint64())
 	if err != nil {
 		return fmt.Errorf("the state of the voters in the journal: %w", err)
 	}
@@ -55,7 +55,7 @@ func (m *membership) begin() error {
 
 // isSingleNodeCluster reports whether this node was bootstrapped as a cluster of one, and no other node is or was a
 // voter.
-func (m *membership) singleNode() bool {
+func (m *membership) isSingleNodeCluster() bool {
 	alone := func(c voters.Config) bool {
 		return c.IsZero() || len(c.Voters) == 1 && c.Voters[0].Name == m.n.cfg.Name
 	}
@@ -108,7 +108,7 @@ func (m *membership) votersLoop(ctx context.Context) error {
 		case p := <-m.proposals:
 			m.lastProposalID++
 			m.proposalResults[m.lastProposalID] = p.result
-			err = m.step(ctx, p.event(m.lastProposalID, now()))
+			err = m.step(ctx, p.makeEvent(m.lastProposalID, now()))
 		case <-t.C:
 			err = m.observePeers(ctx)
 			if err == nil {
@@ -225,7 +225,7 @@ func (m *membership) step(ctx context.Context, e voters.Event) error {
 // persist makes the voters' state durable. It retries for as long as the disk refuses writes.
 func (m *membership) persist(ctx context.Context, p voters.Persist) error {
 	for m.n.journal != nil {
-		meta := []journal.Meta{{Key: metaVoters, Value: p.State}, {Key: metaHistory, Value: p.History}}
+		meta := []journal.Meta{{Key: metaVoters, Value: p.State}, {Key: metaVotersHistory, Value: p.History}}
 		err := m.n.journal.Append(ctx, &journal.Batch{Meta: meta})
 		if err == nil {
 			return nil
@@ -243,7 +243,7 @@ func (m *membership) persist(ctx context.Context, p voters.Persist) error {
 
 // queueVoterMessage queues a peer's message for the voters' state machine. If the queue is full, the message is dropped
 // and the sender retransmits it.
-func (m *membership) receive(from string, data []byte) {
+func (m *membership) queueVoterMessage(from string, data []byte) {
 	select {
 	case m.events <- voters.Received{From: from, Data: data}:
 	default:
@@ -265,7 +265,7 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 	}
 
 	// Hand the proposal to votersLoop, which owns the state machine.
-	p := proposal{result: make(chan error, 1), event: func(id uint64, now int64) voters.Event {
+	p := proposal{result: make(chan error, 1), makeEvent: func(id uint64, now int64) voters.Event {
 		until := now + limit.Milliseconds()
 		switch {
 		case c.Add != "":

@@ -78,9 +78,9 @@ type Config struct {
 }
 
 const (
-	defaultMaxStaleness = 30 * time.Second
-	defaultAckTimeout   = 5 * time.Second
-	maxProbeEvery       = 2 * time.Second // caps the default ProbeEvery, which must stay well below sessionTimeout
+	defaultMaxStaleness     = 30 * time.Second
+	defaultAckTimeout       = 5 * time.Second
+	maxDefaultProbeInterval = 2 * time.Second // caps the default ProbeEvery, which must stay well below sessionTimeout
 )
 
 // Intervals of background work.
@@ -117,7 +117,7 @@ func (c *Config) validate() error {
 		c.AckTimeout = defaultAckTimeout
 	}
 	if c.ProbeEvery == 0 {
-		c.ProbeEvery = min(max(c.MaxStaleness/15, 50*time.Millisecond), maxProbeEvery)
+		c.ProbeEvery = min(max(c.MaxStaleness/15, 50*time.Millisecond), maxDefaultProbeInterval)
 	}
 	if c.SweepEvery == 0 {
 		c.SweepEvery = defaultSweepInterval
@@ -136,4 +136,4 @@ func (c *Config) validate() error {
 }
 
 // wallMillis returns the wall clock in Unix milliseconds.
-func (c *Config) wall() int64 { return c.Clock.Now().UnixMilli() }
+func (c *Config) wallMillis() int64 { return c.Clock.Now().UnixMilli() }

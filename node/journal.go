@@ -18,21 +18,21 @@ import (
 
 // Keys of the journal's metadata.
 const (
-	metaShape  = "shape/"  // + shape id: the definition of that [revocation.Shape]
-	metaOrigin = "origin/" // + origin index: that origin, as appendOrigin encodes it
+	metaShapePrefix  = "shape/"  // + shape id: the definition of that [revocation.Shape]
+	metaOriginPrefix = "origin/" // + origin index: that origin, as appendOrigin encodes it
 	// metaRepaired exists from a repair until the node has caught up with a peer. Until then the version vector on disk
 	// may cover records that were lost.
-	metaRepaired = "repaired"
-	metaVector   = "vector/"          // + origin index: its version vector entry, 8 bytes
-	metaTime     = "time"             // the last Node.Now, 8 bytes; a start checks the wall clock against it
-	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; if absent, the default
-	metaQuota    = admission.QuotaKey // + account and bucket: its count of records, for the quota
-	metaPolicy   = "policy"           // the policy in force, as JSON; putLargeValue splits it into pieces
-	metaDigests  = "digests"          // hashes of the settings (Node.Digests), JSON; absent in old journals
-	metaNewcomer = "newcomer"         // present while a new node's claim names differ from the voters'
-	metaBlank    = "blank"            // present as long as the node has never held a record
-	metaSeen     = "seen"             // the claim names seen in tokens (revocation.Seen), in pieces
-	metaNode     = "node"             // the name of the node that owns the journal; absent in a new one
+	metaRepaired     = "repaired"
+	metaVectorPrefix = "vector/"          // + origin index: its version vector entry, 8 bytes
+	metaTime         = "time"             // the last Node.Now, 8 bytes; a start checks the wall clock against it
+	metaSlack        = "slack"            // Config.Slack in seconds, 4 bytes; if absent, the default
+	metaQuotaPrefix  = admission.QuotaKey // + account and bucket: its count of records, for the quota
+	metaPolicy       = "policy"           // the policy in force, as JSON; putLargeValue splits it into pieces
+	metaDigests      = "digests"          // hashes of the settings (Node.Digests), JSON; absent in old journals
+	metaNewcomer     = "newcomer"         // present while a new node's claim names differ from the voters'
+	metaNeverUsed    = "blank"            // present as long as the node has never held a record
+	metaSeenClaims   = "seen"             // the claim names seen in tokens (revocation.Seen), in pieces
+	metaOwnerName    = "node"             // the name of the node that owns the journal; absent in a new one
 )
 
 // entrySize is the size of a journal entry: a record followed by its dot.
@@ -114,7 +114,7 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	// Remove the records of refresh tokens that later rotations have replaced.
 	compaction := compactor{n: n}
 	g.Go(func() error {
-		return n.every(ctx, cmp.Or(n.cfg.compactEvery, compactEvery), func() { compaction.run(ctx) })
+		return n.every(ctx, cmp.Or(n.cfg.compactEvery, compactInterval), func() { compaction.run(ctx) })
 	})
 	return nil
 }
@@ -134,7 +134,7 @@ func (n *Node) entryDeadline(b []byte) int64 {
 	if err != nil {
 		return 1<<63 - 1
 	}
-	return int64(n.deadlineOf(r.RetainUntil()))
+	return int64(n.addSlack(r.RetainUntil()))
 }
 
 // entryNeeded reports whether the journal still needs the entry b. An entry can be dropped once a later, durable record
@@ -153,16 +153,16 @@ func (n *Node) entryNeeded(b []byte) bool {
 	current, currentRawDot, found := n.table.Held(r, n.Now())
 	dot, currentDot := replication.Dot(rawDot), replication.Dot(currentRawDot)
 	if found && r.IsMark() {
-		return !n.replicator.markReplaced(r, current, dot, currentDot)
+		return !n.replicator.canDropMark(r, current, dot, currentDot)
 	}
 
 	replaced := dot.Index() == currentDot.Index() && dot < currentDot ||
 		dot == 0 && found && revocation.Covers(current, r)
-	return !found || !replaced || !n.replicator.superseded(r, current, currentDot)
+	return !found || !replaced || !n.replicator.canDropReplaced(r, current, currentDot)
 }
 
 // addSlack adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
-func (n *Node) deadlineOf(until uint32) uint32 {
+func (n *Node) addSlack(until uint32) uint32 {
 	if d := until + uint32(n.cfg.Slack/time.Second); d > until {
 		return d
 	}
@@ -182,7 +182,7 @@ func (n *Node) assignBatch(b *journal.Batch) {
 	// If the journal comes from a node with another name, the first batch of any kind makes this node its owner, and
 	// stores the version vector entries of the former owner's records.
 	if n.onDisk.inheritedVector != nil {
-		b.Put(metaNode, []byte(n.cfg.Name))
+		b.Put(metaOwnerName, []byte(n.cfg.Name))
 		for _, v := range n.onDisk.inheritedVector {
 			b.Put(vectorKey(v.Index), binary.BigEndian.AppendUint64(nil, v.Number))
 		}

@@ -9,10 +9,10 @@ import (
 // backfill is the state of the recovery after the disk has refused a batch of records. It scans the table and
 // writes every record that is not known to be durable, and then the version vector as of its start.
 type backfill struct {
-	token    uint64                    // the serial number of the latest journal write when the backfill began
-	vector   []replication.VectorEntry // the version vector at that time
-	resumeAt revocation.Fingerprint    // where the scan of the table continues
-	scanDone bool                      // the scan has ended, so the chunk being written is the last
+	startSerial uint64                    // the serial number of the latest journal write when the backfill began
+	vector      []replication.VectorEntry // the version vector at that time
+	resumeAt    revocation.Fingerprint    // where the scan of the table continues
+	scanDone    bool                      // the scan has ended, so the chunk being written is the last
 }
 
 // backfillChunkRecords is the largest number of records in one batch of a backfill.
@@ -23,7 +23,7 @@ func (r *replicator) startBackfill() {
 	if !r.diskLacksRecords || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
 		return
 	}
-	r.backfill = &backfill{token: r.lastSent, vector: r.core.Vector()}
+	r.backfill = &backfill{startSerial: r.lastQueuedSerial, vector: r.core.Vector()}
 	r.deferredVector = make(map[uint32]uint64)
 	r.backfillChunk(r.backfill)
 }
@@ -31,7 +31,7 @@ func (r *replicator) startBackfill() {
 // backfillChunk writes the next backfillChunkRecords records, skipping those that are durable already. r.mu must be
 // held.
 func (r *replicator) backfillChunk(fill *backfill) {
-	w := replication.JournalWrite{Token: fill.token}
+	w := replication.JournalWrite{Token: fill.startSerial}
 	durable := r.core.DurableVector()
 	next, more := r.n.table.Select(fill.resumeAt, backfillChunkRecords, r.n.Now(), func(dot uint64) bool {
 		d := replication.Dot(dot)
@@ -62,7 +62,7 @@ func (r *replicator) continueBackfill(fill *backfill) {
 		return
 	}
 
-	w := replication.JournalWrite{Token: r.lastSent}
+	w := replication.JournalWrite{Token: r.lastQueuedSerial}
 	for index, number := range r.deferredVector {
 		w.Vector = append(w.Vector, replication.VectorEntry{Index: index, Number: number})
 	}
@@ -73,5 +73,5 @@ func (r *replicator) continueBackfill(fill *backfill) {
 	r.n.log.Info("the disk has all records again")
 	r.enqueue(newRecordBatch(&w))
 	r.n.journal.Flush()
-	r.markDurable(fill.token)
+	r.markDurable(fill.startSerial)
 }

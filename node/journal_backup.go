@@ -96,7 +96,7 @@ func RestoreJournal(ctx context.Context, dir string, ring revocation.Ring, r io.
 func backupInfo(b journal.BackupInfo) BackupInfo {
 	info := BackupInfo{KeyID: revocation.KeyID(b.KeyID), Records: b.Records, Bytes: b.Bytes}
 	for _, key := range b.Keys {
-		if strings.HasPrefix(key, metaShape) {
+		if strings.HasPrefix(key, metaShapePrefix) {
 			info.Shapes++
 		}
 	}

@@ -29,7 +29,7 @@ type housekeeping struct {
 	// those. It is nil if peers have had records.
 	policyIfNeverUsed *revocation.Policy
 	// nextConfigured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
-	configured *revocation.Policy
+	nextConfigured *revocation.Policy
 
 	// The remaining fields say what assign has put into the batch.
 	storedPolicy []byte       // the encoded policy; nil if the disk has it already
@@ -82,13 +82,13 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 	// The first housekeeping of a run stores the slack, and whether the node has never held a record.
 	if !n.onDisk.slackStored {
 		if n.neverUsed.Load() {
-			b.Put(metaBlank, []byte{1})
+			b.Put(metaNeverUsed, []byte{1})
 		}
 		b.Put(metaSlack, binary.BigEndian.AppendUint32(nil, uint32(n.cfg.Slack/time.Second)))
 	}
 
 	// The time on disk moves backwards only if the clock is trusted.
-	if now > n.onDisk.time || n.clockState() == "ok" {
+	if now > n.onDisk.lastTimeMillis || n.clockState() == "ok" {
 		w.storedTime = now
 		b.Put(metaTime, binary.BigEndian.AppendUint64(nil, uint64(now)))
 	}
@@ -120,14 +120,14 @@ func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 	}
 	if w.nextPolicy != nil { // applied here, in commit order, so that no later batch stores the old policy
 		n.table.SetPolicy(w.nextPolicy)
-		n.givenPolicy.Store(cmp.Or(w.configured, n.givenPolicy.Load()))
+		n.givenPolicy.Store(cmp.Or(w.nextConfigured, n.givenPolicy.Load()))
 	}
 	n.onDisk.slackStored = true
-	n.onDisk.time = max(w.storedTime, n.onDisk.time)
+	n.onDisk.lastTimeMillis = max(w.storedTime, n.onDisk.lastTimeMillis)
 }
 
 const (
-	compactEvery      = 10 * time.Second // how often the compactor checks whether a rewrite is due
+	compactInterval   = 10 * time.Second // how often the compactor checks whether a rewrite is due
 	minCompactGarbage = 1 << 20          // in bytes; with less garbage a rewrite is not worth its cost
 )
 
@@ -166,7 +166,7 @@ func (c *compactor) run(ctx context.Context) {
 // canDropMark reports whether the journal can drop mark, a [revocation.Mark] of a refresh token. It can if current,
 // the record in the table, is from a later rotation and is on disk. The next record of mark's origin must be on disk
 // too, because a restart may need an origin's last record to find its last sequence number.
-func (r *replicator) markReplaced(mark, current revocation.Record, markDot, currentDot replication.Dot) bool {
+func (r *replicator) canDropMark(mark, current revocation.Record, markDot, currentDot replication.Dot) bool {
 	if current.Value <= mark.Value || markDot.Number() == replication.MaxNumber {
 		return false
 	}
@@ -181,7 +181,7 @@ func (r *replicator) markReplaced(mark, current revocation.Record, markDot, curr
 // If this run wrote current, the journal has it exactly as the table does. A peer's record in the table may instead be
 // the merge of two records, and a restart may need both to rebuild it. So older must then stay, unless current is a
 // block or unblock with a later timestamp, which replaces an older one entirely.
-func (r *replicator) superseded(older, current revocation.Record, dot replication.Dot) bool {
+func (r *replicator) canDropReplaced(older, current revocation.Record, dot replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core == nil || !r.core.Durable(dot) {

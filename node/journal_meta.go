@@ -15,11 +15,11 @@ import (
 // onDisk mirrors the journal's metadata, including changes that are being written. Only the journal's committer
 // goroutine uses it, once the replay has filled it.
 type onDisk struct {
-	shapes      map[revocation.ShapeID]*shapeDefinition
-	keyIDs      map[string]bool // the names of the stored entries that list fingerprint keys (metaKeyIDPrefix)
-	policy      []byte          // the stored policy, as JSON
-	time        int64           // the value of Node.Now last stored, Unix milliseconds
-	slackStored bool            // metaSlack is stored
+	shapes         map[revocation.ShapeID]*shapeDefinition
+	keyIDs         map[string]bool // the names of the stored entries that list fingerprint keys (metaKeyIDPrefix)
+	policy         []byte          // the stored policy, as JSON
+	lastTimeMillis int64           // the value of Node.Now last stored, Unix milliseconds
+	slackStored    bool            // metaSlack is stored
 	// vectorDistrusted is set if this run ignores the version vector on disk, because the journal was repaired.
 	vectorDistrusted bool
 	// inheritedVector has the version vector entries for the records of the journal's former owner, a node with another
@@ -39,7 +39,7 @@ type shapeDefinition struct {
 
 // shapeDefinitionRetention is how long the definition of a shape stays on disk after its last live record. That is
 // longer than any journal file outlives its records, even if the clock goes back by a month.
-const definitionRetention = 33 * 24 * time.Hour
+const shapeDefinitionRetention = 33 * 24 * time.Hour
 
 // removable reports whether the definition can be removed from the disk. It is called while the table has no record
 // with this shape, and the first such call starts the retention period.
@@ -47,7 +47,7 @@ func (d *shapeDefinition) removable(now int64) bool {
 	if d.idleSince == 0 || d.idleSince > now {
 		d.idleSince = now
 	}
-	return d.absentFromFiles || now-d.idleSince >= definitionRetention.Milliseconds()
+	return d.absentFromFiles || now-d.idleSince >= shapeDefinitionRetention.Milliseconds()
 }
 
 // noteShapeUsed notes that the journal has a record with this shape, so its definition must stay.
@@ -73,7 +73,9 @@ func (n *Node) putShape(b *journal.Batch, id revocation.ShapeID, s revocation.Sh
 	b.Put(shapeKey(id), def)
 }
 
-func shapeKey(id revocation.ShapeID) string { return metaShape + strconv.FormatUint(uint64(id), 16) }
+func shapeKey(id revocation.ShapeID) string {
+	return metaShapePrefix + strconv.FormatUint(uint64(id), 16)
+}
 
 // maxPolicyBytes is the size of the largest policy that can be stored. It leaves room for the other metadata of a
 // housekeeping batch.

@@ -106,9 +106,9 @@ func (d *originQueue) take() (b batchOrigins) {
 // vector of this run.
 func (n *Node) resetVector(b *journal.Batch) {
 	durable := n.replicator.durableVector()
-	for _, key := range n.journal.Keys(metaVector) {
+	for _, key := range n.journal.Keys(metaVectorPrefix) {
 		var value []byte // nil deletes the entry
-		index, err := parseOriginIndex(key, metaVector)
+		index, err := parseOriginIndex(key, metaVectorPrefix)
 		if err == nil && int(index) < len(durable) && durable[index] > 0 {
 			value = binary.BigEndian.AppendUint64(nil, durable[index])
 		}
@@ -134,10 +134,10 @@ func (n *Node) putOrigins(b *journal.Batch) batchOrigins {
 func appendOrigin(b []byte, o replication.Origin) []byte {
 	sealed := o.Sealed
 	if o.Partial {
-		sealed |= originPartial
+		sealed |= partialOriginFlag
 	}
 	if o.Fenced {
-		sealed |= originFenced
+		sealed |= fencedOriginFlag
 	}
 
 	b = binary.BigEndian.AppendUint64(b, uint64(o.ID))
@@ -148,8 +148,8 @@ func appendOrigin(b []byte, o replication.Origin) []byte {
 
 // These bits store the fields Partial and Fenced of a [replication.Origin], in the same word as its field Sealed.
 const (
-	originPartial = 1 << 63
-	originFenced  = 1 << 62
+	partialOriginFlag = 1 << 63
+	fencedOriginFlag  = 1 << 62
 )
 
 // parseOrigin is the inverse of appendOrigin. It does not set Index, which is in the metadata key.
@@ -161,17 +161,17 @@ func parseOrigin(b []byte) (o replication.Origin, err error) {
 	sealed := binary.BigEndian.Uint64(b[8:])
 	return replication.Origin{
 		ID:      replication.OriginID(binary.BigEndian.Uint64(b)),
-		Sealed:  sealed &^ (originPartial | originFenced),
+		Sealed:  sealed &^ (partialOriginFlag | fencedOriginFlag),
 		Expires: binary.BigEndian.Uint32(b[16:]),
 		Node:    string(b[20:]),
-		Partial: sealed&originPartial != 0,
-		Fenced:  sealed&originFenced != 0,
+		Partial: sealed&partialOriginFlag != 0,
+		Fenced:  sealed&fencedOriginFlag != 0,
 	}, nil
 }
 
-func originKey(index uint32) string { return metaOrigin + strconv.FormatUint(uint64(index), 10) }
+func originKey(index uint32) string { return metaOriginPrefix + strconv.FormatUint(uint64(index), 10) }
 
-func vectorKey(index uint32) string { return metaVector + strconv.FormatUint(uint64(index), 10) }
+func vectorKey(index uint32) string { return metaVectorPrefix + strconv.FormatUint(uint64(index), 10) }
 
 // parseOriginIndex returns the index in an originKey or vectorKey.
 func parseOriginIndex(key, prefix string) (uint32, error) {

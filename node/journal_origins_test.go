@@ -42,14 +42,14 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 		simulateRuns := func(total uint32) {
 			b := new(journal.Batch)
 			for ; runs < total; runs++ {
-				id := replication.MakeOrigin(random(), replication.Urgent)
+				id := replication.MakeOrigin(randomUint64(), replication.Urgent)
 				// The indices begin above 10, clear of those that the real runs have used.
 				b.Put(originKey(10+runs), appendOrigin(nil, replication.Origin{ID: id, Node: "a"}))
-				record.Fingerprint.Hi = random()
+				record.Fingerprint.Hi = randomUint64()
 				dot := uint64(replication.MakeDot(10+runs, 1))
 				b.Records, _ = appendEntry(b.Records, record, dot)
 			}
-			b.Put(metaNode, []byte("a"))
+			b.Put(metaOwnerName, []byte("a"))
 			if err := m.nodes["a"].journal.Append(t.Context(), b); err != nil {
 				t.Fatalf("Append: %v", err)
 			}

@@ -18,12 +18,12 @@ const maxUnwrittenBytes = 64 << 20
 type recordWrite struct {
 	// writeSerial is the serial number of the write (replication.JournalWrite.Token), which is reported as durable when
 	// the batch is. It is 0 if the batch must not count as durable yet.
-	token    uint64
-	vector   []replication.VectorEntry // the version vector entries to store with the records
-	shapes   []revocation.ShapeID      // the shapes of the records, each once
-	origins  batchOrigins              // the changes to origins that the batch stores
-	backfill *backfill                 // set if the batch rewrites records that the disk had refused
-	onDone   func(error)               // called with the result, with replicator.mu held; may be nil
+	writeSerial uint64
+	vector      []replication.VectorEntry // the version vector entries to store with the records
+	shapes      []revocation.ShapeID      // the shapes of the records, each once
+	origins     batchOrigins              // the changes to origins that the batch stores
+	backfill    *backfill                 // set if the batch rewrites records that the disk had refused
+	onDone      func(error)               // called with the result, with replicator.mu held; may be nil
 }
 
 // assign adds the metadata that a restart needs in order to use the records of b.
@@ -32,8 +32,8 @@ func (w *recordWrite) assign(n *Node, b *journal.Batch) {
 
 	// Store this node's name as the journal's owner. If a journal has neither a name nor a version vector, readOrigins
 	// guesses the owner from its origins. It could pick a peer, and assume that all of that peer's records are here.
-	if owner, _ := n.journal.Get(metaNode); string(owner) != n.cfg.Name {
-		b.Put(metaNode, []byte(n.cfg.Name))
+	if owner, _ := n.journal.Get(metaOwnerName); string(owner) != n.cfg.Name {
+		b.Put(metaOwnerName, []byte(n.cfg.Name))
 	}
 
 	w.origins = n.putOrigins(b)
@@ -61,7 +61,7 @@ func (w *recordWrite) committed(n *Node, b *journal.Batch, err error) {
 
 // persist queues records for the journal, without waiting for the disk. r.mu must be held.
 func (r *replicator) persist(w *replication.JournalWrite) {
-	r.lastSent = w.Token
+	r.lastQueuedSerial = w.Token
 	if r.n.journal == nil {
 		r.markDurable(w.Token)
 		return
@@ -79,7 +79,7 @@ func (r *replicator) persist(w *replication.JournalWrite) {
 			r.deferredVector[v.Index] = max(r.deferredVector[v.Index], v.Number)
 		}
 		state := b.User.(*recordWrite)
-		state.token = 0
+		state.writeSerial = 0
 		state.vector = nil
 	}
 	r.enqueue(b)
@@ -98,7 +98,7 @@ func (r *replicator) storableVector(w *recordWrite) []replication.VectorEntry {
 
 // newRecordBatch encodes the records of w as a journal batch, whose User is a *recordWrite.
 func newRecordBatch(w *replication.JournalWrite) *journal.Batch {
-	state := &recordWrite{token: w.Token, vector: w.Vector}
+	state := &recordWrite{writeSerial: w.Token, vector: w.Vector}
 	b := &journal.Batch{Records: make([]byte, 0, len(w.Records)*entrySize), User: state}
 
 	lastShape := revocation.ShapeID(0)
@@ -130,7 +130,7 @@ func (r *replicator) enqueue(b *journal.Batch) {
 
 // flushBacklog hands the backlog to the journal and starts a commit, because the state machine may already have asked
 // for an fsync of these batches. r.mu must be held.
-func (r *replicator) flush() {
+func (r *replicator) flushBacklog() {
 	if len(r.backlog) > 0 {
 		r.drainBacklog()
 		r.n.journal.Flush()
@@ -158,7 +158,7 @@ func (r *replicator) committed(b *journal.Batch, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.finishBatch(b, err)
-	r.flush()
+	r.flushBacklog()
 }
 
 // finishBatch handles the result of a batch of records. r.mu must be held.
@@ -175,7 +175,7 @@ func (r *replicator) finishBatch(b *journal.Batch, err error) {
 			s.lastHeard = now // this node was not reading, so the peer's silence is no timeout
 		}
 	}
-	r.roomFreed.Broadcast()
+	r.diskRoomFreed.Broadcast()
 
 	if w.onDone != nil {
 		defer w.onDone(err)
@@ -183,7 +183,7 @@ func (r *replicator) finishBatch(b *journal.Batch, err error) {
 
 	// After a failure the disk lacks records, which only a backfill can supply.
 	if err != nil {
-		r.wakeWriters(r.lastSent, err)
+		r.wakeWriters(r.lastQueuedSerial, err)
 		r.origins.requeue(w.origins)
 		if !r.diskLacksRecords && !errors.Is(err, journal.ErrClosed) {
 			r.n.log.Warn("the disk refuses records; they are in memory", "error", err)
@@ -200,15 +200,15 @@ func (r *replicator) finishBatch(b *journal.Batch, err error) {
 		return
 	}
 	if !r.diskLacksRecords {
-		r.markDurable(w.token)
+		r.markDurable(w.writeSerial)
 	}
 }
 
 // markDurable tells the state machine and the waiting writes that all journal writes up to the serial number token
 // are durable. r.mu must be held.
 func (r *replicator) markDurable(token uint64) {
-	if token > r.lastDurable {
-		r.lastDurable = token
+	if token > r.lastDurableSerial {
+		r.lastDurableSerial = token
 		r.stepLocked(replication.Journaled{Token: token})
 		r.wakeWriters(token, nil)
 	}

@@ -23,12 +23,12 @@ import (
 // start replays the journal into the table and creates the state machines of replication and of the voters.
 func (n *Node) start(ctx context.Context) error {
 	if n.members != nil && n.journal == nil {
-		if err := n.members.begin(); err != nil {
+		if err := n.members.restoreVoters(); err != nil {
 			return err
 		}
 	}
 	if n.journal == nil {
-		return n.replicator.begin(nil, nil, nil)
+		return n.replicator.initStateMachine(nil, nil, nil)
 	}
 
 	began := n.cfg.Clock.Mono()
@@ -98,18 +98,18 @@ func (n *Node) start(ctx context.Context) error {
 
 	// Start the state machines from what was read.
 	if n.members != nil {
-		if err := n.members.begin(); err != nil {
+		if err := n.members.restoreVoters(); err != nil {
 			return err
 		}
 		// A repair may have lost records that the version vector covers, so they are fetched again. A single node has
 		// no peer to fetch them from, and keeps its version vector.
-		if _, repaired := n.journal.Get(metaRepaired); repaired && !n.members.singleNode() {
+		if _, repaired := n.journal.Get(metaRepaired); repaired && !n.members.isSingleNodeCluster() {
 			n.log.Warn("the journal was repaired: missing records come from other nodes")
 			n.onDisk.vectorDistrusted = true
 			n.replicator.origins.add(disk.distrustVector(), nil) // on disk by the time metaRepaired is removed
 		}
 	}
-	if err := n.replicator.begin(disk.replicationState(n.cfg.Name, n.deadlineOf)); err != nil {
+	if err := n.replicator.initStateMachine(disk.replicationState(n.cfg.Name, n.addSlack)); err != nil {
 		return err
 	}
 	n.onDisk.inheritedVector = disk.inheritedVector
@@ -188,8 +188,8 @@ func (n *Node) readMeta(disk *replayState) error {
 	}
 
 	if b, ok := n.journal.Get(metaTime); ok && len(b) == 8 {
-		n.onDisk.time = int64(binary.BigEndian.Uint64(b))
-		n.resetClockGuard(time.UnixMilli(n.onDisk.time))
+		n.onDisk.lastTimeMillis = int64(binary.BigEndian.Uint64(b))
+		n.resetClockGuard(time.UnixMilli(n.onDisk.lastTimeMillis))
 	}
 
 	// Combine the configured policy with the stored one, under which the records were written.
@@ -200,7 +200,7 @@ func (n *Node) readMeta(disk *replayState) error {
 		}
 		configured := n.inheritLifetimes(n.cfg.Policy, &stored, "the data")
 		p := configured
-		if err := cmp.Or(p.Validate(), n.compareWithData(configured, &stored)); err != nil {
+		if err := cmp.Or(p.Validate(), n.compareWithStoredSettings(configured, &stored)); err != nil {
 			return err
 		}
 		n.onDisk.policy = b
@@ -210,7 +210,7 @@ func (n *Node) readMeta(disk *replayState) error {
 		// best guess. So Succeed keeps those as limits, which it would not do for an unused policy.
 		p.Unused = stored.Unused
 		stored.Unused = false
-		if _, blank := n.journal.Get(metaBlank); !blank {
+		if _, blank := n.journal.Get(metaNeverUsed); !blank {
 			p.Succeed(&stored, n.oldLimitsUntil())
 		}
 		n.givenPolicy.Store(&configured)
@@ -218,17 +218,17 @@ func (n *Node) readMeta(disk *replayState) error {
 	}
 
 	// Restore what earlier runs have learned about the claim names in tokens.
-	if b, ok := n.getLargeValue(metaSeen); ok {
+	if b, ok := n.getLargeValue(metaSeenClaims); ok {
 		n.tokenStats.trusted.Unmarshal(b)
 		n.tokenStats.all.Unmarshal(b)
 	}
 
 	// A journal without a stored time is new, so it has never held a record.
-	_, blank := n.journal.Get(metaBlank)
+	_, blank := n.journal.Get(metaNeverUsed)
 	_, used := n.journal.Get(metaTime)
 	n.neverUsed.Store(blank || !used)
 
-	for _, key := range n.journal.Keys(metaShape) {
+	for _, key := range n.journal.Keys(metaShapePrefix) {
 		b, _ := n.journal.Get(key)
 		s, err := revocation.ParseShape(b)
 		if err == nil {
@@ -240,7 +240,7 @@ func (n *Node) readMeta(disk *replayState) error {
 		n.onDisk.shapes[s.ID()] = &shapeDefinition{absentFromFiles: true} // until the replay finds a record of it
 	}
 
-	for _, key := range n.journal.Keys(metaQuota) {
+	for _, key := range n.journal.Keys(metaQuotaPrefix) {
 		b, _ := n.journal.Get(key)
 		if err := n.gate.Restore(key, b); err != nil {
 			return err
@@ -297,9 +297,9 @@ type restoredOrigin struct {
 
 // readOrigins loads the origins and the version vector from the journal's metadata, and finds the journal's owner.
 func (n *Node) readOrigins(disk *replayState) error {
-	for _, key := range n.journal.Keys(metaOrigin) {
+	for _, key := range n.journal.Keys(metaOriginPrefix) {
 		b, _ := n.journal.Get(key)
-		index, err := parseOriginIndex(key, metaOrigin)
+		index, err := parseOriginIndex(key, metaOriginPrefix)
 		o, malformed := parseOrigin(b)
 		if err := errors.Join(err, malformed); err != nil {
 			return fmt.Errorf("an origin in the journal: %w", err)
@@ -308,10 +308,10 @@ func (n *Node) readOrigins(disk *replayState) error {
 		disk.origins[index] = &restoredOrigin{Origin: o}
 	}
 
-	vector := n.journal.Keys(metaVector)
+	vector := n.journal.Keys(metaVectorPrefix)
 	for _, key := range vector {
 		b, _ := n.journal.Get(key)
-		index, err := parseOriginIndex(key, metaVector)
+		index, err := parseOriginIndex(key, metaVectorPrefix)
 		if err != nil || len(b) != 8 {
 			return errors.New("a version vector in the journal is malformed")
 		}
@@ -337,7 +337,7 @@ func (n *Node) readOrigins(disk *replayState) error {
 			disk.owner = name
 		}
 	}
-	if name, ok := n.journal.Get(metaNode); ok {
+	if name, ok := n.journal.Get(metaOwnerName); ok {
 		disk.owner = string(name)
 	}
 	return nil

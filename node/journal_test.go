@@ -367,7 +367,7 @@ func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	mustWrite(t, n, deny(t, "j1")) // revokes aliceToken for an hour
 	wantShapes := func(count int, when string) {
 		t.Helper()
-		if got := len(n.journal.Keys(metaShape)); got != count {
+		if got := len(n.journal.Keys(metaShapePrefix)); got != count {
 			t.Fatalf("%s: the journal defines %d shapes, want %d", when, got, count)
 		}
 	}
@@ -391,7 +391,7 @@ func TestShapeDefinitionStaysOnDiskWhileNeeded(t *testing.T) {
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	runExpiry(t, n)
 	wantShapes(1, "after the expiry and a restart")
-	clk.Advance(definitionRetention)
+	clk.Advance(shapeDefinitionRetention)
 	runExpiry(t, n)
 	wantShapes(0, "after the retention period")
 
@@ -430,7 +430,7 @@ func TestOriginsAreForgottenWithTheirRecords(t *testing.T) {
 		stop()
 	}
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	if got := len(n.journal.Keys(metaOrigin)); got != 5 {
+	if got := len(n.journal.Keys(metaOriginPrefix)); got != 5 {
 		t.Fatalf("the journal has %d origins, want 5", got)
 	}
 	stop()
@@ -455,7 +455,7 @@ func TestOriginsAreForgottenWithTheirRecords(t *testing.T) {
 	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatalf("runHousekeeping: %v", err)
 	}
-	if got := len(n.journal.Keys(metaOrigin)); got != 0 {
+	if got := len(n.journal.Keys(metaOriginPrefix)); got != 0 {
 		t.Fatalf("the journal has %d origins after their records expired, want 0", got)
 	}
 }

@@ -68,7 +68,7 @@ func DescribeJournal(
 				report.Unusable++
 				continue
 			}
-			report.count(rec, slack, now, shapes)
+			report.addRecord(rec, slack, now, shapes)
 			if each == nil {
 				continue
 			}
@@ -90,7 +90,7 @@ func DescribeJournal(
 // definedShapes returns the ids of the shapes that have a readable definition in the journal.
 func definedShapes(r *journal.Reading) map[revocation.ShapeID]bool {
 	shapes := make(map[revocation.ShapeID]bool)
-	for _, key := range r.Keys(metaShape) {
+	for _, key := range r.Keys(metaShapePrefix) {
 		def, _ := r.Get(key)
 		if s, err := revocation.ParseShape(def); err == nil {
 			shapes[s.ID()] = true
@@ -131,7 +131,7 @@ func pastRetention(r revocation.Record, slack time.Duration, now time.Time) bool
 }
 
 // addRecord adds one record to the report. shapes has the shapes that the journal defines.
-func (j *JournalReport) count(
+func (j *JournalReport) addRecord(
 	r revocation.Record, slack time.Duration, now time.Time, shapes map[revocation.ShapeID]bool,
 ) {
 	if pastRetention(r, slack, now) {

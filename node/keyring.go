@@ -44,9 +44,9 @@ const (
 type ringState struct {
 	// writeBarrier is read-locked by each write from its planning until its records are in the table, so that a new
 	// ring takes effect only between writes.
-	writes sync.RWMutex
+	writeBarrier sync.RWMutex
 
-	changing sync.Mutex // serializes changes, from writing the file to updating the table
+	changeMu sync.Mutex // serializes changes, from writing the file to updating the table
 	// lastAttempted is the newest ring that this node has tried to write to the key file. The file may have it even if
 	// that write failed. changeMu guards it.
 	lastAttempted revocation.Ring
@@ -105,8 +105,8 @@ func (n *Node) loadRing() error {
 // from writing the key file; in that case adoptRing must be called again.
 func (n *Node) adoptRing(ring revocation.Ring) error {
 	k := &n.ring
-	k.changing.Lock()
-	defer k.changing.Unlock()
+	k.changeMu.Lock()
+	defer k.changeMu.Unlock()
 	return n.adoptRingLocked(ring)
 }
 
@@ -127,8 +127,8 @@ func (n *Node) adoptRingLocked(ring revocation.Ring) error {
 
 	// Retire makes the table refuse records under the keys that ring removes, and SetRing installs the new keys. In
 	// between the table may refuse the key that writes use, so they must wait.
-	state.writes.Lock()
-	defer state.writes.Unlock()
+	state.writeBarrier.Lock()
+	defer state.writeBarrier.Unlock()
 	if err := n.table.Retire(ring, n.Now()); err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (k *ringState) offer(ring revocation.Ring) {
 }
 
 // hasTriedOffer reports whether the node has tried to adopt the newest ring that its peers have sent.
-func (k *ringState) triedOffered() bool {
+func (k *ringState) hasTriedOffer() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.lastTriedOffer == k.offered

@@ -83,8 +83,8 @@ func (n *Node) changeRing(ctx context.Context, c KeyChange) (revocation.Ring, er
 // tryChangeRing applies a change on this node, or returns the nodes that must first report the current ring.
 func (n *Node) tryChangeRing(c KeyChange) (next revocation.Ring, lagging []string, err error) {
 	state := &n.ring
-	state.changing.Lock()
-	defer state.changing.Unlock()
+	state.changeMu.Lock()
+	defer state.changeMu.Unlock()
 
 	base := n.table.Ring()
 	switch {

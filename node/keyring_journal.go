@@ -12,7 +12,7 @@ import (
 // metaKeyIDPrefix is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that
 // records on disk use. An entry is written with the first batch that has a record under its key. The first key needs
 // none, because the journal's format stores its id.
-const metaKeyID = "key/"
+const metaKeyIDPrefix = "key/"
 
 // putKeyIDs adds the ids of the keys that a batch's records use, unless they are on disk. Keys without records are left
 // out. If two nodes add different keys at once, only one key stays in the ring, and a start fails if the journal lists
@@ -44,7 +44,7 @@ func anyKeyNumber(entries []byte, match func(number uint8) bool) bool {
 // noteStoredKeyIDs updates onDisk.keyIDs from a batch that has become durable.
 func (n *Node) noteStoredKeyIDs(b *journal.Batch) {
 	for _, m := range b.Meta {
-		if strings.HasPrefix(m.Key, metaKeyID) {
+		if strings.HasPrefix(m.Key, metaKeyIDPrefix) {
 			if len(m.Value) > 0 {
 				n.onDisk.keyIDs[m.Key] = true
 			} else {
@@ -67,7 +67,7 @@ func (n *Node) dropKeyIDs(b *journal.Batch) {
 // checkKeyIDs returns an error if the journal may hold records under a key that the ring lacks.
 func (n *Node) checkKeyIDs() error {
 	ring := n.table.Ring()
-	for _, name := range n.journal.Keys(metaKeyID) {
+	for _, name := range n.journal.Keys(metaKeyIDPrefix) {
 		if err := checkKeyEntry(name, ring); err != nil {
 			return fmt.Errorf("%w: restore %s, or copy that of another node", err, n.cfg.RingFile)
 		}
@@ -79,7 +79,7 @@ func (n *Node) checkKeyIDs() error {
 // checkKeyEntry returns an error if a metadata entry names a fingerprint key that the ring lacks and that was not
 // removed. The journal may then have records under that key.
 func checkKeyEntry(name string, ring revocation.Ring) error {
-	if !strings.HasPrefix(name, metaKeyID) {
+	if !strings.HasPrefix(name, metaKeyIDPrefix) {
 		return nil
 	}
 	number, id, err := parseKeyEntryName(name)
@@ -91,12 +91,12 @@ func checkKeyEntry(name string, ring revocation.Ring) error {
 
 // keyEntryName returns the name of the metadata entry for a fingerprint key.
 func keyEntryName(k revocation.RingKey) string {
-	return metaKeyID + strconv.FormatUint(uint64(k.Number), 10) + "/" + k.ID.String()
+	return metaKeyIDPrefix + strconv.FormatUint(uint64(k.Number), 10) + "/" + k.ID.String()
 }
 
 // parseKeyEntryName is the inverse of keyEntryName.
 func parseKeyEntryName(name string) (number uint8, id revocation.KeyID, err error) {
-	numberText, idText, ok := strings.Cut(strings.TrimPrefix(name, metaKeyID), "/")
+	numberText, idText, ok := strings.Cut(strings.TrimPrefix(name, metaKeyIDPrefix), "/")
 	n, err := strconv.ParseUint(numberText, 10, 8)
 	v, err2 := strconv.ParseUint(idText, 16, 64)
 	if !ok || err != nil || err2 != nil {

@@ -269,8 +269,8 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 		if !c.Ring().Single() {
 			t.Fatalf("Ring() at c = %s, want only the first key", c.Ring())
 		}
-		if len(c.journal.Keys(metaKeyID)) != 0 {
-			t.Fatalf("the journal of c lists the keys %v, want none", c.journal.Keys(metaKeyID))
+		if len(c.journal.Keys(metaKeyIDPrefix)) != 0 {
+			t.Fatalf("the journal of c lists the keys %v, want none", c.journal.Keys(metaKeyIDPrefix))
 		}
 
 		// With its directory back, c stores the keys and gets the record for good.
@@ -380,7 +380,7 @@ func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	// While the lock keeps c from trying the peers' ring, c must not count as caught up.
 	keys := &m.nodes["c"].ring
 	r := m.nodes["c"].replicator
-	keys.changing.Lock()
+	keys.changeMu.Lock()
 	m.link("a", "c")
 	m.link("b", "c")
 	m.waitUntil("c has the records of its peers", func() bool {
@@ -390,7 +390,7 @@ func TestNodeRefusesWritesUnderADroppedKey(t *testing.T) {
 	})
 	r.refreshStaleness()
 	early := m.nodes["c"].caughtUp.Load()
-	keys.changing.Unlock()
+	keys.changeMu.Unlock()
 	if early {
 		t.Fatal("c counts as caught up before it has tried the peers' keys, want it to wait")
 	}

@@ -22,12 +22,12 @@ func (n *Node) Lagging() bool {
 // and drain too, and a balancer without a fallback would fail every request. And it does not drain if its operator has
 // raised MaxStaleness to ride out outages.
 func (n *Node) Draining() bool {
-	return n.Lagging() && n.cfg.MaxStaleness <= defaultMaxStaleness && n.members.quorumElsewhere()
+	return n.Lagging() && n.cfg.MaxStaleness <= defaultMaxStaleness && n.members.othersMayFormQuorum()
 }
 
 // othersMayFormQuorum reports whether the other voters may form a quorum without this node. Only a voter that has
 // announced its leave is known to be down. A failed dial proves nothing, because a firewall can refuse connections too.
-func (m *membership) quorumElsewhere() bool {
+func (m *membership) othersMayFormQuorum() bool {
 	var members []cluster.Member
 	if m.gossip != nil {
 		members = m.gossip.Members()

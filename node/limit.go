@@ -17,7 +17,7 @@ func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 		store.MaxItems += 2 * adminReserve(store.MaxItems)
 	}
 	table, err := revocation.NewTable(revocation.TableConfig{
-		Key: cfg.Key, Slack: cfg.Slack, Store: store, Policy: cfg.Policy, Wall: cfg.wall,
+		Key: cfg.Key, Slack: cfg.Slack, Store: store, Policy: cfg.Policy, Wall: cfg.wallMillis,
 	})
 	if err != nil {
 		return nil, 0, err

@@ -60,14 +60,14 @@ type Node struct {
 	ring        ringState         // coordinates changes of the fingerprint keys
 	startedAt   time.Duration     // when New ran, on the monotonic clock
 
-	now          atomic.Int64    // the value of Node.Now
-	replayed     atomic.Bool     // the journal has been read
-	caughtUp     atomic.Bool     // the journal was read and, in a cluster, the node has caught up once
-	clockOK      atomic.Bool     // the wall clock is trusted to validate the times in peers' records
-	policyOnDisk atomic.Bool     // the policy in force is on disk
-	writeCounts  writeCounts     // requests by their results, for Node.Status
-	gate         *admission.Gate // enforces the rights, rate limits and quotas of writers
-	census       census          // statistics from the last scan of the table
+	now              atomic.Int64    // the value of Node.Now
+	replayed         atomic.Bool     // the journal has been read
+	caughtUp         atomic.Bool     // the journal was read and, in a cluster, the node has caught up once
+	wallClockTrusted atomic.Bool     // the wall clock is trusted to validate the times in peers' records
+	policyOnDisk     atomic.Bool     // the policy in force is on disk
+	writeCounts      writeCounts     // requests by their results, for Node.Status
+	gate             *admission.Gate // enforces the rights, rate limits and quotas of writers
+	census           census          // statistics from the last scan of the table
 
 	checkSampler checkSampler // recent checks, for dry runs
 
@@ -86,12 +86,12 @@ type Node struct {
 	// changedSettings lists the settings that differed from those in the journal at the start. It may be nil.
 	changedSettings atomic.Pointer[[]settings.Difference]
 
-	filters    filterCache                    // the filters that were built for client replicas
-	replicator *replicator                    // commits writes, and exchanges records with peers and client replicas
-	members    *membership                    // nil on a single node
-	freshness  atomic.Pointer[view.Freshness] // when the node last synced with the voters; nil on a single node
-	elapsed    *clock.Elapsed                 // the clock for staleness and for the timers of replication
-	afterCodec *view.After                    // encodes and decodes consistency tokens
+	filters      filterCache                    // the filters that were built for client replicas
+	replicator   *replicator                    // commits writes, and exchanges records with peers and client replicas
+	members      *membership                    // nil on a single node
+	freshness    atomic.Pointer[view.Freshness] // when the node last synced with the voters; nil on a single node
+	elapsedClock *clock.Elapsed                 // the clock for staleness and for the timers of replication
+	afterCodec   *view.After                    // encodes and decodes consistency tokens
 
 	// onDisk tracks the metadata that the journal has stored. Run fills it at the start, and afterwards only the
 	// journal's committer goroutine uses it.
@@ -99,7 +99,7 @@ type Node struct {
 
 	mu             sync.Mutex       // guards the fields below
 	clockGuard     *clock.Guard     // filters the jumps out of the wall clock
-	reading        clock.Reading    // the latest reading of clockGuard
+	clockReading   clock.Reading    // the latest reading of clockGuard
 	replayProgress journal.Progress // how much of the journal has been read
 	replayLoggedAt time.Duration    // when that progress was last logged, on the monotonic clock
 }
@@ -117,12 +117,12 @@ func New(cfg Config) (*Node, error) {
 	}
 
 	n := &Node{
-		cfg:        cfg,
-		log:        cfg.Logger.Named("node"),
-		table:      table,
-		startedAt:  cfg.Clock.Mono(),
-		elapsed:    clock.NewElapsed(cfg.Clock),
-		afterCodec: view.NewAfter(cfg.Key),
+		cfg:          cfg,
+		log:          cfg.Logger.Named("node"),
+		table:        table,
+		startedAt:    cfg.Clock.Mono(),
+		elapsedClock: clock.NewElapsed(cfg.Clock),
+		afterCodec:   view.NewAfter(cfg.Key),
 	}
 	n.recordLimit = limit
 	n.givenPolicy.Store(&cfg.Policy)
@@ -131,19 +131,19 @@ func New(cfg Config) (*Node, error) {
 	// NodeRecords defaults to the capacity of the table, so that it refuses nothing for which there is room.
 	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
-		Table: table, Key: cfg.Key, Now: cfg.Clock.Now, Deadline: n.deadlineOf,
+		Table: table, Key: cfg.Key, Now: cfg.Clock.Now, Deadline: n.addSlack,
 		Records: limit, Reserve: adminReserve(limit), OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
-		Own: func() int { return int(n.replicator.ownRecords.Load()) },
+		Own: func() int { return int(n.replicator.ownRecordsBound.Load()) },
 		// Peers refuse all records beyond NodeRate, so refresh token rotations leave half of it to logouts.
 		Rotations: max(1, cmp.Or(cfg.NodeRate, replication.DefaultNodeRate)/2),
 	})
 
 	n.idempotency = newIdempotencyCache()
 	n.ring = newRingState()
-	n.checkSampler.recent = revocation.NewSample(sampleSize)
+	n.checkSampler.recent = revocation.NewSample(maxSampledChecks)
 	n.tokenStats.trusted, n.tokenStats.all = revocation.NewSeen(), revocation.NewSeen()
 	n.tokenStats.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
-	n.checkSampler.budget.Store(sampleBurst)
+	n.checkSampler.budget.Store(maxSampleBurst)
 	n.replicator = newReplicator(n)
 	n.resetClockGuard(time.Time{})
 
@@ -205,7 +205,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 		if n.members == nil {
 			// A single node is its own only voter, because client replicas need a list of voters.
-			n.setVoters(replication.Voters{Number: 1, Hash: random() | 1, Names: []string{n.cfg.Name}}, true)
+			n.setVoters(replication.Voters{Number: 1, Hash: randomUint64() | 1, Names: []string{n.cfg.Name}}, true)
 			n.setCaughtUp()
 		} else {
 			n.replicator.refreshStaleness()
@@ -215,7 +215,7 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.replicator.run(ctx) })
 		g.Go(func() error { return n.replicator.reissueLoop(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
-		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.endLoweredLifetimes(ctx) }) })
+		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.applyLoweredLifetimes(ctx) }) })
 
 		// From here on, this goroutine frees expired records and cache entries.
 		warned := n.logLongRecordWarnings("")

@@ -519,9 +519,9 @@ func TestIdempotencyCacheForgetsFailedCalls(t *testing.T) {
 		defer func() { _ = recover() }()
 		_, _ = c.do(t.Context(), 0, "a", oneRequest, func() (writeProgress, error) { panic("x") })
 	}()
-	if len(c.byKey) != 0 || c.order.Len() != 0 || c.resultCount != 0 {
+	if len(c.byKey) != 0 || c.byExpiry.Len() != 0 || c.resultCount != 0 {
 		t.Fatalf("the cache has %d keys, %d calls and %d results, want none",
-			len(c.byKey), c.order.Len(), c.resultCount)
+			len(c.byKey), c.byExpiry.Len(), c.resultCount)
 	}
 }
 
@@ -576,7 +576,7 @@ func TestWaitingRetryTakesOverFromFailedCall(t *testing.T) {
 // would be written again.
 func TestFullIdempotencyCacheRefusesNewKeysUntilResultsExpire(t *testing.T) {
 	c := newIdempotencyCache()
-	c.limit = 3 // results
+	c.maxResults = 3 // results
 	oneRequest := make([]revocation.Request, 1)
 
 	// Three calls at time 0 fill the cache. It is still full at idempotencyTTL, and has room a nanosecond later.
@@ -594,8 +594,8 @@ func TestFullIdempotencyCacheRefusesNewKeysUntilResultsExpire(t *testing.T) {
 
 	// Long after that, a sweep empties the cache.
 	c.sweep(3 * idempotencyTTL)
-	if c.resultCount != 0 || c.order.Len() != 0 {
-		t.Fatalf("after the sweep the cache has %d results of %d calls, want none", c.resultCount, c.order.Len())
+	if c.resultCount != 0 || c.byExpiry.Len() != 0 {
+		t.Fatalf("after the sweep the cache has %d results of %d calls, want none", c.resultCount, c.byExpiry.Len())
 	}
 }
 

@@ -20,14 +20,14 @@ func (n *Node) Obstacles() map[string]string {
 	if err := n.gate.Full(); err != nil {
 		found["full"] = "the " + err.Error() + ". An admin can still block users"
 	}
-	if errors.Is(n.writable(), ErrClock) || !n.canDateCutoffs(n.tick()) {
+	if errors.Is(n.checkWritable(), ErrClock) || !n.canDateCutoffs(n.tick()) {
 		found["clock"] = "the wall clock has jumped, or has not agreed with those of the other nodes: check NTP"
 	}
 
 	// There is no quorum if the node has not synced with a majority for longer than a write would wait. Even a healthy
 	// node syncs only every ProbeEvery, so the limit allows for that.
 	if f := n.freshness.Load(); n.members != nil && f != nil &&
-		f.Age(n.elapsed.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
+		f.Age(n.elapsedClock.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
 		found["quorum"] = "there is no quorum: start the voters that revokd members shows as down, " +
 			"or run revokd voters accept-loss if they are lost"
 		// Do not suggest accept-loss for a voter that still gossips: it is not lost, and giving it up would split the
@@ -38,7 +38,7 @@ func (n *Node) Obstacles() map[string]string {
 	}
 
 	// roles lists the settings in which nodes disagree on the claim that names the user, the session and so on.
-	if list := n.members.peerDifferences().ofClaimNames(); len(list) > 0 {
+	if list := n.members.peerDifferences().claimNameDifferences(); len(list) > 0 {
 		found["claims"] = "some nodes log out by the wrong claim: give all the same " + settings.Names(list)
 	}
 	return found

@@ -47,14 +47,14 @@ func (n *Node) replacePolicy(ctx context.Context, configured revocation.Policy) 
 	validated.Unused = current.Unused
 	current.Unused = false
 	next := withLimitsOf(&validated, &current, n.oldLimitsUntil())
-	return n.putInForce(ctx, &housekeeping{
-		nextPolicy: next, policyIfNeverUsed: &validated, configured: &configured,
+	return n.storeAndApplyPolicy(ctx, &housekeeping{
+		nextPolicy: next, policyIfNeverUsed: &validated, nextConfigured: &configured,
 	})
 }
 
 // storeAndApplyPolicy stores change.nextPolicy, if there is a journal, and then applies it. The caller holds
 // n.policyMu.
-func (n *Node) putInForce(ctx context.Context, change *housekeeping) error {
+func (n *Node) storeAndApplyPolicy(ctx context.Context, change *housekeeping) error {
 	if n.journal != nil {
 		if _, err := encodePolicy(change.nextPolicy); err != nil {
 			return err
@@ -70,7 +70,7 @@ func (n *Node) putInForce(ctx context.Context, change *housekeeping) error {
 		change.nextPolicy = change.policyIfNeverUsed
 	}
 	n.table.SetPolicy(change.nextPolicy)
-	n.givenPolicy.Store(cmp.Or(change.configured, n.givenPolicy.Load()))
+	n.givenPolicy.Store(cmp.Or(change.nextConfigured, n.givenPolicy.Load()))
 	return nil
 }
 
@@ -99,8 +99,8 @@ func (n *Node) oldLimitsUntil() int64 {
 // a token lifetime leaves the old one as a limit for older tokens.
 func (n *Node) clearNeverUsed(b *journal.Batch) {
 	n.neverUsed.Store(false)
-	if _, blank := n.journal.Get(metaBlank); blank {
-		b.Put(metaBlank, nil)
+	if _, blank := n.journal.Get(metaNeverUsed); blank {
+		b.Put(metaNeverUsed, nil)
 	}
 }
 

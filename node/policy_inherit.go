@@ -26,7 +26,7 @@ func (n *Node) inheritLifetimes(configured revocation.Policy, old *revocation.Po
 // applyLoweredLifetimes makes new revocations use a lowered token lifetime, once the week is over in which they are
 // still kept for the former one. It does so at once if the former lifetime needs records that a node or replica of an
 // earlier release cannot hold, because lowering the lifetime is the remedy for that.
-func (n *Node) endLoweredLifetimes(ctx context.Context) {
+func (n *Node) applyLoweredLifetimes(ctx context.Context) {
 	n.policyMu.Lock()
 	defer n.policyMu.Unlock()
 

@@ -96,7 +96,7 @@ func TestLoweredLifetimeCanBeRestoredWithinAWeek(t *testing.T) {
 				clk.Advance(d)
 				n.tick()
 				n.table.Sweep(n.Now())
-				n.endLoweredLifetimes(t.Context())
+				n.applyLoweredLifetimes(t.Context())
 				if err := n.runHousekeeping(t.Context()); err != nil { // saves the time
 					t.Fatalf("runHousekeeping: %v", err)
 				}
@@ -211,7 +211,7 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 				m.start("b", cfg)
 				b := m.nodes["b"]
 				m.link("a", "b")
-				m.waitUntil("a takes writes", func() bool { return a.writable() == nil })
+				m.waitUntil("a takes writes", func() bool { return a.checkWritable() == nil })
 				if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
 					t.Fatalf("Write: %v", err)
 				}
@@ -274,7 +274,7 @@ func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
 
 	// Pretend that a replica of an earlier release has connected, and do the work of the background goroutine.
 	n.replicator.uniqueIDsOnlyClients.Add(1)
-	n.endLoweredLifetimes(t.Context())
+	n.applyLoweredLifetimes(t.Context())
 
 	// Retained has the lifetime for which new revocations are kept. It would otherwise stay ten years for a week.
 	if got := n.Policy().Default.Retained().MaxTokenLifetime; got != time.Hour {

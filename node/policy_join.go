@@ -49,7 +49,7 @@ func (n *Node) inheritFromPeer(ctx context.Context, name string, theirs *revocat
 	if !equalPolicies(next, &validated) {
 		n.log.Warn(lowerLifetimeWarning, "node", name)
 	}
-	return n.putInForce(ctx, &housekeeping{nextPolicy: next, configured: &configured})
+	return n.storeAndApplyPolicy(ctx, &housekeeping{nextPolicy: next, nextConfigured: &configured})
 }
 
 // endJoining ends the state of a node that has started empty (see [Node.joining]), so that its peers adopt its token
@@ -73,7 +73,7 @@ func (n *Node) endJoining(ctx context.Context) error {
 		var err error
 		if next := *n.Policy(); next.Unused { // false if a concurrent call has ended the joining
 			next.Unused = false
-			err = n.putInForce(context.WithoutCancel(ctx),
+			err = n.storeAndApplyPolicy(context.WithoutCancel(ctx),
 				&housekeeping{nextPolicy: &next, policyIfNeverUsed: &next})
 		}
 		done <- err

@@ -79,7 +79,7 @@ func (m *policyMesh) seedNodeA() {
 // revoke waits until the named node takes writes, and revokes a token there.
 func (m *policyMesh) revoke(name string) {
 	n := m.nodes[name]
-	m.waitUntil(name+" takes writes", func() bool { return n.writable() == nil })
+	m.waitUntil(name+" takes writes", func() bool { return n.checkWritable() == nil })
 	_, _, err := n.Write(m.t.Context(), []revocation.Request{deny(m.t, name)}, WriteOptions{Ack: AckLocal})
 	if err != nil {
 		m.t.Fatalf("Write: %v", err)
@@ -101,7 +101,7 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.run("a", tenYears)
 			m.run("b", 0, "a")
 			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
-			time.Sleep(2 * policyWaitTimeout) // in virtual time: longer than b waits for a's policy
+			time.Sleep(2 * peerPolicyTimeout) // in virtual time: longer than b waits for a's policy
 			m.run("b", lifetime, "a")
 			m.run("c", 0, "a", "b")
 			m.muteA.Store(false)

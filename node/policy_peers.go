@@ -16,7 +16,7 @@ const (
 	policyPollInterval = time.Minute
 
 	// peerPolicyTimeout is how long a starting or joining node waits for the policies of other nodes.
-	policyWaitTimeout = 10 * time.Second
+	peerPolicyTimeout = 10 * time.Second
 
 	// lowerLifetimeWarning is logged when a node adopts a peer's lower limit.
 	lowerLifetimeWarning = "another node has or had a lower max_token_lifetime, so older tokens expire by it here too"
@@ -26,7 +26,7 @@ const (
 // A revocation is kept only for the token lifetime that its writing node assumes. If this node allowed a longer
 // lifetime, it would accept revoked tokens once their revocation had expired, perhaps even before this node joined. The
 // loop also compares the settings: see settings.go.
-func (m *membership) policiesLoop(ctx context.Context) error {
+func (m *membership) pollPoliciesLoop(ctx context.Context) error {
 	// The state of the loop. Times are readings of the monotonic clock.
 	askedAt := map[string]time.Duration{}      // when each peer was last asked; at startup, only peers that answered
 	var firstAskedAt time.Duration             // when the first peer was asked
@@ -53,7 +53,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 
 		// Compare the settings before asking, so that the peers that differ are asked again below: their settings may
 		// have changed since their last answer.
-		var differing differences
+		var differing differencesByPeer
 		if compareDue {
 			comparedAt = now
 			differing = m.compareSettings(peers)
@@ -93,7 +93,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 		// wrote the records are gone. This node's lifetimes must then stand for theirs.
 		if !needsWriterPolicy || len(peers) < len(names) || !m.n.available() {
 			waitingSince = now
-		} else if now-waitingSince >= policyWaitTimeout {
+		} else if now-waitingSince >= peerPolicyTimeout {
 			_ = m.n.endJoining(ctx) // Ready reports a failure of the disk, and the next tick retries
 		}
 
@@ -105,7 +105,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 			firstAskedAt = max(now, 1) // 0 means unset
 		}
 		allAnswered := len(askedAt) == len(names)
-		if !allAnswered && now-firstAskedAt < policyWaitTimeout {
+		if !allAnswered && now-firstAskedAt < peerPolicyTimeout {
 			return
 		}
 		if !allAnswered {
@@ -138,7 +138,7 @@ func (m *membership) pollPeer(ctx context.Context, name string) *settings.Set {
 	}
 
 	if m.cfg.Share != nil {
-		m.share(ctx, name)
+		m.exchangeReports(ctx, name)
 	}
 	return &theirs
 }
@@ -174,5 +174,5 @@ func (n *Node) adoptPeerLimits(ctx context.Context, name string, theirs *revocat
 	}
 
 	n.log.Warn(lowerLifetimeWarning, "node", name)
-	return n.putInForce(ctx, &housekeeping{nextPolicy: next})
+	return n.storeAndApplyPolicy(ctx, &housekeeping{nextPolicy: next})
 }

@@ -100,7 +100,7 @@ func (n *Node) FreshFor() time.Duration {
 	case f == nil: // a single node is never stale
 		return n.cfg.MaxStaleness
 	default:
-		return f.Left(n.elapsed.Mono(), n.cfg.MaxStaleness)
+		return f.Left(n.elapsedClock.Mono(), n.cfg.MaxStaleness)
 	}
 }
 

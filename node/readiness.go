@@ -56,7 +56,7 @@ func (n *Node) available() bool {
 		return false
 	}
 	f := n.freshness.Load()
-	return n.members == nil || f != nil && f.Age(n.elapsed.Mono(), false) <= n.cfg.MaxStaleness
+	return n.members == nil || f != nil && f.Age(n.elapsedClock.Mono(), false) <= n.cfg.MaxStaleness
 }
 
 // setCaughtUp records that the node has caught up. From then on a check that finds no record may answer Active.

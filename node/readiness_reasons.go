@@ -44,7 +44,7 @@ func (m *membership) whyUnavailable() notready.Reason {
 	}
 
 	// Then comes what the node lacks: a list of voters, the records of the others, or a quorum.
-	differentClaims := m.peerDifferences().ofClaimNames()
+	differentClaims := m.peerDifferences().claimNameDifferences()
 	switch {
 	case st.Config.IsZero() && len(differentClaims) > 0:
 		why = append(why, notready.New(notready.ClaimNames,
@@ -126,8 +126,8 @@ func (m *membership) whyNoSession(p cluster.Member) notready.Reason {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	why := "it has not been reached yet"
-	if d := m.dials[p.Name]; d != nil && d.err != nil {
-		why = strings.ReplaceAll(d.err.Error(), "\n", " ")
+	if d := m.dials[p.Name]; d != nil && d.lastErr != nil {
+		why = strings.ReplaceAll(d.lastErr.Error(), "\n", " ")
 	}
 	return notready.New(notready.NoStream, fmt.Sprintf("no stream to %s at %s: %s", p.Name, p.Meta.APIAddr, why))
 }

@@ -64,7 +64,7 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	}
 
 	began, clockTrusted := n.Wall() // read first, so that waiting does not use up the grace period
-	if err := n.writable(); err != nil {
+	if err := n.checkWritable(); err != nil {
 		return nil, Receipt{}, err
 	}
 	if !clockTrusted {
@@ -152,7 +152,7 @@ func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 		return Rotation{Turn: TurnUnknown, Verdict: result.Verdict}
 	case result.Turn == TurnReused:
 		return result
-	case result.Turn == TurnRepeated && dot != 0 && w.node.replicator.inVector(replication.Dot(dot)):
+	case result.Turn == TurnRepeated && dot != 0 && w.node.replicator.holdsAllUpTo(replication.Dot(dot)):
 		// A retry writes nothing, but waits until the stored mark is acknowledged. If that is impossible, because the
 		// mark has no dot or follows a gap, the default case writes it again.
 		w.progress.awaited = append(w.progress.awaited, replication.Dot(dot))

@@ -20,12 +20,12 @@ import (
 type replicator struct {
 	// These count the connected clients of earlier releases, which lack some rules: those with [SessionPeer.Earlier],
 	// and those with [SessionPeer.UniqueIDsOnly].
-	earlierClients       atomic.Int32
+	oldReleaseClients    atomic.Int32
 	uniqueIDsOnlyClients atomic.Int32
 
 	n           *Node
 	incarnation replication.Incarnation // identifies the data directory; a wiped or restored one gets another
-	epoch       uint64                  // identifies this run; random, so a copied directory gets another
+	runID       uint64                  // identifies this run; random, so a copied directory gets another
 
 	// mu guards the fields below. It is taken before the journal's locks, never after. No code blocks while holding it.
 	mu            sync.Mutex
@@ -43,23 +43,23 @@ type replicator struct {
 
 	// These fields track records on their way to the disk. Each journal write gets a serial number from the
 	// state machine, which calls it a token, and writes become durable in that order.
-	backlog          []*journal.Batch  // batches for which the journal's queue had no room
-	unwrittenBytes   int               // size of the backlog and of unfinished batches in the journal
-	roomFreed        *sync.Cond        // signalled when unwrittenBytes falls, or the replicator or a session ends
-	ended            bool              // run has returned
-	ownRecords       atomic.Int64      // upper bound on this node's own live records; read without mu
-	diskLacksRecords bool              // the disk has refused a batch, so it lacks records that are in memory
-	backfill         *backfill         // set while the missing records are written
-	deferredVector   map[uint32]uint64 // version vector entries to store when the backfill is complete
-	lastSent         uint64            // the serial number of the latest journal write
-	lastDurable      uint64            // the serial number up to which all writes are durable
-	diskWaiters      []diskWaiter      // writes that wait for the disk, ordered by serial number
+	backlog           []*journal.Batch  // batches for which the journal's queue had no room
+	unwrittenBytes    int               // size of the backlog and of unfinished batches in the journal
+	diskRoomFreed     *sync.Cond        // signalled when unwrittenBytes falls, or the replicator or a session ends
+	ended             bool              // run has returned
+	ownRecordsBound   atomic.Int64      // upper bound on this node's own live records; read without mu
+	diskLacksRecords  bool              // the disk has refused a batch, so it lacks records that are in memory
+	backfill          *backfill         // set while the missing records are written
+	deferredVector    map[uint32]uint64 // version vector entries to store when the backfill is complete
+	lastQueuedSerial  uint64            // the serial number of the latest journal write
+	lastDurableSerial uint64            // the serial number up to which all writes are durable
+	diskWaiters       []diskWaiter      // writes that wait for the disk, ordered by serial number
 
 	toReissue    []replication.Record // records that reissueLoop must write again, to give them a dot
 	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
 
-	nextTick time.Duration // time of the next tick, on the clock Node.elapsed
-	timer    *time.Timer   // fires at nextTick; nil until run begins
+	nextTick  time.Duration // time of the next tick, on the clock Node.elapsed
+	tickTimer *time.Timer   // fires at nextTick; nil until run begins
 
 	origins    originQueue  // has its own lock
 	writePause atomic.Int64 // time.Duration that this run must last before it may write; read without mu
@@ -68,32 +68,32 @@ type replicator struct {
 // maxQueuedReissues limits the queue of records that wait for a new dot. Records that do not fit are dropped. The state
 // machine offers a record again if it is the merge of two others, but not if it came from anti-entropy, the periodic
 // comparison of tables.
-const maxReissues = 1 << 14
+const maxQueuedReissues = 1 << 14
 
 func newReplicator(n *Node) *replicator {
 	r := &replicator{
-		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session),
+		n: n, runID: randomUint64(), sessions: make(map[replication.PeerID]*session),
 		nodeSessions: make(map[string]*session),
 		reissueReady: make(chan struct{}, 1),
 		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
 	}
-	r.roomFreed = sync.NewCond(&r.mu)
+	r.diskRoomFreed = sync.NewCond(&r.mu)
 	return r
 }
 
 // initStateMachine creates the state machine from the origins and the version vector on disk. latest has the deadline
 // of each origin's longest-lived record.
-func (r *replicator) begin(
+func (r *replicator) initStateMachine(
 	origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32,
 ) error {
 	digest := r.n.cfg.Key.Digest()
 	core, err := replication.New(replication.Config{
-		Name: r.n.cfg.Name, Incarnation: r.incarnation, Boot: r.epoch, KeyID: uint64(r.n.cfg.Key.ID()),
+		Name: r.n.cfg.Name, Incarnation: r.incarnation, Boot: r.runID, KeyID: uint64(r.n.cfg.Key.ID()),
 		Digest:       func(rec *replication.Record) uint64 { return digest((*[revocation.RecordSize]byte)(rec)) },
-		Deadline:     func(rec *replication.Record) uint32 { return r.n.deadlineOf(view.RetainUntil(rec)) },
+		Deadline:     func(rec *replication.Record) uint32 { return r.n.addSlack(view.RetainUntil(rec)) },
 		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
 		Signer:       r.n.datagramPublicKey(),
-		Random:       random,
+		Random:       randomUint64,
 		ProbeEvery:   r.n.cfg.ProbeEvery,
 		AuditEvery:   r.n.cfg.AuditEvery,
 		NodeRecords:  r.n.cfg.NodeRecords,
@@ -115,7 +115,7 @@ func (r *replicator) begin(
 }
 
 // randomUint64 returns a cryptographically random number.
-func random() uint64 {
+func randomUint64() uint64 {
 	var b [8]byte
 	rand.Read(b[:])
 	return binary.BigEndian.Uint64(b[:])
@@ -123,7 +123,7 @@ func random() uint64 {
 
 // now reads the three clocks that the state machine uses: the monotonic, the wall and the jump-filtered one (Guarded).
 func (r *replicator) now() replication.Now {
-	return replication.Now{Mono: r.n.elapsed.Mono(), Wall: r.n.cfg.Clock.Now().UnixMilli(), Guarded: r.n.Now()}
+	return replication.Now{Mono: r.n.elapsedClock.Mono(), Wall: r.n.cfg.Clock.Now().UnixMilli(), Guarded: r.n.Now()}
 }
 
 // step passes an event to the state machine and carries out the result.
@@ -131,7 +131,7 @@ func (r *replicator) step(e replication.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stepLocked(e)
-	r.flush() // metadata may have filled the journal's queue and left a backlog
+	r.flushBacklog() // metadata may have filled the journal's queue and left a backlog
 }
 
 // stepLocked passes an event to the state machine and carries out its outputs. r.mu must be held.
@@ -141,7 +141,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 	}
 
 	out := r.core.Step(r.now(), e)
-	r.ownRecords.Store(int64(r.core.Held()))
+	r.ownRecordsBound.Store(int64(r.core.Held()))
 	r.writePause.Store(int64(r.core.WritePause()))
 
 	// Send what is due, on sessions and by gossip.
@@ -171,7 +171,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 			s.fail(c.Err)
 		}
 	}
-	if len(out.Reissue) > 0 && len(r.toReissue) < maxReissues {
+	if len(out.Reissue) > 0 && len(r.toReissue) < maxQueuedReissues {
 		r.toReissue = append(r.toReissue, out.Reissue...)
 		select {
 		case r.reissueReady <- struct{}{}:
@@ -220,7 +220,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 
 	for _, c := range control {
 		if m := r.n.members; m != nil {
-			m.receive(c.Name, c.Message)
+			m.queueVoterMessage(c.Name, c.Message)
 		}
 	}
 	if next := r.core.Deadline(); next < r.nextTick {
@@ -230,9 +230,9 @@ func (r *replicator) stepLocked(e replication.Event) {
 
 // scheduleTick sets the time of the next tick. r.mu must be held.
 func (r *replicator) scheduleTick(at time.Duration) {
-	if r.timer != nil {
+	if r.tickTimer != nil {
 		r.nextTick = at
-		r.timer.Reset(max(at-r.n.elapsed.Mono(), time.Millisecond))
+		r.tickTimer.Reset(max(at-r.n.elapsedClock.Mono(), time.Millisecond))
 	}
 }
 
@@ -242,7 +242,7 @@ func (r *replicator) run(ctx context.Context) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.ended = true
-		r.roomFreed.Broadcast()
+		r.diskRoomFreed.Broadcast()
 		for _, s := range r.sessions {
 			s.fail(context.Canceled)
 		}
@@ -251,7 +251,7 @@ func (r *replicator) run(ctx context.Context) error {
 	t := time.NewTimer(0)
 	defer t.Stop()
 	r.mu.Lock()
-	r.timer = t
+	r.tickTimer = t
 	r.mu.Unlock()
 
 	for {
@@ -317,7 +317,7 @@ func (r *replicator) publishStaleness() {
 	// The node counts as caught up once it has a peer's records (Leveled) and the peers' policies, or needs no peer. It
 	// must also have tried to adopt the peers' fingerprint keys. Otherwise it could write records under a key that they
 	// have removed.
-	if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.triedOffered() &&
+	if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.hasTriedOffer() &&
 		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.isOnlyVoterLocked() || r.n.cfg.Cluster.StartAlone) {
 		r.n.setCaughtUp()
 	}
@@ -385,7 +385,7 @@ func (r *replicator) reissueLoop(ctx context.Context) error {
 		r.mu.Unlock()
 
 		for records := range slices.Chunk(list, MaxBatch) {
-			w := &pendingWrite{node: r.n, lane: replication.Bulk, ack: AckLocal, renumbers: true}
+			w := &pendingWrite{node: r.n, lane: replication.Bulk, ack: AckLocal, onlyRenumbers: true}
 			for _, rec := range records {
 				record, err := revocation.ParseRecord(rec[:])
 				shape, ok := r.n.table.Shape(record.Shape)

@@ -69,7 +69,7 @@ func preload(b *testing.B, n *Node, records, held int) {
 	}
 
 	vector := []replication.VectorEntry{{Index: departedOrigin.Index, Number: uint64(held)}}
-	if err := n.replicator.begin([]replication.Origin{departedOrigin}, vector, nil); err != nil {
+	if err := n.replicator.initStateMachine([]replication.Origin{departedOrigin}, vector, nil); err != nil {
 		b.Fatalf("begin: %v", err)
 	}
 

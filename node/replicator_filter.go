@@ -28,7 +28,7 @@ type filterCache struct {
 	builtAt   time.Duration  // when the build of filter began, on the monotonic clock
 	buildTime time.Duration  // how long that build took
 	// buildDone is closed when the build in progress ends. It is nil if there is none.
-	building chan struct{}
+	buildDone chan struct{}
 }
 
 // Filter returns a Bloom filter of all live records, with the version vector from which a client replica continues. The
@@ -58,7 +58,7 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 		}
 
 		// If another caller is building a filter, wait for that one.
-		if building := f.building; building != nil {
+		if building := f.buildDone; building != nil {
 			f.mu.Unlock()
 			select {
 			case <-building: // look again: the build may have been cancelled
@@ -69,7 +69,7 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 		}
 
 		// Build the filter without the lock.
-		f.building = make(chan struct{})
+		f.buildDone = make(chan struct{})
 		f.mu.Unlock()
 		filter, err := view.Filter(ctx, n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
 
@@ -79,8 +79,8 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 			f.builtAt = now
 			f.buildTime = n.cfg.Clock.Mono() - now
 		}
-		close(f.building)
-		f.building = nil
+		close(f.buildDone)
+		f.buildDone = nil
 		f.mu.Unlock()
 		return filter, err
 	}
@@ -139,7 +139,7 @@ func (n *Node) Lookup(
 	}
 
 	if f := n.freshness.Load(); f != nil {
-		now := n.elapsed.Mono()
+		now := n.elapsedClock.Mono()
 		quorum, all = f.Age(now, false), f.Age(now, true)
 	}
 

@@ -57,7 +57,7 @@ type session struct {
 	stream    Stream
 	wake      chan struct{} // tells sendLoop that there may be something to send
 	ended     chan struct{} // closed when the session has ended
-	once      sync.Once     // makes only the first call of fail count
+	failOnce  sync.Once     // makes only the first call of fail count
 	err       error         // why the session has ended; set before ended is closed
 	began     time.Duration // on the monotonic clock
 	lastHeard time.Duration // monotonic time of the last message; guarded by replicator.mu
@@ -74,7 +74,7 @@ func (s *session) wakeSender() {
 
 // fail ends the session. Only the first error counts.
 func (s *session) fail(err error) {
-	s.once.Do(func() {
+	s.failOnce.Do(func() {
 		s.err = err
 		close(s.ended)
 		s.stream.Close()
@@ -104,7 +104,7 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 		s.fail(ctx.Err())
 		n.replicator.mu.Lock()
 		defer n.replicator.mu.Unlock()
-		n.replicator.roomFreed.Broadcast() // wake receiveLoop if it waits for the disk
+		n.replicator.diskRoomFreed.Broadcast() // wake receiveLoop if it waits for the disk
 	})()
 
 	var writer sync.WaitGroup
@@ -138,7 +138,7 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 		// The old session is dead, or the peer would not have opened a new one.
 		old.fail(fmt.Errorf("%w: replaced by a newer one", ErrSession))
 		r.unregister(old)
-		r.roomFreed.Broadcast()
+		r.diskRoomFreed.Broadcast()
 	}
 
 	r.lastSessionID++
@@ -154,7 +154,7 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 	if peer.UniqueIDsOnly {
 		r.countUniqueIDsOnlyClient(1)
 	}
-	if peer.Earlier && r.earlierClients.Add(1) == 1 {
+	if peer.Earlier && r.oldReleaseClients.Add(1) == 1 {
 		r.n.log.Warn("a client of an earlier release is connected: "+
 			"it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
 	}
@@ -181,7 +181,7 @@ func (r *replicator) unregister(s *session) {
 		r.countUniqueIDsOnlyClient(-1)
 	}
 	if s.peer.Earlier {
-		r.earlierClients.Add(-1)
+		r.oldReleaseClients.Add(-1)
 	}
 	if r.nodeSessions[s.peer.Name] == s {
 		delete(r.nodeSessions, s.peer.Name)
@@ -233,7 +233,7 @@ func (r *replicator) receiveLoop(s *session) {
 
 		r.mu.Lock()
 		for r.unwrittenBytes > maxUnwrittenBytes && !r.ended && !s.hasEnded() {
-			r.roomFreed.Wait()
+			r.diskRoomFreed.Wait()
 		}
 		s.lastHeard = r.n.cfg.Clock.Mono()
 		if r.sessions[s.id] == s {

@@ -27,7 +27,7 @@ const (
 	// compareSettingsInterval is how often the settings are compared, and a peer that differs is asked again.
 	compareSettingsInterval = 5 * time.Second
 	// settingChangeWarningDuration is how long a node warns that it has started with other settings than its data had.
-	changeWarningDuration = 24 * time.Hour
+	settingChangeWarningDuration = 24 * time.Hour
 )
 
 // Digests returns keyed hashes of this node's issuers and signing keys, by which nodes compare these settings without
@@ -64,7 +64,7 @@ func refuseOmittedClaimName(list []settings.Difference) error {
 // compareWithStoredSettings compares the configured settings with those that the journal was written with; stored is
 // the journal's policy. It logs the differences, and returns an error if a claim name was left out. It runs once, at
 // the start.
-func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.Policy) error {
+func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *revocation.Policy) error {
 	if _, newcomer := n.journal.Get(metaNewcomer); newcomer || n.cfg.Digests == nil {
 		return nil // a newcomer has only copied the records of others
 	}
@@ -78,7 +78,7 @@ func (n *Node) compareWithData(configured revocation.Policy, stored *revocation.
 
 	list := settings.Compare(settings.Set{Policy: configured, Digests: n.Digests()}, before)
 	// If no record was ever written, only a claim name that was left out deserves a warning.
-	if _, blank := n.journal.Get(metaBlank); blank {
+	if _, blank := n.journal.Get(metaNeverUsed); blank {
 		list = slices.DeleteFunc(list, func(d settings.Difference) bool { return !isOmittedClaimName(d) })
 	} else if err := refuseOmittedClaimName(list); err != nil {
 		return err
@@ -116,7 +116,7 @@ func (n *Node) unstoredDigests() []byte {
 // recentSettingChanges returns how the settings differed from those of the stored data when the node started. After
 // settingChangeWarningDuration it returns nil.
 func (n *Node) recentSettingChanges() []settings.Difference {
-	if list := n.changedSettings.Load(); list != nil && n.cfg.Clock.Mono()-n.startedAt < changeWarningDuration {
+	if list := n.changedSettings.Load(); list != nil && n.cfg.Clock.Mono()-n.startedAt < settingChangeWarningDuration {
 		return *list
 	}
 	return nil
@@ -124,10 +124,10 @@ func (n *Node) recentSettingChanges() []settings.Difference {
 
 // differencesByPeer maps the name of each connected peer that has sent its settings to how they differ from this
 // node's. A published map is never modified.
-type differences map[string][]settings.Difference
+type differencesByPeer map[string][]settings.Difference
 
 // peerDifferences returns the result of the last comparison with the peers. m may be nil.
-func (m *membership) peerDifferences() differences {
+func (m *membership) peerDifferences() differencesByPeer {
 	if m == nil {
 		return nil
 	}
@@ -135,12 +135,12 @@ func (m *membership) peerDifferences() differences {
 }
 
 // compareSettings compares this node's settings with the latest ones of its peers, and returns the result.
-func (m *membership) compareSettings(peers map[string]*settings.Set) differences {
+func (m *membership) compareSettings(peers map[string]*settings.Set) differencesByPeer {
 	if m.n.cfg.Digests == nil {
 		return nil
 	}
 	ours := settings.Set{Policy: *m.n.Policy(), Digests: m.n.Digests()}
-	all := differences{}
+	all := differencesByPeer{}
 	for name, theirs := range peers {
 		all[name] = settings.Compare(ours, *theirs)
 	}
@@ -149,7 +149,7 @@ func (m *membership) compareSettings(peers map[string]*settings.Set) differences
 
 // publishDifferences stores the result of a comparison for peerDifferences, and logs what has changed since the last
 // one.
-func (m *membership) publishDifferences(all differences) {
+func (m *membership) publishDifferences(all differencesByPeer) {
 	before := *m.differences.Swap(&all)
 	for name, list := range all {
 		for _, d := range list {
@@ -177,7 +177,7 @@ func (m *membership) sameClaimNamesAs(nodes []voters.Voter) bool {
 }
 
 // flatten returns the differences of all peers, in the order of their names.
-func (all differences) list() (list []settings.Difference) {
+func (all differencesByPeer) flatten() (list []settings.Difference) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		list = append(list, all[name]...)
 	}
@@ -185,16 +185,16 @@ func (all differences) list() (list []settings.Difference) {
 }
 
 // claimNameDifferences returns the differences in the names of the claims for the user, session, client and tenant.
-func (all differences) ofClaimNames() []settings.Difference {
-	return slices.DeleteFunc(all.list(), func(d settings.Difference) bool { return !d.Role })
+func (all differencesByPeer) claimNameDifferences() []settings.Difference {
+	return slices.DeleteFunc(all.flatten(), func(d settings.Difference) bool { return !d.Role })
 }
 
 // compareClaimNamesWithVoters returns how the claim names differ from those of the connected voters. agreed is true if
 // one of them has the same names, or if this node is the only voter.
-func (m *membership) compareWithVoters() (list []settings.Difference, agreed bool) {
+func (m *membership) compareClaimNamesWithVoters() (list []settings.Difference, agreed bool) {
 	all := m.peerDifferences()
 	config := m.status.Load().Config
-	ofVoters := differences{}
+	ofVoters := differencesByPeer{}
 	for _, v := range config.Voters {
 		theirs, heard := all[v.Name]
 		if heard && !slices.ContainsFunc(theirs, isClaimNameDifference) ||
@@ -203,7 +203,7 @@ func (m *membership) compareWithVoters() (list []settings.Difference, agreed boo
 		}
 		ofVoters[v.Name] = theirs
 	}
-	return ofVoters.ofClaimNames(), false
+	return ofVoters.claimNameDifferences(), false
 }
 
 // newcomerBlockReason says why this node must not serve yet, if it is new to its cluster and no voter has the same
@@ -212,7 +212,7 @@ func (m *membership) newcomerBlockReason() string {
 	if m == nil || !m.newcomer.Load() {
 		return ""
 	}
-	if list, _ := m.compareWithVoters(); len(list) > 0 {
+	if list, _ := m.compareClaimNamesWithVoters(); len(list) > 0 {
 		return "this new node has other claim names than the voters: " + settings.Names(list)
 	}
 
@@ -242,13 +242,13 @@ func (m *membership) updateNewcomer(ctx context.Context) {
 		return
 	}
 
-	_, agreed := m.compareWithVoters()
+	_, agreed := m.compareClaimNamesWithVoters()
 	_, flagged := m.n.journal.Get(metaNewcomer)
 	b := new(journal.Batch)
 	switch {
 	case agreed && flagged:
 		b.Put(metaNewcomer, nil)
-	case !agreed && !flagged && len(m.peerDifferences().ofClaimNames()) > 0:
+	case !agreed && !flagged && len(m.peerDifferences().claimNameDifferences()) > 0:
 		b.Put(metaNewcomer, []byte{1})
 	}
 	if len(b.Meta) > 0 && m.n.journal.Append(ctx, b) != nil {
@@ -267,7 +267,7 @@ func (n *Node) settingsWarnings() (warnings []string) {
 	if list := n.recentSettingChanges(); len(list) > 0 {
 		warnings = append(warnings, "settings differ from those that the data was written with: "+settings.Names(list))
 	}
-	if list := n.members.peerDifferences().list(); len(list) > 0 {
+	if list := n.members.peerDifferences().flatten(); len(list) > 0 {
 		warnings = append(warnings, "settings differ between the nodes: "+settings.Names(list))
 	}
 	return warnings

@@ -46,12 +46,12 @@ type Status struct {
 func (n *Node) Status() Status {
 	waiting := n.Ready()
 	n.mu.Lock()
-	reading := n.reading
+	reading := n.clockReading
 	n.mu.Unlock()
 	s := Status{
 		Name:           n.cfg.Name,
 		Version:        n.cfg.Version,
-		Epoch:          n.replicator.epoch,
+		Epoch:          n.replicator.runID,
 		Ready:          len(waiting) == 0,
 		WaitingFor:     waiting,
 		Durability:     n.cfg.Durability,
@@ -63,7 +63,7 @@ func (n *Node) Status() Status {
 		KeyID:          n.cfg.Key.ID(),
 		Keys:           n.Keys(),
 		Writes:         n.writeCounts.stats(),
-		EarlierClients: int(n.replicator.earlierClients.Load()),
+		EarlierClients: int(n.replicator.oldReleaseClients.Load()),
 	}
 
 	s.Table.Limit = n.recordLimit
@@ -100,7 +100,7 @@ func (r *replicator) fillStatus(s *Status) {
 	s.Votes = r.isVoter
 
 	if f := r.n.freshness.Load(); f != nil {
-		now := r.n.elapsed.Mono()
+		now := r.n.elapsedClock.Mono()
 		s.QuorumAge, s.AllAge = f.Age(now, false), f.Age(now, true)
 	} else {
 		s.QuorumAge, s.AllAge = 0, 0
@@ -127,7 +127,7 @@ func (n *Node) Peers() []Peer {
 		return nil
 	}
 
-	now := n.elapsed.Mono()
+	now := n.elapsedClock.Mono()
 	since := func(at time.Duration) time.Duration {
 		if at <= 0 {
 			return view.Oldest

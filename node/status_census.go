@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	censusInterval        = 10 * time.Minute   // between two counts of the records, unless their number has doubled
-	minRecountInterval    = time.Second        // the shortest interval between two counts by Recount
-	expiryWarningWindow   = 7 * 24 * time.Hour // a block that expires within this time causes a warning
-	expiryWarningInterval = 24 * time.Hour     // between two such warnings
+	censusInterval             = 10 * time.Minute   // between two counts of the records, unless their number has doubled
+	minRecountInterval         = time.Second        // the shortest interval between two counts by Recount
+	blockExpiryWarningWindow   = 7 * 24 * time.Hour // a block that expires within this time causes a warning
+	blockExpiryWarningInterval = 24 * time.Hour     // between two such warnings
 )
 
 // census caches the statistics from the last scan of the whole table.
@@ -21,7 +21,7 @@ type census struct {
 
 	mu                  sync.Mutex    // guards the fields below; held during a count
 	countedAt, warnedAt time.Duration // the last count and warning, on the monotonic clock; 0: never
-	records             int           // number of records at the last count
+	recordsAtLastCount  int           // number of records at the last count
 }
 
 // refreshCensus scans the table if the census is out of date, and warns of blocks that expire soon. The sweeper calls
@@ -32,16 +32,16 @@ func (n *Node) refreshCensus() {
 	defer cache.mu.Unlock()
 
 	maxAge := censusInterval
-	if records, _ := n.table.Size(); records > 2*cache.records {
+	if records, _ := n.table.Size(); records > 2*cache.recordsAtLastCount {
 		maxAge = 0
 	}
 	c := n.censusLocked(maxAge)
 
 	mono := n.cfg.Clock.Mono()
-	if c.BlocksEnding > 0 && (cache.warnedAt == 0 || mono-cache.warnedAt >= expiryWarningInterval) {
+	if c.BlocksEnding > 0 && (cache.warnedAt == 0 || mono-cache.warnedAt >= blockExpiryWarningInterval) {
 		cache.warnedAt = max(mono, 1)
 		n.log.Warn("blocks expire soon, and their tokens will be accepted again; renew those that should continue",
-			"blocks", c.BlocksEnding, "within", expiryWarningWindow.String())
+			"blocks", c.BlocksEnding, "within", blockExpiryWarningWindow.String())
 	}
 }
 
@@ -63,9 +63,9 @@ func (n *Node) censusLocked(maxAge time.Duration) *revocation.Census {
 	}
 
 	now := n.Now()
-	c := n.table.Census(now, now+expiryWarningWindow.Milliseconds())
+	c := n.table.Census(now, now+blockExpiryWarningWindow.Milliseconds())
 	cache.countedAt = mono
-	cache.records, _ = n.table.Size()
+	cache.recordsAtLastCount, _ = n.table.Size()
 	cache.last.Store(&c)
 	return &c
 }

@@ -14,8 +14,8 @@ import (
 const (
 	// maxReporters is how many limited credentials, those that may not revoke every user, get token statistics of their
 	// own. When there are more, the one that has not reported for the longest time is evicted.
-	maxReporters = 64
-	shareTimeout = time.Second // for one exchange of reports with another node
+	maxReporters          = 64
+	reportExchangeTimeout = time.Second // for one exchange of reports with another node
 )
 
 // tokenStats is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
@@ -120,7 +120,7 @@ func (n *Node) Learn(r Report, limited string) {
 // exchangeReportsLoop exchanges reports on tokens with the connected nodes whenever this node has learned something,
 // because any node may take the next write. It runs until ctx ends. A failed exchange is not retried: the next one
 // makes up for it, as does the periodic poll of the peers' policies.
-func (m *membership) shareLoop(ctx context.Context) error {
+func (m *membership) exchangeReportsLoop(ctx context.Context) error {
 	// A node gets a report when its session is new, or when the version of either statistic has changed.
 	type state struct {
 		session      replication.PeerID
@@ -138,7 +138,7 @@ func (m *membership) shareLoop(ctx context.Context) error {
 		for name, id := range m.n.replicator.peerSessions() {
 			next[name] = state{id, trusted, all}
 			if next[name] != lastReport[name] {
-				calls.Go(func() { m.share(ctx, name) })
+				calls.Go(func() { m.exchangeReports(ctx, name) })
 			}
 		}
 		calls.Wait()
@@ -147,8 +147,8 @@ func (m *membership) shareLoop(ctx context.Context) error {
 }
 
 // exchangeReports sends this node's report to the named node, and learns from the report that comes back.
-func (m *membership) share(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
+func (m *membership) exchangeReports(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, reportExchangeTimeout)
 	defer cancel()
 	theirs, err := m.cfg.Share(ctx, name, m.addrOf(name), m.n.Report())
 	if err != nil { // nodes of earlier releases do not have the method
@@ -172,6 +172,6 @@ func (r *replicator) peerSessions() map[string]replication.PeerID {
 // putTokenStats adds the trusted token statistics to a batch of the journal, if they have changed.
 func (n *Node) putTokenStats(b *journal.Batch) {
 	if seen, changed := n.tokenStats.trusted.Marshal(); changed {
-		n.putLargeValue(b, metaSeen, seen)
+		n.putLargeValue(b, metaSeenClaims, seen)
 	}
 }

@@ -85,7 +85,7 @@ func TestBusyNodeSeesRareKindOfToken(t *testing.T) {
 	withoutUser := parseClaimsf(t, `{"scope":"x","iat":%d}`, start.Unix())
 
 	// Use up the sampling budget with tokens that name no user. Then check a single token that does.
-	for range 10 * sampleBurst {
+	for range 10 * maxSampleBurst {
 		n.Check(withoutUser)
 	}
 	n.Check(parseClaimsf(t, `{"scope":"x","sub":1,"iat":%d}`, start.Unix()))

@@ -40,7 +40,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	if len(requests) == 0 || len(requests) > MaxBatch {
 		return nil, Receipt{}, ErrTooMany
 	}
-	if err := n.writable(); err != nil {
+	if err := n.checkWritable(); err != nil {
 		return nil, Receipt{}, err
 	}
 
@@ -88,7 +88,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		}
 		o.Timing.setConfirmed()
 
-		lost = n.superseded(progress)
+		lost = n.supersededBlocks(progress)
 		if len(lost) == 0 {
 			progress.retry.setSucceeded()
 			return progress.results, receipt, nil
@@ -102,13 +102,13 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 
 	// The attempts or the time have run out, and these requests are still not in force.
 	for _, b := range lost {
-		progress.results[b.request] = Result{Err: ErrSuperseded}
+		progress.results[b.requestIndex] = Result{Err: ErrSuperseded}
 	}
 	return progress.results, receipt, nil
 }
 
 // checkWritable returns an error if the node cannot carry out requests at the moment.
-func (n *Node) writable() error {
+func (n *Node) checkWritable() error {
 	if !n.caughtUp.Load() {
 		return ErrNotReady
 	}
@@ -186,32 +186,32 @@ func (n *Node) writeLocally(
 
 // pendingWrite is the state of a call of [Node.Write] until its records are durable on this node.
 type pendingWrite struct {
-	node         *Node
-	reading      clock.Reading        // taken once, so that all requests of the call have the same "now"
-	ticket       admission.Ticket     // the room that is reserved for the staged records, until release
-	writer       *Writer              // the author of the write; nil: no limits apply
-	confirmation string               // the code by which the caller confirms a dangerous write, or empty
-	progress     writeProgress        // the results so far, and the records that the call must wait for
-	plans        []plannedRequest     // the group of up to revocation.MaxRun requests that is being prepared
-	records      []revocation.Record  // the records of those plans
-	staged       []stagedRecord       // the admitted records of all groups, which commit writes
-	encoded      []replication.Record // staged, encoded for the journal and the peers
-	lane         replication.Lane     // the priority of replication: urgent or bulk
-	ack          Ack                  // the acknowledgement level that the caller will wait for
-	renumbers    bool                 // the records are in the table already, and only get new sequence numbers
-	relaxes      bool                 // a record can make a check accept a token that it rejects now
-	firstDot     replication.Dot      // the dot of staged[0]; staged[i] has firstDot+i
-	durable      chan error           // receives one value: nil when the records are durable here, or the error
+	node          *Node
+	reading       clock.Reading        // taken once, so that all requests of the call have the same "now"
+	ticket        admission.Ticket     // the room that is reserved for the staged records, until release
+	writer        *Writer              // the author of the write; nil: no limits apply
+	confirmation  string               // the code by which the caller confirms a dangerous write, or empty
+	progress      writeProgress        // the results so far, and the records that the call must wait for
+	plans         []plannedRequest     // the group of up to revocation.MaxRun requests that is being prepared
+	records       []revocation.Record  // the records of those plans
+	staged        []stagedRecord       // the admitted records of all groups, which commit writes
+	encoded       []replication.Record // staged, encoded for the journal and the peers
+	lane          replication.Lane     // the priority of replication: urgent or bulk
+	ack           Ack                  // the acknowledgement level that the caller will wait for
+	onlyRenumbers bool                 // the records are in the table already, and only get new sequence numbers
+	relaxesRule   bool                 // a record can make a check accept a token that it rejects now
+	firstDot      replication.Dot      // the dot of staged[0]; staged[i] has firstDot+i
+	durable       chan error           // receives one value: nil when the records are durable here, or the error
 
-	holdsRing  bool // the write holds the read lock that keeps the fingerprint keys from changing
-	handedOver bool // the replicator has taken the write over, and will call release
+	holdsRingLock     bool // the write holds the read lock that keeps the fingerprint keys from changing
+	ownedByReplicator bool // the replicator has taken the write over, and will call release
 
 	// inline is the storage of plans and records for the common call with one request, which saves allocations.
 	inline struct {
 		plan   [1]plannedRequest
 		record [1]revocation.Record
 	}
-	quotas journal.Batch // the quota counters that the write has changed
+	changedQuotas journal.Batch // the quota counters that the write has changed
 }
 
 // prepare plans the requests, and stages the records that the table does not already cover and that pass admission. A
@@ -238,11 +238,11 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 		for i := range w.plans {
 			p := &w.plans[i]
 			if stored, covered, err := w.stampAndCheckCovered(p); err != nil {
-				w.progress.results[p.request].Err = err
+				w.progress.results[p.requestIndex].Err = err
 			} else if covered {
 				w.accept(p, &stored, OutcomeCovered)
 			} else if err := w.admit(p); err != nil {
-				w.progress.results[p.request].Err = err
+				w.progress.results[p.requestIndex].Err = err
 			} else {
 				w.accept(p, p.mainRecord(), OutcomeRevoked)
 			}
@@ -254,7 +254,7 @@ func (w *pendingWrite) prepare(requests []revocation.Request) error {
 // begin keeps the fingerprint keys from changing and reads the clock, so that all requests of the write use the same
 // keys and the same time.
 func (w *pendingWrite) begin() error {
-	w.holdRing()
+	w.lockKeyRing()
 
 	// Leaving means that the cluster has retired the fingerprint key that this node still writes with, because the node
 	// could not store the new keys. Peers would refuse the records.
@@ -267,9 +267,9 @@ func (w *pendingWrite) begin() error {
 }
 
 // lockKeyRing keeps the fingerprint keys from changing until release is called.
-func (w *pendingWrite) holdRing() {
-	w.node.ring.writes.RLock()
-	w.holdsRing = true
+func (w *pendingWrite) lockKeyRing() {
+	w.node.ring.writeBarrier.RLock()
+	w.holdsRingLock = true
 }
 
 // now returns the time of the write in Unix milliseconds. It uses the reading's Guarded time, which is the wall clock
@@ -290,7 +290,7 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 			continue
 		}
 
-		w.plans = append(w.plans, plannedRequest{request: i})
+		w.plans = append(w.plans, plannedRequest{requestIndex: i})
 		last := len(w.plans) - 1
 		p := &w.plans[last]
 		p.plan, result.Err = w.node.plan(requests[i], w.writer, w.reading)
@@ -338,7 +338,7 @@ func (w *pendingWrite) stampAndCheckCovered(p *plannedRequest) (stored revocatio
 		var dot uint64
 		stored, dot, covered = table.Covering(*rev, r, w.now())
 		// A stored record does not count if earlier ones of its origin are missing: no node could acknowledge it.
-		covered = covered && w.node.replicator.inVector(replication.Dot(dot))
+		covered = covered && w.node.replicator.holdsAllUpTo(replication.Dot(dot))
 		allCovered = allCovered && covered
 
 		// Many revocations can share a part (see [revocation.Record.IsPart]), so one that the table has is always
@@ -383,11 +383,11 @@ func (w *pendingWrite) latestStamp(records []revocation.Record) (latest int64) {
 }
 
 // maxRecordsPerWrite is the largest number of records in a write. They must fit into one batch of the journal.
-const maxStaged = 1 << 16
+const maxRecordsPerWrite = 1 << 16
 
 // admit reserves capacity for the records of a plan, or returns the limit that they would exceed.
 func (w *pendingWrite) admit(p *plannedRequest) error {
-	if len(w.staged)+len(p.records) > maxStaged {
+	if len(w.staged)+len(p.records) > maxRecordsPerWrite {
 		return &revocation.FieldError{
 			Field: "items", Kind: "too_large", ValueKind: "array",
 			Limit: "at most 65 536 records in a call, including exemptions and auxiliary records: " +
@@ -406,7 +406,7 @@ func (w *pendingWrite) admit(p *plannedRequest) error {
 // holds or will hold.
 func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, outcome Outcome) {
 	main := p.mainRecord()
-	result := &w.progress.results[p.request]
+	result := &w.progress.results[p.requestIndex]
 	*result = Result{
 		Outcome:     outcome,
 		UsableAfter: p.plan.UsableAfter,
@@ -432,7 +432,7 @@ func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, out
 
 		// Unblocks and withdrawals relax a rule, and so can a block, by replacing a longer one. Stamped is true of
 		// blocks and unblocks, and only a withdrawal has an Effect.
-		w.relaxes = w.relaxes || main.Stamped() || p.plan.Effect != ""
+		w.relaxesRule = w.relaxesRule || main.Stamped() || p.plan.Effect != ""
 		if main.Class == revocation.ClassUnblock {
 			result.Outcome = OutcomeUnblocked
 		} else if p.plan.Effect != "" {
@@ -469,16 +469,16 @@ func (w *pendingWrite) release(failed bool) {
 			w.node.table.Withdraw(w.staged[i].shape, w.now())
 		}
 	}
-	if w.holdsRing {
-		w.holdsRing = false
-		w.node.ring.writes.RUnlock()
+	if w.holdsRingLock {
+		w.holdsRingLock = false
+		w.node.ring.writeBarrier.RUnlock()
 	}
 }
 
 // abandon releases the write as failed. It does nothing once the replicator has taken the write over, so callers can
 // defer it.
 func (w *pendingWrite) abandon() {
-	if !w.handedOver {
+	if !w.ownedByReplicator {
 		w.release(true)
 	}
 }

@@ -51,10 +51,10 @@ type ackWaiter struct {
 	// vectorsAtAck has, for each node that has acknowledged, that node's version vector at that moment. The
 	// acknowledgement counts only once this node holds all of those records too. That is how a block learns of an
 	// opposite unblock that the other node has already accepted.
-	barriers map[string][]replication.VectorEntry
-	level    Ack           // never AckDefault
-	done     chan struct{} // closed when the level is reached
-	receipt  Receipt       // valid once done is closed
+	vectorsAtAck map[string][]replication.VectorEntry
+	level        Ack           // never AckDefault
+	done         chan struct{} // closed when the level is reached
+	receipt      Receipt       // valid once done is closed
 }
 
 // confirm waits until the records with these dots are durable on as many voters as the level requires, and until this
@@ -70,7 +70,7 @@ func (r *replicator) confirm(
 	r.mu.Lock()
 	onStack := ackWaiter{awaited: lastPerOrigin(needs), level: r.resolveAck(asked)}
 	if onStack.level > AckLocal {
-		onStack.barriers = make(map[string][]replication.VectorEntry)
+		onStack.vectorsAtAck = make(map[string][]replication.VectorEntry)
 	}
 	receipt, ok := r.receipt(&onStack)
 	if ok {
@@ -83,7 +83,7 @@ func (r *replicator) confirm(
 	w.done = make(chan struct{})
 	r.ackWaiters = append(r.ackWaiters, w)
 	for _, d := range w.awaited {
-		r.stepLocked(replication.Await{Dot: d, For: r.waitForAck(w.level)})
+		r.stepLocked(replication.Await{Dot: d, For: r.replicationWaitOf(w.level)})
 	}
 	r.mu.Unlock()
 
@@ -155,7 +155,7 @@ func (r *replicator) awaitsVoters() bool {
 
 // replicationWaitOf converts a write's acknowledgement level to the replication state machine's type. r.mu must be
 // held.
-func (r *replicator) waitForAck(asked Ack) replication.Wait {
+func (r *replicator) replicationWaitOf(asked Ack) replication.Wait {
 	switch r.resolveAck(asked) {
 	case AckAll:
 		return replication.WaitAll
@@ -209,7 +209,7 @@ func (r *replicator) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
 	for _, name := range names {
 		self := name == r.n.cfg.Name
 		if acked[name] < len(w.awaited) {
-			delete(w.barriers, name) // if it had acknowledged, it has crashed since, and its barrier may be lost
+			delete(w.vectorsAtAck, name) // if it had acknowledged, it has crashed since, and its barrier may be lost
 		}
 		confirmed := self && durableHere || !self && acked[name] == len(w.awaited) && r.caughtUpWith(w, name)
 		if !confirmed {
@@ -240,10 +240,10 @@ func (r *replicator) caughtUpWith(w *ackWaiter, name string) bool {
 	if w.level <= AckLocal {
 		return true
 	}
-	barrier, ok := w.barriers[name]
+	barrier, ok := w.vectorsAtAck[name]
 	if !ok {
 		barrier = r.core.Barrier([]string{name})
-		w.barriers[name] = barrier
+		w.vectorsAtAck[name] = barrier
 	}
 	return r.core.Reached(barrier)
 }
@@ -251,7 +251,7 @@ func (r *replicator) caughtUpWith(w *ackWaiter, name string) bool {
 // holdsAllUpTo reports whether this node holds all records of d's origin up to d, so that its version vector includes
 // d. If there is a gap before d, no node can acknowledge d until the gap is filled. That never happens if the node that
 // wrote the missing records has lost them in a crash.
-func (r *replicator) inVector(d replication.Dot) bool {
+func (r *replicator) holdsAllUpTo(d replication.Dot) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.Reached([]replication.VectorEntry{{Index: d.Index(), Number: d.Number()}})

@@ -9,10 +9,10 @@ import (
 // plannedRequest is a request with its plan and records. The last record is the requested one. The others are
 // auxiliary, such as exemptions and equivalent forms of the match (1 and "1").
 type plannedRequest struct {
-	request int // the index of the request in the call of Node.Write
-	plan    revocation.Plan
-	records []revocation.Record // records[i] is the encoding of plan.Revocations[i]
-	stamp   int64               // last-writer-wins timestamp of a block or unblock
+	requestIndex int // the index of the request in the call of Node.Write
+	plan         revocation.Plan
+	records      []revocation.Record // records[i] is the encoding of plan.Revocations[i]
+	stamp        int64               // last-writer-wins timestamp of a block or unblock
 }
 
 // mainRecord returns the record that the request asked for.

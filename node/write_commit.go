@@ -74,16 +74,16 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 		return j.Err()
 	case len(r.backlog) > 0:
 		return fmt.Errorf("%w: %w", ErrBusy, journal.ErrBusy)
-	case w.relaxes:
-		w.handedOver = true
-		r.writeAhead(w)
+	case w.relaxesRule:
+		w.ownedByReplicator = true
+		r.journalThenApply(w)
 		return nil
 	}
 
 	if err := r.assignDots(w); err != nil {
 		return err
 	}
-	w.handedOver = true
+	w.ownedByReplicator = true
 	r.apply(w)
 	return nil
 }
@@ -91,7 +91,7 @@ func (r *replicator) submit(ctx context.Context, w *pendingWrite) error {
 // journalThenApply commits a write that relaxes a rule, such as an unblock. It first journals the records of w, without
 // dots, and numbers and applies them only when they are durable. If they were replicated first and then lost in a
 // crash, a client replica that had received them would go on accepting tokens that all nodes reject. r.mu must be held.
-func (r *replicator) writeAhead(w *pendingWrite) {
+func (r *replicator) journalThenApply(w *pendingWrite) {
 	b := newRecordBatch(&replication.JournalWrite{Records: w.encoded, Dots: make([]replication.Dot, len(w.staged))})
 	b.User.(*recordWrite).onDone = func(err error) {
 		if err == nil {
@@ -121,7 +121,7 @@ func (r *replicator) assignDots(w *pendingWrite) error {
 		if why := r.writePauseReason(); why != "" {
 			return fmt.Errorf("%w: %s", ErrBusy, why)
 		}
-		index, err := r.core.NewOrigin(replication.MakeOrigin(random(), w.lane))
+		index, err := r.core.NewOrigin(replication.MakeOrigin(randomUint64(), w.lane))
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrBusy, err)
 		}
@@ -142,7 +142,7 @@ func (r *replicator) apply(w *pendingWrite) {
 	n := r.n
 	now := r.n.Now()
 	event := replication.Written{
-		Index: w.firstDot.Index(), First: w.firstDot.Number(), Records: w.encoded, Wait: r.waitForAck(w.ack),
+		Index: w.firstDot.Index(), First: w.firstDot.Number(), Records: w.encoded, Wait: r.replicationWaitOf(w.ack),
 	}
 
 	var mergeErr error
@@ -169,17 +169,17 @@ func (r *replicator) apply(w *pendingWrite) {
 		}
 		// A record that is reissued is in the table already, so the merge changes nothing and may leave its old dot.
 		// Rename replaces that with the new one.
-		if w.renumbers && !delta.Changed && delta.Dot != dot {
+		if w.onlyRenumbers && !delta.Changed && delta.Dot != dot {
 			n.table.Rename(staged.record, dot, now)
 		}
 	}
 
 	// The quota counters go to disk together with the records.
 	if n.journal != nil {
-		w.ticket.Save(w.quotas.Put)
+		w.ticket.Save(w.changedQuotas.Put)
 	}
-	if len(w.quotas.Meta) > 0 {
-		_ = n.journal.AppendLater(&w.quotas, func(error) {}) // if this fails, the next write stores the counters
+	if len(w.changedQuotas.Meta) > 0 {
+		_ = n.journal.AppendLater(&w.changedQuotas, func(error) {}) // if this fails, the next write stores the counters
 	}
 	r.stepLocked(event)
 	w.release(false /* not failed */)
@@ -206,15 +206,15 @@ func (n *Node) prefetchStaged(next []stagedRecord) {
 
 // diskWaiter is a call of [Node.Write] that waits for the disk.
 type diskWaiter struct {
-	token  uint64       // the number of the last journal write that must be durable (replication.JournalWrite.Token)
-	result chan<- error // receives nil then, or the error of the disk
+	journalToken uint64       // the number of the last journal write that must be durable (replication.JournalWrite.Token)
+	result       chan<- error // receives nil then, or the error of the disk
 }
 
 // awaitDisk arranges that w.durable receives nil once all records that w needs are durable here, or else the error of
 // the disk. It does not block. r.mu must be held.
 func (r *replicator) awaitDisk(w *pendingWrite) {
 	pending := func(d replication.Dot) bool { return !r.core.Durable(d) }
-	if r.lastDurable == r.lastSent || !slices.ContainsFunc(w.progress.awaited, pending) {
+	if r.lastDurableSerial == r.lastQueuedSerial || !slices.ContainsFunc(w.progress.awaited, pending) {
 		w.durable <- nil
 		return
 	}
@@ -223,7 +223,7 @@ func (r *replicator) awaitDisk(w *pendingWrite) {
 		return
 	}
 
-	r.diskWaiters = append(r.diskWaiters, diskWaiter{r.lastSent, w.durable})
+	r.diskWaiters = append(r.diskWaiters, diskWaiter{r.lastQueuedSerial, w.durable})
 	r.startBackfill()
 	r.n.journal.Flush()
 }
@@ -231,7 +231,7 @@ func (r *replicator) awaitDisk(w *pendingWrite) {
 // wakeWriters ends the wait of the calls that need only the journal writes numbered up to token. They receive err,
 // which is nil if those writes are durable. r.mu must be held.
 func (r *replicator) wakeWriters(token uint64, err error) {
-	for len(r.diskWaiters) > 0 && r.diskWaiters[0].token <= token {
+	for len(r.diskWaiters) > 0 && r.diskWaiters[0].journalToken <= token {
 		r.diskWaiters[0].result <- err
 		r.diskWaiters = r.diskWaiters[1:]
 	}

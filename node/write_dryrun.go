@@ -42,7 +42,7 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 	out.Checks = n.checkSampler.recent.Catch(p.plan, now-sampleMaxAge.Milliseconds())
 	out.ShapeLive, _ = n.table.Admits(p.plan.Main().Shape, now, revocation.Admin)
 	if out.ShapeLive {
-		out.ShapeRecords, out.ShapeRecordsEstimated = n.countShape(*p.mainRecord(), now)
+		out.ShapeRecords, out.ShapeRecordsEstimated = n.countRecordsLike(*p.mainRecord(), now)
 	}
 	return out, nil
 }
@@ -65,7 +65,7 @@ func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 		node: n, progress: newWriteProgress(1, nil), ticket: n.gate.Ticket((*admission.Caller)(by), true /* dry run */),
 	}
 	w.writer = by
-	err := n.writable()
+	err := n.checkWritable()
 	if err == nil {
 		err = n.gate.Rehearse((*admission.Caller)(by), &r)
 	}
@@ -77,7 +77,7 @@ func (n *Node) dryRun(r revocation.Request, by *Writer) (*pendingWrite, error) {
 
 // countRecordsLike returns the number of live records with the same shape and class as like. In a large table it
 // extrapolates from the first maxScannedRecords.
-func (n *Node) countShape(like revocation.Record, now int64) (count int64, estimated bool) {
+func (n *Node) countRecordsLike(like revocation.Record, now int64) (count int64, estimated bool) {
 	scanned := int64(0)
 	_, more := n.table.Each(revocation.Fingerprint{}, maxScannedRecords, now, func(r revocation.Record, _ uint64) {
 		scanned++
@@ -97,9 +97,9 @@ func (n *Node) countShape(like revocation.Record, now int64) (count int64, estim
 // A dry run estimates a request's effect from a sample of recent checks. A token bucket limits the sampling, so that a
 // quiet node samples every check and a busy one a fixed number per tick.
 const (
-	sampleRefill      = 2               // checks per tick: the refill of the bucket
-	sampleBurst       = 100             // checks in a burst: the capacity of the bucket
-	sampleSize        = 4096            // checks in the sample, which take about 2 MiB
+	samplesPerTick    = 2               // checks per tick: the refill of the bucket
+	maxSampleBurst    = 100             // checks in a burst: the capacity of the bucket
+	maxSampledChecks  = 4096            // checks in the sample, which take about 2 MiB
 	sampleMaxAge      = 5 * time.Minute // older checks are ignored
 	maxScannedRecords = 1 << 20         // how far countRecordsLike scans before it extrapolates
 )
@@ -113,7 +113,7 @@ type checkSampler struct {
 // refill lets samplesPerTick more checks be sampled, up to maxSampleBurst. Concurrent checks can leave the budget
 // negative, which counts as 0.
 func (r *checkSampler) refill() {
-	r.budget.Store(min(max(r.budget.Load(), 0)+sampleRefill, sampleBurst))
+	r.budget.Store(min(max(r.budget.Load(), 0)+samplesPerTick, maxSampleBurst))
 }
 
 // sampleCheck adds a check to the sample for dry runs and to the token statistics, unless the sampling budget is used

@@ -28,12 +28,12 @@ const maxIdempotencyKeyLen = 64
 
 // idempotencyCache holds the results of writes by their idempotency keys. It stores only HMACs of keys and requests.
 type idempotencyCache struct {
-	secret [32]byte // the key of the HMACs; random
-	limit  int      // the capacity in results
+	hmacKey    [32]byte // the key of the HMACs; random
+	maxResults int      // the capacity in results
 
 	mu          sync.Mutex // guards the fields below
 	byKey       map[[32]byte]*cachedCall
-	order       *list.List // the calls of byKey, in the order of expiry
+	byExpiry    *list.List // the calls of byKey, in the order of expiry
 	resultCount int        // the sum of the calls' sizes; at most limit
 }
 
@@ -41,7 +41,7 @@ type idempotencyCache struct {
 type cachedCall struct {
 	keyHash      [32]byte      // the HMAC of the idempotency key
 	requestsHash [32]byte      // the HMAC of the requests, to detect a key that is reused for others
-	size         int           // the number of requests, and so of results
+	requestCount int           // the number of requests, and so of results
 	expires      time.Duration // when the call leaves the cache, on the monotonic clock
 	done         chan struct{} // closed when the call has finished
 	progress     writeProgress // the results, and the records that a retry must wait for
@@ -50,14 +50,14 @@ type cachedCall struct {
 }
 
 func newIdempotencyCache() *idempotencyCache {
-	c := &idempotencyCache{byKey: make(map[[32]byte]*cachedCall), order: list.New(), limit: maxCachedResults}
-	rand.Read(c.secret[:])
+	c := &idempotencyCache{byKey: make(map[[32]byte]*cachedCall), byExpiry: list.New(), maxResults: maxCachedResults}
+	rand.Read(c.hmacKey[:])
 	return c
 }
 
 // hash returns the HMAC of b, so that the cache need not keep keys or claim values.
 func (c *idempotencyCache) hash(b []byte) (sum [32]byte) {
-	h := hmac.New(sha256.New, c.secret[:])
+	h := hmac.New(sha256.New, c.hmacKey[:])
 	h.Write(b)
 	h.Sum(sum[:0])
 	return sum
@@ -108,7 +108,7 @@ func (c *idempotencyCache) claim(
 ) (claimed, existing *cachedCall, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.expire(now)
+	c.sweepLocked(now)
 
 	existing = c.byKey[keyHash]
 	if existing != nil {
@@ -118,16 +118,16 @@ func (c *idempotencyCache) claim(
 		return nil, existing, nil
 	}
 
-	if c.resultCount+size > c.limit {
+	if c.resultCount+size > c.maxResults {
 		return nil, nil, fmt.Errorf(
-			"%w: at most %d answers for idempotency keys are kept, for ten minutes", ErrBusy, c.limit)
+			"%w: at most %d answers for idempotency keys are kept, for ten minutes", ErrBusy, c.maxResults)
 	}
 	claimed = &cachedCall{
-		keyHash: keyHash, requestsHash: requestsHash, size: size,
+		keyHash: keyHash, requestsHash: requestsHash, requestCount: size,
 		expires: now + idempotencyTTL, done: make(chan struct{}),
 	}
 	c.byKey[keyHash] = claimed
-	claimed.element = c.order.PushBack(claimed)
+	claimed.element = c.byExpiry.PushBack(claimed)
 	c.resultCount += size
 	return claimed, nil, nil
 }
@@ -166,8 +166,8 @@ func (c *idempotencyCache) forgetKey(key string) {
 func (c *idempotencyCache) forget(x *cachedCall) {
 	if c.byKey[x.keyHash] == x {
 		delete(c.byKey, x.keyHash)
-		c.order.Remove(x.element)
-		c.resultCount -= x.size
+		c.byExpiry.Remove(x.element)
+		c.resultCount -= x.requestCount
 	}
 }
 
@@ -175,12 +175,12 @@ func (c *idempotencyCache) forget(x *cachedCall) {
 func (c *idempotencyCache) sweep(now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.expire(now)
+	c.sweepLocked(now)
 }
 
 // sweepLocked removes the calls that have expired. c.mu must be held.
-func (c *idempotencyCache) expire(now time.Duration) {
-	for e := c.order.Front(); e != nil && e.Value.(*cachedCall).expires < now; e = c.order.Front() {
+func (c *idempotencyCache) sweepLocked(now time.Duration) {
+	for e := c.byExpiry.Front(); e != nil && e.Value.(*cachedCall).expires < now; e = c.byExpiry.Front() {
 		c.forget(e.Value.(*cachedCall))
 	}
 }

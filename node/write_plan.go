@@ -55,7 +55,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	}
 	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
 
-	if n.replicator.earlierClients.Load() > 0 {
+	if n.replicator.oldReleaseClients.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{
 			Kind: revocation.NoteEarlierClient,
 			Message: "a Go service with a client of an earlier release is connected, " +

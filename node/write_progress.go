@@ -38,11 +38,11 @@ func (w *pendingWrite) trackBlock(p *plannedRequest) {
 			return r.Match.Contains(match) && match.Contains(r.Match)
 		})
 	})
-	w.progress.blocks = append(w.progress.blocks, plannedRequest{request: p.request, plan: p.plan, stamp: p.stamp})
+	w.progress.blocks = append(w.progress.blocks, plannedRequest{requestIndex: p.requestIndex, plan: p.plan, stamp: p.stamp})
 }
 
 // supersededBlocks returns the blocks and unblocks that have lost against an opposite one with a later timestamp.
-func (n *Node) superseded(progress writeProgress) (lost []plannedRequest) {
+func (n *Node) supersededBlocks(progress writeProgress) (lost []plannedRequest) {
 	if progress.retry.hasSucceeded() {
 		return nil
 	}
@@ -66,10 +66,10 @@ func (w writeProgress) forRewriteOf(lost []plannedRequest) writeProgress {
 	}
 
 	for _, b := range lost {
-		next.results[b.request] = Result{}
+		next.results[b.requestIndex] = Result{}
 	}
 	for _, b := range w.blocks {
-		if next.results[b.request].decided() {
+		if next.results[b.requestIndex].decided() {
 			next.blocks = append(next.blocks, b)
 		}
 	}

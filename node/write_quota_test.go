@@ -220,7 +220,7 @@ func TestRefusedBlockIsNotReportedSuperseded(t *testing.T) {
 			t.Fatalf("Merge: %v", err)
 		}
 	}
-	if lost := n.superseded(progress); len(lost) != 1 || lost[0].request != 0 {
+	if lost := n.supersededBlocks(progress); len(lost) != 1 || lost[0].requestIndex != 0 {
 		t.Errorf("superseded = %+v, want only the first request", lost)
 	}
 }
@@ -421,7 +421,7 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 	for _, jti := range []string{"a", "b", "c"} {
 		wantOutcome(t, jti, writeAs(t, n, w, deny(t, jti)), OutcomeRevoked)
 	}
-	if keys := n.journal.Keys(metaQuota); len(keys) != 2 || strings.Contains(strings.Join(keys, " "), "iss") {
+	if keys := n.journal.Keys(metaQuotaPrefix); len(keys) != 2 || strings.Contains(strings.Join(keys, " "), "iss") {
 		t.Errorf("quota keys on disk = %q, want two that contain no claims", keys)
 	}
 	killed := t.TempDir() // the disk as a crash at this moment would leave it
@@ -455,7 +455,7 @@ func TestQuotaCountsSurviveRestart(t *testing.T) {
 	runExpiry(t, n)
 	n.gate.Sweep(uint32(n.Now() / 1000))
 	runExpiry(t, n)
-	if keys := n.journal.Keys(metaQuota); len(keys) != 0 {
+	if keys := n.journal.Keys(metaQuotaPrefix); len(keys) != 0 {
 		t.Errorf("quota keys on disk after their expiry = %q, want none", keys)
 	}
 	stop()

@@ -17,15 +17,15 @@ import "hash/crc32"
 const MaxAttachment = 4<<10 + 8
 
 // maxSharedValueBytes is the largest size of a value that is stored once for many names.
-const maxSharedSize = 256
+const maxSharedValueBytes = 256
 
 // classAttachment is the class of the records that store attachments. Older releases replicate them correctly, because
 // for an unknown class they accept any 64-bit Value and keep the larger one in a merge.
-const classData Class = 128
+const classAttachment Class = 128
 
 // HoldsValue reports whether r stores a piece of an [Attachment] whose value belongs to one name alone. It is false for
 // a value that is stored once for many names. For revokd's own packages only.
-func (r *Revocation) HoldsValue() bool { return r.Class == classData && r.part.unbounded }
+func (r *Revocation) HoldsValue() bool { return r.Class == classAttachment && r.part.unboundedCount }
 
 const (
 	// flagTagged is set in a deny whose attachment value is stored once for many names. The deny's Value (its time)
@@ -41,22 +41,22 @@ func (r *Record) tagged() bool { return r.Class == ClassDeny && r.Flags&flagTagg
 // The root paths of the parts within a [namespace]. Each leads to a head, the part that selects the current version of
 // a value. They are part of the on-disk format.
 const (
-	pathDenyValue   partPath = 101 + iota // the head of the value of a deny
-	pathCutoffValue                       // the head of the value of a cutoff
-	pathShared                            // followed by a tag: the head of a shared value
-	pathCollision                         // followed by a tag: the negated head, to detect two values with one tag
-	pathDefault                           // a timestamp, and the tag of the group's default value
+	pathDenyValue    partPath = 101 + iota // the head of the value of a deny
+	pathCutoffValue                        // the head of the value of a cutoff
+	pathSharedValue                        // followed by a tag: the head of a shared value
+	pathTagCollision                       // followed by a tag: the negated head, to detect two values with one tag
+	pathGroupDefault                       // a timestamp, and the tag of the group's default value
 )
 
 // versionSaltBits is the number of low bits in a value's version number (its head) that tell versions with the same
 // timestamp apart. The bits above them are the timestamp in milliseconds.
-const versionBits = 21
+const versionSaltBits = 21
 
 // namespace derives the record keys and the key stream of the attachments for one name or group, one issuer and one
 // fingerprint key.
 type namespace struct {
 	stateAfterName hashPrefix  // state of the keyed hash after the name, from which the key stream continues
-	base           Fingerprint // keyed hash of the name
+	nameHash       Fingerprint // keyed hash of the name
 	issuerHash     partPath    // hash of the issuer; 0 for writers that are not scoped to one
 }
 
@@ -65,7 +65,7 @@ type namespace struct {
 func namespaceOf(start *sip, name string) (ns namespace) {
 	p := start.asPrefix()
 	ns.stateAfterName = p.with(&Value{kind: KindString, s: name})
-	ns.base = ns.stateAfterName.sum()
+	ns.nameHash = ns.stateAfterName.sum()
 	return ns
 }
 
@@ -86,7 +86,7 @@ func (ns *namespace) hash(v Value) Fingerprint {
 
 // fingerprint returns the fingerprint of the part at a path.
 func (ns *namespace) fingerprint(to partPath) Fingerprint {
-	return Fingerprint{ns.base.Hi ^ uint64(to^ns.issuerHash), ns.base.Lo}
+	return Fingerprint{ns.nameHash.Hi ^ uint64(to^ns.issuerHash), ns.nameHash.Lo}
 }
 
 // keyStream returns the 8 bytes of key stream that encrypt the piece at a path.

@@ -57,7 +57,7 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 		return Attached{}
 	}
 
-	r := t.attachedReader(v, now)
+	r := t.attachmentReader(v, now)
 	if l.Cutoff {
 		return r.currentValue(l.Name, l.Issuers, pathCutoffValue, l.Buffer)
 	}
@@ -75,15 +75,15 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 	// Fall back to the group's default value. It is a shared value, whose tag is in the low bits of the head at
 	// pathGroupDefault.
 	lost := a.Lost
-	a = r.currentValue(l.Group, l.Issuers, pathDefault, nil)
+	a = r.currentValue(l.Group, l.Issuers, pathGroupDefault, nil)
 	if a.head != 0 {
-		a = r.sharedValue(l.Group, l.Issuers, a.head%(1<<versionBits), l.Buffer)
+		a = r.sharedValue(l.Group, l.Issuers, a.head%(1<<versionSaltBits), l.Buffer)
 	}
 	return Attached{Value: a.Value, Found: a.Found, Usual: a.Found, Lost: lost}
 }
 
 // attachmentReader reads the parts that store attachments, under one snapshot and at one time.
-type attachedReader struct {
+type attachmentReader struct {
 	table    *Table
 	snapshot *snapshot
 	filter   *ttlstore.Filter
@@ -91,14 +91,14 @@ type attachedReader struct {
 }
 
 // attachmentReader returns a reader of t's attachments under the snapshot v. now is in Unix milliseconds.
-func (t *Table) attachedReader(v *snapshot, now int64) attachedReader {
-	return attachedReader{t, v, t.store.Filter(), unixSeconds(now)}
+func (t *Table) attachmentReader(v *snapshot, now int64) attachmentReader {
+	return attachmentReader{t, v, t.store.Filter(), unixSeconds(now)}
 }
 
 // get returns the value and the expiry, in Unix seconds, of the part at a path. ok is false if there is no such part.
-func (r *attachedReader) get(ns *namespace, at partPath) (value int64, until uint32, ok bool) {
+func (r *attachmentReader) get(ns *namespace, at partPath) (value int64, until uint32, ok bool) {
 	var it ttlstore.Item
-	if f := ns.fingerprint(at); !r.filter.MayHave(f.Hi) || !r.table.store.Read(f.key(), r.now, &it) {
+	if f := ns.fingerprint(at); !r.filter.MayHave(f.Hi) || !r.table.store.Read(f.storeKey(), r.now, &it) {
 		return 0, 0, false
 	}
 	return int64(it.Data[0]), it.Deadline - r.table.slack, true
@@ -107,7 +107,7 @@ func (r *attachedReader) get(ns *namespace, at partPath) (value int64, until uin
 // highestHead finds the current version of a value: it returns the highest version number (head) at a path, or 0, with
 // the latest expiry of any head there. It searches under both fingerprint keys, in the namespace of unscoped writers
 // and in those of the issuers. It stores the namespace of the winning head in *in.
-func (r *attachedReader) highestHead(name string, issuers []string, at partPath, in *namespace) (a Attached) {
+func (r *attachmentReader) highestHead(name string, issuers []string, at partPath, in *namespace) (a Attached) {
 	if r.snapshot.partShape == nil {
 		return a
 	}
@@ -137,11 +137,11 @@ func (r *attachedReader) highestHead(name string, issuers []string, at partPath,
 
 // currentValue returns the current version of the value that is stored for name itself. For pathGroupDefault it returns
 // only the head, which refers to a shared value.
-func (r *attachedReader) currentValue(name string, issuers []string, at partPath, buffer []byte) Attached {
+func (r *attachmentReader) currentValue(name string, issuers []string, at partPath, buffer []byte) Attached {
 	var ns namespace
 	a := r.highestHead(name, issuers, at, &ns)
-	a.Stamp = a.head >> versionBits
-	if a.head != 0 && at != pathDefault {
+	a.Stamp = a.head >> versionSaltBits
+	if a.head != 0 && at != pathGroupDefault {
 		a.Value, a.Found = r.readPieces(&ns, at, a.head, buffer)
 		a.Lost = !a.Found
 	}
@@ -151,7 +151,7 @@ func (r *attachedReader) currentValue(name string, issuers []string, at partPath
 // taggedValue returns the shared value that the deny l.Rule refers to by the tag in its time. Even if l.Last has the
 // value, it checks that the stored version is unchanged, because the tag may since have been given to a second or a
 // different value.
-func (r *attachedReader) taggedValue(l *Lookup) Attached {
+func (r *attachmentReader) taggedValue(l *Lookup) Attached {
 	tag := l.Rule.Value % tagCount
 	last := l.Last
 	if last == nil {
@@ -160,7 +160,7 @@ func (r *attachedReader) taggedValue(l *Lookup) Attached {
 
 	if last.snapshot == r.snapshot && last.tag == tag && string(last.group) == l.Group &&
 		slices.Equal(last.issuers, l.Issuers) {
-		head, _, _ := r.get(&last.namespace, pathShared.to(uint64(tag)))
+		head, _, _ := r.get(&last.namespace, pathSharedValue.to(uint64(tag)))
 		if head == last.head && r.noCollision(&last.namespace, tag, head) {
 			return Attached{Value: last.value, Found: true, head: head}
 		}
@@ -183,21 +183,21 @@ func (r *attachedReader) taggedValue(l *Lookup) Attached {
 // noCollision reports whether only one value, the one with the version number head, was stored under this tag. Each
 // value writes both head and -head, and merging keeps the maximum of each, so the two records are exact opposites only
 // if there was one value.
-func (r *attachedReader) noCollision(ns *namespace, tag, head int64) bool {
-	negated, _, _ := r.get(ns, pathCollision.to(uint64(tag)))
+func (r *attachmentReader) noCollision(ns *namespace, tag, head int64) bool {
+	negated, _, _ := r.get(ns, pathTagCollision.to(uint64(tag)))
 	return negated == -head
 }
 
 // sharedValue returns the value that a group stores once for many names, under the number tag.
-func (r *attachedReader) sharedValue(group string, issuers []string, tag int64, buffer []byte) Attached {
+func (r *attachmentReader) sharedValue(group string, issuers []string, tag int64, buffer []byte) Attached {
 	return r.sharedValueIn(new(namespace), group, issuers, tag, buffer)
 }
 
 // sharedValueIn is like sharedValue, and also stores the value's namespace in *ns.
-func (r *attachedReader) sharedValueIn(
+func (r *attachmentReader) sharedValueIn(
 	ns *namespace, group string, issuers []string, tag int64, buffer []byte,
 ) Attached {
-	at := pathShared.to(uint64(tag))
+	at := pathSharedValue.to(uint64(tag))
 	a := Attached{head: r.highestHead(group, issuers, at, ns).head}
 	if a.head != 0 {
 		if r.noCollision(ns, tag, a.head) {
@@ -210,7 +210,7 @@ func (r *attachedReader) sharedValueIn(
 
 // readPieces decrypts and joins the pieces of the version of a value that head selects. ok is false if a piece is
 // missing or the checksum is wrong.
-func (r *attachedReader) readPieces(ns *namespace, root partPath, head int64, buffer []byte) (value []byte, ok bool) {
+func (r *attachmentReader) readPieces(ns *namespace, root partPath, head int64, buffer []byte) (value []byte, ok bool) {
 	b := buffer[:0]
 	size := valueHeaderSize // until the first piece tells the real size
 	version := root.to(uint64(head))

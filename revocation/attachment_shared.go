@@ -10,7 +10,7 @@ import (
 
 // canShare reports whether value is, or may become, the one value that a.Group stores under tag for many names.
 func (a *attacher) canShare(value string, tag int64) bool {
-	if len(value) > maxSharedSize || a.Group == "" {
+	if len(value) > maxSharedValueBytes || a.Group == "" {
 		return false
 	}
 
@@ -27,48 +27,48 @@ func (a *attacher) canShare(value string, tag int64) bool {
 	// The tag is free in the table. Reserve it, if the value is likely to recur.
 	ns := a.namespace(a.Group)
 	id := ns.hash(Value{kind: KindString, s: value}).Hi ^ uint64(ns.issuerHash)
-	return a.table.sharedCandidates.admit(ns.base.Lo, id, tag, value == a.Usual, a.wall)
+	return a.table.sharedCandidates.reserveTag(ns.nameHash.Lo, id, tag, value == a.Usual, a.wall)
 }
 
 // tagOf returns the tag of value: the number under which it would be stored once for many names. It is a keyed hash, so
 // all nodes choose the same one.
 func (a *attacher) tagOf(value string) int64 {
-	return int64(namespaceOf(&a.partHashStates[a.snapshot.ring.primary&1], value).base.Lo % tagCount)
+	return int64(namespaceOf(&a.partHashStates[a.snapshot.ring.primary&1], value).nameHash.Lo % tagCount)
 }
 
 // addSharedValue adds the parts that store value under tag in the group, until at least the Unix second until.
-func (a *attacher) addShared(value string, tag int64, until uint32) {
+func (a *attacher) addSharedValue(value string, tag int64, until uint32) {
 	ns := a.namespace(a.Group)
 	head := int64(ns.hash(Value{kind: KindString, s: value}).Hi>>1 | 1)
 	until = a.roundUpExpiry(until)
-	a.addPieces(&ns, pathShared.to(uint64(tag)), head, value, until, false)
-	a.addPart(&ns, pathCollision.to(uint64(tag)), -head, until, false)
-	a.addPart(&ns, pathShared.to(uint64(tag)), head, until, false)
+	a.addPieces(&ns, pathSharedValue.to(uint64(tag)), head, value, until, false)
+	a.addPart(&ns, pathTagCollision.to(uint64(tag)), -head, until, false)
+	a.addPart(&ns, pathSharedValue.to(uint64(tag)), head, until, false)
 }
 
 // addGroupDefault adds the parts that make a.Usual the default value of the group. It adds none if that value cannot be
 // shared.
-func (a *attacher) addDefault(until uint32) {
+func (a *attacher) addGroupDefault(until uint32) {
 	tag := a.tagOf(a.Usual)
 	if !a.canShare(a.Usual, tag) {
 		return
 	}
 
 	ns := a.namespace(a.Group)
-	existing := a.storedValue(a.Group, pathDefault)
+	existing := a.storedValue(a.Group, pathGroupDefault)
 	head := existing.head
-	if head == 0 || head%(1<<versionBits) != tag {
-		head = max(a.wall, existing.Stamp+1)<<versionBits | tag
+	if head == 0 || head%(1<<versionSaltBits) != tag {
+		head = max(a.wall, existing.Stamp+1)<<versionSaltBits | tag
 	}
-	a.addShared(a.Usual, tag, max(until, max(existing.ExpiresAt, 1)-1))
-	a.addPart(&ns, pathDefault, head, a.roundUpExpiry(until), false)
+	a.addSharedValue(a.Usual, tag, max(until, max(existing.ExpiresAt, 1)-1))
+	a.addPart(&ns, pathGroupDefault, head, a.roundUpExpiry(until), false)
 }
 
 // roundUpExpiry rounds the expiry of a shared part up to the next hour, so that few revocations have to rewrite the
 // part.
 func (a *attacher) roundUpExpiry(until uint32) uint32 {
 	const hour = 3600
-	return max(until, min(until-until%hour+hour, ceilSeconds(a.wall+ceiling(a.table.newRecordFlags()).Milliseconds())))
+	return max(until, min(until-until%hour+hour, ceilSeconds(a.wall+ceilingForFlags(a.table.newRecordFlags()).Milliseconds())))
 }
 
 // tagDenies encodes tag in each deny of the plan, by moving its time back to the latest millisecond that equals tag
@@ -89,7 +89,7 @@ type lastShared struct {
 	group, issuer, value, defaultValue string     // a write must have the same ones to use the entry
 	tag                                int64      // the number under which value is stored
 	cachedAt                           int64      // when the entry was made, in Unix milliseconds
-	head                               Revocation // the part that is written last, so its presence implies the others
+	headPart                           Revocation // the part that is written last, so its presence implies the others
 }
 
 // lastSharedTTL is how long a lastShared entry is valid, in milliseconds.
@@ -100,14 +100,14 @@ const lastSharedTTL = 100
 func (a *attacher) reuseLastShared(plan *Plan, until uint32) bool {
 	l := a.table.lastShared.Load()
 	if l == nil || l.snapshot != a.snapshot ||
-		a.wall < l.cachedAt || a.wall > l.cachedAt+lastSharedTTL || l.head.ExpiresAt < until ||
+		a.wall < l.cachedAt || a.wall > l.cachedAt+lastSharedTTL || l.headPart.ExpiresAt < until ||
 		l.group != a.Group || l.issuer != a.issuer || l.value != a.Value || l.defaultValue != a.Usual ||
-		a.Extend || a.main.Class != ClassDeny {
+		a.Extend || a.attachedTo.Class != ClassDeny {
 		return false
 	}
 
-	a.parts = append(make([]Revocation, 0, 1+len(plan.Revocations)), l.head)
-	a.parts[0].Match = a.main.Match
+	a.parts = append(make([]Revocation, 0, 1+len(plan.Revocations)), l.headPart)
+	a.parts[0].Match = a.attachedTo.Match
 	plan.tagDenies(l.tag)
 	return true
 }
@@ -127,7 +127,7 @@ func (a *attacher) updateLastShared(tag int64, withDefault bool) {
 
 	if withDefault {
 		ns := a.namespace(a.Group)
-		at := ns.fingerprint(pathShared.to(uint64(tag)))
+		at := ns.fingerprint(pathSharedValue.to(uint64(tag)))
 		head := a.parts[slices.IndexFunc(a.parts, func(r Revocation) bool { return r.part.fingerprint == at })]
 		head.Match = Match{}
 		a.table.lastShared.Store(&lastShared{a.snapshot, a.Group, a.issuer, a.Value, a.Usual, tag, a.wall, head})
@@ -150,11 +150,11 @@ type sharedCandidates struct {
 
 // tagReservationMillis is how long an admitted value reserves its tag, in milliseconds. It is longer than any write
 // takes.
-const candidateTTL = 60_000
+const tagReservationMillis = 60_000
 
 // reserveTag reports whether the value with the hash id may be shared. It must have been written twice in a row, or the
 // caller must know that it recurs, and its tag must be free.
-func (s *sharedCandidates) admit(group, id uint64, tag int64, recurs bool, now int64) bool {
+func (s *sharedCandidates) reserveTag(group, id uint64, tag int64, recurs bool, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -169,7 +169,7 @@ func (s *sharedCandidates) admit(group, id uint64, tag int64, recurs bool, now i
 		case c.id == id:
 			g.admitted[i].at = now
 			return true
-		case now-c.at >= candidateTTL:
+		case now-c.at >= tagReservationMillis:
 			free = i
 		case c.tag == tag:
 			eligible = false

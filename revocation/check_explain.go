@@ -68,14 +68,14 @@ func (e *explanation) setResult(p *Pending, n int, r *Record, outcome lookupResu
 	step.Class = r.Class
 	step.Result = outcome.String()
 	step.Found = &rule
-	step.ComparedClaim = whyNotCompared(r, s, p.claims, p.issued)
+	step.ComparedClaim = whyNotCompared(r, s, p.claims, p.issuedAt)
 	_, step.Dot, _ = p.table.Held(*r, int64(p.now)*1000)
 }
 
 // whyNotCompared returns Step.ComparedClaim: why a threshold could not compare the token's claim. It returns "" if it
 // could, or if the rule has no threshold.
 func whyNotCompared(r *Record, s *shape, c *Claims, issued int64) string {
-	v := c.ownValue(&s.compared)
+	v := c.ownValue(&s.comparedName)
 	_, isInt := v.Version()
 	switch {
 	case r.Class == ClassIssuedBefore && issued != unknownTime,

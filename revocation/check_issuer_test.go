@@ -145,8 +145,8 @@ func TestLifetimeFastPathAgreesWithSettings(t *testing.T) {
 		s := oneDay
 		c.change(&s)
 		s = s.withDefaults()
-		r := issuerSteps{settings: &s, ordinaryLifetime: s.fastPathLifetime()}
-		if got := r.ordinaryLifetime > 0; got != c.wantFastPath {
+		r := issuerSteps{settings: &s, maxOrdinaryLifetime: s.fastPathLifetime()}
+		if got := r.maxOrdinaryLifetime > 0; got != c.wantFastPath {
 			t.Errorf("%s: fast path enabled = %v, want %v", name, got, c.wantFastPath)
 		}
 

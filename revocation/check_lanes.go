@@ -63,7 +63,7 @@ type laneHashes struct {
 func (l *lanes) assign(steps []step) {
 	for i := range steps {
 		s := &steps[i]
-		if l.n < laneCount && (s.soleClaim == placeJTI || s.soleClaim == placeSession || s.soleClaim == placeUser) {
+		if l.n < laneCount && (s.soleClaimPlace == placeJTI || s.soleClaimPlace == placeSession || s.soleClaimPlace == placeUser) {
 			l.steps[l.n] = s
 			s.lane = 1 << l.n
 			l.n++
@@ -81,7 +81,7 @@ func (l *lanes) assign(steps []step) {
 		p := &s.prefix
 		used := uint64(s.prefix.restBits)
 
-		l.places[i] = uint8(s.soleClaim)
+		l.places[i] = uint8(s.soleClaimPlace)
 		l.tweak[i] = s.tweak.Hi
 		l.v[0][i], l.v[1][i], l.v[2][i], l.v[3][i] = p.v0, p.v1, p.v2, p.v3
 		l.partialWord[i] = p.rest | uint64(KindString)<<used

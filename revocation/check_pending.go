@@ -16,35 +16,35 @@ type Pending struct {
 	// filter is the table's Bloom filter, loaded once when the check began.
 	filter *ttlstore.Filter
 	// issuerSteps has the lookup steps for the issuer of claims. It belongs to snapshot, and changes along with claims.
-	issuer *issuerSteps
+	issuerSteps *issuerSteps
 	// claims are the claims that are being looked up: first those of the token, then those of each actor in turn.
 	claims *Claims
 	// issuedAt is when the token was issued, in Unix milliseconds, or unknownTime. It also applies to the actors.
-	issued int64
+	issuedAt int64
 	// now is the time of the check, in Unix seconds.
 	now uint32
 	// unknownCause says why the token cannot be Active, or is CauseNone. It may change to another cause during the
 	// check, but never back to CauseNone.
-	cause Cause
+	unknownCause Cause
 	// undecided reports that the verdict depends on a record that could not be read, usually because the [Rest]
 	// returned Doubtful. Once it is set, it stays set during the check.
 	undecided bool
 	// mayUseCachedHashes reports that precomputed hashes may be used: those in idHashes and in step.hashCache. It is
 	// false while an actor is looked up, and in [Table.Explain] and [Pending.recheck].
-	fastPath bool
+	mayUseCachedHashes bool
 	// allStepsStarted reports that all steps for claims have been started, so that only the probes in flight are left.
-	stepsDone bool
+	allStepsStarted bool
 	// probeCount is the number of valid entries in probes. It is at most maxProbes.
-	inFlight uint8
+	probeCount uint8
 	// savedHashOwner is 1 + the index of the probe that savedHashState belongs to, or 0 if there is none. It is at most
 	// probeCount.
-	tailOwner uint8
+	savedHashOwner uint8
 
 	// lifetimeCause is the cause that follows from the token's times alone. [Pending.recheck] starts from it.
 	lifetimeCause Cause
 	// isRecheck reports that this check is the repeat that [Pending.recheckWithReadings] makes for a claim without a
 	// hash, such as an object. A repeat is not repeated again.
-	rereading bool
+	isRecheck bool
 
 	// nextStep is the index in issuerSteps.steps at which startProbes resumes. It has no meaning once allStepsStarted
 	// is set.
@@ -60,7 +60,7 @@ type Pending struct {
 	probes [maxProbes]probe
 	// savedHashState is the SipHash state that yields the low half of the fingerprint of one probe, so that a hit need
 	// not hash the claims again. It is valid only if savedHashOwner is not 0.
-	tail sip
+	savedHashState sip
 
 	// rest has the older records that a partial table lacks. It is nil except in [Table.CheckWith].
 	rest Rest
@@ -89,16 +89,16 @@ func (t *Table) begin(snap *snapshot, issuer *issuerSteps, c *Claims, now int64,
 	p.table = t
 	p.snapshot = snap
 	p.filter = t.store.Filter()
-	p.issuer = issuer
+	p.issuerSteps = issuer
 	p.claims = c
 	p.now = unixSeconds(now)
 
-	p.issued, p.cause = issuer.checkLifetime(snap, c, now, int64(t.slack)*1000, t.wall)
-	p.lifetimeCause = p.cause
+	p.issuedAt, p.unknownCause = issuer.checkLifetime(snap, c, now, int64(t.slack)*1000, t.wall)
+	p.lifetimeCause = p.unknownCause
 
 	// p may have been used before.
 	p.undecided = false
-	p.fastPath = p.explanation == nil
+	p.mayUseCachedHashes = p.explanation == nil
 	p.nextStep = 0
 	p.combination = 0
 
@@ -108,11 +108,11 @@ func (t *Table) begin(snap *snapshot, issuer *issuerSteps, c *Claims, now int64,
 // startProbes begins a new round of probes. It hashes the claims for the next steps and prefetches their Bloom filter
 // lines, until maxProbes probes are in flight or no step is left.
 func (p *Pending) startProbes() {
-	p.inFlight = 0
-	p.tailOwner = 0
-	p.stepsDone = false
+	p.probeCount = 0
+	p.savedHashOwner = 0
+	p.allStepsStarted = false
 
-	steps := p.issuer.steps
+	steps := p.issuerSteps.steps
 	for i := uint(p.nextStep); i < uint(len(steps)); i++ {
 		s := &steps[i]
 		if s.horizon.Load() < p.now {
@@ -121,7 +121,7 @@ func (p *Pending) startProbes() {
 
 		// Take a fast path if the step hashes just one well-known claim. Otherwise soleClaimPlace is -1, which converts
 		// to 255 and fails the comparison.
-		if only := uint8(s.soleClaim); only < numPlaces && p.fastPath && p.inFlight < maxProbes {
+		if only := uint8(s.soleClaimPlace); only < numPlaces && p.mayUseCachedHashes && p.probeCount < maxProbes {
 			switch v := &p.claims.known[only]; {
 			case s.lane&p.idHashes.hashed != 0: // p.idHashes has the hash already
 				p.filter.Request(p.addProbe(s, p.idHashes.high(s)))
@@ -135,8 +135,8 @@ func (p *Pending) startProbes() {
 					continue
 				}
 			case v.isLongString():
-				p.filter.Request(p.addProbe(s, s.prefix.highOf(v.s, &p.tail)))
-				p.tailOwner = p.inFlight
+				p.filter.Request(p.addProbe(s, s.prefix.highOf(v.s, &p.savedHashState)))
+				p.savedHashOwner = p.probeCount
 				continue
 			}
 		}
@@ -147,14 +147,14 @@ func (p *Pending) startProbes() {
 		}
 	}
 
-	p.stepsDone = true
+	p.allStepsStarted = true
 }
 
 // addProbe adds a probe for the hash hi to those in flight, and returns its key for the Bloom filter.
 func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 	hi ^= s.tweak.Hi
-	p.probes[p.inFlight%maxProbes] = probe{hi, s, p.combination}
-	p.inFlight++
+	p.probes[p.probeCount%maxProbes] = probe{hi, s, p.combination}
+	p.probeCount++
 	return hi
 }
 
@@ -162,16 +162,16 @@ func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 // elements. It skips a step whose claim is missing, and notes a claim that has no hash, such as an object. It returns
 // false if p.probes filled up before the step was finished; p.combination then says where to resume.
 func (p *Pending) addProbes(s *step) bool {
-	if p.claims.enclosingToken() != nil && !p.claims.canMatchActor(s.shape.names) {
+	if p.claims.enclosingToken() != nil && !p.claims.needsActorLookup(s.shape.names) {
 		return true // p.claims is an actor, to which records of this shape do not apply
 	}
 
-	for p.inFlight < maxProbes {
+	for p.probeCount < maxProbes {
 		state, elems, outcome := s.hash(p.claims, p.combination)
 		switch {
 		case outcome == KindMissing || elems == 0 || elems > maxCombinations:
 			if elems > maxCombinations {
-				p.cause = CauseProbes
+				p.unknownCause = CauseProbes
 				outcome = KindUnusable
 			}
 			if p.explanation != nil {
@@ -179,20 +179,20 @@ func (p *Pending) addProbes(s *step) bool {
 			}
 			return true
 		case outcome == KindUnusable:
-			p.noteUncomparable(s)
+			p.handleUncomparableClaim(s)
 			if p.explanation != nil {
 				p.explanation.addSkipped(s, outcome)
 			}
 		default:
 			if p.explanation != nil {
-				p.explanation.addLookup(int(p.inFlight), s)
+				p.explanation.addLookup(int(p.probeCount), s)
 			}
 			var hi uint64
-			hi, p.tail = state.high()
+			hi, p.savedHashState = state.high()
 			p.filter.Request(p.addProbe(s, hi))
-			p.tailOwner = p.inFlight
-			if s.hashCache != nil && p.fastPath {
-				s.hashCache.add(&p.claims.known[s.soleClaim], hi)
+			p.savedHashOwner = p.probeCount
+			if s.hashCache != nil && p.mayUseCachedHashes {
+				s.hashCache.add(&p.claims.known[s.soleClaimPlace], hi)
 			}
 		}
 
@@ -211,7 +211,7 @@ func (p *Pending) addProbes(s *step) bool {
 func (p *Pending) finish(v *Verdict) {
 	for {
 		// The Bloom filter knows only the records of the table, so it cannot rule out those of p.rest.
-		for i := 0; i < int(p.inFlight); i++ {
+		for i := 0; i < int(p.probeCount); i++ {
 			if !p.filter.MayHave(p.probes[i].hi) && p.rest == nil {
 				continue
 			}
@@ -221,7 +221,7 @@ func (p *Pending) finish(v *Verdict) {
 		}
 
 		// Start the next round, with the remaining steps or with the next actor.
-		if p.stepsDone {
+		if p.allStepsStarted {
 			if p.claims.chain != nil && p.nextActor() {
 				continue
 			}
@@ -232,14 +232,14 @@ func (p *Pending) finish(v *Verdict) {
 
 	// No record revokes the token. Unless a case sets v.Status, it stays Unknown.
 	switch {
-	case p.cause == CauseNone && !p.undecided:
+	case p.unknownCause == CauseNone && !p.undecided:
 		v.Status = Active
-	case p.cause == CauseClaim && !p.rereading:
-		*v = p.reread()
+	case p.unknownCause == CauseClaim && !p.isRecheck:
+		*v = p.recheckWithReadings()
 	case p.undecided:
 		v.Cause = CauseUnanswered
 	default:
-		v.Cause = p.cause
+		v.Cause = p.unknownCause
 	}
 }
 
@@ -252,9 +252,9 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 	s := q.step
 	f := Fingerprint{Hi: q.hi}
 	switch {
-	case i+1 == int(p.tailOwner):
-		f.Lo = p.tail.low()
-	case p.fastPath && s.lane&p.idHashes.hashed != 0:
+	case i+1 == int(p.savedHashOwner):
+		f.Lo = p.savedHashState.low()
+	case p.mayUseCachedHashes && s.lane&p.idHashes.hashed != 0:
 		f.Lo = p.idHashes.low(s)
 	default:
 		state, _, _ := s.hash(p.claims, q.combination)
@@ -269,7 +269,7 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 	}
 
 	var it ttlstore.Item
-	if !p.table.store.Read(f.key(), p.now, &it) {
+	if !p.table.store.Read(f.storeKey(), p.now, &it) {
 		return false
 	}
 
@@ -290,7 +290,7 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 // ends the check. For [Table.Explain] it only logs the result, and returns false.
 func (p *Pending) applyRecord(i int, r *Record, holding Holding, v *Verdict) bool {
 	q := &p.probes[i]
-	result := p.evaluate(r, holding, q)
+	result := p.evaluateRecord(r, holding, q)
 	if p.explanation != nil {
 		p.explanation.setResult(p, i, r, result)
 		return false

@@ -6,54 +6,54 @@ import "github.com/revokd/revokd/internal/shared/stepresult"
 type lookupResult uint8
 
 const (
-	miss          lookupResult = iota // there is no record
-	revokes                           // the record revokes the token
-	mayRevoke                         // the record may be for another token, or a [Doubtful] record could override it
-	tokenExempt                       // the token has an exemption from the cutoff
-	notBelow                          // the token's time of issue or version has reached the threshold
-	lifted                            // the record is an unblock, an exemption, or an overridden block
-	blockEnded                        // the record is a block that has expired
-	unknownClass                      // the record has a class that this release does not know
-	missingClaim                      // the token lacks a claim, so nothing was looked up
-	unusableClaim                     // a claim cannot be compared, so nothing was looked up
-	withdrawn                         // the rule has been withdrawn, at least for this token
+	miss             lookupResult = iota // there is no record
+	revokes                              // the record revokes the token
+	mayRevoke                            // the record may be for another token, or a [Doubtful] record could override it
+	tokenExempt                          // the token has an exemption from the cutoff
+	thresholdReached                     // the token's time of issue or version has reached the threshold
+	lifted                               // the record is an unblock, an exemption, or an overridden block
+	blockEnded                           // the record is a block that has expired
+	unknownClass                         // the record has a class that this release does not know
+	missingClaim                         // the token lacks a claim, so nothing was looked up
+	unusableClaim                        // a claim cannot be compared, so nothing was looked up
+	withdrawn                            // the rule has been withdrawn, at least for this token
 )
 
 // String returns the value for [Step.Result].
 func (r lookupResult) String() string {
 	return [...]string{
-		miss:          stepresult.Miss,
-		revokes:       stepresult.Revokes,
-		mayRevoke:     stepresult.MayRevoke,
-		tokenExempt:   stepresult.Kept,
-		notBelow:      stepresult.NotBelow,
-		lifted:        stepresult.Lifted,
-		blockEnded:    stepresult.Ended,
-		unknownClass:  stepresult.UnknownClass,
-		missingClaim:  stepresult.MissingClaim,
-		unusableClaim: stepresult.UnusableClaim,
-		withdrawn:     stepresult.Withdrawn,
+		miss:             stepresult.Miss,
+		revokes:          stepresult.Revokes,
+		mayRevoke:        stepresult.MayRevoke,
+		tokenExempt:      stepresult.Kept,
+		thresholdReached: stepresult.NotBelow,
+		lifted:           stepresult.Lifted,
+		blockEnded:       stepresult.Ended,
+		unknownClass:     stepresult.UnknownClass,
+		missingClaim:     stepresult.MissingClaim,
+		unusableClaim:    stepresult.UnusableClaim,
+		withdrawn:        stepresult.Withdrawn,
 	}[r]
 }
 
 // evaluateRecord returns the effect of the record r, found by probe q, on the token. r is the zero Record if there is
 // none, and holding says whether p.rest has or may have one. Unlike [ruleEffect], evaluateRecord applies withdrawals,
 // exemptions and unblocks. If the outcome is uncertain, it sets p.undecided or p.unknownCause.
-func (p *Pending) evaluate(r *Record, holding Holding, q *probe) lookupResult {
+func (p *Pending) evaluateRecord(r *Record, holding Holding, q *probe) lookupResult {
 	s := q.step.shape
 	if r.Class == 0 {
 		p.undecided = p.undecided || holding == Doubtful
 		return miss
 	}
-	if r.Class == ClassDeny && r.Flags&flagReopened != 0 && p.issued != unknownTime {
+	if r.Class == ClassDeny && r.Flags&flagReopened != 0 && p.issuedAt != unknownTime {
 		return p.evaluateReopened(r, holding, q)
 	}
 
 	// Apply the rule itself. If it lets the token pass, a Doubtful record with a stricter rule could still revoke it.
-	outcome := effect(r, s, p.claims, p.issued, p.now)
+	outcome := ruleEffect(r, s, p.claims, p.issuedAt, p.now)
 	switch outcome {
 	case unknownClass:
-		p.cause = CauseClass
+		p.unknownCause = CauseClass
 		return outcome
 	case revokes: // continue below
 	default:
@@ -90,8 +90,8 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) lookupResult {
 	case !certain:
 		p.undecided = true
 		return mayRevoke
-	case s.ambiguous: // the record may have been meant for another token
-		p.cause = CauseText
+	case s.mayMatchWrongToken: // the record may have been meant for another token
+		p.unknownCause = CauseText
 		return mayRevoke
 	}
 	return revokes
@@ -99,19 +99,19 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) lookupResult {
 
 // ruleEffect applies the rule of a matching record to a token that was issued at issued (Unix milliseconds). It ignores
 // exemptions, withdrawals and records under the other fingerprint key.
-func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) lookupResult {
+func ruleEffect(r *Record, s *shape, c *Claims, issued int64, now uint32) lookupResult {
 	switch r.Class {
 	case ClassDeny:
 		return revokes
 	case ClassIssuedBefore:
 		if issued >= r.Value {
-			return notBelow
+			return thresholdReached
 		}
 		return revokes
 	case ClassBelow:
-		v := c.ownValue(&s.compared) // an actor does not inherit the token's version
+		v := c.ownValue(&s.comparedName) // an actor does not inherit the token's version
 		if n, ok := v.Version(); ok && n >= r.Value {
-			return notBelow
+			return thresholdReached
 		}
 		return revokes
 	case ClassBlock:
@@ -121,8 +121,8 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) lookupResu
 		}
 		// A block of a signing key also matches checks that lack a key id (mayMatchWrongToken). It applies to those
 		// only if the token was issued before the block.
-		if s.ambiguous && issued >= r.Value {
-			return notBelow
+		if s.mayMatchWrongToken && issued >= r.Value {
+			return thresholdReached
 		}
 		return revokes
 	case ClassUnblock, ClassKeep:
@@ -151,7 +151,7 @@ func (p *Pending) blockOverridden(r *Record, q *probe) (overridden, sure bool) {
 	later, holding := p.lookupRecord(f, s, ClassBlock)
 	// Only an unblock or an expired block matters here, and neither depends on the token's time of issue. If the other
 	// key has a block in force, the probe for that key handles it.
-	outcome := effect(&later, s, p.claims, unknownTime, p.now)
+	outcome := ruleEffect(&later, s, p.claims, unknownTime, p.now)
 	return later.Value > r.Value && (outcome == lifted || outcome == blockEnded), holding != Doubtful
 }
 
@@ -160,7 +160,7 @@ func (p *Pending) blockOverridden(r *Record, q *probe) (overridden, sure bool) {
 func (p *Pending) lookupRecord(f Fingerprint, s *shape, class Class) (r Record, holding Holding) {
 	t := p.table
 	if p.rest == nil {
-		if it, ok := t.store.Lookup(f.key(), p.now); ok {
+		if it, ok := t.store.Lookup(f.storeKey(), p.now); ok {
 			r = t.unpack(&it, s)
 		}
 		return r, Absent
@@ -173,7 +173,7 @@ func (p *Pending) lookupRecord(f Fingerprint, s *shape, class Class) (r Record, 
 		holding = Absent
 	}
 
-	if it, ok := t.store.Lookup(f.key(), p.now); ok {
+	if it, ok := t.store.Lookup(f.storeKey(), p.now); ok {
 		r = t.unpack(&it, s)
 		if holding == Present {
 			r = Join(r, other)

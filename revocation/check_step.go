@@ -14,14 +14,14 @@ type step struct {
 	prefix hashPrefix
 	// claimPlaces has the index in Claims.known of each claim that is still to be hashed, or -1 if it is not well
 	// known.
-	places [maxShapeNames]int8
+	claimPlaces [maxShapeNames]int8
 	// claimCount is the number of claims that prefix does not include yet: the length of names, and the used length of
 	// claimPlaces.
 	claimCount int8
 	// soleClaimPlace is the index in Claims.known of the step's only claim besides iss. Such a step can take the fast
 	// paths. It is -1 if there is not exactly one such claim, if that claim is not well known, and in steps that are
 	// not specialized for an issuer.
-	soleClaim int8
+	soleClaimPlace int8
 	// hashCache has hashes for the claim at soleClaimPlace. It is nil unless many tokens share the values of that
 	// claim.
 	hashCache *hashCache
@@ -30,22 +30,22 @@ type step struct {
 	tweak   Fingerprint
 	names   []claimName // the claims that are still to be hashed
 	shape   *shape
-	class   Class   // the class of the records; ClassBlock includes unblocks
-	keySlot uint8   // which of the ring's two fingerprint keys is used: 0 or 1
-	sharing sharing // how many tokens have the same values in these claims
-	lane    uint8   // 1<<i if the step is hashed in SIMD lane i (see [lanes]), and otherwise 0
+	class   Class        // the class of the records; ClassBlock includes unblocks
+	keySlot uint8        // which of the ring's two fingerprint keys is used: 0 or 1
+	sharing valueSharing // how many tokens have the same values in these claims
+	lane    uint8        // 1<<i if the step is hashed in SIMD lane i (see [lanes]), and otherwise 0
 }
 
 // newStep returns a step that hashes the claims of s under the key in slot. To look up records with it, the caller must
 // also set horizon, tweak and class.
 func newStep(s *shape, slot uint8) step {
 	st := step{
-		soleClaim: -1, prefix: s.statesAfterNames[slot].asPrefix(),
+		soleClaimPlace: -1, prefix: s.statesAfterNames[slot].asPrefix(),
 		claimCount: int8(len(s.names)), names: s.names, shape: s, keySlot: slot,
 		sharing: sharingOf(s.names),
 	}
 	for i, n := range s.names {
-		st.places[i] = n.known
+		st.claimPlaces[i] = n.place
 	}
 	return st
 }
@@ -53,18 +53,18 @@ func newStep(s *shape, slot uint8) step {
 // forIssuer returns a copy of s that is specialized for the tokens of one issuer. If iss is the first claim, it is
 // hashed here, once for all tokens.
 func (s step) forIssuer(issuer *Value) step {
-	if s.claimCount > 0 && s.places[0] == placeIssuer {
+	if s.claimCount > 0 && s.claimPlaces[0] == placeIssuer {
 		s.prefix = s.prefix.with(issuer)
-		copy(s.places[:], s.places[1:])
+		copy(s.claimPlaces[:], s.claimPlaces[1:])
 		s.names = s.names[1:]
 		s.claimCount--
 	}
 
-	s.soleClaim = s.cacheableClaim()
-	if s.soleClaim >= 0 {
+	s.soleClaimPlace = s.cacheableClaimPlace()
+	if s.soleClaimPlace >= 0 {
 		s.hashCache = new(hashCache)
 	} else if s.claimCount == 1 {
-		s.soleClaim = s.places[0]
+		s.soleClaimPlace = s.claimPlaces[0]
 	}
 	return s
 }
@@ -84,7 +84,7 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 
 	for i := range s.claimCount {
 		var v *Value
-		if place := s.places[i]; place >= 0 {
+		if place := s.claimPlaces[i]; place >= 0 {
 			v = &c.known[place]
 			if v.kind == KindMissing {
 				v = c.impliedValue(place)
@@ -126,8 +126,8 @@ func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind
 // highHash is like [step.hash], but returns only the high half of the hash, which is all that the Bloom filter needs.
 // For a single string claim it uses and fills s.hashCache, or calls the faster [hashPrefix.highOf].
 func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome Kind) {
-	if s.soleClaim >= 0 && c.known[s.soleClaim].kind == KindString {
-		text := c.known[s.soleClaim].s
+	if s.soleClaimPlace >= 0 && c.known[s.soleClaimPlace].kind == KindString {
+		text := c.known[s.soleClaimPlace].s
 		if s.hashCache != nil {
 			if h := s.hashCache.slot(text).Load(); h != nil && h.value == text {
 				return h.hi, -1, KindString
@@ -140,16 +140,16 @@ func (s *step) highHash(c *Claims, elem int32) (hi uint64, elems int32, outcome 
 	state, elems, outcome := s.hash(c, elem)
 	hi, _ = state.high()
 	if s.hashCache != nil && outcome == KindString {
-		s.hashCache.add(&c.known[s.soleClaim], hi)
+		s.hashCache.add(&c.known[s.soleClaimPlace], hi)
 	}
 	return hi, elems, outcome
 }
 
 // cacheableClaimPlace returns the index in Claims.known of the step's only claim besides iss, if many tokens share that
 // claim's values, as they do a client id. Otherwise it returns -1.
-func (s *step) cacheableClaim() int8 {
+func (s *step) cacheableClaimPlace() int8 {
 	found := int8(-1)
-	for _, place := range s.places[:s.claimCount] {
+	for _, place := range s.claimPlaces[:s.claimCount] {
 		switch place {
 		case placeIssuer:
 		case placeClient, placeTenant, placeAZP, placeAudience, placeKID:

@@ -9,22 +9,22 @@ import (
 // summaryWindow is the time span in which a [Summary] is valid. The low 32 bits are its start in Unix seconds. The next
 // eight are its length in seconds, as a float with five bits of exponent and three of mantissa. Higher bits are
 // ignored.
-type window uint64
+type summaryWindow uint64
 
 // start returns the first Unix millisecond of the window.
-func (w window) start() int64 { return int64(uint32(w)) * 1000 }
+func (w summaryWindow) start() int64 { return int64(uint32(w)) * 1000 }
 
 // end returns the first Unix millisecond after the window. Its length is (8 + mantissa) << exponent >> 4 seconds.
-func (w window) end() int64 { return w.start() + int64(8+w>>32&7)<<(w>>35&31)>>4*1000 }
+func (w summaryWindow) end() int64 { return w.start() + int64(8+w>>32&7)<<(w>>35&31)>>4*1000 }
 
 // contains reports whether now, in Unix milliseconds, is in the window.
-func (w window) contains(now int64) bool { return w.start() <= now && now < w.end() }
+func (w summaryWindow) contains(now int64) bool { return w.start() <= now && now < w.end() }
 
 // activeWindow returns a window in which the token's times allow Active. It contains now if there is such a window.
 //
 // startsAtIssue reports that the window starts at the token's time of issue, rounded down to a second. [Table.Clears]
 // compares that time with cutoffs, and a summary has no other room for it.
-func (t *Table) activeWindow(v *snapshot, r *issuerSteps, c *Claims, now int64) (w window, startsAtIssue bool) {
+func (t *Table) activeWindow(v *snapshot, r *issuerSteps, c *Claims, now int64) (w summaryWindow, startsAtIssue bool) {
 	s := v.policy.settings(c.Issuer())
 	if len(s.Earlier) > 0 && !s.hasUsableIAT(c) && !s.hasUnboundedAge(c) {
 		// The token has no iat, and its issuer's lifetime limit was once lower (s.Earlier). Such a token can be Unknown
@@ -59,13 +59,13 @@ func (t *Table) activeWindow(v *snapshot, r *issuerSteps, c *Claims, now int64) 
 
 // longestWindow returns the longest window that begins with the second of start, and for whose first and last
 // millisecond allows returns true. The window may be empty.
-func longestWindow(start int64, allows func(at int64) bool) window {
-	w := window(unixSeconds(start))
+func longestWindow(start int64, allows func(at int64) bool) summaryWindow {
+	w := summaryWindow(unixSeconds(start))
 	if !allows(w.start()) {
 		return w
 	}
 
 	// Binary search over the 256 encoded lengths, which are in ascending order.
-	tooLong := func(n int) bool { return !allows(max((w|window(n+1)<<32).end()-1, w.start())) }
-	return w | window(sort.Search(255, tooLong))<<32
+	tooLong := func(n int) bool { return !allows(max((w|summaryWindow(n+1)<<32).end()-1, w.start())) }
+	return w | summaryWindow(sort.Search(255, tooLong))<<32
 }

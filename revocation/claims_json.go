@@ -35,14 +35,14 @@ func payloadString(payload []byte) string {
 // Parse is [ParseClaims] with fewer allocations. It overwrites c and reuses its memory, so no copy of c may be in use.
 // The claims share the memory of payload. After an error c has no claims. For revokd's own packages only.
 func (c *Claims) Parse(payload string) error {
-	s := scratchPool.Get().(*scratch)
-	defer scratchPool.Put(s)
+	s := parserScratchPool.Get().(*parserScratch)
+	defer parserScratchPool.Put(s)
 
 	// Collect the claims in pooled memory, so that the slice of c has to grow at most once.
 	reusable := c.others[:0]
 	*c = Claims{}
 	c.others = s.others[:0]
-	p := parser{claims: c, names: s.names[:0]}
+	p := parser{claims: c, memberNames: s.names[:0]}
 	if err := p.parse(payload); err != nil {
 		*c = Claims{}
 		return err
@@ -52,34 +52,34 @@ func (c *Claims) Parse(payload string) error {
 	return nil
 }
 
-// scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
-type scratch struct {
+// parserScratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
+type parserScratch struct {
 	names       [48]string // for parser.memberNames
 	openMembers [48]Member // for parser.openMembers
 	others      [48]claim  // for Claims.others
 }
 
-var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
+var parserScratchPool = sync.Pool{New: func() any { return new(parserScratch) }}
 
 // parser is a strict recursive-descent parser for RFC 8259. It stores scalar values under their canonical names.
 type parser struct {
-	in     string   // the input
-	pos    int      // offset of the next byte to read
-	claims *Claims  // receives the claims: the token, or in the second pass the actor that is being read
-	names  []string // names of the members read so far in all open objects, to detect duplicates
+	in          string   // the input
+	pos         int      // offset of the next byte to read
+	claims      *Claims  // receives the claims: the token, or in the second pass the actor that is being read
+	memberNames []string // names of the members read so far in all open objects, to detect duplicates
 
 	// The act claim lists the actors, who act for the user. The first pass over the payload treats it like any claim
 	// and notes where it is. A second pass then reads each actor into its own Claims.
-	actOffset    int     // offset of the value of act in the input; 0 if there are no actors
-	innermostAct string  // canonical name of the innermost act object so far, such as /act/act
-	actDepth     int     // number of nested act objects so far
-	token        *Claims // the token whose actors are being read; nil in the first pass
+	actOffset      int     // offset of the value of act in the input; 0 if there are no actors
+	innermostAct   string  // canonical name of the innermost act object so far, such as /act/act
+	actDepth       int     // number of nested act objects so far
+	enclosingToken *Claims // the token whose actors are being read; nil in the first pass
 
 	// Only [ParseObject] uses these fields, to build the decoded [Object] while the claims are read.
-	alsoDecode  bool     // also decode the values as encoding/json would
-	decoded     any      // the value that was read last
-	openMembers []Member // stack of the members and elements of all unclosed objects and arrays
-	overflow    bool     // some number was too large for a float64
+	buildsObject     bool     // also decode the values as encoding/json would
+	lastDecoded      any      // the value that was read last
+	openMembers      []Member // stack of the members and elements of all unclosed objects and arrays
+	hasFloatOverflow bool     // some number was too large for a float64
 }
 
 // parse reads a whole payload into p.claims.
@@ -115,7 +115,7 @@ func (p *parser) parse(payload string) error {
 	// so checks of the token then give Unknown instead of Active.
 	if p.actOffset > 0 {
 		p.claims.chain = new(actorChain)
-		secondPass := parser{in: p.in, pos: p.actOffset, claims: p.claims, token: p.claims}
+		secondPass := parser{in: p.in, pos: p.actOffset, claims: p.claims, enclosingToken: p.claims}
 		if secondPass.readActors() != nil {
 			p.claims.chain.incomplete = true
 		}
@@ -139,7 +139,7 @@ func (p *parser) readObject(parent string, depth int, store bool) error {
 		return nil
 	}
 
-	firstName := len(p.names)
+	firstName := len(p.memberNames)
 	for {
 		p.skipSpace()
 		if p.peek() != '"' {
@@ -149,7 +149,7 @@ func (p *parser) readObject(parent string, depth int, store bool) error {
 		if err != nil {
 			return err
 		}
-		p.names = append(p.names, key)
+		p.memberNames = append(p.memberNames, key)
 		p.skipSpace()
 		if p.peek() != ':' {
 			return p.errExpected("a colon")
@@ -168,8 +168,8 @@ func (p *parser) readObject(parent string, depth int, store bool) error {
 			p.pos++
 		case '}':
 			p.pos++
-			names := p.names[firstName:]
-			p.names = p.names[:firstName]
+			names := p.memberNames[firstName:]
+			p.memberNames = p.memberNames[:firstName]
 			if hasDuplicates(names) {
 				return ErrDuplicateClaim
 			}
@@ -202,14 +202,14 @@ func hasDuplicates(names []string) bool {
 func (p *parser) readMember(parent, key string, depth int, store bool) error {
 	name := ""
 	if store {
-		name = pointerName(parent, key)
+		name = memberClaimName(parent, key)
 		store = len(name) <= MaxNameBytes // no revocation can use such a long name
 	}
 
 	// In the first pass, only note where the act claim is. In the second pass (p.enclosingToken is set) this act is
 	// nested in an actor, and names earlier actors.
 	if key == "act" && store && parent == "" {
-		if p.token != nil {
+		if p.enclosingToken != nil {
 			return p.readActors()
 		}
 		if c := p.peek(); c == '{' || c == '[' || c == '"' { // a number or a boolean names no actor
@@ -224,7 +224,7 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 	// KindUnusable, in which a check can look for an id.
 	if p.peek() == '{' {
 		if isTime {
-			p.claims.setTime(name, "")
+			p.claims.setTimeFromLiteral(name, "")
 		}
 		if key == "act" && store && parent == p.innermostAct && p.actDepth < MaxActors {
 			// Nested actors do not count towards MaxDepth.
@@ -235,7 +235,7 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 		}
 		err := p.readObject(name, depth, store)
 		if err == nil && store {
-			p.storeClaim(name, p.rawSince(start))
+			p.storeClaim(name, p.rawJSONSince(start))
 		}
 		return err
 	}
@@ -254,14 +254,14 @@ func (p *parser) readMember(parent, key string, depth int, store bool) error {
 		if c := p.in[start]; c == '-' || c >= '0' && c <= '9' {
 			lit = p.in[start:p.pos]
 		}
-		p.claims.setTime(name, lit)
+		p.claims.setTimeFromLiteral(name, lit)
 	}
 	return nil
 }
 
 // rawJSONSince returns the JSON text from the offset start to the current position, which is an object or an array, as
 // a Value of KindUnusable.
-func (p *parser) rawSince(start int) Value {
+func (p *parser) rawJSONSince(start int) Value {
 	return Value{kind: KindUnusable, s: p.in[start:p.pos], n: rawJSON}
 }
 
@@ -282,8 +282,8 @@ func (p *parser) readValue(depth int, storeElems bool) (Value, error) {
 	switch c := p.peek(); {
 	case c == '"':
 		s, err := p.readString()
-		if p.alsoDecode {
-			p.decoded = s
+		if p.buildsObject {
+			p.lastDecoded = s
 		}
 		if len(s) <= MaxValueBytes { // skip the UTF-8 check in String: parse has checked the whole input
 			return Value{kind: KindString, s: s}, err
@@ -298,22 +298,22 @@ func (p *parser) readValue(depth int, storeElems bool) (Value, error) {
 		if err := p.readObject("", depth+1, false); err != nil {
 			return Value{}, err
 		}
-		return p.rawSince(start), nil
+		return p.rawJSONSince(start), nil
 
 	case c == '[':
 		return p.readArray(depth+1, storeElems)
 
 	case strings.HasPrefix(p.in[p.pos:], "true"):
 		p.pos += len("true")
-		p.decoded = true
+		p.lastDecoded = true
 		return Bool(true), nil
 	case strings.HasPrefix(p.in[p.pos:], "false"):
 		p.pos += len("false")
-		p.decoded = false
+		p.lastDecoded = false
 		return Bool(false), nil
 	case strings.HasPrefix(p.in[p.pos:], "null"):
 		p.pos += len("null")
-		p.decoded = nil
+		p.lastDecoded = nil
 		return Value{}, nil
 	}
 	return Value{}, p.errExpected("a value")
@@ -327,7 +327,7 @@ func (p *parser) readArray(depth int, storeElems bool) (Value, error) {
 	}
 
 	p.pos++ // [
-	firstElem := len(p.claims.elems)
+	firstElem := len(p.claims.arrayElems)
 	firstDecoded := len(p.openMembers)
 	p.skipSpace()
 	if p.peek() == ']' {
@@ -347,10 +347,10 @@ func (p *parser) readArray(depth int, storeElems bool) (Value, error) {
 
 		// An array within an array cannot be compared, so only its text is kept.
 		if v.kind == KindArray {
-			v = p.rawSince(from)
+			v = p.rawJSONSince(from)
 		}
 		if storeElems && v.kind != KindMissing { // skip null, which no revocation can match
-			p.claims.elems = append(p.claims.elems, v)
+			p.claims.arrayElems = append(p.claims.arrayElems, v)
 		}
 
 		p.skipSpace()
@@ -406,13 +406,13 @@ func (p *parser) readNumber() (Value, error) {
 
 	v := parseNumber(p.in[start:p.pos])
 	switch {
-	case !p.alsoDecode:
+	case !p.buildsObject:
 	case v.kind == KindInt:
-		p.decoded = float64(v.n)
+		p.lastDecoded = float64(v.n)
 	default:
 		f, err := strconv.ParseFloat(p.in[start:p.pos], 64)
-		p.decoded = f
-		p.overflow = p.overflow || err != nil
+		p.lastDecoded = f
+		p.hasFloatOverflow = p.hasFloatOverflow || err != nil
 	}
 	return v, nil
 }

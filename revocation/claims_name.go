@@ -47,7 +47,7 @@ func CanonicalName(name string) (string, error) {
 	// "/sub" and "sub" name the same claim.
 	if len(segments) == 1 {
 		key := unescapePointer.Replace(segments[0])
-		if key != "" && topLevelName(key) == key {
+		if key != "" && topLevelClaimName(key) == key {
 			return key, nil
 		}
 	}
@@ -66,13 +66,13 @@ func canonicalNameForWrite(name string) (string, error) {
 // NodeClaim reports whether name is one of the reserved claims that revokd computes itself, such as token.times. Only
 // nodes may write revocations that name them. For revokd's own packages only.
 func NodeClaim(name string) bool {
-	return name == tokenTimes || name == tokenMaybe || name == tokenNoKID || name == tokenFamily ||
-		name == tokenNoUser || name == tokenGiven
+	return name == tokenTimes || name == tokenAmbiguousTimes || name == tokenNoKID || name == tokenFamily ||
+		name == tokenNoUser || name == tokenGivenInput
 }
 
 // topLevelClaimName returns the canonical name of the member key of the payload. That is key itself, or a JSON pointer
 // if key is empty, begins with a slash or is a reserved name.
-func topLevelName(key string) string {
+func topLevelClaimName(key string) string {
 	if key != "" && key[0] != '/' && key != HeaderKID && key != TokenSHA256 && !NodeClaim(key) {
 		return key
 	}
@@ -81,9 +81,9 @@ func topLevelName(key string) string {
 
 // memberClaimName returns the canonical name of the member key of the object named parent. The parent "" is the
 // payload.
-func pointerName(parent, key string) string {
+func memberClaimName(parent, key string) string {
 	if parent == "" {
-		return topLevelName(key)
+		return topLevelClaimName(key)
 	}
 	if parent[0] != '/' {
 		parent = "/" + escapePointer.Replace(parent)
@@ -100,19 +100,19 @@ var (
 // claimName is a canonical name, prepared so that a check can find the claim without allocating.
 type claimName struct {
 	name          string
-	known         int8        // index in Claims.known, or -1 if the claim has no place there
+	place         int8        // index in Claims.known, or -1 if the claim has no place there
 	mayIndexArray bool        // a segment of the JSON pointer begins with a digit, like the index in /roles/0
 	ancestors     []claimName // for a JSON pointer: the claims that enclose it, innermost first
 }
 
 // newClaimName prepares a canonical name for lookups.
 func newClaimName(name string) claimName {
-	n := claimName{name: name, known: int8(knownIndex(name))}
+	n := claimName{name: name, place: int8(knownIndex(name))}
 	if name != "" && name[0] == '/' {
 		for i := strings.LastIndexByte(name, '/'); i > 0; i = strings.LastIndexByte(name[:i], '/') {
 			n.mayIndexArray = n.mayIndexArray || i+1 < len(name) && allDigits(name[i+1:i+2])
 			if parent, err := CanonicalName(name[:i]); err == nil {
-				n.ancestors = append(n.ancestors, claimName{name: parent, known: int8(knownIndex(parent))})
+				n.ancestors = append(n.ancestors, claimName{name: parent, place: int8(knownIndex(parent))})
 			}
 		}
 	}

@@ -14,11 +14,11 @@ type Member struct {
 // produces both, so they cannot disagree. The Object is nil if a number is too large for a float64. For revokd's own
 // packages only.
 func ParseObject(payload []byte) (*Claims, Object, error) {
-	s := scratchPool.Get().(*scratch)
-	defer scratchPool.Put(s)
+	s := parserScratchPool.Get().(*parserScratch)
+	defer parserScratchPool.Put(s)
 
 	p := parser{
-		claims: &Claims{others: s.others[:0]}, alsoDecode: true, names: s.names[:0], openMembers: s.openMembers[:0],
+		claims: &Claims{others: s.others[:0]}, buildsObject: true, memberNames: s.names[:0], openMembers: s.openMembers[:0],
 	}
 	if err := p.parse(payloadString(payload)); err != nil {
 		return nil, nil, err
@@ -26,25 +26,25 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 
 	// Copy the claims out of the scratch memory, which goes back to the pool.
 	p.claims.others = append([]claim(nil), p.claims.others...)
-	if p.overflow {
+	if p.hasFloatOverflow {
 		return p.claims, nil, nil
 	}
-	return p.claims, p.decoded.(Object), nil
+	return p.claims, p.lastDecoded.(Object), nil
 }
 
 // pushDecoded saves p.lastDecoded, the value just read, on the stack p.openMembers until its object or array ends. name
 // is the name of the member, or "" for an element of an array.
 func (p *parser) pushDecoded(name string) {
-	if p.alsoDecode {
-		p.openMembers = append(p.openMembers, Member{name, p.decoded})
+	if p.buildsObject {
+		p.openMembers = append(p.openMembers, Member{name, p.lastDecoded})
 	}
 }
 
 // endObject completes a decoded object: it pops its members, p.openMembers[first:], and stores them in p.lastDecoded as
 // an [Object].
 func (p *parser) endObject(first int) {
-	if p.alsoDecode {
-		p.decoded = append(Object{}, p.openMembers[first:]...)
+	if p.buildsObject {
+		p.lastDecoded = append(Object{}, p.openMembers[first:]...)
 		p.openMembers = p.openMembers[:first]
 	}
 }
@@ -52,14 +52,14 @@ func (p *parser) endObject(first int) {
 // endArray completes a decoded array: it pops its elements, p.openMembers[first:], and stores them in p.lastDecoded as
 // a []any.
 func (p *parser) endArray(first int) {
-	if !p.alsoDecode {
+	if !p.buildsObject {
 		return
 	}
 	list := make([]any, len(p.openMembers)-first)
 	for i := range list {
 		list[i] = p.openMembers[first+i].Value
 	}
-	p.decoded = list
+	p.lastDecoded = list
 	p.openMembers = p.openMembers[:first]
 }
 

@@ -390,7 +390,7 @@ func compareWithEncodingJSON(payload []byte) error {
 
 	// Both have accepted the payload. Compare the claims.
 	for name, v := range want {
-		canonical := topLevelName(name)
+		canonical := topLevelClaimName(name)
 		if len(canonical) > MaxNameBytes {
 			continue
 		}
@@ -559,7 +559,7 @@ func TestNamesOfMembersAreDistinct(t *testing.T) {
 		a, b := path.Draw(t, "a"), path.Draw(t, "b")
 		name := func(path []string) (n string) {
 			for _, p := range path {
-				n = pointerName(n, p)
+				n = memberClaimName(n, p)
 			}
 			return n
 		}

@@ -60,7 +60,7 @@ func (c *Claims) SetExpiresAt(ms int64) {
 
 // setTimeFromLiteral sets iat or exp from the JSON literal of a NumericDate. lit is "" for a value that is not a
 // number.
-func (c *Claims) setTime(name, lit string) {
+func (c *Claims) setTimeFromLiteral(name, lit string) {
 	ms, problem := parseNumericDate(lit)
 	c.setParsedTime(name, ms, problem)
 }

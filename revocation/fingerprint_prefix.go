@@ -42,7 +42,7 @@ func (p *hashPrefix) sum() Fingerprint { return p.end().fingerprint() }
 // which the hash is finalized.
 func (p *hashPrefix) end() sip {
 	s := p.sip
-	s.word(p.rest | uint64(p.size)<<56)
+	s.absorbWord(p.rest | uint64(p.size)<<56)
 	return s
 }
 

@@ -294,14 +294,14 @@ func TestParseRingRefusesInconsistentRings(t *testing.T) {
 		"unknown version":        func(b []byte) []byte { b[0] = 2; return b },
 		"wrong name":             func(b []byte) []byte { b[1]++; return b },
 		"more uses than changes": func(b []byte) []byte { b[12] = 9; return b },
-		"number above the last":  func(b []byte) []byte { b[ringHeader] = 3; return b },
+		"number above the last":  func(b []byte) []byte { b[ringHeaderSize] = 3; return b },
 		"primary key missing":    func(b []byte) []byte { b[18] = 2; return b },
-		"no keys":                func(b []byte) []byte { b[19] = 0; return b[:ringHeader] },
+		"no keys":                func(b []byte) []byte { b[19] = 0; return b[:ringHeaderSize] },
 		"three keys":             func(b []byte) []byte { b[19] = 3; return append(b, make([]byte, ringKeySize)...) },
-		"a key of zeros":         func(b []byte) []byte { clear(b[ringHeader:][1:ringKeySize]); return b },
-		"two even numbers":       func(b []byte) []byte { b[17], b[ringHeader] = 2, 2; return b },
+		"a key of zeros":         func(b []byte) []byte { clear(b[ringHeaderSize:][1:ringKeySize]); return b },
+		"two even numbers":       func(b []byte) []byte { b[17], b[ringHeaderSize] = 2, 2; return b },
 		"one key twice": func(b []byte) []byte {
-			copy(b[ringHeader+1:ringHeader+ringKeySize], b[ringHeader+ringKeySize+1:])
+			copy(b[ringHeaderSize+1:ringHeaderSize+ringKeySize], b[ringHeaderSize+ringKeySize+1:])
 			return b
 		},
 		"a trailing byte": func(b []byte) []byte { return append(b, 0) },

@@ -22,14 +22,14 @@ func newSip(k Key) sip {
 }
 
 // afterAbsorbing returns the state after absorbing the 16 bytes of p.
-func (s sip) after(p [16]byte) sip {
-	s.word(binary.LittleEndian.Uint64(p[:8]))
-	s.word(binary.LittleEndian.Uint64(p[8:]))
+func (s sip) afterAbsorbing(p [16]byte) sip {
+	s.absorbWord(binary.LittleEndian.Uint64(p[:8]))
+	s.absorbWord(binary.LittleEndian.Uint64(p[8:]))
 	return s
 }
 
 // absorbWord absorbs one 8-byte word of the message.
-func (s *sip) word(m uint64) {
+func (s *sip) absorbWord(m uint64) {
 	s.v3 ^= m
 	s.v0, s.v1, s.v2, s.v3 = sipRound(s.v0, s.v1, s.v2, s.v3)
 	s.v0, s.v1, s.v2, s.v3 = sipRound(s.v0, s.v1, s.v2, s.v3)
@@ -47,7 +47,7 @@ func (s sip) sum(words []uint64, last uint64) Fingerprint {
 		v0 ^= m
 	}
 	s = sip{v0, v1, v2, v3}
-	s.word(last)
+	s.absorbWord(last)
 	return s.fingerprint()
 }
 

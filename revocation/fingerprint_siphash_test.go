@@ -41,7 +41,7 @@ func TestSipHashAgreesWithReferenceLibrary(t *testing.T) {
 		}
 
 		hi, lo := siphash.Hash128(binary.LittleEndian.Uint64(key[:8]), binary.LittleEndian.Uint64(key[8:]), input)
-		if got := newSip(key).after(names).hash(values); got != (Fingerprint{hi, lo}) {
+		if got := newSip(key).afterAbsorbing(names).hash(values); got != (Fingerprint{hi, lo}) {
 			t.Fatalf("hash of %d bytes = %x, want the library's %x %x", len(input), got, hi, lo)
 		}
 	})
@@ -81,7 +81,7 @@ func TestDigestAgreesWithReferenceLibrary(t *testing.T) {
 func BenchmarkSipHash(b *testing.B) {
 	iss, sub := String("https://id.example"), String("user-00000000000000000000000000000001")
 	b.Run("own", func(b *testing.B) {
-		s := newSip(Key{1}).after([16]byte{})
+		s := newSip(Key{1}).afterAbsorbing([16]byte{})
 		values := []*Value{&iss, &sub}
 		for b.Loop() {
 			benchSink += int(s.hash(values).Lo)

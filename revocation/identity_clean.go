@@ -64,7 +64,7 @@ func cleanSlow(name, text string) (string, error) {
 	}
 
 	// Strip what surrounds the id or token.
-	id := unwrap(text)
+	id := trimQuotesAndBearer(text)
 	wantsToken := name == "token"
 	if wantsToken {
 		var several bool
@@ -122,10 +122,10 @@ func isShortenedNumber(id string) bool {
 const bearerPrefix = "Bearer "
 
 // trimQuotesAndBearer strips white space, quotes and "Bearer " from around an id, however they are nested.
-func unwrap(s string) string {
+func trimQuotesAndBearer(s string) string {
 	for {
 		before := s
-		s = strings.TrimFunc(s, isBlank)
+		s = strings.TrimFunc(s, isSpaceOrInvisible)
 		if len(s) >= len(bearerPrefix) && strings.EqualFold(s[:len(bearerPrefix)], bearerPrefix) {
 			s = s[len(bearerPrefix):]
 		} else if strings.EqualFold(s, strings.TrimSpace(bearerPrefix)) {
@@ -152,7 +152,7 @@ func unwrap(s string) string {
 
 // isSpaceOrInvisible reports whether r is white space or invisible. Spreadsheets, web pages and mail programs leave
 // invisible characters in copied text.
-func isBlank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
+func isSpaceOrInvisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 // stripDecorations strips what other programs add to an id: ="0042", '0042 and 42.0 from spreadsheets, Ann
 // <ann@example.com> and mailto: from mail programs, and the trailing separator of a list. It repeats until nothing
@@ -160,7 +160,7 @@ func isBlank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, 
 func stripDecorations(id string) string {
 	for {
 		before := id
-		id = unwrap(strings.TrimRight(id, ",;"))
+		id = trimQuotesAndBearer(strings.TrimRight(id, ",;"))
 
 		// Undo the changes of spreadsheets.
 		if rest, ok := strings.CutPrefix(id, `="`); ok && strings.HasSuffix(rest, `"`) {

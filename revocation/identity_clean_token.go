@@ -12,7 +12,7 @@ import (
 // extractToken returns the token in text, which a terminal or a mail program may have broken into lines. several is
 // true if text has more than one.
 func extractToken(text string) (token string, several bool) {
-	joined := unwrap(strings.Join(strings.FieldsFunc(text, isBlank), ""))
+	joined := trimQuotesAndBearer(strings.Join(strings.FieldsFunc(text, isSpaceOrInvisible), ""))
 	if strings.HasPrefix(joined, "ey") && strings.Count(joined, ".") == 2 &&
 		!strings.ContainsFunc(joined, func(r rune) bool { return !isTokenChar(r) }) {
 		return joined, false // a JWT and nothing else

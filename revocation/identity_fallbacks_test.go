@@ -91,7 +91,7 @@ func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 func TestLateFallbacksKeepRevocationByTimesInForce(t *testing.T) {
 	// Store the match that the earlier release wrote.
 	table, c := newTable(t, oneDomainPolicy), datedClaims(t, `"userID":1`)
-	applyRequest(t, table, Request{Match: Match{claims: []claim{{tokenMaybe, c.packedTimes}}}}, t0)
+	applyRequest(t, table, Request{Match: Match{claims: []claim{{tokenAmbiguousTimes, c.packedTimes}}}}, t0)
 
 	// CauseText says that only the raw token could tell whether this is the revoked one.
 	if v := table.Check(c, t0); v.Cause != CauseText {

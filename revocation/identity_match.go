@@ -192,7 +192,7 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 
 	// Without jti, match the token by its times and its user, or else by its times and its session. If it has neither,
 	// match it by its times alone (tokenAmbiguousTimes), which makes checks Unknown rather than Revoked.
-	claims := map[string]Value{tokenMaybe: *c.timesValue()}
+	claims := map[string]Value{tokenAmbiguousTimes: *c.timesValue()}
 	for _, place := range []int{placeSession, placeUser} {
 		if v := c.known[place]; v.isID() {
 			claims = map[string]Value{knownClaims[place]: v, tokenTimes: *c.timesValue()}
@@ -210,7 +210,7 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 // KnownIssuer returns the name under which the policy knows an issuer: the name as written, or that name with a
 // trailing slash added or removed. ok is false if the issuer is unknown.
 func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
-	if len(p.byName) == 0 {
+	if len(p.settingsByName) == 0 {
 		return written, false
 	}
 	if _, ok := p.listedName(written); ok {
@@ -266,7 +266,7 @@ func (p *Policy) correctIssuer(m Match) (Match, []Note, error) {
 
 // OneSession reports whether m names a session id, and so is limited to one session.
 func (p *Policy) OneSession(m Match) bool {
-	return slices.ContainsFunc(m.claims, func(c claim) bool { return p.namesSession(m, c.name) })
+	return slices.ContainsFunc(m.claims, func(c claim) bool { return p.isSessionIDClaim(m, c.name) })
 }
 
 // Single reports whether m is limited to a single user, session or token. Other matches can revoke the tokens of many
@@ -298,7 +298,7 @@ func namesUserSessionOrToken(settings []*Settings, name string) bool {
 		place = knownIndex(name)
 	}
 
-	single := namesToken(name) || place == placeUser || place == placeSession
+	single := isTokenIDClaim(name) || place == placeUser || place == placeSession
 	for _, s := range settings {
 		if name == s.ClientClaim || name == s.TenantClaim {
 			return false

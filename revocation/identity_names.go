@@ -9,7 +9,7 @@ import (
 
 // placeOfAliasClaim reports whether the named claim is another name for the user, session, client or tenant, and for
 // which: it returns placeUser for user_id or upn, for example. ok is false for the canonical names, such as sub.
-func canonicalPlaceFor(name string) (place int, ok bool) {
+func placeOfAliasClaim(name string) (place int, ok bool) {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place, true
 	}
@@ -21,7 +21,7 @@ var otherUserClaims = []string{"preferred_username", "upn", "oid"}
 
 // namesUserClientOrTenant reports whether the named claim holds the id of a user, client or tenant, by default or in
 // the settings of any issuer. It is also true for the fallback claims of the session.
-func (p *Policy) namesSomebody(name string) bool {
+func (p *Policy) namesUserClientOrTenant(name string) bool {
 	if _, rank := fallbackFor(name); rank != 0 || name == "sub" || name == "client_id" || name == "tenant_id" {
 		return true
 	}
@@ -32,7 +32,7 @@ func (p *Policy) namesSomebody(name string) bool {
 	if configuredIn(&p.Default) {
 		return true
 	}
-	for _, s := range p.byName {
+	for _, s := range p.settingsByName {
 		if configuredIn(s) {
 			return true
 		}

@@ -14,7 +14,7 @@ const (
 	tokenTimes = "token.times"
 	// tokenAmbiguousTimes has the same value as tokenTimes, but is for tokens with neither a user nor a session. Times
 	// alone can also match somebody else's token, so a matching record makes the verdict Unknown instead of Revoked.
-	tokenMaybe = "token.maybe"
+	tokenAmbiguousTimes = "token.maybe"
 	// tokenNoKID is true for a check that does not know the key id of its token.
 	tokenNoKID = "token.nokid"
 	// tokenNoUser is true for a check that has neither sub nor a fallback for it.
@@ -22,7 +22,7 @@ const (
 	// tokenGivenInput says how much the caller of a check has passed in place of the raw token: only ids, some claims,
 	// or claims with a user and exp. A logout uses it to match a jti that other tokens may share only in checks that
 	// have nothing better to compare. A check of a raw token lacks this claim.
-	tokenGiven = "token.given"
+	tokenGivenInput = "token.given"
 )
 
 // tokenFamily is the reserved claim that names a family of refresh tokens by their session id. The family's newest
@@ -31,7 +31,7 @@ const tokenFamily = "token.family"
 
 // hasAmbiguousClaim reports whether a match with these claim names can also match tokens that it was not meant for.
 func hasAmbiguousClaim(names []string) bool {
-	return slices.Contains(names, tokenMaybe) || slices.Contains(names, tokenNoKID)
+	return slices.Contains(names, tokenAmbiguousTimes) || slices.Contains(names, tokenNoKID)
 }
 
 // knownValue returns the value of a well-known claim, c.known[place]. If that is missing, it returns the default or
@@ -55,13 +55,13 @@ func (c *Claims) impliedValue(place int8) *Value {
 	case placeIssuer:
 		return &noIssuerValue
 	case placeTimes:
-		if !c.hasExactID() {
+		if !c.hasJTIOrHash() {
 			return c.timesValue()
 		}
-	case placeMaybe:
+	case placeAmbiguousTimes:
 		// An id from a late fallback claim does not count here. Earlier releases do not know that claim, so they may
 		// have revoked this token as one without a user or session.
-		if !c.hasExactID() && !c.hasEarlyID(placeUser) && !c.hasEarlyID(placeSession) {
+		if !c.hasJTIOrHash() && !c.hasIDAllReleasesFind(placeUser) && !c.hasIDAllReleasesFind(placeSession) {
 			return c.timesValue()
 		}
 	case placeNoKID:
@@ -72,9 +72,9 @@ func (c *Claims) impliedValue(place int8) *Value {
 		if c.known[placeUser].isMissingOrEmpty() {
 			return &noUserValue
 		}
-	case placeGiven:
+	case placeGivenInput:
 		if c.known[placeSHA256].kind == KindMissing {
-			return c.givenValue()
+			return c.givenInputValue()
 		}
 	}
 	return &missingValue
@@ -88,14 +88,14 @@ var (
 )
 
 // hasJTIOrHash reports whether the claims identify the token exactly: by jti, or by token.sha256.
-func (c *Claims) hasExactID() bool {
+func (c *Claims) hasJTIOrHash() bool {
 	return c.known[placeJTI].isID() || c.known[placeSHA256].kind != KindMissing
 }
 
 // The values of the reserved claim tokenGivenInput. They say what the caller of a check has passed in place of the raw
 // token.
 var (
-	givenIDs        = String("ids")    // a lookup by jti or session id
+	givenOnlyIDs    = String("ids")    // a lookup by jti or session id
 	givenSomeClaims = String("some")   // claims without a user or without exp
 	givenFullClaims = String("claims") // claims with a user and exp
 )
@@ -103,11 +103,11 @@ var (
 // SetLookup declares that c is not the claims of a real token, but was built to look up a token id or session id. Its
 // times are made up, so it also matches the revocations that a logout writes for checks by id alone. For revokd's own
 // packages only.
-func (c *Claims) SetLookup() { c.known[placeGiven] = givenIDs }
+func (c *Claims) SetLookup() { c.known[placeGivenInput] = givenOnlyIDs }
 
 // givenInputValue classifies a check that has the claims c but not the raw token, by how complete these claims are. The
 // result is the value of the reserved claim tokenGivenInput.
-func (c *Claims) givenValue() *Value {
+func (c *Claims) givenInputValue() *Value {
 	hasUser := !c.known[placeUser].isMissingOrEmpty()
 	isNotTime := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
 	switch {
@@ -116,13 +116,13 @@ func (c *Claims) givenValue() *Value {
 	case hasUser, !c.known[placeClient].isMissingOrEmpty(), slices.ContainsFunc(c.others, isNotTime):
 		return &givenSomeClaims
 	}
-	return &givenIDs
+	return &givenOnlyIDs
 }
 
 // The value of tokenTimes has the token's lifetime, in seconds, in its low bits.
 const (
-	lifetimeBits    = 26                  // the number of these bits, enough for two years
-	endlessLifetime = 1<<lifetimeBits - 1 // the lifetime of a token whose exp is missing or too far ahead
+	packedLifetimeBits = 26                        // the number of these bits, enough for two years
+	endlessLifetime    = 1<<packedLifetimeBits - 1 // the lifetime of a token whose exp is missing or too far ahead
 )
 
 // noTimesValue is the value of tokenTimes for a token with neither iat nor exp.
@@ -149,5 +149,5 @@ func (c *Claims) updatePackedTimes() {
 	case !c.hasExp:
 		to = from + endlessLifetime
 	}
-	c.packedTimes = Int(from<<lifetimeBits | min(max(to-from, 0), endlessLifetime))
+	c.packedTimes = Int(from<<packedLifetimeBits | min(max(to-from, 0), endlessLifetime))
 }

@@ -63,7 +63,7 @@ var nonUserClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope
 // own packages only.
 func (c *Claims) OnlyUser(id string) bool {
 	for _, o := range c.others {
-		place, hasRole := canonicalPlaceFor(o.name)
+		place, hasRole := placeOfAliasClaim(o.name)
 		notUser := hasRole && place != placeUser || o.value.kind == KindBool ||
 			slices.Contains(nonUserClaims, o.name)
 		if !notUser && c.idText(o.value) != id {

@@ -95,11 +95,11 @@ func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 
 // slotCollector collects the cache invalidation buckets ([Slot]) of one token and its actors.
 type slotCollector struct {
-	snapshot *snapshot
-	changes  *Changes
-	now      uint32 // Unix seconds
-	hashes   int    // how many hashes were computed so far; limited by MaxSlots
-	slots    []Slot // unsorted, and may have duplicates
+	snapshot  *snapshot
+	changes   *Changes
+	now       uint32 // Unix seconds
+	hashCount int    // how many hashes were computed so far; limited by MaxSlots
+	slots     []Slot // unsorted, and may have duplicates
 }
 
 // addToken adds the slots of a token or an actor for every shape that has ever had a record. It returns false if the
@@ -110,7 +110,7 @@ type slotCollector struct {
 func (l *slotCollector) addToken(c *Claims) bool {
 	var lastNames []string // shapes with the same names are adjacent, and have the same slots
 	for _, s := range l.snapshot.shapes {
-		if s.Keep || len(s.classes) == 0 || c.enclosingToken() != nil && !c.canMatchActor(s.names) {
+		if s.Keep || len(s.classes) == 0 || c.enclosingToken() != nil && !c.needsActorLookup(s.names) {
 			continue
 		}
 		if !slices.Equal(lastNames, s.Names) && !l.addShape(s, c) {
@@ -149,8 +149,8 @@ func (l *slotCollector) addShape(s *shape, c *Claims) bool {
 				return false
 			}
 
-			l.hashes++
-			if l.hashes > MaxSlots {
+			l.hashCount++
+			if l.hashCount > MaxSlots {
 				return false
 			}
 			n = elems

@@ -30,8 +30,8 @@ const (
 // either a verdict reflects a change, or the change is logged after the verdict's position. For revokd's own packages
 // only.
 type Changes struct {
-	run    string // random id that tells this log from those of other tables and processes
-	secret uint64 // mixed into every slot, so that a slot does not reveal a fingerprint
+	runID      string // random id that tells this log from those of other tables and processes
+	slotSecret uint64 // mixed into every slot, so that a slot does not reveal a fingerprint
 
 	mu       sync.Mutex
 	position uint64           // how many changes have been logged
@@ -44,7 +44,7 @@ type Changes struct {
 func NewChanges() *Changes {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails
-	return &Changes{run: hex.EncodeToString(b[:8]), secret: binary.BigEndian.Uint64(b[8:])}
+	return &Changes{runID: hex.EncodeToString(b[:8]), slotSecret: binary.BigEndian.Uint64(b[8:])}
 }
 
 // Changes returns the table's invalidation log. The table starts logging with the first call. For revokd's own packages
@@ -57,11 +57,11 @@ func (t *Table) Changes() *Changes {
 }
 
 // Run returns the random id of the log. The positions and slots of one log mean nothing in another.
-func (c *Changes) Run() string { return c.run }
+func (c *Changes) Run() string { return c.runID }
 
 // slot returns the [Slot] for the low half of the hash of a match. A record and its parts derive from the same hash,
 // and so share a slot.
-func (c *Changes) slot(low uint64) Slot { return max(1, Slot(mix(low^c.secret)>>(64-SlotBits))) }
+func (c *Changes) slot(low uint64) Slot { return max(1, Slot(mix(low^c.slotSecret)>>(64-SlotBits))) }
 
 // add logs a change to s, and wakes the readers that wait for one.
 func (c *Changes) add(s Slot) {
@@ -89,7 +89,7 @@ func (c *Changes) add(s Slot) {
 func (c *Changes) Since(run string, position uint64) (current uint64, changed []Slot) {
 	c.mu.Lock()
 	current, c.lastRead = c.position, c.position
-	lost := run != c.run || position > current || current-position > MaxChanges
+	lost := run != c.runID || position > current || current-position > MaxChanges
 	if !lost && position < current {
 		changed = make([]Slot, current-position)
 		for i := range changed {
@@ -110,7 +110,7 @@ func (c *Changes) Since(run string, position uint64) (current uint64, changed []
 func (c *Changes) Next(run string, position uint64) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if run != c.run || position != c.position {
+	if run != c.runID || position != c.position {
 		return nil
 	}
 	if c.wake == nil {

@@ -20,11 +20,11 @@ func NewMatch(values map[string]Value) (Match, error) {
 	if len(values) > MaxMatchClaims {
 		return Match{}, &FieldError{Field: "match", Kind: "too_large", ValueKind: "object", Limit: "at most 4 claims"}
 	}
-	return newMatch(values)
+	return newMatchOfAnySize(values)
 }
 
 // newMatchOfAnySize is [NewMatch] without the limit on the number of claims.
-func newMatch(values map[string]Value) (Match, error) {
+func newMatchOfAnySize(values map[string]Value) (Match, error) {
 	m := Match{claims: make([]claim, 0, len(values))}
 	for name, v := range values {
 		canonical, err := canonicalNameForWrite(name)
@@ -219,7 +219,7 @@ func (m *Match) UnmarshalJSON(b []byte) error {
 	}
 	values := make(map[string]Value, len(keys))
 	for key, raw := range keys {
-		v := claims.Lookup(topLevelName(key))
+		v := claims.Lookup(topLevelClaimName(key))
 		if string(raw) == "null" {
 			v = Value{kind: KindUnusable} // null cannot be matched, so NewMatch refuses it
 		}

@@ -5,7 +5,7 @@ package revocation
 // exemptions. A token is exempt only if every cutoff since its issue has an exemption for it.
 
 // appendCutoffParts appends the parts that remember a cutoff and its list of exemptions.
-func (r *partReader) appendCutoff(list []Revocation, cutoff *Revocation, exemptions []Revocation) []Revocation {
+func (r *partReader) appendCutoffParts(list []Revocation, cutoff *Revocation, exemptions []Revocation) []Revocation {
 	var listID uint64 // 0 stands for the empty list
 	if len(exemptions) > 0 {
 		matches := make([]Match, len(exemptions))
@@ -60,26 +60,26 @@ func (r *partReader) hasStoredExemption(exemptions []Revocation, cutoff int64) b
 // If an earlier cutoff does not exempt it, isExempt sets r.Value to that cutoff. sure is false if a partial table could
 // not confirm a needed record ([Doubtful]); exempt may then be wrong.
 func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
-	exempt, sure = p.isExemptFromLatest(q, r.Value)
+	exempt, sure = p.isExemptFromLatestCutoff(q, r.Value)
 	if !exempt && sure || p.snapshot.partShape == nil {
 		return exempt, sure
 	}
 
 	// Every other cutoff since the token's issue must exempt it too.
 	reader := partReader{check: p}
-	for it := iterateTrie(p.parents(q)[q.step.keySlot], pathCutoffs, p.issued+1); ; {
+	for it := iterateTrie(p.parents(q)[q.step.keySlot], pathCutoffs, p.issuedAt+1); ; {
 		listID, cutoff, ok := it.next(&reader)
 		if !ok {
 			break
 		}
-		if !p.isInExemptionList(&reader, q, listID, cutoff) && !reader.uncertain && !reader.exhausted() {
+		if !p.isInExemptionList(&reader, q, listID, cutoff) && !reader.uncertain && !reader.overLookupLimit() {
 			r.Value = cutoff
 			return false, true
 		}
 	}
 
-	if reader.exhausted() && !reader.uncertain {
-		p.cause = CauseProbes
+	if reader.overLookupLimit() && !reader.uncertain {
+		p.unknownCause = CauseProbes
 	}
 	return exempt, sure && !reader.uncertain
 }
@@ -87,7 +87,7 @@ func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
 // isExemptFromLatestCutoff reports whether the token has an exemption from the latest cutoff, threshold. The exemption
 // must belong to the same shape and values, and its own cutoff must not be lower. If sure is false, there may be an
 // exemption that a partial table could not confirm ([Doubtful]).
-func (p *Pending) isExemptFromLatest(q *probe, threshold int64) (exempt, sure bool) {
+func (p *Pending) isExemptFromLatestCutoff(q *probe, threshold int64) (exempt, sure bool) {
 	sure = true
 	for _, exemptionShape := range q.step.shape.exemptionShapes {
 		for i := range exemptionShape.classes { // one for each fingerprint key

@@ -30,7 +30,7 @@ func (r Rule) DeniesID() bool { return r.Shape != nil && isReopenable(r.Shape, r
 // signing keys, and rules that pin one token by its hash or its times.
 func isReopenable(s *Shape, c Class) bool {
 	return c == ClassDeny && !withdrawable(s, c) && !slices.ContainsFunc(s.Names, func(name string) bool {
-		return name != "jti" && namesToken(name) || name == IAT || name == "exp"
+		return name != "jti" && isTokenIDClaim(name) || name == IAT || name == "exp"
 	})
 }
 
@@ -43,7 +43,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	l := p.rejectedLoginOf(r, plan.Main())
 
 	// The cutoff that replaces the denies is at the current time, and must still revoke the token of the request.
-	cutoff := wall + p.skew(r.Match).Milliseconds()
+	cutoff := wall + p.maxSkew(r.Match).Milliseconds()
 	issued := l.settings.issuedAt(l.claims)
 	if issued > max(cutoff, wall+MaxAhead.Milliseconds()) {
 		return &FieldError{Field: "token", Kind: "not_allowed", Limit: "one with an iat in the past, " +
@@ -64,7 +64,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 
 		// If the request lacks a claim of this shape, such as the tenant, its rules cannot be looked up. Refuse the
 		// request if one of them may still reject the login.
-		matches, lacking := l.matches(s)
+		matches, lacking := l.matchesForShape(s)
 		if lacking != nil && r.Token == nil && l.hasAllIDsOf(s, lacking) &&
 			!t.RulesOut(claimsFromMatches(matches[0]), s.Names, s.classes[i].class, now) {
 			return &FieldError{Field: "match." + lacking[0], Kind: "missing", Limit: "this id may be denied together " +
@@ -78,7 +78,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 			parts = reader.appendReopening(parts, &rule, cutoff)
 			rules = append(rules, rule)
 			if l.undated {
-				parts = append(parts, rule.partAt(pathUndated, rule.Value, false))
+				parts = append(parts, rule.partAt(pathUndatedAdmitted, rule.Value, false))
 			}
 			shapes = append(shapes, describeShape(&s.Shape))
 		}
@@ -120,17 +120,17 @@ func (r *partReader) rulesToReopen(matches []Match, shape Shape, class Class, un
 	for _, m := range matches {
 		for _, m := range r.check.snapshot.policy.equivalentMatches(nil, m) {
 			for _, of := range r.check.snapshot.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
-				rec, found := r.check.table.Get(of.base.xor(shape.Tweak(class)), int64(r.check.now)*1000)
+				rec, found := r.check.table.Get(of.matchHash.xor(shape.Tweak(class)), int64(r.check.now)*1000)
 				_, isWithdrawn := r.reopenedCutoff(of, rec.ExpiresAt)
 				isWithdrawn = isWithdrawn && (!undated || r.admitsUndated(of, &rec))
 
 				// List each record once. A withdrawal counts only if the record has flagReopened, since checks ignore
 				// it otherwise.
-				listed := slices.ContainsFunc(list, func(o Revocation) bool { return o.stored.base == of.base })
+				listed := slices.ContainsFunc(list, func(o Revocation) bool { return o.stored.base == of.matchHash })
 				if found && !listed && (!isWithdrawn || rec.Flags&flagReopened == 0) {
 					list = append(list, Revocation{
 						Match: m, Shape: shape, Class: class, Value: rec.Value, ExpiresAt: rec.ExpiresAt,
-						Reason: rec.Reason, stored: &storedRef{of.base, rec.Flags | flagReopened},
+						Reason: rec.Reason, stored: &storedRecordRef{of.matchHash, rec.Flags | flagReopened},
 					})
 				}
 			}
@@ -152,7 +152,7 @@ func (r *partReader) appendReopening(list []Revocation, rule *Revocation, cutoff
 		entry.stored = nil
 		of := r.check.snapshot.parents(entry)[key&1]
 		if time, expires := r.read(of, pathStamps.to(0)); time != noPart {
-			entry.stored = &storedRef{of.base, uint16(key)}
+			entry.stored = &storedRecordRef{of.matchHash, uint16(key)}
 			entry.ExpiresAt = expires
 			list = append(list, entry.partAt(pathReopened, cutoff, false))
 		}
@@ -179,10 +179,10 @@ func (p *Pending) evaluateReopened(r *Record, holding Holding, q *probe) lookupR
 	reader := partReader{check: p}
 	cutoff, ok := reader.reopenedCutoff(p.parents(q)[q.step.keySlot], r.ExpiresAt)
 	switch {
-	case reader.uncertain, ok && p.issued >= cutoff && holding == Doubtful:
+	case reader.uncertain, ok && p.issuedAt >= cutoff && holding == Doubtful:
 		p.undecided = true
 		return mayRevoke
-	case ok && p.issued >= cutoff:
+	case ok && p.issuedAt >= cutoff:
 		return withdrawn
 	case ok:
 		r.Class, r.Value = ClassIssuedBefore, cutoff
@@ -199,7 +199,7 @@ func (r *partReader) reopenedCutoff(of parent, expires uint32) (cutoff int64, ok
 
 // admitsUndated reports whether rec has been withdrawn for undated tokens, and not been written again.
 func (r *partReader) admitsUndated(of parent, rec *Record) bool {
-	withdrawnValue, withdrawnExpiry := r.read(of, pathUndated)
+	withdrawnValue, withdrawnExpiry := r.read(of, pathUndatedAdmitted)
 	return rec.Value <= withdrawnValue && rec.ExpiresAt <= withdrawnExpiry
 }
 

@@ -92,11 +92,11 @@ func (l *rejectedLogin) isSessionClaim(name string) bool {
 }
 
 // matchesForShape returns every combination of the login's values for the claims of s, and the claims that it lacks.
-func (l *rejectedLogin) matches(s *shape) (list []Match, lacking []string) {
+func (l *rejectedLogin) matchesForShape(s *shape) (list []Match, lacking []string) {
 	list = []Match{{}}
 	for i, name := range s.Names {
 		var longer []Match
-		for _, v := range slices.DeleteFunc(l.values(&s.names[i]), func(v Value) bool { return !v.isScalar() }) {
+		for _, v := range slices.DeleteFunc(l.claimValues(&s.names[i]), func(v Value) bool { return !v.isScalar() }) {
 			for _, m := range list {
 				longer = append(longer, m.merged(Match{claims: []claim{{name, v}}}))
 			}
@@ -112,17 +112,17 @@ func (l *rejectedLogin) matches(s *shape) (list []Match, lacking []string) {
 
 // claimValues returns all values of the claim n under which a rule for the login may be stored. Checks by token, by
 // claims and by id each look up different ones.
-func (l *rejectedLogin) values(n *claimName) []Value {
+func (l *rejectedLogin) claimValues(n *claimName) []Value {
 	c := l.claims
 	v := c.value(n)
 	switch place, rank := fallbackFor(n.name); {
-	case n.known == placeIssuer:
+	case n.place == placeIssuer:
 		return []Value{c.known[placeIssuer]}
-	case n.known == placeNoUser:
+	case n.place == placeNoUser:
 		return []Value{noUserValue}
-	case n.known == placeGiven:
-		return []Value{givenIDs, givenSomeClaims, givenFullClaims}
-	case n.known == placeTimes, n.known == placeMaybe:
+	case n.place == placeGivenInput:
+		return []Value{givenOnlyIDs, givenSomeClaims, givenFullClaims}
+	case n.place == placeTimes, n.place == placeAmbiguousTimes:
 		return []Value{*c.timesValue()}
 	case l.isSessionClaim(n.name) && l.rotationSession != "":
 		return []Value{*v, String(l.rotationSession)}

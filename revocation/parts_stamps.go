@@ -7,14 +7,14 @@ import "time"
 
 // appendStampParts appends the parts that record the time, stamp, of this write of a threshold or signing key deny, so
 // that a later withdrawal can lift exactly this write.
-func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int64) []Revocation {
+func (r *partReader) appendStampParts(list []Revocation, rule *Revocation, stamp int64) []Revocation {
 	of := r.check.snapshot.parents(rule)
 	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
-	if lifted := r.liftedAt(&of, 0); lifted != noPart {
+	if lifted := r.withdrawnAt(&of, 0); lifted != noPart {
 		list = append(list, rule.tombstone(r.check.table, 0, lifted, stamp))
 		// If an older release has written the rule since, only its later expiry shows that. This write would hide the
 		// sign, so give that write a timestamp too.
-		if earlier, ok := r.storedUnstamped(rule); ok {
+		if earlier, ok := r.storedByOlderRelease(rule); ok {
 			list = earlier.appendTrieEntry(list, pathStamps, earlier.trieNumber(), stamp)
 		}
 	}
@@ -25,7 +25,7 @@ func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int6
 // signing keys share that rule, so the parts record which key was revoked. Revocations that cannot be withdrawn, such
 // as cutoffs, get the number 0 in place of the key's.
 func (r *partReader) appendNoKIDParts(list []Revocation, rule *Revocation, req *Request, stamp int64) []Revocation {
-	if earlier, ok := r.storedUnstamped(rule); ok {
+	if earlier, ok := r.storedByOlderRelease(rule); ok {
 		list = earlier.appendTrieEntry(list, pathStamps, 0, stamp)
 	}
 	if req.IssuedBefore != 0 || req.Cutoff || len(req.Keep) > 0 {
@@ -56,7 +56,7 @@ func (r *partReader) latestStamps(rules []Revocation) (latest, lifted int64) {
 		if rule := &rules[i]; rule.withdrawable() && !rule.isNoKIDRule() {
 			of := r.check.snapshot.parents(rule)
 			latest = max(latest, r.latestInTrie(of[0], pathStamps), r.latestInTrie(of[1], pathStamps))
-			lifted = max(lifted, r.liftedAt(&of, 0))
+			lifted = max(lifted, r.withdrawnAt(&of, 0))
 		}
 	}
 	return latest, lifted
@@ -80,22 +80,22 @@ func signingKeyTrieNumber(m Match) uint64 {
 // tombstone returns the part that withdraws the writes of number before stamp. It lasts as long as any record of t can,
 // so that it outlives those writes.
 func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revocation {
-	p := r.partAt(pathLifted.to(number), stamp, false)
-	p.ExpiresAt = ceilSeconds(wall + ceiling(t.newRecordFlags()).Milliseconds())
+	p := r.partAt(pathWithdrawn.to(number), stamp, false)
+	p.ExpiresAt = ceilSeconds(wall + ceilingForFlags(t.newRecordFlags()).Milliseconds())
 	return p
 }
 
 // hasWriteByOlderRelease reports whether a release without parts has written rec, and no withdrawal has seen that
 // write. Such a write leaves no timestamp in pathStamps, and shows only in a later expiry. keySlot is where the key
 // ring has rec's fingerprint key.
-func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, keySlot uint8) bool {
-	until := r.stampedUntil(of, keySlot)
-	if until == 0 && r.liftedAt(of, 0) == 0 {
+func (r *partReader) hasWriteByOlderRelease(rec *Record, of *parents, keySlot uint8) bool {
+	until := r.latestKnownExpiry(of, keySlot)
+	if until == 0 && r.withdrawnAt(of, 0) == 0 {
 		// A tombstone with the time 0 comes from an older release (commit cbd89d5), which did not record the rule's
 		// expiry in pathExpiryAtWithdrawal. Estimate it: the withdrawal was made MaxCeiling before the tombstone
 		// expires, and a record written before then expires at most one token lifetime later.
-		_, first := r.read(of[0], pathLifted.to(0))
-		_, second := r.read(of[1], pathLifted.to(0))
+		_, first := r.read(of[0], pathWithdrawn.to(0))
+		_, second := r.read(of[1], pathWithdrawn.to(0))
 		until = max(first, second) -
 			uint32(max(0, MaxCeiling-r.check.snapshot.policy.shortestLifetime())/time.Second)
 	}
@@ -104,8 +104,8 @@ func (r *partReader) hasUnstampedWrite(rec *Record, of *parents, keySlot uint8) 
 
 // latestKnownExpiry returns the latest expiry of the record's known writes and withdrawals under the key in keySlot, or
 // 0.
-func (r *partReader) stampedUntil(of *parents, keySlot uint8) (until uint32) {
-	for digits := range uint64(maxDigits + 1) {
+func (r *partReader) latestKnownExpiry(of *parents, keySlot uint8) (until uint32) {
+	for digits := range uint64(maxTrieDigits + 1) {
 		_, expires := r.read(of[keySlot], pathStamps.to(digits))
 		until = max(until, expires)
 	}
@@ -118,11 +118,11 @@ func (r *partReader) stampedUntil(of *parents, keySlot uint8) (until uint32) {
 
 // storedByOlderRelease returns the stored record for rule, if a release without parts has written it and no withdrawal
 // has seen that write ([partReader.hasWriteByOlderRelease]).
-func (r *partReader) storedUnstamped(rule *Revocation) (earlier Revocation, ok bool) {
+func (r *partReader) storedByOlderRelease(rule *Revocation) (earlier Revocation, ok bool) {
 	t := r.check.table
 	of := r.check.snapshot.parents(rule)
 	rec, ok := t.Get(t.Record(*rule).Fingerprint, int64(r.check.now)*1000)
-	if !ok || !r.hasUnstampedWrite(&rec, &of, rec.KeyNumber()&1) {
+	if !ok || !r.hasWriteByOlderRelease(&rec, &of, rec.KeyNumber()&1) {
 		return earlier, false
 	}
 

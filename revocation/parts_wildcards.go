@@ -127,8 +127,8 @@ func (r *partReader) appendScopeEntry(list []Revocation, rev *Revocation, mask u
 
 	switch {
 	case rev.Class == ClassBlock:
-		stamp = max(wall, stamp+1, r.liftedAt(&of, id))
-		list = append(list, entry.partAt(pathBlock.to(id).to(uint64(stamp)), stamp, false))
+		stamp = max(wall, stamp+1, r.withdrawnAt(&of, id))
+		list = append(list, entry.partAt(pathBlockExpiry.to(id).to(uint64(stamp)), stamp, false))
 		return entry.appendTrieEntry(list, pathStamps, id, stamp)
 	case stamp != noPart: // an unblock, and there is a block to lift
 		return append(list, entry.tombstone(r.check.table, id, stamp+1, wall))
@@ -142,9 +142,9 @@ func (r *partReader) hasBlockInForce(of *parents, keySlot uint8) bool {
 	for it := iterateTrie(of[keySlot], pathStamps, 0); ; {
 		id, stamp, ok := it.next(r)
 		if !ok {
-			return r.exhausted()
+			return r.overLookupLimit()
 		}
-		if stamp >= r.liftedAt(of, id) && r.timeAt(of[keySlot], pathBlock.to(id).to(uint64(stamp))) != noPart {
+		if stamp >= r.withdrawnAt(of, id) && r.timeAt(of[keySlot], pathBlockExpiry.to(id).to(uint64(stamp))) != noPart {
 			return true
 		}
 	}
@@ -153,8 +153,8 @@ func (r *partReader) hasBlockInForce(of *parents, keySlot uint8) bool {
 // handleUncomparableClaim handles the lookup s if the token has a claim that cannot be hashed, such as an object. If
 // the wildcard index shows that no record matches the token's other claims, it does nothing. Otherwise it sets p.cause
 // to CauseClaim, so that [Pending.reread] repeats the check with the values that the claim may stand for.
-func (p *Pending) noteUncomparable(s *step) {
-	if p.cause == CauseClaim {
+func (p *Pending) handleUncomparableClaim(s *step) {
+	if p.unknownCause == CauseClaim {
 		return
 	}
 
@@ -173,13 +173,13 @@ func (p *Pending) noteUncomparable(s *step) {
 	e := s.shape.findClass(s.class, s.keySlot)
 	if wildcards&^s.shape.wildcardMask != 0 || bits.OnesCount(wildcards) == len(values) ||
 		e.unindexedUntil.Load() >= p.now {
-		p.cause = CauseClaim
+		p.unknownCause = CauseClaim
 		return
 	}
 
 	reader := partReader{check: p}
 	if reader.timeAt(parent{s.shape.statesAfterNames[s.keySlot].hash(values), s.tweak.Hi}, pathWildcard) != noPart {
-		p.cause = CauseClaim
+		p.unknownCause = CauseClaim
 		p.undecided = p.undecided || reader.uncertain
 	}
 }
@@ -207,7 +207,7 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 		values := s.shape.values(c, 0, &buf)
 		known, wildcards := 0, 0
 		for j, value := range values {
-			switch iss := s.shape.names[j].known == placeIssuer; {
+			switch iss := s.shape.names[j].place == placeIssuer; {
 			case !value.isScalar(), iss && c.known[placeIssuer].kind == KindMissing:
 				values[j] = &missingValue
 				wildcards++

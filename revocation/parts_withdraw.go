@@ -36,7 +36,7 @@ func (r *Revocation) withdrawable() bool { return withdrawable(&r.Shape, r.Class
 // and a deny that names a signing key without naming a single token.
 func withdrawable(s *Shape, c Class) bool {
 	return c == ClassBelow ||
-		c == ClassDeny && slices.Contains(s.Names, HeaderKID) && !slices.ContainsFunc(s.Names, namesToken)
+		c == ClassDeny && slices.Contains(s.Names, HeaderKID) && !slices.ContainsFunc(s.Names, isTokenIDClaim)
 }
 
 // planWithdrawal turns the plan of a revocation into that of its withdrawal. The plan repeats the stored records
@@ -87,10 +87,10 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			rule.Value = inForce[0]
 			thresholds = append(append(thresholds, inForce...), stamped...)
 			for _, threshold := range stamped {
-				parts = append(parts, rule.partAt(pathLifted.to(uint64(threshold)), stamp, false))
+				parts = append(parts, rule.partAt(pathWithdrawn.to(uint64(threshold)), stamp, false))
 			}
 			of := reader.check.snapshot.parents(&rule)
-			if reader.stampedUntil(&of, t.Record(rule).KeyNumber()&1) < rule.ExpiresAt {
+			if reader.latestKnownExpiry(&of, t.Record(rule).KeyNumber()&1) < rule.ExpiresAt {
 				parts = append(parts, rule.partAt(pathExpiryAtWithdrawal, stamp, false))
 			}
 			parts = reader.appendIndexEntries(parts, &rule, Match{}, wall)
@@ -107,7 +107,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 		thresholds = slices.DeleteFunc(thresholds, func(n int64) bool { return n <= r.Below.Value })
 	}
 	switch {
-	case reader.exhausted():
+	case reader.overLookupLimit():
 		return &FieldError{Field: "below", Kind: "too_large", Limit: "some dozen thresholds: state a larger one first"}
 	case len(thresholds) == 0:
 		return ErrNoRule
@@ -150,7 +150,7 @@ func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamp
 			if !ok || int64(number) <= above {
 				break
 			}
-			if time >= r.liftedAt(&of, number) {
+			if time >= r.withdrawnAt(&of, number) {
 				stamped = append(stamped, int64(number))
 			}
 		}
@@ -172,7 +172,7 @@ func (r *partReader) noKIDRuleRemains(parts []Revocation) bool {
 
 		of := r.check.snapshot.parents(tombstone)
 		rule := Revocation{Match: tombstone.Match, Shape: tombstone.part.parentShape, Class: tombstone.part.parentClass}
-		if _, ok := r.storedUnstamped(&rule); ok {
+		if _, ok := r.storedByOlderRelease(&rule); ok {
 			return true
 		}
 
@@ -183,7 +183,7 @@ func (r *partReader) noKIDRuleRemains(parts []Revocation) bool {
 				if !ok {
 					break
 				}
-				if pathLifted.to(number) != tombstone.part.path && time >= r.liftedAt(&of, number) {
+				if pathWithdrawn.to(number) != tombstone.part.path && time >= r.withdrawnAt(&of, number) {
 					return true
 				}
 			}
@@ -248,7 +248,7 @@ func (r *partReader) addWithdrawableNotes(plan *Plan) {
 // threshold that the token reaches. If sure is false, the result may be wrong.
 func (p *Pending) isWithdrawn(r *Record, q *probe) (accepted, sure bool) {
 	s := q.step.shape
-	undated := p.issued == unknownTime && r.Flags&flagReopened != 0
+	undated := p.issuedAt == unknownTime && r.Flags&flagReopened != 0
 	if p.snapshot.partShape == nil || !s.denyMayNotRevoke && r.Class != ClassBelow && !undated {
 		return false, true
 	}
@@ -259,17 +259,17 @@ func (p *Pending) isWithdrawn(r *Record, q *probe) (accepted, sure bool) {
 	case undated:
 		accepted = reader.admitsUndated(of[q.step.keySlot], r)
 	case isNoKIDRule(&s.Shape, r.Class):
-		accepted = reader.allLifted(&of, q.step.keySlot) && !reader.hasUnstampedWrite(r, &of, q.step.keySlot)
+		accepted = reader.allWithdrawn(&of, q.step.keySlot) && !reader.hasWriteByOlderRelease(r, &of, q.step.keySlot)
 	case withdrawable(&s.Shape, r.Class):
-		accepted = !reader.inForce(r, &of, q.step.keySlot) || effect(r, s, p.claims, p.issued, p.now) != revokes
+		accepted = !reader.inForce(r, &of, q.step.keySlot) || ruleEffect(r, s, p.claims, p.issuedAt, p.now) != revokes
 	}
-	return accepted, !reader.uncertain && !reader.exhausted()
+	return accepted, !reader.uncertain && !reader.overLookupLimit()
 }
 
 // inForce reports whether anything of rec, stored under the key in keySlot, is left after withdrawals. For a threshold
 // it lowers rec.Value to the largest one that was not withdrawn.
 func (r *partReader) inForce(rec *Record, of *parents, keySlot uint8) bool {
-	if r.liftedAt(of, 0) == noPart || r.hasUnstampedWrite(rec, of, keySlot) && !r.uncertain {
+	if r.withdrawnAt(of, 0) == noPart || r.hasWriteByOlderRelease(rec, of, keySlot) && !r.uncertain {
 		return true
 	}
 
@@ -279,7 +279,7 @@ func (r *partReader) inForce(rec *Record, of *parents, keySlot uint8) bool {
 		switch {
 		case !ok:
 			return false
-		case time < r.liftedAt(of, number): // withdrawn
+		case time < r.withdrawnAt(of, number): // withdrawn
 		case r.uncertain: // keep walking, so that a client can fetch all needed records in one round
 		case rec.Class == ClassBelow:
 			rec.Value = min(rec.Value, int64(number))

@@ -18,20 +18,20 @@ const (
 type Sample struct {
 	keyedState sip // initial SipHash state, with the Sample's own random key
 
-	mu     sync.Mutex
-	checks []sampledCheck // a ring buffer once it is full
-	next   int            // the index in checks that the next check is written to
+	mu             sync.Mutex
+	checks         []sampledCheck // a ring buffer once it is full
+	nextWriteIndex int            // the index in checks that the next check is written to
 }
 
 // sampledCheck is one remembered check, with its claims as hashes.
 type sampledCheck struct {
-	checkedAt  int64                    // time of the check, in Unix milliseconds
-	issued     int64                    // the token's time of issue in Unix milliseconds, or unknownTime
-	status     Status                   // the verdict of the check
-	truncated  bool                     // the token had more than maxSampledClaims claims, and the rest were dropped
-	claimCount uint8                    // how many elements of nameHashes and valueHashes are in use
-	names      [maxSampledClaims]uint32 // the hash of each claim's name
-	values     [maxSampledClaims]uint64 // the hash of each claim's name and value together
+	checkedAt   int64                    // time of the check, in Unix milliseconds
+	issued      int64                    // the token's time of issue in Unix milliseconds, or unknownTime
+	status      Status                   // the verdict of the check
+	truncated   bool                     // the token had more than maxSampledClaims claims, and the rest were dropped
+	claimCount  uint8                    // how many elements of nameHashes and valueHashes are in use
+	nameHashes  [maxSampledClaims]uint32 // the hash of each claim's name
+	valueHashes [maxSampledClaims]uint64 // the hash of each claim's name and value together
 }
 
 // NewSample returns a Sample that keeps the given number of checks. For revokd's own packages only.
@@ -56,10 +56,10 @@ func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
 	if len(s.checks) < cap(s.checks) {
 		s.checks = s.checks[:len(s.checks)+1]
 	}
-	r := &s.checks[s.next]
-	s.next++
-	if s.next == cap(s.checks) {
-		s.next = 0
+	r := &s.checks[s.nextWriteIndex]
+	s.nextWriteIndex++
+	if s.nextWriteIndex == cap(s.checks) {
+		s.nextWriteIndex = 0
 	}
 
 	r.checkedAt = now
@@ -101,7 +101,7 @@ func (s *Sample) addClaim(r *sampledCheck, c *Claims, name string, v *Value) {
 			r.truncated = true
 			return
 		}
-		r.names[r.claimCount], r.values[r.claimCount] = s.hashName(name), s.hashClaim(name, v)
+		r.nameHashes[r.claimCount], r.valueHashes[r.claimCount] = s.hashName(name), s.hashClaim(name, v)
 		r.claimCount++
 	}
 }
@@ -174,10 +174,10 @@ func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 // sampleRule is a revocation whose claims and exemptions are hashed like the claims in a [Sample].
 type sampleRule struct {
 	Revocation
-	claims       []claimHash   // the claims of the match
-	exemptions   [][]claimHash // the claims of each exemption
-	comparedName uint32        // hash of the name of the claim that the rule compares
-	ambiguous    bool          // the match can fit somebody else's token too, so it decides nothing
+	claims           []claimHash   // the claims of the match
+	exemptions       [][]claimHash // the claims of each exemption
+	comparedNameHash uint32        // hash of the name of the claim that the rule compares
+	ambiguous        bool          // the match can fit somebody else's token too, so it decides nothing
 }
 
 // sampleRules returns the revocations of a plan that can revoke a token, each with its exemptions.
@@ -216,7 +216,7 @@ func (rule *sampleRule) wouldRevoke(check *sampledCheck) (matches, decided bool)
 	case rule.Class == ClassBelow:
 		// A hash cannot be compared with a threshold. Only a token without the claim is known to be revoked.
 		decided = decided && !check.truncated &&
-			!slices.Contains(check.names[:check.claimCount], rule.comparedName)
+			!slices.Contains(check.nameHashes[:check.claimCount], rule.comparedNameHash)
 	}
 
 	for _, exemption := range rule.exemptions {
@@ -252,10 +252,10 @@ func (check *sampledCheck) hasClaims(rule []claimHash) (matches, decided bool) {
 	matches, decided = true, true
 	for _, want := range rule {
 		switch {
-		case slices.Contains(check.values[:check.claimCount], want.value):
-		case check.truncated || slices.Contains(check.values[:check.claimCount], want.unusable):
+		case slices.Contains(check.valueHashes[:check.claimCount], want.value):
+		case check.truncated || slices.Contains(check.valueHashes[:check.claimCount], want.unusable):
 			matches, decided = false, false
-		case slices.Contains(check.names[:check.claimCount], want.name):
+		case slices.Contains(check.nameHashes[:check.claimCount], want.name):
 			matches = false // keep looking: another claim may still make the result undecided
 		default:
 			return false, true // a token without the claim cannot match

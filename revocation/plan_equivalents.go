@@ -9,7 +9,7 @@ func (p *Policy) equivalentMatches(list []Match, m Match) []Match {
 
 	// Each further form of a value adds a copy of all matches so far.
 	for i, c := range m.claims {
-		forms := equivalentForms(c.name, c.value, p.namesSomebody(c.name))
+		forms := equivalentForms(c.name, c.value, p.namesUserClientOrTenant(c.name))
 		for _, v := range forms {
 			if v == c.value {
 				continue
@@ -63,6 +63,6 @@ func (p *Policy) noKeyIDMatch(r Request) (Match, bool) {
 			values[c.name] = c.value
 		}
 	}
-	m, err := newMatch(values)
+	m, err := newMatchOfAnySize(values)
 	return m, err == nil
 }

@@ -22,7 +22,7 @@ func (t *Table) Passes(plan *Plan, now int64) {
 	}
 	// Some rules apply only to checks that supply incomplete claims, such as a bare jti. Declare these claims complete,
 	// as those of a real login are.
-	login.known[placeGiven] = givenFullClaims
+	login.known[placeGivenInput] = givenFullClaims
 	login.iat, login.hasIAT = plan.UsableAfter, true
 
 	// A match without an issuer applies to every issuer, and each may have rules of its own.

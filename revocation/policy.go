@@ -28,9 +28,9 @@ type Policy struct {
 	Unused bool
 
 	// Validate derives these fields from Issuers.
-	byName     map[string]*Settings // Issuers by pointer, because a check must not copy the settings
-	patterns   []string             // the patterns among Issuers, longest first
-	nameGroups [][]string           // each group has the names and patterns of one issuer; see [Policy.OtherNames]
+	settingsByName map[string]*Settings // Issuers by pointer, because a check must not copy the settings
+	issuerPatterns []string             // the patterns among Issuers, longest first
+	nameGroups     [][]string           // each group has the names and patterns of one issuer; see [Policy.OtherNames]
 }
 
 // Defaults of [Settings].
@@ -186,15 +186,15 @@ func (s Settings) withDefaults() Settings {
 
 // indexIssuers rebuilds p.settingsByName and p.issuerPatterns from p.Issuers.
 func (p *Policy) indexIssuers() {
-	p.byName = make(map[string]*Settings, len(p.Issuers))
-	p.patterns = nil
+	p.settingsByName = make(map[string]*Settings, len(p.Issuers))
+	p.issuerPatterns = nil
 	for iss, s := range p.Issuers {
-		p.byName[iss] = &s
+		p.settingsByName[iss] = &s
 		if strings.Contains(iss, "*") {
-			p.patterns = append(p.patterns, iss)
+			p.issuerPatterns = append(p.issuerPatterns, iss)
 		}
 	}
-	slices.SortFunc(p.patterns, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
+	slices.SortFunc(p.issuerPatterns, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
 }
 
 // Settings returns the settings that apply to an issuer.
@@ -208,12 +208,12 @@ func (p *Policy) Settings(issuer string) Settings {
 // settings is like [Policy.Settings], but avoids the copy, so the caller must not change the result. p must be
 // validated.
 func (p *Policy) settings(issuer string) *Settings {
-	if s := p.byName[issuer]; s != nil {
+	if s := p.settingsByName[issuer]; s != nil {
 		return s
 	}
-	for _, pattern := range p.patterns {
+	for _, pattern := range p.issuerPatterns {
 		if MatchIssuer(pattern, issuer) {
-			return p.byName[pattern]
+			return p.settingsByName[pattern]
 		}
 	}
 	return &p.Default
@@ -222,11 +222,11 @@ func (p *Policy) settings(issuer string) *Settings {
 // listedName returns the name or pattern under which an issuer is configured. It skips the entries that only remain for
 // the old tokens of a removed issuer ([Settings.Former]).
 func (p *Policy) listedName(issuer string) (name string, ok bool) {
-	if s := p.byName[issuer]; s != nil && !s.Former {
+	if s := p.settingsByName[issuer]; s != nil && !s.Former {
 		return issuer, true
 	}
-	for _, pattern := range p.patterns {
-		if !p.byName[pattern].Former && MatchIssuer(pattern, issuer) {
+	for _, pattern := range p.issuerPatterns {
+		if !p.settingsByName[pattern].Former && MatchIssuer(pattern, issuer) {
 			return pattern, true
 		}
 	}
@@ -274,13 +274,13 @@ func matchSegment(pattern, text string) bool {
 
 // isTokenIDClaim reports whether the claim with this name identifies a single token: jti, or one of the reserved claims
 // that are computed from the hash or the times of a token.
-func namesToken(name string) bool {
-	return name == "jti" || name == TokenSHA256 || name == tokenTimes || name == tokenMaybe
+func isTokenIDClaim(name string) bool {
+	return name == "jti" || name == TokenSHA256 || name == tokenTimes || name == tokenAmbiguousTimes
 }
 
 // isSessionIDClaim reports whether the claim with this name identifies a session, or a family of refresh tokens. It
 // uses the settings of the issuer in m, or those of all issuers if m has no iss.
-func (p *Policy) namesSession(m Match, name string) bool {
+func (p *Policy) isSessionIDClaim(m Match, name string) bool {
 	if name == DefaultSessionClaim {
 		return true
 	}

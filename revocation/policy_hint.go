@@ -7,7 +7,7 @@ import (
 )
 
 // lifetimeFlagText is what messages to the operator call Settings.MaxTokenLifetime.
-const lifetimeSetting = "--token-lifetime (max_token_lifetime in an issuers file)"
+const lifetimeFlagText = "--token-lifetime (max_token_lifetime in an issuers file)"
 
 // Hint tells the operator how to avoid an Unknown verdict with this cause: which setting to change, or what to send
 // with the check. It is empty if there is no remedy.
@@ -56,7 +56,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 		return "the token has no iat, and revoked sessions are evicted: add iat, or make max_session_lifetime unlimited"
 	case !c.hasIAT && !c.hasExp:
 		return "the token has neither iat nor exp: add both to your tokens. For keys that are valid until revoked, " +
-			"set " + lifetimeSetting + " to unlimited"
+			"set " + lifetimeFlagText + " to unlimited"
 	case c.hasIAT && c.hasExp && c.exp-c.iat > longest.Milliseconds(), !c.hasIAT && !outlivesSession:
 		return fmt.Sprintf("the token may live longer than the %s set for its issuer: "+
 			"raise %s of the issuer, or --token-lifetime", FormatLifetime(longest), setting)
@@ -66,7 +66,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 		return fmt.Sprintf("the session may be older than the %s for which revoked sessions are kept: "+
 			"raise max_session_lifetime of the issuer", s.MaxSessionLifetime)
 	}
-	return "the token may live longer than its issuer's tokens may: raise " + lifetimeSetting
+	return "the token may live longer than its issuer's tokens may: raise " + lifetimeFlagText
 }
 
 // expiredHint is [Policy.Hint] for [CauseExpired]. It is empty if the token has simply passed its exp.
@@ -75,7 +75,7 @@ func (p *Policy) expiredHint(c *Claims) string {
 	_, hint := p.End(c)
 	longest := s.maxUndatedLifetime()
 	if !s.hasUsableIAT(c) && !s.hasUnboundedAge(c) && s.lifetime(c.exp-longest) < longest {
-		return "unless it has passed its exp, the token may be from before " + lifetimeSetting + " was raised, and " +
+		return "unless it has passed its exp, the token may be from before " + lifetimeFlagText + " was raised, and " +
 			"too old for the former limit. If new tokens are refused too, add iat, or state lifetime_without_iat"
 	}
 	return hint
@@ -115,16 +115,16 @@ func (s *Settings) explainAgeLimit(age int64) string {
 
 	switch {
 	case limit == s.MaxTokenLifetime && limit < s.Lowered.MaxTokenLifetime:
-		return text + ", because " + lifetimeSetting + " was lowered: " + s.Lowered.rollbackAdvice()
+		return text + ", because " + lifetimeFlagText + " was lowered: " + s.Lowered.rollbackAdvice()
 	case limit == s.MaxTokenLifetime:
-		return text + ": raise " + lifetimeSetting + ", which may be unlimited, and then issue them again"
+		return text + ": raise " + lifetimeFlagText + ", which may be unlimited, and then issue them again"
 	case limit == s.MaxSessionLifetime:
 		return text + ": raise max_session_lifetime of the issuer, and then issue them again"
 	}
 
 	for _, l := range slices.Backward(s.Earlier) {
 		if limit == l.MaxTokenLifetime || limit == l.MaxSessionLifetime {
-			return text + ", because " + lifetimeSetting + " or max_session_lifetime was that low on some node: " +
+			return text + ", because " + lifetimeFlagText + " or max_session_lifetime was that low on some node: " +
 				"issue them again after " + time.UnixMilli(UsableAfter(l.IssuedBefore)).UTC().Format(time.RFC3339)
 		}
 	}

@@ -51,7 +51,7 @@ func UsableAfter(cutoff int64) int64 { return (cutoff + 999) / 1000 * 1000 }
 
 // maxTokenLifetime returns how long revocations of the tokens that m can match are kept.
 func (p *Policy) maxTokenLifetime(m Match) time.Duration {
-	return p.longestLifetime(m, func(s Settings) time.Duration { return s.Retained().MaxTokenLifetime })
+	return p.longestAcrossIssuerNames(m, func(s Settings) time.Duration { return s.Retained().MaxTokenLifetime })
 }
 
 // maxSessionLifetime returns how long revocations of the sessions that m can match are kept.
@@ -60,14 +60,14 @@ func (p *Policy) maxSessionLifetime(m Match) time.Duration {
 }
 
 // maxSkew returns the Skew of the issuer that m names, or the largest of all issuers if m has no iss.
-func (p *Policy) skew(m Match) time.Duration {
+func (p *Policy) maxSkew(m Match) time.Duration {
 	return p.largestSetting(m, func(s Settings) time.Duration { return s.Skew })
 }
 
 // shortestLifetime returns the smallest MaxTokenLifetime of any issuer, now or before it was raised.
 func (p *Policy) shortestLifetime() time.Duration {
 	ms := p.Default.lifetime(unknownTime)
-	for _, s := range p.byName {
+	for _, s := range p.settingsByName {
 		ms = min(ms, s.lifetime(unknownTime))
 	}
 	return time.Duration(ms) * time.Millisecond
@@ -76,7 +76,7 @@ func (p *Policy) shortestLifetime() time.Duration {
 // longestAcrossIssuerNames returns the largest result of lifetime among the issuers whose tokens m can match. If m's
 // issuer has other names ([Policy.OtherNames]), their settings count too. The records for all names thus expire
 // together, and a write that arrives late is not dropped as expired while one of the names still needs it.
-func (p *Policy) longestLifetime(m Match, lifetime func(Settings) time.Duration) time.Duration {
+func (p *Policy) longestAcrossIssuerNames(m Match, lifetime func(Settings) time.Duration) time.Duration {
 	iss, ok := m.Get("iss")
 	if !ok {
 		return p.largestSetting(m, lifetime)

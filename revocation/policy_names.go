@@ -68,7 +68,7 @@ func tenantIn(group []string, issuer string) (tenant string, ok bool) {
 // are well-known aliases. It leaves out those that the policy does not list by name or pattern. [Table.Spell] plans a
 // write for all of them. For revokd's own packages only.
 func (p *Policy) OtherNames(issuer string) (others []string) {
-	if len(p.byName) == 0 {
+	if len(p.settingsByName) == 0 {
 		return nil
 	}
 
@@ -113,7 +113,7 @@ func (p *Policy) matchesForOtherNames(m Match) (list []Match) {
 	iss, _ := m.Get("iss")
 	// A token's hash or times are derived from one actual token. Under another name of the issuer, the same times would
 	// identify a different token.
-	derived := func(c claim) bool { return c.name != "jti" && namesToken(c.name) }
+	derived := func(c claim) bool { return c.name != "jti" && isTokenIDClaim(c.name) }
 	if iss.kind != KindString || slices.ContainsFunc(m.claims, derived) {
 		return nil
 	}

@@ -32,5 +32,5 @@ func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 
 	// A check that gives only the session id, and no token, counts as issued now and would pass the cutoff. A second
 	// request denies such checks.
-	return []Request{r, {Match: anonymous.withClaim(tokenGiven, givenIDs)}}
+	return []Request{r, {Match: anonymous.withClaim(tokenGivenInput, givenOnlyIDs)}}
 }

@@ -33,7 +33,7 @@ type Revocation struct {
 	// the token's claim is an object, a float or too long. The record then gets flagWildcardIndexed.
 	hasIndexEntries bool
 	// stored replaces Match when the claim values are unknown, and only the fingerprint of the record is known.
-	stored *storedRef
+	stored *storedRecordRef
 	// tagged is set if the time in Value also encodes which of the shared values of an [Attachment] belongs to this
 	// deny. The record then gets flagTagged.
 	tagged bool
@@ -42,10 +42,10 @@ type Revocation struct {
 // partRef says where a part is stored. A part is an auxiliary record that belongs to another record, its parent: see
 // [Record.IsPart].
 type partRef struct {
-	parentShape Shape    // the shape of the parent
-	parentClass Class    // the [Class.group] of the parent
-	path        partPath // which of the parent's parts this is; 0: the revocation is not a part
-	unbounded   bool     // repeated writes can pile up any number of such parts for one parent
+	parentShape    Shape    // the shape of the parent
+	parentClass    Class    // the [Class.group] of the parent
+	path           partPath // which of the parent's parts this is; 0: the revocation is not a part
+	unboundedCount bool     // repeated writes can pile up any number of such parts for one parent
 
 	fingerprint Fingerprint // set only if the part stores an [Attachment]: its fingerprint under the primary key
 }
@@ -55,7 +55,7 @@ type partRef struct {
 type partPath uint64
 
 // storedRecordRef identifies an existing record by its hash, for a revocation whose claim values are not known.
-type storedRef struct {
+type storedRecordRef struct {
 	base  Fingerprint // the hash of the match, before the [tweak] for shape and class
 	flags uint16      // as in [Record]: the number of the key, and flags to set
 }

@@ -84,8 +84,8 @@ func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
 	role := slices.Index(rolePlaces[:], place)
 	return slices.ContainsFunc(seen, func(t *seenTokens) bool {
 		switch {
-		case role < 0 || !t.othersValid: // state loaded from an earlier release lacks seenRole.Named
-			return t.has(c.name)
+		case role < 0 || !t.otherNamesValid: // state loaded from an earlier release lacks seenRole.Named
+			return t.mayHaveClaim(c.name)
 		case place == placeUser && t.usersOnlyInEmailClaim():
 			return idFormatOf(c.value) == formatEmail
 		case place == placeUser && t.allUsersAreEmails():
@@ -119,7 +119,7 @@ func (p *Policy) roleOfClaim(m Match, name string) int {
 		names := s.roleClaims()
 		return slices.Index(names[:], name)
 	}
-	if iss, named := m.Get("iss"); named || len(p.byName) == 0 {
+	if iss, named := m.Get("iss"); named || len(p.settingsByName) == 0 {
 		return roleIn(p.settings(iss.s))
 	}
 	for _, issuer := range p.IssuerNames() {
@@ -137,7 +137,7 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 	const advice = ". Pass the id with all its digits, as a string or an integer, or log out by the token"
 	for _, c := range m.claims {
 		// The tokens have rounded ids, and the request may have the exact one.
-		if rounded, hasOtherUsers := s.roundedUsers(p, m, c.name); rounded {
+		if rounded, hasOtherUsers := s.hasRoundedUserIDs(p, m, c.name); rounded {
 			if isExactFloatText(c.value) {
 				continue
 			}
@@ -152,7 +152,7 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 		// The request may have a rounded id, and the tokens the exact one.
 		lostDigits := isInexactFloat(c.value)
 		if !lostDigits && !looksRounded(c.value) ||
-			!p.namesSomebody(c.name) && p.roleOfClaim(m, c.name) < 0 ||
+			!p.namesUserClientOrTenant(c.name) && p.roleOfClaim(m, c.name) < 0 ||
 			s.hasInexactIDs(p, m) {
 			continue
 		}
@@ -182,7 +182,7 @@ func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 // hasRoundedUserIDs describes the user ids of the issuers that m covers. rounded is true if name is the user claim of
 // such an issuer, and some of its ids were floats of at least 2^53, which may have lost digits. others is true if there
 // were user ids of any other kind.
-func (s *Seen) roundedUsers(p *Policy, m Match, name string) (rounded, others bool) {
+func (s *Seen) hasRoundedUserIDs(p *Policy, m Match, name string) (rounded, others bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for issuer, t := range s.entriesFor(p, m) {

@@ -48,8 +48,8 @@ func (t *seenTokens) report() *issuerReport {
 	return &issuerReport{
 		seenTokens: *t,
 		Actors:     t.Actors.report(),
-		Others:     t.others,
-		Complete:   t.othersValid,
+		Others:     t.otherNames,
+		Complete:   t.otherNamesValid,
 		Whole:      t.integerClaims,
 	}
 }
@@ -70,11 +70,11 @@ func (t *seenTokens) version() uint64 {
 		return 0
 	}
 
-	n := 1 + len(t.Names) + len(t.others) + int(t.Users.Any+t.Users.Many+t.Users.Switched)
+	n := 1 + len(t.Names) + len(t.otherNames) + int(t.Users.Any+t.Users.Many+t.Users.Switched)
 	if t.integerClaims != nil {
 		n += 1 + 2*maxSeenNames - len(t.integerClaims) // this list only shrinks
 	}
-	for _, set := range [...]bool{t.othersValid, t.Dated, t.Floats, t.Rounded, t.Unrounded} {
+	for _, set := range [...]bool{t.otherNamesValid, t.Dated, t.Floats, t.Rounded, t.Unrounded} {
 		if set {
 			n++
 		}
@@ -142,7 +142,7 @@ func isPrintableName(name string) bool {
 
 // mergeNames adds the claim names of a report to t, with the formats and lengths of its ids. The caller holds s.mu.
 func (s *Seen) mergeNames(t *seenTokens, r *issuerReport) {
-	t.othersValid = t.othersValid || r.Complete
+	t.otherNamesValid = t.otherNamesValid || r.Complete
 	s.setFlag(&t.Floats, r.Floats)
 	s.setFlag(&t.Rounded, r.Rounded)
 	s.setFlag(&t.Unrounded, r.Unrounded)
@@ -168,7 +168,7 @@ func (s *Seen) mergeRoles(t *seenTokens, r *issuerReport) {
 	for role, place := range rolePlaces {
 		merge := func(list *[]string, names []string) {
 			for _, name := range names {
-				if to, ok := canonicalPlaceFor(name); ok && to == place || name == knownClaims[place] {
+				if to, ok := placeOfAliasClaim(name); ok && to == place || name == knownClaims[place] {
 					s.insertSorted(list, name)
 				}
 			}
@@ -189,10 +189,10 @@ func (s *Seen) mergeTimes(t *seenTokens, r *issuerReport, p *Policy, issuer stri
 	s.setFlag(&t.Dated, r.Dated)
 	if left := min(r.Undated, longest); left > t.Undated {
 		t.Undated = left
-		s.changed = true
+		s.needsSave = true
 	}
 	if until := r.UndatedUntil; until > t.UndatedUntil && until < now+2*longest.Milliseconds() {
 		t.UndatedUntil = until
-		s.changed = true
+		s.needsSave = true
 	}
 }

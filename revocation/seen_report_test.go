@@ -140,19 +140,19 @@ func TestMergeDistrustsReports(t *testing.T) {
 	}
 
 	t.Run("lists of claim names stop at their limit", func(t *testing.T) {
-		if len(a.others) != maxSeenNames {
-			t.Errorf("Seen has %d other claims, want %d", len(a.others), maxSeenNames)
+		if len(a.otherNames) != maxSeenNames {
+			t.Errorf("Seen has %d other claims, want %d", len(a.otherNames), maxSeenNames)
 		}
 		if len(a.integerClaims) > 2*maxSeenNames {
 			t.Errorf("Seen has %d integer claims, want at most %d", len(a.integerClaims), 2*maxSeenNames)
 		}
-		if len(a.Actors.others) != maxSeenNames {
-			t.Errorf("the actors have %d other claims, want %d", len(a.Actors.others), maxSeenNames)
+		if len(a.Actors.otherNames) != maxSeenNames {
+			t.Errorf("the actors have %d other claims, want %d", len(a.Actors.otherNames), maxSeenNames)
 		}
 	})
 	t.Run("names with a newline are ignored", func(t *testing.T) {
-		if strings.Contains(strings.Join(a.others, ""), "\n") {
-			t.Errorf("the other claims = %q, want none with a newline", a.others)
+		if strings.Contains(strings.Join(a.otherNames, ""), "\n") {
+			t.Errorf("the other claims = %q, want none with a newline", a.otherNames)
 		}
 	})
 	t.Run("invented claims get no format and no role", func(t *testing.T) {
@@ -210,7 +210,7 @@ func TestSamplerCatchesARareKindOfToken(t *testing.T) {
 
 	got := seen.issuers[""] // with Together, all tokens count for the issuer ""
 	for _, name := range []string{"scope", "tenant_id", "a"} {
-		if !got.has(name) {
+		if !got.mayHaveClaim(name) {
 			t.Errorf("the claim %q is unknown after Drain, want it seen: %s", name, seen.Report())
 		}
 	}
@@ -231,10 +231,10 @@ func TestSamplerKeepsACopyOfTheClaims(t *testing.T) {
 	s.Drain(seen, reportPolicy(t, Policy{Together: true}), reportNow)
 
 	got := seen.issuers[""] // with Together, all tokens count for the issuer ""
-	if !got.has("a") {
+	if !got.mayHaveClaim("a") {
 		t.Errorf("the claim a is unknown after Drain, want it seen: %s", seen.Report())
 	}
-	if got.has("A") {
+	if got.mayHaveClaim("A") {
 		t.Error("the claim A is seen after Drain, want it unknown because it was set after Offer")
 	}
 }

@@ -9,10 +9,10 @@ import (
 // Variety remembers which kinds of tokens have been sampled, so that a sample can take the first of each kind and has
 // the rare kinds too. Tokens are of different kinds if one names a user, session, client or tenant, or has iat, and the
 // other does not. The zero value is ready, and methods may be called concurrently. For revokd's own packages only.
-type Variety struct{ wasSampled [varietySize]atomic.Bool }
+type Variety struct{ wasSampled [maxVarietyKinds]atomic.Bool }
 
 // maxVarietyKinds is the number of kinds that a [Variety] tells apart. It is a power of two.
-const varietySize = 1 << 10
+const maxVarietyKinds = 1 << 10
 
 // First reports whether c is the first token of its kind. For all later ones it costs one atomic load.
 func (v *Variety) First(c *Claims) bool {
@@ -46,7 +46,7 @@ func varietyIndex(c *Claims) int {
 	// The number of claims and the length of iss tell most issuers apart, and most tokens with an extra claim.
 	kind := (format+len(c.others)+5*len(c.known[placeIssuer].s))<<5 | bit(c.hasIAT)<<4 |
 		has(placeUser)<<3 | has(placeSession)<<2 | has(placeClient)<<1 | has(placeTenant)
-	return kind & (varietySize - 1)
+	return kind & (maxVarietyKinds - 1)
 }
 
 // Reset forgets the kinds, so that those still in use are sampled again.
@@ -64,12 +64,12 @@ type Sampler struct {
 	kinds Variety
 
 	// mu guards the fields below. They are fixed buffers for copies of the sampled tokens.
-	mu        sync.Mutex
-	numTokens int // the number of elements of tokens in use
-	numOthers int // the number of elements of others in use
-	tokens    [16]Claims
-	chains    [16]actorChain // actorChains[i] backs tokens[i].chain
-	others    [512]claim     // backs tokens[i].others for all i
+	mu          sync.Mutex
+	numTokens   int // the number of elements of tokens in use
+	numOthers   int // the number of elements of others in use
+	tokens      [16]Claims
+	actorChains [16]actorChain // actorChains[i] backs tokens[i].chain
+	others      [512]claim     // backs tokens[i].others for all i
 }
 
 // Offer takes c if it is the first of its kind since the last Drain. The caller may change c afterwards.
@@ -95,8 +95,8 @@ func (s *Sampler) store(c *Claims) {
 	*t = *c
 	t.others = append(s.others[s.numOthers:s.numOthers], c.others...)
 	if c.chain != nil {
-		s.chains[s.numTokens] = *c.chain
-		t.chain = &s.chains[s.numTokens]
+		s.actorChains[s.numTokens] = *c.chain
+		t.chain = &s.actorChains[s.numTokens]
 	}
 	s.numTokens++
 	s.numOthers += len(c.others)
@@ -111,7 +111,7 @@ func (s *Sampler) Drain(seen *Seen, p *Policy, now int64) {
 	}
 
 	clear(s.tokens[:s.numTokens])
-	clear(s.chains[:s.numTokens])
+	clear(s.actorChains[:s.numTokens])
 	clear(s.others[:s.numOthers])
 	s.numTokens = 0
 	s.numOthers = 0

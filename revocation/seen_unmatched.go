@@ -27,7 +27,7 @@ func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 		if knownIndex(c.name) >= placeKID || c.name == "iss" {
 			continue
 		}
-		if slices.ContainsFunc(seen, func(t *seenTokens) bool { return t.has(c.name) }) {
+		if slices.ContainsFunc(seen, func(t *seenTokens) bool { return t.mayHaveClaim(c.name) }) {
 			if note, ok := formatMismatch(seen, c); ok {
 				return note, true
 			}
@@ -77,7 +77,7 @@ func formatMismatch(seen []*seenTokens, c claim) (Note, bool) {
 // wrapped or shortened it. It skips a claim that has had short ids: these are names that people chose, and may have any
 // length.
 func lengthMismatch(seen []*seenTokens, m Match) Note {
-	const shortLengths = 1<<minUniqueBytes - 1
+	const shortLengths = 1<<minRandomIDBytes - 1
 	for _, c := range m.claims {
 		if idClaimWords[c.name] == "" {
 			continue
@@ -110,9 +110,9 @@ func (s *Seen) actorMismatch(p *Policy, m Match) (Note, bool) {
 		var actors []*seenTokens
 		found := false
 		for issuer, t := range s.entriesFor(p, m) {
-			if settings := p.settings(issuer); t.Actors != nil && settings.namesUserOrClient(c.name) {
+			if settings := p.settings(issuer); t.Actors != nil && settings.isUserOrClientAlias(c.name) {
 				actors = append(actors, t.Actors)
-				found = found || t.Actors.has(c.name) ||
+				found = found || t.Actors.mayHaveClaim(c.name) ||
 					c.name == settings.UserClaim && idFormatOf(c.value).canOccurIn(t.Actors.Forms["sub"]) ||
 					c.name == settings.ClientClaim && idFormatOf(c.value).canOccurIn(t.Actors.Forms["client_id"])
 			}
@@ -129,7 +129,7 @@ func (s *Seen) actorMismatch(p *Policy, m Match) (Note, bool) {
 
 // isUserOrClientAlias reports whether a claim names a user or a client. It leaves out sub and client_id, by which
 // actors are always found.
-func (s *Settings) namesUserOrClient(name string) bool {
+func (s *Settings) isUserOrClientAlias(name string) bool {
 	if place, rank := fallbackFor(name); rank != 0 {
 		return place == placeUser || place == placeClient
 	}
@@ -141,7 +141,7 @@ func (s *Settings) namesUserOrClient(name string) bool {
 func claimNameList(seen []*seenTokens) string {
 	var have []string
 	for _, t := range seen {
-		for _, name := range slices.Concat(t.Names, t.others) {
+		for _, name := range slices.Concat(t.Names, t.otherNames) {
 			if name != "iss" && !slices.Contains(timeClaims, name) && !slices.Contains(have, name) {
 				have = append(have, name)
 			}

@@ -20,18 +20,18 @@ type userFormats struct {
 	Switched idFormat // the formats between which the user id changed within one session
 
 	// These fields hold the hashes from which Many and Switched are derived. They are neither stored nor sent.
-	firstUser [4]uint64          // for each format, the hash of the first user who had it
-	sessions  [256]sessionFormat // recent sessions, indexed by the low byte of their hash
+	firstUserHash [4]uint64          // for each format, the hash of the first user who had it
+	sessions      [256]sessionFormat // recent sessions, indexed by the low byte of their hash
 }
 
 // sessionFormat is the hash of a recent session, and the format of its user's id.
 type sessionFormat struct {
-	hash uint32
-	user idFormat
+	sessionHash uint32
+	userFormat  idFormat
 }
 
 // idHashSeed is the seed for the hashes of user and session ids in userFormats.
-var idSeed = maphash.MakeSeed()
+var idHashSeed = maphash.MakeSeed()
 
 // recordUserFormat records the format of a token's user id in u.Any. It adds the format to u.Many if a different user
 // had it before, and to u.Switched if this session had a user id of another format. The caller holds s.mu.
@@ -41,8 +41,8 @@ func (s *Seen) recordUserFormat(u *userFormats, user, session Value) {
 		return
 	}
 
-	hash := maphash.Comparable(idSeed, user)
-	first := &u.firstUser[bits.TrailingZeros8(uint8(f))]
+	hash := maphash.Comparable(idHashSeed, user)
+	first := &u.firstUserHash[bits.TrailingZeros8(uint8(f))]
 	*first = cmp.Or(*first, hash)
 	addBits(s, &u.Any, f)
 	if *first != hash {
@@ -52,11 +52,11 @@ func (s *Seen) recordUserFormat(u *userFormats, user, session Value) {
 	if !session.isID() {
 		return
 	}
-	hash = maphash.Comparable(idSeed, session)
+	hash = maphash.Comparable(idHashSeed, session)
 	current := sessionFormat{uint32(hash >> 32), f}
 	previous := &u.sessions[uint8(hash)]
-	if previous.hash == current.hash && previous.user != f {
-		addBits(s, &u.Switched, previous.user|f)
+	if previous.sessionHash == current.sessionHash && previous.userFormat != f {
+		addBits(s, &u.Switched, previous.userFormat|f)
 	}
 	*previous = current
 }

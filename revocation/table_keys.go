@@ -31,7 +31,7 @@ func (t *Table) SetRing(next Ring, now int64) error {
 	}
 
 	v := old.successor(next, shapes)
-	v.retired = [2]bool{}
+	v.keyRetired = [2]bool{}
 	t.snapshot.Store(v)
 	t.invalidateAll()
 	return nil
@@ -55,20 +55,20 @@ func (t *Table) Retire(next Ring, now int64) error {
 		return fmt.Errorf("%w: %s does not follow %s", ErrKey, next, old.ring)
 	}
 
-	retired := old.retired
+	retired := old.keyRetired
 	for _, k := range old.ring.Keys() {
 		if next.Has(k.Number, k.ID) {
 			continue
 		}
-		if until := old.liveUntil(k.Number & 1); until != 0 && until >= sec {
+		if until := old.keyLiveUntil(k.Number & 1); until != 0 && until >= sec {
 			return fmt.Errorf("%w: there are records of key %s for %d s", ErrKey, k.ID, until-sec+1)
 		}
 		retired[k.Number&1] = true
 	}
 
-	if retired != old.retired {
+	if retired != old.keyRetired {
 		v := *old
-		v.retired = retired
+		v.keyRetired = retired
 		t.snapshot.Store(&v)
 	}
 	return nil
@@ -79,21 +79,21 @@ func (t *Table) Retire(next Ring, now int64) error {
 // For revokd's own packages only.
 func (t *Table) Leaving() bool {
 	v := t.snapshot.Load()
-	return !v.accepts(v.ring.primary)
+	return !v.acceptsKey(v.ring.primary)
 }
 
 // LiveUntil returns the last Unix second in which there may be records under the fingerprint key with this number. It
 // returns 0 if there have been none.
 func (t *Table) LiveUntil(number uint8) uint32 {
 	v := t.snapshot.Load()
-	if !v.ring.has(number) {
+	if !v.ring.hasKeyNumber(number) {
 		return 0
 	}
-	return v.liveUntil(number & 1)
+	return v.keyLiveUntil(number & 1)
 }
 
 // keyLiveUntil returns the latest deadline of any record under the key in a slot, or 0 if the key has had no records.
-func (v *snapshot) liveUntil(slot uint8) (until uint32) {
+func (v *snapshot) keyLiveUntil(slot uint8) (until uint32) {
 	for _, s := range v.shapes {
 		for _, e := range s.classes {
 			if e.keySlot == slot {

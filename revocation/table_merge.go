@@ -43,7 +43,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 
 	// Make checks look up the shape and class, and set the table's flags, before the record is stored. Otherwise a
 	// concurrent check or write could skip a record that is there.
-	s, err := t.activate(r, deadline)
+	s, err := t.enableLookups(r, deadline)
 	if err != nil {
 		return Delta{}, err
 	}
@@ -62,7 +62,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 		d = Delta{Changed: true, Record: r, Dot: dot}
 		if ok {
 			current := t.unpack(&old, s)
-			if current.Class.group() != r.Class.group() || uint32(old.Data[2]>>32) != s.index ||
+			if current.Class.group() != r.Class.group() || uint32(old.Data[2]>>32) != s.storeIndex ||
 				current.KeyNumber() != r.KeyNumber() {
 				// The fingerprint covers shape and class, so only a forged record gets here.
 				mismatch = fmt.Errorf("%w: the fingerprint belongs to another class, shape or key", ErrRecord)
@@ -105,7 +105,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 
 // enableLookups makes checks look up the shape and class of r until deadline, and returns the shape. Merge calls it
 // before it stores r, so that no check can miss the record.
-func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
+func (t *Table) enableLookups(r Record, deadline uint32) (*shape, error) {
 	number := r.KeyNumber()
 	unindexedUntil := uint32(0) // stays 0 if r has its entries in the wildcard index, or needs none
 	if r.Flags&flagWildcardIndexed == 0 && r.Class != ClassUnblock {
@@ -117,7 +117,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	t.mu.RLock()
 	v := t.snapshot.Load()
 	s := v.byID[r.Shape]
-	active := s != nil && v.accepts(number) && s.raiseHorizons(r.Class, number&1, deadline, unindexedUntil)
+	active := s != nil && v.acceptsKey(number) && s.raiseHorizons(r.Class, number&1, deadline, unindexedUntil)
 	t.mu.RUnlock()
 	if active {
 		return s, nil
@@ -128,7 +128,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	old := t.snapshot.Load()
 	s = old.byID[r.Shape]
 	switch {
-	case !old.accepts(number):
+	case !old.acceptsKey(number):
 		return nil, fmt.Errorf("%w: key number %d", ErrKey, number)
 	case s == nil:
 		return nil, ErrUnknownShape
@@ -174,10 +174,10 @@ func (t *Table) Rename(r Record, dot uint64, now int64) {
 		return
 	}
 
-	key := r.Fingerprint.key()
+	key := r.Fingerprint.storeKey()
 	// The update never adds an item, so it cannot fail for lack of room.
 	_ = t.store.Update(key, unixSeconds(now), false, func(old ttlstore.Item, ok bool) (ttlstore.Item, bool) {
-		if !ok || uint32(old.Data[2]>>32) != s.index || t.unpack(&old, s) != r {
+		if !ok || uint32(old.Data[2]>>32) != s.storeIndex || t.unpack(&old, s) != r {
 			return old, false
 		}
 		old.Data[1] = dot
@@ -221,7 +221,7 @@ func (t *Table) pack(key ttlstore.Key, r Record, dot uint64, s *shape) ttlstore.
 		value = uint64(r.ExpiresAt)<<32 | uint64(uint32(r.Value))
 	}
 	return ttlstore.Item{Key: key, Deadline: t.deadline(r.RetainUntil()), Data: [3]uint64{
-		value, dot, uint64(s.index)<<32 | uint64(r.Class)<<24 | uint64(r.Reason)<<16 | uint64(r.Flags),
+		value, dot, uint64(s.storeIndex)<<32 | uint64(r.Class)<<24 | uint64(r.Reason)<<16 | uint64(r.Flags),
 	}}
 }
 

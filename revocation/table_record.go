@@ -16,7 +16,7 @@ func (t *Table) primaryRecord(r Revocation) Record {
 	}
 
 	v := t.snapshot.Load()
-	if r.Class == classData { // stores an [Attachment]
+	if r.Class == classAttachment { // stores an [Attachment]
 		return partRecord(&r, parent{}, v.ring.primary)
 	}
 	if r.IsPart() {

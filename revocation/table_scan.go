@@ -92,7 +92,7 @@ type KeyCount struct {
 }
 
 // recordsPerScanBatch is about how many records a full scan reads in one call of [Table.Each].
-const scanBudget = 4096
+const recordsPerScanBatch = 4096
 
 // Census counts the records that are live at now, and the blocks that end by until. Both are jump-filtered times in
 // Unix milliseconds. It takes about 50 ns for each record, so call Census from a timer and not in a request.
@@ -113,7 +113,7 @@ func (t *Table) Census(now, until int64) Census {
 	keys := [maxKeyNumber + 1]int{}
 	from, more := Fingerprint{}, true
 	for more {
-		from, more = t.Each(from, scanBudget, now, func(r Record, _ uint64) {
+		from, more = t.Each(from, recordsPerScanBatch, now, func(r Record, _ uint64) {
 			k := kind{r.Shape, r.Class}
 			counts[k] = count{counts[k].records + 1, max(counts[k].until, r.ExpiresAt)}
 			keys[r.KeyNumber()]++

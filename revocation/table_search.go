@@ -18,7 +18,7 @@ type Names struct {
 // Names returns the hasher for the claim names of s, under the fingerprint key with this number. It returns false if
 // the ring has no such key. For revokd's own packages only.
 func (r Ring) Names(s Shape, number uint8) (*Names, bool) {
-	if !r.has(number) {
+	if !r.hasKeyNumber(number) {
 		return nil, false
 	}
 	state := &shape{Shape: s, statesAfterNames: r.statesAfterNames(s.Names), names: newClaimNames(s.Names)}
@@ -33,7 +33,7 @@ func (n *Names) AppendBases(dst []Fingerprint, c *Claims) []Fingerprint {
 
 	for _, a := range c.actors() {
 		for _, variant := range a.actorVariants(n.step.names) {
-			if !variant.canMatchActor(n.step.names) {
+			if !variant.needsActorLookup(n.step.names) {
 				continue
 			}
 			for _, base := range n.appendBases(nil, variant) {
@@ -68,14 +68,14 @@ func (n *Names) appendBases(dst []Fingerprint, c *Claims) []Fingerprint {
 func (c *Claims) actorVariants(names []claimName) []*Claims {
 	list := []*Claims{c}
 	for i := range names {
-		if names[i].known == placeIssuer || names[i].known >= placeKID {
+		if names[i].place == placeIssuer || names[i].place >= placeKID {
 			continue
 		}
-		list = append(list, c.withAlias(names[i].name, placeClient))
-		user := c.withAlias(names[i].name, placeUser)
+		list = append(list, c.withIDCopiedTo(names[i].name, placeClient))
+		user := c.withIDCopiedTo(names[i].name, placeUser)
 		for j := range names { // also try the client in each of the other claims
-			if names[j].known != placeIssuer && names[j].known < placeKID {
-				list = append(list, user.withAlias(names[j].name, placeClient))
+			if names[j].place != placeIssuer && names[j].place < placeKID {
+				list = append(list, user.withIDCopiedTo(names[j].name, placeClient))
 			}
 		}
 	}

@@ -64,19 +64,19 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 	}
 
 	// The shape is new.
-	t.nextIndex++
+	t.lastShapeIndex++
 	added := &shape{
-		Shape:            s,
-		id:               id,
-		definer:          by,
-		text:             s.String(),
-		index:            t.nextIndex,
-		statesAfterNames: old.ring.statesAfterNames(s.Names),
-		horizon:          t.newHorizon(deadline),
-		names:            newClaimNames(s.Names),
-		compared:         newClaimName(s.Compared),
-		ambiguous:        hasAmbiguousClaim(s.Names),
-		denyMayNotRevoke: hasAmbiguousClaim(s.Names) || slices.Contains(s.Names, HeaderKID),
+		Shape:              s,
+		id:                 id,
+		definer:            by,
+		text:               s.String(),
+		storeIndex:         t.lastShapeIndex,
+		statesAfterNames:   old.ring.statesAfterNames(s.Names),
+		horizon:            t.newHorizon(deadline),
+		names:              newClaimNames(s.Names),
+		comparedName:       newClaimName(s.Compared),
+		mayMatchWrongToken: hasAmbiguousClaim(s.Names),
+		denyMayNotRevoke:   hasAmbiguousClaim(s.Names) || slices.Contains(s.Names, HeaderKID),
 	}
 	if needsWildcardIndex(s.Names) {
 		added.wildcardMask = wildcardMask(s.Names)
@@ -186,7 +186,7 @@ func (t *Table) checkShapeQuota(by Definer, now uint32) error {
 }
 
 // countLiveShapes counts the shapes that may have live records, except for the one of parts ([Record.IsPart]).
-func (t *Table) liveShapes(now uint32) int {
+func (t *Table) countLiveShapes(now uint32) int {
 	n := 0
 	for _, s := range t.snapshot.Load().shapes {
 		if s.horizon.Load() >= now && s.id != partShapeID {

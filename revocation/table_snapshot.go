@@ -18,15 +18,17 @@ type snapshot struct {
 	byIndex   map[uint32]*shape  // the same shapes, by the index that store items have
 	partShape *shape             // the shape of parts ([Record.IsPart]); nil if it is not defined
 
-	ring    Ring    // the fingerprint keys
-	retired [2]bool // for each slot of the ring: its key is about to be removed, and its records are refused
+	ring       Ring    // the fingerprint keys
+	keyRetired [2]bool // for each slot of the ring: its key is about to be removed, and its records are refused
 
 	policy   *Policy
 	byIssuer *issuerStepsCache // steps, specialized for each issuer; never nil in a published snapshot
 }
 
 // acceptsKey reports whether records under the key with this number may be merged.
-func (v *snapshot) accepts(number uint8) bool { return v.ring.has(number) && !v.retired[number&1] }
+func (v *snapshot) acceptsKey(number uint8) bool {
+	return v.ring.hasKeyNumber(number) && !v.keyRetired[number&1]
+}
 
 // findShape returns the shape with this definition, or nil. A linear search is fast enough: there are few shapes, and
 // most differ in their first name.
@@ -60,7 +62,7 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 	old := v
 	v = &snapshot{
 		byID: make(map[ShapeID]*shape, len(shapes)), byIndex: make(map[uint32]*shape, len(shapes)),
-		ring: ring, retired: old.retired, policy: old.policy,
+		ring: ring, keyRetired: old.keyRetired, policy: old.policy,
 	}
 
 	for _, s := range shapes {
@@ -68,7 +70,7 @@ func (v *snapshot) successor(ring Ring, shapes []*shape) *snapshot {
 		clone.exemptionShapes = nil
 		v.shapes = append(v.shapes, &clone)
 		v.byID[clone.id] = &clone
-		v.byIndex[clone.index] = &clone
+		v.byIndex[clone.storeIndex] = &clone
 	}
 	slices.SortFunc(v.shapes, func(a, b *shape) int {
 		if d := slices.Compare(a.Names, b.Names); d != 0 {
@@ -124,16 +126,16 @@ type shape struct {
 	id               ShapeID        // the result of Shape.ID
 	definer          Definer        // whose quota the shape is charged to
 	text             string         // the result of Shape.String
-	index            uint32         // identifies the shape in store items
+	storeIndex       uint32         // identifies the shape in store items
 	statesAfterNames [2]sip         // SipHash state after the claim names, by key slot
 	horizon          *atomic.Uint32 // Unix second after which all its records, stored or about to be, are gone
 	classes          []shapeClass   // the classes that have had records
 	names            []claimName    // Shape.Names, prepared for reading the claims of a token
-	compared         claimName      // Shape.Compared, prepared likewise
+	comparedName     claimName      // Shape.Compared, prepared likewise
 
 	// mayMatchWrongToken reports that a record can match the wrong token, so that a hit means Unknown. Such a record
 	// identifies a token by its times alone (tokenMaybe), or matches every check that lacks a key id (tokenNoKID).
-	ambiguous bool
+	mayMatchWrongToken bool
 	// denyMayNotRevoke reports that finding a deny does not settle the verdict, because mayMatchWrongToken is set, or
 	// the shape has header.kid and the deny may have been withdrawn.
 	denyMayNotRevoke bool

@@ -49,7 +49,7 @@ func TestEachStandingListsOnlyRulesThatRejectLaterLogins(t *testing.T) {
 
 // A threshold whose match has a claim that only nodes write is their bookkeeping, and so is not a Standing rule.
 func TestBookkeepingRecordsAreNotStandingRules(t *testing.T) {
-	for _, name := range []string{tokenTimes, tokenMaybe, tokenNoKID, tokenFamily} {
+	for _, name := range []string{tokenTimes, tokenAmbiguousTimes, tokenNoKID, tokenFamily} {
 		if isStanding(&Shape{Names: []string{"iss", name}, Compared: "n"}, ClassBelow) {
 			t.Errorf("isStanding(threshold on a match with %s) = true, want false", name)
 		}

@@ -131,7 +131,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.node, open = startNode(t, w.verifiers[0], w.clock)
 	w.client = open(client.Config{ProbeEvery: 20 * time.Millisecond}) // probes bring the node's time
 
-	replica := service.OnNode(w.node, w.clock)
+	replica := service.NewNodeReplica(w.node, w.clock)
 	onNode := func(v *token.Verifier) ask { return askNode(service.NewChecker(replica, v, hclog.NewNullLogger())) }
 	inService := func(bytes int64) ask {
 		v := must(New(w.client, Config{
@@ -450,7 +450,7 @@ func (w *world) RoundTrip(*http.Request) (*http.Response, error) {
 // sidecar needs. With Parse, as for introspection, it still returns the parsed token.
 func TestCachedTokenOnNode(t *testing.T) {
 	w := newWorld(t, 0)
-	c := service.NewChecker(service.OnNode(w.node, w.clock), w.verifiers[0], hclog.NewNullLogger())
+	c := service.NewChecker(service.NewNodeReplica(w.node, w.clock), w.verifiers[0], hclog.NewNullLogger())
 	var sampled string
 	c.OnSample = func(s service.Sample) {
 		payload, kid := s.Token()

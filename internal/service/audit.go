@@ -168,15 +168,15 @@ func hexStrings(list []revocation.Fingerprint) (texts []string) {
 func claimNames(req *WriteRequest) []string {
 	switch {
 	case req.Target == ByWho && req.Who != nil:
-		return whoNames(req.Who)
-	case req.Err == nil || req.Names == nil:
+		return whoClaimNames(req.Who)
+	case req.Err == nil || req.ClaimNames == nil:
 		return req.Match.Names()
-	case len(req.Names) > revocation.MaxMatchClaims:
+	case len(req.ClaimNames) > revocation.MaxMatchClaims:
 		return []string{"(too many)"}
 	}
 
 	// The names come from a request that could not be parsed, so they may be of any length.
-	names := slices.Sorted(slices.Values(req.Names))
+	names := slices.Sorted(slices.Values(req.ClaimNames))
 	for i, name := range names {
 		names[i] = truncate(name, revocation.MaxNameBytes)
 	}
@@ -185,7 +185,7 @@ func claimNames(req *WriteRequest) []string {
 
 // whoClaimNames returns the sorted names of the claims that w selects by, for the audit log. Ids get their standard
 // claim name, such as sub for the user.
-func whoNames(w *revocation.Who) []string {
+func whoClaimNames(w *revocation.Who) []string {
 	names := w.Match.Names()
 	for name, v := range map[string]revocation.Value{
 		"iss": w.Issuer, "sub": w.User, "sid": w.Session, "client_id": w.Client, "tenant_id": w.Tenant,

@@ -29,7 +29,7 @@ func (w *Writer) auditUntrustedJob(ctx context.Context, j *job, line func(int, *
 		line(i, &e)
 		switch {
 		case r.Err == nil && (r.Outcome == node.OutcomeCovered || r.Outcome == node.OutcomeAlreadyExpired):
-			w.untrusted.countUnchanged(j.by, r.Outcome.String())
+			w.auditThrottle.countUnchanged(j.by, r.Outcome.String())
 		case r.Err != nil, e.Outcome == "refused", j.by.Caller.Idle && r.Outcome == 0:
 			w.auditRateLimited(ctx, j.by, &e, cmp.Or(r.Err, j.err))
 		default:
@@ -50,19 +50,19 @@ func (w *Writer) AuditRefusal(ctx context.Context, by Call, err error) {
 
 // CountIgnored counts a verified message of an identity provider that asks for no revocation. The count appears in the
 // next summary in the audit log.
-func (w *Writer) CountIgnored(by Call) { w.untrusted.countUnchanged(&by, "ignored") }
+func (w *Writer) CountIgnored(by Call) { w.auditThrottle.countUnchanged(&by, "ignored") }
 
-// Run writes a summary to the audit log of the requests that got no line of their own: once a minute, and when ctx
+// RunAuditSummaries writes a summary to the audit log of the requests that got no line of their own: once a minute, and when ctx
 // ends.
-func (w *Writer) Run(ctx context.Context) {
-	tick := time.NewTicker(summaryInterval)
+func (w *Writer) RunAuditSummaries(ctx context.Context) {
+	tick := time.NewTicker(auditSummaryInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			w.writeSummary(ctx)
+			w.writeAuditSummary(ctx)
 		case <-ctx.Done():
-			w.writeSummary(ctx)
+			w.writeAuditSummary(ctx)
 			return
 		}
 	}
@@ -75,16 +75,16 @@ const (
 )
 
 // auditSummaryInterval is the interval between the audit lines that summarize requests.
-const summaryInterval = time.Minute
+const auditSummaryInterval = time.Minute
 
 // untrustedAuditThrottle keeps unauthenticated callers from flooding the audit log. It limits the lines about refusals,
 // and counts the requests that changed nothing for a periodic summary.
-type untrustedAudit struct {
-	refusalLimiter *rate.Limiter // limits the lines about refusals
-	dropped        atomic.Uint64 // refusals that the rate limit has dropped since the last line
+type untrustedAuditThrottle struct {
+	refusalLimiter  *rate.Limiter // limits the lines about refusals
+	droppedRefusals atomic.Uint64 // refusals that the rate limit has dropped since the last line
 
-	mu        sync.Mutex                      // guards unchangedCounts
-	unchanged map[unchangedKey]unchangedCount // counts of requests that changed nothing, since the last summary
+	mu              sync.Mutex                      // guards unchangedCounts
+	unchangedCounts map[unchangedKey]unchangedCount // counts of requests that changed nothing, since the last summary
 }
 
 // unchangedKey groups the requests that changed nothing, for one line of the summary. Its strings come only from the
@@ -93,29 +93,29 @@ type unchangedKey struct{ method, issuer, outcome string }
 
 // unchangedCount counts the requests with one unchangedKey.
 type unchangedCount struct {
-	count uint64
-	from  string // the address of all these requests; empty if there are several
+	count      uint64
+	callerHost string // the address of all these requests; empty if there are several
 }
 
 // countUnchanged adds a request that changed nothing to the next summary.
-func (s *untrustedAudit) countUnchanged(by *Call, outcome string) {
+func (s *untrustedAuditThrottle) countUnchanged(by *Call, outcome string) {
 	key := unchangedKey{by.Method, by.Caller.Provider(), outcome}
 	from := access.HostOf(by.From)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.unchanged == nil {
-		s.unchanged = map[unchangedKey]unchangedCount{}
+	if s.unchangedCounts == nil {
+		s.unchangedCounts = map[unchangedKey]unchangedCount{}
 	}
-	sum := s.unchanged[key]
-	if sum.count > 0 && sum.from != from {
+	sum := s.unchangedCounts[key]
+	if sum.count > 0 && sum.callerHost != from {
 		from = ""
 	}
-	s.unchanged[key] = unchangedCount{sum.count + 1, from}
+	s.unchangedCounts[key] = unchangedCount{sum.count + 1, from}
 }
 
 // credentialRefusalKinds lists the kinds of refusals that may indicate an attempted break-in.
-var credentialRefusals = []string{
+var credentialRefusalKinds = []string{
 	"unauthenticated", "attempts", "plaintext", "network", "signature", "unknown_key", "algorithm", "unsigned",
 }
 
@@ -123,17 +123,17 @@ var credentialRefusals = []string{
 // line. Half of the limiter's burst is reserved for bad credentials, so that a flood of other refusals cannot hide
 // them.
 func (w *Writer) auditRateLimited(ctx context.Context, by *Call, line *audit.Event, err error) {
-	s := &w.untrusted
+	s := &w.auditThrottle
 	if errors.Is(err, token.ErrExpired) {
 		s.countUnchanged(by, "expired")
 		return
 	}
 
-	aboutCredential := slices.Contains(credentialRefusals, line.Error) || errors.Is(err, refusal.ErrRole)
+	aboutCredential := slices.Contains(credentialRefusalKinds, line.Error) || errors.Is(err, refusal.ErrRole)
 	reserved := !aboutCredential && s.refusalLimiter.Tokens() < refusalLinesBurst/2
 	allowed := !reserved && s.refusalLimiter.Allow()
 	if !allowed {
-		s.dropped.Add(1)
+		s.droppedRefusals.Add(1)
 		return
 	}
 	w.auditBestEffort(ctx, s.withDroppedCount([]audit.Event{*line}))
@@ -141,8 +141,8 @@ func (w *Writer) auditRateLimited(ctx context.Context, by *Call, line *audit.Eve
 
 // withDroppedCount appends a line with the number of refusals that the rate limit has dropped, if there are any, and
 // resets that number.
-func (s *untrustedAudit) withDroppedCount(lines []audit.Event) []audit.Event {
-	if n := s.dropped.Swap(0); n > 0 {
+func (s *untrustedAuditThrottle) withDroppedCount(lines []audit.Event) []audit.Event {
+	if n := s.droppedRefusals.Swap(0); n > 0 {
 		return append(lines, audit.Event{Kind: "access", Outcome: "refused", Count: n})
 	}
 	return lines
@@ -154,11 +154,11 @@ func (w *Writer) auditBestEffort(ctx context.Context, lines []audit.Event) {
 }
 
 // writeAuditSummary writes one audit line for each group of requests that changed nothing, and resets the counts.
-func (w *Writer) writeSummary(ctx context.Context) {
-	s := &w.untrusted
+func (w *Writer) writeAuditSummary(ctx context.Context) {
+	s := &w.auditThrottle
 	s.mu.Lock()
-	unchanged := s.unchanged
-	s.unchanged = nil
+	unchanged := s.unchangedCounts
+	s.unchangedCounts = nil
 	s.mu.Unlock()
 
 	var lines []audit.Event
@@ -168,7 +168,7 @@ func (w *Writer) writeSummary(ctx context.Context) {
 		)
 	}) {
 		lines = append(lines, audit.Event{
-			Kind: "unchanged", Method: k.method, Who: k.issuer, From: unchanged[k].from, Outcome: k.outcome,
+			Kind: "unchanged", Method: k.method, Who: k.issuer, From: unchanged[k].callerHost, Outcome: k.outcome,
 			Count: unchanged[k].count,
 		})
 	}

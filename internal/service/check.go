@@ -17,7 +17,7 @@ import (
 // Checker checks tokens against a [Replica]. It is also the collector of revokd_checks_total.
 type Checker struct {
 	*meter.CounterVec
-	counters [NoToken]*meter.Counter // the series of each Status with an empty cause, resolved in advance
+	statusCounters [NoToken]*meter.Counter // the series of each Status with an empty cause, resolved in advance
 
 	// OnSample, if not nil, is called with the token of each check, except for checks by ids. A sidecar uses it to tell
 	// a node which claims tokens have. It must be set before any check.
@@ -45,13 +45,13 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	}
 
 	for s := range NoToken {
-		c.counters[s] = c.WithLabelValues(s.String(), "")
+		c.statusCounters[s] = c.WithLabelValues(s.String(), "")
 	}
 	// Create every series at zero, or Prometheus's rate() would miss its first increment.
 	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
 		c.WithLabelValues(Unknown.String(), cause.String())
 	}
-	for _, cause := range []string{CauseKeys, CauseClock, CauseUntrusted} {
+	for _, cause := range []string{CauseKeysUnavailable, CauseClock, CauseUntrusted} {
 		c.WithLabelValues(Unknown.String(), cause)
 	}
 	return c
@@ -73,7 +73,7 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 
 	// Look the claims up, unless the first step has decided.
 	if res.cacheHit() {
-		c.sample(&req, &res)
+		c.reportSample(&req, &res)
 	} else if req.IDs == nil && res.Err == nil {
 		didFreshRead, caughtUp := c.freshRead(ctx, &req)
 		if req.NoWait {
@@ -92,7 +92,7 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		if didFreshRead {
 			res.Verdict = view.AfterRead(res.Verdict, caughtUp)
 		}
-		c.sample(&req, &res)
+		c.reportSample(&req, &res)
 	}
 
 	// Derive the status, and count it.
@@ -103,12 +103,12 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		c.WithLabelValues(Unknown.String(), res.Cause).Inc()
 		c.logHint(&res)
 	case Revoked:
-		c.counters[Revoked].Inc()
+		c.statusCounters[Revoked].Inc()
 		if req.IDs == nil { // the synthetic token of a check by ids always counts as issued now
 			c.warnIfIssuedAfterLogout(res.claims, res.Verdict.Rule)
 		}
 	default:
-		c.counters[res.Status].Inc()
+		c.statusCounters[res.Status].Inc()
 	}
 	return res
 }
@@ -162,7 +162,7 @@ func (r *CheckResult) setStatus() {
 		r.Cause = CauseUntrusted
 	case errors.Is(err, token.ErrKeysUnavailable), errors.Is(err, context.Canceled),
 		errors.Is(err, context.DeadlineExceeded):
-		r.Cause = CauseKeys
+		r.Cause = CauseKeysUnavailable
 	default:
 		r.Status = Invalid
 	}

@@ -75,7 +75,7 @@ func (s Status) String() string {
 
 // The causes of Unknown besides those of [revocation.Cause].
 const (
-	CauseKeys      = "keys"     // the keys of the issuer cannot be loaded
-	CauseClock     = "clock"    // the wall clock may have jumped, and the token's validity depends on it
-	CauseUntrusted = "stranger" // a caller claims to have verified the token, but is not trusted to
+	CauseKeysUnavailable = "keys"     // the keys of the issuer cannot be loaded
+	CauseClock           = "clock"    // the wall clock may have jumped, and the token's validity depends on it
+	CauseUntrusted       = "stranger" // a caller claims to have verified the token, but is not trusted to
 )

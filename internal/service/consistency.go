@@ -11,7 +11,7 @@ import (
 // FreshRead caches the result of a fresh read, which waits for all writes that a majority has confirmed. The checks of
 // one call share it, so that the call waits only once. The zero value is a read that has not been tried yet.
 type FreshRead struct {
-	done     bool // the read has been tried
+	tried    bool // the read has been tried
 	caughtUp bool // it has succeeded
 }
 
@@ -24,41 +24,41 @@ func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, 
 	}
 
 	req.Freshness = Freshness{Freshness: node.FreshnessAny}
-	if req.SharedRead != nil && req.SharedRead.done {
+	if req.SharedRead != nil && req.SharedRead.tried {
 		return true, req.SharedRead.caughtUp
 	}
 
 	caughtUp = c.replica.ReadNow(ctx) == nil
 	if req.SharedRead != nil {
-		*req.SharedRead = FreshRead{done: true, caughtUp: caughtUp}
+		*req.SharedRead = FreshRead{tried: true, caughtUp: caughtUp}
 	}
 	return true, caughtUp
 }
 
 // AwaitWrites waits briefly for the writes that the consistency tokens in after name, and reports whether the replica
 // has them.
-func (c *Checker) Await(ctx context.Context, after []string) bool {
+func (c *Checker) AwaitWrites(ctx context.Context, after []string) bool {
 	return len(after) == 0 || c.replica.Holds(ctx, after)
 }
 
 // consistencyBarrier enforces the Revokd-After header (read-your-writes) for checks that bypass [Replica.CheckAfter].
-type barrier struct {
-	writeMissing    bool // the replica lacks a write that a consistency token names
-	withinSizeLimit bool // with writeMissing: the header was not too long; if it was, Revoked stays Revoked
+type consistencyBarrier struct {
+	writeMissing          bool // the replica lacks a write that a consistency token names
+	headerWithinSizeLimit bool // with writeMissing: the header was not too long; if it was, Revoked stays Revoked
 }
 
 // awaitBarrier waits for the writes that the consistency tokens in after name. Call it before reading the table, so
 // that the verdicts include those writes, and pass each verdict to [consistencyBarrier.apply].
-func (c *Checker) awaitBarrier(ctx context.Context, after []string) barrier {
-	if c.Await(ctx, after) {
-		return barrier{}
+func (c *Checker) awaitBarrier(ctx context.Context, after []string) consistencyBarrier {
+	if c.AwaitWrites(ctx, after) {
+		return consistencyBarrier{}
 	}
-	return barrier{writeMissing: true, withinSizeLimit: view.Readable(after)}
+	return consistencyBarrier{writeMissing: true, headerWithinSizeLimit: view.Readable(after)}
 }
 
 // apply makes a verdict Unknown if the replica lacks an awaited write that could change it.
-func (b barrier) apply(v *revocation.Verdict) {
+func (b consistencyBarrier) apply(v *revocation.Verdict) {
 	if b.writeMissing {
-		view.Lacking(v, b.withinSizeLimit)
+		view.Lacking(v, b.headerWithinSizeLimit)
 	}
 }

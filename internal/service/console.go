@@ -38,7 +38,7 @@ func (w *Writer) NeedsIssuer(by *access.Caller) bool {
 
 // PredictLoginAfterCutoff predicts whether a new login would be accepted after a cutoff for m; see
 // [node.Node.AfterCutoff].
-func (c *Checker) AfterCutoff(m revocation.Match) revocation.Outlook {
+func (c *Checker) PredictLoginAfterCutoff(m revocation.Match) revocation.Outlook {
 	return c.node.AfterCutoff(m)
 }
 
@@ -47,13 +47,13 @@ func (c *Checker) Fresh() bool { return c.node.FreshFor() > 0 }
 
 // consoleSessionIssuer is the iss under which console sessions are revoked. Checks do one lookup per set of claim names
 // in use, so reusing the set {iss, jti} of ordinary revocations costs them nothing.
-const signInIssuer = "revokd:console"
+const consoleSessionIssuer = "revokd:console"
 
 // SignedOut reports whether a console session has been revoked. Only [Writer.SignOut] revokes one; rules for all tokens
 // do not apply to it.
 func (c *Checker) SignedOut(id string) bool {
 	var claims revocation.Claims
-	_ = claims.Set("iss", revocation.String(signInIssuer)) // the names are valid
+	_ = claims.Set("iss", revocation.String(consoleSessionIssuer)) // the names are valid
 	_ = claims.Set("jti", revocation.String(id))
 
 	_, steps := c.node.Explain(&claims)
@@ -67,8 +67,8 @@ func (c *Checker) SignedOut(id string) bool {
 
 // Limits of [Writer.SignOut].
 const (
-	signOutAckTimeout = 3 * time.Second // how long to wait for the other nodes
-	readerSignOutRate = 5               // sign-outs per second for each read-only credential
+	signOutAckTimeout   = 3 * time.Second // how long to wait for the other nodes
+	readOnlySignOutRate = 5               // sign-outs per second for each read-only credential
 )
 
 // SignOut revokes a console session for its remaining lifetime, left, and waits for all nodes. Every caller may revoke
@@ -76,7 +76,7 @@ const (
 func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Duration) (Receipt, error) {
 	values := map[string]revocation.Value{"jti": revocation.String(id)}
 	if !w.node.Policy().Together {
-		values["iss"] = revocation.String(signInIssuer)
+		values["iss"] = revocation.String(consoleSessionIssuer)
 	}
 	req := WriteRequest{Target: ByPrepared}
 	req.Match, req.Err = revocation.NewMatch(values)
@@ -91,7 +91,7 @@ func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Dura
 		unrestricted.Actions = 0
 		unrestricted.Records = 0
 		if !unrestricted.Has(access.Writers) {
-			unrestricted.Rate = readerSignOutRate
+			unrestricted.Rate = readOnlySignOutRate
 		}
 		by.Caller = &unrestricted
 	}

@@ -35,10 +35,10 @@ type Diagnosis struct {
 // DiagnosedToken is what [Writer.Diagnose] has found out about one token, such as the claims that hold its ids.
 type DiagnosedToken struct {
 	revocation.Identity
-	Refresh bool   // it is a refresh token, or looks like one
-	Login   int    // which login it belongs to, from 1; 0 if it is not active, and so left out of the logouts
-	Key     string // the name of its signing key; empty if the token cannot be verified
-	End     int64  // the end of its life in Unix milliseconds; see [revocation.Policy.End]
+	Refresh       bool   // it is a refresh token, or looks like one
+	LoginNumber   int    // which login it belongs to, from 1; 0 if it is not active, and so left out of the logouts
+	KeyName       string // the name of its signing key; empty if the token cannot be verified
+	AcceptedUntil int64  // the end of its life in Unix milliseconds; see [revocation.Policy.End]
 
 	name, raw string             // name is how messages refer to the token, such as "token 2"
 	claims    *revocation.Claims // nil unless the token is active
@@ -70,7 +70,7 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 		}
 
 		first := groupLogins(active, refresh, max(w.checker.Clocks()))
-		d.findRepeats(active)
+		d.reportRepeatedIDs(active)
 		for _, kind := range logoutKinds {
 			err = cmp.Or(err, w.tryLogout(ctx, by.Caller, d, kind, first, active))
 		}
@@ -97,9 +97,9 @@ func (w *Writer) examineToken(ctx context.Context, d *Diagnosis, raw string, ref
 	if verified != nil {
 		c := verified.Claims
 		t.Identity = policy.Identify(c)
-		t.Key = w.checker.verifier.KeyName(bare)
+		t.KeyName = w.checker.verifier.KeyName(bare)
 		t.Refresh = refresh || c.IsRefresh()
-		t.End, hint = policy.End(c)
+		t.AcceptedUntil, hint = policy.End(c)
 		verdict, _ = w.node.Explain(c)
 		hint = cmp.Or(policy.Hint(c, verdict.Cause), hint)
 	}
@@ -158,9 +158,9 @@ func hasJWTHeader(raw string) bool {
 func groupLogins(tokens []*DiagnosedToken, firstRefresh string, now int64) *DiagnosedToken {
 	lifetime := func(t *DiagnosedToken) int64 {
 		if issued, ok := t.claims.IssuedAt(); ok {
-			return t.End - issued
+			return t.AcceptedUntil - issued
 		}
-		return t.End - now
+		return t.AcceptedUntil - now
 	}
 
 	var access, refresh []*DiagnosedToken
@@ -176,7 +176,7 @@ func groupLogins(tokens []*DiagnosedToken, firstRefresh string, now int64) *Diag
 			refresh = append(refresh, t)
 		} else {
 			access = append(access, t)
-			t.Login = len(access)
+			t.LoginNumber = len(access)
 		}
 	}
 
@@ -186,7 +186,7 @@ func groupLogins(tokens []*DiagnosedToken, firstRefresh string, now int64) *Diag
 		}
 		// Logins count from 1, so 1+bySession is 0 if no access token has this session id.
 		bySession := slices.IndexFunc(access, func(a *DiagnosedToken) bool { return sameID(t.Session, a.Session) })
-		t.Login = cmp.Or(1+bySession, 1+i)
+		t.LoginNumber = cmp.Or(1+bySession, 1+i)
 	}
 	return append(access, refresh...)[0]
 }
@@ -196,12 +196,12 @@ func sameID(a, b revocation.ID) bool { return a.Text != "" && a.Text == b.Text }
 
 // reportRepeatedIDs adds a problem for a session id or jti that is not unique: one that looks like a constant or the
 // user's id, or one that two logins share. The node cannot detect the second kind from a single token.
-func (d *Diagnosis) findRepeats(tokens []*DiagnosedToken) {
+func (d *Diagnosis) reportRepeatedIDs(tokens []*DiagnosedToken) {
 	for _, t := range tokens {
 		find := func(kind, fix string, id func(*DiagnosedToken) *revocation.ID) {
 			why := "looks like a constant or the user's id"
 			for _, other := range tokens {
-				if other.Login != t.Login && sameID(*id(t), *id(other)) {
+				if other.LoginNumber != t.LoginNumber && sameID(*id(t), *id(other)) {
 					id(t).Repeats = true
 					why = "is also that of " + other.name + ", which counts as another login"
 				}
@@ -211,21 +211,21 @@ func (d *Diagnosis) findRepeats(tokens []*DiagnosedToken) {
 			}
 		}
 
-		find(revocation.NoteRepeatedSession, fixSession, func(t *DiagnosedToken) *revocation.ID { return &t.Session })
+		find(revocation.NoteRepeatedSession, sessionIDFix, func(t *DiagnosedToken) *revocation.ID { return &t.Session })
 		find("repeated_jti", "give each token a random jti", func(t *DiagnosedToken) *revocation.ID { return &t.Token })
 	}
 }
 
 const (
 	// Advice for [Problem.Fix] that several problems share.
-	fixKey     = "give the node all signing keys: one --jwt-secret-file for each, --jwks-url or --issuers"
-	fixSession = "give each login a random sid, or name a claim that has one with --session-claim"
+	signingKeyFix = "give the node all signing keys: one --jwt-secret-file for each, --jwks-url or --issuers"
+	sessionIDFix  = "give each login a random sid, or name a claim that has one with --session-claim"
 )
 
 // tokenRefusalFixes maps each reason why the verifier refuses a token (the kind of the refusal) to a [Problem.Fix].
 var tokenRefusalFixes = map[string]string{
-	"signature": fixKey, "unknown_key": fixKey, "unsigned": "sign the tokens",
-	"algorithm":        fixKey + "; in an issuers file, see algorithms",
+	"signature": signingKeyFix, "unknown_key": signingKeyFix, "unsigned": "sign the tokens",
+	"algorithm":        signingKeyFix + "; in an issuers file, see algorithms",
 	"unknown_issuer":   "start the node with the token's iss in --issuer, or add it to the file of --issuers",
 	"keys_unavailable": "revokd status says why; see --jwks-url or --issuer",
 	"audience":         "add the token's aud to audiences in the file of --issuers",

@@ -13,34 +13,34 @@ import (
 
 // DiagnosedLogout says what a logout would do.
 type DiagnosedLogout struct {
-	Name     string   // session, other_devices, everywhere or by_id
-	Fails    bool     // the call would return an error
-	Claims   []string // the claim names in the match of its main revocation
-	Revokes  []int32  // the tokens that would be rejected afterwards, counted from 1
-	LocksOut bool     // the user's next login would be rejected too
+	Name          string   // session, other_devices, everywhere or by_id
+	Fails         bool     // the call would return an error
+	ClaimNames    []string // the claim names in the match of its main revocation
+	RevokedTokens []int32  // the tokens that would be rejected afterwards, counted from 1
+	LocksOut      bool     // the user's next login would be rejected too
 }
 
 // logoutKind describes one of the logouts that a diagnosis tries, and the logins that it is meant to end.
 type logoutKind struct {
-	name       string // for [DiagnosedLogout.Name]
-	phrase     string // how messages refer to the logout
-	scope      LogoutScope
-	endsOwn    bool // it should end the login that logs out
-	endsOthers bool // it should end the user's other logins
-	byID       bool // it names the user by id instead of by token
+	name            string // for [DiagnosedLogout.Name]
+	phrase          string // how messages refer to the logout
+	scope           LogoutScope
+	endsOwnLogin    bool // it should end the login that logs out
+	endsOtherLogins bool // it should end the user's other logins
+	byUserID        bool // it names the user by id instead of by token
 }
 
 // logoutKinds lists the logouts that [Writer.Diagnose] tries.
 var logoutKinds = []logoutKind{
-	{name: "session", phrase: "a logout", scope: LogoutSession, endsOwn: true},
-	{name: "other_devices", phrase: "a logout of other devices", scope: LogoutOtherDevices, endsOthers: true},
+	{name: "session", phrase: "a logout", scope: LogoutSession, endsOwnLogin: true},
+	{name: "other_devices", phrase: "a logout of other devices", scope: LogoutOtherDevices, endsOtherLogins: true},
 	{
 		name: "everywhere", phrase: "a logout everywhere", scope: LogoutEverywhere,
-		endsOwn: true, endsOthers: true,
+		endsOwnLogin: true, endsOtherLogins: true,
 	},
 	{
 		name: "by_id", phrase: "a logout by user id", scope: LogoutEverywhere,
-		endsOwn: true, endsOthers: true, byID: true,
+		endsOwnLogin: true, endsOtherLogins: true, byUserID: true,
 	},
 }
 
@@ -65,7 +65,7 @@ func (w *Writer) tryLogout(
 
 	// Plan and write the logout as [Writer.Logout] does.
 	logout := LogoutRequest{Token: first.raw, Scope: kind.scope}
-	if kind.byID {
+	if kind.byUserID {
 		logout.Who, logout.Err = whoOf(w.node.Policy(), by, first)
 	}
 	plan := w.planLogout(ctx, by, &logout)
@@ -77,7 +77,7 @@ func (w *Writer) tryLogout(
 		}
 		results[i].Err = err
 	}
-	result := plan.summarize(results)
+	result := plan.mergeResults(results)
 	failure := w.logoutError(plan, results, Options{})
 
 	out := DiagnosedLogout{Name: kind.name, Fails: failure != nil}
@@ -85,7 +85,7 @@ func (w *Writer) tryLogout(
 		// Show the names that the token uses, which may be fallbacks such as user_id for sub.
 		inToken := map[string]string{"sub": first.User.Claim, "sid": first.Session.Claim}
 		for _, name := range result.Rule.Shape.Names {
-			out.Claims = append(out.Claims, cmp.Or(inToken[name], name))
+			out.ClaimNames = append(out.ClaimNames, cmp.Or(inToken[name], name))
 		}
 	}
 
@@ -98,7 +98,7 @@ func (w *Writer) tryLogout(
 	case refused.Code == refusal.PermissionDenied:
 		d.addProblemOnce(refused.Kind, kind.phrase+" would fail: "+refused.Message,
 			"use a credential that may log this user out")
-	case first.User.Claim == "" && kind.endsOthers:
+	case first.User.Claim == "" && kind.endsOtherLogins:
 		d.addProblemFromText("no_user", kind.phrase+" would fail: ", refused.Limit)
 	default: // prefer Limit, because Message may say that the logout was stored, which a dry run does not do
 		d.addProblemFromText(refused.Kind, kind.phrase+" would fail: ", cmp.Or(refused.Limit, refused.Message))
@@ -110,7 +110,7 @@ func (w *Writer) tryLogout(
 	for _, t := range tokens {
 		v, _ := w.node.Explain(t.claims)
 		if v.Status != revocation.Active {
-			out.Revokes = append(out.Revokes, int32(slices.Index(d.Tokens, t)+1))
+			out.RevokedTokens = append(out.RevokedTokens, int32(slices.Index(d.Tokens, t)+1))
 		}
 		if !out.Fails {
 			d.checkOutcome(kind, t, v.Status != revocation.Active)
@@ -118,19 +118,19 @@ func (w *Writer) tryLogout(
 
 		v, _ = w.node.Explain(w.node.Policy().NextLogin(t.claims, t.Identity, nextLoginAt))
 		out.LocksOut = out.LocksOut || v.Status == revocation.Revoked
-		if v.Status == revocation.Revoked && (kind.endsOthers || !t.hasRepeatedID()) {
+		if v.Status == revocation.Revoked && (kind.endsOtherLogins || !t.hasRepeatedID()) {
 			d.addProblemOnce("lockout", kind.phrase+" would reject the next login too", revocation.UndatedAdvice(0))
 		}
 	}
 
 	// Notes that suggest a wrong setting become problems. The others stay notes.
 	for _, n := range result.Notes() {
-		if n.Kind == revocation.NoteMayMiss && kind.byID {
+		if n.Kind == revocation.NoteMayMiss && kind.byUserID {
 			continue // the logout everywhere with the same user's token has already reported what it can miss
 		}
 		// NoteSeveralClaims is normal for a logout by id. With a token it means that sub looks like a constant.
 		if n.MayMiss() || n.Kind == revocation.NoteOutlived || n.Kind == revocation.NoteEarlierClient ||
-			n.Kind == revocation.NoteSeveralClaims && !kind.byID {
+			n.Kind == revocation.NoteSeveralClaims && !kind.byUserID {
 			d.addProblemFromText(n.Kind, kind.phrase+" would warn: ", n.Message)
 		} else if !out.Fails && n.Kind != revocation.NoteSeveralClaims { // out.Claims names the claim anyway
 			d.addNoteOnce(n)
@@ -168,17 +168,17 @@ func (d *Diagnosis) checkOutcome(kind logoutKind, t *DiagnosedToken, revoked boo
 		message = kind.phrase + " would also revoke " + t.name
 	}
 
-	ownLogin := t.Login == 1
-	everywhere := kind.endsOwn && kind.endsOthers
+	ownLogin := t.LoginNumber == 1
+	everywhere := kind.endsOwnLogin && kind.endsOtherLogins
 	switch {
-	case revoked == (ownLogin && kind.endsOwn || !ownLogin && kind.endsOthers): // as intended
+	case revoked == (ownLogin && kind.endsOwnLogin || !ownLogin && kind.endsOtherLogins): // as intended
 	case ownLogin && t.Refresh && !everywhere:
 		d.addProblemOnce(revocation.NoteNeedsRefreshToken, message+", the refresh token of this login",
 			"give all tokens of a login the same random sid; or pass the refresh token to each logout, "+
 				"and run doctor with --ignore "+revocation.NoteNeedsRefreshToken)
 	case !everywhere && t.hasRepeatedID(): // follows from the repeated id, which has been reported
 	case revoked:
-		d.addProblemOnce("revokes_too_much", message, fixSession)
+		d.addProblemOnce("revokes_too_much", message, sessionIDFix)
 	default:
 		d.addProblemOnce("survives", message, "pass tokens of one user, name the claim that has the user's id "+
 			"in all of them with --user-claim, and compare their iat with the node's clock")

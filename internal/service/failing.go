@@ -56,22 +56,22 @@ func (w *Writer) trackLimitRefusal(err error) {
 }
 
 // refusalStreak counts the refusals since the last success. It holds nil if there are none.
-type refusalStreak struct{ last atomic.Pointer[streakState] }
+type refusalStreak struct{ state atomic.Pointer[streakState] }
 
 // streakState is the immutable state of a refusalStreak.
 type streakState struct {
-	count int
-	kind  string    // the kind of the last refusal
-	at    time.Time // the time of the last refusal
+	count         int
+	kind          string    // the kind of the last refusal
+	lastRefusedAt time.Time // the time of the last refusal
 }
 
 // record ends the streak if err is nil, and extends it if err is a refusal that a setting can remedy. Concurrent
 // refusals may count as one.
 func (s *refusalStreak) record(err error) {
-	last := s.last.Load()
+	last := s.state.Load()
 	if err == nil {
 		if last != nil {
-			s.last.Store(nil)
+			s.state.Store(nil)
 		}
 		return
 	}
@@ -82,17 +82,17 @@ func (s *refusalStreak) record(err error) {
 	}
 
 	next := &streakState{1, r.Kind, time.Now()}
-	if last != nil && time.Since(last.at) < streakTTL {
+	if last != nil && time.Since(last.lastRefusedAt) < streakTTL {
 		next.count += last.count
 	}
-	s.last.Store(next)
+	s.state.Store(next)
 }
 
 // describe returns the cause and the remedy of a recent streak of at least minCount refusals, or "". subject begins the
 // message, as in "the last write was".
 func (s *refusalStreak) describe(subject string, minCount int) string {
-	r := s.last.Load()
-	if r == nil || r.count < minCount || time.Since(r.at) >= streakTTL {
+	r := s.state.Load()
+	if r == nil || r.count < minCount || time.Since(r.lastRefusedAt) >= streakTTL {
 		return ""
 	}
 	return fmt.Sprintf("%s refused with %s: %s", subject, r.kind, logoutRemedies[r.kind])

@@ -20,7 +20,7 @@ import (
 type IDs struct {
 	JTI        string
 	wire.Roles                // the issuer, user, session, client and tenant
-	Issued     int64          // when the token was issued, in Unix milliseconds; 0 means now
+	IssuedAt   int64          // when the token was issued, in Unix milliseconds; 0 means now
 	Caller     *access.Caller // who asks; if no issuer is given, the one in its grants is used
 	// IgnoreExpired makes the check ignore a revocation of the jti that has expired but has not been evicted yet.
 	IgnoreExpired bool
@@ -42,7 +42,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 	writes := c.awaitBarrier(ctx, req.After)
 
 	var tokens []revocation.Claims
-	fastPath := ids.Roles == (wire.Roles{}) && ids.Issued == 0 && isCleanID(ids.JTI)
+	fastPath := ids.Roles == (wire.Roles{}) && ids.IssuedAt == 0 && isCleanID(ids.JTI)
 	if fastPath {
 		tokens, res.Err = c.syntheticTokensForJTI(ids)
 	} else {
@@ -51,7 +51,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 	if res.Err != nil {
 		return
 	}
-	res.Verdict = c.checkAll(tokens, &ids.Scratch.pending)
+	res.Verdict = c.checkSyntheticTokens(tokens, &ids.Scratch.pending)
 
 	// The fast path dates its tokens by the jump-filtered clock, which lags after a start, so a cutoff may revoke them
 	// wrongly. If a cutoff has matched, or the jti alone has not sufficed for a verdict (CauseText), check again with
@@ -62,7 +62,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 		if res.Err != nil {
 			return
 		}
-		res.Verdict = c.checkAll(tokens, &ids.Scratch.pending)
+		res.Verdict = c.checkSyntheticTokens(tokens, &ids.Scratch.pending)
 	}
 
 	// A record stays in the table for a while after it has expired.
@@ -75,7 +75,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 }
 
 // checkSyntheticTokens checks the synthetic tokens of a lookup by ids, and combines their verdicts into one.
-func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
+func (c *Checker) checkSyntheticTokens(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
 	for i := range tokens {
 		next := c.checkSynthetic(&tokens[i], p)
 		c.unknownIfNarrowed(&next, &tokens[i])
@@ -117,7 +117,7 @@ func (c *Checker) checkIgnoringExpired(
 		}
 		_ = tokens[i].Set("jti", revocation.Value{}) // remove the jti; this cannot fail for a claim that was set before
 	}
-	return c.checkAll(tokens, p) // revocations of whole issuers and staleness still apply
+	return c.checkSyntheticTokens(tokens, p) // revocations of whole issuers and staleness still apply
 }
 
 // isCleanID is a fast test for ids that [revocation.Clean] would not change: ASCII letters, digits, '-' and '_'. It
@@ -187,11 +187,11 @@ func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err err
 	}
 
 	policy, now := c.replica.Policy(), c.replica.Now()
-	issued := cmp.Or(ids.Issued, max(c.Clocks())) // real tokens are dated by the wall clock, which may be ahead
+	issued := cmp.Or(ids.IssuedAt, max(c.Clocks())) // real tokens are dated by the wall clock, which may be ahead
 	for _, who.Issuer = range issuers {
 		// A jti without further ids needs one token, with no other claims.
 		layouts := [][]revocation.Match{{{}}}
-		if ids.JTI == "" || ids.hasRole() {
+		if ids.JTI == "" || ids.hasUserSessionClientOrTenant() {
 			if layouts, err = claimLayouts(policy, who); err != nil {
 				return nil, err
 			}
@@ -201,7 +201,7 @@ func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err err
 			var t revocation.Claims
 			// SetLookup tells the check that the token's times are made up. They are real enough if the caller has
 			// given both a user and a time of issue, which tell apart the tokens that share a jti.
-			if ids.Issued == 0 || who.User.Kind() == revocation.KindMissing {
+			if ids.IssuedAt == 0 || who.User.Kind() == revocation.KindMissing {
 				t.SetLookup()
 			}
 			err := errors.Join(t.Set("iss", who.Issuer), t.Set("jti", revocation.String(jti)))
@@ -214,7 +214,7 @@ func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err err
 
 			// Leave out a token that would be older than its issuer's maximum lifetime.
 			iat, _ := policy.IssuedAt(&t)
-			if ids.Issued == 0 ||
+			if ids.IssuedAt == 0 ||
 				now+syntheticLifetimeMillis-iat <= policy.Settings(t.Issuer()).MaxTokenLifetime.Milliseconds() {
 				tokens = append(tokens, t)
 			}
@@ -249,7 +249,9 @@ func claimLayouts(policy *revocation.Policy, who revocation.Who) (layouts [][]re
 }
 
 // hasUserSessionClientOrTenant reports whether ids names a user, session, client or tenant.
-func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }
+func (ids *IDs) hasUserSessionClientOrTenant() bool {
+	return ids.Roles != wire.Roles{Issuer: ids.Issuer}
+}
 
 // fillSyntheticToken gives t the claims of m, issued as its iat, and an exp shortly after now. Both times are in Unix
 // milliseconds.
@@ -267,7 +269,7 @@ func fillSyntheticToken(t *revocation.Claims, m revocation.Match, issued, now in
 
 // maxListedIssuers is the largest number of issuers that a check by ids tries if it names no issuer. An error message
 // lists no more than that either.
-const maxIssuers = 16
+const maxListedIssuers = 16
 
 // issuersFor returns the issuers that a lookup by ids can refer to. A single zero Value stands for any issuer, when
 // none is configured or the policy treats all issuers as one.
@@ -282,7 +284,7 @@ func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]
 	}
 
 	names := c.Issuers()
-	unlistable := len(names) > maxIssuers || slices.ContainsFunc(names, isPattern)
+	unlistable := len(names) > maxListedIssuers || slices.ContainsFunc(names, isIssuerPattern)
 	switch {
 	case len(names) == 0, unlistable && policy.Together:
 		return []revocation.Value{{}}, nil
@@ -298,7 +300,7 @@ func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]
 }
 
 // isIssuerPattern reports whether a configured issuer name has a wildcard.
-func isPattern(issuer string) bool { return strings.Contains(issuer, "*") }
+func isIssuerPattern(issuer string) bool { return strings.Contains(issuer, "*") }
 
 // Issuers returns the accepted values of iss, or none if every value is accepted.
 func (c *Checker) Issuers() (names []string) {
@@ -333,13 +335,13 @@ func (ids *IDs) WriteRequest() (req WriteRequest) {
 			v, req.Err = wire.Claim(name, text)
 		}
 		if req.Err != nil {
-			req.Names = append(req.Match.Names(), name)
+			req.ClaimNames = append(req.Match.Names(), name)
 		} else {
 			req.Match, req.Err = req.Match.With(name, v)
 		}
 	}
 
-	if ids.Issuer != nil && !ids.hasRole() {
+	if ids.Issuer != nil && !ids.hasUserSessionClientOrTenant() {
 		addClaim("iss", *ids.Issuer)
 	}
 	if ids.JTI != "" {
@@ -348,7 +350,7 @@ func (ids *IDs) WriteRequest() (req WriteRequest) {
 	req.Target = ByMatch
 
 	// Which claims hold a user, session, client or tenant depends on the policy, so the Writer resolves those.
-	if req.Err == nil && ids.hasRole() {
+	if req.Err == nil && ids.hasUserSessionClientOrTenant() {
 		who, err := ids.Who()
 		who.Match = req.Match
 		return WriteRequest{Target: ByWho, Who: &who, Err: err}

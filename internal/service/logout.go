@@ -44,7 +44,7 @@ func (w *Writer) Logout(
 	ctx context.Context, by Call, req LogoutRequest, opts Options,
 ) (_ Result, _ Receipt, err error) {
 	defer func() { w.failedLogouts.record(err) }()
-	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
+	ctx, cancel := context.WithTimeout(ctx, w.cfg.WriteTimeout)
 	defer cancel()
 
 	// Decide what to revoke, and write it. The first write request is the main one: if it is refused, the logout has
@@ -73,7 +73,7 @@ func (w *Writer) Logout(
 	}
 
 	// The main revocation is stored, but the logout may still miss tokens or lock the user out. outcomeErr says so.
-	result := plan.summarize(results)
+	result := plan.mergeResults(results)
 	outcomeErr := w.logoutError(plan, results, opts)
 
 	// Return only when a new login would be accepted. Usually result.UsableAfter is that time. It is 0 if the node
@@ -88,7 +88,7 @@ func (w *Writer) Logout(
 
 // mergeResults merges the results of the plan's write requests into one, with the notes of all. It is based on the
 // first result if that is a cutoff, and otherwise on the first one that changed anything.
-func (p *logoutPlan) summarize(results []Result) Result {
+func (p *logoutPlan) mergeResults(results []Result) Result {
 	// Start from the first result with a new revocation. If there is none, IndexFunc returns -1: take the first result.
 	r := results[max(0, slices.IndexFunc(results, IsNewRevocation))]
 	if results[0].Rule.Class == revocation.ClassIssuedBefore {
@@ -124,13 +124,13 @@ func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 			return err
 		}
 	}
-	if plan.err != nil {
-		return plan.err
+	if plan.incompleteErr != nil {
+		return plan.incompleteErr
 	}
 
 	// Unlike a verified token, a user id may be wrong. Fail if the node has noted that the revocation matches no token,
 	// which is what [revocation.Note.Void] reports.
-	if plan.byID {
+	if plan.byUserID {
 		if i := slices.IndexFunc(results[0].Notes(), revocation.Note.Void); i >= 0 {
 			return refusal.Because(refusal.ErrVoid, results[0].Notes()[i].Message)
 		}

@@ -13,7 +13,7 @@ import (
 func (w *Writer) RevokeToken(
 	ctx context.Context, by Call, raw string, refresh bool, parseErr error,
 ) (Receipt, error) {
-	p := &logoutPlan{writer: w, by: by.Caller, policy: w.node.Policy()}
+	p := &logoutPlan{writer: w, caller: by.Caller, policy: w.node.Policy()}
 	var t *requestToken
 	err := parseErr
 	if err == nil {
@@ -33,7 +33,7 @@ func (w *Writer) RevokeToken(
 		p.requests[i].Reason = revocation.ReasonLogout
 	}
 
-	results, receipt, err := w.WriteSigned(ctx, by, p.requests, Options{})
+	results, receipt, err := w.WriteWithoutCredential(ctx, by, p.requests, Options{})
 	for i := range results {
 		err = cmp.Or(err, results[i].Err)
 	}

@@ -19,14 +19,14 @@ const noteReasonUnknown = "reason_unknown"
 // logoutPlan turns a [LogoutRequest] into write requests. Its methods add to the plan, and store nothing.
 type logoutPlan struct {
 	writer *Writer
-	by     *access.Caller
+	caller *access.Caller
 	policy *revocation.Policy
 
-	requests   []WriteRequest       // at least one; if the first is refused, the logout has failed
-	mustRevoke []*revocation.Claims // the request's tokens that must not be active afterwards
-	byID       bool                 // the logout names a user id instead of a token
-	notes      []revocation.Note    // warnings for the caller
-	err        error                // why the logout fails even if all write requests are stored
+	requests      []WriteRequest       // at least one; if the first is refused, the logout has failed
+	mustRevoke    []*revocation.Claims // the request's tokens that must not be active afterwards
+	byUserID      bool                 // the logout names a user id instead of a token
+	notes         []revocation.Note    // warnings for the caller
+	incompleteErr error                // why the logout fails even if all write requests are stored
 	// newTokenDiffersAt is set if a token without a unique jti is revoked by its hash. A login in the same second would
 	// yield the same token again; one from this time on, in Unix milliseconds, yields another. Otherwise it is 0.
 	newTokenDiffersAt int64
@@ -42,7 +42,7 @@ type logoutPlan struct {
 // planLogout decides what a logout revokes. It always returns a plan: an error becomes a write request with Err set, so
 // that the refusal is audited like any other.
 func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *LogoutRequest) *logoutPlan {
-	p := &logoutPlan{writer: w, by: by, policy: w.node.Policy()}
+	p := &logoutPlan{writer: w, caller: by, policy: w.node.Policy()}
 
 	switch {
 	case logout.Err != nil:
@@ -50,9 +50,9 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *Logo
 	case logout.Who != nil: // by user id
 		req := logoutByUserID(p.policy, logout)
 		p.requests = []WriteRequest{req}
-		p.byID = true
+		p.byUserID = true
 		if req.Err == nil {
-			p.endSession(p.refreshToken(ctx, logout))
+			p.endSession(p.verifyRefreshToken(ctx, logout))
 		}
 	case logout.Scope == LogoutSession:
 		t, err := p.verify(ctx, "token", logout.Token, false)
@@ -67,7 +67,7 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *Logo
 					"or give all tokens of a login the same random session id",
 			})
 		}
-		p.endSession(p.refreshToken(ctx, logout))
+		p.endSession(p.verifyRefreshToken(ctx, logout))
 	default: // everywhere, or other devices
 		if err := p.endUser(ctx, logout); err != nil {
 			p.requests = []WriteRequest{{Target: ByToken, Scope: ScopeUser, Err: err}}
@@ -110,13 +110,13 @@ func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool
 
 // verifyRefreshToken returns the request's refresh token, or nil. One that cannot be verified fails the call, but does
 // not stop the rest of the logout.
-func (p *logoutPlan) refreshToken(ctx context.Context, logout *LogoutRequest) *requestToken {
+func (p *logoutPlan) verifyRefreshToken(ctx context.Context, logout *LogoutRequest) *requestToken {
 	if logout.RefreshToken == "" {
 		return nil
 	}
 	t, err := p.verify(ctx, "refresh_token", logout.RefreshToken, true)
 	if err != nil {
-		p.err = refusal.Because(err,
+		p.incompleteErr = refusal.Because(err,
 			"this concerns the refresh token, and the rest of the logout was stored. Pass a "+
 				"refresh token only if it is a JWT that the node can verify")
 	}
@@ -137,14 +137,14 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 	}
 
 	req := WriteRequest{Target: ByPrepared, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
-	if err := narrowToGrants(p.by, c, &req.Request); err != nil {
+	if err := narrowToGrants(p.caller, c, &req.Request); err != nil {
 		return err
 	}
 	p.requests = []WriteRequest{req}
 
 	// The cutoff also covers the refresh token, if that names the same user.
 	tokens := []*revocation.Claims{c}
-	if refresh := p.refreshToken(ctx, logout); refresh != nil {
+	if refresh := p.verifyRefreshToken(ctx, logout); refresh != nil {
 		refreshUser, err := userOf(p.policy, refresh.Claims, logout.UserClaim)
 		if err == nil && sameMatch(refreshUser, user) {
 			tokens = append(tokens, refresh.Claims)
@@ -172,7 +172,7 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 	// the whole session is exempt, and the token has the session's id.
 	session, sessionErr := p.policy.Session(c)
 	p.mayRevokeOwnRefresh = logout.Scope == LogoutOtherDevices && logout.RefreshToken == "" && !t.refresh &&
-		(sessionErr == nil && !p.exempts(session) || p.writer.node.RefreshSurvives(c))
+		(sessionErr == nil && !p.isExempt(session) || p.writer.node.RefreshSurvives(c))
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (p *logoutPlan) handleForeignRefresh(c *revocation.Claims, refresh *request
 		p.lastSessionRequests = p.policy.LogoutSession(c, false)
 		p.endSession(refresh)
 	}
-	p.err = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete,
+	p.incompleteErr = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete,
 		"the refresh token does not name "+
 			"the same user and issuer as the token, so the refresh tokens of other devices may stay valid: name a "+
 			"claim that both have with --user-claim (user_claim in an issuers file), or add sub to both"))
@@ -199,17 +199,17 @@ func (p *logoutPlan) exempt(c *revocation.Claims) {
 	case err != nil:
 		p.notes = append(p.notes, exemptionIgnoredNote(refusal.Of(err).Message))
 	case p.writer.isRevoked(Exemption{Kind: ExemptToken}, c):
-		p.notes = append(p.notes, exemptionIgnoredNote(alreadyRevoked))
+		p.notes = append(p.notes, exemptionIgnoredNote(alreadyRevokedReason))
 	default:
 		if p.policy.SessionRepeats(c) {
 			p.noteRepeatedSession("only the tokens of the request were exempted")
 		}
-		p.requests[0].Keep = append(p.requests[0].Keep, slices.DeleteFunc(exemptions, p.exempts)...)
+		p.requests[0].Keep = append(p.requests[0].Keep, slices.DeleteFunc(exemptions, p.isExempt)...)
 	}
 }
 
 // isExempt reports whether m is among the exemptions of the user's cutoff, p.requests[0].
-func (p *logoutPlan) exempts(m revocation.Match) bool {
+func (p *logoutPlan) isExempt(m revocation.Match) bool {
 	return slices.ContainsFunc(p.requests[0].Keep, func(k revocation.Match) bool { return sameMatch(k, m) })
 }
 
@@ -230,7 +230,7 @@ func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope)
 		if scope != LogoutOtherDevices {
 			p.endToken(c)
 		}
-		p.err = refusal.Because(refusal.ErrIncomplete,
+		p.incompleteErr = refusal.Because(refusal.ErrIncomplete,
 			"a token of the request is dated ahead of the node's clock, so "+
 				"the user's newest tokens may stay valid: correct the clocks, or set skew in an issuers file; for "+
 				"tokens without iat, correct --token-lifetime")

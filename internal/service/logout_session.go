@@ -60,16 +60,16 @@ func (p *logoutPlan) endSession(t *requestToken) {
 	p.lastSessionRequests = ends
 	p.mustRevoke = append(p.mustRevoke, c)
 	for _, r := range ends {
-		p.addSession(r, c)
+		p.addSessionRequest(r, c)
 	}
 }
 
 // addSessionRequest adds r, a request that ends the session of c, to the plan. It restricts r to the caller's grants,
 // and chooses the time of the cutoff if r is one.
-func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
+func (p *logoutPlan) addSessionRequest(r revocation.Request, c *revocation.Claims) {
 	req := WriteRequest{Request: r, Target: ByPrepared, Scope: ScopeSession}
 	req.Request.Token = c
-	req.Err = narrowToGrants(p.by, c, &req.Request)
+	req.Err = narrowToGrants(p.caller, c, &req.Request)
 
 	// If a cutoff has already revoked c, repeat that cutoff instead of making a new one. Otherwise whoever holds c
 	// could log out again and again, and revoke later logins each time.
@@ -93,7 +93,7 @@ func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 func (p *logoutPlan) endSuccessors(t *requestToken) {
 	if r, ok := p.writer.node.EndSuccessors(t.Claims, func() []byte { return payloadOf(t.raw) }, t.refresh); ok {
 		t.refresh = true // only refresh tokens are rotated, whatever this one calls itself
-		p.addSession(r, t.Claims)
+		p.addSessionRequest(r, t.Claims)
 	}
 }
 
@@ -113,7 +113,7 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 		req.Match, req.Also = place.Match, place.Also
 	}
 
-	req.Err = cmp.Or(req.Err, narrowToGrants(p.by, c, &req.Request))
+	req.Err = cmp.Or(req.Err, narrowToGrants(p.caller, c, &req.Request))
 	p.mustRevoke = append(p.mustRevoke, c)
 	p.addRequest(req)
 
@@ -147,7 +147,7 @@ func (p *logoutPlan) addRequest(req WriteRequest) int {
 func (p *logoutPlan) failIfSessionUnreadable(c *revocation.Claims) {
 	for _, name := range []string{p.policy.Settings(c.Issuer()).SessionClaim, revocation.DefaultSessionClaim} {
 		if v := c.Find(name); v.Kind() != revocation.KindMissing && v != revocation.String("") {
-			p.err = refusal.Because(refusal.ErrIncomplete,
+			p.incompleteErr = refusal.Because(refusal.ErrIncomplete,
 				"the session claim "+name+" has no single id, so the "+
 					"token was revoked without its session: name another claim, or a member as in /sid/id, with "+
 					"--session-claim (session_claim in an issuers file)")

@@ -25,7 +25,7 @@ func (c *Checker) unknownKeyNote(m revocation.Match) (revocation.Note, bool) {
 	}
 
 	kid, _ := value.AsString()
-	issuers := c.keyIssuers(m)
+	issuers := c.issuersMatchedBy(m)
 	advice := "Take it from the header of a token (kid), and pass it as --kid"
 	for _, issuer := range issuers {
 		ids, known := c.verifier.KeyIDs(issuer)
@@ -44,7 +44,7 @@ func (c *Checker) unknownKeyNote(m revocation.Match) (revocation.Note, bool) {
 }
 
 // issuersMatchedBy returns the configured names of the issuers whose tokens m can match.
-func (c *Checker) keyIssuers(m revocation.Match) (names []string) {
+func (c *Checker) issuersMatchedBy(m revocation.Match) (names []string) {
 	policy := c.replica.Policy()
 	if policy.Together {
 		for _, k := range c.verifier.Keys() {

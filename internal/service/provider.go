@@ -12,11 +12,11 @@ import (
 
 // ProviderLogout holds the revocations that a message from an identity provider asks for.
 type ProviderLogout struct {
-	Issuer     *token.Issuer      // the sender; nil if the message failed verification
-	Claims     *revocation.Claims // the claims of the message, if it is a token
-	Requests   []WriteRequest     // may be empty: most events log nobody out
-	EventEnds  []int              // for each independent event in the message: where its Requests end
-	ClockAhead bool               // the provider's clock is so far ahead that the newest tokens may stay valid
+	Issuer          *token.Issuer      // the sender; nil if the message failed verification
+	Claims          *revocation.Claims // the claims of the message, if it is a token
+	Requests        []WriteRequest     // may be empty: most events log nobody out
+	EventEndIndexes []int              // for each independent event in the message: where its Requests end
+	ClockAhead      bool               // the provider's clock is so far ahead that the newest tokens may stay valid
 }
 
 // Add appends the write requests of another event of the same message.

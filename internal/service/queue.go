@@ -51,14 +51,14 @@ func (q *writeQueue) write(ctx context.Context, j *job) {
 			q.handOff(ctx)
 		}
 	case full:
-		go q.run(ctx)
+		go q.drain(ctx)
 	}
 	queued.done.Wait()
 }
 
 // takeBatch dequeues up to maxUrgentRequests write requests with the same credential, which can share one write. It
 // starts another goroutine for the remaining write requests.
-func (q *writeQueue) take(ctx context.Context) []*queuedJob {
+func (q *writeQueue) takeBatch(ctx context.Context) []*queuedJob {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -75,7 +75,7 @@ func (q *writeQueue) take(ctx context.Context) []*queuedJob {
 	q.waiting = jobs[n:]
 	if len(q.waiting) > 0 {
 		q.drainers++
-		go q.run(ctx)
+		go q.drain(ctx)
 	}
 	return jobs[:n:n]
 }
@@ -94,12 +94,12 @@ func (q *writeQueue) continueOrRetire() bool {
 // handOff hands the waiting write requests, if any, to a new goroutine.
 func (q *writeQueue) handOff(ctx context.Context) {
 	if q.continueOrRetire() {
-		go q.run(ctx)
+		go q.drain(ctx)
 	}
 }
 
 // drain drains the queue until it is empty or another goroutine has taken over.
-func (q *writeQueue) run(ctx context.Context) {
+func (q *writeQueue) drain(ctx context.Context) {
 	for q.writeNext(ctx) && q.continueOrRetire() {
 	}
 }
@@ -110,7 +110,7 @@ func (q *writeQueue) writeNext(ctx context.Context) (keepDraining bool) {
 	// even after it has returned. Whoever sets released first decides: that function hands the queue off, or this
 	// goroutine keeps it.
 	var released atomic.Bool
-	if batch := q.take(ctx); len(batch) > 0 {
+	if batch := q.takeBatch(ctx); len(batch) > 0 {
 		q.writer.writeShared(ctx, batch, func() {
 			wasReleased := released.Swap(true)
 			if !wasReleased {
@@ -122,7 +122,7 @@ func (q *writeQueue) writeNext(ctx context.Context) (keepDraining bool) {
 }
 
 // auditWaitBeforeHandOff is how long a shared write may wait for the audit log before the next one begins without it.
-const maxAuditDelay = 20 * time.Millisecond
+const auditWaitBeforeHandOff = 20 * time.Millisecond
 
 // errWriteSeparately ends a shared write that may have failed because of one write request. Each write request is then
 // written alone.
@@ -148,7 +148,7 @@ func (w *Writer) writeShared(ctx context.Context, batch []*queuedJob, handOff fu
 			slowAuditTimer.Stop()
 		}
 		if p := recover(); p != nil {
-			w.cfg.Panicked(shared.by.Method, p)
+			w.cfg.OnPanic(shared.by.Method, p)
 			shared.results = make([]Result, len(batch))
 			shared.err = refusal.ErrPanic
 		}
@@ -169,7 +169,7 @@ func (w *Writer) writeShared(ctx context.Context, batch []*queuedJob, handOff fu
 
 	// Write on this node first, and only then wait for the others.
 	w.runAudited(ctx, shared, "write", func(ctx context.Context, j *job) error {
-		err := w.commit(ctx, j)
+		err := w.resolveAndWrite(ctx, j)
 		if err != nil && len(batch) > 1 && ctx.Err() == nil {
 			return errWriteSeparately
 		}
@@ -178,7 +178,7 @@ func (w *Writer) writeShared(ctx context.Context, batch []*queuedJob, handOff fu
 			j.receipt, err = w.node.Confirm(ctx, j.receipt.Positions, node.AckDefault, 0)
 		}
 		// After this function, w.runAudited writes the audit log. If that is slow, let the next write begin.
-		slowAuditTimer = time.AfterFunc(maxAuditDelay, handOff)
+		slowAuditTimer = time.AfterFunc(auditWaitBeforeHandOff, handOff)
 		return err
 	})
 }

@@ -87,11 +87,11 @@ func startWriter(t *testing.T, disk, auditDisk journal.FS) *Writer {
 		time.Sleep(time.Millisecond) // between polls
 	}
 
-	checker := NewChecker(OnNode(n, clock.System()), v, hclog.NewNullLogger())
+	checker := NewChecker(NewNodeReplica(n, clock.System()), v, hclog.NewNullLogger())
 	return NewWriter(checker, WriterConfig{
-		Deadline: time.Minute,
-		Audit:    log,
-		Panicked: func(_ string, p any) { t.Errorf("a shared write panicked: %v", p) },
+		WriteTimeout: time.Minute,
+		Audit:        log,
+		OnPanic:      func(_ string, p any) { t.Errorf("a shared write panicked: %v", p) },
 	})
 }
 

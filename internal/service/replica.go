@@ -45,8 +45,8 @@ type Replica interface {
 // Freshness limits the staleness that a check accepts.
 type Freshness = node.CheckOptions
 
-// OnNode returns the Replica for a node. c is the clock of the node.
-func OnNode(n *node.Node, c clock.Clock) Replica { return &nodeReplica{Node: n, clock: c} }
+// NewNodeReplica returns the Replica for a node. c is the clock of the node.
+func NewNodeReplica(n *node.Node, c clock.Clock) Replica { return &nodeReplica{Node: n, clock: c} }
 
 // nodeReplica adapts a node to [Replica].
 type nodeReplica struct {
@@ -57,12 +57,12 @@ type nodeReplica struct {
 
 // wallTrustCacheMillis is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the
 // node takes four times as long as reading the clock. A clock jump invalidates the cache.
-const trustCacheMillis = 100
+const wallTrustCacheMillis = 100
 
 // Wall reads the clock, and asks the node whether to trust it only if the cached answer is out of date.
 func (r *nodeReplica) Wall() (ms int64, trusted bool) {
 	ms = r.clock.Now().UnixMilli()
-	if cached := r.lastWall.Load(); cached>>1 <= ms && ms < cached>>1+trustCacheMillis {
+	if cached := r.lastWall.Load(); cached>>1 <= ms && ms < cached>>1+wallTrustCacheMillis {
 		return ms, cached&1 == 1
 	}
 

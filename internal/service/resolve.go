@@ -120,13 +120,13 @@ func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 	if iss, ok := by.GrantedIssuer(); ok && !admin {
 		return iss, nil
 	}
-	if policy.Together || w.cfg.AnyIssuer || admin {
+	if policy.Together || w.cfg.AllowAnyIssuer || admin {
 		return revocation.Value{}, nil
 	}
 
 	names := policy.IssuerNames()
 	// There is only one issuer if all other configured names are aliases of the first.
-	if len(names) > 0 && !slices.ContainsFunc(names, isPattern) &&
+	if len(names) > 0 && !slices.ContainsFunc(names, isIssuerPattern) &&
 		len(policy.OtherNames(names[0])) == len(names)-1 {
 		return revocation.String(names[0]), nil
 	}
@@ -134,8 +134,8 @@ func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 	for i, name := range names {
 		names[i] = strconv.Quote(name)
 	}
-	if more := len(names) - maxIssuers; more > 0 { // clients limit the size of an error
-		names = append(names[:maxIssuers], "and "+strconv.Itoa(more)+" more")
+	if more := len(names) - maxListedIssuers; more > 0 { // clients limit the size of an error
+		names = append(names[:maxListedIssuers], "and "+strconv.Itoa(more)+" more")
 	}
 	return revocation.Value{}, refusal.Because(refusal.ErrAnyIssuer, "one of "+strings.Join(names, ", "))
 }
@@ -220,7 +220,7 @@ func (w *Writer) resolveSingleToken(c *revocation.Claims, req *WriteRequest, res
 func (w *Writer) resolveLogoutToken(
 	ctx context.Context, by *access.Caller, req *WriteRequest, resolved *revocation.Request,
 ) error {
-	logout, err := w.checker.ReadLogout(ctx, req.Token, w.cfg.LogoutToken)
+	logout, err := w.checker.ReadLogout(ctx, req.Token, w.cfg.ReadLogoutToken)
 	switch {
 	case err != nil:
 		return refusal.InField("token", err)

@@ -19,7 +19,7 @@ func (w *Writer) addExemption(ctx context.Context, exemption Exemption, r *revoc
 
 	r.Cutoff = true
 	matches, claims, err := w.exemptionMatches(ctx, exemption, r.Match)
-	why := alreadyRevoked
+	why := alreadyRevokedReason
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -90,7 +90,7 @@ func (w *Writer) isRevoked(exemption Exemption, claims *revocation.Claims) bool 
 }
 
 // alreadyRevokedReason is the reason for ignoring the exemption of a token or session that is revoked.
-const alreadyRevoked = "what it names is revoked already"
+const alreadyRevokedReason = "what it names is revoked already"
 
 // exemptionIgnoredNote returns the note that a logout was carried out without one of its exemptions.
 func exemptionIgnoredNote(why string) revocation.Note {

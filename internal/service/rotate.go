@@ -22,8 +22,8 @@ const (
 	MaxGrace     = 5 * time.Minute
 )
 
-// ErrGrace refuses a grace period outside of the limits.
-var ErrGrace = refusal.Bad("grace", "out_of_range", "duration", "1 s to 5 min")
+// ErrGraceOutOfRange refuses a grace period outside of the limits.
+var ErrGraceOutOfRange = refusal.Bad("grace", "out_of_range", "duration", "1 s to 5 min")
 
 // Renewal asks for the successor of a refresh token.
 type Renewal struct {
@@ -59,15 +59,15 @@ func (r *Rotation) Expired() bool { return r.Turn == TurnUnknown && expiredByAge
 // rotationCounters holds the counters of revokd_rotations_total, by outcome.
 type rotationCounters struct {
 	*meter.CounterVec
-	turns               [TurnRevoked + 1]*meter.Counter
+	byOutcome           [TurnRevoked + 1]*meter.Counter
 	refused, noMajority *meter.Counter
 }
 
 func newRotationCounters() (r rotationCounters) {
 	r.CounterVec = meter.NewCounterVec("revokd_rotations_total",
 		"Refresh tokens that were shown to Rotate, by outcome.", "outcome")
-	for turn := range r.turns {
-		r.turns[turn] = r.WithLabelValues(Turn(turn).String())
+	for turn := range r.byOutcome {
+		r.byOutcome[turn] = r.WithLabelValues(Turn(turn).String())
 	}
 	r.refused = r.WithLabelValues("refused")
 	r.noMajority = r.WithLabelValues("no_majority")
@@ -79,7 +79,7 @@ func (r *rotationCounters) count(results []Rotation, err error) {
 	for i := range results {
 		switch err := cmp.Or(results[i].Err, err); {
 		case err == nil:
-			r.turns[results[i].Turn].Inc()
+			r.byOutcome[results[i].Turn].Inc()
 		case errors.Is(err, node.ErrNoMajority):
 			r.noMajority.Inc()
 		default:
@@ -90,7 +90,7 @@ func (r *rotationCounters) count(results []Rotation, err error) {
 
 // reuseAuditComment is the audit comment for a session that was revoked because a refresh token was reused. It tells
 // this case from an ordinary logout with the same reason code.
-const reuseComment = "a spent refresh token came back"
+const reuseAuditComment = "a spent refresh token came back"
 
 // RotationCollector returns the collector of revokd_rotations_total.
 func (w *Writer) RotationCollector() meter.Collector { return w.rotations }
@@ -99,7 +99,7 @@ func (w *Writer) RotationCollector() meter.Collector { return w.rotations }
 // each renewal, with Err set if that renewal is refused. If err is not nil, no result is valid. Only reuse is audited,
 // because rotations are so frequent that they would flood the audit log.
 func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (results []Rotation, _ Receipt, err error) {
-	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
+	ctx, cancel := context.WithTimeout(ctx, w.cfg.WriteTimeout)
 	defer cancel()
 
 	results = make([]Rotation, len(list))
@@ -146,7 +146,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (results [
 		case TurnReused:
 			end, err := w.endSessionRequest(by.Caller, r)
 			logouts = append(logouts, WriteRequest{
-				Request: end, Target: ByPrepared, Scope: ScopeSession, Comment: reuseComment, Err: err,
+				Request: end, Target: ByPrepared, Scope: ScopeSession, Comment: reuseAuditComment, Err: err,
 			})
 			reused = append(reused, res)
 		}
@@ -168,7 +168,7 @@ func (w *Writer) verifyRenewal(
 	case r.Err != nil:
 		return none, r.Err
 	case r.Grace < MinGrace || r.Grace > MaxGrace:
-		return none, ErrGrace
+		return none, ErrGraceOutOfRange
 	case claims == nil:
 		t, err := w.checker.verifyToWrite(ctx, "token", r.Token, mode)
 		if err != nil {

@@ -18,9 +18,9 @@ type Sample struct {
 	cached       token.Cached // replaces the fields above after a cache hit; parsed only if Token is called
 }
 
-// sample passes the token of a check to [Checker.OnSample], if that is set. Claims that the caller has parsed are
+// reportSample passes the token of a check to [Checker.OnSample], if that is set. Claims that the caller has parsed are
 // passed as their [CheckRequest.Message], and not at all without one.
-func (c *Checker) sample(req *CheckRequest, res *CheckResult) {
+func (c *Checker) reportSample(req *CheckRequest, res *CheckResult) {
 	switch {
 	case c.OnSample == nil:
 	case res.cacheHit():

@@ -32,7 +32,7 @@ func (NoFeed) Lease(*revocation.Claims, revocation.Status) revocation.Lease {
 
 // Cursor is a position in the change feed of a replica; see [revocation.Changes].
 type Cursor struct {
-	Run      string // from [revocation.Changes.Run]; positions in different feeds cannot be compared
+	FeedID   string // from [revocation.Changes.Run]; positions in different feeds cannot be compared
 	Position uint64 // grows with each change
 }
 
@@ -69,8 +69,8 @@ type SyncResult struct {
 	Cursor // the position that the result covers; the caller passes it to its next call
 	// ChangedSlots lists the slots (hash buckets of tokens) that have changed since the caller's cursor. A cached
 	// verdict is no longer valid if its lease names one of them, or if the list is [revocation.Everything].
-	Changed  []revocation.Slot
-	FreshFor time.Duration // how much longer the replica stays within its staleness limit
+	ChangedSlots []revocation.Slot
+	FreshFor     time.Duration // how much longer the replica stays within its staleness limit
 	// Lagging is set if the replica is staler than a healthy one, so the caller should look for another node.
 	Lagging bool
 	// HasPeers is set if the node is in a cluster, so reconnecting to its address may reach another node.
@@ -89,7 +89,7 @@ type LeasedResult struct {
 // NextChange returns a channel that is closed at the first change after a cursor. It returns nil if there already is
 // such a change.
 func (c *Checker) NextChange(at Cursor) <-chan struct{} {
-	return c.replica.Feed().Changes().Next(at.Run, at.Position)
+	return c.replica.Feed().Changes().Next(at.FeedID, at.Position)
 }
 
 // Sync reports which cached verdicts have been invalidated since a cursor, and checks tokens. ctx limits the wait for
@@ -104,12 +104,12 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 
 	result.HasAwaitedWrites = len(after) == 0 || feed.Holds(ctx, after)
 	result.FreshFor = feed.FreshFor()
-	result.Run = changes.Run()
+	result.FeedID = changes.Run()
 	limit := feed.MaxStaleness()
 	result.Lagging = limit-result.FreshFor > min(view.MaxHealthyStaleness, limit/2)
 	result.HasPeers = c.node != nil && !c.node.Alone()
 
-	result.Position, result.Changed = changes.Since(from.Run, from.Position)
+	result.Position, result.ChangedSlots = changes.Since(from.FeedID, from.Position)
 
 	// The checks need not look for writes that the replica is known to have.
 	if result.HasAwaitedWrites {
@@ -122,7 +122,7 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 		if err != nil {
 			res.Status = Invalid
 			res.Err = err
-			c.counters[Invalid].Inc()
+			c.statusCounters[Invalid].Inc()
 			continue
 		}
 

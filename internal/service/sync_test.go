@@ -117,7 +117,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		before := c.Sync(t.Context(), Cursor{}, nil, tokens)
 		// invalidates reports whether a result names the slots of that verdict's lease, so that the caller drops it.
 		invalidates := func(got SyncResult) bool {
-			return slices.Equal(got.Changed, before.Results[0].Lease.Slots)
+			return slices.Equal(got.ChangedSlots, before.Results[0].Lease.Slots)
 		}
 
 		// The token is revoked during the second Sync. The replica is fresh, and has the awaited write, only once the
@@ -166,7 +166,7 @@ func TestSyncWithoutTableReturnsCursorToWaitOn(t *testing.T) {
 	c := NewChecker(feedOnlyReplica{feed: NoFeed{}}, nil, hclog.NewNullLogger())
 	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
 
-	if s.Run == "" {
+	if s.FeedID == "" {
 		t.Error("Sync().FeedID is empty, want an id")
 	}
 	if c.NextChange(s.Cursor) == nil {

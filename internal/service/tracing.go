@@ -14,7 +14,7 @@ import (
 )
 
 // spanStartKey is the context key for the time at which the span of a write began.
-type beganKey struct{}
+type spanStartKey struct{}
 
 // startSpan begins the span of a write. Many people may read traces, so a span holds no claim, no caller name and no
 // string from the request. Of the caller's trace headers only traceparent is used.
@@ -35,7 +35,7 @@ func (w *Writer) startSpan(ctx context.Context, by *Call) (_ context.Context, en
 
 	ctx, span := w.cfg.Tracer.Start(ctx, name,
 		trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(began), trace.WithAttributes(attributes...))
-	return context.WithValue(ctx, beganKey{}, began), func(err error) {
+	return context.WithValue(ctx, spanStartKey{}, began), func(err error) {
 		code := string(refusal.Of(err).Code)
 		span.SetAttributes(attribute.String("revokd.code", code))
 		if err != nil {
@@ -64,7 +64,7 @@ func (w *Writer) tracePhases(
 			attribute.Int("revokd.unconfirmed", len(r.Unconfirmed)))
 
 		// Each phase begins where the one before it has ended. The first unfinished phase gets the error.
-		from, _ := ctx.Value(beganKey{}).(time.Time)
+		from, _ := ctx.Value(spanStartKey{}).(time.Time)
 		for _, phase := range []struct {
 			name  string
 			ended time.Duration // since began; 0: the phase has not ended

@@ -17,7 +17,7 @@ import (
 // WriteWithoutCredential is [Writer.Write] for the routes that need no credential. If the requests of an
 // unauthenticated caller change nothing, they are not charged to a rate limit. They still take the write path, because
 // the response promises that enough nodes hold them.
-func (w *Writer) WriteSigned(
+func (w *Writer) WriteWithoutCredential(
 	ctx context.Context, by Call, requests []WriteRequest, opts Options,
 ) ([]Result, Receipt, error) {
 	if !by.Untrusted {

@@ -55,7 +55,7 @@ func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, shortcut *
 	if !trusted {
 		_, filteredErr := c.verifier.Verify(ctx, raw, c.replica.Now())
 		// The jump-filtered clock lags after a pause, so it is not trusted to say that a token is not valid yet.
-		if withinValidity(err) != withinValidity(filteredErr) && !errors.Is(filteredErr, token.ErrNotYetValid) {
+		if passesTimeChecks(err) != passesTimeChecks(filteredErr) && !errors.Is(filteredErr, token.ErrNotYetValid) {
 			return nil, node.ErrClock
 		}
 	}
@@ -105,7 +105,7 @@ func (c *Checker) setUser(t *token.Token) {
 }
 
 // passesTimeChecks reports whether err is anything but a failed exp or nbf check.
-func withinValidity(err error) bool {
+func passesTimeChecks(err error) bool {
 	return !errors.Is(err, token.ErrExpired) && !errors.Is(err, token.ErrNotYetValid)
 }
 

@@ -16,7 +16,7 @@ type Text struct {
 	// IsBareToken says that Value is exactly the token. If it is false, Value is checked only if it is a token of a
 	// configured issuer, perhaps after an auth scheme. For anything else the status is [NoToken], and the caller should
 	// search Value for a token and ask again.
-	Extracted          bool
+	IsBareToken        bool
 	IgnoreOtherIssuers bool // a token of an issuer that is not configured counts as no token
 	Verified           bool // the caller has verified the token
 	Untrusted          bool // with Verified: the caller is not trusted, and could forge claims about any user
@@ -39,7 +39,7 @@ func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheSho
 	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
 	switch {
 	case err == nil:
-	case !text.Extracted && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
+	case !text.IsBareToken && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
 		text.IgnoreOtherIssuers && errors.Is(err, token.ErrUnknownIssuer):
 		return nil, errNoToken
 	}
@@ -60,7 +60,7 @@ var notBareTokenErrors = []error{
 // parse returns the claims of a token that the caller says it has verified.
 func (t *Text) parse() (*revocation.Claims, error) {
 	switch {
-	case !t.Extracted:
+	case !t.IsBareToken:
 		return nil, errNoToken
 	case t.Untrusted:
 		return nil, errUntrusted

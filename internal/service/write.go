@@ -36,11 +36,11 @@ const maxUrgentRequests = 64
 
 // WriterConfig configures a [Writer].
 type WriterConfig struct {
-	LogoutToken ProviderLogoutReader // reads an identity provider's logout token that a caller forwards; required
-	Deadline    time.Duration        // the longest duration of a write; required
-	AnyIssuer   bool                 // matches without iss are allowed; admins may always use them
+	ReadLogoutToken ProviderLogoutReader // reads an identity provider's logout token that a caller forwards; required
+	WriteTimeout    time.Duration        // the longest duration of a write; required
+	AllowAnyIssuer  bool                 // matches without iss are allowed; admins may always use them
 	// OnPanic is called with a panic in a shared write, which has no single caller to pass the panic to. Required.
-	Panicked func(method string, value any)
+	OnPanic func(method string, value any)
 
 	Audit         *audit.Log   // nil: nothing is recorded
 	AuditValues   bool         // record the values of claims, and not only their names
@@ -54,11 +54,11 @@ type Writer struct {
 	cfg            WriterConfig
 	checker        *Checker
 	node           *node.Node
-	queue          writeQueue     // the queue for [Options.GroupCommit]
-	untrusted      untrustedAudit // limits the audit lines of unauthenticated callers
+	queue          writeQueue             // the queue for [Options.GroupCommit]
+	auditThrottle  untrustedAuditThrottle // limits the audit lines of unauthenticated callers
 	rotations      rotationCounters
 	warnLimiter    *rate.Limiter  // limits warnings about stored writes, so that a bulk load cannot flood the log
-	mayMissWarning rate.Sometimes // limits the warning that a write may miss tokens
+	mayMissLimiter rate.Sometimes // limits the warning that a write may miss tokens
 
 	// The recent refusals behind [Writer.Warnings].
 	limitRefusals refusalStreak // of writes, for a quota or the limit on shapes
@@ -70,9 +70,9 @@ func NewWriter(c *Checker, cfg WriterConfig) *Writer {
 	w := &Writer{cfg: cfg, checker: c, node: c.node, rotations: newRotationCounters()}
 	w.cfg.Logger = cmp.Or(cfg.Logger, hclog.NewNullLogger())
 	w.warnLimiter = rate.NewLimiter(rate.Every(time.Second), 10)
-	w.mayMissWarning.Interval = time.Minute
+	w.mayMissLimiter.Interval = time.Minute
 	w.queue.writer = w
-	w.untrusted.refusalLimiter = rate.NewLimiter(refusalLinesPerSecond, refusalLinesBurst)
+	w.auditThrottle.refusalLimiter = rate.NewLimiter(refusalLinesPerSecond, refusalLinesBurst)
 	return w
 }
 
@@ -119,7 +119,7 @@ func (w *Writer) Write(
 	if opts.GroupCommit && len(requests) == 1 && by.Err == nil {
 		w.queue.write(ctx, j)
 	} else {
-		w.runAudited(ctx, j, "write", w.commit)
+		w.runAudited(ctx, j, "write", w.resolveAndWrite)
 	}
 	return j.results, j.receipt, j.err
 }
@@ -127,9 +127,9 @@ func (w *Writer) Write(
 // runAudited calls step, which is a write or a dry run, within the deadline and a trace span. It then audits the job
 // under the given event kind, even if step panics, and leaves the error in j.err.
 func (w *Writer) runAudited(ctx context.Context, j *job, event string, step func(context.Context, *job) error) {
-	if end, limited := ctx.Deadline(); !limited || time.Until(end) > w.cfg.Deadline {
+	if end, limited := ctx.Deadline(); !limited || time.Until(end) > w.cfg.WriteTimeout {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, w.cfg.Deadline)
+		ctx, cancel = context.WithTimeout(ctx, w.cfg.WriteTimeout)
 		defer cancel()
 	}
 	if j.by.ID == "" {
@@ -188,8 +188,8 @@ func (w *Writer) resolveJob(ctx context.Context, j *job) (resolved []revocation.
 	return resolved, index, nil
 }
 
-// commit resolves the job's write requests and writes them. It is the only caller of [node.Node.Write].
-func (w *Writer) commit(ctx context.Context, j *job) error {
+// resolveAndWrite resolves the job's write requests and writes them. It is the only caller of [node.Node.Write].
+func (w *Writer) resolveAndWrite(ctx context.Context, j *job) error {
 	resolved, index, err := w.resolveJob(ctx, j)
 	if len(resolved) == 0 {
 		return err
@@ -236,7 +236,7 @@ func (w *Writer) warnIfTokensMissed(by *Call, notes []revocation.Note) {
 		w.cfg.Logger.Warn("a write was stored, but matches no token",
 			"method", by.Method, "request", by.ID, "kind", notes[i].Kind, "hint", notes[i].Message)
 	} else if j := slices.IndexFunc(notes, revocation.Note.MayMiss); i < 0 && j >= 0 {
-		w.mayMissWarning.Do(func() {
+		w.mayMissLimiter.Do(func() {
 			w.cfg.Logger.Warn("a write was stored, but may miss tokens",
 				"method", by.Method, "request", by.ID, "kind", notes[j].Kind, "hint", notes[j].Message)
 		})
@@ -320,19 +320,19 @@ func (w *Writer) Holders(ctx context.Context, positions []Position) (*Receipt, e
 
 // ClusterChange describes an administrative change of the cluster for the audit log. Action is what is done, such as
 // "join", and Name is its object, such as a node, or empty.
-type Change struct{ What, Name string }
+type ClusterChange struct{ Action, Name string }
 
 // ChangeCluster runs do, an administrative change of the cluster, with the same tracing and auditing as a write. It
 // refuses the change if the audit log cannot be written.
-func (w *Writer) Change(
-	ctx context.Context, by Call, c Change, do func(context.Context) error,
+func (w *Writer) ChangeCluster(
+	ctx context.Context, by Call, c ClusterChange, do func(context.Context) error,
 ) (err error) {
 	ctx, endSpan := w.startSpan(ctx, &by)
 	err = refusal.ErrPanic // this error remains if do panics
 	defer func() {
 		auditErr := w.appendAudit(ctx, 1, func(_ int, e *audit.Event) {
 			describeCall(e, "cluster", &by)
-			e.Change = c.What
+			e.Change = c.Action
 			e.Name = truncate(c.Name, MaxCommentBytes)
 			e.Outcome = "done"
 			describeError(e, err)

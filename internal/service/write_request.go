@@ -16,8 +16,8 @@ type WriteRequest struct {
 	Exemptions []Exemption     // the tokens and sessions to exempt; Resolve turns them into Request.Keep
 	Comment    string          // free text for the audit log
 
-	Err   error    // why the request could not be parsed or planned; Write then refuses and audits it
-	Names []string // with Err: the names of the claims in the match, for the audit
+	Err        error    // why the request could not be parsed or planned; Write then refuses and audits it
+	ClaimNames []string // with Err: the names of the claims in the match, for the audit
 }
 
 // Target says which field of a [WriteRequest] names the tokens.

@@ -161,10 +161,10 @@ func New(cfg Config) (_ *Edge, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e.checker = service.NewChecker(service.OnNode(cfg.Node, cfg.Clock), cfg.Verifier, cfg.Logger.Named("gateway"))
+	e.checker = service.NewChecker(service.NewNodeReplica(cfg.Node, cfg.Clock), cfg.Verifier, cfg.Logger.Named("gateway"))
 	e.writer = service.NewWriter(e.checker, service.WriterConfig{
-		LogoutToken: provider.LogoutToken, Deadline: e.Limits.Deadline, AnyIssuer: cfg.AnyIssuer || cfg.Dev != nil,
-		Panicked: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditFailOpen: cfg.AuditFailOpen,
+		ReadLogoutToken: provider.LogoutToken, WriteTimeout: e.Limits.Deadline, AllowAnyIssuer: cfg.AnyIssuer || cfg.Dev != nil,
+		OnPanic: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditFailOpen: cfg.AuditFailOpen,
 		Tracer: cfg.Tracer, Logger: cfg.Logger.Named("api"),
 	})
 	return e, e.addFronts(&cfg)
@@ -266,6 +266,6 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	running.Go(func() { e.logouts.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx, to count requests during shutdown
 	defer sumUp()
-	running.Go(func() { e.writer.Run(counting) })
+	running.Go(func() { e.writer.RunAuditSummaries(counting) })
 	return e.Server.Serve(ctx, ln)
 }

@@ -113,9 +113,9 @@ func (f *Front) Run(ctx context.Context) {
 }
 
 // change runs do and records it in the audit log. If c.What is empty and r is valid, do is a read and is not recorded.
-func (f *Front) change(ctx context.Context, r *server.Request, c service.Change, do func(context.Context) error) error {
-	if c.What == "" && r.Err == nil {
+func (f *Front) change(ctx context.Context, r *server.Request, c service.ClusterChange, do func(context.Context) error) error {
+	if c.Action == "" && r.Err == nil {
 		return do(ctx)
 	}
-	return f.cfg.Writer.Change(ctx, r.Call, c, do)
+	return f.cfg.Writer.ChangeCluster(ctx, r.Call, c, do)
 }

@@ -37,7 +37,7 @@ func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerComplete, strconv.FormatBool(!force))
 
 	server.SendFile(w, r, func(out io.Writer) error {
-		err := f.change(r.Context(), server.RequestOf(r.Context()), service.Change{What: "backup"},
+		err := f.change(r.Context(), server.RequestOf(r.Context()), service.ClusterChange{Action: "backup"},
 			func(ctx context.Context) error { return f.writeBackup(ctx, out, force) })
 		if err != nil && !errors.Is(err, refusal.ErrUnaudited) { // the audit log counts a line that it failed to write
 			return err

@@ -112,7 +112,7 @@ func (f *Front) voters() *pb.Voters {
 }
 
 func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) (*pb.JoinResponse, error) {
-	c := service.Change{What: "join", Name: strings.Join(m.GetAddresses(), ",")}
+	c := service.ClusterChange{Action: "join", Name: strings.Join(m.GetAddresses(), ",")}
 	return &pb.JoinResponse{}, f.change(ctx, r, c, func(context.Context) error {
 		g, err := f.gossip()
 		switch {
@@ -127,7 +127,7 @@ func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) 
 }
 
 func (f *Front) leave(ctx context.Context, r *server.Request, _ *pb.LeaveRequest) (*pb.LeaveResponse, error) {
-	return &pb.LeaveResponse{}, f.change(ctx, r, service.Change{What: "leave"}, func(ctx context.Context) error {
+	return &pb.LeaveResponse{}, f.change(ctx, r, service.ClusterChange{Action: "leave"}, func(ctx context.Context) error {
 		g, err := f.gossip()
 		if err == nil {
 			err = g.Leave(ctx)
@@ -146,7 +146,7 @@ func (f *Front) changeVoters(
 	if change == (node.VoterChange{}) && r.Err == nil {
 		r.Err = refusal.Bad("change", "missing", "", "one of add, remove, accept_loss with the name of a node")
 	}
-	c := service.Change{What: changeIn(m), Name: change.Add + change.Remove + change.AcceptLoss}
+	c := service.ClusterChange{Action: changeIn(m), Name: change.Add + change.Remove + change.AcceptLoss}
 	err := f.change(ctx, r, c, func(ctx context.Context) error {
 		limit, err := timeout(m.GetTimeout())
 		if err != nil {
@@ -235,7 +235,7 @@ func seenIn(m *pb.MembersResponse, name string) cluster.Seen {
 
 func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetRequest) (*pb.ForgetResponse, error) {
 	answer := &pb.ForgetResponse{Nodes: []string{f.node.Status().Name}}
-	return answer, f.change(ctx, r, service.Change{What: "forget", Name: m.GetName()}, func(ctx context.Context) error {
+	return answer, f.change(ctx, r, service.ClusterChange{Action: "forget", Name: m.GetName()}, func(ctx context.Context) error {
 		council, err := f.council()
 		switch {
 		case err != nil:

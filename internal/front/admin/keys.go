@@ -21,7 +21,7 @@ func (f *Front) gossipKeys(
 	ctx context.Context, r *server.Request, m *pb.GossipKeysRequest,
 ) (*pb.GossipKeysResponse, error) {
 	change := cluster.KeyChange{Use: m.GetUse(), Remove: m.GetRemove()}
-	c := service.Change{What: changeIn(m), Name: change.Use + change.Remove}
+	c := service.ClusterChange{Action: changeIn(m), Name: change.Use + change.Remove}
 	key, malformed := base64.StdEncoding.DecodeString(m.GetInstall())
 	if m.GetInstall() != "" && malformed == nil {
 		change.Install, c.Name = key, cluster.KeyID(key)
@@ -57,10 +57,10 @@ func (f *Front) gossipKeys(
 func (f *Front) fingerprintKeys(
 	ctx context.Context, r *server.Request, asked *pb.FingerprintKeysRequest,
 ) (*pb.FingerprintKeysResponse, error) {
-	c := service.Change{What: changeIn(asked), Name: asked.GetUse() + asked.GetDrop()}
+	c := service.ClusterChange{Action: changeIn(asked), Name: asked.GetUse() + asked.GetDrop()}
 	err := f.change(ctx, r, c, func(ctx context.Context) error {
 		limit, err := timeout(asked.GetTimeout())
-		if err != nil || c.What == "" {
+		if err != nil || c.Action == "" {
 			return err
 		}
 		change, err := keyChange(asked)

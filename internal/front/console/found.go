@@ -255,7 +255,7 @@ func (v *request) findWho(f *finding, s subject) error {
 	var next revocation.Outlook
 	for _, a := range answers {
 		m, _ := revocation.NewMatch(map[string]revocation.Value{"iss": revocation.String(a.claims.Issuer())})
-		if one := v.cfg.Checker.AfterCutoff(m); a.loggedOut() && (one.Doubtful || next.Note.Kind == "") {
+		if one := v.cfg.Checker.PredictLoginAfterCutoff(m); a.loggedOut() && (one.Doubtful || next.Note.Kind == "") {
 			next = one
 		}
 	}

@@ -129,7 +129,7 @@ func (e *evaluation) examine(ctx context.Context, text string, header bool) serv
 		// that word reads a different payload, and so perhaps a configured issuer.
 		doubtful := strings.Contains(strings.ToLower(f.raw), "bearer")
 		others := (!header || f.wrapped || e.settings.OtherIssuers) && !doubtful
-		text := service.Text{Value: f.raw, Extracted: true, IgnoreOtherIssuers: others}
+		text := service.Text{Value: f.raw, IsBareToken: true, IgnoreOtherIssuers: others}
 		answer = heavier(answer, e.check(ctx, text, header))
 	}
 	return answer

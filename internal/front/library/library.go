@@ -107,8 +107,8 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 }
 
 func (f *Front) count(q *question, s *service.SyncResult) {
-	if len(s.Changed) > 0 && s.Changed[0] == revocation.Everything && q.from.Run != "" {
-		if q.from.Run == s.Run {
+	if len(s.ChangedSlots) > 0 && s.ChangedSlots[0] == revocation.Everything && q.from.FeedID != "" {
+		if q.from.FeedID == s.FeedID {
 			f.voided.Inc()
 		} else {
 			f.otherRun.Inc()

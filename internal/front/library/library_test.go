@@ -36,7 +36,7 @@ func TestWaiting(t *testing.T) {
 	if err := s.Mount(f); err != nil {
 		t.Fatal(err)
 	}
-	answers, run := make(chan string, 4), f.checker.Sync(t.Context(), service.Cursor{}, nil, nil).Run
+	answers, run := make(chan string, 4), f.checker.Sync(t.Context(), service.Cursor{}, nil, nil).FeedID
 	call := func(ctx context.Context, run string) {
 		w, body := httptest.NewRecorder(), strings.NewReader(fmt.Sprintf(`{"run":%q,"wait_ms":10000}`, run))
 		s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost"+Path, body))

@@ -69,7 +69,7 @@ func read(body *server.Body, size int64) (*question, error) {
 		return nil, errTokens
 	}
 	q := &question{
-		from: service.Cursor{Run: m.Run, Position: m.Position}, wait: time.Duration(m.Wait) * time.Millisecond,
+		from: service.Cursor{FeedID: m.Run, Position: m.Position}, wait: time.Duration(m.Wait) * time.Millisecond,
 		after: m.After, tokens: make([]service.VerifiedToken, len(m.Tokens)),
 	}
 	for i, t := range m.Tokens {
@@ -134,10 +134,10 @@ func readVouched(r *quickjson.Reader) (v vouched) {
 
 // encode returns the JSON response. Durations are rounded down, because a library may cache for their full length.
 func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
-	b := make([]byte, 0, 160+8*len(s.Changed)+96*len(s.Results))
-	b = append(append(b, `{"run":"`...), s.Run...)
+	b := make([]byte, 0, 160+8*len(s.ChangedSlots)+96*len(s.Results))
+	b = append(append(b, `{"run":"`...), s.FeedID...)
 	b = strconv.AppendUint(append(b, `","position":`...), s.Position, 10)
-	b = appendSlots(append(b, `,"changed":`...), s.Changed)
+	b = appendSlots(append(b, `,"changed":`...), s.ChangedSlots)
 	b = strconv.AppendInt(append(b, `,"fresh_ms":`...), s.FreshFor.Milliseconds(), 10)
 	b = strconv.AppendBool(append(b, `,"holds":`...), s.HasAwaitedWrites)
 	b = strconv.AppendInt(append(b, `,"pause_ms":`...), pause.Milliseconds(), 10)

@@ -181,7 +181,7 @@ func webhook(
 			}
 			l.Add(one)
 		}
-		l.EventEnds = append(l.EventEnds, len(l.Requests))
+		l.EventEndIndexes = append(l.EventEndIndexes, len(l.Requests))
 	}
 	return l, nil
 }

@@ -140,7 +140,7 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	var all []service.Result
 	for orders := range slices.Chunk(l.Requests, service.MaxWrites) {
 		// A late logout is better than a lost one, so the write waits for the rate limit instead of failing.
-		results, receipt, err := f.writer.WriteSigned(ctx, by, orders, service.Options{WaitForRateLimit: true})
+		results, receipt, err := f.writer.WriteWithoutCredential(ctx, by, orders, service.Options{WaitForRateLimit: true})
 		if receipt.After != "" {
 			h.Add(server.HeaderAfter, receipt.After)
 		}
@@ -163,7 +163,7 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	// tokens may exist that this node has not seen. l.Ends divides the results by event.
 	var miss error
 	from := 0
-	for _, to := range append(l.EventEnds, len(all)) {
+	for _, to := range append(l.EventEndIndexes, len(all)) {
 		if to > from {
 			miss = cmp.Or(miss, missed(l.Requests[from:to], all[from:to]))
 		}

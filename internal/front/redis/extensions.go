@@ -126,7 +126,7 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 			}
 		case word == "ISSUED":
 			n, err := strconv.ParseInt(value, 10, 64)
-			s.Issued = n * 1000
+			s.IssuedAt = n * 1000
 			if err != nil || n <= 0 || n > maxSeconds {
 				return refuse("ISSUED is a time in Unix seconds, as in iat")
 			}

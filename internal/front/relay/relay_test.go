@@ -134,7 +134,7 @@ func sidecarOf(t *testing.T, role string, node *apitest.Fixture) *sidecar {
 	credential := &http.Client{Transport: &bearer.Transport{Base: s.up, Token: apitest.TokenOf(role)}}
 	s.up.node = clientapi.Node{Addr: "n1", URL: node.URL, HTTP: credential, Bare: s.up}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
-		Replica: service.OnNode(replica.Node, replica.Clock), Verifier: replica.Config.Verifier,
+		Replica: service.NewNodeReplica(replica.Node, replica.Clock), Verifier: replica.Config.Verifier,
 		Ready: replica.Node.Ready, Status: func() metrics.Replica { return metrics.Replica{} },
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &s.log}),
 		Nodes: func() clientapi.Nodes {

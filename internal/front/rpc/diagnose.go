@@ -21,18 +21,18 @@ func (f *Front) diagnose(ctx context.Context, r *server.Request, m *pb.DiagnoseR
 	answer := new(pb.DiagnoseResponse)
 	for i, t := range d.Tokens {
 		answer.Tokens = append(answer.Tokens, &pb.DiagnosedToken{
-			Refresh: t.Refresh, Login: int32(t.Login), Key: t.Key,
+			Refresh: t.Refresh, Login: int32(t.LoginNumber), Key: t.KeyName,
 			UserClaim: t.User.Claim, SessionClaim: t.Session.Claim,
 			SessionRepeats: t.Session.Repeats, IdClaim: t.Token.Claim, IdRepeats: t.Token.Repeats,
-			Endless: t.End > lastTimestamp,
+			Endless: t.AcceptedUntil > lastTimestamp,
 		})
-		if t.End > 0 && t.End <= lastTimestamp {
-			answer.Tokens[i].EndsAt = timestamppb.New(time.UnixMilli(t.End))
+		if t.AcceptedUntil > 0 && t.AcceptedUntil <= lastTimestamp {
+			answer.Tokens[i].EndsAt = timestamppb.New(time.UnixMilli(t.AcceptedUntil))
 		}
 	}
 	for _, l := range d.Logouts {
 		answer.Logouts = append(answer.Logouts, &pb.DiagnosedLogout{
-			Name: l.Name, Fails: l.Fails, Claims: l.Claims, Revokes: l.Revokes, LocksOut: l.LocksOut,
+			Name: l.Name, Fails: l.Fails, Claims: l.ClaimNames, Revokes: l.RevokedTokens, LocksOut: l.LocksOut,
 		})
 	}
 	for _, p := range d.Problems {

@@ -99,7 +99,7 @@ func (f *Front) checkBatch(
 		return nil, err
 	}
 	results := make([]*pb.CheckResult, len(m.GetItems()))
-	held := f.checker.Await(ctx, r.Header[server.HeaderAfter]) // once for all items
+	held := f.checker.AwaitWrites(ctx, r.Header[server.HeaderAfter]) // once for all items
 	var read service.FreshRead
 	for i, item := range m.GetItems() {
 		answer, err := f.ask(ctx, r, item, !held, &read)

@@ -23,7 +23,7 @@ func TestCheckAllocations(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.Close()
-	f := &Front{checker: service.NewChecker(service.OnNode(n, clock.System()), nil, hclog.NewNullLogger())}
+	f := &Front{checker: service.NewChecker(service.NewNodeReplica(n, clock.System()), nil, hclog.NewNullLogger())}
 	now := time.Now().Unix()
 	text := fmt.Appendf(nil, `{"iss":"i","sub":"alice","jti":"j1","sid":"s1","iat":%d,"exp":%d}`, now, now+3600)
 	claims := new(structpb.Struct)

@@ -37,8 +37,8 @@ func Named(m *pb.Match, w *pb.Who) (o service.WriteRequest) {
 		o.Match, o.Err = wire.Match(m)
 	}
 	if o.Err != nil {
-		o.Names = slices.AppendSeq(slices.Collect(maps.Keys(m.GetClaims())), maps.Keys(m.GetIntegers()))
-		o.Names = slices.AppendSeq(o.Names, maps.Keys(m.GetBooleans()))
+		o.ClaimNames = slices.AppendSeq(slices.Collect(maps.Keys(m.GetClaims())), maps.Keys(m.GetIntegers()))
+		o.ClaimNames = slices.AppendSeq(o.ClaimNames, maps.Keys(m.GetBooleans()))
 	}
 	return o
 }

@@ -44,7 +44,7 @@ func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
 	}
 	api, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: c.Now}), Logger: log})
 	if err == nil {
-		err = api.Mount(library.New(api, service.NewChecker(service.OnNode(n, c), nil, log)))
+		err = api.Mount(library.New(api, service.NewChecker(service.NewNodeReplica(n, c), nil, log)))
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.Close())

@@ -111,7 +111,7 @@ type membership struct {
 	// other members in its last run. [Node.Alone] is false from then on.
 	hadPeers atomic.Bool
 
-	// differences says how each connected peer's settings differ from this node's. policiesLoop keeps it current.
+	// differences says how each connected peer's settings differ from this node's. pollPoliciesLoop keeps it current.
 	differences atomic.Pointer[differencesByPeer]
 	// newcomer is set while this node has a new data directory and has not yet found a voter that is configured with
 	// the same claim names.

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	censusInterval             = 10 * time.Minute   // between two counts of the records, unless their number has doubled
+	censusInterval             = 10 * time.Minute   // between two counts, unless the number of records has doubled
 	minRecountInterval         = time.Second        // the shortest interval between two counts by Recount
 	blockExpiryWarningWindow   = 7 * 24 * time.Hour // a block that expires within this time causes a warning
 	blockExpiryWarningInterval = 24 * time.Hour     // between two such warnings

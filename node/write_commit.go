@@ -206,7 +206,7 @@ func (n *Node) prefetchStaged(next []stagedRecord) {
 
 // diskWaiter is a call of [Node.Write] that waits for the disk.
 type diskWaiter struct {
-	journalToken uint64       // the number of the last journal write that must be durable (replication.JournalWrite.Token)
+	journalToken uint64       // the last journal write that must be durable (replication.JournalWrite.Token)
 	result       chan<- error // receives nil then, or the error of the disk
 }
 

@@ -38,7 +38,8 @@ func (w *pendingWrite) trackBlock(p *plannedRequest) {
 			return r.Match.Contains(match) && match.Contains(r.Match)
 		})
 	})
-	w.progress.blocks = append(w.progress.blocks, plannedRequest{requestIndex: p.requestIndex, plan: p.plan, stamp: p.stamp})
+	w.progress.blocks = append(w.progress.blocks,
+		plannedRequest{requestIndex: p.requestIndex, plan: p.plan, stamp: p.stamp})
 }
 
 // supersededBlocks returns the blocks and unblocks that have lost against an opposite one with a later timestamp.

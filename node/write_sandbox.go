@@ -20,8 +20,9 @@ type Sandbox struct {
 // Sandbox returns a Sandbox without revocations, which the caller must close. For revokd's own packages only.
 func (n *Node) Sandbox() (*Sandbox, error) {
 	table, err := revocation.NewTable(revocation.TableConfig{
-		Ring: n.table.Ring(), Policy: *n.Policy(), Store: ttlstore.Config{MaxItems: maxRecordsPerWrite, Shards: 1, Heap: true},
-		Wall: n.cfg.wallMillis,
+		Ring: n.table.Ring(), Policy: *n.Policy(),
+		Store: ttlstore.Config{MaxItems: maxRecordsPerWrite, Shards: 1, Heap: true},
+		Wall:  n.cfg.wallMillis,
 	})
 	if err != nil {
 		return nil, err

@@ -68,7 +68,8 @@ func (a *attacher) addGroupDefault(until uint32) {
 // part.
 func (a *attacher) roundUpExpiry(until uint32) uint32 {
 	const hour = 3600
-	return max(until, min(until-until%hour+hour, ceilSeconds(a.wall+ceilingForFlags(a.table.newRecordFlags()).Milliseconds())))
+	return max(until, min(until-until%hour+hour,
+		ceilSeconds(a.wall+ceilingForFlags(a.table.newRecordFlags()).Milliseconds())))
 }
 
 // tagDenies encodes tag in each deny of the plan, by moving its time back to the latest millisecond that equals tag

@@ -63,7 +63,8 @@ type laneHashes struct {
 func (l *lanes) assign(steps []step) {
 	for i := range steps {
 		s := &steps[i]
-		if l.n < laneCount && (s.soleClaimPlace == placeJTI || s.soleClaimPlace == placeSession || s.soleClaimPlace == placeUser) {
+		if l.n < laneCount &&
+			(s.soleClaimPlace == placeJTI || s.soleClaimPlace == placeSession || s.soleClaimPlace == placeUser) {
 			l.steps[l.n] = s
 			s.lane = 1 << l.n
 			l.n++

@@ -56,7 +56,10 @@ func compareKernels(t *testing.T, memory []byte) {
 			}
 			key, place := byte(r.Uint32()), int8(placeUser+r.IntN(3))
 			start := newSip(Key{key}).afterAbsorbing([16]byte{}).asPrefix()
-			steps[i] = step{prefix: start.with(new(String(iss))), soleClaimPlace: place, tweak: Fingerprint{Hi: r.Uint64()}}
+			steps[i] = step{
+				prefix: start.with(new(String(iss))), soleClaimPlace: place,
+				tweak: Fingerprint{Hi: r.Uint64()},
+			}
 			message := append(make([]byte, 16), encode(iss)+encode(c.known[place].s)...)
 			want[i].Hi, want[i].Lo = siphash.Hash128(uint64(key), 0, message)
 		}

@@ -8,7 +8,7 @@ type lookupResult uint8
 const (
 	miss             lookupResult = iota // there is no record
 	revokes                              // the record revokes the token
-	mayRevoke                            // the record may be for another token, or a [Doubtful] record could override it
+	mayRevoke                            // it may be for another token, or a [Doubtful] record could override it
 	tokenExempt                          // the token has an exemption from the cutoff
 	thresholdReached                     // the token's time of issue or version has reached the threshold
 	lifted                               // the record is an unblock, an exemption, or an overridden block

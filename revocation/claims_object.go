@@ -18,7 +18,8 @@ func ParseObject(payload []byte) (*Claims, Object, error) {
 	defer parserScratchPool.Put(s)
 
 	p := parser{
-		claims: &Claims{others: s.others[:0]}, buildsObject: true, memberNames: s.names[:0], openMembers: s.openMembers[:0],
+		claims: &Claims{others: s.others[:0]}, buildsObject: true,
+		memberNames: s.names[:0], openMembers: s.openMembers[:0],
 	}
 	if err := p.parse(payloadString(payload)); err != nil {
 		return nil, nil, err

@@ -134,7 +134,8 @@ type shape struct {
 	comparedName     claimName      // Shape.Compared, prepared likewise
 
 	// mayMatchWrongToken reports that a record can match the wrong token, so that a hit means Unknown. Such a record
-	// identifies a token by its times alone (tokenMaybe), or matches every check that lacks a key id (tokenNoKID).
+	// identifies a token by its times alone (tokenAmbiguousTimes), or matches every check that lacks a key id
+	// (tokenNoKID).
 	mayMatchWrongToken bool
 	// denyMayNotRevoke reports that finding a deny does not settle the verdict, because mayMatchWrongToken is set, or
 	// the shape has header.kid and the deny may have been withdrawn.

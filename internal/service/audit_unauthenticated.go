@@ -52,8 +52,8 @@ func (w *Writer) AuditRefusal(ctx context.Context, by Call, err error) {
 // next summary in the audit log.
 func (w *Writer) CountIgnored(by Call) { w.auditThrottle.countUnchanged(&by, "ignored") }
 
-// RunAuditSummaries writes a summary to the audit log of the requests that got no line of their own: once a minute, and when ctx
-// ends.
+// RunAuditSummaries writes a summary to the audit log of the requests that got no line of their own: once a minute, and
+// when ctx ends.
 func (w *Writer) RunAuditSummaries(ctx context.Context) {
 	tick := time.NewTicker(auditSummaryInterval)
 	defer tick.Stop()

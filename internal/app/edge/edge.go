@@ -161,10 +161,12 @@ func New(cfg Config) (_ *Edge, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e.checker = service.NewChecker(service.NewNodeReplica(cfg.Node, cfg.Clock), cfg.Verifier, cfg.Logger.Named("gateway"))
+	e.checker = service.NewChecker(service.NewNodeReplica(cfg.Node, cfg.Clock), cfg.Verifier,
+		cfg.Logger.Named("gateway"))
 	e.writer = service.NewWriter(e.checker, service.WriterConfig{
-		ReadLogoutToken: provider.LogoutToken, WriteTimeout: e.Limits.Deadline, AllowAnyIssuer: cfg.AnyIssuer || cfg.Dev != nil,
-		OnPanic: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditFailOpen: cfg.AuditFailOpen,
+		ReadLogoutToken: provider.LogoutToken, WriteTimeout: e.Limits.Deadline,
+		AllowAnyIssuer: cfg.AnyIssuer || cfg.Dev != nil,
+		OnPanic:        e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditFailOpen: cfg.AuditFailOpen,
 		Tracer: cfg.Tracer, Logger: cfg.Logger.Named("api"),
 	})
 	return e, e.addFronts(&cfg)

@@ -1,5 +1,5 @@
 // Package admin serves the API for operators: a node's status, ClusterService, and backups. Every change goes through
-// [service.Writer.Change], which records it in the audit log.
+// [service.Writer.ChangeCluster], which records it in the audit log.
 //
 // # Goroutines
 //
@@ -113,7 +113,9 @@ func (f *Front) Run(ctx context.Context) {
 }
 
 // change runs do and records it in the audit log. If c.What is empty and r is valid, do is a read and is not recorded.
-func (f *Front) change(ctx context.Context, r *server.Request, c service.ClusterChange, do func(context.Context) error) error {
+func (f *Front) change(
+	ctx context.Context, r *server.Request, c service.ClusterChange, do func(context.Context) error,
+) error {
 	if c.Action == "" && r.Err == nil {
 		return do(ctx)
 	}

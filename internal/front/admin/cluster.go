@@ -127,7 +127,8 @@ func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) 
 }
 
 func (f *Front) leave(ctx context.Context, r *server.Request, _ *pb.LeaveRequest) (*pb.LeaveResponse, error) {
-	return &pb.LeaveResponse{}, f.change(ctx, r, service.ClusterChange{Action: "leave"}, func(ctx context.Context) error {
+	c := service.ClusterChange{Action: "leave"}
+	return &pb.LeaveResponse{}, f.change(ctx, r, c, func(ctx context.Context) error {
 		g, err := f.gossip()
 		if err == nil {
 			err = g.Leave(ctx)
@@ -235,7 +236,8 @@ func seenIn(m *pb.MembersResponse, name string) cluster.Seen {
 
 func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetRequest) (*pb.ForgetResponse, error) {
 	answer := &pb.ForgetResponse{Nodes: []string{f.node.Status().Name}}
-	return answer, f.change(ctx, r, service.ClusterChange{Action: "forget", Name: m.GetName()}, func(ctx context.Context) error {
+	c := service.ClusterChange{Action: "forget", Name: m.GetName()}
+	return answer, f.change(ctx, r, c, func(ctx context.Context) error {
 		council, err := f.council()
 		switch {
 		case err != nil:

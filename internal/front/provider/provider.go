@@ -140,7 +140,8 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	var all []service.Result
 	for orders := range slices.Chunk(l.Requests, service.MaxWrites) {
 		// A late logout is better than a lost one, so the write waits for the rate limit instead of failing.
-		results, receipt, err := f.writer.WriteWithoutCredential(ctx, by, orders, service.Options{WaitForRateLimit: true})
+		results, receipt, err := f.writer.WriteWithoutCredential(ctx, by, orders,
+			service.Options{WaitForRateLimit: true})
 		if receipt.After != "" {
 			h.Add(server.HeaderAfter, receipt.After)
 		}

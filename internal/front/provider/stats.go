@@ -102,7 +102,8 @@ func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	s.WithLabelValues("done").Inc()
 	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
 	last := service.ProviderLogout{Issuer: l.Issuer, Claims: l.Claims, Requests: l.Requests}
-	if n := slices.IndexFunc(l.EventEndIndexes, func(end int) bool { return end > 0 }); n >= 0 { // keep one event of a list
+	// Keep one event of a list.
+	if n := slices.IndexFunc(l.EventEndIndexes, func(end int) bool { return end > 0 }); n >= 0 {
 		last.Requests = slices.Clone(l.Requests[:l.EventEndIndexes[n]])
 	}
 	s.mu.Lock()

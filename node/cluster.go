@@ -100,7 +100,7 @@ type membership struct {
 	seeds            atomic.Pointer[[]seed]        // nil unless SeedsVote is set and the seeds were resolved
 
 	clockOffset      atomic.Int64 // time.Duration by which the cluster's median clock is ahead of this node's
-	clockCorrection  atomic.Int64 // time.Duration that Node.tick adds to the wall clock
+	clockCorrection  atomic.Int64 // time.Duration added to a lagging wall clock, so that cutoffs are not too early
 	clockSkewed      atomic.Bool  // clockOffset exceeds maxClockSkew, so writes are refused
 	lastRefusedCount uint64       // refused peer records at the last logRefusedRecords, its only user
 	clockAgreed      atomic.Bool  // the wall clock has agreed with a peer's since the start

@@ -28,7 +28,8 @@ type housekeeping struct {
 	// lifetimes that nextPolicy inherits from earlier policies, which matter only if records may have expired under
 	// those. It is nil if peers have had records.
 	policyIfNeverUsed *revocation.Policy
-	// nextConfigured, if not nil, becomes the node's configured policy when nextPolicy takes effect.
+	// nextConfigured, is nextPolicy without defaults and without the limits from earlier policies. Later changes start
+	// from it, so the node keeps it when nextPolicy takes effect. It is nil if it does not change.
 	nextConfigured *revocation.Policy
 
 	// The remaining fields say what assign has put into the batch.

@@ -40,7 +40,7 @@ func (r *JournalReport) Whole() bool { return len(r.Damage) == 0 && r.Unusable =
 type JournalRecord struct {
 	Fingerprint string    // hex
 	Rule        string    // the name of its [revocation.Class], or "part": see [revocation.Record.IsPart]
-	Since       time.Time // time when it was made, or its cutoff; zero if the rule has none
+	Since       time.Time // the time of a cutoff, or else of the write; zero if the record stores no time
 	ExpiresAt   time.Time // when the record expires, not counting the slack
 }
 

@@ -5,7 +5,7 @@ package node
 //
 //  1. gate.Enter checks the caller's rights and rate limits.
 //  2. writeIdempotently skips steps 3 to 7 for a retry whose result is cached (write_idempotency.go).
-//  3. endJoining makes the token lifetimes of a new node binding, because records rely on them (policy_join.go).
+//  3. endJoining, once on a new node, lets the peers adopt its token lifetimes as a limit (policy_join.go).
 //  4. plan turns each request into records, or refuses it.
 //  5. stampAndCheckCovered finds out whether the table already has records that deny at least as much.
 //  6. admit reserves room for the new records, and accept stages them.
@@ -94,8 +94,8 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 			return progress.results, receipt, nil
 		}
 
-		// An opposite block or unblock has a later timestamp, because another node's clock is ahead. The later call
-		// must win, so the request is written again with a higher timestamp.
+		// An opposite block or unblock has a later timestamp, because another node's clock is ahead. But this call was
+		// made last and must win, so its request is written again with a higher timestamp.
 		n.idempotency.forgetKey(o.IdempotencyKey)
 		progress = progress.forRewriteOf(lost)
 	}

@@ -66,7 +66,7 @@ func (l *lanes) assign(steps []step) {
 		if l.n < laneCount &&
 			(s.soleClaimPlace == placeJTI || s.soleClaimPlace == placeSession || s.soleClaimPlace == placeUser) {
 			l.steps[l.n] = s
-			s.lane = 1 << l.n
+			s.laneBit = 1 << l.n
 			l.n++
 		}
 	}
@@ -157,11 +157,11 @@ func (h *laneHashes) set(i int, key uint64, tail sip) {
 
 // high returns the high half of the hash that was computed for the step s, before s.tweak is XORed into it.
 func (h *laneHashes) high(s *step) uint64 {
-	return h.keys[bits.TrailingZeros8(s.lane)%laneCount] ^ s.tweak.Hi
+	return h.keys[bits.TrailingZeros8(s.laneBit)%laneCount] ^ s.tweak.Hi
 }
 
 // low returns the low half of the hash that was computed for the step s, before s.tweak is XORed into it.
 func (h *laneHashes) low(s *step) uint64 {
-	i := bits.TrailingZeros8(s.lane) % laneCount
+	i := bits.TrailingZeros8(s.laneBit) % laneCount
 	return sip{h.v[0][i], h.v[1][i], h.v[2][i], h.v[3][i]}.low()
 }

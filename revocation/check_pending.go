@@ -86,12 +86,14 @@ type probe struct {
 
 // begin sets up p for a new check and starts the first probes. The caller has set p.idHashes.
 func (t *Table) begin(snap *snapshot, issuer *issuerSteps, c *Claims, now int64, p *Pending) {
+	// With no load between them, the stores of pointers share one test for the write barrier.
+	filter, seconds := t.store.Filter(), unixSeconds(now)
 	p.table = t
 	p.snapshot = snap
-	p.filter = t.store.Filter()
+	p.filter = filter
 	p.issuerSteps = issuer
 	p.claims = c
-	p.now = unixSeconds(now)
+	p.now = seconds
 
 	p.issuedAt, p.unknownCause = issuer.checkLifetime(snap, c, now, int64(t.slack)*1000, t.wall)
 	p.lifetimeCause = p.unknownCause
@@ -123,10 +125,10 @@ func (p *Pending) startProbes() {
 		// to 255 and fails the comparison.
 		if only := uint8(s.soleClaimPlace); only < numPlaces && p.mayUseCachedHashes && p.probeCount < maxProbes {
 			switch v := &p.claims.known[only]; {
-			case s.lane&p.idHashes.hashed != 0: // p.idHashes has the hash already
+			case s.laneBit&p.idHashes.hashed != 0: // p.idHashes has the hash already
 				p.filter.Request(p.addProbe(s, p.idHashes.high(s)))
 				continue
-			case s.lane&^p.idHashes.deferred != 0: // the id is missing, or the Bloom filter has ruled it out
+			case s.laneBit&^p.idHashes.deferred != 0: // the id is missing, or the Bloom filter has ruled it out
 				continue
 			case v.kind != KindString: // take the general path
 			case s.hashCache != nil:
@@ -254,7 +256,7 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 	switch {
 	case i+1 == int(p.savedHashOwner):
 		f.Lo = p.savedHashState.low()
-	case p.mayUseCachedHashes && s.lane&p.idHashes.hashed != 0:
+	case p.mayUseCachedHashes && s.laneBit&p.idHashes.hashed != 0:
 		f.Lo = p.idHashes.low(s)
 	default:
 		state, _, _ := s.hash(p.claims, q.combination)

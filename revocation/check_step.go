@@ -33,7 +33,7 @@ type step struct {
 	class   Class        // the class of the records; ClassBlock includes unblocks
 	keySlot uint8        // which of the ring's two fingerprint keys is used: 0 or 1
 	sharing valueSharing // how many tokens have the same values in these claims
-	lane    uint8        // 1<<i if the step is hashed in SIMD lane i (see [lanes]), and otherwise 0
+	laneBit uint8        // 1<<i if the step is hashed in SIMD lane i (see [lanes]), and otherwise 0
 }
 
 // newStep returns a step that hashes the claims of s under the key in slot. To look up records with it, the caller must

@@ -76,7 +76,7 @@ type Explanation struct {
 	Steps []Step
 }
 
-// Step is the result of one lookup of a check: that for one combination of claim names (a [revocation.Shape]).
+// Step is the result of looking up one [revocation.Shape].
 type Step struct {
 	revocation.Step
 	HeldBy *Receipt // which nodes hold the record that the lookup found; nil if there is none, or that is unknown

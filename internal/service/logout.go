@@ -48,7 +48,7 @@ func (w *Writer) Logout(
 	defer cancel()
 
 	// Decide what to revoke, and write it. The first write request is the main one: if it is refused, the logout has
-	// failed.
+	// failed. Write returns a result for each request even with an error.
 	plan := w.planLogout(ctx, by.Caller, &req)
 	results, receipt, err := w.Write(ctx, by, plan.requests, opts)
 	if err = cmp.Or(err, results[0].Err); err != nil {
@@ -95,8 +95,8 @@ func (p *logoutPlan) mergeResults(results []Result) Result {
 		// The main revocation is a cutoff. Report it even if it is not new, because the caller needs its time.
 		r = results[0]
 	} else {
-		// No cutoff delays the next login. But if a token was revoked by its hash, that login must wait until it
-		// yields a different token.
+		// No cutoff delays the next login. But if a token was revoked by its hash, a login within the same second could
+		// get the very same token, so it must wait.
 		r.UsableAfter = p.newTokenDiffersAt
 	}
 
@@ -136,7 +136,8 @@ func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 		}
 	}
 
-	// Make sure that the write has had its effect on the tokens at hand.
+	// Make sure that the write has had its effect on the tokens at hand. It has not if an idempotency key was reused,
+	// and the node has returned the result of an earlier call.
 	for _, c := range plan.mustRevoke {
 		if v, _ := w.node.Explain(c); v.Status == revocation.Active {
 			const why = "a token of the request is still active: repeat the call without its idempotency key"
@@ -149,8 +150,8 @@ func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 // lockoutError returns an error if the node expects the logout's cutoff to reject the user's next login too. It returns
 // nil if that is intended: the user is blocked, or the caller has confirmed the lockout.
 func lockoutError(r *Result, opts Options) error {
-	// A nonzero UsableAfter is the node's promise that new logins are accepted from then on. A confirmation code means
-	// that the caller was warned of a lockout, and has repeated the request to accept it.
+	// A nonzero UsableAfter is the node's promise that new logins are accepted from then on. A caller that sends any
+	// confirmation code accepts a lockout.
 	if r.UsableAfter != 0 || opts.Confirmation != "" {
 		return nil
 	}

@@ -466,6 +466,11 @@ func TestSetRingRefusesAllButLaterRings(t *testing.T) {
 	if err := table.SetRing(withPrimaryKey(t, withKeyAdded(t, NewRing(Key{8}), Key{9}), Key{9}), t0); err == nil {
 		t.Fatal("SetRing(the ring of another cluster) succeeded, want an error")
 	}
+
+	// A refused ring leaves the table with the one that it had.
+	if got := table.Ring(); got != two {
+		t.Errorf("Ring() after the refused rings = %s, want %s", got, two)
+	}
 }
 
 // plannedRevocation returns the main revocation that a table with the default policy plans for r.

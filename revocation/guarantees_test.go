@@ -260,11 +260,20 @@ func TestNoRuleHidesAnother(t *testing.T) {
 	}
 }
 
+// tableWithCutoffAndThreshold returns a table with a cutoff at t0 for the user "cutoff", and a threshold of 3 on ver
+// for the user "version". So the shapes {sub}<iat and {sub}<ver are live together, and a check must keep them apart.
+func tableWithCutoffAndThreshold(t *testing.T) *Table {
+	t.Helper()
+	table := newTable(t, Policy{})
+	write(t, table, Request{Match: match(t, "sub=cutoff")}, t0)
+	write(t, table, Request{Match: match(t, "sub=version"), Below: &Below{Claim: "ver", Value: 3}}, t0)
+	return table
+}
+
 // A token whose iat is missing or malformed is Revoked if its user has a cutoff, and Unknown if not. Otherwise a token
 // could escape a logout by lacking the claim.
 func TestMissingOrMalformedIATIsBelowEveryCutoff(t *testing.T) {
-	table := newTable(t, Policy{})
-	write(t, table, Request{Match: match(t, "sub=cutoff")}, t0)
+	table := tableWithCutoffAndThreshold(t)
 
 	// A string, a time in milliseconds and a number that is out of range count as malformed. t0 is 1800000000 s.
 	for _, iat := range []string{
@@ -281,8 +290,7 @@ func TestMissingOrMalformedIATIsBelowEveryCutoff(t *testing.T) {
 // A threshold of 3 lets a token pass only if its version is an integer of at least 3, which may be written as a string
 // or a float. Otherwise a token could escape the threshold with a missing or malformed claim.
 func TestMissingOrMalformedVersionIsBelowEveryThreshold(t *testing.T) {
-	table := newTable(t, Policy{})
-	write(t, table, Request{Match: match(t, "sub=version"), Below: &Below{Claim: "ver", Value: 3}}, t0)
+	table := tableWithCutoffAndThreshold(t)
 
 	for ver, want := range map[string]Status{
 		``: Revoked, `,"ver":null`: Revoked, `,"ver":2`: Revoked, `,"ver":-9223372036854775808`: Revoked,
@@ -809,10 +817,12 @@ func TestRevivedShapeIsChargedToItsNewWriter(t *testing.T) {
 	table, shapeOfA, shapeOfB := useUpShapeQuotas(t)
 	a, b := DefinerOf("a"), DefinerOf("b")
 
-	// Keep one shape of a and one of b live for a day. They stay charged to a and b, although an admin extends them.
-	for _, s := range []Shape{shapeOfA, shapeOfB} {
-		if _, err := table.Define(s, ceilSeconds(t0+day), t0, Admin); err != nil {
-			t.Fatalf("Define: %v", err)
+	// Keep one shape of a and one of b live for a day. They stay charged to a and b, whoever extends them.
+	for _, by := range []Definer{a, b, DefinerOf("d"), Admin, Unbound} {
+		for _, s := range []Shape{shapeOfA, shapeOfB} {
+			if _, err := table.Define(s, ceilSeconds(t0+day), t0, by); err != nil {
+				t.Fatalf("Define(live shape %s, by definer %d) = %v, want nil", s, by, err)
+			}
 		}
 	}
 

@@ -216,9 +216,21 @@ func TestExemptionAppliesOnlyToCutoffOfItsActor(t *testing.T) {
 	wantStatus(t, "issued after both cutoffs", checkAllWays(t, table, later, t0+minute), Active)
 }
 
+// tableWithActorCutoffs returns a table with a cutoff at t0 for each actor of [delegatedToken]. The one for the planner
+// exempts s1, the session of that token.
+func tableWithActorCutoffs(t *testing.T) *Table {
+	t.Helper()
+	const iss = "iss=https://id.example,"
+	table := newTable(t, listedPolicy)
+	applyRequest(t, table, Request{Match: match(t, iss+"sub=planner"), Keep: []Match{match(t, iss+"sid=s1")}}, t0)
+	applyRequest(t, table, Request{Match: match(t, iss+"sub=coder")}, t0)
+	return table
+}
+
 // A block of an actor rejects even the tokens that are issued after it, until it is lifted.
 func TestBlockOfActorHoldsUntilUnblock(t *testing.T) {
-	table := newTable(t, listedPolicy)
+	// The token is later than both cutoffs. Its session is exempt from the planner's cutoff, but not from a block.
+	table := tableWithActorCutoffs(t)
 	planner := match(t, "iss=https://id.example,sub=planner")
 	later := delegatedToken(t, t0/1000+30)
 
@@ -231,9 +243,13 @@ func TestBlockOfActorHoldsUntilUnblock(t *testing.T) {
 
 // A minimum version for an actor is not satisfied by the version in the token, which belongs to the user.
 func TestActorDoesNotInheritVersionOfUser(t *testing.T) {
-	// Require version 7 of the planner. The token has ver 9, but the planner has no version of its own.
-	table := newTable(t, listedPolicy)
+	// The planner already has an exempt session and a lifted block. Neither may let the token escape a minimum version.
+	table := tableWithActorCutoffs(t)
 	planner := match(t, "iss=https://id.example,sub=planner")
+	applyRequest(t, table, Request{Action: Block, Match: planner}, t0)
+	applyRequest(t, table, Request{Action: Unblock, Match: planner}, t0+1)
+
+	// Require version 7 of the planner. The token has ver 9, but the planner has no version of its own.
 	applyRequest(t, table, Request{Match: planner, Below: &Below{"ver", 7}}, t0+1)
 
 	later := delegatedToken(t, t0/1000+30)

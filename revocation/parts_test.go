@@ -422,7 +422,15 @@ func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
 	})
 
 	t.Run("a revocation by a release without parts can be withdrawn too", func(t *testing.T) {
-		n := newNode(t)
+		// Withdraw k1 and k2, and let another node revoke k1 again. The tombstones that this leaves must not
+		// hinder the withdrawal of k3.
+		n, other := newNode(t), &testNode{Table: newTable(t, Policy{})}
+		other.syncFrom(t, n, 0)
+		n.mustWrite(t, withdraw("k1"), t0-6*second)
+		n.mustWrite(t, withdraw("k2"), t0-5*second)
+		other.mustWrite(t, Request{Match: key("k1")}, t0-20*second)
+		n.syncFrom(t, other, 0)
+
 		write(t, n.Table, Request{Match: key("k3")}, t0-second) // write adds no parts
 		n.mustWrite(t, withdraw("k3"), t0)
 		want(t, n, "u", "k3", Active)
@@ -601,7 +609,14 @@ func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 	})
 
 	t.Run("a block that is shortened to an hour stops counting then", func(t *testing.T) {
+		// Two tenants block the user, and both blocks are lifted. The next block shares its index entry with them.
 		n := newNode(t)
+		writeAs(t, n, "acme", Block, ",sub=7")
+		writeAs(t, n, "zeta", Block, ",sub=7")
+		writeAs(t, n, "zeta", Unblock, ",sub=7")
+		n.mustWrite(t, Request{Action: Unblock, Match: match(t, "iss=i,tenant_id=acme,sub=7")}, t0-minute)
+
+		// zeta blocks the user again, and then shortens that block.
 		writeAs(t, n, "zeta", Block, ",sub=7")
 		scope, blocked := match(t, "iss=i,tenant_id=zeta"), match(t, "iss=i,tenant_id=zeta,sub=7")
 		n.mustWrite(t, Request{Action: Block, Match: blocked, Within: scope, ExpiresAt: t0 + hour}, t0)

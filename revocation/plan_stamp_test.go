@@ -124,9 +124,11 @@ func TestTableReturnsBlocksUnchangedUntilEviction(t *testing.T) {
 	})
 }
 
-// A block is invalid if it expires after its record would be evicted. No writer makes such a block.
-func TestBlockThatOutlastsItsRecordIsInvalid(t *testing.T) {
-	// unblockExpiry is also the latest expiry that a block with this timestamp may have.
+// The record of a block has two times. ExpiresAt says when the block ends. The timestamp in Value says how long a table
+// keeps the record: for a fixed span after it ([Record.RetainUntil]), whatever ExpiresAt is. With a later ExpiresAt the
+// record would be evicted while the block is still in force, so it is invalid. No writer makes such a block.
+func TestBlockThatExpiresTooLongAfterItsTimestampIsInvalid(t *testing.T) {
+	// unblockExpiry(t0) is the end of that span, and so the latest expiry that a block with the timestamp t0 may have.
 	r := Record{Class: ClassBlock, Value: t0, ExpiresAt: unblockExpiry(t0), Shape: 1}
 	if err := r.validate(); err != nil {
 		t.Errorf("validate(the longest block) = %v, want no error", err)

@@ -148,7 +148,9 @@ func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 // Whoever revokes a token without iat and exp under a finite lifetime is warned that it may outlive the revocation.
 func TestRevokingATokenOfUnknownAgeWarnsThatItMayOutliveTheRecord(t *testing.T) {
 	// The lifetime is just short of unlimited. OneDate lets tokens lack one of iat and exp, but not both.
+	// The unlimited lifetime of another issuer, "all", must not silence the warning.
 	table := newTable(t, Policy{Issuers: map[string]Settings{
+		"all":   {MaxTokenLifetime: Unlimited},
 		"years": {MaxTokenLifetime: Unlimited - time.Hour, OneDate: true},
 	}})
 

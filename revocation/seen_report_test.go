@@ -102,10 +102,13 @@ func TestReportGivesANodeTheWarningsOfTheReplica(t *testing.T) {
 func TestReportContainsNoClaimValues(t *testing.T) {
 	t.Parallel()
 	forEachReplica(t, func(t *testing.T, replica *Seen, p *Policy) {
-		// Exchange reports with a node first, so that what comes back is covered too.
+		// Exchange reports with a node first, so that what comes back is covered too. In the second exchange, both
+		// merge into what they have kept from the first.
 		node := NewSeen()
-		node.Merge(p, replica.Report(), reportNow)
-		replica.Merge(p, node.Report(), reportNow)
+		for range 2 {
+			node.Merge(p, replica.Report(), reportNow)
+			replica.Merge(p, node.Report(), reportNow)
+		}
 
 		if report := string(replica.Report()); strings.Contains(report, "canary") {
 			t.Errorf("Report() = %s, want it without the claim value canary", report)

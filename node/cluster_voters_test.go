@@ -353,6 +353,12 @@ func TestAcceptLossMustNameAnotherVoter(t *testing.T) {
 				t.Errorf("ChangeVoters(accept the loss of %s) = %v, want ErrVoters", name, err)
 			}
 		}
+
+		// The refused calls have changed nothing.
+		if cfg := a.Voters().Config; len(cfg.Voters) != 2 || cfg.Losses != 0 {
+			t.Errorf("Voters() after the refused calls = %s with %d losses, want 2 voters and 0 losses",
+				cfg, cfg.Losses)
+		}
 	})
 }
 

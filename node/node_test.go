@@ -320,14 +320,17 @@ func TestLaterBlockOrUnblockWins(t *testing.T) {
 
 // If one call has several blocks and unblocks of a user, the last of them wins, although all have the same time.
 func TestLastBlockOrUnblockOfOneCallWins(t *testing.T) {
-	n := testNode(t, Config{})
+	clk := clocktest.New(start)
+	n := testNode(t, Config{Clock: clk})
 	c := aliceToken(t, start, "")
 	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
 	unblock := revocation.Request{Action: revocation.Unblock, Match: block.Match}
 
-	// The table already has an unblock from the same millisecond.
+	// The table already has an unblock, and the clock has gone back since. So the clock cannot order the requests
+	// below: each needs a timestamp that is later than that of the one before it.
 	mustWrite(t, n, block)
 	mustWrite(t, n, unblock)
+	clk.Jump(-20 * time.Second)
 
 	if _, _, err := n.Write(t.Context(), []revocation.Request{unblock, block, unblock}, WriteOptions{}); err != nil {
 		t.Fatalf("Write: %v", err)
@@ -569,6 +572,13 @@ func TestWaitingRetryTakesOverFromFailedCall(t *testing.T) {
 	}
 	if c.resultCount != 1 {
 		t.Fatalf("the cache has %d results, want that of the retry", c.resultCount)
+	}
+
+	// The entry that was taken over expires like any other, and nothing of the failed call stays behind.
+	c.sweep(3 * idempotencyTTL)
+	if len(c.byKey) != 0 || c.byExpiry.Len() != 0 || c.resultCount != 0 {
+		t.Errorf("sweep(3 * idempotencyTTL) leaves %d keys, %d calls and %d results, want none",
+			len(c.byKey), c.byExpiry.Len(), c.resultCount)
 	}
 }
 

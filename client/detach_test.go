@@ -154,7 +154,12 @@ func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 	c, release := gatedClient(t, s, new(logBuffer))
 	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
 
-	// Unblock while the block is still held up.
+	// A first unblock gives up. That must not make the client forget the running block.
+	if _, err := c.UnblockWho(cancelledContext(), alice); !errors.Is(err, context.Canceled) {
+		t.Errorf("UnblockWho with a cancelled context = %v, want context.Canceled", err)
+	}
+
+	// Unblock again while the block is still held up.
 	time.AfterFunc(100*time.Millisecond, release)
 	r, err := c.UnblockWho(t.Context(), alice)
 	_ = c.Close()

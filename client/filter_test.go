@@ -81,6 +81,18 @@ func TestRevocationNewerThanFilterNeedsNoLookup(t *testing.T) {
 // allocations of the whole process.
 func TestFilterCheckDoesNotAllocate(t *testing.T) {
 	c := filterClient(t)
+
+	// A client in use also has cached answers and records that are newer than the filter. Add one of each.
+	wantStatus(t, c, "old1", revocation.Revoked) // looks the token up, and caches the answer
+	_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour)))
+	if err != nil {
+		t.Fatalf("Revoke(a new token) = %v, want nil", err)
+	}
+	wantStatus(t, c, "new", revocation.Revoked)
+	if st := c.Status().Filter; st.Asks == 0 || st.Recent != 1 {
+		t.Fatalf("Status().Filter = %+v, want a lookup and 1 recent record", st)
+	}
+
 	if n := testing.AllocsPerRun(100, func() { c.Check(validClaims) }); n != 0 {
 		t.Errorf("Check(valid token) makes %v allocations, want 0", n)
 	}

@@ -68,8 +68,8 @@ func newRowsRig(t *testing.T, policy revocation.Policy, clientCfg Config, cfg Ro
 }
 
 // wantVersion ends the test unless Get returns this version of the row, or errNoRow for version 0. It reports whether
-// Get has read the database.
-func (r *rowsRig) wantVersion(key string, want int64) (read bool) {
+// Get has read the database. Every row has version 1 until a test changes it (see newRowsRig).
+func (r *rowsRig) wantVersion(key string, want int64) (readDB bool) {
 	r.Helper()
 	before := r.db.reads.Load()
 	got, err := r.rows.Get(r.Context(), key)
@@ -82,10 +82,10 @@ func (r *rowsRig) wantVersion(key string, want int64) (read bool) {
 // wantCached ends the test unless a first Get reads version 1 from the database, and a second one does not.
 func (r *rowsRig) wantCached(key string) {
 	r.Helper()
-	if !r.wantVersion(key, 1) {
+	if readDB := r.wantVersion(key, 1); !readDB {
 		r.Fatalf("the first Get(%s) came from the cache, want a database read", key)
 	}
-	if r.wantVersion(key, 1) {
+	if readDB := r.wantVersion(key, 1); readDB {
 		r.Fatalf("the second Get(%s) read the database, want the cached row", key)
 	}
 }
@@ -122,8 +122,9 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 			r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
 			r.wantCached("k")
 
+			// The revocation of another user leaves the row cached, at its first version, 1.
 			r.commitAndRevoke(1, Match{"sub": "bob"})
-			if r.wantVersion("k", 1) {
+			if readDB := r.wantVersion("k", 1); readDB {
 				t.Error("Get read the database after another user was revoked, want the cached row")
 			}
 
@@ -132,7 +133,10 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 				r.commitAndRevoke(version, m)
 				r.wantVersion("k", version)
 			}
-			r.waitFor("the row to be cached again", func() bool { return !r.wantVersion("k", 19) })
+			r.waitFor("the row to be cached again", func() bool {
+				readDB := r.wantVersion("k", 19) // the last version of the loop
+				return !readDB
+			})
 
 			// A deleted row is gone at once, and that error is not cached.
 			r.commitAndRevoke(0, m)
@@ -231,7 +235,8 @@ func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 
 	r.server.stop()
 	r.waitFor("a stale replica", func() bool {
-		return r.wantVersion("k", 1) && r.client.Status().QuorumAge > time.Second/10
+		readDB := r.wantVersion("k", 1) // the row is unchanged
+		return readDB && r.client.Status().QuorumAge > time.Second/10
 	})
 	r.db.version.Store(0)
 	r.wantVersion("k", 0)
@@ -263,14 +268,14 @@ func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 	t.Parallel()
 	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
 
-	// The eleventh new row evicts the first one, and no other.
+	// The eleventh new row evicts the first one, and no other. No row changes, so each Get returns version 1.
 	for i := range 11 {
 		r.wantVersion(fmt.Sprint("new", i), 1)
 	}
-	if r.wantVersion("new1", 1) {
+	if readDB := r.wantVersion("new1", 1); readDB {
 		t.Error("Get(second-oldest row) read the database, want the cached row")
 	}
-	if !r.wantVersion("new0", 1) {
+	if readDB := r.wantVersion("new0", 1); !readDB {
 		t.Error("Get(oldest row) came from the cache, want it evicted")
 	}
 }

@@ -90,7 +90,13 @@ func TestLogoutWithOpaqueRefreshTokenRevokesAccessToken(t *testing.T) {
 	if kindOf(err) != "malformed" {
 		t.Errorf("Logout with an opaque refresh token = %v, want the kind malformed", err)
 	}
-	if v := c.Check(aliceClaims(t, "partial")); v.Status != revocation.Revoked {
+
+	// Check the very token that was logged out: one with so short a jti is revoked only together with its times.
+	claims, err := token.ParseUnverified(raw)
+	if err != nil {
+		t.Fatalf("ParseUnverified: %v", err)
+	}
+	if v := c.Check(claims); v.Status != revocation.Revoked {
 		t.Errorf("Check(access token of that logout) = %s, want Revoked", v.Status)
 	}
 }

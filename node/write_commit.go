@@ -117,7 +117,7 @@ func (r *replicator) assignDots(w *pendingWrite) error {
 	}
 
 	if *last == 0 || last.Number()+uint64(len(w.staged)) > replication.MaxNumber {
-		// Node.writable has checked this for callers' writes, but not for the records that the node itself reissues.
+		// checkWritable has checked this for callers' writes, but not for the records that the node itself reissues.
 		if why := r.writePauseReason(); why != "" {
 			return fmt.Errorf("%w: %s", ErrBusy, why)
 		}

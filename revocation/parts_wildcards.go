@@ -152,7 +152,7 @@ func (r *partReader) hasBlockInForce(of *parents, keySlot uint8) bool {
 
 // handleUncomparableClaim handles the lookup s if the token has a claim that cannot be hashed, such as an object. If
 // the wildcard index shows that no record matches the token's other claims, it does nothing. Otherwise it sets p.cause
-// to CauseClaim, so that [Pending.reread] repeats the check with the values that the claim may stand for.
+// to CauseClaim, so that [Pending.recheckWithReadings] repeats the check with the values that the claim may stand for.
 func (p *Pending) handleUncomparableClaim(s *step) {
 	if p.unknownCause == CauseClaim {
 		return

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/test/internal/harness"
 )
@@ -27,6 +28,7 @@ func TestComposeBackupInNamespaces(t *testing.T) {
 	p.follow("Back up", 0)
 	byHand := p.name
 	c.logOut(second)
+	time.Sleep(time.Second) // both backups go into one directory, and are named after the second in which they begin
 	p.follow("Back up", 1)
 	daily := p.name
 

@@ -34,10 +34,11 @@
 //     signed datagrams, which may be lost, repeated, reordered or forged. A receiver merges only whole writes that
 //     continue its vector. A datagram answers no probe and acknowledges nothing, so it makes no replica fresh.
 //   - Pull (pull.go): if a peer's vector shows records that this replica lacks, and their writer does not send them,
-//     the replica requests them from that peer.
+//     the replica requests them from that peer. A client is pushed everything, so it first makes sure that they are
+//     not merely slow.
 //   - Scan (scan.go, scan_serve.go, scan_shared.go): records that no log has any more are copied from a peer's store in
 //     key order, without those that the requester's vector covers. Several peers can serve parts of the key space. The
-//     vector rises when all parts have arrived.
+//     vector rises when all parts have arrived. An empty client that needs a scan is pushed nothing until then.
 //   - Anti-entropy (antientropy.go, antientropy_clients.go): two replicas compare Merkle trees of the records that both
 //     vectors cover, or of all records if the vectors have long been equal, and exchange the records that differ. This
 //     repairs damage that vectors cannot show. A client compares with its node at the start of each session, and in

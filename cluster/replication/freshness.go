@@ -107,6 +107,9 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	if r.without("view-at-answer") {
 		q.sent = r.now.Mono
 	}
+	if !p.backlog {
+		p.drained = q.sent
+	}
 	p.rtt = r.now.Mono - q.sent
 	if !p.timed || p.rtt < p.distance {
 		p.distance = p.rtt

@@ -57,6 +57,9 @@ type peer struct {
 	sentKeys  uint64 // Replica.keysVersion as last sent
 	knowsKeys bool   // the peer understands frameKeys
 
+	backlog bool          // the last message from the peer was full, so more is likely to follow
+	drained time.Duration // when the latest probe was sent that the peer has answered without a backlog
+
 	reads  peerReads
 	probes []probe
 	viewed time.Duration // this replica holds everything that the peer held at this time

@@ -33,8 +33,15 @@ func (r *Replica) receivePull(p *peer, f *reader) {
 	if from > o.applied || len(p.pulls) >= 1024 {
 		return
 	}
+
+	// Clients up to release 0.6 pull what needsFirstScan holds back. With one record they are no longer empty, and the
+	// push brings the rest.
+	to := o.applied
+	if p.client && r.needsFirstScan(p) {
+		to = from
+	}
 	p.pulls = slices.DeleteFunc(p.pulls, func(q pull) bool { return q.index == o.Index })
-	p.pulls = append(p.pulls, pull{o.Index, from, o.applied})
+	p.pulls = append(p.pulls, pull{o.Index, from, to})
 	r.wake(p)
 }
 
@@ -127,8 +134,7 @@ func (r *Replica) pullOrigin(o *origin) bool {
 		r.startScan()
 	case best == nil, pending:
 	case r.now.Mono < o.since.Mono+wait: // the origin's writer will probably push the records soon
-	case r.cfg.Client && !o.refused && r.now.Mono < o.since.Mono+pullTimeout:
-		// This client's node will probably push them soon.
+	case r.cfg.Client && !o.refused && r.awaitsPush(best, o):
 	case best.waiting() >= maxOut:
 	default:
 		claim, _ := r.claim(best, o)
@@ -143,5 +149,24 @@ func (r *Replica) pullOrigin(o *origin) bool {
 		r.define(best, o)
 		r.queueNumbers(best, framePull, uint64(o.Index), o.applied+1)
 	}
+	return true
+}
+
+// awaitsPush reports whether a client's node p may still deliver the missing records of o unasked, so that a pull would
+// have them sent twice. Silence proves nothing, because on a slow link they may be in flight for seconds. But a session
+// keeps its order: if the node has answered a later probe and had nothing else to send, they are not on their way.
+func (r *Replica) awaitsPush(p *peer, o *origin) bool {
+	if r.now.Mono < o.since.Mono+pullTimeout || r.scan != nil && !r.caughtUp { // see needsFirstScan
+		return true
+	}
+	if p.drained > max(o.since.Mono, o.askedAt.Mono) {
+		return false
+	}
+
+	// Answered probes stay until their records have arrived, so they may have taken all the room.
+	if len(p.probes) == maxProbes && p.probes[maxProbes-1].answered {
+		p.probes = p.probes[:maxProbes-1]
+	}
+	r.probe(p, pullTimeout)
 	return true
 }

@@ -13,6 +13,7 @@ func (r *Replica) receive(p *peer, message []byte) error {
 	if p.signer != nil {
 		p.signer.heard = r.now.Mono
 	}
+	p.backlog = len(message) >= fillTarget
 	in := reader{b: message}
 	for {
 		t, f, ok := in.next()

@@ -198,9 +198,11 @@ func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
 		}
 		p.pushed = r.version
 	}
+
+	scans := r.needsFirstScan(p)
 	for i := 0; i < len(p.todo); i++ {
 		o := r.reg.get(p.todo[i])
-		if o != nil && o.ID.Lane() != lane {
+		if o != nil && (o.ID.Lane() != lane || scans && o.floor == 0) {
 			continue
 		}
 		if o != nil && r.fillPush(w, p, o) {
@@ -213,6 +215,13 @@ func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
 		}
 	}
 	return false
+}
+
+// needsFirstScan reports whether a client is empty and the log lacks some records. The scan that it needs has the
+// records of all origins, so it is pushed none before that has ended.
+func (r *Replica) needsFirstScan(p *peer) bool {
+	return !slices.ContainsFunc(p.applied, func(n uint64) bool { return n > 0 }) &&
+		slices.ContainsFunc(r.reg.list, func(o *origin) bool { return o != nil && o.floor > 0 })
 }
 
 // window returns the highest sequence number that flow control allows to send. Bulk records may be only Config.Window

@@ -5,11 +5,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -56,9 +58,16 @@ func (c *Client) start(ctx context.Context) error {
 		return c.bootstrap(ctx)
 	}
 
-	brief, cancel := context.WithTimeout(ctx, c.timeShare(ctx, failOpenTimeout, 2))
+	// Only the first contact is brief. Nodes up to release 0.6 then take their time over a filter, and send only a few
+	// at once, but that is no outage.
+	patient, cancel := clock.Within(ctx, filterTimeout)
 	defer cancel()
-	err := c.tryBootstrap(brief)
+	contact := c.timeShare(ctx, failOpenTimeout, 2)
+	err := c.tryBootstrap(patient, contact)
+	for errors.Is(err, errFilterBusy) && c.sleepBackoff(patient, 0) {
+		err = c.tryBootstrap(patient, contact)
+	}
+
 	c.mu.Lock()
 	refused := len(c.logged.refusals) > 0
 	c.mu.Unlock()
@@ -84,7 +93,7 @@ func isPermanent(err error) bool {
 func (c *Client) bootstrap(ctx context.Context) error {
 	var cause error // the error of the last attempt that ctx did not interrupt
 	for attempt := 0; ; attempt++ {
-		err := c.tryBootstrap(ctx)
+		err := c.tryBootstrap(ctx, math.MaxInt64)
 		if err == nil || isPermanent(err) {
 			return err
 		}
@@ -118,9 +127,12 @@ func (c *Client) bootstrapLater(ctx context.Context) bool {
 	return true
 }
 
-// tryBootstrap fetches the fingerprint key and the policy from any node, and builds the replica.
-func (c *Client) tryBootstrap(ctx context.Context) error {
-	o := callNodes(ctx, c, readRetries, func(
+// tryBootstrap fetches the fingerprint key and the policy from any node that answers within contact, and builds the
+// replica.
+func (c *Client) tryBootstrap(ctx context.Context, contact time.Duration) error {
+	contactCtx, cancel := context.WithTimeout(ctx, contact)
+	defer cancel()
+	o := callNodes(contactCtx, c, readRetries, func(
 		ctx context.Context, addr string, _ func(),
 	) (*revokdv1.IdentityResponse, error) {
 		ctx, cancel := context.WithTimeout(ctx, idleTimeout)
@@ -189,9 +201,12 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 	var core replication.Config
 	h := new(replicaData)
 	if c.cfg.Mode == Filter {
-		f, err := c.fetchFilter(ctx, 0)
+		f, err := c.fetchFilter(ctx, view.Brief)
 		if err != nil {
 			return err
+		}
+		if c.isStandIn { // a filter would refuse its hits in an outage, which Full mode does not
+			f.Filter = nil
 		}
 		h, err = c.newFilterData(f)
 		if errors.Is(err, errUnknownKey) { // the keys have just changed, or one node is ahead of another

@@ -72,7 +72,8 @@ type Client struct {
 	members       *transport.Members   // the layer above conn, which keeps calls away from stray nodes
 	bareTransport http.RoundTripper    // all layers below http except the bearer token
 
-	rewordHook func(error) error // clientapi.Hooks.Reword; may be nil
+	hooks     clientapi.Hooks
+	isStandIn bool // this client answers for another one: see runStandIn
 
 	tableConfig revocation.TableConfig
 	data        atomic.Pointer[replicaData] // replaced under mu
@@ -88,9 +89,10 @@ type Client struct {
 	now         atomic.Int64                   // the node's jump-filtered time, in Unix milliseconds
 	ready       atomic.Bool                    // whether the replica has caught up with a node since Open
 	idle        atomic.Bool                    // the next check must call leaveIdle
+	firstSync   atomic.Pointer[chan struct{}]  // non-nil while checks wait after Open; closed when they may go on
+	standIn     atomic.Pointer[Client]         // non-nil while checks go to the nodes: see runStandIn
 
-	nodeTimeOffset atomic.Int64                  // now minus the monotonic clock; 0 until a node has sent its time
-	firstSync      atomic.Pointer[chan struct{}] // non-nil while checks wait for the first sync; closed at its end
+	nodeTimeOffset atomic.Int64 // now minus the monotonic clock; 0 until a node has sent its time
 
 	// For Filter mode.
 	lookupSlots     chan struct{} // semaphore that limits concurrent lookups
@@ -99,7 +101,7 @@ type Client struct {
 	lookups         atomic.Uint64 // calls to nodes
 	filterRefreshes atomic.Uint64 // filters that replaced an older one
 
-	watch       watch
+	watch       *watch // shared with the stand-in
 	reports     reports
 	coalescer   coalescer
 	detached    detachedWrites
@@ -140,8 +142,9 @@ type Client struct {
 // when the replica exists, or when ctx ends. Errors match [ErrConfig], [ErrRefused] or [ErrUnavailable]. If Open waits
 // for more than a second, it logs why: see [Config.Slog].
 //
-// For up to a second after a node has answered Open, checks wait for the copy. If the node is lost or the copy takes
-// longer, they are Unknown meanwhile. [Client.Ready] waits until the replica can answer Active.
+// The first checks wait for the copy. If that takes more than a moment, checks ask a node until it is done, and so they
+// do in [Filter] mode until a large filter has arrived. If all nodes are lost meanwhile, checks are Unknown.
+// [Client.Ready] waits until the replica can answer by itself.
 //
 // If [Config.OnUnknown] is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s.
 // The client then connects when it can. Open still fails if a node refuses the client.
@@ -156,10 +159,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	cfg.firstSyncWait = max(cfg.firstSyncWait, hooks.FirstSyncWait)
 	c := newClient(cfg)
-	c.rewordHook = hooks.Reword
-	if hooks.Transport != nil {
-		c.http.Transport = hooks.Transport(c.http.Transport)
-	}
+	c.setHooks(hooks)
 
 	if err := c.start(ctx); err != nil {
 		if isPermanent(err) {
@@ -168,12 +168,27 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, errors.Join(err, c.conn.Close())
 	}
 
-	// Start the background goroutines. They outlive ctx, and end with Close.
-	run, stop := context.WithCancel(context.WithoutCancel(ctx))
-	c.stop = stop
 	if c.initialized.Load() {
 		c.beginFirstSync()
 	}
+	c.startGoroutines(ctx)
+	if hooks.Opened != nil {
+		hooks.Opened(c)
+	}
+	return c, nil
+}
+
+func (c *Client) setHooks(hooks clientapi.Hooks) {
+	c.hooks = hooks
+	if hooks.Transport != nil {
+		c.http.Transport = hooks.Transport(c.http.Transport)
+	}
+}
+
+// startGoroutines starts the background goroutines. They outlive ctx, and end with Close.
+func (c *Client) startGoroutines(ctx context.Context) {
+	run, stop := context.WithCancel(context.WithoutCancel(ctx))
+	c.stop = stop
 	c.goroutines.Go(func() { c.conn.Watch(run) })
 	c.goroutines.Go(func() {
 		if !c.bootstrapLater(run) {
@@ -181,19 +196,18 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		}
 		c.goroutines.Go(func() { c.tick(run) })
 		c.goroutines.Go(func() { c.runSurveys(run) })
-		c.goroutines.Go(func() { c.runWatcher(run) })
 		c.goroutines.Go(func() { c.renewPolicy(run) })
-		c.goroutines.Go(func() { c.runReports(run) })
-		if cfg.Mode == Filter {
-			c.goroutines.Go(func() { c.refreshFilter(run) })
+		if !c.isStandIn {
+			c.goroutines.Go(func() { c.runWatcher(run) })
+			c.goroutines.Go(func() { c.runReports(run) })
+			if c.cfg.Mode == Filter {
+				c.goroutines.Go(func() { c.refreshFilter(run) })
+			} else if !c.hooks.NoStandIn {
+				c.goroutines.Go(func() { c.runStandIn(run) })
+			}
 		}
 		c.follow(run)
 	})
-
-	if hooks.Opened != nil {
-		hooks.Opened(c)
-	}
-	return c, nil
 }
 
 // newClient returns a client that has no replica and runs nothing yet. cfg must be validated.
@@ -205,6 +219,7 @@ func newClient(cfg Config) *Client {
 		log:         cfg.Logger.Named("revokd"),
 		http:        &http.Client{Transport: conn},
 		conn:        conn,
+		watch:       new(watch),
 		lookupSlots: make(chan struct{}, maxConcurrentLookups),
 	}
 	c.members = &transport.Members{Base: conn, Addrs: c.lastAddresses, Mono: cfg.clock.Mono}

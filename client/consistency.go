@@ -59,11 +59,16 @@ func After(ctx context.Context) string {
 // denied by its id is Revoked without waiting. Consistency tokens from another cluster, or older than an hour, are
 // ignored.
 func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
-	if c.idle.Load() {
-		c.awaitFirstSync(ctx)
+	if c.starting() {
+		v, done := c.checkDuringStart(ctx, claims, func(standIn *Client) revocation.Verdict {
+			return standIn.CheckContext(ctx, claims)
+		})
+		if done {
+			return v
+		}
 	}
 
-	o := CheckOptions{Freshness: c.cfg.Freshness, noWait: true}
+	o := CheckOptions{Freshness: c.cfg.Freshness, local: true}
 	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 && claims != nil {
 		v, held := c.checkAfter(ctx, claims, o, after)
 		if !held && staleOrNotReady(v) { // a fail-open Policy accepts these causes, but a named write may be missing
@@ -134,6 +139,19 @@ func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revoca
 
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
+	if c.starting() {
+		v, done := c.checkDuringStart(ctx, claims, func(standIn *Client) revocation.Verdict {
+			return standIn.checkNow(ctx, claims)
+		})
+		if done && v.Cause != revocation.CauseUnanswered { // otherwise the replica may still be in time
+			return v
+		}
+	}
+	return c.checkNow(ctx, claims)
+}
+
+// checkNow is CheckNow on this replica, until ctx ends.
+func (c *Client) checkNow(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
 	for began := c.elapsed.Mono(); ; {
 		complete := c.freshRead(ctx)
 		// In Filter mode the lookup may go to a different, staler node than the fresh read. Retry in that case.
@@ -184,5 +202,5 @@ func (c *Client) checkAtAnyAge(claims *revocation.Claims) (v revocation.Verdict,
 		h.table.CheckWith(claims, c.now.Load(), h.filtered).Cause == revocation.CauseUnanswered {
 		return c.askNode(h, claims, false, 0, nil)
 	}
-	return c.CheckFresh(claims, CheckOptions{Freshness: Any, noWait: true}), math.MaxInt64
+	return c.CheckFresh(claims, CheckOptions{Freshness: Any, local: true}), math.MaxInt64
 }

@@ -110,6 +110,13 @@ func (c *Client) responsive(mono time.Duration) bool {
 	return c.attempt != nil && mono-c.attempt.began <= c.responseGrace()
 }
 
+// inOutage reports whether the client has lost its node, or that node its quorum.
+func (c *Client) inOutage() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.stream == nil || !c.responsive(c.cfg.clock.Mono()) || c.needsFailover()
+}
+
 // mayBeBalanced reports whether a new connection to the only address may lead to another node; mu is held.
 func (c *Client) mayBeBalanced() bool {
 	return c.nodes.count == 1 && (c.ready.Load() && len(c.core.Voters().Names) > 1 || c.cfg.assumeBalancer)

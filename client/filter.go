@@ -35,13 +35,14 @@ const (
 	answerTTL            = 5 * time.Second // how long a node's answer is cached, unless half of MaxStaleness is shorter
 	maxAnswers           = 1 << 14
 	maxConcurrentLookups = 64 // concurrent lookups
-	maxFlights           = 1 << 10
+	maxFlights           = 1 << 14
 	lookupBackoff        = 500 * time.Millisecond // pause after a lookup that no node answered
 	// maxLookupRounds limits the lookups of one check. One answer can require another lookup: if it is a cutoff (which
 	// revokes tokens issued before a time), the check must also look for an exemption of this token.
 	maxLookupRounds = 3
-	// maxLookupSize is the largest number of fingerprints in one lookup. A check needs few, because the filter excludes
-	// most.
+	// maxOutlineRounds replaces maxLookupRounds without a filter. The tries of parts then take a round for each level.
+	maxOutlineRounds = 64
+	// maxLookupSize is the largest number of fingerprints in one lookup. A check usually needs few.
 	maxLookupSize = 256
 )
 
@@ -55,7 +56,7 @@ type replicaData struct {
 // filterState represents the records that are older than the table: a Bloom filter of their fingerprints, and a cache
 // of the nodes' answers for fingerprints that hit the filter.
 type filterState struct {
-	filter *bloom.Filter
+	filter *bloom.Filter                   // nil if the client has only the outline of a filter: see [view.Outline]
 	covers map[replication.OriginID]uint64 // the version vector of the records in the filter
 
 	mu      sync.Mutex
@@ -91,9 +92,12 @@ func newFilterState(f *view.Filtered) *filterState {
 	return p
 }
 
+// isOutline reports whether there is no Bloom filter, so that every fingerprint hits.
+func (p *filterState) isOutline() bool { return p.filter == nil }
+
 // Held implements [revocation.Rest] without asking a node.
 func (p *filterState) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
-	if p.filter.Has(f.Hi, f.Lo) {
+	if p.isOutline() || p.filter.Has(f.Hi, f.Lo) {
 		return revocation.Record{}, revocation.Doubtful
 	}
 	return revocation.Record{}, revocation.Absent
@@ -125,7 +129,7 @@ type filterQuery struct {
 
 // Held implements [revocation.Rest] from the cached answers. It adds a fingerprint without one to q.missing.
 func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
-	if !q.filtered.filter.Has(f.Hi, f.Lo) {
+	if _, holding := q.filtered.Held(f); holding == revocation.Absent {
 		return revocation.Record{}, revocation.Absent
 	}
 
@@ -137,6 +141,9 @@ func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocat
 		ok = ok && a.asked >= q.notBefore
 		if !ok {
 			q.missing = append(q.missing, f)
+			if q.filtered.isOutline() { // with Doubtful, the check would walk every possible branch of a trie of parts
+				return revocation.Record{}, revocation.Absent
+			}
 			return revocation.Record{}, revocation.Doubtful
 		}
 		q.addAnswer(f, a)
@@ -164,13 +171,23 @@ func (c *Client) askNode(
 		q.after, q.notBefore = *after, math.MaxInt64
 	}
 
+	rounds := maxLookupRounds
+	if h.filtered.isOutline() {
+		rounds = maxOutlineRounds
+	}
+
 	// Repeat the check until it needs no further answer.
-	for range maxLookupRounds {
+	for range rounds {
 		q.missing = q.missing[:0]
 		v = h.table.CheckWith(claims, c.now.Load(), q)
+		if h.filtered.isOutline() && len(q.missing) > 0 { // the verdict rests on the guess of Held
+			v = revocation.Verdict{Cause: revocation.CauseUnanswered}
+		}
 		if v.Cause != revocation.CauseUnanswered || len(q.missing) == 0 {
 			break
 		}
+
+		q.missing = q.missing[:min(len(q.missing), maxLookupSize)]
 		if !c.lookUpMissing(q) {
 			break
 		}
@@ -185,7 +202,13 @@ func (c *Client) askNode(
 // lookUpMissing looks up the missing fingerprints on a node. If another check is already looking one of them up,
 // lookUpMissing waits for that answer. It reports whether it got all answers.
 func (c *Client) lookUpMissing(q *filterQuery) bool {
-	if c.cfg.clock.Mono() < time.Duration(c.noLookupBefore.Load()) {
+	// After a failure, lookups pause. Without a filter a pause refuses every token, so it lasts as long as the outage.
+	resume := time.Duration(c.noLookupBefore.Load())
+	paused := c.cfg.clock.Mono() < resume
+	if q.filtered.isOutline() {
+		paused = resume != 0 && c.inOutage()
+	}
+	if paused {
 		return false
 	}
 
@@ -216,7 +239,7 @@ func (c *Client) lookUpMissing(q *filterQuery) bool {
 		}
 		flights[f] = p.flights[f]
 		if flights[f] == nil {
-			if len(p.flights) >= maxFlights || len(mine) == maxLookupSize {
+			if len(p.flights) >= maxFlights {
 				p.mu.Unlock()
 				c.finishFlights(p, mine, nil)
 				return false

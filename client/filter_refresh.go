@@ -9,26 +9,33 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 )
 
 // refreshFilter replaces the filter whenever it is old or many records have arrived since it was built, until ctx ends.
+// If the client has started with an outline, it first fetches the filter for that.
 func (c *Client) refreshFilter(ctx context.Context) {
 	every, above := c.cfg.refreshInterval, c.cfg.refreshThreshold
-	maxAge := time.Duration(0)
+	maxAge, attempts := time.Duration(0), 0
 	for waited := 1; ; waited++ {
+		h := c.data.Load()
 		pause := every + time.Duration(random()%uint64(every/4+1))
+		if h.filtered.isOutline() {
+			pause = c.backoff(attempts)
+			attempts++
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		}
 
-		h := c.data.Load()
+		h = c.data.Load()
 		records, _ := h.table.Size()
-		if uint64(records) <= uint64(above)+h.filtered.filter.Meta().Count/refreshDivisor &&
-			waited < maxRefreshIntervals {
+		if !h.filtered.isOutline() && waited < maxRefreshIntervals &&
+			uint64(records) <= uint64(above)+h.filtered.filter.Meta().Count/refreshDivisor {
 			continue
 		}
 		waited = 0
@@ -48,7 +55,7 @@ func (c *Client) refreshFilter(ctx context.Context) {
 }
 
 // fetchFilter gets a filter from the first node that has one. It asks for a filter that is at most maxAge old, which
-// the node grants if it can. 0 accepts any age.
+// the node grants if it can. 0 accepts any age, and [view.Brief] an outline too.
 func (c *Client) fetchFilter(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
 	var errs error
 	for _, addr := range c.resolveAddresses(ctx) {
@@ -64,25 +71,52 @@ func (c *Client) fetchFilter(ctx context.Context, maxAge time.Duration) (*view.F
 	return nil, fmt.Errorf("%w: %w", ErrUnavailable, errs)
 }
 
+// errFilterBusy means that a node is sending its filter to as many clients as it will at once.
+var errFilterBusy = errors.New("the node is busy with other requests for its filter")
+
 // fetchFilterFrom downloads a filter from the node at addr.
 func (c *Client) fetchFilterFrom(ctx context.Context, addr string, maxAge time.Duration) (*view.Filtered, error) {
 	ctx, cancel := context.WithTimeout(ctx, filterTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(addr)+"/filter?max_age="+maxAge.String(), nil)
+	query := "max_age=" + maxAge.String()
+	if maxAge == view.Brief {
+		query = "brief"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(addr)+"/filter?"+query, nil)
 	if err != nil {
 		return nil, err
 	}
 
-	res, err := c.http.Do(req)
+	// Until the first filter is here, every check needs a lookup, which must not queue behind the download.
+	client := c.http
+	if p := c.data.Load().filtered; p != nil && p.isOutline() {
+		own := transport.New(c.cfg.TLS, c.cfg.Dial)
+		defer own.Close()
+		client = &http.Client{Transport: c.cfg.withToken(own)}
+	}
+
+	res, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
 		_, _ = io.CopyN(io.Discard, res.Body, 4<<10)
+		if res.StatusCode == http.StatusTooManyRequests {
+			return nil, errFilterBusy
+		}
 		return nil, fmt.Errorf("%w: %s", ErrUnavailable, res.Status)
 	}
-	return view.ReadFiltered(res.Body, maxFilterBytes)
+	if maxAge != view.Brief {
+		return view.ReadFiltered(res.Body, maxFilterBytes)
+	}
+
+	f, unread, err := view.ReadBrief(res.Body)
+	if unread { // much of it is on its way already, and lookups would queue behind that
+		_ = res.Body.Close()
+		c.conn.Reconnect()
+	}
+	return f, err
 }
 
 // newFilterData pairs a new filter with an empty table for recent records. The table is small, so it is on the Go heap,
@@ -186,7 +220,10 @@ func (c *Client) replaceFilter(f *view.Filtered) error {
 	}
 	c.store.Store = view.Store{Table: next.table}
 	c.data.Store(next)
-	c.filterRefreshes.Add(1)
+	c.stateChanged.Broadcast()
+	if !old.filtered.isOutline() {
+		c.filterRefreshes.Add(1)
+	}
 	return nil
 }
 

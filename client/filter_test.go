@@ -177,7 +177,7 @@ func (d lookupBlackhole) CloseIdleConnections() {
 }
 
 // A client in Filter mode gives the same verdicts as one in Full mode, for random writes of all kinds and random
-// tokens, while its filter is replaced again and again.
+// tokens, while its filter is replaced again and again. So does a stand-in, which has no filter.
 func TestFilterModeAgreesWithFullMode(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0", func(*edge.Config) {})
@@ -215,6 +215,16 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 	filtered := openReady(t, Config{
 		Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour,
 	})
+	standIn := full.newStandIn()
+	standIn.cfg.AskTimeout = 10 * time.Second
+	if err := standIn.initPlaceholder(); err != nil {
+		t.Fatalf("initPlaceholder: %v", err)
+	}
+	standIn.startGoroutines(t.Context())
+	defer standIn.Close()
+	if err := standIn.Ready(t.Context()); err != nil {
+		t.Fatalf("Ready: %v", err)
+	}
 
 	counts := map[revocation.Status]int{}
 	for round := range 40 {
@@ -240,6 +250,7 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 
 		waitCaughtUp(t, full, s)
 		waitCaughtUp(t, filtered, s)
+		waitCaughtUp(t, standIn, s)
 		for range 40 {
 			now := time.Now().Unix()
 			const format = `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`
@@ -252,6 +263,10 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 			if got.Status != want.Status || got.Cause != want.Cause {
 				t.Fatalf("round %d: Check in Filter mode = %s (%s), want %s (%s) as in Full mode; filter: %+v",
 					round, got.Status, got.Cause, want.Status, want.Cause, filtered.Status().Filter)
+			}
+			if got := standIn.Check(token); got.Status != want.Status || got.Cause != want.Cause {
+				t.Fatalf("round %d: Check on a stand-in = %s (%s), want %s (%s) as in Full mode",
+					round, got.Status, got.Cause, want.Status, want.Cause)
 			}
 			counts[want.Status]++
 		}

@@ -5,28 +5,42 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/revocation"
 )
 
-// firstSyncWait is how long after Open checks wait for the first sync, which usually takes milliseconds. All checks
-// share this time, so a long sync holds up only the first of them.
+// firstSyncWait is how long a check waits after Open until the replica or its stand-in can answer, which usually takes
+// milliseconds. Without a node all checks share this time, so only the first of them are held up.
 const firstSyncWait = time.Second
 
 // beginFirstSync makes checks wait until endFirstSync. It is only for a client whose Open has reached a node. A client
 // that has started without a node is serving requests by the time it finds one, and must not stall them.
 func (c *Client) beginFirstSync() {
 	c.firstSync.Store(new(make(chan struct{})))
-	c.idle.Store(true) // so that checks call leaveIdle
-	time.AfterFunc(c.cfg.firstSyncWait, c.endFirstSync)
+	time.AfterFunc(c.cfg.firstSyncWait, c.expireFirstSync)
 }
 
-// endFirstSync lets checks go on: the replica can answer, a session could not be opened, or the time is up.
+// expireFirstSync lets checks go on, unless the replica is still being copied from a healthy node. They would be
+// accepted by a service that fails open, which is for outages only.
+func (c *Client) expireFirstSync() {
+	c.mu.Lock()
+	copying := c.attempt != nil && !c.ready.Load() && !c.failover.noBetterNode
+	c.mu.Unlock()
+
+	if copying && c.firstSync.Load() != nil {
+		time.AfterFunc(tickInterval, c.expireFirstSync)
+		return
+	}
+	c.endFirstSync()
+}
+
+// endFirstSync lets checks go on: the replica or its stand-in can answer, or there is an outage.
 func (c *Client) endFirstSync() {
 	if ended := c.firstSync.Swap(nil); ended != nil {
 		close(*ended)
 	}
 }
 
-// awaitFirstSync waits for endFirstSync, or for half of the time that ctx has left.
+// awaitFirstSync waits for endFirstSync, but at most for firstSyncWait or half of the time that ctx has left.
 func (c *Client) awaitFirstSync(ctx context.Context) {
 	ended := c.firstSync.Load()
 	if ended == nil {
@@ -39,4 +53,36 @@ func (c *Client) awaitFirstSync(ctx context.Context) {
 	case <-*ended:
 	case <-ctx.Done():
 	}
+}
+
+// starting reports whether a check must call checkDuringStart. The order of the loads matters, because the stand-in is
+// set before the wait ends.
+func (c *Client) starting() bool { return c.firstSync.Load() != nil || c.standIn.Load() != nil }
+
+// complete reports whether the client has what its mode holds: all records, or the filter.
+func (c *Client) complete() bool {
+	p := c.data.Load().filtered
+	return c.ready.Load() && c.standIn.Load() == nil && (p == nil || !p.isOutline() || c.isStandIn)
+}
+
+// checkDuringStart waits for the replica or its stand-in, and calls check on the latter. If done is false, the replica
+// must answer: because it can by now, or because there is an outage, in which it knows at least some revocations.
+func (c *Client) checkDuringStart(
+	ctx context.Context, claims *revocation.Claims, check func(standIn *Client) revocation.Verdict,
+) (v revocation.Verdict, done bool) {
+	if claims == nil {
+		return v, false
+	}
+	c.reports.sampler.Offer(claims)
+
+	c.awaitFirstSync(ctx)
+	impatient := c.firstSync.Load() != nil && !c.ready.Load()
+	standIn := c.standIn.Load()
+	if standIn == nil {
+		return revocation.Verdict{Cause: revocation.CauseUnanswered}, impatient // a cause that no Policy accepts
+	}
+
+	v = check(standIn)
+	retired := c.standIn.Load() == nil
+	return v, v.Status != revocation.Unknown || !staleOrNotReady(v) && !retired
 }

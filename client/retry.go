@@ -317,10 +317,10 @@ func signal(wake chan<- struct{}) {
 
 // reword rewrites a node's error to name the settings as the application knows them, as for an embedded node.
 func (c *Client) reword(err error) error {
-	if c.rewordHook == nil {
+	if c.hooks.Reword == nil {
 		return err
 	}
-	return c.rewordHook(err)
+	return c.hooks.Reword(err)
 }
 
 // kindOf returns the kind of a node's refusal; docs/api/refusals.md lists them.

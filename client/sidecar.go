@@ -33,7 +33,7 @@ func (in internals) CheckAfter(
 	ctx context.Context, claims *revocation.Claims, f clientapi.Freshness, after []string,
 ) revocation.Verdict {
 	c := in.c
-	o := CheckOptions{Freshness: freshnessOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic, noWait: true}
+	o := CheckOptions{Freshness: freshnessOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic, local: true}
 	if len(after) == 0 {
 		return c.CheckFresh(claims, o)
 	}
@@ -48,7 +48,7 @@ func (in internals) Holds(ctx context.Context, after []string) bool {
 func (in internals) Explain(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	c := in.c
 	if c.idle.Load() {
-		c.leaveIdle(false)
+		c.leaveIdle()
 	}
 	f := c.fresh.Load() // load before the records, for the reason given in check
 	h := c.data.Load()
@@ -66,7 +66,7 @@ func (in internals) Narrowed(claims *revocation.Claims) bool {
 
 func (in internals) Attached(l *revocation.Lookup) revocation.Attached {
 	if in.c.idle.Load() {
-		in.c.leaveIdle(false)
+		in.c.leaveIdle()
 	}
 	h := in.c.data.Load()
 	defer runtime.KeepAlive(h)

@@ -64,7 +64,7 @@ func (c *Client) Status() Status {
 	items, bytes := h.table.Size()
 	defer runtime.KeepAlive(h)
 	s := Status{
-		Ready: c.ready.Load(), Sessions: c.sessions, Records: items, Bytes: bytes, BytesIn: c.bytesIn,
+		Ready: c.complete(), Sessions: c.sessions, Records: items, Bytes: bytes, BytesIn: c.bytesIn,
 		QuorumAge: f.Age(mono, false), AllAge: f.Age(mono, true), LastError: c.lastError,
 	}
 	if c.failover.keyMismatch || c.keyMismatch {
@@ -72,11 +72,13 @@ func (c *Client) Status() Status {
 	}
 
 	if h.filtered != nil {
-		meta := h.filtered.filter.Meta()
 		s.Filter = &FilterStatus{
-			Filtered: meta.Count, Recent: items, AsOf: time.UnixMilli(meta.AsOf), Refreshed: c.filterRefreshes.Load(),
-			Doubts: c.filterHits.Load(), Asks: c.lookups.Load(),
+			Recent: items, Refreshed: c.filterRefreshes.Load(), Doubts: c.filterHits.Load(), Asks: c.lookups.Load(),
 		}
+	}
+	if h.filtered != nil && !h.filtered.isOutline() {
+		meta := h.filtered.filter.Meta()
+		s.Filter.Filtered, s.Filter.AsOf = meta.Count, time.UnixMilli(meta.AsOf)
 		s.Records += int(meta.Count)
 		s.Bytes += int64(h.filtered.filter.M() / 8)
 	}
@@ -180,7 +182,8 @@ func (c *Client) logStatus() {
 	c.mu.Lock()
 	n := &c.logged
 	mono := c.cfg.clock.Mono()
-	canAnswer := c.canAnswer()
+	standIn := c.standIn.Load()
+	canAnswer := c.canAnswer() || standIn != nil && standIn.canAnswer()
 	answersAgain := canAnswer && n.unknownLogged
 	becameUnknown := !canAnswer && !n.unknownLogged && mono >= n.quietUntil
 	recovered := n.recovered

@@ -82,14 +82,8 @@ func (c *Client) planTick(mono time.Duration) time.Duration {
 }
 
 // leaveIdle runs before a check that finds c.idle set, which happens about once a second at most. It brings the time up
-// to date and ends the long pause between ticks. With wait, it first waits for the first sync.
-func (c *Client) leaveIdle(wait bool) {
-	if wait {
-		c.awaitFirstSync(context.Background())
-	}
-	if c.firstSync.Load() != nil { // the next check must come here too
-		return
-	}
+// to date and ends the long pause between ticks.
+func (c *Client) leaveIdle() {
 	c.setNow(c.cfg.clock.Mono())
 	c.idle.Store(false)
 	signal(c.tickNow)

@@ -26,6 +26,10 @@ func (in internals) Summarize(claims *revocation.Claims, s revocation.Summary) r
 
 func (in internals) Clears(s revocation.Summary, want clientapi.Freshness) (v revocation.Verdict) {
 	c := in.c
+	if c.starting() {
+		return v
+	}
+
 	f := c.fresh.Load() // load before the records, for the reason given in check
 	h := c.data.Load()
 	ok := h.table.Clears(&s, c.now.Load(), c.reports.sampler.Kinds())

@@ -112,7 +112,7 @@ func (w *watch) init() {
 // that is logged. stop ends the registration, but a callback may be under way at that moment. The claims must not
 // change after the call.
 func (c *Client) OnRevoked(claims *revocation.Claims, fn func(revocation.Verdict)) (stop func()) {
-	w := &c.watch
+	w := c.watch
 	r := &registration{claims: claims, fn: fn}
 	if claims == nil {
 		w.nilAdvice.Do(func() {
@@ -138,7 +138,7 @@ func (c *Client) OnRevoked(claims *revocation.Claims, fn func(revocation.Verdict
 
 // register indexes r under the claim names of all present records.
 func (c *Client) register(r *registration) {
-	w := &c.watch
+	w := c.watch
 	h := c.data.Load()
 	shapes, ring := h.table.Shapes(), h.table.Ring()
 	runtime.KeepAlive(h)
@@ -158,7 +158,7 @@ func (c *Client) register(r *registration) {
 
 // queueRechecks queues a recheck of the registrations that these records may revoke; Client.mu is held.
 func (c *Client) queueRechecks(records []replication.Record) {
-	w := &c.watch
+	w := c.watch
 	if w.count.Load() == 0 {
 		return
 	}
@@ -304,7 +304,7 @@ func (w *watch) handleVerdict(r *registration, v revocation.Verdict) {
 
 // runWatcher rechecks the registrations that arriving records may revoke, and starts their callbacks, until ctx ends.
 func (c *Client) runWatcher(ctx context.Context) {
-	w := &c.watch
+	w := c.watch
 	var retry <-chan time.Time // nil while there is nothing to retry, so that an idle client sleeps
 	for {
 		select {
@@ -366,7 +366,7 @@ func (c *Client) runWatcher(ctx context.Context) {
 
 // recheckAll indexes and checks all registrations.
 func (c *Client) recheckAll(ctx context.Context) {
-	w := &c.watch
+	w := c.watch
 	w.mu.Lock()
 	i := len(w.all)
 	w.mu.Unlock()
@@ -397,7 +397,7 @@ func (c *Client) checkAll(ctx context.Context, list []*registration) {
 
 // runCallbacks runs the callbacks of the registrations in watch.fired until none is left, or one ends the goroutine.
 func (c *Client) runCallbacks(ctx context.Context) {
-	w := &c.watch
+	w := c.watch
 	defer func() {
 		c.cfg.logPanic("the callback of OnRevoked", recover())
 		w.mu.Lock()

@@ -21,13 +21,28 @@ const (
 	minSessionTime = 50 * time.Millisecond
 )
 
-// awaitWrite waits until this replica holds a write, so that the next check sees it. If the current node does not
-// deliver the write in time, the client switches to the node that took it, at addr.
+// awaitWrite waits until the next check sees a write, which the node at addr has taken.
 func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 
+	err := c.awaitRecords(ctx, r, addr)
+	if standIn := c.standIn.Load(); standIn != nil && err == nil {
+		// If the stand-in is closed meanwhile, the replica has taken over with all that it had.
+		if err := standIn.awaitRecords(ctx, r, addr); !errors.Is(err, ErrClosed) {
+			return err
+		}
+	}
+	return err
+}
+
+// awaitRecords waits until this replica holds a write, or is sure to get it before it takes over from its stand-in. If
+// the current node does not deliver the write in time, the client switches to the node that took it, at addr.
+func (c *Client) awaitRecords(ctx context.Context, r Receipt, addr string) error {
 	holds := func() bool {
+		if c.standIn.Load() != nil && !c.ready.Load() {
+			return true
+		}
 		return !slices.ContainsFunc(r.positions, func(p *revokdv1.Position) bool {
 			return !c.core.ReachedOrigin(replication.OriginID(p.GetOrigin()), p.GetNumber())
 		})

@@ -25,6 +25,7 @@ const (
 type filterCache struct {
 	mu        sync.Mutex     // guards the fields below
 	filter    *view.Filtered // nil if there is none
+	outline   *view.Filtered // of filter, or of the one that is being built or will be built next
 	builtAt   time.Duration  // when the build of filter began, on the monotonic clock
 	buildTime time.Duration  // how long that build took
 	// buildDone is closed when the build in progress ends. It is nil if there is none.
@@ -33,9 +34,10 @@ type filterCache struct {
 
 // Filter returns a Bloom filter of all live records, with the version vector from which a client replica continues. The
 // filter is at most maxAge old, unless rebuilding it that often would take too much CPU time. 0 means half a minute.
-// Callers share the filter and must not change it. Errors match [ErrNotReady], or are those of ctx. For revokd's own
-// packages only.
+// With [view.Brief], the result has only the outline of a large filter. Callers share the filter and must not change
+// it. Errors match [ErrNotReady], or are those of ctx. For revokd's own packages only.
 func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
+	outlineOnly := maxAge == view.Brief && view.HasLargeFilter(n.table)
 	if maxAge <= 0 || maxAge > maxFilterAge {
 		maxAge = maxFilterAge
 	}
@@ -47,12 +49,21 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 		origins, vector := n.replicator.originsAndDurableVector()
 		now := n.cfg.Clock.Mono()
 
-		// Return the cached filter if it is fresh enough, or too recent to be built again.
+		// The cached filter will do if it is fresh enough, or too recent to be built again.
 		f := &n.filters
 		f.mu.Lock()
-		if f.filter != nil && (now-f.builtAt < filterReuseFactor*f.buildTime ||
-			now-f.builtAt < maxAge && !filterLags(f.filter, origins, vector)) {
+		reuse := f.filter != nil && (now-f.builtAt < filterReuseFactor*f.buildTime ||
+			now-f.builtAt < maxAge && !filterLags(f.filter, origins, vector))
+
+		// The caller of an outline asks for the filter next, and cannot use one that is older than the outline.
+		if !reuse && f.buildDone == nil {
+			f.outline = view.Outline(n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
+		}
+		if outlineOnly || reuse {
 			filter := f.filter
+			if outlineOnly {
+				filter = f.outline
+			}
 			f.mu.Unlock()
 			return filter, nil
 		}

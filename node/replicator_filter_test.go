@@ -2,10 +2,14 @@ package node
 
 import (
 	"errors"
+	"fmt"
+	"math"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -79,5 +83,49 @@ func TestSweepDropsAnOldFilter(t *testing.T) {
 	n.filters.sweep(clock.Mono() + maxFilterAge)
 	if n.filters.filter != nil {
 		t.Error("sweep kept a filter of the maximum age, want it dropped")
+	}
+}
+
+// A starting client gets a small filter whole, and of a large one only the outline. That is never newer than the filter
+// which it gets next, or it could not use that.
+func TestBriefFilter(t *testing.T) {
+	n, stop := runNode(t, Config{Clock: clocktest.New(start)})
+	defer stop()
+	written := 0
+	write := func(count int) {
+		var list []revocation.Request
+		for range count {
+			written++
+			list = append(list, deny(t, fmt.Sprint("j", written)))
+		}
+		if _, _, err := n.Write(t.Context(), list, WriteOptions{}); err != nil {
+			t.Fatalf("Write: %v", err)
+		}
+	}
+	filter := func(maxAge time.Duration) *view.Filtered {
+		f, err := n.Filter(t.Context(), maxAge)
+		if err != nil {
+			t.Fatalf("Filter(%s): %v", maxAge, err)
+		}
+		return f
+	}
+
+	write(1000)
+	if f := filter(view.Brief); f.Filter == nil {
+		t.Error("Filter(Brief) of a small table is an outline, want the filter")
+	}
+
+	n.filters.sweep(math.MaxInt64)
+	for range 8 {
+		write(1000)
+	}
+	if f := filter(view.Brief); f.Filter != nil || len(f.Live) != 1 || n.filters.filter != nil {
+		t.Errorf("Filter(Brief) of a large table = %+v, want an outline with one class, and no build", f)
+	}
+
+	cached := filter(0)
+	write(1)
+	if f := filter(view.Brief); f.Filter != nil || !slices.Equal(f.Origins, cached.Origins) {
+		t.Errorf("Filter(Brief) = %+v, want an outline with the origins of the cached filter, %+v", f, cached.Origins)
 	}
 }

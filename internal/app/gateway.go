@@ -24,6 +24,7 @@ import (
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
@@ -246,6 +247,7 @@ const (
 // follow opens the replica and owns it until ctx ends. If the nodes keep rejecting it because the cluster has a new
 // fingerprint key, follow replaces it with a fresh one.
 func (f *follower) follow(ctx context.Context) error {
+	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{NoStandIn: true})
 	replica, err := client.Open(ctx, f.cfg.Client)
 	if err != nil {
 		if ctx.Err() != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/view"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -25,17 +26,23 @@ const (
 	maxLookup       = 256
 )
 
-// filter sends a Bloom filter of all records; see view.Filtered. The URL parameter max_age limits its age.
+// filter sends a Bloom filter of all records; see view.Filtered. The URL parameter max_age limits its age. With
+// the parameter brief, the answer is small and takes no time: see view.Brief.
 func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 	server.SendFile(w, r, func(out io.Writer) error {
 		maxAge, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("max_age"), "0s"))
 		if err != nil {
 			return refusal.Bad("max_age", "malformed", "duration", "a duration such as 5s")
 		}
-		if !f.Filters.Take() {
+		switch {
+		case r.URL.Query().Has("brief"):
+			maxAge = view.Brief
+		case !f.Filters.Take():
 			return refusal.ErrFilters
+		default:
+			defer f.Filters.Free()
 		}
-		defer f.Filters.Free()
+
 		filter, err := f.node.Filter(r.Context(), maxAge)
 		if err == nil {
 			_, err = filter.WriteTo(out)

@@ -44,6 +44,9 @@ func TestFilter(t *testing.T) {
 	if res, body := getFilter(f, ""); res.StatusCode != http.StatusTooManyRequests || res.Header.Get("Retry-After") == "" {
 		t.Errorf("%s: %s", res.Status, body)
 	}
+	if res, body := getFilter(f, "?brief"); res.StatusCode != http.StatusOK {
+		t.Errorf("a brief request while all slots are taken: %s: %s, want 200", res.Status, body)
+	}
 	for range cap(f.Server.Peer.Filters) {
 		<-f.Server.Peer.Filters
 	}

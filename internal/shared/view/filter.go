@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/revokd/revokd/bloom"
 	"github.com/revokd/revokd/cluster/replication"
@@ -25,7 +26,14 @@ const (
 
 	maxDescription = 8 << 20
 	scanPiece      = 20_000
+
+	// smallFilterBytes is the size up to which a filter is built and sent in no time, even over a slow link.
+	smallFilterBytes = 16 << 10
 )
+
+// Brief takes the place of the greatest age in the request of a starting client, which cannot wait for a large filter.
+// It gets the [Outline] of such a filter.
+const Brief time.Duration = -1
 
 // Filtered is a Bloom filter of all live records of a replica, plus the state that a client needs to resume replication
 // from there. Every record up to the sequence numbers in Origins is in Filter or has expired.
@@ -35,7 +43,7 @@ type Filtered struct {
 	Guarded int64                // the time before the records were read, in Unix milliseconds ([clock.Guard])
 	Origins []FilteredOrigin
 	Live    []revocation.LiveClass
-	Filter  *bloom.Filter
+	Filter  *bloom.Filter // nil in an [Outline]
 }
 
 // FilteredOrigin is an origin (one run of a node), with the sequence number up to which the filter has all its records.
@@ -47,21 +55,12 @@ type FilteredOrigin struct {
 // Filter builds a Bloom filter of the live records in table. The caller must read origins and vector (the version
 // vector) before the call, so that the filter has every record that they claim. guarded is now, in Unix milliseconds.
 func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, guarded int64) (*Filtered, error) {
-	records, _ := table.Size()
-	bits := max(uint64(records+records/16)*filterBits, filterRoom)
-	filter, err := bloom.FromSize((bits+63)&^63, filterHashes)
+	filter, err := bloom.FromSize(bitsFor(table), filterHashes)
 	if err != nil {
 		return nil, err
 	}
 	filter.SetLabel(keyID, guarded)
-	f := &Filtered{KeyID: keyID, Guarded: guarded, Filter: filter}
-	numbers := make(map[uint32]uint64, len(vector))
-	for _, v := range vector {
-		numbers[v.Index] = v.Number
-	}
-	for _, o := range origins {
-		f.Origins = append(f.Origins, FilteredOrigin{o, numbers[o.Index]})
-	}
+
 	var from revocation.Fingerprint
 	for more := true; more; {
 		if err := ctx.Err(); err != nil {
@@ -71,10 +70,36 @@ func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins 
 			filter.Add(r.Fingerprint.Hi, r.Fingerprint.Lo)
 		})
 	}
-	f.Keys = table.Ring().Keys()
-	f.Live = table.LiveClasses(guarded) // read after the scan, so that it includes every scanned record's class
+
+	f := Outline(table, keyID, origins, vector, guarded) // after the scan, so that it has every scanned record's class
+	f.Filter = filter
 	return f, nil
 }
+
+// Outline is [Filter] without the Bloom filter, so it takes no time at any size. It tells a client which kinds of
+// records exist, and the client has to look up each of a token's fingerprints on a node.
+func Outline(
+	table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, guarded int64,
+) *Filtered {
+	f := &Filtered{KeyID: keyID, Guarded: guarded, Keys: table.Ring().Keys(), Live: table.LiveClasses(guarded)}
+	numbers := make(map[uint32]uint64, len(vector))
+	for _, v := range vector {
+		numbers[v.Index] = v.Number
+	}
+	for _, o := range origins {
+		f.Origins = append(f.Origins, FilteredOrigin{o, numbers[o.Index]})
+	}
+	return f
+}
+
+// bitsFor returns the size of a Bloom filter for the records in table.
+func bitsFor(table *revocation.Table) uint64 {
+	records, _ := table.Size()
+	return (max(uint64(records+records/16)*filterBits, filterRoom) + 63) &^ 63
+}
+
+// HasLargeFilter reports whether the filter of table is too large for a request with [Brief].
+func HasLargeFilter(table *revocation.Table) bool { return bitsFor(table) > 8*smallFilterBytes }
 
 // described is the JSON header that precedes the Bloom filter. Numbers that can exceed 53 bits are strings.
 type described struct {
@@ -110,6 +135,7 @@ type describedLive struct {
 const filteredVersion = 1
 
 // WriteTo writes the length of a JSON document (four bytes, big-endian), the document, and the filter in its envelope.
+// An [Outline] ends after the document.
 func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 	d := described{Version: filteredVersion, KeyID: f.KeyID, Guarded: f.Guarded}
 	for _, k := range f.Keys {
@@ -130,7 +156,7 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 		return 0, fmt.Errorf("%w: the description has %d bytes, limit %d", ErrFilter, len(text), maxDescription)
 	}
 	n, err := w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...))
-	if err != nil {
+	if err != nil || f.Filter == nil {
 		return int64(n), err
 	}
 	m, err := f.Filter.WriteTo(w)
@@ -141,6 +167,33 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 // those of [bloom.ReadFrom] and of r.
 func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 	in := bufio.NewReaderSize(r, 64<<10)
+	f, err := readOutline(in)
+	if err != nil {
+		return nil, err
+	}
+	return f.readFilter(in, limit)
+}
+
+// ReadBrief reads the answer to a request with [Brief]: a small filter, or the [Outline] of a large one. Nodes up to
+// release 0.6 send the large filter too. ReadBrief leaves it unread, and reports that as unread.
+func ReadBrief(r io.Reader) (f *Filtered, unread bool, err error) {
+	in := bufio.NewReader(r)
+	if f, err = readOutline(in); err != nil {
+		return nil, false, err
+	}
+	if _, err := in.Peek(1); err == io.EOF {
+		return f, false, nil
+	}
+
+	whole, err := f.readFilter(in, smallFilterBytes)
+	if errors.Is(err, bloom.ErrTooLarge) {
+		return f, true, nil
+	}
+	return whole, false, err
+}
+
+// readOutline reads what precedes the Bloom filter.
+func readOutline(in io.Reader) (*Filtered, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(in, size[:]); err != nil {
 		return nil, fmt.Errorf("read filter: %w", err)
@@ -184,6 +237,11 @@ func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 			Shape: shape, Class: revocation.Class(l.Class), Key: l.Key, Until: l.Until, MarkedFrom: l.MarkedFrom,
 		})
 	}
+	return f, nil
+}
+
+// readFilter completes the outline f with the Bloom filter that follows it, and returns f.
+func (f *Filtered) readFilter(in io.Reader, limit int64) (_ *Filtered, err error) {
 	if f.Filter, err = bloom.ReadFrom(in, limit); err != nil {
 		return nil, err
 	}

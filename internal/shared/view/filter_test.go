@@ -99,6 +99,34 @@ func TestFilteredRoundTrip(t *testing.T) {
 	}
 }
 
+// ReadBrief returns a small filter whole. Of a large one it returns the outline, whether or not the node has sent more.
+func TestReadBrief(t *testing.T) {
+	for name, tt := range map[string]struct {
+		bits          uint64 // of the filter that is sent; 0: none
+		whole, unread bool
+	}{
+		"an outline":     {0, false, false},
+		"a small filter": {filterRoom, true, false},
+		"a large filter": {1 << 20, false, true},
+	} {
+		f := Outline(filled(t), 42, nil, nil, now)
+		if tt.bits > 0 {
+			f.Filter, _ = bloom.FromSize(tt.bits, filterHashes)
+			f.Filter.SetLabel(42, now)
+		}
+		var b bytes.Buffer
+		if _, err := f.WriteTo(&b); err != nil {
+			t.Fatalf("WriteTo(%s): %v", name, err)
+		}
+
+		got, unread, err := ReadBrief(&b)
+		if err != nil || unread != tt.unread || (got.Filter != nil) != tt.whole || !reflect.DeepEqual(got.Live, f.Live) {
+			t.Errorf("ReadBrief(%s) = %+v, %t, %v; want the classes, a filter: %t, and %t",
+				name, got, unread, err, tt.whole, tt.unread)
+		}
+	}
+}
+
 func TestFilterCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -110,6 +138,7 @@ func TestFilterCanceled(t *testing.T) {
 func FuzzReadFiltered(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 2, '{', '}'})
 	f.Fuzz(func(t *testing.T, b []byte) {
+		alloctest.AtMost(t, 10*len(b)+256<<10, func() { _, _, _ = ReadBrief(bytes.NewReader(b)) })
 		var got *Filtered
 		var err error
 		alloctest.AtMost(t, 10*len(b)+256<<10, func() { got, err = ReadFiltered(bytes.NewReader(b), 1<<16) })

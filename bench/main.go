@@ -40,7 +40,7 @@ var scenarios = []scenario{
 	{"slowdisk", measureSlowDisk, 50, false},
 	{"rotate", measureRotations, 5, false},
 	{"footprint", measureFootprint, 9, false},
-	{"growth", measureGrowth, 75, true},
+	{"growth", measureGrowth, 100, true},
 	{"regions", measureRegions, 35, true},
 }
 

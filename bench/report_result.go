@@ -27,6 +27,9 @@ const (
 	ack        metric = "ack p50"
 	memory     metric = "memory" // resident bytes per entry
 	restart    metric = "restart"
+
+	firstAnswer metric = "first answer" // from the call of Open to the first right verdicts
+	complete    metric = "ready"        // from that call until checks need no node
 )
 
 // never is the latency of what did not arrive. It is finite, because JSON has no infinity.

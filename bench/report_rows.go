@@ -121,6 +121,11 @@ func remoteRow(callers int, m metric) row {
 	return row{what: table + ", " + string(m), beside: "Redis `EXISTS`", table: table, metric: m, other: redisName}
 }
 
+func startRow(count int) row {
+	table := startTable(count)
+	return row{what: table + ", first answer", beside: "0.5 s", table: table, metric: firstAnswer, other: limitName}
+}
+
 var (
 	lookupBesideRedis  = lookupRow(largeStore, 3, inLoop, redisName)
 	lookupBesideMaps   = lookupRow(largeStore, 3, inLoop, mapName)
@@ -214,6 +219,8 @@ var goals = []goal{
 	{{lookupRow(smallStore, 1, inLoop, mapName), none, 1}},
 	{{lookupRow(smallStore, 3, afterSleep, mapName), none, 1}},
 	{{lookupBesideSingle, 1.3, none}},
+	{{startRow(1_000_000), 1, none}},
+	{{startRow(10_000_000), none, 1}},
 	{{requestRow(goApplication, false), 0.9, 0.67}},
 	{{requestRow(pythonApplication, false), 0.9, 0.67}},
 	{{requestRow(nodeApplication, false), 0.9, 0.67}},

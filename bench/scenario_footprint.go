@@ -90,6 +90,9 @@ func measureGrowth(ctx context.Context, r *rig) error {
 			if err != nil {
 				return err
 			}
+			if err := r.measureStarts(ctx, startTable(nominal), n, count); err != nil {
+				return err
+			}
 			stores, err := r.storesInMemory(ctx, []*node{n}, count, 1)
 			if err != nil {
 				return err

@@ -43,7 +43,8 @@ type Mode uint8
 
 // The modes. The zero Mode is Full.
 const (
-	// Full holds every record, so no check leaves the process. The package comment compares the memory of both modes.
+	// Full holds every record, so after the first sync no check leaves the process. The package comment compares the
+	// memory of both modes.
 	Full Mode = iota
 	// Filter holds a Bloom filter of about 2 bytes per record, and the records received since the filter was built. A
 	// check that hits the filter asks a node. That is one check in a thousand by chance, and every check for which
@@ -76,7 +77,8 @@ type Config struct {
 	Name string
 
 	Mode Mode
-	// AskTimeout bounds how long a check waits for nodes in Filter mode; default 500 ms.
+	// AskTimeout bounds how long a check waits for a node's answer in Filter mode; default 500 ms. It also applies to
+	// the first sync in Full mode, where it is at least 1 s.
 	AskTimeout time.Duration
 
 	Freshness    Freshness

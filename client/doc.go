@@ -81,11 +81,11 @@
 // # What it promises
 //
 //   - [Client.Check] reads memory: no network, no lock, no allocation. In [Filter] mode the replica does not have all
-//     records, and a check that the filter cannot answer asks a node.
+//     records, and a check that the filter cannot answer asks a node. So does every check during a long first sync.
 //   - Once a majority of the voters holds a revocation, the client stops answering Active for its tokens within
-//     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one whose first
-//     sync fails or takes more than a second. [Config.OnUnknown] says what Unknown means for a request. The default
-//     is to refuse it.
+//     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one that loses
+//     all nodes during its first sync. [Config.OnUnknown] says what Unknown means for a request. The default is to
+//     refuse it.
 //   - Staleness depends on the client's own clock only: it counts from the moment when the client probed the node.
 //   - When a write through the client returns, checks of the same client see it. Checks in other services do if they
 //     get the receipt's consistency token: see [WithAfter] and [Client.AllowContext].
@@ -133,7 +133,8 @@ package client
 // # Files
 //
 //   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
-//     contact with a node). firstsync.go has checks wait briefly after Open.
+//     contact with a node). firstsync.go has checks wait briefly after Open, and standin.go answers them during a
+//     long first sync.
 //   - Checks: check.go and consistency.go (consistency tokens and fresh reads). In Filter mode, filter.go asks nodes
 //     about hits, and filter_refresh.go replaces the filter.
 //   - Writes: logout.go and write.go have the calls, as do bulk.go (RevokeAll), dryrun.go and rotate.go (refresh
@@ -163,6 +164,8 @@ package client
 //   - runReports describes a sample of the checked tokens to the node: the names of their claims, never the values.
 //   - With TLS, the transport's Watch closes the connections to nodes whose CA has been removed.
 //   - In [Filter] mode, refreshFilter fetches the next filter.
+//   - In [Full] mode, runStandIn owns the stand-in during a long first sync, and a second goroutine tells it of the
+//     end. The stand-in has the goroutines of a client, except runReports, refreshFilter and runWatcher.
 //   - runWatcher checks the tokens that were registered with [Client.OnRevoked]. It must not take Client.mu while it
 //     holds watch.mu. It starts up to 16 goroutines for the callbacks, and Close waits for running callbacks.
 //

@@ -21,7 +21,7 @@ import (
 
 // Status describes a replica.
 type Status struct {
-	Ready     bool
+	Ready     bool   // the first sync has ended, and in Filter mode the filter has arrived
 	Node      string // address of the node in use; empty if there is none
 	Since     time.Time
 	Sessions  uint64 // replication sessions started so far

@@ -100,15 +100,6 @@ func chunkNumber(suffix string) (int, bool) {
 	return int(n), err == nil
 }
 
-// removal returns the Set-Cookie value that deletes a cookie.
-func removal(name string) string {
-	text := name + "=; Max-Age=0; Path=/"
-	if lower := strings.ToLower(name); strings.HasPrefix(lower, "__host-") || strings.HasPrefix(lower, "__secure-") {
-		text += "; Secure" // browsers ignore the header otherwise
-	}
-	return text
-}
-
 // standsFor reports whether an application may read text as name, which has the same length. Case is ignored, and PHP
 // turns dots, spaces and brackets in a name into underscores.
 func standsFor(text, name string) bool {

@@ -269,6 +269,7 @@ func TestRefusalHeaders(t *testing.T) {
 		{revoked, "session=" + revoked, "session" + gone},
 		{"", "session=" + expired, "session" + gone},
 		{"", "session=" + good[:100], "session" + gone},
+		{"", "session=" + f.mint("ann", "nbf", now.Unix()+600), "session" + gone},
 		{"", "session=" + good + "; __Host-id=" + revoked, "__Host-id" + gone + "; Secure"},
 		{"", "session.0=" + revoked[:300] + "; session.1=" + revoked[300:], "session.0" + gone},
 		{"", `session=["` + expired + `","refresh"]`, ""},

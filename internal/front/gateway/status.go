@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/setcookie"
 )
 
 // The gateway's own answers, which extend [service.Status].
@@ -94,7 +95,7 @@ func refusalHeaders(d decision, set func(name string, value []string)) {
 		set("Access-Control-Allow-Credentials", yes)
 	}
 	if d.deadCookie != "" {
-		set("Set-Cookie", []string{removal(d.deadCookie)})
+		set("Set-Cookie", []string{setcookie.Removal(d.deadCookie)})
 	}
 }
 

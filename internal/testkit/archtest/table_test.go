@@ -96,6 +96,7 @@ var imports = map[string]string{
 	"internal/shared/atomicfile":       "internal/shared/platform",
 	"internal/shared/platform":         "",
 	"internal/shared/jwtpart":          "",
+	"internal/shared/setcookie":        "",
 	"internal/shared/stepresult":       "",
 	"internal/shared/textfile":         "",
 	"internal/stall":                   "",

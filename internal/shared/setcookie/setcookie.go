@@ -1,0 +1,14 @@
+// Package setcookie has the Set-Cookie header with which the gateway and the Go middleware delete a token's cookie.
+package setcookie
+
+import "strings"
+
+// Removal returns the Set-Cookie value that deletes a cookie with Path=/ and no Domain. A request does not tell these
+// attributes, so other cookies are out of reach.
+func Removal(name string) string {
+	text := name + "=; Max-Age=0; Path=/"
+	if lower := strings.ToLower(name); strings.HasPrefix(lower, "__host-") || strings.HasPrefix(lower, "__secure-") {
+		text += "; Secure" // browsers ignore the header otherwise
+	}
+	return text
+}

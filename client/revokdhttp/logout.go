@@ -14,6 +14,8 @@ import (
 // It answers 204 once the logout is done. Any method but POST and DELETE gets 405, so that neither a link nor a
 // prefetch logs a user out. An error gets the response of [RefusalOf], which is 401 for a request without a token.
 // Other errors go to [slog.Default] too, because the response does not name their cause.
+//
+// Behind [Cookie], the 204 clears the cookie if its token is now rejected. So it stays after LogoutOtherDevices.
 func LogoutHandler(logout func(context.Context, ...client.Option) (client.Receipt, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost && r.Method != http.MethodDelete {
@@ -24,6 +26,7 @@ func LogoutHandler(logout func(context.Context, ...client.Option) (client.Receip
 
 		_, err := logout(r.Context())
 		if err == nil {
+			clearCookies(r.Context(), w.Header())
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}

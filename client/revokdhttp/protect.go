@@ -6,6 +6,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/internal/shared/setcookie"
 )
 
 // An Option changes where [Protect] finds the token, whether it needs one, or how it refuses a request.
@@ -15,6 +16,7 @@ type options struct {
 	token    func(*http.Request) (string, error)
 	onError  func(http.ResponseWriter, *http.Request, Refusal, error)
 	optional bool
+	removal  string // the Set-Cookie value that deletes the token's cookie; empty without [Cookie]
 }
 
 // Optional lets a request without a token pass. For its handler revokdauth.Claims is nil. A token that is present must
@@ -26,22 +28,37 @@ func Optional() Option { return func(o *options) { o.optional = true } }
 
 // TokenFrom takes the token from find in place of the Authorization header. An empty result means no token.
 func TokenFrom(find func(*http.Request) string) Option {
-	return func(o *options) { o.token = func(r *http.Request) (string, error) { return find(r), nil } }
+	return tokenFrom(find, "")
+}
+
+func tokenFrom(find func(*http.Request) string, removal string) Option {
+	return func(o *options) {
+		o.token, o.removal = func(r *http.Request) (string, error) { return find(r), nil }, removal
+	}
 }
 
 // Cookie takes the token from a cookie in place of the Authorization header. Browsers send cookies by themselves, so
 // such a service needs protection against cross-site requests, such as [http.CrossOriginProtection].
+//
+// The response clears the cookie if its token is revoked, expired, not valid yet, malformed or wrongly signed, and so
+// does that of a [LogoutHandler] that ends its session. The cookie stays if the answer is 503, and if the token may be
+// meant for another route: a refresh token, or one that fails only Issuer, Audience, Require or Types of the Config.
+//
+// Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
+// handler. To clear nothing, read the cookie with [TokenFrom].
 func Cookie(name string) Option {
-	return TokenFrom(func(r *http.Request) string {
+	return tokenFrom(func(r *http.Request) string {
 		c, err := r.Cookie(name)
 		if err != nil {
 			return ""
 		}
 		return c.Value
-	})
+	}, setcookie.Removal(name))
 }
 
 // OnError lets answer respond to a refused request in place of [Refusal.Write]. Its last argument is the reason.
+//
+// If [Cookie] clears the cookie, the header Set-Cookie is already set. answer may delete it, or set a new cookie.
 func OnError(answer func(http.ResponseWriter, *http.Request, Refusal, error)) Option {
 	return func(o *options) { o.onError = answer }
 }
@@ -67,6 +84,10 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 			} else if err == nil {
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
+			if o.removal != "" && raw != "" {
+				ctx = (&cookie{removal: o.removal, raw: raw, verifier: v}).settle(ctx, w.Header(), err)
+			}
+
 			switch {
 			case err == nil:
 				next.ServeHTTP(w, r.WithContext(ctx))

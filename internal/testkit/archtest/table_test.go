@@ -57,7 +57,7 @@ var imports = map[string]string{
 
 	"client/revokdauth": "client internal/shared/clientapi revocation token",
 	"client/revokdgrpc": "client client/revokdauth client/revokdhttp internal/shared/clientapi revocation",
-	"client/revokdhttp": "client client/revokdauth revocation token",
+	"client/revokdhttp": "client client/revokdauth internal/shared/setcookie revocation token",
 	"client/revokdjwt": "client internal/shared/clientapi internal/shared/keyformat client/revokdjwt/internal/recent " +
 		"revocation token",
 

@@ -1,0 +1,318 @@
+package revokdhttp_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/revokdtest"
+)
+
+var (
+	site    = must(url.Parse("https://www.shop.example/account/page"))
+	session = revokdhttp.Cookie("session")
+)
+
+// A browser calls handlers as if they were at site, and keeps their cookies.
+type browser struct {
+	t   *testing.T
+	jar *cookiejar.Jar
+}
+
+// newBrowser returns a browser with cookies, each given as the value of a Set-Cookie header.
+func newBrowser(t *testing.T, cookies ...string) browser {
+	b := browser{t, must(cookiejar.New(nil))}
+	for _, c := range cookies {
+		b.jar.SetCookies(site, []*http.Cookie{must(http.ParseSetCookie(c))})
+	}
+	return b
+}
+
+// loggedIn returns a browser with the token in the cookie "session".
+func loggedIn(t *testing.T, token string) browser { return newBrowser(t, "session="+token+"; Path=/") }
+
+// want sends h a POST request, and compares the status and the names of the cookies that are left.
+func (b browser) want(
+	what string, h http.Handler, status int, left string, headers ...string,
+) *httptest.ResponseRecorder {
+	b.t.Helper()
+	for _, c := range b.jar.Cookies(site) {
+		headers = append(headers, "Cookie: "+c.String())
+	}
+	w := send(h, http.MethodPost, headers...)
+	b.jar.SetCookies(site, w.Result().Cookies())
+
+	var names []string
+	for _, c := range b.jar.Cookies(site) {
+		names = append(names, c.Name)
+	}
+	if got := strings.Join(names, " "); w.Code != status || got != left {
+		b.t.Errorf("%s: status %d and the cookies %q, want %d and %q", what, w.Code, got, status, left)
+	}
+	return w
+}
+
+func wantNoSetCookie(t *testing.T, what string, w *httptest.ResponseRecorder) {
+	t.Helper()
+	if got, ok := w.Header()["Set-Cookie"]; ok {
+		t.Errorf("%s: Set-Cookie is %q, want no such header", what, got)
+	}
+}
+
+// A browser that logs out sees open pages as a guest at once. One that is logged out from elsewhere does after a
+// reload. A session that the logout spares keeps its cookie, whichever function the handler was given.
+func TestLogoutClearsCookie(t *testing.T) {
+	type logoutFunc = func(context.Context, ...client.Option) (client.Receipt, error)
+	wrap := func(logout logoutFunc) logoutFunc {
+		return func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
+			_, err := logout(ctx)
+			return client.Receipt{}, err
+		}
+	}
+	for _, mode := range []client.Mode{client.Full, client.Filter} {
+		synctest.Test(t, func(t *testing.T) {
+			n := revokdtest.New(t, revokdtest.WithClient(client.Config{Mode: mode}))
+			home := protect(n, greet, session, revokdhttp.Optional())
+			for name, c := range map[string]struct {
+				logout      logoutFunc
+				this, other string // the cookie that stays in the browser that logs out, and in another of its user
+			}{
+				"Logout":                     {revokdauth.Logout, "", "session"},
+				"LogoutEverywhere":           {revokdauth.LogoutEverywhere, "", ""},
+				"LogoutOtherDevices":         {revokdauth.LogoutOtherDevices, "session", ""},
+				"wrapped Logout":             {wrap(revokdauth.Logout), "", "session"},
+				"wrapped LogoutOtherDevices": {wrap(revokdauth.LogoutOtherDevices), "session", ""},
+			} {
+				this, other := loggedIn(t, n.Token(name)), loggedIn(t, n.Token(name))
+				this.want(name+", before", home, 200, "session")
+				this.want(name, protect(n, revokdhttp.LogoutHandler(c.logout), session), 204, c.this)
+				this.want(name+", afterwards", home, 200, c.this)
+				if c.other == "" {
+					other.want(name+", the other browser", home, 401, "")
+				}
+				other.want(name+", the other browser reloads", home, 200, c.other)
+			}
+		})
+	}
+}
+
+// A user whose logout has failed needs the cookie to try again.
+func TestFailedLogoutKeepsCookie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		logout := protect(n, revokdhttp.LogoutHandler(revokdauth.Logout), session)
+		half := revokdhttp.LogoutHandler(func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
+			return must(revokdauth.Logout(ctx)), client.ErrNotConfirmed
+		})
+		loggedIn(t, n.Token("bob")).want("an unconfirmed logout", protect(n, half, session), 503, "session")
+
+		token := n.Token("ann")
+		wantNoSetCookie(t, "GET", send(logout, http.MethodGet, "Cookie: session="+token))
+		b := loggedIn(t, token)
+		n.Cut()
+		b.want("a logout without a node", logout, 503, "session")
+		n.Restore()
+		b.want("its retry", logout, 204, "")
+	})
+}
+
+// A rejection clears the cookie of a token that is revoked, out of date or not signed with the key. The cookie stays if
+// the token is unknown, or may be good for another route.
+func TestRejectionClearsCookie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		with := func(claim string, value any) string { return n.Token("ann", revokdtest.Claims{claim: value}) }
+		good, revoked, now := n.Token("ann"), n.Token("bob"), time.Now().Unix()
+		must(n.Logout(t.Context(), revoked))
+		for name, c := range map[string]struct {
+			token  string
+			cfg    revokdauth.Config
+			status int
+			left   string
+		}{
+			"revoked":       {token: revoked, status: 401},
+			"expired":       {token: with("exp", now), status: 401},
+			"too old":       {token: with("iat", now-100*24*3600), status: 401},
+			"not valid yet": {token: with("nbf", now+600), status: 401},
+			"another key":   {token: revokdtest.New(t).Token("ann"), status: 401},
+			"unsigned":      {token: "eyJhbGciOiJub25lIn0.e30.", status: 401},
+			"garbage":       {token: "null", status: 401},
+			"HS256":         {good, revokdauth.Config{Algorithms: []string{"HS512"}}, 401, ""},
+
+			"nbf within the skew": {token: with("nbf", now+30), status: 200, left: "session"},
+			"iat in the future":   {token: with("iat", now+1800), status: 200, left: "session"},
+			"refresh token":       {token: with("typ", "refresh"), status: 401, left: "session"},
+			"no exp":              {token: with("exp", nil), status: 401, left: "session"},
+			"another role":        {good, revokdauth.Config{Require: map[string]string{"role": "x"}}, 401, "session"},
+			"another audience":    {good, revokdauth.Config{Audience: []string{"admin"}}, 401, "session"},
+			"another type":        {good, revokdauth.Config{Types: []string{"admin+jwt"}}, 401, "session"},
+			"another issuer":      {good, revokdauth.Config{Issuer: "https://admin.example"}, 401, "session"},
+		} {
+			c.cfg.Secret = n.Secret
+			h := must(revokdhttp.Protect(n.Client, c.cfg, session))(greet)
+			loggedIn(t, c.token).want(name, h, c.status, c.left)
+		}
+
+		h := protect(n, greet, session)
+		wantNoSetCookie(t, "no cookie", newBrowser(t).want("no cookie", h, 401, ""))
+		loggedIn(t, "").want("an empty cookie", h, 401, "session")
+		n.Outage()
+		loggedIn(t, good).want("a good token in an outage", h, 503, "session")
+		loggedIn(t, revoked).want("a revoked token in an outage", h, 401, "")
+	})
+}
+
+// Only the named cookie is cleared, and only if it has Path=/ and no Domain. A name with a prefix needs Secure.
+func TestWhichCookieIsCleared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		h := protect(n, greet, session)
+		newBrowser(t, "theme=dark; Path=/", "session=x; Path=/; Secure; HttpOnly").want("two cookies", h, 401, "theme")
+		newBrowser(t, "session=x; Path=/account").want("another Path", h, 401, "session")
+		newBrowser(t, "session=x; Path=/; Domain=shop.example").want("a Domain", h, 401, "session")
+
+		for name, secure := range map[string]bool{"session": false, "__Host-id": true, "__Secure-id": true} {
+			w := newBrowser(t, name+"=x; Path=/").want(name, protect(n, greet, revokdhttp.Cookie(name)), 401, "")
+			if got := w.Result().Cookies(); len(got) != 1 || got[0].Secure != secure { // the jar ignores prefixes
+				t.Errorf("%s: Set-Cookie is %v, want one with Secure = %v", name, got, secure)
+			}
+		}
+	})
+}
+
+// The response of OnError clears the cookie too, unless the application sets a new one, deletes the header, or passes
+// the request to middleware that accepts the token.
+func TestOnErrorAndCookie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		expired := n.Token("ann", revokdtest.Claims{"exp": time.Now().Unix()})
+		onError := func(answer http.HandlerFunc) http.Handler {
+			return protect(n, greet, session, revokdhttp.OnError(
+				func(w http.ResponseWriter, r *http.Request, _ revokdhttp.Refusal, _ error) { answer(w, r) }))
+		}
+		redirect := http.RedirectHandler("/login", http.StatusSeeOther)
+		loggedIn(t, expired).want("a redirect", onError(redirect.ServeHTTP), 303, "")
+		keep := func(w http.ResponseWriter, _ *http.Request) { w.Header().Del("Set-Cookie") }
+		loggedIn(t, expired).want("the header is deleted", onError(keep), 200, "session")
+
+		home := protect(n, greet, session)
+		renew := func(w http.ResponseWriter, _ *http.Request) {
+			http.SetCookie(w, &http.Cookie{Name: "session", Value: n.Token("ann"), Path: "/"})
+		}
+		b := loggedIn(t, expired)
+		b.want("a renewal in OnError", onError(renew), 200, "session")
+		b.want("after a renewal in OnError", home, 200, "session")
+
+		b = loggedIn(t, expired)
+		b.want("a renewal in front", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			renew(w, r)
+			home.ServeHTTP(w, r)
+		}), 401, "session")
+		b.want("after a renewal in front", home, 200, "session")
+
+		former := revokdtest.New(t)
+		either := onError(protect(former, greet, session).ServeHTTP)
+		loggedIn(t, former.Token("ann")).want("a second key", either, 200, "session")
+		loggedIn(t, expired).want("neither key", either, 401, "")
+		former.Outage()
+		loggedIn(t, former.Token("ann")).want("a second key in an outage", either, 503, "session")
+	})
+}
+
+// Of Cookie and TokenFrom the later one counts, and only Cookie clears anything.
+func TestOnlyCookieOptionClears(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		find := revokdhttp.TokenFrom(func(r *http.Request) string { return must(r.Cookie("session")).Value })
+		for name, opts := range map[string][]revokdhttp.Option{"the header": nil, "TokenFrom": {session, find}} {
+			token := n.Token("ann")
+			b, logout := loggedIn(t, token), protect(n, revokdhttp.LogoutHandler(revokdauth.Logout), opts...)
+			wantNoSetCookie(t, name, b.want(name+", the logout", logout, 204, "session", bearer+token))
+			wantNoSetCookie(t, name, b.want(name+", a rejection", logout, 401, "session", bearer+token))
+		}
+		loggedIn(t, "x").want("Cookie after TokenFrom", protect(n, greet, find, session), 401, "")
+	})
+}
+
+// Behind several middlewares a logout ends the session of the innermost token. Each cookie goes by its own token.
+func TestNestedCookies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		logout := revokdhttp.LogoutHandler(revokdauth.Logout)
+		cookieInside := protect(n, protect(n, logout, session))
+		headerInside := protect(n, protect(n, logout), session)
+		loggedIn(t, n.Token("ann")).want("the cookie inside", cookieInside, 204, "", bearer+n.Token("proxy"))
+		loggedIn(t, n.Token("ann")).want("the header inside", headerInside, 204, "session", bearer+n.Token("proxy"))
+		loggedIn(t, n.Token("ann")).want("a bad header outside", cookieInside, 401, "session", bearer+"x")
+		loggedIn(t, n.Token("ann")).want("a bad header inside", headerInside, 401, "session", bearer+"x")
+		token := n.Token("ann")
+		loggedIn(t, token).want("one token in both", headerInside, 204, "", bearer+token)
+
+		either := protect(n, protect(n, logout, session, revokdhttp.Optional()), revokdhttp.Optional())
+		w := newBrowser(t).want("only the header", either, 204, "", bearer+n.Token("ann"))
+		wantNoSetCookie(t, "only the header", w)
+
+		for left, logout := range map[string]http.Handler{
+			"session": logout, "": revokdhttp.LogoutHandler(revokdauth.LogoutEverywhere),
+		} {
+			b := newBrowser(t, "session="+n.Token("bob")+"; Path=/", "admin="+n.Token("bob")+"; Path=/")
+			b.want("two cookies", protect(n, protect(n, logout, revokdhttp.Cookie("admin")), session), 204, left)
+		}
+	})
+}
+
+// A cookie stays while the provider's keys cannot be fetched, and goes once they are known to lack the token's key.
+func TestCookieAndKeySet(t *testing.T) {
+	t.Parallel()
+	n := revokdtest.New(t)
+	for status, left := range map[int]string{401: "", 503: "session"} {
+		var fetches atomic.Int32
+		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if fetches.Add(1) > 1 && status == 503 {
+				w.WriteHeader(status)
+				return
+			}
+			fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k1","x":%q}]}`,
+				base64.RawURLEncoding.EncodeToString(newKey().Public().(ed25519.PublicKey)))
+		}))
+		defer provider.Close()
+		cfg := revokdauth.Config{JWKSURL: provider.URL, Issuer: "login", AnyAudience: true}
+		h := must(revokdhttp.Protect(n.Client, cfg, session))(greet)
+
+		claims := jwt.MapClaims{"iss": "login", "exp": time.Now().Unix() + 600}
+		token := jwt.NewWithClaims(jwt.SigningMethodEdDSA, claims)
+		token.Header["kid"] = "k2"
+		loggedIn(t, must(token.SignedString(newKey()))).want("an unknown kid", h, status, left)
+	}
+}
+
+func newKey() ed25519.PrivateKey {
+	_, key, _ := ed25519.GenerateKey(nil)
+	return key
+}
+
+// A request with a bearer token allocates its context and its copy, and nothing for cookies.
+func TestBearerAllocations(t *testing.T) {
+	n := revokdtest.New(t)
+	h := protect(n, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+	r.Header.Set("Authorization", "Bearer "+n.Token("ann"))
+	if got := testing.AllocsPerRun(1000, func() { h.ServeHTTP(w, r) }); got > 2 || w.Code != 200 {
+		t.Errorf("a request makes %v allocations and gets %d, want 2 and 200", got, w.Code)
+	}
+}

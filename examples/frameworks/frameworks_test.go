@@ -1,11 +1,15 @@
 package frameworks
 
 import (
+	"crypto/rand"
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	ginjwt "github.com/appleboy/gin-jwt/v2"
 	"github.com/gin-gonic/gin"
 	"github.com/gofiber/fiber/v2/middleware/adaptor"
 
@@ -74,4 +78,55 @@ func TestGinJWTRefresh(t *testing.T) {
 	want(t, service, http.StatusOK, "POST", "/refresh", token)
 	want(t, service, http.StatusOK, "POST", "/logout", token)
 	want(t, service, http.StatusUnauthorized, "POST", "/refresh", token)
+}
+
+// With Timeout equal to MaxRefresh, a user may stay away for that long after each renewal. An expired token is not
+// renewed, although gin-jwt alone would do so. With a sid, a logout also revokes the token from before a renewal.
+func TestGinJWTRenewsUntilExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := revokdtest.New(t)
+		service, err := GinJWT(node.Client, node.Secret)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		// login returns a token that gin-jwt has issued a while ago.
+		login := func(age, timeout time.Duration) string {
+			auth, err := ginjwt.New(&ginjwt.GinJWTMiddleware{
+				Key: node.Secret, Timeout: timeout, TimeFunc: func() time.Time { return time.Now().Add(-age) },
+				PayloadFunc: func(user any) ginjwt.MapClaims {
+					return ginjwt.MapClaims{"identity": user, "sid": rand.Text()}
+				},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			token, _, err := auth.TokenGenerator("alice")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return token
+		}
+		const day = 24 * time.Hour
+		want(t, service, http.StatusUnauthorized, "POST", "/refresh", login(20*time.Minute, 15*time.Minute))
+		want(t, service, http.StatusUnauthorized, "POST", "/refresh", login(day+time.Minute, day))
+
+		old := login(day-time.Minute, day)
+		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/refresh", nil)
+		r.Header.Set("Authorization", "Bearer "+old)
+		service.ServeHTTP(w, r)
+		var renewed struct {
+			Token  string
+			Expire time.Time
+		}
+		err = json.Unmarshal(w.Body.Bytes(), &renewed)
+		if err != nil || time.Until(renewed.Expire).Round(time.Minute) != day {
+			t.Fatalf("POST /refresh after almost a day: %d %s, want a token for another day", w.Code, w.Body)
+		}
+
+		want(t, service, http.StatusOK, "GET", "/me", old)
+		want(t, service, http.StatusOK, "POST", "/logout", renewed.Token)
+		want(t, service, http.StatusUnauthorized, "POST", "/refresh", renewed.Token)
+		want(t, service, http.StatusUnauthorized, "POST", "/refresh", old)
+	})
 }

@@ -13,14 +13,17 @@ import (
 
 // GinJWT is a service with appleboy/gin-jwt. It also has POST /refresh.
 func GinJWT(revoked *client.Client, secret []byte) (http.Handler, error) {
-	auth, err := ginjwt.New(&ginjwt.GinJWTMiddleware{Key: secret, MaxRefresh: time.Hour})
+	// An expired token is not renewed, even within MaxRefresh, because revokd may have evicted its revocation. So
+	// Timeout is as long as a user may stay away, and clients renew before it ends.
+	const away = 24 * time.Hour
+	auth, err := ginjwt.New(&ginjwt.GinJWTMiddleware{Key: secret, Timeout: away, MaxRefresh: away})
 	if err != nil {
 		return nil, err
 	}
 	check := func(c *gin.Context) {
 		// ginjwt.GetToken is empty with a public key or a KeyFunc, and before RefreshHandler.
 		var raw string
-		if t, err := auth.ParseToken(c); err == nil {
+		if t, err := auth.ParseToken(c); err == nil { // not for an expired token
 			raw = t.Raw
 		}
 		checked, ok := revokdhttp.Check(c.Writer, c.Request, revoked, raw)

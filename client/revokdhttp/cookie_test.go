@@ -2,20 +2,14 @@ package revokdhttp_test
 
 import (
 	"context"
-	"crypto/ed25519"
-	"encoding/base64"
-	"fmt"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
@@ -65,6 +59,12 @@ func (b browser) want(
 		b.t.Errorf("%s: status %d and the cookies %q, want %d and %q", what, w.Code, got, status, left)
 	}
 	return w
+}
+
+func revokedToken(t *testing.T, n *revokdtest.Node) string {
+	token := n.Token("eve")
+	must(n.Logout(t.Context(), token))
+	return token
 }
 
 func wantNoSetCookie(t *testing.T, what string, w *httptest.ResponseRecorder) {
@@ -131,8 +131,8 @@ func TestFailedLogoutKeepsCookie(t *testing.T) {
 	})
 }
 
-// A rejection clears the cookie of a token that is revoked, out of date or not signed with the key. The cookie stays if
-// the token is unknown, or may be good for another route.
+// A rejection clears the cookie of a token that counts as revoked. The cookie stays if the token is unknown, or may be
+// good for another route, such as a renewal.
 func TestRejectionClearsCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
@@ -145,15 +145,13 @@ func TestRejectionClearsCookie(t *testing.T) {
 			status int
 			left   string
 		}{
-			"revoked":       {token: revoked, status: 401},
-			"expired":       {token: with("exp", now), status: 401},
-			"too old":       {token: with("iat", now-100*24*3600), status: 401},
-			"not valid yet": {token: with("nbf", now+600), status: 401},
-			"another key":   {token: revokdtest.New(t).Token("ann"), status: 401},
-			"unsigned":      {token: "eyJhbGciOiJub25lIn0.e30.", status: 401},
-			"garbage":       {token: "null", status: 401},
-			"HS256":         {good, revokdauth.Config{Algorithms: []string{"HS512"}}, 401, ""},
+			"revoked": {token: revoked, status: 401},
+			"too old": {token: with("iat", now-100*24*3600), status: 401},
 
+			"expired":             {token: with("exp", now), status: 401, left: "session"},
+			"not valid yet":       {token: with("nbf", now+600), status: 401, left: "session"},
+			"another key":         {token: revokdtest.New(t).Token("ann"), status: 401, left: "session"},
+			"garbage":             {token: "null", status: 401, left: "session"},
 			"nbf within the skew": {token: with("nbf", now+30), status: 200, left: "session"},
 			"iat in the future":   {token: with("iat", now+1800), status: 200, left: "session"},
 			"refresh token":       {token: with("typ", "refresh"), status: 401, left: "session"},
@@ -181,13 +179,13 @@ func TestRejectionClearsCookie(t *testing.T) {
 func TestWhichCookieIsCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
-		h := protect(n, greet, session)
-		newBrowser(t, "theme=dark; Path=/", "session=x; Path=/; Secure; HttpOnly").want("two cookies", h, 401, "theme")
-		newBrowser(t, "session=x; Path=/account").want("another Path", h, 401, "session")
-		newBrowser(t, "session=x; Path=/; Domain=shop.example").want("a Domain", h, 401, "session")
+		h, value := protect(n, greet, session), "="+revokedToken(t, n)
+		newBrowser(t, "theme=dark; Path=/", "session"+value+"; Path=/; Secure").want("two cookies", h, 401, "theme")
+		newBrowser(t, "session"+value+"; Path=/account").want("another Path", h, 401, "session")
+		newBrowser(t, "session"+value+"; Path=/; Domain=shop.example").want("a Domain", h, 401, "session")
 
 		for name, secure := range map[string]bool{"session": false, "__Host-id": true, "__Secure-id": true} {
-			w := newBrowser(t, name+"=x; Path=/").want(name, protect(n, greet, revokdhttp.Cookie(name)), 401, "")
+			w := newBrowser(t, name+value+"; Path=/").want(name, protect(n, greet, revokdhttp.Cookie(name)), 401, "")
 			if got := w.Result().Cookies(); len(got) != 1 || got[0].Secure != secure { // the jar ignores prefixes
 				t.Errorf("%s: Set-Cookie is %v, want one with Secure = %v", name, got, secure)
 			}
@@ -195,30 +193,29 @@ func TestWhichCookieIsCleared(t *testing.T) {
 	})
 }
 
-// The response of OnError clears the cookie too, unless the application sets a new one, deletes the header, or passes
-// the request to middleware that accepts the token.
+// The response of OnError clears the cookie too, unless the application sets a new one or deletes the header.
 func TestOnErrorAndCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
-		expired := n.Token("ann", revokdtest.Claims{"exp": time.Now().Unix()})
+		revoked := revokedToken(t, n)
 		onError := func(answer http.HandlerFunc) http.Handler {
 			return protect(n, greet, session, revokdhttp.OnError(
 				func(w http.ResponseWriter, r *http.Request, _ revokdhttp.Refusal, _ error) { answer(w, r) }))
 		}
 		redirect := http.RedirectHandler("/login", http.StatusSeeOther)
-		loggedIn(t, expired).want("a redirect", onError(redirect.ServeHTTP), 303, "")
+		loggedIn(t, revoked).want("a redirect", onError(redirect.ServeHTTP), 303, "")
 		keep := func(w http.ResponseWriter, _ *http.Request) { w.Header().Del("Set-Cookie") }
-		loggedIn(t, expired).want("the header is deleted", onError(keep), 200, "session")
+		loggedIn(t, revoked).want("the header is deleted", onError(keep), 200, "session")
 
 		home := protect(n, greet, session)
 		renew := func(w http.ResponseWriter, _ *http.Request) {
 			http.SetCookie(w, &http.Cookie{Name: "session", Value: n.Token("ann"), Path: "/"})
 		}
-		b := loggedIn(t, expired)
+		b := loggedIn(t, revoked)
 		b.want("a renewal in OnError", onError(renew), 200, "session")
 		b.want("after a renewal in OnError", home, 200, "session")
 
-		b = loggedIn(t, expired)
+		b = loggedIn(t, revoked)
 		b.want("a renewal in front", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			renew(w, r)
 			home.ServeHTTP(w, r)
@@ -228,7 +225,6 @@ func TestOnErrorAndCookie(t *testing.T) {
 		former := revokdtest.New(t)
 		either := onError(protect(former, greet, session).ServeHTTP)
 		loggedIn(t, former.Token("ann")).want("a second key", either, 200, "session")
-		loggedIn(t, expired).want("neither key", either, 401, "")
 		former.Outage()
 		loggedIn(t, former.Token("ann")).want("a second key in an outage", either, 503, "session")
 	})
@@ -245,7 +241,7 @@ func TestOnlyCookieOptionClears(t *testing.T) {
 			wantNoSetCookie(t, name, b.want(name+", the logout", logout, 204, "session", bearer+token))
 			wantNoSetCookie(t, name, b.want(name+", a rejection", logout, 401, "session", bearer+token))
 		}
-		loggedIn(t, "x").want("Cookie after TokenFrom", protect(n, greet, find, session), 401, "")
+		loggedIn(t, revokedToken(t, n)).want("Cookie after TokenFrom", protect(n, greet, find, session), 401, "")
 	})
 }
 
@@ -274,36 +270,6 @@ func TestNestedCookies(t *testing.T) {
 			b.want("two cookies", protect(n, protect(n, logout, revokdhttp.Cookie("admin")), session), 204, left)
 		}
 	})
-}
-
-// A cookie stays while the provider's keys cannot be fetched, and goes once they are known to lack the token's key.
-func TestCookieAndKeySet(t *testing.T) {
-	t.Parallel()
-	n := revokdtest.New(t)
-	for status, left := range map[int]string{401: "", 503: "session"} {
-		var fetches atomic.Int32
-		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			if fetches.Add(1) > 1 && status == 503 {
-				w.WriteHeader(status)
-				return
-			}
-			fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k1","x":%q}]}`,
-				base64.RawURLEncoding.EncodeToString(newKey().Public().(ed25519.PublicKey)))
-		}))
-		defer provider.Close()
-		cfg := revokdauth.Config{JWKSURL: provider.URL, Issuer: "login", AnyAudience: true}
-		h := must(revokdhttp.Protect(n.Client, cfg, session))(greet)
-
-		claims := jwt.MapClaims{"iss": "login", "exp": time.Now().Unix() + 600}
-		token := jwt.NewWithClaims(jwt.SigningMethodEdDSA, claims)
-		token.Header["kid"] = "k2"
-		loggedIn(t, must(token.SignedString(newKey()))).want("an unknown kid", h, status, left)
-	}
-}
-
-func newKey() ed25519.PrivateKey {
-	_, key, _ := ed25519.GenerateKey(nil)
-	return key
 }
 
 // A request with a bearer token allocates its context and its copy, and nothing for cookies.

@@ -15,7 +15,7 @@ import (
 // prefetch logs a user out. An error gets the response of [RefusalOf], which is 401 for a request without a token.
 // Other errors go to [slog.Default] too, because the response does not name their cause.
 //
-// Behind [Cookie], the 204 clears the cookie if its token is now rejected. So it stays after LogoutOtherDevices.
+// Behind [Cookie], the 204 clears the cookie if its token is now revoked. So it stays after LogoutOtherDevices.
 func LogoutHandler(logout func(context.Context, ...client.Option) (client.Receipt, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost && r.Method != http.MethodDelete {

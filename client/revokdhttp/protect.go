@@ -40,9 +40,8 @@ func tokenFrom(find func(*http.Request) string, removal string) Option {
 // Cookie takes the token from a cookie in place of the Authorization header. Browsers send cookies by themselves, so
 // such a service needs protection against cross-site requests, such as [http.CrossOriginProtection].
 //
-// The response clears the cookie if its token is revoked, expired, not valid yet, malformed or wrongly signed, and so
-// does that of a [LogoutHandler] that ends its session. The cookie stays if the answer is 503, and if the token may be
-// meant for another route: a refresh token, or one that fails only Issuer, Audience, Require or Types of the Config.
+// The response clears the cookie if its token is revoked, and so does that of a [LogoutHandler] that ends its session.
+// After any other refusal the cookie stays. An expired token, for example, may still be renewed by another route.
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].

@@ -293,9 +293,15 @@ func (w *network) suffer(c *replica.Client, mishap mishap, change change) {
 }
 
 // TestLostWritesAcrossReleases: the data directories of the last release are upgraded, written to, and rolled back,
-// with a crash of all nodes under load after each step. Nothing that was acknowledged is lost.
+// with a crash of all nodes under load after each step. Nothing that was acknowledged is lost. The same goes for 0.5,
+// the last release whose stored version vector omits the node's own origins.
 func TestLostWritesAcrossReleases(t *testing.T) {
-	old, today := promised(t, ""), harness.Program(t, "faults")
+	t.Run("promised", func(t *testing.T) { crashAcrossReleases(t, promised(t, "faults")) })
+	t.Run("0.5", func(t *testing.T) { crashAcrossReleases(t, programOf(t, fifthRelease, "")) })
+}
+
+func crashAcrossReleases(t *testing.T, old string) {
+	today := harness.Program(t, "faults")
 	for name, nodes := range map[string]int{"cluster": 3, "single": 1} {
 		t.Run(name, func(t *testing.T) {
 			w := newNetworkOf(t, nodes, today, true)

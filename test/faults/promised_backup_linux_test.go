@@ -13,15 +13,16 @@ import (
 )
 
 // TestPromisedBackup: a stale node gives no backup if either the node or the command is today's, and today's command
-// goes on to a fresh node.
+// goes on to a fresh node. A node of 0.5 does not refuse, so there the command must find out that it is stale.
 func TestPromisedBackup(t *testing.T) {
-	old := promised(t, "")
+	old, fifth := promised(t, ""), programOf(t, fifthRelease, "")
 	for name, x := range map[string]struct{ node, command string }{
 		"the promised node": {node: old}, "the promised command": {command: old}, "neither": {},
+		"a node of 0.5": {node: fifth}, "the command of 0.5": {command: fifth},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := harness.NewFleetOf(t, []string{x.node, ""}, "--max-staleness", "1h") // so the node stays ready
+			f := harness.NewFleetOf(t, []string{x.node, x.node}, "--max-staleness", "1h") // so the node stays ready
 			cli, stale := harness.NewNode(t, ""), f.Nodes[0].Proc.URL
 			if x.command != "" {
 				cli.Program = x.command

@@ -35,6 +35,7 @@ const (
 	secondRelease = "68432e62f3032b302bc1153bb51e7543d07dc823" // 0.2 adds a node's own key, and redis-values.json
 	thirdRelease  = "cbd89d5ddc570e928e7f7c4e436ec1e2e1f4a9fe" // 0.3 adds parts, rotation marks and Redis values
 	fourthRelease = "6e5ca4b2274b5ed5107fe80bc2e972310c46c53f" // 0.4 adds the cluster secret and stored settings
+	fifthRelease  = "b861ec46f71d39e225d420cc3a663591ea7d1686" // 0.5 adds long lifetimes and withdrawn ids
 )
 
 // forEachRelease runs a subtest for each commit.
@@ -217,7 +218,8 @@ func TestPromisedCluster(t *testing.T) {
 // TestPromisedClient: a service built with the Go client of any release follows a node of today, sees what is revoked,
 // and revokes.
 func TestPromisedClient(t *testing.T) {
-	forEachRelease(t, servesClientOf, promisedCommit(t), fourthRelease, thirdRelease, secondRelease, firstRelease)
+	forEachRelease(t, servesClientOf,
+		promisedCommit(t), fifthRelease, fourthRelease, thirdRelease, secondRelease, firstRelease)
 }
 
 // serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
@@ -300,7 +302,8 @@ func servesClientOf(t *testing.T, commit string) {
 
 // TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
-	forEachRelease(t, opensDataOf, promisedCommit(t), fourthRelease, thirdRelease, secondRelease, firstRelease)
+	forEachRelease(t, opensDataOf,
+		promisedCommit(t), fifthRelease, fourthRelease, thirdRelease, secondRelease, firstRelease)
 }
 
 func opensDataOf(t *testing.T, commit string) {
@@ -356,7 +359,7 @@ func opensDataOf(t *testing.T, commit string) {
 // TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
 // Without the key a revoked token is active, and without the values an application that compares them accepts it.
 func TestPromisedFiles(t *testing.T) {
-	forEachRelease(t, opensFilesOf, promisedCommit(t), fourthRelease, thirdRelease, secondRelease)
+	forEachRelease(t, opensFilesOf, promisedCommit(t), fifthRelease, fourthRelease, thirdRelease, secondRelease)
 }
 
 func opensFilesOf(t *testing.T, commit string) {

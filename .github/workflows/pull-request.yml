@@ -28,7 +28,7 @@ jobs:
           - cross-vet arm64 examples embedded
           - known-bugs
           - simulation fuzz
-          - last-release upgrade first-day manual privileged
+          - last-release upgrade demo first-day manual privileged
           - packages production kubernetes alerts
           - compose kubernetes-api
           - library-python library-node frameworks doctor

@@ -22,10 +22,12 @@ func startTable(count int) string {
 // measureStarts starts a client in each mode beside a node that has count revoked tokens.
 func (r *rig) measureStarts(ctx context.Context, table string, n *node, count int) error {
 	r.add(table, limitName, firstAnswer, startLimit.Seconds())
-	if err := r.measureStart(ctx, table, revokdName, client.Config{Addrs: []string{n.addr}}, count); err != nil {
+	cfg := client.Config{Addrs: []string{n.addr}}
+	if err := r.measureStart(ctx, table, revokdName, cfg, count); err != nil {
 		return err
 	}
-	return r.measureStart(ctx, table, filterModeName, client.Config{Addrs: []string{n.addr}, Mode: client.Filter}, count)
+	cfg.Mode = client.Filter
+	return r.measureStart(ctx, table, filterModeName, cfg, count)
 }
 
 // measureStart checks a revoked and a good token a hundred times a second, from the return of Open until the replica is

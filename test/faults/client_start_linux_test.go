@@ -116,10 +116,10 @@ func TestClientStart(t *testing.T) {
 	}
 }
 
-// TestNightlyStartingCrowd starts 50 services at once beside a million revocations, and measures what that costs the
-// nodes, for docs/operations/sizing.md.
+// TestNightlyStartingCrowd starts 50 services at once beside two million records, as a million logouts everywhere
+// leave them. It measures what that costs the nodes, for docs/operations/sizing.md.
 func TestNightlyStartingCrowd(t *testing.T) {
-	// A UUID takes two records. sizing.md gives two million a machine of 528 MiB, a fifth of which is for the heap.
+	// sizing.md gives that many records a machine of 528 MiB, a fifth of which is for the heap.
 	const machine = 528 * mib
 	limited := filepath.Join(t.TempDir(), "revokd")
 	script := fmt.Appendf(nil, "#!/bin/sh\nGOMEMLIMIT=%d exec '%s' \"$@\"\n", machine/5, harness.Program(t, ""))
@@ -129,7 +129,7 @@ func TestNightlyStartingCrowd(t *testing.T) {
 
 	for name, program := range map[string]string{"no limit": "", "in a container": limited} {
 		t.Run(name, func(t *testing.T) {
-			c := newStartedCluster(t, []string{program, program, program}, 1_000_000)
+			c := newStartedCluster(t, []string{program, program, program}, 2_000_000)
 			var before, peak [3]int64
 			for i, m := range c.Nodes {
 				before[i] = rss(t, m.Proc)

@@ -79,7 +79,8 @@ func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins 
 // Outline is [Filter] without the Bloom filter, so it takes no time at any size. It tells a client which kinds of
 // records exist, and the client has to look up each of a token's fingerprints on a node.
 func Outline(
-	table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, guarded int64,
+	table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry,
+	guarded int64,
 ) *Filtered {
 	f := &Filtered{KeyID: keyID, Guarded: guarded, Keys: table.Ring().Keys(), Live: table.LiveClasses(guarded)}
 	numbers := make(map[uint32]uint64, len(vector))

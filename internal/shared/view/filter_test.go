@@ -120,7 +120,8 @@ func TestReadBrief(t *testing.T) {
 		}
 
 		got, unread, err := ReadBrief(&b)
-		if err != nil || unread != tt.unread || (got.Filter != nil) != tt.whole || !reflect.DeepEqual(got.Live, f.Live) {
+		if err != nil || unread != tt.unread || (got.Filter != nil) != tt.whole ||
+			!reflect.DeepEqual(got.Live, f.Live) {
 			t.Errorf("ReadBrief(%s) = %+v, %t, %v; want the classes, a filter: %t, and %t",
 				name, got, unread, err, tt.whole, tt.unread)
 		}

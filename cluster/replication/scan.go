@@ -110,9 +110,11 @@ func (r *Replica) runScan() {
 			})
 		}
 	}
+	// A client has one session at a time, and continues the scan in its next one.
+	betweenNodes := r.cfg.Client && !slices.ContainsFunc(r.order, func(p *peer) bool { return p.heard })
 	if done {
 		r.endScan()
-	} else if !slices.ContainsFunc(r.order, r.knowsMore) {
+	} else if !betweenNodes && !slices.ContainsFunc(r.order, r.knowsMore) {
 		for _, s := range r.scan.parts { // abandon the scan: no peer has anything that this replica lacks
 			if s.peer != nil {
 				s.peer.part = nil

@@ -49,10 +49,15 @@ func (c *keptPiece) write(w *writer, id uint64) {
 	}
 }
 
+// before reports whether all records of c have keys below k.
+func (c *keptPiece) before(k Key) bool {
+	return c.frame == frameScanned && !c.next.ended && !k.less(c.next.from)
+}
+
 // share returns the shared scan that should serve s, starting one if needed, or nil. No shared scan is started unless
 // another client is being served, so a single client costs no cache.
 func (r *Replica) share(p *peer, s *serving) *shared {
-	if !p.client || s.from != (Key{}) || s.to != lastKey || !r.isNewClient(p) {
+	if !p.client || s.to != lastKey || !r.isNewClient(p) {
 		return nil
 	}
 	var running []*shared

@@ -416,3 +416,29 @@ func TestSeededCrowds(t *testing.T) {
 		t.Errorf("%d records were read and %d sent: the seeds hardly share", read, sent)
 	}
 }
+
+// A client that loses its session continues its scan in the next one, alone and in a crowd. Under overload it might
+// otherwise never finish.
+func TestBrokenSessionResumesScan(t *testing.T) {
+	for _, clients := range []int{1, 20} {
+		for _, room := range []int{roomy, tight} {
+			c := newCrowd(t, 1000, room)
+			list := c.join(clients, 0)
+			for range 2 {
+				c.ticks(20)
+				for _, f := range list {
+					c.disconnect(f)
+					f.Step(c.now, Tick{})
+					c.connect(f)
+				}
+			}
+
+			c.finish(list)
+			for _, f := range list {
+				if got := f.Stats().Scanned; got > 1000+2*crowdPiece {
+					t.Errorf("%d clients, room %d: one has got %d of 1000 records", clients, room, got)
+				}
+			}
+		}
+	}
+}

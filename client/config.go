@@ -77,8 +77,7 @@ type Config struct {
 	Name string
 
 	Mode Mode
-	// AskTimeout bounds how long a check waits for a node's answer in Filter mode; default 500 ms. It also applies to
-	// the first sync in Full mode, where it is at least 1 s.
+	// AskTimeout bounds how long a check waits for nodes in Filter mode; default 500 ms.
 	AskTimeout time.Duration
 
 	Freshness    Freshness

@@ -256,6 +256,8 @@ func (c *Client) lookUpMissing(q *filterQuery) bool {
 		if err != nil {
 			c.log.Debug("no node answers the lookups that the Bloom filter cannot decide", "error", err)
 			c.noLookupBefore.Store(int64(c.cfg.clock.Mono() + lookupBackoff))
+		} else if q.filtered.isOutline() {
+			c.noLookupBefore.Store(0)
 		}
 		c.finishFlights(p, mine, answers)
 	}

@@ -8,9 +8,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// firstSyncWait is how long a check waits after Open until the replica or its stand-in can answer, which usually takes
-// milliseconds. Without a node all checks share this time, so only the first of them are held up.
-const firstSyncWait = time.Second
+const (
+	// firstSyncWait is how long after Open checks wait in an outage. All checks share this time, so only the first of
+	// them are held up. Otherwise the replica or its stand-in can usually answer within milliseconds.
+	firstSyncWait = time.Second
+	// busyNodeWait is how long a check waits during the start while a node is healthy, but slow. Many replicas that
+	// start together can saturate their machines.
+	busyNodeWait = 5 * time.Second
+)
 
 // beginFirstSync makes checks wait until endFirstSync. It is only for a client whose Open has reached a node. A client
 // that has started without a node is serving requests by the time it finds one, and must not stall them.
@@ -40,21 +45,6 @@ func (c *Client) endFirstSync() {
 	}
 }
 
-// awaitFirstSync waits for endFirstSync, but at most for firstSyncWait or half of the time that ctx has left.
-func (c *Client) awaitFirstSync(ctx context.Context) {
-	ended := c.firstSync.Load()
-	if ended == nil {
-		return
-	}
-
-	ctx, cancel := clock.Within(ctx, c.cfg.firstSyncWait)
-	defer cancel()
-	select {
-	case <-*ended:
-	case <-ctx.Done():
-	}
-}
-
 // starting reports whether a check must call checkDuringStart. The order of the loads matters, because the stand-in is
 // set before the wait ends.
 func (c *Client) starting() bool { return c.firstSync.Load() != nil || c.standIn.Load() != nil }
@@ -75,14 +65,29 @@ func (c *Client) checkDuringStart(
 	}
 	c.reports.sampler.Offer(claims)
 
-	c.awaitFirstSync(ctx)
-	impatient := c.firstSync.Load() != nil && !c.ready.Load()
-	standIn := c.standIn.Load()
-	if standIn == nil {
-		return revocation.Verdict{Cause: revocation.CauseUnanswered}, impatient // a cause that no Policy accepts
+	ctx, cancel := clock.Within(ctx, max(busyNodeWait, c.cfg.firstSyncWait))
+	defer cancel()
+	if ended := c.firstSync.Load(); ended != nil {
+		select {
+		case <-*ended:
+		case <-ctx.Done():
+			return revocation.Verdict{Cause: revocation.CauseUnanswered}, !c.ready.Load() // no Policy accepts this
+		}
 	}
 
-	v = check(standIn)
-	retired := c.standIn.Load() == nil
-	return v, v.Status != revocation.Unknown || !staleOrNotReady(v) && !retired
+	// The stand-in reports an outage as CauseNotReady. So CauseUnanswered means that its node is only slow.
+	for standIn := c.standIn.Load(); standIn != nil; standIn = c.standIn.Load() {
+		v = check(standIn)
+		if v.Cause != revocation.CauseUnanswered {
+			retired := c.standIn.Load() == nil
+			return v, v.Status != revocation.Unknown || !staleOrNotReady(v) && !retired
+		}
+
+		select {
+		case <-time.After(tickInterval):
+		case <-ctx.Done():
+			return v, true
+		}
+	}
+	return v, false
 }

@@ -53,6 +53,7 @@ func (c *Client) newStandIn() *Client {
 	cfg := c.cfg
 	cfg.Mode, cfg.AskTimeout = Filter, max(cfg.AskTimeout, firstSyncWait)
 	cfg.Logger, cfg.adviceLog = hclog.NewNullLogger(), hclog.NewNullLogger() // the replica has the same to say
+	cfg.firstBalanceInterval = maxBalanceInterval                            // it is too short-lived to look for a nearer node
 
 	standIn := newClient(cfg)
 	standIn.setHooks(c.hooks)

@@ -366,13 +366,23 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 			t.Parallel()
 			h := newHeldStart(t)
 			block(h)
-			h.open(t, Config{firstSyncWait: 100 * time.Millisecond})
+			h.open(t, Config{firstSyncWait: 100 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
 
 			for range 5 { // well beyond firstSyncWait
-				if err := h.Allow(aliceClaims(t, "old7999")); !errors.Is(err, ErrUnknown) {
-					t.Fatalf("Allow(revoked token) = %v, want ErrUnknown", err)
+				ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
+				err := h.AllowContext(ctx, aliceClaims(t, "old7999"))
+				cancel()
+				if !errors.Is(err, ErrUnknown) {
+					t.Fatalf("AllowContext(revoked token) = %v, want ErrUnknown", err)
 				}
 			}
+
+			// A check that has the time waits until the node answers.
+			time.AfterFunc(300*time.Millisecond, func() {
+				h.noOutline.Store(false)
+				h.noLookups.Store(false)
+			})
+			wantStatus(t, h.Client, "old7999", revocation.Revoked)
 		})
 	}
 }

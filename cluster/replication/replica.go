@@ -298,7 +298,11 @@ func (r *Replica) work() {
 func (r *Replica) Deadline() time.Duration {
 	next := r.now.Mono + r.cfg.ProbeEvery
 	if len(r.behind) > 0 || r.scan != nil || r.searching {
-		next = min(next, r.now.Mono+5*time.Millisecond)
+		pause := 5 * time.Millisecond
+		if r.cfg.Client { // it has no shorter timer than pullTimeout, and may be behind for minutes
+			pause = pullTimeout / 5
+		}
+		next = min(next, r.now.Mono+pause)
 	}
 	if len(r.unnamed) > 0 {
 		next = min(next, r.now.Mono+r.cfg.ReissueAfter)

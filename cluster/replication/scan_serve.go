@@ -174,9 +174,6 @@ func (r *Replica) fillScan(w *writer, p *peer) {
 		s.turn = r.freeTurns() > 0
 	}
 	switch {
-	case kept != nil && kept.before(s.begin): // the client has got these records in an earlier session
-		sent.next = s.position
-		w.piece(frameScanned, s.id, nil)
 	case kept != nil:
 		sent = kept.piece
 		r.fillNeeds(w, p, sent)

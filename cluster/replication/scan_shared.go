@@ -49,11 +49,6 @@ func (c *keptPiece) write(w *writer, id uint64) {
 	}
 }
 
-// before reports whether all records of c have keys below k.
-func (c *keptPiece) before(k Key) bool {
-	return c.frame == frameScanned && !c.next.ended && !k.less(c.next.from)
-}
-
 // share returns the shared scan that should serve s, starting one if needed, or nil. No shared scan is started unless
 // another client is being served, so a single client costs no cache.
 func (r *Replica) share(p *peer, s *serving) *shared {
@@ -71,10 +66,22 @@ func (r *Replica) share(p *peer, s *serving) *shared {
 			running = append(running, sh)
 		}
 	}
-	if i := slices.IndexFunc(running, r.joinable); i >= 0 {
-		return running[i]
+	resumes := s.from != Key{}
+	for _, sh := range running {
+		// A client that has got the beginning in an earlier session joins at the piece with its next key.
+		first := slices.IndexFunc(sh.pieces, func(c *keptPiece) bool {
+			return c.frame == frameScanned && (c.next.ended || s.from.less(c.next.from))
+		})
+		switch {
+		case !r.joinable(sh):
+		case !resumes:
+			return sh
+		case first >= 0:
+			s.piece = first
+			return sh
+		}
 	}
-	if !company || len(running) >= r.cfg.Scans {
+	if resumes || !company || len(running) >= r.cfg.Scans {
 		return nil
 	}
 	sh := &shared{

@@ -59,7 +59,8 @@ func (c startedCluster) start(t *testing.T, services int, flags ...string) (sum 
 	var running sync.WaitGroup
 	for range services {
 		running.Go(func() {
-			service := exec.CommandContext(t.Context(), c.starter, flags...)
+			// Real nodes have processors of their own. Here a crowd of services would leave them hardly any time.
+			service := exec.CommandContext(t.Context(), "nice", append([]string{c.starter}, flags...)...)
 			service.Stderr = t.Output()
 			var o startOutcome
 			if out, err := service.Output(); err != nil || json.Unmarshal(out, &o) != nil {

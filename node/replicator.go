@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
@@ -81,6 +82,10 @@ func newReplicator(n *Node) *replicator {
 	return r
 }
 
+// logBytes returns the size of the replication log: a million records, but at most an eighth of the heap's limit,
+// because each scan that starting clients share caches as much again.
+func logBytes() int { return int(min(40<<20, max(4<<20, platform.HeapLimit()/8))) }
+
 // initStateMachine creates the state machine from the origins and the version vector on disk. latest has the deadline
 // of each origin's longest-lived record.
 func (r *replicator) initStateMachine(
@@ -94,6 +99,7 @@ func (r *replicator) initStateMachine(
 		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
 		Signer:       r.n.datagramPublicKey(),
 		Random:       randomUint64,
+		LogBytes:     logBytes(),
 		ProbeEvery:   r.n.cfg.ProbeEvery,
 		AuditEvery:   r.n.cfg.AuditEvery,
 		NodeRecords:  r.n.cfg.NodeRecords,

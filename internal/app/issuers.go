@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
-	"runtime/metrics"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/textfile"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/token"
@@ -24,12 +24,8 @@ import (
 const maxIssuersFile = 4 << 20
 
 // tokenCacheBytes returns the size to which the cache of verified tokens may grow: enough for about 800 000 tokens, but
-// at most a third of the heap's limit. A heap that is nearly all live data would be collected without pause.
-func tokenCacheBytes() int64 {
-	heap := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
-	metrics.Read(heap)
-	return int64(min(64<<20, heap[0].Value.Uint64()/3))
-}
+// at most a third of the heap's limit.
+func tokenCacheBytes() int64 { return min(64<<20, platform.HeapLimit()/3) }
 
 // issuersFile is the JSON schema of the --issuers file.
 type issuersFile struct {

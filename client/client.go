@@ -143,8 +143,9 @@ type Client struct {
 // for more than a second, it logs why: see [Config.Slog].
 //
 // The first checks wait for the copy. If that takes more than a moment, checks ask a node until it is done, and so they
-// do in [Filter] mode until a large filter has arrived. They wait up to 5 s for a busy node. If all nodes are lost
-// meanwhile, checks are Unknown. [Client.Ready] waits until the replica can answer by itself.
+// do in [Filter] mode until a large filter has arrived. They wait for a busy node for up to 5 s, or in Filter mode for
+// [Config.AskTimeout]. If all nodes are lost meanwhile, checks are Unknown. [Client.Ready] waits until the replica can
+// answer by itself.
 //
 // If [Config.OnUnknown] is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s.
 // The client then connects when it can. Open still fails if a node refuses the client.

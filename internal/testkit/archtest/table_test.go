@@ -70,7 +70,7 @@ var imports = map[string]string{
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
 		"internal/shared/clock internal/settings internal/shared/view journal revocation " +
-		"internal/notready internal/shared/textfile internal/stall ttlstore",
+		"internal/notready internal/shared/platform internal/shared/textfile internal/stall ttlstore",
 
 	"internal/admission": "revocation",
 

@@ -52,8 +52,9 @@ func (c *Client) runStandIn(ctx context.Context) {
 func (c *Client) newStandIn() *Client {
 	cfg := c.cfg
 	cfg.Mode, cfg.AskTimeout = Filter, max(cfg.AskTimeout, firstSyncWait)
-	cfg.Logger, cfg.adviceLog = hclog.NewNullLogger(), hclog.NewNullLogger() // the replica has the same to say
-	cfg.firstBalanceInterval = maxBalanceInterval                            // it is too short-lived to look for a nearer node
+	cfg.firstBalanceInterval = maxBalanceInterval // it is too short-lived to look for a nearer node
+	cfg.Logger = hclog.NewNullLogger()            // the replica has the same to say
+	cfg.adviceLog = cfg.Logger
 
 	standIn := newClient(cfg)
 	standIn.setHooks(c.hooks)

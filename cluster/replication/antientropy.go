@@ -59,9 +59,10 @@ func (s *sums) covers(d Dot, deadline uint32) bool {
 
 func (s *sums) running() bool { return s != nil && !s.done }
 
-// add hashes the next batch of the store's records into the leaves.
+// add hashes the next batch of the store's records into the leaves. After the first one, a node does that only on a
+// Tick: if each message of each client paid for a batch, those of other nodes would wait until this node lags.
 func (s *sums) add(r *Replica) {
-	if s.done {
+	if s.done || s.at != (Key{}) && !r.ticking && !r.cfg.Client {
 		return
 	}
 	if s.dirty {

@@ -101,6 +101,7 @@ type Replica struct {
 	run        [MaxRun]Key
 	compareAt  time.Duration
 
+	ticking   bool // the event of this step is a Tick
 	cloned    bool // this step has found that another node writes under this node's name
 	originsAt time.Duration
 	began     time.Duration     // time of the first step: see WritePause
@@ -161,6 +162,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
 	r.now, r.began = now, cmp.Or(r.began, now.Mono)
+	_, r.ticking = e.(Tick)
 	r.dropSigners(r.signerEnded)
 	switch e := e.(type) {
 	case Connected:

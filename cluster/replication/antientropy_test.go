@@ -1,0 +1,30 @@
+package replication
+
+import (
+	"testing"
+	"time"
+)
+
+// A node hashes its store only on ticks. If each message took a turn too, the messages of many clients would wait for
+// the whole comparison, and with them those of the other nodes.
+func TestMessagesDoNotDriveComparison(t *testing.T) {
+	p := newPair(t, func(_ int, c *Config) { c.AuditEvery = time.Hour })
+	records := make([]Record, 3*comparePiece)
+	for i := range records {
+		records[i] = testRecord(uint64(i+1), 1)
+	}
+	p.write(0, records...)
+	node := p.r[0]
+	node.beginComparison()
+	p.step(0, Tick{})
+	first := node.comparison.at
+
+	p.step(0, Received{1, nil})
+	if at := node.comparison.at; at != first {
+		t.Errorf("after a message the comparison is at %v, want still %v", at, first)
+	}
+	p.step(0, Tick{})
+	if at := node.comparison.at; !first.less(at) {
+		t.Errorf("after a tick the comparison is at %v, want beyond %v", at, first)
+	}
+}

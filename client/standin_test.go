@@ -239,12 +239,13 @@ func TestStartSeesNewWrites(t *testing.T) {
 			return h.server.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,"+name+"=x")})
 		}
 
-		wantStatus(t, h.Client, "mine-0123456789abcdef", revocation.Active)
-		raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": "mine-0123456789abcdef"})
+		const mine = "7f3c9a1e5b8d4c62a0e1" // looks random, or the logout would match only the times of this one token
+		wantStatus(t, h.Client, mine, revocation.Active)
+		raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": mine})
 		if _, err := h.Logout(t.Context(), raw); err != nil {
 			t.Fatalf("Logout: %v", err)
 		}
-		wantStatus(t, h.Client, "mine-0123456789abcdef", revocation.Revoked)
+		wantStatus(t, h.Client, mine, revocation.Revoked)
 
 		named := token("named")
 		if v := h.CheckContext(WithAfter(t.Context(), revoke("named")), named); v.Status != revocation.Revoked {

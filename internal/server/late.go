@@ -12,6 +12,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport"
 )
 
+// DeadlineNow returns the time with which [transport.HeaderDeadline] is compared, in Unix milliseconds.
+func DeadlineNow() int64 { return time.Now().UnixMilli() }
+
 // withDeadline returns a context in which a write is refused after the [transport.HeaderDeadline] of r, if it has one.
 // If that has passed already, withDeadline answers the request and returns false. [transport.Deadlines] is the caller's
 // side.
@@ -27,7 +30,7 @@ func (s *Server) withDeadline(ctx context.Context, w http.ResponseWriter, r *htt
 	}
 
 	late := func() bool {
-		now := time.Now().UnixMilli()
+		now := DeadlineNow()
 		if now > deadline {
 			w.Header().Set(transport.HeaderTime, strconv.FormatInt(now, 10))
 		}

@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
@@ -20,6 +21,27 @@ import (
 const lateUser = `{"who":{"user":"canary"}}`
 
 func records(f *apitest.Fixture) int { return f.Node.Status().Table.Items }
+
+// A library takes the node's time from its checks.
+func TestSyncReportsTimeOfDeadlines(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	_, body := f.Send("POST", "/v1/sync", "application/json", "{}")
+	var answer struct {
+		Time int64 `json:"time_ms"`
+	}
+	if err := json.Unmarshal([]byte(body), &answer); err != nil {
+		t.Fatalf("/v1/sync: %v: %s", err, body)
+	}
+
+	for ms, want := range map[int64]int{-1: http.StatusConflict, time.Hour.Milliseconds(): http.StatusOK} {
+		res, body := f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", lateUser,
+			transport.HeaderDeadline, fmt.Sprint(answer.Time+ms))
+		if res.StatusCode != want {
+			t.Errorf("Revoke by time_ms%+d: status %d, want %d: %s", ms, res.StatusCode, want, body)
+		}
+	}
+}
 
 // A write after its deadline changes nothing, and its caller learns the node's time.
 func TestLateWrite(t *testing.T) {

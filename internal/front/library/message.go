@@ -134,13 +134,14 @@ func readVouched(r *quickjson.Reader) (v vouched) {
 
 // encode returns the JSON response. Durations are rounded down, because a library may cache for their full length.
 func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
-	b := make([]byte, 0, 160+8*len(s.ChangedSlots)+96*len(s.Results))
+	b := make([]byte, 0, 192+8*len(s.ChangedSlots)+96*len(s.Results))
 	b = append(append(b, `{"run":"`...), s.FeedID...)
 	b = strconv.AppendUint(append(b, `","position":`...), s.Position, 10)
 	b = appendSlots(append(b, `,"changed":`...), s.ChangedSlots)
 	b = strconv.AppendInt(append(b, `,"fresh_ms":`...), s.FreshFor.Milliseconds(), 10)
 	b = strconv.AppendBool(append(b, `,"holds":`...), s.HasAwaitedWrites)
 	b = strconv.AppendInt(append(b, `,"pause_ms":`...), pause.Milliseconds(), 10)
+	b = strconv.AppendInt(append(b, `,"time_ms":`...), server.DeadlineNow(), 10)
 	if s.Lagging {
 		b = append(b, `,"lagging":true`...)
 	}

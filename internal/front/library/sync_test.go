@@ -23,7 +23,8 @@ type synced struct {
 	Holds    bool
 	Lagging  bool
 	Cluster  bool
-	PauseMS  int `json:"pause_ms"`
+	PauseMS  int   `json:"pause_ms"`
+	TimeMS   int64 `json:"time_ms"`
 	Features []string
 	Answers  []struct {
 		Verdict, Cause, Hint string

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"net"
 	"time"
 
@@ -25,17 +24,12 @@ func (s *suite) late() (string, error) {
 	}
 	defer p.close()
 
-	for passing := range 2 { // the request that asks for the node's time, and the one that has it
-		if err := s.abandon(c, p, passing); err != nil {
-			return "", fmt.Errorf("request %d is delayed: %w", passing+1, err)
-		}
-	}
-	return "no abandoned request ends the next login", nil
+	return "no abandoned request ends the next login", s.abandon(c, p)
 }
 
-// abandon has p hold back a write's requests, except for the first ones.
-func (s *suite) abandon(c *cluster, p *proxy, passing int) error {
-	user, url := fmt.Sprint("late", passing), c.url([]string{p.listener.Addr().String(), c.nodes[1].api})
+// abandon has p hold back a write, which has its deadline from the answer to a check.
+func (s *suite) abandon(c *cluster, p *proxy) error {
+	user, url := "late", c.url([]string{p.listener.Addr().String(), c.nodes[1].api})
 	if _, err := s.library.do("create", object{"url": url, "frozen": false, "follower": false}); err != nil {
 		return err
 	}
@@ -45,14 +39,13 @@ func (s *suite) abandon(c *cluster, p *proxy, passing int) error {
 	}
 
 	delay := &delay{release: make(chan struct{})}
-	delay.passing.Store(int64(passing))
 	p.delay.Store(delay)
 	_, err := s.library.do("write", object{"kind": "user", "user": user, "issuer": c.issuer()})
 	time.Sleep(3 * time.Second) // a new token is dated back by up to so much
 	login := c.newToken(user, "t")
 	p.delay.Store(nil)
 	close(delay.release)
-	if err == nil && delay.passing.Load() >= 0 {
+	if err == nil && !delay.holding.Load() {
 		err = errors.New("the library has not sent it")
 	}
 

@@ -22,7 +22,7 @@ type proxy struct {
 
 // delay holds back the library's requests, as packet loss does. They arrive even if the library has hung up since.
 type delay struct {
-	passing atomic.Int64 // how many go through first
+	holding atomic.Bool
 	release chan struct{}
 }
 
@@ -72,7 +72,8 @@ func (p *proxy) relay(to, from net.Conn, requests bool) {
 		if n > 0 {
 			p.busy.Store(time.Now().UnixNano())
 		}
-		if d := p.delay.Load(); d != nil && requests && n > 0 && d.passing.Add(-1) < 0 {
+		if d := p.delay.Load(); d != nil && requests && n > 0 {
+			d.holding.Store(true)
 			<-d.release
 		}
 		if n > 1 && rand.IntN(8) == 0 {

@@ -143,7 +143,7 @@ func (p *player) step(s step) error {
 		return p.check(s)
 	case "eventually":
 		return until(func() error {
-			if err := p.service.pass(number(cmp.Or(s.options["pass"], "0"))); err != nil {
+			if err := p.pass(number(cmp.Or(s.options["pass"], "0"))); err != nil {
 				return err
 			}
 			return p.check(s)
@@ -169,6 +169,8 @@ func (p *player) step(s step) error {
 			return err
 		}
 		return differs("the library has answered")
+	case "forget":
+		p.change(func() { p.sent = "" })
 	case "write":
 		return p.write(s)
 	case "sent", "unsent":
@@ -176,13 +178,13 @@ func (p *player) step(s step) error {
 			return differs("the latest call is %.300s", sent)
 		}
 	case "pass":
-		return p.service.pass(number(s.word(1)))
+		return p.pass(number(s.word(1)))
 	case "clock":
 		_, err := p.service.do("clock", object{"monotonic_ms": number(s.word(1)), "wall_ms": number(s.word(2))})
 		return err
 	case "status":
 		return until(func() error { return p.status(s) })
-	case "asked", "writes":
+	case "asked", "writes", "late":
 		return p.count(s)
 	case "stall":
 		return p.stall(s.word(1), time.Duration(number(s.word(2)))*time.Millisecond)
@@ -192,6 +194,12 @@ func (p *player) step(s step) error {
 		return p.direct(s)
 	}
 	return nil
+}
+
+// pass moves the clocks of the library and of the nodes.
+func (p *player) pass(ms int) error {
+	p.change(func() { p.passed += ms })
+	return p.service.pass(ms)
 }
 
 // moment gives the library time to misbehave. On a slow machine it may miss a bug, but cannot fail a correct library.
@@ -323,12 +331,12 @@ func (p *player) status(s step) error {
 	return err
 }
 
-// count checks which node got the latest call with tokens, or waits for an exact number of writes.
+// count checks which node got the latest call with tokens, or waits for an exact number of writes or late ones.
 func (p *player) count(s step) error {
 	compare := func() error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		got := map[string]int{"asked": slices.Index(p.nodes, p.asked), "writes": p.writes}[s.word(0)]
+		got := map[string]int{"asked": slices.Index(p.nodes, p.asked), "writes": p.writes, "late": p.late}[s.word(0)]
 		if got != number(s.word(1)) {
 			return differs("it is %d", got)
 		}

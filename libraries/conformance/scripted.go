@@ -19,7 +19,7 @@ const (
 	scriptedBearer = "rvk_bearer_token_of/the+scripts"
 	scriptedAfter  = "text-of-the-write"
 	unconfirmed    = "text-of-the-failed-attempt"
-	scriptedTime   = 1_000_000 // the clock of a node, which stands still
+	scriptedTime   = 1_000_000 // the clock of a node, until the script moves it
 	lastSlot       = 1<<18 - 1
 )
 
@@ -30,7 +30,9 @@ type stage struct {
 	asked      *scriptedNode // the node that got the latest call with tokens
 	calls      int           // number of calls of /v1/sync, and of those that a single node has refused
 	writes     int           // number of writes
-	deadline   int           // the latest write's Revokd-Deadline, in milliseconds after scriptedTime
+	deadline   int           // the latest write's Revokd-Deadline, in milliseconds after its node's time
+	late       int           // number of writes that were refused as late
+	passed     int           // milliseconds by which the script has moved the clocks
 	sent       string        // the body of the latest call with tokens, or of the latest write
 	complaints []string      // the library's protocol violations
 	hold       *held         // if set, holds back the response to the next call with tokens
@@ -196,21 +198,24 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, fault, answer)
 }
 
-// refusesAsLate answers the deadline 0 with the node's time, and notes any other deadline. The caller holds n.mu.
+// refusesAsLate answers a deadline that has passed with the node's time, and notes any other. The caller holds n.mu.
 func (n *scriptedNode) refusesAsLate(w http.ResponseWriter, r *http.Request) bool {
 	deadline, err := strconv.Atoi(r.Header.Get("Revokd-Deadline"))
 	if err != nil || n.settings["tells_time"] == 0 {
 		return false
 	}
-	if deadline != 0 {
-		n.deadline = deadline - scriptedTime
+	if deadline > n.now()+n.settings["slow_ms"] {
+		n.deadline = deadline - n.now()
 		return false
 	}
 
-	w.Header().Set("Revokd-Time", strconv.Itoa(scriptedTime))
+	n.late++
+	w.Header().Set("Revokd-Time", strconv.Itoa(n.now()))
 	http.Error(w, "the write is late", http.StatusGatewayTimeout)
 	return true
 }
+
+func (n *scriptedNode) now() int { return scriptedTime + n.passed + n.settings["ahead_ms"] }
 
 // sync answers a call of /v1/sync. The caller holds n.mu, which sync releases during a long poll.
 func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *held) {
@@ -257,6 +262,9 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 		if n.settings[name] == 1 {
 			answer[name] = true
 		}
+	}
+	if n.settings["syncs_time"] == 1 {
+		answer["time_ms"] = n.now()
 	}
 	return answer, hold
 }

@@ -68,7 +68,7 @@ export class Checker {
 
   constructor(
     private readonly nodes: Nodes,
-    private readonly outage: Outage,
+    readonly outage: Outage,
     private readonly settings: Settings,
   ) {
     this.state = new State(settings.memory);
@@ -105,6 +105,13 @@ export class Checker {
   unanswered(entry: Entry | undefined): Verdict {
     if (entry && this.counts(entry, now(), entry.verdict === ACTIVE ? this.settings.graceMs : 0)) return entry.verdict;
     return unknown('unanswered', this.lastError ?? '', this.misconfigured);
+  }
+
+  /** Is `unanswered` while the follower waits for silent nodes. A check would only wait beside it. */
+  recallInSilence(entry: Entry | undefined): Verdict | undefined {
+    if (!this.outage.active || since(this.outage.silentAt, now()) >= this.settings.maxLagMs) return undefined;
+    const verdict = this.unanswered(entry);
+    return verdict.verdict === 'unknown' ? undefined : verdict;
   }
 
   /** Notes an own write. No remembered verdict counts until a node has said that it holds the write. */
@@ -179,6 +186,7 @@ export class Checker {
       return { verdicts: questions.map(() => unknown(kind, message)) };
     }
     const sync = readSync(reply, questions.length);
+    this.nodes.noteTime(address, sync.timeMs);
     const at = now();
     const state = this.stateFor(call, sync);
     const ours = state.takes(sync);

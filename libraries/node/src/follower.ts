@@ -1,5 +1,6 @@
 import type { Checker } from './checker.js';
-import { backoff, now, since } from './clock.js';
+import { backoff, NEVER, now, since } from './clock.js';
+import { Failure } from './nodes.js';
 import type { Question } from './protocol.js';
 import type { Settings } from './settings.js';
 import type { Survey } from './survey.js';
@@ -69,10 +70,17 @@ export class Follower {
       const { state } = checker;
       const writing = checker.pending.size > 0;
       const began = now();
-      const sync = await checker.sync([], '', waitMs).then(
-        (outcome) => outcome.sync,
-        () => undefined,
+      const { sync, silent } = await checker.sync([], '', checker.outage.silentAt === NEVER ? waitMs : 1).then(
+        (outcome) => ({ sync: outcome.sync, silent: false }),
+        (error: unknown) => ({ sync: undefined, silent: error instanceof Failure && error.silent }),
       );
+      checker.outage.silentAt = silent ? now() : NEVER;
+      if (silent) {
+        // Cached checks rely on the next call, so it does not back off.
+        await sleep(Math.max(0, waitMs - since(began, now())), true);
+        continue;
+      }
+
       // A call that comes back at once with nothing to say must not be repeated at once.
       const news = sync && (sync.changed.length > 0 || (writing && sync.holds));
       const useful = news || (sync && since(began, now()) >= waitMs / 2);

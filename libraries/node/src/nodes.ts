@@ -27,7 +27,7 @@ export interface Post {
   readonly limitMs?: number | undefined;
   /**
    * The time after which the node must not begin this write, by its own clock. A late cutoff would end the user's next
-   * login. A tour has 0, which the node refuses with its time. The write then goes out again with the end of its turn.
+   * login. A tour has 0, and each node gets WINDOW_MS. If it refuses that as late, it gets the rest of its turn.
    */
   readonly deadline?: number | undefined;
   /** Sends the header Revokd-Cluster, which a single node refuses. */
@@ -67,6 +67,12 @@ export interface Tour<T> extends Post {
 /** How often a call may try the only address of a cluster. */
 const LANES = 4;
 
+/** For how long a node's time is extrapolated. */
+const CLOCK_LIFE_MS = 60_000;
+
+/** The time for a write to begin, at first: a proxy may give up on a frozen node before the timeout. */
+const WINDOW_MS = 1000;
+
 /** The codes of OpenSSL and Node.js for a certificate that fails verification. */
 const CERTIFICATE_CODE = /CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE|PATH_LENGTH/;
 
@@ -97,6 +103,7 @@ export class Nodes {
   /** A node has said that it has peers, and no call has failed for good since. */
   clustered = false;
   private lanes: readonly Address[] | undefined;
+  private readonly clocks = new WeakMap<Address, { readonly ms: number; readonly arrived: number }>();
   private current = 0;
   private reached = false;
   private closed = false;
@@ -126,6 +133,10 @@ export class Nodes {
 
   moveTo(address: Address): void {
     this.move(this.all().indexOf(address));
+  }
+
+  noteTime(address: Address, ms: number): void {
+    if (ms > 0) this.clocks.set(address, { ms, arrived: now().mono });
   }
 
   /** Calls the nodes in turn. A silent call goes on beside the next one, because its node may only be slow. */
@@ -162,14 +173,17 @@ export class Nodes {
         end(resume === 'next' ? first + 1 : resume ? addresses.indexOf(resume) : first + begun);
       };
       const mayCall = (at: Time): boolean => !this.closed && since(began, at) < withinMs;
-      const post = (address: Address, index: number, sent: Time, request: Post = tour): void => {
+      const post = (address: Address, index: number, sent: Time, wasLate = false): void => {
         const note = (failure: string): void => void failures.add(`${address.text}: ${failure}`);
-        const isLast = begun === addresses.length;
+        const isLast = (index + 1) % addresses.length === first;
+        const leftMs = (): number => (isLast ? timeoutMs - since(began, now()) : tour.patienceMs - since(sent, now()));
+        const due = (): number => this.deadline(address, Math.min(leftMs(), wasLate ? Infinity : WINDOW_MS));
+        const request = tour.deadline === 0 ? { ...tour, deadline: due() } : tour;
         const cancel = this.cluster.post(address, request, note, (reply) => {
           if (!running.delete(address)) return;
-          if (!(reply instanceof Error) && request.deadline === 0 && Number(reply.time) > 0) {
-            const leftMs = isLast ? timeoutMs - since(began, now()) : tour.patienceMs - since(sent, now());
-            post(address, index, sent, { ...tour, deadline: Math.round(Number(reply.time) + leftMs) });
+          if (!(reply instanceof Error) && tour.deadline === 0 && !wasLate && Number(reply.time) > 0) {
+            this.noteTime(address, Number(reply.time));
+            post(address, index, sent, true);
             return;
           }
           if (reply instanceof Error && since(sent, now()) > timeoutMs && mayCall(now())) {
@@ -226,6 +240,13 @@ export class Nodes {
     const [address] = addresses;
     if (!address || addresses.length > 1) return addresses;
     return (this.lanes ??= Array.from({ length: LANES }, () => ({ ...address })));
+  }
+
+  /** Returns the node's time in so many milliseconds, or 0 if unknown. It errs on the early side. */
+  private deadline(address: Address, inMs: number): number {
+    const { ms, arrived } = this.clocks.get(address) ?? { ms: 0, arrived: -Infinity };
+    const age = now().mono - arrived;
+    return age >= 0 && age < CLOCK_LIFE_MS ? Math.floor(ms + age + inMs) : 0;
   }
 
   private move(index: number): void {

@@ -43,6 +43,8 @@ export interface Patience {
 export class Outage {
   /** False for the test double and for a closed client. */
   waits = true;
+  /** When the follower's latest call has timed out, if it has. */
+  silentAt = NEVER;
   private window: Window | undefined;
   private ends = 0;
 
@@ -80,6 +82,7 @@ export class Outage {
   end(): void {
     if (this.window) this.ends++;
     this.window = undefined;
+    this.silentAt = NEVER;
   }
 
   /** Runs a call that waits no longer than `ms` from now. */

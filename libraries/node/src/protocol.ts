@@ -35,6 +35,8 @@ export interface Sync {
   /** The node has peers. */
   readonly cluster: boolean;
   readonly pauseMs: number;
+  /** The node's clock, or 0. */
+  readonly timeMs: number;
   readonly answers: readonly Answer[];
 }
 
@@ -80,6 +82,7 @@ export function readSync(reply: Reply, questions: number): Sync {
     lagging: body.lagging === true,
     cluster: body.cluster === true,
     pauseMs: count(body.pause_ms ?? 0),
+    timeMs: count(body.time_ms ?? 0),
     answers: answers.map(readAnswer),
   };
 }

@@ -19,6 +19,11 @@ def now() -> float:
     return _align()
 
 
+def least() -> float:
+    """Returns the seconds of the monotonic clock alone, which never runs ahead."""
+    return monotonic()
+
+
 def _align() -> float:
     # No lock is needed: threads that race here store equally good offsets.
     global _offsets, _latest

@@ -17,6 +17,7 @@ from ._running import SLICE, RunningClock
 _MAX_IDLE = 16  # connections to each node
 _IDLE = 30.0  # seconds after which a connection is not used again, because a firewall may have forgotten it
 _MAX_OPENING = 4  # connections to a node that are opened at once
+_WINDOW = 1.0  # seconds for a write to begin, at first: a proxy may give up on a frozen node before the timeout
 _URGENT = 2.0  # A call with at most this many seconds left, such as a check, is exempt from that limit.
 
 
@@ -103,17 +104,20 @@ class Driver(ABC):
     async def write(self, node: int, request: bytes, timeout: float, first: float) -> Response:
         """Is post for a write, which the node must not begin after the timeout. Its first answer has less time.
 
-        A late cutoff would end the user's next login. The deadline is in the node's time, which it reports when it
-        refuses the deadline 0.
+        A late cutoff would end the user's next login. The deadline is in the node's time, which it reports with each
+        check, and when it refuses a write as late.
         """
-        end = self.clock.now() + timeout
-        response = await self.post(node, with_header(request, b"Revokd-Deadline: 0"), first)
+        end, header = self.clock.now() + timeout, b"Revokd-Deadline: %d"
+        # On an event loop, only the quick refusal of the deadline 0 tells a slow node from a silent one.
+        deadline = 0 if first < timeout else self.nodes.deadline(node, min(timeout, _WINDOW))
+        response = await self.post(node, with_header(request, header % deadline), first)
         node_time = response.header(b"revokd-time")
         if not node_time.isdigit():
             return response
+
+        self.nodes.note_time(node, int(node_time[:18]))
         left = end - self.clock.now()
-        deadline = b"Revokd-Deadline: %d" % (int(node_time[:18]) + int(left * 1000))
-        return await self.post(node, with_header(request, deadline), left)
+        return await self.post(node, with_header(request, header % self.nodes.deadline(node, left)), left)
 
     async def _is_alone(self, node: int, body: bytes, deadline: float) -> bool:
         """Reports whether each other address has nothing behind it, or the node that has answered with this body."""

@@ -87,14 +87,22 @@ class Follower:
         """Waits for a change. Reports whether the next call may follow at once."""
         process, settings = self.process, self.process.settings
         self._spread.start_if_due()
-        if self._new_watchers:
+        silent = process.outage.silent_at != NEVER
+        if self._new_watchers and not silent:
             self._ask_for_watchers()
         # Two calls must fit into max_lag, because it counts from the sending of the call before.
-        wait = min(1.0, max(0.4 * settings.max_lag, 0.1))
+        interval = min(1.0, max(0.4 * settings.max_lag, 0.1))
+        wait = 0.0 if silent else interval
         began, memory = time.monotonic(), process.memory
         known, writes = (memory.run, memory.position), bool(process.writes)
         answer = run(process.sync(process.threads, [], process.threads.clock.now() + settings.timeout, wait=wait))
         waited = time.monotonic() - began
+        silent = answer is None and waited >= settings.timeout / 2
+        process.outage.silent_at = _clock.now() if silent else NEVER
+        if silent:  # Cached checks rely on the next call, so it does not back off.
+            time.sleep(max(interval - waited, 0))
+            return True
+
         self._ask_for_watchers()
         if answer is None:
             return False

@@ -17,6 +17,7 @@ _REREAD = 5.0  # seconds until a new token in the URL's file counts
 _SEARCH = 2.0  # seconds between searches for a node that is not lagging
 _TIMEOUT = 1.0  # seconds for one attempt of a check, by default
 _RESTART = 5.0  # seconds for which an outage may be a restart
+_CLOCK_LIFE = 60.0  # seconds for which a node's time is extrapolated
 _LANES = 4  # how often a call may try the only address of a cluster
 
 
@@ -71,6 +72,7 @@ class Nodes:
         self._settings = settings
         self._context: ssl.SSLContext | None = None
         self._heads = self._make_heads(settings.url.token)
+        self._clocks: dict[int, tuple[int, float]] = {}  # each node's time, and when that arrived
         self._read_at = self._searched_at = float("-inf")
 
     def tour(self) -> list[int]:
@@ -91,6 +93,16 @@ class Nodes:
             return False
         self._searched_at = now
         return True
+
+    def note_time(self, node: int, ms: int) -> None:
+        if ms:
+            self._clocks[node] = ms, _clock.least()
+
+    def deadline(self, node: int, seconds: float) -> int:
+        """Returns the node's Unix milliseconds in so many seconds, or 0 if unknown. It errs on the early side."""
+        ms, arrived = self._clocks.get(node, (0, float("-inf")))
+        age = _clock.least() - arrived
+        return ms + int((age + seconds) * 1000) if 0 <= age < _CLOCK_LIFE else 0
 
     def request(self, node: int, path: bytes, body: bytes, timeout: float = 0) -> bytes:
         """Returns the text of a request. A timeout tells the node how long the caller waits."""

@@ -89,6 +89,11 @@ class Process:
             return None
         return self.memory.recall(key, _clock.now(), math.inf, self.settings.grace)
 
+    def recall_in_silence(self, key: Key) -> Verdict | None:
+        """Is recall_unanswered while the follower waits for silent nodes. A check would only wait beside it."""
+        silent = self.outage.began is not None and _clock.now() < self.outage.silent_at + self.settings.max_lag
+        return self.recall_unanswered(key) if silent else None
+
     def _forget(self) -> None:
         with self.lock:
             self.memory = Memory(self.settings.memory)
@@ -228,6 +233,7 @@ class Process:
         sent = _clock.now()
         response = await driver.post(node, request, timeout + wait)
         answer = read_answer(response, len(keys), run, position)
+        self.nodes.note_time(node, answer.time_ms)
         if answer.fresh:
             self.nodes.clustered = answer.cluster
         own = self._take(memory, node, answer, sent, keys, bool(texts), writes)

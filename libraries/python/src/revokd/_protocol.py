@@ -55,7 +55,19 @@ def _token(key: Key) -> str:
 class Answer:
     """An answer of a node, with times in seconds. One that is not as the protocol says raises ValueError."""
 
-    __slots__ = ("changed", "cluster", "fresh", "healthy", "holds", "pause", "position", "run", "terms", "verdicts")
+    __slots__ = (
+        "changed",
+        "cluster",
+        "fresh",
+        "healthy",
+        "holds",
+        "pause",
+        "position",
+        "run",
+        "terms",
+        "time_ms",
+        "verdicts",
+    )
 
     def __init__(self, body: dict[str, Any], asked: int) -> None:
         run, answers = body.get("run"), body.get("answers") or []
@@ -69,6 +81,7 @@ class Answer:
         self.cluster = body.get("cluster") is True
         self.holds = body.get("holds") is True
         self.pause = _number(body.get("pause_ms", 0)) / 1000
+        self.time_ms = _number(body.get("time_ms", 0))
         self.verdicts: list[Verdict] = []
         self.terms: list[tuple[float, tuple[int, ...]]] = []  # for how long each verdict may be kept, and its slots
         for answer in answers:

@@ -119,6 +119,11 @@ final class Checks {
     }
 
     private CompletableFuture<Verdict> ask(Key key, Executor pilot) {
+        Verdict cached = state.recallInSilence(key);
+        if (cached != null) {
+            return completedFuture(cached);
+        }
+
         Flight earlier;
         synchronized (this) {
             earlier = flights.get(key) == boarding ? null : flights.get(key);

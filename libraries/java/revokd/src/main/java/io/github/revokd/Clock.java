@@ -39,6 +39,11 @@ final class Clock {
         }
     }
 
+    /** Returns the milliseconds of the monotonic clock alone, which never runs ahead. */
+    long least() {
+        return monotonic.getAsLong();
+    }
+
     /** Returns Unix milliseconds. */
     long wall() {
         return wall.getAsLong();

@@ -91,16 +91,23 @@ final class Follower {
     /** Waits for a change. Reports whether the next call may follow at once. */
     private boolean round() {
         survey.tick(Clock.steady());
-        callBack();
+        boolean silent = state.outage.silentAt != Clock.NEVER;
+        if (!silent) {
+            callBack();
+        }
         // Two calls must fit into maxLag, because it counts from the sending of the call before.
-        long wait = Math.min(1000, Math.max(state.settings.maxLag() * 2 / 5, 100));
+        long interval = Math.min(1000, Math.max(state.settings.maxLag() * 2 / 5, 100));
+        long wait = silent ? 0 : interval;
         long began = Clock.steady();
         String run = state.memory.run;
         long position = state.memory.position;
         boolean writes = state.pending.count > 0;
         Answer answer = state.sync(new State.Question(List.of(), "", wait));
-        if (answer == null) {
-            return false;
+        silent = answer == null && Clock.steady() - began > state.settings.timeout() / 2;
+        state.outage.silentAt = silent ? clock.now() : Clock.NEVER;
+        if (answer == null) { // In a silence cached checks rely on the next call, so it does not back off.
+            Clock.sleep(silent ? began + interval - Clock.steady() : 0);
+            return silent;
         }
         if (answer.pause() > 0) {
             Clock.sleep(Math.min(answer.pause(), MAX_PAUSE));

@@ -18,6 +18,8 @@ final class Nodes {
     private static final int LANES = 4; // how often a call may try the only address of a cluster
     private static final int MAX_IDLE = 32; // connections to one node
     private static final long REREAD = 5000; // milliseconds until a new token in the URL's file counts
+    private static final long WINDOW = 1000; // for a write to begin, at first: a proxy may give up before the timeout
+    private static final long CLOCK_LIFE = 60_000; // milliseconds for which a node's time is extrapolated
     private static final long SEARCH_PAUSE = 2000; // milliseconds between two searches for a node that does not lag
 
     volatile boolean clustered; // A node has said that it has peers, and no call has failed for good since.
@@ -100,6 +102,8 @@ final class Nodes {
     final class Node {
         private final Url.Address address;
         private final Deque<Connection> idle = new ArrayDeque<>();
+        private long time;
+        private long timeArrived = Clock.NEVER;
 
         private Node(Url.Address address) {
             this.address = address;
@@ -126,15 +130,31 @@ final class Nodes {
 
         /**
          * Is post for a write, which the node must not begin after the deadline. A late cutoff would end the user's
-         * next login. The deadline is sent in the node's time, which it reports when it refuses the deadline 0.
+         * next login. The deadline is sent in the node's time, which it reports with each check and each late write.
          */
         Response write(String path, String headers, String json, Deadline first, Deadline deadline) throws IOException {
             String head = headers + "\r\nRevokd-Deadline: ";
-            Response response = post(path, head + 0, json, first);
+            // On an event loop, only the quick refusal of the deadline 0 tells a slow node from a silent one.
+            long due = first.left() < deadline.left() ? 0 : timeIn(Math.min(deadline.left(), WINDOW));
+            Response response = post(path, head + due, json, first);
             if (!response.time().matches("[0-9]{1,18}")) {
                 return response;
             }
-            return post(path, head + (Long.parseLong(response.time()) + deadline.left()), json, deadline);
+            noteTime(Long.parseLong(response.time()));
+            return post(path, head + timeIn(deadline.left()), json, deadline);
+        }
+
+        synchronized void noteTime(long millis) {
+            if (millis > 0) {
+                time = millis;
+                timeArrived = settings.clock().least();
+            }
+        }
+
+        /** Returns the node's time in so many milliseconds, or 0 if unknown. It errs on the early side. */
+        private synchronized long timeIn(long millis) {
+            long age = settings.clock().least() - timeArrived;
+            return age < CLOCK_LIFE ? time + age + millis : 0;
         }
 
         /** Is post without the rules of {@link Cluster}. */

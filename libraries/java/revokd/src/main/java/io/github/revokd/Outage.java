@@ -19,6 +19,7 @@ final class Outage {
     private static final int MAX_WAITING = 1024;
 
     volatile boolean permanent;
+    volatile long silentAt = Clock.NEVER; // when the follower's latest call has timed out, if it has
 
     private final Clock clock;
     private final long window;
@@ -64,10 +65,15 @@ final class Outage {
         if (began != Clock.NEVER) {
             synchronized (this) {
                 began = Clock.NEVER;
+                silentAt = Clock.NEVER;
                 permanent = false;
             }
             release();
         }
+    }
+
+    boolean silentWithin(long millis) {
+        return began != Clock.NEVER && clock.now() < silentAt + millis;
     }
 
     synchronized boolean isOld() {

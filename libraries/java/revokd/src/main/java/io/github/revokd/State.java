@@ -63,6 +63,11 @@ final class State {
         return pending.count > 0 ? null : memory.recall(key, clock.now(), Long.MAX_VALUE, settings.grace());
     }
 
+    /** Is recallUnanswered while the follower waits for silent nodes. A check would only wait beside it. */
+    Verdict recallInSilence(Key key) {
+        return outage.silentWithin(settings.maxLag()) ? recallUnanswered(key) : null;
+    }
+
     /** Notes a write that is in force at some node. The body is that of a request which would repeat it, or null. */
     void wrote(String after, String method, Map<String, ?> body) {
         pending.add(after, method, body);
@@ -143,6 +148,7 @@ final class State {
         calls.increment();
         Call call = new Call(node, asked, clock.now(), question.keys, writes);
         Answer answer = Answer.read(node.post("/v1/sync", "", body, deadline), question.keys.size(), run, position);
+        node.noteTime(answer.time());
         if (answer.fresh() > 0) {
             nodes.clustered = answer.cluster();
         }

@@ -19,7 +19,7 @@ class MemoryTest {
         Random random = new Random(1);
         List<Key> keys = IntStream.range(10, 22).mapToObj(i -> Key.ofToken("" + i)).toList();
         Memory memory = new Memory(ROOM * ENTRY, "run");
-        memory.apply(new Answer("run", 0, new int[0], 1000, false, false, true, 0, List.of()), 0);
+        memory.apply(new Answer("run", 0, new int[0], 1000, false, false, true, 0, 0, List.of()), 0);
         Map<Key, Memory.Entry> model = new LinkedHashMap<>();
         for (int step = 0; step < 5000; step++) {
             Key key = keys.get(random.nextInt(keys.size()));

@@ -64,6 +64,11 @@ class DifferentialTest {
                 tests.add(() -> logOutBesideAGateway(way));
             }
             tests.add(this::inAnOutage);
+            tests.add(() -> aHandlerRevokesOnlyWhatItNames("POST /stated/logout", 302));
+            if (!reactive) {
+                tests.add(() -> aHandlerRevokesOnlyWhatItNames("POST /stated/leave", 200));
+                tests.add(this::logOutBesideOtherTokens);
+            }
             assertAll(tests);
         }
     }
@@ -94,12 +99,46 @@ class DifferentialTest {
         assertEquals(401, answer(with, me, good).status, me + ", revoked");
     }
 
-    /** Beside a revoked token the filter runs once, and a public handler sees the request and gives its own status. */
+    /** Beside a revoked token the filter runs once, and a public handler sees all else and gives its own status. */
     private void onlyTheUserIsGone(String way) {
         String token = sign(Map.of());
         String route = "POST /" + way + "/open";
         fake.client().logout(token);
-        assertEquals(answer(without, route, token), answer(with, route, token), route + ", revoked");
+        Answer plain = answer(without, route, token);
+        assertEquals(new Answer(400, plain.challenge, "no token hello", plain.verified), answer(with, route, token),
+                route + ", revoked");
+    }
+
+    private void logOutBesideOtherTokens() {
+        Map<String, String> ann = Map.of("sub", "ann");
+        List<String> tokens = List.of(sign(ann), sign(ann), sign(Map.of()), sign(Map.of()), sign(Map.of()));
+        assertEquals(302, with.status("POST /accepts/logout", Ways.HEADER, tokens.get(0), "X-Refresh", tokens.get(1),
+                "Cookie", "refresh=" + tokens.get(2) + "; admin=" + tokens.get(3), "X-Proxy", tokens.get(4)));
+        assertEquals(List.of(Verdict.REVOKED, Verdict.REVOKED, Verdict.REVOKED, Verdict.ACTIVE, Verdict.ACTIVE),
+                tokens.stream().map(fake.client()::check).toList(),
+                "the login, the same user's token, a cookie that the logout deletes, a second account's, a gateway's");
+    }
+
+    /** The handler names only the cookie refresh, so the inference would revoke more. */
+    private void aHandlerRevokesOnlyWhatItNames(String route, int status) {
+        List<String> tokens = Stream.generate(() -> sign(Map.of("sub", "bea"))).limit(4).toList();
+        String[] headers = {Ways.HEADER, tokens.get(0), "Cookie",
+            "device=%s; refresh=\"%s\"; refresh=Bearer%%20%s".formatted(tokens.get(1), tokens.get(2), tokens.get(3))};
+        FakeRevokd.Outage outage = fake.outage();
+        try (outage) {
+            HttpResponse<String> failed = with.exchange(route, "", "Cookie", headers[3]);
+            assertEquals(503, failed.statusCode(), route + " in an outage");
+            assertEquals(List.of(), failed.headers().allValues("Set-Cookie"), "a retry needs the cookies");
+        }
+
+        assertEquals(status, with.status(route, headers), route);
+        assertEquals(List.of(Verdict.ACTIVE, Verdict.ACTIVE, Verdict.REVOKED, Verdict.REVOKED),
+                tokens.stream().map(fake.client()::check).toList(), route);
+
+        String good = sign(Map.of());
+        String unreadable = good.replaceFirst("\\..*\\.", ".AAAA.");
+        assertEquals(400, with.status(route, "Cookie", "refresh=" + unreadable + "; refresh=" + good), route);
+        assertEquals(Verdict.REVOKED, fake.client().check(good), route + " beside a token that the node refuses");
     }
 
     private void logOutBesideAGateway(String way) {

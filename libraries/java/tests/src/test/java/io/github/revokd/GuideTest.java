@@ -22,7 +22,7 @@ class GuideTest {
         assertFalse(excerpts.isEmpty());
         for (MatchResult excerpt : excerpts) {
             String name = excerpt.group(1);
-            String source = Files.readString(root.resolve(name.endsWith(".java") ? "tests/src/test/java/app/" + name
+            String source = Files.readString(root.resolve(name.endsWith(".java") ? "tests/src/test/java/" + name
                     : "examples/" + name + "/src/main/java/example/App.java"));
             excerpt.group(2).lines().forEach(line -> assertTrue(source.contains(line.strip()), line));
         }

@@ -147,7 +147,6 @@ class OwnFilterTest {
                     : new String[] {"Cookie", cookies};
             ObjIntConsumer<String> expect = (route, status) ->
                     assertEquals(status, browser.status(route + query, headers), route + ", " + by + ", " + place);
-            boolean named = by.equals("accepts") || by.equals("converter"); // Then nothing is hidden.
             expect.accept("GET /me", 200);
             expect.accept("GET /public/refresh", 200);
             FakeRevokd.Outage outage = fake.outage();
@@ -159,13 +158,11 @@ class OwnFilterTest {
             }
             expect.accept("POST /logout", 302);
             expect.accept("GET /me", 401);
-            expect.accept("GET /public/refresh", named ? 200 : 401);
+            expect.accept("GET /public/refresh", 401);
             expect.accept("GET /public/login", 200);
             expect.accept("GET /public/theme", 200);
             expect.accept("POST /logout", 302);
-            if (by.equals("accepts") && place.equals("X-Auth-Token")) {
-                expect.accept("GET /public/read", 200);
-            }
+            expect.accept("GET /public/read", place.equals("X-Auth-Token") ? 401 : 400);
         }
 
         private void theFallbackAsksForAccepts() {

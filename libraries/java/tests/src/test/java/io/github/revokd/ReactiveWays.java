@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import io.github.revokd.spring.RevokdServerLogoutHandler;
 import io.github.revokd.spring.RevokdWebFilter;
 import java.util.List;
 import java.util.Optional;
@@ -97,6 +98,9 @@ class ReactiveWays {
                 .csrf(csrf -> csrf.disable())
                 .authorizeExchange(all -> all.pathMatchers("/*/open").permitAll().anyExchange().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
+        if (way.equals("stated")) {
+            http.logout(logout -> logout.logoutHandler(new RevokdServerLogoutHandler(revokd).refreshCookie("refresh")));
+        }
         if (way.equals("repository")) {
             return http.securityContextRepository(new WebSessionServerSecurityContextRepository() {
                 @Override

@@ -3,6 +3,7 @@ package io.github.revokd;
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 
 import io.github.revokd.spring.RevokdFilter;
+import io.github.revokd.spring.RevokdLogoutHandler;
 import jakarta.servlet.Filter;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
@@ -99,9 +100,14 @@ class ServletWays {
     private static SecurityFilterChain chain(String way, HttpSecurity http, Revokd revokd) throws Exception {
         http.securityMatcher(request -> request.getRequestURI().startsWith("/" + way + "/"))
                 .csrf(csrf -> csrf.disable()).authorizeHttpRequests(all -> all
-                        .requestMatchers(request -> request.getRequestURI().endsWith("/open")).permitAll()
+                        .requestMatchers(request -> request.getRequestURI().matches(".*/open|/stated/leave"))
+                        .permitAll()
                         .anyRequest().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
+        if (way.equals("stated")) {
+            http.logout(logout -> logout.addLogoutHandler(new RevokdLogoutHandler(revokd).refreshCookie("refresh")));
+        }
+        http.logout(logout -> logout.deleteCookies("refresh"));
         if (Ways.FILTERS.contains(way) || way.endsWith("filter")) {
             HttpStatusEntryPoint unauthorized = new HttpStatusEntryPoint(HttpStatus.UNAUTHORIZED);
             Filter filter = way.endsWith("filter") ? filter(way) : verifying(way, revokd);

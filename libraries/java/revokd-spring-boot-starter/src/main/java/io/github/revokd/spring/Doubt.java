@@ -9,9 +9,10 @@ enum Doubt {
             + " If it is a JWT, call RevokdFilter.accepts or RevokdWebFilter.accepts where you verify it"),
     SESSION("the login of a JWT is also kept in an HTTP session, which no revocation ends:"
             + " set SessionCreationPolicy.STATELESS"),
-    EMPTY_LOGOUT("a logout has revoked nothing, because its request had no JWT. If the login is in a cookie, let its"
-            + " Path include the logout's"),
-    LOGOUT("a logout has not revoked every JWT of its request. If one of those is the login, call revokd.logout");
+    EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
+            + " name, and let its Path include the logout's"),
+    LOGOUT("a logout has not revoked every JWT of its request. Name the user's cookies or headers in a"
+            + " RevokdLogoutHandler or RevokdServerLogoutHandler");
 
     private final String message;
     private final Set<String> logged = ConcurrentHashMap.newKeySet();

@@ -79,7 +79,7 @@ final class Hooks implements BeanPostProcessor {
                 new Monos.Resolver<>(this, (ReactiveAuthenticationManagerResolver<?>) verifier);
             case "OpaqueTokenIntrospector", "ReactiveOpaqueTokenIntrospector" ->
                 Introspection.proxy(this, verifier, false);
-            case "ServerLogoutHandler" -> new WebLogout(this, (ServerLogoutHandler) verifier);
+            case "ServerLogoutHandler" -> new InferredWebLogout(this, (ServerLogoutHandler) verifier);
             case "Filter" -> new OwnFilter(this, (Filter) verifier);
             case "WebFilter" -> new OwnWebFilter(this, (WebFilter) verifier, new AtomicBoolean());
             case "ServerAuthenticationFailureHandler" ->
@@ -114,7 +114,7 @@ final class Hooks implements BeanPostProcessor {
                 case "MatcherSecurityWebFilterChain" -> wrapFilters(part, "WebFilter");
                 case "DefaultSecurityFilterChain" -> {
                     wrapFilters(part, "Filter");
-                    Logout.install(this, list(part, "filters"));
+                    InferredLogout.install(this, list(part, "filters"));
                 }
                 default -> { }
             }

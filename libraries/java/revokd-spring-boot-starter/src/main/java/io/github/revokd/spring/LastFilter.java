@@ -5,7 +5,6 @@ import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
-import java.util.Objects;
 import org.springframework.core.Ordered;
 import org.springframework.core.annotation.Order;
 import org.springframework.security.core.Authentication;
@@ -27,7 +26,7 @@ final class LastFilter extends OncePerRequestFilter {
     @Override
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
-        Request shared = Objects.requireNonNullElseGet(Request.OF_THREAD.get(), () -> RevokdFilter.read(request));
+        Request shared = RevokdFilter.current(request);
         Authentication user = SecurityContextHolder.getContext().getAuthentication();
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();

@@ -1,5 +1,8 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.RevokdException;
+import io.github.revokd.Verdict;
+import io.github.revokd.spring.fallback.HidingWebRequest;
 import org.springframework.core.Ordered;
 import org.springframework.core.annotation.Order;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
@@ -7,6 +10,7 @@ import org.springframework.security.core.context.SecurityContext;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
 import org.springframework.web.server.WebFilterChain;
+import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /** Is {@link LastFilter} for WebFlux. */
@@ -17,13 +21,23 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
         return Monos.inRequest(request -> Mono.deferContextual(context -> {
             OwnLogin login = new OwnLogin(hooks, request, null);
             Object set = context.getOrDefault(SecurityContext.class, null);
-            Mono<SecurityContext> unchecked =
-                    set == request.checkedContext ? Mono.empty() : ReactiveSecurityContextHolder.getContext();
+            Mono<SecurityContext> unchecked = set != request.checkedContext ? ReactiveSecurityContextHolder.getContext()
+                    : set != null && request.named.isEmpty() ? hideUnloaded(request) : Mono.empty();
             return unchecked.map(loaded -> login.unchecked(loaded.getAuthentication(), false))
                     .flatMap(tokens -> Monos.judge(hooks.revokd(), login, tokens, request)).then(Mono.defer(() -> {
                         request.refuseLogoutInOutage();
-                        return login.rejection == null ? chain.filter(exchange) : Mono.error(login.rejection);
+                        return login.rejection != null ? Mono.error(login.rejection)
+                                : chain.filter(HidingWebRequest.hide(exchange, request.hidden));
                     }));
         }));
+    }
+
+    /** A public route loads no user from the application's repository, so nothing else checks the login. */
+    private Mono<SecurityContext> hideUnloaded(Request request) {
+        return Flux.fromIterable(hooks.places.tokens(request))
+                .concatMap(token -> Monos.of(token.checkAsync(hooks.revokd(), request)).doOnNext(Verdict::allow)
+                        .doOnError(RevokdException.class, why -> request.hideIfRevoked(token, why))
+                        .onErrorComplete(RevokdException.class))
+                .then(Mono.empty());
     }
 }

@@ -57,6 +57,7 @@ final class OwnLogin {
             boolean notRevoked = why instanceof RevokdException.Expired || FOREIGN.contains(verdict.cause());
             if (token == named || !notRevoked && !outage) {
                 hidden.tokens().add(token.value());
+                request.hideIfRevoked(token, why);
                 request.rejected = why;
                 rejection = why;
             }

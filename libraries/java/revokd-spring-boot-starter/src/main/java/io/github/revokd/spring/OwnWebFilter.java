@@ -45,7 +45,8 @@ record OwnWebFilter(Hooks hooks, WebFilter own, AtomicBoolean lazy) implements W
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
-        return Mono.deferContextual(context -> context.hasKey(Request.class) ? run(exchange, chain, context, null)
+        return Mono.deferContextual(context -> context.hasKey(Request.class)
+                ? run(HidingWebRequest.hide(exchange, context.get(Request.class).hidden), chain, context, null)
                 : own.filter(exchange, chain));
     }
 
@@ -66,8 +67,7 @@ record OwnWebFilter(Hooks hooks, WebFilter own, AtomicBoolean lazy) implements W
             }
             undo.run();
             return !login.searched ? chain.filter(exchange)
-                    : run(exchange.mutate().request(new HidingWebRequest(exchange.getRequest(), login.hidden)).build(),
-                            chain, before, login);
+                    : run(HidingWebRequest.hide(exchange, login.hidden), chain, before, login);
         }));
     }
 

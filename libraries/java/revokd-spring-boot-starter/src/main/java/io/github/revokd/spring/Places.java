@@ -2,11 +2,9 @@ package io.github.revokd.spring;
 
 import io.github.revokd.spring.fallback.Search;
 import java.util.List;
-import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 
 /** The headers, cookies and parameters in which the application's own filters have named a login so far. */
@@ -18,7 +16,7 @@ final class Places {
     /** A token that is in two places does not tell which one the filter reads. */
     void learn(Token login, Request request) {
         List<String> places = request.sent().filter(part -> part.getValue().contains(login.value()))
-                .flatMap(Places::split).filter(place -> place.getValue().contains(login.value()))
+                .flatMap(Request::split).filter(place -> place.getValue().contains(login.value()))
                 .map(Map.Entry::getKey).toList();
         if (places.size() == 1 && !known.containsAll(places) && known.size() < MAX) {
             known.addAll(places);
@@ -26,8 +24,7 @@ final class Places {
     }
 
     List<Token> tokens(Request request) {
-        return Logins.signed(request.sent().flatMap(Places::split).filter(place -> known.contains(place.getKey()))
-                .flatMap(Search::in));
+        return Logins.signed(request.places().filter(place -> known.contains(place.getKey())).flatMap(Search::in));
     }
 
     /** Returns the tokens that the logout of an authenticated request revokes. */
@@ -40,14 +37,5 @@ final class Places {
             return Logins.preferHeader(List.copyOf(request.found), request);
         }
         return Logins.isUser(user) && known.isEmpty() ? Logins.inHeader(request) : List.of();
-    }
-
-    private static Stream<Map.Entry<String, String>> split(Map.Entry<String, String> part) {
-        String name = part.getKey().toLowerCase(Locale.ROOT);
-        if (!name.equals("cookie") && !name.equals(Request.QUERY)) {
-            return Stream.of(Map.entry(name, part.getValue()));
-        }
-        return Stream.of(part.getValue().split(name.equals("cookie") ? ";" : "&"))
-                .map(pair -> Map.entry(name + " " + pair.split("=", 2)[0].strip(), pair));
     }
 }

@@ -2,10 +2,14 @@ package io.github.revokd.spring;
 
 import io.github.revokd.RevokdException;
 import io.github.revokd.Verdict;
+import io.github.revokd.spring.fallback.Hidden;
 import java.util.List;
+import java.util.Locale;
+import java.util.Map;
 import java.util.Map.Entry;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
@@ -15,6 +19,7 @@ import java.util.stream.Stream;
 final class Request {
     static final ThreadLocal<Request> OF_THREAD = new ThreadLocal<>();
     static final String QUERY = "?";
+    static final String COOKIE = "cookie";
     private static final Pattern LOGOUT = Pattern.compile("(?i)^DELETE |(log|sign)[-_]?(out|off)|revoke");
 
     /** The header Revokd-After, or empty. */
@@ -23,7 +28,13 @@ final class Request {
     final Set<Token> named = new CopyOnWriteArraySet<>();
     /** The unnamed tokens that were found behind a filter of the application's own, and are not revoked. */
     final Set<Token> found = new CopyOnWriteArraySet<>();
-    /** Whether such a filter has set the user. */
+    /** The revoked tokens that the rest of the request does not see, because a public route might renew them. */
+    final Hidden hidden = new Hidden(new CopyOnWriteArrayList<>());
+    /** Why they are hidden, or null. */
+    volatile RevokdException revoked;
+    /** Whether a handler has named the tokens of this logout, so that none is inferred. */
+    volatile boolean statedLogout;
+    /** Whether a filter of the application's own has set the user. */
     volatile boolean ownLogin;
     /** The token that has passed last, or null. */
     volatile Token allowed;
@@ -34,7 +45,7 @@ final class Request {
     /** Why a token was rejected in a check whose request went on, or null. */
     volatile RevokdException rejected;
     /** The tokens that Spring Security's logout has revoked. */
-    volatile List<Token> loggedOut = List.of();
+    final Set<Token> loggedOut = new CopyOnWriteArraySet<>();
     /** On WebFlux, a publisher of the security context that checks whatever it loads, or null. */
     volatile Object checkedContext;
 
@@ -60,6 +71,33 @@ final class Request {
     /** Returns the parts in which a login can be. */
     Stream<Entry<String, String>> sent() {
         return parts.get().filter(part -> !part.getKey().equalsIgnoreCase("Referer"));
+    }
+
+    /** Is sent with each cookie and parameter apart. The keys are like "x-token", "cookie jwt" and "? jwt". */
+    Stream<Entry<String, String>> places() {
+        return sent().flatMap(Request::split);
+    }
+
+    static Stream<Entry<String, String>> split(Entry<String, String> part) {
+        String name = part.getKey().toLowerCase(Locale.ROOT);
+        if (!name.equals(COOKIE) && !name.equals(QUERY)) {
+            return Stream.of(Map.entry(name, part.getValue()));
+        }
+        return Stream.of(part.getValue().split(name.equals(COOKIE) ? ";" : "&"))
+                .map(pair -> Map.entry(name + " " + pair.split("=", 2)[0].strip(), pair));
+    }
+
+    void hideIfRevoked(Token token, RevokdException why) {
+        if (why instanceof RevokdException.Revoked) {
+            revoked = why;
+            hidden.tokens().add(token.value());
+        }
+    }
+
+    /** Reports whether the header, cookie or parameter of this name is hidden. */
+    boolean hides(String name) {
+        return places().filter(place -> !hidden.shows(place.getValue())).map(Entry::getKey)
+                .anyMatch(key -> key.equalsIgnoreCase(name) || key.endsWith(" " + name));
     }
 
     /** Returns a request that has only the query and these headers. */

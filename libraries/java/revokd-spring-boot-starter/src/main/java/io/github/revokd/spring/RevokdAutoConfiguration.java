@@ -40,8 +40,7 @@ public class RevokdAutoConfiguration {
         @ConditionalOnClass(LogoutHandler.class)
         ApplicationListener<LogoutSuccessEvent> revokdLogoutListener(Hooks hooks) {
             // HttpServletRequest.logout() does not pass the logout filter.
-            return event -> Logout.revoke(
-                    hooks, hooks.places.toLogOut(event.getAuthentication(), Request.current()), true);
+            return event -> InferredLogout.afterEvent(hooks, event.getAuthentication());
         }
     }
 
@@ -58,6 +57,16 @@ public class RevokdAutoConfiguration {
         @ConditionalOnClass(Authentication.class)
         LastFilter revokdLastFilter(Hooks hooks) {
             return new LastFilter(hooks);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(name = "org.springframework.web.servlet.HandlerExceptionResolver")
+    @ConditionalOnWebApplication(type = Type.SERVLET)
+    static class Mvc {
+        @Bean
+        HiddenValueResolver revokdHiddenValueResolver() {
+            return new HiddenValueResolver();
         }
     }
 

@@ -2,6 +2,7 @@ package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
+import io.github.revokd.spring.fallback.HidingRequest;
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
@@ -24,8 +25,9 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
 
     /**
      * Reports whether a verified token is active, for an authentication filter of the application's own. If not, let
-     * the request go on without a user, so that public routes such as the sign-in page still work. If the verdict was
-     * unknown and the application then answers 401 or 403, the status becomes 503: an outage logs nobody out.
+     * the request go on without a user, so that public routes such as the sign-in page still work. They do not see a
+     * revoked token. If the verdict was unknown and the application then answers 401 or 403, the status becomes 503:
+     * an outage logs nobody out.
      *
      * @throws RevokdException.Unknown only in a request that has not passed this filter
      */
@@ -35,7 +37,11 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
         return request.accepts(verified, verified.check(revokd, request), Request.OF_THREAD.get() != null);
     }
 
-    static Request read(HttpServletRequest request) {
+    static Request current(HttpServletRequest request) {
+        return Objects.requireNonNullElseGet(Request.OF_THREAD.get(), () -> read(request));
+    }
+
+    private static Request read(HttpServletRequest request) {
         return new Request(request.getMethod() + " " + request.getRequestURI(),
                 Collections.list(request.getHeaders(Revokd.AFTER)),
                 () -> Stream.concat(Stream.of(Map.entry(Request.QUERY, Objects.toString(request.getQueryString(), ""))),
@@ -65,7 +71,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
         RefusingResponse refusing = new RefusingResponse(response, shared, () -> Cors.add(context, request, response));
         Request.OF_THREAD.set(shared);
         try {
-            chain.doFilter(request, refusing);
+            chain.doFilter(new HidingRequest(request, shared.hidden), refusing);
         } catch (ServletException | RuntimeException error) {
             Refusal refusal = response.isCommitted() ? null : Refusal.of(error);
             if (refusal == null) {

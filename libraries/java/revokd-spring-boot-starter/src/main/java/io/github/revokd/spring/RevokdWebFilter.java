@@ -8,6 +8,7 @@ import org.springframework.core.Ordered;
 import org.springframework.http.MediaType;
 import org.springframework.http.server.reactive.ServerHttpRequest;
 import org.springframework.http.server.reactive.ServerHttpResponse;
+import org.springframework.web.server.MissingRequestValueException;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
 import org.springframework.web.server.WebFilterChain;
@@ -29,18 +30,24 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
-        ServerHttpRequest http = exchange.getRequest();
-        // The method get has another signature in Spring 6 than in Spring 7.
-        Request request = new Request(http.getMethod() + " " + http.getPath(),
-                http.getHeaders().getValuesAsList(Revokd.AFTER), () -> sent(http));
+        Request request = read(exchange);
         ServerHttpResponse response = exchange.getResponse();
         response.beforeCommit(() -> Mono.fromRunnable(() -> {
             if (response.getStatusCode() != null && request.wronglyDenied(response.getStatusCode().value())) {
                 setStatus(response, Refusal.of(request.rejected));
             }
         }));
-        return chain.filter(exchange).onErrorResume(error -> answer(response, error))
+        return chain.filter(exchange).onErrorMap(MissingRequestValueException.class,
+                        missing -> request.hides(missing.getName()) ? request.revoked : missing)
+                .onErrorResume(error -> answer(response, error))
                 .contextWrite(context -> context.put(Request.class, request));
+    }
+
+    static Request read(ServerWebExchange exchange) {
+        ServerHttpRequest http = exchange.getRequest();
+        // The method get has another signature in Spring 6 than in Spring 7.
+        return new Request(http.getMethod() + " " + http.getPath(),
+                http.getHeaders().getValuesAsList(Revokd.AFTER), () -> sent(http));
     }
 
     private static Stream<Map.Entry<String, String>> sent(ServerHttpRequest http) {

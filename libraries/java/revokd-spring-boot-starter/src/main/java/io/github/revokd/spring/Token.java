@@ -59,6 +59,7 @@ record Token(String value, Map<String, Object> claims, String keyId) {
             verdict.allow();
         } catch (RevokdException rejected) {
             request.rejected = rejected;
+            request.hideIfRevoked(this, rejected);
             throw rejected instanceof RevokdException.Unknown ? rejected : denial.apply(rejected);
         }
         request.allowed = this;

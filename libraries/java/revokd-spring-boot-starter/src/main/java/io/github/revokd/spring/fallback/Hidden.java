@@ -4,10 +4,10 @@ import java.util.List;
 import java.util.Objects;
 import java.util.stream.Stream;
 
-/** The revoked tokens that a {@link Search} has found. A public route that could read them might renew them. */
+/** The revoked tokens of a request. A public route that could read them might renew them. */
 public record Hidden(List<String> tokens) {
-    boolean shows(String text) {
-        return text == null
+    public boolean shows(String text) {
+        return text == null || tokens.isEmpty()
                 || tokens.stream().noneMatch(token -> text.contains(token) || Search.unescape(text).contains(token));
     }
 

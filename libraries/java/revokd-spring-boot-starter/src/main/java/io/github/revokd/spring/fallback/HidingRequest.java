@@ -32,7 +32,7 @@ public final class HidingRequest extends HttpServletRequestWrapper {
 
     @Override
     public Enumeration<String> getHeaderNames() {
-        return Collections.enumeration(
+        return hidden.tokens().isEmpty() ? super.getHeaderNames() : Collections.enumeration(
                 Collections.list(super.getHeaderNames()).stream().filter(name -> !shown(name).isEmpty()).toList());
     }
 
@@ -55,7 +55,7 @@ public final class HidingRequest extends HttpServletRequestWrapper {
 
     @Override
     public String[] getParameterValues(String name) {
-        return getParameterMap().get(name);
+        return hidden.tokens().isEmpty() ? super.getParameterValues(name) : getParameterMap().get(name);
     }
 
     @Override

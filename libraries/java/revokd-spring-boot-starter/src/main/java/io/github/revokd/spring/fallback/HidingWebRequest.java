@@ -8,15 +8,21 @@ import org.springframework.http.server.reactive.ServerHttpRequest;
 import org.springframework.http.server.reactive.ServerHttpRequestDecorator;
 import org.springframework.util.LinkedMultiValueMap;
 import org.springframework.util.MultiValueMap;
+import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.util.UriComponentsBuilder;
 
 /** Is {@link HidingRequest} for WebFlux. */
 public final class HidingWebRequest extends ServerHttpRequestDecorator {
     private final Hidden hidden;
 
-    public HidingWebRequest(ServerHttpRequest http, Hidden hidden) {
+    private HidingWebRequest(ServerHttpRequest http, Hidden hidden) {
         super(http);
         this.hidden = hidden;
+    }
+
+    public static ServerWebExchange hide(ServerWebExchange exchange, Hidden hidden) {
+        return hidden.tokens().isEmpty() ? exchange
+                : exchange.mutate().request(new HidingWebRequest(exchange.getRequest(), hidden)).build();
     }
 
     @Override

@@ -8,8 +8,8 @@ import org.springframework.security.web.server.authentication.logout.ServerLogou
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
-/** Is {@link Logout} for WebFlux, where the user is authenticated first. */
-record WebLogout(Hooks hooks, ServerLogoutHandler handlers) implements ServerLogoutHandler, Checked {
+/** Is {@link InferredLogout} for WebFlux, where the user is authenticated first. */
+record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements ServerLogoutHandler, Checked {
     @Override
     public Mono<Void> logout(WebFilterExchange exchange, Authentication user) {
         return Monos.inRequest(request -> {
@@ -18,12 +18,15 @@ record WebLogout(Hooks hooks, ServerLogoutHandler handlers) implements ServerLog
             if (tokens.isEmpty() && request.rejected instanceof RevokdException.Unknown unknown) {
                 return Mono.error(unknown);
             }
-            Doubt.LOGOUT.warnIf(tokens.isEmpty() && request.rejected == null && !Logins.sent(request).isEmpty());
-            Revocations revocations = new Revocations(tokens, true);
-            return handlers.logout(exchange, user).thenMany(Flux.fromIterable(tokens))
-                    .concatMap(token -> Monos.of(hooks.revokd().logoutAsync(token.value())).onErrorResume(
-                            RevokdException.Refused.class, why -> Mono.fromRunnable(() -> revocations.refused(why))))
-                    .then();
+            return handlers.logout(exchange, user).then(Mono.defer(() -> request.statedLogout ? Mono.empty()
+                    : revoke(tokens, true).then(revoke(InferredTokens.beside(tokens, request), false))));
         });
+    }
+
+    private Mono<Void> revoke(List<Token> tokens, boolean required) {
+        Revocations revocations = new Revocations(tokens, required);
+        return Flux.fromIterable(tokens).concatMap(token -> Monos.of(hooks.revokd().logoutAsync(token.value()))
+                .onErrorResume(RevokdException.Refused.class, why -> Mono.fromRunnable(() -> revocations.refused(why))))
+                .then();
     }
 }

@@ -10,24 +10,39 @@ import org.springframework.security.core.AuthenticationException;
 import org.springframework.security.oauth2.server.resource.web.BearerTokenResolver;
 import org.springframework.security.web.authentication.AuthenticationConverter;
 import org.springframework.security.web.authentication.AuthenticationFilter;
+import org.springframework.security.web.authentication.logout.CompositeLogoutHandler;
 import org.springframework.security.web.authentication.logout.LogoutFilter;
 import org.springframework.security.web.authentication.logout.LogoutHandler;
 
 /**
- * Makes Spring Security's logout revoke the request's token. Its filter runs before those that authenticate, so the
- * token is read as they would read it, and the node verifies it.
+ * Makes Spring Security's logout revoke the request's tokens, unless it has a {@link RevokdLogoutHandler}. Its filter
+ * runs before those that authenticate, so the login is read as they would read it, and the node verifies it.
  */
-record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> later) implements LogoutHandler {
+record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> later) implements LogoutHandler {
     private static final String BEARER = "BearerTokenAuthenticationFilter";
 
     static void install(Hooks hooks, List<?> filters) {
         filters.stream().filter(LogoutFilter.class::isInstance).forEach(filter -> Internals.replace(filter, "handler",
-                (kind, handlers) -> new Logout(hooks, (LogoutHandler) handlers, filters,
-                        filters.subList(filters.indexOf(filter), filters.size()))));
+                (kind, handlers) -> isStated(handlers) ? handlers : new InferredLogout(hooks, (LogoutHandler) handlers,
+                        filters, filters.subList(filters.indexOf(filter), filters.size()))));
+    }
+
+    private static boolean isStated(Object handler) {
+        return handler instanceof RevokdLogoutHandler || handler instanceof CompositeLogoutHandler
+                && ((List<?>) Internals.get(handler, "logoutHandlers")).stream().anyMatch(InferredLogout::isStated);
+    }
+
+    static void afterEvent(Hooks hooks, Authentication user) {
+        Request request = Request.current();
+        List<Token> login = request.statedLogout ? List.of() : hooks.places.toLogOut(user, request);
+        if (!login.isEmpty()) {
+            revoke(hooks, login, true);
+            revoke(hooks, InferredTokens.beside(login, request), false);
+        }
     }
 
     /** The filter and its event may both lead here. */
-    static void revoke(Hooks hooks, List<Token> found, boolean required) {
+    private static void revoke(Hooks hooks, List<Token> found, boolean required) {
         Request request = Request.current();
         List<Token> tokens = found.stream()
                 .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
@@ -39,7 +54,7 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> late
                 revocations.refused(refusal);
             }
         }
-        request.loggedOut = found;
+        request.loggedOut.addAll(found);
     }
 
     @Override
@@ -49,15 +64,27 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> late
                 .filter(Objects::nonNull).distinct().toList();
         boolean required = user == null || !tokens.isEmpty(); // Otherwise an HTTP session ends.
         List<Token> sent = Logins.sent(request);
+        boolean own = false;
         if (tokens.isEmpty() && filters.stream().noneMatch(filter -> Internals.kinds(filter).contains(BEARER))) {
+            own = filters.stream().anyMatch(OwnFilter.class::isInstance);
             tokens = hooks.places.toLogOut(user, request);
             tokens = tokens.isEmpty() && !sent.isEmpty() ? ofOwnFilters(http, response, sent) : tokens;
         }
-        Doubt.LOGOUT.warnIf(tokens.isEmpty() && !sent.isEmpty());
         Doubt.EMPTY_LOGOUT.warnIf(tokens.isEmpty() && sent.isEmpty() && user == null);
 
         handlers.logout(http, response, user); // first, because those of the application may verify the token
-        revoke(hooks, tokens, required);
+        if (request.statedLogout) { // One of them has called a RevokdLogoutHandler.
+            return;
+        }
+
+        List<Token> others = InferredTokens.beside(tokens, request, own, response.getHeaders("Set-Cookie"));
+        try {
+            revoke(hooks, tokens, required);
+        } catch (RevokdException.Refused refusal) { // An access token of a former key must not save the refresh token.
+            revoke(hooks, others, false);
+            throw refusal;
+        }
+        revoke(hooks, others, false);
     }
 
     /** Returns the login among the JWTs that were sent. Another may be a gateway's, which all users share. */
@@ -70,8 +97,10 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> late
 
         // Earlier requests do not tell, as in the first one after a start. So the filters are asked.
         RecordingRequest recording = new RecordingRequest(http);
+        List<String> hidden = List.copyOf(request.hidden.tokens());
         Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
                 .map(own -> own.ask(recording, response)).filter(Logins::isUser).findFirst().orElse(null);
+        request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
         Token named = Logins.named(user, request);
         List<Token> tokens = named == null ? List.copyOf(request.named) : List.of(named);
         if (!tokens.isEmpty()) {

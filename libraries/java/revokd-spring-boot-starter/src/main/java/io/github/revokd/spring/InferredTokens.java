@@ -1,0 +1,59 @@
+package io.github.revokd.spring;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.github.revokd.spring.fallback.Search;
+import java.util.Base64;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.List;
+import java.util.Objects;
+import org.springframework.boot.json.JsonParserFactory;
+
+/** What an inferred logout revokes beside the login, such as a refresh token. */
+final class InferredTokens {
+    private InferredTokens() { }
+
+    /** For an authenticated request. Without accepts, the login has all tokens that the search has found. */
+    static List<Token> beside(List<Token> login, Request request) {
+        return beside(login, request, request.ownLogin && request.accepted != null, List.of());
+    }
+
+    /**
+     * Returns nothing unless the login may be that of an own filter, and warns of a JWT that stays valid. The login
+     * may be empty. setCookies has the response's headers Set-Cookie.
+     */
+    static List<Token> beside(List<Token> login, Request request, boolean ownFilter, Collection<String> setCookies) {
+        List<Token> others = ownFilter ? ofUser(login, request, setCookies) : List.of();
+        Doubt.LOGOUT.warnIf(Logins.sent(request).stream().anyMatch(
+                token -> !login.contains(token) && !others.contains(token) && request.hidden.shows(token.value())));
+        return others;
+    }
+
+    /** Leaves out what may be somebody else's: a gateway's token, which all users share, or a second account's. */
+    private static List<Token> ofUser(List<Token> login, Request request, Collection<String> setCookies) {
+        List<Token> inHeader = Logins.inHeader(request);
+        if (!Collections.disjoint(login, inHeader)) { // See Logins.preferHeader.
+            return List.of();
+        }
+
+        List<String> users = login.stream().map(InferredTokens::subject).filter(Objects::nonNull).toList();
+        List<String> cleared = setCookies.stream().map(line -> Request.COOKIE + " " + line.split("=")[0]).toList();
+        return request.places().flatMap(place -> Logins.signed(Search.in(place)).stream().filter(token -> {
+            String user = subject(token);
+            boolean noHeader = place.getKey().contains(" ");
+            return user == null || users.isEmpty() ? noHeader
+                    : users.contains(user) || cleared.contains(place.getKey());
+        })).filter(token -> !login.contains(token) && !inHeader.contains(token)).distinct().toList();
+    }
+
+    /** Returns the claim sub, or null. The node verifies the token. */
+    private static String subject(Token token) {
+        try {
+            String payload = new String(Base64.getUrlDecoder().decode(token.value().split("\\.", -1)[1]), UTF_8);
+            return Objects.toString(JsonParserFactory.getJsonParser().parseMap(payload).get("sub"), null);
+        } catch (IllegalArgumentException | IndexOutOfBoundsException unreadable) {
+            return null;
+        }
+    }
+}

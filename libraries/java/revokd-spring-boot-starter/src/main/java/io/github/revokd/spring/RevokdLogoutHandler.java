@@ -1,0 +1,37 @@
+package io.github.revokd.spring;
+
+import io.github.revokd.Revokd;
+import io.github.revokd.RevokdException;
+import io.github.revokd.Write;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import org.springframework.security.core.Authentication;
+import org.springframework.security.web.authentication.logout.LogoutHandler;
+
+/**
+ * Logs out the JWTs in the cookies and headers that it names, with their sessions. The starter then revokes no other
+ * token of that request. A token may be missing, expired, spent or revoked, and the user may be null. It throws a
+ * RevokdException in an outage, and if the node cannot verify a token.
+ */
+public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler> implements LogoutHandler {
+    private final Revokd revokd;
+
+    public RevokdLogoutHandler(Revokd revokd) {
+        this.revokd = revokd;
+    }
+
+    @Override
+    public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
+        RevokdException.Refused refused = null;
+        for (Write write : begin(RevokdFilter.current(http))) {
+            try {
+                revokd.write(write);
+            } catch (RevokdException.Refused refusal) { // A stale cookie must not save the others.
+                refused = refusal;
+            }
+        }
+        if (refused != null) {
+            throw refused;
+        }
+    }
+}

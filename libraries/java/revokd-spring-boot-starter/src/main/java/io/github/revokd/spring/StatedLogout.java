@@ -1,0 +1,63 @@
+package io.github.revokd.spring;
+
+import io.github.revokd.Write;
+import io.github.revokd.spring.fallback.Search;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Locale;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import org.springframework.util.Assert;
+
+/** The cookies and headers that a logout handler of type H names. Each method may be called more than once. */
+abstract class StatedLogout<H> {
+    private final Set<String> accessPlaces = ConcurrentHashMap.newKeySet();
+    private final Set<String> refreshPlaces = ConcurrentHashMap.newKeySet();
+
+    /** Names a cookie with the access token. */
+    public H cookie(String name) {
+        return add(accessPlaces, Request.COOKIE + " " + name);
+    }
+
+    /** Names a header with the access token, which may follow a scheme such as Bearer. */
+    public H header(String name) {
+        return add(accessPlaces, name.toLowerCase(Locale.ROOT));
+    }
+
+    /** Names a cookie with the refresh token. */
+    public H refreshCookie(String name) {
+        return add(refreshPlaces, Request.COOKIE + " " + name);
+    }
+
+    /** Names a header with the refresh token. */
+    public H refreshHeader(String name) {
+        return add(refreshPlaces, name.toLowerCase(Locale.ROOT));
+    }
+
+    /** Turns the inference off for a request, and returns its logouts. A browser may send two cookies of one name. */
+    List<Write> begin(Request request) {
+        Assert.state(!accessPlaces.isEmpty() || !refreshPlaces.isEmpty(), "the logout names no cookie and no header");
+        request.statedLogout = true;
+        List<String> access = tokens(request, accessPlaces);
+        List<String> refresh = tokens(request, refreshPlaces);
+        Doubt.EMPTY_LOGOUT.warnIf(access.isEmpty() && refresh.isEmpty());
+
+        List<Write> writes = new ArrayList<>();
+        for (int i = 0; i < Math.max(access.size(), refresh.size()); i++) {
+            String refreshToken = i < refresh.size() ? refresh.get(i) : null;
+            writes.add(Write.logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
+        }
+        return writes;
+    }
+
+    private static List<String> tokens(Request request, Set<String> places) {
+        return request.places().filter(place -> places.contains(place.getKey())).flatMap(Search::in)
+                .filter(word -> Token.parse(word) != null).distinct().toList();
+    }
+
+    @SuppressWarnings("unchecked") // H is the subclass.
+    private H add(Set<String> places, String place) {
+        places.add(place);
+        return (H) this;
+    }
+}

@@ -1,0 +1,52 @@
+package logouts;
+
+import java.io.PrintStream;
+import java.util.ArrayList;
+import java.util.List;
+import org.springframework.boot.WebApplicationType;
+import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.context.ApplicationContextInitializer;
+import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.util.ClassUtils;
+
+/** Serves the applications that libraries/logouts compares under several releases. Each is a filter chain. */
+public final class Main {
+    private Main() { }
+
+    public static void main(String[] arguments) {
+        PrintStream out = System.out;
+        System.setOut(System.err);
+
+        List<String> servlet = new ArrayList<>(List.of("unnamed", "credentials", "accepts", "server"));
+        List<String> webFlux = new ArrayList<>(List.of("unnamed", "credentials", "converter", "repository", "server"));
+        if (ClassUtils.hasAtLeastOneMethodWithName(io.github.revokd.spring.RevokdWebFilter.class, "accepts")) {
+            webFlux.add("accepts");
+        }
+        if (ClassUtils.isPresent("io.github.revokd.spring.RevokdLogoutHandler", null)) {
+            servlet.add("stated");
+            webFlux.add("stated");
+        }
+
+        List<String> listed = new ArrayList<>();
+        String first = start(OnServlets.class, WebApplicationType.SERVLET, app -> OnServlets.register(app, servlet));
+        servlet.forEach(way -> listed.add(describe("servlet", first, way, "logout logout-request")));
+        String second = start(OnWebFlux.class, WebApplicationType.REACTIVE, app -> OnWebFlux.register(app, webFlux));
+        webFlux.forEach(way -> listed.add(describe("webflux", second, way, "logout")));
+        out.println(listed);
+    }
+
+    private static String start(Class<?> app, WebApplicationType type,
+            ApplicationContextInitializer<GenericApplicationContext> chains) {
+        return new SpringApplicationBuilder(app).web(type).initializers(chains)
+                .run("--server.address=127.0.0.1", "--server.port=0", "--logging.level.root=error",
+                        "--revokd.max-lag=0", "--revokd.settle=0", "--revokd.timeout=60")
+                .getEnvironment().getProperty("local.server.port");
+    }
+
+    private static String describe(String stack, String port, String way, String logouts) {
+        String routes = way.equals("stated") ? logouts : logouts + " renew public extend extend-required";
+        return """
+                {"name":"%s-%s","url":"http://127.0.0.1:%s/%2$s","gateway":true,"routes":["%s"]}"""
+                .formatted(stack, way, port, routes.replace(" ", "\",\""));
+    }
+}

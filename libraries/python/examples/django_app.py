@@ -35,7 +35,7 @@ django.setup()
 from django.contrib.auth.models import User
 from django.core.management import call_command, execute_from_command_line
 from django.urls import path
-from rest_framework.decorators import api_view
+from rest_framework.decorators import api_view, authentication_classes, permission_classes
 from rest_framework.response import Response
 from rest_framework_simplejwt import views
 
@@ -50,9 +50,11 @@ def me(request):
 
 
 @api_view(["POST"])
+@authentication_classes([])  # an expired access token must not prevent the logout
+@permission_classes([])
 def logout(request):
-    receipt = simplejwt.logout(request)
-    return Response({}, headers={"Revokd-After": receipt.after})
+    receipt = simplejwt.end_session(request, request.data.get("refresh"))
+    return Response({}, headers={"Revokd-After": receipt.after}) if receipt else Response({}, status=401)
 
 
 @api_view(["POST"])

@@ -63,6 +63,9 @@ class JWTManager(flask_jwt_extended.JWTManager):
     def token(self) -> str:
         """The text of the token that jwt_required has accepted for this request."""
         text: str | None = g.get("_revokd_token")
+        claims, unchecked = g.get("_revokd_sent", (None, None))
+        if text is None and claims is g.get("_jwt_extended_jwt"):  # The route has skip_revocation_check.
+            text = unchecked
         if text is None:
             raise RuntimeError("the request has no accepted token: use jwt_required")
         return text
@@ -155,7 +158,10 @@ class JWTManager(flask_jwt_extended.JWTManager):
             if once:
                 self._verified.put(encoded_token, claims, context)
         g._revokd_decoded = (claims, encoded_token)
-        if not _called_by_framework():
+        caller = _caller()
+        if caller is _OWN_CALLERS[0]:
+            g._revokd_sent = g._revokd_decoded
+        elif caller not in _OWN_CALLERS:
             self._allow_decoded(claims, encoded_token, allow_expired)
         return claims
 
@@ -194,12 +200,12 @@ class JWTManager(flask_jwt_extended.JWTManager):
                 self.revokd.allow_claims(claims, key_id=header.get("kid"), after=after)
 
 
-def _called_by_framework() -> bool:
-    """Reports whether decode_token runs for one of _OWN_CALLERS. They pass the same arguments as an application."""
+def _caller() -> object:
+    """Returns the code that has called decode_token. _OWN_CALLERS pass the same arguments as an application."""
     frame = inspect.currentframe()
     while frame and frame.f_code is not _DECODE_TOKEN:
         frame = frame.f_back
-    return bool(frame and frame.f_back and frame.f_back.f_code in _OWN_CALLERS)
+    return frame and frame.f_back and frame.f_back.f_code
 
 
 def _warn_if_replaced() -> None:

@@ -22,14 +22,16 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
 from django.http import HttpRequest, JsonResponse
-from rest_framework.exceptions import APIException
+from rest_framework.exceptions import APIException, AuthenticationFailed
+from rest_framework.request import Request
+from rest_framework.settings import api_settings as rest_settings
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
 from . import _blocks
 from ._client import Revokd, Token
 from ._renewal import Next
-from ._results import Denied, Receipt, RevokdError, log
+from ._results import Denied, Receipt, Refused, RevokdError, log
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
 from .django import _request, _rotations
@@ -46,6 +48,7 @@ __all__ = [
     "UntypedToken",
     "block_user",
     "client",
+    "end_session",
     "logout",
     "logout_everywhere",
     "logout_other_devices",
@@ -54,10 +57,6 @@ __all__ = [
 ]
 
 _OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change")
-_ROTATE_ADVICE = (
-    "blacklisting has ended the session, so the next tokens would be revoked too: "
-    "to rotate a refresh token in your own code, parse it with revokd.simplejwt.RenewedToken"
-)
 
 
 @functools.cache
@@ -68,6 +67,29 @@ def client() -> Revokd:
     if apps.apps_ready and not apps.is_installed("revokd.django"):
         log.warning('dj-rest-auth and the classes of SimpleJWT bypass revokd: add "revokd.django" to INSTALLED_APPS')
     return made
+
+
+def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | None = None) -> Receipt | None:
+    """Logs out the request's access token and this refresh token, with their sessions.
+
+    Either may be missing, invalid, expired, spent or revoked, so the view needs no login. It returns None if there is
+    no token to log out. In the rest of the request, blacklisting revokes nothing.
+    """
+    _request.current().stated = True
+    access = _access_token(request)
+    refresh = refresh_token if isinstance(refresh_token, str | bytes) else str(refresh_token or "")
+    if refresh:
+        valid = _parse_unchecked(refresh)
+        try:
+            receipt = client().logout(access or refresh, refresh, reason=reason)
+        except Refused as error:
+            if valid or error.status != 400:  # The node may lack the key of a token that SimpleJWT accepts.
+                raise
+        else:
+            if valid and _rotations.ENABLED:
+                _rotations.blacklist(valid, token_text(refresh), 0)
+            return receipt
+    return client().logout(access, reason=reason) if access else None
 
 
 def logout(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
@@ -105,6 +127,27 @@ def _token_of(request: Any) -> Token:
     if not isinstance(token, tokens.Token):
         raise TypeError("no JWT has authenticated the request: use JWTAuthentication, or logout_user")
     return _text(token)
+
+
+def _access_token(request: Any) -> Token | None:
+    """A view without authentication classes has not read the token, so those of the settings do."""
+    if isinstance(getattr(request, "auth", None), tokens.Token):
+        return _text(request.auth)
+    request = request if isinstance(request, Request) else Request(request)
+    for authentication in rest_settings.DEFAULT_AUTHENTICATION_CLASSES:
+        with contextlib.suppress(AuthenticationFailed):
+            _, token = authentication().authenticate(request) or (None, None)
+            if isinstance(token, tokens.Token):
+                return _text(token)
+    return None
+
+
+def _parse_unchecked(text: Token) -> Any:
+    """Verifies a token, and asks neither the blacklist nor revokd. Returns None for an invalid one."""
+    try:
+        return _request.deferring(text, tokens.UntypedToken, text)
+    except TokenError:
+        return None
 
 
 def _text(token: tokens.Token) -> Token:
@@ -235,6 +278,8 @@ def _begin_session(token: tokens.Token) -> None:
 
 def _end_session(token: tokens.Token) -> None:
     """The whole session ends, because rotation may have given a refresh token a twin or a successor."""
+    if _request.current().stated:
+        return
     if "sid" in token.payload:
         client().revoke_session(_text(token))
         _request.current().ended.add(token["sid"])
@@ -245,6 +290,23 @@ def _end_session(token: tokens.Token) -> None:
             _end_successors(token)
     finally:
         client().revoke(_text(token))
+
+
+def _end_unless_revoked(token: tokens.Token) -> None:
+    """A blacklisted token may only be spent, and a thief may have its successor."""
+    with _api_errors():
+        _check(_text(token))  # A repeated logout writes nothing.
+        _end_session(token)
+
+
+def _rotation_error() -> Any:
+    """Logs the advice too, because many views turn every exception into 401."""
+    advice = (
+        "blacklisting has ended the session, so the next tokens would be revoked too: "
+        "to rotate a refresh token in your own code, parse it with revokd.simplejwt.RenewedToken"
+    )
+    log.error("a renewal has logged its user out: %s", advice)
+    return ImproperlyConfigured(advice)
 
 
 def _end_successors(token: tokens.Token) -> None:
@@ -317,10 +379,8 @@ class _LogoutToken(RefreshToken):
     def check_blacklist(self) -> None:
         try:
             super().check_blacklist()
-        except TokenError:  # It may be spent, and a thief may have its successor.
-            with _api_errors():
-                _check(_text(self))  # A repeated logout writes nothing.
-                _end_session(self)
+        except TokenError:
+            _end_unless_revoked(self)
             raise
 
 
@@ -364,12 +424,12 @@ class Middleware:
     def __call__(self, request: HttpRequest) -> Any:
         if self._async:
             return self._call_async(request)
-        with _request.scope(request.META.get("HTTP_REVOKD_AFTER")) as state:
+        with _request.scope(request) as state:
             response = self._next(request)
         return _finish(state, response)
 
     async def _call_async(self, request: HttpRequest) -> Any:
-        with _request.scope(request.META.get("HTTP_REVOKD_AFTER")) as state:
+        with _request.scope(request) as state:
             response = await self._next(request)
         return await sync_to_async(_finish)(state, response) if state.issued or state.afterwards else response
 
@@ -383,7 +443,7 @@ def _finish(state: _request.State, response: Any) -> Any:
     """Runs after the view, which alone decides what becomes of the tokens that it has made."""
     for token in state.issued:
         if token.get("sid") in state.ended and _contains(response, token):
-            raise ImproperlyConfigured(_ROTATE_ADVICE)
+            raise _rotation_error()
         if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
             _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
     for step in state.afterwards.values():

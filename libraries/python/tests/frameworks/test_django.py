@@ -31,7 +31,7 @@ def test_with_a_real_node(node):
 
 
 def test_with_a_real_node_and_token_blacklist(node):
-    run_suite("verifiers", "blacklist", REVOKD_URL=node.url, BLACKLIST="1")
+    run_suite("verifiers", "blacklist", "logouts", REVOKD_URL=node.url, BLACKLIST="1")
 
 
 @pytest.mark.parametrize("flags", [[], ["--parallel", "2"]], ids=["serial", "parallel"])

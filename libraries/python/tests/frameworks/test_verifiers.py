@@ -126,6 +126,18 @@ def test_flask_logs_out_the_token_of_the_request_and_not_a_decoded_one(revokd):
     assert [revokd.check(token).kind for token in (own, other)] == ["revoked", "active"]
 
 
+def test_flask_logs_out_under_skip_revocation_check_and_may_repeat_that(revokd):
+    own, other = sign(), sign()
+
+    def log_out(_):
+        extended.verify_jwt_in_request(skip_revocation_check=True)
+        extended.decode_token(other)
+        flask.current_app.extensions["flask-jwt-extended"].logout()
+
+    assert [flask_route(revokd, log_out, own)() for _ in range(2)] == [200, 200]
+    assert [revokd.check(token).kind for token in (own, other)] == ["revoked", "active"]
+
+
 def test_flask_detects_a_reuse_behind_decode_token(revokd):
     def renew(token):
         extended.decode_token(token)

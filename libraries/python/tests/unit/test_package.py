@@ -23,13 +23,10 @@ def pins(name):
     return dict(line.split("==") for line in lines)
 
 
-def test_the_extras_declare_the_tested_versions():
-    oldest, newest = pins("oldest"), pins("newest")
+def test_the_extras_declare_the_oldest_tested_versions_and_downgrade_nothing():
+    oldest = pins("oldest")
     declared = [Requirement(line) for line in requires("revokd")]
     assert [one for one in declared if "extra" not in str(one.marker)] == [], "a plain installation needs nothing"
 
-    wanted = {}
-    for name in FRAMEWORKS:
-        major, minor, _ = newest[name].split(".")
-        wanted[name] = SpecifierSet(f">={oldest[name]},<{major}.{int(minor) + 1}")
+    wanted = {name: SpecifierSet(f">={oldest[name]}") for name in FRAMEWORKS}
     assert {one.name: one.specifier for one in declared if one.name != "revokd"} == wanted

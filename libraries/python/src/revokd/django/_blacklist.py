@@ -26,6 +26,7 @@ from ._wrap import wrap
 def install() -> None:
     signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy models
     wrap(QuerySet, "bulk_create", _bulk_create)  # It sends no signal.
+    wrap(QuerySet, "get_or_create", _get_or_create)
 
 
 def _before_save(instance: Any, raw: bool, using: str, **_: object) -> None:
@@ -40,8 +41,21 @@ def _bulk_create(original: Callable[..., Any], rows: Any, objs: Iterable[Any], *
     return original(rows, objs, *args, **kwargs)
 
 
+def _get_or_create(original: Callable[..., Any], rows: Any, /, *args: Any, **kwargs: Any) -> Any:
+    """A spent token has its row already, so a logout with that token saves none."""
+    row, created = original(rows, *args, **kwargs)
+    if isinstance(row, BlacklistedToken) and not created:
+        token = kwargs["token"] if isinstance(kwargs.get("token"), OutstandingToken) else row.token
+        if token.jti in _request.current().sent:
+            _revoke_rows([row], row._state.db)
+    return row, created
+
+
 def _revoke_rows(rows: list[Any], database: str) -> None:
     request = _request.current()
+    if request.stated:
+        return
+
     # On SQLite, a read inside the transaction of get_or_create makes concurrent logouts fail with "database is locked".
     loaded = [row.token for row in rows if BlacklistedToken.token.is_cached(row) and row.token.jti]
     keys = {row.token_id or row.token.pk for row in rows} - {token.pk for token in loaded}
@@ -69,7 +83,7 @@ def _revoke(row: Any, request: _request.State) -> None:
 
 def _replacement(token: tokens.Token, request: _request.State) -> Any:
     """Returns the caller's token that has replaced this one. A logout of the other devices blacklists such rows too."""
-    if simplejwt._jti(token) in map(simplejwt._jti, request.verified):
+    if simplejwt._jti(token) in [*map(simplejwt._jti, request.verified), *request.sent]:
         return None
     sid = token.get("sid") or derived_session(str(token.get("iss", "")), f"jti:{simplejwt._jti(token)}".encode())
     for own in request.verified:

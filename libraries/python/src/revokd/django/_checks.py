@@ -92,7 +92,7 @@ def _logouts(classes: set[type]) -> Iterator[Any]:
         if not hasattr(logout_view.logout, "revokd"):
             hint = 'Add "dj_rest_auth" to INSTALLED_APPS.'
         elif not all(_reaches_logout(getattr(view, name)) for name in ("post", "logout")):
-            hint = "Call super().logout(request), or revokd.simplejwt.logout(request)."
+            hint = "Call super().logout(request), or revokd.simplejwt.end_session(request, refresh)."
         else:
             continue
         yield checks.Warning("This logout does not revoke the access token.", hint, _name(view), "revokd.W003")
@@ -100,7 +100,9 @@ def _logouts(classes: set[type]) -> Iterator[Any]:
 
 def _reaches_logout(method: Any) -> bool:
     names = getattr(getattr(inspect.unwrap(method), "__code__", None), "co_names", ())
-    return hasattr(method, "revokd") or any(name.startswith("logout") or name == "post" for name in names)
+    return hasattr(method, "revokd") or any(
+        name.startswith("logout") or name in ("post", "end_session") for name in names
+    )
 
 
 def _sessions(authenticators: set[Any]) -> Iterator[Any]:

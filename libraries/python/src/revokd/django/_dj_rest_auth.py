@@ -13,6 +13,7 @@ from rest_framework_simplejwt.exceptions import InvalidToken, TokenError
 
 from .. import simplejwt
 from .._results import Revoked
+from . import _request
 from ._wrap import wrap
 
 
@@ -27,7 +28,7 @@ def _logout(original: Callable[..., Any], view: Any, request: Any) -> Any:
     try:
         response = original(view, request)  # first, because it answers 401 for a refresh token that is revoked
     finally:
-        revoked = _revoke(request)
+        revoked = _request.current().stated or _revoke(request)
     if revoked and response.status_code == 200:  # Its message may say that the token is still valid.
         response.data = {"detail": gettext("Successfully logged out.")}
     return response

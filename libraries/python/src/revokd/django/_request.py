@@ -1,15 +1,24 @@
 """What the hooks know about the current request. The middleware sets it."""
 
 import contextlib
+import functools
+import re
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
+import jwt
+from rest_framework_simplejwt.settings import api_settings
 
-@dataclass(slots=True)
+_MAX_SENT = 100  # tokens of a request that are read
+
+
+@dataclass
 class State:
+    http: Any = None  # Django's request, or that of REST framework once a view has made it
     after: str | None = None  # the header Revokd-After
+    stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
     new_users: set[Any] = field(default_factory=set)  # primary keys
@@ -17,6 +26,17 @@ class State:
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti
     verified: list[Any] = field(default_factory=list)  # the tokens that were accepted
     afterwards: dict[str, Callable[[], None]] = field(default_factory=dict)  # by sid, what runs after the view
+
+    @functools.cached_property
+    def sent(self) -> list[Any]:
+        """The jti of each token that the client has sent. A view may also have tokens from the database."""
+        # Only what the view has read of the body, which can be read only once.
+        parts = [getattr(self.http, name, None) for name in ("headers", "GET", "_post", "_full_data", "_body")]
+        found = []
+        for text in re.findall(r"eyJ[\w.-]+", repr(parts))[:_MAX_SENT]:
+            with contextlib.suppress(jwt.InvalidTokenError):
+                found.append(jwt.decode(text, options={"verify_signature": False}).get(api_settings.JTI_CLAIM))
+        return found
 
 
 _state: ContextVar[State] = ContextVar("revokd_request")
@@ -30,8 +50,8 @@ def current() -> State:
 
 
 @contextlib.contextmanager
-def scope(after: str | None) -> Iterator[State]:
-    earlier = _state.set(State(after))
+def scope(http: Any) -> Iterator[State]:
+    earlier = _state.set(State(http, http.META.get("HTTP_REVOKD_AFTER")))
     try:
         yield _state.get()
     finally:

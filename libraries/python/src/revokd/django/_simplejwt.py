@@ -6,14 +6,14 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from django.core.exceptions import ImproperlyConfigured
+from rest_framework.request import Request
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.backends import TokenBackend
-from rest_framework_simplejwt.exceptions import TokenBackendError
+from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
 from .. import simplejwt
 from .._results import Expired
-from . import _request, _rotations
+from . import _request, _rotations, _spent
 from ._wrap import wrap
 
 _Method = Callable[..., Any]
@@ -34,6 +34,7 @@ def install() -> None:
     if _rotations.ENABLED:
         wrap(tokens.BlacklistMixin, "verify", simplejwt._checking)
         wrap(tokens.BlacklistMixin, "check_blacklist", _check_blacklist)
+        wrap(Request, "__init__", _note_request)
     else:
         refresh.blacklist = lambda _: None
     wrap(refresh, "blacklist", _blacklist)
@@ -55,10 +56,22 @@ def _init(original: _Method, self: Any, token: Any = None, verify: bool = True) 
         simplejwt._checking(original, self, token, verify)
 
 
+def _note_request(original: _Method, self: Any, *args: Any, **kwargs: Any) -> None:
+    original(self, *args, **kwargs)
+    _request.current().http = self  # Only this one keeps a JSON body.
+
+
 def _check_blacklist(original: _Method, token: Any) -> None:
-    original(token)
-    if _request.deferred.get() is (token.token or token):
+    verifying = _request.deferred.get() is (token.token or token)
+    try:
+        original(token)
+    except TokenError:
+        if verifying and not isinstance(token, simplejwt.RenewedToken | simplejwt._LogoutToken):
+            _spent.rejected(token)
+        raise
+    if verifying:
         return
+
     # This method ignores expiry. Only an ordinary check tells whether an expired token is revoked.
     with simplejwt._api_errors(), contextlib.suppress(Expired):
         simplejwt._check(simplejwt._text(token), renewal=simplejwt._renews(token) and token.get("exp", 0) > time.time())
@@ -94,7 +107,7 @@ def _blacklist(original: _Method, token: Any) -> Any:
 def _set_jti(original: _Method, token: Any) -> None:
     """SimpleJWT calls it for each new token too."""
     if hasattr(token, "_revokd_ended") or token.get("sid") in _request.current().ended:
-        raise ImproperlyConfigured(simplejwt._ROTATE_ADVICE)
+        raise simplejwt._rotation_error()
     _request.current().spent.add(simplejwt._jti(token))
     original(token)
     _request.current().issued.append(token)

@@ -166,7 +166,9 @@ class DirectUse(WithUser):
     def test_a_rotation_by_blacklist_is_refused_with_advice(self):
         refresh = tokens.RefreshToken(str(tokens.RefreshToken.for_user(self.user)))
         refresh.blacklist()
-        self.assertRaisesRegex(ImproperlyConfigured, "RenewedToken", refresh.set_jti)
+        with self.assertLogs("revokd", "ERROR") as logged:  # The view may catch every exception.
+            self.assertRaisesRegex(ImproperlyConfigured, "RenewedToken", refresh.set_jti)
+        self.assertIn("RenewedToken", logged.output[0])
 
 
 def in_cookie(text):

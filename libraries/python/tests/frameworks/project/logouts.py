@@ -1,0 +1,91 @@
+"""Logout views. libraries/logouts has the table of tokens and routes."""
+
+import contextlib
+from unittest import mock
+
+from django.test import RequestFactory
+from rest_framework.decorators import api_view, authentication_classes
+from rest_framework.response import Response
+from rest_framework_simplejwt import state, tokens
+from rest_framework_simplejwt.exceptions import TokenError
+from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
+from suite import Browser, WithUser, active
+
+from revokd import Refused, Unavailable, simplejwt
+from revokd.testing import FakeNode
+
+
+def post(action, refresh, access=None):
+    """Returns what action returns in a public view that gets the refresh token in JSON."""
+
+    @api_view(["POST"])
+    @authentication_classes([])
+    def view(request):
+        return Response(action(request, request.data["refresh"]))
+
+    headers = {"Authorization": f"Bearer {access}"} if access else {}
+    request = RequestFactory().post("/", {"refresh": refresh}, "application/json", headers=headers)
+    return simplejwt.Middleware(view)(request).data
+
+
+class Stated(WithUser):
+    def test_an_invalid_refresh_token_does_not_save_the_access_token(self):
+        other = str(tokens.RefreshToken.for_user(self.user))
+        for junk in None, "", "undefined", [7], 7, "ä.ö.ü", "x" * 100_000, other.rpartition(".")[0] + ".AAAA":
+            access = tokens.AccessToken.for_user(self.user)
+            self.assertIsNone(post(simplejwt.end_session, junk))
+            self.assertIsNotNone(post(simplejwt.end_session, junk, access))
+            self.assertEqual(active(access, other), [False, True], junk)
+
+    def test_it_blacklists_the_row_and_may_be_repeated(self):
+        refresh = tokens.RefreshToken.for_user(self.user)
+        for _ in range(2):
+            self.assertIsNotNone(post(simplejwt.end_session, str(refresh), refresh.access_token))
+        self.assertEqual(BlacklistedToken.objects.get().token.jti, refresh["jti"])
+
+    def test_it_fails_in_an_outage_and_if_the_node_lacks_the_key(self):
+        refresh = tokens.RefreshToken.for_user(self.user)
+        with FakeNode() as node, node.outage():
+            self.assertRaises(Unavailable, post, simplejwt.end_session, str(refresh))
+
+        backend = type(state.token_backend)("HS256", "a key that only the application has")
+        with mock.patch.object(state, "token_backend", backend):
+            self.assertRaises(Refused, post, simplejwt.end_session, backend.encode(refresh.payload))
+        self.assertFalse(BlacklistedToken.objects.exists())
+
+    def test_it_turns_the_inference_off_for_its_request(self):
+        own, second, third = (tokens.RefreshToken.for_user(self.user) for _ in range(3))
+
+        def view(request, raw):
+            simplejwt.end_session(request, raw)
+            second.blacklist()
+            BlacklistedToken.objects.create(token=OutstandingToken.objects.get(jti=third["jti"]))
+
+        post(view, str(own))
+        self.assertEqual(active(own, second, third), [False, True, True])
+        post(lambda *_: second.blacklist(), None)
+        self.assertEqual(active(second), [False])
+
+
+class Spent(WithUser):
+    def test_only_a_logout_ends_the_session_of_a_spent_token(self):
+        def reads(_, raw):
+            tokens.RefreshToken(raw)
+
+        def renews(_, raw):
+            tokens.RefreshToken(raw)
+            token = simplejwt.RenewedToken(raw)
+            token.blacklist()
+            token.set_jti()
+
+        def logs_out(_, raw):
+            tokens.RefreshToken(raw).blacklist()
+
+        browser = Browser(self.user)
+        spent = browser.cookies["refresh"].value
+        self.assertEqual(browser.renew(), 200)
+        with contextlib.suppress(TokenError):
+            logs_out(None, spent)  # as a job that cleans up old rows does
+        for view, status in (reads, 200), (renews, 200), (logs_out, 401), (logs_out, 401):
+            self.assertRaisesRegex(TokenError, "blacklisted", post, view, spent)
+            self.assertEqual(browser.me(), status, view.__name__)

@@ -8,8 +8,12 @@ import { DAY, inRange, type Settings } from './settings.js';
 import { seat, type StandIn } from './stand-in.js';
 import { noteCheck, noteLogout, usage } from './usage.js';
 import { demand, messageOf, ReusedError, unknown, UnknownError, type Verdict } from './verdict.js';
+import { expiryOf } from './verified.js';
 import { common, idOf, keepOf, tokenOf } from './writes.js';
 import type { Id, Keep, LogoutOptions, Receipt, WhoOptions, WriteOptions } from './writes.js';
+
+/** How long an expired token stays revoked. It is a node's default token lifetime. */
+const EXPIRED_TTL_MS = 90 * DAY;
 
 export interface CheckOptions {
   /** The header Revokd-After of the request, or `after` of a receipt. The verdict then includes that write. */
@@ -40,6 +44,7 @@ export interface Status {
 export abstract class Client {
   protected readonly real: Core;
   private double: Core | undefined;
+  private expiryIgnored = false;
 
   protected constructor(
     transport: Transport,
@@ -124,7 +129,16 @@ export abstract class Client {
    * with WriteError if it misses tokens.
    */
   async logout<R extends string>(tokenOrRequest: string | object, options?: LogoutOptions<R>): Promise<Receipt> {
-    return this.logoutByToken('SESSION', tokenOrRequest, options);
+    let receipt = await this.logoutByToken('SESSION', tokenOrRequest, options);
+    if (!this.expiryIgnored) return receipt;
+
+    // A node stores nothing for an expired token without a session, but an adapter of this client would accept it.
+    for (const token of [acceptedToken(tokenOrRequest), options?.refreshToken]) {
+      if (!token || expiryOf(token) > Date.now() || (await this.check(token)).verdict === 'revoked') continue;
+      const added = await this.revoke(token, { reason: 'logout', expiresAt: new Date(Date.now() + EXPIRED_TTL_MS) });
+      receipt = { ...receipt, outcome: added.outcome, after: [receipt.after, added.after].filter(Boolean).join(',') };
+    }
+    return receipt;
   }
 
   /** Revokes all tokens of the token's user. */
@@ -259,6 +273,11 @@ export abstract class Client {
     this.settings.warn(kind, message);
   }
 
+  /** @internal An adapter has accepted a token that the node calls expired. */
+  noteExpiryIgnored(): void {
+    this.expiryIgnored = true;
+  }
+
   /** @internal Returns a cached verdict without a promise, which a synchronous verifier needs. */
   judgeToken(token: string, options: CheckOptions | undefined): Verdict | Promise<Verdict> {
     const { checker } = this.core;
@@ -285,6 +304,7 @@ export abstract class Client {
     const { checker, outage } = this.real;
     checker.used = now();
     let verdict = after ? undefined : checker.recall(checker.state.entries.get(question.text), checker.used);
+    if (!after) verdict ??= checker.recallInSilence(checker.state.entries.get(question.text));
     if (verdict) checker.hits++;
     else verdict = await (wait ? outage.check(() => this.ask(question, after)) : this.ask(question, after));
     const entry = checker.state.entries.get(question.text);

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
+import cors from '@fastify/cors';
 import fastifyJwt from '@fastify/jwt';
 import { revocationHandler } from '@modelcontextprotocol/sdk/server/auth/handlers/revoke.js';
 import { build } from 'esbuild';
@@ -97,6 +98,21 @@ test('verifiers', async (t) => {
     await socket.timeout(30_000).emitWithAck('ping');
     const [[reason]] = await Promise.all([once(socket, 'disconnect'), revoked(token)]);
     assert.equal(reason, 'io server disconnect');
+  });
+
+  await t.test('Fastify: a preflight reaches a later @fastify/cors, and no handler of the application', async () => {
+    for (const [options, want] of [[{}, 204], [{ preflightContinue: true }, 200], [undefined, 401]]) {
+      const app = await fastify().register(fastifyJwt, { secret: SECRET });
+      app.addHook('onRequest', forFastify.protect(revokd, { except: ['/login'] }));
+      if (options) await app.register(cors, options);
+      else app.options('*', async () => 'private');
+      app.post('/login', async () => '').post('/me', async () => 'private').all('/proxy/*', async () => 'private');
+
+      const headers = { origin: 'https://app.example', 'access-control-request-method': 'POST' };
+      const status = async (method, url) => (await app.inject({ method, url, headers })).statusCode;
+      assert.deepEqual([await status('OPTIONS', '/login'), await status('OPTIONS', '/me')], [want, want]);
+      assert.deepEqual([await status('OPTIONS', '/proxy/a'), await status('POST', '/me')], [401, 401]);
+    }
   });
 
   await t.test('Fastify: a minified bundle checks renamed verifiers, and nothing else', async (t) => {

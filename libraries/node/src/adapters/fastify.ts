@@ -35,7 +35,7 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
       visits.set(request, visit);
       current.enterWith(visit); // before the first await, or the handler would not inherit it
     }
-    if (!required || open.has(request.routeOptions.url)) return;
+    if (!required || open.has(request.routeOptions.url) || isForCors(request)) return;
 
     const jwt = request.server.jwt as Jwt | undefined;
     if (!jwt?.lookupToken) throw new TypeError('revokd: register @fastify/jwt. With a namespace, pass required: false');
@@ -53,4 +53,10 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
     Reflect.set(request, jwt.options.decoratorName, user);
     accept(request, token);
   };
+}
+
+/** A preflight has no token. Only the route of @fastify/cors is open to it: anybody can send OPTIONS to `app.all`. */
+function isForCors(request: Request): boolean {
+  const { method, url } = request.routeOptions;
+  return method === 'OPTIONS' && url?.endsWith('*') === true && 'corsPreflightEnabled' in request;
 }

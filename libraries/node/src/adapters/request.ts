@@ -44,6 +44,7 @@ export function unlessExpiryIgnored(revokd: Checks, verdict: Verdict, token: str
   const expiry = verdict.verdict === 'expired' ? expiryOf(token) : 0;
   if (!(expiry > 0 && expiry <= Date.now())) return verdict;
   warn(revokd, 'ignoreExpiration', 'a verifier ignores exp, and has accepted a token whose revocation may be evicted');
+  (revokd as Partial<Client>).noteExpiryIgnored?.();
   return ACTIVE;
 }
 

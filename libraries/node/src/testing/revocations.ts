@@ -58,7 +58,12 @@ export class Revocations {
 
   revoke(body: unknown, now: number): Written {
     const { table } = this;
-    const request = read('Revoke', body, ['token', 'scope', 'who', 'match', 'keeps']);
+    const request = read('Revoke', body, ['token', 'scope', 'who', 'match', 'keeps', 'expiresAt']);
+    if (request.expiresAt !== undefined) {
+      only('a Revoke with expiresAt', request, ['token', 'expiresAt', ...COMMON]);
+      const covered = table.deny(table.one(Token.ofText(request.token)), Date.parse(text(request.expiresAt)));
+      return { outcome: covered ? 'OUTCOME_COVERED' : 'OUTCOME_REVOKED' };
+    }
     const keeps = list(request.keeps ?? []);
     if (keeps.length > 8) throw new Refused('too_large', 'keeps: at most 8');
     const cutOff = (match: Match): Written => {

@@ -101,8 +101,8 @@ export class Table {
   /** With `login`, a cutoff after that time revokes the token too. */
   judge(token: Token, now: number, login = Infinity): Judgement {
     const { iat, exp } = token;
-    if (longExpired(token, now)) return { verdict: 'expired' };
     if (this.revokes(token, now, login)) return { verdict: 'revoked' };
+    if (longExpired(token, now)) return { verdict: 'expired' };
     if (iat !== undefined) return { verdict: now - iat > this.longestMs ? 'expired' : 'active' };
     if (exp !== undefined && exp - this.longestMs <= now + 60_000) return { verdict: 'active' };
     return { verdict: 'unknown', cause: 'lifetime', hint: 'add iat and exp to your tokens' };

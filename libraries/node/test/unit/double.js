@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { beforeEach, test } from 'node:test';
 import { Revokd, Rows } from 'revokd';
+import { protectJwtService } from 'revokd/passport';
 import { fakeRevokd } from 'revokd/testing';
 import { sign } from '../cluster.js';
 
@@ -70,4 +71,16 @@ test('rows are read again after a revocation and after a reset, which also reope
   await revokd.close();
   double.reset();
   assert.deepEqual([await rows.get('key'), await rows.get('key')], [3, 3]);
+});
+
+test('a logout ends an expired token that an adapter accepts, with or without a session', async () => {
+  const client = new Revokd(options);
+  const service = protectJwtService(client, { verifyAsync: async () => ({}) });
+  const exp = Math.floor(Date.now() / 1000) - 3600;
+  for (const sid of [undefined, 'laptop']) {
+    const token = sign({ sub: 'ann', jti: `of ${sid}`, sid, iat: exp - 60, exp });
+    await service.verifyAsync(token);
+    assert.equal((await client.logout(token)).outcome, 'revoked');
+    await assert.rejects(service.verifyAsync(token), { name: 'RevokedError' });
+  }
 });

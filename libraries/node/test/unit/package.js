@@ -33,9 +33,9 @@ test('the edge variant and its adapters import nothing from Node.js', () => {
 
 // As peerDependencies these versions would make npm refuse to install the package beside any other.
 test('testedWith names the versions of the frameworks that the checks install', () => {
-  const others = /^(@hono\/node-server|esbuild|oauth2-mock-server|react.*|reflect-metadata|rxjs|socket.io-client)$/;
+  const others = /^(@fastify\/cors|@hono.*|esbuild|oauth2-mock-server|react.*|reflect-metadata|rxjs|socket.io-client)$/;
   const installed = {};
-  for (const project of ['oldest', 'frameworks', 'nextjs']) {
+  for (const project of ['oldest', 'frameworks', 'latest', 'nextjs']) {
     const { packages } = require(`../packages/${project}/package-lock.json`);
     for (const alias of Object.keys(packages[''].dependencies).filter((name) => !others.test(name))) {
       const { name = alias, version } = packages[`node_modules/${alias}`];

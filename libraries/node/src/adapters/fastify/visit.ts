@@ -4,7 +4,7 @@ import { type Checks, demandInPublic, refusalOf, type WithHeaders } from '../req
 
 export interface Request extends WithHeaders {
   readonly server: { readonly jwt: { lookupToken(request: never): string } };
-  readonly routeOptions: { readonly url?: string | undefined };
+  readonly routeOptions: { readonly url?: string | undefined; readonly method?: unknown };
   jwtVerify(): Promise<unknown>;
 }
 

@@ -132,6 +132,7 @@ var imports = map[string]string{
 	// Tests of the libraries in other languages
 	"libraries/conformance": "internal/app/edge/edgetest internal/shared/clock/clocktest " +
 		"internal/testkit/agentproc internal/testkit/oracle node revocation",
+	"libraries/logouts": "internal/testkit/agentproc",
 	"internal/app/edge/edgetest": "internal/access internal/shared/clock internal/front/library internal/server " +
 		"internal/service node revocation ttlstore",
 }
@@ -159,6 +160,7 @@ var clockReaders = map[string]string{
 	"journal":                             "how long an fsync took, and when to try a full disk again; no record depends on it",
 	"cluster/replication/internal/simrun": "how long a simulation takes",
 	"libraries/conformance":               "deadlines, measurements, and the times of tokens for real nodes",
+	"libraries/logouts":                   "the times of tokens for a real node",
 	"internal/cli/":                       "turns the durations that a user types into instants, and shows progress",
 }
 
@@ -193,7 +195,7 @@ var libraries = []library{
 	{"github.com/dchest/siphash", "CC0-1.0", "SipHash-128, against which tests hold our own", ""},
 	{
 		"github.com/golang-jwt/jwt/v5", "MIT", "parses and verifies tokens",
-		"client/revokdjwt token internal/devissuer revokdtest",
+		"client/revokdjwt token internal/devissuer revokdtest libraries/logouts",
 	},
 	{"github.com/gomodule/redigo", "Apache-2.0", "reads a denylist in Redis, to take it over", "internal/cli/redisimport"},
 	{

@@ -1,0 +1,127 @@
+package main
+
+import (
+	_ "embed"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+//go:embed permitted.txt
+var permittedText string
+
+// permit is a line of permitted.txt.
+type permit struct {
+	application, finding *regexp.Regexp
+	used                 bool
+}
+
+// judge collects the findings that no permit covers.
+type judge struct {
+	permits             []*permit
+	applications        []string
+	findings            []string
+	requests, permitted int
+}
+
+func newJudge() *judge {
+	j := &judge{}
+	for line := range strings.SplitSeq(permittedText, "\n") {
+		if name, _, ok := strings.Cut(line, " "); ok && !strings.HasPrefix(name, "#") {
+			j.permits = append(j.permits, &permit{
+				application: regexp.MustCompile("^" + name + "$"), finding: regexp.MustCompile("^" + line + "$"),
+			})
+		}
+	}
+	return j
+}
+
+// compare judges the last of the releases.
+func (j *judge) compare(releases []release) {
+	earlier, today := releases[:len(releases)-1], releases[len(releases)-1]
+	for r, now := range today.outcomes {
+		j.requests++
+		if !slices.Contains(j.applications, r.application) {
+			j.applications = append(j.applications, r.application)
+		}
+
+		j.findFalseSuccess(r, now)
+		var before []outcome
+		for _, release := range earlier {
+			if then, ok := release.outcomes[r]; ok {
+				j.findWeaker(r, now, then, release.name)
+				before = append(before, then)
+			}
+		}
+		j.findLockouts(r, now, before)
+	}
+}
+
+func (o outcome) succeeded() bool { return o.status < http.StatusBadRequest }
+
+func (j *judge) findFalseSuccess(r request, now outcome) {
+	for _, token := range []string{accessToken, refreshToken} {
+		if r.isLogout() && now.succeeded() && now.works[token] {
+			j.find(r, "%s survives a success", token)
+		}
+	}
+}
+
+func (j *judge) findWeaker(r request, now, then outcome, release string) {
+	if then.status == http.StatusUnauthorized && now.status != then.status {
+		j.find(r, "status %d, but 401 in %s", now.status, release)
+	}
+	for token, works := range now.works {
+		if works && !then.works[token] {
+			j.find(r, "%s works, but not in %s", token, release)
+		}
+	}
+}
+
+// findLockouts is the mirror of findWeaker. before is empty for a route that only today's library can serve.
+func (j *judge) findLockouts(r request, now outcome, before []outcome) {
+	if r.gateway && !now.works[gatewayToken] {
+		j.find(r, "%s is revoked", gatewayToken)
+	}
+	if len(before) == 0 {
+		if !now.succeeded() || !now.works[otherDevice] {
+			j.find(r, "status %d, and %s works: %t", now.status, otherDevice, now.works[otherDevice])
+		}
+		return
+	}
+
+	if !now.succeeded() && !slices.ContainsFunc(before, func(then outcome) bool { return !then.succeeded() }) {
+		j.find(r, "status %d, but a success before", now.status)
+	}
+	if !r.isLogout() {
+		before = before[len(before)-1:] // what the last release has stopped revoking here was to be kept
+	}
+	for token, works := range now.works {
+		if !works && !slices.ContainsFunc(before, func(then outcome) bool { return !then.works[token] }) {
+			j.find(r, "%s is newly revoked", token)
+		}
+	}
+}
+
+// findStalePermits reports the permits for these applications that no finding has needed.
+func (j *judge) findStalePermits() {
+	for _, p := range j.permits {
+		if !p.used && slices.ContainsFunc(j.applications, p.application.MatchString) {
+			j.findings = append(j.findings, fmt.Sprint("permitted.txt has a line that nothing needs: ", p.finding))
+		}
+	}
+}
+
+func (j *judge) find(r request, format string, args ...any) {
+	finding := r.String() + ": " + fmt.Sprintf(format, args...)
+	for _, p := range j.permits {
+		if p.finding.MatchString(finding) {
+			p.used = true
+			j.permitted++
+			return
+		}
+	}
+	j.findings = append(j.findings, finding)
+}

@@ -1,0 +1,94 @@
+// Command logouts sends the same requests to the same applications under several releases of a library, and compares
+// which tokens work afterwards. README.md describes the applications and the findings.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+)
+
+const secret = "the secret that signs the tokens of this test"
+
+var (
+	program = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for the node")
+	sample  = flag.Bool("sample", false, "send only a few requests to each route")
+	only    = flag.String("only", "", "send only the requests whose description has this text")
+)
+
+func main() {
+	flag.Parse()
+	if flag.NArg() < 2 {
+		fmt.Fprintln(os.Stderr, "usage: logouts [flags] 'RELEASE COMMAND'... (the oldest first, today's last)")
+		os.Exit(2)
+	}
+	if err := run(flag.Args()); err != nil {
+		fmt.Fprintf(os.Stderr, "FAIL\n%v\n", err)
+		os.Exit(1)
+	}
+}
+
+func run(commands []string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	home, err := os.MkdirTemp("", "logouts")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(home)
+
+	if err := os.WriteFile(filepath.Join(home, "secret"), []byte(secret), 0o600); err != nil {
+		return err
+	}
+	node, err := agentproc.Start(ctx, agentproc.Config{Dir: home, Env: []string{"HOME=" + home}, Args: []string{
+		*program, "agent", "--api-addr", "127.0.0.1:0", "--jwt-secret-file", "secret", "--durability", "memory",
+	}})
+	if err != nil {
+		return err
+	}
+	defer node.Kill()
+
+	places := []string{inCookies, inHeader}
+	if *sample {
+		places = places[:1] // starting the applications takes most of the time
+	}
+	began, j := time.Now(), newJudge()
+	for _, place := range places {
+		releases := make([]release, len(commands))
+		errs := make([]error, len(commands))
+		var all sync.WaitGroup
+		for i, command := range commands {
+			all.Go(func() { releases[i], errs[i] = play(ctx, strings.Fields(command), node.URL, place) })
+		}
+		all.Wait()
+		if err := errors.Join(errs...); err != nil {
+			return err
+		}
+		j.compare(releases)
+	}
+
+	if !*sample && *only == "" {
+		j.findStalePermits()
+	}
+	if j.requests == 0 {
+		return errors.New("no request was sent")
+	}
+	if len(j.findings) > 0 {
+		slices.Sort(j.findings)
+		return errors.New(strings.Join(j.findings, "\n"))
+	}
+	fmt.Printf("ok  logouts: %d requests to %d applications under %d releases, %d permitted findings (%.1f s)\n",
+		j.requests, len(j.applications), len(commands), j.permitted, time.Since(began).Seconds())
+	return nil
+}

@@ -117,6 +117,11 @@ class DifferentialTest {
         assertEquals(List.of(Verdict.REVOKED, Verdict.REVOKED, Verdict.REVOKED, Verdict.ACTIVE, Verdict.ACTIVE),
                 tokens.stream().map(fake.client()::check).toList(),
                 "the login, the same user's token, a cookie that the logout deletes, a second account's, a gateway's");
+
+        String alone = sign(ann);
+        assertEquals(302, with.status("POST /accepts/logout", "Cookie", "refresh=" + alone + "; a=" + tokens.get(3)));
+        assertEquals(Verdict.REVOKED, fake.client().check(alone), "the refresh cookie without a login");
+        assertEquals(Verdict.ACTIVE, fake.client().check(tokens.get(3)), "a second account's cookie beside that");
     }
 
     /** The handler names only the cookie refresh, so the inference would revoke more. */

@@ -2,12 +2,12 @@ package io.github.revokd.spring;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import io.github.revokd.spring.fallback.Search;
 import java.util.Base64;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
+import java.util.stream.Stream;
 import org.springframework.boot.json.JsonParserFactory;
 
 /** What an inferred logout revokes beside the login, such as a refresh token. */
@@ -37,14 +37,15 @@ final class InferredTokens {
             return List.of();
         }
 
-        List<String> users = login.stream().map(InferredTokens::subject).filter(Objects::nonNull).toList();
-        List<String> cleared = setCookies.stream().map(line -> Request.COOKIE + " " + line.split("=")[0]).toList();
-        return request.places().flatMap(place -> Logins.signed(Search.in(place)).stream().filter(token -> {
-            String user = subject(token);
-            boolean noHeader = place.getKey().contains(" ");
-            return user == null || users.isEmpty() ? noHeader
-                    : users.contains(user) || cleared.contains(place.getKey());
-        })).filter(token -> !login.contains(token) && !inHeader.contains(token)).distinct().toList();
+        List<String> cookies = setCookies.stream().map(line -> Request.COOKIE + " " + line.split("=")[0]).toList();
+        List<Token> deleted = Logins.in(request, cookies::contains);
+        List<Token> outsideHeaders = Logins.in(request, place -> place.contains(" "));
+        List<String> users = Stream.concat(login.stream(), deleted.stream()).map(InferredTokens::subject)
+                .filter(Objects::nonNull).toList();
+
+        return Logins.sent(request).stream().filter(token -> !login.contains(token) && !inHeader.contains(token))
+                .filter(token -> users.isEmpty() || subject(token) == null ? outsideHeaders.contains(token)
+                        : users.contains(subject(token))).toList();
     }
 
     /** Returns the claim sub, or null. The node verifies the token. */

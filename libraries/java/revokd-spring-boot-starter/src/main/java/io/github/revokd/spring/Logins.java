@@ -4,6 +4,7 @@ import io.github.revokd.spring.fallback.Search;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.springframework.security.authentication.AnonymousAuthenticationToken;
 import org.springframework.security.core.Authentication;
@@ -50,7 +51,12 @@ final class Logins {
         return signed(request.sent().flatMap(Search::inAuthorization));
     }
 
-    static List<Token> signed(Stream<String> words) {
+    /** The places are keys of {@link Request#places}. */
+    static List<Token> in(Request request, Predicate<String> places) {
+        return signed(request.places().filter(place -> places.test(place.getKey())).flatMap(Search::in));
+    }
+
+    private static List<Token> signed(Stream<String> words) {
         return words.distinct().map(Token::parse).filter(Objects::nonNull).filter(Token::signed).toList();
     }
 

@@ -1,6 +1,5 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.spring.fallback.Search;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -24,7 +23,7 @@ final class Places {
     }
 
     List<Token> tokens(Request request) {
-        return Logins.signed(request.places().filter(place -> known.contains(place.getKey())).flatMap(Search::in));
+        return Logins.in(request, known::contains);
     }
 
     /** Returns the tokens that the logout of an authenticated request revokes. */

@@ -22,9 +22,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
 from django.http import HttpRequest, JsonResponse
-from rest_framework.exceptions import APIException, AuthenticationFailed
-from rest_framework.request import Request
-from rest_framework.settings import api_settings as rest_settings
+from rest_framework.exceptions import APIException
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
@@ -34,7 +32,7 @@ from ._renewal import Next
 from ._results import Denied, Receipt, Refused, RevokdError, log
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
-from .django import _request, _rotations
+from .django import _request, _rotations, _stated
 
 __all__ = [
     "AccessToken",
@@ -76,10 +74,12 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
     no token to log out. In the rest of the request, blacklisting revokes nothing.
     """
     _request.current().stated = True
-    access = _access_token(request)
+    found = _stated.access_token(request)
+    access = None if found is None else _text(found)
     refresh = refresh_token if isinstance(refresh_token, str | bytes) else str(refresh_token or "")
+
     if refresh:
-        valid = _parse_unchecked(refresh)
+        valid = _stated.parse(refresh)
         try:
             receipt = client().logout(access or refresh, refresh, reason=reason)
         except Refused as error:
@@ -127,27 +127,6 @@ def _token_of(request: Any) -> Token:
     if not isinstance(token, tokens.Token):
         raise TypeError("no JWT has authenticated the request: use JWTAuthentication, or logout_user")
     return _text(token)
-
-
-def _access_token(request: Any) -> Token | None:
-    """A view without authentication classes has not read the token, so those of the settings do."""
-    if isinstance(getattr(request, "auth", None), tokens.Token):
-        return _text(request.auth)
-    request = request if isinstance(request, Request) else Request(request)
-    for authentication in rest_settings.DEFAULT_AUTHENTICATION_CLASSES:
-        with contextlib.suppress(AuthenticationFailed):
-            _, token = authentication().authenticate(request) or (None, None)
-            if isinstance(token, tokens.Token):
-                return _text(token)
-    return None
-
-
-def _parse_unchecked(text: Token) -> Any:
-    """Verifies a token, and asks neither the blacklist nor revokd. Returns None for an invalid one."""
-    try:
-        return _request.deferring(text, tokens.UntypedToken, text)
-    except TokenError:
-        return None
 
 
 def _text(token: tokens.Token) -> Token:
@@ -244,6 +223,7 @@ def _checking(verifier: Callable[..., Any], token: tokens.Token, *args: Any, **k
         verifier(token, *args, **kwargs)
         return
 
+    _request.current().parsed.append(token)
     _request.deferring(token.token or token, verifier, token, *args, **kwargs)
     with _api_errors():
         if isinstance(token, RenewedToken) and _rotates():

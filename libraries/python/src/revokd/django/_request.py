@@ -24,6 +24,7 @@ class State:
     new_users: set[Any] = field(default_factory=set)  # primary keys
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti
+    parsed: list[Any] = field(default_factory=list)  # the tokens that were given to a verifier
     verified: list[Any] = field(default_factory=list)  # the tokens that were accepted
     afterwards: dict[str, Callable[[], None]] = field(default_factory=dict)  # by sid, what runs after the view
 

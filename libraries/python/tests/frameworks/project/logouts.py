@@ -1,6 +1,7 @@
 """Logout views. libraries/logouts has the table of tokens and routes."""
 
 import contextlib
+from datetime import timedelta
 from unittest import mock
 
 from django.test import RequestFactory
@@ -36,6 +37,15 @@ class Stated(WithUser):
             self.assertIsNone(post(simplejwt.end_session, junk))
             self.assertIsNotNone(post(simplejwt.end_session, junk, access))
             self.assertEqual(active(access, other), [False, True], junk)
+
+    def test_a_rejected_access_token_alone_ends_its_session_unless_it_is_forged(self):
+        logins = [tokens.RefreshToken.for_user(self.user) for _ in range(3)]
+        expired, revoked, forged = (login.access_token for login in logins)
+        expired.set_exp(lifetime=timedelta(hours=-1))
+        simplejwt.client().revoke(str(revoked))
+        for access in expired, revoked, str(forged).rpartition(".")[0] + ".AAAA":
+            post(simplejwt.end_session, None, access)
+        self.assertEqual(active(*logins), [False, False, True])
 
     def test_it_blacklists_the_row_and_may_be_repeated(self):
         refresh = tokens.RefreshToken.for_user(self.user)

@@ -8,10 +8,13 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.stream.Stream;
+import org.springframework.boot.json.JsonParser;
 import org.springframework.boot.json.JsonParserFactory;
 
 /** What an inferred logout revokes beside the login, such as a refresh token. */
 final class InferredTokens {
+    private static final JsonParser JSON = JsonParserFactory.getJsonParser();
+
     private InferredTokens() { }
 
     /** For an authenticated request. Without accepts, the login has all tokens that the search has found. */
@@ -52,7 +55,7 @@ final class InferredTokens {
     private static String subject(Token token) {
         try {
             String payload = new String(Base64.getUrlDecoder().decode(token.value().split("\\.", -1)[1]), UTF_8);
-            return Objects.toString(JsonParserFactory.getJsonParser().parseMap(payload).get("sub"), null);
+            return Objects.toString(JSON.parseMap(payload).get("sub"), null);
         } catch (IllegalArgumentException | IndexOutOfBoundsException unreadable) {
             return null;
         }

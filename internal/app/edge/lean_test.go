@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +22,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
+
+// nodeTime differs between any two responses, as Date does.
+var nodeTime = regexp.MustCompile(`"time_ms":\d{13}`)
 
 // posted returns a request with JSON. Each of the further headers ends with CRLF.
 func posted(path, headers, body string) string {
@@ -143,6 +147,7 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
+			body = nodeTime.ReplaceAll(body, []byte(`"time_ms":now`))
 			res.Header.Del("Date")
 			if res.Header.Get("X-Request-Id") != "" {
 				res.Header.Set("X-Request-Id", "random")

@@ -173,7 +173,9 @@ func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.Rou
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 
-	c, err := Open(clientapi.WithHooks(ctx, clientapi.Hooks{Clock: cfg.clock, Transport: wrap}), cfg)
+	// After a slow start, a stand-in would call wrap too, and leave its closed transport in the test's wrapper.
+	hooks := clientapi.Hooks{Clock: cfg.clock, Transport: wrap, NoStandIn: wrap != nil}
+	c, err := Open(clientapi.WithHooks(ctx, hooks), cfg)
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}

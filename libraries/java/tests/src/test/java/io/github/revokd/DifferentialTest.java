@@ -144,6 +144,10 @@ class DifferentialTest {
         String unreadable = good.replaceFirst("\\..*\\.", ".AAAA.");
         assertEquals(400, with.status(route, "Cookie", "refresh=" + unreadable + "; refresh=" + good), route);
         assertEquals(Verdict.REVOKED, fake.client().check(good), route + " beside a token that the node refuses");
+
+        List<String> many = Stream.generate(() -> sign(Map.of())).limit(17).toList();
+        assertEquals(500, with.status(route, "Cookie", "refresh=" + String.join("; refresh=", many)), route);
+        assertEquals(Verdict.ACTIVE, fake.client().check(many.get(0)), route + " with too many tokens");
     }
 
     private void logOutBesideAGateway(String way) {

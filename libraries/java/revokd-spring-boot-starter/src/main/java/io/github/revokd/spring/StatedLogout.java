@@ -11,6 +11,9 @@ import org.springframework.util.Assert;
 
 /** The cookies and headers that a logout handler of type H names. Each method may be called more than once. */
 abstract class StatedLogout<H> {
+    /** Anybody can send a logout, and each of its tokens costs a write. */
+    static final int MAX_TOKENS = 16;
+
     private final Set<String> accessPlaces = ConcurrentHashMap.newKeySet();
     private final Set<String> refreshPlaces = ConcurrentHashMap.newKeySet();
 
@@ -40,6 +43,7 @@ abstract class StatedLogout<H> {
         request.statedLogout = true;
         List<String> access = tokens(request, accessPlaces);
         List<String> refresh = tokens(request, refreshPlaces);
+        Assert.isTrue(access.size() + refresh.size() <= MAX_TOKENS, "a logout has at most " + MAX_TOKENS + " tokens");
         Doubt.EMPTY_LOGOUT.warnIf(access.isEmpty() && refresh.isEmpty());
 
         List<Write> writes = new ArrayList<>();

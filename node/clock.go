@@ -21,7 +21,7 @@ func (n *Node) resetClockGuard(highWater time.Time) {
 }
 
 // tick reads the clocks, updates the time that [Node.Now] returns, and logs when the wall clock loses or regains trust.
-// If the wall clock is behind those of the peers, the returned Wall is moved forward to match them.
+// If the wall clock differs from those of the peers, the returned Wall is corrected: see clock_correction.go.
 func (n *Node) tick() clock.Reading {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -45,7 +45,7 @@ func (n *Node) tick() clock.Reading {
 
 	r := n.clockReading
 	if n.members != nil {
-		r.Wall = r.Wall.Add(time.Duration(n.members.clockCorrection.Load()))
+		r.Wall = n.members.clockCorrection.apply(r.Wall, n.cfg.Clock)
 	}
 	return r
 }
@@ -80,7 +80,7 @@ func (n *Node) clockState() string {
 func (n *Node) Now() int64 { return n.now.Load() }
 
 // Wall returns the wall clock in Unix milliseconds, against which exp and nbf are checked, as in other verifiers. If
-// believed is false, the wall clock is in doubt and [Node.Now] may be right instead. A clock that is up to 30 s behind
+// believed is false, the wall clock is in doubt and [Node.Now] may be right instead. A clock that is up to 30 s off
 // those of the peers is corrected.
 func (n *Node) Wall() (ms int64, believed bool) {
 	r := n.tick()
@@ -135,36 +135,6 @@ func (m *membership) compareClocks() {
 		m.n.clockGuard.Confirm() // ends the grace period in which a start doubts the wall clock
 		m.n.mu.Unlock()
 	}
-}
-
-// updateClockCorrection finds out by how much the cluster's clocks are at least ahead of this node's, and stores that
-// as the correction that [Node.tick] adds to the wall clock. replicator.mu must be held.
-//
-// A cutoff from a slow clock would silently miss the latest tokens, while one that is too late only delays a login. So
-// the correction is never negative, and if the clocks have two medians, the later one counts. Without peers the last
-// result stays, because a partition does not fix the clock.
-func (m *membership) updateClockCorrection() {
-	r := m.n.replicator
-	leads := []time.Duration{0} // this node's own clock
-	if r.core == nil {
-		return
-	}
-
-	for _, p := range r.core.Peers() {
-		if p.Timed && !p.Client {
-			leads = append(leads, p.Offset-p.RTT/2-time.Millisecond) // minus the error of the measurement
-		}
-	}
-	if len(leads) == 1 && !r.isOnlyVoterLocked() {
-		return
-	}
-
-	slices.Sort(leads)
-	lead := leads[len(leads)/2]
-	if lead < 0 || lead > maxClockSkew { // peers would refuse records from so far in their future
-		lead = 0
-	}
-	m.clockCorrection.Store(int64(lead))
 }
 
 // clockVerdict is the result of comparing this node's wall clock with those of its peers.

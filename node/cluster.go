@@ -100,12 +100,13 @@ type membership struct {
 	seeds            atomic.Pointer[[]seed]        // nil unless SeedsVote is set and the seeds were resolved
 
 	clockOffset      atomic.Int64 // time.Duration by which the cluster's median clock is ahead of this node's
-	clockCorrection  atomic.Int64 // time.Duration added to a lagging wall clock, so that cutoffs are not too early
 	clockSkewed      atomic.Bool  // clockOffset exceeds maxClockSkew, so writes are refused
 	lastRefusedCount uint64       // refused peer records at the last logRefusedRecords, its only user
 	clockAgreed      atomic.Bool  // the wall clock has agreed with a peer's since the start
 	clockJumped      atomic.Bool  // the wall clock has jumped and has not agreed with a peer's since
 	policiesKnown    atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
+
+	clockCorrection clockCorrection
 
 	// hadPeers is set once this node has caught up with a peer that follows the same list of voters, or if it knew
 	// other members in its last run. [Node.Alone] is false from then on.

@@ -29,7 +29,7 @@
 //	             replicator_filter.go (for client replicas)
 //	membership   cluster.go, cluster_dial.go, cluster_voters.go, cluster_first.go (the first voters)
 //	keys         keyring*.go (fingerprint keys)
-//	time         clock.go (jumps and skew), policy*.go (token lifetimes)
+//	time         clock*.go (jumps and skew), policy*.go (token lifetimes)
 //	settings     settings.go (differences from the data and from peers)
 //	monitoring   readiness*.go, lag.go (for load balancers), obstacles.go (why logouts fail), status*.go
 //

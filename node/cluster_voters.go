@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/revokd/revokd/cluster"
@@ -250,8 +251,9 @@ func (m *membership) queueVoterMessage(from string, data []byte) {
 	}
 }
 
-// VoterChange is a change of the voters. Exactly one field is set, to the name of a node. Add and Remove need a quorum.
-// AcceptLoss removes a voter without one, at the risk of losing revocations that only that voter had.
+// VoterChange is a change of the voters. Exactly one field is set, to the name of a node. Add and Remove need a quorum,
+// and Remove must leave one. AcceptLoss removes a voter without one, at the risk of losing revocations that only that
+// voter had.
 type VoterChange struct{ Add, Remove, AcceptLoss string }
 
 // ChangeVoters proposes a change and returns when it is in force on this node. limit is the timeout; 0 means 30
@@ -262,6 +264,10 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 	}
 	if limit <= 0 {
 		limit = 30 * time.Second
+	}
+
+	if err := n.checkRemoval(c.Remove); err != nil {
+		return err
 	}
 
 	// Hand the proposal to votersLoop, which owns the state machine.
@@ -294,6 +300,26 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrVoters, ctx.Err())
 	}
+}
+
+// checkRemoval returns an error if the voters without the named one would have no connected quorum. That would stop all
+// checks, and adding the voter back needs a quorum too.
+func (n *Node) checkRemoval(name string) error {
+	st := n.Voters()
+	left := slices.DeleteFunc(slices.Clone(st.Config.Voters), func(v voters.Voter) bool { return v.Name == name })
+
+	var down []string
+	for _, v := range left {
+		if slices.Contains(st.Changed, v.Name) || v.Name != n.cfg.Name && !n.replicator.connected(v.Name) {
+			down = append(down, v.Name)
+		}
+	}
+
+	if len(left) == len(st.Config.Voters) || len(down) == 0 || 2*len(down) < len(left) {
+		return nil
+	}
+	return fmt.Errorf("%w: without %s the voters would have no quorum, because of those that are down: %s. "+
+		"Start or replace those first", ErrVoters, name, strings.Join(down, ", "))
 }
 
 // Voters returns the list of voters in force.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -396,5 +397,43 @@ func TestDefaultAckWaitsForAListOfVoters(t *testing.T) {
 	}
 	if receipt.Ack != AckQuorum || !slices.Equal(receipt.Confirmed, m.names) {
 		t.Errorf("receipt = %+v, want AckQuorum, confirmed by all nodes", receipt)
+	}
+}
+
+// A removal is refused if the remaining voters would have no connected quorum, and the error names those that are down.
+func TestRemovalMustLeaveConnectedQuorum(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		voters, down, remove string
+		want                 string // in the error; empty: the removal succeeds
+	}{
+		{"a b c", "c", "b", "down: c"},
+		{"a b c", "c", "a", "down: c"},
+		{"a b c d e", "d e", "b", "down: d, e"},
+		{"a b c", "c", "c", ""},
+		{"a b c", "c", "unknown", ""},
+		{"a b c", "", "b", ""},
+		{"a b c d", "d", "b", ""},
+		{"a", "", "a", voters.ErrLast.Error()},
+	} {
+		inVirtualTime(t, func(t *testing.T) {
+			names := strings.Fields(c.voters)
+			m := newVotingMesh(t, names, len(names))
+			a := m.nodes["a"]
+			for name := range strings.FieldsSeq(c.down) {
+				m.stops[name]()
+				m.waitUntil(name+" is gone", func() bool { return !a.replicator.connected(name) })
+			}
+
+			for range 2 { // the same answer when it is repeated
+				err := a.ChangeVoters(t.Context(), VoterChange{Remove: c.remove}, 0)
+				if errors.Is(err, ErrVoters) != (c.want != "") || !strings.Contains(fmt.Sprint(err), c.want) {
+					t.Errorf("%+v: ChangeVoters = %v, want %q", c, err, c.want)
+				}
+			}
+			if _, err := m.revoke("a", "later", AckQuorum, 0); err != nil {
+				t.Errorf("%+v: Write(at quorum) = %v, want nil", c, err)
+			}
+		})
 	}
 }

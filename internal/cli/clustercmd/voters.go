@@ -97,6 +97,7 @@ func votersRemoveCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "remove NAME",
 		Short: "Remove a node from the voters",
 		Long: `Remove a running or dead node from the voters. A majority of the voters must be there to agree.
+The command refuses if too few of the remaining voters are connected to form a quorum.
 
 To replace a voter, also a dead one, add a voter first, then remove the old one. Otherwise three
 voters become two, which acknowledge a write from one disk and lose the quorum if either fails.`,

@@ -198,6 +198,7 @@ func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 
 	if m.cfg.Policy != nil {
 		g.Go(func() error { return m.pollPoliciesLoop(ctx) })
+		g.Go(func() error { return m.fetchWriterPolicyLoop(ctx) })
 	}
 	if m.cfg.Share != nil {
 		g.Go(func() error { return m.exchangeReportsLoop(ctx) })

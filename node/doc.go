@@ -102,6 +102,7 @@
 //   - One goroutine compares the wall clock with those of the peers. Another one logs why their records are refused.
 //   - One goroutine asks the connected nodes for their policies once a minute. The node must not become ready before
 //     they were asked. It also compares their settings with this node's.
+//   - One goroutine asks them at once when a joining node gets records, each in a goroutine that it waits for.
 //   - One goroutine tells the connected nodes what tokens look like, each in a goroutine that it waits for.
 //   - If the seeds name the first voters, one goroutine resolves them until there are voters. It waits for its lookups.
 //   - Gossip is [cluster.Members.Run].

@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -120,8 +119,7 @@ func (w *housekeeping) committed(n *Node, _ *journal.Batch, err error) {
 		n.policyOnDisk.Store(true)
 	}
 	if w.nextPolicy != nil { // applied here, in commit order, so that no later batch stores the old policy
-		n.table.SetPolicy(w.nextPolicy)
-		n.givenPolicy.Store(cmp.Or(w.nextConfigured, n.givenPolicy.Load()))
+		n.applyPolicy(w)
 	}
 	n.onDisk.slackStored = true
 	n.onDisk.lastTimeMillis = max(w.storedTime, n.onDisk.lastTimeMillis)

@@ -207,9 +207,22 @@ func (r *replicator) finishBatch(b *journal.Batch, err error) {
 // markDurable tells the state machine and the waiting writes that all journal writes up to the serial number token
 // are durable. r.mu must be held.
 func (r *replicator) markDurable(token uint64) {
-	if token > r.lastDurableSerial {
-		r.lastDurableSerial = token
-		r.stepLocked(replication.Journaled{Token: token})
-		r.wakeWriters(token, nil)
+	if token <= r.lastDurableSerial {
+		return
 	}
+
+	// A record is safe only together with the token lifetimes that it was written for, which may be on no disk but the
+	// writer's so far. Node.applyPolicy calls again.
+	if r.n.needsWriterPolicy() {
+		r.withheldSerial = token
+		select {
+		case r.policyWanted <- struct{}{}:
+		default:
+		}
+		return
+	}
+
+	r.lastDurableSerial = token
+	r.stepLocked(replication.Journaled{Token: token})
+	r.wakeWriters(token, nil)
 }

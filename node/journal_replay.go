@@ -67,6 +67,9 @@ func (n *Node) start(ctx context.Context) error {
 					return fmt.Errorf("a record in the journal: %w", err)
 				}
 				disk.noteRecord(replication.Dot(dot), record.RetainUntil())
+				if record.Class != revocation.ClassBelow { // the time of a threshold is in its parts
+					disk.lastWritten = max(disk.lastWritten, record.Value)
+				}
 				if record.Shape != lastShape {
 					lastShape = record.Shape
 					n.onDisk.noteShapeUsed(lastShape)
@@ -94,6 +97,11 @@ func (n *Node) start(ctx context.Context) error {
 	if k := disk.recordsWithoutKey.Load(); k > 0 {
 		n.log.Warn("live records are ignored, because their fingerprint key was removed and they cannot be looked up",
 			"records", k)
+	}
+
+	// A brief run may have written records without storing the time.
+	if disk.formerPolicy != nil && disk.lastWritten > n.onDisk.lastTimeMillis {
+		n.table.SetPolicy(withLimitsOf(n.Policy(), disk.formerPolicy, n.oldLimitsUntilAfter(disk.lastWritten)))
 	}
 
 	// Start the state machines from what was read.
@@ -211,7 +219,8 @@ func (n *Node) readMeta(disk *replayState) error {
 		p.Unused = stored.Unused
 		stored.Unused = false
 		if _, blank := n.journal.Get(metaNeverUsed); !blank {
-			p.Succeed(&stored, n.oldLimitsUntil())
+			disk.formerPolicy = &stored
+			p.Succeed(&stored, n.oldLimitsUntilAfter(n.onDisk.lastTimeMillis))
 		}
 		n.givenPolicy.Store(&configured)
 		n.table.SetPolicy(&p)
@@ -279,6 +288,9 @@ type replayState struct {
 
 	owner           string                    // the last node that has used this journal
 	inheritedVector []replication.VectorEntry // version vector of the owner's records, if it is not this node
+
+	formerPolicy *revocation.Policy // the stored policy; nil if the node has never held a record
+	lastWritten  int64              // the latest time in a record, in Unix milliseconds
 
 	recordsWithoutKey atomic.Int64 // number of live records whose fingerprint key was removed
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/revokd/revokd/journal"
@@ -69,9 +70,18 @@ func (n *Node) storeAndApplyPolicy(ctx context.Context, change *housekeeping) er
 	} else if n.Unused() {
 		change.nextPolicy = change.policyIfNeverUsed
 	}
+	n.applyPolicy(change)
+	return nil
+}
+
+// applyPolicy puts change.nextPolicy in force, and confirms the records that have waited for it.
+func (n *Node) applyPolicy(change *housekeeping) {
 	n.table.SetPolicy(change.nextPolicy)
 	n.givenPolicy.Store(cmp.Or(change.nextConfigured, n.givenPolicy.Load()))
-	return nil
+
+	n.replicator.mu.Lock()
+	defer n.replicator.mu.Unlock()
+	n.replicator.markDurable(n.replicator.withheldSerial)
 }
 
 // Unused reports whether this node has never held a record. For revokd's own packages only.
@@ -86,13 +96,18 @@ const policyRolloutTime = time.Hour
 
 // oldLimitsUntil returns the time, in Unix milliseconds, until which newly issued tokens still get the old limit if a
 // token lifetime is raised now. That is now on a single node, and the end of the rollout in a cluster.
-func (n *Node) oldLimitsUntil() int64 {
+func (n *Node) oldLimitsUntil() int64 { return n.oldLimitsUntilAfter(math.MaxInt64) }
+
+// oldLimitsUntilAfter is [Node.oldLimitsUntil] for a lifetime that this node last used at lastUsed. A member that was
+// off has revoked no token of that time, and must not limit those on its peers. If the peers went on with the old
+// lifetime, they have a later limit, which this node adopts.
+func (n *Node) oldLimitsUntilAfter(lastUsed int64) int64 {
 	now := max(n.Now(), n.cfg.Clock.Now().UnixMilli())
 	if n.members == nil {
 		return now
 	}
 	// Subtract MaxAheadAbsolute, because [revocation.Policy.Succeed] adds it again.
-	return now + (policyRolloutTime - revocation.MaxAheadAbsolute).Milliseconds()
+	return min(now, lastUsed) + (policyRolloutTime - revocation.MaxAheadAbsolute).Milliseconds()
 }
 
 // clearNeverUsed records, in memory and in the batch, that this node or a peer has held a record. From then on, raising

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"sync"
 
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
@@ -15,11 +16,35 @@ import (
 //   - It is about to plan a write.
 //   - All nodes that have written records are gone.
 //
-// See docs/contributing/adr/0001-raised-lifetimes.md.
+// Until then it confirms no record. See docs/contributing/adr/0001-raised-lifetimes.md.
 
 // joining reports whether the node has started empty in a cluster, and its token lifetimes are not yet a limit for its
 // peers. The comment at the top of this file says when that ends.
 func (n *Node) joining() bool { return n.Policy().Unused }
+
+// needsWriterPolicy reports whether the node has copied records, and does not know under which policy they were
+// written.
+func (n *Node) needsWriterPolicy() bool {
+	return n.joining() && !n.Unused() && n.members != nil && n.members.cfg.Policy != nil
+}
+
+// fetchWriterPolicyLoop asks the peers for their policies whenever the confirmation of a record waits for that, until
+// ctx ends. It asks them concurrently, so that one that hangs does not fail the write. pollPoliciesLoop retries.
+func (m *membership) fetchWriterPolicyLoop(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.n.replicator.policyWanted:
+		}
+
+		var polls sync.WaitGroup
+		for name := range m.n.replicator.peerSessions() {
+			polls.Go(func() { m.pollPeer(ctx, name) })
+		}
+		polls.Wait()
+	}
+}
 
 // inheritFromPeer lets a joining node take over token lifetimes and their limits from a peer's validated policy, as an
 // established node does from its own journal. The caller holds n.policyMu.

@@ -18,6 +18,7 @@ type policyMesh struct {
 	dirs    map[string]string // the data directory of each node
 	running sync.Map          // the running nodes (*Node) by name; unlike mesh.nodes, safe for concurrent use
 	muteA   atomic.Bool       // while set, node a does not send its policy
+	frozenB atomic.Bool       // while set, a request for the policy of node b hangs
 }
 
 // newPolicyMesh returns a mesh in which no node runs yet. Its nodes are stopped when the test ends.
@@ -37,7 +38,11 @@ func newPolicyMesh(t *testing.T) *policyMesh {
 }
 
 // policy implements [ClusterConfig.Policy]: it returns the policy that the named node would send.
-func (m *policyMesh) policy(_ context.Context, name, _ string) (revocation.Policy, error) {
+func (m *policyMesh) policy(ctx context.Context, name, _ string) (revocation.Policy, error) {
+	if name == "b" && m.frozenB.Load() {
+		<-ctx.Done()
+		return revocation.Policy{}, ctx.Err()
+	}
 	n, ok := m.running.Load(name)
 	if !ok || name == "a" && m.muteA.Load() {
 		return revocation.Policy{}, errors.New("no answer")
@@ -66,6 +71,13 @@ func (m *policyMesh) run(name string, lifetime time.Duration, peers ...string) {
 		m.link(name, peer)
 	}
 	time.Sleep(3 * time.Second) // in virtual time: the nodes copy records and ask each other
+}
+
+// runAll starts or restarts the three nodes with one token lifetime, and links them.
+func (m *policyMesh) runAll(lifetime time.Duration) {
+	m.run("b", lifetime)
+	m.run("c", lifetime, "b")
+	m.run("a", lifetime, "b", "c")
 }
 
 // seedNodeA fills the directory of node a with the data of a single node that has revoked a token under a lifetime of
@@ -160,6 +172,16 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.muteA.Store(false)
 			m.run("a", tenYears, "b", "c")
 		}, revocation.Unknown},
+		{"the only writer is lost as soon as a quorum has confirmed: the default is a limit", func(m *policyMesh) {
+			m.runAll(0)
+			if _, err := m.mesh.revoke("a", "first", AckQuorum, 0); err != nil {
+				m.t.Fatalf("Write(at quorum) = %v, want nil", err)
+			}
+			m.stop("a")
+			m.dirs["a"] = m.t.TempDir()
+			m.run("a", tenYears, "b", "c")
+			m.revoke("a")
+		}, revocation.Unknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -177,4 +199,42 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node that started empty enforces the cluster's first record at once, but confirms it only with the writer's policy.
+func TestFirstRecordIsConfirmedOnlyWithWritersPolicy(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newPolicyMesh(t)
+		m.runAll(0)
+
+		m.muteA.Store(true)
+		receipt, err := m.mesh.revoke("a", "first", AckQuorum, 0)
+		if !errors.Is(err, ErrAck) {
+			t.Errorf("Write(while a withholds its policy) = %v, want ErrAck", err)
+		}
+		for jti, want := range map[string]revocation.Status{"first": revocation.Revoked, "good": revocation.Active} {
+			if v := m.nodes["b"].Check(claimsAt(t, time.Now(), jti)); v.Status != want {
+				t.Errorf("Check(%s) at b = %s, want %s", jti, v.Status, want)
+			}
+		}
+
+		m.muteA.Store(false)
+		if _, err := m.nodes["a"].Confirm(t.Context(), receipt.Positions, AckAll, 0); err != nil {
+			t.Errorf("Confirm(once a sends its policy) = %v, want nil", err)
+		}
+	})
+}
+
+// The cluster's first write waits neither for the next poll nor for the policy of a third node that hangs.
+func TestFirstWriteDoesNotWaitForPoll(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newPolicyMesh(t)
+		m.runAll(0)
+		m.frozenB.Store(true)
+		if _, err := m.mesh.revoke("a", "first", AckAll, sessionCheckInterval/10); err != nil {
+			t.Errorf("Write(within a tenth of the interval of polls) = %v, want nil", err)
+		}
+	})
 }

@@ -59,9 +59,8 @@ func (m *membership) pollPoliciesLoop(ctx context.Context) error {
 			differing = m.compareSettings(peers)
 		}
 
-		// Ask the peers that are due. A joining node that has copied records does not know under which policy they were
-		// written, so it asks at every tick.
-		needsWriterPolicy := m.n.joining() && !m.n.Unused()
+		// Ask the peers that are due. A node that needs the writer's policy asks at every tick.
+		needsWriterPolicy := m.n.needsWriterPolicy()
 		next := make(map[string]time.Duration, len(names))
 		for _, name := range names {
 			at, ok := askedAt[name]

@@ -54,6 +54,8 @@ type replicator struct {
 	deferredVector    map[uint32]uint64 // version vector entries to store when the backfill is complete
 	lastQueuedSerial  uint64            // the serial number of the latest journal write
 	lastDurableSerial uint64            // the serial number up to which all writes are durable
+	withheldSerial    uint64            // the last one that was on disk, but had to wait for the writer's policy
+	policyWanted      chan struct{}     // tells fetchWriterPolicyLoop of that
 	diskWaiters       []diskWaiter      // writes that wait for the disk, ordered by serial number
 
 	toReissue    []replication.Record // records that reissueLoop must write again, to give them a dot
@@ -75,6 +77,7 @@ func newReplicator(n *Node) *replicator {
 	r := &replicator{
 		n: n, runID: randomUint64(), sessions: make(map[replication.PeerID]*session),
 		nodeSessions: make(map[string]*session),
+		policyWanted: make(chan struct{}, 1),
 		reissueReady: make(chan struct{}, 1),
 		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
 	}

@@ -47,6 +47,9 @@ type ClusterConfig struct {
 	FirstVoters []string
 	// SeedsVote is like FirstVoters, but names the nodes by their addresses in Gossip.Seeds, each as host:port.
 	SeedsVote bool
+	// Siblings has the journal directories of other nodes on this machine, by name. If one has held revocations and is
+	// not in use, this node forms no new cluster until that node is connected. It still joins one that exists.
+	Siblings map[string]string
 	// StartAlone makes the node ready after a start without catching up with a peer. It may then lack acknowledged
 	// revocations, so a check with [FreshnessAny] can report a revoked token as active. Other checks are Unknown until
 	// a quorum is reachable.
@@ -107,6 +110,7 @@ type membership struct {
 	policiesKnown    atomic.Bool  // all connected peers have sent their policies, or the wait has timed out
 
 	clockCorrection clockCorrection
+	stoppedSiblings []voters.Voter // see cluster_siblings.go; constant once the journal is read
 
 	// hadPeers is set once this node has caught up with a peer that follows the same list of voters, or if it knew
 	// other members in its last run. [Node.Alone] is false from then on.

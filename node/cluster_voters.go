@@ -12,6 +12,7 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/internal/lineage"
 	"github.com/revokd/revokd/journal"
 )
 
@@ -26,7 +27,7 @@ type proposal struct {
 
 // Keys of the voters' state in the journal's metadata.
 const (
-	metaVoters        = "voters"
+	metaVoters        = lineage.VotersKey
 	metaVotersHistory = "voters.history"
 )
 
@@ -50,6 +51,7 @@ func (m *membership) restoreVoters() error {
 
 	m.machine = machine
 	m.initNewcomer()
+	m.findStoppedSiblings()
 	m.applyVoters()
 	return nil
 }
@@ -177,9 +179,9 @@ func (m *membership) observePeers(ctx context.Context) error {
 
 // mayBootstrap reports whether a first list of voters may be formed: all seeds have been tried, every member that
 // announces a list of voters is connected, and this node has caught up with its peers. Gossip may lag by seconds, so a
-// node that bootstraps alone must be connected to all members.
+// node that bootstraps alone must be connected to all members. cluster_siblings.go has one more condition.
 func (m *membership) mayBootstrap(connected []voters.Voter) bool {
-	if _, hasRival := m.gossip.Rival(); hasRival || !m.gossip.Looked() {
+	if _, hasRival := m.gossip.Rival(); hasRival || !m.gossip.Looked() || len(m.absentSiblings()) > 0 {
 		return false
 	}
 

@@ -12,14 +12,15 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/lineage"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
 
 // Keys of the journal's metadata.
 const (
-	metaShapePrefix  = "shape/"  // + shape id: the definition of that [revocation.Shape]
-	metaOriginPrefix = "origin/" // + origin index: that origin, as appendOrigin encodes it
+	metaShapePrefix  = "shape/"             // + shape id: the definition of that [revocation.Shape]
+	metaOriginPrefix = lineage.OriginPrefix // + origin index: that origin, as appendOrigin encodes it
 	// metaRepaired exists from a repair until the node has caught up with a peer. Until then the version vector on disk
 	// may cover records that were lost.
 	metaRepaired     = "repaired"
@@ -32,6 +33,7 @@ const (
 	metaNewcomer     = "newcomer"         // present while a new node's claim names differ from the voters'
 	metaNeverUsed    = "blank"            // present as long as the node has never held a record
 	metaSeenClaims   = "seen"             // the claim names seen in tokens (revocation.Seen), in pieces
+	metaID           = lineage.IDKey      // 8 random bytes that relate the backups of this journal
 	metaOwnerName    = "node"             // the name of the node that owns the journal; absent in a new one
 )
 

@@ -87,6 +87,10 @@ func (w *housekeeping) assign(n *Node, b *journal.Batch) {
 		b.Put(metaSlack, binary.BigEndian.AppendUint32(nil, uint32(n.cfg.Slack/time.Second)))
 	}
 
+	if _, ok := n.journal.Get(metaID); !ok {
+		b.Put(metaID, binary.BigEndian.AppendUint64(nil, n.replicator.runID))
+	}
+
 	// The time on disk moves backwards only if the clock is trusted.
 	if now > n.onDisk.lastTimeMillis || n.clockState() == "ok" {
 		w.storedTime = now

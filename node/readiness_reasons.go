@@ -46,6 +46,8 @@ func (m *membership) whyUnavailable() notready.Reason {
 	// Then comes what the node lacks: a list of voters, the records of the others, or a quorum.
 	differentClaims := m.peerDifferences().claimNameDifferences()
 	switch {
+	case st.Config.IsZero() && m.n.replayed.Load() && len(m.absentSiblings()) > 0:
+		why = append(why, m.absentSiblings()...)
 	case st.Config.IsZero() && len(differentClaims) > 0:
 		why = append(why, notready.New(notready.ClaimNames,
 			"no voters yet: the nodes have different claim names: "+settings.Names(differentClaims)))

@@ -20,7 +20,8 @@ import (
 // would accept revoked tokens. So a node without --node-name adopts the name of the existing data, and a node without
 // data refuses to start next to another node's abandoned data. Neither applies to a node that joins an existing
 // cluster, because it gets the revocations from its peers. But with a cluster secret a single node becomes a member by
-// --join alone, and no peer has its revocations.
+// --join alone, and no peer has its revocations. If the cluster turns out not to exist, see
+// [node.ClusterConfig.Siblings].
 func (c *AgentConfig) name() error {
 	named := c.NodeName != ""
 	switch {
@@ -63,6 +64,18 @@ func (c *AgentConfig) name() error {
 	}
 	return fmt.Errorf("--node-name: conflict: node %s has no data in %s, but there is data of %s. If the node started empty, revoked tokens would be active. "+
 		"Use --node-name %s to continue with that data, or another --data-dir to start without it", c.NodeName, c.DataDir, strings.Join(names, ", "), left[0].name)
+}
+
+// siblings returns the journals of the other nodes in the data directory, by name. A dev node ignores them.
+func (c *AgentConfig) siblings() map[string]string {
+	journals := map[string]string{}
+	names, _ := Data{DataDir: c.DataDir}.nodes() // a new machine has no directory yet
+	for _, name := range names {
+		if name != c.NodeName && !c.Dev {
+			journals[name] = filepath.Join(c.DataDir, name, journalDir)
+		}
+	}
+	return journals
 }
 
 // ranAlone reports whether --key-file holds the key that the named node generated while it ran as a single node. With a

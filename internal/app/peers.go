@@ -70,6 +70,7 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	}
 	c := a.cfg.Cluster.ClusterConfig
 	c.Dial, c.Policy, c.Share, c.AutoVoters = a.dial, a.policyOf, a.share, a.cfg.Dev
+	c.Siblings = a.cfg.siblings()
 	g := &c.Gossip
 	g.KeyFile, g.PeersFile = filepath.Join(a.dir, gossipKeysFile), filepath.Join(a.dir, peersFile)
 	if a.cfg.Dev {

@@ -21,13 +21,14 @@ const (
 	Restored          = "restored"
 	DataLost          = "data_lost"
 	NoStream          = "no_stream"
+	UnusedData        = "unused_data"
 )
 
 // Codes lists all codes, from the least to the most specific. NoStream follows those whose remedy is accept-loss,
 // because a node that gossips is not lost.
 var Codes = []string{
 	NoGossip, APIAddress, GossipKey, FingerprintKey, OldAddress, NoFirstVoters, FirstVoterMissing, ClaimNames,
-	NewNodeClaimNames, NoQuorum, Restored, DataLost, NoStream,
+	NewNodeClaimNames, NoQuorum, Restored, DataLost, NoStream, UnusedData,
 }
 
 // KnownVoters begins the message for [Restored]. Package voters reports only text, so the node tells it by this.

@@ -116,7 +116,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	cmdutil.FileVar(flags, &a.cfg.DataDir, "data-dir", "",
 		"directory for data; the node uses a subdirectory with its name "+cmdutil.DataDirHelp)
 	flags.StringVar(&a.cfg.NodeName, "node-name", "",
-		"name of the node (default: dev with --dev, else the node that has data in --data-dir, else the host name)")
+		"name of the node (default: dev with --dev, else the single node whose data is in --data-dir, else the host "+
+			"name); a member whose host name has changed needs its former name")
 	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "disk", Allowed: []string{"disk", "memory"}, OnSet: func(v string) {
 		a.cfg.Node.Durability = map[string]node.Durability{"disk": node.DurabilityDisk, "memory": node.DurabilityMemory}[v]
 	}}, "durability", "disk: acknowledged revocations survive a restart; memory: they do not")

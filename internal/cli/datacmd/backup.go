@@ -50,6 +50,9 @@ nodes that it knows. If all refuse, --force takes what one of them has. In a dir
 ends in .stale.backup: --keep neither counts nor removes it, and "revokd restore" takes it only by
 its name.
 
+Nodes that have lost all disks form another cluster. --keep neither counts nor removes a backup with
+unexpired revocations of another cluster, and warns of it. A restored cluster counts as the same.
+
 ` + keepTheKey + ` The file contains no names.`,
 		Example: `  revokd backup /backup/n1-$(date +%F)
   revokd backup /backup --keep 7
@@ -104,7 +107,7 @@ its name.
 		if b.Stale {
 			fmt.Fprintf(c.Stderr, "warning: %s is from a stale node and may lack revocations\n", b.File)
 		} else if keep > 0 {
-			if err := keepBackups(dir, keep); err != nil {
+			if err := keepBackups(c.Stderr, file, keep); err != nil {
 				return fmt.Errorf("%s is complete, but older backups could not be removed: %w", file, err)
 			}
 		}
@@ -121,31 +124,6 @@ its name.
 	return cmd
 }
 
-// backupsIn returns the files in dir whose names match backupName, oldest first.
-func backupsIn(dir string) (files []string, err error) {
-	entries, err := os.ReadDir(dir) // sorted by name, and so by age
-	for _, e := range entries {
-		if _, err := time.Parse(backupName, e.Name()); err == nil {
-			files = append(files, filepath.Join(dir, e.Name()))
-		}
-	}
-	return files, err
-}
-
-// keepBackups removes the oldest backups from a directory until n are left.
-func keepBackups(dir string, n int) error {
-	files, err := backupsIn(dir)
-	if err != nil {
-		return err
-	}
-	for _, file := range files[:max(len(files)-n, 0)] {
-		if err := os.Remove(file); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func restoreCommand(c *cmdutil.Env) *cobra.Command {
 	var keyFile string
 	cmd := &cobra.Command{
@@ -155,6 +133,9 @@ func restoreCommand(c *cmdutil.Env) *cobra.Command {
 "revokd backup DIR". The node must not have a journal yet. Move a damaged one away first. The
 command refuses a backup that is damaged, incomplete, or made with another fingerprint key, and then
 leaves nothing behind. Pass the --data-dir that the node is started with.
+
+If an older file has unexpired revocations of another cluster with the same fingerprint key, as
+after the loss of all disks, the command refuses to choose. Name the file then.
 
 The fingerprint key comes from --key-file, from --cluster-secret-file, or from the directory of the
 node, which must then contain fingerprint.key, or identity.json for a dev node. Any secret that the
@@ -191,14 +172,9 @@ node has caught up.`,
 		}
 		file := args[0]
 		if st, err := os.Stat(file); err == nil && st.IsDir() {
-			files, err := backupsIn(file)
-			if err != nil {
+			if file, err = newestBackup(c.Stderr, file); err != nil {
 				return err
 			}
-			if len(files) == 0 {
-				return fmt.Errorf("%s: no backup is there with a name such as %s", file, backupName)
-			}
-			file = files[len(files)-1]
 		}
 		f, err := os.Open(file)
 		if err != nil {

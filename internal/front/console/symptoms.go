@@ -90,6 +90,11 @@ var notReadyReasons = map[string]notReadyReason{
 		cause: "Gossip reaches that node, but its API does not answer at the address that it advertises",
 		helps: "`systemctl restart revokd` there, with the right `--api-advertise`. Also check the firewall and TLS",
 	},
+	notready.UnusedData: {
+		says: "this node forms no new cluster beside the data of n1", example: "n1",
+		cause: "The machine has a new host name, and its revocations are stored under the former one",
+		helps: "`systemctl restart revokd`, with `--node-name n1`. If that node shares the data directory, start it",
+	},
 }
 
 // alertRule is a symptom that can be detected in the status of the nodes. It is named after the corresponding alert,

@@ -18,7 +18,8 @@ var imports = map[string]string{
 	"internal/cli/bulk":       "internal/shared/ proto/ revocation",
 	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/ proto/",
 	"internal/cli/cmdutil":    "internal/shared/ internal/clustersecret proto/",
-	"internal/cli/datacmd":    "internal/app internal/shared/ internal/audit internal/cli/cmdutil node proto/",
+	"internal/cli/datacmd": "internal/app internal/shared/ internal/audit internal/cli/cmdutil node proto/ " +
+		"internal/lineage journal",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
 		"internal/shared/ proto/ revocation token",
 	"internal/cli/doctorcmd": "internal/cli/cmdutil proto/ revocation",
@@ -70,9 +71,10 @@ var imports = map[string]string{
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
 		"internal/shared/clock internal/settings internal/shared/view journal revocation " +
-		"internal/notready internal/shared/platform internal/shared/textfile internal/stall ttlstore",
+		"internal/lineage internal/notready internal/shared/platform internal/shared/textfile internal/stall ttlstore",
 
 	"internal/admission": "revocation",
+	"internal/lineage":   "cluster/voters journal revocation",
 
 	// Meaning: the only packages that know what a token is
 	"revocation": "internal/shared/stepresult ttlstore",

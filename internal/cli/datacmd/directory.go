@@ -1,0 +1,91 @@
+package datacmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/internal/lineage"
+	"github.com/revokd/revokd/journal"
+)
+
+// This file chooses among the backups in a directory. The newest may be from an empty cluster that has replaced a lost
+// one, so age decides only among those of one cluster.
+
+const expiredNote = "which may be from another cluster, but has no unexpired revocation"
+
+// backupsIn returns the files in dir whose names match backupName, oldest first.
+func backupsIn(dir string) (files []string, err error) {
+	entries, err := os.ReadDir(dir) // sorted by name, and so by age
+	for _, e := range entries {
+		if _, err := time.Parse(backupName, e.Name()); err == nil {
+			files = append(files, filepath.Join(dir, e.Name()))
+		}
+	}
+	return files, err
+}
+
+// keepBackups removes the oldest backups beside latest, until n of its cluster are left.
+func keepBackups(stderr io.Writer, latest string, n int) error {
+	files, listErr := backupsIn(filepath.Dir(latest))
+	cluster, err := lineage.Of(latest)
+	if err := errors.Join(listErr, err); err != nil {
+		return err
+	}
+
+	for _, file := range slices.Backward(files) {
+		switch relation, err := cluster.Compare(file, time.Now()); {
+		case err != nil && !errors.Is(err, journal.ErrBackup): // a damaged file is of no use to any cluster
+			fmt.Fprintf(stderr, "warning: %s is kept, because its cluster is unknown: %v\n", file, err)
+		case err == nil && (relation == lineage.Other || relation == lineage.OtherKey):
+			fmt.Fprintf(stderr, "warning: %s is from another cluster, and is kept. If the nodes have lost their "+
+				"disks, they accept revoked tokens until you restore. Otherwise move the file away\n", file)
+		case n > 0:
+			n--
+		default:
+			if err := os.Remove(file); err != nil {
+				return err
+			}
+			if err == nil && relation == lineage.Expired {
+				fmt.Fprintf(stderr, "note: removed %s, %s\n", file, expiredNote)
+			}
+		}
+	}
+	return nil
+}
+
+// newestBackup returns the newest backup in dir, unless another one may be the right one to restore.
+func newestBackup(stderr io.Writer, dir string) (string, error) {
+	files, err := backupsIn(dir)
+	if err != nil {
+		return "", err
+	}
+	if len(files) == 0 {
+		return "", fmt.Errorf("%s: no backup is there with a name such as %s", dir, backupName)
+	}
+	newest := files[len(files)-1]
+	cluster, err := lineage.Of(newest)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", newest, err)
+	}
+
+	for _, file := range slices.Backward(files[:len(files)-1]) {
+		switch relation, err := cluster.Compare(file, time.Now()); {
+		case err != nil:
+			fmt.Fprintf(stderr, "warning: ignored %s: %v\n", file, err)
+		case relation == lineage.Other:
+			return "", fmt.Errorf("conflict: the newest backup, %s, is from another cluster than %s, and lacks its "+
+				"revocations. Name the file to restore: after the loss of all disks, the last one from before",
+				newest, file)
+		case relation == lineage.OtherKey:
+			fmt.Fprintf(stderr, "warning: ignored %s, which is from a cluster with another fingerprint key\n", file)
+		case relation == lineage.Expired:
+			fmt.Fprintf(stderr, "note: ignored %s, %s\n", file, expiredNote)
+		}
+	}
+	return newest, nil
+}

@@ -1,0 +1,121 @@
+// Package lineage tells whether two backups are from the same cluster.
+//
+// The fingerprint key cannot tell: nodes that have lost all disks form a new, empty cluster with the same key. So a
+// cluster is known by the random ids in a backup's metadata, and two backups that share one are related:
+//
+//   - The origins of records. Every node has them, also after a restore, until their records have expired.
+//   - The incarnations of the voters, which relate the nodes of a cluster without records.
+//   - The id of the journal, which does that for a single node. A restore keeps it.
+//
+// Releases before 0.7 store the first two as well, and the nodes need not agree on anything.
+package lineage
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// The keys of a journal's metadata that have those ids. Package node writes them.
+const (
+	OriginPrefix = "origin/" // the value begins with the id, 8 bytes
+	VotersKey    = "voters"
+	IDKey        = "id"
+)
+
+// Cluster identifies the cluster that a backup is from.
+type Cluster struct {
+	keyID uint64
+	ids   map[string]bool
+}
+
+// Relation says what another backup is to a [Cluster].
+type Relation int
+
+// The relations.
+const (
+	Same     Relation = iota
+	Expired           // shares no id, but has no unexpired revocation either, so it may be from any cluster
+	Other             // has unexpired revocations of another cluster with the same fingerprint key
+	OtherKey          // is from a cluster with another fingerprint key
+)
+
+// errStop ends the reading of a backup as soon as the answer is known.
+var errStop = errors.New("enough")
+
+// Of returns the cluster of a backup file. It reads only the beginning.
+func Of(path string) (Cluster, error) {
+	c := Cluster{ids: map[string]bool{}}
+	err := read(path, journal.BackupReader{Begin: func(info journal.BackupInfo, meta []journal.Meta) error {
+		c.keyID = info.KeyID
+		for _, m := range meta {
+			c.addIDs(m)
+		}
+		return errStop
+	}})
+	return c, err
+}
+
+func (c Cluster) addIDs(m journal.Meta) {
+	switch {
+	case len(m.Value) >= 8 && (m.Key == IDKey || strings.HasPrefix(m.Key, OriginPrefix)):
+		c.ids[string(m.Value[:8])] = true
+	case m.Key == VotersKey:
+		// Under a name that no node has, the state opens like a restored one.
+		if machine, err := voters.Open(voters.Voter{Name: "?"}, m.Value, nil, 0); err == nil {
+			for _, v := range machine.Status().Before.Voters {
+				c.ids[string(v.Incarnation[:])] = true
+			}
+		}
+	}
+}
+
+// Compare returns the relation of a backup file to c. Errors are those of the file system and of [journal.ReadBackup].
+func (c Cluster) Compare(path string, now time.Time) (Relation, error) {
+	theirs, err := Of(path)
+	if err != nil || theirs.keyID != c.keyID {
+		return OtherKey, err
+	}
+	for id := range theirs.ids {
+		if c.ids[id] {
+			return Same, nil
+		}
+	}
+
+	relation, entrySize := Expired, 0
+	err = read(path, journal.BackupReader{
+		Begin: func(info journal.BackupInfo, _ []journal.Meta) error {
+			entrySize = info.RecordSize
+			return nil
+		},
+		Records: func(entries []byte) error {
+			for entry := range slices.Chunk(entries, entrySize) {
+				if r, err := revocation.ParseRecord(entry); err != nil || int64(r.RetainUntil()) >= now.Unix() {
+					relation = Other
+					return errStop
+				}
+			}
+			return nil
+		},
+	})
+	return relation, err
+}
+
+func read(path string, to journal.BackupReader) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	if _, err := journal.ReadBackup(f, to); !errors.Is(err, errStop) {
+		return err
+	}
+	return nil
+}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
 // errTooSoon is returned if a token's key may be newer than the key set, but the rate limit forbids a refetch yet.
@@ -59,7 +61,7 @@ func (s *unknownKeyTokens) readAfter(read uint64) bool {
 }
 
 // findSigner returns the key that has signed a token, and rereads the key set if keys, the one in use, has none. If
-// patient is set, it waits for the rate limit on refetches.
+// patient is set, it waits for the refetch, and also for the rate limit on refetches unless ctx has [nowait.With].
 func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient bool) (key, error) {
 	if !slices.Contains(i.Algorithms, p.alg) {
 		return key{}, ErrAlgorithm
@@ -82,7 +84,7 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 	}
 
 	open := i.renew(ctx, came, patient)
-	for patient && errors.Is(open, errTooSoon) && sleep(ctx, i.untilRenewal(), nil) {
+	for patient && !nowait.In(ctx) && errors.Is(open, errTooSoon) && sleep(ctx, i.untilRenewal(), nil) {
 		open = i.renew(ctx, came, patient)
 	}
 	if now := i.keys.Load(); now != keys {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -122,8 +123,9 @@ func (c *Checker) verifyToWrite(ctx context.Context, field, raw string, mode ref
 		ctx = canceledCtx
 	}
 	bare, _ := revocation.Clean("token", raw) // cannot fail: verify has parsed it
-	// Unlike Verify, VerifyReport waits for the refetch after a wrong signature.
-	if _, err := c.verifier.VerifyReport(ctx, bare); err != nil {
+	// Unlike Verify, VerifyReport waits for the refetch after a wrong signature. But if the rate limit forbids one, the
+	// caller must retry: otherwise any visitor could hold an application's worker with a forged token.
+	if _, err := c.verifier.VerifyReport(nowait.With(ctx), bare); err != nil {
 		return nil, refusal.InField(field, err)
 	}
 	return c.verify(ctx, field, raw)
@@ -133,7 +135,7 @@ func (c *Checker) verifyToWrite(ctx context.Context, field, raw string, mode ref
 type refetchMode uint8
 
 const (
-	awaitRefetch      refetchMode = iota // wait for the keys, and verify again
+	awaitRefetch      refetchMode = iota // refetch the keys if the rate limit allows it, and verify again
 	retryAfterRefetch                    // fail with [token.ErrKeysUnavailable], so as not to hold up a batch
 	ignoreRefetch                        // refuse the item: a retry would stall a stream at each forged token
 )

@@ -138,3 +138,25 @@ func TestListsDoNotWaitForNewKey(t *testing.T) {
 		t.Errorf("RevokeStream = %v, %v, want 20 items refused for good", res, err)
 	}
 }
+
+// While the rate limit forbids a refetch, a write does not wait for it. It asks for a retry, because the token may be
+// genuine, and a caller would take "invalid" for logged out.
+func TestWritesDoNotWaitForRateLimitOfRefetch(t *testing.T) {
+	t.Parallel()
+	for _, method := range []string{"Logout", "Rotate", "Revoke", "/oauth2/revoke"} {
+		f := afterNewKey(t)
+		for range 2 { // the first call uses up the refetch, which settles this token for good
+			if r := f.Post("Logout", `{"token":"`+signWith(t, 3, 0)+`"}`); r.Code != "invalid_argument" {
+				t.Fatalf("Logout(a forged token) = %+v, want invalid_argument", r)
+			}
+		}
+
+		if raw := signWith(t, 3, 1); method[0] == '/' {
+			if res, _ := f.SendForm(method, url.Values{"token": {raw}}); res.StatusCode != 503 {
+				t.Errorf("%s(another forged token) = %s, want 503", method, res.Status)
+			}
+		} else if r := f.Post(method, `{"token":"`+raw+`"}`); r.Code != "unavailable" {
+			t.Errorf("%s(another forged token) = %+v, want unavailable", method, r)
+		}
+	}
+}

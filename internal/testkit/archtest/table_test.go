@@ -79,7 +79,7 @@ var imports = map[string]string{
 	// Meaning: the only packages that know what a token is
 	"revocation": "internal/shared/stepresult ttlstore",
 	"token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore " +
-		"internal/shared/transport/bearer",
+		"internal/shared/nowait internal/shared/transport/bearer",
 
 	// Movement
 	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform internal/stall",
@@ -97,6 +97,7 @@ var imports = map[string]string{
 	"bloom":                            "",
 	"internal/shared/atomicfile":       "internal/shared/platform",
 	"internal/shared/platform":         "",
+	"internal/shared/nowait":           "",
 	"internal/shared/jwtpart":          "",
 	"internal/shared/setcookie":        "",
 	"internal/shared/stepresult":       "",

@@ -2,9 +2,7 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"slices"
 	"time"
@@ -13,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/bulkstream"
 	"github.com/revokd/revokd/internal/shared/view"
-	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -22,11 +20,9 @@ import (
 // Limits of [Client.RevokeAll]. It sends the items in chunks. A chunk ends at the first of its limits, and the client
 // then waits until the node has acknowledged the chunk.
 const (
-	maxChunkItems   = 16_384    // items
-	maxChunkBytes   = 8 << 20   // bytes
-	maxChunkMillis  = 1_000     // for a sequence that yields its items slowly
-	maxMessageItems = 1000      // items in one message
-	maxMessageBytes = 512 << 10 // bytes in one message; a message has at least one item
+	maxChunkItems  = 16_384  // items
+	maxChunkBytes  = 8 << 20 // bytes
+	maxChunkMillis = 1_000   // for a sequence that yields its items slowly
 	// MaxRefused limits Bulk.Refusals in the result of RevokeAll. Bulk.Refused still counts all refusals.
 	MaxRefused = 1000
 )
@@ -308,90 +304,27 @@ func (b *bulkWriter) send(ctx context.Context) (Bulk, error) {
 func (b *bulkWriter) stream(
 	ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func(),
 ) (Bulk, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	stream := s.RevokeStream(ctx)
-	sent := make(chan error, 1)
-	go func() { sent <- b.sendItems(stream) }()
-
-	step, err := b.readSummary(stream, alive)
-	if err != nil {
-		cancel() // stop the sender, which would otherwise go on sending
+	refusal := func(e *revokdv1.IndexedError) Refusal {
+		return Refusal{
+			Index: b.chunk.index[e.GetIndex()], Code: e.GetError().GetCode(),
+			Field: e.GetError().GetDetail().GetField(), Limit: e.GetError().GetDetail().GetLimit(),
+		}
 	}
-	writeErr := <-sent
-	cancel()
-	_ = stream.CloseResponse()
-	if err == nil {
-		err = writeErr
+	m, err := bulkstream.Send(ctx, s, bulkstream.Chunk{
+		Items: b.chunk.requests, Options: b.options,
+		Describe: func(e *revokdv1.IndexedError) error { return refusal(e) },
+	}, alive)
+
+	step := Bulk{
+		Revoked: m.GetRevoked(), Covered: m.GetCovered(), AlreadyExpired: m.GetAlreadyExpired(),
+		Receipt: receiptOf(m.GetReceipt()),
+	}
+	for _, n := range m.GetNotes() {
+		note := Note{n.GetNote().GetKind(), n.GetNote().GetMessage()}
+		step.Notes = append(step.Notes, CountedNote{note, n.GetItems()})
+	}
+	for _, e := range m.GetErrors() {
+		step.Refusals = append(step.Refusals, refusal(e))
 	}
 	return step, err
-}
-
-type revokeStream = connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]
-
-// sendItems sends the requests of the chunk in messages of limited size. Only the first message has the options.
-func (b *bulkWriter) sendItems(stream *revokeStream) error {
-	requests, options := b.chunk.requests, b.options
-	for len(requests) > 0 {
-		n, size := 0, 0
-		for n < len(requests) && n < maxMessageItems && (n == 0 || size < maxMessageBytes) {
-			size += proto.Size(requests[n])
-			n++
-		}
-
-		err := stream.Send(&revokdv1.RevokeStreamRequest{Items: requests[:n], Options: options})
-		if errors.Is(err, io.EOF) {
-			return nil // the node has ended the stream; read finds the reason
-		}
-		if err != nil {
-			return err
-		}
-		requests, options = requests[n:], nil
-	}
-	return stream.CloseRequest()
-}
-
-// readSummary reads the node's responses until the stream ends, and returns the result for the chunk. It calls alive
-// for each response. An item that has failed for a temporary reason fails the whole attempt.
-func (b *bulkWriter) readSummary(stream *revokeStream, alive func()) (Bulk, error) {
-	var step Bulk
-	for {
-		m, err := stream.Receive()
-		switch {
-		case errors.Is(err, io.EOF) && step.Acknowledged == int64(len(b.chunk.requests)):
-			return step, nil
-		case errors.Is(err, io.EOF):
-			return step, connect.NewError(connect.CodeUnavailable, errors.New("the node ended the stream early"))
-		case err != nil:
-			return step, err
-		}
-		alive()
-
-		// Each response has the counts and notes so far, but only the new errors.
-		step.Acknowledged = m.GetAcknowledged()
-		step.Revoked = m.GetRevoked()
-		step.Covered = m.GetCovered()
-		step.AlreadyExpired = m.GetAlreadyExpired()
-		if m.GetReceipt() != nil {
-			step.Receipt = receiptOf(m.GetReceipt())
-		}
-		step.Notes = step.Notes[:0]
-		for _, n := range m.GetNotes() {
-			note := Note{n.GetNote().GetKind(), n.GetNote().GetMessage()}
-			step.Notes = append(step.Notes, CountedNote{note, n.GetItems()})
-		}
-
-		for _, e := range m.GetErrors() {
-			if e.GetIndex() < 0 || e.GetIndex() >= int64(len(b.chunk.index)) {
-				return step, errors.New("client: the node refuses an item that was not sent to it")
-			}
-			refusal := Refusal{
-				Index: b.chunk.index[e.GetIndex()], Code: e.GetError().GetCode(),
-				Field: e.GetError().GetDetail().GetField(), Limit: e.GetError().GetDetail().GetLimit(),
-			}
-			if !wire.Permanent(e.GetError()) {
-				return step, connect.NewError(connect.CodeUnavailable, refusal)
-			}
-			step.Refusals = append(step.Refusals, refusal)
-		}
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -32,6 +33,8 @@ type fakeNode struct {
 	fail func(stream, message int) error
 	// end is what streams end with once everything has been acknowledged; nil: the receipt.
 	end error
+	// confirm, if set, makes the receipt of a stream, and the error that follows it.
+	confirm func(stream int) (*revokdv1.Receipt, error)
 	// refuse judges an item.
 	refuse func(jti string) *revokdv1.ItemError
 }
@@ -49,6 +52,10 @@ func (n *fakeNode) RevokeStream(_ context.Context, s *connect.BidiStream[revokdv
 				return n.end
 			}
 			out.Errors = nil
+			if n.confirm != nil {
+				out.Receipt, err = n.confirm(stream)
+				return errors.Join(err, s.Send(&out))
+			}
 			out.Receipt = &revokdv1.Receipt{Confirmed: []string{"n1"}}
 			return s.Send(&out)
 		}
@@ -189,7 +196,7 @@ func TestRunWithBadLines(t *testing.T) {
 
 // Each note and each ignored column is told once, however many lines and streams there are.
 func TestRunTellsOnce(t *testing.T) {
-	text := strings.Repeat(`{"jti":"a","ip":"x"}`+"\n"+`{"jti":"b","userId":7,"ip":"x"}`+"\n", maxMessage)
+	text := strings.Repeat(`{"jti":"a","ip":"x"}`+"\n"+`{"jti":"b","userId":7,"ip":"x"}`+"\n", 1000)
 	n := &fakeNode{fail: func(stream, message int) error {
 		if stream == 1 && message == 1 {
 			return connect.NewError(connect.CodeUnavailable, errors.New("restart"))
@@ -254,8 +261,8 @@ func TestResume(t *testing.T) {
 // TestCancelWhileIdle: Run returns when its context ends although neither the input nor the node says anything.
 func TestCancelWhileIdle(t *testing.T) {
 	heard, release, settled := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
-	n := &fakeNode{fail: func(_, message int) error {
-		if message > 0 {
+	n := &fakeNode{fail: func(stream, _ int) error {
+		if stream > 1 {
 			close(heard)
 			<-release
 		}
@@ -281,7 +288,7 @@ func TestCancelWhileIdle(t *testing.T) {
 }
 
 func TestReconnect(t *testing.T) {
-	text, ids, _ := file(10_000)
+	text, ids, _ := file(2000)
 	n := &fakeNode{fail: func(stream, message int) error {
 		if stream <= 4 && message == 1 {
 			return connect.NewError(connect.CodeUnavailable, errors.New("going away"))
@@ -289,8 +296,10 @@ func TestReconnect(t *testing.T) {
 		return nil
 	}}
 	client := n.client(t)
-	done, err := Run(t.Context(), Config{Service: client, Input: bytes.NewReader(text), pause: noPause})
-	if err != nil || done.Line != 10_000 {
+	done, err := Run(t.Context(), Config{
+		Service: client, Input: bytes.NewReader(text), pause: noPause, delay: time.Hour,
+	})
+	if err != nil || done.Line != 2000 {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	if missing := n.missing(ids); missing != 0 || n.streams != 5 {
@@ -448,5 +457,59 @@ func TestSlowInput(t *testing.T) {
 	out.Close()
 	if err := <-result; err != nil {
 		t.Error(err)
+	}
+}
+
+// A node that dies before its peers have confirmed may take the lines with it, so the next node gets all of them.
+func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
+	text, ids, _ := file(50)
+	dying, next := &fakeNode{end: connect.NewError(connect.CodeUnavailable, errors.New("gone"))}, new(fakeNode)
+	inUse := &struct {
+		revokdv1connect.RevocationServiceClient
+	}{dying.client(t)}
+
+	_, err := Run(t.Context(), Config{
+		Service: inUse, Input: bytes.NewReader(text), pause: noPause,
+		FailOver: func(context.Context) { inUse.RevocationServiceClient = next.client(t) },
+	})
+	if missing := next.missing(ids); err != nil || missing != 0 {
+		t.Errorf("Run = %v, and the next node lacks %d ids; want nil and 0", err, missing)
+	}
+}
+
+// A list counts as confirmed only if each chunk is, by its own receipt or by a later one for the same origin.
+func TestReceiptCoversAllChunks(t *testing.T) {
+	text, ids, _ := file(2*maxChunkLines + 1)
+	for _, c := range []struct {
+		name    string
+		origins [3]uint64 // of each chunk
+		short   int       // the chunk, from 1, that too few nodes confirm
+		want    string    // the consistency token; empty: ErrUnconfirmed
+	}{
+		{"one node", [3]uint64{1, 1, 1}, 0, "3"},
+		{"two nodes", [3]uint64{1, 1, 2}, 0, "3,2"},
+		{"a voter is back in time", [3]uint64{1, 1, 1}, 1, "3"},
+		{"the node with unconfirmed lines is gone", [3]uint64{1, 2, 2}, 1, ""},
+		{"the last chunk is unconfirmed", [3]uint64{1, 1, 1}, 3, ""},
+	} {
+		n := &fakeNode{confirm: func(stream int) (r *revokdv1.Receipt, err error) {
+			if stream == c.short {
+				err = connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
+			}
+			position := &revokdv1.Position{Origin: c.origins[stream-1], Number: uint64(stream)}
+			return &revokdv1.Receipt{After: fmt.Sprint(stream), Positions: []*revokdv1.Position{position}}, err
+		}}
+
+		after := ""
+		_, err := Run(t.Context(), Config{
+			Service: n.client(t), Input: bytes.NewReader(text), delay: time.Hour,
+			Confirmed: func(r *revokdv1.Receipt) { after = r.GetAfter() },
+		})
+		if c.want == "" && !errors.Is(err, ErrUnconfirmed) || c.want != "" && (err != nil || after != c.want) {
+			t.Errorf("%s: Run = %v with the token %q, want %q", c.name, err, after, c.want)
+		}
+		if missing := n.missing(ids); missing != 0 {
+			t.Errorf("%s: %d ids have not arrived, want 0", c.name, missing)
+		}
 	}
 }

@@ -163,8 +163,8 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 		if again {
 			select {
 			case <-time.After(retries[attempt]):
-				if c.nodes.several() && (!begun || isReadOnly(req)) {
-					c.nodes.failOver(ctx, c.Timeout)
+				if !begun || isReadOnly(req) {
+					c.FailOver(ctx)
 				}
 				continue
 			case <-ctx.Done():

@@ -205,9 +205,11 @@ func (n *nodes) begin(probe http.RoundTripper, timeout time.Duration) {
 	}
 }
 
-// failOver picks a node again, probing the current one last.
-func (n *nodes) failOver(ctx context.Context, timeout time.Duration) {
-	n.choose(ctx, slices.Index(n.urls, n.current())+1, timeout)
+// FailOver picks a node again if there are several, probing the current one last.
+func (c *Env) FailOver(ctx context.Context) {
+	if n := c.nodes; n.several() {
+		n.choose(ctx, slices.Index(n.urls, n.current())+1, c.Timeout)
+	}
 }
 
 // EachNode iterates over the URLs of the configured nodes, beginning with the one in use, and puts each in use. It may

@@ -89,7 +89,7 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	var receipt *revokdv1.Receipt
 	var notes []*revokdv1.CountedNote
 	done, err := bulk.Run(cmd.Context(), bulk.Config{
-		Service: svc, Input: input, Form: form, Start: src.start, Options: options,
+		Service: svc, FailOver: c.FailOver, Input: input, Form: form, Start: src.start, Options: options,
 		Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
 		Refused: refusals.add, Confirmed: func(r *revokdv1.Receipt) { receipt = r },
 		Noted: func(of []*revokdv1.CountedNote) { notes = of },

@@ -138,7 +138,8 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 		err = list.Read(ctx, io.Discard)
 	} else {
 		err = t.run(ctx, bulk.Config{
-			Service: svc, Options: f.write.options(), Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
+			Service: svc, FailOver: c.FailOver, Options: f.write.options(),
+			Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
 		})
 	}
 	meter.Clear()

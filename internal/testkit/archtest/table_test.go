@@ -32,6 +32,7 @@ var imports = map[string]string{
 
 	"internal/denylist":                 "internal/shared/jwtpart revocation",
 	"internal/shared/transport/rawsock": "",
+	"internal/shared/bulkstream":        "internal/shared/wire proto/",
 	"internal/shared/wire":              "proto/revokd/v1 revocation",
 	"internal/devissuer":                "internal/shared/keyformat token revocation",
 	"internal/shared/pki":               "internal/shared/atomicfile internal/shared/clock internal/shared/textfile",

@@ -1,0 +1,170 @@
+package bulk
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// A chunk ends at the first of these limits.
+const (
+	maxChunkLines = 6000
+	maxChunkBytes = 4 << 20
+	maxChunkDelay = 250 * time.Millisecond // for a slow input
+)
+
+// chunk is a series of lines that are sent over one stream, and settled together.
+type chunk struct {
+	lines []parsedLine
+	bytes int
+	end   error // why no chunk follows: io.EOF, or the error of the input
+}
+
+func (c *chunk) full() bool { return len(c.lines) >= maxChunkLines || c.bytes >= maxChunkBytes }
+
+type parsedLine struct {
+	line, end int64
+	size      int
+	req       *revokdv1.RevokeRequest
+	exp       bool  // the line called its expiry "exp"; errors must use that name
+	err       error // why the line is not sent; req is then nil
+	ignored   []string
+}
+
+// readChunks parses the input into chunks, until it or ctx ends.
+func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
+	// A read may block, and must not hold back the lines before it.
+	lines, end := make(chan parsedLine, 64), make(chan error, 1)
+	go func() { end <- readLines(ctx, cfg, lines) }()
+
+	for {
+		var c chunk
+		var due <-chan time.Time
+		for late := false; !late && !c.full() && c.end == nil; {
+			select {
+			case l, ok := <-lines:
+				if !ok {
+					c.end = <-end
+					break
+				}
+				c.lines, c.bytes = append(c.lines, l), c.bytes+l.size
+				if due == nil {
+					due = time.After(cmp.Or(cfg.delay, maxChunkDelay))
+				}
+			case <-due:
+				late = true
+			}
+		}
+
+		select {
+		case out <- c:
+		case <-ctx.Done():
+		}
+		if c.end != nil {
+			return
+		}
+	}
+}
+
+// readLines sends the lines of the input to out, closes it, and returns why they have ended.
+func readLines(ctx context.Context, cfg Config, out chan<- parsedLine) error {
+	defer close(out)
+	in := newLineReader(cfg.Input, cfg.Form, cfg.Start)
+	in.decode = cfg.Decode
+
+	for ctx.Err() == nil {
+		l, err := in.next(cfg.Default)
+		if err != nil {
+			return err
+		}
+		out <- l
+	}
+	return ctx.Err()
+}
+
+type lineReader struct {
+	decode func(line []byte) (*revokdv1.RevokeRequest, error) // may be nil
+
+	in   *bufio.Reader
+	rows rows
+	at   Progress
+	line []byte
+}
+
+func newLineReader(in io.Reader, form Form, at Progress) *lineReader {
+	return &lineReader{in: bufio.NewReaderSize(in, 64<<10), rows: rows{Form: form}, at: at}
+}
+
+// next returns the next line that is not empty, or io.EOF.
+func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) {
+	for {
+		size, err := l.read()
+		if err != nil {
+			return parsedLine{}, err
+		}
+		l.at.Offset += size
+		l.at.Line++
+		e := parsedLine{line: l.at.Line, end: l.at.Offset, size: len(l.line)}
+		if isBlank(l.line) || e.line <= l.rows.skip {
+			continue
+		}
+		if l.decode != nil {
+			e.req, err = l.decode(l.line)
+		} else {
+			var o *object
+			o, err = l.rows.object(l.line)
+			if err == nil && o == nil {
+				continue // the line names no token
+			}
+			if err == nil {
+				e.req, e.exp, err = o.request()
+				e.ignored = o.ignored
+			}
+		}
+		e.err = err
+		if err == nil {
+			if e.req.GetReason() == revokdv1.Reason_REASON_UNSPECIFIED {
+				e.req.Reason = defaults.GetReason()
+			}
+			e.req.Comment = defaults.GetComment()
+		}
+		return e, nil
+	}
+}
+
+func isBlank(line []byte) bool {
+	for _, c := range line {
+		if c != ' ' && c != '\t' && c != '\r' {
+			return false
+		}
+	}
+	return true
+}
+
+// read stores the next line in l.line, without its line ending, and returns the number of input bytes consumed. An
+// overlong line is truncated to just over MaxLine, so that parsing rejects it.
+func (l *lineReader) read() (size int64, err error) {
+	l.line = l.line[:0]
+	for {
+		part, err := l.in.ReadSlice('\n')
+		size += int64(len(part))
+		if room := MaxLine + 2 - len(l.line); room > 0 {
+			l.line = append(l.line, part[:min(room, len(part))]...)
+		}
+		switch {
+		case errors.Is(err, bufio.ErrBufferFull):
+			continue
+		case errors.Is(err, io.EOF) && size > 0, err == nil:
+			for n := len(l.line); n > 0 && (l.line[n-1] == '\n' || l.line[n-1] == '\r'); n-- {
+				l.line = l.line[:n-1]
+			}
+			return size, nil
+		}
+		return 0, err
+	}
+}

@@ -249,7 +249,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 	infos := make([]os.FileInfo, len(files))
 	for n, path := range files {
 		if infos[n], err = os.Stat(path); err != nil {
-			return set, false, fmt.Errorf("%s: %w", what, err)
+			return set, false, fmt.Errorf("%s: %w", what, textfile.HideName(err))
 		}
 	}
 	if i.keys.Load() != nil && slices.EqualFunc(infos, i.seen, func(a, b os.FileInfo) bool {

@@ -43,7 +43,7 @@ func (c *AuditConfig) config(dir string) (audit.Config, error) {
 // AuditKeys reads files with keys of an audit log. Errors name the file.
 func AuditKeys(paths []string) (keys []audit.Key, err error) {
 	for _, path := range paths {
-		b, err := textfile.Read(path, 4096)
+		b, err := textfile.ReadSecret(path, 4096)
 		if err != nil {
 			return nil, err
 		}

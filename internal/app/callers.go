@@ -53,9 +53,9 @@ func (a *agent) readCredentials(c *callers) error {
 	if path == "" || c.credentials != nil && isPipe(path) {
 		return nil
 	}
-	text, err := textfile.Read(path, access.MaxFile)
+	text, err := textfile.ReadSecret(path, access.MaxFile)
 	if err != nil {
-		return fmt.Errorf("--credentials: %s: %w", path, err)
+		return fmt.Errorf("--credentials: %w", err)
 	}
 	if c.credentials != nil && bytes.Equal(text, c.credentialsText) {
 		return nil

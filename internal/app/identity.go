@@ -149,7 +149,7 @@ func (id *identity) store(path string) error {
 
 // ReadKey reads a file with a fingerprint key: 32 hex digits.
 func ReadKey(path string) (revocation.Key, error) {
-	b, err := textfile.Read(path, 4096)
+	b, err := textfile.ReadSecret(path, 4096)
 	if err != nil {
 		return revocation.Key{}, err
 	}

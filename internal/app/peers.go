@@ -125,7 +125,7 @@ func claimDevName(dataDir string) (name string, lock io.Closer, err error) {
 
 // readGossipKeys reads keys in base64, one on each line. The first one is used to encrypt.
 func readGossipKeys(path string) ([][]byte, error) {
-	b, err := textfile.Read(path, 4096)
+	b, err := textfile.ReadSecret(path, 4096)
 	if err != nil {
 		return nil, err
 	}

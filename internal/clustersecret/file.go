@@ -131,15 +131,12 @@ func newCaller(kind Kind, name string) caller { return caller{kind, name, rand.T
 
 func (c caller) line() string { return string(c.kind) + " " + c.name + " " + c.salt + "\n" }
 
-// ReadText returns the text of a file, for [Parse]. Errors name the file.
+// ReadText returns the text of a file, for [Parse]. Errors name the file if it exists.
 func ReadText(path string) ([]byte, error) {
-	if secretShape.MatchString(path) { // the error of opening it would put the secret into a log
-		return nil, errors.New("malformed: want the name of a file, not the secret itself")
-	}
-	return textfile.Read(path, MaxBytes)
+	return textfile.ReadSecret(path, MaxBytes)
 }
 
-// Read reads and parses a file. Errors name the file.
+// Read reads and parses a file. Errors name the file if it exists.
 func Read(path string) (*File, error) {
 	text, err := ReadText(path)
 	if err != nil {
@@ -179,7 +176,6 @@ func Parse(text []byte) (*File, error) {
 }
 
 var (
-	secretShape = regexp.MustCompile(`rvs[0-9][A-Za-z0-9_-]{70}`)
 	laterFormat = regexp.MustCompile(`^rvs[2-9]`)
 	validWord   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -69,9 +68,6 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 	token := n.token
 	if path := cmp.Or(c.tokenFile, c.Getenv("REVOKD_TOKEN_FILE")); path != "" {
 		if token, err = bearer.ReadFile(path); err != nil {
-			if e, ok := errors.AsType[*fs.PathError](err); ok { // the name may be a token that was given by mistake
-				err = fmt.Errorf("cannot read the file: %w", e.Err)
-			}
 			return nil, "", fmt.Errorf("--token-file: %w", err)
 		}
 	}

@@ -32,7 +32,7 @@ func (c *Env) ReadInput(flag, value string) (string, error) {
 	case isFile:
 		path, err = textfile.Path("", path)
 		if err == nil {
-			b, err = textfile.Read(path, MaxInput)
+			b, err = textfile.ReadSecret(path, MaxInput)
 		}
 	default:
 		b, err = textfile.ReadAll(strings.NewReader(value), MaxInput)

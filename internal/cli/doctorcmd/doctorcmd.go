@@ -14,7 +14,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -83,8 +82,11 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	r := &report{NotShown: []problem{}}
 	for _, arg := range args {
 		raw, err := c.ReadInput("token", arg)
-		if err != nil {
-			return nil, withoutPath(err, fmt.Sprint("token ", len(r.Tokens)+1))
+		if errors.As(err, new(*cmdutil.UsageError)) {
+			return nil, err
+		}
+		if err != nil { // the token is an argument, so its number replaces the name of a flag
+			return nil, fmt.Errorf("token %d: %w", len(r.Tokens)+1, errors.Unwrap(err))
 		}
 		if raw, err = revocation.Clean("token", raw); err != nil {
 			return nil, &cmdutil.UsageError{Err: err}
@@ -96,15 +98,7 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	}
 	raw, err := c.ReadInput("refresh-token", refresh)
 	r.Tokens = append(r.Tokens, tokenReport{raw: raw, Refresh: true})
-	return r, withoutPath(err, "--refresh-token")
-}
-
-// withoutPath leaves the name out of an error about a file, because it may be a token with a stray @ in front.
-func withoutPath(err error, whose string) error {
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return fmt.Errorf("%s: cannot read the file after the @: %w", whose, e.Err)
-	}
-	return err
+	return r, err
 }
 
 // dryRun fills r with the node's diagnosis of its tokens.

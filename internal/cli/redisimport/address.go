@@ -120,7 +120,7 @@ func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, certErr := textfile.ReadBytes(certFile, maxPEMFile)
 	key, keyErr := textfile.ReadBytes(keyFile, maxPEMFile)
 	if err := cmp.Or(certErr, keyErr); err != nil {
-		return tls.Certificate{}, err
+		return tls.Certificate{}, textfile.HideName(err)
 	}
 	return tls.X509KeyPair(cert, key)
 }

@@ -483,7 +483,10 @@ func (n *newCluster) keepsName() error {
 }
 
 // readCopied reads a file of keys or issuers that nodes get a copy of. None of them may have more than this limit.
-func readCopied(path string) ([]byte, error) { return textfile.ReadBytes(path, 4<<20) }
+func readCopied(path string) ([]byte, error) {
+	b, err := textfile.ReadBytes(path, 4<<20)
+	return b, textfile.HideName(err)
+}
 
 // sharedWith reads the files in a node's directory that a new node needs too: all but its TLS files and config.yaml.
 func sharedWith(dir, name string) (map[string][]byte, error) {

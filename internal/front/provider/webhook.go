@@ -42,7 +42,7 @@ var (
 
 // readSecret reads a secret from a file. It is called at each use, so a new secret needs no restart.
 func readSecret(path string) (string, error) {
-	b, err := textfile.Read(path, maxSecretFile)
+	b, err := textfile.ReadSecret(path, maxSecretFile)
 	secret := strings.TrimSpace(string(b))
 	if err == nil && (secret == "" || strings.ContainsAny(secret, "\r\n")) {
 		err = fmt.Errorf("%s: malformed: want one line with the secret", path)

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // Config configures a [Source]. Zero fields mean the defaults.
@@ -116,6 +117,9 @@ func (s *Source) read() (*material, error) {
 			continue
 		}
 		b, err := readFile(path)
+		if err != nil && path == s.cfg.Key {
+			err = fmt.Errorf("the key: %w", textfile.HideName(err))
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -46,6 +46,9 @@ func Path(dir, name string) (string, error) {
 			home = u.HomeDir
 		}
 	}
+	if err != nil && whose == name && name != "~" { // a shell leaves it alone too, and it may be a secret
+		return plain, nil
+	}
 	if err != nil {
 		return "", fmt.Errorf("malformed: whose home directory %s is, is not known: write the whole path", whose)
 	}

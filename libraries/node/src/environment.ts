@@ -35,10 +35,17 @@ export function findUrl(url: string | undefined, urlFile: string | undefined): (
       known = known && !known.tls && next.tls ? known : { ...(known ?? next), token: next.token };
     } catch (error) {
       // A file that is being replaced leaves the old token in force.
-      if (!known) throw new Error(`REVOKD_URL_FILE: ${messageOf(error)}`, { cause: error });
+      if (!known) throw unreadable(error);
     }
     return known;
   };
+}
+
+/** An error of the file system has the name of the file, which may be a token. Only its code is kept. */
+function unreadable(error: unknown): Error {
+  const { code } = error as { code?: string };
+  const cause = code ? Object.assign(new Error(`${code}: cannot read the file`), { code }) : error;
+  return new Error(`REVOKD_URL_FILE: ${messageOf(cause)}`, { cause });
 }
 
 function assumeUrl(): () => NodeUrl {

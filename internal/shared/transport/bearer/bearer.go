@@ -65,9 +65,9 @@ func CutScheme(value string) (rest string, found bool) {
 }
 
 // ReadFile reads a file that contains only a token, with optional blanks around it. Errors match [ErrMalformed] or are
-// those of [textfile.Read].
+// those of [textfile.ReadSecret].
 func ReadFile(path string) (string, error) {
-	b, err := textfile.Read(path, 4096)
+	b, err := textfile.ReadSecret(path, 4096)
 	if err != nil {
 		return "", err
 	}

@@ -56,7 +56,7 @@ func FromEnv(getenv func(string) string) (u *URL, err error) {
 		return nil, fmt.Errorf("%s, %s: conflict: set only one of them", Variable, FileVariable)
 	case text != "":
 		u, err = Parse(text)
-	case strings.Contains(path, "://"): // a URL given as the file name: an open error would leak its token
+	case strings.Contains(path, "://"):
 		source, err = FileVariable, errors.New("malformed: want the name of a file; the URL itself belongs in "+Variable)
 	case path != "":
 		path, err = textfile.Path("", path)
@@ -78,7 +78,7 @@ func IsSet() bool {
 
 // ReadFile reads a file that contains only a URL.
 func ReadFile(path string) (*URL, error) {
-	b, err := textfile.Read(path, MaxBytes)
+	b, err := textfile.ReadSecret(path, MaxBytes)
 	if err != nil {
 		return nil, err
 	}

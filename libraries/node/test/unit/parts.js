@@ -72,6 +72,7 @@ test('a file with a URL is read late, in any encoding, and again for its token',
   assert.equal(url().token, TOKEN + 2);
   assert.throws(() => findUrl('http://a', file), /only one/);
   assert.throws(() => findUrl(undefined, `https://${TOKEN}@a`), /name of a file/);
+  assert.throws(findUrl(undefined, `${TOKEN}@a`), (error) => !`${error} ${error.cause}`.includes(TOKEN));
 });
 
 test('a response counts only when its last byte has come', () => {

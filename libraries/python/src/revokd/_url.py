@@ -64,8 +64,10 @@ def find(url: str | None, file: str | os.PathLike[str] | None) -> URL:
     if "://" in path:
         raise ValueError(f"{names[1]}: malformed: want the name of a file; the URL itself belongs in {names[0]}")
     try:
-        return parse(text) if text else read(Path(path).expanduser().absolute())
-    except (OSError, ValueError) as error:
+        return parse(text) if text else read(Path(os.path.expanduser(path)).absolute())
+    except OSError as error:  # its text has the name, which may be a token
+        raise ValueError(f"{names[1]}: cannot read the file: {error.strerror}") from None
+    except ValueError as error:
         raise ValueError(f"{names[0] if text else names[1]}: {error}") from None
 
 

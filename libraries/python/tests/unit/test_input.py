@@ -2,6 +2,7 @@
 
 import base64
 from datetime import datetime
+from pathlib import Path
 
 import pytest
 
@@ -138,3 +139,10 @@ def test_a_broken_answer_is_an_error(text):
     response = Response()
     with pytest.raises(ConnectionError):
         response.feed(text) or response.feed(b"")
+
+
+@pytest.mark.parametrize("name", ["hunter2", "~hunter2", "hunter2" * 99, Path("https://app:hunter2@a")])
+def test_secret_in_place_of_its_file_is_not_repeated(name):
+    with pytest.raises(ValueError, match="url_file: cannot read the file") as raised:
+        Revokd(url_file=name)
+    assert "hunter2" not in str(raised.value)

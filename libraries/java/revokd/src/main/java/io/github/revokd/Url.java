@@ -55,7 +55,8 @@ record Url(boolean tls, List<Address> addresses, String token, List<Certificate>
         try {
             return path.isEmpty() ? parse(text, null) : read(Path.of(path).toAbsolutePath());
         } catch (IOException | InvalidPathException error) {
-            throw new IllegalArgumentException(fileName + ": cannot be read: " + error);
+            // The message has the name, which may be a token, or a URL whose two slashes Path has made one.
+            throw new IllegalArgumentException(fileName + ": cannot be read: " + error.getClass().getName());
         } catch (IllegalArgumentException error) {
             throw new IllegalArgumentException((path.isEmpty() ? urlName : fileName) + ": " + error.getMessage());
         }

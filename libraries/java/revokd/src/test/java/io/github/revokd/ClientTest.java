@@ -142,6 +142,15 @@ class ClientTest {
     }
 
     @Test
+    void aSecretInPlaceOfItsFileIsNotRepeated() {
+        for (String name : List.of("hunter2", "https://app:hunter2@a")) {
+            var settings = settings().url("").urlFile(Path.of(name));
+            String message = assertThrows(IllegalArgumentException.class, () -> build(settings)).getMessage();
+            assertEquals("urlFile: cannot be read: java.nio.file.NoSuchFileException", message);
+        }
+    }
+
+    @Test
     void aNewTokenInTheFileCounts(@TempDir Path directory) throws IOException {
         Path file = Files.writeString(directory.resolve("url"), "http://old@" + address);
         Revokd revokd = build(settings().url("").urlFile(file));

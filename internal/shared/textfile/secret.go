@@ -1,0 +1,37 @@
+package textfile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// ReadSecret is [Read] for a file with a secret. Its errors have been through [HideName].
+func ReadSecret(path string, limit int64) ([]byte, error) {
+	b, err := Read(path, limit)
+	return b, HideName(err)
+}
+
+// HideName removes the name from an error of the file system, unless a file of that name exists. People give a secret
+// in place of its file's name, and nothing else tells the two apart. The directory stays if it exists. The result still
+// matches errors such as [fs.ErrNotExist].
+func HideName(err error) error {
+	failed, ok := errors.AsType[*fs.PathError](err)
+	if !ok || exists(failed.Path) {
+		return err
+	}
+
+	where := ""
+	if dir := filepath.Dir(failed.Path); dir != "." && exists(dir) {
+		where = " in " + dir
+	}
+	return fmt.Errorf("cannot read the file%s: %w (its name is not shown, because it may be the secret itself)",
+		where, failed.Err)
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

@@ -51,7 +51,7 @@ func TestSecretInPlaceOfItsFile(t *testing.T) {
 			"REVOKD_URL_FILE=$ status",
 			"status --token-file=$",
 			"status --cluster-secret-file=$",
-			"audit verify DIR --key-file=$",
+			"audit verify DIR/key --key-file=$",
 			"check @$",
 			"doctor @$",
 			"dev token --sub a --jwt-secret-file=$",

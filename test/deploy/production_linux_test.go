@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,7 @@ func TestProduction(t *testing.T) {
 		}
 
 		follow(term, step)
+		repeat(term, step.block)
 		if step.restart {
 			app.restart(term.must("cat revokd.url"))
 		}
@@ -78,6 +80,46 @@ func TestProduction(t *testing.T) {
 	expectRevoked(term, append(app.revoked, caddy.revoked...))
 	expectMonitored(term, rotated)
 	expectFinalState(term)
+	expectSlipsStayLocal(term)
+}
+
+// repeat types a block of commands a second time. They must succeed again, and change none of the operator's files.
+func repeat(term *terminal, block []pageStep) {
+	term.T.Helper()
+	if len(block) == 0 {
+		return
+	}
+	const files = "find node lb -type f | sort | xargs sha256sum"
+	before := term.must(files)
+
+	time.Sleep(time.Second) // nobody types faster, and backups are named by the second
+	if slices.ContainsFunc(block, func(s pageStep) bool { return strings.HasSuffix(s.command, "&") }) {
+		term.run("kill $!; wait $!") // in place of the minute that the page lets pass
+	}
+	for _, step := range block {
+		if !strings.HasPrefix(step.command, "revokd check") {
+			step.text = "...\n" // commands say that they have nothing to do
+		}
+		follow(term, step)
+	}
+
+	if after := term.must(files); after != before {
+		term.T.Errorf("after repeating %q the files are\n%s\nwant\n%s", block[0].command, after, before)
+	}
+}
+
+// expectSlipsStayLocal checks that apply.sh copies no broken file to a node.
+func expectSlipsStayLocal(term *terminal) {
+	term.T.Helper()
+	for _, file := range []string{"config.yaml", "cluster.secret"} {
+		term.must("echo 'a slip:' >>node/" + file)
+		_, code := term.run("sh -e apply.sh n1")
+		if copied, _ := term.run("ssh n1 grep -rl slip: /etc/revokd"); code == 0 || copied != "" {
+			term.T.Errorf("apply.sh with a broken %s: exit code %d, copied %q; want a failure, and no copy",
+				file, code, copied)
+		}
+		term.must("sed -i '$d' node/" + file)
+	}
 }
 
 // newProduction prepares what the page asks for before its first command.

@@ -4,6 +4,7 @@ package deploy_test
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,6 +18,8 @@ type pageStep struct {
 	file    string // the block follows <!-- save FILE -->
 	text    string // the output of the command, or the content of the file
 	restart bool   // <!-- start the application -->
+
+	block []pageStep // on the last command of a console block: all its commands
 }
 
 var (
@@ -38,10 +41,12 @@ func stepsOf(t *testing.T, page string) (steps []pageStep) {
 		case file != "":
 			steps = append(steps, pageStep{section: section, file: file, text: block})
 		case language == "console" && strings.HasPrefix(block, "$ "):
+			first := len(steps)
 			for _, typed := range regexp.MustCompile(`(?m)^\$ `).Split(block, -1)[1:] {
 				parts := prompted.FindStringSubmatch(typed)
 				steps = append(steps, pageStep{section: section, command: parts[1], text: parts[2]})
 			}
+			steps[len(steps)-1].block = slices.Clone(steps[first:])
 		default:
 			t.Fatalf("%s, %q: a block is neither a console nor a file to save:\n%s", page, section, block)
 		}

@@ -19,22 +19,9 @@ func secretCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Make and change the one secret file of a cluster",
 		Long: `A cluster secret is one file that every node gets with --cluster-secret-file. The nodes derive mutual
 TLS, the gossip key and the bearer tokens of callers from it, and nothing expires. Whoever reads the
-file is an administrator. These commands print text, and neither change the file nor talk to a node.
+file is an administrator. Only "init" and "rotate" change the file, and no command talks to a node.
 
-Nodes take a changed file within 5 s. To lock a caller out, delete its line on every node.
-
-To rotate the secret without downtime, finish each step everywhere before the next:
-
-  1. Append the output of "revokd secret next" to the file, on every node.
-  2. Renew what is derived from the secret:
-       - Give the load balancer a new "revokd secret ca", and reload it. Otherwise it drops every
-         node at step 3.
-       - Give Prometheus and other callers a new "revokd secret ca" and "revokd secret token".
-       - Restart applications, sidecars and gateways with a new "revokd url".
-  3. Move the old secret's line below the new one, on every node. Nodes use the first secret.
-  4. Delete the old secret's line, on every node.
-
-Callers trust the old secret's CA until you repeat step 2. Do that at once if the secret has leaked.`,
+Nodes take a changed file within 5 s. To lock a caller out, delete its line on every node.`,
 		Example: `  revokd secret new >cluster.secret
   export REVOKD_CLUSTER_SECRET_FILE=cluster.secret
   revokd secret add prometheus --role reader >>cluster.secret
@@ -44,6 +31,7 @@ Callers trust the old secret's CA until you repeat step 2. Do that at once if th
 	}
 	cmd.AddCommand(
 		secretNewCommand(c), secretNextCommand(c), secretAddCommand(c), secretTokenCommand(c), secretCACommand(c),
+		secretInitCommand(c), secretRotateCommand(c),
 	)
 	return cmd
 }
@@ -60,19 +48,10 @@ func printText(c *cmdutil.Env, field, text string) error {
 func printFromSecret(
 	c *cmdutil.Env, cmd *cobra.Command, field string, text func(f *clustersecret.File, args []string) (string, error),
 ) *cobra.Command {
-	c.AddSecretFlag(cmd, "file with the cluster secret")
-	c.AddOutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		if c.SecretFile() == "" {
-			return cmdutil.Usagef("--cluster-secret-file: missing (or set REVOKD_CLUSTER_SECRET_FILE)")
-		}
-		file, err := clustersecret.ReadText(c.SecretFile())
+		f, file, err := readSecret(c)
 		if err != nil {
-			return fmt.Errorf("--cluster-secret-file: %w", err)
-		}
-		f, err := clustersecret.Parse(file)
-		if err != nil {
-			return fmt.Errorf("--cluster-secret-file: %s: %w", c.SecretFile(), err)
+			return err
 		}
 		out, err := text(f, args)
 		if err != nil {
@@ -84,7 +63,29 @@ func printFromSecret(
 		}
 		return printText(c, field, out)
 	}
+	return withSecretFlags(c, cmd)
+}
+
+func withSecretFlags(c *cmdutil.Env, cmd *cobra.Command) *cobra.Command {
+	c.AddSecretFlag(cmd, "file with the cluster secret")
+	c.AddOutputFlag(cmd)
 	return cmd
+}
+
+// readSecret returns the content and the text of the cluster secret file.
+func readSecret(c *cmdutil.Env) (*clustersecret.File, []byte, error) {
+	if c.SecretFile() == "" {
+		return nil, nil, cmdutil.Usagef("--cluster-secret-file: missing (or set REVOKD_CLUSTER_SECRET_FILE)")
+	}
+	text, err := clustersecret.ReadText(c.SecretFile())
+	if err != nil {
+		return nil, nil, fmt.Errorf("--cluster-secret-file: %w", err)
+	}
+	f, err := clustersecret.Parse(text)
+	if err != nil {
+		return nil, nil, fmt.Errorf("--cluster-secret-file: %s: %w", c.SecretFile(), err)
+	}
+	return f, text, nil
 }
 
 func secretNewCommand(c *cmdutil.Env) *cobra.Command {
@@ -121,7 +122,7 @@ func secretNextCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "next",
 		Short: "Print the line of a secret that replaces the current one",
 		Long: `Print a new secret with the same fingerprint key, so that all revocations and backups stay valid.
-Append it to the file. "revokd secret --help" has the further steps.`,
+"revokd secret rotate begin" appends such a line for you: see "revokd secret rotate --help".`,
 		Example: `  revokd secret next --cluster-secret-file cluster.secret >>cluster.secret`,
 		Args:    cmdutil.NoArguments,
 	}, "line", func(f *clustersecret.File, _ []string) (string, error) { return f.Next() })
@@ -171,7 +172,7 @@ func secretCACommand(c *cmdutil.Env) *cobra.Command {
 store of a browser or a system: whoever reads the secret could then pose as any web site.
 
 A load balancer and Prometheus need the output anew when you rotate the secret: see "revokd secret
---help".`,
+rotate --help".`,
 		Example: `  revokd secret ca --cluster-secret-file cluster.secret >ca.crt`,
 		Args:    cmdutil.NoArguments,
 	}, "ca", func(f *clustersecret.File, _ []string) (string, error) { return string(f.AuthoritiesPEM()), nil })

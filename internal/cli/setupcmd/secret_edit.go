@@ -1,0 +1,122 @@
+package setupcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+)
+
+// This file has the commands that change the cluster secret file in place. Each is safe to repeat.
+
+func secretInitCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Create the secret file of a new cluster, unless it exists",
+		Long: `Write what "revokd secret new" prints to the file of --cluster-secret-file, with mode 0600. A file
+that exists keeps its secret. If there are revocations already, use "revokd secret new --key-file".`,
+		Example: `  revokd secret init --cluster-secret-file cluster.secret --reader prometheus`,
+		Args:    cmdutil.NoArguments,
+	}
+	reader := cmd.Flags().String("reader", "", "also allow a caller of this name to read metrics, such as prometheus")
+
+	cmd.RunE = func(*cobra.Command, []string) error {
+		_, _, err := readSecret(c)
+		created, added := errors.Is(err, fs.ErrNotExist), false
+		if created {
+			err = atomicfile.Create(c.SecretFile(), []byte(clustersecret.New([16]byte{})))
+		}
+		if err == nil && *reader != "" {
+			added, err = editSecret(c, clustersecret.AllowReader(*reader))
+		}
+		if err != nil {
+			return err
+		}
+		return printEdit(c, created || added, "the file has a secret")
+	}
+	return withSecretFlags(c, cmd)
+}
+
+func secretRotateCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rotate",
+		Short: "Replace the secret in its file, step by step",
+		Long: `Replace the secret without downtime. Run these commands on one copy of the file, and after each, copy
+it to every node. A command that is repeated does nothing.
+
+  1. "revokd secret rotate begin" adds a new secret. Nodes accept both.
+  2. Renew what is derived from the secret:
+       - Give the load balancer a new "revokd secret ca", and reload it. Otherwise it drops every
+         node at step 3.
+       - Give Prometheus and other callers a new "revokd secret ca" and "revokd secret token".
+       - Restart applications, sidecars and gateways with a new "revokd url".
+  3. "revokd secret rotate switch" makes the nodes use the new secret.
+  4. "revokd secret rotate finish" deletes the old one.
+
+Callers trust the old secret's CA until you repeat step 2. Do that at once if the secret has leaked.`,
+		Example: `  revokd secret rotate begin --cluster-secret-file cluster.secret`,
+		Args:    cmdutil.NoArguments,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+
+	for _, step := range []struct {
+		name  string
+		edit  clustersecret.Edit
+		short string
+		state string
+	}{
+		{"begin", clustersecret.BeginRotation, "Add a new secret to the file", "a rotation is under way"},
+		{"switch", clustersecret.SwitchSecret, "Make nodes use the new secret", "the newest secret comes first"},
+		{"finish", clustersecret.FinishRotation, "Delete the old secret from the file", "the file has one secret"},
+	} {
+		cmd.AddCommand(withSecretFlags(c, &cobra.Command{
+			Use:     step.name,
+			Short:   step.short,
+			Example: "  revokd secret rotate " + step.name + " --cluster-secret-file cluster.secret",
+			Args:    cmdutil.NoArguments,
+			RunE: func(*cobra.Command, []string) error {
+				changed, err := editSecret(c, step.edit)
+				if err != nil {
+					return err
+				}
+				return printEdit(c, changed, step.state)
+			},
+		}))
+	}
+	return cmd
+}
+
+// editSecret applies an edit to the secret file. It replaces the file atomically, because a node may be reading it.
+func editSecret(c *cmdutil.Env, edit clustersecret.Edit) (changed bool, err error) {
+	f, before, err := readSecret(c)
+	if err != nil {
+		return false, err
+	}
+	after, err := edit(f, string(before))
+	if err != nil || after == string(before) {
+		return false, err
+	}
+
+	path, _ := filepath.EvalSymlinks(c.SecretFile()) // after an error, Stat fails too
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false, errors.New("--cluster-secret-file: not allowed: only a regular file can be changed")
+	}
+	return true, atomicfile.Write(path, []byte(after))
+}
+
+// printEdit says whether the file has changed, and what holds now.
+func printEdit(c *cmdutil.Env, changed bool, state string) error {
+	result := "unchanged"
+	if changed {
+		result = "changed"
+	}
+	return c.PrintValue(map[string]bool{"changed": changed}, func(w io.Writer) { fmt.Fprintln(w, result+"  "+state) })
+}

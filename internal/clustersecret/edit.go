@@ -1,0 +1,60 @@
+package clustersecret
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// An Edit returns the new text for a file, given its content f and its text. It keeps comments and other lines, and
+// changes nothing when it is applied again.
+type Edit func(f *File, text string) (string, error)
+
+// AllowReader returns an [Edit] that adds a reader, unless the file has that one.
+func AllowReader(name string) Edit {
+	return func(f *File, text string) (string, error) {
+		if slices.ContainsFunc(f.callers, func(c caller) bool { return c.name == name && c.kind == Reader }) {
+			return text, nil
+		}
+		line, err := f.Add(Reader, name)
+		return appendLine(text, line), err
+	}
+}
+
+// BeginRotation is an [Edit] that adds a new secret, unless the file has several already.
+func BeginRotation(f *File, text string) (string, error) {
+	if len(f.secrets) > 1 {
+		return text, nil
+	}
+	line, err := f.Next()
+	return appendLine(text, line), err
+}
+
+// SwitchSecret is an [Edit] that makes the newest secret the first, which nodes use.
+func SwitchSecret(f *File, text string) (string, error) {
+	first, newest := &f.secrets[0], f.newest()
+	for _, s := range f.secrets {
+		if s.generation == newest.generation && s.seed != newest.seed { // their order decides which is the newest
+			return "", errors.New("conflict: two secrets are equally new: delete the line of the one that nobody uses")
+		}
+	}
+	return strings.NewReplacer(first.word(), newest.word(), newest.word(), first.word()).Replace(text), nil
+}
+
+// FinishRotation is an [Edit] that deletes all secrets but the newest, which must be in use.
+func FinishRotation(f *File, text string) (string, error) {
+	if f.newest() != &f.secrets[0] {
+		return "", errors.New("conflict: the old secret is still in use: run revokd secret rotate switch first, " +
+			"and copy the file to every node")
+	}
+	kept := slices.DeleteFunc(slices.Collect(strings.Lines(text)), func(line string) bool {
+		line, _, _ = strings.Cut(line, "#")
+		return slices.ContainsFunc(f.secrets[1:], func(old secret) bool { return strings.Contains(line, old.word()) })
+	})
+	return strings.Join(kept, ""), nil
+}
+
+func (s *secret) word() string { return strings.TrimSpace(s.line()) }
+
+// appendLine allows for a last line that an editor has left open.
+func appendLine(text, line string) string { return strings.TrimSuffix(text, "\n") + "\n" + line }

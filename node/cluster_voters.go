@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/lineage"
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/journal"
 )
 
@@ -320,8 +320,7 @@ func (n *Node) checkRemoval(name string) error {
 	if len(left) == len(st.Config.Voters) || len(down) == 0 || 2*len(down) < len(left) {
 		return nil
 	}
-	return fmt.Errorf("%w: without %s the voters would have no quorum, because of those that are down: %s. "+
-		"Start or replace those first", ErrVoters, name, strings.Join(down, ", "))
+	return fmt.Errorf("%w: no quorum would remain: %w", ErrVoters, notready.VotersDown(down))
 }
 
 // Voters returns the list of voters in force.

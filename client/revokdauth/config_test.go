@@ -57,10 +57,10 @@ func TestSecretFileIsReadInAnyEncoding(t *testing.T) {
 	// Each key is a text that the error must contain.
 	good := filepath.Join(dir, "LF")
 	for says, cfg := range map[string]revokdauth.Config{
-		"absent.txt":        {SecretFile: filepath.Join(dir, "absent.txt")},
-		"the file is empty": {SecretFile: writeSecret(t, filepath.Join(dir, "empty"), "\n")},
-		"exactly one":       {SecretFile: good, Secret: n.Secret},
-		"set NoKeyID":       {SecretFile: good, KeyID: "k1"},
+		"cannot read the file in " + dir: {SecretFile: filepath.Join(dir, "absent.txt")},
+		"the file is empty":              {SecretFile: writeSecret(t, filepath.Join(dir, "empty"), "\n")},
+		"exactly one":                    {SecretFile: good, Secret: n.Secret},
+		"set NoKeyID":                    {SecretFile: good, KeyID: "k1"},
 	} {
 		_, err := revokdauth.New(n.Client, cfg)
 		if !errors.Is(err, revokdauth.ErrConfig) || !strings.Contains(err.Error(), says) {

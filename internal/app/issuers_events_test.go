@@ -31,7 +31,8 @@ func TestIssuersOfProviders(t *testing.T) {
 		path := write("issuers.json", string(file[1]))
 		secrets := regexp.MustCompile(`\w+\.txt`).FindAllString(string(file[1]), -1)
 		for _, name := range secrets {
-			if _, err := Validate(path, ""); !strings.Contains(fmt.Sprint(err), name) {
+			_, err := Validate(path, "")
+			if !strings.Contains(fmt.Sprint(err), ".secret_file: cannot read the file in "+dir) {
 				t.Errorf("without %s: %v", name, err)
 			}
 			write(name, strings.Repeat("s", 32)+"\r\n")

@@ -39,13 +39,14 @@ func TestIssuersAsWritten(t *testing.T) {
 		`{"issuers":[{"secret_file":"s"}]}`:                                                                    `entry 1: issuer: missing`,
 		`{"issuers":[{"issuer":"a","secretfile":"s"}]}`:                                                        `unknown field "secretfile"; the file has a list of issuers, and each entry can have issuer, discovery, jwks_url, secret_file,`,
 		`{"issuers":[{"issuer":"a","secret_file":7}]}`:                                                         `want a string, or a list`,
-		`{"issuers":[{"issuer":"a","secret_file":"none"}]}`:                                                    `: no such file`,
 		`{"issuers":[{"issuer":"a","secret_file":"s","logout":"user"}]}`:                                       "",
 		`{"issuers":[{"issuer":"a","secret_file":"s","logout":"device"}]}`:                                     `entry 1: logout: out of range: "session" or "user"`,
 		`{"issuers":[{"issuer":"a","secret_file":"s","logout_address":"https://b","logout_for":"b"}]}`:         `logout_for`,
 		`{"issuers":[{"issuer":"a","secret_file":"s","logout_for":"a*"}]}`:                                     `logout_for`,
 		`{"issuers":[{"issuer":"a"}]}`:                                                                         `exactly one of`,
 		`{"issuers":[{"issuer":"a","secret_file":"s","lifetime_without_iat":"2d","max_token_lifetime":"1d"}]}`: `lifetime_without_iat`,
+
+		`{"issuers":[{"issuer":"a","secret_file":"none"}]}`: `secret file: cannot read the file in ` + dir,
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -22,6 +22,7 @@ var destructive = map[string]string{
 	"voters accept-loss":    "",
 	"keys remove":           "All nodes delete this gossip key.",
 	"keys fingerprint drop": "All nodes delete this fingerprint key.",
+	"secret rotate finish":  "Whoever has only the old secret, or a token from it, is locked out.",
 	"journal repair":        "Unreadable revocations are given up, and their tokens are accepted again.",
 	"restore":               "Tokens that were revoked after the backup may be accepted again.",
 }

@@ -82,7 +82,7 @@ func TestNoDestructiveSuggestion(t *testing.T) {
 func TestDestructiveCommands(t *testing.T) {
 	others := strings.Fields(`add agent backup bash bench block ca check client compose demo doctor dump explain fish
 		followers gateway generate health import init install join list logout new next node powershell print renew
-		revoke rotate show sidecar stat status token url use validate verify version zsh`)
+		revoke rotate show sidecar stat status token url use validate verify version zsh begin switch`)
 	for path, cmd := range commandsByPath(NewRoot(new(cmdutil.Env))) {
 		_, listed := destructive[path]
 		if !cmd.HasSubCommands() && listed == slices.Contains(others, cmd.Name()) {

@@ -72,3 +72,8 @@ func Messages(reasons []Reason) (messages []string) {
 	}
 	return messages
 }
+
+// VotersDown is the error of a change that would leave the nodes without a quorum. It names the voters that are down.
+type VotersDown []string
+
+func (e VotersDown) Error() string { return "these voters are down: " + strings.Join(e, ", ") }

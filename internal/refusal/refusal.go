@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -94,6 +95,10 @@ func Of(err error) (r Refusal) {
 func (r *Refusal) refine(err error) {
 	if e, ok := errors.AsType[*voters.WaitError](err); ok {
 		r.Limit = "it waits for " + e.For
+	}
+	if e, ok := errors.AsType[notready.VotersDown](err); ok {
+		r.Message = "the voter was not removed, because no quorum would remain"
+		r.Limit = e.Error() + "; start or replace them first"
 	}
 	if e, ok := errors.AsType[*node.KeysError](err); ok {
 		r.Limit = e.Why

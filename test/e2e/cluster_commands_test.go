@@ -334,6 +334,7 @@ func TestLostMember(t *testing.T) {
 	o.says("n1", 1, `: no node lists it$`, "members", "forget", "n4")
 	o.says("n1", 1, `: for n1 it is a voter \(add another first, then: revokd voters remove n3\); for n2 `,
 		"members", "forget", "n3")
+	o.says("n1", 1, `^revokd: the voter was not removed, .*: these voters are down: n3; `, "voters", "remove", "n2")
 	o.says("n1", 0, `: n1, n2; 2 of them are a quorum$`, "voters", "remove", "n3")
 	o.until("n2", 0, `^voters, list \d+: n1, n2; `, "voters")
 	fingerprints := func(change ...string) [][]string {

@@ -119,8 +119,8 @@ const maxPEMFile = 1 << 20 // bytes
 func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, certErr := textfile.ReadBytes(certFile, maxPEMFile)
 	key, keyErr := textfile.ReadBytes(keyFile, maxPEMFile)
-	if err := cmp.Or(certErr, keyErr); err != nil {
-		return tls.Certificate{}, textfile.HideName(err)
+	if err := cmp.Or(certErr, textfile.HideName(keyErr)); err != nil {
+		return tls.Certificate{}, err
 	}
 	return tls.X509KeyPair(cert, key)
 }

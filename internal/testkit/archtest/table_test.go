@@ -190,7 +190,12 @@ type library struct {
 
 // libraries are the direct dependencies. An entry is a decision: its code runs in front of a login.
 var libraries = []library{
-	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/shared/wire internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/"},
+	{
+		"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port",
+		"client internal/shared/wire internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect " +
+			"internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/ " +
+			"internal/shared/bulkstream",
+	},
 	{"connectrpc.com/grpchealth", "Apache-2.0", "the health service that gRPC clients ask", "internal/front/rpc"},
 	{"connectrpc.com/grpcreflect", "Apache-2.0", "lets grpcurl list the API", "internal/front/rpc"},
 	{"github.com/MicahParks/jwkset", "Apache-2.0", "JSON web keys", "token internal/devissuer"},
@@ -248,6 +253,11 @@ var libraries = []library{
 	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},
 	{"google.golang.org/genproto/googleapis/rpc", "Apache-2.0", "details of gRPC errors", "client/revokdgrpc"},
 	{"google.golang.org/grpc", "Apache-2.0", "interceptors for the servers that most programs use; in tests the client", "client/revokdgrpc"},
-	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 proto/revokd/envoy/v1 internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/"},
+	{
+		"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API",
+		"client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 " +
+			"proto/revokd/envoy/v1 internal/server/connectapi internal/shared/transport/exchange internal/server " +
+			"internal/front/ internal/shared/bulkstream",
+	},
 	{"pgregory.net/rapid", "MPL-2.0", "property tests", ""},
 }

@@ -55,8 +55,8 @@ func (m *membership) absentSiblings() (reasons []notready.Reason) {
 	for _, s := range m.stoppedSiblings {
 		if !present[s.Incarnation] {
 			reasons = append(reasons, notready.New(notready.UnusedData, fmt.Sprintf(
-				"this node forms no new cluster beside the data of %[1]s: restart it with --node-name %[1]s, "+
-					"or move that directory out of --data-dir to give its revocations up", s.Name), s.Name))
+				"this node forms no new cluster beside the data of %[1]s: restart it with --node-name %[1]s. "+
+					"To give those revocations up, move that directory out of --data-dir and restart", s.Name), s.Name))
 		}
 	}
 	return reasons

@@ -12,7 +12,6 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/lineage"
-	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/journal"
 )
 
@@ -268,7 +267,7 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 		limit = 30 * time.Second
 	}
 
-	if err := n.checkRemoval(c.Remove); err != nil {
+	if err := n.checkRemoval(ctx, c.Remove, min(limit, signOfLifeTimeout)); err != nil {
 		return err
 	}
 
@@ -302,25 +301,6 @@ func (n *Node) ChangeVoters(ctx context.Context, c VoterChange, limit time.Durat
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrVoters, ctx.Err())
 	}
-}
-
-// checkRemoval returns an error if the voters without the named one would have no connected quorum. That would stop all
-// checks, and adding the voter back needs a quorum too.
-func (n *Node) checkRemoval(name string) error {
-	st := n.Voters()
-	left := slices.DeleteFunc(slices.Clone(st.Config.Voters), func(v voters.Voter) bool { return v.Name == name })
-
-	var down []string
-	for _, v := range left {
-		if slices.Contains(st.Changed, v.Name) || v.Name != n.cfg.Name && !n.replicator.connected(v.Name) {
-			down = append(down, v.Name)
-		}
-	}
-
-	if len(left) == len(st.Config.Voters) || len(down) == 0 || 2*len(down) < len(left) {
-		return nil
-	}
-	return fmt.Errorf("%w: no quorum would remain: %w", ErrVoters, notready.VotersDown(down))
 }
 
 // Voters returns the list of voters in force.

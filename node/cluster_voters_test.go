@@ -437,3 +437,21 @@ func TestRemovalMustLeaveConnectedQuorum(t *testing.T) {
 		})
 	}
 }
+
+// A voter that has only just frozen still has a session, and does not count for a removal either.
+func TestRemovalBesideFrozenVoter(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newVotingMesh(t, []string{"a", "b", "c"}, 3)
+		a := m.nodes["a"]
+		m.stops["c"]()
+		silent, _ := newStreamPair()
+		m.wg.Go(func() { _ = a.Session(t.Context(), silent, SessionPeer{Name: "c", Dialed: true}) })
+		time.Sleep(time.Millisecond) // virtual time, for the session to begin
+
+		err := a.ChangeVoters(t.Context(), VoterChange{Remove: "b"}, 0)
+		if !strings.Contains(fmt.Sprint(err), "down: c") || !a.replicator.connected("c") {
+			t.Errorf("ChangeVoters = %v, want an error that names c while it has a session", err)
+		}
+	})
+}

@@ -27,7 +27,7 @@
 //	             journal_backup.go, journal_tools.go (describe, repair)
 //	replication  replicator.go (drives the state machine), replicator_session.go, replicator_gossip.go (datagrams),
 //	             replicator_filter.go (for client replicas)
-//	membership   cluster.go, cluster_dial.go, cluster_voters.go, cluster_first.go (the first voters),
+//	membership   cluster.go, cluster_dial.go, cluster_voters*.go, cluster_first.go (the first voters),
 //	             cluster_siblings.go (data under another name)
 //	keys         keyring*.go (fingerprint keys)
 //	time         clock*.go (jumps and skew), policy*.go (token lifetimes)

@@ -249,6 +249,9 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 	infos := make([]os.FileInfo, len(files))
 	for n, path := range files {
 		if infos[n], err = os.Stat(path); err != nil {
+			if len(files) > 1 {
+				what += " " + strconv.Itoa(n+1)
+			}
 			return set, false, fmt.Errorf("%s: %w", what, textfile.HideName(err))
 		}
 	}

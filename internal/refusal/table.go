@@ -88,8 +88,8 @@ var table = []row{
 	is(token.ErrDuplicateClaim, InvalidArgument, "duplicate_claim", "token", "the token names a claim twice"),
 	is(token.ErrNotYetValid, FailedPrecondition, "not_yet_valid", "token", "the token is not valid yet"),
 	is(token.ErrExpired, FailedPrecondition, "expired", "token", "the token has expired"),
-	is(token.ErrKeysUnavailable, Unavailable, "keys_unavailable", "token", "the issuer's keys cannot be loaded").
-		retry(5),
+	is(token.ErrKeysUnavailable, Unavailable, "keys_unavailable", "token",
+		"the issuer's keys cannot be loaded, or not again so soon").retry(5),
 
 	is(revocation.ErrDuplicateClaim, InvalidArgument, "duplicate_claim", "payload", "a claim is named twice"),
 	is(revocation.ErrFull, ResourceExhausted, "full", "", "the limit of live records is reached; nothing was dropped").

@@ -42,8 +42,8 @@ func keepBackups(stderr io.Writer, latest string, n int) error {
 		case err != nil && !errors.Is(err, journal.ErrBackup): // a damaged file is of no use to any cluster
 			fmt.Fprintf(stderr, "warning: %s is kept, because its cluster is unknown: %v\n", file, err)
 		case err == nil && (relation == lineage.Other || relation == lineage.OtherKey):
-			fmt.Fprintf(stderr, "warning: %s is from another cluster, and is kept. If the nodes have lost their "+
-				"disks, they accept revoked tokens until you restore. Otherwise move the file away\n", file)
+			fmt.Fprintf(stderr, "warning: %s is from another cluster, and is kept. If this cluster started empty in "+
+				"its place, it accepts revoked tokens until you restore. Otherwise move the file away\n", file)
 		case n > 0:
 			n--
 		default:
@@ -79,10 +79,10 @@ func newestBackup(stderr io.Writer, dir string) (string, error) {
 			fmt.Fprintf(stderr, "warning: ignored %s: %v\n", file, err)
 		case relation == lineage.Other:
 			return "", fmt.Errorf("conflict: the newest backup, %s, is from another cluster than %s, and lacks its "+
-				"revocations. Name the file to restore: after the loss of all disks, the last one from before",
+				"revocations. Name the file to restore, and not one of a cluster that started empty after a loss",
 				newest, file)
 		case relation == lineage.OtherKey:
-			fmt.Fprintf(stderr, "warning: ignored %s, which is from a cluster with another fingerprint key\n", file)
+			fmt.Fprintf(stderr, "warning: ignored %s, which has another fingerprint key than the newest\n", file)
 		case relation == lineage.Expired:
 			fmt.Fprintf(stderr, "note: ignored %s, %s\n", file, expiredNote)
 		}

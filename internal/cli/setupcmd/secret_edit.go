@@ -30,7 +30,8 @@ that exists keeps its secret. If there are revocations already, use "revokd secr
 
 	cmd.RunE = func(*cobra.Command, []string) error {
 		_, _, err := readSecret(c)
-		created, added := errors.Is(err, fs.ErrNotExist), false
+		_, notASecret := clustersecret.Parse([]byte(filepath.Base(c.SecretFile()))) // no file is named after one
+		created, added := errors.Is(err, fs.ErrNotExist) && notASecret != nil, false
 		if created {
 			err = atomicfile.Create(c.SecretFile(), []byte(clustersecret.New([16]byte{})))
 		}

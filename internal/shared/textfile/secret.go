@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // ReadSecret is [Read] for a file with a secret. Its errors have been through [HideName].
@@ -15,7 +16,7 @@ func ReadSecret(path string, limit int64) ([]byte, error) {
 }
 
 // HideName removes the name from an error of the file system, unless a file of that name exists. People give a secret
-// in place of its file's name, and nothing else tells the two apart. The directory stays if it exists. The result still
+// in place of its file's name, and nothing else tells the two apart. The directories that exist stay. The result still
 // matches errors such as [fs.ErrNotExist].
 func HideName(err error) error {
 	failed, ok := errors.AsType[*fs.PathError](err)
@@ -23,10 +24,11 @@ func HideName(err error) error {
 		return err
 	}
 
-	where := ""
-	if dir := filepath.Dir(failed.Path); dir != "." && exists(dir) {
-		where = " in " + dir
+	dir, where := filepath.Dir(failed.Path), " in "
+	for !exists(dir) && dir != filepath.Dir(dir) {
+		dir, where = filepath.Dir(dir), " in a directory below "
 	}
+	where = strings.TrimSuffix(where+dir, " in .")
 	return fmt.Errorf("cannot read the file%s: %w (its name is not shown, because it may be the secret itself)",
 		where, failed.Err)
 }

@@ -25,7 +25,10 @@ func (n *Node) checkRemoval(ctx context.Context, name string, limit time.Duratio
 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for began := n.cfg.Clock.Mono(); ; {
+	began := n.cfg.Clock.Mono()
+	_ = n.ReadNow(ctx) // makes the voters answer at once; the loop finds those that do not
+
+	for {
 		down := n.votersDown(left, began)
 		if 2*len(down) < len(left) {
 			return nil

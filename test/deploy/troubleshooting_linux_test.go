@@ -191,6 +191,15 @@ var mishaps = map[string]func(*harness.Machines) (name string, restart func()){
 		m.Start("n1")
 		return "n1", nil
 	},
+	"this node forms no new cluster beside the data of n1": func(m *harness.Machines) (string, func()) {
+		m.Form()
+		m.Kill("n1", "n2", "n3")
+		m.StartAt(m.At("n1"), "renamed", "n1", "--bootstrap-expect", "3")
+		return "n1", func() {
+			restarter(m, "n1", false)()
+			m.Start("n2")
+		}
+	},
 	"no stream to n2 at": func(m *harness.Machines) (string, func()) {
 		m.Start("n1", "--first-voters", "n1,n2")
 		m.Start("n2", "--first-voters", "n1,n2", "--api-advertise", m.At("n2")+":7951")

@@ -47,6 +47,7 @@ const (
 	// The node and the routes can both show these mistakes.
 	fixTooMuch    = "log out only the session, or add --everywhere if the route is meant to end all"
 	fixEverywhere = "log out everywhere in that route, and pass tokens of one user"
+	fixSession    = "give all tokens of a login the same random sid, also when they are renewed"
 )
 
 // appTest tests a running application from outside.
@@ -64,6 +65,7 @@ type appTest struct {
 	first, latest   login    // the login that is logged out: as given, and after its renewals
 	sibling         string   // another access token of that login, if it was renewed
 	others          []string // the access tokens of other devices
+	othersRefused   int      // how often the urls have refused one of them after the logout
 }
 
 // A login has the tokens of one device.
@@ -302,6 +304,9 @@ func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
 			a.expect(accepted, got, u, "the other device", "other_device_refused", fixTooMuch)
 		}
 		a.record(u, "other device", got, 0)
+		if got.result == refused {
+			a.othersRefused++
+		}
 	}
 }
 
@@ -311,20 +316,16 @@ func (a *appTest) loggedOut() string {
 }
 
 // sameLogin tries an access token of the login that the logout did not get. Without a session id nothing can revoke it.
-// Many applications live with that, because it expires soon.
+// Many applications live with that, because it expires soon, so [appTest.addNotShown] only adds a note.
 func (a *appTest) sameLogin(ctx context.Context, out time.Time) {
 	if a.sibling == "" || a.sibling == a.latest.access || a.report.has("still_accepted") { // that explains it too
 		return
 	}
-	const fix = "give all tokens of a login the same random sid, also when they are renewed"
 	u, l := a.urls[0], login{access: a.sibling}
 	got := a.ask(ctx, u, l)
 	if a.everywhere || a.report.Tokens[0].SessionClaim != "" {
 		got = a.awaitRefusal(ctx, u, l, got, out)
-		a.expect(refused, got, u, "another token of this login", "survives", fix)
-	} else if got.result == accepted {
-		a.report.Notes = append(a.report.Notes,
-			problem{Kind: "no_session", Message: "this login's other tokens stay valid until they expire: " + fix})
+		a.expect(refused, got, u, "another token of this login", "survives", fixSession)
 	}
 	a.record(u, "same login", got, 0)
 }

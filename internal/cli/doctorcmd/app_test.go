@@ -319,7 +319,7 @@ func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 		{excess: phone, problems: "revokes_too_much"},
 	} {
 		s := newShop()
-		s.missed, s.excess = c.missed, c.excess
+		s.missed, s.excess, s.sessionClaim = c.missed, c.excess, "sid"
 		r, err := s.examine(t, "--url=@/me"+c.args)
 		if err != nil || kinds(r.Problems) != c.problems || kinds(r.Notes) != c.notes {
 			t.Errorf("doctor with %+v: problems %v, notes %v, error %v", c, r.Problems, r.Notes, err)

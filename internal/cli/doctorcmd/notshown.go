@@ -8,6 +8,17 @@ import (
 // addNotShown adds to r what a run with these flags and tokens leaves open, so that "0 problems" promises no more than
 // was tested.
 func (a *appTest) addNotShown(r *report) {
+	// An application may renew tokens where no test sees it, such as in the header of each response.
+	endedAll := a.othersRefused > 0 && a.othersRefused == len(a.others)*len(a.refusing)
+	sessionless := func(t tokenReport) bool { return t.Login == 1 && !t.Refresh && t.SessionClaim == "" }
+	if !endedAll && slices.ContainsFunc(r.Tokens, sessionless) {
+		r.Notes = append(r.Notes, problem{
+			Kind: "no_session",
+			Message: "the token has no session id, so a logout does not revoke this login's earlier or renewed " +
+				"tokens: " + fixSession + ", or name their session's claim with the nodes' --session-claim",
+		})
+	}
+
 	app := r.App != nil
 	refresh := slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Refresh && t.Login <= 1 })
 	signature := a.latest.access[strings.LastIndexByte(a.latest.access, '.')+1:]

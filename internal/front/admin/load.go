@@ -45,7 +45,7 @@ type times map[float64]uint64
 
 // Sample adds the period since its previous call to the load history. The first call only starts a period.
 func (f *Front) Sample(now time.Time) {
-	l, next, records := &f.loads, totalsOf(f.cfg.Recent), f.node.Status()
+	l, next, records := &f.loads, totalsOf(f.cfg.Recent, f.cfg.Server.Routes()), f.node.Status()
 	next.at, next.revocations = now, records.Writes.Revoked+records.Writes.Covered+records.Writes.Unblocked
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,7 +76,7 @@ func (f *Front) Samples() []*pb.LoadSample {
 }
 
 // totalsOf sums the metrics of all protocols.
-func totalsOf(recent meter.Collector) totals {
+func totalsOf(recent meter.Collector, routes []server.Route) totals {
 	t := totals{checkTimes: times{}, writeTimes: times{}}
 	for _, f := range meter.Gather(recent) {
 		for _, metric := range f.GetMetric() {
@@ -92,11 +92,10 @@ func totalsOf(recent meter.Collector) totals {
 			case "revokd_gateway_answer_seconds":
 				into = t.checkTimes
 			case "revokd_api_request_seconds":
-				switch labels["method"] {
-				case rpc.RevocationServiceCheckProcedure, rpc.RevocationServiceCheckBatchProcedure:
+				switch method := labels["method"]; {
+				case method == rpc.RevocationServiceCheckProcedure, method == rpc.RevocationServiceCheckBatchProcedure:
 					into = t.checkTimes
-				case rpc.RevocationServiceRevokeProcedure, rpc.RevocationServiceRevokeBatchProcedure,
-					rpc.RevocationServiceBlockProcedure, rpc.RevocationServiceUnblockProcedure:
+				case method == rpc.RevocationServiceUnblockProcedure, revokes(routes, method, labels["code"]):
 					into = t.writeTimes
 				}
 			case "process_resident_memory_bytes":
@@ -113,6 +112,14 @@ func totalsOf(recent meter.Collector) totals {
 		}
 	}
 	return t
+}
+
+// revokes reports whether a call of path that ended with code was a revocation. Anybody can call the detached routes,
+// those of OAuth and identity providers, and the quick refusals of their junk would hide slow logouts.
+func revokes(routes []server.Route, path, code string) bool {
+	return slices.ContainsFunc(routes, func(r server.Route) bool {
+		return r.Path == path && (r.Revokes || r.Detached && code != "invalid_argument" && code != "unauthenticated")
+	})
 }
 
 func (t *totals) answered(verdict string, n uint64) {

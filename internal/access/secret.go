@@ -29,6 +29,9 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 	return all
 }
 
+// HasSecret reports whether s includes the callers of a cluster secret. s may be nil.
+func (s *Credentials) HasSecret() bool { return s != nil && s.hasSecret }
+
 // derivedActions returns the limit for a token or certificate of the cluster secret. Its only writers besides admins
 // are applications.
 func derivedActions(role pki.Role) admission.Actions {
@@ -41,5 +44,5 @@ func derivedActions(role pki.Role) admission.Actions {
 // isDerived reports whether a verified certificate with this identity is from a CA of the cluster secret. Package pki
 // lets no other CA use that cluster name.
 func (s *Credentials) isDerived(id pki.Identity) bool {
-	return s != nil && s.hasSecret && id.Cluster == pki.DerivedCluster
+	return s.HasSecret() && id.Cluster == pki.DerivedCluster
 }

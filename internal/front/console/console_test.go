@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/clustersecret"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
@@ -265,5 +266,33 @@ func TestConsoleIsGuarded(t *testing.T) {
 	}
 	if w := apitest.Start(t, apitest.OnNetwork).ServeFrom(http.MethodGet, apitest.ContainerAddr, "172.18.0.2:7950", "/console/", ""); w.Code != http.StatusForbidden {
 		t.Errorf("from a network of applications: status %d", w.Code)
+	}
+}
+
+// The sign-in page advises only commands that work for this cluster. One with a secret has no CA on disk.
+func TestSignInAdvice(t *testing.T) {
+	t.Parallel()
+	secret, err := clustersecret.Parse([]byte(clustersecret.New([16]byte{1})))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		credentials *access.Credentials
+		want        string
+	}{
+		{nil, "revokd ca issue"},
+		{apitest.Tokens(t), "revokd credentials new, revokd ca issue"},
+		{new(access.Credentials).WithSecret(secret), "revokd secret add, revokd secret token"},
+	} {
+		f := apitest.StartTLS(t, func(s *apitest.Setup) { s.API.Credentials = c.credentials })
+		anonymous := f.Source(t, "reader", "ann").ClientConfig("")
+		anonymous.GetClientCertificate = nil
+		f.As(anonymous)
+
+		_, page := f.Person().Visit("/")
+		commands := regexp.MustCompile(`revokd (ca|credentials|secret) \w+`).FindAllString(page, -1)
+		if got := strings.Join(commands, ", "); got != c.want {
+			t.Errorf("the sign-in page advises %q, want %q", got, c.want)
+		}
 	}
 }

@@ -134,9 +134,12 @@ func (v *request) askToSignIn(problem refusal) {
 	v.status = http.StatusUnauthorized
 	data := struct {
 		refusal
-		Tokens, Encrypted bool
-		To                string
-	}{refusal: problem, Tokens: v.cfg.Server.Guard.Credentials() != nil, Encrypted: v.r.TLS != nil, To: "/"}
+		Tokens, Secret, Encrypted bool
+		To                        string
+	}{
+		refusal: problem, Encrypted: v.r.TLS != nil, To: "/",
+		Tokens: v.cfg.Server.Guard.Credentials() != nil, Secret: v.cfg.Server.Guard.Credentials().HasSecret(),
+	}
 	if v.page != nil && v.r.Method == http.MethodGet && v.page.path != signInPath && v.page.path != signOutPath {
 		data.To = v.page.path
 	}

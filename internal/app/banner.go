@@ -10,7 +10,7 @@ import (
 )
 
 // banner prints the node's addresses and commands to try. It uses a single write, so that log lines cannot interleave
-// with it.
+// with it. With --log-format json, out turns that write into one object, whose fields are named after the rows.
 func (a *agent) banner(out io.Writer) {
 	w := new(bytes.Buffer)
 	defer func() { _, _ = w.WriteTo(out) }()

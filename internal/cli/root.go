@@ -27,7 +27,7 @@ import (
 
 // Run executes the command line args and returns the exit code.
 func Run(args []string, c *cmdutil.Env) int {
-	ctx, stop := interruptible(c.Stderr)
+	ctx, stop := interruptible(c, c.Stderr)
 	defer stop()
 	defer func() {
 		if log, ok := c.Stderr.(*cmdutil.LogWriter); ok {
@@ -44,6 +44,7 @@ func Run(args []string, c *cmdutil.Env) int {
 	case unknown != nil:
 		err = unknown
 	}
+	c.JSONLog.Store(agentcmd.LogsJSON(c, cmd, args))
 	var code cmdutil.ExitCode
 	var usage *cmdutil.UsageError
 	switch {
@@ -52,7 +53,8 @@ func Run(args []string, c *cmdutil.Env) int {
 	case errors.As(err, &code):
 		return int(code)
 	case errors.As(err, &usage):
-		fmt.Fprintf(c.Stderr, "revokd: %s\nRun '%s --help' for the flags and examples.\n", cmdutil.WithoutTokens(err.Error()), cmd.CommandPath())
+		c.PrintFatal(c.Stderr, fmt.Sprintf("%s\nRun '%s --help' for the flags and examples.",
+			cmdutil.WithoutTokens(err.Error()), cmd.CommandPath()))
 		return cmdutil.ExitUsage
 	}
 	c.PrintError(err)
@@ -101,7 +103,7 @@ func takesValue(cmd *cobra.Command, arg string) bool {
 }
 
 // interruptible returns a context that the first SIGINT or SIGTERM cancels. The second one ends the process at once.
-func interruptible(stderr io.Writer) (ctx context.Context, stop func()) {
+func interruptible(c *cmdutil.Env, stderr io.Writer) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -109,7 +111,7 @@ func interruptible(stderr io.Writer) (ctx context.Context, stop func()) {
 		for range signals {
 			if ctx.Err() != nil {
 				log := cmdutil.NewLogWriter(stderr) // a direct write could block if nobody reads stderr
-				fmt.Fprintln(log, "revokd: second signal: stopped at once")
+				c.PrintFatal(log, "second signal: stopped at once")
 				log.Flush()
 				os.Exit(cmdutil.ExitError)
 			}

@@ -78,6 +78,7 @@ everything to disk and leaves the cluster. A second signal ends it at once.`,
 		if err != nil {
 			return err
 		}
+		cfg.Stdout = formatOutput(c, a.format.Value, cfg.Logger)
 		say := func(lines int64) { cfg.Logger.Warn("log lines were lost, because nobody read them", "lines", lines) }
 		log.OnLost.Store(&say)
 		for _, name := range a.settings.Unknown {
@@ -101,7 +102,7 @@ everything to disk and leaves the cluster. A second signal ends it at once.`,
 // flag needs only a line here. Its environment variable and its key in the --config file follow from its name.
 func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	a := &agentSettings{
-		cfg:    app.AgentConfig{Version: c.Version, Stdout: c.Stdout, Command: cmdutil.ProgramName()},
+		cfg:    app.AgentConfig{Version: c.Version, Command: cmdutil.ProgramName()},
 		levels: cmdutil.LogLevels{Text: "info", Base: hclog.Info},
 		format: cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}},
 	}
@@ -200,7 +201,7 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.IntVar(&a.cfg.Audit.Files, "audit-files", 0, "number of files of the audit log that are kept (default 100)")
 	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+"; components can have their own: info,cluster=debug,journal=trace")
 	cmdutil.Complete(cmd, "log-level", a.levels.Completions())
-	cmdutil.ChoiceVar(cmd, &a.format, "log-format", "format of the log on stderr: text, or one JSON object per line")
+	cmdutil.ChoiceVar(cmd, &a.format, "log-format", "format of all output: text, or one JSON object per line")
 	a.settings = cmdutil.NewSettings(flags)
 	return a
 }

@@ -39,7 +39,7 @@ Settings work as for "revokd agent": use flags, the environment, or the file tha
 func replicaCommand(
 	c *cmdutil.Env, cmd *cobra.Command, cfg *app.GatewayConfig, more func(*pflag.FlagSet), run func(context.Context) error,
 ) {
-	cfg.Version, cfg.Stdout = c.Version, c.Stdout
+	cfg.Version = c.Version
 	var path string
 	levels, format := cmdutil.LogLevels{Text: "info", Base: hclog.Info}, cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}}
 	flags := cmd.Flags()
@@ -60,7 +60,7 @@ func replicaCommand(
 	cmdutil.DurationVar(flags, &cfg.Client.MaxStaleness, "max-staleness", "how long after the last contact with a quorum checks still get a verdict; then the answer is 503 (default 30s)")
 	cmdutil.DurationVar(flags, &cfg.ShutdownDelay, "shutdown-delay", "how long to answer after SIGTERM, while not ready")
 	flags.Var(&levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", "))
-	cmdutil.ChoiceVar(cmd, &format, "log-format", "format of the log on stderr: text, or one JSON object per line")
+	cmdutil.ChoiceVar(cmd, &format, "log-format", "format of all output: text, or one JSON object per line")
 	all := cmdutil.NewSettings(flags)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := all.Resolve(cmd, c.Environ); err != nil {
@@ -69,6 +69,7 @@ func replicaCommand(
 		signal.Ignore(syscall.SIGPIPE) // keep running if the process that reads the log exits
 		c.Stderr = cmdutil.NewLogWriter(c.Stderr)
 		cfg.Logger = cmdutil.NewLoggers(c.Stderr, format.Value == "json", levels).Root
+		cfg.Stdout = formatOutput(c, format.Value, cfg.Logger)
 		for _, name := range all.Unknown {
 			cfg.Logger.Warn("unknown environment variable", "name", name)
 		}

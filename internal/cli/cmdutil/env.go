@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/textfile"
@@ -49,6 +50,9 @@ type Env struct {
 	secretFile string        // --cluster-secret-file
 	Timeout    time.Duration // --timeout
 	Output     string        // --output: text or json
+
+	// JSONLog says that the command is a server with --log-format json. The goroutine for signals reads it too.
+	JSONLog atomic.Bool
 
 	local *LocalAgent // cached by LocalAgent
 	nodes *nodes      // cached by findNodes

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"strings"
 
@@ -12,6 +13,15 @@ import (
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
+
+// PrintFatal writes to w why the program ends. With [Env.JSONLog] that is a line like the others in the log.
+func (c *Env) PrintFatal(w io.Writer, message string) {
+	if c.JSONLog.Load() {
+		NewLoggers(w, true, LogLevels{}).Root.Error(message)
+	} else {
+		fmt.Fprintf(w, "revokd: %s\n", message)
+	}
+}
 
 // PrintError writes an error to stderr, as text or as one JSON object.
 func (c *Env) PrintError(err error) {
@@ -32,7 +42,7 @@ func (c *Env) PrintError(err error) {
 			message = fmt.Sprintf("nothing was done, because this would %s\n%s To do it, repeat the command with --confirm %s",
 				why, ConfirmText(open.Asked, err), open.Asked.GetCode())
 		}
-		fmt.Fprintf(c.Stderr, "revokd: %s\n", message)
+		c.PrintFatal(c.Stderr, message)
 		if receipt != nil {
 			fmt.Fprintf(c.Stderr, "receipt: %s\n", ReceiptText(receipt))
 		}

@@ -163,6 +163,13 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 	if root.Kind != yaml.MappingNode {
 		return errors.New("malformed: want lines such as api-addr: 127.0.0.1:7950")
 	}
+	// The log's format comes first, because it also applies to the report of a mistake in an earlier line.
+	for pair := range slices.Chunk(root.Content, 2) {
+		if pair[0].Value == "log-format" && s.Sources["log-format"] == FromDefault {
+			_ = cmd.Flag("log-format").Value.Set(pair[1].Value) // the next loop reports a wrong value
+		}
+	}
+
 	seen := map[string]bool{}
 	for i := 0; i < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]

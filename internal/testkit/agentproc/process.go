@@ -59,7 +59,8 @@ func (b *buffer) String() string {
 	return b.b.String()
 }
 
-var listening = regexp.MustCompile(`(?m)^  API +(https?://\S+)$`)
+// listening finds the address in the banner, in text or JSON.
+var listening = regexp.MustCompile(`(?m)(?:^  API +|"api":")(https?://[^\s"]+)(?:$|")`)
 
 // Start starts an agent and waits until it is ready or ctx ends. On failure it kills the agent, and the error includes
 // the agent's output. Args may begin with a wrapper that execs the agent, such as ip netns exec.

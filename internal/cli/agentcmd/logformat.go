@@ -1,0 +1,61 @@
+package agentcmd
+
+import (
+	"cmp"
+	"io"
+	"log"
+	"regexp"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+// formatOutput applies --log-format to what a server prints without its logger, and returns the writer for its banner.
+func formatOutput(c *cmdutil.Env, format string, logger hclog.Logger) io.Writer {
+	if format != "json" {
+		return c.Stdout
+	}
+	c.JSONLog.Store(true)
+
+	// Libraries such as net/http complain to the standard logger.
+	log.SetFlags(0)
+	log.SetOutput(logger.StandardWriter(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn}))
+
+	// Scripts wait for the banner, so --log-level does not apply to it.
+	return jsonBanner{cmdutil.NewLoggers(c.Stdout, true, cmdutil.LogLevels{}).Root}
+}
+
+// jsonBanner logs each write as one line. The banner's heading is the message, and the rows of its table are the
+// fields. The commands to try are for people, and are left out.
+type jsonBanner struct{ out hclog.Logger }
+
+var bannerRow = regexp.MustCompile(`(?m)^  (\w+)  +(.+)$`)
+
+func (b jsonBanner) Write(text []byte) (int, error) {
+	values := map[string][]string{} // the row "keys" can repeat
+	for _, row := range bannerRow.FindAllStringSubmatch(string(text), -1) {
+		values[row[1]] = append(values[row[1]], row[2])
+		b.out = b.out.With(strings.ToLower(row[1]), strings.Join(values[row[1]], "; "))
+	}
+	b.out.Info(strings.Split(string(text), "\n")[0])
+	return len(text), nil
+}
+
+// LogsJSON reports whether cmd, which has run with args, is a server with --log-format json. It reads the arguments and
+// the environment again, because a mistake in them may have stopped cmd before it came to that setting.
+func LogsJSON(c *cmdutil.Env, cmd *cobra.Command, args []string) bool {
+	if cmd.Flag("log-format") == nil || cmd.Parent() != cmd.Root() { // "config print" has the flag, but no log
+		return false
+	}
+	flags := pflag.FlagSet{ParseErrorsAllowlist: pflag.ParseErrorsAllowlist{UnknownFlags: true}, Usage: func() {}}
+	flags.SetInterspersed(true)
+	format := cmdutil.ChoiceFlag{Allowed: []string{"text", "json"}}
+	_ = format.Set(cmp.Or(c.Getenv("REVOKD_LOG_FORMAT"), cmd.Flag("log-format").Value.String()))
+	flags.Var(&format, "log-format", "")
+	_ = flags.Parse(args) // cmd has found any mistake already
+	return format.Value == "json"
+}

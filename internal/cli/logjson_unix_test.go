@@ -24,6 +24,7 @@ func TestServersPrintOnlyJSON(t *testing.T) {
 		{command: "sidecar --follow 127.0.0.1:1"},
 		{command: "gateway --follow 127.0.0.1:1"},
 		{"agent --dev", "GODEBUG=http2debug=2", "http2: "}, // net/http writes to the standard logger
+		{"agent --dev --trace-endpoint http://127.0.0.1:1", "OTEL_EXPORTER_OTLP_TIMEOUT=soon", "parse duration"},
 	} {
 		t.Run(c.command, func(t *testing.T) {
 			t.Parallel()

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-logr/stdr"
 	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -129,6 +130,9 @@ func (c *TraceConfig) Start(
 		}
 	}, nil
 }
+
+// RedirectTraceLog replaces the internal logger of OpenTelemetry, which writes text straight to stderr.
+func RedirectTraceLog(to stdr.StdLogger) { otel.SetLogger(stdr.New(to)) }
 
 // envResource returns the resource attributes from the environment. The OpenTelemetry specification requires that a
 // malformed OTEL_RESOURCE_ATTRIBUTES is reported and ignored.

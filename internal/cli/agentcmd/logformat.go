@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/process"
 )
 
 // formatOutput applies --log-format to what a server prints without its logger, and returns the writer for its banner.
@@ -24,6 +25,7 @@ func formatOutput(c *cmdutil.Env, format string, logger hclog.Logger) io.Writer 
 	// Libraries such as net/http complain to the standard logger.
 	log.SetFlags(0)
 	log.SetOutput(logger.StandardWriter(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn}))
+	process.RedirectTraceLog(log.Default())
 
 	// Scripts wait for the banner, so --log-level does not apply to it.
 	return jsonBanner{cmdutil.NewLoggers(c.Stdout, true, cmdutil.LogLevels{}).Root}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/revokd/revokd/internal/notready"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/platform"
 )
 
@@ -21,7 +21,7 @@ var errOther = errors.New("cluster: the address speaks HTTP or TLS")
 
 // explainJoinError tells an operator why joining the address failed. It matches error strings, because memberlist does
 // not wrap errors.
-func (m *Members) explainJoinError(at netip.AddrPort, err error) notready.Reason {
+func (m *Members) explainJoinError(at netip.AddrPort, err error) health.Condition {
 	text := strings.TrimSpace(err.Error())
 	says := func(what ...error) bool {
 		return slices.ContainsFunc(what, func(w error) bool { return strings.HasSuffix(text, w.Error()) })
@@ -29,17 +29,15 @@ func (m *Members) explainJoinError(at netip.AddrPort, err error) notready.Reason
 	host := strings.TrimSuffix(at.String(), fmt.Sprint(":", at.Port())) // keeps the brackets of IPv6
 	switch {
 	case says(platform.ErrConnRefused):
-		return notready.New(notready.NoGossip, fmt.Sprintf("nobody gossips at %s", at), host)
+		return health.NoGossip.New(at).For(host)
 	case says(errOther), says(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
-		return notready.New(notready.APIAddress,
-			fmt.Sprintf("%s is an API address: --join needs the --gossip-addr of that node", at), host)
+		return health.APIAddress.New(at).For(host)
 	case says(io.EOF, platform.ErrConnReset, errSealed):
-		return notready.New(notready.GossipKey,
-			fmt.Sprintf("%s does not accept the gossip key of this node (revokd keys list)", at))
+		return health.GossipKey.New(at)
 	case says(os.ErrDeadlineExceeded):
-		return notready.Plain(fmt.Sprintf("%s does not answer", at))
+		return health.NotReady.New(fmt.Sprintf("%s does not answer", at))
 	}
-	return notready.Plain(fmt.Sprintf("%s: %s", at, text))
+	return health.NotReady.New(fmt.Sprintf("%s: %s", at, text))
 }
 
 // httpProbe is the request of speaksHTTP. It also reaches good peers, when a partition or a pause has just ended.
@@ -67,11 +65,10 @@ const maxTroubles = 3
 
 // Trouble returns the reasons why this node has not joined any other. It returns nil if it has joined one or has not
 // tried yet.
-func (m *Members) Trouble() []string { return notready.Messages(m.trouble()) }
+func (m *Members) Trouble() []string { return m.Conditions().Lines() }
 
-func init() { notready.OfGossip = func(m any) []notready.Reason { return m.(*Members).trouble() } }
-
-func (m *Members) trouble() []notready.Reason {
+// Conditions returns the reasons of [Members.Trouble] with their kinds. For revokd's own packages only.
+func (m *Members) Conditions() health.List {
 	if t := m.troubles.Load(); t != nil {
 		return *t
 	}
@@ -80,16 +77,16 @@ func (m *Members) trouble() []notready.Reason {
 
 // refusal describes a node that was not admitted.
 type refusal struct {
-	why notready.Reason
+	why health.Condition
 	at  time.Duration
 }
 
 func (t *table) refuse(n *memberlist.Node, err error) {
 	t.refused.Add(1)
 	at, _ := addrPort(n.Addr, n.Port)
-	name, code := "a node", ""
+	name, kind := "a node", health.NotReady
 	if errors.Is(err, errCluster) {
-		code = notready.FingerprintKey
+		kind = health.FingerprintKey
 	}
 	if validName(n.Name) {
 		name = n.Name
@@ -97,7 +94,7 @@ func (t *table) refuse(n *memberlist.Node, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.refusal = refusal{
-		why: notready.New(code, fmt.Sprintf("%s at %s is not admitted: %s", name, at, err)),
+		why: kind.New(fmt.Sprintf("%s at %s is not admitted: %s", name, at, err)),
 		at:  max(t.clock.Mono(), 1),
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // Config configures [Members]. Zero fields mean the defaults.
@@ -136,13 +136,13 @@ type Members struct {
 	ended           chan struct{}
 	leave           chan struct{} // closed by Leave
 	leaving         sync.Once
-	poke            chan struct{}                     // triggers a join round
-	publish         chan struct{}                     // triggers an announcement of changed metadata
-	looked          atomic.Bool                       // the first join round has ended
-	named           atomic.Bool                       // see Named
-	troubles        atomic.Pointer[[]notready.Reason] // see Trouble
-	taken           chan error                        // receives the error if another node has this node's name
-	announceLeaving atomic.Bool                       // announce the state Leaving, whatever Config.Meta returns
+	poke            chan struct{}               // triggers a join round
+	publish         chan struct{}               // triggers an announcement of changed metadata
+	looked          atomic.Bool                 // the first join round has ended
+	named           atomic.Bool                 // see Named
+	troubles        atomic.Pointer[health.List] // see Trouble
+	taken           chan error                  // receives the error if another node has this node's name
+	announceLeaving atomic.Bool                 // announce the state Leaving, whatever Config.Meta returns
 
 	list      *memberlist.Memberlist // set before started is closed
 	transport *transport             // set before started is closed

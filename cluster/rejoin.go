@@ -19,8 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // Limits and intervals of the rejoin loop.
@@ -173,7 +173,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 
 	began := max(m.cfg.Clock.Mono(), 1)
 	failed := make(chan error, len(targets))
-	reasons := make([]notready.Reason, len(targets))
+	reasons := make(health.List, len(targets))
 	var wg sync.WaitGroup
 	for i, target := range targets {
 		if ctx.Err() != nil {
@@ -204,9 +204,9 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		return len(targets) > len(failed)
 	}
 
-	reasons = slices.DeleteFunc(reasons, func(r notready.Reason) bool { return r.Message == "" })
+	reasons = slices.DeleteFunc(reasons, func(r health.Condition) bool { return r.Kind == nil })
 	if r := m.table.lastRefusal(); r.at >= began {
-		reasons = append([]notready.Reason{r.why}, reasons...)
+		reasons = append(health.List{r.why}, reasons...)
 	}
 	if len(reasons) == 0 || ctx.Err() != nil {
 		return false
@@ -221,7 +221,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	if now-m.joins.alone >= aloneAfter && (m.joins.warned == 0 || now-m.joins.warned >= aloneEvery) {
 		m.joins.warned = now
 		m.log.Warn("alone: no other node has let this one join", "tried", len(targets),
-			"because", strings.Join(notready.Messages(reasons), "; "))
+			"because", strings.Join(reasons.Lines(), "; "))
 	}
 	return false
 }

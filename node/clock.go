@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
 )
@@ -20,13 +18,12 @@ func (n *Node) resetClockGuard(highWater time.Time) {
 	n.now.Store(n.clockReading.Guarded.UnixMilli())
 }
 
-// tick reads the clocks, updates the time that [Node.Now] returns, and logs when the wall clock loses or regains trust.
+// tick reads the clocks, and updates the time that [Node.Now] returns.
 // If the wall clock differs from those of the peers, the returned Wall is corrected: see clock_correction.go.
 func (n *Node) tick() clock.Reading {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	before := n.clockReading
 	n.clockReading = n.clockGuard.Read()
 	n.now.Store(n.clockReading.Guarded.UnixMilli())
 
@@ -34,14 +31,6 @@ func (n *Node) tick() clock.Reading {
 		n.members.clockJumped.Store(true)
 	}
 	n.wallClockTrusted.Store(wallTrusted(n.clockReading) && (n.members == nil || !n.members.clockSkewed.Load()))
-
-	if before.String() != n.clockReading.String() && (before.String() == "ok") != (n.clockReading.String() == "ok") {
-		level := hclog.Warn
-		if n.clockReading.String() == "ok" {
-			level = hclog.Info
-		}
-		n.log.Log(level, "clock", "state", n.clockReading.String())
-	}
 
 	r := n.clockReading
 	if n.members != nil {
@@ -87,8 +76,8 @@ func (n *Node) Wall() (ms int64, believed bool) {
 	return r.Wall.UnixMilli(), n.wallClockTrusted.Load() && (n.members == nil || !n.members.jumpUnconfirmed())
 }
 
-// compareClocks measures the skew between this node's wall clock and those of its peers. It logs a large skew, and
-// makes the node refuse writes beyond maxClockSkew.
+// compareClocks measures the skew between this node's wall clock and those of its peers. It makes the node refuse
+// writes beyond maxClockSkew.
 func (m *membership) compareClocks() {
 	if !m.n.caughtUp.Load() {
 		m.n.replicator.refreshStaleness()
@@ -108,20 +97,7 @@ func (m *membership) compareClocks() {
 		return
 	}
 
-	// Log when the skew crosses the threshold of the warning, in either direction.
-	before := time.Duration(m.clockOffset.Swap(int64(v.offset)))
-	if skewed := v.offset.Abs() > warnClockSkew; skewed != (before.Abs() > warnClockSkew) {
-		switch {
-		case !skewed:
-			m.n.log.Info("the wall clock agrees with those of the other nodes")
-		case v.hasMedian:
-			m.n.log.Warn("the wall clock differs from those of the other nodes",
-				"offset", v.offset.String(), "writes_refused_beyond", maxClockSkew.String())
-		default:
-			m.n.log.Warn("the wall clocks of this node and of another differ, and it is unknown which one is right",
-				"offset", v.offset.String())
-		}
-	}
+	m.clockOffset.Store(int64(v.offset))
 
 	// Act only on a conclusive comparison. Of two clocks that differ either may be wrong; two that agree are right.
 	if v.hasMedian || v.majorityAgrees {

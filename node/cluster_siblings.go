@@ -1,12 +1,11 @@
 package node
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/revokd/revokd/cluster/voters"
-	"github.com/revokd/revokd/internal/notready"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/journal"
 )
 
@@ -46,18 +45,14 @@ func (m *membership) inspectSibling(dir string) (id voters.Incarnation, matters 
 }
 
 // absentSiblings returns a reason for each stopped sibling whose data no connected node has.
-func (m *membership) absentSiblings() (reasons []notready.Reason) {
+func (m *membership) absentSiblings() (reasons health.List) {
 	present := map[voters.Incarnation]bool{voters.Incarnation(m.n.replicator.incarnation): true}
 	for _, p := range m.n.Peers() {
 		present[voters.Incarnation(p.Incarnation)] = !p.Client && p.Timed
 	}
 
 	for _, s := range m.stoppedSiblings {
-		if !present[s.Incarnation] {
-			reasons = append(reasons, notready.New(notready.UnusedData, fmt.Sprintf(
-				"this node forms no new cluster beside the data of %[1]s: restart it with --node-name %[1]s. "+
-					"To give those revocations up, move that directory out of --data-dir and restart", s.Name), s.Name))
-		}
+		reasons.AddIf(!present[s.Incarnation], health.UnusedData.New(s.Name).For(s.Name))
 	}
 	return reasons
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/voters"
-	"github.com/revokd/revokd/internal/notready"
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // signOfLifeTimeout is how long a removal waits to hear from the other voters. Each sends a message every second.
@@ -42,7 +42,7 @@ func (n *Node) checkRemoval(ctx context.Context, name string, limit time.Duratio
 }
 
 // votersDown returns the voters in list that have lost their data, or have been silent since the monotonic time since.
-func (n *Node) votersDown(list []voters.Voter, since time.Duration) (down notready.VotersDown) {
+func (n *Node) votersDown(list []voters.Voter, since time.Duration) (down health.VotersDown) {
 	n.replicator.mu.Lock()
 	defer n.replicator.mu.Unlock()
 

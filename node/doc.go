@@ -32,7 +32,7 @@
 //	keys         keyring*.go (fingerprint keys)
 //	time         clock*.go (jumps and skew), policy*.go (token lifetimes)
 //	settings     settings.go (differences from the data and from peers)
-//	monitoring   readiness*.go, lag.go (for load balancers), obstacles.go (why logouts fail), status*.go
+//	monitoring   readiness*.go, lag.go (for load balancers), conditions*.go (what is wrong), status*.go
 //
 // # Terms
 //
@@ -86,7 +86,7 @@
 //   - One goroutine reissues merged and repaired records as bulk writes of this node, so that they get a dot.
 //   - One goroutine adopts the fingerprint keys that peers offer: first in the file, then in the table. It must not
 //     hold the lock of the replicator meanwhile.
-//   - One goroutine logs when checks become Unknown, and when they recover.
+//   - One goroutine logs each condition when it begins and when it ends.
 //
 // With a journal, Run also starts these:
 //

@@ -18,6 +18,7 @@ import (
 	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
@@ -68,6 +69,7 @@ type Node struct {
 	writeCounts      writeCounts     // requests by their results, for Node.Status
 	gate             *admission.Gate // enforces the rights, rate limits and quotas of writers
 	census           census          // statistics from the last scan of the table
+	health           health.Tracker  // what is wrong
 
 	checkSampler checkSampler // recent checks, for dry runs
 
@@ -142,7 +144,6 @@ func New(cfg Config) (*Node, error) {
 	n.ring = newRingState()
 	n.checkSampler.recent = revocation.NewSample(maxSampledChecks)
 	n.tokenStats.trusted, n.tokenStats.all = revocation.NewSeen(), revocation.NewSeen()
-	n.tokenStats.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
 	n.checkSampler.budget.Store(maxSampleBurst)
 	n.replicator = newReplicator(n)
 	n.resetClockGuard(time.Time{})
@@ -165,6 +166,10 @@ func New(cfg Config) (*Node, error) {
 			return nil, errors.Join(err, n.Close())
 		}
 	}
+
+	n.health.Log = n.log
+	n.health.Watch(n.readiness, n.figureConditions, n.logoutConditions, n.members.voterConditions, n.peerConditions,
+		n.replicator.originConditions, n.settingsConditions, n.lifetimeConditions, n.issuerConditions)
 	return n, nil
 }
 
@@ -200,8 +205,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		}
 
-		var logged availabilityLog
-		g.Go(func() error { return n.every(ctx, time.Second, func() { n.logAvailability(&logged) }) })
+		g.Go(func() error { return n.health.Run(ctx) })
 
 		if n.members == nil {
 			// A single node is its own only voter, because client replicas need a list of voters.
@@ -218,9 +222,7 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.applyLoweredLifetimes(ctx) }) })
 
 		// From here on, this goroutine frees expired records and cache entries.
-		warned := n.logLongRecordWarnings("")
 		return n.every(ctx, n.cfg.SweepEvery, func() {
-			warned = n.logLongRecordWarnings(warned)
 			if records, _ := n.table.Size(); records > 0 {
 				n.neverUsed.Store(false)
 			}

@@ -82,9 +82,9 @@ func (m *membership) pollPoliciesLoop(ctx context.Context) error {
 
 		// Publish how the settings differ.
 		if !maps.Equal(peers, formerPeers) {
-			m.publishDifferences(m.compareSettings(peers))
+			m.differences.Store(new(m.compareSettings(peers)))
 		} else if compareDue {
-			m.publishDifferences(differing)
+			m.differences.Store(new(differing))
 		}
 		m.updateNewcomer(ctx)
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
@@ -156,7 +157,8 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 	}
 	if peer.Earlier && r.oldReleaseClients.Add(1) == 1 {
 		r.n.log.Warn("a client of an earlier release is connected: "+
-			"it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
+			"it may accept revoked tokens that have no sub, no jti or no iss; upgrade it",
+			"client", peer.Name, "condition", health.EarlierClient.Name)
 	}
 
 	r.stepLocked(replication.Connected{Peer: s.id, Name: peer.Name, Client: peer.Client})

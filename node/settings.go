@@ -11,6 +11,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/settings"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -62,7 +63,7 @@ func refuseOmittedClaimName(list []settings.Difference) error {
 }
 
 // compareWithStoredSettings compares the configured settings with those that the journal was written with; stored is
-// the journal's policy. It logs the differences, and returns an error if a claim name was left out. It runs once, at
+// the journal's policy. It keeps the differences, and returns an error if a claim name was left out. It runs once, at
 // the start.
 func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *revocation.Policy) error {
 	if _, newcomer := n.journal.Get(metaNewcomer); newcomer || n.cfg.Digests == nil {
@@ -84,9 +85,6 @@ func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *r
 		return err
 	}
 
-	for _, d := range list {
-		n.log.Warn("a setting has changed since the last run", "difference", d.Text("in the data"))
-	}
 	n.changedSettings.Store(&list)
 	return nil
 }
@@ -147,22 +145,6 @@ func (m *membership) compareSettings(peers map[string]*settings.Set) differences
 	return all
 }
 
-// publishDifferences stores the result of a comparison for peerDifferences, and logs what has changed since the last
-// one.
-func (m *membership) publishDifferences(all differencesByPeer) {
-	before := *m.differences.Swap(&all)
-	for name, list := range all {
-		for _, d := range list {
-			if !slices.Contains(before[name], d) {
-				m.n.log.Warn("a setting differs between the nodes", "difference", d.Text("on "+name))
-			}
-		}
-		if len(list) == 0 && len(before[name]) > 0 {
-			m.n.log.Info("the settings agree again", "node", name)
-		}
-	}
-}
-
 // sameClaimNamesAs reports whether all these nodes are known to use the same claims for the user, session, client and
 // tenant as this one. It is true if this node does not compare settings.
 func (m *membership) sameClaimNamesAs(nodes []voters.Voter) bool {
@@ -187,6 +169,16 @@ func (all differencesByPeer) flatten() (list []settings.Difference) {
 // claimNameDifferences returns the differences in the names of the claims for the user, session, client and tenant.
 func (all differencesByPeer) claimNameDifferences() []settings.Difference {
 	return slices.DeleteFunc(all.flatten(), func(d settings.Difference) bool { return !d.Role })
+}
+
+// haveOtherClaimNames reports whether there are claimNameDifferences. It is cheap enough for every write.
+func (all differencesByPeer) haveOtherClaimNames() bool {
+	for _, list := range all {
+		if slices.ContainsFunc(list, isClaimNameDifference) {
+			return true
+		}
+	}
+	return false
 }
 
 // compareClaimNamesWithVoters returns how the claim names differ from those of the connected voters. agreed is true if
@@ -248,42 +240,29 @@ func (m *membership) updateNewcomer(ctx context.Context) {
 	switch {
 	case agreed && flagged:
 		b.Put(metaNewcomer, nil)
-	case !agreed && !flagged && len(m.peerDifferences().claimNameDifferences()) > 0:
+	case !agreed && !flagged && m.peerDifferences().haveOtherClaimNames():
 		b.Put(metaNewcomer, []byte{1})
 	}
 	if len(b.Meta) > 0 && m.n.journal.Append(ctx, b) != nil {
 		return
 	}
 
-	if len(b.Meta) > 0 && !agreed {
-		m.n.log.Warn("this node is new, and is not ready until a voter has the same claim names")
-	}
 	m.newcomer.Store(!agreed)
 }
 
-// settingsWarnings returns warnings that name the settings which differ from those of the stored data or of a peer.
-// Unlike [Node.Differences], it leaves out their values and the names of nodes.
-func (n *Node) settingsWarnings() (warnings []string) {
-	if list := n.recentSettingChanges(); len(list) > 0 {
-		warnings = append(warnings, "settings differ from those that the data was written with: "+settings.Names(list))
+// settingsConditions reports each setting that differs from that of the stored data or of a peer.
+func (n *Node) settingsConditions(l *health.List) {
+	changes := n.recentSettingChanges()
+	changed := health.SettingsChanged.New(settings.Names(changes))
+	for _, d := range changes {
+		l.Add(changed.Detailed(d.Text("in the data of the last run")))
 	}
-	if list := n.members.peerDifferences().flatten(); len(list) > 0 {
-		warnings = append(warnings, "settings differ between the nodes: "+settings.Names(list))
-	}
-	return warnings
-}
 
-// Differences describes each setting that differs from the data or from a peer, with both values unless they are keys.
-// For revokd's own packages only.
-func (n *Node) Differences() (texts []string) {
-	for _, d := range n.recentSettingChanges() {
-		texts = append(texts, d.Text("in the data of the last run"))
-	}
 	all := n.members.peerDifferences()
+	differ := health.SettingsDiffer.New(settings.Names(all.flatten()))
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		for _, d := range all[name] {
-			texts = append(texts, d.Text("on "+name))
+			l.Add(differ.Detailed(d.Text("on " + name)))
 		}
 	}
-	return texts
 }

@@ -107,6 +107,16 @@ func (r *replicator) fillStatus(s *Status) {
 	}
 }
 
+// repaired returns the number of records that only anti-entropy has found.
+func (r *replicator) repaired() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core == nil {
+		return 0
+	}
+	return r.core.Stats().Repaired
+}
+
 // FilterWrong measures the false positive rate of the table's Bloom filter, by sampling. That takes up to a
 // millisecond, so [Node.Status] has only the rate from the last periodic scan. For revokd's own packages only.
 func (n *Node) FilterWrong() float64 { return n.table.FilterWrong() }

@@ -9,23 +9,22 @@ import (
 )
 
 const (
-	censusInterval             = 10 * time.Minute   // between two counts, unless the number of records has doubled
-	minRecountInterval         = time.Second        // the shortest interval between two counts by Recount
-	blockExpiryWarningWindow   = 7 * 24 * time.Hour // a block that expires within this time causes a warning
-	blockExpiryWarningInterval = 24 * time.Hour     // between two such warnings
+	censusInterval           = 10 * time.Minute   // between two counts, unless the number of records has doubled
+	minRecountInterval       = time.Second        // the shortest interval between two counts by Recount
+	blockExpiryWarningWindow = 7 * 24 * time.Hour // a block that expires within this time causes a warning
 )
 
 // census caches the statistics from the last scan of the whole table.
 type census struct {
-	last atomic.Pointer[revocation.Census] // nil before the first count
+	last       atomic.Pointer[revocation.Census] // nil before the first count
+	liveShapes atomic.Int32                      // as of the last sweep
 
-	mu                  sync.Mutex    // guards the fields below; held during a count
-	countedAt, warnedAt time.Duration // the last count and warning, on the monotonic clock; 0: never
-	recordsAtLastCount  int           // number of records at the last count
+	mu                 sync.Mutex    // guards the fields below; held during a count
+	countedAt          time.Duration // the last count, on the monotonic clock; 0: never
+	recordsAtLastCount int           // number of records at the last count
 }
 
-// refreshCensus scans the table if the census is out of date, and warns of blocks that expire soon. The sweeper calls
-// it.
+// refreshCensus scans the table if the census is out of date. The sweeper calls it.
 func (n *Node) refreshCensus() {
 	cache := &n.census
 	cache.mu.Lock()
@@ -35,14 +34,8 @@ func (n *Node) refreshCensus() {
 	if records, _ := n.table.Size(); records > 2*cache.recordsAtLastCount {
 		maxAge = 0
 	}
-	c := n.censusLocked(maxAge)
-
-	mono := n.cfg.Clock.Mono()
-	if c.BlocksEnding > 0 && (cache.warnedAt == 0 || mono-cache.warnedAt >= blockExpiryWarningInterval) {
-		cache.warnedAt = max(mono, 1)
-		n.log.Warn("blocks expire soon, and their tokens will be accepted again; renew those that should continue",
-			"blocks", c.BlocksEnding, "within", blockExpiryWarningWindow.String())
-	}
+	n.censusLocked(maxAge)
+	cache.liveShapes.Store(int32(n.table.Stats(n.Now()).LiveShapes))
 }
 
 // Recount refreshes the record counts that [Node.Keys] and [Node.Status] return. It scans the table, at about ten

@@ -32,7 +32,7 @@ func (l *lockedLog) String() string {
 }
 
 // The node warns of blocks that expire within a week: in its status, which it recounts every ten minutes, and in its
-// log, at most once a day and without naming the users.
+// log, once and without naming the users.
 func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 	var log lockedLog
 	c := clocktest.New(start)
@@ -47,6 +47,7 @@ func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 	check := func(when string, soon, warnings int) {
 		t.Helper()
 		n.refreshCensus()
+		n.health.List()
 		if got := n.Status().Census.BlocksEnding; got != soon {
 			t.Errorf("%s: Census.BlocksEnding = %d, want %d", when, got, soon)
 		}
@@ -69,10 +70,16 @@ func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 	n.tick()
 	check("ten minutes later", 2, 1)
 
-	// A day later the second block has expired, and the first is logged again.
+	// A day later the second block has expired, and after another day the first.
 	c.Advance(24 * time.Hour)
 	n.tick()
-	check("a day later", 1, 2)
+	check("a day later", 1, 1)
+	c.Advance(25 * time.Hour)
+	n.tick()
+	check("two days later", 0, 1)
+	if !strings.Contains(log.String(), "has ended: condition=blocks_ending") {
+		t.Errorf("the log lacks the end of the condition:\n%s", log.String())
+	}
 
 	if strings.Contains(log.String(), "canary") {
 		t.Error("the log names the blocked user, want no claim values in it")

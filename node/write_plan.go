@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -60,6 +61,13 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 			Kind: revocation.NoteEarlierClient,
 			Message: "a Go service with a client of an earlier release is connected, " +
 				"which may not apply this revocation",
+		})
+	}
+	if n.members.peerDifferences().haveOtherClaimNames() {
+		plan.Notes = append(plan.Notes, revocation.Note{
+			Kind: health.ClaimNames.Name,
+			Message: "the nodes have different claim names, so a revocation of a user or session may miss tokens: " +
+				"revokd status says which",
 		})
 	}
 	n.addAdvice(&r, &plan, by)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -33,7 +34,8 @@ type Config struct {
 	// cache.
 	Remember int64
 	// KeyDir is a directory for the public keys of fetched sets. If an issuer's first fetch fails, the keys that were
-	// fetched within the last 24 hours are used until one succeeds. Empty: keys are kept only in memory.
+	// fetched within the last 24 hours are used until one succeeds. It also records which keys have verified a token.
+	// Empty: both are kept only in memory.
 	KeyDir string
 }
 
@@ -120,6 +122,7 @@ type Verifier struct {
 	remember int64
 	cache    atomic.Pointer[cache] // verified tokens; nil if caching is off
 	headers  headers
+	proofs   proofs
 	ready    atomic.Bool // see [Verifier.Ready]
 }
 
@@ -147,7 +150,9 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	v := &Verifier{
 		replaced: make(chan struct{}, 1), client: keyClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
 		refresh: cfg.Refresh, remember: cfg.Remember, headers: headers{seed: maphash.MakeSeed()},
+		proofs: proofs{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
 	}
+	v.proofs.load()
 	list := make([]*issuer, 0, len(cfg.Issuers))
 	for _, c := range cfg.Issuers {
 		in := func(err error) error { // adds the name of the issuer if there are several
@@ -170,7 +175,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		}
 		if plaintext(i.url()) {
 			v.log.Warn("keys are fetched without TLS: anybody who can change traffic in this network can forge tokens",
-				"issuer", i.Name)
+				"issuer", i.Name, "condition", health.KeysWithoutTLS.Name)
 		}
 		list = append(list, i)
 	}

@@ -55,13 +55,18 @@ func (i *issuer) keyTexts() (texts []string) {
 		return nil
 	}
 	for _, k := range *keys {
-		material, isSecret := k.key.([]byte)
-		if isSecret {
-			material = bytes.TrimSpace(material) // copies of a secret file often differ in their last newline
-		} else {
-			material, _ = x509.MarshalPKIXPublicKey(k.key) // cannot fail for the types in a key
-		}
-		texts = append(texts, fmt.Sprintf("%x:%x:%x", k.kid, k.alg, material))
+		texts = append(texts, k.text())
 	}
 	return texts
+}
+
+// text returns an encoding of the key, which contains a secret as it is.
+func (k key) text() string {
+	material, isSecret := k.key.([]byte)
+	if isSecret {
+		material = bytes.TrimSpace(material) // copies of a secret file often differ in their last newline
+	} else {
+		material, _ = x509.MarshalPKIXPublicKey(k.key) // cannot fail for the types in a key
+	}
+	return fmt.Sprintf("%x:%x:%x", k.kid, k.alg, material)
 }

@@ -30,8 +30,8 @@
 //
 // [NewVerifier] starts no goroutine. [Verifier.Run] starts one for each issuer whose keys come from a URL or a file.
 // That goroutine fetches the key set and refreshes it, and publishes only sets that it has validated. One more
-// goroutine cancels the others when the context ends or the issuers are replaced. Run then starts those of the new
-// issuers.
+// goroutine saves which keys have verified a token, and cancels the others when the context ends or the issuers are
+// replaced. Run then starts those of the new issuers.
 //
 // Keys from the configuration or from files also work without Run, but then changed files are not read again.
 package token

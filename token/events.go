@@ -87,7 +87,7 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 	}
 	err = ErrUnknownIssuer
 	for _, i := range realms { // the key may be new, so refetch the key sets
-		_, failed := i.signer(ctx, p, true)
+		_, failed := v.signer(ctx, i, p, true)
 		if failed == nil {
 			return i.report(p, i.Name), nil
 		}

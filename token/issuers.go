@@ -14,6 +14,7 @@ import (
 
 // issuers is the immutable set of issuers of one configuration.
 type issuers struct {
+	list     []*issuer
 	byName   map[string]*issuer
 	patterns []*issuer // issuers with a * in their names, longest first
 	together bool
@@ -21,7 +22,7 @@ type issuers struct {
 }
 
 func newIssuers(list []*issuer, together bool) (*issuers, error) {
-	s := &issuers{byName: make(map[string]*issuer, len(list)), together: together}
+	s := &issuers{list: list, byName: make(map[string]*issuer, len(list)), together: together}
 	for _, i := range list {
 		if i.NoKeys {
 			continue
@@ -180,6 +181,11 @@ type KeyState struct {
 	ShortSecret  bool // a secret is shorter than 32 bytes, so anybody who has a token can try to guess it
 	SeveralHosts bool // any iss is accepted, and tokens have named several hosts
 	WithoutTLS   bool // the keys cross a private network without TLS
+
+	// Verified and Accepted outlive a restart with [Config.KeyDir].
+	Verified    bool // one of the keys, or an earlier one from the same URL, has verified a signature
+	Accepted    bool // a token has had the right audience and type
+	NoneMatched bool // the keys have verified nothing, and many tokens have named other keys or algorithms
 }
 
 // Keys returns the state of all key sets, sorted by issuer.
@@ -187,7 +193,7 @@ func (v *Verifier) Keys() []KeyState {
 	var states []KeyState
 	issuers := v.issuers.Load().byName
 	for _, name := range slices.Sorted(maps.Keys(issuers)) {
-		states = append(states, issuers[name].state())
+		states = append(states, v.state(issuers[name]))
 	}
 	return states
 }

@@ -35,6 +35,7 @@ type key struct {
 	variant  bool   // another decoding of a secret that the set already has
 	macs     *macs  // for a secret in a set that is in use
 	usage    *usage // of its set, once that is in use
+	proof    string // its id in [proofs], likewise
 }
 
 // signed reports whether k, which fits the token's algorithm, has made its signature.

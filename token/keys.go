@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
@@ -67,6 +68,8 @@ type issuer struct {
 	hosts    atomic.Bool            // another iss had a different host
 	lastIss  atomic.Pointer[string] // the last iss that seeHost has parsed
 
+	abandoned        atomic.Bool // the caller of the last read did not wait for its end
+	claimsProof      string      // the id of the audiences and types in [proofs]
 	unknownKeyTokens unknownKeyTokens
 	stored           keyFile
 }
@@ -75,6 +78,7 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 	i := &issuer{
 		Issuer: c, client: v.client, log: v.log, forget: v.forget, userClaim: c.settings().UserClaim,
 		reading: make(chan struct{}, 1), wanted: make(chan struct{}, 1),
+		claimsProof: proofID(c.Name, c.Audiences, c.Types),
 	}
 	every := refetchEvery
 	if i.url() == "" {
@@ -84,25 +88,24 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 	return i
 }
 
-// signer is [issuer.findSigner], and also logs once if the keys verify nothing, or if tokens are signed with a weak key
-// that jjwt has derived.
-func (i *issuer) signer(ctx context.Context, p *parsed, patient bool) (key, error) {
+// signer is [issuer.findSigner], and also notes what the token shows about the keys. A report that they have not signed
+// shows nothing: anybody can post one, and it may be tried on several issuers.
+func (v *Verifier) signer(ctx context.Context, i *issuer, p *parsed, report bool) (key, error) {
 	keys := i.keys.Load()
-	k, err := i.findSigner(ctx, p, keys, patient)
+	k, err := i.findSigner(ctx, p, keys, report)
 	if err != nil {
-		if keys != nil && (*keys)[0].usage.reject() {
-			i.log.Error("the signing keys have rejected many tokens and verified none: configure the key that "+
-				"the tokens are signed with, and nothing around it",
-				"issuer", i.Name, "keys", i.keyKinds(), "error", err)
+		if keys != nil && !report {
+			v.reject(i, *keys, p, err)
 		}
 		return k, err
 	}
 
-	k.usage.accept()
+	v.proofs.add(k.proof)
 	// Warn here and not when the key is loaded: only a token signed with it shows that the application uses jjwt.
 	if k.cut && !i.short.Load() && !i.short.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
-			"anybody who has a token can try to guess them, and could then forge tokens", "issuer", i.Name)
+			"anybody who has a token can try to guess them, and could then forge tokens",
+			"issuer", i.Name, "condition", health.ShortSecret.Name)
 	}
 	return k, nil
 }
@@ -110,12 +113,17 @@ func (i *issuer) signer(ctx context.Context, p *parsed, patient bool) (key, erro
 // errOtherKey is the [ErrSignature] of a token that names an existing key which has not signed it.
 var errOtherKey = fmt.Errorf("%w: not made with the key that the token names", ErrSignature)
 
-// signer tries the keys that may have signed a token: those with its key id and those without one.
+// meantFor reports whether k may have signed the token: it fits the algorithm, and has the token's key id or none.
+func (p *parsed) meantFor(k key) bool {
+	return k.fits(p.alg) && (p.kid == "" || k.kid == "" || k.kid == p.kid)
+}
+
+// signer tries the keys that a token is meant for.
 func (p *parsed) signer(keys []key) (key, error) {
 	err := ErrUnknownKey
 	tried := 0
 	for _, k := range keys {
-		if !k.fits(p.alg) || p.kid != "" && k.kid != "" && k.kid != p.kid {
+		if !p.meantFor(k) {
 			continue
 		}
 		tried++
@@ -173,6 +181,12 @@ func (i *issuer) readStatic() error {
 func (i *issuer) read(ctx context.Context) error {
 	i.unknownKeyTokens.begin()
 	err := i.readAny(ctx)
+	// A visitor who hangs up must not make the provider look down.
+	i.abandoned.Store(err != nil && ctx.Err() != nil && i.keys.Load() != nil)
+	if i.abandoned.Load() {
+		return err
+	}
+
 	message := ""
 	if err != nil {
 		message = err.Error()
@@ -199,12 +213,7 @@ func (i *issuer) readAny(ctx context.Context) error {
 	}
 	i.short.Store(set.short)
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.same) {
-		used := new(usage)
-		for n := range set.keys {
-			set.keys[n].macs, set.keys[n].usage = new(macs), used
-		}
-		i.keys.Store(&set.keys)
-		i.forget()
+		i.use(set.keys)
 		if old != nil || i.url() != "" { // the start-up message has the others
 			i.log.Info("signing keys loaded", "issuer", i.Name, "keys", i.keyKinds())
 		}
@@ -288,7 +297,9 @@ func (i *issuer) note(set *keyring) {
 	}
 	i.noted = noted
 	if set.short && !i.short.Load() {
-		i.log.Warn("a secret is shorter than 32 bytes: anybody who has a token can try to guess it, and could then forge tokens", "issuer", i.Name)
+		i.log.Warn("a secret is shorter than 32 bytes: "+
+			"anybody who has a token can try to guess it, and could then forge tokens",
+			"issuer", i.Name, "condition", health.ShortSecret.Name)
 	}
 }
 
@@ -423,11 +434,16 @@ func (v *Verifier) Run(ctx context.Context) error {
 			}
 		}
 		g.Go(func() error {
-			select {
-			case <-ctx.Done():
-			case <-v.replaced:
+			for {
+				select {
+				case id := <-v.proofs.unsaved:
+					v.proofs.save(id)
+					continue
+				case <-ctx.Done():
+				case <-v.replaced:
+				}
+				return errReplaced // ends the other goroutines too
 			}
-			return errReplaced // ends the other goroutines too
 		})
 		_ = g.Wait() // the error is always errReplaced
 	}
@@ -473,9 +489,11 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 			switch {
 			case failing: // already logged
 			case i.keys.Load() == nil:
-				v.log.Warn("key set is not available, so tokens cannot be verified", "issuer", i.Name, "error", err)
+				v.log.Warn("key set is not available, so tokens cannot be verified",
+					"issuer", i.Name, "error", err, "condition", health.KeysUnavailable.Name)
 			default:
-				v.log.Warn("key set is not available; the last good one stays in use", "issuer", i.Name, "error", err)
+				v.log.Warn("key set is not available; the last good one stays in use",
+					"issuer", i.Name, "error", err, "condition", health.KeysUnavailable.Name)
 			}
 			pause, wait, failing = firstRetry, retry-firstRetry, true
 			if status, ok := errors.AsType[*statusError](err); ok {
@@ -518,14 +536,17 @@ func (i *issuer) seeHost(iss string) {
 		return
 	}
 	if host := strings.ToLower(u.Host); !i.host.CompareAndSwap(nil, &host) && *i.host.Load() != host && i.hosts.CompareAndSwap(false, true) {
-		i.log.Warn("tokens name issuers at several hosts. If the hosts have separate users, a revocation of user 1 affects user 1 of each. Use a file with --issuers to keep them apart")
+		health.SeveralHosts.New().Log(i.log, hclog.Warn)
 	}
 }
 
-func (i *issuer) state() KeyState {
+func (v *Verifier) state(i *issuer) KeyState {
 	s := KeyState{Issuer: i.Name, WithoutTLS: plaintext(i.url())}
+	s.Verified, s.Accepted = v.verified(i), v.proofs.has(i.claimsProof)
 	if keys := i.keys.Load(); keys != nil {
-		s.Keys, s.NoneVerified = len(*keys), (*keys)[0].usage.noneVerified()
+		u := (*keys)[0].usage
+		s.Keys, s.NoneVerified = len(*keys), v.noneVerified(i, u)
+		s.NoneMatched = !s.Verified && !s.NoneVerified && u.rejected.Load() >= manyRejected
 	}
 	if err := i.err.Load(); err != nil {
 		s.Err = *err

@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
-// errTooSoon is returned if a token's key may be newer than the key set, but the rate limit forbids a refetch yet.
-var errTooSoon = fmt.Errorf("%w: the set lacks the key of the token, and is fetched again soon", ErrKeysUnavailable)
+// errTooSoon is returned if a token's key may be newer than the key set, and no refetch has settled that yet.
+var errTooSoon = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrRefetchPending)
 
 // maxUnknownKeyTokens limits the tokens with an unknown key that an issuer remembers.
 const maxUnknownKeyTokens = 1024
@@ -90,10 +90,13 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 	if now := i.keys.Load(); now != keys {
 		k, err = p.signer(*now)
 	}
-	if err != nil && open != nil {
-		return key{}, open
+	switch {
+	case err == nil || open == nil:
+		return k, err
+	case i.failing():
+		return key{}, ErrKeysUnavailable
 	}
-	return k, err
+	return key{}, errTooSoon
 }
 
 // renew rereads the key set if the rate limit allows it. The error matches [ErrKeysUnavailable] if no fetch with a
@@ -101,7 +104,7 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 // patient caller a file is always reread, which is one stat if it has not changed.
 func (i *issuer) renew(ctx context.Context, came uint64, patient bool) error {
 	fetched := i.url() != ""
-	if fetched && i.failing() {
+	if fetched && (i.failing() || i.abandoned.Load()) {
 		i.want()
 		return ErrKeysUnavailable
 	}

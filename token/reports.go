@@ -37,7 +37,7 @@ func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error
 	if err != nil {
 		return nil, err
 	}
-	if _, err := i.signer(ctx, p, true); err != nil {
+	if _, err := v.signer(ctx, i, p, true); err != nil {
 		return nil, err
 	}
 	return i.report(p, p.claims.Issuer()), nil

@@ -91,18 +91,17 @@ func (i *issuer) restore() {
 		time.Since(set.Fetched).Abs() > maxStoredAge || i.Discovery && set.Issuer == nil {
 		return
 	}
-	ring, used := keyring{}, new(usage)
+	var ring keyring
 	for _, k := range set.Keys {
 		public, failed := x509.ParsePKIXPublicKey(k.PKIX)
 		err = errors.Join(err, failed)
-		ring.add(key{kid: k.KID, alg: k.Alg, key: public, macs: new(macs), usage: used})
+		ring.add(key{kid: k.KID, alg: k.Alg, key: public})
 	}
 	if err != nil || ring.usable() != nil {
 		return
 	}
 	i.named.CompareAndSwap(nil, set.Issuer)
-	i.keys.Store(&ring.keys)
-	i.forget()
+	i.use(ring.keys)
 	i.log.Warn("the key set cannot be fetched, so the saved one is in use", "issuer", i.Name, "fetched", set.Fetched)
 }
 

@@ -114,7 +114,7 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 
 	signer := e.kid()
 	if !e.verified {
-		k, err := iss.signer(ctx, p, false)
+		k, err := v.signer(ctx, iss, p, false)
 		if err != nil {
 			return nil, err
 		}
@@ -141,6 +141,7 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 	switch err := iss.checkClaims(p, e.now); {
 	case err == nil:
+		v.proofs.add(iss.claimsProof)
 		e.accept(p, iss, signer)
 		return t, nil
 	case errors.Is(err, ErrExpired):

@@ -1,27 +1,112 @@
 package token
 
-import "sync/atomic"
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
 
-// manyRejected is how many tokens a set of keys may reject, before it has verified any, until it is reported. A few
-// stale or forged tokens may come before the first good one.
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/health"
+)
+
+// Only tokens show whether a key is the right one. A valid signature proves it. A wrong one proves nothing, because any
+// visitor can send one, so rejections count only against keys that have never verified a token.
+
+// manyRejected is how many tokens such a set of keys may reject until it is reported. A few stale or forged tokens may
+// come before the first good one.
 const manyRejected = 20
 
-// usage shows whether a set of keys is the right one, which its text cannot. All keys of a set share it: one that is
-// kept for a rotation need not have signed anything.
+// usage counts the tokens that a set of keys has rejected. All keys of a set share it.
 type usage struct {
-	verified atomic.Bool
-	rejected atomic.Int64 // counts only until a token is verified
+	rejected atomic.Int64
+	tried    atomic.Int64 // those that were meant for one of its keys
+	logged   atomic.Bool
 }
 
-// accept notes that the set has verified a signature.
-func (u *usage) accept() {
-	if !u.verified.Load() { // a store for each token would make the cores contend
-		u.verified.Store(true)
+// proofs holds the ids of the keys and settings that have passed a token. Each is also the name of an empty file in
+// [Config.KeyDir], so that it outlives a restart.
+type proofs struct {
+	dir     string
+	ids     sync.Map
+	unsaved chan string // for [Verifier.Run], because a check must not wait for the disk
+}
+
+const proofSuffix = ".verified"
+
+// proofID returns an id for the values. It is short, so that it tells less about a secret than any token does.
+func proofID(values ...any) string {
+	return fmt.Sprintf("%.6x%s", sha256.Sum256(fmt.Appendf(nil, "%q", values)), proofSuffix)
+}
+
+func (p *proofs) load() {
+	files, _ := os.ReadDir(p.dir) // without them, the next good token proves the keys again
+	for _, f := range files {
+		p.ids.Store(f.Name(), nil)
 	}
 }
 
-// reject notes that the set has rejected a token. It returns true once, when [usage.noneVerified] becomes true.
-func (u *usage) reject() bool { return !u.verified.Load() && u.rejected.Add(1) == manyRejected }
+func (p *proofs) has(id string) bool {
+	_, ok := p.ids.Load(id)
+	return ok
+}
 
-// noneVerified reports whether the set has rejected many tokens and verified none.
-func (u *usage) noneVerified() bool { return !u.verified.Load() && u.rejected.Load() >= manyRejected }
+func (p *proofs) add(id string) {
+	if p.has(id) {
+		return
+	}
+	p.ids.Store(id, nil)
+	select {
+	case p.unsaved <- id:
+	default:
+	}
+}
+
+func (p *proofs) save(id string) {
+	if p.dir != "" && atomicfile.MkdirAll(p.dir) == nil {
+		_ = os.WriteFile(filepath.Join(p.dir, id), nil, 0o600) // see load
+	}
+}
+
+// use puts a set of keys in force. Fetched keys are proved by their URL, which stays right when the provider rotates
+// them.
+func (i *issuer) use(keys []key) {
+	used := new(usage)
+	for n := range keys {
+		k := &keys[n]
+		k.macs, k.usage, k.proof = new(macs), used, proofID(i.Name, cmp.Or(i.url(), k.text()))
+	}
+	i.keys.Store(&keys)
+	i.forget()
+}
+
+// verified reports whether one of the issuer's keys has verified a token. The others may be kept for a rotation.
+func (v *Verifier) verified(i *issuer) bool {
+	keys := i.keys.Load()
+	return keys != nil && slices.ContainsFunc(*keys, func(k key) bool { return v.proofs.has(k.proof) })
+}
+
+// noneVerified reports whether the keys of an issuer are probably wrong. A token with another key id or algorithm says
+// nothing about them, unless no issuer's keys have ever verified anything: that is what a wrong URL looks like.
+func (v *Verifier) noneVerified(i *issuer, u *usage) bool {
+	return u.rejected.Load() >= manyRejected && !v.verified(i) && (u.tried.Load() >= manyRejected ||
+		!slices.ContainsFunc(v.issuers.Load().list, v.verified))
+}
+
+// reject counts a token that keys, a set of i, has rejected. It logs once if they are probably wrong.
+func (v *Verifier) reject(i *issuer, keys []key, p *parsed, err error) {
+	u := keys[0].usage
+	u.rejected.Add(1)
+	if !errors.Is(err, ErrAlgorithm) && slices.ContainsFunc(keys, p.meantFor) {
+		u.tried.Add(1)
+	}
+	if !u.logged.Load() && v.noneVerified(i, u) && !u.logged.Swap(true) {
+		v.log.Error("the signing keys have rejected many tokens and verified none: "+health.WrongKeys.Remedy,
+			"issuer", i.Name, "keys", i.keyKinds(), "error", err, "condition", health.WrongKeys.Name)
+	}
+}

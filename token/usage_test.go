@@ -1,11 +1,16 @@
 package token
 
 import (
+	"context"
 	"errors"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
 // send verifies n tokens of s.
@@ -88,4 +93,112 @@ func TestWrongKeySetIsReported(t *testing.T) {
 			expectNoneVerified(t, v, name, true)
 		})
 	}
+}
+
+// A key that has verified a token is not blamed after a restart, also beside a new one. Another key is.
+func TestVerifiedKeyOutlivesARestart(t *testing.T) {
+	dir, forger := t.TempDir(), newSigner("EdDSA", ed.kid, must(ed25519Key()))
+	start := func(keys ...signer) *Verifier {
+		return must(NewVerifier(Config{KeyDir: dir, Issuers: []Issuer{{Name: iss, KeysJSON: []byte(keySet(keys...))}}}))
+	}
+	synctest.Test(t, func(t *testing.T) {
+		v := start(ed)
+		go v.Run(t.Context())
+		send(t, v, ed, 1)
+		synctest.Wait()
+	})
+
+	v := start(rs, ed)
+	send(t, v, forger, manyRejected)
+	expectNoneVerified(t, v, "the same key", false)
+
+	v = start(forger)
+	send(t, v, ed, manyRejected)
+	expectNoneVerified(t, v, "another key", true)
+}
+
+func TestRotationKeepsAURLVerified(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := new(moody)
+		m.keys.Store(new(keySet(ed)))
+		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+		send(t, v, ed, 1)
+
+		m.keys.Store(new(keySet(rs)))
+		if err := v.Fetch(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		send(t, v, ed, manyRejected)
+		expectNoneVerified(t, v, "tokens of the former key", false)
+	})
+}
+
+// A token says nothing about a key that it was never meant for.
+func TestIdleKeyIsNotBlamed(t *testing.T) {
+	const idle, busy = iss + "/realms/idle", iss + "/realms/used"
+	v := must(NewVerifier(Config{Issuers: []Issuer{
+		{Name: idle, KeysJSON: []byte(keySet(ed))}, {Name: busy, KeysJSON: []byte(keySet(rs))},
+	}}))
+	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
+	sendAs := func(name string, s signer) {
+		for range manyRejected {
+			_, _ = v.Verify(t.Context(), s.sign(s.header(), `{"iss":"`+name+`"}`), now.UnixMilli())
+		}
+	}
+
+	for range manyRejected { // such a token names no issuer, and is tried on all realms
+		_, _ = v.VerifyAction(t.Context(), forger.sign(forger.header(), `{"action":"LOGOUT"}`))
+	}
+	expectNoneVerified(t, v, "messages of another realm", false)
+
+	sendAs(busy, rs)
+	sendAs(idle, oct)
+	sendAs(idle, newSigner("EdDSA", "made-up", must(ed25519Key())))
+	expectNoneVerified(t, v, "other algorithms and key ids", false)
+	if !v.Keys()[0].NoneMatched {
+		t.Error("NoneMatched = false after other algorithms and key ids, want true")
+	}
+
+	sendAs(idle, forger)
+	expectNoneVerified(t, v, "tokens that name the key", true)
+}
+
+// slowProvider answers after a second.
+type slowProvider struct{ moody }
+
+func (p *slowProvider) RoundTrip(r *http.Request) (*http.Response, error) {
+	if !sleep(r.Context(), time.Second, nil) {
+		return nil, r.Context().Err()
+	}
+	return p.moody.RoundTrip(r)
+}
+
+// A caller that gives up during a refetch does not make the provider look down, and the new key still arrives.
+func TestAbandonedRefetch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(slowProvider)
+		p.status.Store(http.StatusOK)
+		p.keys.Store(new(keySet(ed)))
+		v := must(NewVerifier(Config{
+			HTTPClient: &http.Client{Transport: p}, Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}},
+		}))
+		go v.Run(t.Context())
+		time.Sleep(time.Minute) // virtual time
+		p.keys.Store(new(keySet(ed, rs)))
+
+		raw := rs.sign(rs.header(), payload(""))
+		for range 100 {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			_, err := v.Verify(ctx, raw, now.UnixMilli())
+			<-ctx.Done()
+			cancel()
+			if err == nil {
+				return
+			}
+			if failure := v.Keys()[0].Err; failure != "" || !errors.Is(err, nowait.ErrRefetchPending) {
+				t.Fatalf("Verify() = %v and the keys have the error %q, want a pending refetch", err, failure)
+			}
+		}
+		t.Error("the new key has not arrived within 10 s")
+	})
 }

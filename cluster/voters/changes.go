@@ -195,7 +195,7 @@ func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
 // must wait. A node proposes its own new [Incarnation] by itself; other changes come from pending proposals.
 func (m *Machine) next() (Config, []string) {
 	var waits []string
-	if m.cur.IsZero() && !m.known().IsZero() && (m.boot.Expect == 0 || !m.mayBootstrap()) {
+	if m.awaitsKnown() {
 		return Config{}, []string{m.unproven()}
 	}
 	if m.cur.IsZero() && m.boot.Expect > 0 {

@@ -3,8 +3,6 @@ package voters
 import (
 	"fmt"
 	"slices"
-
-	"github.com/revokd/revokd/internal/notready"
 )
 
 // This file handles voter lists that may be unrelated to this node's own. Numbers order only the lists of one cluster,
@@ -70,9 +68,14 @@ func (m *Machine) known() Config {
 	return m.before
 }
 
+// awaitsKnown reports whether this node knows a list that it has not adopted, and may not form another.
+func (m *Machine) awaitsKnown() bool {
+	return m.cur.IsZero() && !m.known().IsZero() && (m.boot.Expect == 0 || !m.mayBootstrap())
+}
+
 // unproven returns the text that tells an operator what this node waits for while it knows a list but has adopted none.
 func (m *Machine) unproven() string {
-	return notready.KnownVoters + m.known().names()
+	return "a majority of the voters that are known: " + m.known().names()
 }
 
 // shares reports whether c and d have a voter in common, by name and incarnation.

@@ -155,6 +155,8 @@ type Status struct {
 	Before  Config   // latest list that this node knows but has not adopted, because no majority has
 	Waits   []string // the conditions that pending changes wait for
 	Refused uint64   // number of malformed messages
+
+	AwaitsBefore bool // this node waits for a majority of Before, and forms no new list
 }
 
 // rule is a bit set of safety rules. Tests disable a rule to check that they notice its absence.
@@ -343,6 +345,7 @@ func (m *Machine) Status() Status {
 	}
 	s.TooFew = !m.cur.IsZero() && left < m.cur.Majority()
 	_, s.Waits = m.next()
+	s.AwaitsBefore = m.awaitsKnown()
 	return s
 }
 

@@ -383,3 +383,26 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info}
             exp_annotations: {runbook_url: *alerts, summary: "3 blocks expire within a week"}
+  - name: conditions with and without a rule of their own
+    interval: 1m
+    input_series:
+      - {series: 'revokd_condition{instance="n1",kind="new",severity="page"}', values: "0x10 1x30"}
+      - {series: 'revokd_condition{instance="n1",kind="no_quorum",severity="page"}', values: "1x40"}
+      - {series: 'revokd_condition{instance="n1",kind="locked_out",severity="ticket"}', values: "1x40"}
+      - {series: 'revokd_condition{instance="n1",kind="filling_up",severity="ticket"}', values: "1x40"}
+      - {series: 'revokd_condition{instance="n1",kind="foreign_tokens",severity="info"}', values: "1x40"}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: RevokdUrgent, exp_alerts: []}
+      - {eval_time: 10m, alertname: RevokdNeedsAttention, exp_alerts: []}
+      - eval_time: 30m
+        alertname: RevokdUrgent
+        exp_alerts:
+          - exp_labels: {severity: page, instance: n1, kind: new}
+            exp_annotations:
+              runbook_url: &conditions https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#conditions
+              summary: "n1 has the condition new: revokd health says what helps"
+      - eval_time: 30m
+        alertname: RevokdNeedsAttention
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n1, kind: locked_out}
+            exp_annotations: {runbook_url: *conditions, summary: "n1 has the condition locked_out: revokd health says what helps"}

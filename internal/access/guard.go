@@ -19,6 +19,7 @@ import (
 
 	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/trust"
@@ -53,6 +54,7 @@ type Guard struct {
 	credentials atomic.Pointer[Credentials]
 	failures    admission.Buckets[string] // by address
 	wrongTokens atomic.Uint64
+	lockedOut   health.Streak
 	endings     endings
 }
 
@@ -199,10 +201,24 @@ func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
 		return &c, nil
 	}
 	g.wrongTokens.Add(1)
+	g.LockedOut(s.host())
 	if _, ok := g.failures.Take(s.host(), FailuresPerMinute/60., FailuresPerMinute, 1, g.cfg.Now()); !ok {
 		return nil, refusal.ErrFailures
 	}
 	return nil, refusal.ErrNoCredential
+}
+
+// LockedOut counts a caller at host whose credential is not in force.
+func (g *Guard) LockedOut(host string) { g.lockedOut.Add(host, g.cfg.Now()) }
+
+// minLockedOut is more refusals than a person causes with a typo.
+const minLockedOut = 10
+
+// Conditions is a [health.Source] for callers that keep being refused.
+func (g *Guard) Conditions(l *health.List) {
+	count, host := g.lockedOut.Get(g.cfg.Now())
+	l.AddIf(count >= minLockedOut,
+		health.LockedOut.New().About("", "%s (%d times, the last from %s)", health.LockedOut.Message, count, host))
 }
 
 // WrongTokens returns the number of bearer tokens that were rejected as unknown or expired.

@@ -7,14 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
-const (
-	addressEvery = 5 * time.Second
-	addressLost  = "this machine no longer has the node's gossip address, so gossip cannot reach it: " +
-		"restart the node with its new address, or restore the old one"
-)
+const addressEvery = 5 * time.Second
 
 // addressWatch notices when the machine loses the address that gossip advertises, as a container may when it is
 // reconnected to its network. Streams can follow a host name, but memberlist keeps its address until a restart.
@@ -23,33 +19,24 @@ type addressWatch struct {
 }
 
 // run compares the advertised address with those of the machine until ctx ends.
-func (w *addressWatch) run(ctx context.Context, log hclog.Logger, advertised netip.Addr, own func() []netip.Addr) {
+func (w *addressWatch) run(ctx context.Context, advertised netip.Addr, own func() []netip.Addr) {
 	if !slices.Contains(own(), advertised) {
 		return // behind NAT the machine never has the address, so its interfaces tell nothing
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(addressEvery):
-		}
-		ips := own()
-		switch has, had := slices.Contains(ips, advertised), w.lost.Load() == nil; {
+	for sleep(ctx, addressEvery) {
+		switch ips := own(); {
 		case len(ips) == 0: // the system does not tell
-		case had && !has:
-			log.Warn(addressLost, "address", advertised.String())
-			w.lost.Store(&advertised)
-		case has && !had:
-			log.Info("this machine has the node's gossip address again", "address", advertised.String())
+		case slices.Contains(ips, advertised):
 			w.lost.Store(nil)
+		default:
+			w.lost.Store(&advertised)
 		}
 	}
 }
 
-// notes adds the warning about a lost address to the status.
-func (w *addressWatch) notes(add func(kind, format string, args ...any)) {
+func (w *addressWatch) conditions(l *health.List) {
 	if ip := w.lost.Load(); ip != nil {
-		add("gossip_address", "%s (%s)", addressLost, ip)
+		l.Add(health.AddressLost.New().About("", "%s (%s)", health.AddressLost.Message, ip))
 	}
 }
 
@@ -62,6 +49,6 @@ func (a *agent) watchAddress(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-g.Started():
-		a.address.run(ctx, a.cfg.Logger, g.Local().Addr.Addr(), interfaceAddrs)
+		a.address.run(ctx, g.Local().Addr.Addr(), interfaceAddrs)
 	}
 }

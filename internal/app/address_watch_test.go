@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
@@ -34,18 +35,16 @@ func TestAddressWatch(t *testing.T) {
 					minute atomic.Int32
 				)
 				log := hclog.New(&hclog.LoggerOptions{Output: &logged})
-				go w.run(t.Context(), log, advertised, func() []netip.Addr { return tt.own[minute.Load()] })
+				tracker := &health.Tracker{Log: log}
+				tracker.Watch(w.conditions)
+				go tracker.Run(t.Context())
+				go w.run(t.Context(), advertised, func() []netip.Addr { return tt.own[minute.Load()] })
 				for i := range tt.own {
 					minute.Store(int32(i))
 					time.Sleep(time.Minute) // virtual time
 				}
-				notes := 0
-				w.notes(func(kind, _ string, _ ...any) {
-					if kind == "gossip_address" {
-						notes++
-					}
-				})
-				warnings := strings.Count(logged.String(), addressLost)
+				notes := strings.Count(notesOf(w.conditions), "gossip_address: ")
+				warnings := strings.Count(logged.String(), health.AddressLost.Message)
 				if notes != tt.notes || warnings != tt.warnings {
 					t.Errorf("%d notes and %d warnings, want %d and %d", notes, warnings, tt.notes, tt.warnings)
 				}

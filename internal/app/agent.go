@@ -22,15 +22,13 @@
 // Besides the Run goroutines of the components, these last until the agent ends:
 //
 //   - The reloader applies files that have changed, and all files on SIGHUP. A gateway or sidecar has one too.
-//   - The expiry watch warns of certificates and tokens that expire soon.
 //   - The address watch checks every 5 s that the machine still has the gossip address.
 //   - The systemd notifier stops its watchdog pings if the node's clock stalls or its locks are stuck.
 //   - The pprof server runs if --pprof-addr is set.
 //   - A dev node watches its own start, until it is ready or has logged how to reset it.
 //
 // A gateway or sidecar has a goroutine that owns its replica, and replaces it if the cluster's fingerprint key has
-// changed. It outlives the listeners and never blocks a check. Another one logs where its settings differ from
-// those of the nodes.
+// changed. It outlives the listeners and never blocks a check. Another one logs its conditions.
 package app
 
 import (
@@ -59,6 +57,8 @@ import (
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/trust"
 	"github.com/revokd/revokd/node"
@@ -225,6 +225,8 @@ type agent struct {
 	profiles *profiles    // may be nil
 	address  addressWatch
 
+	journalLost bool // see [agent.lostJournal]
+
 	seeds          []string                   // for a joining dev node: gossip address of the node it joins
 	identityAnswer *revokdv1.IdentityResponse // template for the responses of tellIdentity
 	left           chan struct{}              // closed when the node was told to leave its cluster
@@ -346,12 +348,16 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	return c
 }
 
-// warnings returns what the readiness shows besides the warnings of the node.
-func (a *agent) warnings() []string {
-	if a.cfg.hasSecret() && a.node.Alone() {
-		return append(a.files.warnings(), aloneWarning)
+// conditions reports what is wrong with the way in which the node was started.
+func (a *agent) conditions(l *health.List) {
+	l.AddIf(a.journalLost, health.JournalLost.New())
+	l.AddIf(a.cfg.Edge.Insecure, health.Insecure.New())
+	// With a cluster secret, a replacement needs nothing else to look like a member.
+	l.AddIf(a.cfg.hasSecret() && a.node.Alone(), health.Alone.New())
+	a.expiryConditions(l, clock.System().Now())
+	for _, text := range a.nearNames() {
+		l.Add(health.NearNames.New().Detailed(text))
 	}
-	return a.files.warnings()
 }
 
 // beyond reports whether the API may listen on non-loopback addresses.
@@ -364,7 +370,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if a.verifier, err = a.issuers(); err != nil { // fail on bad issuers before anything is written
 		return err
 	}
-	lost := a.lostJournal()
+	a.journalLost = a.lostJournal()
 	if err := atomicfile.MkdirAll(a.dir); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
@@ -392,16 +398,8 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if a.beyond() || a.cfg.KeyFile != "" { // else the node cannot be mistaken for a member
 		c.Alone = a.node.Alone
 	}
-	c.Version, c.Logger, c.Warnings = a.cfg.Version, a.cfg.Logger, a.warnings
+	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
 	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
-	c.Notes = func(add func(kind, format string, args ...any)) {
-		a.accessNotes(add)
-		a.address.notes(add)
-	}
-	if lost {
-		a.cfg.Logger.Error(journalLost, "dir", a.dir)
-		c.Warning = journalLost
-	}
 	c.IssuerDir, c.LastBackupFile = filepath.Join(a.dir, issuerDir), filepath.Join(a.dir, lastBackupFile)
 	c.Trusted = &a.trusted
 	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.tellIdentity, a.peer, sync.OnceFunc(func() { close(a.left) })
@@ -412,6 +410,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return errors.Join(err, a.audit.Close(), a.node.Close())
 	}
+	a.node.Health().Watch(a.conditions, a.files.conditions, a.address.conditions)
 	return nil
 }
 
@@ -486,37 +485,16 @@ func (a *agent) tellIdentity() *revokdv1.IdentityResponse {
 	return answer
 }
 
-// insecureEvery is the interval of the warning that the API is open to others without TLS.
-const insecureEvery = time.Hour
-
-func (a *agent) warnInsecure(ctx context.Context, every time.Duration) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
-		a.cfg.Logger.Warn("insecure: anybody who reaches the API can read everything and, without --credentials, revoke every token: use --tls-cert, --tls-key and --tls-ca",
-			"address", a.listener.Addr().String())
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
-}
-
 // run runs the components until ctx ends or one fails. The listeners stop first, because the requests that they are
 // draining still need the node.
 func (a *agent) run(ctx context.Context) error {
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	a.logNearNames()
 	g, below := errgroup.WithContext(below)
 	g.Go(func() error { return a.node.Run(below) })
 	g.Go(func() error { return a.verifier.Run(below) })
 	g.Go(func() error { return a.audit.Run(below) })
 	g.Go(func() error { a.watchAddress(below); return nil })
-	if a.tls != nil || a.cfg.CredentialsFile != "" {
-		g.Go(func() error { a.watchExpiry(below); return nil })
-	}
 	if a.profiles != nil {
 		g.Go(func() error { return a.profiles.serve(below) })
 	}
@@ -527,9 +505,6 @@ func (a *agent) run(ctx context.Context) error {
 	})
 	if a.cfg.Dev && len(a.seeds) == 0 {
 		g.Go(func() error { a.adviseReset(below, a.node); return nil })
-	}
-	if a.cfg.Edge.Insecure {
-		g.Go(func() error { a.warnInsecure(below, insecureEvery); return nil })
 	}
 	g.Go(func() error {
 		supervise(below, a.cfg.Supervisor.watchdog, a.node, a.notify)

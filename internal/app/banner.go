@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/node"
 )
 
@@ -29,7 +30,7 @@ func (a *agent) banner(out io.Writer) {
 	}
 	fmt.Fprintf(w, "  revocations  %s\n%s", durability, keyLines(a.verifier))
 	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
-		fmt.Fprintf(w, "  cluster      none: %s\n", aloneWarning)
+		fmt.Fprintf(w, "  cluster      none: %s\n", health.Alone.New().Line(health.Alone.Message))
 	}
 	flag := a.flags()
 	if !a.cfg.Dev {

@@ -79,7 +79,6 @@ func (a *agent) setCallers(next callers) error {
 	a.edge.Guard.SetCredentials(next.all())
 	a.callers = next
 	a.lockOut()
-	a.logNearNames()
 
 	if changed {
 		a.cfg.Logger.Info("a changed cluster secret file is in use", "secrets", len(next.secret.Authorities()))

@@ -180,11 +180,6 @@ func (d Data) key(dir string) (revocation.Key, error) {
 	return id.key, nil
 }
 
-// journalLost is the warning of a single node that has started empty beside the other files of an earlier run.
-const journalLost = "the journal was missing at the start, although the node has run here before. " +
-	"Tokens that it had revoked are accepted again. If you have restored a backup, it is in another directory: " +
-	"stop the node, move the new journal away, and run revokd restore with this node's --data-dir"
-
 // lostJournal reports whether a single node is about to start empty in a directory that it has used before. A node of a
 // cluster gets the revocations from its peers, unless it forms the cluster by itself.
 func (a *agent) lostJournal() bool {

@@ -2,13 +2,11 @@ package app
 
 import (
 	"cmp"
-	"context"
 	"slices"
-	"time"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/settings"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -40,24 +38,10 @@ func (f *follower) differences() []settings.Difference {
 	return slices.DeleteFunc(list, func(d settings.Difference) bool { return d.Unset || d.Ours == "" })
 }
 
-func (f *follower) warnings() []string {
-	warnings := append(f.files.warnings(), edge.KeyWarnings(f.verifier)...)
-	if list := f.differences(); len(list) > 0 {
-		return append(warnings, "settings differ from those of the nodes, which decide: "+settings.Names(list))
-	}
-	return warnings
-}
-
-// logDifferences logs each difference from the nodes when it arises, until ctx ends.
-func (f *follower) logDifferences(ctx context.Context) {
-	var compared [2]*revocation.Policy
-	for sleep(ctx, time.Second) {
-		if now := [2]*revocation.Policy{f.own.Load(), f.Policy()}; now != compared {
-			compared = now
-			for _, d := range f.differences() {
-				f.cfg.Logger.Warn("a setting differs from that of the nodes, which decides logouts and verdicts",
-					"difference", d.Text("on the nodes"))
-			}
-		}
+func (f *follower) settingsConditions(l *health.List) {
+	list := f.differences()
+	ignored := health.SettingsIgnored.New(settings.Names(list))
+	for _, d := range list {
+		l.Add(ignored.Detailed(d.Text("on the nodes")))
 	}
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/revocation"
@@ -87,11 +88,12 @@ type follower struct {
 	tls      *pki.Source // nil without TLS files
 	verifier *token.Verifier
 	own      atomic.Pointer[revocation.Policy] // of verifier
+	health   health.Tracker
 }
 
 // newFollower loads the issuers and TLS files. The replica is opened later, by follow.
 func newFollower(cfg GatewayConfig) (f *follower, err error) {
-	f = &follower{cfg: cfg}
+	f = &follower{cfg: cfg, health: health.Tracker{Log: cfg.Logger}}
 	f.cfg.Client.Logger = cfg.Logger
 	f.files = newReloader(cfg.Logger,
 		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
@@ -109,6 +111,7 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 		}
 		f.cfg.Client.TLS = f.tls.ClientConfig("")
 	}
+	f.health.Watch(f.replicaConditions, f.settingsConditions, f.files.conditions)
 	return f, nil
 }
 
@@ -123,14 +126,15 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 		return err
 	}
 	s, err := server.New(server.Config{
-		Guard: access.NewGuard(access.Config{Now: clock.System().Now}), Ready: f.Ready, Linger: cfg.ShutdownDelay,
-		Hosts: []string{"*"}, Warnings: f.warnings, Logger: cfg.Logger.Named("api"),
+		Guard: access.NewGuard(access.Config{Now: clock.System().Now}), Health: &f.health,
+		Hosts: []string{"*"}, Linger: cfg.ShutdownDelay, Logger: cfg.Logger.Named("api"),
 	})
 	if err != nil {
 		return err
 	}
 	checker := service.NewChecker(f, f.verifier, cfg.Logger.Named("gateway"))
 	checker.UserClaim = f.userClaim
+	f.health.Watch(s.Conditions, checker.Conditions)
 	fronts := []server.Front{gateway.New(cfg.Gateway, checker)}
 	// Register "/" so that a proxy that sends its auth subrequests there by mistake gets 421.
 	root := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound}
@@ -174,7 +178,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 
 	g.Go(func() error { return f.follow(below) })
 	g.Go(func() error { return f.verifier.Run(below) })
-	g.Go(func() error { f.logDifferences(below); return nil })
+	g.Go(func() error { return f.health.Run(below) })
 	g.Go(func() error {
 		f.files.run(below, cfg.Reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
 		return nil
@@ -199,18 +203,20 @@ type followerPulse struct {
 func (followerPulse) Replayed() bool    { return true }
 func (p followerPulse) Ready() []string { return p.server.WaitingFor() }
 
-// Ready returns the reasons why checks currently yield Unknown, or nil if the replica is usable.
-func (f *follower) Ready() []string {
+// replicaConditions reports why checks yield Unknown, or soon will.
+func (f *follower) replicaConditions(l *health.List) {
 	c := new(revocation.Claims) // probe with a token that was issued just now
 	c.SetIssuedAt(f.Now())
 	c.SetExpiresAt(f.Now() + 1000)
 	switch v := f.CheckAfter(context.Background(), c, service.Freshness{}, nil); v.Cause {
 	case revocation.CauseNotReady:
-		return []string{"no node has answered yet, or the revocations are being copied"}
+		l.Add(health.NotReady.New("no node has answered yet, or the revocations are being copied"))
 	case revocation.CauseStale:
-		return []string{fmt.Sprintf("the replica is stale: it last heard from a quorum %s ago", v.Age.Round(time.Second))}
+		l.Add(health.NotReady.New(
+			fmt.Sprintf("the replica is stale: it last heard from a quorum %s ago", v.Age.Round(time.Second))))
+	default:
+		health.Figures{Staleness: v.Age}.Conditions(l)
 	}
-	return edge.WaitingForKeys(f.verifier)
 }
 
 func (f *follower) setPolicy(v *token.Verifier) {

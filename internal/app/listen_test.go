@@ -7,12 +7,11 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/server"
 )
 
 // resolver answers for a few names; no test asks a real one.
@@ -133,29 +132,14 @@ func TestTakenPort(t *testing.T) {
 	}
 }
 
-// A node that listens beyond loopback without TLS says so at once and again, until it ends.
+// A node that listens beyond loopback without TLS says so.
 func TestInsecureIsSaid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		logged := new(lockedBuffer)
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer ln.Close()
-		a := &agent{cfg: AgentConfig{Logger: hclog.New(&hclog.LoggerOptions{Output: logged})}, listener: ln}
-		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan struct{})
-		go func() { a.warnInsecure(ctx, insecureEvery); close(ended) }()
-		for hours := range 3 {
-			synctest.Wait()
-			if n := strings.Count(logged.String(), "insecure: anybody who reaches the API"); n != hours+1 {
-				t.Errorf("after %d hours %d lines", hours, n)
-			}
-			time.Sleep(time.Hour) // of the bubble
-		}
-		cancel()
-		<-ended
-	})
+	a := &agent{cfg: AgentConfig{Edge: edge.Config{Insecure: true}}, verifier: withSecret(DomainConfig{}).verifier(t)}
+	a.edge = &edge.Edge{Server: must(server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now})}))}
+	if got := notesOf(a.conditions); !strings.Contains(got, "insecure: anybody who reaches the API") {
+		t.Errorf("the conditions are %q, want insecure", got)
+	}
+
 	for name, cfg := range map[string]AgentConfig{
 		"dev": {Dev: true, DataDir: "d", Edge: edge.Config{Insecure: true}},
 		"TLS": {DataDir: "d", NodeName: "n", KeyFile: "k", IssuersFile: "i", Edge: edge.Config{Insecure: true}, TLS: TLSConfig{"a", "b", "c"}},

@@ -3,11 +3,11 @@ package app
 import (
 	"fmt"
 	"slices"
-	"strings"
-	"unicode"
+
+	"github.com/revokd/revokd/internal/settings"
 )
 
-// nearNames describes the names that the operator has typed in two places, and that differ only in case or blanks.
+// nearNames describes the names that the operator has typed in two places, and that differ only in case or spaces.
 // They stay different names: issuers are part of stored fingerprints, node names are directories, and joining two pools
 // could log out strangers or make the issuers invalid.
 func (a *agent) nearNames() []string {
@@ -24,24 +24,16 @@ func (a *agent) nearNames() []string {
 	)
 }
 
-// near describes each of the names that differs from an earlier one only in case or blanks.
+// near describes each of the names that differs from an earlier one only in case or spaces.
 func near(names []string, where, effect string) (list []string) {
-	blank := func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 	first := map[string]string{}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		folded := strings.ToLower(strings.Join(strings.FieldsFunc(name, blank), ""))
+		folded := settings.Fold(name)
 		if other, ok := first[folded]; ok {
 			list = append(list,
-				fmt.Sprintf("%s: %q and %q differ only in case or blanks, so %s", where, other, name, effect))
+				fmt.Sprintf("%s: %q and %q differ only in case or spaces, so %s", where, other, name, effect))
 		}
 		first[folded] = name
 	}
 	return list
-}
-
-// logNearNames logs the results of [agent.nearNames]. It follows the start, and each reload that can change them.
-func (a *agent) logNearNames() {
-	for _, text := range a.nearNames() {
-		a.cfg.Logger.Warn("two names may be meant to be the same", "detail", text)
-	}
 }

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/server"
@@ -31,19 +29,15 @@ func TestNearNames(t *testing.T) {
 		{entry(""), "A", "n1", `--credentials: "A" and "a"`},
 		{entry(""), "a", "N1", `--node-name: "N1" and "n1"`},
 	} {
-		logged, guard := new(lockedBuffer), access.NewGuard(access.Config{Now: time.Now})
+		guard := access.NewGuard(access.Config{Now: time.Now})
 		file := fmt.Appendf(nil, "certificates: [{name: till, grants: [{iss: %q}]}]", c.granted)
 		guard.SetCredentials(must(access.Parse(file, time.Now())))
-		a := &agent{cfg: AgentConfig{NodeName: "n1", Logger: hclog.New(&hclog.LoggerOptions{Output: logged})}}
+		a := &agent{cfg: AgentConfig{NodeName: "n1"}}
 		a.cfg.Cluster.FirstVoters, a.verifier = []string{c.voter}, c.settings.verifier(t)
 		a.files, a.edge = a.newReloader(), &edge.Edge{Server: must(server.New(server.Config{Guard: guard}))}
 
-		notes := ""
-		a.accessNotes(func(_, format string, args ...any) { notes += fmt.Sprintf(format, args...) })
-		a.logNearNames()
-		if !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") ||
-			(logged.String() == "") != (c.want == "") {
-			t.Errorf("%+v: the status says %q and the log %q, want %q", c, notes, logged, c.want)
+		if notes := notesOf(a.conditions); !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") {
+			t.Errorf("%+v: the status says %q, want %q", c, notes, c.want)
 		}
 	}
 }

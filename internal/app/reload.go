@@ -76,7 +76,6 @@ func (a *agent) loadIssuers(bool) (change, error) {
 			return fmt.Errorf("the settings of the issuers: %w", err)
 		}
 		a.verifier.Replace(next)
-		a.logNearNames()
 		return nil
 	}, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/node"
 )
 
@@ -118,10 +119,7 @@ func (r *reloader) poll(ctx context.Context) {
 			r.log.Info("changed files are in use", "flag", g.flag)
 			continue
 		}
-		last := g.refused.Swap(new(err.Error()))
-		if last == nil || *last != err.Error() {
-			r.log.Error(fileRefused, "error", err)
-		}
+		g.refused.Store(new(err.Error()))
 	}
 }
 
@@ -144,23 +142,12 @@ func (r *reloader) reloadAll(ctx context.Context) (err error) {
 	return nil
 }
 
-const fileRefused = "a changed file cannot be used, so its former content stays in use"
-
-// warnings names the groups that were refused. It leaves out the reasons, because anybody may ask for the readiness.
-func (r *reloader) warnings() (list []string) {
-	for _, g := range r.groups {
-		if g.refused.Load() != nil {
-			list = append(list, fileRefused+": "+g.flag+": the log says why")
-		}
-	}
-	return list
-}
-
-// notes adds the reasons to the status.
-func (r *reloader) notes(add func(kind, format string, args ...any)) {
+// conditions reports the groups that were refused.
+func (r *reloader) conditions(l *health.List) {
 	for _, g := range r.groups {
 		if why := g.refused.Load(); why != nil {
-			add("access_file", "%s: %s", fileRefused, *why)
+			l.Add(health.FileRefused.New(g.flag).
+				About(*why, "a changed file cannot be used, so its former content stays in use: %s", *why))
 		}
 	}
 }

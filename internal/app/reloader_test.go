@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/node"
 )
 
@@ -53,14 +54,18 @@ func TestReloader(t *testing.T) {
 	t.Parallel()
 	a, b, logged := watch(t, "--a"), watch(t, "--b"), new(lockedBuffer)
 	r := newReloader(hclog.New(&hclog.LoggerOptions{Output: logged}), &a.fileGroup, &b.fileGroup)
+	subjects := map[string]bool{} // each gets one line in the log
 	step := func(what string, polls int, applied string, warnings, errorLines int) {
 		t.Helper()
 		for range polls {
 			r.poll(t.Context())
+			for _, c := range health.Gather(r.conditions) {
+				subjects[c.Public+c.Subject] = true
+			}
 		}
-		got, lines := strings.Join(slices.Concat(a.applied, b.applied), " "), strings.Count(logged.String(), "[ERROR]")
-		if got != applied || len(r.warnings()) != warnings || lines != errorLines {
-			t.Fatalf("%s: applied %q, warnings %q, log:\n%s", what, got, r.warnings(), logged)
+		got, lines := strings.Join(slices.Concat(a.applied, b.applied), " "), len(subjects)
+		if got != applied || len(health.Gather(r.conditions).Lines()) != warnings || lines != errorLines {
+			t.Fatalf("%s: applied %q, warnings %q, log:\n%s", what, got, health.Gather(r.conditions).Lines(), logged)
 		}
 		a.applied, b.applied = nil, nil
 	}
@@ -231,11 +236,11 @@ func TestFollowerReloadsTLS(t *testing.T) {
 	}
 	replace(files.CA, next.CA)
 	replace(files.Cert, next.Cert)
-	if !presented().Equal(first) || len(f.files.warnings()) != 1 {
-		t.Errorf("without its key: want the first certificate and a warning, got %q", f.files.warnings())
+	if !presented().Equal(first) || len(health.Gather(f.files.conditions).Lines()) != 1 {
+		t.Errorf("without its key: want the first certificate and a warning, got %q", notesOf(f.files.conditions))
 	}
 	replace(files.Key, next.Key)
-	if presented().Equal(first) || len(f.files.warnings()) != 0 {
-		t.Errorf("with its key: want the new certificate and no warning, got %q", f.files.warnings())
+	if presented().Equal(first) || len(health.Gather(f.files.conditions).Lines()) != 0 {
+		t.Errorf("with its key: want the new certificate and no warning, got %q", notesOf(f.files.conditions))
 	}
 }

@@ -15,9 +15,6 @@ import (
 
 func (c *AgentConfig) hasSecret() bool { return c.ClusterSecretFile != "" }
 
-// aloneWarning is for a node with a cluster secret, because a replacement needs nothing else to look like a member.
-const aloneWarning = "this node is alone. If it replaces a node of a cluster, restart it with --join"
-
 // hasTLS reports whether the node's ports speak TLS.
 func (c *AgentConfig) hasTLS() bool { return c.hasSecret() || c.TLS.enabled() }
 

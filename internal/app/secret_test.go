@@ -24,6 +24,7 @@ import (
 	"github.com/revokd/revokd/internal/clustersecret"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -320,22 +321,18 @@ func TestRereadAndExpiry(t *testing.T) {
 		save(t, path, c.file)
 		a.files.poll(t.Context())
 		a.files.poll(t.Context())
-		notes := ""
-		a.accessNotes(func(kind, format string, args ...any) { notes += kind + ": " + fmt.Sprintf(format, args...) })
+		notes := notesOf(a.conditions, a.files.conditions)
 		got := a.edge.Guard.Credentials().Tokens(now)
 		if got != c.tokens || (notes == "") != (c.note == "") || !strings.HasPrefix(notes, c.note) {
 			t.Errorf("%s: %d tokens, notes %q", c.file, got, notes)
 		}
-		a.logExpiring(a.logExpiring(nil))
 	}
-	if n := strings.Count(logged.String(), "about to expire"); n != 1 {
-		t.Errorf("%d warnings, want one:\n%s", n, logged)
-	}
-	// The text changes each day, so the log repeats the warning daily.
+
 	for days, want := range map[time.Duration]string{
-		334: "[]", 336: "expires in 28 days", 337: "expires in 27 days", 364: "within 24 hours", 366: "has expired",
+		334: "", 336: "expires in 28 days", 337: "expires in 27 days", 364: "within 24 hours", 366: "has expired",
 	} {
-		if got := fmt.Sprint(a.expiring(now.Add(days*24*time.Hour + time.Hour))); !strings.Contains(got, want) {
+		got := notesOf(func(l *health.List) { a.expiryConditions(l, now.Add(days*24*time.Hour+time.Hour)) })
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("after %d days: got %s, want %s", days, got, want)
 		}
 	}

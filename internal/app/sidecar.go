@@ -57,10 +57,10 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 		return err
 	}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
-		Replica: f, Nodes: f.nodes, Ready: f.Ready, Status: f.status, Verifier: f.verifier,
+		Replica: f, Nodes: f.nodes, Health: &f.health, Status: f.status, Verifier: f.verifier,
 		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.contain(),
 		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger, Process: cfg.Process,
-		Warnings: f.warnings, UserClaim: f.userClaim,
+		UserClaim: f.userClaim,
 	})
 	if err != nil {
 		return err

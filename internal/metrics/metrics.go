@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // Limits of /metrics. A scrape takes the node's locks, so it can hang.
@@ -27,11 +28,26 @@ const (
 func Serve(s *server.Server, version string, more meter.Collector) (meter.Collector, error) {
 	all := meter.Group{s.Metrics(), more, collector(func(m out) {
 		gauge(m, "build_info", "1, with the versions.", 1, "version", version, "goversion", runtime.Version())
-		gauge(m, "ready", "1 if the node is ready.", truth(len(s.WaitingFor()) == 0))
+		m.conditions(s.Health.List())
 	})}
 	page := http.TimeoutHandler(handler(all), scrapeTimeout, "the metrics were not gathered in time\n")
 	route := server.Route{Path: "/metrics", Method: http.MethodGet, Roles: access.Readers, Handler: page.ServeHTTP}
 	return all, s.Add(route)
+}
+
+func (m out) conditions(l health.List) {
+	gauge(m, "ready", "1 if the node is ready.", truth(len(l.WaitingFor()) == 0))
+	for _, k := range health.Kinds {
+		inForce := truth(len(l.Of(k)) > 0)
+		if !k.Outside {
+			gauge(m, "condition", "1 while this is wrong; revokd health has the remedy.", inForce,
+				"kind", k.Name, "severity", string(k.Severity))
+		}
+		if k.Cause != "" {
+			gauge(m, "logouts_failing", "1 while logouts fail for this cause; /readyz has the remedy.", inForce,
+				"cause", k.Cause)
+		}
+	}
 }
 
 // handler serves the metrics of c in the format that the scraper asks for.

@@ -13,7 +13,8 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/notready"
+	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -59,6 +60,15 @@ func (r Refusal) Final() bool {
 // Unexpected reports whether the table does not know the error. Such an error belongs in the log.
 func (r Refusal) Unexpected() bool { return r.Code == Internal && r.Cause == nil }
 
+// BadInput reports whether any visitor can cause the refusal on a healthy node, with a bad token.
+func (r Refusal) BadInput() bool {
+	return r.Code == InvalidArgument || r.Kind == "expired" || r.Kind == "not_yet_valid" ||
+		r.Kind == "keys_unavailable" && r.ValueKind == unknownKey
+}
+
+// unknownKey is the ValueKind that tells a token whose key may be made up from a provider that is down.
+const unknownKey = "unknown_key"
+
 // Of returns the refusal for an error. For nil it has only the code OK.
 func Of(err error) (r Refusal) {
 	if err == nil {
@@ -93,10 +103,13 @@ func Of(err error) (r Refusal) {
 }
 
 func (r *Refusal) refine(err error) {
+	if errors.Is(err, nowait.ErrRefetchPending) {
+		r.ValueKind = unknownKey
+	}
 	if e, ok := errors.AsType[*voters.WaitError](err); ok {
 		r.Limit = "it waits for " + e.For
 	}
-	if e, ok := errors.AsType[notready.VotersDown](err); ok {
+	if e, ok := errors.AsType[health.VotersDown](err); ok {
 		r.Message = "the voter was not removed, because no quorum would remain"
 		r.Limit = e.Error() + "; start or replace them first"
 	}

@@ -100,6 +100,9 @@ type withDetail struct {
 
 func (e *withDetail) Unwrap() error { return e.error }
 
+// HeaderBadInput tells a sidecar of [refusal.Refusal.BadInput], in the protocols whose errors have no kinds.
+const HeaderBadInput = "Revokd-Bad-Input"
+
 // Done records the result and the latency of a call in the metrics. It returns the error for the caller, or nil.
 func (r *Request) Done(err error) (coded *connect.Error) {
 	s, path, code, took := r.server, r.route.Path, string(refusal.OK), time.Since(r.began)
@@ -107,6 +110,9 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 		coded = s.Error(err, path, r.ID)
 		code = coded.Code().String()
 		r.logUnheard(code)
+		if r.route.Audit != "" && !isCall(path) && refusal.Of(err).BadInput() {
+			r.response.Set(HeaderBadInput, "1")
+		}
 	}
 	s.stats.calls.WithLabelValues(path, code).Inc()
 	s.stats.seconds.WithLabelValues(path, code).Observe(took.Seconds())

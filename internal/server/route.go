@@ -125,28 +125,6 @@ func Under(path, root string) bool {
 	return ok && (rest == "" || rest[0] == '/')
 }
 
-func healthz(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	fmt.Fprintln(w, "ok")
-}
-
-func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
-	answer := struct {
-		Ready      bool     `json:"ready"`
-		WaitingFor []string `json:"waitingFor,omitempty"`
-		Warnings   []string `json:"warnings,omitempty"`
-	}{WaitingFor: s.Unhealthy()}
-	if s.Warnings != nil {
-		answer.Warnings = s.Warnings()
-	}
-	status := http.StatusOK
-	answer.Ready = len(answer.WaitingFor) == 0
-	if !answer.Ready {
-		status = http.StatusServiceUnavailable
-	}
-	JSON(w, status, answer)
-}
-
 // JSON writes value as a JSON response. With status 503 it also sets Retry-After to one second.
 func JSON(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")

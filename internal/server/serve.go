@@ -23,7 +23,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	srv := &http.Server{
 		Handler: http.HandlerFunc(s.counted), ConnContext: s.ConnContext, Protocols: protocols, TLSConfig: s.secure,
 		ReadHeaderTimeout: l.Headers, ReadTimeout: l.Read, WriteTimeout: l.Read + l.Deadline, IdleTimeout: l.Idle,
-		MaxHeaderBytes: MaxProxyHeaders,
+		MaxHeaderBytes: MaxProxyHeaders, ConnState: s.countFailedHandshake,
 		HTTP2: &http.HTTP2Config{
 			MaxReceiveBufferPerConnection: http2Window, MaxReceiveBufferPerStream: http2Stream,
 			MaxConcurrentStreams: HTTP2Streams, SendPingTimeout: l.Idle, PingTimeout: l.Read, WriteByteTimeout: l.Read,

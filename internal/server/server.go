@@ -17,7 +17,7 @@
 //   - route.go, handle.go: the routing table, and the checks that every request passes.
 //   - body.go, deadline.go: limits on request bodies and on time.
 //   - detach.go, late.go: writes whose caller has hung up, or has turned to another node.
-//   - refuse.go, stats.go: error responses and metrics.
+//   - refuse.go, stats.go, health.go: error responses, metrics and health checks.
 //   - upgrade.go: switching a connection to another protocol.
 //   - fast*.go: the HTTP/1.1 fast path, which serves the most frequent requests with the same handlers but without
 //     net/http; see [Route.FastPathMethod].
@@ -45,18 +45,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/revocation"
 )
 
 // Config of a [Server]. Zero fields mean the defaults.
 type Config struct {
-	Guard *access.Guard   // required
-	Ready func() []string // returns the reasons why the process is not ready; required
-	// Warnings returns the warnings that /readyz shows, whether the process is ready or not. It may be nil.
-	Warnings func() []string
-	// Draining reports whether health checks should fail although the process is ready. It may be nil.
-	Draining func() bool
+	Guard  *access.Guard   // required
+	Health *health.Tracker // what /readyz shows; nil: nothing is ever wrong
 	// Alone reports whether to refuse callers that have the addresses of several nodes. It may be nil.
 	Alone func() bool
 	// Refused writes the audit entry for a request that is refused before its handler can read it. It may be nil.
@@ -107,6 +104,7 @@ const (
 )
 
 func (c *Config) validate() error {
+	c.Health = cmp.Or(c.Health, new(health.Tracker))
 	l, negative := &c.Limits, false
 	for v, usual := range map[*int]int{
 		&l.Connections: 10_000, &l.Untrusted: 1000, &l.Streams: 64, &l.Message: 1 << 20, &l.Batch: 8 << 20,
@@ -170,26 +168,6 @@ func New(cfg Config) (*Server, error) {
 
 // Stopping returns a channel that is closed when shutdown begins. Streams must end then.
 func (s *Server) Stopping() <-chan struct{} { return s.stopping }
-
-// WaitingFor returns the reasons why the process is not ready.
-func (s *Server) WaitingFor() []string {
-	waiting := s.Ready()
-	select {
-	case <-s.stopping:
-		return append(waiting, "the node is stopping")
-	default:
-		return waiting
-	}
-}
-
-// Unhealthy returns the reasons why a load balancer should send no new caller here.
-func (s *Server) Unhealthy() []string {
-	waiting := s.WaitingFor()
-	if len(waiting) == 0 && s.Draining != nil && s.Draining() {
-		return []string{"the node lags behind a quorum of the voters, so callers should use another one"}
-	}
-	return waiting
-}
 
 // ownsHost reports whether a Host header names this server.
 func (s *Server) ownsHost(host string) bool {

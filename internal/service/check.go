@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -100,6 +101,11 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 	switch res.Status {
 	case NoToken:
 	case Unknown:
+		// The caller may retry, because the key may be new. But most such key ids are made up, and must not page.
+		if errors.Is(res.Err, nowait.ErrRefetchPending) {
+			c.statusCounters[Invalid].Inc()
+			break
+		}
 		c.WithLabelValues(Unknown.String(), res.Cause).Inc()
 		c.logHint(&res)
 	case Revoked:

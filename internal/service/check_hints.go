@@ -49,6 +49,3 @@ func (c *Checker) logHint(res *CheckResult) {
 func (c *Checker) warnIfIssuedAfterLogout(claims *revocation.Claims, rule revocation.Rule) {
 	c.lateTokens.Note(c.log, c.replica.Policy(), claims, rule, c.replica.Now())
 }
-
-// Warnings returns the problems that recent checks have found in the application's tokens, with their remedies.
-func (c *Checker) Warnings() []string { return c.lateTokens.Warnings(c.replica.Now()) }

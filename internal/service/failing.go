@@ -1,110 +1,71 @@
 package service
 
 import (
-	"errors"
-	"fmt"
-	"maps"
 	"slices"
-	"sync/atomic"
+	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/token"
 )
 
 // A wrong key or an exhausted quota makes all logouts fail, but only their callers see the errors. This file tracks
 // those errors, so that the operator learns of the cause too.
 
-// Warnings returns a message for each cause that makes logouts fail, with its remedy, followed by [Checker.Warnings].
-// It leaves out the causes that already make the node not ready.
-func (w *Writer) Warnings() (list []string) {
-	causes := w.logoutObstacles()
-	for _, cause := range slices.Sorted(maps.Keys(causes)) {
-		if causes[cause] != "" {
-			list = append(list, "logouts fail: "+causes[cause])
-		}
+// minFailedLogouts is how many logouts must fail in a row before a warning. A few may just have a bad token.
+const minFailedLogouts = 5
+
+// Conditions is a [health.Source] for the audit log, and for the causes that show only in refused writes.
+func (w *Writer) Conditions(l *health.List) {
+	l.AddIf(w.Ready() != nil, health.AuditFailed.New())
+	l.AddIf(w.cfg.AuditFailOpen && w.cfg.Audit != nil && w.cfg.Audit.Failed() != nil, health.AuditLosesLines.New())
+
+	count, kind := w.limitRefusals.Get(time.Now())
+	l.AddIf(count > 0, health.LogoutsLimit.New(kind).For(logoutRemedies[kind]))
+	count, kind = w.failedLogouts.Get(time.Now())
+	l.AddIf(count >= minFailedLogouts, health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
+
+	// Rejected tokens show a fault only if the same settings have never passed one. Otherwise they may be a visitor's.
+	count, kind = w.rejectedTokens.Get(time.Now())
+	passed := func(k token.KeyState) bool { return k.Verified && (k.Accepted || kind != "audience" && kind != "type") }
+	switch {
+	case count < minFailedLogouts:
+	case slices.ContainsFunc(w.checker.verifier.Keys(), passed):
+		l.Add(health.ForeignTokens.New(kind).For(logoutRemedies[kind]))
+	default:
+		l.Add(health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
 	}
-	return append(list, w.checker.Warnings()...)
 }
 
-// Collect implements [meter.Collector]. It exports the causes of [Writer.Warnings].
-func (w *Writer) Collect(p *meter.Page) {
-	for cause, message := range w.logoutObstacles() {
-		p.Gauge("revokd_logouts_failing", "1 while logouts fail for this cause; /readyz has the remedy.",
-			float64(min(len(message), 1)), "cause", cause)
-	}
-}
-
-// logoutObstacles maps each possible cause of failing logouts to a message, which is empty if the cause does not apply
-// now. To the causes that the node knows, it adds two that show only in recently refused requests.
-func (w *Writer) logoutObstacles() map[string]string {
-	causes := w.node.Obstacles()
-	causes["limit"] = w.limitRefusals.describe("the last write was", 1)
-	causes["refused"] = w.failedLogouts.describe("the last logouts were", minFailedLogouts)
-	return causes
-}
-
-// trackLimitRefusal records the outcome of a write for [Writer.Warnings]. Only success counts, and the refusals that
-// last until records expire: for a quota, or for too many combinations of claim names ([revocation.Shape]).
+// trackLimitRefusal records the outcome of a write. Only success counts, and the refusals that last until records
+// expire: for a quota, or for too many combinations of claim names ([revocation.Shape]).
 func (w *Writer) trackLimitRefusal(err error) {
-	if err == nil || errors.Is(err, node.ErrQuota) || errors.Is(err, revocation.ErrShapes) ||
-		errors.Is(err, revocation.ErrWriterShapes) {
-		w.limitRefusals.record(err)
-	}
-}
-
-// refusalStreak counts the refusals since the last success. It holds nil if there are none.
-type refusalStreak struct{ state atomic.Pointer[streakState] }
-
-// streakState is the immutable state of a refusalStreak.
-type streakState struct {
-	count         int
-	kind          string    // the kind of the last refusal
-	lastRefusedAt time.Time // the time of the last refusal
-}
-
-// record ends the streak if err is nil, and extends it if err is a refusal that a setting can remedy. Concurrent
-// refusals may count as one.
-func (s *refusalStreak) record(err error) {
-	last := s.state.Load()
 	if err == nil {
-		if last != nil {
-			s.state.Store(nil)
-		}
-		return
+		w.limitRefusals.End()
+	} else if kind := refusal.Of(err).Kind; kind == "quota" || kind == "shapes" {
+		w.limitRefusals.Add(kind, time.Now())
 	}
-
-	r := refusal.Of(err)
-	if logoutRemedies[r.Kind] == "" || r.Kind == "missing" && (r.Field == "token" || r.Field == "who.user") {
-		return // no setting helps, for example if a visitor who was not logged in logs out
-	}
-
-	next := &streakState{1, r.Kind, time.Now()}
-	if last != nil && time.Since(last.lastRefusedAt) < streakTTL {
-		next.count += last.count
-	}
-	s.state.Store(next)
 }
 
-// describe returns the cause and the remedy of a recent streak of at least minCount refusals, or "". subject begins the
-// message, as in "the last write was".
-func (s *refusalStreak) describe(subject string, minCount int) string {
-	r := s.state.Load()
-	if r == nil || r.count < minCount || time.Since(r.lastRefusedAt) >= streakTTL {
-		return ""
+// trackLogout records the outcome of a logout.
+func (w *Writer) trackLogout(err error) {
+	switch r := refusal.Of(err); {
+	case err == nil:
+		w.failedLogouts.End()
+		w.rejectedTokens.End()
+	case logoutRemedies[r.Kind] == "", r.Kind == "missing" && r.Field == "who.user",
+		r.Cause == nil && (r.Field == "token" || r.Field == "refresh_token"):
+		// No setting helps, for example if a visitor who was not logged in logs out.
+	case r.BadInput() && slices.Contains(tokenRejections, r.Kind):
+		w.rejectedTokens.Add(r.Kind, time.Now())
+	default:
+		w.failedLogouts.Add(r.Kind, time.Now())
 	}
-	return fmt.Sprintf("%s refused with %s: %s", subject, r.kind, logoutRemedies[r.kind])
 }
 
-const (
-	// minFailedLogouts is how many logouts must fail in a row before a warning. A few may just have a bad token.
-	minFailedLogouts = 5
-	// streakTTL is how long a streak lasts after its last refusal. Callers may have moved to another node, and then no
-	// success would end it.
-	streakTTL = 10 * time.Minute
-)
+// tokenRejections are the kinds of refusals that a foreign token and a wrong setting have in common.
+var tokenRejections = strings.Fields("signature algorithm unknown_key keys_unavailable unknown_issuer audience type")
 
 // logoutRemedies maps a kind of refusal to advice on the settings that help. Other kinds cause no warning.
 var logoutRemedies = map[string]string{

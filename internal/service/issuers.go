@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/revokd/revokd/internal/settings"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -26,6 +28,14 @@ func (c *Checker) otherIssuerNotes(req *WriteRequest, resolved *revocation.Reque
 	if others := c.verifier.SameKeys(name); len(others) > 0 {
 		return note(others[0], "It has the same key: in the issuers file, give both entries the same user_pool if "+
 			"they have the same users, and otherwise different ones")
+	}
+
+	pool := policy.Settings(name).UserPool
+	for other, s := range policy.Issuers {
+		if s.UserPool != pool && settings.Fold(s.UserPool) == settings.Fold(pool) {
+			return note(other, "Its user_pool differs only in case or spaces: in the issuers file, "+
+				health.NearNames.Remedy)
+		}
 	}
 
 	for _, other := range policy.OtherNames(name) {

@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -60,9 +61,10 @@ type Writer struct {
 	warnLimiter    *rate.Limiter  // limits warnings about stored writes, so that a bulk load cannot flood the log
 	mayMissLimiter rate.Sometimes // limits the warning that a write may miss tokens
 
-	// The recent refusals behind [Writer.Warnings].
-	limitRefusals refusalStreak // of writes, for a quota or the limit on shapes
-	failedLogouts refusalStreak // of logouts, for any cause that a setting can remedy
+	// The recent refusals behind [Writer.Conditions].
+	limitRefusals  health.Streak // of writes, for a quota or the limit on shapes
+	rejectedTokens health.Streak // of logouts, whose tokens could not be verified
+	failedLogouts  health.Streak // of logouts, for any other cause that a setting can remedy
 }
 
 // NewWriter returns a Writer for the node of a Checker.

@@ -26,7 +26,7 @@ func TestWhatGoesWrong(t *testing.T) {
 	for line := range strings.Lines(section) {
 		cells := strings.Split(line, " | ")
 		message, isCode := strings.CutPrefix(cells[0], "| `")
-		if !isCode || len(cells) != 3 {
+		if !isCode || len(cells) != 4 {
 			continue
 		}
 		message = strings.TrimSuffix(message, "`")

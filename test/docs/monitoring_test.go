@@ -2,6 +2,7 @@ package docs
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -104,8 +105,10 @@ func TestMonitoring(t *testing.T) {
 		if !strings.Contains(strings.ToLower(string(handbook)), "\n## "+section+"\n") {
 			t.Errorf("%s: runbook_url is %q, want a section of monitor.md", name, link)
 		}
-		if !strings.Contains(string(handbook), "| `"+name+"` |") {
-			t.Errorf("docs/operations/monitor.md does not say what %s means", name)
+		row := fmt.Sprintf("\\| `%s` \\| %s \\||\\| %[2]s \\|.*\\| `%[1]s` \\|",
+			name, at(t, rule, "labels", "severity"))
+		if !regexp.MustCompile(row).Match(handbook) {
+			t.Errorf("docs/operations/monitor.md has no row with %s and its severity", name)
 		}
 	}
 	text, err := os.ReadFile(filepath.Join(deployDir, "grafana", "revokd.json"))

@@ -35,7 +35,7 @@ func TestTutorial(t *testing.T) {
 		t.Error(complaint)
 	}
 	// The page kills dev-3, and announces the warning that comes if it stays down for some seconds.
-	outage := regexp.MustCompile(`no session with a member.* node=dev-3 |dev-3.*connection refused`)
+	outage := regexp.MustCompile(`no session with a member.* node=dev-3 |dev-3.*connection refused|quorum_at_risk`)
 	for _, line := range regexp.MustCompile(`.*(\[WARN\]|\[ERROR\]|warning:|note[: ]).*`).FindAllString(printed, -1) {
 		if !outage.MatchString(line) {
 			t.Errorf("the tutorial prints a warning: %s", line)

@@ -174,7 +174,8 @@ func (w *watched) wantPages(before map[string]string, alerts ...string) {
 		labels := fmt.Sprintf("{alertname=%q,cause=%q}", name, cause)
 		firing = append(firing, object{"labels": strings.Replace(labels, `,cause=""`, "", 1), "value": 1})
 	}
-	const pages = `group by (alertname, cause) (ALERTS{alertstate="firing",severity="page"})`
+	const pages = `group by (alertname, cause) (ALERTS{alertstate="firing",severity="page"} or ` +
+		`ALERTS{alertname="RevokdUnknownVerdicts"})` // one step of its counter can make it only pending
 	rules, _ := filepath.Abs("../../deploy/prometheus/alerts.yml")
 	file, err := json.Marshal(object{"rule_files": []string{rules}, "evaluation_interval": "10s", "tests": []object{{
 		"interval": "10s", "input_series": series, "promql_expr_test": []object{
@@ -317,6 +318,9 @@ func TestAlertsOfRealNodes(t *testing.T) {
 			f.Start(f.Nodes[2])
 			w.await("/readyz", "give all the same --user-claim")
 			w.wantPages(before, "RevokdLogoutsFailing/claims")
+			if got := w.logOut(alertSecret); !strings.Contains(got, `"claim_names"`) {
+				t.Errorf("Logout = %s, want the note claim_names", got)
+			}
 		},
 		"no quorum": func(t *testing.T) {
 			f, w, before := cluster(t, "--max-staleness", "1h") // so the node stays ready

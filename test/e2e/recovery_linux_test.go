@@ -191,7 +191,7 @@ func TestReadyAnswers(t *testing.T) {
 	if !strings.Contains(status, `"no_gossip"`) {
 		t.Errorf("the reason has no code:\n%s", status)
 	}
-	m.Until("the log says why, once", func() error { return hasLogged(m, "n1", "checks are answered Unknown", 1) })
+	m.Until("the log says why, once", func() error { return hasLogged(m, "n1", "no_gossip severity", 1) })
 	m.Kill("n1")
 	m.Start("n1", flags...)
 	becomes("n1", false, "no other node is connected")
@@ -200,10 +200,12 @@ func TestReadyAnswers(t *testing.T) {
 	if strings.Count(table, "unseen") != 2 || summary != "n2 (unseen), n3 (unseen): no quorum\n" {
 		t.Errorf("members does not show n2 and n3 as unseen, in the table and below it:\n%s", list)
 	}
-	m.Until("the log says why, after a start too", func() error { return hasLogged(m, "n1", "checks are answered Unknown", 1) })
+	m.Until("the log says why, after a start too", func() error { return hasLogged(m, "n1", "no_gossip severity", 1) })
 	m.Start("n3", flags...)
 	becomes("n1", true, "")
-	m.Until("the log says that it is over", func() error { return hasLogged(m, "n1", "checks get real answers again", 1) })
+	m.Until("the log says that it is over", func() error {
+		return hasLogged(m, "n1", "has ended: condition=no_gossip", 1)
+	})
 	becomes("n3", true, "")
 }
 

@@ -210,7 +210,7 @@ func TestPromisedCluster(t *testing.T) {
 		}
 	}
 	// Both releases must compute the same digests of the same settings.
-	if log := f.Nodes[1].Proc.Stderr(); strings.Contains(log, "setting differs") {
+	if log := f.Nodes[1].Proc.Stderr(); settingsDiffer.MatchString(log) {
 		t.Errorf("a false alarm:\n%s", log)
 	}
 }
@@ -448,6 +448,9 @@ func opensFilesOf(t *testing.T, commit string) {
 		hasValues(p)
 	}
 }
+
+// settingsDiffer matches the warning of 0.6 and that of today.
+var settingsDiffer = regexp.MustCompile(`setting differs|condition=settings_differ`)
 
 var redisListens = regexp.MustCompile(`redis: listening: address=(\S+)`)
 

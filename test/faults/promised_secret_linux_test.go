@@ -70,7 +70,7 @@ func TestPromisedSecret(t *testing.T) {
 					return nil
 				})
 			}
-			if strings.Contains(p.Stderr(), "setting differs") {
+			if settingsDiffer.MatchString(p.Stderr()) {
 				t.Errorf("a false alarm on %s:\n%s", other, p.Stderr())
 			}
 		}

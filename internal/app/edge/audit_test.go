@@ -193,7 +193,9 @@ func TestAuditThatFails(t *testing.T) {
 		disk.On.Store(true)
 		for i := 1; i <= 2; i++ {
 			r := f.Post("Revoke", fmt.Sprintf(body, i))
-			if _, page := f.Get("/readyz"); strings.Contains(page, "the audit log cannot be written") == goOn {
+			_, page := f.Get("/readyz")
+			if !strings.Contains(page, "the audit log cannot be written") ||
+				strings.Contains(page, "waitingFor") == goOn {
 				t.Errorf("%t: %d: /readyz: %s", goOn, i, page)
 			}
 			if goOn != (r.Code == "ok") || !goOn && r.Detail.GetKind() != "audit" {

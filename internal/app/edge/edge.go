@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -76,10 +75,6 @@ type Config struct {
 	Version     string            // the program's version
 	RedisValues string            // see [redis.Config.ValuesFile]
 	IssuerDir   string            // see [provider.Front.StateDir]
-	Warning     string            // unless empty, the readiness and the status show it for the whole run
-	Warnings    func() []string   // further warnings for the readiness; may be nil
-	// Notes, unless nil, adds the agent's warnings to the status.
-	Notes func(add func(kind, format string, args ...any))
 
 	TLS           *tls.Config
 	Credentials   *access.Credentials
@@ -137,26 +132,8 @@ func New(cfg Config) (_ *Edge, err error) {
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
-		Draining: cfg.Node.Draining, Alone: cfg.Alone,
+		Health: cfg.Node.Health(), Alone: cfg.Alone,
 		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.AuditRefusal(ctx, by, err) },
-		Warnings: func() []string {
-			list := slices.Concat(cfg.Node.Warnings(), e.writer.Warnings(), KeyWarnings(cfg.Verifier))
-			if cfg.Warning != "" {
-				list = append(list, cfg.Warning)
-			}
-			if cfg.Warnings != nil {
-				list = append(list, cfg.Warnings()...)
-			}
-			return list
-		},
-		Ready: func() []string {
-			waiting := append(cfg.Node.Ready(), WaitingForKeys(cfg.Verifier)...)
-			if e.writer.Ready() != nil {
-				return append(waiting, "the audit log cannot be written, so changes are refused: the log says why; "+
-					"free space in --audit-dir, or set --audit-on-failure continue")
-			}
-			return waiting
-		},
 	})
 	if err != nil {
 		return nil, err
@@ -172,22 +149,6 @@ func New(cfg Config) (_ *Edge, err error) {
 	return e, e.addFronts(&cfg)
 }
 
-// WaitingForKeys returns the reason why a process that has just started cannot verify any token yet, or nil.
-func WaitingForKeys(v *token.Verifier) []string {
-	if v.Ready() {
-		return nil
-	}
-	return []string{"no issuer has keys yet, so no token can be verified: the log says why"}
-}
-
-// KeyWarnings returns the warnings about signing keys for /readyz. Anybody can read them, so they name no issuer.
-func KeyWarnings(v *token.Verifier) []string {
-	if !slices.ContainsFunc(v.Keys(), func(k token.KeyState) bool { return k.NoneVerified }) {
-		return nil
-	}
-	return []string{"the signing keys of an issuer have rejected many tokens and verified none: the log says which"}
-}
-
 // addFronts creates every protocol and mounts it on the server. A new protocol is added here.
 func (e *Edge) addFronts(cfg *Config) error {
 	s, c, w, n := e.Server, e.checker, e.writer, cfg.Node
@@ -197,16 +158,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	e.Peer, e.logouts = peer.New(s, n), providers
 	e.Admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
-		Dev: cfg.Dev != nil, Recent: e.Recent, Notes: func(add func(kind, format string, args ...any)) {
-			if cfg.Warning != "" {
-				add("start", "%s", cfg.Warning)
-			}
-			providers.Notes(add)
-			e.Redis.Notes(add)
-			if cfg.Notes != nil {
-				cfg.Notes(add)
-			}
-		},
+		Dev: cfg.Dev != nil, Recent: e.Recent, ProviderLogouts: providers.Summary,
 	})
 	pages, err := console.New(console.Config{
 		Node: n.Status().Name, Version: cfg.Version, Server: s, Checker: c, Writer: w,
@@ -226,6 +178,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	if err = errors.Join(err, noRedis); err != nil {
 		return err
 	}
+	s.Health.Watch(s.Conditions, c.Conditions, w.Conditions, providers.Conditions, e.Redis.Conditions)
 	e.Scraped, err = Mount(s, cfg.Version, []server.Front{
 		rpc.New(s, c, w, cfg.Dev),
 		e.Admin,
@@ -235,7 +188,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 		oauth.New(s.Guard, c, w),
 		library.New(s, c),
 		pages,
-	}, c, w, w.RotationCollector(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
+	}, c, w.RotationCollector(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
 		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds), cfg.Process)
 	return err
 }

@@ -64,4 +64,11 @@ func TestHealthShowsRefusedLogouts(t *testing.T) {
 	}
 	logOut(1, good)
 	wantFailing(f, "refused", "")
+
+	// The key has verified a token now, so these are a visitor's.
+	logOut(25, forged)
+	wantFailing(f, "refused", "")
+	if _, page := f.Get("/readyz"); strings.Contains(page, "warnings") || !strings.Contains(page, "foreign_tokens") {
+		t.Errorf("/readyz = %s, want only the note foreign_tokens", page)
+	}
 }

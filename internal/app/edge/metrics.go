@@ -18,7 +18,7 @@ const (
 // protocol, so its callers can neither check nor write. It starts no goroutine.
 func NewMetricsServer(api *server.Server) (*server.Server, error) {
 	s, err := server.New(server.Config{
-		Guard: access.NewGuard(access.Config{Now: time.Now}), Ready: api.WaitingFor, Hosts: []string{"*"},
+		Guard: access.NewGuard(access.Config{Now: time.Now}), Health: api.Health, Hosts: []string{"*"},
 		Limits: server.Limits{Connections: maxScrapers}, Drain: scrapeDrain, Logger: api.Logger,
 	})
 	if err != nil {

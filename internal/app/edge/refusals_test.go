@@ -112,7 +112,7 @@ func TestEveryRefusalHasARow(t *testing.T) {
 		{"../../*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
 		{"../../front/*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
 		{"../../../revocation/note.go", `\tNote\w+ += "(\w+)"`, "note"},
-		{"../../front/*/*.go", `\badd\("(\w+)"`, "`Status`"},
+		{"../../shared/health/kinds.go", `\bNote: +"(\w+)"`, "`Status`"},
 	} {
 		files, err := filepath.Glob(source.files)
 		if err != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/token"
 )
 
@@ -31,7 +32,7 @@ import (
 type SidecarConfig struct {
 	Replica  service.Replica
 	Nodes    func() clientapi.Nodes // returns nil until a node has answered
-	Ready    func() []string
+	Health   *health.Tracker        // the protocols add their conditions
 	Status   func() metrics.Replica
 	Verifier *token.Verifier
 
@@ -43,7 +44,6 @@ type SidecarConfig struct {
 	Process meter.Collector // the metrics of the process; nil: none
 	Logger  hclog.Logger
 
-	Warnings  func() []string                                // see [server.Config]
 	UserClaim func(issuer string) (claim string, known bool) // see [service.Checker]
 }
 
@@ -62,14 +62,8 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	began := now()
 	e, c := new(Sidecar), service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
 	s, err := server.New(server.Config{
-		Guard: access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
-		Ready: cfg.Ready, Linger: cfg.Linger, Logger: log.Named("api"),
-		Warnings: func() []string {
-			if cfg.Warnings == nil {
-				return append(e.relay.Warnings(), c.Warnings()...)
-			}
-			return slices.Concat(cfg.Warnings(), e.relay.Warnings(), c.Warnings())
-		},
+		Guard:  access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
+		Health: cfg.Health, Linger: cfg.Linger, Logger: log.Named("api"),
 	})
 	if err != nil {
 		return nil, err
@@ -88,6 +82,7 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.Health.Watch(s.Conditions, c.Conditions, e.relay.Conditions, e.Redis.Conditions)
 	// This is every protocol of a sidecar. None gets a service.Writer, so e.relay must forward all writes to a node.
 	_, err = Mount(s, cfg.Version, []server.Front{
 		e.relay,

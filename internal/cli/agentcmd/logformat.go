@@ -31,8 +31,8 @@ func formatOutput(c *cmdutil.Env, format string, logger hclog.Logger) io.Writer 
 	return jsonBanner{cmdutil.NewLoggers(c.Stdout, true, cmdutil.LogLevels{}).Root}
 }
 
-// jsonBanner logs each write as one line. The banner's heading is the message, and the rows of its table are the
-// fields. The commands to try are for people, and are left out.
+// jsonBanner logs each write as one line. The rows of the banner's table are the fields. The message is its whole text,
+// in which scripts for earlier releases search for the address.
 type jsonBanner struct{ out hclog.Logger }
 
 var bannerRow = regexp.MustCompile(`(?m)^  (\w+)  +(.+)$`)
@@ -43,7 +43,7 @@ func (b jsonBanner) Write(text []byte) (int, error) {
 		values[row[1]] = append(values[row[1]], row[2])
 		b.out = b.out.With(strings.ToLower(row[1]), strings.Join(values[row[1]], "; "))
 	}
-	b.out.Info(strings.Split(string(text), "\n")[0])
+	b.out.Info(strings.TrimSpace(string(text)))
 	return len(text), nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -25,9 +26,8 @@ func healthCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "health",
 		Short: "Report with the exit code whether the node or sidecar is ready",
 		Long: `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for
-containers and in scripts. Warnings go to stderr and do not change the exit code: a cluster has
-fewer than three voters, one more failure would lose the quorum, settings differ, or a node of
-REVOKD_URL is not in the cluster.
+containers and in scripts. Whatever else is wrong goes to stderr as a warning or a note, and does not
+change the exit code. "revokd status" has the same list, with details that need a credential.
 
 Beside a sidecar or gateway the command reports that, and not the nodes of REVOKD_URL. It looks for
 one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:7950.`,
@@ -146,16 +146,9 @@ func reportAlive(ctx context.Context, c *cmdutil.Env, p *process) error {
 	return c.PrintValue(map[string]bool{"alive": true}, func(w io.Writer) { fmt.Fprintln(w, "alive") })
 }
 
-// readiness is the answer of /readyz.
-type readiness struct {
-	Ready      bool     `json:"ready"`
-	WaitingFor []string `json:"waitingFor,omitempty"`
-	Warnings   []string `json:"warnings,omitempty"`
-}
-
 func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
 	status, body, err := p.get(ctx, c, "/readyz")
-	var r readiness
+	var r health.Readiness
 	switch {
 	case err != nil:
 		return err
@@ -174,6 +167,9 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
 	if c.Output != "json" {
 		for _, warning := range r.Warnings {
 			fmt.Fprintln(c.Stderr, "warning:", cmdutil.OneLine(warning))
+		}
+		for _, note := range r.Notes {
+			fmt.Fprintln(c.Stderr, "note:", cmdutil.OneLine(note))
 		}
 	}
 	if err == nil && !r.Ready {

@@ -49,8 +49,9 @@ type Config struct {
 	Verifier *token.Verifier
 	Audit    *audit.Log // may be nil
 	Dev      bool
-	Notes    func(add func(kind, format string, args ...any)) // adds other protocols' notes to the status
-	Recent   meter.Collector                                  // the metrics that are sampled for Load
+	Recent   meter.Collector // the metrics that are sampled for Load
+
+	ProviderLogouts func() string // counts the logouts of identity providers, for the status
 }
 
 // Front serves the API for operators.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -159,6 +158,10 @@ func (c *states) page() clusterPage {
 			p.Stores = append(p.Stores, storeRowOf(m.Status))
 		}
 		for _, n := range m.Status.GetNotes() {
+			repeats := func(o problem) bool { return strings.HasPrefix(n.GetMessage(), o.Public) }
+			if slices.ContainsFunc(p.Problems, repeats) {
+				continue
+			}
 			i := slices.IndexFunc(p.Notes, func(o clusterNote) bool { return o.Message == sentence(n.GetMessage()) })
 			if i < 0 {
 				i = len(p.Notes)
@@ -232,13 +235,10 @@ func grouped(n int64) string {
 	return s
 }
 
-var markdownLink = regexp.MustCompile(`\[([^\]]+)\]\([^)]+\)`)
-
-// markdown converts a sentence from the manual to HTML. It renders code spans, and reduces links to their text because
-// the node does not serve the manual.
+// markdown converts a sentence with code spans to HTML.
 func markdown(text string) template.HTML {
 	var b strings.Builder
-	for i, part := range strings.Split(markdownLink.ReplaceAllString(text, "$1"), "`") {
+	for i, part := range strings.Split(text, "`") {
 		part = template.HTMLEscapeString(part)
 		if i%2 == 1 {
 			part = "<code>" + part + "</code>"

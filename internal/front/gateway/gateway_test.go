@@ -61,8 +61,7 @@ func start(t testing.TB, s Settings) *fixture {
 	f.policy = v.Policy()
 	log := hclog.New(&hclog.LoggerOptions{Output: &f.log})
 	f.Gateway = New(s, service.NewChecker(f, v, log))
-	ready := func() []string { return nil }
-	f.server, err = server.New(server.Config{Guard: access.NewGuard(access.Config{}), Ready: ready, Logger: log})
+	f.server, err = server.New(server.Config{Guard: access.NewGuard(access.Config{}), Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -112,9 +112,9 @@ func TestLogoutOfUnnamedSession(t *testing.T) {
 		user             bool
 		sub, want, helps string
 	}{
-		{false, "canary-ann", "logouts unnamed_sessions VERDICT_ACTIVE", setting},
+		{false, "canary-ann", "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE", setting},
 		{true, "canary-ann", "logouts VERDICT_REVOKED", ""},
-		{true, "", "logouts unnamed_sessions VERDICT_ACTIVE", "access tokens"},
+		{true, "", "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE", "access tokens"},
 	} {
 		f := apitest.Start(t, func(s *apitest.Setup) { s.Issuer = func(i *token.Issuer) { i.LogoutUser = c.user } })
 		raw := f.Mint(devissuer.Params{Sub: "canary-ann"})

@@ -151,8 +151,10 @@ func TestNamesAndGrants(t *testing.T) {
 func TestOtherIssuerLeftOut(t *testing.T) {
 	t.Parallel()
 	for why, entries := range map[string][]token.Issuer{
-		"same key":           {{Name: "a"}, {Name: "b", UserPool: "shop"}},
-		"another user_claim": {{Name: idTokens}, {Name: cookie, UserClaim: "email"}},
+		"same key":             {{Name: "a"}, {Name: "b", UserPool: "shop"}},
+		"differs only in case": {{Name: "a", UserPool: "shop"}, {Name: "b", UserPool: "Shop"}},
+		"in case or spaces":    {{Name: "a", UserPool: "my shop "}, {Name: "b", UserPool: "my\u00a0shop"}},
+		"another user_claim":   {{Name: idTokens}, {Name: cookie, UserClaim: "email"}},
 	} {
 		f := apitest.WithIssuers(t, entries...)
 		iss := entries[0].Name

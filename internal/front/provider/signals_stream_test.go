@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // A stream that its transmitter stops is reported as missed events, until a later message arrives.
@@ -43,12 +45,14 @@ func TestStoppedStream(t *testing.T) {
 		s.reportStreams()
 
 		notes := ""
-		s.Notes(func(_, format string, args ...any) { notes += fmt.Sprintf(format, args...) })
-		if got := strings.Contains(notes, "are missed"); got != c.missed {
-			t.Errorf("%s: Notes adds %q, want missed events: %t", c.what, notes, c.missed)
+		for _, condition := range health.Gather(s.Conditions) {
+			notes += condition.Private()
 		}
-	}
-	if got := log.String(); strings.Count(got, "are missed") != 3 || strings.Contains(got, "canary") {
-		t.Errorf("the log is %q, want three warnings without the transmitter's text", got)
+		if got := strings.Contains(notes, "are missed"); got != c.missed {
+			t.Errorf("%s: the conditions are %q, want missed events: %t", c.what, notes, c.missed)
+		}
+		if got := notes + log.String(); strings.Contains(got, "canary") {
+			t.Errorf("%s: the conditions and the log have the transmitter's text: %q", c.what, got)
+		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -30,6 +31,7 @@ type logoutStats struct {
 	mu            sync.Mutex
 	good, bad     uint64
 	lastBad       string // when and why the last logout was not carried out
+	lastBadAt     time.Time
 	unnamedIssuer string // an issuer whose last logout named a session, although its tokens have no session id
 	unnamedAdvice string // what the operator can do about unnamedIssuer; empty if there is no such issuer
 
@@ -74,6 +76,7 @@ func (s *logoutStats) refused(err error) {
 	}
 	s.WithLabelValues(outcome).Inc()
 	s.mu.Lock()
+	s.lastBadAt = s.clock()
 	s.bad, s.lastBad = s.bad+1, fmt.Sprintf(", the last at %s: %s", s.clock().UTC().Format(time.RFC3339), why)
 	s.mu.Unlock()
 	if s.lines.Allow() {
@@ -144,7 +147,7 @@ func (s *logoutStats) recount() {
 	}
 }
 
-// read records the result of polling a realm's events, and logs it if it differs from the last one.
+// read records the result of polling a realm's events.
 func (s *logoutStats) read(issuer string, err error, g gap, unsaved string) {
 	now := link{gap: g, unsaved: unsaved}
 	if err != nil {
@@ -157,15 +160,8 @@ func (s *logoutStats) read(issuer string, err error, g gap, unsaved string) {
 	before, known := s.realms[issuer]
 	s.realms[issuer] = now
 	s.mu.Unlock()
-	switch {
-	case known && before.broken == now.broken:
-	case err == nil:
+	if err == nil && (!known || before.broken != "") {
 		s.log.Info("the events of an identity provider are read", "issuer", issuer)
-	case s.lines.Allow():
-		s.log.Warn("events of an identity provider are missed", "issuer", issuer, "reason", now.broken)
-	}
-	if err == nil && g != (gap{}) && (g != before.gap || before.broken != "") {
-		s.log.Warn("events of Keycloak were lost", "issuer", issuer, "gap", g.String())
 	}
 }
 
@@ -175,30 +171,38 @@ func (s *logoutStats) forget(issuer string) {
 	delete(s.realms, issuer)
 }
 
-// Notes adds notes to the status of the node.
-func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
+// Summary counts the logouts since the start. It is empty if there were none.
+func (s *logoutStats) Summary() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.good+s.bad == 0 {
+		return ""
+	}
+	return fmt.Sprintf("logouts of identity providers since the start: %d carried out, %d not%s",
+		s.good, s.bad, s.lastBad)
+}
+
+// Conditions is a [health.Source].
+func (s *logoutStats) Conditions(l *health.List) {
 	s.recount()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.good+s.bad > 0 {
-		add("logouts", "logouts of identity providers since the start: %d carried out, %d not%s",
-			s.good, s.bad, s.lastBad)
-	}
+
 	for _, issuer := range slices.Sorted(maps.Keys(s.realms)) {
-		switch l := s.realms[issuer]; {
-		case l.broken != "":
-			add("keycloak_events", "events of %s are missed, so tokens that it rejects may be accepted: %s",
-				issuer, l.broken)
-		case l.gap != (gap{}):
-			add("keycloak_events", "events of %s may be lost %s. Tokens from before then may be accepted until they "+
-				"expire, or until you set Not before of the realm", issuer, l.gap)
-		case l.unsaved != "":
-			add("keycloak_events", "some ways to revoke tokens of %s are missed: add these saved types in the User "+
-				"events settings: %s", issuer, l.unsaved)
+		switch link := s.realms[issuer]; {
+		case link.broken != "":
+			l.Add(health.EventsMissed.New().About(issuer,
+				"events of %s are missed, so tokens that it rejects may be accepted: %s", issuer, link.broken))
+		case link.gap != (gap{}):
+			l.Add(health.EventsMissed.New().About(issuer+" (gap)", "events of %s may be lost %s. Tokens from before "+
+				"then may be accepted until they expire, or until you set Not before of the realm", issuer, link.gap))
+		case link.unsaved != "":
+			l.Add(health.EventsUnsaved.New().For(link.unsaved).
+				About(issuer, "some ways to revoke tokens of %s are missed", issuer))
 		}
 	}
-	if s.unnamedAdvice != "" {
-		add("unnamed_sessions", "the logouts of %s name a session, and no token that this node has seen of it does: %s",
-			s.unnamedIssuer, s.unnamedAdvice)
-	}
+
+	l.AddIf(s.clock().Sub(s.lastBadAt) < time.Hour, health.ProviderLogoutsRefused.New())
+	l.AddIf(s.unnamedAdvice != "", health.UnnamedSessions.New().For(s.unnamedAdvice).About(s.unnamedIssuer,
+		"the logouts of %s name a session, and no token that this node has seen of it does", s.unnamedIssuer))
 }

@@ -225,7 +225,7 @@ func TestRedisHandshakes(t *testing.T) {
 		SUBSCRIBE shop:__Booksleeve_MasterChanged -> -REFUSED ...
 		QUIT -> +OK
 		PING -> closed`)
-	if alarmed() || strings.Contains(f.Logs.String(), "client of Redis") {
+	if alarmed() || len(f.Node.Health().List()) > 0 {
 		t.Errorf("connecting raises an alarm:\n%s", f.Logs)
 	}
 	apitest.DialRedis(t, addr).Script("INFO -> -NOAUTH ...\nQUIT -> +OK")

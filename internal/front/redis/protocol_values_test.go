@@ -256,7 +256,7 @@ func TestRedisRefusalsAreSeen(t *testing.T) {
 			t.Errorf("%s: the status has %s", test.command, notes)
 		}
 		f.NoSecrets("the status", notes)
-		if n := strings.Count(f.Logs.String(), `"kind":"`+test.kind+`"`); n != 1 {
+		if n := strings.Count(f.Logs.String(), "refused ("+test.kind+": "); n != 1 {
 			t.Errorf("%s: %d lines in the log", test.command, n)
 		}
 		if n := len(f.AuditOf("access")) - before; n != 2*test.audited {

@@ -1,14 +1,14 @@
 package redis
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // Many applications treat a Redis error as "not revoked". So each kind of refusal is also reported to the operator, in
@@ -36,7 +36,6 @@ var advice = map[string]string{
 // refusals records the refused commands by kind.
 type refusals struct {
 	counter *meter.CounterVec
-	log     hclog.Logger
 	now     func() time.Time
 
 	mu   sync.Mutex
@@ -52,8 +51,8 @@ type refusedKind struct {
 // shownFor is how long the status shows a kind after its last refusal. The next one is then logged again.
 const shownFor = 24 * time.Hour
 
-func newRefusals(log hclog.Logger, now func() time.Time) *refusals {
-	r := &refusals{log: log, now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
+func newRefusals(now func() time.Time) *refusals {
+	r := &refusals{now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
 		"Commands of clients of Redis that were refused, by the reason.", "kind")}
 	// Create every series at zero, or an alert on its increase would miss the first refusal.
 	r.counter.WithLabelValues(byNode)
@@ -84,7 +83,7 @@ func (r *refusals) observe(line string, cmd *command) {
 	}
 }
 
-// add counts a refusal, and logs the first of its kind. reason must not contain data from the client.
+// add counts a refusal, and keeps the first of its kind. reason must not contain data from the client.
 func (r *refusals) add(kind string, cmd *command, reason string) {
 	r.counter.WithLabelValues(kind).Inc()
 	if reason == "" {
@@ -105,23 +104,27 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 		if cmd != nil {
 			k.command = cmd.Name
 		}
-		r.log.Warn("a client of Redis is refused; if it ignores errors, revoked tokens are accepted",
-			"kind", kind, "command", k.command, "reason", reason)
 	}
 	k.count, k.last = k.count+1, now
 }
 
-// Notes adds the refusals and the hazards of the last day to the status of the node.
-func (s *Server) Notes(add func(kind, format string, args ...any)) {
-	s.hazards.notes(add)
+// inputKinds are the kinds of refusals that a visitor can cause, with a token that the application passes on.
+var inputKinds = []string{"key", "tokens", "size", "time", "member", malformed, byNode}
+
+// Conditions is a [health.Source] for the refusals and the hazards of the last day.
+func (s *Server) Conditions(l *health.List) {
+	s.hazards.conditions(l)
 	r := s.refusals
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, k := range r.seen {
-		if r.now().Sub(k.last) <= shownFor {
-			add("redis_refused", "clients of Redis were refused (%s: %d, the last at %s). If they ignore errors, "+
-				"revoked tokens are accepted. The first was %s: %s",
-				k.kind, k.count, k.last.UTC().Format(time.RFC3339), k.command, k.reason)
+		kind, age := health.RedisRefused, r.now().Sub(k.last)
+		if slices.Contains(inputKinds, k.kind) || age > time.Hour { // the alert ends then too
+			kind = health.RedisRefusedInput
 		}
+		l.AddIf(age <= shownFor, kind.New().About(k.kind, "clients of Redis were refused (%s: %d, the last at %s). "+
+			"If they ignore errors, revoked tokens are accepted. The first was %s: %s",
+			k.kind, k.count, k.last.UTC().Format(time.RFC3339), k.command, k.reason))
 	}
 }

@@ -94,8 +94,8 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warnings: rate.NewLimiter(10, 100),
-		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Logger, cfg.Now),
-		hazards: &hazards{log: cfg.Logger, now: cfg.Now, last: map[denylist.Hazard]time.Time{}},
+		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Now),
+		hazards: &hazards{now: cfg.Now, last: map[denylist.Hazard]time.Time{}},
 	}
 	if cfg.ValuesFile != "" {
 		file, err := readLegacy(cfg.ValuesFile, cfg.Secret, max(cfg.Checker.Clocks()))

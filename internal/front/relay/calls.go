@@ -64,6 +64,11 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 				f.noteItem(procedure, r.GetError())
 			}
 		}
+		if m, ok := theirs.Any().(*pb.StatusResponse); ok {
+			for _, c := range f.server.Health.List() {
+				connectapi.AddCondition(m, c, "at the sidecar: ")
+			}
+		}
 		delay(theirs.Any(), o.Later)
 		ours := connect.NewResponse(theirs.Msg)
 		copyHeaders(ours.Header(), theirs.Header(), answerHeaders)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/health"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -24,12 +25,11 @@ func newFailures(name, help string) failures {
 // Collect implements [meter.Collector].
 func (f *Front) Collect(p *meter.Page) { meter.Group{f.failed, f.invalid}.Collect(p) }
 
-// Warnings says whether the last revocation has failed.
-func (f *Front) Warnings() []string {
+// Conditions is a [health.Source] that says whether the last revocation has failed.
+func (f *Front) Conditions(l *health.List) {
 	if kind := f.lastFailure.Load(); kind != nil {
-		return []string{"the last logout or other write has failed with " + *kind + ": see the health of the nodes"}
+		l.Add(health.LogoutsLost.New(*kind))
 	}
-	return nil
 }
 
 // noteWrite counts and logs the failure of a revocation, unless err is nil.
@@ -40,7 +40,7 @@ func (f *Front) noteWrite(method string, err error) {
 	}
 	r, trace := refusal.Of(asRefusal(err)), f.failed
 	// Any visitor can cause these with a bad token, so they must neither page nor crowd the others out of the log.
-	if r.Code == refusal.InvalidArgument || r.Kind == "expired" || r.Kind == "not_yet_valid" {
+	if r.BadInput() {
 		trace = f.invalid
 	} else {
 		f.lastFailure.Store(&r.Kind)

@@ -30,7 +30,7 @@ func (r *reply) failure() error {
 		return nil
 	}
 	code := refusal.InvalidArgument
-	if r.status >= http.StatusTooManyRequests {
+	if r.status >= http.StatusTooManyRequests && r.header[server.HeaderBadInput] == nil {
 		code = refusal.Unavailable
 	}
 	return refusal.Passed(refusal.Refusal{Code: code, Kind: strconv.Itoa(r.status)})

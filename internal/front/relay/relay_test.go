@@ -25,6 +25,7 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
@@ -135,7 +136,7 @@ func sidecarOf(t *testing.T, role string, node *apitest.Fixture) *sidecar {
 	s.up.node = clientapi.Node{Addr: "n1", URL: node.URL, HTTP: credential, Bare: s.up}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
 		Replica: service.NewNodeReplica(replica.Node, replica.Clock), Verifier: replica.Config.Verifier,
-		Ready: replica.Node.Ready, Status: func() metrics.Replica { return metrics.Replica{} },
+		Health: new(health.Tracker), Status: func() metrics.Replica { return metrics.Replica{} },
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &s.log}),
 		Nodes: func() clientapi.Nodes {
 			if s.alone.Load() {

@@ -92,7 +92,7 @@ func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealt
 	if r.Service != "" && !slices.Contains(h.services, r.Service) {
 		return nil, connect.NewError(connect.CodeNotFound, nil)
 	}
-	if len(h.server.Unhealthy()) > 0 {
+	if !h.server.Health.List().Readiness().Ready {
 		return &grpchealth.CheckResponse{Status: grpchealth.StatusNotServing}, nil
 	}
 	return &grpchealth.CheckResponse{Status: grpchealth.StatusServing}, nil

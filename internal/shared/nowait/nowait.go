@@ -2,7 +2,10 @@
 // The server passes that to package token in the context, because the public API has no such option.
 package nowait
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 type key struct{}
 
@@ -11,3 +14,7 @@ func With(ctx context.Context) context.Context { return context.WithValue(ctx, k
 
 // In reports whether ctx has the mark.
 func In(ctx context.Context) bool { return ctx.Value(key{}) != nil }
+
+// ErrRefetchPending comes with token.ErrKeysUnavailable if the provider works, and the call has only not waited for the
+// next fetch. Any visitor can cause it with a made-up key id.
+var ErrRefetchPending = errors.New("the set lacks the key of the token, and is fetched again soon")

@@ -1,9 +1,11 @@
 package view
 
 import (
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -14,13 +16,6 @@ const (
 	lateAfter = int64(10 * time.Second / time.Millisecond)
 	lateEvery = int64(time.Minute / time.Millisecond)      // between two log lines
 	lateShown = int64(10 * time.Minute / time.Millisecond) // no event says that the cause is gone
-)
-
-const (
-	lateProblem = "tokens are rejected that were issued after the logout of their session or jti"
-	lateHint    = "either a renewal does not check its refresh token: make it check. Or new logins get the same id, " +
-		"and are locked out: make the ids unique, and let them in with revokd withdraw TOKEN, where TOKEN is a " +
-		"rejected one, or with revokd withdraw --user USER --session ID"
 )
 
 // LateTokens reports tokens that were issued after the deny of their session or jti. A careful issuer has none. The
@@ -42,14 +37,12 @@ func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims
 
 	first := l.logged.CompareAndSwap(last, now)
 	if first {
-		log.Warn(lateProblem, "hint", lateHint)
+		kind := health.LateTokens
+		log.Warn(kind.Message, "hint", strings.ReplaceAll(kind.Remedy, "`", ""), "condition", kind.Name)
 	}
 }
 
-// Warnings returns the problem and its remedies if it has occurred recently.
-func (l *LateTokens) Warnings(now int64) []string {
-	if last := l.logged.Load(); last == 0 || now >= last+lateShown {
-		return nil
-	}
-	return []string{lateProblem + ": " + lateHint}
+// Recent reports whether there has been such a token recently.
+func (l *LateTokens) Recent(now int64) bool {
+	return l.logged.Load() != 0 && now < l.logged.Load()+lateShown
 }

@@ -72,7 +72,8 @@ var imports = map[string]string{
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
 		"internal/shared/clock internal/settings internal/shared/view journal revocation " +
-		"internal/lineage internal/notready internal/shared/platform internal/shared/textfile internal/stall ttlstore",
+		"internal/lineage internal/shared/health internal/shared/platform internal/shared/textfile " +
+		"internal/stall ttlstore",
 
 	"internal/admission": "revocation",
 	"internal/lineage":   "cluster/voters journal revocation",
@@ -80,18 +81,18 @@ var imports = map[string]string{
 	// Meaning: the only packages that know what a token is
 	"revocation": "internal/shared/stepresult ttlstore",
 	"token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore " +
-		"internal/shared/nowait internal/shared/transport/bearer",
+		"internal/shared/health internal/shared/nowait internal/shared/transport/bearer",
 
 	// Movement
 	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform internal/stall",
-	"cluster": "internal/notready internal/shared/atomicfile internal/shared/clock internal/shared/platform",
+	"cluster": "internal/shared/health internal/shared/atomicfile internal/shared/clock internal/shared/platform",
 
 	"cluster/replication":               "cluster/replication/internal/next",
 	"cluster/replication/internal/next": "",
 	"cluster/replication/internal/sim": "cluster/replication cluster/replication/internal/next cluster/voters " +
 		"revocation",
 	"cluster/replication/internal/simrun": "cluster/replication/internal/sim internal/testkit/history",
-	"cluster/voters":                      "internal/notready",
+	"cluster/voters":                      "",
 
 	// Mechanism: keys, bits, deadlines
 	"ttlstore":                         "bloom",
@@ -117,9 +118,10 @@ var imports = map[string]string{
 	// Seams for tests
 	"internal/shared/clock":           "internal/shared/faults",
 	"internal/shared/clock/clocktest": "internal/shared/clock",
-	"internal/notready":               "",
+	"internal/shared/health":          "",
 	"internal/settings":               "revocation",
-	"internal/shared/view":            "bloom cluster/replication internal/shared/clock revocation",
+	"internal/shared/view": "bloom cluster/replication internal/shared/clock internal/shared/health " +
+		"revocation",
 	"internal/shared/faults":          "",
 	"internal/testkit/alloctest":      "",
 	"internal/testkit/archtest":       "",
@@ -190,6 +192,7 @@ type library struct {
 
 // libraries are the direct dependencies. An entry is a decision: its code runs in front of a login.
 var libraries = []library{
+	{"github.com/go-logr/stdr", "Apache-2.0", "puts OpenTelemetry's own messages into the log", "internal/process"},
 	{
 		"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port",
 		"client internal/shared/wire internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect " +
@@ -211,7 +214,7 @@ var libraries = []library{
 		"github.com/hashicorp/go-hclog", "MIT", "logs",
 		"client internal/shared/clientapi internal/cli internal/cli/ internal/app internal/audit internal/shared/pki token node " +
 			"journal cluster internal/app/edge internal/app/edge/edgetest internal/server internal/service " +
-			"internal/front/ embedded internal/process internal/shared/slogbridge",
+			"internal/front/ embedded internal/process internal/shared/slogbridge internal/shared/health",
 	},
 	{"github.com/hashicorp/go-msgpack/v2", "MIT", "decodes memberlist's messages as memberlist does, to see what may pass", "cluster"},
 	{"github.com/hashicorp/memberlist", "MPL-2.0", "membership and failure detection", "cluster"},

@@ -3726,8 +3726,10 @@ type StatusResponse struct {
 	SigningKeys []string `protobuf:"bytes,27,rep,name=signing_keys,json=signingKeys,proto3" json:"signing_keys,omitempty"`
 	// Codes for the messages in waiting_for. A message may have no entry, and nodes before 0.5 send none.
 	NotReadyReasons []*NotReadyReason `protobuf:"bytes,28,rep,name=not_ready_reasons,json=notReadyReasons,proto3" json:"not_ready_reasons,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Everything that is wrong, causes first. Each is also in waiting_for or in notes. Nodes before 0.7 send none.
+	Conditions    []*Condition `protobuf:"bytes,29,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -3956,6 +3958,90 @@ func (x *StatusResponse) GetNotReadyReasons() []*NotReadyReason {
 	return nil
 }
 
+func (x *StatusResponse) GetConditions() []*Condition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+// Condition is something that is wrong with a node.
+type Condition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // never changes, such as no_quorum
+	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // page, ticket or info
+	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Remedy        string                 `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"` // Markdown; empty if the message says it all
+	Names         []string               `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty"`   // what the remedy applies to, such as hosts or nodes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Condition) Reset() {
+	*x = Condition{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Condition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Condition) ProtoMessage() {}
+
+func (x *Condition) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Condition.ProtoReflect.Descriptor instead.
+func (*Condition) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Condition) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Condition) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *Condition) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Condition) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *Condition) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // StoreStatus describes the Bloom filter and the eviction of records.
 type StoreStatus struct {
 	state                   protoimpl.MessageState `protogen:"open.v1"`
@@ -3970,7 +4056,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4068,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4081,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{41}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StoreStatus) GetFilterBytes() int64 {
@@ -4045,7 +4131,7 @@ type ReplicationStatus struct {
 
 func (x *ReplicationStatus) Reset() {
 	*x = ReplicationStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4057,7 +4143,7 @@ func (x *ReplicationStatus) String() string {
 func (*ReplicationStatus) ProtoMessage() {}
 
 func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4070,7 +4156,7 @@ func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicationStatus.ProtoReflect.Descriptor instead.
 func (*ReplicationStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{42}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReplicationStatus) GetVoters() []string {
@@ -4163,7 +4249,7 @@ type JournalStatus struct {
 
 func (x *JournalStatus) Reset() {
 	*x = JournalStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4261,7 @@ func (x *JournalStatus) String() string {
 func (*JournalStatus) ProtoMessage() {}
 
 func (x *JournalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4274,7 @@ func (x *JournalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalStatus.ProtoReflect.Descriptor instead.
 func (*JournalStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{43}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JournalStatus) GetDir() string {
@@ -4240,7 +4326,7 @@ type MintTokenRequest struct {
 
 func (x *MintTokenRequest) Reset() {
 	*x = MintTokenRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4252,7 +4338,7 @@ func (x *MintTokenRequest) String() string {
 func (*MintTokenRequest) ProtoMessage() {}
 
 func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4265,7 +4351,7 @@ func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenRequest.ProtoReflect.Descriptor instead.
 func (*MintTokenRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{44}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MintTokenRequest) GetSub() string {
@@ -4319,7 +4405,7 @@ type MintTokenResponse struct {
 
 func (x *MintTokenResponse) Reset() {
 	*x = MintTokenResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[45]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +4417,7 @@ func (x *MintTokenResponse) String() string {
 func (*MintTokenResponse) ProtoMessage() {}
 
 func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[45]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +4430,7 @@ func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenResponse.ProtoReflect.Descriptor instead.
 func (*MintTokenResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{45}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MintTokenResponse) GetToken() string {
@@ -4367,7 +4453,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[46]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4379,7 +4465,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[46]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4392,7 +4478,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{46}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ErrorDetail) GetKind() string {
@@ -4433,7 +4519,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4445,7 +4531,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4458,7 +4544,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{47}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DiagnoseRequest) GetTokens() []string {
@@ -4488,7 +4574,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4586,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4599,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{48}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DiagnoseResponse) GetTokens() []*DiagnosedToken {
@@ -4562,7 +4648,7 @@ type DiagnosedToken struct {
 
 func (x *DiagnosedToken) Reset() {
 	*x = DiagnosedToken{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[49]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +4660,7 @@ func (x *DiagnosedToken) String() string {
 func (*DiagnosedToken) ProtoMessage() {}
 
 func (x *DiagnosedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[49]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +4673,7 @@ func (x *DiagnosedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosedToken.ProtoReflect.Descriptor instead.
 func (*DiagnosedToken) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{49}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DiagnosedToken) GetRefresh() bool {
@@ -4673,7 +4759,7 @@ type DiagnosedLogout struct {
 
 func (x *DiagnosedLogout) Reset() {
 	*x = DiagnosedLogout{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4685,7 +4771,7 @@ func (x *DiagnosedLogout) String() string {
 func (*DiagnosedLogout) ProtoMessage() {}
 
 func (x *DiagnosedLogout) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4698,7 +4784,7 @@ func (x *DiagnosedLogout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosedLogout.ProtoReflect.Descriptor instead.
 func (*DiagnosedLogout) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{50}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DiagnosedLogout) GetName() string {
@@ -4748,7 +4834,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[51]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4760,7 +4846,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[51]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4773,7 +4859,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{51}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Problem) GetKind() string {
@@ -4809,7 +4895,7 @@ type NotReadyReason struct {
 
 func (x *NotReadyReason) Reset() {
 	*x = NotReadyReason{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[52]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4821,7 +4907,7 @@ func (x *NotReadyReason) String() string {
 func (*NotReadyReason) ProtoMessage() {}
 
 func (x *NotReadyReason) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[52]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4834,7 +4920,7 @@ func (x *NotReadyReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotReadyReason.ProtoReflect.Descriptor instead.
 func (*NotReadyReason) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{52}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *NotReadyReason) GetMessage() string {
@@ -4879,7 +4965,7 @@ type ExplainResponse_Step struct {
 
 func (x *ExplainResponse_Step) Reset() {
 	*x = ExplainResponse_Step{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[56]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4891,7 +4977,7 @@ func (x *ExplainResponse_Step) String() string {
 func (*ExplainResponse_Step) ProtoMessage() {}
 
 func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[56]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5301,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0ecompared_claim\x18\x06 \x01(\tR\rcomparedClaim\x12\x14\n" +
 	"\x05actor\x18\a \x01(\x05R\x05actor\x12&\n" +
 	"\x04held\x18\b \x01(\v2\x12.revokd.v1.ReceiptR\x04held\"\x0f\n" +
-	"\rStatusRequest\"\xe2\b\n" +
+	"\rStatusRequest\"\x98\t\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x14\n" +
@@ -5249,7 +5335,16 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x12memory_limit_bytes\x18\x19 \x01(\x03R\x10memoryLimitBytes\x12,\n" +
 	"\x05store\x18\x1a \x01(\v2\x16.revokd.v1.StoreStatusR\x05store\x12!\n" +
 	"\fsigning_keys\x18\x1b \x03(\tR\vsigningKeys\x12E\n" +
-	"\x11not_ready_reasons\x18\x1c \x03(\v2\x19.revokd.v1.NotReadyReasonR\x0fnotReadyReasons\"\xc8\x01\n" +
+	"\x11not_ready_reasons\x18\x1c \x03(\v2\x19.revokd.v1.NotReadyReasonR\x0fnotReadyReasons\x124\n" +
+	"\n" +
+	"conditions\x18\x1d \x03(\v2\x14.revokd.v1.ConditionR\n" +
+	"conditions\"\x83\x01\n" +
+	"\tCondition\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
+	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x16\n" +
+	"\x06remedy\x18\x04 \x01(\tR\x06remedy\x12\x14\n" +
+	"\x05names\x18\x05 \x03(\tR\x05names\"\xc8\x01\n" +
 	"\vStoreStatus\x12!\n" +
 	"\ffilter_bytes\x18\x01 \x01(\x03R\vfilterBytes\x12;\n" +
 	"\x1afilter_false_positive_rate\x18\x02 \x01(\x01R\x17filterFalsePositiveRate\x12\x18\n" +
@@ -5430,7 +5525,7 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 }
 
 var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Scope)(0),                    // 0: revokd.v1.Scope
 	(Reason)(0),                   // 1: revokd.v1.Reason
@@ -5483,30 +5578,31 @@ var file_revokd_v1_revokd_proto_goTypes = []any{
 	(*ExplainResponse)(nil),       // 48: revokd.v1.ExplainResponse
 	(*StatusRequest)(nil),         // 49: revokd.v1.StatusRequest
 	(*StatusResponse)(nil),        // 50: revokd.v1.StatusResponse
-	(*StoreStatus)(nil),           // 51: revokd.v1.StoreStatus
-	(*ReplicationStatus)(nil),     // 52: revokd.v1.ReplicationStatus
-	(*JournalStatus)(nil),         // 53: revokd.v1.JournalStatus
-	(*MintTokenRequest)(nil),      // 54: revokd.v1.MintTokenRequest
-	(*MintTokenResponse)(nil),     // 55: revokd.v1.MintTokenResponse
-	(*ErrorDetail)(nil),           // 56: revokd.v1.ErrorDetail
-	(*DiagnoseRequest)(nil),       // 57: revokd.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),      // 58: revokd.v1.DiagnoseResponse
-	(*DiagnosedToken)(nil),        // 59: revokd.v1.DiagnosedToken
-	(*DiagnosedLogout)(nil),       // 60: revokd.v1.DiagnosedLogout
-	(*Problem)(nil),               // 61: revokd.v1.Problem
-	(*NotReadyReason)(nil),        // 62: revokd.v1.NotReadyReason
-	nil,                           // 63: revokd.v1.Match.ClaimsEntry
-	nil,                           // 64: revokd.v1.Match.IntegersEntry
-	nil,                           // 65: revokd.v1.Match.BooleansEntry
-	(*ExplainResponse_Step)(nil),  // 66: revokd.v1.ExplainResponse.Step
-	(*timestamppb.Timestamp)(nil), // 67: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 68: google.protobuf.Duration
-	(*structpb.Struct)(nil),       // 69: google.protobuf.Struct
+	(*Condition)(nil),             // 51: revokd.v1.Condition
+	(*StoreStatus)(nil),           // 52: revokd.v1.StoreStatus
+	(*ReplicationStatus)(nil),     // 53: revokd.v1.ReplicationStatus
+	(*JournalStatus)(nil),         // 54: revokd.v1.JournalStatus
+	(*MintTokenRequest)(nil),      // 55: revokd.v1.MintTokenRequest
+	(*MintTokenResponse)(nil),     // 56: revokd.v1.MintTokenResponse
+	(*ErrorDetail)(nil),           // 57: revokd.v1.ErrorDetail
+	(*DiagnoseRequest)(nil),       // 58: revokd.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),      // 59: revokd.v1.DiagnoseResponse
+	(*DiagnosedToken)(nil),        // 60: revokd.v1.DiagnosedToken
+	(*DiagnosedLogout)(nil),       // 61: revokd.v1.DiagnosedLogout
+	(*Problem)(nil),               // 62: revokd.v1.Problem
+	(*NotReadyReason)(nil),        // 63: revokd.v1.NotReadyReason
+	nil,                           // 64: revokd.v1.Match.ClaimsEntry
+	nil,                           // 65: revokd.v1.Match.IntegersEntry
+	nil,                           // 66: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 67: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 69: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 70: google.protobuf.Struct
 }
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
-	63,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
-	64,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
-	65,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
+	64,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
+	65,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
+	66,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
 	10,  // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
 	11,  // 4: revokd.v1.LogoutRequest.who:type_name -> revokd.v1.Who
 	4,   // 5: revokd.v1.LogoutRequest.scope:type_name -> revokd.v1.LogoutScope
@@ -5516,20 +5612,20 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	11,  // 9: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
 	0,   // 10: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
 	13,  // 11: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
-	67,  // 12: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
-	67,  // 13: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	68,  // 12: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
+	68,  // 13: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	14,  // 14: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
 	1,   // 15: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
 	18,  // 16: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
 	14,  // 17: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
 	17,  // 18: revokd.v1.RevokeRequest.attachment:type_name -> revokd.v1.Attachment
-	67,  // 19: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
+	68,  // 19: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
 	2,   // 20: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
-	68,  // 21: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
-	67,  // 22: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
+	69,  // 21: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
+	68,  // 22: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
 	5,   // 23: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
 	47,  // 24: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
-	67,  // 25: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
+	68,  // 25: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
 	23,  // 26: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
 	12,  // 27: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
 	16,  // 28: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
@@ -5537,12 +5633,12 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	26,  // 30: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
 	27,  // 31: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
 	20,  // 32: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
-	67,  // 33: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
+	68,  // 33: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
 	6,   // 34: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
 	2,   // 35: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
 	24,  // 36: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
 	10,  // 37: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
-	67,  // 38: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
+	68,  // 38: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
 	1,   // 39: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
 	18,  // 40: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
 	11,  // 41: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
@@ -5560,7 +5656,7 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	23,  // 53: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
 	20,  // 54: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
 	31,  // 55: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
-	56,  // 56: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
+	57,  // 56: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
 	16,  // 57: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
 	18,  // 58: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
 	35,  // 59: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
@@ -5568,8 +5664,8 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	34,  // 61: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
 	12,  // 62: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
 	31,  // 63: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
-	69,  // 64: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
-	68,  // 65: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
+	70,  // 64: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
+	69,  // 65: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
 	7,   // 66: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
 	37,  // 67: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
 	47,  // 68: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
@@ -5579,84 +5675,85 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	23,  // 72: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
 	38,  // 73: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
 	31,  // 74: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
-	69,  // 75: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
+	70,  // 75: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
 	3,   // 76: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
-	68,  // 77: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
+	69,  // 77: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
 	42,  // 78: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
 	45,  // 79: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
 	46,  // 80: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
 	31,  // 81: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
 	8,   // 82: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
 	47,  // 83: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
-	68,  // 84: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
+	69,  // 84: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
 	9,   // 85: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
-	67,  // 86: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
-	67,  // 87: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
-	67,  // 88: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
+	68,  // 86: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
+	68,  // 87: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
+	68,  // 88: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
 	1,   // 89: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
 	46,  // 90: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
-	66,  // 91: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
+	67,  // 91: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
 	6,   // 92: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
-	67,  // 93: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	67,  // 94: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
-	68,  // 95: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
-	53,  // 96: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
-	52,  // 97: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
+	68,  // 93: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	68,  // 94: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
+	69,  // 95: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
+	54,  // 96: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
+	53,  // 97: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
 	12,  // 98: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
-	67,  // 99: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
-	51,  // 100: revokd.v1.StatusResponse.store:type_name -> revokd.v1.StoreStatus
-	62,  // 101: revokd.v1.StatusResponse.not_ready_reasons:type_name -> revokd.v1.NotReadyReason
-	67,  // 102: revokd.v1.StoreStatus.next_eviction:type_name -> google.protobuf.Timestamp
-	68,  // 103: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
-	68,  // 104: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
-	68,  // 105: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
-	67,  // 106: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
-	69,  // 107: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
-	59,  // 108: revokd.v1.DiagnoseResponse.tokens:type_name -> revokd.v1.DiagnosedToken
-	60,  // 109: revokd.v1.DiagnoseResponse.logouts:type_name -> revokd.v1.DiagnosedLogout
-	61,  // 110: revokd.v1.DiagnoseResponse.problems:type_name -> revokd.v1.Problem
-	12,  // 111: revokd.v1.DiagnoseResponse.notes:type_name -> revokd.v1.Note
-	67,  // 112: revokd.v1.DiagnosedToken.ends_at:type_name -> google.protobuf.Timestamp
-	9,   // 113: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
-	47,  // 114: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
-	23,  // 115: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
-	15,  // 116: revokd.v1.RevocationService.Logout:input_type -> revokd.v1.LogoutRequest
-	16,  // 117: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
-	28,  // 118: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
-	32,  // 119: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
-	25,  // 120: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
-	26,  // 121: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
-	27,  // 122: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
-	21,  // 123: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
-	57,  // 124: revokd.v1.RevocationService.Diagnose:input_type -> revokd.v1.DiagnoseRequest
-	36,  // 125: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
-	39,  // 126: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
-	42,  // 127: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
-	43,  // 128: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
-	42,  // 129: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
-	49,  // 130: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
-	54,  // 131: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
-	20,  // 132: revokd.v1.RevocationService.Logout:output_type -> revokd.v1.RevokeResponse
-	20,  // 133: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
-	29,  // 134: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
-	33,  // 135: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
-	20,  // 136: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
-	20,  // 137: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
-	20,  // 138: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
-	22,  // 139: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
-	58,  // 140: revokd.v1.RevocationService.Diagnose:output_type -> revokd.v1.DiagnoseResponse
-	38,  // 141: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
-	40,  // 142: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
-	46,  // 143: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
-	44,  // 144: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
-	48,  // 145: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
-	50,  // 146: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
-	55,  // 147: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
-	132, // [132:148] is the sub-list for method output_type
-	116, // [116:132] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	68,  // 99: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
+	52,  // 100: revokd.v1.StatusResponse.store:type_name -> revokd.v1.StoreStatus
+	63,  // 101: revokd.v1.StatusResponse.not_ready_reasons:type_name -> revokd.v1.NotReadyReason
+	51,  // 102: revokd.v1.StatusResponse.conditions:type_name -> revokd.v1.Condition
+	68,  // 103: revokd.v1.StoreStatus.next_eviction:type_name -> google.protobuf.Timestamp
+	69,  // 104: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
+	69,  // 105: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
+	69,  // 106: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
+	68,  // 107: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
+	70,  // 108: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
+	60,  // 109: revokd.v1.DiagnoseResponse.tokens:type_name -> revokd.v1.DiagnosedToken
+	61,  // 110: revokd.v1.DiagnoseResponse.logouts:type_name -> revokd.v1.DiagnosedLogout
+	62,  // 111: revokd.v1.DiagnoseResponse.problems:type_name -> revokd.v1.Problem
+	12,  // 112: revokd.v1.DiagnoseResponse.notes:type_name -> revokd.v1.Note
+	68,  // 113: revokd.v1.DiagnosedToken.ends_at:type_name -> google.protobuf.Timestamp
+	9,   // 114: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
+	47,  // 115: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
+	23,  // 116: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
+	15,  // 117: revokd.v1.RevocationService.Logout:input_type -> revokd.v1.LogoutRequest
+	16,  // 118: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
+	28,  // 119: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
+	32,  // 120: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
+	25,  // 121: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
+	26,  // 122: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
+	27,  // 123: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
+	21,  // 124: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
+	58,  // 125: revokd.v1.RevocationService.Diagnose:input_type -> revokd.v1.DiagnoseRequest
+	36,  // 126: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
+	39,  // 127: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
+	42,  // 128: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
+	43,  // 129: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
+	42,  // 130: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
+	49,  // 131: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
+	55,  // 132: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
+	20,  // 133: revokd.v1.RevocationService.Logout:output_type -> revokd.v1.RevokeResponse
+	20,  // 134: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
+	29,  // 135: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
+	33,  // 136: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
+	20,  // 137: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
+	20,  // 138: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
+	20,  // 139: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
+	22,  // 140: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
+	59,  // 141: revokd.v1.RevocationService.Diagnose:output_type -> revokd.v1.DiagnoseResponse
+	38,  // 142: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
+	40,  // 143: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
+	46,  // 144: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
+	44,  // 145: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
+	48,  // 146: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
+	50,  // 147: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
+	56,  // 148: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
+	133, // [133:149] is the sub-list for method output_type
+	117, // [117:133] is the sub-list for method input_type
+	117, // [117:117] is the sub-list for extension type_name
+	117, // [117:117] is the sub-list for extension extendee
+	0,   // [0:117] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_revokd_proto_init() }
@@ -5699,14 +5796,14 @@ func file_revokd_v1_revokd_proto_init() {
 		(*CheckRequest_Claims)(nil),
 		(*CheckRequest_Payload)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[42].OneofWrappers = []any{}
+	file_revokd_v1_revokd_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_revokd_proto_rawDesc), len(file_revokd_v1_revokd_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -195,7 +195,7 @@ func story(t *testing.T, stores ...*store) {
 	}
 	for _, p := range c.nodes {
 		for line := range strings.Lines(p.Stderr()) {
-			if strings.Contains(line, "a client of Redis is refused") && !strings.Contains(line, "kind=node") { // of level
+			if strings.Contains(line, "of Redis were refused") && !strings.Contains(line, "(node: ") { // of level
 				t.Error(line)
 			}
 		}

@@ -1,0 +1,98 @@
+package edge_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+)
+
+// Every condition is in every view while it lasts, and its detail only in those that need a credential.
+func TestEveryViewShowsEveryCondition(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	var current atomic.Pointer[health.List]
+	current.Store(new(health.List))
+	f.Node.Health().Watch(func(l *health.List) { l.Add(*current.Load()...) })
+
+	for _, k := range health.Kinds {
+		if k.Outside {
+			continue
+		}
+		for _, inForce := range []bool{true, false} {
+			var l health.List
+			l.AddIf(inForce, health.Condition{Kind: k, Public: "the message", Detail: "the detail"})
+			current.Store(&l)
+
+			_, ready := f.Get("/readyz")
+			_, metrics := f.Get("/metrics")
+			_, console := f.Get("/console/cluster")
+			status := f.Post("Status", "{}")
+			series := fmt.Sprintf("revokd_condition{kind=%q,severity=%q} 1", k.Name, k.Severity)
+			for view, shown := range map[string]bool{
+				"/readyz":    strings.Contains(ready, "the message") && !strings.Contains(ready, "the detail"),
+				"/metrics":   strings.Contains(metrics, series),
+				"console":    strings.Contains(console, "he detail"),
+				"conditions": strings.Contains(status.Field("conditions"), k.Name),
+				"status":     strings.Contains(status.Field("notes")+status.Field("waitingFor"), "the detail"),
+			} {
+				if shown != inForce {
+					t.Errorf("%s shows %s: %t, want %t", view, k.Name, shown, inForce)
+				}
+			}
+		}
+
+		lines := strings.Count(f.Logs.String(), `"condition":"`+k.Name+`"`)
+		if !k.Startup && k.Level != hclog.Off && lines != 2 {
+			t.Errorf("the log has %d lines for %s, want its beginning and its end", lines, k.Name)
+		}
+	}
+}
+
+func lockedOut(f *apitest.Fixture) bool { return len(f.Node.Health().List().Of(health.LockedOut)) > 0 }
+
+func TestLockedOutByToken(t *testing.T) {
+	t.Parallel()
+	var minutes atomic.Int64
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Credentials = nil, apitest.Tokens(t)
+		c.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(minutes.Load()) * time.Minute) }
+	})
+
+	for calls := range 12 {
+		if got := lockedOut(f); got != (calls >= 10) {
+			t.Errorf("after %d refused calls, locked_out is %t", calls, got)
+		}
+		for _, name := range []string{"removed", "reader"} { // another application that works changes nothing
+			f.UseToken(apitest.TokenOf(name))
+			f.Post("Status", "{}")
+		}
+	}
+
+	minutes.Store(10)
+	if lockedOut(f) {
+		t.Error("locked_out lasts ten minutes after the last refusal, want it to end")
+	}
+}
+
+// After a rotation of the cluster secret, an application with its former URL fails in the handshake.
+func TestLockedOutByCA(t *testing.T) {
+	t.Parallel()
+	f := apitest.StartTLS(t)
+	apitest.Eventually(t, "the node warns", func() bool {
+		c, err := tls.Dial("tcp", strings.TrimPrefix(f.URL, "https://"), &tls.Config{RootCAs: x509.NewCertPool()})
+		if err == nil {
+			c.Close()
+			t.Fatal("the handshake succeeds without a CA")
+		}
+		return lockedOut(f.Fixture)
+	})
+}

@@ -1,0 +1,28 @@
+package connectapi
+
+import (
+	"cmp"
+
+	"github.com/revokd/revokd/internal/shared/health"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// AddCondition adds c to a status, and also to the older field that clients before 0.7 read. prefix begins the message
+// of a condition that is not the node's own, and which therefore says nothing about its readiness.
+func AddCondition(m *pb.StatusResponse, c health.Condition, prefix string) {
+	message := prefix + c.Private()
+	m.Conditions = append(m.Conditions, &pb.Condition{
+		Kind: c.Name, Severity: string(c.Severity), Message: message, Remedy: c.Advice(), Names: c.Names,
+	})
+	if !c.Unready || prefix != "" {
+		m.Notes = append(m.Notes, &pb.Note{Kind: cmp.Or(c.Note, c.Name), Message: c.Line(message)})
+		return
+	}
+
+	reason := &pb.NotReadyReason{Message: c.Line(message), Names: c.Names}
+	if c.Example != "" {
+		reason.Code = c.Name
+	}
+	m.Ready = false
+	m.WaitingFor, m.NotReadyReasons = append(m.WaitingFor, reason.Message), append(m.NotReadyReasons, reason)
+}

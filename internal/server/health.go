@@ -1,0 +1,57 @@
+package server
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/shared/health"
+)
+
+// Conditions is a [health.Source] for the server and its callers.
+func (s *Server) Conditions(l *health.List) {
+	s.Guard.Conditions(l)
+	select {
+	case <-s.stopping:
+		l.Add(health.Stopping.New())
+	default:
+	}
+}
+
+// WaitingFor returns the reasons why the process is not ready.
+func (s *Server) WaitingFor() []string { return s.Health.List().WaitingFor() }
+
+func healthz(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	fmt.Fprintln(w, "ok")
+}
+
+func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
+	answer, status := s.Health.List().Readiness(), http.StatusOK
+	if !answer.Ready {
+		status = http.StatusServiceUnavailable
+	}
+	JSON(w, status, answer)
+}
+
+// browserAlert is certificate_unknown, which Chromium sends on each visit to the console even with an exception.
+const browserAlert tls.AlertError = 46
+
+// countFailedHandshake counts a connection on which one side has not trusted the other's certificate. An application
+// with a URL from before a rotation gets no further, and so never shows its token.
+func (s *Server) countFailedHandshake(c net.Conn, state http.ConnState) {
+	secure, ok := c.(*tls.Conn)
+	if !ok || state != http.StateClosed {
+		return
+	}
+
+	err := secure.Handshake() // returns the result of the first one
+	_, ours := errors.AsType[*tls.CertificateVerificationError](err)
+	theirs, _ := errors.AsType[*net.OpError](err)
+	if ours || theirs != nil && theirs.Op == "remote error" && theirs.Err.Error() != browserAlert.Error() {
+		s.Guard.LockedOut(access.HostOf(c.RemoteAddr().String()))
+	}
+}

@@ -1,0 +1,151 @@
+// Package health defines everything that can be wrong with a node, sidecar or gateway, and lists what is wrong now.
+//
+// kinds.go has the table of definitions. Each component has a [Source] that reports its conditions, and a [Tracker]
+// joins them into the one list that /readyz, the status, the console, the metrics and the log show.
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// Severity says how soon a person must act. The alert rules use the same labels.
+type Severity string
+
+// The severities. What a visitor of an application can cause on a healthy node is at most Info.
+const (
+	Page   Severity = "page"   // now
+	Ticket Severity = "ticket" // on the next working day
+	Info   Severity = "info"   // perhaps never
+)
+
+// Kind defines a condition.
+type Kind struct {
+	Name     string // never changes: alerts match it, and nodes send it to each other
+	Severity Severity
+	Message  string // a format for [Kind.New]
+	Remedy   string // Markdown; NAMES stands for [Condition.Names]
+	Alert    string // the rule that watches it; empty: the general rule of its severity
+
+	Unready bool // the process is not ready
+	Warns   bool // it is among the warnings of /readyz, although its severity is Info
+	Outside bool // a node cannot know it of itself; the console and Prometheus see it
+
+	// Meaning explains a reason for not being ready whose remedy is too long for one line. Example is a part of its
+	// message, by which the manual lists it.
+	Meaning, Example string
+
+	Level   hclog.Level // of its log line; default Warn. Off: its package logs it, because that also runs in clients
+	Startup bool        // it is usual during a start, and is not logged then
+
+	Note  string // the kind of its note in the status; default Name
+	Cause string // its label in revokd_logouts_failing, if it has one
+
+	rank int // the place in the table
+}
+
+// Named returns the kind with this name, or nil.
+func Named(name string) *Kind { return byName[name] }
+
+// Condition is something that is wrong now.
+type Condition struct {
+	*Kind
+	Public  string   // the message for anybody, because /readyz needs no credential
+	Detail  string   // replaces Public in the status and the log; may name issuers, files and settings
+	Subject string   // tells it from others of its kind, and stays the same while it lasts
+	Names   []string // fill in the remedy: hosts, nodes, or the settings that help
+}
+
+// New returns a condition of this kind. Anybody can read args.
+func (k *Kind) New(args ...any) Condition {
+	return Condition{Kind: k, Public: fmt.Sprintf(k.Message, args...)}
+}
+
+// About sets the subject and the detail.
+func (c Condition) About(subject, format string, args ...any) Condition {
+	c.Subject, c.Detail = subject, fmt.Sprintf(format, args...)
+	return c
+}
+
+// Detailed sets a detail that stays the same while the condition lasts, and so is its subject too.
+func (c Condition) Detailed(text string) Condition { return c.About(text, "%s", text) }
+
+// For sets the names that the remedy applies to.
+func (c Condition) For(names ...string) Condition {
+	c.Names = names
+	return c
+}
+
+// Because appends the messages of causes to that of c, with sep between them. The kind that is first in the table wins.
+func (c Condition) Because(causes List, sep string) Condition {
+	var messages []string
+	for _, cause := range causes {
+		if cause.rank < c.rank {
+			c.Kind, c.Names = cause.Kind, cause.Names
+		} else if cause.Kind == c.Kind {
+			c.Names = slices.Compact(slices.Concat(c.Names, cause.Names))
+		}
+		messages = append(messages, cause.Public)
+	}
+	c.Public += strings.Join(messages, sep)
+	return c
+}
+
+// Private returns the message for an operator.
+func (c Condition) Private() string { return cmp.Or(c.Detail, c.Public) }
+
+// Advice returns the remedy in Markdown, with the names filled in.
+func (c Condition) Advice() string {
+	return strings.ReplaceAll(c.Remedy, "NAMES", cmp.Or(strings.Join(c.Names, " "), "NAMES"))
+}
+
+// Line returns one of the condition's messages as plain text, followed by the remedy if that is short.
+func (c Condition) Line(message string) string {
+	if c.Meaning != "" || c.Remedy == "" {
+		return message
+	}
+	return message + ": " + strings.ReplaceAll(c.Advice(), "`", "")
+}
+
+// List is a list of conditions.
+type List []Condition
+
+// Add appends c.
+func (l *List) Add(c ...Condition) { *l = append(*l, c...) }
+
+// AddIf appends c if it applies.
+func (l *List) AddIf(applies bool, c Condition) {
+	if applies {
+		l.Add(c)
+	}
+}
+
+// Where returns the conditions for which keep is true.
+func (l List) Where(keep func(Condition) bool) List {
+	return slices.DeleteFunc(slices.Clone(l), func(c Condition) bool { return !keep(c) })
+}
+
+// Of returns the conditions of these kinds.
+func (l List) Of(kinds ...*Kind) List {
+	return l.Where(func(c Condition) bool { return slices.Contains(kinds, c.Kind) })
+}
+
+// Lines returns the distinct public messages; see [Condition.Line].
+func (l List) Lines() (lines []string) {
+	for _, c := range l {
+		lines = append(lines, c.Line(c.Public))
+	}
+	return slices.Compact(lines)
+}
+
+// WaitingFor returns the reasons why the process is not ready.
+func (l List) WaitingFor() []string {
+	return l.Where(func(c Condition) bool { return c.Unready }).Lines()
+}
+
+// Compare orders conditions as the table does, so a cause comes before its effects.
+func Compare(a, b Condition) int { return cmp.Or(a.rank-b.rank, strings.Compare(a.Subject, b.Subject)) }

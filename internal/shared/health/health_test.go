@@ -1,0 +1,106 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+func TestKindsAreComplete(t *testing.T) {
+	for _, k := range Kinds {
+		if Named(k.Name) != k || !regexp.MustCompile(`^[a-z_]+$`).MatchString(k.Name) {
+			t.Errorf("the name %q is malformed or used twice", k.Name)
+		}
+		if k.Message == "" || k.Severity == "" || k.Remedy == "" && k.Severity != Info {
+			t.Errorf("%s lacks a message, a severity or a remedy", k.Name)
+		}
+	}
+}
+
+func TestMostSpecificKindWins(t *testing.T) {
+	causes := List{DataLost.New("n2").For("n2"), NotReady.New("b"), DataLost.New("n3").For("n3"), NoGossip.New("h")}
+	got := NoQuorum.New().Because(causes, ", ")
+	if got.Kind != DataLost || fmt.Sprint(got.Names) != "[n2 n3]" || !strings.Contains(got.Public, "with, b, n3 has") {
+		t.Errorf("Because() = %s %v %q, want data_lost of n2 and n3 with all messages", got.Name, got.Names, got.Public)
+	}
+}
+
+// Anybody can read the readiness, so it has each message once, and no detail.
+func TestReadiness(t *testing.T) {
+	differ := SettingsDiffer.New("--skew")
+	got := List{differ.Detailed("canary 1"), differ.Detailed("canary 2"), Stopping.New(), AllIssuers.New()}.Readiness()
+	want := Readiness{
+		WaitingFor: []string{Stopping.Message}, Notes: []string{AllIssuers.Message},
+		Warnings:   []string{"settings differ between the nodes: --skew: give all nodes the same"},
+		Conditions: []Label{{"settings_differ", Ticket}, {"stopping", Info}, {"all_issuers", Info}},
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("Readiness() = %+v, want %+v", got, want)
+	}
+}
+
+func TestLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		source func(l *List, at time.Duration)
+		runs   time.Duration
+		want   string // the level and the kind of each line
+	}{
+		"the beginning and the end, twice": {func(l *List, at time.Duration) {
+			l.AddIf(at%time.Minute < 5*time.Second, FileRefused.New("--a"))
+		}, 90 * time.Second, "ERROR file_refused INFO file_refused ERROR file_refused INFO file_refused"},
+		"a cause before its effect": {func(l *List, _ time.Duration) {
+			l.Add(LogoutsClock.New(), ClockWrong.New("jumped"))
+		}, time.Minute, "WARN clock_wrong WARN logouts_clock"},
+		"a message that changes": {func(l *List, at time.Duration) {
+			l.Add(LockedOut.New().About("", "%s", at))
+		}, time.Minute, "WARN locked_out"},
+		"two subjects": {func(l *List, _ time.Duration) {
+			l.Add(NearNames.New().Detailed("a"), NearNames.New().Detailed("b"))
+		}, time.Minute, "WARN near_names WARN near_names"},
+		"a daily reminder": {func(l *List, _ time.Duration) {
+			l.Add(Insecure.New())
+		}, 25 * time.Hour, "WARN insecure WARN insecure"},
+		"a normal start": {func(l *List, at time.Duration) {
+			l.AddIf(at < 5*time.Second, NoQuorum.New())
+		}, time.Minute, ""},
+		"a slow start": {func(l *List, at time.Duration) {
+			l.AddIf(at < 15*time.Second, NoQuorum.New())
+		}, time.Minute, "WARN no_quorum INFO no_quorum"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var tracker Tracker
+			var log strings.Builder
+			began := time.Now()
+			tracker.Watch(func(l *List) { c.source(l, time.Since(began)) })
+			ctx, cancel := context.WithTimeout(t.Context(), c.runs)
+			defer cancel()
+			tracker.Log = hclog.New(&hclog.LoggerOptions{Output: &log})
+			_ = tracker.Run(ctx)
+
+			got := regexp.MustCompile(`.*\[(\w+)\].* condition=(\w+).*\n`).ReplaceAllString(log.String(), "$1 $2 ")
+			if strings.TrimSpace(got) != c.want {
+				t.Errorf("%s: the log has %q, want %q", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestStreakEndsAfterAPause(t *testing.T) {
+	var s Streak
+	now := time.Now()
+	s.Add("a", now)
+	s.Add("b", now.Add(streakTTL-1))
+	if count, what := s.Get(now.Add(streakTTL)); count != 2 || what != "b" {
+		t.Errorf("Get() = %d, %q, want 2, b", count, what)
+	}
+	if count, _ := s.Get(now.Add(2 * streakTTL)); count != 0 {
+		t.Errorf("Get() after a pause = %d, want 0", count)
+	}
+}

@@ -1,0 +1,473 @@
+package health
+
+import "github.com/hashicorp/go-hclog"
+
+// Kinds is the table of all conditions, in the order of this file: a cause stands above its effects. After a change,
+// go test ./test/docs -run 'TestConditions|TestPrometheusRule' -update rewrites the manual and the alert rules.
+var Kinds []*Kind
+
+var byName = map[string]*Kind{}
+
+func define(k Kind) *Kind {
+	k.rank = len(Kinds)
+	Kinds, byName[k.Name] = append(Kinds, &k), &k
+	return &k
+}
+
+// waiting defines a reason why checks cannot accept tokens.
+func waiting(k Kind) *Kind {
+	k.Severity, k.Alert, k.Unready, k.Startup = Page, "RevokdNotReady", true, true
+	return define(k)
+}
+
+// failing defines a cause that makes logouts fail on a node that may be ready.
+func failing(cause, message, remedy string) *Kind {
+	return define(Kind{
+		Name: "logouts_" + cause, Severity: Page, Alert: "RevokdLogoutsFailing", Note: "logouts_failing", Cause: cause,
+		Message: LogoutsFail + message, Remedy: remedy, Startup: cause == "quorum" || cause == "clock",
+	})
+}
+
+// LogoutsFail begins the message of each kind that has a Cause.
+const LogoutsFail = "logouts fail: "
+
+const crashLoopAdvice = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
+
+// The machine.
+var (
+	JournalLost = define(Kind{
+		Name: "journal_lost", Severity: Page, Note: "start", Level: hclog.Error,
+		Message: "the journal was missing at the start, although the node has run here before. Tokens that it had " +
+			"revoked are accepted again. If you have restored a backup, it is in another directory",
+		Remedy: "stop the node, move the new journal away, and run `revokd restore` with this node's " +
+			"`--data-dir`. To accept the loss, restart",
+	})
+	DiskHangs = define(Kind{
+		Name: "disk_hangs", Severity: Page, Alert: "RevokdJournalFailed", Unready: true,
+		Message: "the disk hangs: %s",
+		Remedy:  "the node recovers when the disk of `--data-dir` answers",
+	})
+	DiskFailed = define(Kind{
+		Name: "disk_failed", Severity: Page, Alert: "RevokdJournalFailed", Unready: true,
+		Message: "the disk refuses writes: %s",
+		Remedy:  "free space in `--data-dir`, or repair the disk and restart",
+	})
+	AuditFailed = define(Kind{
+		Name: "audit_failed", Severity: Page, Alert: "RevokdAuditLogFailed", Unready: true,
+		Message: "the audit log cannot be written, so changes are refused",
+		Remedy:  "the log says why; free space in `--audit-dir`, or set `--audit-on-failure continue`",
+	})
+	AuditLosesLines = define(Kind{
+		Name: "audit_loses_lines", Severity: Page, Alert: "RevokdAuditLogFailed",
+		Message: "the audit log cannot be written, so changes are not recorded",
+		Remedy:  "the log says why; free space in `--audit-dir`",
+	})
+	ClockWrong = define(Kind{
+		Name: "clock_wrong", Severity: Page, Alert: "RevokdClockWrong",
+		Message: "the wall clock may be wrong (%s)",
+		Remedy:  "check NTP",
+	})
+	AddressLost = define(Kind{
+		Name: "gossip_address", Severity: Ticket,
+		Message: "this machine no longer has the node's gossip address, so gossip cannot reach it",
+		Remedy:  "restart the node with its new address, or restore the old one",
+	})
+)
+
+// Settings, files and credentials.
+var (
+	FileRefused = define(Kind{
+		Name: "file_refused", Severity: Ticket, Note: "access_file", Level: hclog.Error,
+		Message: "a changed file cannot be used, so its former content stays in use: %s: the log says why",
+		Remedy:  "correct the file",
+	})
+	Insecure = define(Kind{
+		Name: "insecure", Severity: Ticket, Alert: "RevokdInsecure",
+		Message: "insecure: anybody who reaches the API can read everything and, without --credentials, revoke " +
+			"every token",
+		Remedy: "use `--tls-cert`, `--tls-key` and `--tls-ca`",
+	})
+	CertificateEnding = define(Kind{
+		Name: "certificate_ending", Severity: Ticket, Alert: "RevokdCertificateEnding", Note: "expiry",
+		Message: "the node's TLS certificate or its CA expires within 30 days",
+		Remedy:  "run `revokd ca renew` and copy the files, or nobody can connect",
+	})
+	CredentialEnding = define(Kind{
+		Name: "credential_ending", Severity: Ticket, Alert: "RevokdClientCertificateEnding", Note: "expiry",
+		Message: "a caller's token or certificate expires within 30 days",
+		Remedy:  "renew it with `revokd ca renew`, or `revokd credentials new`",
+	})
+	LockedOut = define(Kind{
+		Name: "locked_out", Severity: Ticket,
+		Message: "callers keep arriving with an unknown or removed credential, or trust another CA",
+		Remedy: "if they are your applications, their checks and logouts fail, so give them a current " +
+			"`REVOKD_URL`, token or certificate",
+	})
+	NearNames = define(Kind{
+		Name: "near_names", Severity: Ticket, Note: "settings",
+		Message: "two names in the settings differ only in case or spaces",
+		Remedy:  "make them equal if they mean the same, and otherwise clearly different",
+	})
+	SettingsChanged = define(Kind{
+		Name: "settings_changed", Severity: Info, Note: "settings", Warns: true,
+		Message: "settings differ from those that the data was written with: %s",
+		Remedy:  "change them back unless you meant to",
+	})
+	SettingsDiffer = define(Kind{
+		Name: "settings_differ", Severity: Ticket, Note: "settings",
+		Message: "settings differ between the nodes: %s",
+		Remedy:  "give all nodes the same",
+	})
+	SettingsIgnored = define(Kind{
+		Name: "settings_ignored", Severity: Ticket, Note: "settings",
+		Message: "settings differ from those of the nodes, which decide: %s",
+		Remedy:  "use the nodes' values here, or correct the nodes",
+	})
+)
+
+// The keys of issuers. A visitor can send any token, so none of these pages by itself.
+var (
+	KeysUnavailable = define(Kind{
+		Name: "keys_unavailable", Severity: Ticket, Note: "keys", Level: hclog.Off,
+		Message: "the keys of an issuer cannot be read",
+		Remedy:  "check the provider, the network or the key file",
+	})
+	WrongKeys = define(Kind{
+		Name: "wrong_keys", Severity: Ticket, Note: "keys", Level: hclog.Off,
+		Message: "the signing keys of an issuer have rejected many tokens and verified none: the log says which",
+		Remedy:  "configure the key that the tokens are signed with, and nothing around it",
+	})
+	UnusedKeys = define(Kind{
+		Name: "unused_keys", Severity: Info, Note: "keys", Level: hclog.Info,
+		Message: "the keys of an issuer have not been used yet, and many tokens name other keys or algorithms",
+		Remedy:  "if its users are rejected, check its keys in `--issuers`",
+	})
+	// These two have vague names and messages, so as not to tell strangers where to attack.
+	ShortSecret = define(Kind{
+		Name: "key_file", Severity: Info, Note: "short_secret", Level: hclog.Off,
+		Message: "an issuer's key file needs attention",
+		Remedy:  "see Key files in docs/operations/settings.md",
+	})
+	KeysWithoutTLS = define(Kind{
+		Name: "key_url", Severity: Info, Note: "keys_without_tls", Level: hclog.Off,
+		Message: "the URL of an issuer's keys needs attention",
+		Remedy:  "check `--jwks-url`, `--issuer` or `--issuers`",
+	})
+	SeveralHosts = define(Kind{
+		Name: "several_hosts", Severity: Info, Level: hclog.Off,
+		Message: "tokens name issuers at several hosts. If the hosts have separate users, a revocation of user 1 " +
+			"affects user 1 of each",
+		Remedy: "use a file with `--issuers` to keep them apart",
+	})
+	NoKeys = waiting(Kind{
+		Name:    "no_keys",
+		Message: "no issuer has keys yet, so no token can be verified",
+		Remedy:  "the log says why",
+	})
+)
+
+// Why a node is not ready. NoStream stands above those whose remedy is accept-loss, because a node that gossips is
+// not lost.
+var (
+	UnusedData = waiting(Kind{
+		Name: "unused_data",
+		Message: "this node forms no new cluster beside the data of %[1]s: restart it with --node-name %[1]s. To " +
+			"give those revocations up, move that directory out of --data-dir and restart",
+		Example: "this node forms no new cluster beside the data of n1",
+		Meaning: "The machine has a new host name, and its revocations are stored under the former one",
+		Remedy: "`systemctl restart revokd`, with `--node-name NAMES`. If that node shares the data directory, " +
+			"start it",
+	})
+	NoStream = waiting(Kind{
+		Name:    "no_stream",
+		Message: "no stream to %s at %s: %s",
+		Example: "no stream to n2 at",
+		Meaning: "Gossip reaches that node, but its API does not answer at the address that it advertises",
+		Remedy: "`systemctl restart revokd` there, with the right `--api-advertise`. Also check the firewall and " +
+			"TLS",
+	})
+	DataLost = waiting(Kind{
+		Name:    "data_lost",
+		Message: "%s has lost the data that it voted with",
+		Example: "n2 has lost the data that it voted with",
+		Meaning: "This node comes from a cluster that was lost, and the others have formed a new one",
+		Remedy:  "`revokd voters accept-loss NAMES`. It then joins them, and they receive its revocations",
+	})
+	Restored = waiting(Kind{
+		Name:    "restored",
+		Message: "no voters yet: %s",
+		Example: "a majority of the voters that are known: n1, n2, n3",
+		Meaning: "This node was restored or repaired, and the others are unreachable",
+		Remedy:  "Start them. If they are permanently lost: `revokd voters accept-loss NAMES`",
+	})
+	NoQuorum = waiting(Kind{
+		Name:    "no_quorum",
+		Message: "no view of a majority of the voters: ",
+		Example: "no view of a majority of the voters: n2 is dead, n3 is dead",
+		Meaning: "There is no quorum: too many voters are unreachable",
+		Remedy: "Start them. If they are permanently lost: `revokd voters accept-loss NAMES`. Revocations that " +
+			"only they had are lost",
+	})
+	NewNodeClaimNames = waiting(Kind{
+		Name:    "new_node_claim_names",
+		Message: "%s",
+		Example: "this new node has other claim names than the voters",
+		Meaning: "The node was started without the `--user-claim` of the others, or with another claim name",
+		Remedy:  "`systemctl restart revokd`, with the claim names that `revokd status` shows for the voters",
+	})
+	ClaimNames = waiting(Kind{
+		Name:    "claim_names",
+		Message: "no voters yet: the nodes have different claim names: %s",
+		Example: "the nodes have different claim names",
+		Meaning: "The nodes of a new cluster differ in `--user-claim` or another claim name, so logouts would " +
+			"revoke nobody on some",
+		Remedy: "`systemctl restart revokd`, with the same claim names on all nodes",
+	})
+	FirstVoterMissing = waiting(Kind{
+		Name:    "first_voter_missing",
+		Message: "%s",
+		Example: "all first voters are needed, and these are missing: n3",
+		Meaning: "A first voter is down or has another name. If the cluster has run before, that node may have the " +
+			"only copy of the revocations",
+		Remedy: "`systemctl restart revokd` there, or correct `--first-voters`",
+	})
+	NoFirstVoters = waiting(Kind{
+		Name: "no_first_voters",
+		Message: "no voters yet, and this node was not told to form the first list: the nodes of a new cluster " +
+			"need --first-voters with their names",
+		Example: "this node was not told to form the first list",
+		Meaning: "A new cluster was started without `--first-voters`",
+		Remedy:  "`systemctl restart revokd`, with `--first-voters` on all of its nodes",
+	})
+	OldAddress = waiting(Kind{
+		Name: "old_address",
+		Message: "the members know %s at %s, where nobody answers: this node waits until they have given that " +
+			"address up",
+		Example: "the members know n2 at",
+		Meaning: "The node has moved, or was cloned while the original is partitioned",
+		Remedy:  "nothing: it continues once the old address is declared dead, within 30 s",
+	})
+	FingerprintKey = waiting(Kind{
+		Name:    "fingerprint_key",
+		Message: "%s",
+		Example: "with another fingerprint key",
+		Meaning: "`--key-file` belongs to another cluster",
+		Remedy:  "`systemctl restart revokd`, with a copy of their key and an empty data directory",
+	})
+	GossipKey = waiting(Kind{
+		Name:    "gossip_key",
+		Message: "%s does not accept the gossip key of this node (revokd keys list)",
+		Example: "does not accept the gossip key of this node",
+		Meaning: "The other nodes have a different gossip key, or none",
+		Remedy: "`systemctl restart revokd`, with a copy of their `--gossip-key-file`, or of a node's " +
+			"`gossip.keys` if keys were rotated",
+	})
+	APIAddress = waiting(Kind{
+		Name:    "api_address",
+		Message: "%s is an API address: --join needs the --gossip-addr of that node",
+		Example: "is an API address",
+		Meaning: "`--join` names the API port instead of the gossip port",
+		Remedy:  "`revokd join NAMES:7956`, and correct `--join`",
+	})
+	NoGossip = waiting(Kind{
+		Name:    "no_gossip",
+		Message: "nobody gossips at %s",
+		Example: "nobody gossips at 10.0.0.1",
+		Meaning: "That node is down, or `--join` names another port than its `--gossip-addr`",
+		Remedy:  "`revokd join NAMES:7956`, and correct `--join`",
+	})
+	NotReady = waiting(Kind{
+		Name:    "not_ready",
+		Message: "%s",
+		Meaning: "The process is replaying its journal, waiting for a peer, or catching up",
+		Remedy:  "Journal: wait. Peers: check the network, `--join` or `REVOKD_URL`, certificates and gossip keys",
+	})
+	Stopping = define(Kind{
+		Name: "stopping", Severity: Info, Unready: true, Level: hclog.Info,
+		Message: "the node is stopping",
+	})
+)
+
+// The cluster. One that grows has one voter and then two, so those are logged quietly.
+var (
+	ManyRestarts = define(Kind{
+		Name: "many_restarts", Severity: Ticket, Alert: "RevokdManyRestarts", Note: "lifetime",
+		Message: "the live revocations come from many restarts, and a node that keeps restarting will stop taking " +
+			"writes",
+		Remedy: "end any crash loop, " + crashLoopAdvice,
+	})
+	WritesPaused = define(Kind{
+		Name: "writes_paused", Severity: Page, Alert: "RevokdNotReady", Unready: true,
+		Message: "this node has restarted too often for replication, and %s",
+		Remedy:  "keep it running, " + crashLoopAdvice,
+	})
+	NodeDown = define(Kind{
+		Name: "node_down", Severity: Page, Alert: "RevokdDown", Outside: true,
+		Message: "%s does not answer: %s",
+		Remedy:  "check the process and its certificate. The log says why it exited",
+	})
+	VoterMissing = define(Kind{
+		Name: "voter_missing", Severity: Ticket, Alert: "RevokdVoterMissing", Startup: true,
+		Message: "only %d of %d voters are reachable",
+		Remedy: "bring back those that `revokd status` names. To replace one, add a voter first, then run `revokd " +
+			"voters remove NAMES` and `revokd members forget NAMES`",
+	})
+	QuorumAtRisk = define(Kind{
+		Name: "quorum_at_risk", Severity: Ticket, Alert: "RevokdVoterMissing", Startup: true,
+		Message: "one more failure loses the quorum: only %d of %d voters are reachable",
+		Remedy:  "bring back those that `revokd status` names. To replace one, add a voter first, then remove it",
+	})
+	OneVoter = define(Kind{
+		Name: "one_voter", Severity: Ticket, Alert: "RevokdOneVoter", Level: hclog.Info,
+		Message: "only one of %d nodes votes, so the cluster fails with that node",
+		Remedy:  "add the others with `revokd voters add`",
+	})
+	TwoVoters = define(Kind{
+		Name: "two_voters", Severity: Ticket, Level: hclog.Info,
+		Message: "two voters acknowledge a write from one disk, and lose the quorum if either fails",
+		Remedy:  "add a third with `revokd voters add`",
+	})
+	Alone = define(Kind{
+		Name: "alone", Severity: Info, Warns: true, Level: hclog.Info,
+		Message: "this node is alone",
+		Remedy:  "if it replaces a node of a cluster, restart it with `--join`",
+	})
+	VotersDiffer = define(Kind{
+		Name: "voters_differ", Severity: Ticket, Alert: "RevokdVotersDiffer", Outside: true,
+		Message: "%s has an old list of voters",
+		Remedy:  "check whether it is partitioned or has just rejoined",
+	})
+	ViewStale = define(Kind{
+		Name: "view_stale", Severity: Page, Alert: "RevokdViewStale",
+		Message: "no quorum has answered for 15 s, so checks will return unknown",
+		Remedy:  "check the network, and the voters that `revokd status` names",
+	})
+	Lagging = define(Kind{
+		Name: "lagging", Severity: Info, Level: hclog.Info,
+		Message: "the node lags behind a quorum of the voters, so callers should use another one",
+	})
+	PeerSlow = define(Kind{
+		Name: "peer_slow", Severity: Info, Level: hclog.Info,
+		Message: "the last revocation took over a second to reach a peer",
+		Remedy:  "if that goes on, check the network, and the peer's CPU and disk",
+	})
+	AntiEntropyOld = define(Kind{
+		Name: "anti_entropy_old", Severity: Ticket, Alert: "RevokdAuditOld",
+		Message: "anti-entropy with a peer has not completed for an hour",
+		Remedy:  "check whether one of the two always lags",
+	})
+	Repaired = define(Kind{
+		Name: "records_repaired", Severity: Ticket, Alert: "RevokdRecordsRepaired",
+		Message: "since the start, anti-entropy has found records that this node claimed to have, but lacked",
+		Remedy: "run `revokd journal verify` and report it, because the cause is a lost fsync, a flipped bit or a " +
+			"bug",
+	})
+	UpgradeNeeded = define(Kind{
+		Name: "upgrade_needed", Severity: Page, Note: "lifetime",
+		Message: "lifetimes above 400 days need release 0.5, so revocations fail and older replicas stop answering",
+		Remedy:  "upgrade NAMES",
+	})
+	EarlierClient = define(Kind{
+		Name: "earlier_client", Severity: Ticket, Level: hclog.Off,
+		Message: "a client of an earlier release is connected, and may accept revoked tokens that have no sub, no " +
+			"jti or no iss",
+		Remedy: "upgrade it",
+	})
+)
+
+// Limits.
+var (
+	NearlyFull = define(Kind{
+		Name: "nearly_full", Severity: Page, Alert: "RevokdFull",
+		Message: "records are above 95 %% of the limit",
+		Remedy:  "raise `--max-memory` with a rolling restart",
+	})
+	FillingUp = define(Kind{
+		Name: "filling_up", Severity: Ticket, Alert: "RevokdFillingUp",
+		Message: "records are above 80 %% of the limit",
+		Remedy:  "raise `--max-memory`, or find the busiest writer in the audit log",
+	})
+	ManyShapes = define(Kind{
+		Name: "many_shapes", Severity: Ticket, Alert: "RevokdShapes",
+		Message: "80 %% of the 64 combinations of claim names are in use",
+		Remedy:  "find out who revokes by unusual claims. A combination is freed when its revocations expire",
+	})
+)
+
+// Logouts and tokens. Where the remedy depends on the case, the source gives it as NAMES.
+var (
+	LogoutsFull  = failing("full", "the %s", "an admin can still block users")
+	LogoutsClock = failing("clock",
+		"the wall clock has jumped, or has not agreed with those of the other nodes", "check NTP")
+	LogoutsQuorum  = failing("quorum", "there is no quorum", "NAMES")
+	LogoutsClaims  = failing("claims", "some nodes log out by the wrong claim", "give all the same NAMES")
+	LogoutsLimit   = failing("limit", "the last write was refused with %s", "NAMES")
+	LogoutsRefused = failing("refused", "the last logouts were refused with %s", "NAMES")
+
+	ForeignTokens = define(Kind{
+		Name: "foreign_tokens", Severity: Info, Level: hclog.Info,
+		Message: "the last logouts had tokens that were rejected with %s, although the same settings have verified " +
+			"others",
+		Remedy: "visitors can cause that. If your issuer has changed, NAMES",
+	})
+	LogoutsLost = define(Kind{
+		Name: "logouts_lost", Severity: Page, Alert: "RevokdLogoutsLost",
+		Message: "the last logout or other write has failed with %s",
+		Remedy:  "see the health of the nodes, and replay the missed logouts",
+	})
+	EventsMissed = define(Kind{
+		Name: "events_missed", Severity: Ticket, Alert: "RevokdProviderEventsMissed", Note: "keycloak_events",
+		Message: "events of an identity provider are missed, so tokens that it rejects may be accepted",
+		Remedy:  "see Missed events in docs/guide/identity-providers.md",
+	})
+	EventsUnsaved = define(Kind{
+		Name: "events_unsaved", Severity: Ticket, Note: "keycloak_events",
+		Message: "Keycloak does not save some events that revoke tokens",
+		Remedy:  "add these saved types in the User events settings: NAMES",
+	})
+	UnnamedSessions = define(Kind{
+		Name: "unnamed_sessions", Severity: Ticket,
+		Message: "an identity provider's logouts name a session, and its tokens do not",
+		Remedy:  "NAMES",
+	})
+	ProviderLogoutsRefused = define(Kind{
+		Name: "provider_logouts_refused", Severity: Info, Alert: "RevokdLogoutsRefused", Level: hclog.Info,
+		Message: "a logout of an identity provider was not carried out in the last hour",
+		Remedy:  "`revokd status` and the log say why. Most providers do not retry",
+	})
+	RedisRefused = define(Kind{
+		Name: "redis_refused", Severity: Ticket, Alert: "RevokdRedisRefused",
+		Message: "a client of Redis is refused; if it ignores errors, revoked tokens are accepted",
+		Remedy:  "see Refusals in docs/guide/redis.md",
+	})
+	RedisRefusedInput = define(Kind{
+		Name: "redis_refused_input", Severity: Info, Note: "redis_refused",
+		Message: "a client of Redis was refused in the last day, perhaps for a bad token",
+		Remedy:  "see Refusals in docs/guide/redis.md",
+	})
+	RedisDiffers = define(Kind{
+		Name: "redis_differs", Severity: Info,
+		Message: "a client of Redis gets other answers than from Redis",
+		Remedy:  "see docs/guide/redis.md",
+	})
+	LateTokens = define(Kind{
+		Name: "late_tokens", Severity: Ticket, Note: "logouts_failing", Level: hclog.Off,
+		Message: "tokens are rejected that were issued after the logout of their session or jti",
+		Remedy: "either a renewal does not check its refresh token: make it check. Or new logins get the same id, " +
+			"and are locked out: make the ids unique, and let them in with `revokd withdraw TOKEN`, where " +
+			"TOKEN is a rejected one, or with `revokd withdraw --user USER --session ID`",
+	})
+	Lifetime = define(Kind{
+		Name: "lifetime", Severity: Info,
+		Message: "a token lifetime ends some tokens or revocations early: revokd status says which",
+	})
+	AllIssuers = define(Kind{
+		Name: "all_issuers", Severity: Info, Level: hclog.Info,
+		Message: "revocations without an issuer apply to all issuers",
+	})
+	BlocksEnding = define(Kind{
+		Name: "blocks_ending", Severity: Info, Alert: "RevokdBlocksEnding",
+		Message: "blocks expire soon, and their tokens will be accepted again",
+		Remedy:  "renew those that should continue",
+	})
+)

@@ -1,0 +1,100 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// Source adds the conditions of a component to a list. It is called every second and for each health check, so it must
+// wait for neither the disk nor the network.
+type Source func(*List)
+
+// Gather returns the conditions of the sources, causes first.
+func Gather(sources ...Source) (l List) {
+	for _, add := range sources {
+		add(&l)
+	}
+	slices.SortStableFunc(l, Compare)
+	return l
+}
+
+const (
+	pollEvery    = time.Second
+	startupGrace = 10 * time.Second // a normal start is faster
+	remindEvery  = 24 * time.Hour   // logs are rotated
+)
+
+// Tracker lists the conditions of a process. The zero value has none, and is ready for concurrent use.
+type Tracker struct {
+	// Log gets each condition when it begins, once a day while it lasts, and when it ends. It may be nil.
+	Log hclog.Logger
+
+	polls atomic.Int64 // the clock of the log
+
+	mu      sync.Mutex
+	sources []Source
+	logged  map[key]time.Duration // the time of the last line for each condition in force
+}
+
+type key struct{ kind, subject string }
+
+// Watch adds sources.
+func (t *Tracker) Watch(sources ...Source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sources = append(t.sources, sources...)
+}
+
+// List returns the conditions in force, causes first. It logs what has changed, so the log never lags behind a view.
+func (t *Tracker) List() List {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	list, before := Gather(t.sources...), t.logged
+	log, now := cmp.Or(t.Log, hclog.NewNullLogger()), time.Duration(t.polls.Load())*pollEvery
+
+	t.logged = map[key]time.Duration{}
+	for _, c := range list.Where(func(c Condition) bool { return !c.Startup || now >= startupGrace }) {
+		k := key{c.Name, c.Subject}
+		at, known := before[k]
+		if (!known || now-at >= remindEvery) && c.Level != hclog.Off {
+			c.Log(log, cmp.Or(c.Level, hclog.Warn))
+			at = now
+		}
+		t.logged[k] = at
+	}
+
+	for k := range before {
+		if _, lasts := t.logged[k]; !lasts {
+			log.Info("a condition has ended", "condition", k.kind, "subject", k.subject)
+		}
+	}
+	return list
+}
+
+// Run keeps the log up to date while nobody asks. It returns nil when ctx ends.
+func (t *Tracker) Run(ctx context.Context) error {
+	for {
+		t.List()
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pollEvery):
+			t.polls.Add(1)
+		}
+	}
+}
+
+// Log writes the line that says that c is in force.
+func (c Condition) Log(log hclog.Logger, level hclog.Level) {
+	line := c.Line(c.Private())
+	if c.Unready {
+		line = "not ready: " + line
+	}
+	log.Log(level, line, "condition", c.Name, "severity", c.Severity)
+}

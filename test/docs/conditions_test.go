@@ -1,0 +1,84 @@
+package docs
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/shared/health"
+)
+
+// generalAlerts watch the conditions that have no rule of their own.
+var generalAlerts = map[health.Severity]string{health.Page: "RevokdUrgent", health.Ticket: "RevokdNeedsAttention"}
+
+// wantGenerated wants the group of pattern in a file to be want. With -update it puts that there.
+func wantGenerated(t *testing.T, path, pattern, want string) {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	at := regexp.MustCompile(pattern).FindSubmatchIndex(b)
+	if err != nil || at == nil {
+		t.Fatalf("%s has nothing like %s: %v", path, pattern, err)
+	}
+
+	if *updateDocs {
+		if err := os.WriteFile(path, fmt.Appendf(nil, "%s%s%s", b[:at[2]], want, b[at[3]:]), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if string(b[at[2]:at[3]]) != want {
+		t.Errorf("%s differs from the conditions: go test ./test/docs -run TestConditions -update", path)
+	}
+}
+
+// Each condition that needs a person has exactly one rule, of the same severity.
+func TestConditionsHaveAlerts(t *testing.T) {
+	rules, own := alerts(t), map[health.Severity][]string{}
+	for _, k := range health.Kinds {
+		if k.Alert == "" {
+			continue
+		}
+		if got := at(t, rules[k.Alert], "labels", "severity"); got != string(k.Severity) {
+			t.Errorf("%s has the severity %s, and its alert %s has %s", k.Name, k.Severity, k.Alert, got)
+		}
+		own[k.Severity] = append(own[k.Severity], k.Name)
+	}
+
+	for severity := range generalAlerts {
+		wantGenerated(t, filepath.Join(deployDir, "prometheus", "alerts.yml"),
+			`revokd_condition\{severity="`+string(severity)+`", kind!~"(.*)"\}`, strings.Join(own[severity], "|"))
+	}
+}
+
+func TestConditionsInTheManual(t *testing.T) {
+	const manual, rows = "../../docs/operations/monitor.md", `\n\|[-|]+\n((?:\|.*\n)*)`
+	placeholders := strings.NewReplacer(
+		"| NAMES |", "| `revokd health` says what helps |", "%s", "…", "%d", "…", "%%", "%", "NAMES", "…")
+	examples := map[*health.Kind]string{
+		health.UnusedData: "n1", health.APIAddress: "10.0.0.1", health.NoGossip: "10.0.0.1",
+	}
+	tables, notReady := map[health.Severity]string{}, ""
+
+	for _, k := range health.Kinds {
+		if k.Example != "" {
+			advice := k.New().For(cmp.Or(examples[k], "n2 n3")).Advice()
+			notReady += fmt.Sprintf("| `%s` | %s | %s | `%s` |\n", k.Example, k.Meaning, advice, k.Name)
+			continue
+		}
+		alert := ""
+		if name := cmp.Or(k.Alert, generalAlerts[k.Severity]); name != "" {
+			alert = "`" + name + "`"
+		}
+		tables[k.Severity] += placeholders.Replace(fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n",
+			k.Name, k.Severity, cmp.Or(k.Meaning, k.Message), k.Remedy, alert))
+	}
+
+	// Such a node exits, so this is no condition.
+	notReady += "| `a node called n2 runs at` | Two nodes have the same name. This one has exited | " +
+		"`systemctl restart revokd`, with a unique `--node-name` | none |\n"
+	wantGenerated(t, manual, `\| Kind \| Severity .*`+rows,
+		tables[health.Page]+tables[health.Ticket]+tables[health.Info])
+	wantGenerated(t, manual, `\| Message \| Cause .*`+rows, notReady)
+}

@@ -29,8 +29,8 @@ func (n *Node) figureConditions(l *health.List) {
 	if c := n.census.last.Load(); c != nil {
 		f.BlocksEnding = c.BlocksEnding
 	}
-	if n.available() {
-		f.Staleness = n.staleness()
+	if age := n.staleness(); n.caughtUp.Load() && age != view.Oldest {
+		f.Staleness = age
 	}
 	f.Conditions(l)
 }

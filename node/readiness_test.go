@@ -3,6 +3,8 @@ package node
 import (
 	"strings"
 	"testing"
+
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // A cluster warns if the failure of one more voter would lose the quorum. A single voter does not warn, and neither
@@ -31,6 +33,9 @@ func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 				return len(m.nodes["a"].Peers()) == c.voters-c.down-1
 			})
 
+			if got := len(m.nodes["a"].health.List().Of(health.VoterMissing)) > 0; got != (c.voters == 5) {
+				t.Errorf("voter_missing with %d of %d voters down = %t", c.down, c.voters, got)
+			}
 			got := strings.Join(m.nodes["a"].Warnings(), "; ")
 			if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
 				t.Errorf("Warnings() with %d of %d voters down = %q, want %q", c.down, c.voters, got, c.want)

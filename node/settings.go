@@ -247,6 +247,9 @@ func (m *membership) updateNewcomer(ctx context.Context) {
 		return
 	}
 
+	if len(b.Meta) > 0 && !agreed {
+		m.n.log.Warn("this node is new, and is not ready until a voter has the same claim names")
+	}
 	m.newcomer.Store(!agreed)
 }
 

@@ -73,6 +73,38 @@ func (p *proofs) save(id string) {
 	}
 }
 
+// LearnVerified lets instances with the same configuration share [KeyState.Verified] and [KeyState.Accepted]. It calls
+// ask with the ids of the keys and settings that have passed no token here, if there are any. ask returns what
+// [Verifier.WhichVerified] says in another instance. Like a token, an id lets its holder test guesses of a secret.
+func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
+	var ids []string
+	for _, i := range v.issuers.Load().list {
+		if keys := i.keys.Load(); keys != nil {
+			ids = append(ids, i.claimsProof)
+			for _, k := range *keys {
+				ids = append(ids, k.proof)
+			}
+		}
+	}
+	ids = slices.DeleteFunc(slices.Compact(ids), v.proofs.has)
+
+	for asked := range slices.Chunk(ids, maxAsked) {
+		for _, id := range ask(asked) {
+			if slices.Contains(asked, id) { // it becomes the name of a file
+				v.proofs.add(id)
+			}
+		}
+	}
+}
+
+const maxAsked = 4000
+
+// WhichVerified returns those of the first 4000 ids that have passed a token; see [Verifier.LearnVerified].
+func (v *Verifier) WhichVerified(ids []string) []string {
+	ids = slices.Clone(ids[:min(len(ids), maxAsked)])
+	return slices.DeleteFunc(ids, func(id string) bool { return !v.proofs.has(id) })
+}
+
 // use puts a set of keys in force. Fetched keys are proved by their URL, which stays right when the provider rotates
 // them.
 func (i *issuer) use(keys []key) {

@@ -202,3 +202,20 @@ func TestAbandonedRefetch(t *testing.T) {
 		t.Error("the new key has not arrived within 10 s")
 	})
 }
+
+// An instance learns from another one that their common key is right, and nothing about another key.
+func TestLearnVerified(t *testing.T) {
+	const secret = "the secret of the shop"
+	busy := must(together(t, secret))
+	send(t, busy, newSigner("HS256", "", []byte(secret)), 1)
+
+	for own, blamed := range map[string]bool{secret: false, secret + "\n": false, "a typo": true} {
+		v := must(together(t, own))
+		send(t, v, newSigner("HS256", "", []byte("forged")), manyRejected)
+		v.LearnVerified(func(ids []string) []string { return append(busy.WhichVerified(ids), "../unasked") })
+		expectNoneVerified(t, v, own, blamed)
+		if v.proofs.has("../unasked") {
+			t.Error("LearnVerified keeps an id that it has not asked for")
+		}
+	}
+}

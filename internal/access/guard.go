@@ -139,6 +139,9 @@ func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
 		return nil, nil
 	}
 	caller, err := g.Identify(s)
+	if err != nil && s.HasSecret { // not in Identify, which visitors reach through open routes
+		g.LockedOut(s.host())
+	}
 	if err != nil || caller.Has(roles) {
 		return caller, err
 	}
@@ -201,7 +204,6 @@ func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
 		return &c, nil
 	}
 	g.wrongTokens.Add(1)
-	g.LockedOut(s.host())
 	if _, ok := g.failures.Take(s.host(), FailuresPerMinute/60., FailuresPerMinute, 1, g.cfg.Now()); !ok {
 		return nil, refusal.ErrFailures
 	}

@@ -12,7 +12,7 @@
 //   - secret.go, address.go: the keys from a cluster secret, and the addresses that a node with one finds by itself
 //   - address_wait.go, address_watch.go: waiting until that address is known, and the warning that it is lost
 //   - callers.go, expiry.go: the cluster secret and the credentials, and warnings of what expires
-//   - near_names.go: warnings of names that differ only in case or blanks
+//   - near_names.go: warnings of names that differ only in case or spaces
 //   - dev.go: advice for a dev node whose former cluster is gone
 //   - gateway.go, sidecar.go, follower_settings.go: the servers that hold only a replica
 //   - supervisor.go, pprof.go: systemd, and the port for profiles
@@ -22,6 +22,7 @@
 // Besides the Run goroutines of the components, these last until the agent ends:
 //
 //   - The reloader applies files that have changed, and all files on SIGHUP. A gateway or sidecar has one too.
+//   - One asks the nodes which signing keys have verified a token (proofs.go). A gateway or sidecar has one too.
 //   - The address watch checks every 5 s that the machine still has the gossip address.
 //   - The systemd notifier stops its watchdog pings if the node's clock stalls or its locks are stuck.
 //   - The pprof server runs if --pprof-addr is set.
@@ -493,6 +494,7 @@ func (a *agent) run(ctx context.Context) error {
 	g, below := errgroup.WithContext(below)
 	g.Go(func() error { return a.node.Run(below) })
 	g.Go(func() error { return a.verifier.Run(below) })
+	g.Go(func() error { return learnProofs(below, a.verifier, a.node.Health(), a.livePeers) })
 	g.Go(func() error { return a.audit.Run(below) })
 	g.Go(func() error { a.watchAddress(below); return nil })
 	if a.profiles != nil {

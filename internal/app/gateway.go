@@ -178,6 +178,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 
 	g.Go(func() error { return f.follow(below) })
 	g.Go(func() error { return f.verifier.Run(below) })
+	g.Go(func() error { return learnProofs(below, f.verifier, &f.health, f.allNodes) })
 	g.Go(func() error { return f.health.Run(below) })
 	g.Go(func() error {
 		f.files.run(below, cfg.Reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
@@ -214,6 +215,7 @@ func (f *follower) replicaConditions(l *health.List) {
 	case revocation.CauseStale:
 		l.Add(health.NotReady.New(
 			fmt.Sprintf("the replica is stale: it last heard from a quorum %s ago", v.Age.Round(time.Second))))
+		fallthrough
 	default:
 		health.Figures{Staleness: v.Age}.Conditions(l)
 	}

@@ -24,7 +24,10 @@ func (w *Writer) Conditions(l *health.List) {
 	count, kind := w.limitRefusals.Get(time.Now())
 	l.AddIf(count > 0, health.LogoutsLimit.New(kind).For(logoutRemedies[kind]))
 	count, kind = w.failedLogouts.Get(time.Now())
-	l.AddIf(count >= minFailedLogouts, health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
+	if count >= minFailedLogouts {
+		l.Add(health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
+		return
+	}
 
 	// Rejected tokens show a fault only if the same settings have never passed one. Otherwise they may be a visitor's.
 	count, kind = w.rejectedTokens.Get(time.Now())

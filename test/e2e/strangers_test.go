@@ -154,6 +154,24 @@ func TestAlertsIgnoreStrangers(t *testing.T) {
 		}
 		w.wantPages(scraped)
 	}
+
+	// The other nodes have seen no good token.
+	for _, m := range s.Nodes[1:] {
+		w := &watched{T: t, Process: m.Proc}
+		w.visit(func() string { return shopToken(nil, "k1", "shop", "api") })
+		w.await("/readyz", `{"ready":true,"notes":`, "foreign_tokens")
+	}
+}
+
+// A sidecar that has just started learns from the nodes that its keys are right.
+func TestAlertsIgnoreStrangersAtANewSidecar(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.node().call("Logout", fmt.Sprintf(`{"token":%q}`, shopToken(s.key, "k1", "shop", "api")))
+	for range 25 {
+		s.sidecar.ask(shopToken(nil, "k1", "shop", "api"), "")
+	}
+	s.sidecar.await("/readyz", `{"ready":true}`)
 }
 
 // The twin of TestAlertsIgnoreStrangers: the same traffic is reported if the fault is real.

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -51,7 +52,7 @@ func TestEveryViewShowsEveryCondition(t *testing.T) {
 		}
 
 		lines := strings.Count(f.Logs.String(), `"condition":"`+k.Name+`"`)
-		if !k.Startup && k.Level != hclog.Off && lines != 2 {
+		if !k.Passing && k.Level != hclog.Off && lines != 2 {
 			t.Errorf("the log has %d lines for %s, want its beginning and its end", lines, k.Name)
 		}
 	}
@@ -66,6 +67,11 @@ func TestLockedOutByToken(t *testing.T) {
 		c.API.Dev, c.API.Credentials = nil, apitest.Tokens(t)
 		c.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(minutes.Load()) * time.Minute) }
 	})
+
+	// A browser may add the user's own token to every request.
+	for range 20 {
+		f.SendForm("/oauth2/revoke", url.Values{"token": {"junk"}}, "Authorization", "Bearer junk")
+	}
 
 	for calls := range 12 {
 		if got := lockedOut(f); got != (calls >= 10) {

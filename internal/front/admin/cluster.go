@@ -255,7 +255,10 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 // identity returns the fingerprint key and the issuer policy, which a replica needs to check tokens. On loopback
 // without TLS anybody may have them, because anybody there can check every token anyway. A development node adds the
 // key of its issuer.
-func (f *Front) identity(_ context.Context, r *server.Request, _ *pb.IdentityRequest) (*pb.IdentityResponse, error) {
+func (f *Front) identity(_ context.Context, r *server.Request, q *pb.IdentityRequest) (*pb.IdentityResponse, error) {
+	if ids := q.GetUnverified(); len(ids) > 0 { // this tells no more than checks of forged tokens would
+		return &pb.IdentityResponse{Verified: f.cfg.Verifier.WhichVerified(ids)}, nil
+	}
 	if f.cfg.Identity == nil {
 		return nil, refusal.ErrNoIdentity
 	}

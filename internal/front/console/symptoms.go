@@ -105,7 +105,7 @@ func (c *states) outside() (l health.List, replaced []*health.Kind) {
 		}
 		what := "No majority of the voters is there. No answer from " + list(lost)
 		l.Add(health.Condition{Kind: kind, Public: what, Names: lost})
-		replaced = []*health.Kind{health.NoQuorum, health.DataLost}
+		replaced = []*health.Kind{health.NoQuorum, health.DataLost, health.NoGossip}
 	}
 
 	for _, m := range c.machines {

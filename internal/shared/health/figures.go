@@ -6,7 +6,7 @@ import "time"
 // which sends no conditions.
 type Figures struct {
 	Clock                 string        // "ok", or what is wrong with it
-	Staleness             time.Duration // relative to a quorum; 0 while the process is not ready
+	Staleness             time.Duration // relative to a quorum; 0 before the first contact
 	Records, RecordsLimit int
 	Shapes, ShapesLimit   int
 	BlocksEnding          int

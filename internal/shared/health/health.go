@@ -40,7 +40,7 @@ type Kind struct {
 	Meaning, Example string
 
 	Level   hclog.Level // of its log line; default Warn. Off: its package logs it, because that also runs in clients
-	Startup bool        // it is usual during a start, and is not logged then
+	Passing bool        // it is usual during a start or a reconnection, and is logged only if it lasts
 
 	Note  string // the kind of its note in the status; default Name
 	Cause string // its label in revokd_logouts_failing, if it has one

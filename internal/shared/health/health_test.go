@@ -70,6 +70,9 @@ func TestLog(t *testing.T) {
 		"a normal start": {func(l *List, at time.Duration) {
 			l.AddIf(at < 5*time.Second, NoQuorum.New())
 		}, time.Minute, ""},
+		"a reconnection": {func(l *List, at time.Duration) {
+			l.AddIf(at%time.Minute < 2*time.Second, QuorumAtRisk.New(2, 3))
+		}, 5 * time.Minute, ""},
 		"a slow start": {func(l *List, at time.Duration) {
 			l.AddIf(at < 15*time.Second, NoQuorum.New())
 		}, time.Minute, "WARN no_quorum INFO no_quorum"},

@@ -16,7 +16,7 @@ func define(k Kind) *Kind {
 
 // waiting defines a reason why checks cannot accept tokens.
 func waiting(k Kind) *Kind {
-	k.Severity, k.Alert, k.Unready, k.Startup = Page, "RevokdNotReady", true, true
+	k.Severity, k.Alert, k.Unready, k.Passing = Page, "RevokdNotReady", true, true
 	return define(k)
 }
 
@@ -24,7 +24,7 @@ func waiting(k Kind) *Kind {
 func failing(cause, message, remedy string) *Kind {
 	return define(Kind{
 		Name: "logouts_" + cause, Severity: Page, Alert: "RevokdLogoutsFailing", Note: "logouts_failing", Cause: cause,
-		Message: LogoutsFail + message, Remedy: remedy, Startup: cause == "quorum" || cause == "clock",
+		Message: LogoutsFail + message, Remedy: remedy, Passing: cause == "quorum" || cause == "clock",
 	})
 }
 
@@ -307,13 +307,13 @@ var (
 		Remedy:  "check the process and its certificate. The log says why it exited",
 	})
 	VoterMissing = define(Kind{
-		Name: "voter_missing", Severity: Ticket, Alert: "RevokdVoterMissing", Startup: true,
+		Name: "voter_missing", Severity: Ticket, Alert: "RevokdVoterMissing", Passing: true,
 		Message: "only %d of %d voters are reachable",
 		Remedy: "bring back those that `revokd status` names. To replace one, add a voter first, then run `revokd " +
 			"voters remove NAMES` and `revokd members forget NAMES`",
 	})
 	QuorumAtRisk = define(Kind{
-		Name: "quorum_at_risk", Severity: Ticket, Alert: "RevokdVoterMissing", Startup: true,
+		Name: "quorum_at_risk", Severity: Ticket, Alert: "RevokdVoterMissing", Passing: true,
 		Message: "one more failure loses the quorum: only %d of %d voters are reachable",
 		Remedy:  "bring back those that `revokd status` names. To replace one, add a voter first, then remove it",
 	})
@@ -339,8 +339,9 @@ var (
 	})
 	ViewStale = define(Kind{
 		Name: "view_stale", Severity: Page, Alert: "RevokdViewStale",
-		Message: "no quorum has answered for 15 s, so checks will return unknown",
-		Remedy:  "check the network, and the voters that `revokd status` names",
+		Message: "no quorum has answered for 15 s, so checks return unknown, or soon will",
+		Remedy: "check the network, and the voters that `revokd status` names. At a sidecar or gateway, the log " +
+			"says why",
 	})
 	Lagging = define(Kind{
 		Name: "lagging", Severity: Info, Level: hclog.Info,
@@ -443,7 +444,7 @@ var (
 	RedisRefusedInput = define(Kind{
 		Name: "redis_refused_input", Severity: Info, Note: "redis_refused",
 		Message: "a client of Redis was refused in the last day, perhaps for a bad token",
-		Remedy:  "see Refusals in docs/guide/redis.md",
+		Remedy:  "see Refusals in docs/guide/redis.md. `RevokdRedisRefused` counts these too",
 	})
 	RedisDiffers = define(Kind{
 		Name: "redis_differs", Severity: Info,

@@ -27,6 +27,7 @@ func Gather(sources ...Source) (l List) {
 const (
 	pollEvery    = time.Second
 	startupGrace = 10 * time.Second // a normal start is faster
+	passingGrace = 3 * time.Second  // and so is a reconnection
 	remindEvery  = 24 * time.Hour   // logs are rotated
 )
 
@@ -39,10 +40,15 @@ type Tracker struct {
 
 	mu      sync.Mutex
 	sources []Source
-	logged  map[key]time.Duration // the time of the last line for each condition in force
+	logged  map[key]logState // of the conditions in force
 }
 
 type key struct{ kind, subject string }
+
+type logState struct {
+	due   time.Duration // for the next line
+	begun bool          // there has been a line
+}
 
 // Watch adds sources.
 func (t *Tracker) Watch(sources ...Source) {
@@ -51,26 +57,29 @@ func (t *Tracker) Watch(sources ...Source) {
 	t.sources = append(t.sources, sources...)
 }
 
-// List returns the conditions in force, causes first. It logs what has changed, so the log never lags behind a view.
+// List returns the conditions in force, causes first. It also logs what has changed.
 func (t *Tracker) List() List {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	list, before := Gather(t.sources...), t.logged
 	log, now := cmp.Or(t.Log, hclog.NewNullLogger()), time.Duration(t.polls.Load())*pollEvery
 
-	t.logged = map[key]time.Duration{}
-	for _, c := range list.Where(func(c Condition) bool { return !c.Startup || now >= startupGrace }) {
+	t.logged = map[key]logState{}
+	for _, c := range list {
 		k := key{c.Name, c.Subject}
-		at, known := before[k]
-		if (!known || now-at >= remindEvery) && c.Level != hclog.Off {
-			c.Log(log, cmp.Or(c.Level, hclog.Warn))
-			at = now
+		s, known := before[k]
+		if !known && c.Passing {
+			s.due = max(now+passingGrace, startupGrace)
 		}
-		t.logged[k] = at
+		if now >= s.due {
+			s = logState{due: now + remindEvery, begun: true}
+			c.Log(log, cmp.Or(c.Level, hclog.Warn))
+		}
+		t.logged[k] = s
 	}
 
-	for k := range before {
-		if _, lasts := t.logged[k]; !lasts {
+	for k, s := range before {
+		if _, lasts := t.logged[k]; !lasts && s.begun {
 			log.Info("a condition has ended", "condition", k.kind, "subject", k.subject)
 		}
 	}
@@ -96,5 +105,7 @@ func (c Condition) Log(log hclog.Logger, level hclog.Level) {
 	if c.Unready {
 		line = "not ready: " + line
 	}
-	log.Log(level, line, "condition", c.Name, "severity", c.Severity)
+	if level != hclog.Off {
+		log.Log(level, line, "condition", c.Name, "severity", c.Severity)
+	}
 }

@@ -1520,7 +1520,9 @@ func (x *FingerprintKey) GetLiveUntil() *timestamppb.Timestamp {
 }
 
 type IdentityRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Ids of signing keys and settings that have passed no token at the caller. If set, the answer has only verified.
+	Unverified    []string `protobuf:"bytes,1,rep,name=unverified,proto3" json:"unverified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1555,6 +1557,13 @@ func (*IdentityRequest) Descriptor() ([]byte, []int) {
 	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
+func (x *IdentityRequest) GetUnverified() []string {
+	if x != nil {
+		return x.Unverified
+	}
+	return nil
+}
+
 type IdentityResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	KeyId          string                 `protobuf:"bytes,1,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
@@ -1566,6 +1575,7 @@ type IdentityResponse struct {
 	Ring           []byte                 `protobuf:"bytes,7,opt,name=ring,proto3" json:"ring,omitempty"`                               // the fingerprint keys in force, if there have been others than the first, which fingerprint_key is
 	// Keyed digests of the issuers, their keys and other settings that the policy lacks. Only for nodes and admins.
 	Digests       map[string]string `protobuf:"bytes,8,rep,name=digests,proto3" json:"digests,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Verified      []string          `protobuf:"bytes,9,rep,name=verified,proto3" json:"verified,omitempty"` // those of the first 4000 ids in unverified that have passed a token here
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1652,6 +1662,13 @@ func (x *IdentityResponse) GetRing() []byte {
 func (x *IdentityResponse) GetDigests() map[string]string {
 	if x != nil {
 		return x.Digests
+	}
+	return nil
+}
+
+func (x *IdentityResponse) GetVerified() []string {
+	if x != nil {
+		return x.Verified
 	}
 	return nil
 }
@@ -2845,8 +2862,11 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x06in_use\x18\x02 \x01(\bR\x05inUse\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x129\n" +
 	"\n" +
-	"live_until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tliveUntil\"\x11\n" +
-	"\x0fIdentityRequest\"\xef\x02\n" +
+	"live_until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tliveUntil\"1\n" +
+	"\x0fIdentityRequest\x12\x1e\n" +
+	"\n" +
+	"unverified\x18\x01 \x03(\tR\n" +
+	"unverified\"\x8b\x03\n" +
 	"\x10IdentityResponse\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12'\n" +
 	"\x0ffingerprint_key\x18\x02 \x01(\fR\x0efingerprintKey\x12\x1d\n" +
@@ -2857,7 +2877,8 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x06policy\x18\x05 \x01(\fR\x06policy\x12/\n" +
 	"\x05slack\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
 	"\x04ring\x18\a \x01(\fR\x04ring\x12B\n" +
-	"\adigests\x18\b \x03(\v2(.revokd.v1.IdentityResponse.DigestsEntryR\adigests\x1a:\n" +
+	"\adigests\x18\b \x03(\v2(.revokd.v1.IdentityResponse.DigestsEntryR\adigests\x12\x1a\n" +
+	"\bverified\x18\t \x03(\tR\bverified\x1a:\n" +
 	"\fDigestsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +

@@ -1,0 +1,73 @@
+package app
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/shared/health"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/token"
+)
+
+// Applications stay with one node, so the others may see only visitors' tokens. And a sidecar has no disk. Both would
+// blame their keys, so they ask the nodes whether the same keys have verified a token there.
+
+const (
+	askIdleEvery    = time.Minute     // while no key here has verified a token
+	askInDoubtEvery = 5 * time.Second // while a condition blames the keys
+	askTimeout      = 2 * time.Second
+)
+
+type nodeClients func(context.Context) []revokdv1connect.ClusterServiceClient
+
+// learnProofs asks the nodes until ctx ends. One that fails, or is of 0.6, proves nothing.
+func learnProofs(ctx context.Context, v *token.Verifier, tracker *health.Tracker, nodes nodeClients) error {
+	for waited := askIdleEvery; sleep(ctx, time.Second); waited += time.Second {
+		list, keys := tracker.List(), v.Keys()
+		idle := len(keys) > 0 && !slices.ContainsFunc(keys, func(k token.KeyState) bool { return k.Verified })
+		inDoubt := len(list.Of(health.WrongKeys, health.UnusedKeys, health.LogoutsRefused)) > 0
+		due := idle && waited >= askIdleEvery || inDoubt && waited >= askInDoubtEvery
+		if !due || len(list.WaitingFor()) > 0 {
+			continue
+		}
+
+		waited = 0
+		for _, node := range nodes(ctx) {
+			v.LearnVerified(func(ids []string) []string {
+				ctx, cancel := context.WithTimeout(ctx, askTimeout)
+				defer cancel()
+				res, err := node.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{Unverified: ids}))
+				if err != nil {
+					return nil
+				}
+				return res.Msg.GetVerified()
+			})
+		}
+	}
+	return nil
+}
+
+// livePeers returns a client for each other node that is alive.
+func (a *agent) livePeers(context.Context) (list []revokdv1connect.ClusterServiceClient) {
+	if g := a.node.Gossip(); g != nil {
+		for _, m := range g.Members() {
+			if m.Status == cluster.Alive && m.Name != a.cfg.NodeName {
+				list = append(list, a.peer(m))
+			}
+		}
+	}
+	return list
+}
+
+// allNodes returns a client for each node. The follower must have been ready.
+func (f *follower) allNodes(ctx context.Context) (list []revokdv1connect.ClusterServiceClient) {
+	for _, n := range f.nodes().All(ctx) {
+		list = append(list, revokdv1connect.NewClusterServiceClient(n.HTTP, n.URL))
+	}
+	return list
+}

@@ -122,7 +122,7 @@ type Verifier struct {
 	remember int64
 	cache    atomic.Pointer[cache] // verified tokens; nil if caching is off
 	headers  headers
-	proofs   proofs
+	proofs   *proofs
 	ready    atomic.Bool // see [Verifier.Ready]
 }
 
@@ -150,7 +150,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	v := &Verifier{
 		replaced: make(chan struct{}, 1), client: keyClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
 		refresh: cfg.Refresh, remember: cfg.Remember, headers: headers{seed: maphash.MakeSeed()},
-		proofs: proofs{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
+		proofs: &proofs{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
 	}
 	v.proofs.load()
 	list := make([]*issuer, 0, len(cfg.Issuers))

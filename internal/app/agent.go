@@ -47,6 +47,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -226,7 +227,8 @@ type agent struct {
 	profiles *profiles    // may be nil
 	address  addressWatch
 
-	journalLost bool // see [agent.lostJournal]
+	journalLost bool                     // see [agent.lostJournal]
+	nearNames   atomic.Pointer[[]string] // see [agent.findNearNames]
 
 	seeds          []string                   // for a joining dev node: gossip address of the node it joins
 	identityAnswer *revokdv1.IdentityResponse // template for the responses of tellIdentity
@@ -356,9 +358,6 @@ func (a *agent) conditions(l *health.List) {
 	// With a cluster secret, a replacement needs nothing else to look like a member.
 	l.AddIf(a.cfg.hasSecret() && a.node.Alone(), health.Alone.New())
 	a.expiryConditions(l, clock.System().Now())
-	for _, text := range a.nearNames() {
-		l.Add(health.NearNames.New().Detailed(text))
-	}
 }
 
 // beyond reports whether the API may listen on non-loopback addresses.
@@ -411,7 +410,9 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return errors.Join(err, a.audit.Close(), a.node.Close())
 	}
-	a.node.Health().Watch(a.conditions, a.files.conditions, a.address.conditions)
+
+	a.findNearNames()
+	a.node.Health().Watch(a.conditions, a.nameConditions, a.files.conditions, a.address.conditions)
 	return nil
 }
 

@@ -79,6 +79,7 @@ func (a *agent) setCallers(next callers) error {
 	a.edge.Guard.SetCredentials(next.all())
 	a.callers = next
 	a.lockOut()
+	a.findNearNames()
 
 	if changed {
 		a.cfg.Logger.Info("a changed cluster secret file is in use", "secrets", len(next.secret.Authorities()))

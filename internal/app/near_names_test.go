@@ -36,7 +36,8 @@ func TestNearNames(t *testing.T) {
 		a.cfg.Cluster.FirstVoters, a.verifier = []string{c.voter}, c.settings.verifier(t)
 		a.files, a.edge = a.newReloader(), &edge.Edge{Server: must(server.New(server.Config{Guard: guard}))}
 
-		if notes := notesOf(a.conditions); !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") {
+		a.findNearNames()
+		if notes := notesOf(a.nameConditions); !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") {
 			t.Errorf("%+v: the status says %q, want %q", c, notes, c.want)
 		}
 	}

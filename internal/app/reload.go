@@ -76,6 +76,7 @@ func (a *agent) loadIssuers(bool) (change, error) {
 			return fmt.Errorf("the settings of the issuers: %w", err)
 		}
 		a.verifier.Replace(next)
+		a.findNearNames()
 		return nil
 	}, err
 }

@@ -495,7 +495,7 @@ func (a *agent) run(ctx context.Context) error {
 	g, below := errgroup.WithContext(below)
 	g.Go(func() error { return a.node.Run(below) })
 	g.Go(func() error { return a.verifier.Run(below) })
-	g.Go(func() error { return learnProofs(below, a.verifier, a.node.Health(), a.livePeers) })
+	g.Go(func() error { return learnProofs(below, a.verifier, a.node.Health(), a.livePeers, false) })
 	g.Go(func() error { return a.audit.Run(below) })
 	g.Go(func() error { a.watchAddress(below); return nil })
 	if a.profiles != nil {

@@ -178,7 +178,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 
 	g.Go(func() error { return f.follow(below) })
 	g.Go(func() error { return f.verifier.Run(below) })
-	g.Go(func() error { return learnProofs(below, f.verifier, &f.health, f.allNodes) })
+	g.Go(func() error { return learnProofs(below, f.verifier, &f.health, f.allNodes, true) })
 	g.Go(func() error { return f.health.Run(below) })
 	g.Go(func() error {
 		f.files.run(below, cfg.Reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })

@@ -122,6 +122,7 @@ func (a *agent) digestsOf(ctx context.Context, name, addr string) (map[string]st
 	if err != nil {
 		return nil, err
 	}
+	askForProofs(ctx, a.verifier, peer) // while the connection is open anyway
 	return res.Msg.GetDigests(), nil
 }
 

@@ -2,7 +2,6 @@ package app
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -15,41 +14,46 @@ import (
 )
 
 // Applications stay with one node, so the others may see only visitors' tokens. And a sidecar has no disk. Both would
-// blame their keys, so they ask the nodes whether the same keys have verified a token there.
+// blame their keys, so they ask the nodes whether the same keys have verified a token there. A node also asks with each
+// poll of the settings.
 
 const (
-	askIdleEvery    = time.Minute     // while no key here has verified a token
-	askInDoubtEvery = 5 * time.Second // while a condition blames the keys
-	askTimeout      = 2 * time.Second
+	askEvery   = 5 * time.Second // while a condition blames the keys
+	askTimeout = 2 * time.Second
 )
 
 type nodeClients func(context.Context) []revokdv1connect.ClusterServiceClient
 
-// learnProofs asks the nodes until ctx ends. One that fails, or is of 0.6, proves nothing.
-func learnProofs(ctx context.Context, v *token.Verifier, tracker *health.Tracker, nodes nodeClients) error {
-	for waited := askIdleEvery; sleep(ctx, time.Second); waited += time.Second {
-		list, keys := tracker.List(), v.Keys()
-		idle := len(keys) > 0 && !slices.ContainsFunc(keys, func(k token.KeyState) bool { return k.Verified })
+// learnProofs asks the nodes whenever a condition blames the keys, until ctx ends. If pending is set, it also asks as
+// soon as the process is ready.
+func learnProofs(ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, pending bool) error {
+	for sleep(ctx, time.Second) {
+		list := t.List()
 		inDoubt := len(list.Of(health.WrongKeys, health.UnusedKeys, health.LogoutsRefused)) > 0
-		due := idle && waited >= askIdleEvery || inDoubt && waited >= askInDoubtEvery
-		if !due || len(list.WaitingFor()) > 0 {
+		if !pending && !inDoubt || len(list.WaitingFor()) > 0 {
 			continue
 		}
 
-		waited = 0
 		for _, node := range nodes(ctx) {
-			v.LearnVerified(func(ids []string) []string {
-				ctx, cancel := context.WithTimeout(ctx, askTimeout)
-				defer cancel()
-				res, err := node.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{Unverified: ids}))
-				if err != nil {
-					return nil
-				}
-				return res.Msg.GetVerified()
-			})
+			askForProofs(ctx, v, node)
 		}
+		pending = false
+		sleep(ctx, askEvery)
 	}
 	return nil
+}
+
+// askForProofs asks one node. One that fails, or is of 0.6, proves nothing.
+func askForProofs(ctx context.Context, v *token.Verifier, node revokdv1connect.ClusterServiceClient) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	v.LearnVerified(func(ids []string) []string {
+		res, err := node.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{Unverified: ids}))
+		if err != nil {
+			return nil
+		}
+		return res.Msg.GetVerified()
+	})
 }
 
 // livePeers returns a client for each other node that is alive.

@@ -44,6 +44,7 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	if local, ok := r.(*nodeReplica); ok {
 		c.node = local.Node
 	}
+	c.lateTokens.FromProvider = c.isProvider
 
 	for s := range NoToken {
 		c.statusCounters[s] = c.WithLabelValues(s.String(), "")

@@ -5,7 +5,7 @@ import "github.com/revokd/revokd/internal/shared/health"
 // Conditions is a [health.Source] for the issuers' keys, and for what checks have found in the application's tokens.
 func (c *Checker) Conditions(l *health.List) {
 	l.AddIf(!c.verifier.Ready(), health.NoKeys.New())
-	l.AddIf(c.lateTokens.Recent(c.replica.Now()), health.LateTokens.New())
+	c.lateTokens.AddRecent(l, c.replica.Now())
 
 	for _, k := range c.verifier.Keys() {
 		of := ""

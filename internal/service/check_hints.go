@@ -1,9 +1,11 @@
 package service
 
 import (
+	"strings"
 	"time"
 
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
 )
 
 // Hint returns advice for an Unknown or Expired result: which setting or claim would let the token be checked, or has
@@ -48,4 +50,16 @@ func (c *Checker) logHint(res *CheckResult) {
 // suggests that new logins reuse a revoked session id or jti.
 func (c *Checker) warnIfIssuedAfterLogout(claims *revocation.Claims, rule revocation.Rule) {
 	c.lateTokens.Note(c.log, c.replica.Policy(), claims, rule, c.replica.Now())
+}
+
+// isProvider reports whether an issuer is configured as an identity provider: it publishes its keys, or reports events.
+func (c *Checker) isProvider(issuer string) bool {
+	issuer, policy := strings.TrimSuffix(issuer, "/"), c.Policy()
+	var entry *token.Issuer
+	for _, i := range c.verifier.Issuers() { // one without a name comes first, and gives way to any that fits
+		if i.Name == "" && policy.Together || revocation.MatchIssuer(strings.TrimSuffix(i.Name, "/"), issuer) {
+			entry = i
+		}
+	}
+	return entry != nil && (entry.Discovery || entry.JWKSURL != "" || entry.Keycloak != nil || entry.Webhook != nil)
 }

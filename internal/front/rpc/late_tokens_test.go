@@ -68,6 +68,25 @@ func TestLateTokensAreReported(t *testing.T) {
 	}
 }
 
+// A withdrawal would accept the next tokens of a session that goes on at the provider.
+func TestLateTokensOfProvider(t *testing.T) {
+	t.Parallel()
+	for claim, session := range map[string]bool{"sid": true, "jti": false} {
+		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{SecretFiles: []string{"unread"}}})
+		claims := `"sub":"canary","` + claim + `":"canary-6f1c2a9e1b7d4c3a"`
+		a.logout(a.now(claims), "")
+		a.Advance(time.Minute)
+		a.want("REVOKED", "a later token", a.now(claims))
+
+		_, health := a.Get("/readyz")
+		for _, text := range []string{health, a.Logs.String()} {
+			if strings.Contains(text, "session goes on") != session || strings.Contains(text, "withdraw") == session {
+				t.Errorf("after the logout of a %s: %s", claim, text)
+			}
+		}
+	}
+}
+
 // Other rules are meant to reject later tokens, and a lookup by ids has no token.
 func TestOnlyLateTokensAreReported(t *testing.T) {
 	t.Parallel()

@@ -426,6 +426,17 @@ var (
 		Message: "Keycloak does not save some events that revoke tokens",
 		Remedy:  "add these saved types in the User events settings: NAMES",
 	})
+	OldKeycloak = define(Kind{
+		Name: "old_keycloak", Severity: Info, Note: "keycloak_events",
+		Message: "Keycloak before 26.5 saves no event for some logouts, such as those in its account console",
+		Remedy:  "set up the back channel in each client if you have not, or upgrade Keycloak",
+	})
+	LoginsUnsaved = define(Kind{
+		Name: "logins_unsaved", Severity: Info,
+		Message: "Keycloak's saved logins may lack sessions that an event has ended",
+		Remedy: "if clients exchange tokens, or their `sub` is not Keycloak's user id, some tokens may still be " +
+			"accepted: see Saved logins in docs/guide/identity-providers.md",
+	})
 	UnnamedSessions = define(Kind{
 		Name: "unnamed_sessions", Severity: Ticket,
 		Message: "an identity provider's logouts name a session, and its tokens do not",
@@ -456,7 +467,14 @@ var (
 		Message: "tokens are rejected that were issued after the logout of their session or jti",
 		Remedy: "either a renewal does not check its refresh token: make it check. Or new logins get the same id, " +
 			"and are locked out: make the ids unique, and let them in with `revokd withdraw TOKEN`, where " +
-			"TOKEN is a rejected one, or with `revokd withdraw --user USER --session ID`",
+			"TOKEN is a rejected one, or with `revokd withdraw --user USER --session ID`. If the tokens are " +
+			"from an identity provider, withdraw nothing: end its session at each logout",
+	})
+	ProviderSession = define(Kind{
+		Name: "provider_session", Severity: Ticket, Note: "logouts_failing", Level: hclog.Off,
+		Message: "tokens are rejected that an identity provider has issued after the logout of their session",
+		Remedy: "the provider's session goes on, so new logins in that browser have its id and are locked out. " +
+			"End it at the provider, now and at each logout: see Log out in docs/guide/identity-providers.md",
 	})
 	Lifetime = define(Kind{
 		Name: "lifetime", Severity: Info,

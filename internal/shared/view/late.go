@@ -1,6 +1,7 @@
 package view
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,7 +22,11 @@ const (
 // LateTokens reports tokens that were issued after the deny of their session or jti. A careful issuer has none. The
 // zero value is ready for concurrent use.
 type LateTokens struct {
-	logged atomic.Int64 // Unix milliseconds
+	// FromProvider reports whether an issuer is an identity provider. It is nil where that is not known.
+	FromProvider func(issuer string) bool
+
+	logged atomic.Int64                // Unix milliseconds
+	kind   atomic.Pointer[health.Kind] // what was logged then
 }
 
 type warner interface{ Warn(msg string, args ...any) }
@@ -35,14 +40,21 @@ func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims
 		return
 	}
 
-	first := l.logged.CompareAndSwap(last, now)
-	if first {
-		kind := health.LateTokens
-		log.Warn(kind.Message, "hint", strings.ReplaceAll(kind.Remedy, "`", ""), "condition", kind.Name)
+	if !l.logged.CompareAndSwap(last, now) {
+		return
 	}
+
+	kind := health.LateTokens
+	if l.FromProvider != nil && !slices.Contains(by.Shape.Names, "jti") && l.FromProvider(c.Issuer()) {
+		kind = health.ProviderSession
+	}
+	l.kind.Store(kind)
+	log.Warn(kind.Message, "hint", strings.ReplaceAll(kind.Remedy, "`", ""), "condition", kind.Name)
 }
 
-// Recent reports whether there has been such a token recently.
-func (l *LateTokens) Recent(now int64) bool {
-	return l.logged.Load() != 0 && now < l.logged.Load()+lateShown
+// AddRecent adds a condition to the list if there has been such a token recently.
+func (l *LateTokens) AddRecent(list *health.List, now int64) {
+	if kind := l.kind.Load(); kind != nil && now < l.logged.Load()+lateShown {
+		list.Add(kind.New())
+	}
 }

@@ -89,6 +89,9 @@ func (f *feed) read(
 	return events, lost, nil
 }
 
+// rewind makes the next read go back as far as the first one did.
+func (f *feed) rewind() { f.since, f.deepAt, f.deepNewest = 0, 0, 0 }
+
 // key identifies an event. Earlier releases of Keycloak show no id.
 func (e *realmEvent) key() string {
 	if e.ID != "" {

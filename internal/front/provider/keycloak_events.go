@@ -10,8 +10,6 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
 )
 
 // realmEvent is an admin event or a user event of Keycloak.
@@ -31,6 +29,8 @@ type realmEvent struct {
 	// What earlier events say about an admin event: see [realm.remember].
 	client, formerClient string // the client's name, and the one it had before if the event renames it
 	created              int64  // when the user was created, if that was recently
+
+	waits int // see [errEarly]
 }
 
 type eventDetails struct {
@@ -104,12 +104,6 @@ func (e *realmEvent) route() (route, id, inner string) {
 // harmlessPath finds the admin events about a user that are known to end no token.
 var harmlessPath = regexp.MustCompile(`^users/.+/((credentials|federated-identity|vc)/.+|` +
 	`(execute-actions|reset-password|send-verify)-email/?)$`)
-
-// target selects the tokens of a realm that were issued up to a time. Empty fields match all tokens.
-type target struct {
-	until                                int64 // Unix milliseconds
-	user, username, session, client, jti string
-}
 
 // The errors for events after which Keycloak may reject tokens, and that do not say which.
 var (
@@ -311,8 +305,13 @@ var (
 	// These are for reused authorization codes and for client registration.
 	usualTypes = []string{"CODE_TO_TOKEN_ERROR", "CLIENT_UPDATE", "CLIENT_DELETE"}
 	// A realm saves these only if they are added to its list.
-	optionalTypes = []string{"REFRESH_TOKEN_ERROR", "USER_SESSION_DELETED"}
+	optionalTypes = []string{"REFRESH_TOKEN_ERROR", sessionDeleted}
+	// Earlier releases of Keycloak lack these: see [realm.probeTypes].
+	recentTypes = []string{"USER_DISABLED_BY_PERMANENT_LOCKOUT", sessionDeleted}
 )
+
+// sessionDeleted came with Keycloak 26.5.
+const sessionDeleted = "USER_SESSION_DELETED"
 
 func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
 	add := func(t target) {
@@ -337,7 +336,7 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 			login = target{user: e.UserID}
 		}
 		add(login)
-	case "USER_SESSION_DELETED":
+	case sessionDeleted:
 		add(target{session: e.SessionID})
 	case "DELETE_ACCOUNT", "USER_DISABLED_BY_PERMANENT_LOCKOUT":
 		add(target{user: e.UserID})
@@ -365,51 +364,4 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 		}
 	}
 	return list, nil
-}
-
-// logout returns the revocations for a target.
-func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.ProviderLogout, error) {
-	var matches []revocation.Match
-	var err error
-	find := func(who revocation.Who) {
-		if t.client != "" {
-			who.Client = revocation.String(t.client)
-		}
-		who.Issuer = issuerValue(p, issuer)
-		place, failed := p.Find(who)
-		matches, err = append(append(matches, place.Match), place.Also...), cmp.Or(err, failed)
-	}
-	one := func(claim, value string) {
-		matches = make([]revocation.Match, 1)
-		matches[0], err = matchOf(p, issuer, claim, value)
-	}
-	scope := service.ScopeUser
-	switch {
-	case t.jti != "":
-		scope = service.ScopeToken
-		one("jti", t.jti)
-	case t.username != "":
-		one("preferred_username", t.username)
-	case t.session != "" && t.client == "":
-		return endSession(p, revocation.String(t.session), t.until, now, issuer)
-	case t.session != "":
-		scope = service.ScopeSession
-		find(revocation.Who{Session: revocation.String(t.session)})
-	case t.user != "" && t.client == "":
-		matches, err = userMatches(p, issuer, t.user)
-	case t.user != "":
-		find(revocation.Who{User: revocation.String(t.user)})
-		if _, bySub := matches[0].Get("sub"); !bySub { // Keycloak's id is in sub, whichever claim is configured
-			sub, failed := revocation.NewMatch(map[string]revocation.Value{"sub": revocation.String(t.user)})
-			err = cmp.Or(err, failed)
-			find(revocation.Who{Match: sub})
-		}
-	case t.client != "":
-		scope = service.ScopeDefault
-		find(revocation.Who{})
-	default:
-		scope = service.ScopeDefault
-		one("iss", issuer)
-	}
-	return endUntil(scope, t.until, now, matches...), err
 }

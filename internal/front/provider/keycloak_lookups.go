@@ -23,7 +23,11 @@ var errLookup = errors.New("an event needs a lookup that Keycloak has not answer
 
 // lookup returns the latest user events that fit a query, newest first.
 func (r *realm) lookup(ctx context.Context, query string) (events []realmEvent, err error) {
-	if r.api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookup, query), &events) != nil {
+	if r.stalled {
+		return nil, errLookup
+	}
+	if err := r.api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookup, query), &events); err != nil {
+		r.stalled = errors.Is(err, context.DeadlineExceeded)
 		return nil, errLookup
 	}
 	return events, nil

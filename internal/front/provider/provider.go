@@ -1,8 +1,8 @@
 // Package provider receives the logouts that identity providers report. Each kind of message has a file with a
 // [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, Shared Signals events, Keycloak's admin
 // actions, and webhooks. [Front.Run] polls the events of Keycloak: realm.go says what is read and what was missed,
-// keycloak_events.go which tokens an event ends, and keycloak_lookups.go what it takes from saved logins.
-// signals_stream.go tracks whether a transmitter of Shared Signals has stopped its stream.
+// keycloak_events.go which tokens an event ends, and keycloak_sessions.go and keycloak_lookups.go what it takes from
+// saved logins. signals_stream.go tracks whether a transmitter of Shared Signals has stopped its stream.
 //
 // # What it promises
 //

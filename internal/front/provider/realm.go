@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -26,9 +25,14 @@ type realm struct {
 	pending    []*realmEvent    // read and not yet applied
 	created    map[string]int64 // when new users were created, by id
 	incomplete int64            // user events up to this time may have been deleted, or not saved
+	probed     int64            // see [realm.probeTypes]
+	unresolved int64            // the time of the latest event for which the saved logins may not have sufficed
+	allEnded   int64            // all tokens up to this time have expired or are revoked
 
 	// These hold for one poll.
 	now     int64
+	early   bool                    // an event waits: see [errEarly]
+	stalled bool                    // a lookup has timed out, and the other events must not each wait as long
 	listed  bool                    // the clients have been asked for
 	listErr error                   // of that request
 	byType  map[string][]realmEvent // see [realm.latest]
@@ -41,55 +45,21 @@ func newRealm(i *token.Issuer, s realmState) *realm {
 	return &realm{realmState: s, issuer: i, api: newAdminAPI(i), created: map[string]int64{}}
 }
 
-// eventSettings says which events a realm saves. In an update, nil means unchanged.
-type eventSettings struct {
-	AdminEventsEnabled, AdminEventsDetailsEnabled, EventsEnabled *bool
-	EnabledEventTypes                                            []string // empty: Keycloak's defaults
-	EventsExpiration                                             int64    // of user events, in seconds; 0: never
-}
-
-func (s *eventSettings) saves(userEvent string) bool {
-	byDefault := len(s.EnabledEventTypes) == 0 && !slices.Contains(optionalTypes, userEvent)
-	return !isFalse(s.EventsEnabled) && (byDefault || slices.Contains(s.EnabledEventTypes, userEvent))
-}
-
-var (
-	errAdminEventsOff = errors.New("switch on Save events and Include representation in the Admin events settings")
-	errUserEventsOff  = errors.New("switch on Save events in the User events settings")
-)
-
-// check returns an error if the realm does not save all events that are needed. That would otherwise look like a realm
-// in which nothing happens.
-func (s *eventSettings) check() error {
-	missing := slices.DeleteFunc(slices.Clone(neededTypes), s.saves)
-	switch {
-	case isFalse(s.AdminEventsEnabled), isFalse(s.AdminEventsDetailsEnabled):
-		return errAdminEventsOff
-	case isFalse(s.EventsEnabled):
-		return errUserEventsOff
-	case len(missing) > 0:
-		return fmt.Errorf("add these saved types in the User events settings: %s", strings.Join(missing, ", "))
-	}
-	return nil
-}
-
-// unsaved returns the other types of user events that are of use, and that the realm does not save.
-func (s *eventSettings) unsaved() string {
-	return strings.Join(slices.DeleteFunc(slices.Concat(usualTypes, optionalTypes, lookupTypes), s.saves), ", ")
-}
-
 // poll queues the new events that may concern a token of this lifetime. An error means that events are being missed.
 func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) error {
 	started, oldest := r.Admin.seen == nil, now-lifetime.Milliseconds()
+	resumed := started || r.failing
 	if r.failing {
 		r.Admin.following, r.User.following = false, false
 	}
 	r.now, r.listed, r.byType, r.failing = now, false, map[string][]realmEvent{}, true
+	r.early, r.stalled, r.allEnded = false, false, max(r.allEnded, oldest)
 	if r.Gap.To < oldest {
 		r.Gap = gap{}
 	}
 	settings := eventSettings{
 		AdminEventsEnabled: new(false), AdminEventsDetailsEnabled: new(false), EventsEnabled: new(false),
+		lacking: r.settings.lacking,
 	}
 	if err := r.api.get(ctx, "/events/config", &settings); err != nil {
 		return err
@@ -120,8 +90,8 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 		r.listClients(ctx)
 	}
 
-	// Ask only for types that the realm lists: an earlier release of Keycloak refuses one that it does not know.
-	unsaved := func(name string) bool { return !settings.saves(name) }
+	r.probeTypes(ctx, resumed)
+	unsaved := func(name string) bool { return !r.settings.saves(name) || r.settings.lacks(name) }
 	if types := slices.DeleteFunc(slices.Concat(neededTypes, usualTypes, optionalTypes), unsaved); len(types) > 0 {
 		_, err = r.readFeed(ctx, &r.User, "/events?type="+strings.Join(types, "&type=")+"&", oldest)
 	}
@@ -177,24 +147,43 @@ func (r *realm) remember(e *realmEvent) {
 // maxRound is the most events that are applied between two polls.
 const maxRound = 500
 
-// apply passes the targets of pending events to revoke, with the error of [realm.targets]. If revoke returns false,
+// apply passes the targets of pending events to revoke, with the error of [realm.resolve]. If revoke returns false,
 // the event stays pending. apply reports whether it should be called again without a pause.
 func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (more bool) {
 	round := r.pending[:min(len(r.pending), maxRound)]
 	r.pending = r.pending[len(round):]
 	more = len(r.pending) > 0
-	for _, e := range round {
-		list, err := r.targets(ctx, e)
-		if ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
-			r.pending, more = append(r.pending, e), false
+
+	turn, cancel := context.WithTimeout(ctx, pollEvery)
+	defer cancel()
+	for n, e := range round {
+		if turn.Err() != nil && !r.stalled { // new events must not wait for the lookups of a backlog
+			r.pending, more = slices.Concat(round[n:], r.pending), true
+			break
+		}
+
+		list, err := r.resolve(ctx, e)
+		early := errors.Is(err, errEarly)
+		if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
+			r.pending, r.early, more = append(r.pending, e), r.early || early, false
 			continue
 		}
 		// A cutoff for the whole realm also ends the tokens that lost events would have ended.
-		closes := func(t target) bool { return t == target{until: t.until} && t.until+999 >= r.Gap.To }
-		if slices.ContainsFunc(list, closes) {
-			r.Gap = gap{}
+		if at := slices.IndexFunc(list, func(t target) bool { return t == target{until: t.until} }); at >= 0 {
+			r.allEnded = max(r.allEnded, list[at].until+999)
+			if r.allEnded >= r.Gap.To {
+				r.Gap = gap{}
+			}
 		}
 	}
 	clear(round) // lets go of the events, which share an array with the rest of the queue
 	return more
+}
+
+// link returns what the operator should know after a poll.
+func (r *realm) link() link {
+	return link{
+		gap: r.Gap, unsaved: r.settings.unsaved(), old: r.settings.lacks(sessionDeleted) && !r.failing,
+		unresolved: r.unresolved > r.allEnded,
+	}
 }

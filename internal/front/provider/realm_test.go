@@ -25,9 +25,13 @@ type fakeRealm struct {
 	clients     string // the list of clients; empty: the role view-clients is missing
 	listStatus  int    // unless 0, the status of a request for that list
 	down        bool
-	logins      int    // only the token of the last login is valid
-	served      int    // events
-	meanwhile   func() // is called before each page of admin events
+	lacks       string        // a type of user events that this release does not have
+	lookupErr   error         // unless nil, the result of a query for a user's events
+	lookups     int           // such queries
+	lookupTime  time.Duration // how long each takes
+	logins      int           // only the token of the last login is valid
+	served      int           // events
+	meanwhile   func()        // is called before each page of admin events
 }
 
 type fakeEvent struct {
@@ -77,6 +81,13 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 		k.served += len(found)
 		fmt.Fprint(w, "["+strings.Join(found, ",")+"]")
 	}
+	if r.URL.Query().Has("user") {
+		k.lookups++
+		time.Sleep(k.lookupTime) // in virtual time
+		if k.lookupErr != nil {
+			return nil, k.lookupErr
+		}
+	}
 	switch path := strings.TrimPrefix(r.URL.Host+r.URL.Path, "keycloak/auth"); {
 	case k.down:
 		w.WriteHeader(http.StatusBadGateway)
@@ -91,6 +102,8 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 	case path == "/admin/realms/shop/admin-events":
 		k.meanwhile()
 		page(k.admin)
+	case slices.Contains(r.URL.Query()["type"], k.lacks):
+		w.WriteHeader(http.StatusInternalServerError)
 	case path == "/admin/realms/shop/events":
 		page(k.user)
 	case path == "/admin/realms/shop/clients" && k.listStatus != 0:
@@ -145,7 +158,7 @@ func (w *watcher) step(t *testing.T, d time.Duration) (all []target, err error) 
 	for w.r.apply(t.Context(), func(list []target, unclear error) bool {
 		all, err = append(all, list...), errors.Join(err, unclear)
 		return true
-	}) {
+	}) || w.r.early && len(w.r.pending) > 0 {
 	}
 	return all, err
 }

@@ -1,7 +1,6 @@
 package provider
 
 import (
-	"cmp"
 	"encoding/json"
 	"os"
 	"slices"
@@ -43,10 +42,10 @@ func TestRecordedEvents(t *testing.T) {
 		for _, v := range verdicts {
 			c := v.Token
 			got := slices.ContainsFunc(targets, func(t target) bool {
-				return c.IAT*1000 <= t.until && target{
-					t.until, cmp.Or(t.user, c.Sub), cmp.Or(t.username, c.Username), cmp.Or(t.session, c.Sid),
-					cmp.Or(t.client, c.Azp), cmp.Or(t.jti, c.JTI),
-				} == target{t.until, c.Sub, c.Username, c.Sid, c.Azp, c.JTI}
+				fits := func(wanted, value string) bool { return wanted == "" || wanted == value }
+				return c.IAT*1000 <= t.until && fits(t.user, c.Sub) && fits(t.username, c.Username) &&
+					fits(t.session, c.Sid) && fits(t.client, c.Azp) && fits(t.jti, c.JTI) &&
+					(c.Sid == "" || !slices.Contains(t.spared[:], c.Sid))
 			})
 			if got != v.Revoked {
 				t.Errorf("%s: %+v: revoked: %t", v.Way, c, got)

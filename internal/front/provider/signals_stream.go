@@ -55,6 +55,6 @@ func (s *logoutStats) reportStreams() {
 	s.mu.Unlock()
 
 	for issuer, state := range all {
-		s.read(issuer+" (Shared Signals)", state.stopped, gap{}, "") // its realm may be polled too
+		s.read(issuer+" (Shared Signals)", state.stopped, link{}) // its realm may be polled too
 	}
 }

@@ -53,6 +53,9 @@ type link struct {
 	broken  string // why events are being missed; empty if all are read
 	gap     gap
 	unsaved string // see [eventSettings.unsaved]
+
+	old        bool // Keycloak is older than 26.5
+	unresolved bool // sessions that an event has ended may be missing from the saved logins
 }
 
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
@@ -148,12 +151,11 @@ func (s *logoutStats) recount() {
 }
 
 // read records the result of polling a realm's events.
-func (s *logoutStats) read(issuer string, err error, g gap, unsaved string) {
-	now := link{gap: g, unsaved: unsaved}
+func (s *logoutStats) read(issuer string, err error, now link) {
 	if err != nil {
 		now.broken = err.Error()
 	}
-	if err != nil || g != (gap{}) { // counting on while a gap matters keeps its alert firing
+	if err != nil || now.gap != (gap{}) { // counting on while a gap matters keeps its alert firing
 		s.WithLabelValues("unread").Inc()
 	}
 	s.mu.Lock()
@@ -189,7 +191,8 @@ func (s *logoutStats) Conditions(l *health.List) {
 	defer s.mu.Unlock()
 
 	for _, issuer := range slices.Sorted(maps.Keys(s.realms)) {
-		switch link := s.realms[issuer]; {
+		link := s.realms[issuer]
+		switch {
 		case link.broken != "":
 			l.Add(health.EventsMissed.New().About(issuer,
 				"events of %s are missed, so tokens that it rejects may be accepted: %s", issuer, link.broken))
@@ -200,6 +203,9 @@ func (s *logoutStats) Conditions(l *health.List) {
 			l.Add(health.EventsUnsaved.New().For(link.unsaved).
 				About(issuer, "some ways to revoke tokens of %s are missed", issuer))
 		}
+		l.AddIf(link.old, health.OldKeycloak.New().About(issuer, "%s: %s", issuer, health.OldKeycloak.Message))
+		l.AddIf(link.unresolved,
+			health.LoginsUnsaved.New().About(issuer, "%s: %s", issuer, health.LoginsUnsaved.Message))
 	}
 
 	l.AddIf(s.clock().Sub(s.lastBadAt) < time.Hour, health.ProviderLogoutsRefused.New())

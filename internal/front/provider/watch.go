@@ -17,6 +17,7 @@ import (
 const (
 	pollEvery    = 2 * time.Second
 	afterFailure = 10 * time.Second
+	afterEarly   = (1000 + saveDelay) * time.Millisecond / maxWaits
 )
 
 // watched identifies a polled realm. If a reload of the issuers file changes it, polling starts anew.
@@ -81,7 +82,7 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 		if ctx.Err() != nil {
 			return
 		}
-		f.read(i.Name, err, r.Gap, r.settings.unsaved())
+		f.read(i.Name, err, r.link())
 		if elapsed(saved, now) || r.Gap.From != before.From {
 			save()
 			saved = now
@@ -89,13 +90,15 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 		switch {
 		case r.failing:
 			pause(ctx, afterFailure)
+		case r.early:
+			pause(ctx, afterEarly)
 		case !more:
 			pause(ctx, pollEvery)
 		}
 	}
 }
 
-// applyEvent revokes the targets of an event. unclear is the error of [realm.targets]. It returns false if the event
+// applyEvent revokes the targets of an event. unclear is the error of [realm.resolve]. It returns false if the event
 // should be retried.
 func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, unclear error) bool {
 	l, err := f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {

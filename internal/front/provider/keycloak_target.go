@@ -1,0 +1,72 @@
+package provider
+
+import (
+	"cmp"
+
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+)
+
+// target selects the tokens of a realm that were issued up to a time. Empty fields match all tokens.
+type target struct {
+	until                                int64 // Unix milliseconds
+	user, username, session, client, jti string
+
+	spared   [revocation.MaxKeeps]string // sessions of the user that stay valid
+	inferred bool                        // the session is from the saved logins and may go on, so it is never revoked for good
+}
+
+// logout returns the revocations for a target.
+func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.ProviderLogout, error) {
+	var matches []revocation.Match
+	var err error
+	find := func(who revocation.Who) {
+		if t.client != "" {
+			who.Client = revocation.String(t.client)
+		}
+		who.Issuer = issuerValue(p, issuer)
+		place, failed := p.Find(who)
+		matches, err = append(append(matches, place.Match), place.Also...), cmp.Or(err, failed)
+	}
+	one := func(claim, value string) {
+		matches = make([]revocation.Match, 1)
+		matches[0], err = matchOf(p, issuer, claim, value)
+	}
+	scope := service.ScopeUser
+	switch {
+	case t.jti != "":
+		scope = service.ScopeToken
+		one("jti", t.jti)
+	case t.username != "":
+		one("preferred_username", t.username)
+	case t.session != "" && t.client == "" && !t.inferred:
+		return endSession(p, revocation.String(t.session), t.until, now, issuer)
+	case t.session != "":
+		scope = service.ScopeSession
+		find(revocation.Who{Session: revocation.String(t.session)})
+	case t.user != "" && t.client == "":
+		matches, err = userMatches(p, issuer, t.user)
+	case t.user != "":
+		find(revocation.Who{User: revocation.String(t.user)})
+		if _, bySub := matches[0].Get("sub"); !bySub { // Keycloak's id is in sub, whichever claim is configured
+			sub, failed := revocation.NewMatch(map[string]revocation.Value{"sub": revocation.String(t.user)})
+			err = cmp.Or(err, failed)
+			find(revocation.Who{Match: sub})
+		}
+	case t.client != "":
+		scope = service.ScopeDefault
+		find(revocation.Who{})
+	default:
+		scope = service.ScopeDefault
+		one("iss", issuer)
+	}
+
+	l := endUntil(scope, t.until, now, matches...)
+	for _, id := range t.spared {
+		for i := 0; id != "" && i < len(l.Requests); i++ {
+			r := &l.Requests[i]
+			r.Exemptions = append(r.Exemptions, service.Exemption{Kind: service.ExemptSession, Value: id})
+		}
+	}
+	return l, err
+}

@@ -1,0 +1,77 @@
+package provider_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/token"
+)
+
+// The user logs in just before an event and just after it, within one second, at clients with each form of sub.
+func TestVerdictsAfterEventOfUser(t *testing.T) {
+	t.Parallel()
+	second := apitest.Noon.Add(-time.Minute).Unix()
+	for event, after := range map[string]string{
+		"ACTION users/u/reset-password": "ACTIVE",
+		"ACTION users/u/logout":         "ACTIVE",
+		"ACTION users/u/consents/web":   "ACTIVE",
+		"UPDATE users/u":                "REVOKED", // the login has raced with the event
+		"DELETE users/u":                "REVOKED",
+	} {
+		t.Run(event, func(t *testing.T) {
+			t.Parallel()
+			issuer := serveRealm(t, event, second)
+			f := apitest.WithIssuers(t, token.Issuer{Name: issuer, Keycloak: &token.Keycloak{}})
+			apitest.Eventually(t, "the event is applied twice, as by two nodes", func() bool {
+				return strings.Contains(f.Post("Status", "{}").Field("notes"), "2 carried out, 0 not")
+			})
+
+			want := func(verdict, sub, sid string, iat int64) {
+				claims := fmt.Sprintf(`{"iss":%q,"azp":"web","sub":%s,"sid":%q,"iat":%d}`, issuer, sub, sid, iat)
+				got := f.Post("Check", `{"token":"`+apitest.Sign(t, claims)+`"}`).Field("verdict")
+				if got != "VERDICT_"+verdict {
+					t.Errorf("%s: %s, want %s", claims, got, verdict)
+				}
+			}
+			for _, sub := range []string{`"u"`, `"pairwise"`, `null`} {
+				want("REVOKED", sub, "before", second)
+				want("ACTIVE", sub, "before", second+1)
+				want(after, sub, "after", second)
+			}
+			want("REVOKED", `"u"`, "unsaved", second)
+			want("REVOKED", `"u"`, "after", second-1) // its first login is no longer saved
+			want("ACTIVE", `"other"`, "other", second)
+		})
+	}
+}
+
+// serveRealm returns the issuer of a realm that has saved a login, two copies of an admin event, and another login.
+func serveRealm(t *testing.T, event string, second int64) string {
+	operation, resource, _ := strings.Cut(event, " ")
+	admin := fmt.Sprintf(`"time":%d200,"operationType":%q,"resourceType":"USER","resourcePath":%q,"representation":%q`,
+		second, operation, resource, `{"enabled":false}`)
+	answers := map[string]string{
+		"token":        `{"access_token":"a"}`,
+		"config":       `{"eventsEnabled":true,"adminEventsEnabled":true,"adminEventsDetailsEnabled":true}`,
+		"admin-events": `[{"id":"1",` + admin + `},{"id":"2",` + admin + `}]`,
+		"events":       `[]`,
+		"events of u": fmt.Sprintf(`[{"time":%d300,"type":"LOGIN","clientId":"web","sessionId":"after"},
+			{"time":%[1]d100,"type":"LOGIN","clientId":"web","sessionId":"before"}]`, second),
+	}
+
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		page := path.Base(r.URL.Path)
+		if user := r.FormValue("user"); user != "" {
+			page += " of " + user
+		}
+		fmt.Fprint(w, answers[page])
+	}))
+	t.Cleanup(server.Close)
+	return server.URL + "/realms/shop"
+}

@@ -1,0 +1,72 @@
+package provider
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// eventSettings says which events a realm saves. In an update, nil means unchanged.
+type eventSettings struct {
+	AdminEventsEnabled, AdminEventsDetailsEnabled, EventsEnabled *bool
+	EnabledEventTypes                                            []string // empty: Keycloak's defaults
+	EventsExpiration                                             int64    // of user events, in seconds; 0: never
+
+	lacking []string // see [realm.probeTypes]
+}
+
+func (s *eventSettings) lacks(userEvent string) bool { return slices.Contains(s.lacking, userEvent) }
+
+func (s *eventSettings) saves(userEvent string) bool {
+	byDefault := len(s.EnabledEventTypes) == 0 && !slices.Contains(optionalTypes, userEvent)
+	return !isFalse(s.EventsEnabled) && (byDefault || slices.Contains(s.EnabledEventTypes, userEvent))
+}
+
+var (
+	errAdminEventsOff = errors.New("switch on Save events and Include representation in the Admin events settings")
+	errUserEventsOff  = errors.New("switch on Save events in the User events settings")
+)
+
+// check returns an error if the realm does not save all events that are needed. That would otherwise look like a realm
+// in which nothing happens.
+func (s *eventSettings) check() error {
+	missing := slices.DeleteFunc(slices.Clone(neededTypes), s.saves)
+	switch {
+	case isFalse(s.AdminEventsEnabled), isFalse(s.AdminEventsDetailsEnabled):
+		return errAdminEventsOff
+	case isFalse(s.EventsEnabled):
+		return errUserEventsOff
+	case len(missing) > 0:
+		return fmt.Errorf("add these saved types in the User events settings: %s", strings.Join(missing, ", "))
+	}
+	return nil
+}
+
+// unsaved returns the other types of user events that are of use, and that the realm could save but does not.
+func (s *eventSettings) unsaved() string {
+	types := slices.DeleteFunc(slices.Concat(usualTypes, optionalTypes, lookupTypes), s.lacks)
+	return strings.Join(slices.DeleteFunc(types, s.saves), ", ")
+}
+
+// probeTypes finds out which types of user events Keycloak lacks. A realm can list such a type, but every query for it
+// fails. Keycloak logs that as an error, so a probe is repeated only after a start or a failure, or while the realm
+// lists a type that was lacking.
+func (r *realm) probeTypes(ctx context.Context, resumed bool) {
+	if !resumed && (!elapsed(r.probed, r.now) || !slices.ContainsFunc(r.settings.lacking, r.settings.saves)) {
+		return
+	}
+
+	var lacking []string
+	for _, name := range recentTypes {
+		// The date saves Keycloak a search. It refuses with 500, which a proxy may turn into another status.
+		err := r.api.get(ctx, "/events?max=1&dateFrom=2999-01-01&type="+name, new([]struct{}))
+		if errors.As(err, new(statusError)) {
+			lacking = append(lacking, name)
+		} else if r.settings.lacks(name) { // after an upgrade or a passing fault, read the events that were left out
+			r.User.rewind()
+		}
+	}
+	r.settings.lacking, r.probed = lacking, r.now
+}

@@ -47,9 +47,45 @@ func hydra(s *shop) provider {
 		s.Fatal(err)
 	}
 	return provider{
-		issuer:  map[string]any{"issuer": "http://" + public + "/", "discovery": true, "session_claim": "/ext/sid"},
-		enter:   func(_ *http.Client, page *http.Response, _ string) (*http.Response, error) { return page, nil },
-		retries: true,
+		issuer:     map[string]any{"issuer": "http://" + public + "/", "discovery": true, "session_claim": "/ext/sid"},
+		enter:      func(_ *http.Client, page *http.Response, _ string) (*http.Response, error) { return page, nil },
+		retries:    true,
+		unreported: func() { hydraUnreported(s, "http://"+admin) },
+	}
+}
+
+// forgotten is the user whose logins are accepted without remember.
+const forgotten = "forgotten"
+
+// hydraUnreported shows after which logouts a token stays valid, and what Hydra's introspection then says.
+func hydraUnreported(s *shop, admin string) {
+	remove := func(sessions string) func(person) {
+		return func(p person) {
+			address := admin + "/oauth2/auth/sessions/" + sessions + "subject=" + p.tokens.IDTokenClaims.Subject
+			if err := call(s.Context(), http.MethodDelete, address, nil, nil); err != nil {
+				s.Fatal(err)
+			}
+		}
+	}
+	for _, c := range []struct {
+		name, user string
+		do         func(person)
+		active     bool
+	}{
+		{"a logout without remember", forgotten, s.logout, true},
+		{"deleted login sessions", "cy", remove("login?"), true},
+		{"deleted consent sessions", "di", remove("consent?all=true&"), false},
+	} {
+		p, control := s.login(c.user), s.login("control")
+		c.do(p)
+		s.logout(control)
+		s.until("a later logout arrives", func() bool { return s.open(control) == revoked })
+
+		answer := s.body(http.PostForm(admin+"/oauth2/introspect", url.Values{"token": {p.tokens.AccessToken}}))
+		if got := s.open(p); got != http.StatusOK || !strings.Contains(answer, fmt.Sprint(`"active":`, c.active)) {
+			s.Errorf("%s: the token gets %d, and Hydra says %s", c.name, got, answer)
+		}
+		s.Logf("%s: nothing arrives; active at Hydra: %t", c.name, c.active)
 	}
 }
 
@@ -68,7 +104,7 @@ func accept(r *http.Request, requests string) (next string, err error) {
 		return "", err
 	}
 	answers := map[string]any{
-		"login":   map[string]any{"subject": asked.Context.User, "remember": true},
+		"login":   map[string]any{"subject": asked.Context.User, "remember": asked.Context.User != forgotten},
 		"consent": map[string]any{"grant_scope": []string{"openid"}, "session": map[string]any{"access_token": map[string]any{"sid": asked.Session}}},
 		"logout":  map[string]any{},
 	}

@@ -332,12 +332,13 @@ func shorten(e map[string]any) bool {
 }
 
 // caughtUp waits until the node has applied all events so far. It applies the newest first, so one probe is not enough.
+// The probe is an event that waits for the end of its second, as others may.
 func (r *keycloakRealm) caughtUp() {
 	for range 2 {
 		var t keycloakTokens
-		r.until("bob gets in", func() bool { t = r.password("other", "bob", ""); return r.accepts(t) })
-		r.form("logout", "other", "refresh_token", t.Refresh)
-		r.until("bob's logout is read", func() bool { return !r.accepts(t) })
+		r.until("ann gets in", func() bool { t = r.password("other", "ann", ""); return r.accepts(t) })
+		r.admin("POST", "/users/"+t.claims().Sub+"/logout", "")
+		r.until("ann's logout is read", func() bool { return !r.accepts(t) })
 	}
 }
 

@@ -53,6 +53,11 @@ var keycloakEvents = []keycloakEvent{
 	{name: "an administrator ends a session", pushed: true, read: true, do: func(r *keycloakRealm, _ string, p person) {
 		r.admin("DELETE", "/sessions/"+p.tokens.IDTokenClaims.SessionID, "")
 	}},
+	{name: "the account console ends a session", pushed: true, do: func(r *keycloakRealm, user string, p person) {
+		r.admin("POST", "/users/"+user+"/role-mappings/realm", "["+r.admin("GET", "/roles/default-roles-"+r.name, "")+"]")
+		session := r.issuer + "/account/sessions/" + p.tokens.IDTokenClaims.SessionID
+		r.call("DELETE", session, r.login("ann").tokens.AccessToken, "")
+	}},
 	{name: "all sessions of a user", pushed: true, read: true, ends: oneUser, do: onUser("POST", "/logout", "")},
 	{
 		name: "a reset password", read: true, ends: oneUser,
@@ -101,6 +106,7 @@ func TestNightlyKeycloak(t *testing.T) {
 			}
 		}
 		r.refreshToken()
+		r.applicationLogout()
 		r.sameSessionAgain()
 	})
 	t.Run("read", func(t *testing.T) {
@@ -126,8 +132,19 @@ func TestNightlyKeycloak(t *testing.T) {
 		}})
 		r.gaps(node)
 	})
-	t.Run("oracle", func(t *testing.T) { compareWithKeycloak(newKeycloakRealm(t, proxy, false)) })
+	var old bool
+	t.Run("histories", func(t *testing.T) {
+		r := newKeycloakRealm(t, proxy, false)
+		old = r.old()
+		playHistories(r)
+	})
+	if !old { // the ways use features of the newest release, such as SCIM
+		t.Run("oracle", func(t *testing.T) { compareWithKeycloak(newKeycloakRealm(t, proxy, false)) })
+	}
 }
+
+// old reports whether Keycloak is the release before 26.5 that is tested.
+func (r *keycloakRealm) old() bool { return strings.HasPrefix(r.version, "26.4.") }
 
 // readingAgent starts a node that reads the events of the realm.
 func (r *keycloakRealm) readingAgent() *agentproc.Process {
@@ -144,7 +161,7 @@ func (r *keycloakRealm) status() string {
 
 // gaps: the status names events that were not saved or were deleted unread, until a not-before makes up for them.
 func (r *keycloakRealm) gaps(node *agentproc.Process) {
-	if status := r.status(); strings.Contains(status, "keycloak_events") {
+	if status := r.status(); strings.Contains(status, "events_missed") || strings.Contains(status, "events_unsaved") {
 		r.Fatalf("a realm with the settings of the guide: %s", status)
 	}
 	says := func(text string) {
@@ -156,7 +173,7 @@ func (r *keycloakRealm) gaps(node *agentproc.Process) {
 		says("the realm did not save them")
 		r.until("a not-before ends the gap", func() bool {
 			r.notBefore()
-			return !strings.Contains(r.status(), "keycloak_events")
+			return !strings.Contains(r.status(), "events_missed")
 		})
 	}
 	node.Kill()
@@ -183,8 +200,11 @@ func startKeycloak(t *testing.T) *url.URL {
 func runKeycloak(t *testing.T, home string) (address string) {
 	address = freeAddress(t)
 	host, port, _ := net.SplitHostPort(address)
-	cmd := exec.Command(filepath.Join(home, "bin", "kc.sh"), "start-dev", "--db=dev-mem", "--features=scim-api",
+	cmd := exec.Command(filepath.Join(home, "bin", "kc.sh"), "start-dev", "--db=dev-mem",
 		"--http-host="+host, "--http-port="+port)
+	if scim, _ := filepath.Glob(filepath.Join(home, "lib", "lib", "main", "*keycloak-scim*")); scim != nil {
+		cmd.Args = append(cmd.Args, "--features=scim-api")
+	}
 	cmd.Env = append(os.Environ(), "KC_BOOTSTRAP_ADMIN_USERNAME=admin", "KC_BOOTSTRAP_ADMIN_PASSWORD="+keycloakPassword,
 		"JAVA_OPTS_APPEND=-XX:TieredStopAtLevel=1",
 		"DBUS_SYSTEM_BUS_ADDRESS=unix:path="+filepath.Join(t.TempDir(), "none")) // Keycloak looks for SSSD there
@@ -219,6 +239,7 @@ type keycloakRealm struct {
 	*shop
 	proxy        *url.URL
 	name, issuer string
+	version      string // of Keycloak
 
 	adminToken string
 	adminSince time.Time
@@ -251,6 +272,10 @@ func newKeycloakRealm(t *testing.T, proxy *url.URL, pushes bool) *keycloakRealm 
 	r.name, r.issuer = name, keycloakURL+"/realms/"+name
 	r.admin("PUT", "/events/config", strings.Replace(r.admin("GET", "/events/config", ""),
 		`"LOGOUT",`, `"LOGOUT","REFRESH_TOKEN_ERROR","USER_SESSION_DELETED",`, 1))
+	var server struct{ SystemInfo struct{ Version string } }
+	r.decode(r.call("GET", keycloakURL+"/admin/serverinfo", r.adminToken, ""), &server)
+	r.version = server.SystemInfo.Version
+
 	var err error
 	s.oidc, err = rp.NewRelyingPartyOIDC(t.Context(), r.issuer, shopID, shopSecret, s.callback(), []string{"openid"},
 		rp.WithHTTPClient(&http.Client{Transport: s.transport}), rp.WithVerifierOpts(rp.WithIssuedAtOffset(time.Minute)))
@@ -315,6 +340,36 @@ func (r *keycloakRealm) refreshToken() {
 	if text := r.body(res, err); !strings.Contains(text, "unsupported_token_type") {
 		r.Errorf("a refresh token: %s %s", res.Status, text)
 	}
+}
+
+// applicationLogout: Logout alone locks a browser out, and the logout of the guide does not.
+func (r *keycloakRealm) applicationLogout() {
+	logout := func(p person) {
+		err := call(r.Context(), "POST", "http://"+r.node+"/revokd.v1.RevocationService/Logout",
+			map[string]string{"token": p.tokens.AccessToken}, &struct{}{})
+		if err != nil || r.open(p) != revoked {
+			r.Fatalf("Logout: %v, and then the token gets %d", err, r.open(p))
+		}
+	}
+
+	p := r.enter("bob")
+	logout(p)
+	r.until("the status names the provider's session", func() bool {
+		if got := r.open(r.loginWith(p.browser, "bob")); got != revoked {
+			r.Fatalf("a login after Logout alone gets %d", got)
+		}
+		return strings.Contains(r.status(), "provider_session")
+	})
+
+	for range 2 {
+		r.logout(p)
+		p = r.loginWith(p.browser, "bob")
+		if got := r.open(p); got != http.StatusOK {
+			r.Fatalf("a login after the end of the provider's session gets %d", got)
+		}
+		logout(p)
+	}
+	r.Log("Logout and the end of the provider's session: 401, and the next login works")
 }
 
 // sameSessionAgain: Keycloak keeps its session when a consent is withdrawn, so the next login has the same sid.
@@ -414,17 +469,4 @@ func (r *keycloakRealm) call(method, address, bearer, body string) string {
 		r.Fatalf("%s %s: %s %s", method, address, res.Status, text)
 	}
 	return text
-}
-
-func (r *keycloakRealm) body(res *http.Response, err error) string {
-	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
-	defer res.Body.Close()
-	b, err := io.ReadAll(res.Body)
-	if err != nil {
-		r.Fatal(err)
-	}
-	return string(b)
 }

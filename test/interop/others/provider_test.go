@@ -50,6 +50,8 @@ type provider struct {
 	enter func(browser *http.Client, page *http.Response, user string) (*http.Response, error)
 	// retries: a logout that has not arrived is sent again.
 	retries bool
+	// unreported, if not nil, tries the logouts for which the guide says that nothing arrives.
+	unreported func()
 }
 
 // person has logged in with a browser.
@@ -91,6 +93,9 @@ func TestOpenIDProvider(t *testing.T) {
 			}
 			s.until("who logs in again gets in", func() bool { return s.open(s.login("test-user@localhost")) == http.StatusOK }) // a second later, where the logout was that of the user
 
+			if s.provider.unreported != nil {
+				s.provider.unreported()
+			}
 			if s.provider.retries {
 				node.Kill()
 				s.logout(bob)
@@ -279,5 +284,21 @@ func call(ctx context.Context, method, address string, in, out any) error {
 	if err != nil || res.StatusCode >= 300 {
 		return fmt.Errorf("%s %s: %s %s, %w", method, address, res.Status, answer, err)
 	}
+	if res.StatusCode == http.StatusNoContent {
+		return nil
+	}
 	return json.Unmarshal(answer, out)
+}
+
+func (s *shop) body(res *http.Response, err error) string {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	if err != nil {
+		s.Fatal(err)
+	}
+	return string(b)
 }

@@ -13,7 +13,7 @@ type target struct {
 	user, username, session, client, jti string
 
 	spared   [revocation.MaxKeeps]string // sessions of the user that stay valid
-	inferred bool                        // the session is from the saved logins and may go on, so it is never revoked for good
+	inferred bool                        // the session is from the saved logins, and may get valid tokens later
 }
 
 // logout returns the revocations for a target.

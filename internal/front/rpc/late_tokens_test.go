@@ -72,7 +72,7 @@ func TestLateTokensAreReported(t *testing.T) {
 func TestLateTokensOfProvider(t *testing.T) {
 	t.Parallel()
 	for claim, session := range map[string]bool{"sid": true, "jti": false} {
-		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{SecretFiles: []string{"unread"}}})
+		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
 		claims := `"sub":"canary","` + claim + `":"canary-6f1c2a9e1b7d4c3a"`
 		a.logout(a.now(claims), "")
 		a.Advance(time.Minute)

@@ -81,7 +81,8 @@ func playHistories(r *keycloakRealm) {
 			r.Errorf("the guide lacks %q", difference)
 		}
 	}
-	if status := r.status(); strings.Contains(status, "old_keycloak") != r.old() || !strings.Contains(status, " 0 not") {
+	status := r.status()
+	if strings.Contains(status, "old_keycloak") != r.old() || !strings.Contains(status, " 0 not") {
 		r.Errorf("the status after the histories: %s", status)
 	}
 }

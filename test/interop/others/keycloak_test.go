@@ -54,7 +54,8 @@ var keycloakEvents = []keycloakEvent{
 		r.admin("DELETE", "/sessions/"+p.tokens.IDTokenClaims.SessionID, "")
 	}},
 	{name: "the account console ends a session", pushed: true, do: func(r *keycloakRealm, user string, p person) {
-		r.admin("POST", "/users/"+user+"/role-mappings/realm", "["+r.admin("GET", "/roles/default-roles-"+r.name, "")+"]")
+		role := r.admin("GET", "/roles/default-roles-"+r.name, "")
+		r.admin("POST", "/users/"+user+"/role-mappings/realm", "["+role+"]")
 		session := r.issuer + "/account/sessions/" + p.tokens.IDTokenClaims.SessionID
 		r.call("DELETE", session, r.login("ann").tokens.AccessToken, "")
 	}},
@@ -101,7 +102,10 @@ func TestNightlyKeycloak(t *testing.T) {
 			t.Errorf("no warning about http:\n%s", node.Stderr())
 		}
 		for _, e := range keycloakEvents {
-			if e.pushed {
+			switch {
+			case e.pushed && e.ends == oneUser && r.old():
+				r.severalSessions(e)
+			case e.pushed:
 				r.try(e)
 			}
 		}
@@ -340,6 +344,26 @@ func (r *keycloakRealm) refreshToken() {
 	if text := r.body(res, err); !strings.Contains(text, "unsupported_token_type") {
 		r.Errorf("a refresh token: %s %s", res.Status, text)
 	}
+}
+
+// severalSessions: if an event ends several sessions, Keycloak 26.4 pushes only one logout. That is enough if it names
+// the user and no session.
+func (r *keycloakRealm) severalSessions(e keycloakEvent) {
+	signOutAll := keycloakEvent{name: "the account console ends all sessions", ends: oneUser}
+	signOutAll.do = func(r *keycloakRealm, _ string, p person) {
+		r.call("DELETE", r.issuer+"/account/sessions?current=true", p.tokens.AccessToken, "")
+	}
+	ann, phone := r.enter("ann"), r.enter("ann")
+	signOutAll.do(r, "", ann) // Keycloak pushes before it answers
+	if r.open(ann) == revoked && r.open(phone) == revoked {
+		r.Error("Keycloak has pushed each session, and the guide says that it does not")
+	}
+
+	const required = `{"attributes":{"backchannel.logout.session.required":"%t"}}`
+	r.admin("PUT", "/clients/"+r.name, fmt.Sprintf(required, false))
+	r.try(e)
+	r.try(signOutAll)
+	r.admin("PUT", "/clients/"+r.name, fmt.Sprintf(required, true))
 }
 
 // applicationLogout: Logout alone locks a browser out, and the logout of the guide does not.

@@ -241,6 +241,7 @@ func newClient(cfg Config) *Client {
 	c.coalescer.init()
 	c.detached.running = make(map[*detachedWrite]struct{})
 	c.watch.init()
+	c.reports.late.FromProvider = c.reports.isProvider
 	c.reports.seen = revocation.NewSeen()
 	c.reports.wake = make(chan struct{}, 1)
 	c.fresh.Store(&view.Freshness{})

@@ -31,7 +31,17 @@ type reports struct {
 
 	// The state of the warnings that decide logs. They are not sent to nodes.
 	late                 view.LateTokens
+	providers            sync.Map  // the issuers, or patterns, that are identity providers
 	permanentCauseLogged sync.Once // for the first token that is Unknown for a permanent cause
+}
+
+func (r *reports) isProvider(issuer string) bool {
+	for pattern := range r.providers.Range {
+		if revocation.MatchIssuer(pattern.(string), issuer) {
+			return true
+		}
+	}
+	return false
 }
 
 // reportID identifies a delivered report: the replication session at the time, and the version of reports.seen.

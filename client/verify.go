@@ -61,6 +61,8 @@ func (in internals) Limited(issuer string) bool {
 
 func (in internals) Logger() hclog.Logger { return in.c.log }
 
+func (in internals) AddProvider(issuer string) { in.c.reports.providers.Store(issuer, true) }
+
 func (in internals) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }
 
 func (in internals) Go(run func(context.Context)) error {

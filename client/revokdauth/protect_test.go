@@ -601,3 +601,27 @@ func TestKeySetIsRefreshedUntilClose(t *testing.T) {
 		}
 	})
 }
+
+// No node sees the token of a user whom the provider's session locks out, so the service must name that cause.
+func TestLateTokenOfProviderIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, set, key := new(logBuffer), new(keySet), ed25519.NewKeyFromSeed(make([]byte, 32))
+		n := revokdtest.New(t, revokdtest.WithClient(client.Config{Slog: slog.New(slog.NewTextHandler(log, nil))}))
+		set.publish("k", key)
+		c := protections["http"](n.Client, revokdauth.Config{
+			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true,
+			HTTPClient: &http.Client{Transport: set},
+		})
+		must(n.Client.Revoke(t.Context(), client.Match{"sid": "s"}))
+
+		time.Sleep(time.Minute) // virtual
+		now := time.Now().Unix()
+		late := jwt.NewWithClaims(jwt.SigningMethodEdDSA,
+			jwt.MapClaims{"iss": "i", "sub": "ann", "sid": "s", "iat": now, "exp": now + 60})
+		late.Header["kid"] = "k"
+		c.expect(t, "a later token of the session", must(late.SignedString(key)), 401)
+		if text := log.String(); !strings.Contains(text, "provider_session") || strings.Contains(text, "withdraw") {
+			t.Errorf("the log is %q, want the provider's session as the cause", text)
+		}
+	})
+}

@@ -61,6 +61,7 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 		if err := tokens.Fetch(context.Background()); err != nil {
 			return nil, fmt.Errorf("revokdauth: JWKSURL: %w: %w", token.ErrKeysUnavailable, err)
 		}
+		host.AddProvider(cfg.Issuer)
 	}
 	if cfg.JWKSURL != "" || cfg.SecretFile != "" {
 		if err := host.Go(func(ctx context.Context) { _ = tokens.Run(ctx) }); err != nil { // Run never fails

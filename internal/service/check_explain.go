@@ -100,6 +100,9 @@ func (c *Checker) LockoutAdvice(e *Explanation) string {
 			s.Class == revocation.ClassDeny && c.Policy().TokenRepeats(e.claims):
 			return "new logins with the same claims are refused too, because " + revocation.UndatedAdvice(0) +
 				". Or an administrator lets them in, and the old ones with them: revokd withdraw TOKEN"
+		case s.Found.DeniesID() && c.lateTokens.ProviderSession(e.claims, *s.Found):
+			return "while this session goes on at the identity provider, new logins in that browser are refused " +
+				"too. End it there"
 		case s.Found.DeniesID():
 			return "if new logins get the same session id or jti, they are refused too. An administrator lets them " +
 				"in with this token: revokd withdraw TOKEN"

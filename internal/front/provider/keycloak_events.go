@@ -30,7 +30,8 @@ type realmEvent struct {
 	client, formerClient string // the client's name, and the one it had before if the event renames it
 	created              int64  // when the user was created, if that was recently
 
-	waits int // see [errEarly]
+	begun bool // see [errBegun]
+	waits int  // see [errEarly]
 }
 
 type eventDetails struct {

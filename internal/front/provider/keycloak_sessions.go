@@ -29,19 +29,33 @@ const (
 	maxWaits = 3
 )
 
-// errEarly makes an event wait until its second is over, because an exemption cannot be added to a cutoff afterwards.
-var errEarly = errors.New("more logins may follow in the second of the event")
+// The errors that postpone an event.
+var (
+	// errBegun puts its lookup behind the other events of the round, which may be hundreds of disabled users.
+	errBegun = errors.New("only the tokens that the event names are revoked so far")
+	// errEarly makes it wait until its second is over, because an exemption cannot be added to a cutoff afterwards.
+	errEarly = errors.New("more logins may follow in the second of the event")
+)
 
 // resolve returns the targets of an event, with those that follow from the saved logins. It may return both targets and
 // an error.
 func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err error) {
 	named, err := r.targets(ctx, e)
+	if !e.begun && slices.ContainsFunc(named, e.needsLogins) {
+		for _, t := range named {
+			list = append(list, e.certain(t))
+		}
+		e.begun = true
+		r.revokeAhead(list)
+		return nil, errBegun
+	}
+
 	for _, t := range named {
 		more, failed := []target{t}, error(nil)
 		switch {
 		case t.user != "":
 			more, failed = r.resolveUser(ctx, e, t)
-		case t.client != "" && t.client == e.Details.RevokedClient && e.UserID != "":
+		case e.needsLogins(t):
 			more, failed = r.resolveGrant(ctx, e, t)
 		}
 		list, err = append(list, more...), cmp.Or(failed, err)
@@ -49,11 +63,23 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 	return list, err
 }
 
+// needsLogins reports whether a target of the event is a user, or a client that has revoked its refresh token.
+func (e *realmEvent) needsLogins(t target) bool {
+	return t.user != "" || t.client != "" && t.client == e.Details.RevokedClient && e.UserID != ""
+}
+
+// certain returns the part of a target that ends whatever the saved logins say.
+func (e *realmEvent) certain(t target) target {
+	if t.user != "" && e.allowsLogin() {
+		t.until = t.until/1000*1000 - 1
+	}
+	return t
+}
+
 // resolveUser ends the sessions of a user that began before the event, and spares those that began after it. The
 // cutoff for the user stays, for logins that Keycloak has not saved.
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
-	second := e.Time / 1000 * 1000
-	lastLogin := second + 1000 + saveDelay // later ones have no token from that second
+	lastLogin := e.Time/1000*1000 + 1000 + saveDelay // later ones have no token from the second of the event
 	if e.allowsLogin() && r.now < lastLogin && e.waits < maxWaits && !r.failing {
 		e.waits++
 		return nil, errEarly
@@ -80,8 +106,7 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 	}
 
 	// A session only seems new if its first login is no longer saved. So earlier seconds get a cutoff that spares none.
-	earlier := user
-	earlier.until = second - 1
+	earlier := e.certain(user)
 	copy(user.spared[:], spared)
 	return append([]target{earlier, user}, ended...), nil
 }
@@ -128,7 +153,7 @@ func (r *realm) userSessions(
 
 		switch d := &saved.Details; {
 		case !saved.precedes(e):
-		case d.RevokedClient != "" && d.RefreshTokenID == "": // a consent is withdrawn from all sessions
+		case saved.Type == "REVOKE_GRANT" && d.RefreshTokenID == "": // a consent or an access token, of any session
 			for _, s := range sessions {
 				s.leave(&saved, d.RevokedClient)
 			}
@@ -177,8 +202,9 @@ func (s *session) replay(e *realmEvent) {
 // that end too. Keycloak removes a session with its last client, and saves no event for that.
 func (s *session) leave(e *realmEvent, client string) (list []target) {
 	kind, joined := e.Details.RefreshTokenType, s.online[client] || s.offline[client]
+	isConsent := kind == "" && e.Details.TokenID == ""
 	online := kind == "Refresh" || kind == "Offline" && s.online[client] // an online session outlives its last consent
-	offline := kind == "Offline" || kind == "" && s.offline[client]
+	offline := kind == "Offline" || isConsent && s.offline[client]
 
 	for name := range strings.SplitSeq(client+","+e.Details.ExchangedClients, ",") {
 		delete(s.online, name)

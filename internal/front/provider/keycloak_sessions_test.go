@@ -137,6 +137,47 @@ func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 	}
 }
 
+func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, "right")
+	at := w.now + 300
+	w.change(at, resetPassword, "")
+	w.change(at-1, "DELETE USER users/other", "")
+	w.save(at-2, "REVOKE_GRANT s web Refresh")
+
+	var ahead []target
+	w.r.revokeAhead = func(list []target) {
+		if w.lookups == 0 {
+			ahead = append(ahead, list...)
+		}
+	}
+	want := []target{
+		{until: w.now - 1, user: "u"}, {until: at - 1, user: "other"}, {until: at - 2, session: "s", client: "web"},
+	}
+	if _, err := w.step(t, pollEvery); !slices.Equal(ahead, want) || err != nil {
+		t.Errorf("before the first lookup: %+v, %v", ahead, err)
+	}
+}
+
+// The event for an access token names the clients that have exchanged it, and no session.
+func TestRevokedAccessTokenDetachesClients(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, "right")
+	for n, event := range []string{"LOGIN s web", "TOKEN_EXCHANGE s api Refresh", "LOGIN t api Offline"} {
+		w.save(w.now-9+int64(n), event)
+	}
+	w.add(fmt.Sprintf(`{"time":%d,"type":"REVOKE_GRANT","userId":"u",
+		"details":{"token_id":"j","token_exchange_revoked_clients":"api"}}`, w.now))
+	if list, _ := w.step(t, pollEvery); strings.Contains(describeTargets(list), "session:t; ") {
+		t.Errorf("the offline session ends: %s", describeTargets(list))
+	}
+
+	w.save(w.now, "REVOKE_GRANT s web Refresh")
+	if list, _ := w.step(t, pollEvery); !strings.Contains(describeTargets(list), "session:s; ") {
+		t.Errorf("the session outlives its last client: %s", describeTargets(list))
+	}
+}
+
 func TestNewEventOvertakesSlowLookups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -149,9 +190,11 @@ func TestNewEventOvertakesSlowLookups(t *testing.T) {
 		more := w.r.apply(t.Context(), func([]target, error) bool { return true })
 
 		w.change(w.now+1, "DELETE USER users/new", "")
+		waited := 0
+		w.r.revokeAhead = func([]target) { waited = w.lookups }
 		list, err := w.step(t, pollEvery)
-		if got := describeTargets(list); !more || got != "user:new; user:2; user:3; user:4; " || err != nil {
-			t.Errorf("more: %t, then %q, %v", more, got, err)
+		if !more || waited != 2 || len(list) != 4 || err != nil {
+			t.Errorf("more: %t; the new event waited for %d lookups; %q, %v", more, waited, describeTargets(list), err)
 		}
 	})
 }

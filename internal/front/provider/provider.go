@@ -135,8 +135,10 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 	}
 }
 
-// applyLogout writes the revocations of a logout on behalf of its provider. It adds the consistency token to h.
-func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.ProviderLogout, h http.Header) error {
+// write writes the revocations of a logout on behalf of its provider. It adds the consistency token to h.
+func (f *Front) write(
+	ctx context.Context, by service.Call, l service.ProviderLogout, h http.Header,
+) ([]service.Result, error) {
 	var all []service.Result
 	for orders := range slices.Chunk(l.Requests, service.MaxWrites) {
 		// A late logout is better than a lost one, so the write waits for the rate limit instead of failing.
@@ -150,8 +152,17 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 		}
 		all = append(all, results...)
 		if err != nil {
-			return err
+			return nil, err
 		}
+	}
+	return all, nil
+}
+
+// applyLogout is like [Front.write], but also judges and counts the outcome.
+func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.ProviderLogout, h http.Header) error {
+	all, err := f.write(ctx, by, l, h)
+	if err != nil {
+		return err
 	}
 	if len(all) == 0 { // the event was no reason to log anybody out
 		f.writer.CountIgnored(by)

@@ -19,6 +19,7 @@ type realm struct {
 	issuer      *token.Issuer
 	api         *adminAPI
 	refetchKeys func()
+	revokeAhead func([]target) // may fail, because the same targets follow when their event is resolved
 
 	settings   eventSettings
 	failing    bool             // the last poll could not read everything
@@ -109,7 +110,15 @@ func (r *realm) readFeed(ctx context.Context, f *feed, query string, oldest int6
 	}
 	if len(events) > 0 {
 		r.pending = slices.Concat(events, r.pending)
-		slices.SortStableFunc(r.pending, func(a, b *realmEvent) int { return cmp.Compare(b.Time, a.Time) })
+		slices.SortStableFunc(r.pending, func(a, b *realmEvent) int {
+			switch {
+			case a.begun == b.begun:
+				return cmp.Compare(b.Time, a.Time)
+			case a.begun:
+				return 1
+			}
+			return -1
+		})
 	}
 	return events, err
 }
@@ -150,19 +159,25 @@ const maxRound = 500
 // apply passes the targets of pending events to revoke, with the error of [realm.resolve]. If revoke returns false,
 // the event stays pending. apply reports whether it should be called again without a pause.
 func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (more bool) {
-	round := r.pending[:min(len(r.pending), maxRound)]
+	round := slices.Clone(r.pending[:min(len(r.pending), maxRound)])
+	clear(r.pending[:len(round)]) // lets go of the events, which share an array with the rest of the queue
 	r.pending = r.pending[len(round):]
 	more = len(r.pending) > 0
 
 	turn, cancel := context.WithTimeout(ctx, pollEvery)
 	defer cancel()
-	for n, e := range round {
-		if turn.Err() != nil && !r.stalled { // new events must not wait for the lookups of a backlog
-			r.pending, more = slices.Concat(round[n:], r.pending), true
-			break
+	for ; len(round) > 0; round = round[1:] {
+		e := round[0]
+		if e.begun && turn.Err() != nil && !r.stalled { // new events must not wait for the lookups of a backlog
+			r.pending, more = append(r.pending, e), true
+			continue
 		}
 
 		list, err := r.resolve(ctx, e)
+		if errors.Is(err, errBegun) {
+			round = append(round, e)
+			continue
+		}
 		early := errors.Is(err, errEarly)
 		if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
 			r.pending, r.early, more = append(r.pending, e), r.early || early, false
@@ -176,7 +191,6 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 			}
 		}
 	}
-	clear(round) // lets go of the events, which share an array with the rest of the queue
 	return more
 }
 

@@ -141,6 +141,7 @@ func newWatcher(t *testing.T, secret string) *watcher {
 func (w *watcher) start(s realmState) {
 	w.r = newRealm(w.issuer, s)
 	w.r.api.client.Transport, w.r.refetchKeys = w.fakeRealm, func() {}
+	w.r.revokeAhead = func([]target) {}
 }
 
 // restart passes the state through JSON, as its file does.

@@ -116,7 +116,12 @@ func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	s.good++
 	s.counted[kind] = counted{s.counted[kind].n + 1, last}
 	s.mu.Unlock()
-	if slices.ContainsFunc(results, service.IsNewRevocation) && s.lines.Allow() { // a repeated logout is not logged
+	s.logNew(l, results)
+}
+
+// logNew logs a logout, unless it is a repetition.
+func (s *logoutStats) logNew(l service.ProviderLogout, results []service.Result) {
+	if slices.ContainsFunc(results, service.IsNewRevocation) && s.lines.Allow() {
 		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool {
 			return o.Scope == service.ScopeUser
 		})

@@ -64,6 +64,7 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 	file, saved := stateFile(f.StateDir, i.Name), int64(0)
 	r := newRealm(i, readState(file))
 	r.refetchKeys = func() { f.checker.RefetchKeys(i.Name) }
+	r.revokeAhead = func(list []target) { f.revokeAhead(ctx, i, list) }
 	save := func() {
 		if err := r.realmState.write(file); err != nil {
 			f.log.Warn("the position in the events of Keycloak cannot be saved", "issuer", i.Name, "error", err)
@@ -101,7 +102,29 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 // applyEvent revokes the targets of an event. unclear is the error of [realm.resolve]. It returns false if the event
 // should be retried.
 func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, unclear error) bool {
-	l, err := f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
+	l, err := f.readTargets(i, list)
+	if err == nil && len(l.Requests) > 0 {
+		err = f.applyLogout(ctx, eventCall(i), l, http.Header{})
+	}
+	err = cmp.Or(err, unclear)
+	if err == nil || ctx.Err() != nil {
+		return err == nil
+	}
+	f.refused(err)
+	status, _ := classify(err)
+	return status != http.StatusServiceUnavailable
+}
+
+// revokeAhead revokes a part of an event's targets. It leaves the count and the errors to [Front.applyEvent].
+func (f *Front) revokeAhead(ctx context.Context, i *token.Issuer, list []target) {
+	if l, err := f.readTargets(i, list); err == nil {
+		results, _ := f.write(ctx, eventCall(i), l, http.Header{})
+		f.logNew(l, results)
+	}
+}
+
+func (f *Front) readTargets(i *token.Issuer, list []target) (service.ProviderLogout, error) {
+	return f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 		for _, t := range list {
 			one, err := t.logout(i.Name, p, now)
 			if err != nil {
@@ -111,19 +134,12 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 		}
 		return l, nil
 	})
-	if err == nil && len(l.Requests) > 0 {
-		// Every node reads the event, and reads it again after a restart. Setting Untrusted keeps those repeated
-		// writes, which change nothing, out of the audit log.
-		by := service.Call{Caller: access.Issuer(i.Name), Untrusted: true, Method: "keycloak-events"}
-		err = f.applyLogout(ctx, by, l, http.Header{})
-	}
-	err = cmp.Or(err, unclear)
-	if err == nil || ctx.Err() != nil {
-		return err == nil
-	}
-	f.refused(err)
-	status, _ := classify(err)
-	return status != http.StatusServiceUnavailable
+}
+
+// eventCall is the caller of an event's writes. Every node reads the event, and reads it again after a restart. Setting
+// Untrusted keeps those repeated writes, which change nothing, out of the audit log.
+func eventCall(i *token.Issuer) service.Call {
+	return service.Call{Caller: access.Issuer(i.Name), Untrusted: true, Method: "keycloak-events"}
 }
 
 func pause(ctx context.Context, d time.Duration) {

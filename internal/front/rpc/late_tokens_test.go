@@ -79,7 +79,9 @@ func TestLateTokensOfProvider(t *testing.T) {
 		a.want("REVOKED", "a later token", a.now(claims))
 
 		_, health := a.Get("/readyz")
-		for _, text := range []string{health, a.Logs.String()} {
+		_, explained := a.Send(http.MethodPost, "/revokd.v1.RevocationService/Explain", "application/json",
+			`{"token":"`+a.now(claims)+`"}`)
+		for _, text := range []string{health, a.Logs.String(), explained} {
 			if strings.Contains(text, "session goes on") != session || strings.Contains(text, "withdraw") == session {
 				t.Errorf("after the logout of a %s: %s", claim, text)
 			}

@@ -23,6 +23,8 @@ type Host interface {
 	Logger() hclog.Logger
 	// AdviceLogger is Logger, or slog.Default if the client has no log. It is for what a developer must not miss.
 	AdviceLogger() hclog.Logger
+	// AddProvider says that an issuer, which may be a pattern, is an identity provider. That changes only advice.
+	AddProvider(issuer string)
 	// Go calls run in a goroutine. Closing the client cancels its context and waits for it. The error is
 	// client.ErrClosed.
 	Go(run func(context.Context)) error

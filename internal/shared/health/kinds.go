@@ -434,8 +434,8 @@ var (
 	LoginsUnsaved = define(Kind{
 		Name: "logins_unsaved", Severity: Info,
 		Message: "Keycloak's saved logins may lack sessions that an event has ended",
-		Remedy: "if clients exchange tokens, or their `sub` is not Keycloak's user id, some tokens may still be " +
-			"accepted: see Saved logins in docs/guide/identity-providers.md",
+		Remedy: "if clients exchange tokens, or their `sub` is not Keycloak's user id, some tokens may be accepted " +
+			"until you set Not before of the realm: see Saved logins in docs/guide/identity-providers.md",
 	})
 	UnnamedSessions = define(Kind{
 		Name: "unnamed_sessions", Severity: Ticket,
@@ -465,10 +465,10 @@ var (
 	LateTokens = define(Kind{
 		Name: "late_tokens", Severity: Ticket, Note: "logouts_failing", Level: hclog.Off,
 		Message: "tokens are rejected that were issued after the logout of their session or jti",
-		Remedy: "either a renewal does not check its refresh token: make it check. Or new logins get the same id, " +
+		Remedy: "if they are from an identity provider, end its session at each logout. Otherwise, " +
+			"either a renewal does not check its refresh token: make it check. Or new logins get the same id, " +
 			"and are locked out: make the ids unique, and let them in with `revokd withdraw TOKEN`, where " +
-			"TOKEN is a rejected one, or with `revokd withdraw --user USER --session ID`. If the tokens are " +
-			"from an identity provider, withdraw nothing: end its session at each logout",
+			"TOKEN is a rejected one, or with `revokd withdraw --user USER --session ID`",
 	})
 	ProviderSession = define(Kind{
 		Name: "provider_session", Severity: Ticket, Note: "logouts_failing", Level: hclog.Off,

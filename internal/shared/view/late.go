@@ -20,9 +20,9 @@ const (
 )
 
 // LateTokens reports tokens that were issued after the deny of their session or jti. A careful issuer has none. The
-// zero value is ready for concurrent use.
+// methods may be called concurrently.
 type LateTokens struct {
-	// FromProvider reports whether an issuer is an identity provider. It is nil where that is not known.
+	// FromProvider reports whether an issuer is an identity provider.
 	FromProvider func(issuer string) bool
 
 	logged atomic.Int64                // Unix milliseconds
@@ -45,11 +45,16 @@ func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims
 	}
 
 	kind := health.LateTokens
-	if l.FromProvider != nil && !slices.Contains(by.Shape.Names, "jti") && l.FromProvider(c.Issuer()) {
+	if l.ProviderSession(c, by) {
 		kind = health.ProviderSession
 	}
 	l.kind.Store(kind)
 	log.Warn(kind.Message, "hint", strings.ReplaceAll(kind.Remedy, "`", ""), "condition", kind.Name)
+}
+
+// ProviderSession reports whether the deny of an id, which has revoked a token, is for an identity provider's session.
+func (l *LateTokens) ProviderSession(c *revocation.Claims, deny revocation.Rule) bool {
+	return !slices.Contains(deny.Shape.Names, "jti") && l.FromProvider(c.Issuer())
 }
 
 // AddRecent adds a condition to the list if there has been such a token recently.

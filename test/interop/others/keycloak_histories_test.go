@@ -34,6 +34,7 @@ const (
 	// Only revokd may reject these.
 	sameSecond = "from the second of an event"
 	sharedID   = "whose `sid` has both an online and an offline session"
+	exchanger  = "of a client that has exchanged tokens, when an access token is revoked"
 	// Only Keycloak rejects these.
 	accountConsole = "signs a device out in the account console"
 )
@@ -76,7 +77,7 @@ func playHistories(r *keycloakRealm) {
 		}
 	}
 	guide := r.read("docs/guide/identity-providers.md")
-	for _, difference := range []string{beforeReset, beforeDisable, sameSecond, sharedID, accountConsole} {
+	for _, difference := range []string{beforeReset, beforeDisable, sameSecond, sharedID, exchanger, accountConsole} {
 		if !strings.Contains(guide, difference) {
 			r.Errorf("the guide lacks %q", difference)
 		}
@@ -125,11 +126,12 @@ type history struct {
 type issuedToken struct {
 	keycloakTokens
 	keycloakClaims
-	step    int
-	offline bool
-	browser *http.Client // nil if none was used
-	differs string       // a difference that an event has caused
-	settled bool         // both have rejected it
+	step     int
+	offline  bool
+	browser  *http.Client // nil if none was used
+	differs  string       // a difference that an event has caused
+	detached bool         // an event without a session has named its user and client
+	settled  bool         // both have rejected it
 }
 
 // ending is an event that ends tokens of a session, within some seconds. An empty session stands for all, also later
@@ -237,8 +239,22 @@ func (h *history) endSession(t *issuedToken) {
 	default:
 		h.note("revoke the access token of", t.step)
 		h.form("revoke", t.Azp, "token", t.Access)
+		h.noteDetached(from)
 	}
 	h.ends = append(h.ends, ending{t.Sid, from, time.Now().Unix()})
+}
+
+// noteDetached marks the tokens of the clients that the revocation of an access token has removed from its session.
+func (h *history) noteDetached(from int64) {
+	var events []struct{ Details map[string]string }
+	h.decode(h.admin("GET", "/events?max=1&type=REVOKE_GRANT&user="+h.user, ""), &events)
+	clients := strings.Split(events[0].Details["token_exchange_revoked_clients"], ",")
+	for _, t := range h.issued {
+		t.detached = t.detached || slices.Contains(clients, t.Azp)
+		if clients[0] != "" {
+			h.ends = append(h.ends, ending{t.Sid, from, time.Now().Unix()})
+		}
+	}
 }
 
 func (h *history) endUser(client string) {
@@ -315,6 +331,8 @@ func (h *history) outcome(t *issuedToken, active, accepted bool) string {
 		return t.differs
 	case slices.ContainsFunc(h.issued, otherKind) && slices.ContainsFunc(h.ends, ofSession):
 		return sharedID
+	case t.detached:
+		return exchanger
 	case slices.ContainsFunc(h.ends, inSecond):
 		return sameSecond
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -102,6 +104,30 @@ func TestWriteRetriesPastSilentNodesBehindBalancer(t *testing.T) {
 	})
 	if o.err != nil {
 		t.Errorf("callNodes = %v after %d calls, want success", o.err, calls.Load())
+	}
+}
+
+// A load balancer may pick a node with a full disk several times in a row. The node ends each of these connections, and
+// the client goes on until it reaches another node.
+func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
+	t.Parallel()
+	disk := &apitest.FaultyFS{FS: journal.OS()}
+	full := newServerWith(t, "127.0.0.1:0",
+		node.Config{Key: testKey, Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk})
+	healthy := newServer(t, "127.0.0.1:0")
+
+	var redialed atomic.Int32
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		if disk.On.Load() && redialed.Add(1) > maxAttempts {
+			return new(net.Dialer).DialContext(ctx, network, healthy.addr)
+		}
+		return new(net.Dialer).DialContext(ctx, network, full.addr)
+	}
+	c := openReady(t, Config{Addrs: oneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
+
+	disk.On.Store(true)
+	if _, err := c.RevokeSubject(t.Context(), "i", "alice"); err != nil {
+		t.Errorf("RevokeSubject = %v after %d new connections, want success", err, redialed.Load())
 	}
 }
 

@@ -20,7 +20,8 @@ import (
 const (
 	// maxAttempts is how often a write is tried. With more addresses than that, each address is tried once.
 	maxAttempts = 5
-	// maxNotReadyAttempts replaces maxAttempts once a node has said that it is not ready, which is temporary. The
+	// maxNotReadyAttempts replaces maxAttempts once a node has said that it is not ready, which is temporary. It
+	// also does if a load balancer has picked a node with a failed disk, which it may do several times in a row. The
 	// default pauses add up to about ten seconds.
 	maxNotReadyAttempts = 20
 	// maxBackoffDoublings caps the exponential backoff, because a caller is waiting.
@@ -160,7 +161,7 @@ func callNodes[T any](
 			case !retriable(o.err):
 				o.err = clientapi.Mark(o.err, ErrRefused)
 				return o
-			case kindOf(o.err) == "not_ready":
+			case kindOf(o.err) == "not_ready", t.balanced && wire.NodeTakesNoWrites(o.err):
 				t.limit = max(t.limit, maxNotReadyAttempts)
 			}
 
@@ -194,6 +195,7 @@ type retryState struct {
 	running         []string         // the address of each call in progress
 	callsBegun      int              // calls so far
 	hedgesLeft      int              // further calls that may overlap a silent one at the only address
+	balanced        bool             // the only address may be that of a load balancer
 	errs            map[string]error // the last error from each address
 }
 
@@ -209,7 +211,7 @@ func (c *Client) newRetryState(ctx context.Context, m retryPolicy) *retryState {
 		t.hedgesLeft = singleAddressHedges
 		c.mu.Lock()
 		if c.mayBeBalanced() {
-			t.hedgesLeft = balancerHedges
+			t.hedgesLeft, t.balanced = balancerHedges, true
 		}
 		c.mu.Unlock()
 		t.hedgeDelay = max(c.timeShare(ctx, m.hedgeDelay, 2*t.hedgesLeft), minHedgeDelay)

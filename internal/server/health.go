@@ -29,8 +29,15 @@ func healthz(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
-	answer, status := s.Health.List().Readiness(), http.StatusOK
+// readyz leaves out the faults of writes if it is asked with ?for=checks, as by a load balancer without a fallback.
+// That is a parameter and not a route, so that the same probe works with earlier releases, which ignore it.
+func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
+	conditions := s.Health.List()
+	if r.URL.Query().Get("for") == "checks" {
+		conditions = conditions.Where(func(c health.Condition) bool { return !c.Writes })
+	}
+
+	answer, status := conditions.Readiness(), http.StatusOK
 	if !answer.Ready {
 		status = http.StatusServiceUnavailable
 	}

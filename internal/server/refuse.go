@@ -14,6 +14,7 @@ import (
 
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -112,6 +113,10 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 		r.logUnheard(code)
 		if r.route.Audit != "" && !isCall(path) && refusal.Of(err).BadInput() {
 			r.response.Set(HeaderBadInput, "1")
+		}
+		// Behind a load balancer, a retry reaches another node only on a new connection.
+		if r.route.Audit != "" && wire.NodeTakesNoWrites(coded) {
+			r.response.Set("Connection", "close")
 		}
 	}
 	s.stats.calls.WithLabelValues(path, code).Inc()

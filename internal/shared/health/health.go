@@ -32,6 +32,7 @@ type Kind struct {
 	Alert    string // the rule that watches it; empty: the general rule of its severity
 
 	Unready bool // the process is not ready
+	Writes  bool // with Unready: only writes fail, and checks still get fresh verdicts
 	Warns   bool // it is among the warnings of /readyz, although its severity is Info
 	Outside bool // a node cannot know it of itself; the console and Prometheus see it
 

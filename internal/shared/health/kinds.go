@@ -43,17 +43,17 @@ var (
 			"`--data-dir`. To accept the loss, restart",
 	})
 	DiskHangs = define(Kind{
-		Name: "disk_hangs", Severity: Page, Alert: "RevokdJournalFailed", Unready: true,
+		Name: "disk_hangs", Severity: Page, Alert: "RevokdJournalFailed", Unready: true, Writes: true,
 		Message: "the disk hangs: %s",
 		Remedy:  "the node recovers when the disk of `--data-dir` answers",
 	})
 	DiskFailed = define(Kind{
-		Name: "disk_failed", Severity: Page, Alert: "RevokdJournalFailed", Unready: true,
+		Name: "disk_failed", Severity: Page, Alert: "RevokdJournalFailed", Unready: true, Writes: true,
 		Message: "the disk refuses writes: %s",
 		Remedy:  "free space in `--data-dir`, or repair the disk and restart",
 	})
 	AuditFailed = define(Kind{
-		Name: "audit_failed", Severity: Page, Alert: "RevokdAuditLogFailed", Unready: true,
+		Name: "audit_failed", Severity: Page, Alert: "RevokdAuditLogFailed", Unready: true, Writes: true,
 		Message: "the audit log cannot be written, so changes are refused",
 		Remedy:  "the log says why; free space in `--audit-dir`, or set `--audit-on-failure continue`",
 	})
@@ -297,7 +297,7 @@ var (
 		Remedy: "end any crash loop, " + crashLoopAdvice,
 	})
 	WritesPaused = define(Kind{
-		Name: "writes_paused", Severity: Page, Alert: "RevokdNotReady", Unready: true,
+		Name: "writes_paused", Severity: Page, Alert: "RevokdNotReady", Unready: true, Writes: true,
 		Message: "this node has restarted too often for replication, and %s",
 		Remedy:  "keep it running, " + crashLoopAdvice,
 	})

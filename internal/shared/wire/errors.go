@@ -31,3 +31,9 @@ func Permanent(e *pb.ItemError) bool {
 	}
 	return false
 }
+
+// NodeTakesNoWrites reports whether a write was refused for a fault of the node itself, so that another may take it.
+func NodeTakesNoWrites(err error) bool {
+	kind := Detail[pb.ErrorDetail](err).GetKind()
+	return kind == "disk" || kind == "disk_full" || kind == "audit" || kind == "not_ready"
+}

@@ -8,16 +8,18 @@ import (
 	"testing"
 )
 
-const prometheusRuleHeader = `# Generated from deploy/prometheus/alerts.yml:
+const generatedRules = `# Generated from deploy/prometheus/alerts.yml:
 # go test ./test/docs -run TestPrometheusRule -update
-apiVersion: monitoring.coreos.com/v1
+`
+
+const prometheusRuleHeader = generatedRules + `apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {name: revokd}
 spec:
 `
 
 // TestPrometheusRule compares the alert rules for Kubernetes with their source. Kustomize cannot include a file in a
-// field, so they are a copy.
+// field, and a chart cannot read one outside its directory, so both have a copy.
 func TestPrometheusRule(t *testing.T) {
 	source := filepath.Join(deployDir, "prometheus", "alerts.yml")
 	path := filepath.Join(deployDir, "kubernetes", "alerts", "prometheusrule.yaml")
@@ -25,15 +27,19 @@ func TestPrometheusRule(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := prometheusRuleHeader + regexp.MustCompile(`(?m)^.`).ReplaceAllString(string(rules), "  $0")
 
-	if *updateDocs {
-		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
+	for file, want := range map[string]string{
+		path: prometheusRuleHeader + regexp.MustCompile(`(?m)^.`).ReplaceAllString(string(rules), "  $0"),
+		filepath.Join(deployDir, "helm", "revokd", "files", "alerts.yml"): generatedRules + string(rules),
+	} {
+		if *updateDocs {
+			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if got, err := os.ReadFile(path); err != nil || string(got) != want {
-		t.Fatalf("%s differs from %s (%v): go test ./test/docs -run TestPrometheusRule -update", path, source, err)
+		if got, err := os.ReadFile(file); err != nil || string(got) != want {
+			t.Fatalf("%s differs from %s (%v): go test ./test/docs -run TestPrometheusRule -update", file, source, err)
+		}
 	}
 	if spec := at(t, documents(t, path)[0], "spec"); !reflect.DeepEqual(spec, documents(t, source)[0]) {
 		t.Errorf("the spec of %s parses as %v, want the rules of %s", path, spec, source)

@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/version"
 )
 
-// TestVersions holds the libraries to the program's version. They are installed from the source as it is, so no build
-// step can fill it in.
+// TestVersions holds the libraries and the chart to the program's version. They are installed from the source as it
+// is, so no build step can fill it in.
 func TestVersions(t *testing.T) {
 	const (
 		maven = `<groupId>io\.github\.revokd</groupId>\s*<artifactId>.*\s*<version>([^$<]*)</version>`
@@ -21,6 +21,7 @@ func TestVersions(t *testing.T) {
 	for files, pattern := range map[string]string{
 		"internal/shared/version/version.go": `(?m)^const number = "(.*)"$`, // as .ci/version reads it
 		"libraries/python/pyproject.toml":    `(?m)^version = "(.*)"$`,
+		"deploy/helm/revokd/Chart.yaml":      `(?m)^(?:version|appVersion): (.*)$`,
 		"libraries/node/package*.json":       npm,
 		"libraries/java/pom.xml":             maven,
 		"libraries/java/*/pom.xml":           maven,

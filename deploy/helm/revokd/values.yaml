@@ -1,0 +1,113 @@
+# The guide is docs/operations/kubernetes.md.
+
+image:
+  repository: revokd
+  tag: latest
+  pullPolicy: IfNotPresent
+imagePullSecrets: [] # such as [{name: registry}]
+
+# The Secret that has cluster.secret, and the files that jwt names. The chart never makes one.
+# Default: the name of the StatefulSet. Give each release a cluster secret of its own.
+existingSecret: ""
+
+jwt:
+  # Who signs your tokens. Set exactly one of these four.
+  keyFiles: [] # files in the Secret, each with an HMAC secret or public keys, such as [jwt.key]
+  issuer: "" # the URL of an OpenID provider
+  jwksURL: ""
+  issuersFile: "" # a file in the Secret with several issuers, such as issuers.json
+  # The life of your longest token, such as 30d. Default: 90d.
+  # An issuers file has max_token_lifetime instead, whose default is 24h.
+  tokenLifetime: ""
+
+# All nodes of a new cluster vote. Before you change the number, read "Grow" in the guide.
+replicas: 3
+
+# The memory for revocations. docs/operations/sizing.md says what a node needs besides.
+maxMemory: 1GiB
+resources:
+  requests: {cpu: 500m, memory: 2Gi}
+  limits: {memory: 2Gi}
+# For backups, restores and helm test.
+jobResources:
+  requests: {cpu: 100m, memory: 128Mi}
+  limits: {memory: 1Gi}
+
+# The volume of each node. Kubernetes refuses to change these after the installation.
+persistence:
+  size: 10Gi
+  storageClass: "" # default: that of the cluster
+
+backup:
+  enabled: true
+  schedule: "17 3 * * *"
+  keep: 7
+  size: 10Gi
+  storageClass: ""
+  existingClaim: "" # your own claim in place of the chart's, such as one on a file server
+  activeDeadlineSeconds: 3600 # also that of a restore
+
+restore:
+  # While this is set, no node runs. Read "All nodes are lost" in the guide.
+  # /backup is the newest nightly backup, /backup/NAME is another one, and /dev/stdin waits for kubectl attach.
+  from: ""
+
+# Any other setting of the nodes, such as [{name: REVOKD_USER_CLAIM, value: userId}].
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+extraContainers: []
+
+# For all objects, except the claims of the nodes. The labels also go to all pods.
+commonLabels: {}
+commonAnnotations: {}
+# For all pods.
+podLabels: {}
+podAnnotations: {}
+# For the Service that leads to ready nodes.
+serviceAnnotations: {}
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null: it assigns its own.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+# For all pods.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# For the nodes. By default they prefer different workers and zones.
+affinity: {}
+topologySpreadConstraints: []
+
+# A rollout waits this long after each pod, because DNS caches may still have its old address.
+minReadySeconds: 30
+
+# A node stays in the Service while it gives fresh verdicts. With /readyz it must also take writes.
+# "One address" in the guide compares the two.
+readinessPath: /readyz?for=checks
+
+podDisruptionBudget:
+  enabled: true
+
+# It lets in pods with the label revokd.dev/client: "true". Nodes may reach each other, DNS and port 443.
+networkPolicy:
+  enabled: true
+  extraIngress: []
+  extraEgress: [] # such as [{ports: [{port: 8443}]}] for an issuer or a receiver of traces
+
+# A ServiceMonitor and the alert rules, for the Prometheus Operator.
+monitoring:
+  enabled: false
+  existingSecret: "" # it has token and ca.crt. Default: the name of the StatefulSet with -prometheus
+  labels: {} # by which your Prometheus selects monitors and rules, such as {release: prometheus}
+  interval: 15s
+  rules: true

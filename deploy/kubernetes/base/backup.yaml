@@ -8,6 +8,7 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      activeDeadlineSeconds: 3600 # a job that hangs would keep all later ones from starting
       template:
         metadata: {labels: {revokd.dev/client: "true"}} # the network policy lets it in
         spec:
@@ -20,6 +21,7 @@ spec:
             runAsUser: 65532
             runAsGroup: 65532
             fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
@@ -30,6 +32,9 @@ spec:
                 - /backup
                 - --keep=7
                 - --addr=https://revokd-api:7950
+              resources:
+                requests: {cpu: 100m, memory: 128Mi}
+                limits: {memory: 1Gi}
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true

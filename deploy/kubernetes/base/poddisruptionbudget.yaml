@@ -4,4 +4,5 @@ kind: PodDisruptionBudget
 metadata: {name: revokd}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow # or a drain would hang while there is no quorum
   selector: {matchLabels: {app.kubernetes.io/name: revokd}}

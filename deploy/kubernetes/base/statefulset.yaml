@@ -78,9 +78,10 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Clients of revokd-api leave a partitioned node only once this has failed.
+          # Clients of revokd-api leave a partitioned node only once this has failed. A Service has no fallback,
+          # so a node with a failed disk stays in it.
           readinessProbe:
-            httpGet: {path: /readyz, port: api, scheme: HTTPS}
+            httpGet: {path: "/readyz?for=checks", port: api, scheme: HTTPS}
             periodSeconds: 1
             timeoutSeconds: 2
             failureThreshold: 1

@@ -1,9 +1,10 @@
 # After the loss of all nodes: the newest backup becomes the data of revokd-0.
-# docs/operations/kubernetes.md has the steps.
+# docs/operations/kustomize.md has the steps.
 apiVersion: batch/v1
 kind: Job
 metadata: {name: revokd-restore, namespace: revokd}
 spec:
+  activeDeadlineSeconds: 3600
   ttlSecondsAfterFinished: 3600
   template:
     spec:
@@ -26,6 +27,9 @@ spec:
             - --node-name=revokd-0
             - --data-dir=/data
             - --key-file=/secrets/fingerprint.key
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

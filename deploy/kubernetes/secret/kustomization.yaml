@@ -1,5 +1,5 @@
 # Three nodes with TLS and encrypted gossip from one Secret, and a daily backup.
-# docs/operations/kubernetes.md has the commands, and how to grow.
+# docs/operations/kustomize.md has the commands, and how to grow.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: revokd
@@ -22,3 +22,4 @@ secretGenerator:
     files:
       - cluster.secret
       - issuers.json
+      # - jwt.key # each file that issuers.json names

@@ -20,7 +20,7 @@ spec:
           imagePullPolicy: IfNotPresent
           restartPolicy: Always
           args: [sidecar]
-          # Settings in the environment, where the probes find them too.
+          # Settings in the environment, where the commands of kubectl exec find them too.
           env:
             - {name: REVOKD_API_ADDR, value: "127.0.0.1:7950"}
             - {name: REVOKD_METRICS_ADDR, value: ":7951"} # nobody can check or revoke there
@@ -29,21 +29,20 @@ spec:
             - {name: REVOKD_LOG_FORMAT, value: json}
           ports:
             - {name: revokd-metrics, containerPort: 7951}
-          # The API listens on loopback only, which httpGet cannot reach. The application starts
-          # when the sidecar has copied the revocations.
+          # The application starts when the sidecar has copied the revocations.
           startupProbe:
-            exec: {command: [/revokd, health]}
+            httpGet: {path: /readyz, port: 7951}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 150
           readinessProbe:
-            exec: {command: [/revokd, health]}
+            httpGet: {path: /readyz, port: 7951}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
           # Alive is not ready: a restart during an outage of the nodes would lose the replica.
           livenessProbe:
-            exec: {command: [/revokd, health, --live]}
+            httpGet: {path: /healthz, port: 7951}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6

@@ -1,4 +1,4 @@
-# An application with revokd sidecar in its pod: docs/operations/kubernetes.md.
+# An application with revokd sidecar in its pod: docs/operations/kustomize.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: default
@@ -13,3 +13,4 @@ secretGenerator:
     files:
       - revokd.url
       - issuers.json
+      # - jwt.key # each file that issuers.json names

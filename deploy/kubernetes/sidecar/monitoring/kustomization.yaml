@@ -1,4 +1,4 @@
-# With the Prometheus Operator: docs/operations/kubernetes.md.
+# With the Prometheus Operator: docs/operations/kustomize.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: default

@@ -13,7 +13,7 @@ jobs:
   stages:
     name: ${{ matrix.stages }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 45
     container:
       image: golang:1.26-bookworm
       options: --privileged --init # the tests make network namespaces and mounts
@@ -29,8 +29,10 @@ jobs:
           - known-bugs
           - simulation fuzz
           - last-release upgrade demo first-day manual privileged
-          - packages production kubernetes alerts
-          - compose kubernetes-api
+          - packages production alerts
+          - compose chart
+          - kubernetes
+          - kustomize
           - library-python library-node frameworks doctor
           - library-java libraries-full jjwt http-clients
           - gateways oauth redis console

@@ -57,7 +57,10 @@ func (c *dockerEngine) up() error {
 	c.rebuild = false
 	clear(c.ids)
 	out, err := c.command(args...).CombinedOutput()
-	return wrapOutput(string(out), err)
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
 }
 
 func (c *dockerEngine) stop() { c.run("stop") }

@@ -1,0 +1,94 @@
+//go:build long
+
+package deploy_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// The calls that a line in the log of testdata/kubernetes/app can report as failed.
+const (
+	failedChecks  = "CHECK failed"
+	failedLogouts = "LOGOUT failed"
+)
+
+// startApp lets a Deployment of testdata/kubernetes/app check tokens and log out. It waits until earlier pods are gone.
+func (k *kube) startApp(name, key string) {
+	k.Helper()
+	k.sh(fmt.Sprintf(`kubectl set env deployment/%[1]s -c app JWT_KEY=%[2]q REVOKED=%[3]s
+		kubectl scale deployment/%[1]s --replicas 1`, name, key, k.revoked))
+	k.awaitApp(name)
+}
+
+func (k *kube) awaitApp(name string) {
+	k.Helper()
+	k.sh("kubectl rollout status deployment/" + name)
+	k.await("kubectl get pods -o name | grep -c ^pod/" + name + "- | grep -x 1")
+}
+
+// judgeApps waits until all applications work, and reads what they have logged since the last call. Only the tolerated
+// calls may have failed. An accepted revoked token is never tolerated.
+func (k *kube) judgeApps(step string, tolerated ...string) {
+	k.Helper()
+	pods := strings.Fields(k.sh("kubectl get pods -o name"))
+	if len(pods) == 0 {
+		k.Fatalf("%s: no application runs", step)
+	}
+	for _, pod := range pods {
+		logs := "kubectl logs -c app " + pod
+		k.await(logs + " --since 3s | sort -u | paste -s | grep -x ok")
+		k.prints("kubectl get "+pod+" -o jsonpath={..restartCount}", "^[0 ]+$")
+		lines := strings.Split(k.sh(logs+" --timestamps"), "\n")[k.judged[pod]:]
+		k.judged[pod] += len(lines)
+
+		rounds := len(lines)
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasSuffix(line, "Z ok") })
+		k.Logf("%s %s: %s: %d of %d rounds failed", time.Now().Format(time.TimeOnly), step, pod, len(lines), rounds)
+		for _, failure := range tolerated {
+			lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(line, failure) })
+		}
+		if len(lines) > 0 {
+			k.Errorf("%s: %s:\n%s", step, pod, strings.Join(lines[:min(len(lines), 10)], "\n"))
+		}
+	}
+}
+
+// logOutWithLibraries logs out with each library in REVOKD_SERVICES. It makes so many clients that the Service leads
+// some of them to each node. libraries/conformance/README.md has the protocol.
+func (k *kube) logOutWithLibraries(url string) {
+	k.Helper()
+	services := strings.TrimSpace(os.Getenv("REVOKD_SERVICES"))
+	if services == "" {
+		k.Fatal("REVOKD_SERVICES is empty: run this test with .ci/run kubernetes")
+	}
+
+	for service := range strings.SplitSeq(services, "\n") {
+		library, stop := k.converse(k.shell(service))
+		ask := func(verdict, command string, args ...any) {
+			var answer struct{ Verdict, Error string }
+			fmt.Fprintf(library.in, `{"id":1,"do":`+command+"}\n", args...)
+			library.out.Scan()
+			err := json.Unmarshal(library.out.Bytes(), &answer)
+			if err != nil || answer.Error != "" || answer.Verdict != verdict {
+				k.Errorf("%s: %s = %s, %v; want verdict %q", service, command, library.out.Text(), err, verdict)
+			}
+		}
+
+		for range 15 {
+			token := shopToken()
+			ask("", `"create","url":%q,"follower":true,"frozen":false,"wait":true`, url)
+			ask("active", `"check","token":%q`, token)
+			ask("", `"write","kind":"logout","token":%q`, token)
+			ask("revoked", `"check","token":%q`, token)
+			ask("", `"close"`)
+		}
+		if err := stop(); err != nil {
+			k.Errorf("%s: %v", service, err)
+		}
+	}
+}

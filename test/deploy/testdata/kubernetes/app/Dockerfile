@@ -1,0 +1,4 @@
+FROM scratch
+COPY app /
+USER 65532
+ENTRYPOINT ["/app"]

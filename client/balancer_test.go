@@ -118,16 +118,19 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 
 	var redialed atomic.Int32
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-		if disk.On.Load() && redialed.Add(1) > maxAttempts {
-			return new(net.Dialer).DialContext(ctx, network, healthy.addr)
+		if disk.On.Load() && redialed.Add(1) <= maxAttempts {
+			return new(net.Dialer).DialContext(ctx, network, full.addr)
 		}
-		return new(net.Dialer).DialContext(ctx, network, full.addr)
+		return new(net.Dialer).DialContext(ctx, network, healthy.addr)
 	}
 	c := openReady(t, Config{Addrs: oneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
+	apitest.Eventually(t, "the node with the disk is ready", func() bool { return len(full.node.Ready()) == 0 })
 
 	disk.On.Store(true)
-	if _, err := c.RevokeSubject(t.Context(), "i", "alice"); err != nil {
-		t.Errorf("RevokeSubject = %v after %d new connections, want success", err, redialed.Load())
+	defer disk.On.Store(false)
+	c.conn.Reconnect()
+	if _, err := c.RevokeSubject(t.Context(), "i", "alice"); err != nil || redialed.Load() <= maxAttempts {
+		t.Errorf("RevokeSubject = %v after %d connections, want success at the healthy node", err, redialed.Load())
 	}
 }
 

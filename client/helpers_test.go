@@ -73,7 +73,9 @@ func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...fun
 	t.Helper()
 	key := nodeCfg.Key
 	nodeCfg.Name = "n1"
-	nodeCfg.Durability = node.DurabilityMemory
+	if nodeCfg.Dir == "" {
+		nodeCfg.Durability = node.DurabilityMemory
+	}
 	n, err := node.New(nodeCfg)
 	if err != nil {
 		t.Fatalf("node.New: %v", err)

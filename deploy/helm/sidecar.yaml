@@ -19,9 +19,21 @@ spec:
           ports:
             - {name: revokd-metrics, containerPort: 7951}
           # The application starts when the sidecar has copied the revocations.
-          startupProbe: {httpGet: {path: /readyz, port: 7951}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 150}
-          readinessProbe: {httpGet: {path: /readyz, port: 7951}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
-          livenessProbe: {httpGet: {path: /healthz, port: 7951}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          startupProbe:
+            httpGet: {path: /readyz, port: 7951}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 150
+          readinessProbe:
+            httpGet: {path: /readyz, port: 7951}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 2
+          livenessProbe:
+            httpGet: {path: /healthz, port: 7951}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
           # It holds all revocations: see docs/operations/sizing.md.
           resources:
             requests: {cpu: 100m, memory: 256Mi}

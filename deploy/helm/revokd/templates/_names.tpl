@@ -23,8 +23,8 @@
 
 {{/* The labels that select the nodes and their claims. They can never change. */}}
 {{- define "revokd.selector" -}}
-{{ dict "app.kubernetes.io/name" "revokd" "app.kubernetes.io/instance" .Release.Name "app.kubernetes.io/component" "node"
-  | toJson }}
+{{ dict "app.kubernetes.io/name" "revokd" "app.kubernetes.io/instance" .Release.Name
+  "app.kubernetes.io/component" "node" | toJson }}
 {{- end }}
 
 {{/* The metadata of an object. It takes root, and optionally suffix, labels and annotations. */}}

@@ -1,7 +1,7 @@
 {{- /* The mistakes for which values.schema.json has no clear message. */}}
 {{- $name := include "revokd.name" . }}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,44}$" $name) }}
-{{- fail (printf "the release's name gives %q: want a letter, and at most 44 letters, digits or dashes after it" $name) }}
+{{- fail (printf "the release's name gives %q: want a letter, then at most 44 letters, digits or dashes" $name) }}
 {{- end }}
 
 {{- with .Values.jwt }}

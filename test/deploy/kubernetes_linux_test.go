@@ -62,7 +62,8 @@ func (k *kube) boot() {
 	cmd := exec.Command(k.testdata+"/cluster", "run", k.home)
 	cmd.Stderr = &log
 	lines, stop := k.converse(cmd)
-	if lines.out.Scan(); lines.out.Text() != "ready" {
+	lines.out.Scan()
+	if lines.out.Text() != "ready" {
 		k.Fatalf("the cluster does not start: %v\n%s", stop(), log.String())
 	}
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/hashicorp/go-hclog"
+
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/shared/clientapi"

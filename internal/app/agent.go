@@ -401,7 +401,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
 	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
 	c.IssuerDir, c.LastBackupFile = filepath.Join(a.dir, issuerDir), filepath.Join(a.dir, lastBackupFile)
-	c.Trusted = &a.trusted
+	c.Trusted, c.PeerReady = &a.trusted, a.peerReady
 	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.tellIdentity, a.peer, sync.OnceFunc(func() { close(a.left) })
 	if a.tls != nil {
 		c.TLS, c.CertificateEnds = a.tls.ServerConfig(), a.tls.NotAfter

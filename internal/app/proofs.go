@@ -6,7 +6,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/shared/health"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -58,12 +57,8 @@ func askForProofs(ctx context.Context, v *token.Verifier, node revokdv1connect.C
 
 // livePeers returns a client for each other node that is alive.
 func (a *agent) livePeers(context.Context) (list []revokdv1connect.ClusterServiceClient) {
-	if g := a.node.Gossip(); g != nil {
-		for _, m := range g.Members() {
-			if m.Status == cluster.Alive && m.Name != a.cfg.NodeName {
-				list = append(list, a.peer(m))
-			}
-		}
+	for _, m := range a.liveMembers() {
+		list = append(list, a.peer(m))
 	}
 	return list
 }

@@ -29,12 +29,15 @@ func healthz(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// readyz leaves out the faults of writes if it is asked with ?for=checks, as by a load balancer without a fallback.
-// That is a parameter and not a route, so that the same probe works with earlier releases, which ignore it.
+// readyz with ?fallback=true is for a load balancer that has no fallback of its own. A node at which only writes fail
+// then stays ready, unless another can take its callers. That is a parameter and not a route, so that the same probe
+// works with earlier releases, which ignore it.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	conditions := s.Health.List()
-	if r.URL.Query().Get("for") == "checks" {
-		conditions = conditions.Where(func(c health.Condition) bool { return !c.Writes })
+	ofChecks := conditions.Where(func(c health.Condition) bool { return !c.Writes })
+	if len(ofChecks) < len(conditions) && r.URL.Query().Get("fallback") == "true" &&
+		(s.PeerReady == nil || !s.PeerReady(r.Context())) {
+		conditions = ofChecks
 	}
 
 	answer, status := conditions.Readiness(), http.StatusOK

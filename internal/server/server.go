@@ -56,6 +56,8 @@ type Config struct {
 	Health *health.Tracker // what /readyz shows; nil: nothing is ever wrong
 	// Alone reports whether to refuse callers that have the addresses of several nodes. It may be nil.
 	Alone func() bool
+	// PeerReady reports whether another node of the cluster is ready. It may be nil.
+	PeerReady func(context.Context) bool
 	// Refused writes the audit entry for a request that is refused before its handler can read it. It may be nil.
 	Refused func(context.Context, access.Call, error)
 

@@ -100,17 +100,17 @@ func (h helmStory) breakDisks() {
 			freeze += "fsfreeze --freeze " + h.volume(fmt.Sprint("data-revokd-", i)) + "\n"
 		}
 		h.sh(freeze)
-		for _, i := range nodes {
-			h.await(inNode(i) + "health 2>&1 | grep 'the disk hangs'")
-		}
 		return strings.ReplaceAll(freeze, "--freeze", "--unfreeze")
 	}
 
+	logOut, stop := h.connectLibraries(h.sh(serviceURL))
+	defer stop()
 	for i := range 3 {
 		thaw := stall(i)
+		logOut() // before the node has noticed
+		h.sh(fmt.Sprint("kubectl -n revokd wait --for condition=Ready=false pod/revokd-", i))
 		h.judgeApps("one stalled disk")
 		if i == 0 {
-			h.logOutWithLibraries(h.sh(serviceURL))
 			h.fails(h.block("Upgrade", 0), "revokd-test")
 		}
 		h.sh(thaw)
@@ -119,6 +119,10 @@ func (h helmStory) breakDisks() {
 	h.judgeApps("the disks have recovered")
 
 	thaw := stall(0, 1, 2)
+	for i := range 3 {
+		h.await(inNode(i) + "health 2>&1 | grep 'the disk hangs'")
+	}
+	h.sh("kubectl -n revokd wait --for condition=Ready pod/revokd-{0,1,2}")
 	h.fails("kubectl -n revokd wait --for condition=Ready=false --timeout 15s pod/revokd-0", "timed out")
 	h.sh(thaw)
 	h.awaitNodes(3)

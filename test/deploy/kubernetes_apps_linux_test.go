@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -58,17 +59,18 @@ func (k *kube) judgeApps(step string, tolerated ...string) {
 	}
 }
 
-// logOutWithLibraries logs out with each library in REVOKD_SERVICES. It makes so many clients that the Service leads
-// some of them to each node. libraries/conformance/README.md has the protocol.
-func (k *kube) logOutWithLibraries(url string) {
+// connectLibraries makes a client with each library in REVOKD_SERVICES, and returns a function with which all of them
+// log out at once. libraries/conformance/README.md has the protocol.
+func (k *kube) connectLibraries(url string) (logOut, stop func()) {
 	k.Helper()
 	services := strings.TrimSpace(os.Getenv("REVOKD_SERVICES"))
 	if services == "" {
 		k.Fatal("REVOKD_SERVICES is empty: run this test with .ci/run kubernetes")
 	}
 
+	var logouts, stops []func()
 	for service := range strings.SplitSeq(services, "\n") {
-		library, stop := k.converse(k.shell(service))
+		library, end := k.converse(k.shell(service))
 		ask := func(verdict, command string, args ...any) {
 			var answer struct{ Verdict, Error string }
 			fmt.Fprintf(library.in, `{"id":1,"do":`+command+"}\n", args...)
@@ -79,16 +81,29 @@ func (k *kube) logOutWithLibraries(url string) {
 			}
 		}
 
-		for range 15 {
+		ask("", `"create","url":%q,"follower":true,"frozen":false,"wait":true`, url)
+		logouts = append(logouts, func() {
 			token := shopToken()
-			ask("", `"create","url":%q,"follower":true,"frozen":false,"wait":true`, url)
 			ask("active", `"check","token":%q`, token)
 			ask("", `"write","kind":"logout","token":%q`, token)
 			ask("revoked", `"check","token":%q`, token)
+		})
+		stops = append(stops, func() {
 			ask("", `"close"`)
+			if err := end(); err != nil {
+				k.Errorf("%s: %v", service, err)
+			}
+		})
+	}
+	return allAtOnce(logouts), allAtOnce(stops)
+}
+
+func allAtOnce(steps []func()) func() {
+	return func() {
+		var running sync.WaitGroup
+		for _, step := range steps {
+			running.Go(step)
 		}
-		if err := stop(); err != nil {
-			k.Errorf("%s: %v", service, err)
-		}
+		running.Wait()
 	}
 }

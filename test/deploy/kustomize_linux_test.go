@@ -34,7 +34,7 @@ func TestKustomizeSecret(t *testing.T) {
 	k.loadImage("revokd:next", gobuild.Root(t))
 	k.edit("kustomization.yaml", "newTag: latest", "newTag: next")
 	k.sh(k.block("Rolling updates", 0))
-	k.prints("kubectl -n revokd get service revokd-api -o jsonpath={.spec.sessionAffinity}", "^None$")
+	k.prints("kubectl -n revokd get pod revokd-0 -o jsonpath={..readinessProbe.httpGet.path}", "fallback")
 	k.judgeApps("upgrade")
 	k.sh(k.block("A sidecar", 0))
 	k.startApp("app", shopSecret)

@@ -273,7 +273,7 @@ func TestKubernetes(t *testing.T) {
 	for _, probe := range []string{"startupProbe", "livenessProbe", "readinessProbe"} {
 		want := "/healthz"
 		if probe == "readinessProbe" {
-			want = "/readyz?for=checks"
+			want = "/readyz?fallback=true"
 		}
 		if get := at(t, container, probe, "httpGet"); at(t, get, "path") != want || at(t, get, "scheme") != "HTTPS" {
 			t.Errorf("%s: %v", probe, get)

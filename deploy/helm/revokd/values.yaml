@@ -91,10 +91,6 @@ topologySpreadConstraints: []
 # A rollout waits this long after each pod, because DNS caches may still have its old address.
 minReadySeconds: 30
 
-# A node stays in the Service while it gives fresh verdicts. With /readyz it must also take writes.
-# "One address" in the guide compares the two.
-readinessPath: /readyz?for=checks
-
 podDisruptionBudget:
   enabled: true
 

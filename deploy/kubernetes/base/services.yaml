@@ -17,7 +17,7 @@ apiVersion: v1
 kind: Service
 metadata: {name: revokd-api}
 spec:
-  sessionAffinity: None # a client must get away from a node whose disk has failed
+  sessionAffinity: ClientIP # a library forgets its verdicts when it meets another node
   selector: {app.kubernetes.io/name: revokd}
   ports:
     - {name: api, port: 7950, targetPort: api}

@@ -79,9 +79,9 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           # Clients of revokd-api leave a partitioned node only once this has failed. A Service has no fallback,
-          # so a node with a failed disk stays in it.
+          # so a node with a failed disk stays in it while no other node is ready.
           readinessProbe:
-            httpGet: {path: "/readyz?for=checks", port: api, scheme: HTTPS}
+            httpGet: {path: "/readyz?fallback=true", port: api, scheme: HTTPS}
             periodSeconds: 1
             timeoutSeconds: 2
             failureThreshold: 1

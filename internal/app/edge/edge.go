@@ -82,6 +82,7 @@ type Config struct {
 	Apps          func(local, remote netip.Addr) bool
 	Insecure      bool // serving beyond loopback without TLS; any Host header is accepted
 	Alone         func() bool
+	PeerReady     func(context.Context) bool
 	Hosts         []string
 	Limits        server.Limits
 	Linger, Drain time.Duration
@@ -132,7 +133,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
-		Health: cfg.Node.Health(), Alone: cfg.Alone,
+		Health: cfg.Node.Health(), Alone: cfg.Alone, PeerReady: cfg.PeerReady,
 		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.AuditRefusal(ctx, by, err) },
 	})
 	if err != nil {

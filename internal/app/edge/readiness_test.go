@@ -1,7 +1,9 @@
 package edge_test
 
 import (
+	"context"
 	"net/http"
+	"sync/atomic"
 	"testing"
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
@@ -9,12 +11,14 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// The probe of Kubernetes passes while a node gives verdicts, even if it takes no writes. /readyz needs both.
-func TestReadyForChecks(t *testing.T) {
+// A node that gives verdicts and takes no writes passes the probe of Kubernetes, unless another node is ready.
+func TestReadyAsFallback(t *testing.T) {
 	t.Parallel()
 	disk := &apitest.FaultyFS{FS: journal.OS()}
+	var peerReady atomic.Bool
 	full := apitest.Start(t, func(c *apitest.Setup) {
 		c.Node.Durability, c.Node.Dir, c.Node.FS = node.DurabilityDisk, t.TempDir(), disk
+		c.API.PeerReady = func(context.Context) bool { return peerReady.Load() }
 	})
 	disk.On.Store(true)
 	defer disk.On.Store(false)
@@ -30,11 +34,16 @@ func TestReadyForChecks(t *testing.T) {
 		want int
 	}{
 		{"a full disk", full, "/readyz", http.StatusServiceUnavailable},
-		{"a full disk", full, "/readyz?for=checks", http.StatusOK},
-		{"no quorum", lonely, "/readyz?for=checks", http.StatusServiceUnavailable},
+		{"a full disk", full, "/readyz?fallback=true", http.StatusOK},
+		{"no quorum", lonely, "/readyz?fallback=true", http.StatusServiceUnavailable},
 	} {
 		if res, body := test.node.Get(test.path); res.StatusCode != test.want {
 			t.Errorf("GET %s with %s = %d %s, want %d", test.path, test.name, res.StatusCode, body, test.want)
 		}
+	}
+
+	peerReady.Store(true)
+	if res, body := full.Get("/readyz?fallback=true"); res.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("with a full disk beside a ready node, the probe gets %d %s", res.StatusCode, body)
 	}
 }

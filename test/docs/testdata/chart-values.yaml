@@ -25,6 +25,5 @@ priorityClassName: critical
 affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: hall}]}}
 topologySpreadConstraints: [{maxSkew: 17, topologyKey: rack, whenUnsatisfiable: DoNotSchedule}]
 minReadySeconds: 45
-readinessPath: /readyz
 networkPolicy: {extraIngress: [{ports: [{port: 6379}]}], extraEgress: [{ports: [{port: 8443}]}]}
 monitoring: {enabled: true, existingSecret: "456", labels: {release: stack}, interval: 20s}

@@ -17,7 +17,7 @@ kind: Service
 metadata:
   {{- include "revokd.metadata" (dict "root" . "suffix" "-api" "annotations" .Values.serviceAnnotations) | nindent 2 }}
 spec:
-  sessionAffinity: None # a client must get away from a node whose disk has failed
+  sessionAffinity: ClientIP # a library forgets its verdicts when it meets another node
   selector: {{ include "revokd.selector" . }}
   ports:
     - {name: api, port: 7950, targetPort: api}

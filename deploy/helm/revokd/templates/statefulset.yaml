@@ -67,7 +67,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: {{ quote .Values.readinessPath }}, port: api, scheme: HTTPS}
+            httpGet: {path: "/readyz?fallback=true", port: api, scheme: HTTPS}
             periodSeconds: 1
             timeoutSeconds: 2
             failureThreshold: 1

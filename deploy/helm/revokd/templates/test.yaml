@@ -1,6 +1,6 @@
 {{- $pod := include "revokd.podMetadata" (dict "root" . "component" "test") | fromYaml }}
 {{- $hook := merge (dict "helm.sh/hook" "test") ($pod.annotations | default dict) -}}
-# Asks each node whether it answers checks and takes writes. The readiness probe asks only the first.
+# Asks each node whether it answers checks and takes writes. The readiness probe can pass without the second.
 apiVersion: v1
 kind: Pod
 metadata:

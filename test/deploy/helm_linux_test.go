@@ -69,7 +69,7 @@ monitoring: {enabled: true}
 resources: {requests: {cpu: 50m, memory: 1Gi}}`)
 	h.sh(h.block("Upgrade", 0))
 	h.prints("kubectl -n revokd get pods revokd-{0,1,2} -o jsonpath={..containers[0].image}", `^(\S+:2 ?){3}$`)
-	h.sh("helm -n revokd test revokd")
+	h.prints("helm -n revokd test revokd --logs", "revokd-test-2\\s+ready")
 	h.judgeApps("upgrade")
 
 	h.sh(h.block("Monitoring", 1))

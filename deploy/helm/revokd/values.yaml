@@ -23,7 +23,7 @@ jwt:
 # All nodes of a new cluster vote. Before you change the number, read "Grow" in the guide.
 replicas: 3
 
-# The memory for revocations. docs/operations/sizing.md says what a node needs besides.
+# The memory for revocations, in MiB or GiB. Raise resources with it: docs/operations/sizing.md says by how much.
 maxMemory: 1GiB
 resources:
   requests: {cpu: 500m, memory: 2Gi}

@@ -620,8 +620,8 @@ func TestLateTokenOfProviderIsLogged(t *testing.T) {
 			jwt.MapClaims{"iss": "i", "sub": "ann", "sid": "s", "iat": now, "exp": now + 60})
 		late.Header["kid"] = "k"
 		c.expect(t, "a later token of the session", must(late.SignedString(key)), 401)
-		if text := log.String(); !strings.Contains(text, "provider_session") || strings.Contains(text, "withdraw") {
-			t.Errorf("the log is %q, want the provider's session as the cause", text)
+		if log.count("provider_session") != 1 || log.count("withdraw") != 0 {
+			t.Error("the log does not name the provider's session as the only cause")
 		}
 	})
 }

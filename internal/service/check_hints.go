@@ -54,6 +54,10 @@ func (c *Checker) warnIfIssuedAfterLogout(claims *revocation.Claims, rule revoca
 
 // isProvider reports whether an issuer is configured as an identity provider: it publishes its keys, or reports events.
 func (c *Checker) isProvider(issuer string) bool {
+	if c.verifier == nil { // checks by claims need none
+		return false
+	}
+
 	issuer, policy := strings.TrimSuffix(issuer, "/"), c.Policy()
 	var entry *token.Issuer
 	for _, i := range c.verifier.Issuers() { // one without a name comes first, and gives way to any that fits

@@ -614,7 +614,7 @@ func TestLateTokenOfProviderIsLogged(t *testing.T) {
 		})
 		must(n.Client.Revoke(t.Context(), client.Match{"sid": "s"}))
 
-		time.Sleep(time.Minute) // virtual
+		time.Sleep(time.Minute) // virtual: a token counts as late only well after its logout
 		now := time.Now().Unix()
 		late := jwt.NewWithClaims(jwt.SigningMethodEdDSA,
 			jwt.MapClaims{"iss": "i", "sub": "ann", "sid": "s", "iat": now, "exp": now + 60})

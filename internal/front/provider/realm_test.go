@@ -83,7 +83,7 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if r.URL.Query().Has("user") {
 		k.lookups++
-		time.Sleep(k.lookupTime) // in virtual time
+		time.Sleep(k.lookupTime) // virtual: a slow Keycloak
 		if k.lookupErr != nil {
 			return nil, k.lookupErr
 		}

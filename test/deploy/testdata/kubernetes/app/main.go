@@ -68,7 +68,7 @@ func main() {
 }
 
 func repeat(ctx context.Context, round func()) {
-	for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+	for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) { // paces the load
 		round()
 	}
 }

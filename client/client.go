@@ -20,6 +20,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/view"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
@@ -103,7 +104,8 @@ type Client struct {
 
 	watch       *watch // shared with the stand-in
 	reports     reports
-	coalescer   coalescer
+	revocations coalescer[Ack, *revokdv1.RevokeRequest, *Receipt]
+	rotations   coalescer[string, pendingRotation, rotationResult] // by the address of the node
 	detached    detachedWrites
 	missLogged  sync.Map                    // the minute in which logMiss last logged each kind of note
 	lastService atomic.Pointer[nodeService] // the cache of service
@@ -238,7 +240,8 @@ func newClient(cfg Config) *Client {
 	mono := cfg.clock.Mono()
 	c.logged = statusLog{opened: mono, quietUntil: mono + startupGrace, refusals: make(map[string]refusal)}
 
-	c.coalescer.init()
+	c.revocations.init()
+	c.rotations.init()
 	c.detached.running = make(map[*detachedWrite]struct{})
 	c.watch.init()
 	c.reports.late.FromProvider = c.reports.isProvider

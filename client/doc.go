@@ -140,9 +140,9 @@ package client
 //   - Writes: logout.go and write.go have the calls, as do bulk.go (RevokeAll), dryrun.go and rotate.go (refresh
 //     tokens). Their arguments are in write_target.go, ids.go and write_options.go, and their results in
 //     write_receipt.go.
-//   - Steps of a write: detach.go lets it outlive its caller, and coalesce.go batches concurrent revocations. report.go
-//     tells the nodes which claims the tokens have, so that they can warn about a write that would miss them.
-//     write_await.go waits until the replica has the write.
+//   - Steps of a write: detach.go lets it outlive its caller, and coalesce*.go batch concurrent revocations and
+//     rotations. report.go tells the nodes which claims the tokens have, so that they can warn about a write that would
+//     miss them. write_await.go waits until the replica has the write.
 //   - Replication: session.go (the stream from one node, with its keys), tick.go (time and periodic work), policy.go.
 //   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
@@ -171,6 +171,7 @@ package client
 //
 // A logout, a revocation or a block runs in a goroutine that may outlive the call. Close waits for it.
 // A call to the nodes starts a goroutine for each attempt, and waits for their end before it returns.
+// A batch of rotations has a goroutine that sends it, and one that cancels it when its last caller has left.
 // [Client.RevokeAll] starts a sender for each stream, and waits for its end before it goes on.
 //
 // The table of the replica can start a garbage collection of the whole process in a goroutine, when much of its memory

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -40,7 +41,7 @@ type Rotation struct {
 }
 
 // Grace sets how long a spent refresh token may be presented again and get the same answer, without counting as reuse:
-// 1 s to 5 min. The default is 30 s.
+// 1 s to 5 min. The default is 30 s. With less, concurrent rotations are not batched, and take more CPU time.
 func Grace(d time.Duration) Option { return func(w *writeOptions) { w.grace = durationpb.New(d) } }
 
 // Rotate is called instead of a check when a refresh token is exchanged. The node verifies the token and marks it as
@@ -81,15 +82,19 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 	}
 	req.Grace = w.grace
 
-	type response = connect.Response[revokdv1.RotateResponse]
+	var retry atomic.Bool // attempts can overlap
+	type response = revokdv1.RotateResponse
 	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (*response, error) {
-		return c.service(addr).Rotate(ctx, connect.NewRequest(req))
+		if !retry.Swap(true) && c.mayCoalesceRotation(ctx, req) {
+			return c.coalesceRotation(ctx, addr, req)
+		}
+		return c.rotateAlone(ctx, addr, req)
 	})
 	if o.err != nil {
 		return Rotation{}, rotationError(o.err)
 	}
 
-	m := o.value.Msg
+	m := o.value
 	r := Rotation{Receipt: receiptOf(m.GetReceipt())}
 	r.Outcome = strings.ToLower(strings.TrimPrefix(m.GetOutcome().String(), "ROTATION_"))
 	switch m.GetOutcome() {
@@ -103,6 +108,17 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 		return r, ErrRevoked
 	}
 	return r, c.reword(unknownError(m.GetUnknownCause(), m.GetHint()))
+}
+
+// rotateAlone is one attempt of a rotation, in a call of its own.
+func (c *Client) rotateAlone(
+	ctx context.Context, addr string, req *revokdv1.RotateRequest,
+) (*revokdv1.RotateResponse, error) {
+	res, err := c.service(addr).Rotate(ctx, connect.NewRequest(req))
+	if err != nil {
+		return nil, err
+	}
+	return res.Msg, nil
 }
 
 // rotationError wraps a failed rotation's error in the matching error of this package. A fault of the caller or of the

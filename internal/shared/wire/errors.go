@@ -21,6 +21,17 @@ func Detail[T any](err error) *T {
 	return nil
 }
 
+// ItemError returns e as the error of a whole call.
+func ItemError(e *pb.ItemError) error {
+	code := connect.CodeUnknown
+	_ = code.UnmarshalText([]byte(e.GetCode())) // an unknown name leaves the code as it is
+	coded := connect.NewWireError(code, errors.New(e.GetMessage()))
+	if detail, err := connect.NewErrorDetail(e.GetDetail()); err == nil {
+		coded.AddDetail(detail)
+	}
+	return coded
+}
+
 // Permanent reports whether e blames the item of a bulk write itself, so that sending it again is useless. Other
 // errors, such as a full table, are worth a retry.
 func Permanent(e *pb.ItemError) bool {

@@ -42,7 +42,7 @@ var imports = map[string]string{
 	"internal/shared/transport": "internal/shared/platform internal/shared/transport/rawsock " +
 		"internal/shared/trust",
 	"internal/shared/trust":              "",
-	"internal/shared/transport/exchange": "cluster/replication proto/",
+	"internal/shared/transport/exchange": "cluster/replication internal/shared/wire proto/",
 
 	"internal/clustersecret": "internal/shared/transport/bearer internal/shared/pki internal/shared/textfile",
 

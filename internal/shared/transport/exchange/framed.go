@@ -3,7 +3,6 @@ package exchange
 import (
 	"bufio"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -112,11 +112,5 @@ func endOf(payload []byte) error {
 	if proto.Unmarshal(payload, &m) != nil {
 		return errMalformed
 	}
-	code := connect.CodeUnknown
-	_ = code.UnmarshalText([]byte(m.GetCode())) // an unknown name leaves the code as it is
-	reason := connect.NewWireError(code, errors.New(m.GetMessage()))
-	if detail, err := connect.NewErrorDetail(m.GetDetail()); err == nil {
-		reason.AddDetail(detail)
-	}
-	return reason
+	return wire.ItemError(&m)
 }

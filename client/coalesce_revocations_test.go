@@ -64,11 +64,11 @@ func busyClient(t *testing.T, p *revokeRecorder) (c *Client, release func()) {
 		p.RoundTripper = next
 		return p
 	})
-	c.coalescer.delay, c.coalescer.timeout = time.Hour, time.Hour
+	c.revocations.delay, c.revocations.timeout = time.Hour, time.Hour
 	for range coalesceAfter {
-		c.coalescer.inFlight <- struct{}{}
+		c.revocations.inFlight <- struct{}{}
 	}
-	return c, func() { <-c.coalescer.inFlight }
+	return c, func() { <-c.revocations.inFlight }
 }
 
 // revokeResult is what a call of Revoke has returned.
@@ -81,9 +81,9 @@ type revokeResult struct {
 func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option) <-chan revokeResult {
 	t.Helper()
 	queued := func() (n int) {
-		c.coalescer.mu.Lock()
-		defer c.coalescer.mu.Unlock()
-		for _, b := range c.coalescer.open {
+		c.revocations.mu.Lock()
+		defer c.revocations.mu.Unlock()
+		for _, b := range c.revocations.open {
 			n += len(b.items)
 		}
 		return n
@@ -278,7 +278,7 @@ func TestRevocationsSurviveFailedBatch(t *testing.T) {
 				p.onBatch = func(*http.Request) error { return io.ErrUnexpectedEOF }
 			case "is silent":
 				p.onBatch = silent
-				c.coalescer.timeout = time.Millisecond
+				c.revocations.timeout = time.Millisecond
 			case "loses its sender":
 				contexts[0] = ctx
 				p.onBatch = func(r *http.Request) error {
@@ -328,7 +328,7 @@ func TestRevocationsSurviveFailedBatch(t *testing.T) {
 // A revocation skips batching only if no other call is in flight. The second concurrent one opens a batch, because more
 // callers may follow, but that batch need not wait for the first call to end.
 func TestSecondCallOpensABatch(t *testing.T) {
-	var q coalescer
+	var q coalescer[Ack, any, any]
 	q.init()
 	first, _ := q.join(t.Context(), nil, AckDefault)
 	second, _ := q.join(t.Context(), nil, AckDefault)
@@ -363,7 +363,7 @@ func TestConcurrentCallersSeeOwnRevocations(t *testing.T) {
 	}
 	callers.Wait()
 
-	if n := len(c.coalescer.inFlight); n != 0 {
+	if n := len(c.revocations.inFlight); n != 0 {
 		t.Errorf("%d calls are still in flight, want 0", n)
 	}
 }

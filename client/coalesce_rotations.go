@@ -1,0 +1,123 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/internal/shared/wire"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// Concurrent rotations share one RotateBatch call. Unlike a revocation, a rotation is not safe to repeat at will: a
+// token that reaches a node late counts as stolen. So a batch is never retried, and stands only for the first attempt
+// of each caller. Deadlines, hedging and retries stay the caller's own, as without batching.
+
+const (
+	// minBatchedGrace is the shortest grace period of a batched rotation. A batch goes on while any caller waits, so a
+	// slow node may see a token that a hedged attempt has spent. The grace period must outlast the node's call.
+	minBatchedGrace = 30 * time.Second
+	// maxBatchedBytes keeps a huge token from making the batch too large for a node or a proxy.
+	maxBatchedBytes = 8 << 10
+)
+
+// pendingRotation is an attempt in a batch. Its context ends when the caller has returned, at the latest.
+type pendingRotation struct {
+	ctx context.Context
+	req *revokdv1.RotateRequest
+}
+
+// rotationResult is the result of an attempt in a batch.
+type rotationResult struct {
+	response *revokdv1.RotateResponse
+	err      error
+}
+
+// mayCoalesceRotation reports whether a rotation may wait for a batch.
+func (c *Client) mayCoalesceRotation(ctx context.Context, req *revokdv1.RotateRequest) bool {
+	return (req.Grace == nil || req.Grace.AsDuration() >= minBatchedGrace) &&
+		proto.Size(req) <= maxBatchedBytes && c.hasTimeForBatch(ctx)
+}
+
+// coalesceRotation is [Client.rotateAlone] as part of a batch, if other rotations are in flight.
+func (c *Client) coalesceRotation(
+	ctx context.Context, addr string, req *revokdv1.RotateRequest,
+) (*revokdv1.RotateResponse, error) {
+	b, index := c.rotations.join(ctx, pendingRotation{ctx, req}, addr)
+	if b == nil {
+		defer func() { <-c.rotations.inFlight }()
+		return c.rotateAlone(ctx, addr, req)
+	}
+
+	if index == 0 { // the batch must survive its first caller
+		go c.sendRotations(context.WithoutCancel(ctx), addr, b)
+	}
+	select {
+	case <-b.done:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+
+	if r := b.results[index]; r.response != nil || r.err != nil {
+		return r.response, r.err
+	}
+	return c.rotateAlone(ctx, addr, req)
+}
+
+// sendRotations sends b when it is due, and sets its results.
+func (c *Client) sendRotations(ctx context.Context, addr string, b *batch[pendingRotation, rotationResult]) {
+	defer close(b.done)
+	if c.rotations.awaitTurn(ctx, b, addr) {
+		defer func() { <-c.rotations.inFlight }()
+	}
+
+	// Leave out the callers that have gone, because nobody would get the successors of their tokens.
+	b.results = make([]rotationResult, len(b.items))
+	req := new(revokdv1.RotateBatchRequest)
+	var results []*rotationResult // of req.Items
+	for i, item := range b.items {
+		if item.ctx.Err() == nil {
+			req.Items = append(req.Items, item.req)
+			results = append(results, &b.results[i])
+		}
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for _, item := range b.items {
+			<-item.ctx.Done()
+		}
+	}()
+
+	switch {
+	case len(results) == 1:
+		results[0].response, results[0].err = c.rotateAlone(ctx, addr, req.Items[0])
+	case len(results) > 1:
+		res, err := c.service(addr).RotateBatch(ctx, connect.NewRequest(req))
+		for i, r := range results {
+			switch {
+			case err == nil && len(res.Msg.GetResults()) == len(results):
+				*r = itemResult(res.Msg.GetResults()[i], res.Msg.GetReceipt())
+			case err != nil && retriable(err): // any other error may concern only batches, as from a proxy's allowlist
+				r.err = err
+			}
+		}
+	}
+}
+
+// itemResult returns what a single call would have given for an item of a batch. It is zero after a temporary refusal,
+// because a node waits for an issuer's new key only in a single call.
+func itemResult(item *revokdv1.RotateResult, shared *revokdv1.Receipt) rotationResult {
+	if wire.Permanent(item.GetError()) {
+		return rotationResult{err: wire.ItemError(item.GetError())}
+	}
+
+	m := item.GetResponse()
+	if m.GetNext() != nil || m.GetOutcome() == revokdv1.Rotation_ROTATION_REUSED { // the others wrote nothing
+		m.Receipt = shared
+	}
+	return rotationResult{response: m}
+}

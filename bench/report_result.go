@@ -23,10 +23,15 @@ const (
 	mean       metric = "mean"
 	lost       metric = "dropped"    // a share of the packets
 	throughput metric = "throughput" // per second; the only one of which more is better
-	cpu        metric = "CPU time"   // of all nodes, per revocation
+	cpu        metric = "CPU time"   // per call, of client and server; in propagation, of the servers
 	ack        metric = "ack p50"
-	memory     metric = "memory" // resident bytes per entry
+	memory     metric = "memory" // resident bytes per revocation
 	restart    metric = "restart"
+
+	// These three may be 0.
+	accepted metric = "accepted"   // the share of revoked tokens that pass the first check
+	passes   metric = "passes for" // how long a revoked token is accepted
+	serves   metric = "new good tokens pass for"
 
 	firstAnswer metric = "first answer" // from the call of Open to the first right verdicts
 	complete    metric = "ready"        // from that call until checks need no node
@@ -49,8 +54,12 @@ func (m metric) format(v float64) string {
 		return digits(v/1e3, 3) + " k/s"
 	case m == throughput:
 		return digits(v, 3) + "/s"
-	case m == lost:
+	case m == lost, m == accepted:
 		return digits(v*100, 3) + " %"
+	case v == 0:
+		return "0"
+	case isNever(v) && (m == passes || m == serves):
+		return "the whole outage"
 	case isNever(v):
 		return "never"
 	case v < 1e-6:
@@ -98,7 +107,8 @@ type result struct {
 }
 
 func (r *result) add(table, subject string, m metric, value float64) {
-	if value <= 0 || math.IsNaN(value) || math.IsInf(value, 0) { // it would have no ratio, or no form in JSON
+	mayBeZero := m == accepted || m == passes || m == serves
+	if value < 0 || value == 0 && !mayBeZero || math.IsNaN(value) || math.IsInf(value, 0) { // a broken measurement
 		r.Error = fmt.Sprintf("%s: %s: %s is %g", table, subject, m, value)
 		return
 	}

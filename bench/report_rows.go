@@ -175,7 +175,7 @@ var pageRows = []row{
 	writesRow(1, slowDiskSuffix, redisWaitName),
 	writesRow(manyCallers, slowDiskSuffix, redisWaitName),
 	rotationRow,
-	{what: "Restart, 1 M revocations", beside: "Redis, RDB", table: footprintTable, metric: restart, other: redisName},
+	{what: "Restart, 1 M revocations", beside: "Redis, RDB", table: footprintTable(1), metric: restart, other: redisName},
 }
 
 // readmeRows are those that the README repeats.

@@ -72,11 +72,11 @@ func rowsTable(rows []row, all results) table {
 func verdict(m metric, p pair) string {
 	factor := max(p.ratio(), 1/p.ratio())
 	switch {
-	case factor < 1.05:
-		return "level"
-	case isNever(p.other):
+	case factor < 1.05, p.own == p.other:
+		return "equal"
+	case isNever(p.other), p.own == 0:
 		return "better"
-	case isNever(p.own):
+	case isNever(p.own), p.other == 0:
 		return "**worse**"
 	case (p.own > p.other) == (m == throughput):
 		return digits(factor, 2) + "x better"

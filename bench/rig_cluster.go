@@ -184,7 +184,11 @@ func (n *node) call(method string, request, response any) error {
 
 // openClient returns a Go client that has caught up with a node.
 func (r *rig) openClient(ctx context.Context, n *node) (*client.Client, error) {
-	c, err := client.Open(ctx, client.Config{Addrs: []string{n.addr}})
+	return r.openClientWith(ctx, client.Config{Addrs: []string{n.addr}})
+}
+
+func (r *rig) openClientWith(ctx context.Context, cfg client.Config) (*client.Client, error) {
+	c, err := client.Open(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}

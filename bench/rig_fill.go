@@ -14,18 +14,18 @@ import (
 )
 
 // filledNode starts a single node with count revocations of so many shapes.
-func (r *rig) filledNode(ctx context.Context, count, kinds int) (*node, error) {
-	n, err := r.startNode(ctx)
+func (r *rig) filledNode(ctx context.Context, count, kinds int, flags ...string) (*node, error) {
+	n, err := r.startNode(ctx, flags...)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.fillAndStop(ctx, n, count, kinds); err != nil {
+	if err := r.fillAndStop(ctx, n, count, firstShapes(kinds)); err != nil {
 		return nil, err
 	}
 	if err := n.start(ctx); err != nil {
 		return nil, err
 	}
-	return n, n.holds(count)
+	return n, n.holds(count, firstShapes(kinds))
 }
 
 // filledCluster lets further nodes join a filled one, and returns when all are voters and have its revocations.
@@ -36,116 +36,135 @@ func (r *rig) filledCluster(ctx context.Context, voters, count, kinds int) ([]*n
 	}
 	nodes, err := r.growCluster(ctx, []*node{first}, voters)
 	for i := 0; i < len(nodes) && err == nil; i++ {
-		err = until(ctx, func() error { return nodes[i].holds(count) })
+		err = until(ctx, func() error { return nodes[i].holds(count, firstShapes(kinds)) })
 	}
 	return nodes, err
 }
 
-func (n *node) holds(count int) error {
+// recordsOf is how many records a logout stores, by shape.
+var recordsOf = [...]int{tokenShape: 1, sessionShape: 1, userShape: 4}
+
+// holds returns an error unless the node has the records of count revocations, of the shapes in cycle in turn.
+func (n *node) holds(count int, cycle []int) error {
+	want := 0
+	for i, shape := range cycle {
+		want += (count + len(cycle) - 1 - i) / len(cycle) * recordsOf[shape]
+	}
+
 	var status struct {
 		Records int `json:"records,string"`
 	}
 	if err := n.call("RevocationService/Status", struct{}{}, &status); err != nil {
 		return err
 	}
-	if status.Records < count {
-		return fmt.Errorf("the node holds %d records of %d", status.Records, count)
+	if status.Records < want {
+		return fmt.Errorf("the node holds %d records of %d", status.Records, want)
 	}
 	return nil
 }
 
-// fillAndStop writes the first revocation of each shape through the API, which defines the shape. It appends the
-// others to the journal, because the API would take minutes for ten million.
-func (r *rig) fillAndStop(ctx context.Context, n *node, count, kinds int) error {
+// fillAndStop stores count revocations, of the shapes in cycle in turn. The first of each goes through the API, which
+// defines the shape. The others are planned here and appended to the journal, because the API would take minutes.
+func (r *rig) fillAndStop(ctx context.Context, n *node, count int, cycle []int) error {
 	err := r.scope(func(r *rig) error {
 		c, err := r.openClient(ctx, n)
-		for i := 0; i < kinds && err == nil; i++ {
+		for i := 0; i < len(cycle) && err == nil; i++ {
 			var options []client.Option
-			if i == userShape {
+			if cycle[i] == userShape {
 				options = append(options, client.IssuedBefore(cutoff))
 			}
-			_, err = c.Revoke(ctx, client.Match{"iss": issuer, shapes[i]: id(i)}, options...)
+			_, err = c.Revoke(ctx, client.Match{"iss": issuer, shapes[cycle[i]]: id(i)}, options...)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	var identity struct{ FingerprintKey []byte }
-	if err := n.call("ClusterService/Identity", struct{}{}, &identity); err != nil {
+
+	key, err := n.fingerprintKey()
+	if err != nil {
 		return err
 	}
 	if err := n.stop(ctx); err != nil {
 		return err
 	}
-	dir := filepath.Join(n.dir, n.name, "journal")
-	return fillJournal(ctx, dir, revocation.Key(identity.FingerprintKey), count, kinds)
+	return n.fillJournal(ctx, key, count, cycle)
 }
 
-func fillJournal(ctx context.Context, dir string, key revocation.Key, count, kinds int) (err error) {
-	const entry, batch = revocation.RecordSize + 8, 10_000 // each record is followed by its sequence number
-	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: entry, KeyID: uint64(key.ID())})
+// journalEntry is the size of a record with its sequence number.
+const journalEntry = revocation.RecordSize + 8
+
+// fingerprintKey asks a running node for its key.
+func (n *node) fingerprintKey() (key revocation.Key, err error) {
+	var identity struct{ FingerprintKey []byte }
+	err = n.call("ClusterService/Identity", struct{}{}, &identity)
+	copy(key[:], identity.FingerprintKey)
+	return key, err
+}
+
+// openJournal opens the journal of a stopped node, and shows each of its entries to visit.
+func (n *node) openJournal(ctx context.Context, key revocation.Key, visit func([]byte)) (*journal.Journal, error) {
+	dir := filepath.Join(n.dir, n.name, "journal")
+	j, err := journal.Open(journal.Config{Dir: dir, RecordSize: journalEntry, KeyID: uint64(key.ID())})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := j.Replay(ctx, func(entries []byte) error {
+		for e := range slices.Chunk(entries, journalEntry) {
+			visit(e)
+		}
+		return nil
+	}, nil); err != nil {
+		return nil, errors.Join(err, j.Close())
+	}
+	return j, nil
+}
+
+// fillJournal appends all revocations but the first of each shape.
+func (n *node) fillJournal(ctx context.Context, key revocation.Key, count int, cycle []int) (err error) {
+	planner, err := revocation.NewTable(revocation.TableConfig{Key: key})
+	if err != nil {
+		return err
+	}
+	defer planner.Close()
+
+	var last uint64
+	j, err := n.openJournal(ctx, key, func(entry []byte) {
+		last = max(last, binary.BigEndian.Uint64(entry[revocation.RecordSize:]))
+	})
 	if err != nil {
 		return err
 	}
 	defer j.Close()
-	var last uint64
-	if _, err := j.Replay(ctx, func(entries []byte) error {
-		for e := range slices.Chunk(entries, entry) {
-			last = max(last, binary.BigEndian.Uint64(e[revocation.RecordSize:]))
-		}
-		return nil
-	}, nil); err != nil {
-		return err
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
 	go func() { done <- j.Run(ctx) }()
 	defer func() { cancel(); err = errors.Join(err, <-done) }()
-	var makers []func(string) (revocation.Record, error)
-	for _, claim := range shapes[:kinds] {
-		makers = append(makers, recordMaker(key, claim))
+
+	makers := [...]recordMaker{
+		tokenShape: denies(key, tokenShape), sessionShape: denies(key, sessionShape), userShape: cutoffs(planner),
 	}
-	for first := kinds; first < count; first += batch {
-		entries := make([]byte, 0, batch*entry)
-		for i := first; i < min(first+batch, count); i++ {
-			record, err := makers[i%kinds](id(i))
-			if err != nil {
-				return err
-			}
+	const batchBytes = 10_000 * journalEntry
+	var entries []byte
+	for i := len(cycle); i < count; i++ {
+		records, err := makers[cycle[i%len(cycle)]](id(i))
+		if err != nil {
+			return err
+		}
+		for _, record := range records {
 			if entries, err = record.AppendBinary(entries); err != nil {
 				return err
 			}
 			last++
 			entries = binary.BigEndian.AppendUint64(entries, last)
 		}
-		if err := j.Append(ctx, &journal.Batch{Records: entries}); err != nil {
-			return err
+
+		if len(entries) >= batchBytes || i == count-1 {
+			if err := j.Append(ctx, &journal.Batch{Records: entries}); err != nil {
+				return err
+			}
+			entries = nil
 		}
 	}
 	return nil
-}
-
-// recordMaker returns a function that revokes a value of a claim as a node does: a cutoff for a user, else a deny.
-func recordMaker(key revocation.Key, claim string) func(value string) (revocation.Record, error) {
-	shape, class := revocation.Shape{Names: []string{"iss", claim}}, revocation.ClassDeny
-	if claim == shapes[userShape] {
-		shape.Compared, class = revocation.IAT, revocation.ClassIssuedBefore
-	}
-	names, _ := revocation.NewRing(key).Names(shape, 0) // the ring has the key
-	record := revocation.Record{
-		Shape: shape.ID(), Class: class, Value: cutoff.UnixMilli(), ExpiresAt: uint32(started.Add(lifetime).Unix()),
-	}
-	tweak := shape.Tweak(class)
-	var claims revocation.Claims
-	var bases []revocation.Fingerprint
-	return func(value string) (revocation.Record, error) {
-		err := errors.Join(claims.Set("iss", revocation.String(issuer)), claims.Set(claim, revocation.String(value)))
-		if err != nil {
-			return record, err
-		}
-		bases = names.AppendBases(bases[:0], &claims)
-		record.Fingerprint = bases[0].Xor(tweak)
-		return record, nil
-	}
 }

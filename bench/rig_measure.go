@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -50,6 +51,17 @@ func closedLoop(callers int, call func(caller int) error) func(time.Duration) (s
 		wg.Wait()
 		took, all := time.Since(began), slices.Concat(latencies...)
 		return sample{all, map[metric]float64{throughput: float64(len(all)) / took.Seconds()}}, failure.get()
+	}
+}
+
+// withCPU adds to a turn the CPU time of each call, in this process and its server together.
+func withCPU(server int, turn func(time.Duration) (sample, error)) func(time.Duration) (sample, error) {
+	pids := []int{os.Getpid(), server}
+	return func(span time.Duration) (sample, error) {
+		before := cpuTime(pids)
+		s, err := turn(span)
+		s.values[cpu] = (cpuTime(pids) - before).Seconds() / float64(len(s.latencies))
+		return s, err
 	}
 }
 

@@ -46,9 +46,19 @@ func (r *rig) startRedisOn(ctx context.Context, h host, name string, flags ...st
 	if err != nil {
 		return nil, err
 	}
+	return &redisServer{s, r.redisClient(addr), addr}, nil
+}
+
+func (r *rig) redisClient(addr string) *redis.Client {
 	c := redis.NewClient(&redis.Options{Addr: addr, PoolSize: manyCallers, ReadTimeout: patience})
 	r.onExit(func() { _ = c.Close() })
-	return &redisServer{s, c, addr}, nil
+	return c
+}
+
+// redisPort returns the flags that make a node speak the Redis protocol, and a client for that node.
+func (r *rig) redisPort() (c *redis.Client, flags []string, err error) {
+	addr, err := freeAddr()
+	return r.redisClient(addr), []string{"--redis-addr", addr}, err
 }
 
 func ping(c net.Conn) error {
@@ -71,11 +81,11 @@ func (r *rig) filledRedis(ctx context.Context, count int) (*redisServer, error) 
 	if err != nil {
 		return nil, err
 	}
-	return s, s.fill(ctx, count, len(shapes))
+	return s, s.fill(ctx, count, firstShapes(len(shapes)))
 }
 
 // fill streams the commands without their replies, which is several times faster than go-redis.
-func (s *redisServer) fill(ctx context.Context, count, kinds int) error {
+func (s *redisServer) fill(ctx context.Context, count int, cycle []int) error {
 	c, err := net.Dial("tcp", s.addr)
 	if err != nil {
 		return err
@@ -85,7 +95,7 @@ func (s *redisServer) fill(ctx context.Context, count, kinds int) error {
 	fmt.Fprint(w, "CLIENT REPLY OFF\r\n")
 	for i := range count {
 		value := int64(1)
-		if i%kinds == userShape {
+		if cycle[i%len(cycle)] == userShape {
 			value = cutoff.Unix()
 		}
 		fmt.Fprintf(w, "SET %s %d EX %d\r\n", id(i), value, int(lifetime.Seconds()))

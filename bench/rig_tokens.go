@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/golang-jwt/jwt/v5"
 )
 
 const (
@@ -34,6 +36,9 @@ const (
 	sessionShape
 	userShape
 )
+
+// firstShapes returns the shapes of a store with so many.
+func firstShapes(kinds int) []int { return []int{tokenShape, sessionShape, userShape}[:kinds] }
 
 // id returns a distinct UUID for each number.
 func id(i int) string {
@@ -79,10 +84,32 @@ func (l login) payloadAt(issued time.Time) []byte {
 // token has about 450 bytes.
 func (l login) token() string { return sign(l.payload()) }
 
+func newToken() string { return newLogin().token() }
+
 func sign(payload []byte) string {
 	encode := base64.RawURLEncoding.EncodeToString
 	text := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(payload)
 	mac := hmac.New(sha256.New, []byte(secret))
 	mac.Write([]byte(text))
 	return text + "." + encode(mac.Sum(nil))
+}
+
+// verified has the claims that an application with Redis reads from a token.
+type verified struct {
+	jwt.RegisteredClaims
+	Session    string `json:"sid"`
+	Generation int    `json:"gen"`
+	AuthTime   int64  `json:"auth_time"`
+}
+
+var parser = jwt.NewParser(jwt.WithValidMethods([]string{"HS256"}))
+
+func verify(token string) (*verified, error) {
+	claims := new(verified)
+	_, err := parser.ParseWithClaims(token, claims, func(*jwt.Token) (any, error) { return []byte(secret), nil })
+	return claims, err
+}
+
+func (v *verified) probe() *probe {
+	return &probe{ids: login{v.ID, v.Session, v.Subject}, iat: uint32(v.IssuedAt.Unix())}
 }

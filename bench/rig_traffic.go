@@ -27,7 +27,7 @@ type traffic struct {
 func (r *rig) newTraffic(addr string, conns, tokens int) (*traffic, error) {
 	t := &traffic{inUse: make([]string, tokens)}
 	for i := range t.inUse {
-		t.inUse[i] = newLogin().token()
+		t.inUse[i] = newToken()
 	}
 	for range conns {
 		c, err := net.Dial("tcp", addr)
@@ -52,11 +52,13 @@ func (t *traffic) next() string {
 		return t.inUse[rand.IntN(len(t.inUse))]
 	}
 	oldest := t.sent / requestsPerLogin % len(t.inUse)
-	t.inUse[oldest] = newLogin().token()
+	t.inUse[oldest] = newToken()
 	return t.inUse[oldest]
 }
 
 func (t *traffic) request(conn int) error { return t.send(conn, t.next(), http.StatusOK) }
+
+func (t *traffic) requestNew(conn int) error { return t.send(conn, newToken(), http.StatusOK) }
 
 // showAll sends each token in use once, so that a server has them in its cache.
 func (t *traffic) showAll() error {

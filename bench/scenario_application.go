@@ -6,12 +6,10 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/golang-jwt/jwt/v5"
-	"github.com/redis/go-redis/v9"
-
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/revocation"
 )
 
 // serveApplications is the command of the application in Go: see application.
@@ -20,17 +18,22 @@ func serveApplications(args []string) error {
 	for _, arg := range args {
 		port, url, _ := strings.Cut(arg, "=")
 		scheme, addr, _ := strings.Cut(url, "://")
-		newHandler := withRevokd
-		if scheme == "redis" {
-			newHandler = withRedis
-		}
-		handler, err := newHandler(addr)
+		handler, err := newHandler(scheme, addr)
 		if err != nil {
 			return err
 		}
 		go func() { failed <- http.ListenAndServe("127.0.0.1:"+port, handler) }()
 	}
 	return <-failed
+}
+
+func newHandler(scheme, addr string) (http.Handler, error) {
+	for _, d := range denylists {
+		if d.scheme == scheme {
+			return withDenylist(d, addr)
+		}
+	}
+	return withRevokd(addr)
 }
 
 func withRevokd(addr string) (http.Handler, error) {
@@ -47,25 +50,23 @@ func withRevokd(addr string) (http.Handler, error) {
 	})), c.Ready(context.Background())
 }
 
-func withRedis(addr string) (http.Handler, error) {
-	denylist := redis.NewClient(&redis.Options{Addr: addr})
-	parser, key := jwt.NewParser(jwt.WithValidMethods([]string{"HS256"})), []byte(secret)
-	keyFor := func(*jwt.Token) (any, error) { return key, nil }
+// withDenylist looks up only the token's id, like the applications in other languages.
+func withDenylist(d denylist, addr string) (http.Handler, error) {
+	check, err := d.open(context.Background(), addr, 1)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var claims jwt.RegisteredClaims
-		raw := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
-		if _, err := parser.ParseWithClaims(raw, &claims, keyFor); err != nil {
+		claims, err := verify(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+		if err != nil {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
-		found, err := denylist.Exists(r.Context(), claims.ID).Result()
-		switch {
-		case err != nil:
-			w.WriteHeader(http.StatusServiceUnavailable)
-		case found > 0:
+
+		switch check(claims.probe()) {
+		case revocation.Active:
+			_, _ = io.WriteString(w, claims.Subject)
+		case revocation.Revoked:
 			w.WriteHeader(http.StatusUnauthorized)
 		default:
-			_, _ = io.WriteString(w, claims.Subject)
+			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-	}), nil
+	}), err
 }

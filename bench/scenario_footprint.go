@@ -8,19 +8,31 @@ import (
 	"time"
 )
 
-const footprintTable = "Memory and restart, 1 M revocations"
-
-func measureFootprint(ctx context.Context, r *rig) error {
-	fmt.Println("   " + footprintTable)
-	count := r.scaled(1_000_000)
-	if _, err := r.nodeFootprint(ctx, footprintTable, count); err != nil {
-		return err
-	}
-	return r.redisFootprint(ctx, footprintTable, count)
+// footprintTable is of logouts of a shape. One of a single token takes as much as one of a session.
+func footprintTable(shape int) string {
+	return "Memory and restart, 1 M logouts " + logoutScopes[shape]
 }
 
-// nodeFootprint fills a node with revoked tokens, and restarts it with its journal in the page cache.
-func (r *rig) nodeFootprint(ctx context.Context, table string, count int) (*node, error) {
+var logoutScopes = map[int]string{sessionShape: "of a session", userShape: "everywhere"}
+
+func measureFootprint(ctx context.Context, r *rig) error {
+	for _, shape := range []int{sessionShape, userShape} {
+		table, count := footprintTable(shape), r.scaled(1_000_000)
+		fmt.Println("   " + table)
+		if err := r.scope(func(r *rig) error {
+			if _, err := r.nodeFootprint(ctx, table, count, shape); err != nil {
+				return err
+			}
+			return r.redisFootprint(ctx, table, count, shape)
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nodeFootprint fills a node with revocations of a shape, and restarts it with its journal in the page cache.
+func (r *rig) nodeFootprint(ctx context.Context, table string, count, shape int) (*node, error) {
 	n, err := r.startNode(ctx)
 	if err != nil {
 		return nil, err
@@ -29,7 +41,7 @@ func (r *rig) nodeFootprint(ctx context.Context, table string, count int) (*node
 	if err != nil {
 		return nil, err
 	}
-	if err := r.fillAndStop(ctx, n, count, 1); err != nil {
+	if err := r.fillAndStop(ctx, n, count, []int{shape}); err != nil {
 		return nil, err
 	}
 	began := time.Now()
@@ -37,11 +49,11 @@ func (r *rig) nodeFootprint(ctx context.Context, table string, count int) (*node
 		return nil, err
 	}
 	r.add(table, revokdName, restart, time.Since(began).Seconds())
-	return n, errors.Join(n.holds(count), r.addMemory(table, revokdName, n.proc.Pid(), empty, count))
+	return n, errors.Join(n.holds(count, []int{shape}), r.addMemory(table, revokdName, n.proc.Pid(), empty, count))
 }
 
 // redisFootprint restarts Redis from a snapshot, which is faster than from its append-only file.
-func (r *rig) redisFootprint(ctx context.Context, table string, count int) error {
+func (r *rig) redisFootprint(ctx context.Context, table string, count, shape int) error {
 	s, err := r.startRedis(ctx, "redis")
 	if err != nil {
 		return err
@@ -50,7 +62,7 @@ func (r *rig) redisFootprint(ctx context.Context, table string, count int) error
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.fill(ctx, count, 1), s.Save(ctx).Err()); err != nil {
+	if err := errors.Join(s.fill(ctx, count, []int{shape}), s.Save(ctx).Err()); err != nil {
 		return err
 	}
 	s.kill()
@@ -86,7 +98,7 @@ func measureGrowth(ctx context.Context, r *rig) error {
 	for _, nominal := range growthSizes {
 		table, count := growthTable(nominal), r.scaled(nominal)
 		if err := r.scope(func(r *rig) error {
-			n, err := r.nodeFootprint(ctx, table, count)
+			n, err := r.nodeFootprint(ctx, table, count, tokenShape)
 			if err != nil {
 				return err
 			}

@@ -31,11 +31,16 @@ type workload struct {
 	span   time.Duration
 }
 
+// newSuffix ends the title of a table in which no cache has seen a token before.
+const newSuffix = ", new tokens"
+
 var (
-	inLoop     = workload{"", (*reader).inLoop, 20 * time.Millisecond}
-	withWriter = workload{", 2 readers and a writer", (*reader).withWriter, 60 * time.Millisecond}
-	withPauses = workload{", checks 1 ms apart", (*reader).withPauses, 125 * time.Millisecond}
-	afterSleep = workload{", after 1 ms of sleep", (*reader).afterSleep, 50 * time.Millisecond}
+	newTokens    = workload{newSuffix, (*reader).singly, 20 * time.Millisecond}
+	activeTokens = workload{", 10 k active tokens", (*reader).whileCached, 20 * time.Millisecond}
+	inLoop       = workload{"", (*reader).inLoop, 20 * time.Millisecond}
+	withWriter   = workload{", 2 readers and a writer", (*reader).withWriter, 60 * time.Millisecond}
+	withPauses   = workload{", checks 1 ms apart", (*reader).withPauses, 125 * time.Millisecond}
+	afterSleep   = workload{", after 1 ms of sleep", (*reader).afterSleep, 50 * time.Millisecond}
 )
 
 func measureLookups(ctx context.Context, r *rig) error {
@@ -85,18 +90,43 @@ func (l lookups) measureOnCluster(ctx context.Context, r *rig, redis *redisServe
 	}
 	all := slices.Clone(stores)
 	if redis != nil {
-		all = append(all, redisStore(ctx, redis, l.kinds))
+		plain, err := r.redisStores(ctx, redis.addr, l.kinds, plainRedis)
+		if err != nil {
+			return err
+		}
+		all = append(all, plain...)
 	}
 	if err := l.compare(ctx, r, inLoop, all); err != nil {
 		return err
 	}
 	switch l.table {
 	case lookupTable(largeStore, len(shapes)):
+		if err := l.compareWithCaches(ctx, r, stores, redis); err != nil {
+			return err
+		}
 		return l.compare(ctx, r, withWriter, stores)
 	case lookupTable(smallStore, len(shapes)): // the cache misses of a large store would hide the staleness clock
 		return l.compareWithSingleNode(ctx, r, stores)
 	}
 	return nil
+}
+
+// compareWithCaches adds the clients that cache Redis, unless that is nil.
+func (l lookups) compareWithCaches(ctx context.Context, r *rig, stores []store, redis *redisServer) error {
+	if redis != nil {
+		cached, err := r.redisStores(ctx, redis.addr, l.kinds, denylists...)
+		if err != nil {
+			return err
+		}
+		stores = slices.Concat(stores, cached)
+	}
+
+	// A store that asks Redis does not get through the probes even once.
+	if err := l.compare(ctx, r, newTokens, stores); err != nil {
+		return err
+	}
+	l.probes = l.probes[:r.scaled(activeCount)]
+	return l.compare(ctx, r, activeTokens, stores)
 }
 
 func (l lookups) compareWithSingleNode(ctx context.Context, r *rig, stores []store) error {

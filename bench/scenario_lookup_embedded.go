@@ -38,13 +38,9 @@ func (r *rig) singleNodeStore(ctx context.Context, count, kinds int) (store, err
 }
 
 func revokeEmbedded(ctx context.Context, n *embedded.Node, shape int, id string) error {
-	match, err := revocation.ParseMatch(fmt.Sprintf("iss=%s,%s=%s", issuer, shapes[shape], id))
+	request, err := logoutRequest(shape, id)
 	if err != nil {
 		return err
-	}
-	request := revocation.Request{Match: match}
-	if shape == userShape {
-		request.IssuedBefore = cutoff.UnixMilli()
 	}
 	results, _, err := n.Write(ctx, []revocation.Request{request}, embedded.WriteOptions{})
 	if err != nil {

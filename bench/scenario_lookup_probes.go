@@ -23,6 +23,8 @@ func newProbe(l login, issued time.Time) (probe, error) {
 const (
 	// probeCount is so large that the CPU cache cannot hold the parts of a large store that the probes hit.
 	probeCount = 1 << 17
+	// activeCount is the number of tokens in use, where they repeat.
+	activeCount = 10_000
 	// cutoffPercent of the probes are of users who have logged out everywhere, and then logged in again.
 	cutoffPercent = 30
 )

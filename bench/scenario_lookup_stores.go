@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math"
 	"runtime/debug"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/maypok86/otter/v2"
 
+	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -22,8 +22,14 @@ const (
 // store gives the verdict for a token, and revokes a token by its id.
 type store struct {
 	name   string
-	check  func(*probe) revocation.Status
+	check  checkFunc
 	revoke func(id string) error // nil if the store is measured without a writer
+}
+
+type checkFunc = func(*probe) revocation.Status
+
+func checkBy(c *client.Client) checkFunc {
+	return func(p *probe) revocation.Status { return c.Check(p.claims).Status }
 }
 
 func statusOf(revoked bool) revocation.Status {
@@ -57,7 +63,7 @@ func (r *rig) replicaStore(ctx context.Context, nodes []*node) (store, error) {
 	}
 	return store{
 		name:   revokdName,
-		check:  func(p *probe) revocation.Status { return c.Check(p.claims).Status },
+		check:  checkBy(c),
 		revoke: func(id string) error { return revokeByID(ctx, c, id) },
 	}, nil
 }
@@ -129,30 +135,6 @@ func (r *rig) otterStore(count, kinds int) (store, error) {
 		caches[tokenShape].Set(id, issuedBefore(tokenShape))
 		return nil
 	}}, nil
-}
-
-// redisStore asks for all shapes in one MGET, because EXISTS would not return a user's cutoff.
-func redisStore(ctx context.Context, s *redisServer, kinds int) store {
-	return store{name: redisName, check: func(p *probe) revocation.Status {
-		values, err := s.MGet(ctx, p.ids[:kinds]...).Result()
-		if err != nil {
-			return revocation.Unknown
-		}
-		for k, value := range values {
-			text, found := value.(string)
-			if !found {
-				continue
-			}
-			before, err := strconv.Atoi(text)
-			if err != nil {
-				return revocation.Unknown
-			}
-			if k != userShape || int(p.iat) < before {
-				return revocation.Revoked
-			}
-		}
-		return revocation.Active
-	}}
 }
 
 // findsRevoked makes sure that a store is not fast because it is empty.

@@ -3,19 +3,15 @@ package main
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/testkit/gobuild"
 	"github.com/revokd/revokd/revocation"
 )
 
 // The journal is filled behind the node's back, so a change of its format must not leave a store that finds nothing.
 func TestFilledStores(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "revokd")
-	gobuild.Build(t, program, gobuild.Root(t), "./cmd/revokd")
-	inScope(t, options{program: program}, func(r *rig) error {
+	inScope(t, withProgram(t), func(r *rig) error {
 		const count = 300
 		nodes, err := r.filledCluster(t.Context(), lookupVoters, count, len(shapes))
 		if err != nil {
@@ -27,7 +23,13 @@ func TestFilledStores(t *testing.T) {
 		}
 		switch redis, err := r.filledRedis(t.Context(), count); {
 		case err == nil:
-			testVerdicts(t, redisStore(t.Context(), redis, len(shapes)), count)
+			others, err := r.redisStores(t.Context(), redis.addr, len(shapes), denylists...)
+			if err != nil {
+				return err
+			}
+			for _, s := range others {
+				testVerdicts(t, s, count)
+			}
 		case !errors.Is(err, errMissing):
 			return err
 		}
@@ -105,7 +107,7 @@ func TestWorkloadsCheckVerdicts(t *testing.T) {
 	turn := func(w workload, s store) (sample, error) {
 		return w.turn(&reader{store: s, probes: probes[:100]}, ctx, 3*time.Millisecond)
 	}
-	for _, w := range []workload{inLoop, withWriter, withPauses, afterSleep} {
+	for _, w := range []workload{inLoop, newTokens, activeTokens, withWriter, withPauses, afterSleep} {
 		if got, err := turn(w, mapStore(smallStore, len(shapes))); err != nil || len(got.latencies) == 0 {
 			t.Errorf("maps%s: %d checks, %v", w.suffix, len(got.latencies), err)
 		}

@@ -85,16 +85,33 @@ func (r *reader) inParallel(n int, f func(i int, r *reader) error) error {
 	return failure.get()
 }
 
-// inLoop is a turn that times single checks, and then the throughput on all cores.
-func (r *reader) inLoop(_ context.Context, span time.Duration) (sample, error) {
-	const batch = 32 // its tokens fit the L1 cache
+// singly is a turn that times single checks.
+func (r *reader) singly(_ context.Context, span time.Duration) (sample, error) {
 	began := time.Now()
 	latencies, err := r.timeWhile(func() bool { return time.Since(began) < span })
+	return sample{latencies: latencies}, err
+}
+
+// whileCached is inLoop after a check of every probe. That fills the store's cache, and gives a slow store as warm a
+// CPU cache as a fast one.
+func (r *reader) whileCached(ctx context.Context, span time.Duration) (sample, error) {
+	if r.name != redisName { // it has no cache, and would take long
+		if _, err := r.timeNext(len(r.probes)); err != nil {
+			return sample{}, err
+		}
+	}
+	return r.inLoop(ctx, span)
+}
+
+// inLoop is a turn that times single checks, and then the throughput on all cores.
+func (r *reader) inLoop(ctx context.Context, span time.Duration) (sample, error) {
+	const batch = 32 // its tokens fit the L1 cache
+	single, err := r.singly(ctx, span)
 	if err != nil {
 		return sample{}, err
 	}
 	var perSecond atomic.Int64
-	began = time.Now()
+	began := time.Now()
 	err = r.inParallel(runtime.GOMAXPROCS(0), func(_ int, r *reader) error {
 		checks, busy := 0, time.Duration(0)
 		for ; checks == 0 || time.Since(began) < span; checks += batch {
@@ -107,7 +124,7 @@ func (r *reader) inLoop(_ context.Context, span time.Duration) (sample, error) {
 		perSecond.Add(int64(float64(checks) / busy.Seconds()))
 		return nil
 	})
-	return sample{latencies, map[metric]float64{throughput: float64(perSecond.Load())}}, err
+	return sample{single.latencies, map[metric]float64{throughput: float64(perSecond.Load())}}, err
 }
 
 // withPauses is a turn that spins for a millisecond between checks, as a service does that is busy with other work.

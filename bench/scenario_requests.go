@@ -20,7 +20,7 @@ type application struct {
 }
 
 var (
-	goApplication     = application{"Go, net/http", 100_000, 100 * time.Millisecond}
+	goApplication     = application{"Go, net/http", activeCount, 100 * time.Millisecond}
 	pythonApplication = application{"Python, FastAPI", 1000, 200 * time.Millisecond}
 	nodeApplication   = application{"Node.js, Express", 1000, 1500 * time.Millisecond}
 	javaApplication   = application{"Java, Spring", 1000, 5 * time.Second}
@@ -43,8 +43,8 @@ func (a application) table(far bool) string {
 const denylistSize = 100_000
 
 // startDenylists starts a node and Redis with the same revocations.
-func (r *rig) startDenylists(ctx context.Context) (*node, *redisServer, error) {
-	n, err := r.filledNode(ctx, r.scaled(denylistSize), len(shapes))
+func (r *rig) startDenylists(ctx context.Context, nodeFlags ...string) (*node, *redisServer, error) {
+	n, err := r.filledNode(ctx, r.scaled(denylistSize), len(shapes), nodeFlags...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -69,28 +69,48 @@ func (a application) measure(ctx context.Context, r *rig) error {
 	if err != nil {
 		return err
 	}
-	servers, err := a.start(ctx, r, "http://"+n.addr, "redis://"+redis.addr, "http://"+farNode, "redis://"+farRedis)
+
+	// The first half of the servers is near, and the second half far.
+	names, near, far := []string{revokdName}, []string{"http://" + n.addr}, []string{"http://" + farNode}
+	for _, d := range denylists {
+		if a == goApplication || d.name == redisName {
+			names = append(names, d.name)
+			near, far = append(near, d.scheme+"://"+redis.addr), append(far, d.scheme+"://"+farRedis)
+		}
+	}
+	servers, err := a.start(ctx, r, append(near, far...)...)
 	if err != nil {
 		return err
 	}
-	for i, addr := range []string{redis.addr, farRedis} {
-		pings, err := r.pinger(addr)
-		if err != nil {
-			return err
-		}
-		far, span := addr == farRedis, 100*time.Millisecond
-		if far {
-			span = 150 * time.Millisecond // for enough calls to have a p99
-		}
-		if err := r.takeTurns(ctx, a.table(far), 10, span,
-			contender{revokdName, closedLoop(1, servers[2*i].request)},
-			contender{redisName, closedLoop(1, servers[2*i+1].request)},
-			contender{pings.name, func(span time.Duration) (sample, error) { return pings.turn(span / 5) }},
-		); err != nil {
-			return err
-		}
+	if err := a.compare(ctx, r, false, redis.addr, names, servers[:len(names)]); err != nil {
+		return err
 	}
-	return nil
+	return a.compare(ctx, r, true, farRedis, names, servers[len(names):])
+}
+
+// compare times requests at one distance from Redis and the node: with tokens that repeat, and with new ones.
+func (a application) compare(
+	ctx context.Context, r *rig, far bool, redis string, names []string, servers []*traffic,
+) error {
+	var repeated, once []contender
+	for i, t := range servers {
+		repeated = append(repeated, contender{names[i], closedLoop(1, t.request)})
+		once = append(once, contender{names[i], closedLoop(1, t.requestNew)})
+	}
+	pings, err := r.pinger(redis)
+	if err != nil {
+		return err
+	}
+	repeated = append(repeated, contender{pings.name, func(d time.Duration) (sample, error) { return pings.turn(d / 5) }})
+
+	span := 100 * time.Millisecond
+	if far {
+		span = 150 * time.Millisecond // for enough calls to have a p99
+	}
+	if err := r.takeTurns(ctx, a.table(far), 10, span, repeated...); err != nil {
+		return err
+	}
+	return r.takeTurns(ctx, a.table(far)+newSuffix, 10, span/2, once...)
 }
 
 // start returns a server for each URL, warmed up.

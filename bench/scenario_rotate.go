@@ -10,8 +10,9 @@ import (
 
 const (
 	rotationTable  = "Refresh token rotation with fsync: 1 node, 64 callers"
-	rotateByRedis  = "revokd, Redis protocol"
-	rotateByClient = "revokd, Go client"
+	rotateByRedis  = "revokd, `REVOKD.ROTATE` with go-redis"
+	rotateByClient = "revokd, Go client over HTTP"
+	rotateByLua    = "golang-jwt, then a Lua script with go-redis"
 )
 
 // session is at the generation of its newest refresh token.
@@ -25,8 +26,8 @@ func (s session) token() string {
 		issuer, s.id, s.gen, started.Unix(), started.Unix()+3600))
 }
 
-// rotateLua takes the steps of a rotation, with a grace of 30 s, but verifies no signature. Its keys are those of the
-// session and of the user's cutoff. Its arguments are gen, auth_time, now and the lifetime.
+// rotateLua takes the steps of a rotation, with a grace of 30 s. Its keys are those of the session and of the
+// user's cutoff. Its arguments are gen, auth_time, now and the lifetime.
 var rotateLua = redis.NewScript(`
 local gen, login, now = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local mark = redis.call('HMGET', KEYS[1], 'gen', 'at', 'ended')
@@ -42,11 +43,11 @@ redis.call('HSET', KEYS[1], 'ended', 1)
 return {'reused', 0}`)
 
 func measureRotations(ctx context.Context, r *rig) error {
-	addr, err := freeAddr()
+	asRedis, flags, err := r.redisPort()
 	if err != nil {
 		return err
 	}
-	n, err := r.startNode(ctx, "--redis-addr", addr)
+	n, err := r.startNode(ctx, flags...)
 	if err != nil {
 		return err
 	}
@@ -54,25 +55,28 @@ func measureRotations(ctx context.Context, r *rig) error {
 	if err != nil {
 		return err
 	}
-	asRedis := redis.NewClient(&redis.Options{Addr: addr, PoolSize: manyCallers})
-	defer asRedis.Close()
 	store, err := r.startRedis(ctx, "redis", fsyncAlways...)
 	if err != nil {
 		return err
 	}
-	return r.takeTurns(ctx, rotationTable, 5, 250*time.Millisecond,
-		rotating(rotateByRedis, func(s session) (any, error) {
-			reply := redis.NewMapStringInterfaceCmd(ctx, "REVOKD.ROTATE", s.token())
+
+	return r.takeTurns(ctx, rotationTable, 7, 250*time.Millisecond,
+		rotating(rotateByRedis, n.proc.Pid(), func(token string) (any, error) {
+			reply := redis.NewMapStringInterfaceCmd(ctx, "REVOKD.ROTATE", token)
 			err := asRedis.Process(ctx, reply)
 			return reply.Val()["outcome"], err
 		}),
-		rotating(rotateByClient, func(s session) (any, error) {
-			rotation, err := c.Rotate(ctx, s.token())
+		rotating(rotateByClient, n.proc.Pid(), func(token string) (any, error) {
+			rotation, err := c.Rotate(ctx, token)
 			return rotation.Outcome, err
 		}),
-		rotating(redisName, func(s session) (any, error) {
-			reply, err := rotateLua.Run(ctx, store, []string{"session:" + s.id, "cutoff:" + s.id},
-				s.gen, started.Unix(), time.Now().Unix(), int(lifetime.Seconds())).Slice()
+		rotating(rotateByLua, store.pid(), func(token string) (any, error) {
+			claims, err := verify(token)
+			if err != nil {
+				return nil, err
+			}
+			reply, err := rotateLua.Run(ctx, store, []string{"session:" + claims.Session, "cutoff:" + claims.Subject},
+				claims.Generation, claims.AuthTime, time.Now().Unix(), int(lifetime.Seconds())).Slice()
 			if err != nil {
 				return nil, err
 			}
@@ -81,20 +85,20 @@ func measureRotations(ctx context.Context, r *rig) error {
 }
 
 // rotating gives each caller 100 sessions, which it renews in turn.
-func rotating(name string, rotate func(session) (outcome any, err error)) contender {
+func rotating(name string, server int, rotate func(token string) (outcome any, err error)) contender {
 	var sessions [manyCallers][100]session
 	var calls [manyCallers]int
-	return contender{name, closedLoop(manyCallers, func(caller int) error {
+	return contender{name, withCPU(server, closedLoop(manyCallers, func(caller int) error {
 		s := &sessions[caller][calls[caller]%len(sessions[caller])]
 		calls[caller]++
 		if s.id == "" {
 			s.id = newID()
 		}
-		outcome, err := rotate(*s)
+		outcome, err := rotate(s.token())
 		if err == nil && outcome != "rotated" {
 			err = fmt.Errorf("generation %d: the outcome is %v", s.gen, outcome)
 		}
 		s.gen++
 		return err
-	})}
+	}))}
 }

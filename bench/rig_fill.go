@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -94,6 +95,10 @@ func (r *rig) fillAndStop(ctx context.Context, n *node, count int, cycle []int) 
 // journalEntry is the size of a record with its sequence number.
 const journalEntry = revocation.RecordSize + 8
 
+// vectorKey is where a journal has the version vector's entry for an origin. A node takes records beyond that entry for
+// the remains of a crash, and would rewrite them all while it is measured.
+func vectorKey(dot replication.Dot) string { return fmt.Sprint("vector/", dot.Index()) }
+
 // fingerprintKey asks a running node for its key.
 func (n *node) fingerprintKey() (key revocation.Key, err error) {
 	var identity struct{ FingerprintKey []byte }
@@ -160,7 +165,9 @@ func (n *node) fillJournal(ctx context.Context, key revocation.Key, count int, c
 		}
 
 		if len(entries) >= batchBytes || i == count-1 {
-			if err := j.Append(ctx, &journal.Batch{Records: entries}); err != nil {
+			b, dot := &journal.Batch{Records: entries}, replication.Dot(last)
+			b.Put(vectorKey(dot), binary.BigEndian.AppendUint64(nil, dot.Number()))
+			if err := j.Append(ctx, b); err != nil {
 				return err
 			}
 			entries = nil

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/testkit/gobuild"
 	"github.com/revokd/revokd/revocation"
 )
@@ -77,7 +80,9 @@ func storedAfter(t *testing.T, o options, write func(*rig, *node) error) map[rev
 			return err
 		}
 
+		var last replication.Dot
 		j, err := n.openJournal(t.Context(), key, func(entry []byte) {
+			last = max(last, replication.Dot(binary.BigEndian.Uint64(entry[revocation.RecordSize:])))
 			record, err := revocation.ParseRecord(entry[:revocation.RecordSize])
 			if err != nil {
 				t.Errorf("ParseRecord(%x) = %v, want a record", entry, err)
@@ -87,6 +92,9 @@ func storedAfter(t *testing.T, o options, write func(*rig, *node) error) map[rev
 		})
 		if err != nil {
 			return err
+		}
+		if got, _ := j.Get(vectorKey(last)); !bytes.Equal(got, binary.BigEndian.AppendUint64(nil, last.Number())) {
+			t.Errorf("the version vector has %x, want the last record's number %x", got, last.Number())
 		}
 		return j.Close()
 	})

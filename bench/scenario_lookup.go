@@ -35,7 +35,7 @@ type workload struct {
 const newSuffix = ", new tokens"
 
 var (
-	newTokens    = workload{newSuffix, (*reader).singly, 20 * time.Millisecond}
+	firstSight    = workload{newSuffix, (*reader).singly, 20 * time.Millisecond}
 	activeTokens = workload{", 10 k active tokens", (*reader).whileCached, 20 * time.Millisecond}
 	inLoop       = workload{"", (*reader).inLoop, 20 * time.Millisecond}
 	withWriter   = workload{", 2 readers and a writer", (*reader).withWriter, 60 * time.Millisecond}
@@ -122,7 +122,7 @@ func (l lookups) compareWithCaches(ctx context.Context, r *rig, stores []store, 
 	}
 
 	// A store that asks Redis does not get through the probes even once.
-	if err := l.compare(ctx, r, newTokens, stores); err != nil {
+	if err := l.compare(ctx, r, firstSight, stores); err != nil {
 		return err
 	}
 	l.probes = l.probes[:r.scaled(activeCount)]

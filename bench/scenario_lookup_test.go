@@ -107,7 +107,7 @@ func TestWorkloadsCheckVerdicts(t *testing.T) {
 	turn := func(w workload, s store) (sample, error) {
 		return w.turn(&reader{store: s, probes: probes[:100]}, ctx, 3*time.Millisecond)
 	}
-	for _, w := range []workload{inLoop, newTokens, activeTokens, withWriter, withPauses, afterSleep} {
+	for _, w := range []workload{inLoop, firstSight, activeTokens, withWriter, withPauses, afterSleep} {
 		if got, err := turn(w, mapStore(smallStore, len(shapes))); err != nil || len(got.latencies) == 0 {
 			t.Errorf("maps%s: %d checks, %v", w.suffix, len(got.latencies), err)
 		}

@@ -35,6 +35,9 @@ const (
 
 	firstAnswer metric = "first answer" // from the call of Open to the first right verdicts
 	complete    metric = "ready"        // from that call until checks need no node
+
+	serverCPU metric = "server's part" // of the CPU time of a check
+	uncached  metric = "uncached"      // the share of the checks that call a server
 )
 
 // never is the latency of what did not arrive. It is finite, because JSON has no infinity.

@@ -17,7 +17,7 @@ func reportFiles(all results) map[string]string {
 	files := map[string]string{}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Benchmark report\n\n%s\n", provenance(all))
-	fmt.Fprintf(&b, "## Summary\n\n%s\n", rowsTable(pageRows, all).markdown())
+	fmt.Fprintf(&b, "## Summary\n\n%s\n", rowsTable(pageRows(all), all).markdown())
 	fmt.Fprintf(&b, "## Goals\n\n%s\n", goalsTable(all).markdown())
 	b.WriteString("The sections below have all figures of each scenario. A cell lists the runs in their order.\n")
 	for _, s := range scenarios {
@@ -57,7 +57,7 @@ func summary(all results) string {
 			parts = append(parts, t.text())
 		}
 	}
-	measured := slices.DeleteFunc(slices.Clone(pageRows), func(w row) bool { return len(w.pairs(all)) == 0 })
+	measured := slices.DeleteFunc(pageRows(all), func(w row) bool { return len(w.pairs(all)) == 0 })
 	for _, t := range []table{rowsTable(measured, all), goalsTable(all)} {
 		if len(t.lines) > 1 {
 			parts = append(parts, t.text())

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"math"
@@ -73,7 +74,7 @@ const (
 
 // lookupPlot draws the p50 of each store in plottedTable, with a line to its p99. The axis spans whole powers of ten.
 func lookupPlot(r result) string {
-	const left, right, top, step = 250.0, plotWidth - 40.0, 62.0, 34.0
+	const left, right, top, step = 340.0, plotWidth - 40.0, 62.0, 34.0
 	times := slices.DeleteFunc(slices.Clone(r.Figures), func(f figure) bool {
 		return f.Table != plottedTable || f.Metric == throughput
 	})
@@ -93,9 +94,7 @@ func lookupPlot(r result) string {
 		s.text(x(at), bottom+16, alignMiddle, p50.format(at))
 	}
 	s.text((left+right)/2, bottom+38, alignMiddle, "Latency on a logarithmic scale: lower is better")
-	labels := map[string]string{
-		revokdName: "revokd, Go client", mapName: "3 Go maps", otterName: "otter", redisName: "Redis on loopback",
-	}
+	labels := map[string]string{revokdName: "revokd, Go client", redisName: "Redis on loopback, no cache"}
 	for i, store := range stores {
 		y, colour, font := top+step*(float64(i)+0.5), "#888", `font-size="14"`
 		if store == revokdName {
@@ -104,7 +103,7 @@ func lookupPlot(r result) string {
 		}
 		median, _ := r.value(plottedTable, store, p50)
 		tail, _ := r.value(plottedTable, store, p99) // a short run has too few calls for one
-		s.text(16, y+5, font, labels[store])
+		s.text(16, y+5, font, cmp.Or(labels[store], store))
 		s.text(left-16, y+5, font+" "+alignEnd, p50.format(median))
 		s.line(x(median), y, x(max(median, tail)), y, colour, 2)
 		s.dot(x(median), y, colour)

@@ -14,7 +14,7 @@ const (
 )
 
 // pages are those of the manual with generated figures.
-var pages = map[string][]row{"README.md": readmeRows, "docs/performance.md": pageRows}
+var pages = map[string]func(results) []row{"README.md": readmeRows, "docs/performance.md": pageRows}
 
 // publishFigures writes the report anew from the published results, and copies its rows into the manual.
 func publishFigures(root string) error {
@@ -28,7 +28,7 @@ func publishFigures(root string) error {
 		if err != nil {
 			return err
 		}
-		text, err := withFigures(string(old), rows, all)
+		text, err := withFigures(string(old), rows(all), all)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}

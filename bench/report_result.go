@@ -29,8 +29,8 @@ const (
 	restart    metric = "restart"
 
 	// These three may be 0.
-	accepted metric = "accepted"   // the share of revoked tokens that pass the first check
-	passes   metric = "passes for" // how long a revoked token is accepted
+	accepted metric = "accepted"                   // the share of revoked tokens that pass the first check
+	passes   metric = "a revoked token passes for" // how long a revoked token is accepted
 	serves   metric = "new good tokens pass for"
 
 	firstAnswer metric = "first answer" // from the call of Open to the first right verdicts
@@ -57,7 +57,7 @@ func (m metric) format(v float64) string {
 		return digits(v/1e3, 3) + " k/s"
 	case m == throughput:
 		return digits(v, 3) + "/s"
-	case m == lost, m == accepted:
+	case m == lost, m == accepted, m == uncached:
 		return digits(v*100, 3) + " %"
 	case v == 0:
 		return "0"

@@ -60,19 +60,22 @@ func rowsTable(rows []row, all results) table {
 		p, ok := w.shown(all)
 		runs = append(runs, p.run)
 		if !ok {
-			t.add(w.what, w.beside, "", "", notMeasured)
+			t.add(w.what(), w.other, "", "", notMeasured)
 			continue
 		}
-		t.add(w.what, w.beside, w.metric.format(p.own), w.metric.format(p.other), verdict(w.metric, p))
+		t.add(w.what(), w.other, w.metric.format(p.own), w.metric.format(p.other), verdict(w.metric, p))
 	}
 	return t.withSources(all, runs)
 }
 
-// verdict says by which factor revokd wins or loses. Within 5 % it is a tie.
+// tie is the factor below which neither side wins.
+const tie = 1.05
+
+// verdict says by which factor revokd wins or loses.
 func verdict(m metric, p pair) string {
 	factor := max(p.ratio(), 1/p.ratio())
 	switch {
-	case factor < 1.05, p.own == p.other:
+	case factor < tie, p.own == p.other:
 		return "equal"
 	case isNever(p.other), p.own == 0:
 		return "better"
@@ -100,7 +103,7 @@ func goalsTable(all results) table {
 				cells[i] += "; " + cell
 			}
 		}
-		t.add(append([]string{g[0].what}, cells...)...)
+		t.add(append([]string{g[0].what()}, cells...)...)
 		runs = append(runs, p.run)
 	}
 	return t.withSources(all, runs)
@@ -126,7 +129,7 @@ func (b bound) cells(all results) []string {
 		ratios = append(ratios, p.formatRatio())
 	}
 	return []string{
-		b.beside, b.formatLimit(b.required), b.formatLimit(b.aim),
+		b.other, b.formatLimit(b.required), b.formatLimit(b.aim),
 		p.formatRatio(), strings.Join(ratios, ", "), outcome,
 	}
 }

@@ -34,7 +34,7 @@ func TestPublishedFiguresAgree(t *testing.T) {
 	all := publishedResults(t)
 	for name, rows := range pages {
 		page := readFile(t, "..", name)
-		want, err := withFigures(page, rows, all)
+		want, err := withFigures(page, rows(all), all)
 		if err != nil || page != want {
 			t.Errorf("%s differs from the results: run make readme-figures (%v)", name, err)
 		}
@@ -52,20 +52,21 @@ func TestPublishedFiguresAgree(t *testing.T) {
 
 // A row whose names no scenario writes would never be measured.
 func TestEveryRowHasFigures(t *testing.T) {
-	all, rows := publishedResults(t), slices.Clone(pageRows)
+	all := publishedResults(t)
+	rows := append(pageRows(all), readmeRows(all)...)
 	for _, b := range slices.Concat(goals...) {
 		rows = append(rows, b.row)
 	}
 	for _, w := range rows {
 		if len(w.pairs(all)) == 0 {
-			t.Errorf("no figures for %q beside %s", w.what, w.beside)
+			t.Errorf("no figures for %q beside %s", w.what(), w.other)
 		}
 	}
 }
 
 func TestPlots(t *testing.T) {
 	files := reportFiles(publishedResults(t))
-	for name, dots := range map[string]int{"lookup.svg": 4, "growth.svg": 15, "regions.svg": 32} {
+	for name, dots := range map[string]int{"lookup.svg": 7, "growth.svg": 15, "regions.svg": 32} {
 		var plot struct {
 			Dots []struct {
 				X float64 `xml:"cx,attr"`
@@ -101,7 +102,7 @@ func TestPlotAndTableAreOfOneRun(t *testing.T) {
 	// Each peer has its median ratio in another run.
 	for _, times := range [][]float64{{11, 20, 41, 62}, {12, 40, 61, 22}, {13, 60, 21, 42}} {
 		var r result
-		for i, name := range []string{revokdName, mapName, otterName, redisName} {
+		for i, name := range []string{revokdName, rueidisName, goRedisName, pubSubName} {
 			r.add(plottedTable, name, p50, times[i])
 		}
 		all["lookup"] = append(all["lookup"], r)
@@ -109,7 +110,7 @@ func TestPlotAndTableAreOfOneRun(t *testing.T) {
 	plot := textsOf(t, plotOf("lookup", all))
 	for name, rows := range pages {
 		var cells []string
-		for _, line := range rowsTable(rows, all).lines[1:] {
+		for _, line := range rowsTable(rows(all), all).lines[1:] {
 			if line[4] != notMeasured {
 				cells = append(cells, line[2:4]...)
 			}
@@ -148,7 +149,7 @@ func runsOf(w row, values ...float64) results {
 	all := results{}
 	for p := range slices.Chunk(values, 2) {
 		var r result
-		r.add(w.table, revokdName, w.metric, p[0])
+		r.add(w.table, w.own, w.metric, p[0])
 		r.add(w.table, w.other, w.metric, p[1])
 		all["writes"] = append(all["writes"], r)
 	}
@@ -156,7 +157,7 @@ func runsOf(w row, values ...float64) results {
 }
 
 func TestRowIsOfOneRun(t *testing.T) {
-	latency, rate := remoteRow(1, p50), writesRow(manyCallers, "", redisWaitName)
+	latency, rate := remoteRow, writesRow("")
 	for _, c := range []struct {
 		row    row
 		values []float64
@@ -168,7 +169,9 @@ func TestRowIsOfOneRun(t *testing.T) {
 		{latency, []float64{1, 2, 3, 2}, []string{"3 s", "2 s", "**1.5x worse**"}},
 		{rate, []float64{1, 2, 3, 2}, []string{"1/s", "2/s", "**2x worse**"}},
 		{rate, []float64{3000, 2000}, []string{"3 k/s", "2 k/s", "1.5x better"}},
-		{latency, []float64{104e-6, 100e-6}, []string{"104 us", "100 us", "level"}},
+		{latency, []float64{104e-6, 100e-6}, []string{"104 us", "100 us", "equal"}},
+		{besideRedis("outage", passes), []float64{29, 0}, []string{"29 s", "0", "**worse**"}},
+		{besideRedis("outage", passes), []float64{0, 0}, []string{"0", "0", "equal"}},
 		{latency, nil, []string{"", "", notMeasured}},
 	} {
 		got := rowsTable([]row{c.row}, runsOf(c.row, c.values...)).lines[1][2:]
@@ -182,8 +185,8 @@ func TestGoals(t *testing.T) {
 	if len(goals) > 25 {
 		t.Errorf("%d goals are more than anybody reads", len(goals))
 	}
-	rate, latency := writesRow(manyCallers, "", redisWaitName), propagationBesideRedis(slowPropagation)
-	onlyAim, onlyRequired := propagationBesideRedis(fastPropagation), propagationRow(fastRelease, p50, previousName)
+	rate, latency := writesRow(""), remoteRow
+	onlyAim, onlyRequired := startRow(10_000_000), startRow(1_000_000)
 	for _, c := range []struct {
 		row   row
 		ratio float64
@@ -193,17 +196,17 @@ func TestGoals(t *testing.T) {
 		{rate, 0.9, "reached"},
 		{rate, 1.29, "reached"},
 		{rate, 1.3, "aim reached"},
-		{latency, 1.11, "**missed**"},
-		{latency, 1.1, "reached"},
-		{latency, 0.8, "aim reached"},
+		{latency, 0.91, "**missed**"},
+		{latency, 0.9, "reached"},
+		{latency, 0.6, "aim reached"},
 		{onlyAim, 1.01, "aim not reached"},
 		{onlyAim, 1, "aim reached"},
-		{onlyRequired, 0.71, "**missed**"},
-		{onlyRequired, 0.7, "reached"},
+		{onlyRequired, 1.01, "**missed**"},
+		{onlyRequired, 1, "reached"},
 	} {
 		lines := goalsTable(runsOf(c.row, c.ratio, 1)).lines
 		if len(lines) != 2 || lines[1][len(lines[1])-1] != c.want {
-			t.Errorf("%s at %g: %q, want %s", c.row.what, c.ratio, lines[1:], c.want)
+			t.Errorf("%s at %g: %q, want %s", c.row.what(), c.ratio, lines[1:], c.want)
 		}
 	}
 }
@@ -244,7 +247,7 @@ func TestWarnings(t *testing.T) {
 }
 
 func TestPageWarnsOfItsOwnFigures(t *testing.T) {
-	w := writesRow(manyCallers, "", redisWaitName)
+	w := writesRow("")
 	all := runsOf(w, 1, 2)
 	all["writes"][0].Quick = true
 	all["java"] = []result{{Quick: true, Machine: machine{Commit: "another"}}}
@@ -275,7 +278,7 @@ func TestFormat(t *testing.T) {
 }
 
 func TestResultsSurviveABadFigure(t *testing.T) {
-	all, dir := runsOf(remoteRow(1, p50), 1, 2, 3, math.Inf(1)), t.TempDir()
+	all, dir := runsOf(remoteRow, 1, 2, 3, math.Inf(1)), t.TempDir()
 	if err := all.write(dir, "writes"); err != nil {
 		t.Fatal(err)
 	}
@@ -285,5 +288,35 @@ func TestResultsSurviveABadFigure(t *testing.T) {
 	}
 	if bad := got["writes"][1]; len(bad.Figures) != 1 || bad.Error == "" {
 		t.Errorf("the run with an infinite figure is %v", bad)
+	}
+}
+
+// The page gets the worst loss of a kind, whichever table and peer has it, and no row for a kind without a loss.
+func TestWorstLossesAreShown(t *testing.T) {
+	all := results{"writes": {{}}, "rotate": {{}}, "remote": {{}}, "lookup": {{}}}
+	for scenario, figures := range map[string][]figure{
+		"writes": {{"a", revokdName, throughput, 1}, {"a", redisName, throughput, 2}},
+		"rotate": {
+			{"b", rotateByRedis, throughput, 1}, {"b", rotateByClient, throughput, 9}, {"b", redisName, throughput, 3},
+		},
+		"remote": {{"c", checkByRedis, p50, 1}, {"c", checkByJSON, p50, 9}, {"c", redisName, p50, 2}},
+		"lookup": {{"d", revokdName, p50, 4}, {"d", otterName, p50, 2}, {"d", mapName, p50, 3}},
+	} {
+		all[scenario][0].Figures = figures
+	}
+
+	want := []row{{"d", p50, revokdName, otterName}, {"b", throughput, rotateByRedis, redisName}}
+	if got := withLosses(nil, all); !slices.Equal(got, want) {
+		t.Errorf("withLosses = %v, want %v", got, want)
+	}
+}
+
+func TestReadmeBeginsWithFasterCachedClient(t *testing.T) {
+	for faster, slower := range map[string]string{rueidisName: goRedisName, goRedisName: rueidisName} {
+		all := runsOf(activeRow(faster), 1, 2)
+		all["writes"][0].add(plottedTable, slower, p50, 3)
+		if got := readmeRows(all)[0].other; got != faster {
+			t.Errorf("the README's first row is beside %s, want %s", got, faster)
+		}
 	}
 }

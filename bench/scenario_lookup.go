@@ -35,7 +35,7 @@ type workload struct {
 const newSuffix = ", new tokens"
 
 var (
-	firstSight    = workload{newSuffix, (*reader).singly, 20 * time.Millisecond}
+	firstSight   = workload{newSuffix, (*reader).singly, 20 * time.Millisecond}
 	activeTokens = workload{", 10 k active tokens", (*reader).whileCached, 20 * time.Millisecond}
 	inLoop       = workload{"", (*reader).inLoop, 20 * time.Millisecond}
 	withWriter   = workload{", 2 readers and a writer", (*reader).withWriter, 60 * time.Millisecond}

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	mapName   = "map"
+	mapName   = "Go maps"
 	otterName = "otter"
 )
 

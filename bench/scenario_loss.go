@@ -13,7 +13,6 @@ import (
 const (
 	lossRate     = 20 // revocations per second
 	blockedTable = slowPropagation + ", TCP to one node blocked"
-	limitName    = "the limit" // goals are ratios, so a limit in seconds is a contender
 )
 
 func lossTable(percent int) string {
@@ -93,7 +92,6 @@ func measureBlocked(ctx context.Context, r *rig, hosts []host) error {
 	if err := r.sideBySide(ctx, blockedTable, 10*time.Second, systems); err != nil {
 		return err
 	}
-	r.add(blockedTable, limitName, slowest, 1)
 	return nil
 }
 

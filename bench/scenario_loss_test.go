@@ -32,11 +32,11 @@ func TestMissedRevocation(t *testing.T) {
 }
 
 func TestNeverHasNoFactor(t *testing.T) {
-	w := propagationRow(blockedTable, slowest, redisName)
+	w := besideRedis(blockedTable, slowest)
 	for values, want := range map[[2]float64][]string{
 		{0.004, never.Seconds()}:           {"4 ms", "never", "better"},
 		{never.Seconds(), 0.004}:           {"never", "4 ms", "**worse**"},
-		{never.Seconds(), never.Seconds()}: {"never", "never", "level"},
+		{never.Seconds(), never.Seconds()}: {"never", "never", "equal"},
 	} {
 		got := rowsTable([]row{w}, runsOf(w, values[:]...)).lines[1][2:]
 		if !slices.Equal(got, want) {

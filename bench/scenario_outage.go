@@ -18,10 +18,10 @@ const (
 	outageSpan = 35 * time.Second
 
 	shortStaleness = 3 * time.Second
-	shortName      = "revokd with `MaxStaleness` of 3 s"
+	shortName      = "revokd, `MaxStaleness` of 3 s"
 )
 
-func outageTable(f fault) string { return "A service whose connections are " + string(f) }
+func outageTable(f fault) string { return "A Go service whose connections are " + string(f) }
 
 // measureOutage cuts services off from their servers, and revokes a token that each has accepted. All contenders run at
 // the same time, because they mostly wait.

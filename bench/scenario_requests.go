@@ -101,7 +101,8 @@ func (a application) compare(
 	if err != nil {
 		return err
 	}
-	repeated = append(repeated, contender{pings.name, func(d time.Duration) (sample, error) { return pings.turn(d / 5) }})
+	briefly := func(span time.Duration) (sample, error) { return pings.turn(span / 5) }
+	repeated = append(repeated, contender{pings.name, briefly})
 
 	span := 100 * time.Millisecond
 	if far {

@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-const stalenessTable = "A revoked token after another client's write has returned"
+const stalenessTable = "After another client's write has returned"
 
 // measureStaleness revokes tokens that each store has just accepted. The reader of revokd follows another node than the
 // writer, so its node may be the one outside the quorum. Both sides fsync.
@@ -76,7 +76,7 @@ func (s store) passesAfterWrite() (took time.Duration, err error) {
 	}
 	defer t.Close()
 
-	time.Sleep(rand.N(5 * time.Millisecond)) // or the writes would be in step with go-redis, which polls at that interval
+	time.Sleep(rand.N(5 * time.Millisecond)) // or the writes would be in step with the polls of go-redis
 	if err := s.revoke(p.ids[tokenShape]); err != nil {
 		return 0, err
 	}

@@ -11,6 +11,7 @@ import (
 
 const (
 	filterModeName = "revokd in Filter mode"
+	limitName      = "0.5 s" // goals are ratios, so a limit in seconds is a contender
 	// startLimit is the time in which a starting client must give its first right answer.
 	startLimit = 500 * time.Millisecond
 )

@@ -11,8 +11,8 @@ const manyCallers = 64
 
 // The ways to write to Redis. With replicas, only the second has the guarantee of a write to a cluster.
 const (
-	redisSetName  = "Redis, SET alone"
-	redisWaitName = "Redis, SET and WAIT 1"
+	redisSetName  = "Redis, `SET` alone"
+	redisWaitName = "Redis, `SET` and `WAIT 1`"
 )
 
 func writesTable(nodes, callers int) string {

@@ -44,7 +44,9 @@ type batch[Item, Result any] struct {
 
 // join adds an item to a batch, and returns its index there. If no call is in flight, join acquires q.inFlight
 // instead and returns nil.
-func (q *coalescer[Key, Item, Result]) join(ctx context.Context, item Item, key Key) (b *batch[Item, Result], index int) {
+func (q *coalescer[Key, Item, Result]) join(
+	ctx context.Context, item Item, key Key,
+) (b *batch[Item, Result], index int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 

@@ -12,12 +12,12 @@ import (
 )
 
 // Concurrent rotations share one RotateBatch call. Unlike a revocation, a rotation is not safe to repeat at will: a
-// token that reaches a node late counts as stolen. So a batch is never retried, and stands only for the first attempt
-// of each caller. Deadlines, hedging and retries stay the caller's own, as without batching.
+// token that reaches a node late counts as stolen. So a batch stands only for the first attempt of each caller, and is
+// canceled as soon as one of those is. Deadlines, hedging and retries stay the caller's own, as without batching.
 
 const (
-	// minBatchedGrace is the shortest grace period of a batched rotation. A batch goes on while any caller waits, so a
-	// slow node may see a token that a hedged attempt has spent. The grace period must outlast the node's call.
+	// minBatchedGrace is the shortest grace period of a batched rotation. The callers of a canceled batch repeat tokens
+	// that it may have spent, so the grace period must outlast a slow call.
 	minBatchedGrace = 30 * time.Second
 	// maxBatchedBytes keeps a huge token from making the batch too large for a node or a proxy.
 	maxBatchedBytes = 8 << 10
@@ -51,7 +51,7 @@ func (c *Client) coalesceRotation(
 		return c.rotateAlone(ctx, addr, req)
 	}
 
-	if index == 0 { // the batch must survive its first caller
+	if index == 0 { // in a goroutine, so that this caller can leave while the batch waits
 		go c.sendRotations(context.WithoutCancel(ctx), addr, b)
 	}
 	select {
@@ -73,24 +73,24 @@ func (c *Client) sendRotations(ctx context.Context, addr string, b *batch[pendin
 		defer func() { <-c.rotations.inFlight }()
 	}
 
-	// Leave out the callers that have gone, because nobody would get the successors of their tokens.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	b.results = make([]rotationResult, len(b.items))
 	req := new(revokdv1.RotateBatchRequest)
 	var results []*rotationResult // of req.Items
+
+	// Leave out the callers that have gone, because nobody would get their successors. A token's second caller makes
+	// its own call afterwards, because the items of a batch do not see each other.
+	taken := make(map[string]bool, len(b.items))
 	for i, item := range b.items {
-		if item.ctx.Err() == nil {
+		token := item.req.GetToken() + string(item.req.GetPayload()) // only one is set
+		if item.ctx.Err() == nil && !taken[token] {
+			taken[token] = true
 			req.Items = append(req.Items, item.req)
 			results = append(results, &b.results[i])
+			defer context.AfterFunc(item.ctx, cancel)()
 		}
 	}
-
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		defer cancel()
-		for _, item := range b.items {
-			<-item.ctx.Done()
-		}
-	}()
 
 	switch {
 	case len(results) == 1:
@@ -101,7 +101,8 @@ func (c *Client) sendRotations(ctx context.Context, addr string, b *batch[pendin
 			switch {
 			case err == nil && len(res.Msg.GetResults()) == len(results):
 				*r = itemResult(res.Msg.GetResults()[i], res.Msg.GetReceipt())
-			case err != nil && retriable(err): // any other error may concern only batches, as from a proxy's allowlist
+			// Any other error may concern only the batch, as that of a proxy's allowlist does.
+			case err != nil && retriable(err) && ctx.Err() == nil:
 				r.err = err
 			}
 		}

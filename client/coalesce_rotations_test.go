@@ -168,15 +168,18 @@ func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 	}
 }
 
-// Two browser tabs renew at once, and get the same successor.
+// Two browser tabs renew at once. One spends the token, and the other gets the same successor.
 func TestSameTokenTwiceInBatch(t *testing.T) {
 	t.Parallel()
 	b, token := newBusyRotator(t), signToken(t, issuerSecret, nil)
 	first, second := b.enqueue(t.Context(), t, token), b.enqueue(t.Context(), t, token)
+	b.enqueue(t.Context(), t, "another token")
 	b.send()
 
-	if x, y := <-first, <-second; x.err != nil || y.err != nil || x.Next != y.Next || x.Next.Gen != 1 {
-		t.Errorf("Rotate twice = %+v and %+v, want the same successor", x, y)
+	x := <-first
+	close(b.allowSingles)
+	if y := <-second; x.Outcome != "rotated" || y.Outcome != "repeated" || x.Next != y.Next {
+		t.Errorf("Rotate twice = %+v and %+v, want rotated and repeated, with the same successor", x, y)
 	}
 }
 
@@ -203,22 +206,30 @@ func TestBatchLeavesOutCanceledRotation(t *testing.T) {
 	}
 }
 
-// A batch in flight goes on when the caller that opened it leaves.
-func TestRotationBatchSurvivesFirstCaller(t *testing.T) {
+// A batch ends when any of its callers leaves. If it went on, as behind a token whose issuer is slow, it could present
+// that caller's token after two more renewals, and so end the session. The other callers still get their successors.
+func TestRotationBatchEndsWithAnyCaller(t *testing.T) {
 	t.Parallel()
-	b := newBusyRotator(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	first := b.enqueue(ctx, t, refreshToken(t, rand.Text(), 0))
-	second := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
-	b.onBatch = func(r *http.Request) (*http.Response, error) {
-		cancel()
-		<-first
-		return b.next.RoundTrip(r)
-	}
-	b.send()
+	for leaver := range 2 {
+		b := newBusyRotator(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		contexts := []context.Context{t.Context(), t.Context()}
+		contexts[leaver] = ctx
+		var results []<-chan rotateResult
+		for _, ctx := range contexts {
+			results = append(results, b.enqueue(ctx, t, refreshToken(t, rand.Text(), 0)))
+		}
 
-	wantOutcome(t, "rotated", second)
+		b.onBatch = func(r *http.Request) (*http.Response, error) {
+			cancel()
+			<-r.Context().Done()
+			close(b.allowSingles)
+			return nil, r.Context().Err()
+		}
+		b.send()
+		wantOutcome(t, "rotated", results[1-leaver])
+	}
 }
 
 // Whatever becomes of a batch, each caller gets its successor, and the batch ends without being sent again.

@@ -171,7 +171,7 @@ package client
 //
 // A logout, a revocation or a block runs in a goroutine that may outlive the call. Close waits for it.
 // A call to the nodes starts a goroutine for each attempt, and waits for their end before it returns.
-// A batch of rotations has a goroutine that sends it, and one that cancels it when its last caller has left.
+// A batch of rotations has a goroutine that sends it, which ends at most 10 ms after its callers.
 // [Client.RevokeAll] starts a sender for each stream, and waits for its end before it goes on.
 //
 // The table of the replica can start a garbage collection of the whole process in a goroutine, when much of its memory

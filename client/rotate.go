@@ -49,6 +49,8 @@ func Grace(d time.Duration) Option { return func(w *writeOptions) { w.grace = du
 //
 // If the error is nil, issue new tokens with the claims in Next. Concurrent calls for one token all get the same Next.
 // Answer 401 only if the error matches [ErrRevoked] or [ErrInvalid]. [Config.OnUnknown] does not apply.
+//
+// Concurrent rotations share one call to the node, except those whose deadline is within a second.
 func (c *Client) Rotate(ctx context.Context, token string, o ...Option) (Rotation, error) {
 	if !utf8.ValidString(token) {
 		return Rotation{}, errNoJWT

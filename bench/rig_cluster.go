@@ -88,14 +88,14 @@ func (r *rig) startNode(ctx context.Context, flags ...string) (*node, error) {
 }
 
 // startCluster returns when all nodes are voters.
-func (r *rig) startCluster(ctx context.Context, count int) ([]*node, error) {
-	return r.growCluster(ctx, nil, count)
+func (r *rig) startCluster(ctx context.Context, count int, flags ...string) ([]*node, error) {
+	return r.growCluster(ctx, nil, count, flags...)
 }
 
 // growCluster adds nodes until there are count voters.
-func (r *rig) growCluster(ctx context.Context, nodes []*node, count int) ([]*node, error) {
+func (r *rig) growCluster(ctx context.Context, nodes []*node, count int, flags ...string) ([]*node, error) {
 	for i := len(nodes); i < count; i++ {
-		n, err := r.newNode(fmt.Sprint("n", i+1))
+		n, err := r.newNode(fmt.Sprint("n", i+1), flags...)
 		if err != nil {
 			return nil, err
 		}

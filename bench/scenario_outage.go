@@ -27,7 +27,9 @@ func outageTable(f fault) string { return "A Go service whose connections are " 
 // the same time, because they mostly wait.
 func measureOutage(ctx context.Context, r *rig) error {
 	logging.Disable() // go-redis would log each failed dial
-	nodes, err := r.startCluster(ctx, lookupVoters)
+
+	// The nodes must poll each other often enough for the strictest client.
+	nodes, err := r.startCluster(ctx, lookupVoters, "--max-staleness", shortStaleness.String())
 	if err != nil {
 		return err
 	}

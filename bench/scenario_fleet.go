@@ -19,13 +19,14 @@ type library struct {
 	// A JIT compiler needs seconds in each process. So only the first workers of a fleet are warmed up in full, and
 	// their CPU time stands for that of all. The others get the same traffic.
 	timed  int
-	warmUp int // calls of each timed worker to its server
+	warmUp int      // calls of each timed worker to its server
+	noJIT  []string // flags that keep the optimizing compilers of the others from taking the cores
 }
 
 var (
-	pythonLibrary = library{pythonApplication, "Python", []int{1}, 32, shortWarmUp}
-	nodeLibrary   = library{nodeApplication, "Node.js", []int{1, 16}, 3, 8000}
-	javaLibrary   = library{javaApplication, "Java", []int{1}, 3, 15_000}
+	pythonLibrary = library{pythonApplication, "Python", []int{1}, 32, shortWarmUp, nil}
+	nodeLibrary   = library{nodeApplication, "Node.js", []int{16, 1}, 3, 8000, []string{"--no-opt"}}
+	javaLibrary   = library{javaApplication, "Java", []int{1}, 3, 15_000, []string{"-XX:TieredStopAtLevel=1"}}
 )
 
 // shortWarmUp is enough calls to load all code and open all connections.
@@ -61,6 +62,9 @@ func (l library) measure(ctx context.Context, r *rig) error {
 
 func (l library) measureFleets(ctx context.Context, r *rig) error {
 	sizes := []int{32, 8, 1} // falling, so that each worker warms up only once
+	if r.quick {
+		sizes = []int{2, 1}
+	}
 	own, peer, err := l.startFleets(ctx, r, sizes[0])
 	if err != nil {
 		return err
@@ -70,6 +74,13 @@ func (l library) measureFleets(ctx context.Context, r *rig) error {
 		own.shrink(size)
 		peer.shrink(size)
 		if err := l.measureFleet(ctx, r, own, peer); err != nil {
+			return err
+		}
+	}
+
+	// A service's cache is full and its heap has grown. Until then the kernel's work for new pages would count.
+	for _, f := range []*fleet{peer, own} {
+		if _, err := newTokens(l.inFlight[0])(f, time.Duration(r.scaled(1500))*time.Millisecond, false); err != nil {
 			return err
 		}
 	}
@@ -147,13 +158,14 @@ func (l library) startFleets(ctx context.Context, r *rig, size int) (own, peer *
 		f.workers, f.timed, f.logins = make([]*worker, size), l.timed, newLogins(fleetLogins)
 		r.onExit(func() { f.shrink(0) })
 		if err := inParallel(ctx, size, func(i int) (err error) {
-			if f.workers[i], err = r.startWorker(f.url); err != nil {
+			calls, flags := shortWarmUp, l.noJIT
+			if i < l.timed && !r.quick {
+				calls, flags = l.warmUp, nil
+			}
+			if f.workers[i], err = r.startWorker(f.url, flags); err != nil {
 				return err
 			}
-			if i >= l.timed || r.quick {
-				return f.workers[i].warmUp(shortWarmUp, f == own)
-			}
-			return f.workers[i].warmUp(l.warmUp, f == own)
+			return f.workers[i].warmUp(calls, f == own)
 		}); err != nil {
 			return nil, nil, fmt.Errorf("with %s: %w", f.url, err)
 		}

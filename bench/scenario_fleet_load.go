@@ -102,12 +102,12 @@ func (f *fleet) cost(run load, span time.Duration, dry bool) (map[metric]float64
 		pids = append(pids, w.cmd.Process.Pid)
 	}
 
-	timed, server := cpuTime(pids), cpuTime([]int{f.pid})
+	timed, server := workTime(pids), cpuTime([]int{f.pid})
 	tokens, err := run(f, span, dry)
 	if err != nil {
 		return nil, err
 	}
-	timed, server = cpuTime(pids)-timed, cpuTime([]int{f.pid})-server
+	timed, server = workTime(pids)-timed, cpuTime([]int{f.pid})-server
 
 	all := server + timed*time.Duration(len(f.workers))/time.Duration(len(pids))
 	n := float64(tokens)

@@ -8,9 +8,12 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
 
 // worker is a process that checks tokens and does nothing else. Its argument is the URL of a node or of Redis.
@@ -28,8 +31,8 @@ type worker struct {
 // words returns a login as a worker reads it.
 func (l login) words() string { return l[tokenShape] + " " + l.token() }
 
-func (r *rig) startWorker(url string) (*worker, error) {
-	args := append(strings.Fields(r.command), url)
+func (r *rig) startWorker(url string, flags []string) (*worker, error) {
+	args := append(slices.Insert(strings.Fields(r.command), 1, flags...), url)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = r.dir, os.Stderr, dieWithParent()
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "NODE_ENV=production"}
@@ -96,6 +99,24 @@ func (w *worker) warmUp(calls int, caches bool) error {
 		}
 	}
 	return nil
+}
+
+// workTime is cpuTime without the compiler threads of a JVM, which fall idle in a service that has run for a while.
+func workTime(pids []int) time.Duration {
+	used := cpuTime(pids)
+	for _, pid := range pids {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid)) // the pattern is valid
+		for _, thread := range threads {
+			if !strings.Contains(procField(thread+"/status", "Name"), "CompilerThre") {
+				continue
+			}
+			var compiled time.Duration
+			stat, _ := os.ReadFile(thread + "/schedstat") // without it, the compiler counts
+			_, _ = fmt.Sscan(string(stat), &compiled)
+			used -= compiled
+		}
+	}
+	return used
 }
 
 func newLogins(count int) []string {

@@ -81,7 +81,10 @@ export class Checker {
     return entry && this.counts(entry, at, 0) ? entry.verdict : undefined;
   }
 
-  /** Asks a node, unless one has just failed. Only the test double makes it reject. */
+  /**
+   * Asks a node, unless one has just failed. It returns no verdicts if a request with several questions is refused.
+   * Only the test double makes it reject.
+   */
   async ask(questions: readonly Question[], after: string): Promise<readonly Verdict[]> {
     if (!this.outage.active || since(this.failed, now()) >= REST_MS) {
       try {
@@ -182,6 +185,7 @@ export class Checker {
     const { questions } = call;
     if (questions.length > 0 && (reply.status === 400 || reply.status === 413)) {
       // The fault is in this request. It must not make the checks of other requests rest.
+      if (questions.length > 1) return { verdicts: [] };
       const { kind, message } = readRefusal(reply);
       return { verdicts: questions.map(() => unknown(kind, message)) };
     }

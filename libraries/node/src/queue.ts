@@ -1,11 +1,19 @@
 import type { Checker } from './checker.js';
 import { now } from './clock.js';
 import type { Question } from './protocol.js';
+import { isFake, realTimer } from './timers.js';
 import { unknown, type Verdict } from './verdict.js';
 
 const MAX_CALLS = 16;
 const MAX_TOKENS = 100;
 const MAX_BYTES = 256 << 10;
+
+// jsdom has no setImmediate.
+const immediate = typeof setImmediate === 'function' ? realTimer(setImmediate, 'setImmediate') : undefined;
+
+/** Calls back when the event loop has read its sockets. Without a real setImmediate, it waits only for running code. */
+const endOfTurn: (then: () => void) => unknown =
+  immediate && !isFake(immediate) ? immediate : (then) => Promise.resolve().then(then);
 
 interface Waiting {
   readonly question: Question;
@@ -17,6 +25,7 @@ export class Queue {
   private readonly asked = new Map<string, Promise<Verdict>>();
   private readonly waiting: Waiting[] = [];
   private running = 0;
+  private planned = false;
 
   constructor(private readonly checker: Checker) {}
 
@@ -39,21 +48,36 @@ export class Queue {
   private enqueue(question: Question): Promise<Verdict> {
     return new Promise((resolve) => {
       this.waiting.push({ question, resolve });
-      if (this.running < MAX_CALLS) void this.work();
+      if (this.planned) return;
+
+      // A call costs many times as much as one more token in it, so the checks of one turn of the event loop share it.
+      this.planned = true;
+      endOfTurn(() => {
+        this.planned = false;
+        while (this.waiting.length > 0 && this.running < MAX_CALLS) void this.work();
+      });
     });
   }
 
   private async work(): Promise<void> {
     this.running++;
-    while (this.waiting.length > 0) {
-      const batch = this.take();
-      const questions = batch.map(({ question }) => question);
-      const verdicts = await this.checker.ask(questions, '');
-      batch.forEach(({ resolve }, i) => {
-        resolve(verdicts[i] ?? unknown('unanswered', ''));
-      });
-    }
+    while (this.waiting.length > 0) await this.send(this.take());
     this.running--;
+  }
+
+  private async send(batch: readonly Waiting[]): Promise<void> {
+    const questions = batch.map(({ question }) => question);
+    const verdicts = await this.checker.ask(questions, '');
+    if (verdicts.length === 0 && batch.length > 1) {
+      // One bad token, or a proxy's limit on the size of a request, must not fail the other checks.
+      await this.send(batch.slice(0, batch.length >> 1));
+      await this.send(batch.slice(batch.length >> 1));
+      return;
+    }
+
+    batch.forEach(({ resolve }, i) => {
+      resolve(verdicts[i] ?? unknown('unanswered', ''));
+    });
   }
 
   private take(): Waiting[] {

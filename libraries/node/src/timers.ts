@@ -16,16 +16,18 @@ const SLICES = 8;
 /** Timers run before sockets are read, so a timeout ends with a pause for an answer that has arrived. */
 const READ_MS = 10;
 
-const start = realTimer('setTimeout');
-const stop = realTimer('clearTimeout');
+const start = realTimer((globalThis as Timers).setTimeout, 'setTimeout');
+const stop = realTimer((globalThis as Timers).clearTimeout, 'clearTimeout');
+const faked = isFake(start);
 
 /** The fakes of node:test and jest's legacy ones hide the real function, if they came before this module. */
-const faked = '_isMockFunction' in start || start.name.startsWith('bound #');
+export function isFake(found: { readonly name: string }): boolean {
+  return '_isMockFunction' in found || found.name.startsWith('bound #');
+}
 
 /** The fakes of jest, vitest and sinon keep the real function on their clock. */
-function realTimer<Name extends keyof Timers>(name: Name): Timers[Name] {
-  const found = (globalThis as Timers)[name];
-  return (found as { clock?: Record<string, Timers[Name] | undefined> }).clock?.[`_${name}`] ?? found;
+export function realTimer<T extends object>(found: T, name: string): T {
+  return (found as { clock?: Record<string, T | undefined> }).clock?.[`_${name}`] ?? found;
 }
 
 /** A `background` timer does not keep the process alive. */

@@ -1,5 +1,6 @@
 // What the conformance suite does not cover: the errors, the options and the input of JavaScript.
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -91,8 +92,57 @@ test('concurrent checks share calls and connections', async (t) => {
     verdicts.map(({ verdict }) => verdict),
     wanted,
   );
-  assert.equal(calls.length, 1 + 16 + 10);
+  assert.equal(calls.length, 1 + 11);
   assert.ok(connections <= 16);
+});
+
+test('a burst of checks makes 16 calls at a time, of 100 tokens each', async (t) => {
+  const { revokd, calls, server } = await setUp(t);
+  let connections = 0;
+  server.on('connection', () => connections++);
+  await Promise.all(Array.from({ length: 2000 }, (_, i) => revokd.allow(`t${i}.active.sig`)));
+  assert.deepEqual(
+    calls.map(({ tokens }) => tokens.length),
+    Array(20).fill(100),
+  );
+  assert.equal(connections, 16);
+});
+
+test('the callbacks of one turn of the event loop share a call, and each keeps its async context', async (t) => {
+  const { revokd, calls } = await setUp(t);
+  const storage = new AsyncLocalStorage();
+  const request = async (i) => {
+    await new Promise(setImmediate);
+    await revokd.allow(`t${i}.active.sig`);
+    return storage.getStore();
+  };
+  assert.deepEqual(await Promise.all([1, 2, 3].map((i) => storage.run(i, request, i))), [1, 2, 3]);
+  assert.equal(calls.length, 1);
+});
+
+test('a token for which a call is refused fails no other check', async (t) => {
+  const bad = [400, { code: 'invalid_argument', message: 'bad' }];
+  const { revokd } = await setUp(t, ({ tokens }) => (tokens.some((token) => token.key_id === 7) ? bad : undefined));
+  const wanted = Array.from({ length: 40 }, (_, i) => (i === 30 ? 'unknown' : i % 3 ? 'active' : 'revoked'));
+  const check = (verdict, i) => (i === 30 ? revokd.checkClaims({}, { keyId: 7 }) : revokd.check(`t${i}.${verdict}.s`));
+  const verdicts = await Promise.all(wanted.map(check));
+  assert.deepEqual(
+    verdicts.map(({ verdict }) => verdict),
+    wanted,
+  );
+  assert.equal(verdicts[30].cause, 'invalid_argument');
+});
+
+test('checks pass a proxy that takes only small requests', async (t) => {
+  const { revokd } = await setUp(t, ({ tokens }) => (tokens.length > 3 ? [413, {}] : undefined));
+  await Promise.all(Array.from({ length: 40 }, (_, i) => revokd.allow(`t${i}.active.sig`)));
+});
+
+test('large tokens stay within the limit of a request', async (t) => {
+  const { revokd, calls } = await setUp(t);
+  await Promise.all(Array.from({ length: 20 }, (_, i) => revokd.allowClaims({ i, name: '€'.repeat(60_000) })));
+  assert.equal(calls.length, 5);
+  for (const call of calls) assert.ok(Buffer.byteLength(JSON.stringify(call)) < 1 << 20);
 });
 
 test('a bad Revokd-After of one request does not stop the checks of others', async (t) => {

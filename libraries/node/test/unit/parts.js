@@ -122,3 +122,17 @@ test('the index does not confuse tokens that end alike', () => {
     assert.equal(state.find(token), undefined);
   }
 });
+
+test('checks share a call if setImmediate is faked before or after the import, or is missing', async (t) => {
+  const modules = [await part('queue.js?real')];
+  const real = setImmediate;
+  globalThis.setImmediate = undefined;
+  modules.push(await part('queue.js?missing').finally(() => (globalThis.setImmediate = real)));
+  t.mock.timers.enable({ apis: ['setImmediate'] });
+  modules.push(await part('queue.js?faked'));
+
+  for (const { Queue } of modules) {
+    const queue = new Queue({ ask: async (questions) => questions.map(() => questions.length) });
+    assert.deepEqual(await Promise.all(['a', 'b'].map((text) => queue.ask({ text, json: text }))), [2, 2]);
+  }
+});

@@ -90,7 +90,7 @@ func (f *fleet) turn(run load, overhead float64) func(time.Duration) (sample, er
 		if err != nil {
 			return sample{}, err
 		}
-		values[cpu] -= overhead
+		values[cpu] = max(values[cpu]-overhead, values[serverCPU]) // a cached check can vanish in the noise
 		return sample{values: values}, nil
 	}
 }

@@ -145,12 +145,12 @@ examples: ## the examples, a module of their own, with their tests
 	go vet -C examples ./... && go test -C examples -count=1 ./...
 
 .PHONY: bench
-bench: ## all benchmarks, beside Redis, NATS and others: about 45 minutes on an idle machine; see bench/README.md
+bench: ## all benchmarks, beside Redis, NATS and others: about 50 minutes on an idle machine; see bench/README.md
 	bench/deps
 	go run -C bench . $(ARGS)
 
 .PHONY: bench-lookup
-bench-lookup: ## lookup latency beside maps, otter, and Redis clients if Redis is installed: about a minute, with only Go
+bench-lookup: ## lookup latency beside maps, otter, and Redis clients if Redis is installed: two minutes, with only Go
 	go run -C bench . -scenario lookup -runs 1 -out bin/bench-lookup
 
 .PHONY: bench-quick

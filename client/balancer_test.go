@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -26,10 +27,30 @@ var oneAddress = []string{"127.0.0.1:1"}
 type balancer struct {
 	network
 	dialed atomic.Int32
+	stream atomic.Int32 // the number of the connection that has the latest replication stream
 }
 
 func (b *balancer) dial(ctx context.Context, network, _ string) (net.Conn, error) {
-	return b.network.dial(ctx, network, fmt.Sprint(b.dialed.Add(1)))
+	number := b.dialed.Add(1)
+	conn, err := b.network.dial(ctx, network, fmt.Sprint(number))
+	if err != nil {
+		return nil, err
+	}
+	return balancedConn{conn, b, number}, nil
+}
+
+// balancedConn tells its balancer when it becomes a replication stream.
+type balancedConn struct {
+	net.Conn
+	balancer *balancer
+	number   int32
+}
+
+func (c balancedConn) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte("Upgrade: revokd-exchange")) {
+		c.balancer.stream.Store(c.number)
+	}
+	return c.Conn.Write(b)
 }
 
 // freeze makes all existing connections drop their data, except the one with the number except.
@@ -45,18 +66,16 @@ func (b *balancer) freeze(except int32) {
 // that still works is not interrupted for that.
 func TestWriteReplacesDeadConnection(t *testing.T) {
 	t.Parallel()
-	// Open makes connection 1 for its first contact, and connection 2 for the replication stream. None is number 0.
-	const streamConn, noConn = 2, 0
 	for _, test := range []struct {
 		name     string
 		mode     Mode
-		working  int32         // the connection that does not freeze
+		lives    bool          // the replication stream does not freeze
 		deadline time.Duration // of the write; 0: none
 	}{
-		{"the stream lives", Full, streamConn, 0},
-		{"the stream lives, with a deadline", Full, streamConn, 4 * time.Second},
-		{"all are dead", Full, noConn, 4 * time.Second},
-		{"all are dead, in Filter mode, which shares one HTTP/2 connection", Filter, noConn, 4 * time.Second},
+		{"the stream lives", Full, true, 0},
+		{"the stream lives, with a deadline", Full, true, 4 * time.Second},
+		{"all are dead", Full, false, 4 * time.Second},
+		{"all are dead, in Filter mode, which shares one HTTP/2 connection", Filter, false, 4 * time.Second},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -67,7 +86,11 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
 				t.Fatalf("RevokeSubject: %v", err)
 			}
-			b.freeze(test.working)
+			var working int32 // no connection has the number 0
+			if test.lives {
+				working = b.stream.Load()
+			}
+			b.freeze(working)
 
 			ctx := t.Context()
 			if test.deadline > 0 {
@@ -79,7 +102,7 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 				t.Fatalf("RevokeSubject after the freeze = %v, want success", err)
 			}
 			wantStatus(t, c, "t", revocation.Revoked)
-			if sessions := c.Status().Sessions; test.working == streamConn && sessions != 1 {
+			if sessions := c.Status().Sessions; test.lives && sessions != 1 {
 				t.Errorf("Status().Sessions = %d, want 1: the working stream must be kept", sessions)
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -34,7 +35,7 @@ type heldStart struct {
 	slots      atomic.Int64 // how many of the node's slots for sending filters are taken
 	oldNode    bool         // the node sends the whole filter in place of an outline, as up to release 0.6
 	noOutline  atomic.Bool  // requests for an outline fail
-	noLookups  atomic.Bool  // lookups fail
+	noLookups  atomic.Bool  // lookups fail, except the probes by which the client sees that the node is healthy
 	allLookups atomic.Int64
 }
 
@@ -126,7 +127,7 @@ type heldCalls struct {
 
 func (c heldCalls) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch brief, lookup := r.URL.RawQuery == "brief", strings.HasSuffix(r.URL.Path, "/Lookup"); {
-	case brief && c.h.noOutline.Load(), lookup && c.h.noLookups.Load():
+	case brief && c.h.noOutline.Load(), lookup && c.h.noLookups.Load() && !isProbe(r):
 		return nil, errors.New("the call is blocked")
 	case lookup:
 		c.h.allLookups.Add(1)
@@ -135,6 +136,13 @@ func (c heldCalls) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.URL.RawQuery = ""
 	}
 	return c.RoundTripper.RoundTrip(r)
+}
+
+// isProbe reports whether a lookup is that of [Client.probe], whose fingerprint is zero.
+func isProbe(r *http.Request) bool {
+	body, _ := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	return bytes.Contains(body, make([]byte, 16))
 }
 
 // wantStarting fails the test if the start has ended, because the test would then show nothing.
@@ -183,7 +191,10 @@ func (h *heldStart) wantRightVerdicts(t *testing.T, mode Mode) {
 	}
 	old := fmt.Sprintf(`"iss":"i","iat":%d,`, time.Now().Unix()-60)
 
+	// The first check waits for the stand-in. It must not be CheckNow, which gives up after readTimeout.
 	h.open(t, Config{Mode: mode})
+	wantStatus(t, h.Client, "old0", revocation.Revoked)
+
 	for _, tt := range []struct {
 		name, claims string
 		want         revocation.Status

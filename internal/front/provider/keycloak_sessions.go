@@ -81,6 +81,11 @@ func (e *realmEvent) certain(t target) target {
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
 	lastLogin := e.Time/1000*1000 + 1000 + saveDelay // later ones have no token from the second of the event
 	if e.allowsLogin() && r.now < lastLogin && e.waits < maxWaits && !r.failing {
+		if e.waits == 0 { // only the cutoff for the user has to wait
+			sessions, _, _ := r.userSessions(ctx, e, user.user, e.Time)
+			ended, _ := e.divide(sessions, user.client)
+			r.revokeAhead(ended)
+		}
 		e.waits++
 		return nil, errEarly
 	}
@@ -90,17 +95,7 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 		r.unresolved = max(r.unresolved, e.Time)
 	}
 
-	var ended []target
-	var spared []string
-	for _, s := range sessions {
-		switch {
-		case s.later && e.allowsLogin():
-			spared = append(spared, s.id)
-		case !s.over:
-			ended = append(ended, s.target(e, user.client))
-			ended = append(ended, s.leave(e, user.client)...)
-		}
-	}
+	ended, spared := e.divide(sessions, user.client)
 	if len(spared) == 0 {
 		return append([]target{user}, ended...), err
 	}
@@ -109,6 +104,20 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 	earlier := e.certain(user)
 	copy(user.spared[:], spared)
 	return append([]target{earlier, user}, ended...), nil
+}
+
+// divide returns the sessions that the event ends, at one client or at all, and the ids of those that it spares.
+func (e *realmEvent) divide(sessions []*session, client string) (ended []target, spared []string) {
+	for _, s := range sessions {
+		switch {
+		case s.later && e.allowsLogin():
+			spared = append(spared, s.id)
+		case !s.over:
+			ended = append(ended, s.target(e, client))
+			ended = append(ended, s.leave(e, client)...)
+		}
+	}
+	return ended, spared
 }
 
 // allowsLogin reports whether a user can log in after the event. If the user is disabled or deleted, a later login has

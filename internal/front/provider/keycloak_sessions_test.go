@@ -276,3 +276,25 @@ func TestLackingTypeDoesNotStopPolling(t *testing.T) {
 		}
 	}
 }
+
+// While an event waits for the logins of its second, the sessions from before it are revoked already.
+func TestEarlierSessionsDoNotWaitForTheSecond(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, "right")
+	w.save(w.now+100, "LOGIN before web")
+	w.change(w.now+200, resetPassword, "")
+	w.save(w.now+300, "LOGIN after web")
+
+	var ahead []target
+	w.r.revokeAhead = func(list []target) { ahead = append(ahead, list...) }
+	for range 2 {
+		_ = w.r.poll(t.Context(), w.now+400, w.lifetime)
+		w.r.apply(t.Context(), func([]target, error) bool { return true })
+	}
+
+	want := []target{{until: w.now - 1, user: "u"}, {until: w.now + 200, session: "before", inferred: true}}
+	if !slices.Equal(ahead, want) || !w.r.early || w.lookups != 1 {
+		t.Errorf("two polls revoke %+v after %d lookups (waiting: %t), want %+v after one, and waiting",
+			ahead, w.lookups, w.r.early, want)
+	}
+}

@@ -117,7 +117,7 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 
 // revokeAhead revokes a part of an event's targets. It leaves the count and the errors to [Front.applyEvent].
 func (f *Front) revokeAhead(ctx context.Context, i *token.Issuer, list []target) {
-	if l, err := f.readTargets(i, list); err == nil {
+	if l, err := f.readTargets(i, list); err == nil && len(l.Requests) > 0 {
 		results, _ := f.write(ctx, eventCall(i), l, http.Header{})
 		f.logNew(l, results)
 	}

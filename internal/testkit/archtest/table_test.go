@@ -133,6 +133,7 @@ var imports = map[string]string{
 	"internal/testkit/modetest":       "",
 	"internal/testkit/mutant":         "",
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
+	"internal/testkit/reference":      "",
 	"internal/testkit/sweep":          "",
 
 	// Tests of the libraries in other languages

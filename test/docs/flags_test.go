@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/testkit/reference"
 )
 
 // flagsOf returns the flags of the commands, by the words that call them.
@@ -107,17 +109,49 @@ func TestExamplesInHelp(t *testing.T) {
 	}
 }
 
-// TestOperations: the page of settings has a row for every flag of an agent, and for no other.
-func TestOperations(t *testing.T) {
+var (
+	flagInHelp     = regexp.MustCompile(`^ {6}--([a-z-]+)`)
+	defaultInUsage = regexp.MustCompile(`^(.*) \(default:? (.*)\)$`)
+)
+
+// The page of settings has every flag of the agent with its default and usage, in the groups of --help.
+func TestSettingsInTheManual(t *testing.T) {
 	const page = "docs/operations/settings.md"
-	var flags []string
-	for name := range flagsOf()["agent"] {
-		if name != "help" {
-			flags = append(flags, "--"+name)
+	agent, _, err := newRoot().Find([]string{"agent"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, help, _ := command(nil, "agent", "--help")
+	_, help, _ = strings.Cut(help, "\nUsage:\n")
+
+	tables := reference.Tables{}
+	for group := range strings.SplitSeq(help, "\n\n") {
+		title, lines, _ := strings.Cut(group, ":\n")
+		for line := range strings.Lines(lines) {
+			if m := flagInHelp.FindStringSubmatch(line); m != nil {
+				tables.Add(title, flagCells(agent.Flag(m[1]))...)
+			}
 		}
 	}
-	tables, _, _ := strings.Cut(readPage(t, page), "\n## The issuers file\n") // TestIssuersPage checks the rest
-	sameNames(t, page, firstColumn(tables), flags)
+	tables.Want(t, "../../"+page, *updateDocs, "Flag", "Default", "Description")
+
+	// A flag that --help hides would have no row.
+	var flags []string
+	agent.Flags().VisitAll(func(f *pflag.Flag) { flags = append(flags, "--"+f.Name) })
+	sameNames(t, page, firstColumn(readPage(t, page)), flags)
+}
+
+// flagCells returns a flag's name, default and description. If a zero value means the default, the usage names that.
+func flagCells(f *pflag.Flag) []string {
+	usage, value := f.Usage, "none"
+	if !slices.Contains([]string{"", "0", "0s", "[]"}, f.DefValue) {
+		value = f.DefValue
+	} else if m := defaultInUsage.FindStringSubmatch(usage); m != nil {
+		usage, value = m[1], m[2]
+	}
+
+	usage = reference.Markdown(usage)
+	return []string{"`--" + f.Name + "`", reference.Markdown(value), strings.ToUpper(usage[:1]) + usage[1:]}
 }
 
 // TestPromises: every test that docs/contributing/guarantees-and-tests.md names is there.

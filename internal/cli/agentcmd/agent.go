@@ -41,6 +41,14 @@ Usage:
   {{.UseLine}}{{flagsHelp .}}
 `
 
+// jsonLogsHelp is a paragraph of the help of agent, gateway and sidecar.
+const jsonLogsHelp = `
+
+With --log-format json, each line is one JSON object. The log and a fatal error go to stderr. The
+start-up message goes to stdout at every log level, and has the address of the API in the field "api".
+A crash report of the Go runtime stays text. If only the file of --config sets the format, so does an
+error before that file is parsed.`
+
 func agentCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "agent",
@@ -58,7 +66,12 @@ The node reloads these within 5 s of a change: --issuers, --jwt-secret-file, --c
 its former content stays in use and "revokd health" warns. SIGHUP reloads all at once, or none.
 
 On SIGINT or SIGTERM the node stops being ready, finishes the requests that it has accepted, writes
-everything to disk and leaves the cluster. A second signal ends it at once.`,
+everything to disk and leaves the cluster. A second signal ends it at once.
+
+With a cluster secret, a node that listens on all interfaces advertises its own address among those of
+--join, or else the one with the route to them. Its ports stay closed while it waits for one of the
+names to resolve. After 15 s it may guess, so set an IP address in --gossip-advertise if the network
+interface can come up later. Do the same with dnssrv+ on a machine with several addresses.` + jsonLogsHelp,
 		Example: `  revokd agent --dev
   revokd agent --jwt-secret-file secret.txt
   revokd agent --issuer https://id.example --data-dir /var/lib/revokd
@@ -112,71 +125,103 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.SortFlags = false
 	cmdutil.FileVar(flags, &a.cfg.ConfigFile, "config", "",
 		"YAML file with values for these flags, by their names; flags and the environment win over it")
-	flags.BoolVar(&a.cfg.Dev, "dev", false, "run a development node that needs no configuration and makes tokens")
+	flags.BoolVar(&a.cfg.Dev, "dev", false,
+		"run a development node that needs no configuration. It signs tokens for any caller, so never use it in "+
+			"production")
 	flags.StringVar(&a.cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address of the API; other addresses than loopback need TLS. Port 0 takes a free port, and so does --dev if the port is taken")
 	cmdutil.FileVar(flags, &a.cfg.DataDir, "data-dir", "",
 		"directory for data; the node uses a subdirectory with its name "+cmdutil.DataDirHelp)
 	flags.StringVar(&a.cfg.NodeName, "node-name", "",
-		"name of the node (default: dev with --dev, else the single node whose data is in --data-dir, else the host "+
-			"name); a member whose host name has changed needs its former name")
+		"name of the node, unique in the cluster. A new name is a new node, so a member whose host name has changed "+
+			"needs its former name (default: dev with --dev, else the single node whose data is in --data-dir, else "+
+			"the host name)")
 	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "disk", Allowed: []string{"disk", "memory"}, OnSet: func(v string) {
 		a.cfg.Node.Durability = map[string]node.Durability{"disk": node.DurabilityDisk, "memory": node.DurabilityMemory}[v]
-	}}, "durability", "disk: acknowledged revocations survive a restart; memory: they do not")
+	}}, "durability",
+		"with \"disk\", acknowledged revocations survive a restart. With \"memory\", they are lost when the process "+
+			"exits")
 	DomainFlags(flags, &a.cfg.Domain, &a.cfg.IssuersFile)
 	NoIssuerFlag(flags, &a.cfg.Domain)
 	cmdutil.FileVar(flags, &a.cfg.ClusterSecretFile, "cluster-secret-file", "",
-		"file from revokd secret new, the same on all nodes. It supplies TLS, all keys and the tokens of callers. The "+
-			"node then listens on all interfaces, and --join needs no ports")
+		"file from \"revokd secret new\", the same on all nodes. It supplies TLS, all keys and the tokens of callers. "+
+			"The node then listens on all interfaces, and --join needs no ports")
 	flags.Var(&cmdutil.ListFlag{To: &a.cfg.TLSHosts}, "tls-host",
-		"with --cluster-secret-file: a further host name by which clients reach this node; may be repeated")
-	cmdutil.FileVar(flags, &a.cfg.KeyFile, "key-file", "", "file with the fingerprint key of the cluster: 16 random bytes as 32 hex digits; a single node makes its own key and keeps it with its data")
+		"with --cluster-secret-file: a further host name for the certificate, by which clients reach this node; may "+
+			"be repeated")
+	cmdutil.FileVar(flags, &a.cfg.KeyFile, "key-file", "",
+		"file with the fingerprint key, the same on all nodes: 16 random bytes as 32 hex digits. A single node makes "+
+			"its own key and keeps it with its data")
 	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.Gossip.Seeds}, "join",
-		"gossip address of another node: host:port, dns+name:port or dnssrv+name; with --dev the address of its "+
-			"API. For several, repeat the flag or use commas")
+		"gossip address of another node: host:port, dns+name:port or dnssrv+name; with --dev the address of its API. "+
+			"For several, repeat the flag or use commas. The node retries them forever, and one that it reaches is "+
+			"enough")
 	flags.StringVar(&a.cfg.Cluster.Gossip.Bind, "gossip-addr", "", "ip:port for gossip, over UDP and TCP (default "+app.DefaultGossipAddr+" in a cluster, a free port with --dev)")
 	flags.StringVar(&a.cfg.Cluster.Gossip.Advertise, "gossip-advertise", "",
-		"ip[:port] at which other nodes reach --gossip-addr, if it differs (default port 7956)")
+		"ip[:port] at which other nodes reach --gossip-addr, if it differs. Without a port they dial 7956, whatever "+
+			"port --gossip-addr has")
 	flags.StringVar(&a.cfg.Cluster.APIAddr, "api-advertise", "",
-		"host[:port] at which other nodes reach the API, if it differs from --api-addr (default port 7950)")
-	cmdutil.FileVar(flags, &a.cfg.Cluster.GossipKeyFile, "gossip-key-file", "", "file with the gossip keys in base64, one on each line (revokd keys generate); required for gossip beyond loopback")
+		"host[:port] at which other nodes reach the API, if it differs from --api-addr. Without a port they dial "+
+			"7950, or 443 if nothing listens there. If the address is wrong, a new node never becomes ready, and "+
+			"\"revokd health\" on the others names the address")
+	cmdutil.FileVar(flags, &a.cfg.Cluster.GossipKeyFile, "gossip-key-file", "",
+		"file with the gossip keys in base64, one on each line (\"revokd keys generate\"); required for gossip beyond "+
+			"loopback. It applies only to the first start. After that, the node uses gossip.keys in its data "+
+			"directory")
 	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.FirstVoters}, "first-voters",
 		"names of the nodes that form a new cluster, such as n1,n2,n3: all of them are needed, and any other node "+
-			"only joins")
+			"only joins. Use the same list on all nodes")
 	flags.IntVar(&a.cfg.Cluster.BootstrapExpect, "bootstrap-expect", 0,
-		"number of nodes that form a new cluster, whichever they are; --first-voters is safer. 1 makes a cluster of "+
-			"this node")
-	flags.BoolVar(&a.cfg.Cluster.StartAlone, "start-alone", false, "do not wait for another node after a start; a check with freshness any may then answer active for a revoked token")
+		"number of nodes that form a new cluster, whichever they are. They can form an empty cluster, so "+
+			"--first-voters is safer. 1 makes a cluster of this node and overrides --first-voters: an empty, isolated "+
+			"node then answers without the revocations of its peers")
+	flags.BoolVar(&a.cfg.Cluster.StartAlone, "start-alone", false,
+		"for emergencies: do not wait for another node after a start. Checks with freshness \"any\" then accept "+
+			"tokens whose revocation this node has missed")
 	cmdutil.DurationVar(flags, &a.cfg.Node.MaxStaleness, "max-staleness",
-		"how long after the last contact with a quorum checks still get a verdict; then they answer unknown (default 30s)")
+		"how long after the last contact with a quorum checks still get a verdict; then they answer unknown. A higher "+
+			"value rides out longer partitions, and accepts revoked tokens for longer (default 30s)")
 	cmdutil.DurationVar(flags, &a.cfg.Node.AckTimeout, "ack-timeout",
 		"how long a write waits for the confirmation of other nodes (default 5s)")
-	cmdutil.FileVar(flags, &a.cfg.TLS.Cert, "tls-cert", "", "file with the certificate of this node (revokd ca issue node), for TLS with other nodes and clients; a renewed one is used without a restart")
+	cmdutil.FileVar(flags, &a.cfg.TLS.Cert, "tls-cert", "",
+		"file with the certificate of this node (\"revokd ca issue node\"), for TLS with other nodes and clients; a "+
+			"renewed one is used without a restart")
 	cmdutil.FileVar(flags, &a.cfg.TLS.Key, "tls-key", "", "file with the key of the certificate")
 	cmdutil.FileVar(flags, &a.cfg.TLS.CA, "tls-ca", "", "file with the trusted CA certificates; the role in a certificate says what its owner may do")
 	flags.BoolVar(&a.cfg.Edge.Insecure, "insecure", false,
-		"allow addresses beyond loopback without TLS. Anybody who reaches the port can read everything and do "+
-			"everything. The log repeats this warning every hour")
-	flags.StringArrayVar((*[]string)(&a.cfg.Apps), "app-network", nil, "network whose applications may check and revoke without TLS, such as 10.0.0.0/8, or attached for the networks of this container; may be repeated. They get neither keys nor administration. The API then listens on all interfaces")
-	cmdutil.FileVar(flags, &a.cfg.CredentialsFile, "credentials", "", "YAML file with the accepted bearer tokens (revokd credentials new), and with the issuers and tenants that each writer may revoke for")
+		"allow addresses beyond loopback without TLS. Anybody who reaches the port can do everything and read "+
+			"everything, including the fingerprint key. The log repeats this warning every hour. Bearer tokens are "+
+			"rejected")
+	flags.StringArrayVar((*[]string)(&a.cfg.Apps), "app-network", nil,
+		"network whose applications may check and revoke without TLS, such as 10.0.0.0/8, or \"attached\" for the "+
+			"networks of this container; may be repeated. They get neither keys nor administration. The API then "+
+			"listens on all interfaces. It cannot be used in a cluster")
+	cmdutil.FileVar(flags, &a.cfg.CredentialsFile, "credentials", "",
+		"YAML file with the accepted bearer tokens (\"revokd credentials new\"), and with the issuers and tenants "+
+			"that each writer may revoke for")
 	flags.IntVar(&a.cfg.Edge.Rates.Writer, "writer-rate", edge.DefaultWriterRate,
-		"records per second that one writer may write in single calls; admins have no limit")
+		"records per second that one writer may write on this node in single calls; further calls fail. The burst is "+
+			"one second's worth, and at least 1000. Admins, nodes and unauthenticated callers have no limit")
 	flags.IntVar(&a.cfg.Edge.Rates.Bulk, "bulk-rate", edge.DefaultBulkRate,
-		"records per second that one writer may write in streams; a faster stream is slowed down")
+		"records per second that one writer may write on this node in streams; a faster stream is slowed down. Burst "+
+			"and exemptions work as for --writer-rate")
 	flags.IntVar(&a.cfg.Edge.Rates.Issuer, "issuer-rate", edge.DefaultIssuerRate,
-		"records per second that all writers together may write for one issuer")
+		"records per second that all writers together may write on this node for one issuer. Beyond it, calls fail "+
+			"and streams are slowed down. Burst and exemptions work as for --writer-rate")
 	flags.IntVar(&a.cfg.Node.IssuerRecords, "issuer-records", 0,
 		"live records that all writers together may have on this node for one issuer; admins have no limit "+
 			"(default: only the limits of the node)")
 	flags.IntVar(&a.cfg.Node.NodeRecords, "max-node-records", 0,
-		"live records that one node of the cluster may have written; use the same value on all nodes (default: no "+
-			"limit of its own)")
+		"live records that one node of the cluster may have written. Use the same value on all nodes, because a node "+
+			"that refuses a peer's records becomes stale (default: no limit of its own)")
 	flags.IntVar(&a.cfg.Node.NodeRate, "max-node-rate", 0,
-		"records per second that one node of the cluster may write, on average over ten seconds (default 250000)")
+		"records per second that one node of the cluster may write, on average over ten seconds. Use the same value "+
+			"on all nodes, as for --max-node-records (default 250000)")
 	flags.IntVar(&a.cfg.Node.Store.MaxItems, "max-records", 0,
-		"number of records at which the node is full (default: as many as --max-memory holds, at most 90 million)")
+		"number of records at which the node is full. It then refuses writes, and checks continue (default: as many "+
+			"as --max-memory holds, at most 90 million)")
 	flags.Var((*cmdutil.SizeFlag)(&a.cfg.Node.Store.MaxBytes), "max-memory",
-		"largest amount of memory for records, such as 512MiB; a full node refuses writes (default 8GiB, or three "+
-			"quarters of the container's memory limit)")
+		"largest amount of memory for records, such as 512MiB; a full node refuses writes, and checks continue "+
+			"(default 8GiB, or three quarters of the container's memory limit)")
 	cmdutil.DurationVar(flags, &a.cfg.Edge.Linger, "shutdown-delay",
 		"how long the node still answers after SIGTERM, while it is not ready; give a load balancer enough time to "+
 			"notice")
@@ -187,21 +232,29 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.StringVar(&a.trace.Sample, "trace-sample", "",
 		"share of the writes to trace if the caller does not decide (default OTEL_TRACES_SAMPLER, else 0.01)")
 	flags.StringVar(&a.cfg.PprofAddr, "pprof-addr", "", "loopback address for runtime profiles (/debug/pprof/), which any local user can read (default: none)")
-	cmdutil.FileVar(flags, &a.cfg.Audit.Dir, "audit-dir", "", "directory for the audit log, which records who changed what (default: audit in the data of the node)")
+	cmdutil.FileVar(flags, &a.cfg.Audit.Dir, "audit-dir", "",
+		"directory for the audit log, which records who changed what. On a disk of its own, the log cannot fill that "+
+			"of the journal (default: audit in the data of the node)")
 	flags.BoolVar(&a.cfg.Edge.AuditValues, "audit-values", false,
-		"write the values of claims to the audit log, in addition to their names and a fingerprint")
+		"write the values of claims to the audit log, in addition to their names and a fingerprint. The log then "+
+			"reveals who has logged out")
 	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "refuse", Allowed: []string{"refuse", "continue"}, OnSet: func(v string) {
 		a.cfg.Edge.AuditFailOpen = v == "continue"
 	}}, "audit-on-failure",
-		"what happens to changes while the audit log cannot be written: refuse them, or continue and count the lost lines")
-	cmdutil.FileVar(flags, &a.cfg.Audit.KeyFile, "audit-key-file", "", "file with a key for the audit log, at least 32 random bytes in hex; only its owners can verify or forge the log")
+		"what happens to changes while the audit log cannot be written: \"refuse\" them, or \"continue\" and count "+
+			"the lost lines")
+	cmdutil.FileVar(flags, &a.cfg.Audit.KeyFile, "audit-key-file", "",
+		"file with an HMAC key for the hash chain of the audit log, at least 32 random bytes in hex; only its owners "+
+			"can verify or forge the log")
 	flags.Var((*cmdutil.SizeFlag)(&a.cfg.Audit.FileBytes), "audit-file-size",
 		"size at which the audit log begins a new file, 64KiB to 1GiB (default 64MiB)")
 	cmdutil.DurationVar(flags, &a.cfg.Audit.FileAge, "audit-file-age", "age at which the audit log begins a new file (default 24h)")
 	flags.IntVar(&a.cfg.Audit.Files, "audit-files", 0, "number of files of the audit log that are kept (default 100)")
-	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+"; components can have their own: info,cluster=debug,journal=trace")
+	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+
+		". Components can have their own, as in warn,cluster=debug. They are "+strings.Join(cmdutil.Subsystems, ", "))
 	cmdutil.Complete(cmd, "log-level", a.levels.Completions())
-	cmdutil.ChoiceVar(cmd, &a.format, "log-format", "format of all output: text, or one JSON object per line")
+	cmdutil.ChoiceVar(cmd, &a.format, "log-format",
+		"format of all output: \"text\", or \"json\" for one JSON object per line")
 	a.settings = cmdutil.NewSettings(flags)
 	return a
 }
@@ -209,15 +262,27 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 // DomainFlags declares the flags that configure token issuers and their keys, which agent, gateway, sidecar and setup
 // share.
 func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
-	flags.Var(&cmdutil.ListFlag{To: &d.SecretFiles, Files: true}, "jwt-secret-file", "file with the secret or the public key for your application's tokens; may be repeated, and then each key is accepted")
-	flags.StringVar(&d.Issuer, "issuer", "", "URL of the identity provider that issues the tokens (their iss); discovery finds its keys")
-	flags.StringVar(&d.JWKSURL, "jwks-url", "", "URL of the JWKS for the tokens, whatever their iss is")
+	flags.Var(&cmdutil.ListFlag{To: &d.SecretFiles, Files: true}, "jwt-secret-file",
+		"file with the secret or the public key for your application's tokens. Repeat the flag during a rotation, and "+
+			"each key is accepted. Tokens with any iss, or none, count as one issuer")
+	flags.StringVar(&d.Issuer, "issuer", "",
+		"URL of the identity provider, which must equal the iss of its tokens; OIDC discovery finds its keys")
+	flags.StringVar(&d.JWKSURL, "jwks-url", "",
+		"URL of the JWKS for the tokens, whatever their iss is. Providers that share keys between customers are "+
+			"therefore refused: use --issuer for them")
 	flags.Var((*app.Lifetime)(&d.TokenLifetime), "token-lifetime",
-		"lifetime of the tokens, such as 30m, 30d, 10y or unlimited; needed for tokens without iat "+
-			"(default 90d, or a longer one that the node or its cluster has)")
-	flags.StringVar(&d.UserClaim, "user-claim", "", "claim that names the user in the tokens, such as userId or /user/id (default: sub, or what frameworks use in its place)")
-	flags.StringVar(&d.SessionClaim, "session-claim", "", "claim that names the session in the tokens (default: sid, or what frameworks use in its place)")
-	cmdutil.FileVar(flags, issuers, "issuers", "", `JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
+		"lifetime of the tokens, such as 30m, 30d, 10y or unlimited. Tokens without iat need the exact value: a "+
+			"longer one rejects the next login after a logout everywhere (default 90d, or a longer one that the node "+
+			"or its cluster has)")
+	flags.StringVar(&d.UserClaim, "user-claim", "",
+		"claim that names the user in the tokens, such as userId or /user/id. It must be the same on all nodes "+
+			"(default: sub, or what frameworks use in its place)")
+	flags.StringVar(&d.SessionClaim, "session-claim", "",
+		"claim that names the session in the tokens. It must be the same on all nodes (default: sid, or what "+
+			"frameworks use in its place)")
+	cmdutil.FileVar(flags, issuers, "issuers", "",
+		`JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}. `+
+			"It replaces --token-lifetime, --user-claim and --session-claim")
 }
 
 // NoIssuerFlag declares --no-issuer. It is separate from [DomainFlags] because gateways and sidecars always verify

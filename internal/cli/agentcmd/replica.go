@@ -16,6 +16,16 @@ import (
 	"github.com/revokd/revokd/internal/process"
 )
 
+// replicaHelp ends the help of gateway and sidecar.
+const replicaHelp = `
+
+Settings work as for "revokd agent": use flags, the environment, or the file that --config names.
+
+The program listens on loopback, where Prometheus on another machine cannot reach it. --metrics-addr
+opens a second port that serves only /metrics, /healthz and /readyz, to at most 100 connections. It has
+no TLS and asks for no credential, so anybody who reaches it sees the version, the number of
+revocations, and counts of checks and errors. No label contains a token, a user or an issuer.` + jsonLogsHelp
+
 func gatewayCommand(c *cmdutil.Env) *cobra.Command {
 	cfg := new(app.GatewayConfig)
 	cmd := &cobra.Command{
@@ -24,9 +34,7 @@ func gatewayCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Answer a gateway such as nginx or Envoy at /gateway/check, like a node. The program holds a replica
 of all revocations, so an answer needs no network round trip. If no node is reachable, it
 continues for --max-staleness and then fails closed with 503. It takes claim names and lifetimes
-from the nodes, and reloads the issuers and the TLS files when they change.
-
-Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,
+from the nodes, and reloads the issuers and the TLS files when they change.` + replicaHelp,
 		Example: `  revokd gateway --follow 10.0.0.1:7950 --tls-ca ca.crt --tls-cert web1.crt --tls-key web1.key --issuer https://id.example`,
 		Args:    cmdutil.NoArguments,
 	}
@@ -96,9 +104,7 @@ func sidecarCommand(c *cmdutil.Env) *cobra.Command {
 a replica of all revocations and answers checks from it. It forwards writes to a healthy node, with
 the permissions of its own credential, which needs the roles subscriber and writer. Give it the same
 issuers and keys as the nodes. It reloads them when they change. It takes claim names and lifetimes
-from the nodes, and warns if its own flags say otherwise.
-
-Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,
+from the nodes, and warns if its own flags say otherwise.` + replicaHelp,
 		Example: `  export REVOKD_URL_FILE=cluster/app/revokd.url
   revokd sidecar --jwt-secret-file secret.txt`,
 		Args: cmdutil.NoArguments,

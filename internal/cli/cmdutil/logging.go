@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// subsystems are the names of the sub-loggers whose level can be set separately.
-var subsystems = []string{"api", "audit", "cluster", "gateway", "journal", "node", "redis", "tls", "token", "trace"}
+// Subsystems are the names of the sub-loggers whose level can be set separately.
+var Subsystems = []string{"api", "audit", "cluster", "gateway", "journal", "node", "redis", "tls", "token", "trace"}
 
 // LevelNames are the log levels, from the most to the least verbose.
 var LevelNames = []string{"trace", "debug", "info", "warn", "error"}
@@ -44,12 +44,12 @@ func (l *LogLevels) Set(text string) error {
 		case !of:
 			next.Base = hclog.LevelFromString(word)
 			continue
-		case !slices.Contains(subsystems, name):
+		case !slices.Contains(Subsystems, name):
 			hint := ""
-			if near := nearest(name, slices.Values(subsystems)); near != "" {
+			if near := nearest(name, slices.Values(Subsystems)); near != "" {
 				hint = "did you mean " + near + "? "
 			}
-			return fmt.Errorf("%s: unknown subsystem: %sthere are %s", name, hint, strings.Join(subsystems, ", "))
+			return fmt.Errorf("%s: unknown subsystem: %sthere are %s", name, hint, strings.Join(Subsystems, ", "))
 		case next.bySubsystem[name] != hclog.NoLevel:
 			return fmt.Errorf("%s: conflict: the name occurs twice", name)
 		}
@@ -92,7 +92,7 @@ func (g *Loggers) sub(l hclog.Logger) hclog.Logger {
 	if known := g.named[name]; known != nil {
 		return known
 	}
-	if slices.Contains(subsystems, name) {
+	if slices.Contains(Subsystems, name) {
 		l.SetLevel(g.level(name))
 		g.named[name] = l
 	}
@@ -120,7 +120,7 @@ func (g *Loggers) Set(l LogLevels) {
 // Completions returns the values that a shell offers for the flag.
 func (l *LogLevels) Completions() []string {
 	all := slices.Clone(LevelNames)
-	for _, name := range subsystems {
+	for _, name := range Subsystems {
 		all = append(all, "info,"+name+"=debug")
 	}
 	return all

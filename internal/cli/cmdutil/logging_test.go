@@ -104,7 +104,7 @@ func TestSubsystems(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, subsystems) {
-		t.Errorf("the parts that log are %q, subsystems has %q", got, subsystems)
+	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, Subsystems) {
+		t.Errorf("the parts that log are %q, Subsystems has %q", got, Subsystems)
 	}
 }

@@ -24,15 +24,21 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 	f.StringVar(&s.Cookie, "gateway-cookie", "",
 		"cookie in which a gateway's requests may have the token; for several, use commas")
 	f.StringVar(&s.Query, "gateway-query", "",
-		"parameter of URLs that may have the token, besides usual ones such as access_token; for several, use commas")
-	f.StringVar(&s.Origins, "gateway-origins", "", "origin whose pages may read a gateway's refusal of a request "+
-		"with cookies, such as https://app.example; for several, use commas")
+		"parameter of URLs that may have the token, besides usual ones such as access_token; for several, use commas. "+
+			"A token in any other parameter is not checked")
+	f.StringVar(&s.Origins, "gateway-origins", "",
+		"CORS origin whose pages may read a gateway's refusal of a request with cookies, such as https://app.example; "+
+			"for several, use commas. Those pages can learn that a visitor was logged out")
 	f.StringVar(&s.UserHeader, "gateway-user-header", "",
-		"response header that tells a gateway the verified user, such as X-User")
+		"response header that tells a gateway the verified user, such as X-User. The gateway must strip it from "+
+			"requests")
 	f.BoolVar(&s.OtherIssuers, "gateway-other-issuers", false,
-		"accept tokens of issuers that are not configured here; the application has to validate them")
-	f.BoolVar(&s.Verified, "gateway-verified", false, "trust the claims of tokens, because the gateway has verified "+
-		"them; the gateway must be on this machine or show a certificate")
+		"accept tokens of issuers that are not configured here, also in the Authorization header; the application has "+
+			"to validate them")
+	f.BoolVar(&s.Verified, "gateway-verified", false,
+		"trust the claims of tokens without verifying signatures. If the gateway does not verify them, forged tokens "+
+			"are accepted. The gateway must be on this machine or show a certificate, and any such caller can then "+
+			"ask about any user")
 }
 
 // Validate checks the settings. The error names the offending flag.

@@ -20,11 +20,14 @@ type Settings struct {
 func (s *Settings) Flags(f *pflag.FlagSet) {
 	f.StringVar(&s.Addr, "redis-addr", "", "address for clients of Redis, such as 127.0.0.1:7952, for code that keeps "+
 		"its denylist there; the rules are those of --api-addr (default: none)")
-	f.StringArrayVar(&s.Keys, "redis-key", nil, "layout of the keys that name a revoked token, such as app:{jti}; "+
-		"of a user's cutoff, such as out:{user}; or of a set, such as tokens{set}. May be repeated. "+
-		"Usual ones, such as blacklist:{jti}, are known")
-	f.StringVar(&s.Value, "redis-value", "", "value that clients of Redis get for a token that was revoked "+
-		"in another way than by its key, unless other keys have a word such as true (default 1)")
+	f.StringArrayVar(&s.Keys, "redis-key", nil,
+		"layout of the keys that name a revoked token, such as app:{jti}; of a user's cutoff, such as out:{user}; or "+
+			"of a set, such as tokens{set}. May be repeated. Usual ones, such as blacklist:{jti}, are known. If a "+
+			"layout has the id in the wrong place, Go services and gateways miss the revocation")
+	f.StringVar(&s.Value, "redis-value", "",
+		"value that clients of Redis get for a token that was revoked in another way than by its key, unless other "+
+			"keys have a word such as true. With a wrong value, applications that compare or parse it accept the "+
+			"token (default 1)")
 }
 
 // Validate returns an error that names the flag.

@@ -27,7 +27,8 @@ const (
 // Serve adds /metrics to a server, with the metrics of the server and those in more. It returns all of them.
 func Serve(s *server.Server, version string, more meter.Collector) (meter.Collector, error) {
 	all := meter.Group{s.Metrics(), more, collector(func(m out) {
-		gauge(m, "build_info", "1, with the versions.", 1, "version", version, "goversion", runtime.Version())
+		gauge(m, "build_info",
+			"Always 1. The labels have the versions.", 1, "version", version, "goversion", runtime.Version())
 		m.conditions(s.Health.List())
 	})}
 	page := http.TimeoutHandler(handler(all), scrapeTimeout, "the metrics were not gathered in time\n")
@@ -40,7 +41,8 @@ func (m out) conditions(l health.List) {
 	for _, k := range health.Kinds {
 		inForce := truth(len(l.Of(k)) > 0)
 		if !k.Outside {
-			gauge(m, "condition", "1 while this is wrong; revokd health has the remedy.", inForce,
+			gauge(m, "condition",
+				"1 while this condition is in force, else 0; \"revokd health\" has the remedy.", inForce,
 				"kind", k.Name, "severity", string(k.Severity))
 		}
 		if k.Cause != "" {
@@ -89,7 +91,7 @@ func Follower(status func() Replica) meter.Collector {
 }
 
 func (m out) replica(r Replica) {
-	gauge(m, "records", "Records held, expired but unswept ones included.", r.Records)
+	gauge(m, "records", "Records held, including expired ones that are not yet evicted.", r.Records)
 	gauge(m, "memory_bytes", "Memory for records.", r.Bytes)
 	const help = "Staleness relative to a quorum, and to all voters; +Inf before the first contact."
 	gauge(m, "view_age_seconds", help, ageSeconds(r.QuorumAge), "freshness", "quorum")

@@ -12,9 +12,11 @@ type stats struct {
 
 func (m *stats) init() {
 	const api = "revokd_api_"
-	m.calls = meter.NewCounterVec(api+"requests_total", "Calls that were answered.", "method", "code")
-	m.refusals = meter.NewCounterVec(api+"refused_total", "Refused requests and items.", "kind", "method")
-	m.seconds = meter.NewHistogramVec(api+"request_seconds", "Time from the decoded request to the answer.",
+	m.calls = meter.NewCounterVec(api+"requests_total",
+		"Calls that were answered. For provider and OAuth endpoints, the method is the path.", "method", "code")
+	m.refusals = meter.NewCounterVec(api+"refused_total",
+		"Refused requests and batch items. The method is empty if the refusal came before routing.", "kind", "method")
+	m.seconds = meter.NewHistogramVec(api+"request_seconds", "Latency, from the decoded request to the answer.",
 		[]float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 30},
 		"method", "code")
 	m.open = meter.NewGauge(api+"connections", "Open connections.")

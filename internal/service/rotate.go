@@ -64,8 +64,7 @@ type rotationCounters struct {
 }
 
 func newRotationCounters() (r rotationCounters) {
-	r.CounterVec = meter.NewCounterVec("revokd_rotations_total",
-		"Refresh tokens that were shown to Rotate, by outcome.", "outcome")
+	r.CounterVec = meter.NewCounterVec("revokd_rotations_total", "Rotations of refresh tokens.", "outcome")
 	for turn := range r.byOutcome {
 		r.byOutcome[turn] = r.WithLabelValues(Turn(turn).String())
 	}

@@ -3,27 +3,33 @@ package edge_test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"flag"
 	"io"
 	"net/url"
-	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	dto "github.com/prometheus/client_model/go"
+
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/front/relay"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/reference"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
-var metricLine = regexp.MustCompile(`(?m)^(revokd_[a-z_]+?)(_bucket|_sum|_count)?(\{.*\})? `)
+var update = flag.Bool("update", false, "write the generated tables of the manual anew")
 
-// Every metric is documented, and every one that is documented is there.
+// The manual has every metric that the collectors emit, with its labels, type and help, and no other.
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -68,27 +74,52 @@ func TestMetricsAreDocumented(t *testing.T) {
 			t.Errorf("no %s", want)
 		}
 	}
-	doc, err := os.ReadFile("../../../docs/operations/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	shown, documented := map[string]bool{}, map[string]bool{}
-	for _, m := range metricLine.FindAllStringSubmatch(text, -1) {
-		shown[m[1]] = true
-	}
-	for _, m := range regexp.MustCompile("`(revokd_[a-z_]+)").FindAllStringSubmatch(string(doc), -1) {
-		documented[m[1]] = true
-	}
-	for name := range shown {
-		if !documented[name] {
-			t.Errorf("docs/operations/metrics.md does not know %s", name)
+
+	onDisk := apitest.Start(t, apitest.OnDisk(t.TempDir()))
+	sidecar := relay.New(f.Server.Server, nil, time.Now)
+	tables := reference.Tables{}
+	for _, family := range meter.Gather(meter.Group{f.Server.Scraped, onDisk.Server.Scraped, sidecar}) {
+		if name, ours := strings.CutPrefix(family.GetName(), "revokd_"); ours {
+			tables.Add(sectionOfMetric(name), "`"+family.GetName()+"`", labelsOf(family),
+				strings.ToLower(family.GetType().String()), reference.Markdown(family.GetHelp()))
 		}
 	}
-	for name := range documented {
-		if !shown[name] && !strings.HasPrefix(name, "revokd_journal_") && !strings.HasPrefix(name, "revokd_sidecar_") {
-			t.Errorf("docs/operations/metrics.md knows %s, which is not there", name)
-		}
+	tables.Want(t, "../../../docs/operations/metrics.md", *update, "Metric", "Labels", "Type", "Description")
+}
+
+func sectionOfMetric(name string) string {
+	switch first, _, _ := strings.Cut(name, "_"); first {
+	case "api", "checks", "gateway", "logouts", "provider", "redis", "rotations", "sidecar", "sync", "writes":
+		return "Requests"
+	case "audit", "backup", "journal":
+		return "Disk"
+	case "gossip", "peer", "replication", "view", "voters", "votes":
+		return "Cluster"
 	}
+	return "Node"
+}
+
+// closedLabel matches the labels that have all their values from the start. Most others depend on the traffic.
+var closedLabel = regexp.MustCompile(
+	`\{(by|direction|freshness|outcome|reason|remembered|result|status|verdict|what)\}|` +
+		`(logouts_failing|sync_resets_total|journal_files|replication_sessions)\{`)
+
+// labelsOf lists the labels of a metric, and the values of the closed ones.
+func labelsOf(family *dto.MetricFamily) string {
+	var labels []string
+	for i, label := range family.Metric[0].Label {
+		text := "`" + label.GetName() + "`"
+		if closedLabel.MatchString(family.GetName() + "{" + label.GetName() + "}") {
+			var values []string
+			for _, m := range family.Metric {
+				values = append(values, m.Label[i].GetValue())
+			}
+			slices.Sort(values)
+			text += " (`" + strings.Join(slices.Compact(values), "`, `") + "`)"
+		}
+		labels = append(labels, text)
+	}
+	return strings.Join(labels, ", ")
 }
 
 // metricOf says which metric shows a field of the owners' Stats. A new field needs its row here, and so its metric, or a reason for none.

@@ -90,6 +90,7 @@ func (f *Front) loadLastBackup() {
 
 // Collect implements [meter.Collector].
 func (f *Front) Collect(p *meter.Page) {
-	p.Gauge("revokd_backup_last_success_timestamp_seconds", "Time of the last good backup of this node; 0 if none.",
+	p.Gauge("revokd_backup_last_success_timestamp_seconds",
+		"Time of the last good backup of this node; 0 if none. It survives a restart.",
 		float64(f.lastBackup.Load()))
 }

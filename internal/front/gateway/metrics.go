@@ -19,7 +19,7 @@ type counters struct {
 func newCounters() *counters {
 	c := &counters{
 		answers: meter.NewCounterVec("revokd_gateway_answers_total",
-			"Answers to gateways, and the cause of unknown.", "answer", "cause"),
+			"Answers to gateways, by their headers X-Revokd-Status and X-Revokd-Cause.", "answer", "cause"),
 		seconds: meter.NewHistogram("revokd_gateway_answer_seconds",
 			"Latency of gateway checks, sampled up to 100 times a second.",
 			[]float64{

@@ -11,13 +11,17 @@ type metrics struct {
 
 func (m *metrics) init(waiting func() int) {
 	verdicts := meter.NewCounterVec("revokd_sync_verdicts_total",
-		"Verdicts for libraries, by whether the library may remember them.", "remembered")
+		"Verdicts for libraries, by whether the library may cache them. They are also in revokd_checks_total. Cache "+
+			"hits are in neither.", "remembered")
 	resets := meter.NewCounterVec("revokd_sync_resets_total",
-		"Answers that voided all verdicts of a library, by cause.", "cause")
+		"Invalidations of a library's whole cache. The cause is \"changes\" after a new kind of revocation, new "+
+			"settings or keys, or too many changes. It is other_run after a restart, or with load balancing per "+
+			"request.",
+		"cause")
 	m.leased, m.unleased = verdicts.WithLabelValues("yes"), verdicts.WithLabelValues("no")
 	m.voided, m.otherRun = resets.WithLabelValues("changes"), resets.WithLabelValues("other_run")
 	m.crowded = meter.NewCounter("revokd_sync_crowded_total",
-		"Calls of libraries that could not wait, because too many did.")
+		"Long polls of libraries that could not wait, because 4096 were open.")
 	m.Group = meter.Group{verdicts, resets, m.crowded, meter.NewGaugeFunc("revokd_sync_waiting",
-		"Calls of libraries that wait for a change.", func() float64 { return float64(waiting()) })}
+		"Open long polls of libraries, about one for each process.", func() float64 { return float64(waiting()) })}
 }

@@ -53,7 +53,9 @@ const shownFor = 24 * time.Hour
 
 func newRefusals(now func() time.Time) *refusals {
 	r := &refusals{now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
-		"Commands of clients of Redis that were refused, by the reason.", "kind")}
+		"Redis commands that were refused. An unusable key or value has the kind key, set, session, tags, time, size, "+
+			"in_use, tokens or member. An unsupported command has deletion, listing, hash, script, counter, undo, "+
+			"data, command or malformed. The other kinds are access, node and no_value.", "kind")}
 	// Create every series at zero, or an alert on its increase would miss the first refusal.
 	r.counter.WithLabelValues(byNode)
 	for kind := range denylist.Kinds() {

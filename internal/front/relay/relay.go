@@ -50,8 +50,10 @@ type Front struct {
 func New(s *server.Server, nodes func() clientapi.Nodes, now func() time.Time) *Front {
 	return &Front{
 		server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSamples(),
-		failed:  newFailures("revokd_sidecar_writes_failed_total", "Logouts and other revocations that failed."),
-		invalid: newFailures("revokd_sidecar_writes_invalid_total", "Revocations with a bad token or request."),
+		failed: newFailures("revokd_sidecar_writes_failed_total",
+			"Logouts, revocations and blocks through a sidecar that failed, excluding RevokeStream."),
+		invalid: newFailures("revokd_sidecar_writes_invalid_total",
+			"Writes through a sidecar that were refused for a bad token or request."),
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/reference"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -24,70 +25,69 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// row is one of the table in docs/api/refusals.md.
+// row is one of testdata/refusals, and so of a table in docs/api/refusals.md.
 type row struct {
-	kind, answer, text string
+	section, kind, answer, text string
+	lines                       []string // what produces it
 }
 
 var (
-	rowLine   = regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\| ([^|]+) \\| ([^|]+) \\|$")
+	rowLine   = regexp.MustCompile("^\\| `([a-z_]+)` \\| ([^|]+) \\| ([^|]+) \\|$")
 	tokenLine = regexp.MustCompile(`^([A-Z]) = (mint|sign) (.*)$`)
 	testLine  = regexp.MustCompile(`^([a-z/0-9]+) (Test\w+|[a-z]+[A-Z]\w+) ?(.*)$`)
 	callLine  = regexp.MustCompile(`^(first )?([a-z]+ )?([\w/]+) (\{.*\})$`)
 	secondsIn = regexp.MustCompile(`\$([+-]\d+[hms])`)
 )
 
-// refusals returns the rows of the table in docs/api/refusals.md for what the API answers.
+// refusals returns the rows of testdata/refusals.
 func refusals(t *testing.T) (rows []row) {
-	doc, err := os.ReadFile("../../../docs/api/refusals.md")
+	text, err := os.ReadFile("testdata/refusals")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range rowLine.FindAllStringSubmatch(string(doc), -1) {
-		if !strings.HasPrefix(m[2], "exit code") {
-			rows = append(rows, row{m[1], m[2], m[3]})
+
+	section := ""
+	for line := range strings.SplitSeq(string(text), "\n") {
+		if title, ok := strings.CutPrefix(line, "## "); ok {
+			section = title
+		} else if m := rowLine.FindStringSubmatch(line); m != nil {
+			rows = append(rows, row{section: section, kind: m[1], answer: m[2], text: m[3]})
+		} else if line != "" && line[0] != '#' {
+			if rows == nil || line[0] == '|' {
+				t.Fatalf("testdata/refusals has %q, want | `kind` | answer | cause |", line)
+			}
+			last := &rows[len(rows)-1]
+			last.lines = append(last.lines, line)
 		}
 	}
 	return rows
 }
 
-// TestRefusals produces each row of the table in docs/api/refusals.md, as testdata/refusals says.
+// The manual has the rows of testdata/refusals, and no others.
+func TestRefusalsInTheManual(t *testing.T) {
+	t.Parallel()
+	tables := reference.Tables{}
+	for _, r := range refusals(t) {
+		tables.Add(r.section, "`"+r.kind+"`", r.answer, r.text)
+	}
+	tables.Want(t, "../../../docs/api/refusals.md", *update, "Kind", "Answer", "Cause")
+}
+
+// TestRefusals produces each row of testdata/refusals.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
-	rows := refusals(t)
-	text, err := os.ReadFile("testdata/refusals")
-	if err != nil {
-		t.Fatal(err)
-	}
-	produced := map[row]bool{}
-	for _, block := range strings.Split(string(text), "\n| ")[1:] {
-		head, lines, _ := strings.Cut("| "+block, "\n")
-		i := slices.IndexFunc(rows, func(r row) bool {
-			return strings.HasPrefix("| `"+r.kind+"` | "+r.answer+" | "+r.text, head) && !produced[r]
-		})
-		if i < 0 {
-			t.Errorf("docs/api/refusals.md has no row %s", head)
-			continue
-		}
-		produced[rows[i]] = true
-		t.Run(head, func(t *testing.T) {
+	for _, r := range refusals(t) {
+		t.Run(r.section+" "+r.kind, func(t *testing.T) {
 			t.Parallel()
-			p := &producer{T: t, row: rows[i], nodes: map[string]*apitest.Fixture{}, tokens: map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}}
-			for line := range strings.Lines(lines) {
-				line = strings.TrimSpace(line)
-				if line != "" {
-					p.play(line)
-				}
+			tokens := map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}
+			p := &producer{T: t, row: r, nodes: map[string]*apitest.Fixture{}, tokens: tokens}
+			for _, line := range r.lines {
+				p.play(line)
 			}
 			if !p.done {
-				t.Error("nothing produces it")
+				t.Errorf("nothing produces %q", r.text)
 			}
 		})
-	}
-	for _, r := range rows {
-		if !produced[r] {
-			t.Errorf("testdata/refusals does not have %s, %s: %s", r.kind, r.answer, r.text)
-		}
 	}
 }
 
@@ -98,7 +98,7 @@ func TestEveryRefusalHasARow(t *testing.T) {
 	want := func(kind, answer string) {
 		t.Helper()
 		if !slices.ContainsFunc(rows, func(r row) bool { return r.kind == kind && strings.HasPrefix(r.answer, answer) }) {
-			t.Errorf("docs/api/refusals.md has no row for %s, %s", kind, answer)
+			t.Errorf("testdata/refusals has no row for %s, %s", kind, answer)
 		}
 	}
 	for _, o := range refusal.All() {

@@ -192,7 +192,8 @@ func TestFieldsInDocuments(t *testing.T) {
 	}
 	found := 0
 	for _, page := range pages(t) {
-		if !strings.HasPrefix(page, "docs/api/") && page != "docs/operations/sizing.md" {
+		if !strings.HasPrefix(page, "docs/api/") && page != "docs/operations/sizing.md" &&
+			page != "docs/operations/limits.md" {
 			continue
 		}
 		for _, m := range codeSpan.FindAllStringSubmatch(readPage(t, page), -1) {

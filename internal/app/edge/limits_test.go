@@ -5,6 +5,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"go/constant"
+	gotoken "go/token"
+	"go/types"
 	"io"
 	"net"
 	"net/http"
@@ -25,101 +28,201 @@ import (
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/reference"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-// published has a row for each limit in docs/operations/sizing.md: its text there, the value that the code has, the value that the text means, and the test that
-// holds it at its edge.
-func published(l server.Limits) []struct {
-	what     string
-	has, say any
-	test     string // package and name
-} {
-	return []struct {
-		what     string
-		has, say any
-		test     string
-	}{
-		{"connections", l.Connections, 10_000, "internal/app/edge TestConnectionLimit"},
-		{"unauthenticated connections (the oldest is closed)", l.Untrusted, 1000, "internal/server TestListener"},
-		{"of these, from one address or IPv6 /64, while over that limit", l.Share(), 100, "internal/server TestListener"},
-		{"concurrent calls on a connection", server.HTTP2Streams, 250, "internal/app/edge TestStreamsOfAConnection"},
-		{"revocation streams", l.Streams, 64, "internal/front/rpc TestStreamLimit"},
-		{"headers", server.MaxHeaderBytes, 16 << 10, "internal/app/edge TestHeaderLimit"},
-		{"headers of a gateway check", server.MaxProxyHeaders, 64 << 10, "internal/front/gateway TestGateway"},
-		{"request body", l.Message, 1 << 20, "internal/app/edge/edgetest TestSizes"},
-		{"batch or stream message", l.Batch, 8 << 20, "internal/app/edge/edgetest TestSizes"},
-		{"all requests in flight", l.Total, int64(64 << 20), "internal/app/edge TestTotal"},
-		{"items in a message", service.MaxWrites, 1000, "internal/front/rpc TestBatchLimit"},
-		{"values in a request", server.ValuesOfOne, 4096, "internal/front/rpc TestParts"},
-		{"values in a batch", server.ValuesOfMany, 100_000, "internal/front/rpc TestParts"},
-		{"message nesting depth", server.MaxNesting, 128, "internal/front/rpc TestParts"},
-		{"claims of a check", revocation.MaxPayloadBytes, 64 << 10, "revocation TestParseClaimsRefuses"},
-		{"claim nesting depth, excluding `act`", revocation.MaxDepth, 8, "revocation TestParseClaimsRefuses"},
+// limit is a row of docs/operations/limits.md.
+type limit struct {
+	what      string
+	has, want string // the value in the code, and the one that users count on
+	more      string // follows the value
+	test      string // package and name of the test that holds the limit at its edge
+}
+
+func limitsOfNode(l server.Limits) []limit {
+	return []limit{
+		{"connections", count(l.Connections), "10 000", "", "internal/app/edge TestConnectionLimit"},
 		{
-			"actors in `act` (more give unknown)", revocation.MaxActors, 16,
+			"unauthenticated connections (the oldest is closed)", count(l.Untrusted), "1000", "",
+			"internal/server TestListener",
+		},
+		{
+			"of these, from one address or IPv6 /64, while over that limit", count(l.Share()), "100", "",
+			"internal/server TestListener",
+		},
+		{
+			"concurrent calls on a connection", count(server.HTTP2Streams), "250", "",
+			"internal/app/edge TestStreamsOfAConnection",
+		},
+		{"revocation streams", count(l.Streams), "64", "", "internal/front/rpc TestStreamLimit"},
+		{"headers", size(server.MaxHeaderBytes), "16 KiB", "", "internal/app/edge TestHeaderLimit"},
+		{
+			"headers of a gateway check", size(server.MaxProxyHeaders), "64 KiB", "",
+			"internal/front/gateway TestGateway",
+		},
+		{"request body", size(l.Message), "1 MiB", "", "internal/app/edge/edgetest TestSizes"},
+		{"batch or stream message", size(l.Batch), "8 MiB", "", "internal/app/edge/edgetest TestSizes"},
+		{"all requests in flight", size(l.Total), "64 MiB", "", "internal/app/edge TestTotal"},
+		{"items in a message", count(service.MaxWrites), "1000", "", "internal/front/rpc TestBatchLimit"},
+		{"values in a request", count(server.ValuesOfOne), "4096", "", "internal/front/rpc TestParts"},
+		{"values in a batch", count(server.ValuesOfMany), "100 000", "", "internal/front/rpc TestParts"},
+		{"message nesting depth", count(server.MaxNesting), "128", "", "internal/front/rpc TestParts"},
+		{"token", size(token.MaxSize), "64 KiB", "", "token TestSizeLimit"},
+		{"claims of a check", size(revocation.MaxPayloadBytes), "64 KiB", "", "revocation TestParseClaimsRefuses"},
+		{
+			"claim nesting depth, excluding `act`", count(revocation.MaxDepth), "8", "",
+			"revocation TestParseClaimsRefuses",
+		},
+		{
+			"actors in `act` (more give unknown)", count(revocation.MaxActors), "16", "",
 			"revocation TestRevocationMatchesActorsInAct",
 		},
-		{"claim value", revocation.MaxValueBytes, 512, "revocation TestParseMatch"},
-		{"live claim sets", revocation.MaxLiveShapes, 64, "internal/app/edge TestShapes"},
-		{"of these, introduced by one writer", revocation.WriterShapes, 16, "internal/app/edge TestShapesOfWriters"},
-		{"of these, reserved for admins", revocation.AdminShapes, 8, "internal/app/edge TestShapesOfWriters"},
-		{"comment", service.MaxCommentBytes, 256, "internal/app/edge/edgetest TestScripts"},
-		{"idempotency key", connectapi.MaxKey, 64, "internal/app/edge/edgetest TestScripts"},
-		{"timeout for headers and the TLS handshake", l.Headers, 10 * time.Second, "internal/app/edge TestSilence"},
-		{"timeout for reading a request or a stream's response", l.Read, 15 * time.Second, "internal/app/edge TestSlowBody"},
-		{"call timeout", l.Deadline, 30 * time.Second, "internal/app/edge TestDeadline"},
-		{"idle timeout of connections and streams", l.Idle, 2 * time.Minute, "internal/front/rpc TestStreamIdle"},
-		{"failed authentications from one address", access.FailuresPerMinute, 10, "internal/app/edge TestFailuresOfAnAddress"},
-		{"a writer's records, in calls", edge.DefaultWriterRate, 1000, "internal/app/edge TestBudgets"},
-		{"a writer's records, in streams", edge.DefaultBulkRate, 50_000, "internal/app/edge TestBudgets"},
-		{"an issuer's records", edge.DefaultIssuerRate, 50_000, "internal/app/edge TestBudgets"},
-		{"quota of an issuer", new(node.Config).IssuerRecords, 0, "internal/app/edge TestQuotas"},
-		{"quota of a grant", new(access.Caller).Records, 0, "internal/app/edge TestQuotas"},
-		{"issuers and grants with separate quotas", admission.MaxAccounts, 1024, "internal/admission TestManyQuotas"},
-		{"addresses, writers and issuers with separate rate limits", admission.MaxBuckets, 4096, "internal/admission TestRates"},
-		{"confirmation code lifetime", admission.ConfirmTime, 2 * time.Minute, "internal/admission TestCodes"},
-		{"bearer token length", []int{bearer.MinBytes, bearer.MaxBytes}, []int{22, 256}, "internal/shared/transport/bearer TestFormat"},
-		{"credentials of each kind", access.MaxEntries, 1000, "internal/access TestRefused"},
-		{"bearer token lifetime", access.MaxLifetime, 400 * 24 * time.Hour, "internal/access TestRefused"},
-		{"issuers", token.MaxIssuers, 1000, "internal/app TestValidateManyIssuers"},
+		{"claim value", size(revocation.MaxValueBytes), "512 bytes", "", "revocation TestParseMatch"},
+		{"live claim sets", count(revocation.MaxLiveShapes), "64", "", "internal/app/edge TestShapes"},
+		{
+			"of these, introduced by one writer", count(revocation.WriterShapes), "16", "",
+			"internal/app/edge TestShapesOfWriters",
+		},
+		{
+			"of these, reserved for admins", count(revocation.AdminShapes), "8", "",
+			"internal/app/edge TestShapesOfWriters",
+		},
+		{"comment", size(service.MaxCommentBytes), "256 bytes", "", "internal/app/edge/edgetest TestScripts"},
+		{"idempotency key", size(connectapi.MaxKey), "64 bytes", "", "internal/app/edge/edgetest TestScripts"},
+		{"timeout for headers and the TLS handshake", span(l.Headers), "10 s", "", "internal/app/edge TestSilence"},
+		{
+			"timeout for reading a request or a stream's response", span(l.Read), "15 s", "",
+			"internal/app/edge TestSlowBody",
+		},
+		{"call timeout", span(l.Deadline), "30 s", "", "internal/app/edge TestDeadline"},
+		{"idle timeout of connections and streams", span(l.Idle), "2 min", "", "internal/front/rpc TestStreamIdle"},
+		{
+			"failed authentications from one address", count(access.FailuresPerMinute), "10", " a minute",
+			"internal/app/edge TestFailuresOfAnAddress",
+		},
+		{
+			"a writer's records, in calls", count(edge.DefaultWriterRate), "1000",
+			" a second (`--writer-rate`, or `rate:` of a credential)", "internal/app/edge TestBudgets",
+		},
+		{
+			"a writer's records, in streams", count(edge.DefaultBulkRate), "50 000",
+			" a second (`--bulk-rate`, or that `rate:`)", "internal/app/edge TestBudgets",
+		},
+		{
+			"an issuer's records", count(edge.DefaultIssuerRate), "50 000", " a second (`--issuer-rate`)",
+			"internal/app/edge TestBudgets",
+		},
+		{
+			"quota of an issuer", count(new(node.Config).IssuerRecords), "none", " (`--issuer-records`)",
+			"internal/app/edge TestQuotas",
+		},
+		{
+			"quota of a grant", count(new(access.Caller).Records), "none", " (a credential's `records:`)",
+			"internal/app/edge TestQuotas",
+		},
+		{
+			"issuers and grants with separate quotas", count(admission.MaxAccounts), "1024", "; the rest share one",
+			"internal/admission TestManyQuotas",
+		},
+		{
+			"addresses, writers and issuers with separate rate limits", count(admission.MaxBuckets), "4096",
+			" of each; the rest share one", "internal/admission TestRates",
+		},
+		{"confirmation code lifetime", span(admission.ConfirmTime), "2 min", "", "internal/admission TestCodes"},
+		{
+			"bearer token length", count(bearer.MinBytes) + " to " + count(bearer.MaxBytes) + " characters",
+			"22 to 256 characters", "", "internal/shared/transport/bearer TestFormat",
+		},
+		{"credentials of each kind", count(access.MaxEntries), "1000", "", "internal/access TestRefused"},
+		{"bearer token lifetime", span(access.MaxLifetime), "400 days", "", "internal/access TestRefused"},
+		{
+			"issuers", count(token.MaxIssuers), "1000",
+			", within [the size of their file](../guide/tokens.md#the-issuers-file)",
+			"internal/app TestValidateManyIssuers",
+		},
 	}
 }
 
-// Every limit that is published is the one in the code, and a test holds it at its edge.
+// The manual has the limits of the code, none has changed, and a test holds each limit of a node at its edge.
 func TestPublishedLimits(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../../docs/operations/sizing.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, ok := strings.Cut(string(text), "\n## Limits of a node\n")
-	if !ok {
-		t.Fatal("docs/operations/sizing.md has no limits")
-	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	rows := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^\| ([^|]+) \| ([^|]+) \|`).FindAllStringSubmatch(section, -1) {
-		if m[1] != "What" && !strings.HasPrefix(m[1], "---") {
-			rows[m[1]] = true
+	tables := reference.Tables{}
+	for _, l := range limitsOfNode(apitest.Start(t).Server.Limits) {
+		if l.has != l.want {
+			t.Errorf("%s: the code has %s, want %s", l.what, l.has, l.want)
 		}
-	}
-	for _, p := range published(apitest.Start(t).Server.Limits) {
-		if fmt.Sprint(p.has) != fmt.Sprint(p.say) {
-			t.Errorf("%s: the code has %v, not %v", p.what, p.has, p.say)
-		}
-		if !rows[p.what] {
-			t.Errorf("docs/operations/sizing.md does not know: %s", p.what)
-		}
-		delete(rows, p.what)
-		dir, name, _ := strings.Cut(p.test, " ")
+		dir, name, _ := strings.Cut(l.test, " ")
 		sourceOf(t, dir, name)
+		tables.Add("Limits of a node", l.what, l.has+l.more)
 	}
-	for what := range rows {
-		t.Errorf("no test holds what docs/operations/sizing.md says of: %s", what)
+
+	field := func(name, format string, values ...any) {
+		tables.Add("Limits of fields", name, fmt.Sprintf(format, values...))
 	}
+	const request = "internal/server/connectapi/request.go"
+	earliest := time.UnixMilli(unexported(t, "revocation/plan.go", "earliestPlausibleTime")).UTC()
+	field("match", "%d claims; names of %s without control characters; strings of %s",
+		revocation.MaxMatchClaims, size(revocation.MaxNameBytes), size(revocation.MaxValueBytes))
+	field("idempotency key", "remembered for %s", span(unexported(t, "node/write_idempotency.go", "idempotencyTTL")))
+	field("`issuedBefore`", "from the year %d to %s ahead of the node's clock",
+		earliest.Year(), span(revocation.MaxAhead))
+	field("`expiresAt`", "at most %s ahead (%d years with a [long lifetime](sizing.md#long-lifetimes)), "+
+		"and not before the token's `exp` or a cutoff's natural expiry",
+		span(revocation.MaxCeiling), revocation.Unlimited/revocation.Year)
+	field("`ackTimeout`", "above 0, at most %s", span(unexported(t, request, "maxAckTimeout")))
+	field("`maxStaleness`", "%s", span(unexported(t, request, "maxMaxStaleness")))
+
+	tables.Want(t, "../../../docs/operations/limits.md", *update, "What", "Limit")
+}
+
+// unexported evaluates a constant in a file's source. Exporting it from a public package would freeze it.
+func unexported(t *testing.T, file, name string) int64 {
+	t.Helper()
+	source, err := os.ReadFile("../../../" + file)
+	m := regexp.MustCompile(`\b` + name + ` += (.*)`).FindSubmatch(source)
+	if m == nil {
+		t.Fatalf("%s has no constant %s: %v", file, name, err)
+	}
+
+	units := strings.NewReplacer("time.Second", "1e9", "time.Minute", "60e9", "time.Hour", "3600e9")
+	v, err := types.Eval(gotoken.NewFileSet(), nil, gotoken.NoPos, units.Replace(string(m[1])))
+	if err != nil {
+		t.Fatalf("%s in %s: %v", name, file, err)
+	}
+	n, _ := constant.Int64Val(constant.ToInt(v.Value))
+	return n
+}
+
+// count, size and span write a value as the manual does. They never round, so equal texts mean equal values.
+func count(n int) string {
+	switch {
+	case n == 0:
+		return "none"
+	case n >= 10_000:
+		return fmt.Sprintf("%d %03d", n/1000, n%1000)
+	}
+	return fmt.Sprint(n)
+}
+
+func size[T int | int64](n T) string {
+	return inLargestUnit(int64(n), map[int64]string{1: "bytes", 1 << 10: "KiB", 1 << 20: "MiB"})
+}
+
+func span[T ~int64](d T) string {
+	return inLargestUnit(int64(d), map[int64]string{1: "ns", 1e9: "s", 60e9: "min", 3600e9: "h", 86400e9: "days"})
+}
+
+func inLargestUnit(n int64, names map[int64]string) string {
+	largest := int64(1)
+	for unit := range names {
+		if n%unit == 0 {
+			largest = max(largest, unit)
+		}
+	}
+	return fmt.Sprint(n/largest, " ", names[largest])
 }
 
 // One connection carries 250 calls at once and no more; the others go on.

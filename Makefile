@@ -170,6 +170,14 @@ readme-figures: ## the report and the figures in README.md and docs/performance.
 generate: ## the code that is generated from proto/
 	go generate ./proto/...
 
+# The last two copy files that the tests before them write.
+.PHONY: reference
+reference: ## the generated parts of the manual and of the alert rules
+	go test ./internal/app/edge -run '^Test(MetricsAreDocumented|RefusalsInTheManual|PublishedLimits)$$' -update
+	go test ./test/docs -run '^Test(SettingsInTheManual|Conditions.*|FieldsOfTheAPI)$$' -update
+	go test ./test/docs -run '^TestPrometheusRule$$' -update
+	go test ./test/docs -run '^TestFilesInDocuments$$' -update
+
 .PHONY: sim
 sim: ## simulated clusters: SEEDS seeds (default 3000) of 3 to 9 nodes, from SEED on
 	go run ./cluster/replication/internal/simrun -seed $${SEED:-1} -seeds $${SEEDS:-3000}

@@ -59,6 +59,9 @@
 //	ErrClosed, embedded.ErrStopped                on another instance   503    Unavailable
 //	token.ErrKeysUnavailable, a context's error   yes                   503    Unavailable
 //
+// A wrong credential, for example, is both ErrRefused and ErrUnavailable. A token that lacks a claim such as exp is
+// both ErrRefused and ErrUnknown, and at the first such token the client logs what is missing.
+//
 // Only the error of your own [RowsConfig.Load] is returned as it is.
 //
 // # Test
@@ -77,6 +80,12 @@
 // [Open] connects to any of the given nodes, fetches the fingerprint key and the policy, copies the records and follows
 // their changes. When that node goes down or is partitioned from the majority, the client fails over to another one. It
 // keeps its records and receives only the difference. Among healthy nodes it prefers a near one.
+//
+// It fails over when its staleness reaches 4 s or half of MaxStaleness, and retries failed writes on the next node. A
+// retried logout gets a later cutoff, unless the caller sets the time.
+//
+// During a long first sync, each token costs a call to a node every 5 s, and the nodes list the service twice. If that
+// node is healthy but too busy to answer, the token is rejected even if the client fails open.
 //
 // # What it promises
 //
@@ -115,6 +124,8 @@
 // caches an answer for 5 seconds or half of MaxStaleness, whichever is shorter, and invalidates it when a record with
 // that fingerprint arrives. The verdict is as stale as the client or the node, whichever is worse. If no node answers
 // within AskTimeout, or a stale one, the verdict is Unknown, and the token is refused even if the client fails open.
+//
+// To release more than 8 MiB after a resize or [Client.Close], the client calls runtime.GC, even with GOGC=off.
 //
 // A registration with [Client.OnRevoked] takes about 500 bytes, without its claims.
 //

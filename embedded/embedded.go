@@ -18,7 +18,10 @@
 //
 // Neither the import nor [Start] adds a handler to the default mux, sets a memory limit, handles a signal, reads the
 // variables of OpenTelemetry or systemd, or registers metrics. Like any client, a node starts a garbage collection when
-// it has replaced more than 8 MiB of its table, and when it is closed with a larger table than that.
+// it has replaced more than 8 MiB of its table, and when it is closed with a larger table than that. It reports to a
+// global sink of hashicorp/go-metrics if the service sets one.
+//
+// An error that names a flag, such as --issuers, means a setting that only separate nodes have, or a command.
 //
 // # Goroutines
 //

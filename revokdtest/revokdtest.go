@@ -25,11 +25,14 @@
 //		m.Run()
 //	}
 //
+// [Node.Outage] and [Node.Restore] apply to such clients too. One in another process only loses its connection.
+//
 // # Time
 //
 // "Log out everywhere" returns at the next whole second, as in production. Inside [testing/synctest.Test] that takes no
 // real time, and time.Sleep lets tokens expire. There, call [New] first: it moves the clock from the year 2000, which
-// nodes take for a clock that was never set, to 2026.
+// nodes take for a clock that was never set, to 2026. In Go 1.26, synctest can crash under the race detector: see
+// https://go.dev/issue/76691.
 //
 // # Goroutines
 //

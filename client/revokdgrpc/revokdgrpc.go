@@ -20,11 +20,17 @@
 //     Config.AllowContext. [PassOnUnary] and [PassOnStream] pass it on to other services.
 //   - A stream is checked when it begins and before each message in either direction, so no message passes after a
 //     revocation. A stream that waits between messages ends too: the context of its handler is canceled. With [New]
-//     that needs Config.OnRevoked.
+//     that needs Config.OnRevoked. A handler that waits in Recv learns of it with the next message, which it does not
+//     get.
 //
 // # Concurrency
 //
 // [Interceptors] may be used concurrently if the functions of their Config may. The zero Interceptors is not usable.
+//
+// # Dependencies
+//
+// If "go mod tidy" reports an ambiguous import of genproto for this package, another dependency needs an old version of
+// it: run go get google.golang.org/genproto@latest.
 package revokdgrpc
 
 import (

@@ -45,6 +45,8 @@ func tokenFrom(find func(*http.Request) string, removal string) Option {
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].
+//
+// A cookie that OnError sets replaces the cleared one.
 func Cookie(name string) Option {
 	return tokenFrom(func(r *http.Request) string {
 		c, err := r.Cookie(name)

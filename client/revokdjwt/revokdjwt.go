@@ -35,6 +35,14 @@
 // # Concurrency
 //
 // A [Verifier] may be used concurrently if the functions of its Config may. The zero Verifier is not usable.
+//
+// # Keys and memory
+//
+// The cache needs about 10 KB per token, and a heap dump shows the raw tokens and their key.
+//
+// MicahParks/keyfunc starts without keys if the provider is down. Until it has keys, return an error that wraps
+// client.ErrUnknown, or good tokens get 401. By default it accepts a removed key until its hourly refetch, so revoke a
+// stolen key too.
 package revokdjwt
 
 import (

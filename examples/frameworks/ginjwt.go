@@ -14,7 +14,8 @@ import (
 // GinJWT is a service with appleboy/gin-jwt. It also has POST /refresh.
 func GinJWT(revoked *client.Client, secret []byte) (http.Handler, error) {
 	// An expired token is not renewed, even within MaxRefresh, because revokd may have evicted its revocation. So
-	// Timeout is as long as a user may stay away, and clients renew before it ends.
+	// Timeout is as long as a user may stay away, and clients renew before it ends. Timeout and MaxRefresh both count
+	// from the last login or renewal. A stolen token works that long too, until it is revoked.
 	const away = 24 * time.Hour
 	auth, err := ginjwt.New(&ginjwt.GinJWTMiddleware{Key: secret, Timeout: away, MaxRefresh: away})
 	if err != nil {

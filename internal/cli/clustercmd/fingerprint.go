@@ -28,7 +28,9 @@ nodes pass them on and never show them. To rotate:
 
 Run each command for one voter, while all voters are there. It returns when all of them have the
 change. A node keeps the keys in the file fingerprint.ring in its directory. A backup is useless
-without that file and the first key.`,
+without that file and the first key.
+
+Dropping a key can fail in a cluster of over 17 nodes. A cluster can have 255 keys in its lifetime.`,
 		Example: `  revokd keys fingerprint list`,
 		Args:    cmdutil.NoArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

@@ -25,7 +25,10 @@ func followersCommand(c *cmdutil.Env) *cobra.Command {
   CONNECTED   the age of its session with that node.
   CREDENTIAL  the name of its certificate or bearer token.
 
-The exit code is 1 if a node could not report its replicas.`,
+The exit code is 1 if a node could not report its replicas.
+
+Investigate a STALENESS above 4 s, or a CONNECTED time that keeps resetting. A replica that reaches
+no node is not listed: see its own log.`,
 		Example: `  revokd followers
   revokd followers --output json | jq -r '.followers[].version' | sort | uniq -c`,
 		Args: cmdutil.NoArguments,

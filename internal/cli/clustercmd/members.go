@@ -34,7 +34,12 @@ func membersCommand(c *cmdutil.Env) *cobra.Command {
   STALENESS  how old this node's information about the other one is.
   COMPARED   the time since anti-entropy, which compares all records, last found no difference.
   LAG        replication lag, p50 and p99: the time until the other node acknowledges a revocation
-             made here. Without new revocations there is no LAG; look at RTT and STALENESS.`,
+             made here. Without new revocations there is no LAG; look at RTT and STALENESS.
+
+Investigate if LAG reaches a second, STALENESS exceeds 3 s, CLOCK exceeds 2 s, or COMPARED reaches
+an hour, and if BEHIND or AHEAD stays above 0 for seconds. If EPOCH changes without a restart, a
+clone of the data directory may be running. If a peer is alive but not CONNECTED, check TCP to its
+API port: gossip alone does not deliver everything.`,
 		Example: `  revokd members
   revokd members forget n3             # it is permanently lost
   revokd members --output json | jq '.members[] | select(.status != "alive") | .name'`,

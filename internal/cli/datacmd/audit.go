@@ -18,7 +18,32 @@ func auditCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Verify the audit log: who changed what",
 		Long: `A node records every change that a caller requests, whether it is accepted or refused. The audit log
 has one JSON object per line: who, when, from where, what, why, and the result. Its files are in
-DATA/NAME/audit. Each line has a hash of itself and of the line before.`,
+DATA/NAME/audit. Each line has a hash of itself and of the line before.
+
+The fields are:
+
+  n, hash: line number; SHA-256 (HMAC with a key) of the previous hash's 32 bytes and this line up
+      to ,"hash".
+  event: write, receipt (end of a stream), rehearsal, cluster, access (rejected early, as for a bad
+      credential), unchanged, begin of a file, torn bytes or lost lines.
+  method, request, item: the method or path; the X-Request-Id; the position in a batch, from 1.
+  who, role, from: the certificate's URI, token:NAME/ID, issuer:NAME or network:ADDRESS, if a
+      credential is needed; its role; the remote address.
+  match, also, about: hashes of the revoked claims, by which the console searches.
+  claims, compared, values: claim names; values only with --audit-values.
+  target, change, name, rule, expires, reason, comment: as requested. Keep personal data out of
+      comments.
+  outcome: as in the response, or refused (nothing changed), failed (a fault has stopped it) or
+      unconfirmed (perhaps in force, but not acknowledged, as after an error of the disk).
+  error, field; durability, ack, confirmed: the error's kind and field; the receipt.
+  count: how many requests or lines this line stands for.
+
+To prevent flooding, unauthenticated requests that change nothing share one unchanged line a minute,
+and rejections beyond 10 a second are only counted.
+
+"revokd audit verify" does not cover lines before the oldest file that is left, or a directory that
+was deleted and made anew. Changes that bypass the API are not logged: direct edits of the journal,
+and records that someone with a node's certificate replicates.`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

@@ -143,7 +143,13 @@ cluster has ever had will do.
 
 Revocations that were made after the backup are missing. Tokens that only they deny are active
 again. The journal gets a new incarnation, so a cluster does not count the node's vote until the
-node has caught up.`,
+node has caught up.
+
+The backup also has the token lifetime. If that was 30 days, for example, nodes that now start
+without --token-lifetime use 30 days and not the shorter default.
+
+Run as root, restore gives the files to the owner of the data directory, so the service can open
+them.`,
 		Example: `  revokd restore n1.backup --node-name n1 --data-dir /var/lib/revokd \
     --cluster-secret-file cluster.secret
   revokd restore /backup --node-name n1 --data-dir /var/lib/revokd --key-file fingerprint.key

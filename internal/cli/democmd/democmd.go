@@ -100,7 +100,7 @@ func (d *demo) run(ctx context.Context, keep bool) (err error) {
 			return failure(ctx, i+1, err)
 		}
 	}
-	d.printf("Done in %.0f s. Next: the same by hand in docs/tutorial.md", time.Since(began).Seconds())
+	d.printf("Done in %.0f s. Next: add logout to an application with docs/tutorial.md", time.Since(began).Seconds())
 	if !keep {
 		return nil
 	}

@@ -29,7 +29,20 @@ refuse spellings of it that lenient verifiers accept. The other tokens must stay
 --everywhere be refused too, at each URL and at the node. Each URL is called 40 times or more.
 
 A route is "[METHOD] URL [BODY]", where the body is JSON or a form. In a route or a header, {token}
-and {refresh} stand for the tokens. No redirect is followed, and no proxy is used.`
+and {refresh} stand for the tokens. No redirect is followed, and no proxy is used.
+
+A route accepts a token with a status of 2xx. It rejects one with 401, 403, or whatever it gave the
+forged token, such as 422, 500 or a redirect to the same login page. Other answers are reported as
+unproven, and so is a token that expires within 30 s.
+
+The node can neither revoke nor check an opaque refresh token, so the doctor adds the note
+opaque_refresh. To test that your application ends it, give both --logout-url and --refresh-url.
+
+Your application may also revoke a JWT refresh token in its own database. With --refresh-url, that
+route's answer decides, and a token that the node still calls active gets only the note
+still_active.
+
+For CI there is --json, with the lists problems, notes and notShown. Only problems give exit code 3.`
 	appExamples = `
   revokd doctor "$T" --url http://127.0.0.1:8080/me
   revokd doctor "$LAPTOP" "$PHONE" --url "$APP/me" --logout-url "DELETE $APP/session" --cookie session

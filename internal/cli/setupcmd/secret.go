@@ -188,7 +188,19 @@ a caller in the cluster secret file, by default "app". The command needs no runn
 a secret. Put it into REVOKD_URL, or into the file that REVOKD_URL_FILE names.
 
 Each host must be in the certificate of its node: one of --join, an IP address of the node, or a name
-from the node's --tls-host.`,
+from the node's --tls-host.
+
+The format is:
+
+  https://NAME:TOKEN@HOST:PORT,HOST:PORT,HOST:PORT?ca=CERTIFICATE,CERTIFICATE
+
+The scheme is http for a node without TLS. NAME:TOKEN@ is optional, and so is NAME:, which is only a
+label. The token is percent-encoded, and is sent as "Authorization: Bearer". Over http, revokd's
+programs send it only to loopback.
+
+There are 1 to 64 host names, IPv4 addresses or bracketed IPv6 addresses. The default port is 7950,
+and one slash may follow. With https, ca has the only trusted roots: DER certificates in unpadded
+base64url, several during a rotation. The URL has at most 32 KiB, and no other parameters.`,
 		Example: `  revokd url --nodes a,b,c --cluster-secret-file cluster.secret
   revokd url shop --nodes a,b,c --cluster-secret-file cluster.secret >shop.url`,
 		Args: cmdutil.Arguments(0, 1, "the name of a caller"),

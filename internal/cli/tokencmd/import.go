@@ -46,7 +46,13 @@ Keys keep their values, and a user's logout time becomes a cutoff. With --check 
 node: it reads the keys, watches what the application sends, and says what will work with revokd.
 With --addr too, that node verifies the whole tokens in the keys.
 
-Keys that name no revoked token are skipped. The command counts them, and shows their first words.`,
+Keys that name no revoked token are skipped. The command counts them, and shows their first words.
+
+In a Redis Cluster, any node will do. An ACL user needs +@read, and where they apply +select and
++cluster|slots. A key without a TTL, or with one over 400 days, is kept for the token lifetime plus
+up to a week.
+
+With --check, the exit code is 0 if a denylist was found and all of it works or merely differs.`,
 		Example: `  # see whether the application can switch
   revokd import --check redis://127.0.0.1:6379/0
 

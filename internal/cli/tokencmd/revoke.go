@@ -44,7 +44,42 @@ for "yes". Elsewhere it ends with exit code 1 and prints a code. Repeat it withi
 When the command returns, the revocation has the durability that it prints. In a cluster it also
 lists the nodes that hold the revocation. If there are fewer than --ack asks for, the exit code is
 1. The revocation is then durable and in force on the node that was asked, and reaches the others as
-soon as possible.`,
+soon as possible.
+
+Lists of ids (--from-file with --as):
+
+A wrong id would silently revoke nothing, so ambiguous lines are refused, such as blacklist:a1 or
+"a1 # text". Use --prefix, --whole-ids or quotes. A prefix such as shop- is not refused, and neither
+are the values in HGETALL output, so use HKEYS.
+
+The node compares the ids with the tokens that it has seen. It adds a note if yours look different,
+such as numbers where tokens have UUIDs, or ObjectId(65a1...) where tokens have only the 24 digits.
+Lengths are compared only for ids of 16 bytes or more, because short ones such as 7 and 4171 vary
+anyway. Before any traffic it says that it had nothing to compare with. Then check one id: "revokd
+check" must call a token that has it revoked.
+
+Tables (--from-file):
+
+A table with a header can be CSV, JSON, or the output of mysql, psql or sqlite3. The columns are
+user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason, or usual names
+such as user_id. Without jti or token, any other column is an error, because ignoring it could
+revoke too much.
+
+issued_before beside a user, client or tenant revokes only the tokens issued before that time, to
+replay missed logouts. Names such as time, revoked_at and password_changed_at work too. Give Unix
+seconds or milliseconds, or a time with its zone, such as "2026-01-31 12:00:00+01".
+
+A table with jti or token may have extra columns. They are ignored, so every row is revoked,
+whatever a column such as is_active or status says. A row is skipped only if its revoked is false
+or, without that column, if its revoked_at or blacklisted_at is empty. exp is in Unix seconds or a
+date, which without a zone counts as UTC-12, the latest possible. A note at the end names the
+ignored columns. To see it before your cluster stores anything, send the file to a node with --dev
+first.
+
+scope and reason are not extra columns. scope is token, session or subject, and needs token. reason
+is one of revokd's reasons, such as logout. Another value, such as "read write", gets its row
+refused, so remove or rename the column. Only in a table with extra columns is an unknown reason
+ignored.`,
 		Example: `  # one token, its session, or all tokens of a user; see also "revokd logout"
   revokd revoke "$T" --reason logout
   revokd revoke "$T" --scope session

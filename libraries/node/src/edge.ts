@@ -26,7 +26,13 @@ export interface RevokdOptions extends Options {
   fetch?: Fetch | undefined;
 }
 
-/** Asks a node once about each token. It has no follower, so a revocation may take maxLagMs. */
+/**
+ * Asks a node once about each token. It has no follower, so a revocation may take maxLagMs.
+ *
+ * The node needs a publicly trusted certificate, unless you pass your own `fetch`. If you run a single node, list only
+ * one address in `url`: with several, the client expects a cluster. `onRevoked` polls: stop it when the connection
+ * ends.
+ */
 export class Revokd extends Client {
   /** It does no I/O. A missing URL is an error only at the first use, so that tests and builds can import a client. */
   constructor(options: RevokdOptions = {}) {

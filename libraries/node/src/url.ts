@@ -1,4 +1,4 @@
-// The format is in docs/operations/deploy.md. The text is a secret, so no error quotes a part of it.
+// The format is in "revokd url --help". The text is a secret, so no error quotes a part of it.
 
 export const DEFAULT_URL = 'http://127.0.0.1:7950';
 export const MAX_URL = 32 << 10;

@@ -40,6 +40,15 @@ const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/
 /**
  * Returns the configuration with sessions that can be revoked. Auth.js gives its cookie a new `jti` and `iat` whenever
  * the session is read. So the cookie gets a `sid` and the times of the login, and these are checked.
+ *
+ * Signing out revokes every copy of the cookie. If that write fails, Auth.js logs the error and only deletes the
+ * cookie.
+ *
+ * Without a database, Auth.js gives a user a new random id at each login. The adapter replaces it with `provider:id`,
+ * such as `github:4711`, unless your callbacks set one. Cookies from before you added the adapter still have a random
+ * id, which a logout everywhere misses: change the secret once to end them. next-auth 4 keeps the provider's id.
+ *
+ * The claims that the cookie gains are `sid`, `login_at` and `login_end`.
  */
 export function protect<C extends object>(revokd: Sessions, config: C): C {
   const { adapter, session, callbacks, events } = config as Config;

@@ -49,7 +49,11 @@ interface Provider {
   revokeToken?(client: unknown, request: { token: string }): Promise<void>;
 }
 
-/** Changes the provider of `mcpAuthRouter`, so that the SDK's revocation endpoint logs a JWT out. */
+/**
+ * Changes the provider of `mcpAuthRouter`, so that the SDK's revocation endpoint logs a JWT out.
+ *
+ * That route answers 500 if the node cannot revoke a token that your provider accepts.
+ */
 export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>, provider: P): P {
   const own = (provider as Provider).revokeToken?.bind(provider);
   (provider as Provider).revokeToken = async (client, request) => {

@@ -26,6 +26,10 @@ interface Namespace<S> {
  * Refuses connections without an active token, and disconnects a socket when its token is revoked or expires.
  * `verify` throws for a bad token. Its result becomes `socket.data.auth`. The error of a refused client has
  * `data.status`: 401 or 503.
+ *
+ * If your verifier accepts a token after its `exp`, the adapter checks it once a second instead. With connection state
+ * recovery, socket.io replays missed packets before any check. If it has recovered a connection without middleware,
+ * pass the token to a logout instead of the socket.
  */
 export function protect<S extends Socket>(
   revokd: Watches,

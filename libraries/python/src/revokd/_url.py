@@ -1,4 +1,4 @@
-"""REVOKD_URL, as docs/operations/deploy.md describes it. The text is a secret, so no error quotes it."""
+"""REVOKD_URL, as "revokd url --help" describes it. The text is a secret, so no error quotes it."""
 
 import base64
 import codecs

@@ -13,6 +13,10 @@ import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 /**
  * Runs the tests of a class with a {@link FakeRevokd}, which they can take as a parameter. Each test starts empty. With
  * Spring Boot it also adds the starter to slices such as WebMvcTest. Without Spring it needs none.
+ *
+ * <p>The double serves the whole JVM, so JUnit runs no other class in parallel with it.
+ *
+ * <p>{@code jwt()} sets no {@code iat}. After a logout everywhere, give the next mock an {@code issuedAt}.
  */
 @Documented
 @Inherited

@@ -22,7 +22,7 @@ import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** REVOKD_URL, as docs/operations/deploy.md describes it. The text is a secret, so no error quotes it. */
+/** REVOKD_URL, as "revokd url --help" describes it. The text is a secret, so no error quotes it. */
 record Url(boolean tls, List<Address> addresses, String token, List<Certificate> authorities, Path file) {
     private static final int MAX_BYTES = 32 << 10;
     private static final int MAX_ADDRESSES = 64;

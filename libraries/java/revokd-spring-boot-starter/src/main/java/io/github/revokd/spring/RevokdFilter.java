@@ -17,7 +17,18 @@ import org.springframework.context.ApplicationContextAware;
 import org.springframework.core.Ordered;
 import org.springframework.web.filter.OncePerRequestFilter;
 
-/** Hands Revokd-After to the checks of a request, and answers the library's errors. It runs before Spring Security. */
+/**
+ * Hands Revokd-After to the checks of a request, and answers the library's errors. It runs before Spring Security.
+ *
+ * <p>Refusals get the CORS headers of your {@code corsConfigurationSource} bean, or else of {@code CrossOrigin} and
+ * {@code addCorsMappings}.
+ *
+ * <p>In an outage, a public logout route finds no user, and may report success without revoking anything. The starter
+ * prevents that with a 503 only for {@code DELETE} and for paths such as {@code logout}, {@code sign-out} or {@code
+ * revoke}.
+ *
+ * <p>Public routes do not see a revoked token: one that requires its header or cookie gives 401.
+ */
 public final class RevokdFilter extends OncePerRequestFilter implements Ordered, ApplicationContextAware {
     static final int ORDER = HIGHEST_PRECEDENCE + 100;
 

@@ -12,6 +12,9 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
  * Logs out the JWTs in the cookies and headers that it names, with their sessions. The starter then revokes no other
  * token of that request. A token may be missing, expired, spent or revoked, and the user may be null. It throws a
  * RevokdException in an outage, and if the node cannot verify a token.
+ *
+ * <p>If the node cannot verify a JWT, as with a former key, the logout revokes the others and fails with 400. The
+ * handler throws if it finds more than 16 tokens.
  */
 public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler> implements LogoutHandler {
     private final Revokd revokd;

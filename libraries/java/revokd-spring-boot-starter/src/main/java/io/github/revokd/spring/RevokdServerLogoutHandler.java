@@ -7,7 +7,12 @@ import org.springframework.security.web.server.WebFilterExchange;
 import org.springframework.security.web.server.authentication.logout.ServerLogoutHandler;
 import reactor.core.publisher.Mono;
 
-/** Is {@link RevokdLogoutHandler} for WebFlux. It never blocks. */
+/**
+ * Is {@link RevokdLogoutHandler} for WebFlux. It never blocks.
+ *
+ * <p>Pass it to {@code logoutHandler}. That replaces Spring's own handler; {@code DelegatingServerLogoutHandler}
+ * combines several.
+ */
 public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLogoutHandler>
         implements ServerLogoutHandler {
     private final Revokd revokd;

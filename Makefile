@@ -174,7 +174,7 @@ generate: ## the code that is generated from proto/
 .PHONY: reference
 reference: ## the generated parts of the manual and of the alert rules
 	go test ./internal/app/edge -run '^Test(MetricsAreDocumented|RefusalsInTheManual|PublishedLimits)$$' -update
-	go test ./test/docs -run '^Test(SettingsInTheManual|Conditions.*|FieldsOfTheAPI)$$' -update
+	go test ./test/docs -run '^Test(SettingsInTheManual|AlertsInTheManual|Conditions.*|FieldsOfTheAPI)$$' -update
 	go test ./test/docs -run '^TestPrometheusRule$$' -update
 	go test ./test/docs -run '^TestFilesInDocuments$$' -update
 

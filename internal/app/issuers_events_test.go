@@ -16,6 +16,12 @@ func TestIssuersOfProviders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	events, err := os.ReadFile("../../examples/providers/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	guide = append(guide, events...)
+
 	files := regexp.MustCompile("```json\n(\\{\"issuers\"[^`]*)```").FindAllSubmatch(guide, -1)
 	if len(files) < 7 {
 		t.Fatalf("the guide has %d files", len(files))

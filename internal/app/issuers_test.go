@@ -9,7 +9,7 @@ import (
 
 // The page about the file has a row for each field, and no other.
 func TestIssuersPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operations/settings.md")
+	page, err := os.ReadFile("../../docs/guide/tokens.md")
 	if err != nil {
 		t.Fatal(err)
 	}

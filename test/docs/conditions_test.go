@@ -29,7 +29,7 @@ func wantGenerated(t *testing.T, path, pattern, want string) {
 			t.Fatal(err)
 		}
 	} else if string(b[at[2]:at[3]]) != want {
-		t.Errorf("%s differs from the conditions: go test ./test/docs -run TestConditions -update", path)
+		t.Errorf("%s differs from its source: run make reference", path)
 	}
 }
 

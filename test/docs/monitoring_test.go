@@ -140,3 +140,20 @@ func TestMonitoring(t *testing.T) {
 		t.Errorf("%q", u)
 	}
 }
+
+// An alert that watches no condition has its meaning and its remedy in a comment, which the manual shows.
+func TestAlertsInTheManual(t *testing.T) {
+	commented := regexp.MustCompile(`- alert: (\w+)\n((?: +#.*\n)+)`)
+	rules, rows := alerts(t), map[any]string{}
+
+	for _, m := range commented.FindAllStringSubmatch(readPage(t, "deploy/prometheus/alerts.yml"), -1) {
+		comment := strings.Join(strings.Fields(strings.ReplaceAll(m[2], "#", "")), " ")
+		if meaning, remedy, ok := strings.Cut(comment, " Remedy: "); ok {
+			severity := at(t, rules[m[1]], "labels", "severity")
+			rows[severity] += fmt.Sprintf("| `%s` | %s | %s | %s |\n", m[1], severity, meaning, remedy)
+		}
+	}
+
+	wantGenerated(t, "../../docs/operations/monitor.md", `\| Alert \| Severity .*\n\|[-|]+\n((?:\|.*\n)*)`,
+		rows["page"]+rows["ticket"])
+}

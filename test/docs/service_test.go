@@ -17,9 +17,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-var goBlock = regexp.MustCompile("(?s)\n```go\n(.*?\n)```\n")
+var goBlock = regexp.MustCompile("(?s)\n```go\n(package main\n.*?\n)```\n")
 
-// freePorts is compiled with the README's program, which has fixed ports. It prints the address that it listens on.
+// freePorts is compiled with a page's program, which has fixed ports. It prints the address that it listens on.
 const freePorts = `package main
 
 import (
@@ -41,17 +41,17 @@ func listenAndServe(_ string, h http.Handler) error {
 }
 `
 
-// buildService builds the README's Go program with nothing changed but its two addresses, and returns its path.
-func buildService(t *testing.T) string {
+// buildService builds the Go program of a page with nothing changed but its two addresses, and returns its path.
+func buildService(t *testing.T, page string) string {
 	t.Helper()
 	root, dir := gobuild.Root(t), t.TempDir()
-	text, err := os.ReadFile(filepath.Join(root, "README.md"))
+	text, err := os.ReadFile(filepath.Join(root, page))
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := goBlock.FindAllStringSubmatch(string(text), -1)
 	if len(blocks) != 1 {
-		t.Fatalf("README.md has %d blocks of Go, want 1", len(blocks))
+		t.Fatalf("%s has %d Go programs, want 1", page, len(blocks))
 	}
 
 	program := blocks[0][1]
@@ -59,7 +59,7 @@ func buildService(t *testing.T) string {
 		`"http://127.0.0.1:7950"`: "nodeURL", "http.ListenAndServe(": "listenAndServe(",
 	} {
 		if strings.Count(program, fixed) != 1 {
-			t.Fatalf("the README's program does not have %s exactly once", fixed)
+			t.Fatalf("the program of %s does not have %s exactly once", page, fixed)
 		}
 		program = strings.Replace(program, fixed, free, 1)
 	}
@@ -76,14 +76,16 @@ func buildService(t *testing.T) string {
 	return out
 }
 
-// The README's Go program compiles, and works with the README's node: its login refuses a wrong password and issues
-// tokens with sid and iat, and its logout ends one session.
-func TestGoService(t *testing.T) {
-	t.Parallel()
-	program := buildService(t)
+// request calls a service, fails the test unless the response has this status, and returns its body.
+type request func(status int, method, path, bearer, form string) string
+
+// startService starts the README's node, and the Go program of a page.
+func startService(t *testing.T, page string) (*terminal, request) {
+	t.Helper()
+	program := buildService(t, page)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	term := &terminal{t: t, dir: t.TempDir(), env: docsEnv(t, t.TempDir())}
+	t.Cleanup(cancel)
+	term := &terminal{t: t, dir: t.TempDir(), env: append(docsEnv(t, t.TempDir()), "SECRET=super-secret")}
 	term.run(ctx, "echo super-secret >secret.txt")
 	term.run(ctx, "revokd agent --jwt-secret-file secret.txt")
 
@@ -92,11 +94,11 @@ func TestGoService(t *testing.T) {
 	stdout, err := cmd.StdoutPipe()
 	term.check(err)
 	term.check(cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // cancel has killed it
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the context has killed it
 	addr, err := bufio.NewReader(stdout).ReadString('\n')
 	term.check(err)
 
-	want := func(status int, method, path, bearer, form string) string {
+	return term, func(status int, method, path, bearer, form string) string {
 		t.Helper()
 		url := "http://" + strings.TrimSpace(addr) + path
 		req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(form))
@@ -115,6 +117,32 @@ func TestGoService(t *testing.T) {
 		}
 		return string(body)
 	}
+}
+
+// The program that opens the Go guide verifies tokens itself, and its logout ends one session.
+func TestGoGuide(t *testing.T) {
+	t.Parallel()
+	term, want := startService(t, "docs/guide/go.md")
+	login := func(sid string) string {
+		_, raw := term.run(t.Context(), "revokd dev token --jwt-secret-file secret.txt --sub ann --sid "+sid)
+		return strings.TrimSpace(raw)
+	}
+	phone, laptop := login("9f2c41d7b06e83a5"), login("5be807c3a19d64f2")
+
+	want(401, "GET", "/me", phone+"x", "")
+	if user := want(200, "GET", "/me", phone, ""); user != "ann" {
+		t.Errorf("GET /me = %q, want ann", user)
+	}
+	want(204, "POST", "/logout", phone, "")
+	want(401, "GET", "/me", phone, "")
+	want(200, "GET", "/me", laptop, "")
+}
+
+// The README's Go program compiles, and works with the README's node: its login refuses a wrong password and issues
+// tokens with sid and iat, and its logout ends one session.
+func TestGoService(t *testing.T) {
+	t.Parallel()
+	term, want := startService(t, "README.md")
 
 	want(401, "POST", "/login", "", "user=ann&password=wrong")
 	want(401, "GET", "/me", "", "")

@@ -193,6 +193,9 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 	}
 	defer complaints.Close()
 	shell := exec.CommandContext(ctx, "bash", "-s")
+	// At the timeout, background jobs must end too, or they keep the pipes open.
+	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
 	shell.Stdin = strings.NewReader(text)
 	shell.Dir = t.TempDir()
 	shell.Env = append(env, "REVOKD_ADDR="+agent.URL)

@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// TestTutorial runs the tutorial, which loads 200 000 revocations and waits for a real eviction.
+// savedFile matches a block that the reader saves, and its name.
+var savedFile = regexp.MustCompile("(?s)<!-- save (\\S+) -->\n```go\n(.*?)```")
+
+// TestTutorial follows the tutorial in an empty folder, with the caller's Go caches.
 func TestTutorial(t *testing.T) {
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {
@@ -24,21 +28,29 @@ func TestTutorial(t *testing.T) {
 	}
 	// The page has fixed ports. On a loopback address of their own they cannot be those of another program.
 	host := fmt.Sprintf("127.%d.%d.1", 1+rand.N(254), rand.N(256))
-	own := strings.NewReplacer("127.0.0.1:7951", host+":7951", "127.0.0.1:7952", host+":7952",
-		"127.0.0.1:7958", host+":7958")
-	blocks, err := examples(own.Replace(string(text)))
+	page := strings.ReplaceAll(string(text), "127.0.0.1", host)
+	blocks, err := examples(page)
 	if err != nil || len(blocks) == 0 {
 		t.Fatalf("%d blocks: %v", len(blocks), err)
 	}
-	complaints, printed := runExamples(t, root, blocks)
+
+	setup := []string{"unset REVOKD_ADDR", "CLONE=" + shellQuote(root), "export REVOKD_API_ADDR=" + host + ":7950"}
+	for _, name := range []string{"GOCACHE", "GOMODCACHE", "GOPROXY", "GOSUMDB", "GOFLAGS", "CGO_ENABLED"} {
+		value, err := exec.CommandContext(t.Context(), "go", "env", name).Output()
+		if err != nil {
+			t.Fatalf("go env %s: %v", name, err)
+		}
+		setup = append(setup, "export "+name+"="+shellQuote(strings.TrimSpace(string(value))))
+	}
+	for _, file := range savedFile.FindAllStringSubmatch(page, -1) {
+		setup = append(setup, "printf %s "+shellQuote(file[2])+" >"+file[1])
+	}
+
+	complaints, printed := runExamples(t, root, append([]example{{lines: setup}}, blocks...))
 	for _, complaint := range complaints {
 		t.Error(complaint)
 	}
-	// The page kills dev-3, and announces the warning that comes if it stays down for some seconds.
-	outage := regexp.MustCompile(`no session with a member.* node=dev-3 |dev-3.*connection refused|quorum_at_risk`)
 	for _, line := range regexp.MustCompile(`.*(\[WARN\]|\[ERROR\]|warning:|note[: ]).*`).FindAllString(printed, -1) {
-		if !outage.MatchString(line) {
-			t.Errorf("the tutorial prints a warning: %s", line)
-		}
+		t.Errorf("the tutorial prints a warning: %s", line)
 	}
 }

@@ -169,7 +169,8 @@ func TestPublishedLimits(t *testing.T) {
 	field("idempotency key", "remembered for %s", span(unexported(t, "node/write_idempotency.go", "idempotencyTTL")))
 	field("`issuedBefore`", "from the year %d to %s ahead of the node's clock",
 		earliest.Year(), span(revocation.MaxAhead))
-	field("`expiresAt`", "at most %s ahead (%d years with a [long lifetime](sizing.md#long-lifetimes)), "+
+	field("`expiresAt`", "at most %s ahead (%d years with a "+
+		"[long lifetime](../guide/unusual-tokens.md#tokens-that-never-expire)), "+
 		"and not before the token's `exp` or a cutoff's natural expiry",
 		span(revocation.MaxCeiling), revocation.Unlimited/revocation.Year)
 	field("`ackTimeout`", "above 0, at most %s", span(unexported(t, request, "maxAckTimeout")))

@@ -146,7 +146,7 @@ var (
 	ShortSecret = define(Kind{
 		Name: "key_file", Severity: Info, Note: "short_secret", Level: hclog.Off,
 		Message: "an issuer's key file needs attention",
-		Remedy:  "see Key files in docs/operations/settings.md",
+		Remedy:  "see Key files in docs/guide/tokens.md",
 	})
 	KeysWithoutTLS = define(Kind{
 		Name: "key_url", Severity: Info, Note: "keys_without_tls", Level: hclog.Off,

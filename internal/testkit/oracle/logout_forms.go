@@ -88,7 +88,7 @@ var forms = []Form{
 
 	{Name: "whole float", claim: "sub", id: numbers("%d.0", "%d"), byID: true},
 	{Name: "object", claim: "sub", id: objects("id"), byID: true},
-	// Without the flag, a logout of the user whose id equals org makes the token unknown: see docs/operations/settings.md.
+	// Without the flag, a logout of the user whose id equals org makes the token unknown: see unusual-tokens.md.
 	{Name: "object with id and org", claim: "sub", id: objects("id", "org"), UserClaim: "/sub/id", byID: true},
 	{Name: "ID", claim: "ID", id: integers},
 	{Name: "account", claim: "account", id: uuids},

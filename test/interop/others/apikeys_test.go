@@ -69,10 +69,16 @@ const awaitAnswers = `await() {
 }
 `
 
-// The commands of docs/guide/api-keys.md do what the guide says, with PostgreSQL and four processes of the example.
+// The commands of examples/api-keys/README.md do what it says, with PostgreSQL and four processes of the example.
 func TestAPIKeysGuide(t *testing.T) {
+	guideOf(t, "api-keys")
+	readme, err := os.ReadFile(filepath.Join(repository, "examples", "api-keys", "README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	script := ""
-	for _, block := range guideCommands.FindAllStringSubmatch(guideOf(t, "api-keys"), -1) {
+	for _, block := range guideCommands.FindAllStringSubmatch(string(readme), -1) {
 		script += block[1]
 	}
 	if n := len(guideAsk.FindAllString(script, -1)); n == 0 || n != strings.Count(script, "# ->") {

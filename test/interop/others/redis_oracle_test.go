@@ -171,6 +171,13 @@ func TestRedisOracle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	details, err := os.ReadFile("../../../docs/contributing/api-details.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, details, _ = bytes.Cut(details, []byte("\n## Redis keys\n"))
+	guide = append(guide, details...)
+
 	_, port := denylist(t, t.TempDir())
 	old := realRedis(t)
 	sent := map[string]bool{"HELLO": true}

@@ -12,6 +12,8 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdAbsent
+        # Prometheus has no target in the job `revokd`, so nothing watches the nodes.
+        # Remedy: Check the scrape job's name and its service discovery.
         expr: absent(up{job="revokd"})
         for: 5m
         labels: {severity: page}
@@ -33,6 +35,9 @@ groups:
           summary: "{{ $labels.instance }} has not heard from a quorum for {{ $value }} s: checks become unknown at --max-staleness"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdUnknownVerdicts
+        # Over 1 % of checks return unknown.
+        # Remedy: See `cause` on the dashboard. `stale`: no quorum. `lifetime`: tokens outlive `max_token_lifetime`,
+        # so raise it and reload.
         # A user can cause "after" with a Revokd-After header.
         expr: sum by (instance) (rate(revokd_checks_total{verdict="unknown", cause!="after"}[5m])) / sum by (instance) (rate(revokd_checks_total{verdict=~"active|revoked|unknown"}[5m])) > 0.01
         for: 5m
@@ -48,6 +53,8 @@ groups:
           summary: "the disk of {{ $labels.instance }} refuses writes or hangs; checks continue"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdWritesFailing
+        # Revocations fail.
+        # Remedy: See `kind` in `revokd_api_refused_total`: `ack` (peers), `disk`, or `timeout` (overload).
         expr: sum by (instance) (rate(revokd_writes_total{outcome="failed"}[5m])) > 0
         for: 2m
         labels: {severity: page}
@@ -108,6 +115,9 @@ groups:
           summary: "the wall clock of {{ $labels.instance }} is wrong; beyond 30 s it refuses revocations"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdRecordsRefused
+        # The node rejects a peer's records, because of clock skew or another version, and answers unknown
+        # meanwhile.
+        # Remedy: Compare clocks and versions.
         expr: increase(revokd_replication_records_refused_total[10m]) > 0
         labels: {severity: page}
         annotations:
@@ -131,6 +141,8 @@ groups:
           summary: "{{ $labels.instance }} has the condition {{ $labels.kind }}: revokd health says what helps"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#conditions
       - alert: RevokdTokensInvalid
+        # Over half of the tokens have been invalid for 10 minutes, as with a wrong secret, issuer or audience.
+        # Remedy: `revokd check TOKEN` says why.
         expr: sum by (instance) (rate(revokd_checks_total{verdict="invalid"}[5m])) / sum by (instance) (rate(revokd_checks_total[5m])) > 0.5
         for: 10m
         labels: {severity: ticket}
@@ -138,6 +150,8 @@ groups:
           summary: "{{ $labels.instance }} finds {{ $value | humanizePercentage }} of the tokens invalid: revokd check says why"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdBackupOld
+        # No node has had a good backup in the last 26 hours, or ever.
+        # Remedy: Make a backup now, and read its error.
         # A backup of any node will do, also of one that is down now. A node without one reports 0.
         # Nodes without a journal have nothing to back up.
         expr: time() - max(max_over_time(revokd_backup_last_success_timestamp_seconds[26h])) > 26 * 3600 and on () revokd_journal_bytes
@@ -201,6 +215,8 @@ groups:
           summary: "{{ $labels.instance }} and {{ $labels.peer }} have not been found equal for an hour"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdPeerSlow
+        # Replication lag to a peer is a second or more.
+        # Remedy: Check the network, and the peer's CPU and disk.
         expr: histogram_quantile(0.99, sum by (instance, peer, le) (rate(revokd_peer_lag_seconds_bucket[5m]))) > 1
         for: 10m
         labels: {severity: ticket}
@@ -208,6 +224,8 @@ groups:
           summary: "a revocation on {{ $labels.instance }} takes {{ $value }} s until {{ $labels.peer }} has it"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdDiskSlow
+        # Commit latency is 0.5 s or more.
+        # Remedy: Look for I/O contention or a failing disk.
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(revokd_journal_commit_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: ticket}
@@ -215,6 +233,8 @@ groups:
           summary: "commits on {{ $labels.instance }} take {{ $value }} s"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdOverloaded
+        # Requests or connections are being shed.
+        # Remedy: Batch writes (`RevokeBatch`, `RevokeStream`), and reuse connections.
         expr: increase(revokd_journal_busy_total[5m]) > 0 or increase(revokd_api_connections_refused_total[5m]) > 0
         for: 5m
         labels: {severity: ticket}
@@ -222,6 +242,8 @@ groups:
           summary: "{{ $labels.instance }} refuses work because there is too much of it"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdGossipKeys
+        # Gossip cannot be decrypted.
+        # Remedy: A node missed a rotation (`revokd keys list`), or the sender is not a member.
         expr: increase(revokd_gossip_refused_total{reason="key"}[10m]) > 0
         for: 10m
         labels: {severity: ticket}
@@ -229,6 +251,8 @@ groups:
           summary: "{{ $labels.instance }} hears gossip that is encrypted with a key it does not have"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdGossipKeyWornOut
+        # The gossip key is near its safe message count.
+        # Remedy: Rotate it as `revokd keys --help` says, or rotate the cluster secret.
         expr: sum(revokd_gossip_sealed_total) > 3e9
         labels: {severity: ticket}
         annotations:
@@ -253,12 +277,18 @@ groups:
           summary: "{{ $labels.instance }} may be reached from elsewhere without TLS (--insecure)"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdPanic
+        # A handler panicked.
+        # Remedy: Report the log entry with that `X-Request-Id`.
         expr: increase(revokd_api_panics_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "a call to {{ $labels.instance }} ended in a bug; the log has it"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdTokenReused
+        # A refresh token was reused after its grace period, and its session revoked. It was stolen, or a client
+        # lost a response.
+        # Remedy: See `token-reused` in the audit log. If frequent, look for a client that retains old tokens, or
+        # raise `grace`.
         expr: sum(increase(revokd_rotations_total{outcome="reused"}[15m])) > 0
         labels: {severity: ticket}
         annotations:

@@ -1,5 +1,5 @@
 // Package nodeurl reads and writes the one setting that connects a program to a node or a cluster: the value of
-// REVOKD_URL. docs/operations/deploy.md has the format.
+// REVOKD_URL. "revokd url --help" has the format.
 //
 // The URL is a secret. No error quotes a part of it, and a printed [URL] shows only the addresses.
 package nodeurl

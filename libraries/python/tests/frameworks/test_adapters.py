@@ -244,6 +244,23 @@ def test_the_recipe_of_the_page_renews_the_roles_in_django(node, tmp_path):
     run_django(ROLES.format(recipe=recipe), node, tmp_path)
 
 
+def test_the_program_of_the_page_logs_out(node, monkeypatch):
+    page = (EXAMPLES.parents[2] / "docs/guide/python.md").read_text()
+    monkeypatch.setenv("REVOKD_URL", node.url)
+    monkeypatch.setenv("JWT_SECRET", SECRET)
+    program = {"__name__": __name__}
+    exec(page.split("<!-- program -->\n```python\n")[1].partition("```")[0], program)
+    app, manager = program["app"], program["jwt"]
+
+    with app.app_context():
+        headers = {"Authorization": "Bearer " + manager.create_tokens("reader-of-the-page")[0]}
+    with manager.revokd:
+        client = app.test_client()
+        assert client.get("/me", headers=headers).json == {"user": "reader-of-the-page"}
+        assert client.post("/logout", headers=headers).status_code == 200
+        assert client.get("/me", headers=headers).status_code == 401
+
+
 def test_rotate(revokd):
     first = sign()
     claims = jwt.decode(first, SECRET, ["HS256"])

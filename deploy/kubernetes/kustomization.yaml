@@ -1,5 +1,5 @@
 # Three nodes with the certificates of revokd setup, and a daily backup. secret/ has the simpler way
-# with one cluster secret. docs/operations/kustomize.md has the commands, and the steps from here to there.
+# with one cluster secret. README.md has the commands, and the steps from here to there.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: revokd

@@ -32,11 +32,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not heard from a quorum for {{ $value }} s: checks become unknown at --max-staleness"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
+      # A user can cause "after" with a Revokd-After header.
       - alert: RevokdUnknownVerdicts
         # Over 1 % of checks return unknown.
         # Remedy: See `cause` on the dashboard. `stale`: no quorum. `lifetime`: tokens outlive `max_token_lifetime`,
         # so raise it and reload.
-        # A user can cause "after" with a Revokd-After header.
         expr: sum by (instance) (rate(revokd_checks_total{verdict="unknown", cause!="after"}[5m])) / sum by (instance) (rate(revokd_checks_total{verdict=~"active|revoked|unknown"}[5m])) > 0.01
         for: 5m
         labels: {severity: page}
@@ -113,7 +113,7 @@ groups:
           summary: "the wall clock of {{ $labels.instance }} is wrong; beyond 30 s it refuses revocations"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdRecordsRefused
-        # The node rejects a peer's records, because of clock skew or another version, and answers unknown
+        # The node refuses a peer's records, because of clock skew or another version, and answers unknown
         # meanwhile.
         # Remedy: Compare clocks and versions.
         expr: increase(revokd_replication_records_refused_total[10m]) > 0
@@ -147,11 +147,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} finds {{ $value | humanizePercentage }} of the tokens invalid: revokd check says why"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
+      # A backup of any node will do, also of one that is down now. A node without one reports 0.
+      # Nodes without a journal have nothing to back up.
       - alert: RevokdBackupOld
         # No node has had a good backup in the last 26 hours, or ever.
         # Remedy: Make a backup now, and read its error.
-        # A backup of any node will do, also of one that is down now. A node without one reports 0.
-        # Nodes without a journal have nothing to back up.
         expr: time() - max(max_over_time(revokd_backup_last_success_timestamp_seconds[26h])) > 26 * 3600 and on () revokd_journal_bytes
         for: 1h
         labels: {severity: ticket}

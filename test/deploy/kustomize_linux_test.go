@@ -97,12 +97,12 @@ func (k kustomizeStory) restore() {
 // TestKustomizeCertificates installs, monitors and restores a cluster with certificates.
 func TestKustomizeCertificates(t *testing.T) {
 	k := installWithCertificates(t)
-	k.sh(k.block(withCertificates, 2))
+	k.sh(k.overlayBlock(withCertificates, 2))
 	k.scrapeNodes()
 	k.backUp("nightly")
 
 	// Rotations leave key files in the data directory. The kubelet may make them writable for the group.
-	k.sh(k.block(withCertificates, 1) + "revokd keys install; revokd keys fingerprint add; kill $!")
+	k.sh(k.overlayBlock(withCertificates, 1) + "revokd keys install; revokd keys fingerprint add; kill $!")
 	volume := k.volume("data-revokd-0")
 	k.sh("chgrp root " + volume + "; kubectl -n revokd delete pod revokd-0")
 	k.await(inNode(0) + "health")
@@ -120,7 +120,7 @@ func TestKustomizeCertificates(t *testing.T) {
 // TestNightlyKubernetesMigration moves a cluster from certificates to the secret, while an application works.
 func TestNightlyKubernetesMigration(t *testing.T) {
 	k := installWithCertificates(t)
-	k.sh(k.block("From certificates to the secret", 0))
+	k.sh(k.overlayBlock("From certificates to the secret", 0))
 	for step, edit := range []string{`/step 1$/s/# - /- /`, `/step 2$/d`, `/step 3$/d`} {
 		k.sh("sed -i '" + edit + "' kustomization.yaml")
 		k.sh(k.block("Rolling updates", 0))
@@ -143,9 +143,9 @@ func TestNightlyKubernetesMigration(t *testing.T) {
 
 func installWithCertificates(t *testing.T) kustomizeStory {
 	k := newKustomizeStory(t, gobuild.Root(t), "")
-	k.sh(k.block(withCertificates, 0))
+	k.sh(k.overlayBlock(withCertificates, 0))
 	k.awaitNodes(3)
-	k.sh(k.block(withCertificates, 1) + "revokd logout " + k.revoked + "; kill $!")
+	k.sh(k.overlayBlock(withCertificates, 1) + "revokd logout " + k.revoked + "; kill $!")
 	k.expectURL("cluster/app/revokd.url")
 	return k
 }
@@ -185,4 +185,10 @@ func (k kustomizeStory) configure() {
 		sed -i '/- issuers.json/a\      - jwt.key' {.,secret,sidecar}/kustomization.yaml
 		sed -i 's/app, newTag: latest/app, newTag: "1"/' sidecar/kustomization.yaml
 		sed -i 's/cpu: 500m, memory: 2Gi/cpu: 50m, memory: 1Gi/' base/statefulset.yaml`)
+}
+
+// overlayBlock is [kube.block] for the page of the overlay with certificates.
+func (k kustomizeStory) overlayBlock(heading string, index int) string {
+	k.Helper()
+	return blockOf(k.T, "../../deploy/kubernetes/README.md", heading, index)
 }

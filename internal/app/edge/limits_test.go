@@ -57,7 +57,7 @@ func limitsOfNode(l server.Limits) []limit {
 			"concurrent calls on a connection", count(server.HTTP2Streams), "250", "",
 			"internal/app/edge TestStreamsOfAConnection",
 		},
-		{"revocation streams", count(l.Streams), "64", "", "internal/front/rpc TestStreamLimit"},
+		{"bulk loads", count(l.Streams), "64", "", "internal/front/rpc TestStreamLimit"},
 		{"headers", size(server.MaxHeaderBytes), "16 KiB", "", "internal/app/edge TestHeaderLimit"},
 		{
 			"headers of a gateway check", size(server.MaxProxyHeaders), "64 KiB", "",
@@ -108,7 +108,7 @@ func limitsOfNode(l server.Limits) []limit {
 			" a second (`--writer-rate`, or `rate:` of a credential)", "internal/app/edge TestBudgets",
 		},
 		{
-			"a writer's records, in streams", count(edge.DefaultBulkRate), "50 000",
+			"a writer's records, in bulk loads", count(edge.DefaultBulkRate), "50 000",
 			" a second (`--bulk-rate`, or that `rate:`)", "internal/app/edge TestBudgets",
 		},
 		{

@@ -133,8 +133,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		"directory for data; the node uses a subdirectory with its name "+cmdutil.DataDirHelp)
 	flags.StringVar(&a.cfg.NodeName, "node-name", "",
 		"name of the node, unique in the cluster. A new name is a new node, so a member whose host name has changed "+
-			"needs its former name (default: dev with --dev, else the single node whose data is in --data-dir, else "+
-			"the host name)")
+			"needs its former name. Without --join, a node takes the name of the only data in --data-dir (default: "+
+			"dev with --dev, else the host name)")
 	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "disk", Allowed: []string{"disk", "memory"}, OnSet: func(v string) {
 		a.cfg.Node.Durability = map[string]node.Durability{"disk": node.DurabilityDisk, "memory": node.DurabilityMemory}[v]
 	}}, "durability",

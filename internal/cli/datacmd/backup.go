@@ -145,8 +145,8 @@ Revocations that were made after the backup are missing. Tokens that only they d
 again. The journal gets a new incarnation, so a cluster does not count the node's vote until the
 node has caught up.
 
-The backup also has the token lifetime. If that was 30 days, for example, nodes that now start
-without --token-lifetime use 30 days and not the shorter default.
+The backup also has the token lifetime. If that was a year, for example, nodes that now start
+without --token-lifetime use a year and not the shorter default.
 
 Run as root, restore gives the files to the owner of the data directory, so the service can open
 them.`,

@@ -82,3 +82,17 @@ func TestConditionsInTheManual(t *testing.T) {
 		tables[health.Page]+tables[health.Ticket]+tables[health.Info])
 	wantGenerated(t, manual, `\| Message \| Cause .*`+rows, notReady)
 }
+
+// A remedy that sends the operator to a section of the manual names one that exists.
+func TestRemediesNameSections(t *testing.T) {
+	var remedies string
+	for _, k := range health.Kinds {
+		remedies += "\n" + k.Remedy
+	}
+
+	for _, m := range regexp.MustCompile(`see ([\w ]+) in (docs/\S+\.md)`).FindAllStringSubmatch(remedies, -1) {
+		if section, page := m[1], m[2]; !strings.Contains(readPage(t, page), "# "+section+"\n") {
+			t.Errorf("%s has no section %q, which a remedy names", page, section)
+		}
+	}
+}

@@ -76,6 +76,9 @@ func TestWhoIsDocumented(t *testing.T) {
 		for _, claim := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[2], -1) {
 			documented++
 			value := `"canary"`
+			if claim[1] == "identity" { // the page says that it needs orig_iat beside it
+				value += fmt.Sprintf(`,"orig_iat":%d`, apitest.Noon.Add(-time.Minute).Unix())
+			}
 			if path, nested := strings.CutPrefix(claim[1], "/"); nested {
 				names := strings.Split(path, "/")
 				for _, inner := range slices.Backward(names[1:]) {

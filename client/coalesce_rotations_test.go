@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -32,6 +33,7 @@ type busyRotator struct {
 	// After the first enqueue, single calls wait until allowSingles is closed. So no hedge overtakes a batch.
 	enqueued     atomic.Bool
 	allowSingles chan struct{}
+	turns        sync.Map // a semaphore for each request body: see rotateOnce
 }
 
 func newBusyRotator(t *testing.T) *busyRotator {
@@ -55,6 +57,7 @@ func (b *busyRotator) RoundTrip(r *http.Request) (*http.Response, error) {
 		if b.enqueued.Load() {
 			select {
 			case <-b.allowSingles:
+				return b.rotateOnce(r)
 			case <-r.Context().Done():
 				return nil, r.Context().Err()
 			}
@@ -66,6 +69,26 @@ func (b *busyRotator) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 	}
 	return b.next.RoundTrip(r)
+}
+
+// rotateOnce passes on the single calls for a token in turn, until one succeeds. A caller's hedge can overlap the call
+// that replaces its canceled batch, and the response "repeated" to the later one could otherwise arrive first.
+func (b *busyRotator) rotateOnce(r *http.Request) (*http.Response, error) {
+	body, _ := io.ReadAll(r.Body)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	stored, _ := b.turns.LoadOrStore(string(body), make(chan struct{}, 1))
+	turn := stored.(chan struct{})
+	select {
+	case turn <- struct{}{}:
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+
+	res, err := b.next.RoundTrip(r)
+	if err != nil || res.StatusCode != http.StatusOK {
+		<-turn
+	}
+	return res, err
 }
 
 // rotateResult is what a call of Rotate has returned.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/revokd/revokd/internal/stall"
+	"github.com/revokd/revokd/internal/shared/stall"
 )
 
 // Errors of [Open] and of the offline tools: [OpenReading], [Repair], [ReadBackup] and [RestoreBackup].

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/revokd/revokd/internal/stall"
+	"github.com/revokd/revokd/internal/shared/stall"
 )
 
 // Size limits. Some are part of the file format, and the others bound memory use.

@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
-	"github.com/revokd/revokd/internal/lineage"
+	"github.com/revokd/revokd/internal/shared/lineage"
 	"github.com/revokd/revokd/journal"
 )
 

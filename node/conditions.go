@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/settings"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 )

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/lineage"
+	"github.com/revokd/revokd/internal/shared/admission"
+	"github.com/revokd/revokd/internal/shared/lineage"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/settings"
+	"github.com/revokd/revokd/internal/shared/settings"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/internal/stall"
+	"github.com/revokd/revokd/internal/shared/stall"
 )
 
 // Ready returns the reasons why the node is NOT ready, so an empty result means that it is ready. On a ready node,

@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
-	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/settings"
 )
 
 // whyUnavailable explains why checks on this node cannot answer Active: the first obstacle, with its cause. The message

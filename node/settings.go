@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/voters"
-	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/settings"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )

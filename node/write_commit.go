@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )

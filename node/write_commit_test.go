@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )

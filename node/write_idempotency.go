@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/clock"
 )
 

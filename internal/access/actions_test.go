@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 

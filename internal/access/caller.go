@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/revocation"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/settings"
 	"github.com/revokd/revokd/revocation"
 )
 

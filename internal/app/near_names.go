@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/settings"
 )
 
 // findNearNames notes the names that the operator has typed in two places, and that differ only in case or spaces.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/internal/stall"
+	"github.com/revokd/revokd/internal/shared/stall"
 	"github.com/revokd/revokd/journal"
 )
 

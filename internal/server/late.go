@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/transport"
 )
 

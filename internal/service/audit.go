@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

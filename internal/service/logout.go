@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/revocation"
 )
 

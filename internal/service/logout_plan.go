@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

@@ -21,11 +21,11 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/reference"
@@ -125,13 +125,13 @@ func limitsOfNode(l server.Limits) []limit {
 		},
 		{
 			"issuers and grants with separate quotas", count(admission.MaxAccounts), "1024", "; the rest share one",
-			"internal/admission TestManyQuotas",
+			"internal/shared/admission TestManyQuotas",
 		},
 		{
 			"addresses, writers and issuers with separate rate limits", count(admission.MaxBuckets), "4096",
-			" of each; the rest share one", "internal/admission TestRates",
+			" of each; the rest share one", "internal/shared/admission TestRates",
 		},
-		{"confirmation code lifetime", span(admission.ConfirmTime), "2 min", "", "internal/admission TestCodes"},
+		{"confirmation code lifetime", span(admission.ConfirmTime), "2 min", "", "internal/shared/admission TestCodes"},
 		{
 			"bearer token length", count(bearer.MinBytes) + " to " + count(bearer.MaxBytes) + " characters",
 			"22 to 256 characters", "", "internal/shared/transport/bearer TestFormat",

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/revokd/revokd/internal/lineage"
+	"github.com/revokd/revokd/internal/shared/lineage"
 	"github.com/revokd/revokd/journal"
 )
 

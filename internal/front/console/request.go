@@ -10,9 +10,9 @@ import (
 	"net/url"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/admission"
 	apirefusal "github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )

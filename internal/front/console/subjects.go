@@ -5,7 +5,7 @@ import (
 	"html/template"
 	"slices"
 
-	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"

@@ -15,10 +15,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/revocation"
 )
 

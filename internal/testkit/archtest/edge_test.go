@@ -13,8 +13,11 @@ const (
 	shared = "internal/shared/"
 )
 
-// clientSide has the packages that an application links without a node.
-var clientSide = []string{"client", "client/", "token", "revocation", "cluster/replication", shared}
+// lowerLayers has the node, the client, and the packages below them.
+var lowerLayers = []string{
+	"node", "client", "client/", "token", "revocation", "cluster", "cluster/replication", "cluster/voters", "journal",
+	"ttlstore", "bloom", shared,
+}
 
 // among reports whether a package is in a list. A name with a slash at its end stands for all packages below it.
 func among(pkg string, list ...string) bool {
@@ -42,8 +45,8 @@ func brokenRule(pkg, imp string) string {
 		return "the server does not know the service"
 	case !among(pkg, "internal/", "cmd/", "embedded", "revokdtest") && among(imp, edge...):
 		return "public packages do not know the edge"
-	case among(pkg, clientSide...) && among(imp, "internal/") && !among(imp, shared):
-		return "clients import only the shared part of internal"
+	case among(pkg, lowerLayers...) && among(imp, "internal/") && !among(imp, shared):
+		return "the node, the client and what lies below them import only the shared part of internal"
 	}
 	return ""
 }
@@ -88,6 +91,7 @@ func TestEdgeRules(t *testing.T) {
 		{"internal/access", imports("proto/revokd/v1"), "no protocol"},
 		{"internal/server", imports("internal/service"), "does not know the service"},
 		{"client", imports("internal/refusal"), "public packages"},
+		{"node", imports("internal/audit"), "only the shared part"},
 		{shared + "view", imports("internal/audit"), "only the shared part"},
 	} {
 		f, err := parse(c.pkg+"/a.go", "package a\n"+c.source)

@@ -19,13 +19,13 @@ var imports = map[string]string{
 	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/ proto/",
 	"internal/cli/cmdutil":    "internal/shared/ internal/clustersecret proto/",
 	"internal/cli/datacmd": "internal/app internal/shared/ internal/audit internal/cli/cmdutil node proto/ " +
-		"internal/lineage journal",
+		"internal/shared/lineage journal",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
 		"internal/shared/ proto/ revocation token",
 	"internal/cli/doctorcmd": "internal/cli/cmdutil proto/ revocation",
 	"internal/cli/redisimport": "internal/server/connectapi internal/denylist internal/shared/textfile " +
 		"proto/ revocation",
-	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/shared/ " +
+	"internal/cli/setupcmd": "internal/access internal/shared/admission internal/app internal/shared/ " +
 		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/clustersecret node revocation",
 	"internal/cli/tokencmd": "internal/shared/ internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
 		"internal/server/connectapi internal/denylist internal/devissuer proto/ revocation",
@@ -46,7 +46,7 @@ var imports = map[string]string{
 
 	"internal/clustersecret": "internal/shared/transport/bearer internal/shared/pki internal/shared/textfile",
 
-	"internal/audit": "internal/shared/clock internal/stall journal",
+	"internal/audit": "internal/shared/clock internal/shared/stall journal",
 
 	"internal/meter":             "",
 	"internal/process":           "internal/shared/clock internal/meter internal/shared/transport/bearer",
@@ -70,13 +70,13 @@ var imports = map[string]string{
 		"proto/ revocation ttlstore",
 
 	// Process
-	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
-		"internal/shared/clock internal/settings internal/shared/view journal revocation " +
-		"internal/lineage internal/shared/health internal/shared/platform internal/shared/textfile " +
-		"internal/stall ttlstore",
+	"node": "cluster cluster/replication cluster/voters internal/shared/admission internal/shared/atomicfile " +
+		"internal/shared/clock internal/shared/settings internal/shared/view journal revocation " +
+		"internal/shared/lineage internal/shared/health internal/shared/platform internal/shared/textfile " +
+		"internal/shared/stall ttlstore",
 
-	"internal/admission": "revocation",
-	"internal/lineage":   "cluster/voters journal revocation",
+	"internal/shared/admission": "revocation",
+	"internal/shared/lineage":   "cluster/voters journal revocation",
 
 	// Meaning: the only packages that know what a token is
 	"revocation": "internal/shared/stepresult ttlstore",
@@ -84,7 +84,7 @@ var imports = map[string]string{
 		"internal/shared/health internal/shared/nowait internal/shared/transport/bearer",
 
 	// Movement
-	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform internal/stall",
+	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform internal/shared/stall",
 	"cluster": "internal/shared/health internal/shared/atomicfile internal/shared/clock internal/shared/platform",
 
 	"cluster/replication":               "cluster/replication/internal/next",
@@ -104,7 +104,7 @@ var imports = map[string]string{
 	"internal/shared/setcookie":        "",
 	"internal/shared/stepresult":       "",
 	"internal/shared/textfile":         "",
-	"internal/stall":                   "",
+	"internal/shared/stall":            "",
 	"internal/shared/keyformat":        "internal/shared/textfile",
 	"internal/server/quickjson":        "",
 	"client/revokdjwt/internal/recent": "",
@@ -119,7 +119,7 @@ var imports = map[string]string{
 	"internal/shared/clock":           "internal/shared/faults",
 	"internal/shared/clock/clocktest": "internal/shared/clock",
 	"internal/shared/health":          "",
-	"internal/settings":               "revocation",
+	"internal/shared/settings":        "revocation",
 	"internal/shared/view": "bloom cluster/replication internal/shared/clock internal/shared/health " +
 		"revocation",
 	"internal/shared/faults":          "",
@@ -254,7 +254,11 @@ var libraries = []library{
 		"internal/shared/clock journal revocation ttlstore internal/shared/platform internal/shared/transport/rawsock",
 	},
 	{"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two", "revocation"},
-	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},
+	{
+		"golang.org/x/time", "BSD-3-Clause",
+		"how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded",
+		"token internal/shared/admission internal/service internal/front/",
+	},
 	{"google.golang.org/genproto/googleapis/rpc", "Apache-2.0", "details of gRPC errors", "client/revokdgrpc"},
 	{"google.golang.org/grpc", "Apache-2.0", "interceptors for the servers that most programs use; in tests the client", "client/revokdgrpc"},
 	{

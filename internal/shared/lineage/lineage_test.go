@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/lineage"
+	"github.com/revokd/revokd/internal/shared/lineage"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -256,11 +257,7 @@ func (f *Fixture) Gauge(name string) float64 {
 // Eventually polls ok until it returns true, and fails the test after 20 s.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			t.Fatalf("never came true: %s", what)
-		}
-	}
+	wait.For(t, 20*time.Second, what, ok)
 }
 
 // Advance moves the fake clock, and waits until the node has read the new time.

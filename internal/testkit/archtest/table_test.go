@@ -130,11 +130,13 @@ var imports = map[string]string{
 	"internal/testkit/history/totals": "internal/testkit/history",
 	"internal/testkit/gobuild":        "",
 	"internal/testkit/leaktest":       "",
+	"internal/testkit/logtest":        "",
 	"internal/testkit/modetest":       "",
 	"internal/testkit/mutant":         "",
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
 	"internal/testkit/reference":      "",
 	"internal/testkit/sweep":          "",
+	"internal/testkit/wait":           "",
 
 	// Tests of the libraries in other languages
 	"libraries/conformance": "internal/app/edge/edgetest internal/shared/clock/clocktest " +
@@ -167,6 +169,7 @@ var clockReaders = map[string]string{
 	"journal":                             "how long an fsync took, and when to try a full disk again; no record depends on it",
 	"cluster/replication/internal/simrun": "how long a simulation takes",
 	"libraries/conformance":               "deadlines, measurements, and the times of tokens for real nodes",
+	"internal/testkit/wait":               "timeouts of tests",
 	"libraries/logouts":                   "the times of tokens for a real node",
 	"internal/cli/":                       "turns the durations that a user types into instants, and shows progress",
 }

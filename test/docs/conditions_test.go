@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/test/internal/manifest"
 )
 
 // generalAlerts watch the conditions that have no rule of their own.
@@ -40,14 +41,14 @@ func TestConditionsHaveAlerts(t *testing.T) {
 		if k.Alert == "" {
 			continue
 		}
-		if got := at(t, rules[k.Alert], "labels", "severity"); got != string(k.Severity) {
+		if got := manifest.At(t, rules[k.Alert], "labels", "severity"); got != string(k.Severity) {
 			t.Errorf("%s has the severity %s, and its alert %s has %s", k.Name, k.Severity, k.Alert, got)
 		}
 		own[k.Severity] = append(own[k.Severity], k.Name)
 	}
 
 	for severity := range generalAlerts {
-		wantGenerated(t, filepath.Join(deployDir, "prometheus", "alerts.yml"),
+		wantGenerated(t, filepath.Join(manifest.DeployDir, "prometheus", "alerts.yml"),
 			`revokd_condition\{severity="`+string(severity)+`", kind!~"(.*)"\}`, strings.Join(own[severity], "|"))
 	}
 }

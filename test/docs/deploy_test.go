@@ -1,8 +1,6 @@
 package docs
 
 import (
-	"errors"
-	"io"
 	"maps"
 	"os"
 	"path"
@@ -13,79 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/test/internal/manifest"
 )
-
-const deployDir = "../../deploy"
-
-type object = map[string]any
-
-// documents reads a file of YAML documents.
-func documents(t *testing.T, path string) (list []object) {
-	t.Helper()
-	f, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	for d := yaml.NewDecoder(f); ; {
-		var o object
-		switch err := d.Decode(&o); {
-		case errors.Is(err, io.EOF):
-			if len(list) == 0 {
-				t.Fatalf("%s is empty", path)
-			}
-			return list
-		case err != nil:
-			t.Fatalf("%s: %v", path, err)
-		}
-		list = append(list, o)
-	}
-}
-
-// at follows a path of keys, and of numbers of elements given as int.
-func at(t *testing.T, v any, keys ...any) any {
-	t.Helper()
-	for _, k := range keys {
-		switch k := k.(type) {
-		case string:
-			m, _ := v.(object)
-			v = m[k]
-		case int:
-			l, _ := v.([]any)
-			if k >= len(l) {
-				t.Fatalf("%v: too short", keys)
-			}
-			v = l[k]
-		}
-		if v == nil {
-			t.Fatalf("%v: there is no %v", keys, k)
-		}
-	}
-	return v
-}
-
-func texts(v any) (list []string) {
-	l, _ := v.([]any)
-	for _, e := range l {
-		s, _ := e.(string)
-		list = append(list, s)
-	}
-	return list
-}
-
-func agentCommand(t *testing.T) *cobra.Command {
-	t.Helper()
-	cmd, _, err := newRoot().Find([]string{"agent"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cmd
-}
 
 // agentFiles has the program parse a command line of an agent, and returns the files that it names.
 func agentFiles(t *testing.T, where string, args []string) (files []string) {
@@ -93,7 +24,7 @@ func agentFiles(t *testing.T, where string, args []string) (files []string) {
 	if len(args) < 2 || args[0] != "agent" {
 		t.Fatalf("%s: no command line of an agent: %q", where, args)
 	}
-	cmd := agentCommand(t)
+	cmd := manifest.AgentCommand(t)
 	if err := cmd.ParseFlags(args[1:]); err != nil {
 		t.Fatalf("%s: %v", where, err)
 	}
@@ -108,50 +39,12 @@ func agentFiles(t *testing.T, where string, args []string) (files []string) {
 	return files
 }
 
-// environFiles does so with the environment of one.
-func environFiles(t *testing.T, where string, environ []string) (files []string) {
-	t.Helper()
-	cmd := agentCommand(t)
-	settings := cmdutil.NewSettings(cmd.Flags())
-	if err := settings.Resolve(cmd, environ); err != nil || len(settings.Unknown) > 0 {
-		t.Fatalf("%s: %v, unknown: %q", where, err, settings.Unknown)
-	}
-	for _, f := range settings.Flags {
-		if f.Value.Type() == "file" && settings.Sources[f.Name] != cmdutil.FromDefault {
-			files = append(files, f.Value.String())
-		}
-	}
-	if len(files) == 0 {
-		t.Errorf("%s names no files", where)
-	}
-	return files
-}
-
-// addedEnv returns the variables that the patches of the kustomization in dir add to the nodes.
-func addedEnv(t *testing.T, dir string) (env []any) {
-	t.Helper()
-	for _, patch := range at(t, documents(t, filepath.Join(dir, "kustomization.yaml"))[0], "patches").([]any) {
-		if at(t, patch, "target", "kind") != "StatefulSet" {
-			continue
-		}
-		text, err := os.ReadFile(filepath.Join(dir, at(t, patch, "path").(string)))
-		var operations []any
-		if err := errors.Join(err, yaml.Unmarshal(text, &operations)); err != nil {
-			t.Fatal(err)
-		}
-		for _, op := range operations {
-			env = append(env, at(t, op, "value"))
-		}
-	}
-	return env
-}
-
 // TestKubernetes: the manifests start agents that exist, with files that setup makes, and select the pods that they mean.
 func TestKubernetes(t *testing.T) {
-	dir := filepath.Join(deployDir, "kubernetes")
-	kustomization := documents(t, filepath.Join(dir, "kustomization.yaml"))[0]
+	dir := filepath.Join(manifest.DeployDir, "kubernetes")
+	kustomization := manifest.Documents(t, filepath.Join(dir, "kustomization.yaml"))[0]
 	base := filepath.Join(dir, "base")
-	resources := texts(at(t, documents(t, filepath.Join(base, "kustomization.yaml"))[0], "resources"))
+	resources := manifest.Texts(manifest.At(t, manifest.Documents(t, filepath.Join(base, "kustomization.yaml"))[0], "resources"))
 	entries, err := filepath.Glob(filepath.Join(base, "*.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -161,10 +54,10 @@ func TestKubernetes(t *testing.T) {
 			t.Errorf("%s is no resource", name)
 		}
 	}
-	kinds := map[string]object{}
+	kinds := map[string]manifest.Object{}
 	for _, name := range resources {
-		for _, o := range documents(t, filepath.Join(base, name)) {
-			kinds[at(t, o, "kind").(string)+"/"+at(t, o, "metadata", "name").(string)] = o
+		for _, o := range manifest.Documents(t, filepath.Join(base, name)) {
+			kinds[manifest.At(t, o, "kind").(string)+"/"+manifest.At(t, o, "metadata", "name").(string)] = o
 		}
 	}
 	want := []string{
@@ -175,32 +68,32 @@ func TestKubernetes(t *testing.T) {
 		t.Errorf("kinds: %q", got)
 	}
 	set := kinds["StatefulSet/revokd"]
-	if at(t, set, "spec", "serviceName") != "revokd" || at(t, kinds["Service/revokd"], "spec", "publishNotReadyAddresses") != true {
+	if manifest.At(t, set, "spec", "serviceName") != "revokd" || manifest.At(t, kinds["Service/revokd"], "spec", "publishNotReadyAddresses") != true {
 		t.Error("nodes that are not ready yet do not find each other")
 	}
 	for kind, where := range map[string][]any{
 		"Service/revokd": {"spec", "selector"}, "Service/revokd-api": {"spec", "selector"}, "PodDisruptionBudget/revokd": {"spec", "selector", "matchLabels"},
 		"NetworkPolicy/revokd": {"spec", "podSelector", "matchLabels"}, "StatefulSet/revokd": {"spec", "selector", "matchLabels"},
 	} {
-		pods := at(t, set, "spec", "template", "metadata", "labels").(object)
-		if selects := at(t, kinds[kind], where...).(object); !maps.Equal(selects, pods) || len(pods) == 0 {
+		pods := manifest.At(t, set, "spec", "template", "metadata", "labels").(manifest.Object)
+		if selects := manifest.At(t, kinds[kind], where...).(manifest.Object); !maps.Equal(selects, pods) || len(pods) == 0 {
 			t.Errorf("%s selects %v, and the pods have %v", kind, selects, pods)
 		}
 	}
-	container := at(t, set, "spec", "template", "spec", "containers", 0)
-	pod := at(t, set, "spec", "template", "spec")
-	if at(t, pod, "enableServiceLinks") != false || at(t, container, "imagePullPolicy") != "IfNotPresent" || len(at(t, pod, "affinity", "podAntiAffinity", "preferredDuringSchedulingIgnoredDuringExecution").([]any)) != 1 {
+	container := manifest.At(t, set, "spec", "template", "spec", "containers", 0)
+	pod := manifest.At(t, set, "spec", "template", "spec")
+	if manifest.At(t, pod, "enableServiceLinks") != false || manifest.At(t, container, "imagePullPolicy") != "IfNotPresent" || len(manifest.At(t, pod, "affinity", "podAntiAffinity", "preferredDuringSchedulingIgnoredDuringExecution").([]any)) != 1 {
 		t.Error("variables for services look like settings, an image that is there is pulled, or pods stay pending on two workers")
 	}
 	// DNS may be at an address of the node, which no selector finds.
-	dns := slices.ContainsFunc(at(t, kinds["NetworkPolicy/revokd"], "spec", "egress").([]any), func(rule any) bool {
-		_, narrow := rule.(object)["to"]
-		return !narrow && at(t, rule, "ports", 0, "port") == 53
+	dns := slices.ContainsFunc(manifest.At(t, kinds["NetworkPolicy/revokd"], "spec", "egress").([]any), func(rule any) bool {
+		_, narrow := rule.(manifest.Object)["to"]
+		return !narrow && manifest.At(t, rule, "ports", 0, "port") == 53
 	})
 	if !dns {
 		t.Error("the network policy blocks NodeLocal DNSCache")
 	}
-	grace := time.Duration(at(t, set, "spec", "template", "spec", "terminationGracePeriodSeconds").(int)) * time.Second
+	grace := time.Duration(manifest.At(t, set, "spec", "template", "spec", "terminationGracePeriodSeconds").(int)) * time.Second
 
 	// What setup makes, at the place that the comment of the kustomization says.
 	made := t.TempDir()
@@ -212,8 +105,8 @@ func TestKubernetes(t *testing.T) {
 		t.Fatal(stderr)
 	}
 	keys := map[string]bool{}
-	admins := texts(at(t, kustomization, "secretGenerator", 1, "files"))
-	for _, entry := range append(texts(at(t, kustomization, "secretGenerator", 0, "files")), admins...) {
+	admins := manifest.Texts(manifest.At(t, kustomization, "secretGenerator", 1, "files"))
+	for _, entry := range append(manifest.Texts(manifest.At(t, kustomization, "secretGenerator", 0, "files")), admins...) {
 		key, file, renamed := strings.Cut(entry, "=")
 		if !renamed {
 			file = entry
@@ -223,24 +116,24 @@ func TestKubernetes(t *testing.T) {
 			t.Errorf("setup does not make what the secret takes: %v", err)
 		}
 	}
-	if count := at(t, kustomization, "replicas", 0, "count"); count != 3 {
+	if count := manifest.At(t, kustomization, "replicas", 0, "count"); count != 3 {
 		t.Errorf("%d replicas", count)
 	}
 	secretDir := filepath.Join(dir, "secret")
 	secretKeys := map[string]bool{}
-	withSecret := documents(t, filepath.Join(secretDir, "kustomization.yaml"))[0]
-	for _, key := range texts(at(t, withSecret, "secretGenerator", 0, "files")) {
+	withSecret := manifest.Documents(t, filepath.Join(secretDir, "kustomization.yaml"))[0]
+	for _, key := range manifest.Texts(manifest.At(t, withSecret, "secretGenerator", 0, "files")) {
 		secretKeys[key] = true
 	}
 	checkPod := func(dir, node string, keys map[string]bool) {
 		fields := map[string]string{"metadata.name": node, "metadata.namespace": "revokd", "status.podIP": "10.0.0.1"}
 		var environ, expand []string
-		for _, v := range slices.Concat(at(t, container, "env").([]any), addedEnv(t, dir)) {
-			name, value := at(t, v, "name").(string), ""
-			if text, ok := v.(object)["value"].(string); ok {
+		for _, v := range slices.Concat(manifest.At(t, container, "env").([]any), manifest.AddedEnv(t, dir)) {
+			name, value := manifest.At(t, v, "name").(string), ""
+			if text, ok := v.(manifest.Object)["value"].(string); ok {
 				value = strings.NewReplacer(expand...).Replace(text)
 			} else {
-				value = fields[at(t, v, "valueFrom", "fieldRef", "fieldPath").(string)]
+				value = fields[manifest.At(t, v, "valueFrom", "fieldRef", "fieldPath").(string)]
 			}
 			if value == "" || strings.Contains(value, "$(") {
 				t.Errorf("%s=%s: a variable is not there, or only later", name, value)
@@ -258,7 +151,7 @@ func TestKubernetes(t *testing.T) {
 		if !slices.Contains(environ, "REVOKD_FIRST_VOTERS=revokd-0,revokd-1,revokd-2") {
 			t.Errorf("%s does not name the first voters: %q", node, environ)
 		}
-		for _, file := range environFiles(t, "statefulset.yaml", environ) {
+		for _, file := range manifest.EnvironFiles(t, "statefulset.yaml", environ) {
 			if key, ok := strings.CutPrefix(file, "/secrets/"); ok && !keys[key] {
 				t.Errorf("%s: the secret has no %s", node, key)
 			} else if !ok && file != "/data" {
@@ -275,7 +168,7 @@ func TestKubernetes(t *testing.T) {
 		if probe == "readinessProbe" {
 			want = "/readyz?fallback=true"
 		}
-		if get := at(t, container, probe, "httpGet"); at(t, get, "path") != want || at(t, get, "scheme") != "HTTPS" {
+		if get := manifest.At(t, container, probe, "httpGet"); manifest.At(t, get, "path") != want || manifest.At(t, get, "scheme") != "HTTPS" {
 			t.Errorf("%s: %v", probe, get)
 		}
 	}
@@ -283,17 +176,17 @@ func TestKubernetes(t *testing.T) {
 
 // TestComposeFile: so does the compose file with certificates.
 func TestComposeFile(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(deployDir, "compose", "certificates.yml"))
+	text, err := os.ReadFile(filepath.Join(manifest.DeployDir, "compose", "certificates.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defaults := regexp.MustCompile(`\$\{[A-Z_]+:?-([^}]*)\}`)
-	var file object
+	var file manifest.Object
 	if err := yaml.Unmarshal(defaults.ReplaceAll(text, []byte("$1")), &file); err != nil {
 		t.Fatal(err)
 	}
 	for _, node := range []string{"n1", "n2", "n3"} {
-		for _, f := range agentFiles(t, node, texts(at(t, file, "services", node, "command"))) {
+		for _, f := range agentFiles(t, node, manifest.Texts(manifest.At(t, file, "services", node, "command"))) {
 			if !strings.HasPrefix(f, "/secrets/all/nodes/"+node+"/") && f != "/data" {
 				t.Errorf("%s: %s is of somebody else", node, f)
 			}
@@ -303,7 +196,7 @@ func TestComposeFile(t *testing.T) {
 
 // TestSystemd: and so does the unit.
 func TestSystemd(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(deployDir, "systemd", "revokd.service"))
+	text, err := os.ReadFile(filepath.Join(manifest.DeployDir, "systemd", "revokd.service"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -335,7 +228,7 @@ func TestSystemd(t *testing.T) {
 // TestPackagedSettings: the configuration of the packages is one when any of its commented settings
 // is chosen, and says who signs the tokens with each.
 func TestPackagedSettings(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(deployDir, "package", "config.yaml"))
+	text, err := os.ReadFile(filepath.Join(manifest.DeployDir, "package", "config.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}

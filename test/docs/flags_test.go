@@ -14,6 +14,7 @@ import (
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/testkit/reference"
+	"github.com/revokd/revokd/test/internal/manifest"
 )
 
 // flagsOf returns the flags of the commands, by the words that call them.
@@ -29,7 +30,7 @@ func flagsOf() map[string]map[string]bool {
 			walk(sub, strings.TrimSpace(path+" "+sub.Name()))
 		}
 	}
-	walk(newRoot(), "")
+	walk(manifest.NewRoot(), "")
 	return all
 }
 
@@ -117,7 +118,7 @@ var (
 // The page of settings has every flag of the agent with its default and usage, in the groups of --help.
 func TestSettingsInTheManual(t *testing.T) {
 	const page = "docs/operations/settings.md"
-	agent, _, err := newRoot().Find([]string{"agent"})
+	agent, _, err := manifest.NewRoot().Find([]string{"agent"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,13 +4,11 @@ package docs
 
 import (
 	"bytes"
-	"io"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
@@ -27,9 +25,4 @@ func command(environ []string, args ...string) (code int, stdout, stderr string)
 	var out, errs bytes.Buffer
 	c := &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Environ: append(environ, "HOME=/home/user")}
 	return cli.Run(args, c), out.String(), errs.String()
-}
-
-// newRoot returns the tree of commands, for inspection.
-func newRoot() *cobra.Command {
-	return cli.NewRoot(&cmdutil.Env{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard})
 }

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/revokd/revokd/test/internal/manifest"
 )
 
 var metricName = regexp.MustCompile(`\brevokd_[a-z0-9_]+`)
@@ -50,15 +52,15 @@ func unknownMetrics(exprs []string, known map[string]bool) (unknown []string, fo
 }
 
 // alerts returns the rules by name.
-func alerts(t *testing.T) map[string]object {
+func alerts(t *testing.T) map[string]manifest.Object {
 	t.Helper()
-	rules := map[string]object{}
-	file := documents(t, filepath.Join(deployDir, "prometheus", "alerts.yml"))[0]
+	rules := map[string]manifest.Object{}
+	file := manifest.Documents(t, filepath.Join(manifest.DeployDir, "prometheus", "alerts.yml"))[0]
 	groups, _ := file["groups"].([]any)
 	for i := range groups {
-		list, _ := at(t, groups, i, "rules").([]any)
+		list, _ := manifest.At(t, groups, i, "rules").([]any)
 		for j := range list {
-			rules[at(t, list, j, "alert").(string)] = at(t, list, j).(object)
+			rules[manifest.At(t, list, j, "alert").(string)] = manifest.At(t, list, j).(manifest.Object)
 		}
 	}
 	return rules
@@ -68,14 +70,14 @@ func alerts(t *testing.T) map[string]object {
 func tested(t *testing.T) (fires, quiet map[string]bool) {
 	t.Helper()
 	fires, quiet = map[string]bool{}, map[string]bool{}
-	cases, _ := documents(t, filepath.Join(deployDir, "prometheus", "alerts_test.yml"))[0]["tests"].([]any)
-	more, _ := documents(t, filepath.Join(deployDir, "prometheus", "backup_test.yml"))[0]["tests"].([]any)
+	cases, _ := manifest.Documents(t, filepath.Join(manifest.DeployDir, "prometheus", "alerts_test.yml"))[0]["tests"].([]any)
+	more, _ := manifest.Documents(t, filepath.Join(manifest.DeployDir, "prometheus", "backup_test.yml"))[0]["tests"].([]any)
 	cases = append(cases, more...)
 	for i := range cases {
-		list, _ := at(t, cases, i, "alert_rule_test").([]any)
+		list, _ := manifest.At(t, cases, i, "alert_rule_test").([]any)
 		for j := range list {
-			c := at(t, list, j).(object)
-			name := at(t, c, "alertname").(string)
+			c := manifest.At(t, list, j).(manifest.Object)
+			name := manifest.At(t, c, "alertname").(string)
 			if expected, _ := c["exp_alerts"].([]any); len(expected) > 0 {
 				fires[name] = true
 			} else {
@@ -99,19 +101,19 @@ func TestMonitoring(t *testing.T) {
 		if !fires[name] || !quiet[name] {
 			t.Errorf("%s: a case of alerts_test.yml has it fire: %t, and another one not: %t", name, fires[name], quiet[name])
 		}
-		exprs = append(exprs, at(t, rule, "expr").(string))
-		link, _ := at(t, rule, "annotations", "runbook_url").(string)
+		exprs = append(exprs, manifest.At(t, rule, "expr").(string))
+		link, _ := manifest.At(t, rule, "annotations", "runbook_url").(string)
 		_, section, _ := strings.Cut(link, "/docs/operations/monitor.md#")
 		if !strings.Contains(strings.ToLower(string(handbook)), "\n## "+section+"\n") {
 			t.Errorf("%s: runbook_url is %q, want a section of monitor.md", name, link)
 		}
 		row := fmt.Sprintf("\\| `%s` \\| %s \\||\\| %[2]s \\|.*\\| `%[1]s` \\|",
-			name, at(t, rule, "labels", "severity"))
+			name, manifest.At(t, rule, "labels", "severity"))
 		if !regexp.MustCompile(row).Match(handbook) {
 			t.Errorf("docs/operations/monitor.md has no row with %s and its severity", name)
 		}
 	}
-	text, err := os.ReadFile(filepath.Join(deployDir, "grafana", "revokd.json"))
+	text, err := os.ReadFile(filepath.Join(manifest.DeployDir, "grafana", "revokd.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +151,7 @@ func TestAlertsInTheManual(t *testing.T) {
 	for _, m := range commented.FindAllStringSubmatch(readPage(t, "deploy/prometheus/alerts.yml"), -1) {
 		comment := strings.Join(strings.Fields(strings.ReplaceAll(m[2], "#", "")), " ")
 		if meaning, remedy, ok := strings.Cut(comment, " Remedy: "); ok {
-			severity := at(t, rules[m[1]], "labels", "severity")
+			severity := manifest.At(t, rules[m[1]], "labels", "severity")
 			rows[severity] += fmt.Sprintf("| `%s` | %s | %s | %s |\n", m[1], severity, meaning, remedy)
 		}
 	}

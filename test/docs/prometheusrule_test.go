@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"regexp"
 	"testing"
+
+	"github.com/revokd/revokd/test/internal/manifest"
 )
 
 const generatedRules = `# Generated from deploy/prometheus/alerts.yml:
@@ -21,8 +23,8 @@ spec:
 // TestPrometheusRule compares the alert rules for Kubernetes with their source. Kustomize cannot include a file in a
 // field, and a chart cannot read one outside its directory, so both have a copy.
 func TestPrometheusRule(t *testing.T) {
-	source := filepath.Join(deployDir, "prometheus", "alerts.yml")
-	path := filepath.Join(deployDir, "kubernetes", "alerts", "prometheusrule.yaml")
+	source := filepath.Join(manifest.DeployDir, "prometheus", "alerts.yml")
+	path := filepath.Join(manifest.DeployDir, "kubernetes", "alerts", "prometheusrule.yaml")
 	rules, err := os.ReadFile(source)
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +32,7 @@ func TestPrometheusRule(t *testing.T) {
 
 	for file, want := range map[string]string{
 		path: prometheusRuleHeader + regexp.MustCompile(`(?m)^.`).ReplaceAllString(string(rules), "  $0"),
-		filepath.Join(deployDir, "helm", "revokd", "files", "alerts.yml"): generatedRules + string(rules),
+		filepath.Join(manifest.DeployDir, "helm", "revokd", "files", "alerts.yml"): generatedRules + string(rules),
 	} {
 		if *updateDocs {
 			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
@@ -41,7 +43,7 @@ func TestPrometheusRule(t *testing.T) {
 			t.Fatalf("%s differs from %s (%v): go test ./test/docs -run TestPrometheusRule -update", file, source, err)
 		}
 	}
-	if spec := at(t, documents(t, path)[0], "spec"); !reflect.DeepEqual(spec, documents(t, source)[0]) {
+	if spec := manifest.At(t, manifest.Documents(t, path)[0], "spec"); !reflect.DeepEqual(spec, manifest.Documents(t, source)[0]) {
 		t.Errorf("the spec of %s parses as %v, want the rules of %s", path, spec, source)
 	}
 }

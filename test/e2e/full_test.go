@@ -11,33 +11,9 @@ import (
 
 	"github.com/revokd/revokd/client"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
 )
-
-// fillNode revokes tokens until the node is full.
-func fillNode(t *testing.T, api revokdv1connect.RevocationServiceClient) {
-	t.Helper()
-	for round := 0; ; round++ {
-		batch := &pb.RevokeBatchRequest{}
-		for i := range 1000 {
-			claims := map[string]string{"jti": fmt.Sprint(round, "-", i)}
-			batch.Items = append(batch.Items, &pb.RevokeRequest{
-				Target: &pb.RevokeRequest_Match{Match: &pb.Match{Claims: claims}}, ExpiresAt: harness.InAnHour(),
-			})
-		}
-		res, err := api.RevokeBatch(t.Context(), connect.NewRequest(batch))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if e := res.Msg.GetResults()[999].GetError(); e.GetDetail().GetKind() == "full" {
-			return
-		} else if e != nil {
-			t.Fatal(e)
-		}
-	}
-}
 
 // An admin's block on a full node reaches the other full nodes and a replica, and survives a restart.
 func TestBlockInFullCluster(t *testing.T) {
@@ -46,7 +22,7 @@ func TestBlockInFullCluster(t *testing.T) {
 			t.Parallel()
 			f := harness.NewFleet(t, 3, limit)
 			replica := harness.OpenReplica(t, client.Config{Addrs: harness.Addrs(f.Nodes[2])})
-			fillNode(t, f.Nodes[0].API)
+			harness.FillNode(t, f.Nodes[0].API)
 			block := func(m *harness.Member, user string) {
 				t.Helper()
 				onAll := &pb.WriteOptions{Ack: pb.AckLevel_ACK_LEVEL_ALL}

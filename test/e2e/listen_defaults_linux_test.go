@@ -1,96 +1,20 @@
 package e2e_test
 
 import (
-	"bufio"
 	"context"
-	"encoding/hex"
-	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/test/internal/harness"
 )
-
-// sockets returns the addresses at which a process listens or takes packets, from what the kernel says of its files.
-func sockets(t *testing.T, pid int) (found []netip.AddrPort) {
-	t.Helper()
-	inodes := map[string]bool{}
-	fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-	if err != nil || len(fds) == 0 {
-		t.Fatalf("no files of %d: %v", pid, err)
-	}
-	for _, fd := range fds {
-		if to, err := os.Readlink(fd); err == nil && strings.HasPrefix(to, "socket:[") {
-			inodes[strings.Trim(to, "socket:[]")] = true
-		}
-	}
-	const listening, unconnected = "0A", "07"
-	for file, state := range map[string]string{"tcp": listening, "tcp6": listening, "udp": unconnected, "udp6": unconnected} {
-		f, err := os.Open(fmt.Sprintf("/proc/%d/net/%s", pid, file))
-		if errors.Is(err, os.ErrNotExist) && strings.HasSuffix(file, "6") {
-			continue // a kernel without IPv6
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer f.Close()
-		for lines := bufio.NewScanner(f); lines.Scan(); {
-			fields := strings.Fields(lines.Text())
-			if len(fields) < 10 || fields[3] != state || !inodes[fields[9]] {
-				continue
-			}
-			found = append(found, kernelAddr(t, fields[1]))
-		}
-	}
-	return found
-}
-
-// kernelAddr reads an address as the kernel prints it: words of four bytes, each in the order of the machine.
-func kernelAddr(t *testing.T, text string) netip.AddrPort {
-	t.Helper()
-	host, port, _ := strings.Cut(text, ":")
-	b, err := hex.DecodeString(host)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for word := range slices.Chunk(b, 4) {
-		slices.Reverse(word)
-	}
-	ip, ok := netip.AddrFromSlice(b)
-	n, err := strconv.ParseUint(port, 16, 16)
-	if !ok || err != nil {
-		t.Fatalf("%s is no address", text)
-	}
-	return netip.AddrPortFrom(ip.Unmap(), uint16(n))
-}
-
-// plainArgs returns the arguments of a node that is not for development and has no TLS.
-func plainArgs(n *harness.Node, t *testing.T) []string {
-	t.Helper()
-	put := func(name, text string) string {
-		path := filepath.Join(n.Home, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	return []string{
-		"--jwt-secret-file", put("secret", "a secret of more than thirty-two characters"),
-		"--key-file", put("key", "000102030405060708090a0b0c0d0e0f"), "--node-name", "n1", "--data-dir", filepath.Join(n.Home, "data"),
-	}
-}
 
 // TestDefaultsListenOnLoopback: the real program, started with nothing said about addresses, can be reached from this machine only.
 func TestDefaultsListenOnLoopback(t *testing.T) {
@@ -98,9 +22,9 @@ func TestDefaultsListenOnLoopback(t *testing.T) {
 	for name, args := range map[string]func(*harness.Node) []string{
 		"dev":       func(*harness.Node) []string { return []string{"--dev", "--api-addr", "127.0.0.1:0"} }, // the default port may be taken here
 		"dev, host": func(*harness.Node) []string { return []string{"--dev", "--api-addr", "localhost:0"} },
-		"alone":     func(n *harness.Node) []string { return append(plainArgs(n, t), "--api-addr", "127.0.0.1:0") },
+		"alone":     func(n *harness.Node) []string { return append(harness.PlainArgs(n, t), "--api-addr", "127.0.0.1:0") },
 		"a cluster": func(n *harness.Node) []string {
-			return append(plainArgs(n, t), "--api-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0", "--bootstrap-expect", "1")
+			return append(harness.PlainArgs(n, t), "--api-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0", "--bootstrap-expect", "1")
 		},
 		"profiles": func(*harness.Node) []string {
 			return []string{"--dev", "--api-addr", "127.0.0.1:0", "--pprof-addr", "127.0.0.1:0"}
@@ -108,8 +32,8 @@ func TestDefaultsListenOnLoopback(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := harness.NewNode(t, "")
-			p := startAgent(t, n, nil, args(n)...)
-			found := sockets(t, p.Pid())
+			p := harness.StartAgent(t, n, nil, args(n)...)
+			found := harness.Sockets(t, p.Pid())
 			if len(found) == 0 {
 				t.Fatal("it listens nowhere")
 			}
@@ -161,7 +85,7 @@ func TestBeyondLoopbackIsRefused(t *testing.T) {
 	}
 	for flag, row := range rows {
 		for _, addr := range append(own(t), "0.0.0.0:0", "[::]:0", ":0") {
-			args := append(append(append([]string{"agent"}, plainArgs(n, t)...), row.with...), flag, addr)
+			args := append(append(append([]string{"agent"}, harness.PlainArgs(n, t)...), row.with...), flag, addr)
 			out, code := commandFails(t, n, args...)
 			if flag == "--gossip-addr" && addr == ":0" {
 				continue // it wants an ip
@@ -186,18 +110,6 @@ func own(t *testing.T) (addrs []string) {
 		}
 	}
 	return nil
-}
-
-func startAgent(t *testing.T, n *harness.Node, apart *syscall.SysProcAttr, args ...string) *agentproc.Process {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
-	defer cancel()
-	p, err := agentproc.Start(ctx, agentproc.Config{Args: append([]string{n.Program, "agent"}, args...), Env: n.Env, Dir: n.Home, Sys: apart, Unready: apart != nil})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.Kill)
-	return p
 }
 
 func command(t *testing.T, n *harness.Node, args ...string) string {

@@ -42,7 +42,7 @@ func logged(t *testing.T, args ...string) (cmd *exec.Cmd, url string, log *os.Fi
 		t.Fatal(err)
 	}
 	url = "http://" + addr
-	eventually(t, "the node is ready", func() bool { return pageStatus(t, url+"/readyz") == http.StatusOK })
+	harness.Eventually(t, "the node is ready", func() bool { return pageStatus(t, url+"/readyz") == http.StatusOK })
 	return cmd, url, r
 }
 
@@ -71,15 +71,6 @@ func pageStatus(t *testing.T, url string) int {
 	}
 	_ = res.Body.Close()
 	return res.StatusCode
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(harness.Patience); !ok(); time.Sleep(20 * time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
 }
 
 // stops ends a node with SIGTERM, as Docker does.

@@ -10,6 +10,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"testing"
 	"time"
@@ -165,4 +166,10 @@ func revokeRequest(jti string, o *revokdv1.WriteOptions) *connect.Request[revokd
 	return connect.NewRequest(&revokdv1.RevokeRequest{
 		Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: InAnHour(), Options: o,
 	})
+}
+
+// ReadBody reads the body of a response. The caller closes it.
+func ReadBody(res *http.Response) (string, error) {
+	b, err := io.ReadAll(res.Body)
+	return string(b), err
 }

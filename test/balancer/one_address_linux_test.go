@@ -1,0 +1,234 @@
+//go:build long
+
+package balancer_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	replica "github.com/revokd/revokd/client"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/test/internal/applab"
+	"github.com/revokd/revokd/test/internal/faultlab"
+	"github.com/revokd/revokd/test/internal/harness"
+	"github.com/revokd/revokd/test/internal/netlab"
+)
+
+// TestOneAddress: the Go client, a sidecar and the libraries leave a node that has lost its peers as soon behind a
+// balancer as with the address of each node. When all nodes lag they stay calm, get verdicts until the nodes are
+// stale, and can fail open.
+func TestOneAddress(t *testing.T) {
+	for _, name := range []string{"", "haproxy", "caddy"} {
+		t.Run("balancer="+name, func(t *testing.T) {
+			t.Setenv(applab.BalancerVariable, name)
+			s := applab.NewLibrarySite(t, 3, 1)
+			gatherAt(s, s.Nodes[0])
+			ctx := s.Watch()
+			for i, a := range s.Apps {
+				s.Working.Go(func() { s.Checks(ctx, a, rand.New(rand.NewPCG(s.Seed, uint64(i)))) })
+			}
+			partition := applab.Setback{
+				Name:   "partition/peers",
+				Strike: func(_ *applab.Site, victims []*harness.Member) bool { return loseNode(s, victims) },
+			}
+			p := applab.Programme{Rounds: 1, Nodes: 3, Setbacks: []applab.Setback{partition}}
+			_, calls := s.Endure(p, rand.New(rand.NewPCG(s.Seed, 0)), func() []*harness.Member { return s.Nodes[:1] })
+			s.Must(calls.Valid())
+			loseQuorum(s)
+		})
+	}
+}
+
+// gatherAt starts an application of each kind while they can reach only one node.
+func gatherAt(s *applab.LibrarySite, m *harness.Member) {
+	s.T.Helper()
+	_, others := s.Sides([]*harness.Member{m})
+	heal := cut(faultlab.Deaf([]*netlab.Host{s.Near}, others))
+	s.Follow("go-full", s.Near, replica.Full)
+	s.Follow("go-filter", s.Near, replica.Filter)
+	s.Apps = append(s.Apps, &applab.Caller{Endpoint: s.StartSidecar(), Name: "sidecar"})
+	for i, command := range s.Commands {
+		p := s.Launch(command, fmt.Sprint(i), s.Near)
+		s.Apps = append(s.Apps, &applab.Caller{Endpoint: p, Name: p.Name})
+	}
+	s.Answer()
+	heal()
+	time.Sleep(2 * time.Second) // in which the balancer finds the other nodes
+	if got := s.Followers()[m.Name]; got != 3 {
+		s.T.Fatalf("%s has %d of the 3 replicas", m.Name, got)
+	}
+}
+
+// cut makes hosts drop packets until heal is called, which reports whether they have dropped any.
+func cut(rules map[*netlab.Host][]string) (heal func() bool) {
+	for h, list := range rules {
+		h.Drop(list...)
+	}
+	return func() bool {
+		dropped := 0
+		for h := range rules {
+			dropped += h.Heal()
+			h.Drop()
+		}
+		return dropped > 0
+	}
+}
+
+// loseNode partitions the victim from its peers, which revoke a token that all applications have just accepted.
+func loseNode(s *applab.LibrarySite, victims []*harness.Member) bool {
+	const id = "lost"
+	for _, a := range s.Apps {
+		if v, err := s.Verdict(a, id); v != revocation.Active {
+			s.T.Fatalf("%s: a good token is %s: %v", a.Name, v, err)
+		}
+	}
+	heal := cut(faultlab.Apart(s.Sides(victims)))
+	_, err := s.Revoke(s.T.Context(), s.Nodes[1], id, nil)
+	s.Must(err)
+	revoked := time.Now()
+	var running sync.WaitGroup
+	for _, a := range s.Apps {
+		running.Go(func() {
+			for began := revoked; ; began = time.Now() {
+				v, err := s.Verdict(a, id)
+				if v == revocation.Revoked {
+					took := time.Since(revoked).Round(time.Millisecond)
+					s.T.Logf("one address: %s has rejected the token after %s", a.Name, took)
+					return
+				}
+				if began.Sub(revoked) > applab.LibraryBound {
+					s.T.Errorf("%s: after %s the token is still %s: %v", a.Name, applab.LibraryBound, v, err)
+					return
+				}
+				time.Sleep(applab.LibraryPause) // the rate of the load
+			}
+		})
+	}
+	time.Sleep(s.Outlast) // an application that stays with the victim rejects good tokens by then
+	running.Wait()
+	return heal()
+}
+
+// loseQuorum partitions each node from all others until they have long been stale. Applications check a token all the
+// time meanwhile.
+func loseQuorum(s *applab.LibrarySite) {
+	const (
+		length = 2 * applab.LibraryStaleness
+		// calmRate is the number of connections that an application may open in a second. It makes twenty checks.
+		calmRate = 3
+	)
+	t := s.T
+	t.Helper()
+	cfg := s.ClientConfig(s.Near, "fails-open", replica.Full)
+	cfg.OnUnknown = replica.Allow()
+	anyAge := plainCaller(s.Site, cfg, revokdv1.Freshness_FRESHNESS_ANY)
+	plain := plainCaller(s.Site, cfg, revokdv1.Freshness_FRESHNESS_UNSPECIFIED)
+	// A replica that goes from node to node, also behind a balancer, reaches a quorum by itself and needs no policy.
+	cfg.Addrs = []string{s.Hosts[s.Nodes[0]].At(7950)}
+	lenient := harness.OpenReplica(t, cfg)
+	s.Must(errors.Join(anyAge(), plain()))
+
+	rules := map[*netlab.Host][]string{}
+	for _, m := range s.Nodes {
+		one, others := s.Sides([]*harness.Member{m})
+		maps.Copy(rules, faultlab.Deaf(one, others))
+	}
+	heal := cut(rules)
+	before, end := connections(s.Site), time.Now().Add(length)
+	fresh := func() bool { return length-time.Until(end) < applab.LibraryStaleness-3*time.Second } // views predate the cut
+	var checking sync.WaitGroup
+	repeat := func(name string, check func() error) {
+		checking.Go(func() {
+			for ; time.Now().Before(end); time.Sleep(applab.RequestPause) { // the rate of the load
+				if err := check(); err != nil {
+					t.Errorf("%s, %s after the loss of the quorum: %v", name, length-time.Until(end), err)
+					return
+				}
+			}
+		})
+	}
+	for _, a := range s.Apps {
+		repeat(a.Name, func() error {
+			// No library has a new token in its cache. Later any verdict may be right: a replica can reach a quorum.
+			due := fresh()
+			if v, err := s.Verdict(a, fmt.Sprint("good", rand.Int())); due && v != revocation.Active {
+				return fmt.Errorf("a good token is %s: %w", v, err)
+			}
+			return nil
+		})
+	}
+	repeat(cfg.Name, func() error {
+		if lenient.Allow(applab.AppClaims("lost")) == nil {
+			return errors.New("it accepts a token that it knows to be revoked")
+		}
+		return lenient.Allow(applab.AppClaims("good"))
+	})
+	if !s.ByToken() { // Caddy cannot send a request again that has crossed the GOAWAY of a shed connection
+		repeat("a caller with FRESHNESS_ANY", anyAge)
+		repeat("a caller without retries", func() error {
+			if fresh() {
+				return plain()
+			}
+			return nil
+		})
+	}
+	checking.Wait()
+	if v := lenient.Check(applab.AppClaims("good")); v.Status != revocation.Unknown {
+		t.Errorf("%s has not needed its policy: %s", cfg.Name, v.Status)
+	}
+	rate := float64(connections(s.Site)-before) / length.Seconds() / float64(len(s.Apps)+3)
+	t.Logf("one address: without a quorum, an application has opened %.2f connections a second", rate)
+	if rate > calmRate {
+		t.Errorf("that is a storm: want at most %d", calmRate)
+	}
+	if !heal() {
+		t.Error("the partition has not taken effect")
+	}
+	s.Whole()
+	s.Answer()
+}
+
+// plainCaller returns a function that checks a good token by the API.
+func plainCaller(s *applab.Site, cfg replica.Config, freshness revokdv1.Freshness) func() error {
+	pool := &http.Transport{DialContext: cfg.Dial, TLSClientConfig: cfg.TLS}
+	web := &http.Client{Transport: pool, Timeout: applab.CallDeadline}
+	s.T.Cleanup(web.CloseIdleConnections)
+	addr := cfg.Addrs[0]
+	if s.Balancer == nil {
+		addr = s.Hosts[s.Nodes[0]].At(7950) // not the spare machine
+	}
+	api := revokdv1connect.NewRevocationServiceClient(web, "https://"+addr, connect.WithProtoJSON())
+	return func() error {
+		req := connect.NewRequest(harness.CheckRequest("good"))
+		req.Msg.Freshness = freshness
+		req.Header().Set("Authorization", "Bearer "+s.Token())
+		res, err := api.Check(s.T.Context(), req)
+		if err == nil && res.Msg.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE {
+			err = fmt.Errorf("%v", res.Msg)
+		}
+		return err
+	}
+}
+
+// connections returns how many connections the balancer, or else the nodes, have accepted.
+func connections(s *applab.Site) (n int) {
+	hosts := []*netlab.Host{s.Near}
+	if s.Balancer == nil {
+		hosts = slices.Concat(s.Sides(nil))
+	}
+	for _, h := range hosts {
+		n += h.Accepted()
+	}
+	return n
+}

@@ -1,0 +1,267 @@
+//go:build long
+
+package compat_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/journal"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// These tests add to TestPromisedData what only later releases can store, and what needs settings of its own.
+
+const (
+	storedSecret = "a-signing-secret-of-32-bytes-or-more"
+	storedIssuer = "keys"
+	oneDay       = 24 * time.Hour
+)
+
+// storingNode is a single node whose program and issuers change between its starts.
+type storingNode struct {
+	*harness.Node
+	t    *testing.T
+	proc *agentproc.Process
+}
+
+// storedBy runs a parallel subtest for each commit, with a node that has that commit's program.
+func storedBy(t *testing.T, test func(t *testing.T, old *storingNode), commits ...string) {
+	programs := map[string]string{}
+	for _, commit := range commits { // before t.Parallel, because harness.TreeOf is not safe for concurrent use
+		programs[commit] = harness.ProgramOf(t, commit, "")
+	}
+	t.Parallel()
+	forEachRelease(t, func(t *testing.T, commit string) {
+		t.Parallel()
+		old := &storingNode{Node: harness.NewNode(t, ""), t: t}
+		old.Program = programs[commit]
+		test(t, old)
+	}, commits...)
+}
+
+// start starts or restarts the node with these issuers. An empty lifetime is omitted from the settings.
+func (n *storingNode) start(lifetime string, issuers ...string) {
+	n.t.Helper()
+	var entries []map[string]string
+	for _, name := range issuers {
+		entry := map[string]string{"issuer": name, "secret_file": "secret"}
+		if lifetime != "" {
+			entry["max_token_lifetime"] = lifetime
+		}
+		entries = append(entries, entry)
+	}
+	settings, err := json.Marshal(map[string]any{"issuers": entries})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	for name, content := range map[string][]byte{"secret": []byte(storedSecret), "issuers.json": settings} {
+		if err := os.WriteFile(filepath.Join(n.Home, name), content, 0o600); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+
+	if n.proc == nil {
+		n.Env = append(n.Env, "REVOKD_ISSUERS=issuers.json")
+	} else {
+		n.proc.Kill()
+	}
+	n.proc, _ = n.Start(n.t)
+}
+
+// run runs a command of the node's program against the node.
+func (n *storingNode) run(args ...string) {
+	n.t.Helper()
+	n.Must(n.t, append(args, "--addr", n.proc.URL)...)
+}
+
+// withdraw takes both steps of a withdrawal.
+func (n *storingNode) withdraw(what string) {
+	n.t.Helper()
+	_, out := n.Try(n.t, "withdraw", what, "--addr", n.proc.URL)
+	code := confirmation.FindStringSubmatch(out)
+	if code == nil {
+		n.t.Fatalf("withdraw: no confirmation code in: %s", out)
+	}
+	n.run("withdraw", what, "--confirm", code[1])
+}
+
+// expect checks a token, and wants an exit code of revokd check.
+func (n *storingNode) expect(what, token string, want int) {
+	n.t.Helper()
+	if code, out := n.Try(n.t, "check", token, "--addr", n.proc.URL); code != want {
+		n.t.Errorf("check of %s: exit code %d, want %d: %s", what, code, want, out)
+	}
+}
+
+// revokedUntil returns the expiry of the revocation that rejects a token.
+func (n *storingNode) revokedUntil(token string) time.Time {
+	n.t.Helper()
+	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
+	res, err := harness.Client(n.t, n.proc.URL).Check(n.t.Context(), connect.NewRequest(req))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return res.Msg.GetRule().GetExpiresAt().AsTime()
+}
+
+// handOver backs the node up and kills it. It then runs test twice with a node of today that has not started yet: on
+// the restored backup, and on the data directory.
+func (n *storingNode) handOver(test func(today *storingNode)) {
+	n.t.Helper()
+	n.run("backup", "b")
+	n.proc.Kill()
+
+	restored, _ := n.Restore(n.t, "b")
+	n.Program = restored.Program
+	n.Must(n.t, "journal", "verify")
+	n.t.Run("backup", func(t *testing.T) { test(&storingNode{Node: restored, t: t}) })
+	n.t.Run("data", func(t *testing.T) { test(&storingNode{Node: n.Node, t: t}) })
+}
+
+// tokenWithoutExp returns a token that has only iss and claims, which are members of a JSON object.
+func tokenWithoutExp(claims string) string {
+	return harness.SignHS256(storedSecret, fmt.Sprintf(`{"iss":%q,%s}`, storedIssuer, claims))
+}
+
+// agedToken returns a token that was issued age ago, and expires in a day.
+func agedToken(issuer string, age time.Duration, claims string) string {
+	now := time.Now()
+	return harness.SignHS256(storedSecret,
+		fmt.Sprintf(`{"iss":%q,"iat":%d,"exp":%d,%s}`, issuer, now.Add(-age).Unix(), now.Add(oneDay).Unix(), claims))
+}
+
+// TestPromisedDataLongLifetimes: an unlimited lifetime that a release has stored stays in force, and its revocations
+// outlast the 400 days that records were limited to before 0.5.
+func TestPromisedDataLongLifetimes(t *testing.T) {
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		key, spared := tokenWithoutExp(`"sub":"ann","jti":"5d0c7f3a91e84b26"`), tokenWithoutExp(`"sub":"ann"`)
+		loggedOut := tokenWithoutExp(fmt.Sprintf(`"sub":"bob","iat":%d`, time.Now().Unix()-60))
+		blocked := tokenWithoutExp(`"sub":"carl"`)
+		old.start("unlimited", storedIssuer)
+		// In this order, because 0.5 refuses a logout everywhere if it has seen only tokens without iat.
+		old.expect("a key before the logout", loggedOut, harness.ExitActive)
+		old.run("revoke", "--issuer", storedIssuer, "--user=bob")
+		old.run("revoke", key)
+		old.run("block", "--issuer", storedIssuer, "--user=carl")
+		revoked := map[string]string{"a revoked key": key, "a logged-out key": loggedOut, "a blocked key": blocked}
+		written := map[string]time.Time{}
+		for what, token := range revoked {
+			written[what] = old.revokedUntil(token)
+		}
+
+		old.handOver(func(today *storingNode) {
+			today.start("", storedIssuer) // so only the stored lifetime admits tokens without exp
+			today.expect("another key", spared, harness.ExitActive)
+			for what, token := range revoked {
+				today.expect(what, token, harness.ExitRevoked)
+				// A clock that is set ahead would show nothing, because a node evicts no records after a jump.
+				got := today.revokedUntil(token)
+				if !got.Equal(written[what]) || time.Until(got) <= revocation.MaxCeiling {
+					today.t.Errorf("%s is revoked until %s, want %s and more than 400 days", what, got, written[what])
+				}
+			}
+		})
+	}, harness.PromisedCommit(t), harness.FifthRelease)
+}
+
+// TestPromisedDataWithdrawnIDs: after a release has withdrawn a session id or a jti, the tokens from before stay
+// revoked, and later ones with that id are accepted.
+func TestPromisedDataWithdrawnIDs(t *testing.T) {
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		claims := map[string]string{"session": `"sub":"ann","sid":"4171"`, "token": `"sub":"bob","jti":"constant"`}
+		earlier, later := map[string]string{}, map[string]string{}
+		old.start("7d", storedIssuer)
+		for scope := range claims {
+			earlier[scope] = agedToken(storedIssuer, time.Minute, claims[scope])
+			old.run("revoke", earlier[scope], "--scope", scope)
+			old.withdraw(earlier[scope])
+			// Dated ahead, as clocks may be, so that the test need not wait for the withdrawal's cutoff to pass.
+			later[scope] = agedToken(storedIssuer, -20*time.Second, claims[scope])
+		}
+
+		old.handOver(func(today *storingNode) {
+			today.start("7d", storedIssuer)
+			for scope := range claims {
+				today.expect("a "+scope+" from before the withdrawal", earlier[scope], harness.ExitRevoked)
+				today.expect("a later "+scope+" with that id", later[scope], harness.ExitActive)
+			}
+		})
+	}, harness.PromisedCommit(t), harness.FifthRelease)
+}
+
+// TestPromisedDataWithdrawnLogout: a logout everywhere that a release has withdrawn for tokens without iat admits
+// those, and still rejects the user's old tokens with iat.
+func TestPromisedDataWithdrawnLogout(t *testing.T) {
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		key, dated := tokenWithoutExp(`"sub":"ann"`), agedToken(storedIssuer, time.Minute, `"sub":"ann"`)
+		old.start("unlimited", storedIssuer)
+		old.run("revoke", "--issuer", storedIssuer, "--user=ann")
+		old.expect("a token without iat before the withdrawal", key, harness.ExitRevoked)
+		old.withdraw(key)
+
+		old.handOver(func(today *storingNode) {
+			today.start("unlimited", storedIssuer)
+			today.expect("a token without iat", key, harness.ExitActive)
+			today.expect("an old token with iat", dated, harness.ExitRevoked)
+		})
+	}, harness.PromisedCommit(t))
+}
+
+// TestPromisedDataLoweredLifetime: today's program can undo the lowering of a lifetime under a release. If it missed
+// the stored former lifetime, going back would be a raise, which holds older tokens to the lower one.
+func TestPromisedDataLoweredLifetime(t *testing.T) {
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		tokenOf := func(user string) string { return agedToken(storedIssuer, 30*oneDay, `"sub":"`+user+`"`) }
+		old.start("1y", storedIssuer)
+		old.run("revoke", "--issuer", storedIssuer, "--user=ann")
+		old.start("1h", storedIssuer)
+		old.run("revoke", "--issuer", storedIssuer, "--user=bob")
+
+		old.handOver(func(today *storingNode) {
+			today.start("1h", storedIssuer)
+			today.expect("an old token under the lower lifetime", tokenOf("carl"), harness.ExitUnknown)
+			today.start("1y", storedIssuer)
+			today.expect("an old token after going back", tokenOf("carl"), harness.ExitActive)
+			today.expect("a token revoked before the lowering", tokenOf("ann"), harness.ExitRevoked)
+			today.expect("a token revoked under the lower lifetime", tokenOf("bob"), harness.ExitRevoked)
+		})
+	}, harness.PromisedCommit(t))
+}
+
+// TestPromisedDataManyIssuers: today's program reads the settings of so many issuers that a release has stored them in
+// several pieces.
+func TestPromisedDataManyIssuers(t *testing.T) {
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		// The names alone fill three pieces. They sort by number, so the first and the last are in different ones.
+		const nameBytes = 256
+		issuers := make([]string, 3*journal.MaxMetaValue/nameBytes)
+		for i := range issuers {
+			issuers[i] = fmt.Sprintf("%04d", i) + strings.Repeat("x", nameBytes-4)
+		}
+		ends := map[string]string{"first": issuers[0], "last": issuers[len(issuers)-1]}
+		old.start("1y", issuers...)
+		for _, issuer := range ends {
+			old.run("revoke", "--issuer", issuer, "--user=ann")
+		}
+
+		old.handOver(func(today *storingNode) {
+			today.start("", issuers...) // so only the stored lifetimes admit tokens of this age
+			for which, issuer := range ends {
+				tokenOf := func(user string) string { return agedToken(issuer, 200*oneDay, `"sub":"`+user+`"`) }
+				today.expect("a revoked token of the "+which+" issuer", tokenOf("ann"), harness.ExitRevoked)
+				today.expect("another token of the "+which+" issuer", tokenOf("bob"), harness.ExitActive)
+			}
+		})
+	}, harness.PromisedCommit(t))
+}

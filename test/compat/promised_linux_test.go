@@ -1,0 +1,469 @@
+//go:build long
+
+package compat_test
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	redigo "github.com/gomodule/redigo/redis"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/gobuild"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/test/internal/faultlab"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// forEachRelease runs a subtest for each commit.
+func forEachRelease(t *testing.T, test func(t *testing.T, commit string), commits ...string) {
+	for _, commit := range commits {
+		t.Run(commit[:7], func(t *testing.T) { test(t, commit) })
+	}
+}
+
+// hasParts reports whether a release has parts (auxiliary records, see docs/contributing/adr/0015), rotation marks, and Redis values
+// in its records.
+func hasParts(commit string) bool {
+	return commit != harness.FirstRelease && commit != harness.SecondRelease
+}
+
+// upToFourth reports whether a release is 0.4 or earlier.
+func upToFourth(commit string) bool {
+	return !hasParts(commit) || commit == harness.ThirdRelease || commit == harness.FourthRelease
+}
+
+// event is what people do to tokens, by commands.
+type event struct {
+	denied, spared []string   // what tokens that it is about and others have; ID stands for a name that is its own
+	does           [][]string // commands; DENIED and SPARED stand for the tokens
+}
+
+var events = map[string]event{
+	"log out":           {[]string{"--sub=ID"}, []string{"--sub=ID"}, [][]string{{"revoke", "--token=DENIED", "--reason=logout"}}},
+	"session":           {[]string{"--sub=ID", "--sid=ID"}, []string{"--sub=ID", "--sid=ID-2"}, [][]string{{"revoke", "--token=DENIED", "--scope=session"}}},
+	"everywhere":        {[]string{"--sub=ID"}, []string{"--sub=ID-2"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID"}}},
+	"all other devices": {[]string{"--sub=ID", "--sid=ID"}, []string{"--sub=ID", "--sid=ID-2"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--keep-token=SPARED"}}},
+	"token version":     {[]string{"--sub=ID", "--claim=token_version:=6"}, []string{"--sub=ID", "--claim=token_version:=7"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--below=token_version=7"}}},
+	"client":            {[]string{"--claim=client_id=ID"}, []string{"--claim=client_id=ID-2"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--client=ID"}}},
+	"some claims":       {[]string{"--claim=tenant_id=ID", "--claim=admin:=true"}, []string{"--claim=tenant_id=ID"}, [][]string{{"revoke", "--match=tenant_id=ID,admin:=true"}}},
+	"block":             {[]string{"--sub=ID"}, []string{"--sub=ID-2"}, [][]string{{"block", "--issuer=" + harness.Issuer, "--subject=ID"}}},
+	"unblock":           {[]string{"--sub=ID"}, []string{"--sub=ID-2"}, [][]string{{"block", "--issuer=" + harness.Issuer, "--subject=ID"}, {"block", "--issuer=" + harness.Issuer, "--subject=ID-2"}, {"unblock", "--issuer=" + harness.Issuer, "--subject=ID-2"}}},
+}
+
+// partEvents come out right only on a replica that has their parts and reads them.
+var partEvents = map[string]event{
+	"withdrawn threshold": {
+		[]string{"--sub=ID", "--claim=ver:=6"},
+		[]string{"--sub=ID", "--claim=ver:=7"},
+		[][]string{{"revoke", "--user=ID", "--below=ver=7000"}, {"withdraw", "--user=ID", "--below=ver=7"}},
+	},
+	"logouts with different keeps": {
+		[]string{"--sub=ID", "--sid=ID"},
+		[]string{"--sub=ID-2", "--sid=ID-2"},
+		[][]string{{"revoke", "--user=ID", "--keep-session=other"}, {"revoke", "--user=ID", "--keep-session=ID"}},
+	},
+}
+
+// eventsOf returns the events that a release supports.
+func eventsOf(commit string) map[string]event {
+	all := maps.Clone(events)
+	if hasParts(commit) {
+		maps.Copy(all, partEvents)
+	}
+	return all
+}
+
+var confirmation = regexp.MustCompile(`--confirm (\S+)`)
+
+// outcome is an event that has happened: its tokens.
+type outcome struct{ name, denied, spared string }
+
+// happen has every event happen by commands of n to the node at url, which then denies what it must and nothing else.
+func happen(t *testing.T, events map[string]event, n *harness.Node, url, by string) (all []outcome) {
+	t.Helper()
+	for name, e := range events {
+		o := outcome{name: name + " by " + by}
+		id := strings.NewReplacer("ID", o.name)
+		for token, claims := range map[*string][]string{&o.denied: e.denied, &o.spared: e.spared} {
+			args := []string{"dev", "token", "--addr", url}
+			for _, c := range claims {
+				args = append(args, id.Replace(c))
+			}
+			*token = strings.TrimSpace(n.Must(t, args...))
+			// The token is active so far. The check also shows its claims to the node, which would otherwise take a
+			// threshold on one of them for a typing error.
+			n.Must(t, "check", "--token", *token, "--addr", url)
+		}
+		for _, args := range e.does {
+			line := id.Replace(strings.Join(args, "\n"))
+			line = strings.NewReplacer("DENIED", o.denied, "SPARED", o.spared).Replace(line)
+			args := append(strings.Split(line, "\n"), "--addr", url)
+			if args[0] == "withdraw" { // takes two steps
+				_, out := n.Try(t, args...)
+				code := confirmation.FindStringSubmatch(out)
+				if code == nil {
+					t.Fatalf("%s: no confirmation code in: %s", o.name, out)
+				}
+				args = append(args, "--confirm", code[1])
+			}
+			n.Must(t, args...)
+		}
+		for token, want := range map[string]int{o.denied: harness.ExitRevoked, o.spared: harness.ExitActive} {
+			if code, out := n.Try(t, "check", "--token", token, "--addr", url); code != want {
+				t.Errorf("%s: exit code %d, want %d: %s", o.name, code, want, out)
+			}
+		}
+		all = append(all, o)
+	}
+	return all
+}
+
+// agrees waits until a node that others have told of the events denies the same.
+func agrees(t *testing.T, api revokdv1connect.RevocationServiceClient, all []outcome) {
+	t.Helper()
+	for _, o := range all {
+		for token, want := range map[string]revokdv1.Verdict{o.denied: revokdv1.Verdict_VERDICT_REVOKED, o.spared: revokdv1.Verdict_VERDICT_ACTIVE} {
+			harness.WaitFor(t, o.name, func() error {
+				res, err := api.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}))
+				if err == nil && res.Msg.GetVerdict() != want {
+					err = fmt.Errorf("%s, want %s", res.Msg, want)
+				}
+				return err
+			})
+		}
+	}
+}
+
+// TestPromisedCluster: nodes of the promised program and of today's are one cluster, and so are commands and nodes.
+func TestPromisedCluster(t *testing.T) {
+	old := harness.PromisedProgram(t, "")
+	f := harness.NewFleetOf(t, []string{old, "", old, ""}, "--redis-addr", "127.0.0.1:0")
+	commands := map[string]*harness.Node{"the promised command": harness.NewNode(t, ""), "today's command": harness.NewNode(t, "")}
+	commands["the promised command"].Program = old
+	var all []outcome
+	for by, n := range commands {
+		for _, m := range f.Nodes[:2] {
+			all = append(all, happen(t, eventsOf(harness.PromisedCommit(t)), n, m.Proc.URL, by+" on "+m.Name)...)
+		}
+	}
+	for _, m := range f.Nodes {
+		agrees(t, m.API, all)
+	}
+	for _, writer := range f.Nodes[:2] {
+		key, value := "blacklist:by-"+writer.Name, "logged out on "+writer.Name
+		if got, err := redisOf(t, writer.Proc).Do("SETEX", key, 3600, value); got != "OK" {
+			t.Fatalf("SETEX %s: %v, %v", key, got, err)
+		}
+		for _, reader := range f.Nodes {
+			conn := redisOf(t, reader.Proc)
+			f.Until(reader.Name+" has the value of "+key, func() error {
+				if got, err := redigo.String(conn.Do("GET", key)); got != value {
+					return fmt.Errorf("%q, %v", got, err)
+				}
+				return nil
+			})
+		}
+	}
+	for _, m := range f.Nodes { // today's two nodes gossip records with each other
+		if n := harness.MetricOf(t, m, `revokd_gossip_refused_total{reason="kind"}`); n != "0" {
+			t.Errorf("%s has refused %s gossip messages", m.Name, n)
+		}
+	}
+	// Both releases must compute the same digests of the same settings.
+	if log := f.Nodes[1].Proc.Stderr(); settingsDiffer.MatchString(log) {
+		t.Errorf("a false alarm:\n%s", log)
+	}
+}
+
+// TestPromisedClient: a service built with the Go client of any release follows a node of today, sees what is revoked,
+// and revokes.
+func TestPromisedClient(t *testing.T) {
+	forEachRelease(t, servesClientOf,
+		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
+}
+
+// serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
+func serviceOf(t *testing.T, commit, url string) *exec.Cmd {
+	tree := harness.TreeOf(t, commit)
+	main := filepath.Join(tree, "cmd", "service", "main.go")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o700), os.WriteFile(main, []byte(harness.ReadFile(t, "../clients/testdata/service/main.go")), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	program := gobuild.Shared(t, tree, "-trimpath", "./cmd/service")
+	return exec.CommandContext(t.Context(), program, strings.TrimPrefix(url, "http://"))
+}
+
+func servesClientOf(t *testing.T, commit string) {
+	n := harness.NewNode(t, "")
+	p, api := n.Start(t)
+	service := serviceOf(t, commit, p.URL)
+	var stderr bytes.Buffer
+	service.Stderr = &stderr
+	in, err := service.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := service.StdoutPipe()
+	if err == nil {
+		err = service.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	answers := bufio.NewScanner(out)
+	answer := func() string {
+		t.Helper()
+		if !answers.Scan() {
+			t.Fatalf("the service has ended: %v\n%s", service.Wait(), &stderr)
+		}
+		return answers.Text()
+	}
+	ask := func(what, token string) string {
+		t.Helper()
+		if _, err := fmt.Fprintln(in, what, token); err != nil {
+			t.Fatal(err)
+		}
+		return answer()
+	}
+	if got := answer(); got != "ready" {
+		t.Fatal(got)
+	}
+	for _, o := range happen(t, eventsOf(commit), n, p.URL, "today's command") {
+		for token, want := range map[string]string{o.denied: "revoked", o.spared: "active"} {
+			harness.WaitFor(t, o.name, func() error {
+				if got := ask("check", token); got != want {
+					return fmt.Errorf("%s, want %s", got, want)
+				}
+				return nil
+			})
+		}
+		if o.name != "log out by today's command" {
+			continue
+		}
+		if got := ask("revoke", o.spared); got != "revoked <nil>" {
+			t.Errorf("the service revokes: %s", got)
+		}
+		agrees(t, api, []outcome{{o.name + " and by the service", o.spared, strings.TrimSpace(n.Must(t, "dev", "token", "--addr", p.URL))}})
+	}
+	// Up to release 0.4, a client finds the session's tokens without a user only by a deny of the id alone.
+	rule := "deny {iss, sid, sub}"
+	if upToFourth(commit) {
+		rule = "deny {iss, sid}"
+	}
+	short := strings.TrimSpace(n.Must(t, "dev", "token", "--sub", "ann", "--sid", "77", "--addr", p.URL))
+	n.Must(t, "logout", short, "--addr", p.URL)
+	if _, out := n.Try(t, "check", short, "--addr", p.URL); !strings.Contains(out, rule) {
+		t.Errorf("the logout of a short session id: %s", out)
+	}
+	if err := errors.Join(in.Close(), service.Wait()); err != nil {
+		t.Errorf("%v\n%s", err, &stderr)
+	}
+}
+
+// TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
+func TestPromisedData(t *testing.T) {
+	forEachRelease(t, opensDataOf,
+		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
+}
+
+func opensDataOf(t *testing.T, commit string) {
+	n := harness.NewNode(t, "")
+	today, login := n.Program, time.Now().Unix()-60
+	n.Program = harness.ProgramOf(t, commit, "")
+	p, h, kill := n.UnderLoad(t)
+	// The load has thresholds on token_version, which a node refuses once it has seen only other version claims.
+	versioned := n.Must(t, "dev", "token", "--addr", p.URL, "--sub=versioned", "--claim=token_version:=1")
+	n.Must(t, "check", "--token", strings.TrimSpace(versioned), "--addr", p.URL)
+	all := happen(t, eventsOf(commit), n, p.URL, "the promised program")
+	rotate := func(api revokdv1connect.RevocationServiceClient, sid string, gen int, want revokdv1.Rotation) {
+		t.Helper()
+		if !hasParts(commit) {
+			return
+		}
+		payload := fmt.Appendf(nil, `{"iss":%q,"sub":%q,"sid":%q,"gen":%d,"iat":%d,"exp":%d}`,
+			harness.Issuer, sid, sid, gen, login, login+3600)
+		res, err := api.Rotate(t.Context(), connect.NewRequest(&revokdv1.RotateRequest{
+			Subject: &revokdv1.RotateRequest_Payload{Payload: payload},
+		}))
+		if err != nil || res.Msg.GetOutcome() != want {
+			t.Errorf("rotation of %s at generation %d: %v, %v, want %s", sid, gen, res, err, want)
+		}
+	}
+	for gen := range 2 {
+		rotate(harness.Client(t, p.URL), "owner", gen, revokdv1.Rotation_ROTATION_ROTATED)
+		rotate(harness.Client(t, p.URL), "thief", gen, revokdv1.Rotation_ROTATION_ROTATED)
+	}
+	before := h.Snapshot()
+	n.Must(t, "backup", "b", "--addr", p.URL)
+	kill()
+
+	whole := func(n *harness.Node, acked []harness.Entry) {
+		t.Helper()
+		n.Program = today
+		n.Must(t, "journal", "verify")
+		p, api := n.Start(t)
+		if missing := harness.Lost(t, api, acked); len(missing) > 0 || len(acked) < 100 {
+			t.Errorf("%d of %d revocations are not there", len(missing), len(acked))
+		}
+		harness.ExpectUnsentActive(t, api, 0)
+		agrees(t, api, all)
+		rotate(api, "owner", 2, revokdv1.Rotation_ROTATION_ROTATED)
+		rotate(api, "thief", 0, revokdv1.Rotation_ROTATION_REUSED) // without the session's mark it would rotate
+		p.Kill()
+	}
+	restored, _ := n.Restore(t, "b")
+	whole(restored, before)
+	whole(n, h.Acked)
+}
+
+// TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
+// Without the key a revoked token is active, and without the values an application that compares them accepts it.
+func TestPromisedFiles(t *testing.T) {
+	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease)
+}
+
+func opensFilesOf(t *testing.T, commit string) {
+	n := harness.NewNode(t, "")
+	today := n.Program
+	n.Program = harness.ProgramOf(t, commit, "")
+	if err := os.WriteFile(filepath.Join(n.Home, "secret"), []byte("a secret of an ordinary application"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	start := func(dataDir string) *agentproc.Process {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
+		defer cancel()
+		p, err := agentproc.Start(ctx, agentproc.Config{Env: n.Env, Dir: n.Home, Args: []string{
+			n.Program, "agent", "--jwt-secret-file=secret", "--data-dir=" + dataDir, "--node-name=alone",
+			"--api-addr=127.0.0.1:0", "--redis-addr=127.0.0.1:0",
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(p.Kill)
+		return p
+	}
+	token := func(subject string) string {
+		return strings.TrimSpace(n.Must(t, "dev", "token", "--jwt-secret-file=secret", "--sub", subject))
+	}
+	denied, spared := token("alice"), token("bob")
+	values := map[string]string{"blacklist:first": "true", "revoked:second": "logged-out"}
+
+	p := start("data")
+	n.Must(t, "revoke", denied, "--addr", p.URL)
+	for key, value := range values {
+		if got, err := redisOf(t, p).Do("SETEX", key, 3600, value); got != "OK" {
+			t.Fatalf("SETEX %s: %v, %v", key, got, err)
+		}
+	}
+	n.Must(t, "backup", "b", "--addr", p.URL)
+	p.Kill()
+	dir := filepath.Join(n.Home, "data", "alone")
+	valuesFile := filepath.Join(dir, "redis-values.json")
+	if !hasParts(commit) && strings.Contains(harness.ReadFile(t, valuesFile), values["revoked:second"]) {
+		t.Fatal("redis-values.json is not encrypted, so this shows nothing about its key")
+	}
+	key := harness.ReadFile(t, filepath.Join(dir, "fingerprint.key"))
+
+	n.Program = today
+	verdicts := func(p *agentproc.Process) {
+		t.Helper()
+		for token, want := range map[string]int{denied: harness.ExitRevoked, spared: harness.ExitActive} {
+			if code, out := n.Try(t, "check", "--token", token, "--addr", p.URL); code != want {
+				t.Errorf("exit code %d, want %d: %s", code, want, out)
+			}
+		}
+	}
+	hasValues := func(p *agentproc.Process) {
+		t.Helper()
+		for key, want := range values {
+			if got, err := redigo.String(redisOf(t, p).Do("GET", key)); got != want {
+				t.Errorf("GET %s: %q, %v, want %q", key, got, err, want)
+			}
+		}
+	}
+	p = start("data")
+	harness.WaitFor(t, "redis-values.json has moved into the records", func() error {
+		if _, err := os.Stat(valuesFile); err == nil {
+			return errors.New("it is still there")
+		}
+		return nil
+	})
+	p.Kill()
+	p = start("data")
+	verdicts(p)
+	hasValues(p)
+	if harness.ReadFile(t, filepath.Join(dir, "fingerprint.key")) != key {
+		t.Error("the key of the node has changed")
+	}
+
+	other := filepath.Join(n.Home, "restored", "alone")
+	if err := errors.Join(os.MkdirAll(other, 0o700), os.WriteFile(filepath.Join(other, "fingerprint.key"), []byte(key), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	n.Must(t, "restore", "b", "--data-dir=restored", "--node-name=alone")
+	p = start("restored")
+	verdicts(p)
+	if hasParts(commit) { // earlier backups do not include redis-values.json
+		hasValues(p)
+	}
+}
+
+// settingsDiffer matches the warning of 0.6 and that of today.
+var settingsDiffer = regexp.MustCompile(`setting differs|condition=settings_differ`)
+
+var redisListens = regexp.MustCompile(`redis: listening: address=(\S+)`)
+
+// redisOf connects to a node as a client of Redis.
+func redisOf(t *testing.T, p *agentproc.Process) redigo.Conn {
+	t.Helper()
+	var addr []string
+	harness.WaitFor(t, "the node says where it answers clients of Redis", func() error {
+		addr = redisListens.FindStringSubmatch(p.Stderr())
+		if addr == nil {
+			return errors.New(p.Stderr())
+		}
+		return nil
+	})
+	if addr == nil {
+		t.FailNow()
+	}
+	conn, err := redigo.Dial("tcp", addr[1], redigo.DialReadTimeout(harness.Patience))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// TestPromisedUpgrade: a cluster of the promised program goes over to today's under load, node by
+// node. Nothing that a majority has acknowledged is lost, and no token is called active that must
+// not be.
+func TestPromisedUpgrade(t *testing.T) {
+	today := harness.Program(t, "faults")
+	tr := faultlab.NewTrial(t, 3, harness.PromisedProgram(t, "faults"), 1, faultlab.AfterStart)
+	rng := rand.New(rand.NewPCG(1, 0))
+	tr.StartLoad(2000)
+	defer tr.StopLoad()
+	tr.Roll("upgrade", today, nil)
+	tr.Settle("upgraded", rng)
+	tr.StopLoad()
+	tr.Settle("end", rng)
+	tr.Final(tr.Marks)
+	tr.Upgraded(1)
+}

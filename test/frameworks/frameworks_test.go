@@ -1,0 +1,486 @@
+//go:build long && unix
+
+package frameworks_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// framework is a program of examples/, run on the framework from Debian's packages.
+// .ci/frameworks installs them.
+type framework struct {
+	name    string                           // of the file
+	command func(file, port string) []string // what starts it
+	env     []string
+	secrets []string       // each is a --jwt-secret-file
+	flags   []string       // more flags of the agent
+	claims  map[string]any // what makes a token one of the user bob, besides iat and exp
+	opaque  bool           // its refresh tokens are no JWTs
+	library bool           // it remembers verdicts
+}
+
+// frameworks returns all of them, with their default claims and the secrets of their tutorials.
+// standIns is the directory of what stands for libraries without a package.
+func frameworks(standIns string) []framework {
+	source, _ := filepath.Abs("../../libraries/python/src") // without it the programs do not start
+	python := []string{"PYTHONPATH=" + source}
+	return []framework{
+		{
+			name: "flask/app.py",
+			command: func(file, port string) []string {
+				return []string{"/usr/bin/python3", "-m", "flask", "--app", file, "run", "--port", port}
+			},
+			secrets: []string{"super-secret"},
+			env:     python, library: true,
+			claims: map[string]any{"sub": "2", "jti": "j", "type": "access", "fresh": false},
+		},
+		{
+			name: "django/app.py",
+			command: func(file, port string) []string {
+				return []string{"/usr/bin/python3", file, "runserver", "--noreload", port}
+			},
+			secrets: []string{"super-secret"},
+			env:     python, library: true,
+			claims: map[string]any{"user_id": 2, "jti": "j", "token_type": "access"},
+		},
+		{
+			name:    "express/app.js",
+			command: func(file, _ string) []string { return []string{"/usr/bin/node", file} },
+			library: true,
+			secrets: []string{"super-secret", "refresh-secret"},
+			claims:  map[string]any{"id": 2},
+		},
+		{
+			name: "php/app.php",
+			command: func(file, port string) []string {
+				return []string{"/usr/bin/env", "APP=" + file, "/usr/bin/php", "-S", "127.0.0.1:" + port, filepath.Join(standIns, "jwt-auth.php")}
+			},
+			secrets: []string{"super-secret"},
+			claims:  map[string]any{"sub": 2, "jti": "j", "iss": "http://shop.example/login"},
+		},
+		{
+			name: "sinatra/app.rb",
+			command: func(file, port string) []string {
+				return []string{"/usr/bin/ruby", file, "-o", "127.0.0.1", "-p", port}
+			},
+			secrets: []string{"super-secret"},
+			flags:   []string{"--token-lifetime", "1h"},
+			claims:  map[string]any{"user_id": 2},
+			opaque:  true,
+		},
+	}
+}
+
+// device is a browser or a phone on which a user is, or was, logged in.
+type device struct {
+	what           string
+	name, password string
+	access         string
+	refresh        string // empty where the access token renews itself
+	out            bool   // no longer logged in
+}
+
+// application is one of the frameworks with its agent.
+type application struct {
+	*testing.T
+	framework
+	url     string
+	agent   *agentproc.Process
+	revoked revokdv1connect.RevocationServiceClient
+	devices []*device
+	seen    map[string]bool // access tokens that were issued
+	made    int             // tokens of newToken
+}
+
+// TestFrameworks walks through the guide "Your app has a JWT login" with each of its programs.
+func TestFrameworks(t *testing.T) {
+	examples, err := filepath.Abs("../../examples")
+	if err != nil {
+		t.Fatal(err)
+	}
+	standIns, err := filepath.Abs("testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
+	onRedisCommands(t)
+	for _, f := range frameworks(standIns) {
+		if f.name == "express/app.js" {
+			f.env = []string{"NODE_PATH=" + nodePackages(t) + ":/usr/share/nodejs"}
+		}
+		t.Run(f.name, func(t *testing.T) {
+			t.Parallel()
+			a := &application{T: t, framework: f, seen: map[string]bool{}}
+			n, args := a.node()
+			a.startAgent(n, args)
+			a.startProgram(filepath.Join(examples, f.name), a.agent.URL)
+			a.journey(func() { a.startAgent(n, args) })
+		})
+		t.Run(f.name+" with failures", func(t *testing.T) {
+			t.Parallel()
+			a := &application{T: t, framework: f, seen: map[string]bool{}}
+			a.startAgent(a.node())
+			a.passwordFailures(filepath.Join(examples, f.name))
+		})
+	}
+}
+
+// nodePackages installs jsonwebtoken and the built library outside the checkout, and returns their directory.
+func nodePackages(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := exec.CommandContext(t.Context(), "testdata/express/install", dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return filepath.Join(dir, "node_modules")
+}
+
+// node is one that is started as the guide says, on a port that it has again after a restart.
+func (a *application) node() (n *harness.Node, args []string) {
+	n = harness.NewNode(a.T, "")
+	args = []string{n.Program, "agent", "--api-addr", "127.0.0.1:" + freePort(a.T)}
+	for _, secret := range a.secrets {
+		file := filepath.Join(n.Home, secret+".txt")
+		if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
+			a.Fatal(err)
+		}
+		args = append(args, "--jwt-secret-file", file)
+	}
+	return n, append(args, a.flags...)
+}
+
+func (a *application) startAgent(n *harness.Node, args []string) {
+	a.Helper()
+	ctx, cancel := context.WithTimeout(a.Context(), harness.Patience)
+	defer cancel()
+	p, err := agentproc.Start(ctx, agentproc.Config{Args: args, Env: n.Env, Dir: n.Home})
+	if err != nil {
+		a.Fatal(err)
+	}
+	a.Cleanup(p.Kill)
+	a.agent, a.revoked = p, harness.Client(a.T, p.URL)
+}
+
+// startProgram runs the example in a directory of its own, where it may keep its users.
+func (a *application) startProgram(file, agentURL string) {
+	a.Helper()
+	port := freePort(a.T)
+	a.url = "http://127.0.0.1:" + port
+	args := a.command(file, port)
+	var output bytes.Buffer
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = a.TempDir(), &output, &output
+	cmd.Env = append([]string{"PATH=/usr/bin:/bin", "HOME=" + cmd.Dir, "PYTHONDONTWRITEBYTECODE=1", "PORT=" + port}, a.env...)
+	if a.library {
+		cmd.Env = append(cmd.Env, "REVOKD_URL="+agentURL)
+	} else {
+		cmd.Env = append(cmd.Env, "REVOKD_ADDR="+agentURL)
+	}
+	if err := cmd.Start(); err != nil {
+		a.Fatalf("%v; .ci/frameworks installs what the examples need", err)
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = cmd.Wait() // the test ends it
+	}()
+	a.Cleanup(func() {
+		_ = cmd.Process.Kill() // it may have ended
+		<-ended
+		if a.Failed() {
+			a.Logf("%s\n%s", strings.Join(args, " "), output.String())
+		}
+	})
+	for deadline := time.Now().Add(harness.Patience); ; time.Sleep(50 * time.Millisecond) { // between polls: the program has no other sign of being ready
+		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+		if err == nil {
+			_ = conn.Close() // it has served
+			return
+		}
+		select {
+		case <-ended:
+			a.Fatal("the program has ended")
+		default:
+		}
+		if time.Now().After(deadline) {
+			a.Fatalf("the program does not listen: %v", err)
+		}
+	}
+}
+
+func freePort(t *testing.T) string {
+	t.Helper()
+	addr, err := agentproc.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return port
+}
+
+// journey is what users do; restart starts the agent again.
+func (a *application) journey(restart func()) {
+	laptop := &device{what: "laptop", name: "ann", password: "tulip"}
+	phone := &device{what: "phone", name: "ann", password: "tulip"}
+	other := &device{what: "bob", name: "bob", password: "daisy"}
+	a.devices = []*device{laptop, phone, other}
+	for _, d := range a.devices {
+		a.login(d)
+	}
+	a.judge("login")
+	if status, _ := a.ask(http.MethodPost, "/login", "", device{name: "ann", password: "wrong"}); status != http.StatusUnauthorized {
+		a.Errorf("login with a wrong password: %d", status)
+	}
+	if status, _ := a.ask(http.MethodPost, "/logout", "x", device{refresh: "x"}); status != http.StatusBadRequest {
+		a.Errorf("logout with what is no token: %d", status)
+	}
+
+	a.do(laptop, http.MethodPost, "/logout")
+	laptop.out = true
+	a.judge("logout")
+	a.loginAgain(laptop)
+
+	a.agent.Kill()
+	for _, d := range a.devices {
+		status, _ := a.ask(http.MethodGet, "/me", d.access, device{})
+		remembered := a.library && (d.out && status == http.StatusUnauthorized || !d.out && status == http.StatusOK)
+		if status != http.StatusServiceUnavailable && !remembered {
+			a.Errorf("%s, while revokd is not there: %d", d.what, status)
+		}
+	}
+	if status := a.newToken(); status != http.StatusServiceUnavailable {
+		a.Errorf("a new token, while revokd is not there: %d", status)
+	}
+	restart()
+	a.recovers()
+	a.judge("restart of the agent")
+	a.old()
+
+	a.do(phone, http.MethodPost, "/logout-everywhere")
+	laptop.out, phone.out = true, true
+	a.judge("logout everywhere")
+	a.loginAgain(laptop)
+	a.loginAgain(phone)
+
+	if status, _ := a.ask(http.MethodPost, "/password", laptop.access, device{}); status != http.StatusBadRequest {
+		a.Errorf("no new password: %d", status)
+	}
+	laptop.password = "rose"
+	a.do(laptop, http.MethodPost, "/password")
+	phone.out = true
+	a.judge("new password")
+	if status, _ := a.ask(http.MethodPost, "/login", "", *phone); status != http.StatusUnauthorized {
+		a.Errorf("login with the old password: %d", status)
+	}
+	phone.password = "rose"
+	a.loginAgain(phone)
+
+	a.do(phone, http.MethodDelete, "/me")
+	laptop.out, phone.out = true, true
+	a.judge("deletion of the user")
+	if status, _ := a.ask(http.MethodPost, "/login", "", *phone); status != http.StatusUnauthorized {
+		a.Errorf("login of a deleted user: %d", status)
+	}
+	a.verdicts()
+}
+
+// newToken returns the status for a token that the program has not seen.
+func (a *application) newToken() int {
+	a.Helper()
+	a.made++
+	token := a.tokenOfBob(time.Now(), time.Now().Add(time.Hour+time.Duration(a.made)*time.Second))
+	status, _ := a.ask(http.MethodGet, "/me", token, device{})
+	return status
+}
+
+// recovers waits until a library asks again: it pauses for half a second after a failure.
+func (a *application) recovers() {
+	a.Helper()
+	for deadline := time.Now().Add(harness.Patience); a.library && a.newToken() != http.StatusOK; {
+		if time.Now().After(deadline) {
+			a.Fatal("the program does not accept new tokens again")
+		}
+		time.Sleep(50 * time.Millisecond) // between polls
+	}
+}
+
+// tokens is what the programs answer.
+type tokens struct{ Access, Refresh string }
+
+// ask sends a request with everything that one of the programs reads, in the header or the body.
+func (a *application) ask(method, path, bearer string, d device) (status int, answer tokens) {
+	a.Helper()
+	body, err := json.Marshal(map[string]string{"name": d.name, "username": d.name, "password": d.password, "refresh": d.refresh})
+	if err != nil {
+		a.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(a.Context(), harness.Patience)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, a.url+path, bytes.NewReader(body))
+	if err != nil {
+		a.Fatal(err)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	if bearer != "" {
+		req.Header.Set("Authorization", "Bearer "+bearer)
+	}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		a.Fatal(err)
+	}
+	defer res.Body.Close()
+	if res.StatusCode == http.StatusOK {
+		if err := json.NewDecoder(res.Body).Decode(&answer); err != nil {
+			a.Fatalf("%s %s: %v", method, path, err)
+		}
+	}
+	return res.StatusCode, answer
+}
+
+// do does what must succeed. The answer may have new tokens for the device.
+func (a *application) do(d *device, method, path string) {
+	a.Helper()
+	status, answer := a.ask(method, path, d.access, *d)
+	if status != http.StatusOK {
+		a.Fatalf("%s: %s %s: %d", d.what, method, path, status)
+	}
+	d.take(answer)
+}
+
+func (d *device) take(t tokens) {
+	if t.Access != "" {
+		d.access = t.Access
+	}
+	if t.Refresh != "" {
+		d.refresh = t.Refresh
+	}
+}
+
+func (a *application) login(d *device) {
+	a.Helper()
+	a.obtain(d, "/login", func() string { return "" })
+	d.out = false
+}
+
+// loginAgain logs in on a device, and judges all of them.
+func (a *application) loginAgain(d *device) {
+	a.Helper()
+	a.login(d)
+	a.judge("login again")
+}
+
+// obtain gets tokens, which must work at once. Without a jti they may equal those of another device, so it may ask
+// again in the next second.
+func (a *application) obtain(d *device, path string, bearer func() string) {
+	a.Helper()
+	for again := false; ; again = true {
+		status, answer := a.ask(http.MethodPost, path, bearer(), *d)
+		if status != http.StatusOK {
+			a.Fatalf("%s: %s: %d", d.what, path, status)
+		}
+		d.take(answer)
+		status, _ = a.ask(http.MethodGet, "/me", d.access, device{})
+		if status != http.StatusOK {
+			a.Fatalf("%s: a new token from %s does not work: %d", d.what, path, status)
+		}
+		if !a.seen[d.access] {
+			a.seen[d.access] = true
+			return
+		}
+		if again {
+			a.Fatalf("%s: %s gives the same token a second later", d.what, path)
+		}
+		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // iat and exp have whole seconds
+	}
+}
+
+// renewal is the token in the header of a request for another one.
+func (d *device) renewal() string {
+	if d.refresh != "" {
+		return d.refresh
+	}
+	return d.access
+}
+
+// judge compares what each device may do with what it should.
+func (a *application) judge(after string) {
+	a.Helper()
+	for _, d := range a.devices {
+		want := http.StatusOK
+		if d.out {
+			want = http.StatusUnauthorized
+		}
+		if status, _ := a.ask(http.MethodGet, "/me", d.access, device{}); status != want {
+			a.Errorf("after %s: %s gets %d, want %d", after, d.what, status, want)
+		}
+		if !d.out {
+			a.obtain(d, "/refresh", d.renewal)
+		} else if status, _ := a.ask(http.MethodPost, "/refresh", d.renewal(), *d); status != want {
+			a.Errorf("after %s: the refresh token of %s gets %d, want %d", after, d.what, status, want)
+		}
+	}
+}
+
+// old asks with a token so old that its revocation may be forgotten: its user logs in again.
+func (a *application) old() {
+	a.Helper()
+	token := a.tokenOfBob(time.Now().AddDate(0, 0, -100), time.Now().Add(time.Hour))
+	if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != http.StatusUnauthorized {
+		a.Errorf("a token that is as old as tokens get: %d", status)
+	}
+}
+
+// tokenOfBob signs an access token as the program does.
+func (a *application) tokenOfBob(issued, expires time.Time) string {
+	claims := jwt.MapClaims{"iat": issued.Unix(), "exp": expires.Unix()}
+	for name, value := range a.claims {
+		claims[name] = value
+	}
+	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(a.secrets[0]))
+	if err != nil {
+		a.Error(err)
+	}
+	return token
+}
+
+// verdicts asks revokd itself about the last tokens of all users.
+func (a *application) verdicts() {
+	a.Helper()
+	for _, d := range a.devices {
+		want := revokdv1.Verdict_VERDICT_ACTIVE
+		if d.out {
+			want = revokdv1.Verdict_VERDICT_REVOKED
+		}
+		for _, token := range []string{d.access, d.refresh} {
+			if token == "" || a.opaque && token == d.refresh {
+				continue
+			}
+			answer, err := a.revoked.Check(a.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}))
+			if err != nil {
+				a.Errorf("%s: %v", d.what, err)
+			} else if answer.Msg.GetVerdict() != want {
+				a.Errorf("%s: %s, want %s", d.what, answer.Msg.GetVerdict(), want)
+			}
+		}
+	}
+}

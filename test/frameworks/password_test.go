@@ -1,0 +1,108 @@
+//go:build long && unix
+
+package frameworks_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// interference is what happens to the calls of Logout during one change of a password.
+type interference struct {
+	refuse     int32  // the number of the first call that fails; libraries repeat it
+	afterFirst func() // runs when the first call is carried out, before the program hears of that
+	calls      atomic.Int32
+}
+
+// passwordFailures changes the password of bob while revocations fail, and while somebody logs in with the old one.
+func (a *application) passwordFailures(file string) {
+	agent, err := url.Parse(a.agent.URL)
+	if err != nil {
+		a.Fatal(err)
+	}
+	var current atomic.Pointer[interference]
+	proxy := httputil.NewSingleHostReverseProxy(agent)
+	between := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		i := current.Load()
+		asksTime := r.Header.Get("Revokd-Deadline") == "0" // it is refused, and the logout follows
+		if i == nil || asksTime || !strings.HasSuffix(r.URL.Path, "/Logout") {
+			proxy.ServeHTTP(w, r)
+			return
+		}
+		call := i.calls.Add(1)
+		if i.refuse != 0 && call >= i.refuse {
+			http.Error(w, `{"code":"unavailable"}`, http.StatusServiceUnavailable)
+			return
+		}
+		answer := httptest.NewRecorder()
+		proxy.ServeHTTP(answer, r)
+		if call == 1 && i.afterFirst != nil {
+			i.afterFirst()
+		}
+		w.WriteHeader(answer.Code)
+		_, _ = answer.Body.WriteTo(w) // the program reports what it misses
+	}))
+	a.Cleanup(between.Close)
+	a.startProgram(file, between.URL)
+
+	laptop := &device{what: "laptop", name: "bob", password: "daisy"}
+	thief := &device{what: "thief", name: "bob", password: "daisy"}
+	a.login(laptop)
+	a.login(thief)
+	change := func(to string, i *interference, want int) {
+		a.Helper()
+		current.Store(i)
+		status, answer := a.ask(http.MethodPost, "/password", laptop.access, device{password: to, refresh: laptop.refresh})
+		current.Store(nil)
+		if status != want {
+			a.Fatalf("the change to %s: %d, want %d", to, status, want)
+		}
+		laptop.take(answer)
+	}
+	logsIn := func(password string) bool {
+		status, _ := a.ask(http.MethodPost, "/login", "", device{name: "bob", password: password})
+		return status == http.StatusOK
+	}
+
+	change("rose", &interference{refuse: 1}, http.StatusServiceUnavailable)
+	if !logsIn("daisy") || logsIn("rose") {
+		a.Fatal("the password has changed, although no device was logged out")
+	}
+
+	change("rose", &interference{refuse: 2}, http.StatusServiceUnavailable)
+	thief.out, a.devices = true, []*device{thief}
+	a.judge("the second revocation has failed")
+	if logsIn("daisy") {
+		a.Error("the old password still works")
+	}
+	laptop.password = "rose"
+	a.login(laptop)
+
+	// The test signs the token of the login itself, because PHP serves one request at a time.
+	late := make(chan string, 1)
+	change("lily", &interference{afterFirst: func() {
+		next := time.Now().Truncate(time.Second).Add(time.Second)
+		time.Sleep(time.Until(next)) // a cutoff catches all tokens of its second
+		token := a.tokenOfBob(next, next.Add(time.Hour))
+		check := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
+		answer, err := a.revoked.Check(a.Context(), connect.NewRequest(check))
+		if err != nil || answer.Msg.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE {
+			a.Errorf("the login between the steps did not work: %v, %v", answer, err)
+		}
+		late <- token
+	}}, http.StatusOK)
+	if status, _ := a.ask(http.MethodGet, "/me", <-late, device{}); status != http.StatusUnauthorized {
+		a.Errorf("a login with the old password between the steps gets %d", status)
+	}
+	a.devices = []*device{laptop, thief}
+	a.judge("new password")
+}

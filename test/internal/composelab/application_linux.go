@@ -1,0 +1,96 @@
+//go:build long
+
+package composelab
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/gobuild"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// ApplicationStory follows docs/operations/compose.md: an application in another
+// container checks and revokes over their network and gets no keys, and a container that is made
+// anew on the same volume remembers.
+func ApplicationStory(t *testing.T, c *Project) {
+	const secret = "a secret of an ordinary application"
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "compose.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, file, _ := strings.Cut(string(page), "## A single node")
+	_, file, _ = strings.Cut(file, "```yaml\n")
+	file, _, _ = strings.Cut(file, "```")
+	file = strings.NewReplacer("image: revokd\n", "image: "+c.Project+"\n    mem_limit: 256m\n    build: {context: ., target: prebuilt}\n", "image: your-application", "build: app").Replace(file)
+	app := filepath.Join(c.dir, "app")
+	if err := os.Mkdir(app, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string]string{
+		"docker-compose.yml": file, "jwt-secret.txt": secret + "\n", "app/Dockerfile": "FROM scratch\nCOPY ask /ask\nENTRYPOINT [\"/ask\"]\n",
+	} {
+		path := filepath.Join(c.dir, name)
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Chmod(path, 0o644); err != nil { // whatever the umask is: the agent has a user of its own
+			t.Fatal(err)
+		}
+	}
+	gobuild.Build(t, filepath.Join(app, "ask"), ".", "-trimpath", "../internal/composelab/testdata/ask")
+
+	c.addBinary()
+	c.Build()
+	c.Must(c.Up())
+	c.healthy("revokd")
+	must := func(service string, args ...string) string {
+		t.Helper()
+		code, out := c.Exec(service, args...)
+		if code != 0 {
+			t.Fatalf("%s in %s: exit code %d: %s", args[0], service, code, out)
+		}
+		return out
+	}
+	ask := func(service, method, body string) string {
+		t.Helper()
+		return must("app", "/ask", "/revokd.v1."+service+"/"+method, body)
+	}
+	now := time.Now().Unix()
+	token := func(user, at int64) string {
+		return `{"token":"` + harness.SignHS256(secret, fmt.Sprintf(`{"sub":%d,"iat":%d,"exp":%d}`, user, at, at+3600)) + `"}`
+	}
+	out, stays := token(1, now), token(2, now)
+	expect := func(got, want string) {
+		t.Helper()
+		if !strings.Contains(got, want) {
+			t.Errorf("%s; want %s", got, want)
+		}
+	}
+	expect(ask("RevocationService", "Check", out), "VERDICT_ACTIVE")
+	expect(ask("RevocationService", "Revoke", out), "OUTCOME_REVOKED")
+	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
+	expect(ask("ClusterService", "Identity", "{}"), "403")
+	expect(ask("ClusterService", "FingerprintKeys", "{}"), "403")
+	expect(must("revokd", "/revokd", "status"), "ready")
+
+	before := c.Hostname("revokd")
+	c.Down()
+	c.Must(c.Up())
+	c.healthy("revokd")
+	if again := c.Hostname("revokd"); again == before {
+		t.Errorf("the host name is still %s: this shows nothing", again)
+	}
+	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
+	expect(ask("RevocationService", "Check", stays), "VERDICT_ACTIVE")
+	log := c.Logs("revokd")
+	expect(log, "limit=256MiB max_memory=192MiB")
+	if !regexp.MustCompile(`uses the name of the existing data.*name=` + before).MatchString(log) {
+		t.Errorf("the log does not say that the node is still %s:\n%s", before, log)
+	}
+}

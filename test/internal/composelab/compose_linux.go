@@ -1,0 +1,245 @@
+//go:build long
+
+// Package composelab has the scenarios that the compose files go through. Each runs on an [Engine]: Docker in
+// test/docker, and Linux namespaces in test/compose.
+package composelab
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/gobuild"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// Engine runs the services of the docker-compose.yml in a directory. Its methods do what Docker's commands of the same
+// names do. Any other error than that of up ends the test.
+type Engine interface {
+	Build() // makes the next up one with --build
+	Up() error
+	Stop()
+	Down() // keeps named volumes
+	Start(service string)
+	Pause(service string)
+	Unpause(service string)
+	Kill(service string)
+	Disconnect(service string) (connect func())
+	RunOnce(service string, args ...string)
+	Exec(service string, args ...string) (code int, out string)
+	CopyOut(service, from, to string)
+	CopyIn(service, from, to string)
+
+	State(service string) string // runningHealthy, or what the container is instead
+	ExitCode(service string) int
+	Hostname(service string) string
+	Logs(service string) string
+	Published(service, port string) (addr string)
+}
+
+const RunningHealthy = "running healthy"
+
+// Project is a project of Compose that a test runs.
+type Project struct {
+	*testing.T
+	Engine
+	Project string // also the name of its image
+	dir     string
+	Cli     *CLI
+	binary  string // for commands on the host
+}
+
+// Nodes are the services of docker-compose.yml that are nodes.
+var Nodes = []string{"n1", "n2", "n3"}
+
+// NewProject prepares a project with a name and an image of its own.
+func NewProject(t *testing.T, newEngine func(*testing.T, *CLI) Engine) *Project {
+	t.Helper()
+	c := &Project{T: t, dir: Clone(t), binary: filepath.Join(t.TempDir(), "revokd")}
+	c.Project, c.Cli = filepath.Base(c.dir), NewCLI(t, c.dir)
+	c.Engine = newEngine(t, c.Cli)
+	gobuild.Build(t, c.binary, gobuild.Root(t), "-trimpath", "./cmd/revokd")
+	if slices.Contains(c.Cli.Command().Env, Prebuilt) {
+		c.addBinary()
+	}
+	return c
+}
+
+// Prebuilt makes Compose pull nothing. Without it in the environment, the tests with Docker build from source.
+const Prebuilt = "REVOKD_TARGET=prebuilt"
+
+// addBinary does what make build does.
+func (c *Project) addBinary() {
+	harness.MustRun(c.T, "install", "-D", c.binary, filepath.Join(c.dir, "bin", "revokd"))
+}
+
+// Clone returns a copy of the work tree, without what git ignores.
+func Clone(t *testing.T) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), fmt.Sprint("revokdtest", os.Getpid()))
+	harness.MustRun(t, "bash", "-o", "pipefail", "-c", `cd ../.. && mkdir "$0" &&
+		git ls-files -zco --exclude-standard | tar --null -T - --mode a+rX -c | tar -xp -C "$0"`, dir)
+	return dir
+}
+
+func (c *Project) Must(err error) {
+	c.Helper()
+	if err != nil {
+		c.Fatal(err)
+	}
+}
+
+// UpWith starts the cluster from a shell that has these variables, and waits for the nodes.
+func (c *Project) UpWith(env ...string) {
+	c.Helper()
+	c.Cli.Env = env
+	c.Must(c.Up())
+	c.healthy(Nodes...)
+}
+
+// call runs a command of revokd in the container of a node, without flags that say where the node
+// is and who calls, and returns its exit code and output.
+func (c *Project) call(node string, args ...string) (code int, out string) {
+	c.Helper()
+	return c.Exec(node, append([]string{"revokd"}, args...)...)
+}
+
+func (c *Project) revoke(node, session string) {
+	c.Helper()
+	c.do(node, "revoke", "--match", "sid="+session)
+}
+
+// claims are those of a young token of a session.
+func claims(session string) string {
+	now := time.Now().Unix()
+	return fmt.Sprintf(`{"iss":%q,"sub":"alice","sid":%q,"iat":%d,"exp":%d}`, harness.Issuer, session, now, now+600)
+}
+
+func (c *Project) check(node, session string, want int) {
+	c.Helper()
+	c.await(node, want, "check", "--claims", claims(session))
+}
+
+// do runs a command of revokd once, which must succeed.
+func (c *Project) do(node string, args ...string) {
+	c.Helper()
+	if code, out := c.call(node, args...); code != 0 {
+		c.Fatalf("%s on %s: exit code %d: %s", args, node, code, out)
+	}
+}
+
+// await repeats a command of revokd until it has an exit code.
+func (c *Project) await(node string, want int, args ...string) {
+	c.Helper()
+	for deadline := time.Now().Add(2 * harness.Patience); ; {
+		code, out := c.call(node, args...)
+		if code == want {
+			return
+		}
+		if time.Now().After(deadline) {
+			c.Fatalf("%s on %s: exit code %d, want %d: %s", args, node, code, want, out)
+		}
+		time.Sleep(100 * time.Millisecond) // between polls, each of which is a process in a container
+	}
+}
+
+// healthy waits until the engine says so of nodes.
+func (c *Project) healthy(nodes ...string) {
+	c.Helper()
+	for _, node := range nodes {
+		for deadline := time.Now().Add(2 * harness.Patience); ; {
+			state := c.State(node)
+			if state == RunningHealthy {
+				break
+			}
+			if time.Now().After(deadline) {
+				c.Fatalf("%s: %s", node, state)
+			}
+			time.Sleep(200 * time.Millisecond) // between polls: the engine looks at health only now and then
+		}
+	}
+}
+
+// ClusterStory starts the cluster of docker-compose.yml as a user does. Then it takes one container after the other
+// away, each in a different way.
+func ClusterStory(c *Project) {
+	c.Build()
+	c.UpWith()
+
+	c.revoke("n1", "first")
+	for _, node := range Nodes {
+		c.check(node, "first", harness.ExitRevoked)
+		c.check(node, "other", harness.ExitActive)
+	}
+	c.revokedOnHost("REVOKD_URL="+c.hostURL(), "--claims", claims("first"))
+	if code, out := c.call("n1", "keys", "fingerprint", "list"); code != 0 { // for admins only
+		c.Errorf("keys fingerprint list: exit code %d: %s", code, out)
+	}
+
+	c.Pause("n3")
+	c.revoke("n1", "while-n3-is-paused")
+	c.check("n2", "while-n3-is-paused", harness.ExitRevoked)
+	c.Unpause("n3")
+	c.check("n3", "while-n3-is-paused", harness.ExitRevoked)
+	c.healthy("n3")
+
+	c.Kill("n2")
+	c.revoke("n3", "while-n2-is-dead")
+	c.check("n1", "while-n2-is-dead", harness.ExitRevoked)
+	c.Start("n2")
+	c.healthy("n2")
+	c.check("n2", "while-n2-is-dead", harness.ExitRevoked)
+	c.check("n2", "first", harness.ExitRevoked)
+
+	c.cutOff()
+
+	sessions := []string{"first", "while-n3-is-paused", "while-n2-is-dead", "while-n1-is-cut-off"}
+	c.Stop()
+	for _, node := range Nodes {
+		if code := c.ExitCode(node); code != 0 {
+			c.Errorf("%s: exit code %d after SIGTERM", node, code)
+		}
+	}
+	c.Down()
+	c.UpWith()
+	for _, node := range Nodes {
+		for _, session := range sessions {
+			c.check(node, session, harness.ExitRevoked)
+		}
+		c.check(node, "other", harness.ExitActive)
+	}
+}
+
+// revokedOnHost runs revokd check on the machine, with one variable as its environment.
+func (c *Project) revokedOnHost(env string, args ...string) {
+	c.Helper()
+	cmd := exec.Command(c.binary, append([]string{"check"}, args...)...)
+	cmd.Env = []string{env}
+	if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != harness.ExitRevoked {
+		c.Fatalf("check on the host: %v: %s", err, out)
+	}
+}
+
+// cutOff takes n1 off the network. It goes on saying Revoked of what it knows, says Unknown of all else as soon as its view is too old, and acknowledges nothing for a
+// quorum; the others go on. Back on the network it catches up.
+func (c *Project) cutOff() {
+	c.Helper()
+	connect := c.Disconnect("n1")
+	c.revoke("n2", "while-n1-is-cut-off")
+	c.check("n3", "while-n1-is-cut-off", harness.ExitRevoked)
+	if code, out := c.call("n1", "revoke", "--match", "sid=nobody-confirms"); code != 1 {
+		c.Fatalf("revoke on n1, which is cut off: exit code %d: %s", code, out)
+	}
+	c.check("n1", "other", harness.ExitUnknown)
+	c.check("n1", "while-n1-is-cut-off", harness.ExitUnknown)
+	c.check("n1", "first", harness.ExitRevoked)
+	connect()
+	c.check("n1", "while-n1-is-cut-off", harness.ExitRevoked)
+	c.check("n1", "other", harness.ExitActive)
+	c.check("n2", "nobody-confirms", harness.ExitRevoked) // it was durable on n1, and nothing is rolled back
+	c.healthy("n1")
+}

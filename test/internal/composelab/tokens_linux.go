@@ -1,0 +1,158 @@
+//go:build long
+
+package composelab
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// HeaderCommand returns the service and the command line of the command at the top of docker-compose.yml that contains
+// part. The manual must have the same line.
+func HeaderCommand(t *testing.T, part string) (service, command string) {
+	t.Helper()
+	for line := range strings.Lines(harness.ReadFile(t, "../../docker-compose.yml")) {
+		_, rest, _ := strings.Cut(line, "docker compose exec ")
+		if !strings.Contains(rest, part) {
+			continue
+		}
+		if !strings.Contains(harness.ReadFile(t, "../../docs/operations/compose.md"), strings.Trim(line, "# \n")) {
+			t.Errorf("the manual lacks %s", line)
+		}
+		service, command, _ = strings.Cut(strings.TrimPrefix(strings.TrimRight(rest, ")\n"), "-T "), " ")
+		return service, command
+	}
+	t.Fatalf("docker-compose.yml has no command with %q", part)
+	return "", ""
+}
+
+// header runs a [headerCommand] after replacing pairs of old and new strings, and expects an exit code.
+func (c *Project) header(part string, want int, oldnew ...string) string {
+	c.Helper()
+	service, command := HeaderCommand(c.T, part)
+	code, out := c.Exec(service, strings.Fields(strings.NewReplacer(oldnew...).Replace(command))...)
+	if code != want {
+		c.Fatalf("%s: exit code %d, want %d: %s", command, code, want, out)
+	}
+	return strings.TrimSpace(out)
+}
+
+// LogOut logs an active token out, and waits until every node rejects it.
+func (c *Project) LogOut(token string) {
+	c.Helper()
+	c.header("revokd check", harness.ExitActive, `"$TOKEN"`, token)
+	c.header("revokd logout", 0, `"$TOKEN"`, token)
+	c.Verdicts(harness.ExitRevoked, token)
+}
+
+// Verdicts waits until every node gives a verdict on the tokens.
+func (c *Project) Verdicts(want int, tokens ...string) {
+	c.Helper()
+	for _, node := range Nodes {
+		for _, token := range tokens {
+			c.await(node, want, "check", token)
+		}
+	}
+}
+
+// hostURL returns the REVOKD_URL for the host, with the ports that the test has published.
+func (c *Project) hostURL() string {
+	c.Helper()
+	return c.header("url --nodes 127", 0, "127.0.0.1:7950", c.Published("n1", "7950"),
+		"127.0.0.1:7960", c.Published("n2", "7950"), "127.0.0.1:7970", c.Published("n3", "7950"))
+}
+
+// Login returns a new token, signed with a secret or an Ed25519 key.
+func (c *Project) Login(key any, claims jwt.MapClaims) string {
+	c.Helper()
+	var method jwt.SigningMethod = jwt.SigningMethodEdDSA
+	if secret, ok := key.(string); ok {
+		method, key = jwt.SigningMethodHS256, []byte(secret)
+	}
+	claims["jti"], claims["iat"], claims["exp"] = rand.Text(), time.Now().Unix(), time.Now().Unix()+3600
+	token, err := jwt.NewWithClaims(method, claims).SignedString(key)
+	c.Must(err)
+	return token
+}
+
+// OwnTokensStory runs the commands at the top of docker-compose.yml, first with a trial token and then with the keys
+// of an application.
+func OwnTokensStory(c *Project) {
+	c.Build()
+	c.UpWith()
+	trial := c.header("dev token", 0)
+	c.LogOut(trial)
+	harness.WritePublic(c.T, filepath.Join(c.dir, "docker-compose.override.yml"), fmt.Sprintf(`services:
+  app: {image: %s, command: [sidecar, --jwt-secret-file=/secrets/jwt.key], environment: {REVOKD_URL: %q},
+        volumes: ["secrets:/secrets:ro"]}`, c.Project, c.header("url --nodes n1", 0)))
+	c.UpWith()
+	c.await("app", harness.ExitRevoked, "check", trial)
+	c.signIn()
+	c.Down()
+	harness.MustRun(c.T, "rm", filepath.Join(c.dir, "docker-compose.override.yml"))
+
+	const secret = `a $ecret #of an "ordinary" application`
+	harness.WritePublic(c.T, filepath.Join(c.dir, ".env"), "JWT_KEY='"+secret+"'\r\nREVOKD_USER_CLAIM=account\r\n")
+	c.UpWith()
+	first, second := c.Login(secret, jwt.MapClaims{"account": 7}), c.Login(secret, jwt.MapClaims{"account": 7})
+	c.LogOut(first)
+	c.LogOut(c.header("dev token", 0))
+	harness.MustRun(c.T, "rm", filepath.Join(c.dir, ".env"))
+
+	c.Cli.Env = []string{"JWT_KEY=./secret.txt"}
+	if err := c.Up(); err == nil || !strings.Contains(c.Logs("setup"), "want the key itself") {
+		c.Errorf("a file name as the key: %v: %s", err, c.Logs("setup"))
+	}
+	c.UpWith() // the key and the claim are remembered
+	c.Verdicts(harness.ExitActive, second)
+	c.do("n2", "revoke", "--user", "7")
+	c.Verdicts(harness.ExitRevoked, first, second)
+
+	public, private, _ := ed25519.GenerateKey(nil)
+	der, _ := x509.MarshalPKIXPublicKey(public)
+	c.UpWith("JWT_KEY=" + string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
+	token := c.Login(private, jwt.MapClaims{"account": 8})
+	c.LogOut(token)
+	onHost := "REVOKD_URL=" + c.hostURL()
+	c.Kill("n1")
+	c.revokedOnHost(onHost, token)
+}
+
+// signIn opens the console with the token that docker-compose.yml prints.
+func (c *Project) signIn() {
+	c.Helper()
+	if log := c.Logs("n1"); !strings.Contains(log, "https://127.0.0.1:7950/console") {
+		c.Errorf("the banner has no address for a browser: %s", log)
+	}
+	roots := x509.NewCertPool()
+	_, ca := c.call("n1", "secret", "ca")
+	roots.AppendCertsFromPEM([]byte(ca))
+	browser := &http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
+	}
+	browser.Jar, _ = cookiejar.New(nil)
+	res, err := browser.PostForm("https://"+c.Published("n1", "7950")+"/console/sign-in",
+		url.Values{"token": {c.header("secret token", 0)}})
+	c.Must(err)
+	defer res.Body.Close()
+	page, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != http.StatusOK || !strings.Contains(string(page), "History") { // an admin's page
+		c.Errorf("sign-in: %s, %v: %s", res.Status, err, page)
+	}
+}

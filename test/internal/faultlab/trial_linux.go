@@ -1,0 +1,619 @@
+//go:build long
+
+package faultlab
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/testkit/history"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/test/internal/harness"
+	"github.com/revokd/revokd/test/internal/netlab"
+)
+
+// Slack is how long a node enforces a revocation beyond its ExpiresAt.
+const Slack = 10 * time.Minute
+
+// Of the load of a trial.
+const (
+	writePause   = 15 * time.Millisecond // between writes of one writer, of which each node has two
+	nodePause    = 20 * time.Millisecond // between batches of checks on a node
+	nodeBatch    = 100
+	clientPause  = 10 * time.Millisecond // between bursts of checks of an embedded client
+	clientBurst  = 1000
+	askingBurst  = 20 // of a client in Filter mode, which asks for what is revoked
+	bulkMessage  = 500
+	bulkStreams  = 2 // at the same time
+	bulkWindow   = 8 // messages of a stream under way
+	writeTimeout = 2 * time.Second
+)
+
+// Mark is one attempt to revoke: every claim of the token that it is about has its id as the value.
+type Mark struct {
+	*history.Revocation
+	claim string
+}
+
+// Generation counts the kills and the starts of a node, so that nobody mistakes one of its processes for another.
+type Generation struct{ atomic.Uint32 }
+
+// Trial is a cluster of hosts under load, and the judge of what is seen of it.
+type Trial struct {
+	*Network
+	Judge   *history.Judge
+	Seed    uint64
+	clients []*embedded
+	Starts  map[*harness.Member]*Generation
+
+	calm    sync.RWMutex // held by writers for each write; by the conductor while nothing is to be written
+	Stop    context.CancelFunc
+	Working sync.WaitGroup
+
+	Mu     sync.RWMutex // guards what follows
+	Marks  []Mark
+	judged int // marks that have been compared when it was calm
+
+	bulked atomic.Int64 // attempts in bulk
+
+	// Of the faults: see nemesis_linux_test.go.
+	Faults
+}
+
+// embedded is a client on a host of its own.
+type embedded struct {
+	*replica.Client
+	name string
+	host *netlab.Host
+	seen *history.Replica // of the goroutine that checks
+}
+
+// NewTrial makes a cluster of n nodes with embedded clients, two with all records and one with a
+// filter. The program was built with the tag faults. behind is how far the time of a node may be.
+func NewTrial(t *testing.T, n int, program string, seed uint64, behind time.Duration) *Trial {
+	t.Helper()
+	w := NewNetworkOf(t, n, program, true)
+	w.Run("ca", "issue", "client", "sub", "--role", "subscriber", "--ca", w.Path("ca"), "--out", w.Path("tls"))
+	w.Form()
+	tr := &Trial{
+		Network: w, Seed: seed, Starts: map[*harness.Member]*Generation{},
+		Judge: history.New(history.Config{MaxStaleness: Staleness, Slack: Slack, Behind: behind}),
+	}
+	for _, m := range w.Nodes {
+		tr.Starts[m] = &Generation{}
+	}
+	for i, mode := range []replica.Mode{replica.Full, replica.Full, replica.Filter} {
+		tr.clients = append(tr.clients, tr.embed(fmt.Sprint("c", i+1), mode))
+	}
+	tr.Faults.Init(tr)
+	return tr
+}
+
+// Config of a client that connects from a host.
+func (w *Network) Config(h *netlab.Host, name string, mode replica.Mode) replica.Config {
+	w.T.Helper()
+	tls, err := replica.LoadTLS(w.Path("tls/sub.crt"), w.Path("tls/sub.key"), w.Path("tls/ca.crt"))
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	cfg := replica.Config{
+		Name: name, Mode: mode, TLS: cmp.Or(w.secret.clientTLS(), tls), MaxStaleness: Staleness,
+		ProbeEvery: 300 * time.Millisecond,
+		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+			defer cancel()
+			return h.Dial(ctx, network, addr)
+		},
+	}
+	for _, m := range w.Nodes {
+		cfg.Addrs = append(cfg.Addrs, w.Hosts[m].At(7950))
+	}
+	return cfg
+}
+
+func (tr *Trial) embed(name string, mode replica.Mode) *embedded {
+	tr.T.Helper()
+	e := &embedded{name: name, host: tr.Lab.Add(), seen: tr.Judge.Replica(name)}
+	e.Client = harness.OpenReplica(tr.T, tr.Config(e.host, name, mode))
+	return e
+}
+
+// StartLoad begins the load: writers and a checker for each node, a checker for each client, and streams of bulk with rate records a second together.
+func (tr *Trial) StartLoad(rate int) {
+	ctx, cancel := context.WithCancel(tr.T.Context())
+	tr.Stop = cancel
+	for i, m := range tr.Nodes {
+		for w := range 2 {
+			tr.Working.Go(func() { tr.write(ctx, m, w) })
+		}
+		tr.Working.Go(func() { tr.checkNode(ctx, m, rand.New(rand.NewPCG(tr.Seed, uint64(i)))) })
+	}
+	for i, c := range tr.clients {
+		tr.Working.Go(func() { tr.checkClient(ctx, c, rand.New(rand.NewPCG(tr.Seed, 100+uint64(i)))) })
+	}
+	for i := range bulkStreams {
+		tr.Working.Go(func() { tr.bulk(ctx, i, rate/bulkStreams) })
+	}
+}
+
+// StopLoad ends the load.
+func (tr *Trial) StopLoad() {
+	tr.Stop()
+	tr.Working.Wait()
+}
+
+// Attempt notes an attempt and lets it be checked from now on.
+func (tr *Trial) Attempt(claim, id string, expires time.Duration) Mark {
+	m := Mark{tr.Judge.Invoke(id, expires), claim}
+	tr.Mu.Lock()
+	tr.Marks = append(tr.Marks, m)
+	tr.Mu.Unlock()
+	return m
+}
+
+// ended notes what has become of an attempt.
+func (tr *Trial) ended(m Mark, err error) {
+	switch {
+	case err == nil:
+		tr.Judge.End(m.Revocation, history.Quorum)
+	case connect.CodeOf(err) == connect.CodeInvalidArgument:
+		tr.Judge.End(m.Revocation, history.Refused)
+	default:
+		tr.Judge.End(m.Revocation, history.Unsure)
+	}
+}
+
+func (tr *Trial) write(ctx context.Context, m *harness.Member, writer int) {
+	options := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM, AckTimeout: durationpb.New(writeTimeout)}
+	for i := 0; ctx.Err() == nil; i++ {
+		tr.calm.RLock()
+		claim, lives := "jti", time.Hour
+		switch i % 10 {
+		case 0:
+			claim, lives = "sub", 24*time.Hour
+		case 1:
+			claim, lives = "sid", time.Duration(3+i%7)*time.Second // it ends during the run, and is enforced on
+		case 2:
+			claim, lives = "client_id", time.Hour // a block
+		case 3:
+			lives = 1000 * 24 * time.Hour // out of bounds: refused
+		}
+		id := fmt.Sprintf("%s-%d-%d", m.Name, writer, i)
+		mk := tr.Attempt(claim, id, tr.Judge.Now()+lives)
+		match := &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, claim: id}}
+		end := timestamppb.New(time.Now().Add(lives))
+		// Requests that have begun are finished, so that it is known what became of them.
+		call, cancel := context.WithTimeout(tr.T.Context(), 2*writeTimeout)
+		var err error
+		var res *connect.Response[revokdv1.RevokeResponse]
+		if claim == "client_id" {
+			res, err = m.API.Block(call, connect.NewRequest(&revokdv1.BlockRequest{Match: match, ExpiresAt: end, Options: options}))
+		} else {
+			req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: end, Options: options}
+			if claim == "sub" {
+				req.ExpiresAt = nil
+			}
+			res, err = m.API.Revoke(call, connect.NewRequest(req))
+		}
+		cancel()
+		if err == nil && res.Msg.GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED {
+			tr.T.Errorf("%s says at %s that what ends at %s has expired for longer than the slack", m.Name, tr.Judge.Now(), mk.Expires())
+			err = errors.New("already expired")
+		}
+		tr.ended(mk, err)
+		tr.calm.RUnlock()
+		time.Sleep(writePause) // the rate of the load
+	}
+}
+
+// bulk writes streams of up to a second and ten messages to one node after the other, rate records a second.
+func (tr *Trial) bulk(ctx context.Context, first, rate int) {
+	pace := time.NewTicker(time.Second * bulkMessage / time.Duration(max(1, rate)))
+	defer pace.Stop()
+	for i := first; ctx.Err() == nil; i++ {
+		tr.calm.RLock()
+		tr.stream(ctx, tr.Nodes[i%len(tr.Nodes)], pace.C, min(10, max(1, rate/bulkMessage)))
+		tr.calm.RUnlock()
+		time.Sleep(writePause) // a node that is away refuses at once
+	}
+}
+
+// stream writes one stream.
+func (tr *Trial) stream(ctx context.Context, m *harness.Member, pace <-chan time.Time, messages int) {
+	call, cancel := context.WithTimeout(tr.T.Context(), 10*time.Second)
+	defer cancel()
+	s := m.API.RevokeStream(call)
+	var sent []Mark // of the goroutine that sends, until it has ended
+	done := 0
+	room := make(chan struct{}, bulkWindow)
+	over := make(chan struct{})
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		defer func() { _ = s.CloseRequest() }() // Receive says what was wrong
+		for range messages {
+			select {
+			case <-pace:
+			case <-ctx.Done():
+				return
+			case <-over:
+				return
+			}
+			select {
+			case room <- struct{}{}:
+			case <-over:
+				return
+			}
+			req := &revokdv1.RevokeStreamRequest{}
+			if len(sent) == 0 {
+				req.Options = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM, AckTimeout: durationpb.New(writeTimeout)}
+			}
+			end := harness.InAnHour()
+			for range bulkMessage {
+				id := fmt.Sprintf("bulk-%d", tr.bulked.Add(1))
+				sent = append(sent, tr.Attempt("jti", id, tr.Judge.Now()+time.Hour-time.Second))
+				req.Items = append(req.Items, &revokdv1.RevokeRequest{
+					Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "jti": id}}}, ExpiresAt: end,
+				})
+			}
+			if s.Send(req) != nil {
+				return
+			}
+		}
+	})
+	outcome := history.Unsure
+	for {
+		res, err := s.Receive()
+		if err != nil {
+			if errors.Is(err, io.EOF) && done > 0 { // the last answer has come, with the receipt of a majority for all of it
+				outcome = history.Quorum
+			}
+			break
+		}
+		for _, e := range res.GetErrors() {
+			tr.T.Errorf("%s refuses an item: %v", m.Name, e)
+		}
+		for ; done < int(res.GetAcknowledged()); done++ { // on one disk
+			if (done+1)%bulkMessage == 0 {
+				<-room
+			}
+		}
+	}
+	close(over)
+	sending.Wait()
+	_ = s.CloseResponse() // it has ended
+	for i, mk := range sent {
+		if i >= done {
+			outcome = history.Unsure
+		}
+		tr.Judge.End(mk.Revocation, outcome)
+	}
+}
+
+// Pick returns an attempt, half of the time a recent one.
+func (tr *Trial) Pick(rng *rand.Rand) (Mark, bool) {
+	tr.Mu.RLock()
+	defer tr.Mu.RUnlock()
+	n := len(tr.Marks)
+	if n == 0 {
+		return Mark{}, false
+	}
+	if rng.IntN(2) == 0 {
+		return tr.Marks[n-1-rng.IntN(min(n, 2000))], true
+	}
+	return tr.Marks[rng.IntN(n)], true
+}
+
+// question asks for a token that has the id in every claim.
+func question(id string, now time.Time) *revokdv1.CheckRequest {
+	payload := fmt.Appendf(nil, `{"iss":%q,"jti":%q,"sub":%q,"sid":%q,"client_id":%q,"iat":%d,"exp":%d}`,
+		harness.Issuer, id, id, id, id, now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix())
+	return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: payload}}
+}
+
+var Verdicts = map[revokdv1.Verdict]revocation.Status{
+	revokdv1.Verdict_VERDICT_ACTIVE: revocation.Active, revokdv1.Verdict_VERDICT_REVOKED: revocation.Revoked,
+}
+
+// Innocent is the id of a token that nobody revokes: like others, and yet not one of them.
+func Innocent(rng *rand.Rand) string {
+	return []string{"BULK-1", "bulk-01", "bulk-1 ", "bulk-", "nobody", "n1-0-"}[rng.IntN(6)] + strconv.Itoa(-1-rng.IntN(1_000_000))
+}
+
+// ask asks a node about attempts, and notes what it answers if it is still the process that it is taken for.
+func (tr *Trial) ask(ctx context.Context, m *harness.Member, process uint32, seen *history.Replica, marks []Mark, innocents []string, final bool) error {
+	req := &revokdv1.CheckBatchRequest{}
+	now := time.Now()
+	for _, mk := range marks {
+		req.Items = append(req.Items, question(mk.ID, now))
+	}
+	for _, id := range innocents {
+		req.Items = append(req.Items, question(id, now))
+	}
+	began := tr.Judge.Now()
+	res, err := m.API.CheckBatch(ctx, connect.NewRequest(req))
+	ended := tr.Judge.Now()
+	if err != nil {
+		return err
+	}
+	if len(res.Msg.GetResults()) != len(req.GetItems()) {
+		return fmt.Errorf("%d answers to %d questions", len(res.Msg.GetResults()), len(req.GetItems()))
+	}
+	if tr.Starts[m].Load() != process {
+		return nil // nobody knows which process has answered
+	}
+	for i, r := range res.Msg.GetResults() {
+		if r.GetError() != nil {
+			return fmt.Errorf("%v", r.GetError())
+		}
+		v := Verdicts[r.GetResponse().GetVerdict()]
+		switch {
+		case i >= len(marks):
+			seen.Innocent(innocents[i-len(marks)], v)
+		case final:
+			seen.Final(marks[i].Revocation, v)
+		default:
+			seen.Saw(marks[i].Revocation, began, ended, v)
+		}
+	}
+	return nil
+}
+
+func (tr *Trial) checkNode(ctx context.Context, m *harness.Member, rng *rand.Rand) {
+	seen := tr.Judge.Replica(m.Name)
+	process := tr.Starts[m].Load()
+	for ; ctx.Err() == nil; time.Sleep(nodePause) { // the rate of the load
+		if now := tr.Starts[m].Load(); now != process {
+			process = now
+			seen.Restarted()
+		}
+		var marks []Mark
+		for range nodeBatch {
+			if mk, ok := tr.Pick(rng); ok {
+				marks = append(marks, mk)
+			}
+		}
+		call, cancel := context.WithTimeout(ctx, 3*time.Second)
+		_ = tr.ask(call, m, process, seen, marks, []string{Innocent(rng), Innocent(rng)}, false) // a node that is away answers nothing
+		cancel()
+	}
+}
+
+// TokenNamed fills in the claims of a token that has the id in every claim.
+func TokenNamed(c *revocation.Claims, id string) *revocation.Claims {
+	for _, name := range []string{"jti", "sub", "sid", "client_id"} {
+		if err := c.Set(name, revocation.String(id)); err != nil {
+			panic(err) // the ids of these tests are strings
+		}
+	}
+	return c
+}
+
+func (tr *Trial) checkClient(ctx context.Context, e *embedded, rng *rand.Rand) {
+	c := harness.ClaimsOf("", time.Now().Add(-30*time.Minute))
+	burst := clientBurst
+	if e == tr.clients[2] {
+		burst = askingBurst
+	}
+	for ; ctx.Err() == nil; time.Sleep(clientPause) { // the rate of the load
+		for i := range burst {
+			if i%20 == 0 {
+				id := Innocent(rng)
+				e.seen.Innocent(id, e.Check(TokenNamed(c, id)).Status)
+				continue
+			}
+			mk, ok := tr.Pick(rng)
+			if !ok {
+				continue
+			}
+			TokenNamed(c, mk.ID)
+			began := tr.Judge.Now()
+			v := e.Check(c).Status
+			e.seen.Saw(mk.Revocation, began, tr.Judge.Now(), v)
+		}
+	}
+}
+
+// Settle stops writing and waits until everything is whole: all nodes run and have found each other, they have the same number of records, and all acknowledge.
+// Then everything that a majority has acknowledged since the last time must be revoked on every node and in every client, and much of what was before.
+func (tr *Trial) Settle(round string, rng *rand.Rand) {
+	t := tr.T
+	t.Helper()
+	tr.calm.Lock()
+	defer tr.calm.Unlock()
+	tr.Until("all nodes have found each other", tr.Connected)
+	for _, m := range tr.Nodes {
+		tr.Until(m.Name+" has all acknowledge", func() error {
+			receipt, err := tr.Revoke(t.Context(), m, "settled-"+round+"-"+m.Name, &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL})
+			if err != nil {
+				return fmt.Errorf("%w; %v%s", err, receipt, tr.views())
+			}
+			return nil
+		})
+	}
+	tr.Until("all nodes have as many records", tr.level)
+	tr.Mu.RLock()
+	marks := append([]Mark(nil), tr.Marks[tr.judged:]...)
+	for range 5000 {
+		marks = append(marks, tr.Marks[rng.IntN(len(tr.Marks))])
+	}
+	tr.judged = len(tr.Marks)
+	tr.Mu.RUnlock()
+	tr.Final(marks)
+}
+
+// views says what the nodes hold of each other.
+func (tr *Trial) views() string {
+	var b strings.Builder
+	for _, m := range tr.Nodes {
+		res, err := m.Admin.Members(tr.T.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
+		if err != nil {
+			fmt.Fprintf(&b, "\n%s: %v", m.Name, err)
+			continue
+		}
+		for _, p := range res.Msg.GetMembers() {
+			fmt.Fprintf(&b, "\n%s: %v", m.Name, p)
+		}
+		if st, err := m.API.Status(tr.T.Context(), connect.NewRequest(&revokdv1.StatusRequest{})); err == nil {
+			fmt.Fprintf(&b, "\n%s: %d records, %v", m.Name, st.Msg.GetRecords(), st.Msg.GetReplication())
+		}
+	}
+	return b.String()
+}
+
+// Final asks everybody about attempts, when everything is whole.
+func (tr *Trial) Final(marks []Mark) {
+	t := tr.T
+	t.Helper()
+	for _, m := range tr.Nodes {
+		seen := tr.Judge.Replica(m.Name)
+		for rest := marks; len(rest) > 0; rest = rest[min(len(rest), 1000):] {
+			if err := tr.ask(t.Context(), m, tr.Starts[m].Load(), seen, rest[:min(len(rest), 1000)], nil, true); err != nil {
+				t.Fatalf("%s: %v", m.Name, err)
+			}
+		}
+	}
+	for _, e := range tr.clients {
+		tr.Until(e.name+" is fresh", func() error {
+			if s := e.Status(); s.Node == "" || s.QuorumAge > Staleness/2 || s.Behind > 0 {
+				return fmt.Errorf("%+v", s)
+			}
+			return nil
+		})
+		some := marks
+		if e == tr.clients[2] {
+			some = marks[max(0, len(marks)-500):]
+		}
+		seen := tr.Judge.Replica(e.name)
+		c := harness.ClaimsOf("", time.Now().Add(-30*time.Minute))
+		for _, mk := range some {
+			v := e.Check(TokenNamed(c, mk.ID)).Status
+			for end := time.Now().Add(harness.Patience); v == revocation.Unknown && time.Now().Before(end); v = e.Check(TokenNamed(c, mk.ID)).Status {
+				time.Sleep(50 * time.Millisecond) // a node that it asked did not answer in time, and it waits before it asks again
+			}
+			seen.Final(mk.Revocation, v)
+		}
+	}
+}
+
+// level returns nil when all nodes have the same number of records, but for those that are just being forgotten: their clocks are not the same, and a node may keep a record
+// for as long as its clock was once behind.
+func (tr *Trial) level() error {
+	var counts []int64
+	for _, m := range tr.Nodes {
+		st, err := m.API.Status(tr.T.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.Name, err)
+		}
+		counts = append(counts, st.Msg.GetRecords())
+	}
+	if going := tr.going(); slices.Max(counts)-slices.Min(counts) > going {
+		return fmt.Errorf("%v, of which %d may be gone on some", counts, going)
+	}
+	return nil
+}
+
+// going is how many attempts some nodes may have forgotten and others not yet.
+func (tr *Trial) going() (n int64) {
+	now := tr.Judge.Now()
+	tr.Mu.RLock()
+	defer tr.Mu.RUnlock()
+	for _, mk := range tr.Marks {
+		if over := mk.Expires() + Slack; over < now+5*time.Second && over > now-time.Minute {
+			n++
+		}
+	}
+	return n
+}
+
+// Footprint is what a node uses.
+type Footprint struct{ RSS, Records, Goroutines, Files int64 }
+
+// Footprints of all nodes together.
+func (tr *Trial) Footprints() Footprint {
+	var sum Footprint
+	for _, m := range tr.Nodes {
+		u := tr.Footprint(m)
+		sum.Goroutines, sum.Files = sum.Goroutines+u.Goroutines, sum.Files+u.Files
+	}
+	return sum
+}
+
+// Footprint of a node that runs.
+func (tr *Trial) Footprint(m *harness.Member) Footprint {
+	t := tr.T
+	t.Helper()
+	var u Footprint
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.Proc.Pid()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(status)) {
+		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+			kb, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			u.RSS = kb << 10
+		}
+	}
+	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", m.Proc.Pid()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.Files = int64(len(files))
+	st, err := m.API.Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.Records = st.Msg.GetRecords()
+	res, err := m.HTTP.Get("https://" + tr.Hosts[m].At(7950) + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	out, err := harness.ReadBody(res)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(out) {
+		if rest, ok := strings.CutPrefix(line, "go_goroutines "); ok {
+			v, err := strconv.ParseFloat(strings.TrimSpace(rest), 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			u.Goroutines = int64(v)
+		}
+	}
+	return u
+}
+
+// namespaced runs the program on a host.
+func (tr *Trial) namespaced(h *netlab.Host, args ...string) error {
+	args = append(append(h.Command(), tr.Program), args...)
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env, cmd.Dir = []string{"HOME=" + tr.Home, "PATH=" + os.Getenv("PATH")}, tr.Home
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}

@@ -1,0 +1,171 @@
+//go:build long
+
+package faultlab
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/testkit/history"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// NextTags build a synthetic later version of the program of a trial: see revocation/record_release_next.go and cluster/replication/version_next.go.
+const NextTags = "faults,nextversion"
+
+// Replace ends a node and starts it with another program, and reports whether it was seen to run that one.
+func (f *Faults) Replace(m *harness.Member, program string) bool {
+	f.stopped(m)
+	m.Program = program
+	f.Started(m)
+	_, err := f.Status(m)
+	return err == nil && runs(m.Proc.Pid(), cmp.Or(program, f.tr.Program))
+}
+
+// runs reports whether a process runs a program.
+func runs(pid int, program string) bool {
+	is, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
+	want, missing := os.Stat(program)
+	return err == nil && missing == nil && os.SameFile(is, want)
+}
+
+// upgrade puts a later version into the place of the program on each node in turn, and then the former one again. It goes on beside other faults, so it does not wait until a node is ready.
+func (f *Faults) upgrade(rng *rand.Rand, _ time.Duration) bool {
+	all := true
+	for _, to := range []string{f.Next, ""} {
+		for left := slices.Clone(f.tr.Nodes); len(left) > 0; {
+			m := f.takeOf(rng, left)
+			if m == nil {
+				time.Sleep(50 * time.Millisecond) // other faults end, and give back what they have taken
+				continue
+			}
+			all = f.Replace(m, to) && all
+			if to != "" {
+				ctx, cancel := context.WithTimeout(f.tr.T.Context(), time.Second)
+				_ = f.tr.newRule(ctx, m, fmt.Sprint("new-", rng.Uint64()), revokdv1.AckLevel_ACK_LEVEL_LOCAL) // it may not be ready yet
+				cancel()
+			}
+			f.give(m)
+			left = slices.DeleteFunc(left, func(o *harness.Member) bool { return o == m })
+		}
+	}
+	return all
+}
+
+// newClaim is the claim that has a later version make a record of a class that this one does not know.
+const newClaim = "next_version"
+
+// newRule revokes a token by the rule of that class, on a node of the later version.
+func (tr *Trial) newRule(ctx context.Context, m *harness.Member, id string, ack revokdv1.AckLevel) error {
+	res, err := m.API.Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{
+		Target:    &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "jti": id, newClaim: id}}},
+		ExpiresAt: harness.InAnHour(), Options: &revokdv1.WriteOptions{Ack: ack},
+	}))
+	if err == nil && res.Msg.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED {
+		err = fmt.Errorf("%v", res.Msg)
+	}
+	return err
+}
+
+// SeesNew asks everybody about tokens that were revoked by the new rule: who knows it says Revoked, who does not says Unknown because of it, and nobody Active, clients beyond MaxStaleness.
+func (tr *Trial) SeesNew(when string, ids []string) {
+	tr.T.Helper()
+	now := time.Now()
+	for i, id := range ids {
+		payload := fmt.Appendf(nil, `{"iss":%q,"jti":%q,%q:%q,"iat":%d,"exp":%d}`, harness.Issuer, id, newClaim, id, now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix())
+		for _, m := range tr.Nodes {
+			want := "VERDICT_UNKNOWN class"
+			if m.Program != "" {
+				want = "VERDICT_REVOKED "
+			}
+			tr.Until(fmt.Sprintf("%s: %s says %s of %s", when, m.Name, want, id), func() error {
+				res, err := m.API.Check(tr.T.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: payload}}))
+				if err != nil {
+					return err
+				}
+				if res.Msg.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE {
+					tr.T.Fatalf("%s: %s calls %s active", when, m.Name, id)
+				}
+				if got := res.Msg.GetVerdict().String() + " " + res.Msg.GetUnknownCause(); got != want {
+					return errors.New(got)
+				}
+				return nil
+			})
+		}
+		for _, e := range tr.clients[:2] { // of this version; the third one asks nodes
+			c := harness.ClaimsOf(id, now.Add(-30*time.Minute))
+			if err := c.Set(newClaim, revocation.String(id)); err != nil {
+				tr.T.Fatal(err)
+			}
+			tr.Until(fmt.Sprintf("%s: %s does not know the rule of %s", when, e.name, id), func() error {
+				v := e.Check(c)
+				// All nodes have acknowledged the last one a moment ago: a client may take as long as its view may be old.
+				if v.Status == revocation.Active && (i < len(ids)-1 || time.Since(now) > Staleness) {
+					tr.T.Fatalf("%s: %s calls %s active", when, e.name, id)
+				}
+				if v.Status != revocation.Unknown || v.Cause != revocation.CauseClass {
+					return fmt.Errorf("%v", v)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+// Roll puts a program into the place of another on each node in turn, each when the one before is
+// ready, and looks at every step at what was revoked by the new rule, unless ids is nil: then there
+// is none.
+func (tr *Trial) Roll(what, program string, ids *[]string) {
+	tr.T.Helper()
+	for _, m := range tr.Nodes {
+		if !tr.Faults.Replace(m, program) {
+			tr.T.Fatalf("%s: %s does not run the other version\n%s", what, m.Name, harness.Tail(m.Proc.Stderr()))
+		}
+		tr.Until(m.Name+" is ready", func() error {
+			if !m.Proc.Ready(tr.T.Context()) {
+				return errors.New("it is not")
+			}
+			return nil
+		})
+		if ids == nil {
+			continue
+		}
+		when := fmt.Sprintf("%s, behind %s", what, m.Name)
+		if program != "" {
+			id := fmt.Sprintf("new-%d", len(*ids))
+			tr.Until(m.Name+" has all acknowledge "+id, func() error { return tr.newRule(tr.T.Context(), m, id, revokdv1.AckLevel_ACK_LEVEL_ALL) })
+			*ids = append(*ids, id)
+		}
+		tr.SeesNew(when, (*ids)[max(0, len(*ids)-6):])
+	}
+}
+
+// Upgraded is the judgement of a run of so many rounds, each with as much going on as a round must have at least.
+func (tr *Trial) Upgraded(rounds int) {
+	t := tr.T
+	t.Helper()
+	for _, v := range tr.Judge.Violations() {
+		t.Error(v)
+	}
+	c := tr.Judge.Counts()
+	t.Logf("%d rolling upgrades and roll-backs, %d revocations acknowledged by a majority, %d unsure; %d checks, %d unknown, %d could have shown a loss",
+		c.Faults["upgrade/rolling"], c.Acknowledged, c.Unsure, c.Checks, c.Unknown, c.Judged)
+	if len(c.Broken) > 0 {
+		t.Errorf("broken promises: %v", c.Broken)
+	}
+	if err := c.Valid(history.Gate{Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds)}); err != nil {
+		t.Error(err)
+	}
+	harness.SaveReport(t, history.Report{Nodes: 3, Rounds: rounds, Seconds: int(tr.Judge.Now().Seconds()), Counts: c})
+	tr.Dumps(-1)
+}

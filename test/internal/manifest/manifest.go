@@ -1,0 +1,127 @@
+// Package manifest reads the YAML files under deploy, for the tests of those files and of the chart.
+package manifest
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/revokd/revokd/internal/cli"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+const DeployDir = "../../deploy"
+
+type Object = map[string]any
+
+// Documents reads a file of YAML documents.
+func Documents(t *testing.T, path string) (list []Object) {
+	t.Helper()
+	f, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for d := yaml.NewDecoder(f); ; {
+		var o Object
+		switch err := d.Decode(&o); {
+		case errors.Is(err, io.EOF):
+			if len(list) == 0 {
+				t.Fatalf("%s is empty", path)
+			}
+			return list
+		case err != nil:
+			t.Fatalf("%s: %v", path, err)
+		}
+		list = append(list, o)
+	}
+}
+
+// At follows a path of keys, and of numbers of elements given as int.
+func At(t *testing.T, v any, keys ...any) any {
+	t.Helper()
+	for _, k := range keys {
+		switch k := k.(type) {
+		case string:
+			m, _ := v.(Object)
+			v = m[k]
+		case int:
+			l, _ := v.([]any)
+			if k >= len(l) {
+				t.Fatalf("%v: too short", keys)
+			}
+			v = l[k]
+		}
+		if v == nil {
+			t.Fatalf("%v: there is no %v", keys, k)
+		}
+	}
+	return v
+}
+
+func Texts(v any) (list []string) {
+	l, _ := v.([]any)
+	for _, e := range l {
+		s, _ := e.(string)
+		list = append(list, s)
+	}
+	return list
+}
+
+func AgentCommand(t *testing.T) *cobra.Command {
+	t.Helper()
+	cmd, _, err := NewRoot().Find([]string{"agent"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cmd
+}
+
+// EnvironFiles does so with the environment of one.
+func EnvironFiles(t *testing.T, where string, environ []string) (files []string) {
+	t.Helper()
+	cmd := AgentCommand(t)
+	settings := cmdutil.NewSettings(cmd.Flags())
+	if err := settings.Resolve(cmd, environ); err != nil || len(settings.Unknown) > 0 {
+		t.Fatalf("%s: %v, unknown: %q", where, err, settings.Unknown)
+	}
+	for _, f := range settings.Flags {
+		if f.Value.Type() == "file" && settings.Sources[f.Name] != cmdutil.FromDefault {
+			files = append(files, f.Value.String())
+		}
+	}
+	if len(files) == 0 {
+		t.Errorf("%s names no files", where)
+	}
+	return files
+}
+
+// AddedEnv returns the variables that the patches of the kustomization in dir add to the nodes.
+func AddedEnv(t *testing.T, dir string) (env []any) {
+	t.Helper()
+	for _, patch := range At(t, Documents(t, filepath.Join(dir, "kustomization.yaml"))[0], "patches").([]any) {
+		if At(t, patch, "target", "kind") != "StatefulSet" {
+			continue
+		}
+		text, err := os.ReadFile(filepath.Join(dir, At(t, patch, "path").(string)))
+		var operations []any
+		if err := errors.Join(err, yaml.Unmarshal(text, &operations)); err != nil {
+			t.Fatal(err)
+		}
+		for _, op := range operations {
+			env = append(env, At(t, op, "value"))
+		}
+	}
+	return env
+}
+
+// NewRoot returns the tree of commands, for inspection.
+func NewRoot() *cobra.Command {
+	return cli.NewRoot(&cmdutil.Env{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard})
+}

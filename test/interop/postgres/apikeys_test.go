@@ -1,0 +1,138 @@
+//go:build long && linux
+
+package postgres_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/test/interop/internal/programs"
+)
+
+// startPostgres starts a PostgreSQL that listens on a socket of its own, and returns the variables for its clients.
+func startPostgres(t *testing.T) (env []string) {
+	t.Helper()
+	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
+	if len(installed) == 0 {
+		t.Fatal("PostgreSQL is missing: .ci/rotation installs it")
+	}
+	dir, err := os.MkdirTemp("", "revokd-postgres") // that of t.TempDir is closed to other users
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	var as *syscall.Credential
+	if os.Geteuid() == 0 { // PostgreSQL refuses root
+		nobody, err := user.Lookup("nobody")
+		if err != nil {
+			t.Fatal(err)
+		}
+		uid, _ := strconv.Atoi(nobody.Uid)
+		gid, _ := strconv.Atoi(nobody.Gid)
+		if err := os.Chown(dir, uid, gid); err != nil {
+			t.Fatal(err)
+		}
+		as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+	}
+	control := func(args ...string) {
+		t.Helper()
+		cmd := exec.Command(filepath.Join(filepath.Dir(installed[0]), "pg_ctl"), append(args, "-D", "data")...)
+		cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Credential: as}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("pg_ctl %s: %v: %s", args[0], err, out)
+		}
+	}
+	control("initdb", "-o", "-U app -A trust --no-sync --locale=C")
+	control("start", "-l", "log", "-o", "-p 5432 -c listen_addresses= -c fsync=off -k "+dir)
+	t.Cleanup(func() { control("stop", "-m", "immediate") })
+	return []string{"PGHOST=" + dir, "PGUSER=app", "PGDATABASE=postgres"}
+}
+
+var (
+	guideCommands = regexp.MustCompile("(?s)<!-- api-keys test -->\n```sh\n(.*?)```")
+	guideAsk      = regexp.MustCompile(`(?m)^(ask \S+)\n# -> (.*)$`)
+)
+
+// awaitAnswers is a function of the shell. It repeats a question until the answers are right, because a revocation
+// travels for some milliseconds. The limit is far below the age at which a row is read again anyway.
+const awaitAnswers = `await() {
+  local until=$((SECONDS + 30))
+  until [ "$(echo $($1))" = "$2" ]; do [ $SECONDS -lt $until ] || { echo "$1: $($1), want $2"; return 1; }; done
+}
+`
+
+// The commands of examples/api-keys/README.md do what it says, with PostgreSQL and four processes of the example.
+func TestAPIKeysGuide(t *testing.T) {
+	programs.GuideOf(t, "api-keys")
+	readme, err := os.ReadFile(filepath.Join(programs.Repository, "examples", "api-keys", "README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	script := ""
+	for _, block := range guideCommands.FindAllStringSubmatch(string(readme), -1) {
+		script += block[1]
+	}
+	if n := len(guideAsk.FindAllString(script, -1)); n == 0 || n != strings.Count(script, "# ->") {
+		t.Fatalf("%d of the guide's answers would be compared:\n%s", n, script)
+	}
+	script = awaitAnswers + guideAsk.ReplaceAllString(script, "await '$1' '$2'")
+
+	node := programs.Agent(t, t.TempDir(), "--no-issuer")
+	env := append(startPostgres(t), "REVOKD_URL="+node.URL, "HOME="+t.TempDir(),
+		"PATH="+filepath.Dir(programs.Program(t))+":"+os.Getenv("PATH"))
+	example := programs.BuildExample(t, "api-keys")
+	var urls, ports []string
+	for i := range 4 {
+		urls = append(urls, programs.StartExample(t, example, env...))
+		ports = append(ports, fmt.Sprint(8081+i), strings.TrimPrefix(urls[i], "http://127.0.0.1:"))
+	}
+	shell := func(script string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "bash", "-eu", "-c", script)
+		cmd.Dir, cmd.Env = filepath.Join(programs.Repository, "examples", "api-keys"), env
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	shell(strings.NewReplacer(ports...).Replace(script))
+
+	// A row that is in memory needs no database: all processes answer while its table is gone.
+	shell(`psql -q -c "INSERT INTO api_keys VALUES (DEFAULT, sha256('key-4'), 'di', 'initech', 'read')"`)
+	all := func(want int) {
+		t.Helper()
+		for _, url := range urls {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/key", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.Header.Set("Authorization", "Bearer key-4")
+			res, err := (&http.Client{Timeout: time.Minute}).Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.Body.Close()
+			if res.StatusCode != want {
+				t.Errorf("%s: %s, want %d", url, res.Status, want)
+			}
+		}
+	}
+	all(http.StatusOK)
+	shell(`psql -q -c "DROP TABLE api_keys"`)
+	for range 100 {
+		all(http.StatusOK)
+	}
+
+	// The node verifies no token, and says so.
+	shell(`revokd check eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl 2>&1 | grep -e --jwt-secret-file`)
+}

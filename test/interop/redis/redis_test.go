@@ -1,0 +1,244 @@
+//go:build long
+
+package redis_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+	"github.com/google/uuid"
+	goredis "github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/test/interop/internal/programs"
+)
+
+// debian is the environment of programs from Debian's packages, which .ci/redis installs.
+var debian = []string{"PATH=/usr/bin:/bin", "PYTHONDONTWRITEBYTECODE=1", "NODE_PATH=/usr/share/nodejs"}
+
+func freePort(t *testing.T) string {
+	t.Helper()
+	_, port, _ := net.SplitHostPort(programs.FreeAddress(t))
+	return port
+}
+
+// start runs a program until the test ends, and waits until it listens.
+func start(t *testing.T, port string, env []string, args ...string) {
+	t.Helper()
+	var output bytes.Buffer
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = t.TempDir(), &output, &output
+	cmd.Env = slices.Concat(debian, []string{"HOME=" + cmd.Dir}, env)
+	if err := cmd.Start(); err != nil {
+		t.Fatalf("%v; .ci/redis installs what is needed", err)
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = cmd.Wait() // the test ends it
+	}()
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // it may have ended
+		<-ended
+		if t.Failed() {
+			t.Logf("%s\n%s", strings.Join(args, " "), output.String())
+		}
+	})
+	for deadline := time.Now().Add(programs.Patience); ; time.Sleep(20 * time.Millisecond) { // between polls: there is no other sign
+		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+		if err == nil {
+			conn.Close()
+			return
+		}
+		select {
+		case <-ended:
+			t.Fatalf("%s has ended", args[0])
+		default:
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s does not listen", args[0])
+		}
+	}
+}
+
+// realRedis starts a Redis and returns its port.
+func realRedis(t *testing.T, flags ...string) string {
+	t.Helper()
+	port := freePort(t)
+	start(t, port, nil, append([]string{"redis-server", "--port", port, "--bind", "127.0.0.1", "--save", ""}, flags...)...)
+	return port
+}
+
+var redisLine = regexp.MustCompile(`(?m)^  Redis +127\.0\.0\.1:(\d+)$`)
+
+// denylist starts a node for clients of Redis, whose tokens have the secret of app.py, and returns it with its port for them.
+func denylist(t *testing.T, home string, flags ...string) (p *agentproc.Process, port string) {
+	t.Helper()
+	secret := filepath.Join(home, "secret.txt")
+	if err := os.WriteFile(secret, []byte("super-secret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p = programs.Agent(t, home, append([]string{"--jwt-secret-file", secret, "--redis-addr", "127.0.0.1:0"}, flags...)...)
+	m := redisLine.FindStringSubmatch(p.Stdout())
+	if m == nil {
+		t.Fatalf("the node does not say where it answers clients of Redis:\n%s", p.Stdout())
+	}
+	return p, m[1]
+}
+
+// output runs a program to its end.
+func output(t *testing.T, env []string, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), programs.Patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Env = slices.Concat(debian, env)
+	b, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Errorf("%s: %v\n%s", strings.Join(args, " "), err, b)
+	}
+	return string(b)
+}
+
+// TestRedisClients: each client does with revokd what its users do with Redis, and does the same with Redis.
+func TestRedisClients(t *testing.T) {
+	home := t.TempDir()
+	node, port := denylist(t, home)
+	old := realRedis(t)
+	token := func(t *testing.T, user string) string {
+		return strings.TrimSpace(output(t, []string{"HOME=" + home}, programs.Program(t), "dev", "token", "--jwt-secret-file", filepath.Join(home, "secret.txt"), "--sub", user))
+	}
+	for file, with := range map[string]string{"client.py": "/usr/bin/python3", "client.js": "/usr/bin/node", "client.php": "/usr/bin/php", "client.rb": "/usr/bin/ruby", "cache.py": "/usr/bin/python3"} {
+		t.Run(file, func(t *testing.T) {
+			if got := output(t, []string{"PORT=" + old}, with, "testdata/"+file); got != "done\n" {
+				t.Errorf("with Redis: %s", got)
+			}
+			if got := output(t, []string{"PORT=" + port, "TOKEN=" + token(t, file), "USER_ID=" + file}, with, "testdata/"+file); got != "done\n" {
+				t.Errorf("with revokd: %s", got)
+			}
+		})
+	}
+	for name, client := range map[string]func(*testing.T, string){"go-redis": withGoRedis, "rueidis": withRueidis, "redigo": withRedigo} {
+		t.Run(name, func(t *testing.T) {
+			client(t, "127.0.0.1:"+old)
+			client(t, "127.0.0.1:"+port)
+		})
+	}
+	t.Run("redis-cli", func(t *testing.T) {
+		for _, version := range []string{"-2", "-3"} {
+			key := "blacklist:" + uuid.NewString()
+			for _, step := range []struct{ command, want string }{
+				{"GET " + key, "\n"},
+				{"SETEX " + key + " 60 revoked", "OK\n"},
+				{"GET " + key, "revoked\n"},
+				{"EXISTS " + key, "1\n"},
+				{"REVOKD.CHECK ID " + key[len("blacklist:"):], "verdict\nrevoked\n"},
+			} {
+				if got := output(t, nil, slices.Concat([]string{"redis-cli", version, "-p", port}, strings.Fields(step.command))...); !strings.HasPrefix(strings.ReplaceAll(got, " ", "\n"), step.want) {
+					t.Errorf("%s %s: %q", version, step.command, got)
+				}
+			}
+		}
+	})
+	// The programs in testdata send 7 commands for a session and one HGETALL on purpose. Handshakes add nothing.
+	status := output(t, []string{"HOME=" + home}, programs.Program(t), "status", "--addr", node.URL)
+	if strings.Count(status, "clients of Redis were refused") != 2 ||
+		!strings.Contains(status, "(key: 7,") || !strings.Contains(status, "(hash: 1,") {
+		t.Errorf("connecting raises an alarm:\n%s", status)
+	}
+	t.Run("redis-benchmark", func(t *testing.T) {
+		for _, command := range []string{"SETEX blacklist:__rand_int__ 3600 revoked", "EXISTS blacklist:__rand_int__", "GET blacklist:__rand_int__"} {
+			got := output(t, nil, slices.Concat([]string{"redis-benchmark", "-p", port, "-n", "20000", "-r", "100000", "-c", "20", "-P", "16", "--csv"}, strings.Fields(command))...)
+			if !strings.Contains(got, command) || strings.Contains(got, "rror") {
+				t.Errorf("%s: %s", command, got)
+			}
+		}
+	})
+}
+
+func withGoRedis(t *testing.T, addr string) {
+	ctx := t.Context()
+	c := goredis.NewClient(&goredis.Options{Addr: addr})
+	defer c.Close()
+	one, two := "revoked:"+uuid.NewString(), "revoked:"+uuid.NewString()
+	if err := c.Get(ctx, one).Err(); err != goredis.Nil {
+		t.Errorf("a token that is not revoked: %v", err)
+	}
+	_, err := c.Pipelined(ctx, func(p goredis.Pipeliner) error {
+		p.Set(ctx, one, "1", time.Hour)
+		p.SetNX(ctx, two, "1", 90*time.Second)
+		return nil
+	})
+	n, existsErr := c.Exists(ctx, one, two, "revoked:"+uuid.NewString()).Result()
+	if err != nil || existsErr != nil || n != 2 {
+		t.Errorf("%d are revoked: %v, %v", n, err, existsErr)
+	}
+	var seen *goredis.StringCmd
+	if _, err := c.TxPipelined(ctx, func(p goredis.Pipeliner) error {
+		p.ExpireAt(ctx, one, time.Now().Add(2*time.Hour))
+		seen = p.Get(ctx, one)
+		return nil
+	}); err != nil || seen.Val() != "1" {
+		t.Errorf("a transaction: %v, %q", err, seen.Val())
+	}
+	if left := c.TTL(ctx, one).Val(); left <= time.Hour || left > 2*time.Hour {
+		t.Errorf("it is revoked for %v", left)
+	}
+}
+
+func withRueidis(t *testing.T, addr string) {
+	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}, DisableCache: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	keys := make([]string, 50)
+	var sets rueidis.Commands
+	for i := range keys {
+		keys[i] = "revoked:" + uuid.NewString()
+		sets = append(sets, c.B().Set().Key(keys[i]).Value("1").ExSeconds(60).Build())
+	}
+	for _, answer := range c.DoMulti(t.Context(), sets...) {
+		if err := answer.Error(); err != nil {
+			t.Error(err)
+		}
+	}
+	if n, err := c.Do(t.Context(), c.B().Exists().Key(keys...).Build()).AsInt64(); err != nil || n != int64(len(keys)) {
+		t.Errorf("%d are revoked: %v", n, err)
+	}
+	if err := c.Do(t.Context(), c.B().Get().Key("revoked:"+uuid.NewString()).Build()).Error(); !rueidis.IsRedisNil(err) {
+		t.Errorf("a token that is not revoked: %v", err)
+	}
+}
+
+func withRedigo(t *testing.T, addr string) {
+	c, err := redis.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	key := "revoked:" + uuid.NewString()
+	if _, err := redis.String(c.Do("GET", key)); err != redis.ErrNil {
+		t.Errorf("a token that is not revoked: %v", err)
+	}
+	for _, command := range [][]any{{"MULTI"}, {"SETEX", key, 60, "1"}, {"GET", key}} {
+		if err := c.Send(command[0].(string), command[1:]...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := redis.Strings(c.Do("EXEC")); err != nil || fmt.Sprint(got) != "[OK 1]" {
+		t.Errorf("a transaction: %v, %v", got, err)
+	}
+}

@@ -1,0 +1,105 @@
+//go:build long
+
+package nemesis_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/history"
+	"github.com/revokd/revokd/test/internal/faultlab"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// TestNemesis: whatever goes wrong at once in a cluster under load, no promise is broken. Rounds of faults are followed by calm, in which everything must be whole again.
+// REVOKD_NEMESIS_ROUNDS says how many (default 2), REVOKD_NEMESIS_NODES of how many nodes (3), REVOKD_NEMESIS_SEED which faults (random), REVOKD_NEMESIS_RATE how many records a second
+// are written in bulk (2000), REVOKD_NEMESIS_ONLY which faults of the deck, separated by commas (all). From 8 rounds on, a run with too few of something is invalid.
+// With REVOKD_NEMESIS_SECRET=1 the nodes have a cluster secret, which the faults reload and gossip-key change.
+func TestNemesis(t *testing.T) {
+	seed := uint64(harness.FromEnv(t, "REVOKD_NEMESIS_SEED", int(time.Now().UnixNano())))
+	rounds, nodes, rate := harness.FromEnv(t, "REVOKD_NEMESIS_ROUNDS", 2), harness.FromEnv(t, "REVOKD_NEMESIS_NODES", 3), harness.FromEnv(t, "REVOKD_NEMESIS_RATE", 2000)
+	only := os.Getenv("REVOKD_NEMESIS_ONLY")
+	t.Logf("REVOKD_NEMESIS_SEED=%d REVOKD_NEMESIS_ROUNDS=%d REVOKD_NEMESIS_NODES=%d REVOKD_NEMESIS_RATE=%d", seed, rounds, nodes, rate)
+	behind := faultlab.AfterStart
+	if only == "" || strings.Contains(only, "clock") {
+		behind = -slices.Min(faultlab.Shifts)
+	}
+	tr := faultlab.NewTrial(t, nodes, harness.Program(t, "faults"), seed, behind)
+	tr.Next = harness.Program(t, faultlab.NextTags)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	tr.StartLoad(rate)
+	defer func() {
+		if t.Failed() {
+			for _, m := range tr.Running() {
+				t.Logf("%s:\n%s", m.Name, harness.Tail(m.Proc.Stderr()))
+			}
+		}
+	}()
+	defer tr.StopLoad()
+	time.Sleep(2 * time.Second) // load before the first fault
+	tr.Settle("0", rng)
+	base := tr.Footprints()
+	var cards []int
+	for round := range rounds {
+		n := 3 + rng.IntN(6)
+		for len(cards) < n {
+			for c := range faultlab.Deck {
+				for range faultlab.Deck[c].Times {
+					if only == "" || slices.Contains(strings.Split(only, ","), faultlab.Deck[c].Name) {
+						cards = append(cards, c)
+					}
+				}
+			}
+			rng.Shuffle(len(cards), func(i, j int) { cards[i], cards[j] = cards[j], cards[i] })
+		}
+		tr.Round(rng, cards[:n], 10*time.Second)
+		cards = cards[n:]
+		tr.Settle(fmt.Sprint(round+1), rng)
+		tr.Faults.Mu.Lock()
+		tr.Lossy = false
+		tr.Faults.Mu.Unlock()
+		for _, m := range tr.Nodes {
+			tr.Within(m, tr.Footprint(m))
+		}
+		tr.Back(base)
+		if violations := tr.Judge.Violations(); len(violations) > 0 || t.Failed() {
+			break
+		}
+	}
+	tr.StopLoad()
+	tr.Settle("end", rng)
+	tr.Mu.RLock()
+	all := slices.Clone(tr.Marks)
+	tr.Mu.RUnlock()
+	tr.Final(all)
+	tr.Back(base)
+	c := tr.Judge.Counts()
+	for _, v := range tr.Judge.Violations() {
+		t.Error(v)
+	}
+	if len(c.Broken) > 0 {
+		t.Errorf("broken promises: %v", c.Broken)
+	}
+	t.Logf("%d revocations acknowledged by a majority, %d unsure, %d refused; %d checks, %d unknown, %d could have shown a loss; faults %v",
+		c.Acknowledged, c.Unsure, c.Refused, c.Checks, c.Unknown, c.Judged, faultlab.FormatCounts(c.Faults))
+	t.Logf("what a majority had acknowledged was still called active for p50 %s, p95 %s, p99 %s, p99.9 %s, at most %s, while nodes and links failed", c.Delay.P50, c.Delay.P95, c.Delay.P99, c.Delay.P999, c.Delay.Max)
+	harness.SaveReport(t, history.Report{Seed: seed, Nodes: nodes, Rounds: rounds, Seconds: int(tr.Judge.Now().Seconds()), Counts: c})
+	tr.Dumps(-1)
+	gate := history.Gate{Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds)}
+	if rounds >= 8 && only == "" {
+		gate.Faults = map[string]int{
+			"kill": rounds / 4, "pause": rounds / 3, "partition/isolate": 1, "partition/oneway": 1,
+			"clock": rounds / 6, "disk": rounds / 6, "disk/lost-write": rounds / 20,
+		}
+	} else if strings.Contains(only, "disk/lost-write") {
+		gate.Faults = map[string]int{"disk/lost-write": 1}
+	}
+	if err := c.Valid(gate); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,13 @@
+//go:build long && unix
+
+// Package privileged_test has the tests of single nodes that need root: mounts, file owners, cgroups and listeners
+// beyond loopback.
+package privileged_test
+
+import (
+	"testing"
+
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }

@@ -1,0 +1,139 @@
+//go:build long
+
+package privileged_test
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/shared/platform"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+const serviceUser, serviceGroup = 12345, 23456
+
+// site is a directory in which root runs commands.
+type site struct {
+	*testing.T
+	*harness.Node
+}
+
+func (s site) path(name string) string { return filepath.Join(s.Home, name) }
+
+func (s site) check(errs ...error) {
+	s.Helper()
+	if err := errors.Join(errs...); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// give makes a file, or a new directory, belong to a user and to the group of the service.
+func (s site) give(name string, uid int, mode fs.FileMode) {
+	s.Helper()
+	if mode.IsDir() {
+		s.check(os.Mkdir(s.path(name), 0o700))
+	}
+	s.check(os.Chown(s.path(name), uid, serviceGroup), os.Chmod(s.path(name), mode))
+}
+
+// want checks the owner of a file or of all that is in a directory, and the mode of each file.
+func (s site) want(name string, uid, gid int, mode fs.FileMode) {
+	s.Helper()
+	s.check(filepath.Walk(s.path(name), func(path string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		if u, g := platform.Owner(info); u != uid || g != gid || !info.IsDir() && info.Mode() != mode {
+			s.Errorf("%s has %d:%d %v, want %d:%d %v", path, u, g, info.Mode(), uid, gid, mode)
+		}
+		return nil
+	}))
+}
+
+// TestRootKeepsOwners: commands that root runs leave files that the service can use, and give it no others.
+func TestRootKeepsOwners(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can give files away")
+	}
+	for name, test := range map[string]func(s site){
+		"agent, backup, restore and repair": func(s site) {
+			s.give(".local", serviceUser, fs.ModeDir|0o700)
+			p, api := s.Start(s.T)
+			s.check(harness.Revoke(s.Context(), api, "a", nil), harness.Revoke(s.Context(), api, "b", nil))
+			s.Must(s.T, "backup", ".local/b", "--addr", p.URL)
+			p.Kill()
+			s.want(".local", serviceUser, serviceGroup, 0o600)
+
+			journal := filepath.Join(s.Dir(), "journal")
+			s.check(os.RemoveAll(journal))
+			s.Must(s.T, "restore", ".local/b")
+			s.want(".local", serviceUser, serviceGroup, 0o600)
+
+			segments, _ := filepath.Glob(filepath.Join(journal, "wal", "*.wal"))
+			s.check(os.WriteFile(segments[0], bytes.Repeat([]byte("x"), 1000), 0))
+			s.check(os.Remove(filepath.Join(journal, "LOCK")))
+			if out := s.Must(s.T, "journal", "repair"); !strings.Contains(out, "repaired") {
+				s.Fatalf("journal repair: %s, want a repair", out)
+			}
+			s.want(".local", serviceUser, serviceGroup, 0o600)
+
+			// The lock is the one file that is opened for writing if it exists.
+			s.check(os.WriteFile(s.path("private"), nil, 0o600), os.RemoveAll(journal))
+			s.give(".local/state/revokd/dev/journal", serviceUser, fs.ModeDir|0o700)
+			s.check(os.Symlink(s.path("private"), filepath.Join(journal, "LOCK")))
+			s.Must(s.T, "restore", ".local/b")
+			s.want("private", 0, 0, 0o600)
+
+			s.check(os.RemoveAll(journal), os.Mkdir(s.path("roots"), 0o700), os.Symlink(s.path("roots"), journal))
+			s.check(os.Lchown(journal, serviceUser, serviceGroup))
+			s.Must(s.T, "restore", ".local/b")
+			s.want("roots", 0, 0, 0o600)
+		},
+		"setup and certificates": func(s site) {
+			s.give("etc", serviceUser, fs.ModeDir|0o700)
+			s.Must(s.T, "setup", "--node", "n1", "--out", "etc/c")
+			s.Must(s.T, "setup", "--node", "n2", "--out", "etc/c")
+			s.Must(s.T, "credentials", "new", "--name", "a", "--role", "reader", "--out", "etc/token")
+			s.want("etc", serviceUser, serviceGroup, 0o600)
+
+			const cert, key = "etc/c/nodes/n1/n1.crt", "etc/c/nodes/n1/n1.key"
+			s.give(cert, 0, 0o644)
+			s.give(key, 0, 0o644)
+			s.Must(s.T, "ca", "renew", "etc/c", "--ca", "etc/c/ca")
+			s.want(cert, 0, serviceGroup, 0o644)
+			reissue := strings.Fields("ca issue node n1 --host n1 --ca etc/c/ca --out etc/c/nodes/n1 --force")
+			s.Must(s.T, reissue...)
+			s.want(cert, 0, serviceGroup, 0o644)
+			s.want(key, 0, serviceGroup, 0o640)
+
+			s.check(os.WriteFile(s.path("other"), nil, 0o644), os.Chown(s.path("other"), 1, 1))
+			s.check(os.Remove(s.path(key)), os.Symlink(s.path("other"), s.path(key)))
+			s.Must(s.T, reissue...)
+			s.want(key, serviceUser, serviceGroup, 0o600)
+			s.want("other", 1, 1, 0o644)
+		},
+		"a directory for all": func(s site) {
+			s.give("tmp", serviceUser, fs.ModeDir|fs.ModeSticky|0o777)
+			s.Must(s.T, "credentials", "new", "--name", "a", "--role", "reader", "--out", "tmp/token")
+			s.want("tmp/token", 0, 0, 0o600)
+		},
+		"redirection to a file of the service's group": func(s site) {
+			f, err := os.Create(s.path("key"))
+			s.check(err)
+			defer f.Close()
+			s.give("key", 0, 0o640)
+			cmd := exec.Command(s.Program, "keys", "generate")
+			cmd.Stdout = f
+			s.check(cmd.Run())
+			s.want("key", 0, serviceGroup, 0o640)
+		},
+	} {
+		t.Run(name, func(t *testing.T) { test(site{t, harness.NewNode(t, "")}) })
+	}
+}

@@ -1,0 +1,15 @@
+//go:build long && nightly
+
+package refresh_test
+
+import (
+	"testing"
+
+	"github.com/revokd/revokd/test/internal/faultlab"
+)
+
+// These bugs show only after a grace period or a partition.
+func TestNightlyRefreshFindsMutants(t *testing.T) {
+	findsMutant(t, "rotate-endless-grace", lateThief, noFault)
+	findsMutant(t, "no-fresh-read", loggedOut, func(r *refreshRun) { r.cut(faultlab.Apart) })
+}

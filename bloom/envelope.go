@@ -12,13 +12,13 @@ import (
 
 // The errors of [ReadFrom]. Other errors come from the reader.
 var (
-	// ErrFormat: the data is not a filter, or is incomplete.
+	// ErrFormat means that the data is not a filter, or is incomplete.
 	ErrFormat = errors.New("bloom: not a filter")
-	// ErrNewerVersion: a later release has written the filter.
+	// ErrNewerVersion means that a later release has written the filter.
 	ErrNewerVersion = errors.New("bloom: written by a newer version")
-	// ErrTooLarge: the filter exceeds the limit of the caller, or of the format.
+	// ErrTooLarge means that the filter exceeds the limit of the caller, or of the format.
 	ErrTooLarge = errors.New("bloom: filter too large")
-	// ErrChecksum: the filter was damaged.
+	// ErrChecksum means that the filter was damaged.
 	ErrChecksum = errors.New("bloom: checksum mismatch")
 )
 
@@ -26,8 +26,8 @@ const (
 	magic   = "rvkbloom"
 	version = 1
 
-	headerSize   = 48 // before the payload
-	sizesSize    = 24 // m, k and m again, at the start of the payload
+	headerSize   = 48 // bytes before the payload
+	sizesSize    = 24 // bytes of the payload before its bits: m, k and m again
 	checksumSize = 4
 	overhead     = headerSize + sizesSize + checksumSize
 
@@ -44,12 +44,17 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 	if f.m == 0 {
 		return 0, fmt.Errorf("%w: the zero Filter cannot be written", ErrSize)
 	}
+
 	meta := f.Meta() // read before the bits, so that they include every counted key
 	b := make([]byte, 0, chunk)
 	b = append(b, magic...)
-	for _, v := range [...]uint64{version, meta.KeyID, meta.Count, uint64(meta.AsOf), sizesSize + f.m/8, f.m, f.k, f.m} {
+	for _, v := range [...]uint64{
+		version, meta.KeyID, meta.Count, uint64(meta.AsOf), sizesSize + f.m/8, f.m, f.k, f.m,
+	} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
+
+	// Write a snapshot of the bits through the buffer. No lock is held, so a slow writer blocks no other call.
 	var written int64
 	var sum uint32
 	flush := func() error {
@@ -70,6 +75,7 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 	if err := flush(); err != nil {
 		return written, fmt.Errorf("write filter: %w", err)
 	}
+
 	n, err := w.Write(binary.BigEndian.AppendUint32(b, sum))
 	written += int64(n)
 	if err != nil {
@@ -90,9 +96,12 @@ func ReadFrom(r io.Reader, limit int64) (*Filter, error) {
 	if size > limit {
 		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, limit)
 	}
+
 	if err := in.words(f); err != nil {
 		return nil, err
 	}
+
+	// Take the checksum now, because reading the stored one changes in.sum.
 	want := in.sum
 	var sum [checksumSize]byte
 	if err := in.read(sum[:]); err != nil {
@@ -126,6 +135,7 @@ func (in *reader) read(b []byte) error {
 func (in *reader) header() (f *Filter, size int64, err error) {
 	var b [headerSize + sizesSize]byte
 	field := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
+
 	// The version is checked first, because the header of a later one may be shorter.
 	if err := in.read(b[:16]); err != nil {
 		return nil, 0, err
@@ -136,6 +146,7 @@ func (in *reader) header() (f *Filter, size int64, err error) {
 	if field(1) > version {
 		return nil, 0, fmt.Errorf("%w: %d, known is %d", ErrNewerVersion, field(1), version)
 	}
+
 	if err := in.read(b[16:]); err != nil {
 		return nil, 0, err
 	}
@@ -147,8 +158,10 @@ func (in *reader) header() (f *Filter, size int64, err error) {
 		return nil, 0, fmt.Errorf("%w: %w", ErrFormat, err)
 	}
 	if field(8) != m || length != sizesSize+m/8 {
-		return nil, 0, fmt.Errorf("%w: %d bits in a set of %d and a payload of %d bytes", ErrFormat, m, field(8), length)
+		return nil, 0, fmt.Errorf("%w: %d bits in a set of %d and a payload of %d bytes",
+			ErrFormat, m, field(8), length)
 	}
+
 	f = &Filter{m: m, k: k}
 	f.SetLabel(field(2), int64(field(4)))
 	f.count.Store(field(3))
@@ -165,6 +178,8 @@ func (in *reader) words(f *Filter) error {
 		if err := in.read(b); err != nil {
 			return err
 		}
+
+		// Double the capacity as data arrives, but never beyond the final size, as append would.
 		if len(words)+len(b)/8 > cap(words) {
 			words = append(make([]uint64, 0, min(total, 2*cap(words))), words...)
 		}
@@ -172,6 +187,7 @@ func (in *reader) words(f *Filter) error {
 			words = append(words, binary.BigEndian.Uint64(b[i:]))
 		}
 	}
+
 	f.bits.filter = library.From(words, uint(f.k))
 	f.bits.freeze()
 	return nil

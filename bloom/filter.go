@@ -25,17 +25,17 @@ const (
 // maxBits is below MaxBits on 32-bit platforms, because the library counts bits in a uint.
 const maxBits uint64 = min(MaxBits, math.MaxUint&^63)
 
-// ErrSize: a size or rate is out of range.
+// ErrSize means that a size or rate is out of range.
 var ErrSize = errors.New("bloom: size out of range")
 
 // Filter is a Bloom filter that can be sent to other programs. Create it with [New], [FromSize] or [ReadFrom]. The zero
 // Filter excludes nothing: Has always returns true, Add does nothing, and WriteTo fails.
 type Filter struct {
 	bits  guarded
-	m     uint64 // number of bits
-	k     uint64
-	count atomic.Uint64
-	label atomic.Pointer[label]
+	m     uint64                // number of bits, a multiple of 64; 0 only in the zero Filter
+	k     uint64                // number of bits that a key sets
+	count atomic.Uint64         // calls of Add; incremented after the key's bits are set
+	label atomic.Pointer[label] // nil until SetLabel is called
 }
 
 // label holds the fields of [Meta] that SetLabel replaces together.
@@ -60,6 +60,7 @@ func New(n uint64, rate float64) (*Filter, error) {
 	if !(rate >= MinRate && rate <= MaxRate) { // NaN is out of range too
 		return nil, fmt.Errorf("%w: false positive rate %g, limit %g to %g", ErrSize, rate, MinRate, MaxRate)
 	}
+
 	m, k := library.EstimateParameters(uint(n), rate)
 	return FromSize((uint64(m)+63)&^63, uint64(k))
 }

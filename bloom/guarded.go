@@ -10,16 +10,20 @@ import (
 // guarded makes the library's filter, which has no synchronization, safe for concurrent use by copy-on-write. With an
 // RWMutex, all lookups would contend for the cache line of its reader count.
 type guarded struct {
-	frozen atomic.Pointer[library.BloomFilter] // nil, or filter, which then never changes again; set under mu
+	// frozen is nil or equal to filter. A filter that has been stored here never changes again, so lookups read it
+	// without the lock. frozen is written under mu.
+	frozen atomic.Pointer[library.BloomFilter]
 
 	mu      sync.Mutex // guards the fields below
 	filter  *library.BloomFilter
-	lookups uint // those that took mu since the last add
+	lookups uint // number of lookups that have taken mu since the last add
 }
 
 func (g *guarded) add(key []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
+	// Lookups may still be reading a frozen filter, so change a copy.
 	if g.frozen.Load() != nil {
 		g.filter = g.filter.Copy()
 		g.frozen.Store(nil)
@@ -32,9 +36,10 @@ func (g *guarded) test(key []byte) bool {
 	if f := g.frozen.Load(); f != nil {
 		return f.Test(key)
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	// Freezing costs the next add a copy. Waiting for one lookup per word amortizes it.
+	// After a freeze, the next add must copy the filter. To amortize that, freeze only after one lookup per word.
 	g.lookups++
 	if g.lookups > g.filter.Cap()/64 {
 		g.frozen.Store(g.filter)

@@ -17,10 +17,14 @@ func advertised(below memberlist.Transport) (ip net.IP, port int, err error) {
 	if err == nil && !ip.IsUnspecified() {
 		return ip, port, nil
 	}
+
+	// memberlist has found no usable address. The transport still knows the port that it listens on.
 	if t, ok := below.(interface{ GetAutoBindPort() int }); ok {
 		port = t.GetAutoBindPort()
 	}
-	// Connecting a UDP socket sends nothing. The addresses are reserved for documentation (RFC 5737, RFC 3849).
+
+	// Connecting a UDP socket makes the kernel choose a source address, and sends nothing. The destinations are
+	// reserved for documentation (RFC 5737, RFC 3849).
 	for _, elsewhere := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
 		c, dialErr := net.Dial("udp", elsewhere)
 		if dialErr != nil {

@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	maxMessage = 1024 // bytes
-	fanout     = 8    // members that get a broadcast at once; the others get it in gossip rounds
-	copies     = 3    // of each message of a burst, because gossip rounds repeat only the last
+	maxMessage = 1024 // size of the largest broadcast, in bytes
+	fanout     = 8    // number of members that get a broadcast at once; the others get it in gossip rounds
+	copies     = 3    // how often each message is sent when Broadcast is given several
 )
 
 // framedMessage is the room that memberlist needs to relay the largest message: the header of a compound message, and
 // a length and a type for its one part.
 const framedMessage = 2 + 2 + 1 + maxMessage
 
-// SetRecipients names the members to which messages are sent. At first there are none, because nodes without
-// [Config.OnMessage] count a message as a fault. It retains names.
+// SetRecipients names the members to which messages are sent. At first there are none, because a node without
+// [Config.OnMessage] refuses a message and counts it as malformed. The caller must not modify names afterwards.
 func (m *Members) SetRecipients(names []string) { m.table.recipients.Store(&names) }
 
 // Broadcast sends messages of at most 1024 bytes to up to eight recipients, and repeats the last one like
@@ -30,15 +30,18 @@ func (m *Members) Broadcast(messages ...[]byte) {
 	default:
 		return
 	}
+
 	to := slices.DeleteFunc(m.table.list(), func(p Member) bool { return p.Status == Left || !m.table.sendsTo(p.Name) })
 	rand.Shuffle(len(to), func(i, j int) { to[i], to[j] = to[j], to[i] })
+
+	// Gossip rounds repeat only the last message. Sending copies protects the earlier ones against packet loss.
 	if len(messages) > 1 {
 		messages = slices.Repeat(messages, copies)
 	}
 	for _, message := range messages {
 		for _, p := range to[:min(len(to), fanout)] {
 			node := &memberlist.Node{Name: p.Name, Addr: p.Addr.Addr().AsSlice(), Port: p.Addr.Port()}
-			_ = m.list.SendBestEffort(node, message) // an error is one more way to lose it
+			_ = m.list.SendBestEffort(node, message) // callers must expect lost messages anyway
 		}
 		m.Relay(m.cfg.Name, message)
 	}
@@ -52,9 +55,9 @@ func (m *Members) Relay(node string, message []byte) {
 
 // broadcasts is the part of memberlist's delegate that handles user messages.
 type broadcasts struct {
-	queue      memberlist.TransmitLimitedQueue
-	recipients atomic.Pointer[[]string]
-	deliver    func([]byte)
+	queue      memberlist.TransmitLimitedQueue // the latest message of each node, until it was gossiped often enough
+	recipients atomic.Pointer[[]string]        // see Members.SetRecipients; never nil after init
+	deliver    func([]byte)                    // Config.OnMessage
 }
 
 func (b *broadcasts) init(deliver func([]byte)) {
@@ -62,12 +65,13 @@ func (b *broadcasts) init(deliver func([]byte)) {
 	b.recipients.Store(new([]string))
 	b.queue.RetransmitMult = memberlist.DefaultLANConfig().RetransmitMult
 	b.queue.NumNodes = func() int { return len(*b.recipients.Load()) + 1 }
+
 	// memberlist's queue reuses ids whenever it is empty for a moment, and then drops one of two messages of equal
 	// length. A message that fits no packet keeps it from being empty.
 	b.queue.QueueBroadcast(&broadcast{"/", make([]byte, 2*maxMessage)})
 }
 
-// NotifyMsg copies the message, which would otherwise keep a receive buffer of 64 KiB alive.
+// NotifyMsg delivers a received message. It passes a copy, because the original keeps a buffer of 64 KiB alive.
 func (b *broadcasts) NotifyMsg(message []byte) { b.deliver(slices.Clone(message)) }
 
 // GetBroadcasts returns the messages for one packet.

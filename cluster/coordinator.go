@@ -28,6 +28,7 @@ type ReasonError struct {
 func (e *ReasonError) Error() string { return e.Err.Error() + ": " + e.Why }
 func (e *ReasonError) Unwrap() error { return e.Err }
 
+// maxReasons is the number of reasons that a ReasonError spells out. It only counts further ones.
 const maxReasons = 8
 
 // refuse wraps err in a ReasonError. It returns nil if there are no reasons.
@@ -81,12 +82,16 @@ type Council struct {
 	Logger  hclog.Logger
 }
 
+// askTimeout is the time that the members have to answer a call of a Council.
 const askTimeout = 10 * time.Second
 
 // ask calls the members concurrently and returns their errors, in the order of members.
-func (c *Council) ask(ctx context.Context, members []Member, call func(ctx context.Context, i int, p Peer) error) []error {
+func (c *Council) ask(
+	ctx context.Context, members []Member, call func(ctx context.Context, i int, p Peer) error,
+) []error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+
 	errs := make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
@@ -101,12 +106,15 @@ func (c *Council) others(ok func(Member) bool) []Member {
 	if c.Peer == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(c.Members.Members()), func(m Member) bool { return m.Name == c.Members.cfg.Name || !ok(m) })
+	return slices.DeleteFunc(slices.Clone(c.Members.Members()), func(m Member) bool {
+		return m.Name == c.Members.cfg.Name || !ok(m)
+	})
 }
 
 // Forget makes all members forget a dead one, and returns the names of those that did. It refuses if any member still
 // sees that one as present. Errors match [ErrNotForgotten], or are those of [Members.Forget].
 func (c *Council) Forget(ctx context.Context, name string) (told []string, err error) {
+	// Ask each running member how it sees the one to forget.
 	others := c.others(func(m Member) bool { return m.Status == Alive || m.Status == Suspect })
 	seen := make([]Seen, len(others))
 	errs := c.ask(ctx, others, func(ctx context.Context, i int, p Peer) (err error) {
@@ -132,6 +140,7 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 		}
 		look(m.Name, seen[i])
 	}
+
 	if !listed && len(reasons) == 0 {
 		reasons = append(reasons, "no node lists it")
 	}
@@ -139,6 +148,7 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 		return nil, err
 	}
 
+	// All agree that the member is gone. Forget it here first, then on the others.
 	if err := c.Members.Forget(name); err != nil {
 		return nil, err
 	}
@@ -221,21 +231,28 @@ func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []Node
 	if err := c.Members.keysFixed(); err != nil && (change.Install != nil || change.Use+change.Remove != "") {
 		return nil, err
 	}
+
 	// Dead members are asked too: they may only look dead because their keys differ.
 	others := c.others(func(m Member) bool { return m.Status != Left })
 	id, here := cmp.Or(change.Use, change.Remove), true
+
+	// Installing a key is always safe. Before a key is used or removed, check the keyrings of all members.
 	if id != "" && c.Peer != nil {
 		rings := append(c.keysOf(ctx, others, KeyChange{}), c.Keys())
 		if err := mayChange(rings, c.Voters(), id, change.Remove != ""); err != nil {
 			return nil, err
 		}
-		for _, ring := range rings { // a member that lacks the key need not remove it
+
+		// A member that lacks the key has nothing to remove, and would answer the change with an error.
+		for _, ring := range rings {
 			if !slices.Contains(ring.IDs, id) {
 				done, here = append(done, ring), here && ring.Node != c.Members.cfg.Name
 				others = slices.DeleteFunc(others, func(m Member) bool { return m.Name == ring.Node })
 			}
 		}
 	}
+
+	// Change the other members first, and this node last.
 	done = append(done, c.keysOf(ctx, others, change)...)
 	if here {
 		if err := c.Members.ChangeKeys(change); err != nil {
@@ -263,11 +280,14 @@ func mayChange(rings []NodeKeys, voters []string, id string, remove bool) error 
 		}
 		heard++
 	}
-	for _, name := range voters { // a node that started during a partition may not list every voter as a member
+
+	// A node that started during a partition may not list every voter as a member, and then has not asked it.
+	for _, name := range voters {
 		if !slices.ContainsFunc(rings, func(r NodeKeys) bool { return r.Node == name }) {
 			silent = append(silent, name+" is a voter and missing")
 		}
 	}
+
 	switch {
 	case len(without) == heard:
 		return ErrUnknownKey
@@ -285,9 +305,9 @@ const shareEvery = askTimeout + time.Second
 // presence identifies a period in which a member stays alive and this node's keyring stays the same.
 // [Council.ShareKeys] syncs a member's keys once per period.
 type presence struct {
-	since time.Time
-	epoch uint64
-	ring  string
+	since time.Time // when the member became alive
+	epoch uint64    // changes when the member restarts
+	ring  string    // the sorted ids of this node's keys
 }
 
 // ShareKeys sends members the gossip keys that were installed while they were down or partitioned. It runs until ctx
@@ -295,8 +315,9 @@ type presence struct {
 func (c *Council) ShareKeys(ctx context.Context) {
 	t := time.NewTicker(shareEvery)
 	defer t.Stop()
+
 	synced := map[string]presence{} // members that need no more keys
-	lacked := map[string][]string{} // by member, at the last check; only a key missing twice in a row is sent
+	lacked := map[string][]string{} // ids of the keys that each member lacked at the previous check
 	for {
 		select {
 		case <-ctx.Done():
@@ -305,7 +326,7 @@ func (c *Council) ShareKeys(ctx context.Context) {
 		}
 
 		own := c.Keys().IDs
-		if len(own) == 0 || c.Members.cfg.FixedKeys { // no key, or none to pass on
+		if len(own) == 0 || c.Members.cfg.FixedKeys {
 			continue
 		}
 		ring := strings.Join(slices.Sorted(slices.Values(own)), " ")
@@ -319,6 +340,8 @@ func (c *Council) ShareKeys(ctx context.Context) {
 				continue
 			}
 
+			// Send only keys that the member lacked at the previous check too. A key that is missing once may be in the
+			// middle of a removal that has not reached this node yet.
 			lacks := slices.DeleteFunc(slices.Clone(own), func(id string) bool {
 				return slices.Contains(theirs.IDs, id)
 			})
@@ -337,7 +360,10 @@ func (c *Council) ShareKeys(ctx context.Context) {
 // majority of the voters has, because any other key may have been removed while this node was down.
 func (c *Council) give(ctx context.Context, to Member, ids []string) (done bool) {
 	voters := c.Voters()
-	rings := append(c.keysOf(ctx, c.others(func(m Member) bool { return m.Status == Alive && slices.Contains(voters, m.Name) }), KeyChange{}), c.Keys())
+	rings := append(c.keysOf(ctx, c.others(func(m Member) bool {
+		return m.Status == Alive && slices.Contains(voters, m.Name)
+	}), KeyChange{}), c.Keys())
+
 	done = true
 	for _, id := range ids {
 		have := 0
@@ -350,6 +376,7 @@ func (c *Council) give(ctx context.Context, to Member, ids []string) (done bool)
 		if have <= len(voters)/2 || key == nil {
 			continue
 		}
+
 		if given := c.keysOf(ctx, []Member{to}, KeyChange{Install: key})[0]; given.Err != nil {
 			done = false
 			continue

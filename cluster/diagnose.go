@@ -27,12 +27,14 @@ func (m *Members) explainJoinError(at netip.AddrPort, err error) health.Conditio
 		return slices.ContainsFunc(what, func(w error) bool { return strings.HasSuffix(text, w.Error()) })
 	}
 	host := strings.TrimSuffix(at.String(), fmt.Sprint(":", at.Port())) // keeps the brackets of IPv6
+
 	switch {
 	case says(platform.ErrConnRefused):
 		return health.NoGossip.New(at).For(host)
 	case says(errOther), says(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
 		return health.APIAddress.New(at).For(host)
 	case says(io.EOF, platform.ErrConnReset, errSealed):
+		// A peer that cannot decrypt the request closes the connection without an answer.
 		return health.GossipKey.New(at)
 	case says(os.ErrDeadlineExceeded):
 		return health.NotReady.New(fmt.Sprintf("%s does not answer", at))
@@ -40,7 +42,8 @@ func (m *Members) explainJoinError(at netip.AddrPort, err error) health.Conditio
 	return health.NotReady.New(fmt.Sprintf("%s: %s", at, text))
 }
 
-// httpProbe is the request of speaksHTTP. It also reaches good peers, when a partition or a pause has just ended.
+// httpProbe is the request that speaksHTTP sends. A gossip port receives it too, if a join timed out just before a
+// partition or a pause ended, so the transport recognizes and ignores it.
 const httpProbe = "GET /healthz HTTP/1.0\r\n\r\n"
 
 // speaksHTTP reports whether an HTTP server listens at the address. Such a server lets a join time out, because it
@@ -51,6 +54,7 @@ func (m *Members) speaksHTTP(at netip.AddrPort) bool {
 		return false
 	}
 	defer conn.Close()
+
 	answer := make([]byte, 5)
 	_ = conn.SetDeadline(m.cfg.Clock.Now().Add(time.Second))
 	_, err = io.WriteString(conn, httpProbe)
@@ -78,19 +82,22 @@ func (m *Members) Conditions() health.List {
 // refusal describes a node that was not admitted.
 type refusal struct {
 	why health.Condition
-	at  time.Duration
+	at  time.Duration // on the monotonic clock; 0 if no node was refused yet
 }
 
+// recordRefusal counts a node that was not admitted, and keeps the reason for [Members.Trouble].
 func (t *table) refuse(n *memberlist.Node, err error) {
 	t.refused.Add(1)
+
 	at, _ := addrPort(n.Addr, n.Port)
 	name, kind := "a node", health.NotReady
 	if errors.Is(err, errCluster) {
 		kind = health.FingerprintKey
 	}
-	if validName(n.Name) {
+	if validName(n.Name) { // an invalid name may be unsafe to print
 		name = n.Name
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.refusal = refusal{

@@ -7,6 +7,21 @@
 //	go members.Run(ctx)
 //	members.Members() // this node and the others, with their status
 //
+// # How it works
+//
+// memberlist implements SWIM. Each node pings one member per second. If neither it nor a few other members get an
+// answer, it gossips that the member is suspect, and after a timeout that it is dead. Both messages are accusations. A
+// member refutes one by gossiping that it is alive, with a higher incarnation number. That number is a counter of
+// memberlist, and unrelated to Meta.Incarnation. To join, two nodes exchange their whole member lists over TCP, which
+// memberlist calls push/pull.
+//
+// This package sits on both sides of memberlist. A received message takes this path:
+//
+//	network -> transport (decrypts) -> filter (validates) -> memberlist -> memberTable -> Config.OnChange
+//
+// The subpackages do the rest: replication copies records between the members, and voters decides which members count
+// towards a quorum.
+//
 // # Guarantees
 //
 //   - A node never stops trying to join. In each round, about every two seconds, it resolves the seeds again and
@@ -35,6 +50,8 @@
 // program sets a global sink for them.
 //
 // # Files
+//
+// In reading order:
 //
 //   - members.go, meta.go: configuration, life cycle and the metadata of a node.
 //   - table.go: the member list, which is also memberlist's delegate.

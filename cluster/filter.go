@@ -27,7 +27,7 @@ const (
 	msgUser         = 8
 	msgEncrypted    = 10
 	msgNack         = 11
-	msgChecked      = 12 // preceded by a CRC
+	msgChecked      = 12 // wraps another message, and precedes it with its CRC-32
 	msgError        = 13
 )
 
@@ -79,6 +79,7 @@ type alive struct {
 	Vsn         []uint8
 }
 
+// pushPullHeader begins a state exchange. It is followed by Nodes values of type nodeState.
 type stateHeader struct {
 	Nodes        int
 	UserStateLen int
@@ -95,6 +96,7 @@ type state struct {
 	Vsn         []uint8
 }
 
+// The values of nodeState.State. The numbers are memberlist's.
 const (
 	stateAlive = iota
 	stateSuspect
@@ -106,19 +108,19 @@ const (
 type refusals struct {
 	key         atomic.Uint64 // not encrypted with a key of the ring, or with the label of another cluster
 	kind        atomic.Uint64 // malformed, or not about membership
-	incarnation atomic.Uint64
+	incarnation atomic.Uint64 // with an incarnation number that is too high: see maxAccusedIncarnation
 	streams     atomic.Uint64 // streams over the limit of concurrent ones
 }
 
 // filter accepts membership messages and broadcasts, and rejects everything else. It uses the same MessagePack decoder
 // as memberlist, so that both read a message the same way.
 type filter struct {
-	self    string
-	own     bool // the filter is for outgoing messages, whose incarnations are not limited
-	user    bool // packets may have user messages
+	self    string // name of this node
+	own     bool   // the filter is for outgoing messages, whose incarnations are not limited
+	user    bool   // packets may contain broadcasts, which memberlist calls user messages
 	seen    observer
 	refused *refusals
-	at      func() netip.AddrPort // address of this node; nil for outgoing messages
+	at      func() netip.AddrPort // returns the address of this node; nil for outgoing messages
 	echo    atomic.Bool           // this node has received its own ping, so the pinged address is its own
 }
 
@@ -139,6 +141,7 @@ func (f *filter) packet(b []byte) []byte {
 		}
 		b = b[5:]
 	}
+
 	var d decoder
 	return selectParts(b, func(part []byte) bool { return f.message(part, &d) })
 }
@@ -152,6 +155,7 @@ func selectParts(packet []byte, keep func([]byte) bool) []byte {
 			parts = inner
 		}
 	}
+
 	kept := slices.DeleteFunc(parts, func(part []byte) bool { return !keep(part) })
 	switch len(kept) {
 	case 0:
@@ -167,6 +171,7 @@ func split(b []byte) ([][]byte, bool) {
 	if len(b) < 1 || len(b) < 1+2*int(b[0]) {
 		return nil, false
 	}
+
 	n := int(b[0])
 	lengths, rest := b[1:], b[1+2*n:]
 	parts := make([][]byte, 0, n)
@@ -200,6 +205,7 @@ func (f *filter) message(b []byte, d *decoder) bool {
 		return true
 	}
 
+	// Check the declared lengths before the decoder, which would trust them, sees the message.
 	body, err := value(bytes.NewReader(b[1:]))
 	if err != nil {
 		f.refused.kind.Add(1)
@@ -208,6 +214,7 @@ func (f *filter) message(b []byte, d *decoder) bool {
 
 	switch kind {
 	case msgPing:
+		// Notice a ping that this node has sent to itself: see [Members.pingRival].
 		var p ping
 		if f.at != nil && d.decode(body, &p) == nil && p.SourceNode == f.self {
 			if from, ok := addrPort(p.SourceAddr, p.SourcePort); ok && from == f.at() {
@@ -222,6 +229,7 @@ func (f *filter) message(b []byte, d *decoder) bool {
 		if d.decode(body, &a) != nil {
 			break
 		}
+		// A member leaves by declaring itself dead.
 		return f.accused(a.Node, a.Incarnation, kind == msgDead && a.Node == a.From, kind == msgSuspect)
 	case msgAlive:
 		var a alive
@@ -235,11 +243,14 @@ func (f *filter) message(b []byte, d *decoder) bool {
 	return false
 }
 
+// acceptAccusation reports whether a suspect or dead message is acceptable. If so, it tells the observer that the
+// member has left or is suspected. A plain death needs no report, because memberlist calls NotifyLeave.
 func (f *filter) accused(name string, incarnation uint32, left, suspect bool) bool {
 	if !f.own && incarnation >= maxAccused {
 		f.refused.incarnation.Add(1)
 		return false
 	}
+
 	switch {
 	case left:
 		f.seen.sawLeft(name, incarnation)
@@ -249,6 +260,7 @@ func (f *filter) accused(name string, incarnation uint32, left, suspect bool) bo
 	return true
 }
 
+// acceptAlive reports whether an alive message is acceptable, and if so tells the observer.
 func (f *filter) alive(name string, incarnation uint32) bool {
 	if !f.own && (incarnation >= maxAlive || name == f.self && incarnation >= maxAccused) {
 		f.refused.incarnation.Add(1)
@@ -261,7 +273,9 @@ func (f *filter) alive(name string, incarnation uint32) bool {
 // supportedVersion reports whether a node's version list says protocol version 2 without delegate versions. A single
 // entry with other versions would make memberlist reject every state exchange that contains it.
 func supportedVersion(vsn []uint8) bool {
-	return len(vsn) >= 6 && vsn[0] > 0 && vsn[0] <= 2 && vsn[1] >= 2 && vsn[2] == 2 && vsn[3] == 0 && vsn[4] == 0 && vsn[5] == 0
+	// The entries are the minimum, maximum and current version of the protocol, and then the same for the delegate.
+	return len(vsn) >= 6 && vsn[0] > 0 && vsn[0] <= 2 && vsn[1] >= 2 && vsn[2] == 2 &&
+		vsn[3] == 0 && vsn[4] == 0 && vsn[5] == 0
 }
 
 // handle is the MessagePack configuration, safe for concurrent use. MaxInitLen makes a slice grow as it is read instead
@@ -299,11 +313,13 @@ func (f *filter) stream(r io.Reader) ([]byte, error) {
 	return nil, err
 }
 
+// readMessage is filterStream without the size limit and the count of refusals.
 func (f *filter) readMessage(r *bufio.Reader) ([]byte, error) {
 	kind, err := r.ReadByte()
 	if err != nil {
 		return nil, err
 	}
+
 	switch kind {
 	case msgPushPull:
 		return f.states(r)
@@ -349,35 +365,37 @@ func value(r bytesReader) ([]byte, error) {
 		return n
 	}
 
+	// values counts the values that are still to be read. Each entry of a map adds two.
 	for values := int64(1); values > 0 && err == nil; values-- {
 		var head byte
 		if head, err = r.ReadByte(); err != nil {
 			break
 		}
 		b = append(b, head)
+
 		switch {
 		case head <= 0x7f || head >= 0xe0 || head == 0xc0 || head == 0xc2 || head == 0xc3: // fixint, nil, bool
-		case head <= 0x8f:
+		case head <= 0x8f: // fixmap
 			values += 2 * int64(head&0x0f)
-		case head <= 0x9f || head == 0xc1 || head == 0xdc || head == 0xdd:
+		case head <= 0x9f || head == 0xc1 || head == 0xdc || head == 0xdd: // arrays, and the unused 0xc1
 			return nil, errForbidden
-		case head <= 0xbf:
+		case head <= 0xbf: // fixstr
 			read(int64(head & 0x1f))
-		case head <= 0xc6: // bytes
+		case head <= 0xc6: // bin 8 to 32
 			read(length(1 << (head - 0xc4)))
-		case head <= 0xc9: // extension: one type byte precedes the data
+		case head <= 0xc9: // ext 8 to 32; one type byte precedes the data
 			read(length(1<<(head-0xc7)) + 1)
-		case head <= 0xcb:
+		case head <= 0xcb: // float 32 and 64
 			read(4 << (head - 0xca))
-		case head <= 0xcf:
+		case head <= 0xcf: // uint 8 to 64
 			read(1 << (head - 0xcc))
-		case head <= 0xd3:
+		case head <= 0xd3: // int 8 to 64
 			read(1 << (head - 0xd0))
-		case head <= 0xd8:
+		case head <= 0xd8: // fixext 1 to 16
 			read(1<<(head-0xd4) + 1)
-		case head <= 0xdb:
+		case head <= 0xdb: // str 8 to 32
 			read(length(1 << (head - 0xd9)))
-		default:
+		default: // map 16 and 32
 			values += 2 * length(2<<(head-0xde))
 		}
 	}
@@ -398,6 +416,7 @@ func (f *filter) states(r *bufio.Reader) ([]byte, error) {
 	if header.UserStateLen != 0 || header.Nodes < 0 || header.Nodes > maxStates {
 		return nil, errForbidden
 	}
+
 	var pass []state
 	for range header.Nodes {
 		var s state
@@ -408,6 +427,7 @@ func (f *filter) states(r *bufio.Reader) ([]byte, error) {
 			pass = append(pass, s)
 		}
 	}
+
 	header.Nodes = len(pass)
 	clean := bytes.NewBuffer([]byte{msgPushPull})
 	enc := codec.NewEncoder(clean, handle)
@@ -427,11 +447,13 @@ func (d *decoder) next(r *bufio.Reader, into any) error {
 	return d.decode(b, into)
 }
 
+// acceptState reports whether one entry of a state exchange is acceptable.
 func (f *filter) state(s *state) bool {
 	if !supportedVersion(s.Vsn) {
 		f.refused.kind.Add(1)
 		return false
 	}
+
 	switch s.State {
 	case stateAlive:
 		return f.alive(s.Name, s.Incarnation)

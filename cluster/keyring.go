@@ -74,8 +74,8 @@ func newSecret(key []byte) (*secret, error) {
 // ring is the gossip keyring. It replaces memberlist's Keyring, whose key removal modifies a slice that other
 // goroutines are reading.
 type ring struct {
-	path string // key file; empty if the keys are not persisted
-	mu   sync.Mutex
+	path string                    // key file; empty if the keys are not persisted
+	mu   sync.Mutex                // serializes changes; readers need no lock
 	keys atomic.Pointer[[]*secret] // primary key first; copy-on-write under mu
 }
 
@@ -93,6 +93,7 @@ func openRing(path string, configured [][]byte) (*ring, error) {
 			keys = stored
 		}
 	}
+
 	secrets, err := secretsOf(keys, nil)
 	if err != nil {
 		return nil, err
@@ -101,13 +102,14 @@ func openRing(path string, configured [][]byte) (*ring, error) {
 	return r, nil
 }
 
-// secretsOf prepares keys for use, without duplicates. It reuses those in known, so that their counters go on.
+// secretsOf returns a gossipKey for each distinct key. It reuses those in known, to preserve their message counters.
 func secretsOf(keys [][]byte, known []*secret) (secrets []*secret, err error) {
 	for _, key := range keys {
 		s, err := newSecret(key)
 		if err != nil {
 			return nil, err
 		}
+
 		same := func(o *secret) bool { return o.id == s.id }
 		if i := slices.IndexFunc(known, same); i >= 0 {
 			s = known[i]
@@ -116,6 +118,7 @@ func secretsOf(keys [][]byte, known []*secret) (secrets []*secret, err error) {
 			secrets = append(secrets, s)
 		}
 	}
+
 	if len(secrets) > MaxKeys {
 		return nil, ErrKeyLimit
 	}
@@ -166,9 +169,11 @@ func readKeys(path string) ([][]byte, error) {
 	return keys, nil
 }
 
+// all returns the keys, primary key first, or none if gossip is not encrypted. The caller must not modify the slice.
 func (r *ring) all() []*secret { return *r.keys.Load() }
 
-// set replaces the keys. It writes the file first, so that a restart cannot lose a key that is in use.
+// set replaces the keys. It writes the file first, so that a restart cannot lose a key that is in use. The caller holds
+// r.mu.
 func (r *ring) set(keys []*secret) error {
 	if r.path != "" {
 		var b bytes.Buffer
@@ -190,6 +195,7 @@ func (r *ring) replace(keys [][]byte) error {
 	if len(keys) == 0 || len(r.all()) == 0 { // encryption cannot be turned on or off while gossip runs
 		return ErrNoKey
 	}
+
 	secrets, err := secretsOf(keys, r.all())
 	if err != nil {
 		return err
@@ -197,11 +203,13 @@ func (r *ring) replace(keys [][]byte) error {
 	return r.set(secrets)
 }
 
+// install adds a key for decryption and returns its id. Installing a key twice is not an error.
 func (r *ring) install(key []byte) (string, error) {
 	s, err := newSecret(key)
 	if err != nil {
 		return "", err
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	keys := r.all()
@@ -216,6 +224,7 @@ func (r *ring) install(key []byte) (string, error) {
 	return s.id, r.set(append(slices.Clone(keys), s))
 }
 
+// use makes the key with this id the primary key.
 func (r *ring) use(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -223,6 +232,7 @@ func (r *ring) use(id string) error {
 	if i < 0 {
 		return fmt.Errorf("%w: %q", ErrUnknownKey, id)
 	}
+
 	keys := slices.Clone(r.all())
 	primary := keys[i]
 	return r.set(slices.Insert(slices.Delete(keys, i, i+1), 0, primary))

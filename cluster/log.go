@@ -20,13 +20,13 @@ const (
 // value and never as the message.
 type logLimiter struct {
 	to   hclog.Logger
-	mono func() time.Duration
+	mono func() time.Duration // reads the monotonic clock
 
-	mu     sync.Mutex
-	budget float64
-	last   time.Duration
-	missed uint64
-	total  uint64
+	mu     sync.Mutex    // guards the fields below
+	budget float64       // number of lines that may be logged now; at most logBurst
+	last   time.Duration // when tokens was last refilled
+	missed uint64        // lines dropped since the last one that was logged
+	total  uint64        // lines dropped since the start
 }
 
 func newLogLimiter(to hclog.Logger, mono func() time.Duration) *logLimiter {
@@ -38,6 +38,8 @@ func (l *logLimiter) Write(p []byte) (int, error) {
 	level, text, _ := strings.Cut(strings.TrimSpace(string(p)), "]")
 	text = strings.TrimPrefix(strings.TrimSpace(text), "memberlist: ")
 	severity := hclog.LevelFromString(strings.TrimPrefix(level, "["))
+
+	// memberlist's levels overstate what matters to an operator, so most are lowered.
 	switch {
 	case strings.HasPrefix(text, "Binding to public address without encryption"):
 		return len(p), nil // a false alarm: our transport encrypts, unknown to memberlist
@@ -53,6 +55,7 @@ func (l *logLimiter) Write(p []byte) (int, error) {
 	if l.to.GetLevel() > severity {
 		return len(p), nil
 	}
+
 	missed, ok := l.take()
 	switch {
 	case !ok:
@@ -64,12 +67,15 @@ func (l *logLimiter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// allow reports whether one more line may be logged now, and if so, how many were dropped since the previous one.
 func (l *logLimiter) take() (missed uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	now := l.mono()
 	l.budget = min(logBurst, l.budget+float64(now-l.last)/float64(logEvery))
 	l.last = now
+
 	if l.budget < 1 {
 		l.missed++
 		l.total++

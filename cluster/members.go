@@ -61,13 +61,14 @@ type Config struct {
 	Clock     clock.Clock
 	Logger    hclog.Logger
 
-	maxStreams int  // for tests
+	maxStreams int  // for tests: overrides the limit of concurrent inbound streams
 	joinOnce   bool // for tests: never rejoin, like plain memberlist
 }
 
 // ErrConfig is matched by errors of [New] about the configuration.
 var ErrConfig = errors.New("cluster: invalid configuration")
 
+// validate checks c, fills in its defaults and returns its parsed addresses. advertise is zero if none is configured.
 func (c *Config) validate() (bind, advertise netip.AddrPort, err error) {
 	refuse := func(format string, args ...any) (netip.AddrPort, netip.AddrPort, error) {
 		return netip.AddrPort{}, netip.AddrPort{}, fmt.Errorf("%w: "+format, append([]any{ErrConfig}, args...)...)
@@ -123,7 +124,7 @@ var (
 // Members is this node's view of the cluster membership, and runs its gossip. See the package comment.
 type Members struct {
 	cfg             Config
-	bind, advertise netip.AddrPort
+	bind, advertise netip.AddrPort // parsed from cfg; advertise is zero if none is configured
 	log             hclog.Logger
 	lines           *logLimiter
 	ring            *ring
@@ -131,11 +132,11 @@ type Members struct {
 	refused         refusals
 	joins           joinCounts
 
-	ran             atomic.Bool
-	started         chan struct{}
-	ended           chan struct{}
-	leave           chan struct{} // closed by Leave
-	leaving         sync.Once
+	ran             atomic.Bool                 // Run has been called
+	started         chan struct{}               // closed when this node can be reached
+	ended           chan struct{}               // closed when Run returns
+	leave           chan struct{}               // closed by Leave
+	leaving         sync.Once                   // closes leave
 	poke            chan struct{}               // triggers a join round
 	publish         chan struct{}               // triggers an announcement of changed metadata
 	looked          atomic.Bool                 // the first join round has ended
@@ -147,15 +148,17 @@ type Members struct {
 	list      *memberlist.Memberlist // set before started is closed
 	transport *transport             // set before started is closed
 
-	hadPeers    bool
-	remembered  []peer        // most recently alive first; owned by the rejoin loop
+	hadPeers bool // see HadPeers; constant after New
+
+	// While Run runs, only the rejoin loop uses these fields.
+	remembered  []peer        // the peers to rejoin, most recently alive first
 	counts      string        // the keys' message counters, as last written to the peers file
-	warnedRival time.Duration // monotonic time of the last duplicate-name warning; owned by the rejoin loop
+	warnedRival time.Duration // monotonic time of the last duplicate-name warning; 0 if there was none
 
 	metaMu sync.Mutex // held while Config.Meta is called and stored, so that the latest result wins
 
-	mu    sync.Mutex
-	seeds []string
+	mu    sync.Mutex // guards seeds
+	seeds []string   // valid and distinct; the slice is replaced, never modified
 }
 
 // New checks the configuration and reads the files of keys and peers. It starts no goroutine.
@@ -172,6 +175,8 @@ func New(cfg Config) (*Members, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// Without a key gossip is not encrypted, and must stay on this machine.
 	loopback := len(keys.all()) == 0
 	if loopback && (!bind.Addr().IsLoopback() || cfg.Advertise != "" && !advertise.Addr().IsLoopback()) {
 		return nil, fmt.Errorf("%w: gossip at %s would not be encrypted: give every node the same gossip key of "+
@@ -179,10 +184,18 @@ func New(cfg Config) (*Members, error) {
 	}
 
 	m := &Members{
-		cfg: cfg, bind: bind, advertise: advertise, log: cfg.Logger.Named("cluster"), ring: keys,
-		table:   newTable(cfg.Name, loopback, cfg.Clock),
-		started: make(chan struct{}), ended: make(chan struct{}), leave: make(chan struct{}),
-		poke: make(chan struct{}, 1), publish: make(chan struct{}, 1), taken: make(chan error, 1),
+		cfg:       cfg,
+		bind:      bind,
+		advertise: advertise,
+		log:       cfg.Logger.Named("cluster"),
+		ring:      keys,
+		table:     newTable(cfg.Name, loopback, cfg.Clock),
+		started:   make(chan struct{}),
+		ended:     make(chan struct{}),
+		leave:     make(chan struct{}),
+		poke:      make(chan struct{}, 1),
+		publish:   make(chan struct{}, 1),
+		taken:     make(chan error, 1),
 	}
 	m.table.broadcasts.init(cfg.OnMessage)
 	m.lines = newLogLimiter(m.log, cfg.Clock.Mono)
@@ -201,7 +214,7 @@ const (
 	leavingTime   = 250 * time.Millisecond // one gossip round, to spread the state Leaving
 	leaveTimeout  = 3 * time.Second        // for the leave message to be broadcast
 	streamTimeout = 3 * time.Second        // for a dial, and for each direction of a stream
-	metaTimeout   = 2 * time.Second
+	metaTimeout   = 2 * time.Second        // for changed metadata to be broadcast
 )
 
 // Run gossips until ctx ends or [Members.Leave] is called, then announces the state [Leaving] and leaves the cluster.
@@ -212,6 +225,7 @@ func (m *Members) Run(ctx context.Context) error {
 		return ErrRan
 	}
 	defer close(m.ended)
+
 	if err := m.start(); err != nil {
 		return err
 	}
@@ -232,16 +246,21 @@ func (m *Members) Run(ctx context.Context) error {
 	case taken = <-m.taken:
 	}
 	cancel()
-	if _, waits := m.Rival(); waits { // the name is disputed: a leave message would remove the other node
+
+	// While the members know this name at another address, stop silently: a leave message would remove the other node.
+	if _, waits := m.Rival(); waits {
 		return errors.Join(taken, m.list.Shutdown(), g.Wait())
 	}
-	<-published // wait for the publisher, because memberlist handles one announcement at a time
+
+	// Announce the state Leaving. The publisher must end first, because memberlist handles one announcement at a time.
+	<-published
 	m.announceLeaving.Store(true)
 	if changed, err := m.refreshMeta(); err != nil {
 		m.log.Error("the metadata cannot be announced", "error", err)
 	} else if changed {
 		_ = m.list.UpdateNode(leavingTime) // the leave message supersedes this update if it is still queued
 	}
+
 	if err := m.list.Leave(leaveTimeout); err != nil {
 		m.log.Warn("no node has confirmed the departure; the others will notice it", "error", err)
 	}
@@ -258,9 +277,12 @@ func (m *Members) start() error {
 		}
 		return err
 	}
+
 	// hclog parses the level of each memberlist line and passes the line to the rate limiter in a fixed format.
 	lines := hclog.New(&hclog.LoggerOptions{Output: m.lines, Level: hclog.Trace, DisableTime: true}).
 		StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
+
+		// Open the sockets, unless the caller has provided a transport.
 	for attempt := 1; below == nil; attempt++ {
 		t, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
 			BindAddrs: []string{m.bind.Addr().String()}, BindPort: int(m.bind.Port()), Logger: lines,
@@ -286,15 +308,17 @@ func (m *Members) start() error {
 		}
 		c.AdvertiseAddr, c.AdvertisePort = ip.String(), port
 	}
+
 	c.Logger = lines
 	c.Delegate, c.Events, c.Alive, c.Conflict = m.table, m.table, m.table, m.table
 	c.EnableCompression = false
-	// This also limits what rides on a ping (memberlist PR 239).
+	// Keep packets within the MTU. This also limits the gossip that is piggybacked on a ping (memberlist PR 239).
 	c.UDPBufferSize = max(mtu-m.transport.overhead(), framedMessage)
 	c.TCPTimeout = streamTimeout
 	c.PushPullInterval = 15 * time.Second
 	// Let a node reuse a dead member's name from a new address at once. Zero would mean never.
 	c.DeadNodeReclaimTime = time.Nanosecond
+
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return errors.Join(fmt.Errorf("cluster: %w", err), m.transport.Shutdown())
@@ -323,6 +347,7 @@ func (m *Members) publisher(ctx context.Context) {
 			return
 		case <-m.publish:
 		}
+
 		changed, err := m.refreshMeta()
 		if err != nil {
 			m.log.Error("the metadata cannot be announced", "error", err)
@@ -337,6 +362,7 @@ func (m *Members) publisher(ctx context.Context) {
 	}
 }
 
+// notifyLoop calls Config.OnChange after changes of the member list, until ctx ends.
 func (m *Members) notifier(ctx context.Context) {
 	for {
 		select {
@@ -397,6 +423,7 @@ func (m *Members) Leave(ctx context.Context) error {
 	if !m.ran.Load() {
 		return ErrNotRunning
 	}
+
 	m.leaving.Do(func() { close(m.leave) })
 	select {
 	case <-m.ended:
@@ -488,11 +515,19 @@ type Stats struct {
 // Stats returns the current counters.
 func (m *Members) Stats() Stats {
 	s := Stats{
-		Rounds: m.joins.rounds.Load(), Joins: m.joins.tried.Load(), JoinsFailed: m.joins.failed.Load(), Unresolved: m.joins.unresolved.Load(),
-		RefusedKey: m.refused.key.Load(), RefusedKind: m.refused.kind.Load(), RefusedIncarnation: m.refused.incarnation.Load(),
-		RefusedStreams: m.refused.streams.Load(), RefusedMembers: m.table.refused.Load(), Conflicts: m.table.conflicts.Load(),
-		LinesLeftOut: m.lines.leftOut(),
+		Rounds:             m.joins.rounds.Load(),
+		Joins:              m.joins.tried.Load(),
+		JoinsFailed:        m.joins.failed.Load(),
+		Unresolved:         m.joins.unresolved.Load(),
+		RefusedKey:         m.refused.key.Load(),
+		RefusedKind:        m.refused.kind.Load(),
+		RefusedIncarnation: m.refused.incarnation.Load(),
+		RefusedStreams:     m.refused.streams.Load(),
+		RefusedMembers:     m.table.refused.Load(),
+		Conflicts:          m.table.conflicts.Load(),
+		LinesLeftOut:       m.lines.leftOut(),
 	}
+
 	for _, member := range m.table.list() {
 		switch member.Status {
 		case Alive:
@@ -505,9 +540,12 @@ func (m *Members) Stats() Stats {
 			s.Left++
 		}
 	}
+
 	if keys := m.ring.all(); len(keys) > 0 {
 		s.Sealed = keys[0].sealed.Load()
 	}
+
+	// memberlist and the transport exist only after the start.
 	select {
 	case <-m.started:
 		s.Health = m.list.GetHealthScore()

@@ -18,7 +18,9 @@ const (
 	Leaving                    // is about to leave
 )
 
-var stateNames = [...]string{Starting: "starting", Replaying: "replaying", Syncing: "syncing", Ready: "ready", Leaving: "leaving"}
+var stateNames = [...]string{
+	Starting: "starting", Replaying: "replaying", Syncing: "syncing", Ready: "ready", Leaving: "leaving",
+}
 
 // String returns the state in one word, or its number if only a later release knows it.
 func (s State) String() string {
@@ -52,9 +54,10 @@ type Meta struct {
 	Joins bool
 	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation rule.
 	Withdraws bool
-	// RepeatedIDs is true if the node's release has the rules for ids that are not unique, including their withdrawal.
+	// RepeatedIDs is true if the node's release supports, and can withdraw, revocation rules for token and session ids
+	// that are not unique.
 	RepeatedIDs bool
-	// EarlierClients is true while the node has a client whose release lacks those rules.
+	// EarlierClients is true while the node has a client whose release lacks the rules described at RepeatedIDs.
 	EarlierClients bool
 }
 
@@ -67,12 +70,13 @@ const (
 // ErrMeta is matched by errors about metadata that cannot be encoded or decoded.
 var ErrMeta = errors.New("cluster: invalid metadata")
 
-// metaFormat is the first byte of an encoded [Meta]. Nodes reject other formats, so appending a field keeps it as is.
+// metaFormat is the first byte of an encoded [Meta]. Nodes reject other formats, so do not change it to append a field.
 const metaFormat = 1
 
 // metaFixed is the size in bytes of the fixed fields: format, state, epoch, incarnation, cluster, voters, certificate.
 const metaFixed = 1 + 1 + 8 + 16 + 16 + 8 + 32
 
+// encode returns the wire form of m: the fixed fields, two strings with a length byte each, and a byte of flags.
 func (m *Meta) encode() ([]byte, error) {
 	switch {
 	case m.State == 0:
@@ -141,6 +145,7 @@ func decodeMeta(b []byte) (Meta, error) {
 		}
 	}
 
+	// Earlier releases send no flags.
 	m.Joins = len(b) > 0 && b[0]&1 != 0
 	m.Withdraws = len(b) > 0 && b[0]&2 != 0
 	m.RepeatedIDs = len(b) > 0 && b[0]&4 != 0

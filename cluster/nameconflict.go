@@ -17,15 +17,15 @@ import (
 var ErrName = errors.New("cluster: the name is taken")
 
 const (
-	namePings  = 3 // unanswered pings after which the other address of this node's name counts as unreachable
-	nameEvery  = 500 * time.Millisecond
-	rivalEvery = time.Minute // interval between warnings
+	namePings  = 3                      // unanswered pings after which the other address of this node's name counts as unreachable
+	nameEvery  = 500 * time.Millisecond // longest pause between join rounds until this node owns its name
+	rivalEvery = time.Minute            // interval between warnings about a duplicate name
 )
 
 // rival is an address, other than this node's own, that gossip has announced under this node's name.
 type rival struct {
 	addr netip.AddrPort
-	at   time.Duration // time of the last announcement on the monotonic clock; 0: none
+	at   time.Duration // time of the last announcement on the monotonic clock; 0 if there was none
 }
 
 // Named reports whether this node owns its name: it has met another member, and no member knows the name at another
@@ -50,33 +50,40 @@ func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) 
 	heard := r.at >= began && r.at != 0
 	switch {
 	case m.named.Load():
+		// This node had the name first and keeps it. The other node is the one to stop.
 		if heard && (m.warnedRival == 0 || r.at-m.warnedRival >= rivalEvery) {
 			m.warnedRival = r.at
-			m.log.Warn("another node has the same name: give this one its own (--node-name)", "name", m.cfg.Name, "address", r.addr.String())
+			m.log.Warn("another node has the same name: give this one its own (--node-name)",
+				"name", m.cfg.Name, "address", r.addr.String())
 		}
 		return nil
 	case !heard:
+		// A member that knew the name at another address would have said so during the join.
 		if met {
 			m.named.Store(true)
 		}
 		return nil
 	}
+
+	// The members know the name at another address. Find out whether a node runs there.
 	answers, here := m.ping(ctx, r.addr)
 	switch {
 	case ctx.Err() != nil:
 	case here:
 		m.named.Store(true)
 	case answers:
-		return fmt.Errorf("%w: a node called %s runs at %s: give this one its own name (--node-name), or stop the other", ErrName, m.cfg.Name, r.addr)
+		return fmt.Errorf("%w: a node called %s runs at %s: give this one its own name (--node-name), "+
+			"or stop the other", ErrName, m.cfg.Name, r.addr)
 	case m.warnedRival == 0:
 		m.warnedRival = r.at
-		m.log.Warn("the members know this node at another address, where nobody answers: it waits until they have given up that address", "name", m.cfg.Name, "address", r.addr.String())
+		m.log.Warn("the members know this node at another address, where nobody answers: "+
+			"it waits until they have given up that address", "name", m.cfg.Name, "address", r.addr.String())
 	}
 	return nil
 }
 
-// ping reports whether a node with this node's name answers at the address at. here is true if no other node can be
-// there, because the port is closed on this machine or because the ping came back to this node.
+// ping reports whether a node with this node's name answers at the given address. noRival is true if no other node
+// can be there, because the port is closed on this machine or because the ping came back to this node.
 func (m *Members) ping(ctx context.Context, at netip.AddrPort) (answers, here bool) {
 	if at.Addr() == m.table.local().Addr.Addr() { // on the same machine a closed port proves that nobody is there
 		conn, err := m.transport.DialTimeout(at.String(), nameEvery)
@@ -87,12 +94,13 @@ func (m *Members) ping(ctx context.Context, at netip.AddrPort) (answers, here bo
 			conn.Close()
 		}
 	}
+
 	for range namePings {
 		if ctx.Err() != nil {
 			return false, false
 		}
 		if _, err := m.list.Ping(m.cfg.Name, net.UDPAddrFromAddrPort(at)); err == nil {
-			return true, m.transport.filter.echo.Load() // the address may be another one of this node
+			return true, m.transport.filter.echo.Load() // this node may be reachable at both addresses
 		}
 	}
 	return false, false
@@ -111,6 +119,7 @@ func (t *table) NotifyConflict(_, other *memberlist.Node) {
 	if !ok || other.Name != t.self {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.rival = rival{addr, max(t.clock.Mono(), 1)}

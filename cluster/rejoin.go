@@ -25,15 +25,16 @@ import (
 
 // Limits and intervals of the rejoin loop.
 const (
-	MaxSeeds       = 64 // configured and added seeds together
-	maxRemembered  = MaxMembers
-	maxAddresses   = 256 // addresses of one seed
-	joinsAtOnce    = 16  // most seeds, and most remembered peers, tried in one round
+	MaxSeeds      = 64         // configured and added seeds together
+	maxRemembered = MaxMembers // entries of the peers file
+	maxAddresses  = 256        // addresses of one seed
+	joinsAtOnce   = 16         // applies separately to seeds, remembered peers and suspected members
+
 	resolveTimeout = 2 * time.Second
 	aloneAfter     = 3 * time.Second        // time without other members before the first warning
 	aloneEvery     = time.Minute            // interval between further warnings
-	firstWait      = 100 * time.Millisecond // first pause while alone, then doubled: nodes often start together
-	settleFor      = 20 * time.Second
+	firstWait      = 100 * time.Millisecond // short, because nodes often start together; doubles in each round
+	settleFor      = 20 * time.Second       // how long after a change of members each round exchanges the full state
 )
 
 // Resolver resolves the names of seeds. [net.Resolver] implements it.
@@ -45,6 +46,7 @@ type Resolver interface {
 // ErrSeed is matched by errors about seeds.
 var ErrSeed = errors.New("cluster: invalid seed")
 
+// joinStats holds the rejoin loop's counters for [Stats], and the times that pace its warnings.
 type joinCounts struct {
 	rounds, tried, failed, unresolved atomic.Uint64
 
@@ -60,6 +62,7 @@ func seedName(seed string) (host string, port uint16, srv bool, err error) {
 		}
 		return name, 0, true, nil
 	}
+
 	host, service, err := net.SplitHostPort(strings.TrimPrefix(seed, "dns+"))
 	if err == nil {
 		var n uint64
@@ -72,12 +75,14 @@ func seedName(seed string) (host string, port uint16, srv bool, err error) {
 	return host, port, false, nil
 }
 
+// addSeeds adds those seeds that are new. After an error it has added none.
 func (m *Members) addSeeds(seeds []string) error {
 	for _, seed := range seeds {
 		if _, _, _, err := seedName(seed); err != nil {
 			return err
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := slices.Clone(m.seeds)
@@ -116,6 +121,7 @@ func (m *Members) rejoin(ctx context.Context) {
 			pause = min(pause, nameEvery)
 		}
 
+		// Wait for the next round. Join cuts the pause short.
 		wait := time.NewTimer(pause)
 		for waits := true; waits; {
 			select {
@@ -146,18 +152,21 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	seeds := m.resolve(ctx)
 	live, suspect, left := m.known()
 	var targets []netip.AddrPort
+
+	// absent drops the addresses that belong to a live member or are targets already.
 	absent := func(addrs []netip.AddrPort) []netip.AddrPort {
 		return slices.DeleteFunc(addrs, func(a netip.AddrPort) bool {
 			return slices.Contains(targets, a) || slices.ContainsFunc(live, func(p peer) bool { return p.addr == a })
 		})
 	}
-	// some picks at most joinsAtOnce addresses: the first few, then a random choice of the rest.
+	// sample picks at most joinsAtOnce addresses: the given number from the front, then a random choice of the rest.
 	some := func(addrs []netip.AddrPort, first int) []netip.AddrPort {
 		others := addrs[min(first, len(addrs)):]
 		rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 		return addrs[:min(len(addrs), joinsAtOnce)]
 	}
 
+	// Choose the addresses to join, beginning with the seeds.
 	targets = append(targets, some(absent(seeds), 0)...)
 	// Half of the picks are the most recently alive peers, so that partitioned nodes get their turn even if many others
 	// are gone for good.
@@ -171,6 +180,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		targets = append(targets, others[rand.N(len(others))].addr)
 	}
 
+	// Join all targets, and find out why a join fails.
 	began := max(m.cfg.Clock.Mono(), 1)
 	failed := make(chan error, len(targets))
 	reasons := make(health.List, len(targets))
@@ -204,6 +214,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		return len(targets) > len(failed)
 	}
 
+	// Publish the reasons for [Members.Trouble]. A node that this one has refused during the round comes first.
 	reasons = slices.DeleteFunc(reasons, func(r health.Condition) bool { return r.Kind == nil })
 	if r := m.table.lastRefusal(); r.at >= began {
 		reasons = append(health.List{r.why}, reasons...)
@@ -214,6 +225,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	reasons = reasons[:min(len(reasons), maxTroubles)]
 	m.troubles.Store(&reasons)
 
+	// Warn only after a while, because the other nodes may still be starting.
 	now := m.cfg.Clock.Mono()
 	if m.joins.alone == 0 {
 		m.joins.alone = began
@@ -231,6 +243,7 @@ func (m *Members) resolve(ctx context.Context) []netip.AddrPort {
 	m.mu.Lock()
 	seeds := m.seeds
 	m.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	found := make([][]netip.AddrPort, len(seeds))
@@ -246,11 +259,14 @@ func (m *Members) resolve(ctx context.Context) []netip.AddrPort {
 		})
 	}
 	wg.Wait()
+
 	all := slices.Concat(found...)
 	slices.SortFunc(all, netip.AddrPort.Compare)
 	return slices.Compact(all)
 }
 
+// resolveSeed returns the addresses of one seed. If only some targets of an SRV record resolve, it returns their
+// addresses together with an error.
 func (m *Members) lookup(ctx context.Context, seed string) ([]netip.AddrPort, error) {
 	host, port, srv, err := seedName(seed)
 	if err != nil {
@@ -259,6 +275,7 @@ func (m *Members) lookup(ctx context.Context, seed string) ([]netip.AddrPort, er
 	if !srv {
 		return m.addresses(ctx, host, port)
 	}
+
 	_, records, err := m.cfg.Resolver.LookupSRV(ctx, "", "", host)
 	if err != nil {
 		return nil, err
@@ -272,10 +289,12 @@ func (m *Members) lookup(ctx context.Context, seed string) ([]netip.AddrPort, er
 	return all[:min(len(all), maxAddresses)], err
 }
 
+// resolveHost returns the addresses of a host name or an IP address, each with the given port.
 func (m *Members) addresses(ctx context.Context, host string, port uint16) ([]netip.AddrPort, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(ip.Unmap(), port)}, nil
 	}
+
 	ips, err := m.cfg.Resolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return nil, err
@@ -287,6 +306,7 @@ func (m *Members) addresses(ctx context.Context, host string, port uint16) ([]ne
 	return all, nil
 }
 
+// peer is a node that this one knows or remembers, and joins again if it is not alive.
 type peer struct {
 	name string // empty if its line in the peers file has no name
 	addr netip.AddrPort
@@ -300,7 +320,7 @@ func addresses(peers []peer) []netip.AddrPort {
 	return addrs
 }
 
-// mergePeers returns the peers in here, followed by the remembered ones that are not among them. It keeps the latest
+// mergePeers returns the current peers, followed by the remembered ones that are not among them. It keeps the latest
 // address of each peer and the latest peer at each address. Peers that have left are dropped; dead ones are kept.
 func mergePeers(here, remembered, left []peer) []peer {
 	names, addrs := map[string]bool{}, map[netip.AddrPort]bool{}
@@ -312,6 +332,7 @@ func mergePeers(here, remembered, left []peer) []peer {
 	for _, p := range left {
 		gone[p.name] = true
 	}
+
 	for _, p := range remembered {
 		if names[p.name] || addrs[p.addr] || gone[p.name] {
 			continue
@@ -327,13 +348,15 @@ func (m *Members) remember() {
 	live, suspect, left := m.known()
 	self := m.table.local()
 	here := slices.DeleteFunc(append(live, suspect...), func(p peer) bool { return p.name == self.Name })
-	// sorted, to avoid needless writes
+	// Sort them, so that a change of order alone causes no write.
 	slices.SortFunc(here, func(a, b peer) int { return cmp.Compare(a.name, b.name) })
+
 	next, counts := mergePeers(here, m.remembered, append(left, peer{name: self.Name})), m.ring.counts()
 	if slices.Equal(next, m.remembered) && counts == m.counts {
 		return
 	}
 	m.remembered, m.counts = next, counts
+
 	if m.cfg.PeersFile == "" {
 		return
 	}
@@ -365,10 +388,12 @@ func readPeers(path string, keys *ring) ([]peer, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	content, err := io.ReadAll(io.LimitReader(f, maxPeerLine*(maxRemembered+MaxKeys)))
 	if err != nil {
 		return nil, err
 	}
+
 	var peers []peer
 	for line := range bytes.Lines(content) {
 		addr, name, named := strings.Cut(string(bytes.TrimSpace(line)), " ")

@@ -34,6 +34,7 @@ func (r *ring) sealSalted(plain, data []byte) []byte {
 	return r.all()[0].derive(b[1:]).aead.Seal(b, nil, plain, data)
 }
 
+// derive returns the key for the one packet that has this salt.
 func (s *secret) derive(salt []byte) *secret {
 	key, _ := hkdf.Key(sha256.New, s.key, salt, "revokd gossip packet", 32) // neither call fails for this size
 	derived, _ := newSecret(key)
@@ -45,6 +46,7 @@ func (r *ring) open(b, data []byte) []byte {
 	if len(b) <= sealedOverhead || b[0] != sealedVersion && b[0] != saltedVersion {
 		return nil
 	}
+
 	for _, s := range r.all() {
 		sealed := b[1:]
 		if b[0] == saltedVersion {

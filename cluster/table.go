@@ -20,7 +20,8 @@ import (
 const MaxMembers = 1024
 
 const (
-	maxGone = 256 // dead and departed members that are still listed
+	// maxGone is the number of dead and departed members that stay in the list.
+	maxGone = 256
 	// maxSuspicion is longer than any suspicion timeout of memberlist. A suspect that is not dead by then was cleared
 	// by a message that the filter did not see.
 	maxSuspicion = 2 * time.Minute
@@ -65,13 +66,14 @@ type Member struct {
 // suspicion is tracked separately.
 type memberState struct {
 	Member
-	alive     uint32 // highest incarnation in its alive messages
-	left      uint32 // incarnation in its leave message
-	saidLeft  bool
-	suspect   uint32 // incarnation in the last suspect message
-	suspected bool
-	suspectAt time.Duration
-	suspectOn time.Time
+	alive    uint32 // the highest one seen in an alive message
+	left     uint32 // from the member's leave message; valid only if announcedLeave is set
+	saidLeft bool   // a leave message was seen since the member last joined
+
+	suspect   uint32        // from the last suspect message
+	suspected bool          // the member has not refuted that message; the suspicion may have expired: see isSuspect
+	suspectAt time.Duration // start of the suspicion on the monotonic clock, for its expiry
+	suspectOn time.Time     // the same on the wall clock, for Member.Since
 }
 
 // table is the member list, and memberlist's delegate. memberlist calls the delegate methods while it holds its own
@@ -79,21 +81,21 @@ type memberState struct {
 type table struct {
 	broadcasts
 
-	self     string
-	loopback bool // gossip is not encrypted, so only loopback addresses are admitted
+	self     string // name of this node
+	loopback bool   // gossip is not encrypted, so only loopback addresses are admitted
 	clock    clock.Clock
-	own      atomic.Pointer[Meta]
-	ownBytes atomic.Pointer[[]byte]
-	changed  chan struct{} // signals a change to the notifier; capacity 1
-	arrived  chan struct{} // signals a change to the rejoin loop, which saves the members' addresses
+	own      atomic.Pointer[Meta]   // set before memberlist starts
+	ownBytes atomic.Pointer[[]byte] // the encoding of localMeta
+	changed  chan struct{}          // signals a change to the notifier; capacity 1
+	arrived  chan struct{}          // signals a change to the rejoin loop, which saves the members' addresses
 
-	conflicts, refused atomic.Uint64
+	conflicts, refused atomic.Uint64 // for Stats.Conflicts and Stats.RefusedMembers
 
-	mu      sync.Mutex
-	members map[string]*memberState
-	moved   time.Duration // monotonic time at which a member last joined, died or left
-	rival   rival
-	refusal refusal // the last node that was not admitted
+	mu      sync.Mutex              // guards the fields below
+	members map[string]*memberState // by name; includes this node
+	moved   time.Duration           // monotonic time at which a member last joined, died or left
+	rival   rival                   // the last other address that was announced for this node's name
+	refusal refusal                 // the last node that was not admitted
 }
 
 var (
@@ -105,7 +107,14 @@ var (
 )
 
 func newTable(self string, loopback bool, c clock.Clock) *table {
-	return &table{self: self, loopback: loopback, clock: c, changed: make(chan struct{}, 1), arrived: make(chan struct{}, 1), members: map[string]*memberState{}}
+	return &table{
+		self:     self,
+		loopback: loopback,
+		clock:    c,
+		changed:  make(chan struct{}, 1),
+		arrived:  make(chan struct{}, 1),
+		members:  map[string]*memberState{},
+	}
 }
 
 // setOwn sets the metadata for the next announcement of this node.
@@ -117,11 +126,13 @@ func (t *table) setOwn(meta Meta) (changed bool, err error) {
 	if old := t.ownBytes.Load(); old != nil && string(*old) == string(b) {
 		return false, nil
 	}
+
 	t.own.Store(&meta)
 	t.ownBytes.Store(&b)
 	return true, nil
 }
 
+// signalChange wakes the notifier and the rejoin loop. It does not block.
 func (t *table) notice() {
 	for _, notice := range []chan struct{}{t.changed, t.arrived} {
 		select {
@@ -158,6 +169,7 @@ func (t *table) NotifyAlive(n *memberlist.Node) error {
 	return err
 }
 
+// admit returns the reason why a node may not be a member, or nil.
 func (t *table) admit(n *memberlist.Node) error {
 	if !validName(n.Name) {
 		return errName
@@ -169,6 +181,8 @@ func (t *table) admit(n *memberlist.Node) error {
 	if t.loopback && !addr.Addr().IsLoopback() {
 		return errClear
 	}
+
+	// The cluster ids must match, unless one of the two nodes does not know its id yet.
 	meta, err := decodeMeta(n.Meta)
 	if err != nil {
 		return err
@@ -177,6 +191,7 @@ func (t *table) admit(n *memberlist.Node) error {
 	if meta.Cluster != own && meta.Cluster != ([16]byte{}) && own != ([16]byte{}) {
 		return errCluster
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.members[n.Name] == nil && len(t.members) >= MaxMembers+maxGone {
@@ -197,12 +212,14 @@ func (t *table) NotifyJoin(n *memberlist.Node) { t.update(n) }
 // NotifyUpdate is called when a member announces new metadata.
 func (t *table) NotifyUpdate(n *memberlist.Node) { t.update(n) }
 
+// update records that a node is alive, with its current address and metadata.
 func (t *table) update(n *memberlist.Node) {
 	addr, ok := addrPort(n.Addr, n.Port)
 	meta, err := decodeMeta(n.Meta)
 	if !ok || err != nil {
 		return // cannot happen for a node that NotifyAlive admitted
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.members[n.Name]
@@ -210,6 +227,7 @@ func (t *table) update(n *memberlist.Node) {
 		e = &memberState{Member: Member{Name: n.Name}}
 		t.members[n.Name] = e
 	}
+
 	if e.Status != Alive {
 		e.Status, e.Since, e.saidLeft, e.suspected = Alive, t.clock.Now(), false, false
 		t.moved = t.clock.Mono()
@@ -226,11 +244,15 @@ func (t *table) NotifyLeave(n *memberlist.Node) {
 	if e == nil {
 		return
 	}
+
+	// memberlist does not say which of the two happened. The member has left if it announced that, and has not
+	// announced a higher incarnation since.
 	e.Status, e.Since, e.suspected = Dead, t.clock.Now(), false
 	t.moved = t.clock.Mono()
 	if e.saidLeft && e.left >= e.alive {
 		e.Status = Left
 	}
+
 	t.trim()
 	t.notice()
 }
@@ -246,6 +268,7 @@ func (t *table) forget(name string) error {
 	case e.Status == Alive:
 		return ErrPresent
 	}
+
 	e.Status, e.Since = Left, t.clock.Now()
 	t.notice()
 	return nil
@@ -269,10 +292,12 @@ func (t *table) trim() {
 	if len(gone) <= maxGone {
 		return
 	}
+
 	oldest := slices.MinFunc(gone, func(a, b *memberState) int { return a.Since.Compare(b.Since) })
 	delete(t.members, oldest.Name)
 }
 
+// sawAlive records an alive message. One with a higher incarnation than a suspicion refutes that suspicion.
 func (t *table) sawAlive(name string, incarnation uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -280,6 +305,7 @@ func (t *table) sawAlive(name string, incarnation uint32) {
 	if e == nil {
 		return
 	}
+
 	if e.Status != Alive { // a restarted member may begin with a lower incarnation
 		e.alive = incarnation
 	}
@@ -290,6 +316,7 @@ func (t *table) sawAlive(name string, incarnation uint32) {
 	}
 }
 
+// sawSuspect records a suspect message, unless the member has already refuted it. A node never suspects itself.
 func (t *table) sawSuspect(name string, incarnation uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -297,6 +324,7 @@ func (t *table) sawSuspect(name string, incarnation uint32) {
 	if e == nil || name == t.self || e.Status != Alive || incarnation < e.alive {
 		return
 	}
+
 	if !e.isSuspect(t.clock.Mono()) {
 		e.suspected, e.suspectAt, e.suspectOn = true, t.clock.Mono(), t.clock.Now()
 		t.notice()
@@ -308,6 +336,7 @@ func (e *memberState) isSuspect(mono time.Duration) bool {
 	return e.suspected && mono-e.suspectAt < maxSuspicion
 }
 
+// sawLeft records a leave message. The member's status changes only when memberlist calls NotifyLeave.
 func (t *table) sawLeft(name string, incarnation uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -316,9 +345,11 @@ func (t *table) sawLeft(name string, incarnation uint32) {
 	}
 }
 
+// list returns a copy of the members, sorted by name. Only here does a suspicion become the status Suspect.
 func (t *table) list() []Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	mono := t.clock.Mono()
 	list := make([]Member, 0, len(t.members))
 	for _, e := range t.members {
@@ -336,6 +367,7 @@ func (t *table) list() []Member {
 func (t *table) local() Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	m := Member{Name: t.self, Status: Alive}
 	if e := t.members[t.self]; e != nil {
 		m = e.Member

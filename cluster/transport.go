@@ -41,33 +41,46 @@ type transport struct {
 
 	broadcasts *broadcasts
 
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	closing chan struct{} // closed when shutdown begins; nothing more is passed to memberlist
-	stop    chan struct{} // closed when the underlying transport has shut down
+	packets chan *memberlist.Packet // decrypted and filtered packets for memberlist
+	streams chan net.Conn           // accepted streams for memberlist
+	closing chan struct{}           // closed when shutdown begins; nothing more is passed to memberlist
+	stop    chan struct{}           // closed when the underlying transport has shut down
 	once    sync.Once
-	wg      sync.WaitGroup
+	wg      sync.WaitGroup // waits for receivePackets and acceptStreams
 
-	mu      sync.Mutex
+	mu      sync.Mutex       // guards closed, conns and inbound
 	closed  bool             // no further stream is opened
 	conns   map[*stream]bool // open streams; true for inbound ones
-	inbound int
+	inbound int              // number of inbound streams in conns; at most maxInbound
 
 	packetsIn, packetsOut, bytesIn, bytesOut atomic.Uint64
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
+// newTransport wraps base and starts to receive from it. The caller must call Shutdown.
 func newTransport(below memberlist.Transport, cfg *Config, ring *ring, seen *table, refused *refusals) *transport {
 	w := &transport{
-		Transport: below, label: cfg.Label, ring: ring, limit: cfg.maxStreams, broadcasts: &seen.broadcasts,
+		Transport:  below,
+		label:      cfg.Label,
+		ring:       ring,
+		limit:      cfg.maxStreams,
+		broadcasts: &seen.broadcasts,
 		filter: filter{
-			self: cfg.Name, seen: seen, refused: refused, at: func() netip.AddrPort { return seen.local().Addr },
+			self:    cfg.Name,
+			seen:    seen,
+			refused: refused,
+			at:      func() netip.AddrPort { return seen.local().Addr },
 		},
 		own:     filter{self: cfg.Name, own: true, seen: seen, refused: refused},
-		packets: make(chan *memberlist.Packet, 64), streams: make(chan net.Conn), closing: make(chan struct{}), stop: make(chan struct{}), conns: map[*stream]bool{},
+		packets: make(chan *memberlist.Packet, 64),
+		streams: make(chan net.Conn),
+		closing: make(chan struct{}),
+		stop:    make(chan struct{}),
+		conns:   map[*stream]bool{},
 	}
 	w.filter.user, w.own.user = cfg.OnMessage != nil, cfg.OnMessage != nil
+
 	w.wg.Add(2)
 	go w.takePackets()
 	go w.takeStreams()
@@ -99,6 +112,7 @@ func (w *transport) takePackets() {
 			if plain == nil {
 				continue
 			}
+
 			select {
 			case w.packets <- &memberlist.Packet{Buf: plain, From: p.From, Timestamp: p.Timestamp}:
 			case <-w.closing: // memberlist may no longer read
@@ -109,12 +123,14 @@ func (w *transport) takePackets() {
 	}
 }
 
+// openPacket checks the label of a packet, decrypts it and filters it. It returns nil if nothing of it is acceptable.
 func (w *transport) openPacket(b []byte) []byte {
 	b, label, err := memberlist.RemoveLabelHeaderFromPacket(b)
 	if err != nil || label != w.label {
 		w.filter.refused.key.Add(1)
 		return nil
 	}
+
 	if len(w.ring.all()) > 0 {
 		b = w.ring.open(b, []byte(label))
 		if b == nil {
@@ -132,15 +148,19 @@ func (w *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 	if b == nil {
 		return time.Time{}, errForbidden
 	}
+
+	// Remove the broadcasts from a packet for a node that is not a recipient. This cannot be done earlier, because
+	// memberlist does not tell GetBroadcasts the destination.
 	membership := selectParts(b, func(part []byte) bool { return part[0] != msgUser })
-	if !w.broadcasts.sendsTo(to.Name) { // memberlist does not tell GetBroadcasts the destination
+	if !w.broadcasts.sendsTo(to.Name) {
 		b = membership
 	}
+
 	switch {
-	case b == nil:
+	case b == nil: // nothing is left to send
 		return time.Time{}, nil
-	case len(w.ring.all()) == 0:
-	case membership == nil:
+	case len(w.ring.all()) == 0: // gossip is not encrypted
+	case membership == nil: // the packet has only broadcasts
 		b = w.ring.sealSalted(b, []byte(w.label))
 	default:
 		b = w.ring.seal(nil, b, []byte(w.label))
@@ -149,6 +169,7 @@ func (w *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	w.packetsOut.Add(1)
 	w.bytesOut.Add(uint64(len(b)))
 	if aware, ok := w.Transport.(memberlist.NodeAwareTransport); ok {
@@ -161,6 +182,7 @@ func (w *transport) WriteTo(b []byte, to string) (time.Time, error) {
 	return w.WriteToAddress(b, memberlist.Address{Addr: to})
 }
 
+// DialAddressTimeout opens a stream that encrypts what is written and filters what is read.
 func (w *transport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	var conn net.Conn
 	var err error
@@ -172,6 +194,7 @@ func (w *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 	if err != nil {
 		return nil, err
 	}
+
 	s := &stream{Conn: conn, transport: w, dialed: true}
 	if !w.keep(s, false) {
 		return nil, errors.Join(errClosed, conn.Close())
@@ -183,6 +206,7 @@ func (w *transport) DialTimeout(to string, timeout time.Duration) (net.Conn, err
 	return w.DialAddressTimeout(memberlist.Address{Addr: to}, timeout)
 }
 
+// acceptStreams passes inbound streams to memberlist, and closes those beyond the limit.
 func (w *transport) takeStreams() {
 	defer w.wg.Done()
 	for {
@@ -194,6 +218,7 @@ func (w *transport) takeStreams() {
 				conn.Close()
 				continue
 			}
+
 			select {
 			case w.streams <- s:
 			case <-w.closing:
@@ -212,6 +237,7 @@ func (w *transport) keep(s *stream, inbound bool) bool {
 	if w.closed || inbound && w.inbound >= w.limit {
 		return false
 	}
+
 	if inbound {
 		w.inbound++
 	}
@@ -232,6 +258,7 @@ func (w *transport) drop(s *stream) {
 func (w *transport) Shutdown() error {
 	var err error
 	w.once.Do(func() {
+		// Close the streams outside the lock, because stream.Close takes it.
 		w.mu.Lock()
 		w.closed = true
 		conns := make([]*stream, 0, len(w.conns))
@@ -242,6 +269,8 @@ func (w *transport) Shutdown() error {
 		for _, s := range conns {
 			s.Close()
 		}
+
+		// The two receiving goroutines must drain the underlying transport until it has shut down.
 		close(w.closing)
 		err = w.Transport.Shutdown()
 		close(w.stop)
@@ -256,19 +285,22 @@ type stream struct {
 	transport *transport
 	dialed    bool // this side dialed, so it sends the label before its first message
 
-	wrote  bool
+	wrote  bool          // Write has been called, so the label is not sent again
 	plain  *bytes.Reader // the decrypted incoming message; nil before the first Read
-	failed error
+	failed error         // why the incoming message could not be read; every Read returns it
 }
 
 // Write encrypts one message. memberlist writes each message with a single call.
 func (s *stream) Write(plain []byte) (int, error) {
+	// memberlist's label header is the message type 244, a length byte and the label.
 	var b []byte
 	if s.dialed && !s.wrote && s.transport.label != "" {
 		b = append(b, 244, byte(len(s.transport.label)))
 		b = append(b, s.transport.label...)
 	}
 	s.wrote = true
+
+	// An encrypted message begins with its type and length. Both are authenticated, together with the label.
 	if len(s.transport.ring.all()) == 0 {
 		b = append(b, plain...)
 	} else {
@@ -276,6 +308,7 @@ func (s *stream) Write(plain []byte) (int, error) {
 		b = append(b, header...)
 		b = s.transport.ring.seal(b, plain, append(header, s.transport.label...))
 	}
+
 	s.transport.bytesOut.Add(uint64(len(b)))
 	if _, err := s.Conn.Write(b); err != nil {
 		return 0, err
@@ -295,7 +328,9 @@ func (s *stream) Read(p []byte) (int, error) {
 	return s.plain.Read(p)
 }
 
+// readMessage reads, decrypts and filters the incoming message.
 func (s *stream) message() ([]byte, error) {
+	// First recognize the failures that are not caused by a wrong key, so that an operator gets the right advice.
 	from := bufio.NewReader(s.Conn)
 	first, err := from.Peek(1)
 	if s.dialed && errors.Is(err, os.ErrDeadlineExceeded) {
@@ -306,9 +341,10 @@ func (s *stream) message() ([]byte, error) {
 	}
 	arrived, _ := from.Peek(from.Buffered())
 	if string(arrived) == httpProbe {
-		return nil, io.EOF // no sign of a wrong key, so neither logged nor counted
+		return nil, io.EOF // memberlist does not log io.EOF, and the probe is not counted as a refusal
 	}
 
+	// The side that dialed begins with the label: see Write.
 	if !s.dialed && s.transport.label != "" {
 		header := make([]byte, 2+len(s.transport.label))
 		if n, err := io.ReadFull(from, header); err != nil {
@@ -327,6 +363,8 @@ func (s *stream) message() ([]byte, error) {
 	if len(s.transport.ring.all()) == 0 {
 		return s.transport.filter.stream(from)
 	}
+
+	// Read the type and the length of the encrypted message.
 	header := make([]byte, 5)
 	if n, err := io.ReadFull(from, header); err != nil {
 		if n == 0 {
@@ -347,6 +385,7 @@ func (s *stream) message() ([]byte, error) {
 		return nil, err
 	}
 	s.transport.bytesIn.Add(uint64(len(header)) + uint64(size))
+
 	plain := s.transport.ring.open(sealed.Bytes(), append(header, s.transport.label...))
 	if plain == nil {
 		s.transport.filter.refused.key.Add(1)

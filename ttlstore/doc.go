@@ -34,7 +34,7 @@
 //
 //	slots    buckets of 8 words, one cache line each
 //	           63..25 tag: the top 39 bits of the key's low half
-//	           24     in the first word: a key of this bucket, or one that passed it, is in a later bucket
+//	           24     overflow flag, in a bucket's first word only: a lookup must also search the next bucket
 //	           23..0  number of the item + 1; 0: empty
 //	chunks   of 32 items, 5 words each
 //	           0      the key's high half

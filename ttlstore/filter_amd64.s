@@ -3,7 +3,7 @@
 #include "textflag.h"
 #include "go_asm.h"
 
-// Eight bytes with the position in the hash of each word's bit, and the mask of a position.
+// The first eight bytes are the shifts 0, 6, ..., 42 that select each word's bit number from the hash. 63 masks it.
 DATA shifts<>+0(SB)/8, $0x2a241e18120c0600
 DATA shifts<>+8(SB)/8, $63
 GLOBL shifts<>(SB), RODATA|NOPTR, $16

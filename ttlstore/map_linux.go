@@ -11,10 +11,12 @@ const canMap = true
 // mapMemory maps size bytes, a multiple of hugeBytes, at an aligned address, and asks for huge pages: with small pages,
 // TLB misses would cost more than cache misses. whole is the mapping, for unmapMemory, and use is its aligned part.
 func mapMemory(size int) (whole, use []byte, err error) {
-	whole, err = unix.Mmap(-1, 0, size+hugeBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE|unix.MAP_NORESERVE)
+	whole, err = unix.Mmap(-1, 0, size+hugeBytes, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_ANON|unix.MAP_PRIVATE|unix.MAP_NORESERVE)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	skip := -int(uintptr(unsafe.Pointer(unsafe.SliceData(whole)))) & (hugeBytes - 1)
 	use = whole[skip : skip+size]
 	_ = unix.Madvise(use, unix.MADV_HUGEPAGE) // huge pages are optional

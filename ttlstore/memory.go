@@ -29,21 +29,21 @@ const (
 // memory is an allocator of whole cache lines. It uses mmap, or the Go heap if heap is set.
 type memory struct {
 	heap    bool
-	limit   int64
+	limit   int64        // Config.MaxBytes
 	size    atomic.Int64 // bytes mapped, or allocated on the heap
 	retired atomic.Int64 // bytes of replaced blocks that may still have readers
 	running atomic.Bool  // whether a garbage collection is running
 
-	mu      sync.Mutex
-	closed  bool
+	mu      sync.Mutex // guards the fields below, which are used only for mapped memory
+	closed  bool       // all regions are unmapped, so cleanups that run later must not touch them
 	regions []region
 	rest    []uint64              // unused part of the last region
 	free    map[uint64][][]uint64 // free list: pieces by their size in cache lines
-	idle    int64                 // total bytes in free
-	kept    int64                 // the lowest value of idle since the free list was last coalesced
+	idle    int64                 // total size of the pieces in free
+	kept    int64                 // the lowest freeBytes since the last coalesce; another helps only above it
 }
 
-// region is one mapping (whole) and the part of it that is aligned to huge pages (use).
+// region is one memory mapping, and the part of it that is aligned to huge pages. Only that part is used.
 type region struct{ whole, use []byte }
 
 // block is an allocation that a runtime cleanup frees when the block becomes unreachable.
@@ -79,8 +79,8 @@ func (m *memory) block(lines uint64, isolate bool) (*block, error) {
 // retire records that this many 8-byte words have been replaced, and can be freed by the next garbage collection.
 func (m *memory) retire(words int) { m.retired.Add(int64(words * 8)) }
 
-// wantsGC reports whether more than least bytes, and more than 1/16 of the store, await a garbage collection. If so, it
-// resets the count. Under a small limit it takes less, or garbage would use up the room for items.
+// wantsGC reports whether more than threshold bytes, and more than 1/16 of the store, await a garbage collection. If
+// so, it resets the count. The threshold is capped at 1/32 of the limit, so that garbage cannot fill a small store.
 func (m *memory) wantsGC(least int64) bool {
 	r := m.retired.Load()
 	return r > min(least, m.limit/32) && r > m.size.Load()/16 && !m.running.Load() && m.retired.CompareAndSwap(r, 0)
@@ -92,7 +92,7 @@ func (m *memory) reclaim(least int64) {
 	if !m.wantsGC(least) || !m.running.CompareAndSwap(false, true) {
 		return
 	}
-	go func() { // ends by itself
+	go func() {
 		runtime.GC()
 		m.running.Store(false)
 	}()
@@ -104,6 +104,7 @@ func (m *memory) release(words []uint64) {
 		m.size.Add(-int64(len(words) * 8))
 		return
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.closed {
@@ -123,6 +124,7 @@ func (m *memory) allocate(lines uint64, isolate bool) (unsafe.Pointer, error) {
 		}
 		return unsafe.Pointer(unsafe.SliceData(make([]uint64, lines*lineWords))), nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.take(lines, isolate)
@@ -135,12 +137,15 @@ func (m *memory) take(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	if isolate && uint64(len(m.rest)) < lines*lineWords {
 		isolate = m.mapRegion(n, m.limit) == nil
 	}
+
 	if !isolate {
 		if words := m.reuse(lines); words != nil {
 			clear(words)
 			return unsafe.Pointer(unsafe.SliceData(words)), nil
 		}
 	}
+
+	// Allocate from the end of the last region, and map a new region if too little is left.
 	if uint64(len(m.rest)) < lines*lineWords {
 		err := m.mapRegion(n, m.limit)
 		if err != nil && m.idle > m.kept { // the free memory may only be fragmented
@@ -154,6 +159,7 @@ func (m *memory) take(lines uint64, isolate bool) (unsafe.Pointer, error) {
 			return nil, err
 		}
 	}
+
 	p := unsafe.Pointer(unsafe.SliceData(m.rest))
 	m.rest = m.rest[lines*lineWords:]
 	return p, nil
@@ -172,6 +178,7 @@ func (m *memory) reuse(lines uint64) []uint64 {
 	if len(list) == 0 {
 		return nil
 	}
+
 	words := list[len(list)-1]
 	m.free[best] = list[:len(list)-1]
 	if len(list) == 1 {
@@ -203,6 +210,8 @@ func (m *memory) trim() {
 // coalesce joins adjacent free pieces and unmaps the regions that are entirely free. The caller holds m.mu.
 func (m *memory) coalesce() {
 	address := func(words []uint64) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(words))) }
+
+	// Sort the pieces and the regions by address, so that one pass finds the pieces of each region.
 	var pieces [][]uint64
 	for _, list := range m.free {
 		pieces = append(pieces, list...)
@@ -211,6 +220,8 @@ func (m *memory) coalesce() {
 	slices.SortFunc(m.regions, func(a, b region) int {
 		return cmp.Compare(uintptr(unsafe.Pointer(&a.use[0])), uintptr(unsafe.Pointer(&b.use[0])))
 	})
+
+	// Rebuild the free list, region by region.
 	clear(m.free)
 	m.idle = 0
 	m.regions = slices.DeleteFunc(m.regions, func(r region) bool {
@@ -227,6 +238,8 @@ func (m *memory) coalesce() {
 			}
 			joined = append(joined, p)
 		}
+
+		// A single piece that covers the region means that nothing in it is in use.
 		if len(joined) == 1 && len(joined[0]) == len(words) && unmapMemory(r.whole) == nil {
 			m.size.Add(-int64(len(r.use)))
 			return true
@@ -241,6 +254,7 @@ func (m *memory) coalesce() {
 
 // mapRegion maps a region with room for n bytes, unless more than limit bytes would then be mapped.
 func (m *memory) mapRegion(n, limit int64) error {
+	// Map more than is needed, so that mappings stay few, unless that would exceed the limit.
 	have := m.size.Load()
 	size := max(n, min(max(have/32, minRegion), maxRegion))
 	if have+size > limit {
@@ -250,6 +264,7 @@ func (m *memory) mapRegion(n, limit int64) error {
 	if have+size > limit {
 		return m.full()
 	}
+
 	whole, b, err := mapMemory(int(size))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFull, err)

@@ -16,9 +16,11 @@ func (s *Store) Sweep(now uint32) SweepStats {
 		total.Expired += st.Expired
 		total.Rebuilt += st.Rebuilt
 	}
+
 	if s.sweepFilter() {
 		total.Rebuilt++
 	}
+
 	s.sweeps.Add(1)
 	s.memory.reclaim(sweepGCBytes)
 	s.memory.trim()
@@ -35,6 +37,7 @@ func (s *Store) SweepShard(n int, now uint32) SweepStats {
 	}
 	st := s.sweep(n, sh, now)
 	t := s.tables[n].Load()
+
 	// Compact a table that is three quarters empty. Rehash one that has freed many items: a bucket stays marked as
 	// overflowed when its items are freed, which makes lookups probe further than needed.
 	buckets := t.buckets()
@@ -48,6 +51,7 @@ func (s *Store) SweepShard(n int, now uint32) SweepStats {
 	case sh.freed <= t.capacity():
 		return st
 	}
+
 	if renew(n, sh, buckets) == nil { // if there is no memory, the old table stays in use
 		sh.rebuilds++
 		st.Rebuilt++
@@ -70,6 +74,8 @@ func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 			minDeadline = min(minDeadline, it.Deadline)
 			continue
 		}
+
+		// Free the item under the seqlock, because a lookup may have found it before it was unlinked.
 		t.unlink(it.Key, number)
 		t.seq.Add(1)
 		r.release(sh.free)
@@ -79,6 +85,7 @@ func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 		sh.freed++
 		st.Expired++
 	}
+
 	s.stale.Add(int64(st.Expired))
 	sh.minDeadline = minDeadline
 	sh.expired += uint64(st.Expired)

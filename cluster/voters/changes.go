@@ -6,10 +6,12 @@ import (
 	"slices"
 )
 
+// onCaughtUp records a CaughtUp event as evidence. Nodes in e.With that are not current voters are ignored.
 func (m *Machine) caughtUp(e CaughtUp) {
 	if m.cur.IsZero() || (e.Hash != m.hash && !m.taken(ruleRecorded)) || checkName(e.Name) != nil {
 		return
 	}
+
 	var mask uint64
 	for _, v := range e.With {
 		i, ok := m.cur.find(v.Name)
@@ -20,6 +22,7 @@ func (m *Machine) caughtUp(e CaughtUp) {
 	m.note(key{e.Name, e.Incarnation}, mask)
 }
 
+// addEvidence records that node k has caught up with the voters in mask, which may settle the configuration.
 func (m *Machine) note(k key, mask uint64) {
 	old, known := m.evidence[k]
 	if m.cur.IsZero() || (!known && len(m.evidence) >= maxEvidence) {
@@ -46,6 +49,7 @@ func (m *Machine) settle() {
 	if m.settled || m.cur.IsZero() {
 		return
 	}
+
 	n := 0
 	for _, v := range m.cur.Voters {
 		if !v.Silent && m.caught(v.Name, v.Incarnation) >= m.cur.Majority() {
@@ -55,6 +59,8 @@ func (m *Machine) settle() {
 	if n < m.cur.Majority() {
 		return
 	}
+
+	// Every message carries the settled flag, so a hello tells the other voters.
 	m.settled, m.dirty = true, true
 	for _, v := range m.cur.Voters {
 		if v.Name != m.self.Name {
@@ -80,6 +86,7 @@ func (m *Machine) requestEvidence() {
 		}
 	}
 	ask = slices.DeleteFunc(ask, func(n string) bool { return n == m.self.Name })
+
 	if len(ask) == 0 || !m.want.due(m.now) {
 		return
 	}
@@ -89,6 +96,7 @@ func (m *Machine) requestEvidence() {
 	}
 }
 
+// propose queues a proposal, or answers it at once with an error. A later Tick starts its ballot.
 func (m *Machine) propose(p Propose) {
 	switch {
 	case checkName(p.Name) != nil:
@@ -100,6 +108,8 @@ func (m *Machine) propose(p Propose) {
 	default:
 		m.proposals = append(m.proposals, p)
 		m.want = retry{}
+
+		// A former voter that the operator removes must not be added back.
 		if i := slices.Index(m.former, p.Name); i >= 0 && p.Op == Remove {
 			m.former, m.dirty = slices.Delete(m.former, i, i+1), true
 		}
@@ -117,6 +127,7 @@ func (m *Machine) wanted() []Propose {
 	return list
 }
 
+// expireProposals answers each proposal whose deadline has passed with a WaitError.
 func (m *Machine) expireProposals() {
 	m.proposals = slices.DeleteFunc(m.proposals, func(w Propose) bool {
 		if m.now < w.Until {
@@ -138,10 +149,12 @@ func (m *Machine) answerProposals() {
 	}
 	m.proposals = slices.DeleteFunc(m.proposals, func(w Propose) bool {
 		i, present := m.cur.find(w.Name)
-		if done := w.Op == Remove && !present || w.Op == Add && present && (w.Incarnation == Incarnation{} || m.cur.Voters[i].Incarnation == w.Incarnation); done {
+		if done := w.Op == Remove && !present || w.Op == Add && present &&
+			(w.Incarnation == Incarnation{} || m.cur.Voters[i].Incarnation == w.Incarnation); done {
 			m.result(w.ID, nil)
 			return true
 		}
+
 		_, _, err := m.plan(w)
 		if err != nil {
 			m.result(w.ID, err)
@@ -174,6 +187,8 @@ func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
 	case w.Op != Add:
 		return Config{}, "", fmt.Errorf("%w: operation %d", ErrUnknown, w.Op)
 	}
+
+	// The proposal is an Add. Without an incarnation, it means the one that the node was last seen with.
 	inc := w.Incarnation
 	if inc == (Incarnation{}) {
 		var seen bool
@@ -185,6 +200,8 @@ func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
 			inc = m.self.Incarnation
 		}
 	}
+
+	// A node that has caught up with a majority holds every record that was acknowledged before.
 	if n := m.caught(w.Name, inc); n < m.cur.Majority() && !m.taken(ruleCatchUp) {
 		return Config{}, fmt.Sprintf("the node to catch up with %d voters, it has with %d", m.cur.Majority(), n), nil
 	}
@@ -195,6 +212,8 @@ func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
 // must wait. A node proposes its own new [Incarnation] by itself; other changes come from pending proposals.
 func (m *Machine) next() (Config, []string) {
 	var waits []string
+
+	// Without a list there is nothing to change. The first list is proposed by driveBallot.
 	if m.awaitsKnown() {
 		return Config{}, []string{m.unproven()}
 	}
@@ -204,13 +223,18 @@ func (m *Machine) next() (Config, []string) {
 		}
 		return Config{}, []string{"first list: all of its nodes to accept it"}
 	}
+
+	// A voter with a new data directory returns in two changes: its new incarnation is recorded as silent, and it votes
+	// again when it has caught up.
 	if i, ok := m.cur.find(m.self.Name); ok {
 		switch v := m.cur.Voters[i]; {
 		case (v.Silent || v.Incarnation != m.self.Incarnation) && !m.settled && !m.taken(ruleSettle):
-			waits = append(waits, "new incarnation: a majority that has caught up with a majority since the last change")
+			waits = append(waits,
+				"new incarnation: a majority that has caught up with a majority since the last change")
 		case v.Incarnation != m.self.Incarnation:
 			return m.cur.with(Voter{Name: v.Name, Incarnation: m.self.Incarnation, Silent: !m.taken(ruleSilent)}), nil
 		case v.Silent:
+			// Any set of this many voters overlaps every majority, so together they hold every acknowledged record.
 			need := len(m.cur.Voters) - m.cur.Majority() + 1
 			if m.taken(ruleOthers) {
 				need = 1
@@ -219,9 +243,12 @@ func (m *Machine) next() (Config, []string) {
 			if n >= need {
 				return m.cur.with(m.self), nil
 			}
-			waits = append(waits, fmt.Sprintf("new incarnation: to catch up with %d other voters, it has with %d", need, n))
+			waits = append(waits,
+				fmt.Sprintf("new incarnation: to catch up with %d other voters, it has with %d", need, n))
 		}
 	}
+
+	// Take the oldest proposal that need not wait.
 	for _, w := range m.wanted() {
 		next, why, err := m.plan(w)
 		if why == "" && err == nil {
@@ -232,6 +259,7 @@ func (m *Machine) next() (Config, []string) {
 	return Config{}, waits
 }
 
+// acceptLoss adopts a list without the named voters, bypassing Paxos: see [AcceptLoss].
 func (m *Machine) acceptLoss(names []string) error {
 	base := m.cur
 	if base.IsZero() {
@@ -240,6 +268,7 @@ func (m *Machine) acceptLoss(names []string) error {
 	if base.IsZero() {
 		return ErrNoConfig
 	}
+
 	list := slices.Clone(base.Voters)
 	for _, name := range names {
 		if _, ok := base.find(name); !ok {
@@ -247,6 +276,8 @@ func (m *Machine) acceptLoss(names []string) error {
 		}
 		list = slices.DeleteFunc(list, func(v Voter) bool { return v.Name == name })
 	}
+
+	// This node must be in the new list, with its current incarnation.
 	if i := slices.IndexFunc(list, func(v Voter) bool { return v.Name == m.self.Name }); i >= 0 && m.cur.IsZero() {
 		list[i] = m.self // this node's previous incarnation is lost too
 	}
@@ -256,6 +287,8 @@ func (m *Machine) acceptLoss(names []string) error {
 	case !slices.ContainsFunc(list, func(v Voter) bool { return v.is(m.self.Name, m.self.Incarnation) }):
 		return ErrNotVoter
 	}
+
+	// A higher Losses outranks every list that the lost voters may still decide.
 	c := base.successor(list)
 	c.Losses++
 	m.adopt(c, false)

@@ -13,6 +13,7 @@ const MaxMessage = 12 << 10
 // version is the first byte of messages and of the state.
 const version = 1
 
+// Errors for data that cannot be decoded.
 var (
 	ErrMessage = errors.New("voters: malformed message")
 	ErrState   = errors.New("voters: malformed state")
@@ -54,11 +55,11 @@ func (b ballot) less(c ballot) bool {
 type message struct {
 	kind    kind
 	inc     Incarnation // the sender's incarnation
-	settled bool
-	cur     Config // the sender's adopted configuration
+	settled bool        // the sender knows that cur is settled: see Machine.settle
+	cur     Config      // the sender's adopted configuration
 	ballot  ballot
 	other   ballot // the ballot in which value was accepted; in kindNack, the promised ballot
-	value   Config
+	value   Config // the proposed list; in kindPromise, the list that the sender has accepted
 	mask    uint64 // in kindHave: the voters that the sender has caught up with, as bits by index in cur
 }
 
@@ -77,6 +78,7 @@ func decodeMessage(b []byte) (message, error) {
 	if len(b) > MaxMessage {
 		return message{}, fmt.Errorf("%w: %d bytes, at most %d", ErrMessage, len(b), MaxMessage)
 	}
+
 	r := reader{b: b}
 	v := r.byte()
 	m := message{kind: kind(r.byte())}
@@ -86,6 +88,7 @@ func decodeMessage(b []byte) (message, error) {
 	m.ballot, m.other = r.ballot(), r.ballot()
 	m.value = r.config()
 	m.mask = r.uint64()
+
 	switch {
 	case r.bad || len(r.b) > 0:
 		return message{}, fmt.Errorf("%w: form", ErrMessage)
@@ -97,16 +100,16 @@ func decodeMessage(b []byte) (message, error) {
 
 // durable is the state that must be on disk before any message that depends on it is sent.
 type durable struct {
-	cur     Config
-	settled bool
-	fenced  bool
+	cur     Config // the adopted configuration
+	settled bool   // cur may be changed: see Machine.settle
+	fenced  bool   // this node has stopped voting: see Machine.onConflict
 
 	round uint64 // highest round that this node has used
 
 	// Paxos acceptor state for the successor of cur.
-	promised ballot
-	accepted ballot // zero: nothing was accepted
-	value    Config
+	promised ballot // lower ballots are refused; never less than accepted
+	accepted ballot // the ballot in which value was accepted
+	value    Config // zero if nothing was accepted
 }
 
 func (d durable) encode(self string) []byte {
@@ -121,6 +124,7 @@ func (d durable) encode(self string) []byte {
 	return appendConfig(b, d.value)
 }
 
+// decodeState decodes a persisted state, which must belong to the node named self.
 func decodeState(self string, b []byte) (durable, error) {
 	name, d, err := readState(b)
 	if err == nil && name != self {
@@ -134,12 +138,14 @@ func readState(b []byte) (string, durable, error) {
 	if len(b) > MaxMessage {
 		return "", durable{}, fmt.Errorf("%w: %d bytes, at most %d", ErrState, len(b), MaxMessage)
 	}
+
 	r := reader{b: b}
 	v := r.byte()
 	name := r.string()
 	d := durable{cur: r.config(), settled: r.bool(), fenced: r.bool(), round: r.uint64()}
 	d.promised, d.accepted = r.ballot(), r.ballot()
 	d.value = r.config()
+
 	switch {
 	case r.bad || len(r.b) > 0:
 		return "", durable{}, fmt.Errorf("%w: form", ErrState)
@@ -234,12 +240,14 @@ func (r *reader) config() Config {
 		c.Losses = binary.BigEndian.Uint32(p)
 	}
 	c.Number = r.uint64()
+
 	n := int(r.byte())
 	// An encoded voter takes at least 19 bytes. Checking n against the input keeps a corrupt count from allocating.
 	if r.bad || n > MaxVoters || len(r.b) < n*19 {
 		r.bad = true
 		return Config{}
 	}
+
 	if n > 0 {
 		c.Voters = make([]Voter, 0, n)
 	}

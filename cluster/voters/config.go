@@ -19,6 +19,7 @@ const (
 	maxLosses = 1 << 30
 )
 
+// Errors for an invalid name, an invalid list, and a list that is not a valid successor.
 var (
 	ErrName   = errors.New("voters: name")
 	ErrList   = errors.New("voters: list")
@@ -89,6 +90,7 @@ func (c Config) All(confirmed func(Voter) bool) bool {
 	return !c.IsZero() && c.count(confirmed) == len(c.Voters)
 }
 
+// count returns the number of non-silent voters for which confirmed returns true.
 func (c Config) count(confirmed func(Voter) bool) int {
 	n := 0
 	for _, v := range c.Voters {
@@ -122,6 +124,7 @@ func (c Config) names() string {
 	return strings.Join(names, ", ")
 }
 
+// index returns the position of the voter with this name and incarnation, or -1.
 func (c Config) index(name string, inc Incarnation) int {
 	i, ok := c.find(name)
 	if !ok || c.Voters[i].Incarnation != inc {
@@ -131,7 +134,9 @@ func (c Config) index(name string, inc Incarnation) int {
 }
 
 func (c Config) find(name string) (int, bool) {
-	return slices.BinarySearchFunc(c.Voters, name, func(v Voter, name string) int { return strings.Compare(v.Name, name) })
+	return slices.BinarySearchFunc(c.Voters, name, func(v Voter, name string) int {
+		return strings.Compare(v.Name, name)
+	})
 }
 
 // successor returns the configuration that follows c and has the voters in list, which it sorts in place.
@@ -140,6 +145,7 @@ func (c Config) successor(list []Voter) Config {
 	return Config{Losses: c.Losses, Number: c.Number + 1, Voters: list}
 }
 
+// with returns the successor of c that has v, in place of any voter of the same name.
 func (c Config) with(v Voter) Config {
 	list := slices.Clone(c.Voters)
 	if i, ok := c.find(v.Name); ok {
@@ -150,10 +156,12 @@ func (c Config) with(v Voter) Config {
 	return c.successor(list)
 }
 
+// without returns the successor of c that lacks the named voter.
 func (c Config) without(name string) Config {
 	return c.successor(slices.DeleteFunc(slices.Clone(c.Voters), func(v Voter) bool { return v.Name == name }))
 }
 
+// validate returns an error if c exceeds a limit, or if its voters are not sorted by distinct names.
 func (c Config) check() error {
 	if c.IsZero() {
 		if len(c.Voters) != 0 || c.Losses != 0 {
@@ -161,12 +169,14 @@ func (c Config) check() error {
 		}
 		return nil
 	}
+
 	if c.Number > maxNumber || c.Losses > maxLosses {
 		return fmt.Errorf("%w: number beyond what a cluster can have reached", ErrList)
 	}
 	if len(c.Voters) == 0 || len(c.Voters) > MaxVoters {
 		return fmt.Errorf("%w: %d voters, 1 to %d are possible", ErrList, len(c.Voters), MaxVoters)
 	}
+
 	for i, v := range c.Voters {
 		if err := checkName(v.Name); err != nil {
 			return err
@@ -185,6 +195,7 @@ func checkName(name string) error {
 	return nil
 }
 
+// changeKind says how a configuration differs from its predecessor.
 type change int
 
 const (
@@ -203,12 +214,15 @@ func (c Config) changeTo(next Config) (change, error) {
 	if next.Losses != c.Losses || next.Number != c.Number+1 {
 		return 0, fmt.Errorf("%w: number %d after %d", ErrChange, next.Number, c.Number)
 	}
+
 	if c.IsZero() {
 		if slices.ContainsFunc(next.Voters, func(v Voter) bool { return v.Silent }) {
 			return 0, fmt.Errorf("%w: the first list has a silent voter", ErrChange)
 		}
 		return changeBoot, nil
 	}
+
+	// Count the differences by kind. other counts those that are never allowed.
 	var added, removed, replaced, promoted, other int
 	for _, v := range next.Voters {
 		i, ok := c.find(v.Name)
@@ -231,6 +245,8 @@ func (c Config) changeTo(next Config) (change, error) {
 			removed++
 		}
 	}
+
+	// There must be exactly one difference.
 	switch [5]int{added, removed, replaced, promoted, other} {
 	case [5]int{1, 0, 0, 0, 0}:
 		return changeAdd, nil

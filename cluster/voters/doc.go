@@ -6,6 +6,12 @@
 // clocks. A [Machine] is a deterministic state machine: [Machine.Step] takes one [Event] and returns the actions that
 // the caller must carry out, in order.
 //
+// "List" is short for configuration. A node adopts a list when it starts to use it, and follows it from then on. A node
+// has caught up with another when it durably holds all records that the other held at some moment: see [CaughtUp].
+//
+// Read config.go first, then machine.go (events and outputs), changes.go (which change may be proposed when), paxos.go
+// (how it is decided) and lineage.go (restored directories). codec.go has the formats.
+//
 // # Guarantees
 //
 //   - At most one configuration is ever decided for a number, except after [AcceptLoss]. The voters of a configuration

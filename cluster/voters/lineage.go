@@ -19,12 +19,12 @@ const (
 
 // peerReport records which voter list a node followed in its last message.
 type peerReport struct {
-	inc    Incarnation
-	hash   uint64
-	losses uint32
-	number uint64
-	other  bool // the list names some node other than the local one
-	at     int64
+	inc    Incarnation // the sender's incarnation
+	hash   uint64      // Config.Hash of the list
+	losses uint32      // Config.Losses of the list
+	number uint64      // Config.Number of the list
+	other  bool        // the list names some node other than the local one
+	at     int64       // when the message arrived
 }
 
 // heard records which voter list the sender of msg has adopted. It ignores a message that seems to be out of order.
@@ -34,6 +34,7 @@ func (m *Machine) heard(from string, msg message, hash uint64) {
 	if !known && len(m.reports) >= maxPeers || known && last.inc == msg.inc && older && m.now < last.at+lateBy {
 		return
 	}
+
 	other := slices.ContainsFunc(msg.cur.Voters, func(v Voter) bool { return v.Name != m.self.Name })
 	m.reports[from] = peerReport{msg.inc, hash, msg.cur.Losses, msg.cur.Number, other, m.now}
 }
@@ -85,10 +86,13 @@ func (c Config) shares(d Config) bool {
 
 // believes reports whether this node should adopt d, another node's list, in place of its own.
 func (m *Machine) believes(d Config) bool {
+	// A list that includes this node or one of its voters belongs to the same cluster, so the numbers decide.
 	newer := d.Compare(m.cur)
 	if m.taken(ruleStands) || d.Contains(m.self.Name, m.self.Incarnation) || m.cur.shares(d) {
 		return newer > 0
 	}
+
+	// d may belong to another cluster.
 	switch alone := len(m.cur.Voters) == 1 && m.cur.Contains(m.self.Name, m.self.Incarnation); {
 	case !m.hasMajority(d):
 		return false
@@ -101,6 +105,7 @@ func (m *Machine) believes(d Config) bool {
 	case m.followers(m.cur, d.Hash()) >= m.cur.Majority(): // a majority of this node's own voters has moved to d
 		return true
 	}
+
 	// While a majority still has this node's list, the cluster can be at most one change ahead, and that list would
 	// share voters with this node's. d shares none, so adopt it only if this node's list has lost its majority.
 	return newer > 0 && m.now >= m.doubted+doubtFor && !m.hasMajority(m.cur)
@@ -112,6 +117,7 @@ func (m *Machine) doubt(d Config) {
 	if d.Compare(m.rumour) > 0 {
 		m.rumour = d
 	}
+
 	if m.now < m.doubtAt {
 		return
 	}
@@ -119,6 +125,9 @@ func (m *Machine) doubt(d Config) {
 		m.doubted = m.now
 	}
 	m.doubtAt = m.now + doubtEvery
+
+	// Both kinds of message get a reply: the voters of d answer a hello with an older list, and the voters of the
+	// current list answer a request for evidence.
 	for _, v := range d.Voters {
 		if v.Name != m.self.Name {
 			m.send(v.Name, message{kind: kindHello})
@@ -137,6 +146,7 @@ func (m *Machine) mayBootstrap() bool {
 	if m.taken(ruleBootstrap) {
 		return true
 	}
+
 	for _, v := range m.boot.Seen {
 		if s, told := m.reports[v.Name]; v.Name != m.self.Name && (!told || s.inc != v.Incarnation) {
 			return false
@@ -157,6 +167,7 @@ func (m *Machine) rebootstrap() {
 	if m.boot.Expect == 0 || len(m.bootSeen()) < m.boot.Expect || !m.mayBootstrap() {
 		return
 	}
+
 	old := m.known()
 	c := old.successor([]Voter{m.self})
 	c.Losses++
@@ -189,6 +200,7 @@ func decodeLineage(b []byte) (h lineage, err error) {
 	if len(b) > MaxMessage {
 		return h, fmt.Errorf("%w: history of %d bytes, at most %d", ErrState, len(b), MaxMessage)
 	}
+
 	r := reader{b: b}
 	v := r.byte()
 	h.of, h.before = r.incarnation(), r.config()
@@ -213,6 +225,9 @@ func Open(self Voter, state, past []byte, seed uint64) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// Find out whether another incarnation has written the state. The history records that. Without a history, infer it
+	// from the name in the state and from this node's entry in the list.
 	former := name != self.Name
 	if i, ok := d.cur.find(self.Name); ok && d.cur.Voters[i].Incarnation != self.Incarnation {
 		former = true
@@ -224,6 +239,7 @@ func Open(self Voter, state, past []byte, seed uint64) (*Machine, error) {
 		}
 		former = h.of != self.Incarnation
 	}
+
 	switch {
 	case !former:
 		m.durable, m.before, m.former = d, h.before, h.former

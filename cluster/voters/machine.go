@@ -9,15 +9,16 @@ import (
 const (
 	helloEvery  = 1000 // between announcements of the adopted list, round-robin
 	retryFirst  = 100  // first retry delay, doubled at each try
-	retryMost   = 2000
+	retryMost   = 2000 // longest retry delay
 	retryTries  = 6    // tries before a ballot is abandoned for a higher one
 	finishAfter = 1000 // delay before this node finishes a list that another proposer left undecided
 
-	maxPeers     = 1024
+	maxPeers     = 1024 // entries of Machine.peers, and of Machine.reports
 	maxProposals = 16
-	maxEvidence  = 128
+	maxEvidence  = 128 // entries of Machine.evidence
 )
 
+// Errors in the [Result] of a [Propose] or an [AcceptLoss].
 var (
 	ErrNoConfig = errors.New("voters: no configuration yet")
 	ErrPresent  = errors.New("voters: name is in the list with another incarnation")
@@ -174,8 +175,8 @@ const (
 	rulePersist                      // adopted lists and promises must be durable
 	ruleIncarnation                  // reports by other incarnations do not count
 	ruleSilent                       // a new incarnation does not vote at once
-	ruleOthers                       // a new incarnation must catch up with n - majority + 1 other voters
-	ruleRecorded                     // those voters must first have recorded the new incarnation
+	ruleOthers                       // a new incarnation must catch up with n - majority + 1 of the n voters
+	ruleRecorded                     // catching up counts only with voters that have adopted the current list
 	ruleLeft                         // a removal must leave a majority of non-silent voters
 	ruleFence                        // a node that is in two lists with the same number stops voting
 	ruleStands                       // a list with no known voter is adopted only if its majority has it
@@ -185,40 +186,43 @@ const (
 type Machine struct {
 	self Voter
 	durable
-	dirty bool
-	out   []Output // outputs of this step, except Persist and Adopted
-	local []message
-	news  []Adopted
-	rand  uint64
+	dirty bool      // the durable state has changed in this step, which must therefore output a Persist
+	out   []Output  // outputs of this step, except Persist and Adopted
+	local []message // messages to this node itself; empty between steps
+	news  []Adopted // configurations that were adopted in this step
+	rand  uint64    // state of the random generator for jitter
 
-	now        int64
-	acceptedAt int64
-	helloAt    int64
-	helloTurn  int
-	want       retry
+	// All times are in milliseconds on the clock of Tick.
+	now        int64 // the latest Tick; never decreases
+	acceptedAt int64 // when this node last accepted a value, plus jitter
+	helloAt    int64 // when the adopted list is next announced
+	helloTurn  int   // index in otherNodes of the node that gets that announcement
+	want       retry // paces requestEvidence
 	startAt    int64 // this node begins no ballot before this time
-	failures   int
+	failures   int   // ballots abandoned since cur was adopted; sets the backoff
 
-	peers     map[string]Incarnation
-	boot      Bootstrap
-	bootList  []Voter // a first list that other nodes may have decided already
-	evidence  map[key]uint64
-	proposals []Propose
-	proposer  *proposer
-	refused   uint64
+	peers     map[string]Incarnation // the latest PeerSeen of each other node
+	boot      Bootstrap              // the latest Bootstrap event; zero if there was none
+	bootList  []Voter                // a first list that other nodes may have decided already
+	evidence  map[key]uint64         // the voters that each node has caught up with, as bits by index in cur
+	proposals []Propose              // proposals that have no Result yet, oldest first
+	proposer  *proposer              // the ballot that this node leads; nil if there is none
+	refused   uint64                 // number of malformed messages
 
-	before  Config   // the list from before a restore or repair; cleared by adopt
-	rumour  Config   // latest list that this node has heard of but not adopted
-	former  []string // former voters that this node will add back
-	reports map[string]peerReport
-	doubtAt int64 // earliest time of the next poll by doubt
-	doubted int64 // start of the current series of polls
+	// These fields deal with lists that may be unrelated to cur: see lineage.go.
+	before  Config                // the list from before a restore or repair; cleared by adopt
+	rumour  Config                // latest list that this node has heard of but not adopted
+	former  []string              // former voters that this node will add back
+	reports map[string]peerReport // which list each other node follows
+	doubtAt int64                 // pollVoters sends nothing before this time
+	doubted int64                 // start of the current series of polls
 
-	broken rule // rules that a test has disabled
-	hash   uint64
+	broken rule   // rules that a test has disabled
+	hash   uint64 // always cur.Hash()
 	voting uint64 // voters of cur that are not silent, as bits by index
 }
 
+// nodeID identifies a node together with its data directory.
 type key struct {
 	name string
 	inc  Incarnation
@@ -226,10 +230,11 @@ type key struct {
 
 // retry schedules retries with exponential backoff.
 type retry struct {
-	at    int64
+	at    int64 // time of the next try; the zero retry is due at once
 	tries int
 }
 
+// due reports whether it is time for a try, and if so schedules the next one.
 func (r *retry) due(now int64) bool {
 	if now < r.at {
 		return false
@@ -248,10 +253,14 @@ func New(self Voter, state []byte, seed uint64) (*Machine, error) {
 	if err := checkName(self.Name); err != nil {
 		return nil, err
 	}
+
 	m := &Machine{
-		self: Voter{Name: self.Name, Incarnation: self.Incarnation}, rand: seed,
-		peers: map[string]Incarnation{}, evidence: map[key]uint64{}, reports: map[string]peerReport{},
-		doubtAt: -2 * standsFor,
+		self:     Voter{Name: self.Name, Incarnation: self.Incarnation},
+		rand:     seed,
+		peers:    map[string]Incarnation{},
+		evidence: map[key]uint64{},
+		reports:  map[string]peerReport{},
+		doubtAt:  -2 * standsFor, // long ago, so that the first poll starts a new series
 	}
 	if len(state) > 0 {
 		d, err := decodeState(self.Name, state)
@@ -286,6 +295,8 @@ func (m *Machine) Step(e Event) []Output {
 	case AcceptLoss:
 		m.result(e.ID, m.acceptLoss(e.Names))
 	}
+
+	// Handle the messages that this node has sent to itself. Each may cause further ones.
 	for len(m.local) > 0 {
 		msg := m.local[0]
 		m.local = m.local[1:]
@@ -293,6 +304,7 @@ func (m *Machine) Step(e Event) []Output {
 	}
 	m.answerProposals()
 
+	// Persist comes first, because no other node may learn of state that a crash could still undo.
 	var outs []Output
 	if m.dirty && !m.taken(rulePersist) {
 		past := lineage{m.self.Incarnation, m.before, m.former}
@@ -302,6 +314,7 @@ func (m *Machine) Step(e Event) []Output {
 		outs = append(outs, a)
 	}
 	outs = append(outs, m.out...)
+
 	m.dirty, m.news, m.out = false, nil, nil
 	return outs
 }
@@ -333,8 +346,15 @@ func (m *Machine) Counts(name string, inc Incarnation, hash uint64) bool {
 // Status returns the state of the machine.
 func (m *Machine) Status() Status {
 	s := Status{
-		Config: m.cur, Hash: m.hash, Votes: m.Votes(), Settled: m.settled, Fenced: m.fenced, Refused: m.refused, Before: m.known(),
+		Config:  m.cur,
+		Hash:    m.hash,
+		Votes:   m.Votes(),
+		Settled: m.settled,
+		Fenced:  m.fenced,
+		Refused: m.refused,
+		Before:  m.known(),
 	}
+
 	left := 0
 	for _, v := range m.cur.Voters {
 		if m.changed(v) {
@@ -344,11 +364,13 @@ func (m *Machine) Status() Status {
 		}
 	}
 	s.TooFew = !m.cur.IsZero() && left < m.cur.Majority()
+
 	_, s.Waits = m.next()
 	s.AwaitsBefore = m.awaitsKnown()
 	return s
 }
 
+// hasNewIncarnation reports whether the node of voter v was last seen with another incarnation than v has.
 func (m *Machine) changed(v Voter) bool {
 	if v.Name == m.self.Name {
 		return v.Incarnation != m.self.Incarnation
@@ -383,6 +405,7 @@ func (m *Machine) hello() {
 	if m.now < m.helloAt {
 		return
 	}
+
 	m.helloAt = m.now + helloEvery
 	if names := m.names(); len(names) > 0 {
 		m.helloTurn %= len(names)
@@ -404,9 +427,11 @@ func (m *Machine) names() []string {
 	return slices.DeleteFunc(slices.Compact(names), func(n string) bool { return n == m.self.Name })
 }
 
+// onPeerSeen records a new peer or a peer's new incarnation, and tells that peer the adopted configuration.
 func (m *Machine) peerSeen(e PeerSeen) {
 	inc, known := m.peers[e.Name]
-	if checkName(e.Name) != nil || e.Name == m.self.Name || (known && inc == e.Incarnation) || (!known && len(m.peers) >= maxPeers) {
+	if checkName(e.Name) != nil || e.Name == m.self.Name ||
+		(known && inc == e.Incarnation) || (!known && len(m.peers) >= maxPeers) {
 		return
 	}
 	m.peers[e.Name] = e.Incarnation
@@ -426,12 +451,15 @@ func (m *Machine) send(to string, msg message) {
 
 func (m *Machine) result(id uint64, err error) { m.out = append(m.out, Result{id, err}) }
 
+// onReceived first reconciles the sender's configuration with this node's. It handles the message itself only if both
+// are then the same.
 func (m *Machine) received(from string, data []byte) {
 	msg, err := decodeMessage(data)
 	if err != nil || checkName(from) != nil || from == m.self.Name {
 		m.refused++
 		return
 	}
+
 	hash := msg.cur.Hash()
 	m.heard(from, msg, hash)
 	switch c := msg.cur.Compare(m.cur); {
@@ -441,10 +469,10 @@ func (m *Machine) received(from string, data []byte) {
 		}
 	case m.believes(msg.cur):
 		m.adopt(msg.cur, msg.settled)
-	case c > 0:
+	case c > 0: // the sender's list is newer, but may belong to another cluster
 		m.doubt(msg.cur)
 		return
-	case c < 0:
+	case c < 0: // the sender lags, and learns this node's list from the reply
 		m.send(from, message{kind: kindHello})
 		return
 	default:
@@ -469,6 +497,7 @@ func (m *Machine) handle(from string, msg message) {
 	if m.fenced || msg.cur.Compare(m.cur) != 0 {
 		return
 	}
+
 	switch msg.kind {
 	case kindWant:
 		m.send(from, message{kind: kindHave, mask: m.evidence[key{m.self.Name, m.self.Incarnation}]})
@@ -494,6 +523,8 @@ func (m *Machine) adopt(c Config, settled bool) {
 	m.cur, m.settled, m.fenced, m.dirty = c, settled, false, true
 	m.promised, m.accepted, m.value = ballot{}, ballot{}, Config{}
 	m.derive()
+
+	// Drop everything else that belonged to the old configuration.
 	m.proposer, m.bootList, m.failures, m.startAt, m.want = nil, nil, 0, 0, retry{}
 	m.before, m.rumour = Config{}, Config{}
 	m.former = slices.DeleteFunc(m.former, func(name string) bool {
@@ -503,6 +534,8 @@ func (m *Machine) adopt(c Config, settled bool) {
 	if !m.taken(ruleRecorded) {
 		m.evidence = map[key]uint64{}
 	}
+
+	// Tell the caller and all known nodes, including a voter that c has removed.
 	m.news = append(m.news, Adopted{c})
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(old, m.names()...)))) {
 		m.send(name, message{kind: kindHello})

@@ -9,12 +9,12 @@ import (
 // adopted configuration, and they decide its successor. The first configuration must be accepted by all of its nodes.
 type proposer struct {
 	ballot   ballot
-	voters   []Voter // the acceptors
-	need     int     // number of acceptors that must agree
-	own      Config  // the value to propose, unless an acceptor has already accepted another
-	value    Config  // the value of phase 2 (accept); zero during phase 1 (prepare)
-	promises map[int]message
-	accepted uint64 // acceptors that have accepted value, as bits by index in voters
+	voters   []Voter         // the acceptors
+	need     int             // number of acceptors that must agree
+	own      Config          // the value to propose, unless an acceptor has already accepted another
+	value    Config          // the value of phase 2 (accept); zero during phase 1 (prepare)
+	promises map[int]message // the answers of phase 1, by index in voters
+	accepted uint64          // acceptors that have accepted value, as bits by index in voters
 	retry    retry
 }
 
@@ -33,9 +33,12 @@ func (m *Machine) drive() {
 		m.ask()
 		return
 	}
+
 	if m.now < m.startAt {
 		return
 	}
+
+	// Choose the value to propose, and the acceptors that decide on it.
 	l := &proposer{promises: map[int]message{}}
 	if m.cur.IsZero() && !m.known().IsZero() {
 		m.rebootstrap()
@@ -47,6 +50,7 @@ func (m *Machine) drive() {
 		}
 		l.voters = m.bootList
 		if l.voters == nil {
+			// Only the node with the lowest name proposes a first list, once it sees exactly the expected nodes.
 			l.voters = m.bootSeen()
 			if len(l.voters) != m.boot.Expect || m.boot.Expect == 0 || l.voters[0] != m.self {
 				return
@@ -64,6 +68,8 @@ func (m *Machine) drive() {
 		}
 		l.voters, l.need = m.cur.Voters, m.cur.Majority()
 	}
+
+	// Start phase 1. The round is persisted, so that this node does not reuse the ballot after a restart.
 	m.round = max(m.round, m.promised.round) + 1
 	m.dirty = true
 	l.ballot = ballot{m.round, m.self.Name, m.self.Incarnation}
@@ -77,6 +83,7 @@ func (m *Machine) ask() {
 	if !l.retry.due(m.now) {
 		return
 	}
+
 	for i, v := range l.voters {
 		_, promised := l.promises[i]
 		switch {
@@ -115,6 +122,8 @@ func (m *Machine) acceptor(value Config) bool {
 	if !m.cur.IsZero() {
 		return m.cur.Contains(m.self.Name, m.self.Incarnation)
 	}
+
+	// The value is a first list. It must agree with this node's own Bootstrap event.
 	if m.boot.Named && !slices.Equal(value.Voters, m.bootSeen()) {
 		return false
 	}
@@ -134,11 +143,13 @@ func (m *Machine) onPrepare(from string, msg message) {
 	m.send(from, message{kind: kindPromise, ballot: msg.ballot, other: m.accepted, value: m.value})
 }
 
+// onPromise is the proposer's side of Paxos phase 1. When enough acceptors have promised, it starts phase 2.
 func (m *Machine) onPromise(from string, msg message) {
 	l := m.proposer
 	if l == nil || !l.value.IsZero() || msg.ballot != l.ballot {
 		return
 	}
+
 	i := l.index(from, msg.inc)
 	if i < 0 {
 		return
@@ -147,6 +158,9 @@ func (m *Machine) onPromise(from string, msg message) {
 	if len(l.promises) < l.need {
 		return
 	}
+
+	// A value that an acceptor has accepted may be decided already, so the one with the highest ballot takes precedence
+	// over this node's own. First lists have a rule of their own, because each has different acceptors.
 	var highest message
 	for _, p := range l.promises {
 		if highest.other.less(p.other) {
@@ -167,6 +181,7 @@ func (m *Machine) onPromise(from string, msg message) {
 		}
 		l.value = l.own
 	}
+
 	l.retry = retry{}
 	m.ask()
 }
@@ -182,6 +197,7 @@ func (l *proposer) first() (list []Voter, free bool) {
 		if p.value.IsZero() || p.value.Hash() == own {
 			continue
 		}
+
 		refuted := false
 		for j, v := range l.voters {
 			q := l.promises[j].value
@@ -205,16 +221,19 @@ func (m *Machine) onAccept(from string, msg message) {
 		m.send(from, message{kind: kindNack, ballot: msg.ballot, other: m.promised})
 		return
 	}
+
 	m.promised, m.accepted, m.value, m.dirty = msg.ballot, msg.ballot, msg.value, true
 	m.acceptedAt = m.now + int64(m.random()%finishAfter)
 	m.send(from, message{kind: kindAccepted, ballot: msg.ballot})
 }
 
+// onAccepted is the proposer's side of Paxos phase 2. When enough acceptors have accepted the value, it adopts it.
 func (m *Machine) onAccepted(from string, msg message) {
 	l := m.proposer
 	if l == nil || l.value.IsZero() || msg.ballot != l.ballot {
 		return
 	}
+
 	i := l.index(from, msg.inc)
 	if i < 0 {
 		return
@@ -223,12 +242,14 @@ func (m *Machine) onAccepted(from string, msg message) {
 	if bits.OnesCount64(l.accepted) < l.need {
 		return
 	}
+
 	kind, err := m.cur.changeTo(l.value)
 	// A first list has no earlier records, and a change of incarnation leaves a majority holding every record, so the
 	// next change may follow at once. After adding or removing a voter, the voters must first catch up: see settle.
 	m.adopt(l.value, err == nil && kind != changeAdd && kind != changeRemove)
 }
 
+// onNack abandons a ballot that an acceptor has refused. The next one will have a higher round than that acceptor's.
 func (m *Machine) onNack(msg message) {
 	if m.proposer == nil || msg.ballot != m.proposer.ballot || !m.proposer.ballot.less(msg.other) {
 		return
@@ -244,6 +265,7 @@ func (m *Machine) bootSeen() []Voter {
 	if m.boot.Expect == 1 {
 		return seen
 	}
+
 	for _, v := range m.boot.Seen {
 		if v.Name != m.self.Name && checkName(v.Name) == nil {
 			seen = append(seen, Voter{Name: v.Name, Incarnation: v.Incarnation})

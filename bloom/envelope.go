@@ -26,12 +26,12 @@ const (
 	magic   = "rvkbloom"
 	version = 1
 
-	headerSize   = 48 // bytes before the payload
-	sizesSize    = 24 // bytes of the payload before its bits: m, k and m again
-	checksumSize = 4
-	overhead     = headerSize + sizesSize + checksumSize
+	headerSize        = 48 // bytes before the payload
+	payloadHeaderSize = 24 // bytes of the payload before its bits: m, k and m again
+	checksumSize      = 4
+	overhead          = headerSize + payloadHeaderSize + checksumSize
 
-	chunk = 16 << 10 // bytes read or written at once
+	bufferSize = 16 << 10 // bytes read or written at once
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -46,10 +46,10 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 	}
 
 	meta := f.Meta() // read before the bits, so that they include every counted key
-	b := make([]byte, 0, chunk)
+	b := make([]byte, 0, bufferSize)
 	b = append(b, magic...)
 	for _, v := range [...]uint64{
-		version, meta.KeyID, meta.Count, uint64(meta.AsOf), sizesSize + f.m/8, f.m, f.k, f.m,
+		version, meta.KeyID, meta.Count, uint64(meta.AsOf), payloadHeaderSize + f.m/8, f.m, f.k, f.m,
 	} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
@@ -65,7 +65,7 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 		return err
 	}
 	for _, word := range f.bits.freeze().BitSet().Words() {
-		if len(b)+8 > chunk {
+		if len(b)+8 > bufferSize {
 			if err := flush(); err != nil {
 				return written, fmt.Errorf("write filter: %w", err)
 			}
@@ -88,8 +88,8 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 // before it reads the bits, and allocates in proportion to the data read, not to the size in the header. Errors match
 // [ErrFormat], [ErrNewerVersion], [ErrTooLarge] or [ErrChecksum], or are those of r.
 func ReadFrom(r io.Reader, limit int64) (*Filter, error) {
-	in := reader{r: r}
-	f, size, err := in.header()
+	in := checksumReader{r: r}
+	f, size, err := in.readHeader()
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func ReadFrom(r io.Reader, limit int64) (*Filter, error) {
 		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, limit)
 	}
 
-	if err := in.words(f); err != nil {
+	if err := in.readBits(f); err != nil {
 		return nil, err
 	}
 
@@ -113,13 +113,13 @@ func ReadFrom(r io.Reader, limit int64) (*Filter, error) {
 	return f, nil
 }
 
-// reader computes the checksum of the data it reads.
-type reader struct {
+// checksumReader computes the checksum of the data it reads.
+type checksumReader struct {
 	r   io.Reader
 	sum uint32
 }
 
-func (in *reader) read(b []byte) error {
+func (in *checksumReader) read(b []byte) error {
 	n, err := io.ReadFull(in.r, b)
 	in.sum = crc32.Update(in.sum, castagnoli, b[:n])
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -131,9 +131,9 @@ func (in *reader) read(b []byte) error {
 	return nil
 }
 
-// header returns a filter without its bits, and the size of the whole envelope.
-func (in *reader) header() (f *Filter, size int64, err error) {
-	var b [headerSize + sizesSize]byte
+// readHeader returns a filter without its bits, and the size of the whole envelope.
+func (in *checksumReader) readHeader() (f *Filter, size int64, err error) {
+	var b [headerSize + payloadHeaderSize]byte
 	field := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 
 	// The version is checked first, because the header of a later one may be shorter.
@@ -157,7 +157,7 @@ func (in *reader) header() (f *Filter, size int64, err error) {
 	if err := checkSize(m, k); err != nil {
 		return nil, 0, fmt.Errorf("%w: %w", ErrFormat, err)
 	}
-	if field(8) != m || length != sizesSize+m/8 {
+	if field(8) != m || length != payloadHeaderSize+m/8 {
 		return nil, 0, fmt.Errorf("%w: %d bits in a set of %d and a payload of %d bytes",
 			ErrFormat, m, field(8), length)
 	}
@@ -168,11 +168,11 @@ func (in *reader) header() (f *Filter, size int64, err error) {
 	return f, f.EncodedSize(), nil
 }
 
-// words reads the bits of f. The library's ReadFrom would allocate whatever size the header claims.
-func (in *reader) words(f *Filter) error {
+// readBits reads the bits of f. The library's ReadFrom would allocate whatever size the header claims.
+func (in *checksumReader) readBits(f *Filter) error {
 	total := int(f.m / 64)
-	words := make([]uint64, 0, min(total, chunk/8))
-	b := make([]byte, min(total*8, chunk))
+	words := make([]uint64, 0, min(total, bufferSize/8))
+	b := make([]byte, min(total*8, bufferSize))
 	for len(words) < total {
 		b = b[:min(len(b), 8*(total-len(words)))]
 		if err := in.read(b); err != nil {

@@ -163,7 +163,7 @@ func TestBitFlips(t *testing.T) {
 		if f != nil || !refused(err) {
 			t.Errorf("bit %d of byte %d: %v", i%8, i/8, err)
 		}
-		if i/8 >= headerSize+sizesSize && !errors.Is(err, ErrChecksum) {
+		if i/8 >= headerSize+payloadHeaderSize && !errors.Is(err, ErrChecksum) {
 			t.Errorf("bit %d of byte %d: %v, want a checksum mismatch", i%8, i/8, err)
 		}
 	}
@@ -251,7 +251,7 @@ func (w *failingWriter) Write(b []byte) (int, error) {
 // A header may promise a gigabyte: what is allocated follows what comes.
 func TestAllocatesAsItReads(t *testing.T) {
 	huge := mustSize(t, 64, 7)
-	head := encode(t, huge)[:headerSize+sizesSize]
+	head := encode(t, huge)[:headerSize+payloadHeaderSize]
 	for offset, value := range map[int]uint64{40: 24 + 1<<30, 48: 1 << 33, 64: 1 << 33} {
 		binary.BigEndian.PutUint64(head[offset:], value)
 	}

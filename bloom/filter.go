@@ -31,7 +31,7 @@ var ErrSize = errors.New("bloom: size out of range")
 // Filter is a Bloom filter that can be sent to other programs. Create it with [New], [FromSize] or [ReadFrom]. The zero
 // Filter excludes nothing: Has always returns true, Add does nothing, and WriteTo fails.
 type Filter struct {
-	bits  guarded
+	bits  syncFilter
 	m     uint64                // number of bits, a multiple of 64; 0 only in the zero Filter
 	k     uint64                // number of bits that a key sets
 	count atomic.Uint64         // calls of Add; incremented after the key's bits are set
@@ -71,7 +71,7 @@ func FromSize(m, k uint64) (*Filter, error) {
 	if err := checkSize(m, k); err != nil {
 		return nil, err
 	}
-	return &Filter{bits: guarded{filter: library.From(make([]uint64, m/64), uint(k))}, m: m, k: k}, nil
+	return &Filter{bits: syncFilter{filter: library.From(make([]uint64, m/64), uint(k))}, m: m, k: k}, nil
 }
 
 func checkSize(m, k uint64) error {

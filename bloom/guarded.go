@@ -7,9 +7,9 @@ import (
 	library "github.com/bits-and-blooms/bloom/v3"
 )
 
-// guarded makes the library's filter, which has no synchronization, safe for concurrent use by copy-on-write. With an
-// RWMutex, all lookups would contend for the cache line of its reader count.
-type guarded struct {
+// syncFilter makes the library's filter, which has no synchronization, safe for concurrent use by copy-on-write. With
+// an RWMutex, all lookups would contend for the cache line of its reader count.
+type syncFilter struct {
 	// frozen is nil or equal to filter. A filter that has been stored here never changes again, so lookups read it
 	// without the lock. frozen is written under mu.
 	frozen atomic.Pointer[library.BloomFilter]
@@ -19,7 +19,7 @@ type guarded struct {
 	lookups uint // number of lookups that have taken mu since the last add
 }
 
-func (g *guarded) add(key []byte) {
+func (g *syncFilter) add(key []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -32,7 +32,7 @@ func (g *guarded) add(key []byte) {
 	g.filter.Add(key)
 }
 
-func (g *guarded) test(key []byte) bool {
+func (g *syncFilter) test(key []byte) bool {
 	if f := g.frozen.Load(); f != nil {
 		return f.Test(key)
 	}
@@ -48,7 +48,7 @@ func (g *guarded) test(key []byte) bool {
 }
 
 // freeze returns an immutable snapshot.
-func (g *guarded) freeze() *library.BloomFilter {
+func (g *syncFilter) freeze() *library.BloomFilter {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.frozen.Store(g.filter)
@@ -56,7 +56,7 @@ func (g *guarded) freeze() *library.BloomFilter {
 }
 
 // onesCount returns the number of set bits.
-func (g *guarded) onesCount() uint {
+func (g *syncFilter) onesCount() uint {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.filter.BitSet().Count()

@@ -36,7 +36,7 @@ func TestLookupsBecomeLockFree(t *testing.T) {
 }
 
 func TestStalledWriteToBlocksNobody(t *testing.T) {
-	f := mustSize(t, 4*8*chunk, 3)
+	f := mustSize(t, 4*8*bufferSize, 3)
 	r, w := io.Pipe()
 	defer r.Close()
 	go func() { _, _ = f.WriteTo(w) }() // it fails when r is closed

@@ -46,11 +46,11 @@ func lies(t *testing.T, victim string, addr netip.AddrPort, incarnation uint32) 
 		encode(msgSuspect, accusation{incarnation, victim, "n0"}),
 		encode(msgDead, accusation{incarnation, victim, "n0"}),
 		encode(msgDead, accusation{incarnation, victim, victim}),
-		encode(msgAlive, alive{incarnation, victim, addr.Addr().AsSlice(), addr.Port(), meta, vsn}),
+		encode(msgAlive, aliveMessage{incarnation, victim, addr.Addr().AsSlice(), addr.Port(), meta, vsn}),
 	}
 	for _, how := range []int{stateAlive, stateSuspect, stateDead, stateLeft} {
-		streams = append(streams, encode(msgPushPull, stateHeader{Nodes: 1},
-			state{victim, addr.Addr().AsSlice(), addr.Port(), meta, incarnation, how, vsn}))
+		streams = append(streams, encode(msgPushPull, pushPullHeader{Nodes: 1},
+			nodeState{victim, addr.Addr().AsSlice(), addr.Port(), meta, incarnation, how, vsn}))
 	}
 	return packets, streams
 }
@@ -59,7 +59,7 @@ func lies(t *testing.T, victim string, addr netip.AddrPort, incarnation uint32) 
 // The sample sends each of the eight forged messages with one of the numbers; the full sweep tries all pairs.
 func TestIncarnationOverflowRemovesNobody(t *testing.T) {
 	t.Parallel()
-	incarnations := []uint32{math.MaxUint32, math.MaxUint32 - 1, maxAlive, maxAccused, maxAccused - 1}
+	incarnations := []uint32{math.MaxUint32, math.MaxUint32 - 1, maxAliveIncarnation, maxAccusedIncarnation, maxAccusedIncarnation - 1}
 	for i, incarnation := range incarnations {
 		for lie := range 8 {
 			if !sweep.Full(t) && lie%len(incarnations) != i {
@@ -71,7 +71,7 @@ func TestIncarnationOverflowRemovesNobody(t *testing.T) {
 					victim := nodes[3]
 					packets, streams := lies(t, "n3", netip.MustParseAddrPort(victim.addr), incarnation)
 					cfg := &Config{Label: "test", maxStreams: 1}
-					liar := newTransport(s.net.listen(simAddr(66)), cfg, victim.ring, victim.table, &refusals{})
+					liar := newTransport(s.net.listen(simAddr(66)), cfg, victim.ring, victim.table, &refusalCounts{})
 					defer liar.Shutdown()
 					for _, n := range nodes {
 						if lie < 4 {
@@ -102,7 +102,7 @@ func TestIncarnationOverflowRemovesNobody(t *testing.T) {
 						}
 						time.Sleep(5 * time.Second) // virtual: five minutes in all, longer than anybody is suspected
 					}
-					if incarnation >= maxAlive {
+					if incarnation >= maxAliveIncarnation {
 						for _, n := range nodes {
 							if n.Stats().RefusedIncarnation == 0 {
 								t.Errorf("%s has refused nothing", n.cfg.Name)

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	maxMessage = 1024 // size of the largest broadcast, in bytes
-	fanout     = 8    // number of members that get a broadcast at once; the others get it in gossip rounds
-	copies     = 3    // how often each message is sent when Broadcast is given several
+	maxMessageSize = 1024 // size of the largest broadcast, in bytes
+	fanout         = 8    // number of members that get a broadcast at once; the others get it in gossip rounds
+	burstCopies    = 3    // how often each message is sent when Broadcast is given several
 )
 
-// framedMessage is the room that memberlist needs to relay the largest message: the header of a compound message, and
+// maxFramedSize is the room that memberlist needs to relay the largest message: the header of a compound message, and
 // a length and a type for its one part.
-const framedMessage = 2 + 2 + 1 + maxMessage
+const maxFramedSize = 2 + 2 + 1 + maxMessageSize
 
 // SetRecipients names the members to which messages are sent. At first there are none, because a node without
 // [Config.OnMessage] refuses a message and counts it as malformed. The caller must not modify names afterwards.
@@ -36,12 +36,12 @@ func (m *Members) Broadcast(messages ...[]byte) {
 
 	// Gossip rounds repeat only the last message. Sending copies protects the earlier ones against packet loss.
 	if len(messages) > 1 {
-		messages = slices.Repeat(messages, copies)
+		messages = slices.Repeat(messages, burstCopies)
 	}
 	for _, message := range messages {
 		for _, p := range to[:min(len(to), fanout)] {
 			node := &memberlist.Node{Name: p.Name, Addr: p.Addr.Addr().AsSlice(), Port: p.Addr.Port()}
-			_ = m.list.SendBestEffort(node, message) // callers must expect lost messages anyway
+			_ = m.memberlist.SendBestEffort(node, message) // callers must expect lost messages anyway
 		}
 		m.Relay(m.cfg.Name, message)
 	}
@@ -68,7 +68,7 @@ func (b *broadcasts) init(deliver func([]byte)) {
 
 	// memberlist's queue reuses ids whenever it is empty for a moment, and then drops one of two messages of equal
 	// length. A message that fits no packet keeps it from being empty.
-	b.queue.QueueBroadcast(&broadcast{"/", make([]byte, 2*maxMessage)})
+	b.queue.QueueBroadcast(&broadcast{"/", make([]byte, 2*maxMessageSize)})
 }
 
 // NotifyMsg delivers a received message. It passes a copy, because the original keeps a buffer of 64 KiB alive.

@@ -27,7 +27,7 @@ func TestBroadcast(t *testing.T) {
 		}
 		s.within(30*time.Second, "all members", func() string { return complete(s.nodes) })
 		s.net.setCut(func(from, to string) bool { return from == simAddr(0) && to == simAddr(2) })
-		message := make([]byte, maxMessage)
+		message := make([]byte, maxMessageSize)
 		synctest.Wait()
 		sealed := s.nodes[0].Stats().Sealed
 		s.nodes[0].Broadcast(message)
@@ -35,14 +35,14 @@ func TestBroadcast(t *testing.T) {
 			t.Error("a broadcast counts towards the limit of the key")
 		}
 		time.Sleep(5 * time.Millisecond) // virtual: less than a gossip round
-		if got[1].Load() != maxMessage || got[2].Load() != 0 {
+		if got[1].Load() != maxMessageSize || got[2].Load() != 0 {
 			t.Fatalf("n1 has %d bytes, and n2 %d", got[1].Load(), got[2].Load())
 		}
 		for range 20 { // some of these are piggybacked on probes
 			s.nodes[1].Relay("n0", message)
 			time.Sleep(250 * time.Millisecond) // virtual
 		}
-		if got[2].Load() != maxMessage {
+		if got[2].Load() != maxMessageSize {
 			t.Error("the message was not relayed")
 		}
 		if older := s.nodes[3].Stats(); older.RefusedKind+older.RefusedKey != 0 || older.Alive != 4 {
@@ -75,9 +75,9 @@ func TestQueueRepeatsTheNewestMessageOfEachNode(t *testing.T) {
 
 func TestSaltedPackets(t *testing.T) {
 	a, b, label := bytes.Repeat([]byte{1}, 16), bytes.Repeat([]byte{2}, 32), []byte("label")
-	sender, _ := openRing("", [][]byte{a})
-	rotating, _ := openRing("", [][]byte{b, a})
-	rotated, _ := openRing("", [][]byte{b})
+	sender, _ := openKeyring("", [][]byte{a})
+	rotating, _ := openKeyring("", [][]byte{b, a})
+	rotated, _ := openKeyring("", [][]byte{b})
 	sealed := sender.sealSalted([]byte("hello"), label)
 	if got := rotating.open(sealed, label); string(got) != "hello" {
 		t.Fatalf("opened %q", got)

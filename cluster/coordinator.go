@@ -31,8 +31,8 @@ func (e *ReasonError) Unwrap() error { return e.Err }
 // maxReasons is the number of reasons that a ReasonError spells out. It only counts further ones.
 const maxReasons = 8
 
-// refuse wraps err in a ReasonError. It returns nil if there are no reasons.
-func refuse(err error, reasons []string) error {
+// withReasons wraps err in a ReasonError. It returns nil if there are no reasons.
+func withReasons(err error, reasons []string) error {
 	if len(reasons) == 0 {
 		return nil
 	}
@@ -59,8 +59,8 @@ type Seen struct {
 	Connected bool   // the node has a replication session with the member
 }
 
-// present returns the reason why the member still counts as part of the cluster, or "" if it is gone.
-func (s Seen) present(name string) string {
+// whyPresent returns the reason why the member still counts as part of the cluster, or "" if it is gone.
+func (s Seen) whyPresent(name string) string {
 	switch {
 	case s.Status != "" && s.Status != Dead.String() && s.Status != Left.String():
 		return s.Status
@@ -82,14 +82,14 @@ type Council struct {
 	Logger  hclog.Logger
 }
 
-// askTimeout is the time that the members have to answer a call of a Council.
-const askTimeout = 10 * time.Second
+// callTimeout is the time that the members have to answer a call of a Council.
+const callTimeout = 10 * time.Second
 
-// ask calls the members concurrently and returns their errors, in the order of members.
-func (c *Council) ask(
+// callAll calls the members concurrently and returns their errors, in the order of members.
+func (c *Council) callAll(
 	ctx context.Context, members []Member, call func(ctx context.Context, i int, p Peer) error,
 ) []error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
 	errs := make([]error, len(members))
@@ -101,8 +101,8 @@ func (c *Council) ask(
 	return errs
 }
 
-// others returns the other members for which ok is true, or nil if c.Peer is nil.
-func (c *Council) others(ok func(Member) bool) []Member {
+// otherMembers returns the other members for which ok is true, or nil if c.Peer is nil.
+func (c *Council) otherMembers(ok func(Member) bool) []Member {
 	if c.Peer == nil {
 		return nil
 	}
@@ -115,9 +115,9 @@ func (c *Council) others(ok func(Member) bool) []Member {
 // sees that one as present. Errors match [ErrNotForgotten], or are those of [Members.Forget].
 func (c *Council) Forget(ctx context.Context, name string) (told []string, err error) {
 	// Ask each running member how it sees the one to forget.
-	others := c.others(func(m Member) bool { return m.Status == Alive || m.Status == Suspect })
+	others := c.otherMembers(func(m Member) bool { return m.Status == Alive || m.Status == Suspect })
 	seen := make([]Seen, len(others))
-	errs := c.ask(ctx, others, func(ctx context.Context, i int, p Peer) (err error) {
+	errs := c.callAll(ctx, others, func(ctx context.Context, i int, p Peer) (err error) {
 		seen[i], err = p.Seen(ctx, name)
 		return err
 	})
@@ -126,25 +126,25 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 	self := c.Members.cfg.Name
 	var reasons []string
 	listed := false // others may list a member that this node does not know
-	look := func(node string, s Seen) {
+	checkView := func(node string, s Seen) {
 		listed = listed || s != Seen{}
-		if why := s.present(name); why != "" {
+		if why := s.whyPresent(name); why != "" {
 			reasons = append(reasons, fmt.Sprintf("for %s it is %s", node, why))
 		}
 	}
-	look(self, c.Seen(name))
+	checkView(self, c.Seen(name))
 	for i, m := range others {
 		if errs[i] != nil {
 			reasons = append(reasons, fmt.Sprintf("%s does not answer: %s", m.Name, errs[i]))
 			continue
 		}
-		look(m.Name, seen[i])
+		checkView(m.Name, seen[i])
 	}
 
 	if !listed && len(reasons) == 0 {
 		reasons = append(reasons, "no node lists it")
 	}
-	if err := refuse(ErrNotForgotten, reasons); err != nil {
+	if err := withReasons(ErrNotForgotten, reasons); err != nil {
 		return nil, err
 	}
 
@@ -154,21 +154,21 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 	}
 	told = []string{self}
 	forget := func(ctx context.Context, _ int, p Peer) error { return p.Forget(ctx, name) }
-	for i, err := range c.ask(ctx, others, forget) {
+	for i, err := range c.callAll(ctx, others, forget) {
 		if err != nil {
 			reasons = append(reasons, fmt.Sprintf("not yet on %s: %s", others[i].Name, err))
 			continue
 		}
 		told = append(told, others[i].Name)
 	}
-	return told, refuse(ErrNotForgotten, reasons)
+	return told, withReasons(ErrNotForgotten, reasons)
 }
 
 // ForgetHere makes only this node forget a member. It serves the [Council.Forget] of another node, which has already
 // checked with all members.
 func (c *Council) ForgetHere(name string) error {
-	if why := c.Seen(name).present(name); why != "" {
-		return refuse(ErrNotForgotten, []string{fmt.Sprintf("for %s it is %s", c.Members.cfg.Name, why)})
+	if why := c.Seen(name).whyPresent(name); why != "" {
+		return withReasons(ErrNotForgotten, []string{fmt.Sprintf("for %s it is %s", c.Members.cfg.Name, why)})
 	}
 	return c.Members.Forget(name)
 }
@@ -208,10 +208,10 @@ func (c *Council) Keys() NodeKeys {
 	return k
 }
 
-// keysOf sends a change to other members and returns their keys. An empty change only asks for the keys.
-func (c *Council) keysOf(ctx context.Context, members []Member, change KeyChange) []NodeKeys {
+// sendKeyChange sends a change to other members and returns their keys. An empty change only asks for the keys.
+func (c *Council) sendKeyChange(ctx context.Context, members []Member, change KeyChange) []NodeKeys {
 	list := make([]NodeKeys, len(members))
-	for i, err := range c.ask(ctx, members, func(ctx context.Context, i int, p Peer) (err error) {
+	for i, err := range c.callAll(ctx, members, func(ctx context.Context, i int, p Peer) (err error) {
 		list[i].IDs, err = p.Keys(ctx, change)
 		return err
 	}) {
@@ -228,33 +228,33 @@ func (c *Council) keysOf(ctx context.Context, members []Member, change KeyChange
 // declares that one dead. Errors match [ErrKeysUnchanged], [ErrUnknownKey] or [ErrPrimaryKey], or come from this node's
 // keyring.
 func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []NodeKeys, err error) {
-	if err := c.Members.keysFixed(); err != nil && (change.Install != nil || change.Use+change.Remove != "") {
+	if err := c.Members.checkKeysMutable(); err != nil && (change.Install != nil || change.Use+change.Remove != "") {
 		return nil, err
 	}
 
 	// Dead members are asked too: they may only look dead because their keys differ.
-	others := c.others(func(m Member) bool { return m.Status != Left })
-	id, here := cmp.Or(change.Use, change.Remove), true
+	others := c.otherMembers(func(m Member) bool { return m.Status != Left })
+	id, changeLocal := cmp.Or(change.Use, change.Remove), true
 
 	// Installing a key is always safe. Before a key is used or removed, check the keyrings of all members.
 	if id != "" && c.Peer != nil {
-		rings := append(c.keysOf(ctx, others, KeyChange{}), c.Keys())
-		if err := mayChange(rings, c.Voters(), id, change.Remove != ""); err != nil {
+		rings := append(c.sendKeyChange(ctx, others, KeyChange{}), c.Keys())
+		if err := checkKeyChange(rings, c.Voters(), id, change.Remove != ""); err != nil {
 			return nil, err
 		}
 
 		// A member that lacks the key has nothing to remove, and would answer the change with an error.
 		for _, ring := range rings {
 			if !slices.Contains(ring.IDs, id) {
-				done, here = append(done, ring), here && ring.Node != c.Members.cfg.Name
+				done, changeLocal = append(done, ring), changeLocal && ring.Node != c.Members.cfg.Name
 				others = slices.DeleteFunc(others, func(m Member) bool { return m.Name == ring.Node })
 			}
 		}
 	}
 
 	// Change the other members first, and this node last.
-	done = append(done, c.keysOf(ctx, others, change)...)
-	if here {
+	done = append(done, c.sendKeyChange(ctx, others, change)...)
+	if changeLocal {
 		if err := c.Members.ChangeKeys(change); err != nil {
 			return nil, err
 		}
@@ -263,61 +263,61 @@ func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []Node
 	return done, nil
 }
 
-// mayChange returns an error unless it is safe, given the members' keyrings, to make key id primary or, if remove is
-// set, to remove it.
-func mayChange(rings []NodeKeys, voters []string, id string, remove bool) error {
-	var silent, without, sealing []string
-	heard := 0
+// checkKeyChange returns an error unless it is safe, given the members' keyrings, to make key id primary or, if remove
+// is set, to remove it.
+func checkKeyChange(rings []NodeKeys, voters []string, id string, remove bool) error {
+	var unreachable, lacking, encrypting []string
+	answered := 0
 	for _, ring := range rings {
 		switch i := slices.Index(ring.IDs, id); {
 		case ring.Err != nil:
-			silent = append(silent, fmt.Sprintf("%s does not answer: %s", ring.Node, ring.Err))
+			unreachable = append(unreachable, fmt.Sprintf("%s does not answer: %s", ring.Node, ring.Err))
 			continue
 		case i < 0:
-			without = append(without, ring.Node+" lacks it")
+			lacking = append(lacking, ring.Node+" lacks it")
 		case i == 0:
-			sealing = append(sealing, ring.Node+" encrypts with it")
+			encrypting = append(encrypting, ring.Node+" encrypts with it")
 		}
-		heard++
+		answered++
 	}
 
 	// A node that started during a partition may not list every voter as a member, and then has not asked it.
 	for _, name := range voters {
 		if !slices.ContainsFunc(rings, func(r NodeKeys) bool { return r.Node == name }) {
-			silent = append(silent, name+" is a voter and missing")
+			unreachable = append(unreachable, name+" is a voter and missing")
 		}
 	}
 
 	switch {
-	case len(without) == heard:
+	case len(lacking) == answered:
 		return ErrUnknownKey
-	case remove && len(sealing) > 0:
-		return refuse(ErrPrimaryKey, sealing)
+	case remove && len(encrypting) > 0:
+		return withReasons(ErrPrimaryKey, encrypting)
 	case remove:
-		return refuse(ErrKeysUnchanged, silent)
+		return withReasons(ErrKeysUnchanged, unreachable)
 	}
-	return refuse(ErrKeysUnchanged, append(without, silent...))
+	return withReasons(ErrKeysUnchanged, append(lacking, unreachable...))
 }
 
-// shareEvery is the interval of ShareKeys. It is longer than a key change takes to reach all nodes.
-const shareEvery = askTimeout + time.Second
+// shareInterval is the interval of ShareKeys. It is longer than a key change takes to reach all nodes.
+const shareInterval = callTimeout + time.Second
 
-// presence identifies a period in which a member stays alive and this node's keyring stays the same.
+// keySyncPeriod identifies a period in which a member stays alive and this node's keyring stays the same.
 // [Council.ShareKeys] syncs a member's keys once per period.
-type presence struct {
-	since time.Time // when the member became alive
-	epoch uint64    // changes when the member restarts
-	ring  string    // the sorted ids of this node's keys
+type keySyncPeriod struct {
+	since  time.Time // when the member became alive
+	epoch  uint64    // changes when the member restarts
+	keyIDs string    // the sorted ids of this node's keys
 }
 
 // ShareKeys sends members the gossip keys that were installed while they were down or partitioned. It runs until ctx
 // ends. A member that has all keys is not asked again until it rejoins or this node's keys change.
 func (c *Council) ShareKeys(ctx context.Context) {
-	t := time.NewTicker(shareEvery)
+	t := time.NewTicker(shareInterval)
 	defer t.Stop()
 
-	synced := map[string]presence{} // members that need no more keys
-	lacked := map[string][]string{} // ids of the keys that each member lacked at the previous check
+	synced := map[string]keySyncPeriod{} // members that need no more keys
+	lacked := map[string][]string{}      // ids of the keys that each member lacked at the previous check
 	for {
 		select {
 		case <-ctx.Done():
@@ -330,12 +330,12 @@ func (c *Council) ShareKeys(ctx context.Context) {
 			continue
 		}
 		ring := strings.Join(slices.Sorted(slices.Values(own)), " ")
-		for _, m := range c.others(func(m Member) bool { return m.Status == Alive }) {
-			now := presence{m.Since, m.Meta.Epoch, ring}
-			if synced[m.Name] == now {
+		for _, m := range c.otherMembers(func(m Member) bool { return m.Status == Alive }) {
+			period := keySyncPeriod{m.Since, m.Meta.Epoch, ring}
+			if synced[m.Name] == period {
 				continue
 			}
-			theirs := c.keysOf(ctx, []Member{m}, KeyChange{})[0]
+			theirs := c.sendKeyChange(ctx, []Member{m}, KeyChange{})[0]
 			if theirs.Err != nil {
 				continue
 			}
@@ -345,22 +345,22 @@ func (c *Council) ShareKeys(ctx context.Context) {
 			lacks := slices.DeleteFunc(slices.Clone(own), func(id string) bool {
 				return slices.Contains(theirs.IDs, id)
 			})
-			again := slices.DeleteFunc(slices.Clone(lacks), func(id string) bool {
+			stillLacks := slices.DeleteFunc(slices.Clone(lacks), func(id string) bool {
 				return !slices.Contains(lacked[m.Name], id)
 			})
 			lacked[m.Name] = lacks
-			if len(lacks) == 0 || len(again) > 0 && c.give(ctx, m, again) {
-				synced[m.Name] = now
+			if len(lacks) == 0 || len(stillLacks) > 0 && c.installMissingKeys(ctx, m, stillLacks) {
+				synced[m.Name] = period
 			}
 		}
 	}
 }
 
-// give installs keys on a member that lacks them, and reports whether no call failed. It installs only keys that a
-// majority of the voters has, because any other key may have been removed while this node was down.
-func (c *Council) give(ctx context.Context, to Member, ids []string) (done bool) {
+// installMissingKeys installs keys on a member that lacks them, and reports whether no call failed. It installs only
+// keys that a majority of the voters has, because any other key may have been removed while this node was down.
+func (c *Council) installMissingKeys(ctx context.Context, to Member, ids []string) (done bool) {
 	voters := c.Voters()
-	rings := append(c.keysOf(ctx, c.others(func(m Member) bool {
+	rings := append(c.sendKeyChange(ctx, c.otherMembers(func(m Member) bool {
 		return m.Status == Alive && slices.Contains(voters, m.Name)
 	}), KeyChange{}), c.Keys())
 
@@ -377,7 +377,7 @@ func (c *Council) give(ctx context.Context, to Member, ids []string) (done bool)
 			continue
 		}
 
-		if given := c.keysOf(ctx, []Member{to}, KeyChange{Install: key})[0]; given.Err != nil {
+		if given := c.sendKeyChange(ctx, []Member{to}, KeyChange{Install: key})[0]; given.Err != nil {
 			done = false
 			continue
 		}

@@ -28,7 +28,7 @@ func TestMayChangeGossipKeys(t *testing.T) {
 	} {
 		for remove, want := range map[bool]string{false: c.use, true: c.remove} {
 			got := ""
-			if err := mayChange(c.rings, []string{"n1", "n2"}, "new", remove); err != nil {
+			if err := checkKeyChange(c.rings, []string{"n1", "n2"}, "new", remove); err != nil {
 				got = err.Error()
 				if reason, ok := errors.AsType[*ReasonError](err); ok {
 					got = reason.Why
@@ -59,7 +59,7 @@ func TestPresent(t *testing.T) {
 		"a voter unlisted": {Seen{Voter: true}, "a voter (add another first, then: revokd voters remove n2)"},
 		"not known":        {Seen{}, ""},
 	} {
-		if why := c.seen.present("n2"); why != c.why {
+		if why := c.seen.whyPresent("n2"); why != c.why {
 			t.Errorf("%s: %q, want %q", name, why, c.why)
 		}
 	}

@@ -16,27 +16,27 @@ import (
 	"github.com/revokd/revokd/internal/shared/platform"
 )
 
-// errOther means that the peer answered in HTTP or TLS instead of gossip.
-var errOther = errors.New("cluster: the address speaks HTTP or TLS")
+// errNotGossip means that the peer answered in HTTP or TLS instead of gossip.
+var errNotGossip = errors.New("cluster: the address speaks HTTP or TLS")
 
 // explainJoinError tells an operator why joining the address failed. It matches error strings, because memberlist does
 // not wrap errors.
 func (m *Members) explainJoinError(at netip.AddrPort, err error) health.Condition {
 	text := strings.TrimSpace(err.Error())
-	says := func(what ...error) bool {
+	endsWith := func(what ...error) bool {
 		return slices.ContainsFunc(what, func(w error) bool { return strings.HasSuffix(text, w.Error()) })
 	}
 	host := strings.TrimSuffix(at.String(), fmt.Sprint(":", at.Port())) // keeps the brackets of IPv6
 
 	switch {
-	case says(platform.ErrConnRefused):
+	case endsWith(platform.ErrConnRefused):
 		return health.NoGossip.New(at).For(host)
-	case says(errOther), says(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
+	case endsWith(errNotGossip), endsWith(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
 		return health.APIAddress.New(at).For(host)
-	case says(io.EOF, platform.ErrConnReset, errSealed):
+	case endsWith(io.EOF, platform.ErrConnReset, errWrongKey):
 		// A peer that cannot decrypt the request closes the connection without an answer.
 		return health.GossipKey.New(at)
-	case says(os.ErrDeadlineExceeded):
+	case endsWith(os.ErrDeadlineExceeded):
 		return health.NotReady.New(fmt.Sprintf("%s does not answer", at))
 	}
 	return health.NotReady.New(fmt.Sprintf("%s: %s", at, text))
@@ -86,12 +86,12 @@ type refusal struct {
 }
 
 // recordRefusal counts a node that was not admitted, and keeps the reason for [Members.Trouble].
-func (t *table) refuse(n *memberlist.Node, err error) {
+func (t *memberTable) recordRefusal(n *memberlist.Node, err error) {
 	t.refused.Add(1)
 
 	at, _ := addrPort(n.Addr, n.Port)
 	name, kind := "a node", health.NotReady
-	if errors.Is(err, errCluster) {
+	if errors.Is(err, errOtherCluster) {
 		kind = health.FingerprintKey
 	}
 	if validName(n.Name) { // an invalid name may be unsafe to print
@@ -106,7 +106,7 @@ func (t *table) refuse(n *memberlist.Node, err error) {
 	}
 }
 
-func (t *table) lastRefusal() refusal {
+func (t *memberTable) lastRefusal() refusal {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.refusal

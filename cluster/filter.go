@@ -27,29 +27,30 @@ const (
 	msgUser         = 8
 	msgEncrypted    = 10
 	msgNack         = 11
-	msgChecked      = 12 // wraps another message, and precedes it with its CRC-32
+	msgWithCRC      = 12 // wraps another message, and precedes it with its CRC-32
 	msgError        = 13
 )
 
 // Limits for memberlist's 32-bit incarnation numbers. A member refutes an accusation (a suspect or dead message) with
 // the next incarnation. The last one wraps to zero, which no node accepts, so a single accusation near the end would
 // remove a member permanently (memberlist issue 358). Real incarnations stay small: they count restarts, refutations
-// and metadata changes. Accusations, and messages about this node, must therefore be below maxAccused. A member can
-// pass that limit by refuting an accusation just below it, so alive messages are accepted below maxAlive.
+// and metadata changes. Accusations, and messages about this node, must therefore be below maxAccusedIncarnation. A
+// member can pass that limit by refuting an accusation just below it, so alive messages are accepted below
+// maxAliveIncarnation.
 const (
-	maxAccused = 1 << 31
-	maxAlive   = maxAccused + 1<<30
+	maxAccusedIncarnation = 1 << 31
+	maxAliveIncarnation   = maxAccusedIncarnation + 1<<30
 )
 
 // Limits of a push/pull state exchange, in bytes and in entries. [MaxMembers] members take less than 1 MiB.
 const (
-	maxState  = 4 << 20
-	maxStates = 4 * MaxMembers
+	maxStateBytes   = 4 << 20
+	maxStateEntries = 4 * MaxMembers
 )
 
 // Reasons to refuse a stream.
 var (
-	errSealed    = errors.New("cluster: stream is not encrypted with a key of this ring")
+	errWrongKey  = errors.New("cluster: stream is not encrypted with a key of this ring")
 	errForbidden = errors.New("cluster: stream has content that does not belong to gossip")
 	errTooLarge  = errors.New("cluster: stream is larger than any valid state")
 )
@@ -62,7 +63,7 @@ type accusation struct {
 	From        string
 }
 
-type ping struct {
+type pingMessage struct {
 	SeqNo      uint32
 	Node       string
 	SourceAddr []byte
@@ -70,7 +71,7 @@ type ping struct {
 	SourceNode string
 }
 
-type alive struct {
+type aliveMessage struct {
 	Incarnation uint32
 	Node        string
 	Addr        []byte
@@ -80,13 +81,13 @@ type alive struct {
 }
 
 // pushPullHeader begins a state exchange. It is followed by Nodes values of type nodeState.
-type stateHeader struct {
+type pushPullHeader struct {
 	Nodes        int
 	UserStateLen int
 	Join         bool
 }
 
-type state struct {
+type nodeState struct {
 	Name        string
 	Addr        []byte
 	Port        uint16
@@ -104,24 +105,24 @@ const (
 	stateLeft
 )
 
-// refusals counts refused messages by reason.
-type refusals struct {
-	key         atomic.Uint64 // not encrypted with a key of the ring, or with the label of another cluster
-	kind        atomic.Uint64 // malformed, or not about membership
-	incarnation atomic.Uint64 // with an incarnation number that is too high: see maxAccusedIncarnation
-	streams     atomic.Uint64 // streams over the limit of concurrent ones
+// refusalCounts counts refused messages by reason.
+type refusalCounts struct {
+	wrongKey        atomic.Uint64 // not encrypted with a key of the ring, or with the label of another cluster
+	badMessage      atomic.Uint64 // malformed, or not about membership
+	highIncarnation atomic.Uint64 // with an incarnation number that is too high: see maxAccusedIncarnation
+	excessStreams   atomic.Uint64 // streams over the limit of concurrent ones
 }
 
 // filter accepts membership messages and broadcasts, and rejects everything else. It uses the same MessagePack decoder
 // as memberlist, so that both read a message the same way.
 type filter struct {
-	self    string // name of this node
-	own     bool   // the filter is for outgoing messages, whose incarnations are not limited
-	user    bool   // packets may contain broadcasts, which memberlist calls user messages
-	seen    observer
-	refused *refusals
-	at      func() netip.AddrPort // returns the address of this node; nil for outgoing messages
-	echo    atomic.Bool           // this node has received its own ping, so the pinged address is its own
+	self            string // name of this node
+	outgoing        bool   // the filter is for outgoing messages, whose incarnations are not limited
+	allowBroadcasts bool   // packets may contain broadcasts, which memberlist calls user messages
+	observer        observer
+	refused         *refusalCounts
+	localAddr       func() netip.AddrPort // returns the address of this node; nil for outgoing messages
+	sawOwnPing      atomic.Bool           // this node has received its own ping, so the pinged address is its own
 }
 
 // observer is told about accepted messages, because memberlist tells its delegates neither of suspicions nor whether a
@@ -132,18 +133,18 @@ type observer interface {
 	sawLeft(name string, incarnation uint32)
 }
 
-// packet returns the acceptable part of a decrypted packet, or nil.
-func (f *filter) packet(b []byte) []byte {
-	if len(b) >= 5 && b[0] == msgChecked {
+// filterPacket returns the acceptable part of a decrypted packet, or nil.
+func (f *filter) filterPacket(b []byte) []byte {
+	if len(b) >= 5 && b[0] == msgWithCRC {
 		if crc32.ChecksumIEEE(b[5:]) != binary.BigEndian.Uint32(b[1:]) {
-			f.refused.kind.Add(1)
+			f.refused.badMessage.Add(1)
 			return nil
 		}
 		b = b[5:]
 	}
 
 	var d decoder
-	return selectParts(b, func(part []byte) bool { return f.message(part, &d) })
+	return selectParts(b, func(part []byte) bool { return f.acceptMessage(part, &d) })
 }
 
 // selectParts returns a packet with the messages that keep accepts, or nil if there are none. A malformed compound
@@ -151,7 +152,7 @@ func (f *filter) packet(b []byte) []byte {
 func selectParts(packet []byte, keep func([]byte) bool) []byte {
 	parts := [][]byte{packet}
 	if len(packet) > 0 && packet[0] == msgCompound {
-		if inner, ok := split(packet[1:]); ok {
+		if inner, ok := splitCompound(packet[1:]); ok {
 			parts = inner
 		}
 	}
@@ -163,11 +164,12 @@ func selectParts(packet []byte, keep func([]byte) bool) []byte {
 	case len(parts):
 		return packet
 	}
-	return compound(kept)
+	return encodeCompound(kept)
 }
 
-// split returns the parts of a compound message, which is encoded as their number, their lengths, and the parts.
-func split(b []byte) ([][]byte, bool) {
+// splitCompound returns the parts of a compound message, which is encoded as their number, their lengths, and the
+// parts.
+func splitCompound(b []byte) ([][]byte, bool) {
 	if len(b) < 1 || len(b) < 1+2*int(b[0]) {
 		return nil, false
 	}
@@ -185,8 +187,8 @@ func split(b []byte) ([][]byte, bool) {
 	return parts, true
 }
 
-// compound encodes up to 255 parts as one compound message.
-func compound(parts [][]byte) []byte {
+// encodeCompound encodes up to 255 parts as one compound message.
+func encodeCompound(parts [][]byte) []byte {
 	b := []byte{msgCompound, byte(len(parts))}
 	for _, part := range parts {
 		b = binary.BigEndian.AppendUint16(b, uint16(len(part)))
@@ -194,31 +196,31 @@ func compound(parts [][]byte) []byte {
 	return append(b, bytes.Join(parts, nil)...)
 }
 
-// message reports whether a message of a packet is acceptable.
-func (f *filter) message(b []byte, d *decoder) bool {
+// acceptMessage reports whether a message of a packet is acceptable.
+func (f *filter) acceptMessage(b []byte, d *decoder) bool {
 	if len(b) == 0 {
-		f.refused.kind.Add(1)
+		f.refused.badMessage.Add(1)
 		return false
 	}
 	kind := b[0]
-	if kind == msgUser && f.user && len(b) <= 1+maxMessage {
+	if kind == msgUser && f.allowBroadcasts && len(b) <= 1+maxMessageSize {
 		return true
 	}
 
 	// Check the declared lengths before the decoder, which would trust them, sees the message.
-	body, err := value(bytes.NewReader(b[1:]))
+	body, err := readRawValue(bytes.NewReader(b[1:]))
 	if err != nil {
-		f.refused.kind.Add(1)
+		f.refused.badMessage.Add(1)
 		return false
 	}
 
 	switch kind {
 	case msgPing:
 		// Notice a ping that this node has sent to itself: see [Members.pingRival].
-		var p ping
-		if f.at != nil && d.decode(body, &p) == nil && p.SourceNode == f.self {
-			if from, ok := addrPort(p.SourceAddr, p.SourcePort); ok && from == f.at() {
-				f.echo.Store(true)
+		var p pingMessage
+		if f.localAddr != nil && d.decode(body, &p) == nil && p.SourceNode == f.self {
+			if from, ok := addrPort(p.SourceAddr, p.SourcePort); ok && from == f.localAddr() {
+				f.sawOwnPing.Store(true)
 			}
 		}
 		return true
@@ -230,43 +232,43 @@ func (f *filter) message(b []byte, d *decoder) bool {
 			break
 		}
 		// A member leaves by declaring itself dead.
-		return f.accused(a.Node, a.Incarnation, kind == msgDead && a.Node == a.From, kind == msgSuspect)
+		return f.acceptAccusation(a.Node, a.Incarnation, kind == msgDead && a.Node == a.From, kind == msgSuspect)
 	case msgAlive:
-		var a alive
+		var a aliveMessage
 		if d.decode(body, &a) != nil || !supportedVersion(a.Vsn) {
 			break
 		}
-		return f.alive(a.Node, a.Incarnation)
+		return f.acceptAlive(a.Node, a.Incarnation)
 	}
 
-	f.refused.kind.Add(1)
+	f.refused.badMessage.Add(1)
 	return false
 }
 
 // acceptAccusation reports whether a suspect or dead message is acceptable. If so, it tells the observer that the
 // member has left or is suspected. A plain death needs no report, because memberlist calls NotifyLeave.
-func (f *filter) accused(name string, incarnation uint32, left, suspect bool) bool {
-	if !f.own && incarnation >= maxAccused {
-		f.refused.incarnation.Add(1)
+func (f *filter) acceptAccusation(name string, incarnation uint32, left, suspect bool) bool {
+	if !f.outgoing && incarnation >= maxAccusedIncarnation {
+		f.refused.highIncarnation.Add(1)
 		return false
 	}
 
 	switch {
 	case left:
-		f.seen.sawLeft(name, incarnation)
+		f.observer.sawLeft(name, incarnation)
 	case suspect:
-		f.seen.sawSuspect(name, incarnation)
+		f.observer.sawSuspect(name, incarnation)
 	}
 	return true
 }
 
 // acceptAlive reports whether an alive message is acceptable, and if so tells the observer.
-func (f *filter) alive(name string, incarnation uint32) bool {
-	if !f.own && (incarnation >= maxAlive || name == f.self && incarnation >= maxAccused) {
-		f.refused.incarnation.Add(1)
+func (f *filter) acceptAlive(name string, incarnation uint32) bool {
+	if !f.outgoing && (incarnation >= maxAliveIncarnation || name == f.self && incarnation >= maxAccusedIncarnation) {
+		f.refused.highIncarnation.Add(1)
 		return false
 	}
-	f.seen.sawAlive(name, incarnation)
+	f.observer.sawAlive(name, incarnation)
 	return true
 }
 
@@ -278,9 +280,9 @@ func supportedVersion(vsn []uint8) bool {
 		vsn[3] == 0 && vsn[4] == 0 && vsn[5] == 0
 }
 
-// handle is the MessagePack configuration, safe for concurrent use. MaxInitLen makes a slice grow as it is read instead
-// of trusting its declared length, with which seven bytes could allocate a quarter of a megabyte.
-var handle = func() *codec.MsgpackHandle {
+// msgpackHandle is the MessagePack configuration, safe for concurrent use. MaxInitLen makes a slice grow as it is read
+// instead of trusting its declared length, with which seven bytes could allocate a quarter of a megabyte.
+var msgpackHandle = func() *codec.MsgpackHandle {
 	h := new(codec.MsgpackHandle)
 	h.MaxInitLen = 64
 	return h
@@ -288,28 +290,29 @@ var handle = func() *codec.MsgpackHandle {
 
 // decoder reuses one codec.Decoder for all messages of a packet or entries of a stream. A packet may have 255 messages,
 // and each new codec.Decoder allocates several hundred bytes.
-type decoder struct{ library *codec.Decoder }
+type decoder struct{ codec *codec.Decoder }
 
 func (d *decoder) decode(b []byte, into any) error {
-	if d.library == nil {
-		d.library = codec.NewDecoderBytes(b, handle)
+	if d.codec == nil {
+		d.codec = codec.NewDecoderBytes(b, msgpackHandle)
 	} else {
-		d.library.ResetBytes(b)
+		d.codec.ResetBytes(b)
 	}
-	return d.library.Decode(into)
+	return d.codec.Decode(into)
 }
 
-// stream reads the single, already decrypted message of a TCP stream from r, and returns it without rejected entries.
-func (f *filter) stream(r io.Reader) ([]byte, error) {
-	limited := &io.LimitedReader{R: r, N: maxState}
+// filterStream reads the single, already decrypted message of a TCP stream from r, and returns it without rejected
+// entries.
+func (f *filter) filterStream(r io.Reader) ([]byte, error) {
+	limited := &io.LimitedReader{R: r, N: maxStateBytes}
 	clean, err := f.readMessage(bufio.NewReader(limited))
 	switch {
-	case err == nil || errors.Is(err, io.EOF) && limited.N == maxState:
+	case err == nil || errors.Is(err, io.EOF) && limited.N == maxStateBytes:
 		return clean, err // io.EOF: the other side has closed the stream without a message
 	case limited.N <= 0:
 		err = errTooLarge
 	}
-	f.refused.kind.Add(1)
+	f.refused.badMessage.Add(1)
 	return nil, err
 }
 
@@ -322,9 +325,9 @@ func (f *filter) readMessage(r *bufio.Reader) ([]byte, error) {
 
 	switch kind {
 	case msgPushPull:
-		return f.states(r)
+		return f.filterPushPull(r)
 	case msgPing, msgAck, msgError:
-		b, err := value(r) // memberlist validates the fields later
+		b, err := readRawValue(r) // memberlist validates the fields later
 		if err != nil {
 			return nil, err
 		}
@@ -339,13 +342,13 @@ type bytesReader interface {
 	io.ByteReader
 }
 
-// value reads one raw MessagePack value (https://github.com/msgpack/msgpack/blob/master/spec.md). The codec library
-// allocates a declared length, up to 4 GiB, before it reads the data. value allocates only for data that has arrived,
-// which r limits.
+// readRawValue reads one raw MessagePack value (https://github.com/msgpack/msgpack/blob/master/spec.md). The codec
+// library allocates a declared length, up to 4 GiB, before it reads the data. This function allocates only for data
+// that has arrived, which r limits.
 //
 // Arrays are rejected, because memberlist does not use them, and decoding an array in place of a string takes quadratic
 // time and memory.
-func value(r bytesReader) ([]byte, error) {
+func readRawValue(r bytesReader) ([]byte, error) {
 	var b []byte
 	var err error
 	read := func(n int64) []byte { // reads the next n bytes
@@ -406,41 +409,41 @@ func value(r bytesReader) ([]byte, error) {
 	return b, nil
 }
 
-// states reads a push/pull state exchange and re-encodes it without the rejected entries.
-func (f *filter) states(r *bufio.Reader) ([]byte, error) {
-	var header stateHeader
+// filterPushPull reads a push/pull state exchange and re-encodes it without the rejected entries.
+func (f *filter) filterPushPull(r *bufio.Reader) ([]byte, error) {
+	var header pushPullHeader
 	var d decoder
-	if err := d.next(r, &header); err != nil {
+	if err := d.decodeNext(r, &header); err != nil {
 		return nil, err
 	}
-	if header.UserStateLen != 0 || header.Nodes < 0 || header.Nodes > maxStates {
+	if header.UserStateLen != 0 || header.Nodes < 0 || header.Nodes > maxStateEntries {
 		return nil, errForbidden
 	}
 
-	var pass []state
+	var accepted []nodeState
 	for range header.Nodes {
-		var s state
-		if err := d.next(r, &s); err != nil {
+		var s nodeState
+		if err := d.decodeNext(r, &s); err != nil {
 			return nil, err
 		}
-		if f.state(&s) {
-			pass = append(pass, s)
+		if f.acceptState(&s) {
+			accepted = append(accepted, s)
 		}
 	}
 
-	header.Nodes = len(pass)
+	header.Nodes = len(accepted)
 	clean := bytes.NewBuffer([]byte{msgPushPull})
-	enc := codec.NewEncoder(clean, handle)
+	enc := codec.NewEncoder(clean, msgpackHandle)
 	err := enc.Encode(&header)
-	for i := range pass {
-		err = errors.Join(err, enc.Encode(&pass[i]))
+	for i := range accepted {
+		err = errors.Join(err, enc.Encode(&accepted[i]))
 	}
 	return clean.Bytes(), err
 }
 
-// next decodes the next value of a stream.
-func (d *decoder) next(r *bufio.Reader, into any) error {
-	b, err := value(r)
+// decodeNext decodes the next value of a stream.
+func (d *decoder) decodeNext(r *bufio.Reader, into any) error {
+	b, err := readRawValue(r)
 	if err != nil {
 		return err
 	}
@@ -448,21 +451,21 @@ func (d *decoder) next(r *bufio.Reader, into any) error {
 }
 
 // acceptState reports whether one entry of a state exchange is acceptable.
-func (f *filter) state(s *state) bool {
+func (f *filter) acceptState(s *nodeState) bool {
 	if !supportedVersion(s.Vsn) {
-		f.refused.kind.Add(1)
+		f.refused.badMessage.Add(1)
 		return false
 	}
 
 	switch s.State {
 	case stateAlive:
-		return f.alive(s.Name, s.Incarnation)
+		return f.acceptAlive(s.Name, s.Incarnation)
 	case stateSuspect, stateDead:
-		return f.accused(s.Name, s.Incarnation, false, true) // memberlist treats both as a suspicion
+		return f.acceptAccusation(s.Name, s.Incarnation, false, true) // memberlist treats both as a suspicion
 	case stateLeft:
-		return f.accused(s.Name, s.Incarnation, true, false)
+		return f.acceptAccusation(s.Name, s.Incarnation, true, false)
 	}
-	f.refused.kind.Add(1)
+	f.refused.badMessage.Add(1)
 	return false
 }
 

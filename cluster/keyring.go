@@ -48,15 +48,15 @@ func KeyID(key []byte) string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// secret is a gossip key with its cipher. It has no String method, so that the key is not printed by accident.
-type secret struct {
-	id     string
-	key    []byte
-	aead   cipher.AEAD
-	sealed atomic.Uint64 // messages encrypted with this key; random nonces are safe for up to 2^32
+// gossipKey is a gossip key with its cipher. It has no String method, so that the key is not printed by accident.
+type gossipKey struct {
+	id        string
+	key       []byte
+	aead      cipher.AEAD
+	sealCount atomic.Uint64 // messages encrypted with this key; random nonces are safe for up to 2^32
 }
 
-func newSecret(key []byte) (*secret, error) {
+func newGossipKey(key []byte) (*gossipKey, error) {
 	if n := len(key); n != 16 && n != 24 && n != 32 {
 		return nil, fmt.Errorf("%w, not %d", ErrKeySize, n)
 	}
@@ -68,21 +68,22 @@ func newSecret(key []byte) (*secret, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &secret{id: KeyID(key), key: bytes.Clone(key), aead: aead}, nil
+	return &gossipKey{id: KeyID(key), key: bytes.Clone(key), aead: aead}, nil
 }
 
-// ring is the gossip keyring. It replaces memberlist's Keyring, whose key removal modifies a slice that other
+// keyring is the gossip keyring. It replaces memberlist's Keyring, whose key removal modifies a slice that other
 // goroutines are reading.
-type ring struct {
-	path string                    // key file; empty if the keys are not persisted
-	mu   sync.Mutex                // serializes changes; readers need no lock
-	keys atomic.Pointer[[]*secret] // primary key first; copy-on-write under mu
+type keyring struct {
+	path string                       // key file; empty if the keys are not persisted
+	mu   sync.Mutex                   // serializes changes; readers need no lock
+	keys atomic.Pointer[[]*gossipKey] // primary key first; copy-on-write under mu
 }
 
-// openRing loads the keys from the file at path, or uses the configured keys if there is no file. The file is created
-// by the first key change and then takes precedence, so that an old configuration cannot bring back a removed key.
-func openRing(path string, configured [][]byte) (*ring, error) {
-	r := &ring{path: path}
+// openKeyring loads the keys from the file at path, or uses the configured keys if there is no file. The file is
+// created by the first key change and then takes precedence, so that an old configuration cannot bring back a removed
+// key.
+func openKeyring(path string, configured [][]byte) (*keyring, error) {
+	r := &keyring{path: path}
 	keys := configured
 	if path != "" {
 		stored, err := readKeys(path)
@@ -94,7 +95,7 @@ func openRing(path string, configured [][]byte) (*ring, error) {
 		}
 	}
 
-	secrets, err := secretsOf(keys, nil)
+	secrets, err := newGossipKeys(keys, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -102,15 +103,16 @@ func openRing(path string, configured [][]byte) (*ring, error) {
 	return r, nil
 }
 
-// secretsOf returns a gossipKey for each distinct key. It reuses those in known, to preserve their message counters.
-func secretsOf(keys [][]byte, known []*secret) (secrets []*secret, err error) {
+// newGossipKeys returns a gossipKey for each distinct key. It reuses those in known, to preserve their message
+// counters.
+func newGossipKeys(keys [][]byte, known []*gossipKey) (secrets []*gossipKey, err error) {
 	for _, key := range keys {
-		s, err := newSecret(key)
+		s, err := newGossipKey(key)
 		if err != nil {
 			return nil, err
 		}
 
-		same := func(o *secret) bool { return o.id == s.id }
+		same := func(o *gossipKey) bool { return o.id == s.id }
 		if i := slices.IndexFunc(known, same); i >= 0 {
 			s = known[i]
 		}
@@ -125,7 +127,7 @@ func secretsOf(keys [][]byte, known []*secret) (secrets []*secret, err error) {
 	return secrets, nil
 }
 
-const maxKeyFile = 4096 // bytes
+const maxKeyFileSize = 4096 // bytes
 
 // readKeys reads a file with one key per line, in base64, the primary key first. It returns nil if there is no file.
 func readKeys(path string) ([][]byte, error) {
@@ -147,12 +149,12 @@ func readKeys(path string) ([][]byte, error) {
 			ErrKeyFile, path, info.Mode().Perm())
 	}
 
-	content, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
+	content, err := io.ReadAll(io.LimitReader(f, maxKeyFileSize+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(content) > maxKeyFile {
-		return nil, fmt.Errorf("%w: %s: too large: at most %d bytes", ErrKeyFile, path, maxKeyFile)
+	if len(content) > maxKeyFileSize {
+		return nil, fmt.Errorf("%w: %s: too large: at most %d bytes", ErrKeyFile, path, maxKeyFileSize)
 	}
 
 	var keys [][]byte
@@ -170,11 +172,11 @@ func readKeys(path string) ([][]byte, error) {
 }
 
 // all returns the keys, primary key first, or none if gossip is not encrypted. The caller must not modify the slice.
-func (r *ring) all() []*secret { return *r.keys.Load() }
+func (r *keyring) all() []*gossipKey { return *r.keys.Load() }
 
 // set replaces the keys. It writes the file first, so that a restart cannot lose a key that is in use. The caller holds
 // r.mu.
-func (r *ring) set(keys []*secret) error {
+func (r *keyring) set(keys []*gossipKey) error {
 	if r.path != "" {
 		var b bytes.Buffer
 		for _, s := range keys {
@@ -189,14 +191,14 @@ func (r *ring) set(keys []*secret) error {
 	return nil
 }
 
-func (r *ring) replace(keys [][]byte) error {
+func (r *keyring) replace(keys [][]byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(keys) == 0 || len(r.all()) == 0 { // encryption cannot be turned on or off while gossip runs
 		return ErrNoKey
 	}
 
-	secrets, err := secretsOf(keys, r.all())
+	secrets, err := newGossipKeys(keys, r.all())
 	if err != nil {
 		return err
 	}
@@ -204,8 +206,8 @@ func (r *ring) replace(keys [][]byte) error {
 }
 
 // install adds a key for decryption and returns its id. Installing a key twice is not an error.
-func (r *ring) install(key []byte) (string, error) {
-	s, err := newSecret(key)
+func (r *keyring) install(key []byte) (string, error) {
+	s, err := newGossipKey(key)
 	if err != nil {
 		return "", err
 	}
@@ -225,7 +227,7 @@ func (r *ring) install(key []byte) (string, error) {
 }
 
 // use makes the key with this id the primary key.
-func (r *ring) use(id string) error {
+func (r *keyring) use(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i := r.index(id)
@@ -238,7 +240,7 @@ func (r *ring) use(id string) error {
 	return r.set(slices.Insert(slices.Delete(keys, i, i+1), 0, primary))
 }
 
-func (r *ring) remove(id string) error {
+func (r *keyring) remove(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i := r.index(id)
@@ -251,11 +253,11 @@ func (r *ring) remove(id string) error {
 	return r.set(slices.Delete(slices.Clone(r.all()), i, i+1))
 }
 
-func (r *ring) index(id string) int {
-	return slices.IndexFunc(r.all(), func(s *secret) bool { return s.id == id })
+func (r *keyring) index(id string) int {
+	return slices.IndexFunc(r.all(), func(s *gossipKey) bool { return s.id == id })
 }
 
-func (r *ring) list() []Key {
+func (r *keyring) list() []Key {
 	var list []Key
 	for i, s := range r.all() {
 		list = append(list, Key{ID: s.id, Primary: i == 0})
@@ -263,28 +265,29 @@ func (r *ring) list() []Key {
 	return list
 }
 
-// countStep is the multiple to which a key's message counter is rounded up on disk, so that writes are rare.
-const countStep = 1 << 16
+// counterStep is the multiple to which a key's message counter is rounded up on disk, so that writes are rare.
+const counterStep = 1 << 16
 
-// counts returns the message counters for the peers file, as a line "sealed <key id> <upper bound>" per used key.
-func (r *ring) counts() string {
+// formatCounters returns the message counters for the peers file, as a line "sealed <key id> <upper bound>" per used
+// key.
+func (r *keyring) formatCounters() string {
 	var b strings.Builder
 	for _, s := range r.all() {
-		if n := s.sealed.Load(); n > 0 {
-			fmt.Fprintf(&b, "sealed %s %d\n", s.id, (n+countStep-1)/countStep*countStep)
+		if n := s.sealCount.Load(); n > 0 {
+			fmt.Fprintf(&b, "sealed %s %d\n", s.id, (n+counterStep-1)/counterStep*counterStep)
 		}
 	}
 	return b.String()
 }
 
-// recount restores a key's message counter from a line written by counts. It ignores other lines.
-func (r *ring) recount(line string) {
+// restoreCounter restores a key's message counter from a line written by formatCounters. It ignores other lines.
+func (r *keyring) restoreCounter(line string) {
 	var id string
 	var n uint64
 	if _, err := fmt.Sscanf(line, "sealed %s %d\n", &id, &n); err != nil {
 		return
 	}
 	if i := r.index(id); i >= 0 {
-		r.all()[i].sealed.Store(n)
+		r.all()[i].sealCount.Store(n)
 	}
 }

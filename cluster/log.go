@@ -11,26 +11,26 @@ import (
 
 // Rate limit for memberlist's log, which would otherwise get a line per packet when a node floods or is unreachable.
 const (
-	logBurst = 20
-	logEvery = time.Second // interval at which one more line is allowed
+	logBurst    = 20
+	logInterval = time.Second // interval at which one more line is allowed
 )
 
-// logLimiter forwards memberlist's log through a rate limiter: a burst of logBurst lines, then one per logEvery. The
+// logLimiter forwards memberlist's log through a rate limiter: a burst of logBurst lines, then one per logInterval. The
 // next line that passes reports how many were dropped. A line can contain names from the network, so it is logged as a
 // value and never as the message.
 type logLimiter struct {
-	to   hclog.Logger
-	mono func() time.Duration // reads the monotonic clock
+	logger hclog.Logger
+	mono   func() time.Duration // reads the monotonic clock
 
-	mu     sync.Mutex    // guards the fields below
-	budget float64       // number of lines that may be logged now; at most logBurst
-	last   time.Duration // when tokens was last refilled
-	missed uint64        // lines dropped since the last one that was logged
-	total  uint64        // lines dropped since the start
+	mu           sync.Mutex    // guards the fields below
+	tokens       float64       // number of lines that may be logged now; at most logBurst
+	refilledAt   time.Duration // when tokens was last refilled
+	dropped      uint64        // lines dropped since the last one that was logged
+	droppedTotal uint64        // lines dropped since the start
 }
 
 func newLogLimiter(to hclog.Logger, mono func() time.Duration) *logLimiter {
-	return &logLimiter{to: to, mono: mono, budget: logBurst, last: mono()}
+	return &logLimiter{logger: to, mono: mono, tokens: logBurst, refilledAt: mono()}
 }
 
 // Write handles one log line, which begins with its level in brackets.
@@ -52,42 +52,42 @@ func (l *logLimiter) Write(p []byte) (int, error) {
 	case severity == hclog.NoLevel:
 		severity = hclog.Info
 	}
-	if l.to.GetLevel() > severity {
+	if l.logger.GetLevel() > severity {
 		return len(p), nil
 	}
 
-	missed, ok := l.take()
+	missed, ok := l.allow()
 	switch {
 	case !ok:
 	case missed > 0:
-		l.to.Log(severity, "memberlist", "said", text, "left_out_before", missed)
+		l.logger.Log(severity, "memberlist", "said", text, "left_out_before", missed)
 	default:
-		l.to.Log(severity, "memberlist", "said", text)
+		l.logger.Log(severity, "memberlist", "said", text)
 	}
 	return len(p), nil
 }
 
 // allow reports whether one more line may be logged now, and if so, how many were dropped since the previous one.
-func (l *logLimiter) take() (missed uint64, ok bool) {
+func (l *logLimiter) allow() (missed uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	now := l.mono()
-	l.budget = min(logBurst, l.budget+float64(now-l.last)/float64(logEvery))
-	l.last = now
+	l.tokens = min(logBurst, l.tokens+float64(now-l.refilledAt)/float64(logInterval))
+	l.refilledAt = now
 
-	if l.budget < 1 {
-		l.missed++
-		l.total++
+	if l.tokens < 1 {
+		l.dropped++
+		l.droppedTotal++
 		return 0, false
 	}
-	l.budget--
-	missed, l.missed = l.missed, 0
+	l.tokens--
+	missed, l.dropped = l.dropped, 0
 	return missed, true
 }
 
-func (l *logLimiter) leftOut() uint64 {
+func (l *logLimiter) droppedLines() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.total
+	return l.droppedTotal
 }

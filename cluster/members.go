@@ -75,7 +75,7 @@ func (c *Config) validate() (bind, advertise netip.AddrPort, err error) {
 	}
 
 	if !validName(c.Name) {
-		return refuse("Name %q: must have 1 to %d printable ASCII characters and no slash", c.Name, maxName)
+		return refuse("Name %q: must have 1 to %d printable ASCII characters and no slash", c.Name, maxNameLen)
 	}
 	if bind, err = netip.ParseAddrPort(c.Bind); err != nil {
 		return refuse("Bind %q: must be ip:port", c.Bind)
@@ -126,34 +126,34 @@ type Members struct {
 	cfg             Config
 	bind, advertise netip.AddrPort // parsed from cfg; advertise is zero if none is configured
 	log             hclog.Logger
-	lines           *logLimiter
-	ring            *ring
-	table           *table
-	refused         refusals
-	joins           joinCounts
+	logLimiter      *logLimiter
+	ring            *keyring
+	table           *memberTable
+	refused         refusalCounts
+	joins           joinStats
 
-	ran             atomic.Bool                 // Run has been called
+	runCalled       atomic.Bool                 // Run has been called
 	started         chan struct{}               // closed when this node can be reached
 	ended           chan struct{}               // closed when Run returns
 	leave           chan struct{}               // closed by Leave
-	leaving         sync.Once                   // closes leave
-	poke            chan struct{}               // triggers a join round
-	publish         chan struct{}               // triggers an announcement of changed metadata
-	looked          atomic.Bool                 // the first join round has ended
-	named           atomic.Bool                 // see Named
+	leaveOnce       sync.Once                   // closes leave
+	joinNow         chan struct{}               // triggers a join round
+	metaChanged     chan struct{}               // triggers an announcement of changed metadata
+	firstRoundDone  atomic.Bool                 // the first join round has ended
+	ownsName        atomic.Bool                 // see Named
 	troubles        atomic.Pointer[health.List] // see Trouble
-	taken           chan error                  // receives the error if another node has this node's name
+	nameConflict    chan error                  // receives the error if another node has this node's name
 	announceLeaving atomic.Bool                 // announce the state Leaving, whatever Config.Meta returns
 
-	list      *memberlist.Memberlist // set before started is closed
-	transport *transport             // set before started is closed
+	memberlist *memberlist.Memberlist // set before started is closed
+	transport  *transport             // set before started is closed
 
 	hadPeers bool // see HadPeers; constant after New
 
 	// While Run runs, only the rejoin loop uses these fields.
-	remembered  []peer        // the peers to rejoin, most recently alive first
-	counts      string        // the keys' message counters, as last written to the peers file
-	warnedRival time.Duration // monotonic time of the last duplicate-name warning; 0 if there was none
+	remembered    []peer        // the peers to rejoin, most recently alive first
+	savedCounters string        // the keys' message counters, as last written to the peers file
+	rivalWarnedAt time.Duration // monotonic time of the last duplicate-name warning; 0 if there was none
 
 	metaMu sync.Mutex // held while Config.Meta is called and stored, so that the latest result wins
 
@@ -171,7 +171,7 @@ func New(cfg Config) (*Members, error) {
 	if cfg.FixedKeys {
 		cfg.KeyFile = ""
 	}
-	keys, err := openRing(cfg.KeyFile, cfg.Keys)
+	keys, err := openKeyring(cfg.KeyFile, cfg.Keys)
 	if err != nil {
 		return nil, err
 	}
@@ -184,21 +184,21 @@ func New(cfg Config) (*Members, error) {
 	}
 
 	m := &Members{
-		cfg:       cfg,
-		bind:      bind,
-		advertise: advertise,
-		log:       cfg.Logger.Named("cluster"),
-		ring:      keys,
-		table:     newTable(cfg.Name, loopback, cfg.Clock),
-		started:   make(chan struct{}),
-		ended:     make(chan struct{}),
-		leave:     make(chan struct{}),
-		poke:      make(chan struct{}, 1),
-		publish:   make(chan struct{}, 1),
-		taken:     make(chan error, 1),
+		cfg:          cfg,
+		bind:         bind,
+		advertise:    advertise,
+		log:          cfg.Logger.Named("cluster"),
+		ring:         keys,
+		table:        newMemberTable(cfg.Name, loopback, cfg.Clock),
+		started:      make(chan struct{}),
+		ended:        make(chan struct{}),
+		leave:        make(chan struct{}),
+		joinNow:      make(chan struct{}, 1),
+		metaChanged:  make(chan struct{}, 1),
+		nameConflict: make(chan error, 1),
 	}
 	m.table.broadcasts.init(cfg.OnMessage)
-	m.lines = newLogLimiter(m.log, cfg.Clock.Mono)
+	m.logLimiter = newLogLimiter(m.log, cfg.Clock.Mono)
 
 	if err := m.addSeeds(cfg.Seeds); err != nil {
 		return nil, err
@@ -211,17 +211,17 @@ func New(cfg Config) (*Members, error) {
 }
 
 const (
-	leavingTime   = 250 * time.Millisecond // one gossip round, to spread the state Leaving
-	leaveTimeout  = 3 * time.Second        // for the leave message to be broadcast
-	streamTimeout = 3 * time.Second        // for a dial, and for each direction of a stream
-	metaTimeout   = 2 * time.Second        // for changed metadata to be broadcast
+	leavingMetaTimeout = 250 * time.Millisecond // one gossip round, to spread the state Leaving
+	leaveTimeout       = 3 * time.Second        // for the leave message to be broadcast
+	streamTimeout      = 3 * time.Second        // for a dial, and for each direction of a stream
+	metaTimeout        = 2 * time.Second        // for changed metadata to be broadcast
 )
 
 // Run gossips until ctx ends or [Members.Leave] is called, then announces the state [Leaving] and leaves the cluster.
 // It returns within a few seconds of that, once everything it started has ended. The error is nil unless the start
 // failed or another node has this node's name ([ErrName]).
 func (m *Members) Run(ctx context.Context) error {
-	if !m.ran.CompareAndSwap(false, true) {
+	if !m.runCalled.CompareAndSwap(false, true) {
 		return ErrRan
 	}
 	defer close(m.ended)
@@ -234,67 +234,67 @@ func (m *Members) Run(ctx context.Context) error {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var g errgroup.Group
-	g.Go(func() error { m.rejoin(inner); return nil })
-	published := make(chan struct{})
-	g.Go(func() error { defer close(published); m.publisher(inner); return nil })
-	g.Go(func() error { m.notifier(inner); return nil })
+	g.Go(func() error { m.rejoinLoop(inner); return nil })
+	publisherDone := make(chan struct{})
+	g.Go(func() error { defer close(publisherDone); m.publishLoop(inner); return nil })
+	g.Go(func() error { m.notifyLoop(inner); return nil })
 
-	var taken error
+	var nameErr error
 	select {
 	case <-ctx.Done():
 	case <-m.leave:
-	case taken = <-m.taken:
+	case nameErr = <-m.nameConflict:
 	}
 	cancel()
 
 	// While the members know this name at another address, stop silently: a leave message would remove the other node.
-	if _, waits := m.Rival(); waits {
-		return errors.Join(taken, m.list.Shutdown(), g.Wait())
+	if _, disputed := m.Rival(); disputed {
+		return errors.Join(nameErr, m.memberlist.Shutdown(), g.Wait())
 	}
 
 	// Announce the state Leaving. The publisher must end first, because memberlist handles one announcement at a time.
-	<-published
+	<-publisherDone
 	m.announceLeaving.Store(true)
 	if changed, err := m.refreshMeta(); err != nil {
 		m.log.Error("the metadata cannot be announced", "error", err)
 	} else if changed {
-		_ = m.list.UpdateNode(leavingTime) // the leave message supersedes this update if it is still queued
+		_ = m.memberlist.UpdateNode(leavingMetaTimeout) // after a timeout, the leave message supersedes it
 	}
 
-	if err := m.list.Leave(leaveTimeout); err != nil {
+	if err := m.memberlist.Leave(leaveTimeout); err != nil {
 		m.log.Warn("no node has confirmed the departure; the others will notice it", "error", err)
 	}
-	err := m.list.Shutdown()
+	err := m.memberlist.Shutdown()
 	return errors.Join(err, g.Wait())
 }
 
 // start opens the sockets and makes this node the first member.
 func (m *Members) start() error {
-	below := m.cfg.Transport
+	base := m.cfg.Transport
 	if _, err := m.refreshMeta(); err != nil {
-		if below != nil {
-			err = errors.Join(err, below.Shutdown())
+		if base != nil {
+			err = errors.Join(err, base.Shutdown())
 		}
 		return err
 	}
 
 	// hclog parses the level of each memberlist line and passes the line to the rate limiter in a fixed format.
-	lines := hclog.New(&hclog.LoggerOptions{Output: m.lines, Level: hclog.Trace, DisableTime: true}).
+	logger := hclog.New(&hclog.LoggerOptions{Output: m.logLimiter, Level: hclog.Trace, DisableTime: true}).
 		StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 
 		// Open the sockets, unless the caller has provided a transport.
-	for attempt := 1; below == nil; attempt++ {
+	for attempt := 1; base == nil; attempt++ {
 		t, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-			BindAddrs: []string{m.bind.Addr().String()}, BindPort: int(m.bind.Port()), Logger: lines,
+			BindAddrs: []string{m.bind.Addr().String()}, BindPort: int(m.bind.Port()), Logger: logger,
 		})
 		switch {
 		case err == nil:
-			below = t
+			base = t
 		case m.bind.Port() != 0 || attempt == 10: // a port that is free for TCP may be taken for UDP
 			return fmt.Errorf("cluster: %w", err)
 		}
 	}
-	m.transport = newTransport(below, &m.cfg, m.ring, m.table, &m.refused)
+	m.transport = newTransport(base, &m.cfg, m.ring, m.table, &m.refused)
 
 	c := memberlist.DefaultLANConfig()
 	c.Name = m.cfg.Name
@@ -302,18 +302,18 @@ func (m *Members) start() error {
 	if m.cfg.Advertise != "" {
 		c.AdvertiseAddr, c.AdvertisePort = m.advertise.Addr().String(), int(m.advertise.Port())
 	} else if m.bind.Addr().IsUnspecified() && m.cfg.Transport == nil {
-		ip, port, err := advertised(below)
+		ip, port, err := defaultAdvertiseAddr(base)
 		if err != nil {
 			return errors.Join(fmt.Errorf("cluster: %w", err), m.transport.Shutdown())
 		}
 		c.AdvertiseAddr, c.AdvertisePort = ip.String(), port
 	}
 
-	c.Logger = lines
+	c.Logger = logger
 	c.Delegate, c.Events, c.Alive, c.Conflict = m.table, m.table, m.table, m.table
 	c.EnableCompression = false
 	// Keep packets within the MTU. This also limits the gossip that is piggybacked on a ping (memberlist PR 239).
-	c.UDPBufferSize = max(mtu-m.transport.overhead(), framedMessage)
+	c.UDPBufferSize = max(mtu-m.transport.overhead(), maxFramedSize)
 	c.TCPTimeout = streamTimeout
 	c.PushPullInterval = 15 * time.Second
 	// Let a node reuse a dead member's name from a new address at once. Zero would mean never.
@@ -323,7 +323,7 @@ func (m *Members) start() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("cluster: %w", err), m.transport.Shutdown())
 	}
-	m.list = list
+	m.memberlist = list
 	return nil
 }
 
@@ -335,17 +335,17 @@ func (m *Members) refreshMeta() (changed bool, err error) {
 	if m.announceLeaving.Load() {
 		meta.State = Leaving
 	}
-	return m.table.setOwn(meta)
+	return m.table.setLocalMeta(meta)
 }
 
-// publisher announces changed metadata. It waits until each announcement has been broadcast, so that a flapping state
+// publishLoop announces changed metadata. It waits until each announcement has been broadcast, so that a flapping state
 // does not fill memberlist's queue.
-func (m *Members) publisher(ctx context.Context) {
+func (m *Members) publishLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.publish:
+		case <-m.metaChanged:
 		}
 
 		changed, err := m.refreshMeta()
@@ -355,15 +355,15 @@ func (m *Members) publisher(ctx context.Context) {
 		if changed {
 			limit := metaTimeout
 			if m.announceLeaving.Load() {
-				limit = leavingTime
+				limit = leavingMetaTimeout
 			}
-			_ = m.list.UpdateNode(limit) // the only error is a timeout
+			_ = m.memberlist.UpdateNode(limit) // the only error is a timeout
 		}
 	}
 }
 
 // notifyLoop calls Config.OnChange after changes of the member list, until ctx ends.
-func (m *Members) notifier(ctx context.Context) {
+func (m *Members) notifyLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -381,7 +381,7 @@ func (m *Members) Started() <-chan struct{} { return m.started }
 
 // Looked reports whether the first join round has ended, in which this node contacts its seeds and remembered peers (up
 // to 16 of each). Those that were reachable are members by then.
-func (m *Members) Looked() bool { return m.looked.Load() }
+func (m *Members) Looked() bool { return m.firstRoundDone.Load() }
 
 // Members returns the members sorted by name, including this node and members that have recently died or left.
 func (m *Members) Members() []Member { return m.table.list() }
@@ -395,7 +395,7 @@ func (m *Members) Local() Member { return m.table.local() }
 // UpdateMeta makes this node call Config.Meta and announce the result. It does not wait.
 func (m *Members) UpdateMeta() {
 	select {
-	case m.publish <- struct{}{}:
+	case m.metaChanged <- struct{}{}:
 	default:
 	}
 }
@@ -412,7 +412,7 @@ func (m *Members) Join(seeds []string) error {
 		return err
 	}
 	select {
-	case m.poke <- struct{}{}:
+	case m.joinNow <- struct{}{}:
 	default:
 	}
 	return nil
@@ -420,11 +420,11 @@ func (m *Members) Join(seeds []string) error {
 
 // Leave makes this node leave the cluster and ends Run. It waits for that until ctx ends.
 func (m *Members) Leave(ctx context.Context) error {
-	if !m.ran.Load() {
+	if !m.runCalled.Load() {
 		return ErrNotRunning
 	}
 
-	m.leaving.Do(func() { close(m.leave) })
+	m.leaveOnce.Do(func() { close(m.leave) })
 	select {
 	case <-m.ended:
 		return nil
@@ -440,7 +440,7 @@ func (m *Members) Forget(name string) error { return m.table.forget(name) }
 
 // InstallKey adds a key to the ring of this node, which can then decrypt with it. It returns the id of the key.
 func (m *Members) InstallKey(key []byte) (string, error) {
-	if err := m.keysFixed(); err != nil {
+	if err := m.checkKeysMutable(); err != nil {
 		return "", err
 	}
 	return m.ring.install(key)
@@ -448,7 +448,7 @@ func (m *Members) InstallKey(key []byte) (string, error) {
 
 // UseKey makes this node encrypt with a key of its ring. Every other node must already have the key.
 func (m *Members) UseKey(id string) error {
-	if err := m.keysFixed(); err != nil {
+	if err := m.checkKeysMutable(); err != nil {
 		return err
 	}
 	return m.ring.use(id)
@@ -456,7 +456,7 @@ func (m *Members) UseKey(id string) error {
 
 // RemoveKey removes a key from the ring of this node. No other node may still use it.
 func (m *Members) RemoveKey(id string) error {
-	if err := m.keysFixed(); err != nil {
+	if err := m.checkKeysMutable(); err != nil {
 		return err
 	}
 	return m.ring.remove(id)
@@ -465,13 +465,13 @@ func (m *Members) RemoveKey(id string) error {
 // SetKeys replaces the ring of this node, which then encrypts with the first key. The list must not be empty.
 func (m *Members) SetKeys(keys [][]byte) error { return m.ring.replace(keys) }
 
-// keysFixed returns an error if [Config.FixedKeys] is set.
-func (m *Members) keysFixed() error {
+// checkKeysMutable returns an error if [Config.FixedKeys] is set.
+func (m *Members) checkKeysMutable() error {
 	if !m.cfg.FixedKeys {
 		return nil
 	}
 	why := m.cfg.Name + " derives them from the cluster secret: see revokd secret next"
-	return refuse(ErrKeysUnchanged, []string{why})
+	return withReasons(ErrKeysUnchanged, []string{why})
 }
 
 // ListKeys returns the ids of this node's keys, beginning with the one in use.
@@ -519,13 +519,13 @@ func (m *Members) Stats() Stats {
 		Joins:              m.joins.tried.Load(),
 		JoinsFailed:        m.joins.failed.Load(),
 		Unresolved:         m.joins.unresolved.Load(),
-		RefusedKey:         m.refused.key.Load(),
-		RefusedKind:        m.refused.kind.Load(),
-		RefusedIncarnation: m.refused.incarnation.Load(),
-		RefusedStreams:     m.refused.streams.Load(),
+		RefusedKey:         m.refused.wrongKey.Load(),
+		RefusedKind:        m.refused.badMessage.Load(),
+		RefusedIncarnation: m.refused.highIncarnation.Load(),
+		RefusedStreams:     m.refused.excessStreams.Load(),
 		RefusedMembers:     m.table.refused.Load(),
 		Conflicts:          m.table.conflicts.Load(),
-		LinesLeftOut:       m.lines.leftOut(),
+		LinesLeftOut:       m.logLimiter.droppedLines(),
 	}
 
 	for _, member := range m.table.list() {
@@ -542,13 +542,13 @@ func (m *Members) Stats() Stats {
 	}
 
 	if keys := m.ring.all(); len(keys) > 0 {
-		s.Sealed = keys[0].sealed.Load()
+		s.Sealed = keys[0].sealCount.Load()
 	}
 
 	// memberlist and the transport exist only after the start.
 	select {
 	case <-m.started:
-		s.Health = m.list.GetHealthScore()
+		s.Health = m.memberlist.GetHealthScore()
 		s.PacketsIn, s.PacketsOut = m.transport.packetsIn.Load(), m.transport.packetsOut.Load()
 		s.BytesIn, s.BytesOut = m.transport.bytesIn.Load(), m.transport.bytesOut.Load()
 	default:
@@ -556,8 +556,9 @@ func (m *Members) Stats() Stats {
 	return s
 }
 
-// known returns the members that are alive (including this node), suspected, and have left. It omits dead members.
-func (m *Members) known() (live, suspect, left []peer) {
+// peersByStatus returns the members that are alive (including this node), suspected, and have left. It omits dead
+// members.
+func (m *Members) peersByStatus() (live, suspect, left []peer) {
 	for _, member := range m.table.list() {
 		p := peer{member.Name, member.Addr}
 		switch member.Status {

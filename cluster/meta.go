@@ -73,8 +73,9 @@ var ErrMeta = errors.New("cluster: invalid metadata")
 // metaFormat is the first byte of an encoded [Meta]. Nodes reject other formats, so do not change it to append a field.
 const metaFormat = 1
 
-// metaFixed is the size in bytes of the fixed fields: format, state, epoch, incarnation, cluster, voters, certificate.
-const metaFixed = 1 + 1 + 8 + 16 + 16 + 8 + 32
+// metaFixedSize is the size in bytes of the fixed fields: format, state, epoch, incarnation, cluster, voters,
+// certificate.
+const metaFixedSize = 1 + 1 + 8 + 16 + 16 + 8 + 32
 
 // encode returns the wire form of m: the fixed fields, two strings with a length byte each, and a byte of flags.
 func (m *Meta) encode() ([]byte, error) {
@@ -87,7 +88,7 @@ func (m *Meta) encode() ([]byte, error) {
 		return nil, fmt.Errorf("%w: version: must have at most %d bytes of printable ASCII", ErrMeta, MaxVersion)
 	}
 
-	b := make([]byte, 0, metaFixed+3+len(m.APIAddr)+len(m.Version))
+	b := make([]byte, 0, metaFixedSize+3+len(m.APIAddr)+len(m.Version))
 	b = append(b, metaFormat, byte(m.State))
 	b = binary.BigEndian.AppendUint64(b, m.Epoch)
 	b = append(b, m.Incarnation[:]...)
@@ -116,7 +117,7 @@ func (m *Meta) encode() ([]byte, error) {
 // decodeMeta decodes the known fields and ignores data after them, which later releases may append.
 func decodeMeta(b []byte) (Meta, error) {
 	var m Meta
-	if len(b) < metaFixed {
+	if len(b) < metaFixedSize {
 		return Meta{}, fmt.Errorf("%w: %d bytes", ErrMeta, len(b))
 	}
 	if b[0] != metaFormat || b[1] == 0 {
@@ -129,7 +130,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	copy(m.Cluster[:], b[26:])
 	m.Voters = binary.BigEndian.Uint64(b[42:])
 	copy(m.Certificate[:], b[50:])
-	b = b[metaFixed:]
+	b = b[metaFixedSize:]
 
 	for _, field := range []struct {
 		into *string

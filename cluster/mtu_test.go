@@ -62,7 +62,7 @@ func TestPacketsFitTheMTU(t *testing.T) {
 				fullMessages atomic.Int32
 			)
 			for i := range 3 {
-				names, sockets = append(names, fmt.Sprintf("%0*d", maxName, i)), append(sockets, listenMeasured(t))
+				names, sockets = append(names, fmt.Sprintf("%0*d", maxNameLen, i)), append(sockets, listenMeasured(t))
 				nodes = append(nodes, run(t, names[i], seeds, func(c *Config) {
 					c.Transport, c.Keys, c.Label = sockets[i], [][]byte{key}, strings.Repeat("l", label)
 					c.Meta = func() Meta {
@@ -72,7 +72,7 @@ func TestPacketsFitTheMTU(t *testing.T) {
 						}
 					}
 					c.OnMessage = func(b []byte) {
-						if len(b) == maxMessage {
+						if len(b) == maxMessageSize {
 							fullMessages.Add(1)
 						}
 					}
@@ -85,10 +85,10 @@ func TestPacketsFitTheMTU(t *testing.T) {
 			}
 
 			eventually(t, "a relayed message of the largest size", func() bool {
-				nodes[0].Relay("a", make([]byte, maxMessage))
+				nodes[0].Relay("a", make([]byte, maxMessageSize))
 				return fullMessages.Load() > 0
 			})
-			nodes[0].Broadcast(make([]byte, maxMessage))
+			nodes[0].Broadcast(make([]byte, maxMessageSize))
 			nodes[1].UpdateMeta()
 			pings := nodes[0].Stats().Sealed
 			eventually(t, "full packets, and pings with messages on them", func() bool {
@@ -122,7 +122,7 @@ func TestLargerPacketsAreAccepted(t *testing.T) {
 
 	message := append([]byte{msgUser}, make([]byte, 674)...)
 	to := memberlist.Address{Name: "today", Addr: addr(today)}
-	if _, err := old.transport.WriteToAddress(compound([][]byte{message, message[:len(message)-1]}), to); err != nil {
+	if _, err := old.transport.WriteToAddress(encodeCompound([][]byte{message, message[:len(message)-1]}), to); err != nil {
 		t.Fatal(err)
 	}
 	if size := socket.overIPv6(); size != 1400+48 {

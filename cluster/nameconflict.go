@@ -17,9 +17,9 @@ import (
 var ErrName = errors.New("cluster: the name is taken")
 
 const (
-	namePings  = 3                      // unanswered pings after which the other address of this node's name counts as unreachable
-	nameEvery  = 500 * time.Millisecond // longest pause between join rounds until this node owns its name
-	rivalEvery = time.Minute            // interval between warnings about a duplicate name
+	maxRivalPings     = 3                      // unanswered pings after which a rival counts as unreachable
+	nameCheckInterval = 500 * time.Millisecond // longest pause between join rounds until this node owns its name
+	rivalWarnInterval = time.Minute            // interval between warnings about a duplicate name
 )
 
 // rival is an address, other than this node's own, that gossip has announced under this node's name.
@@ -30,13 +30,13 @@ type rival struct {
 
 // Named reports whether this node owns its name: it has met another member, and no member knows the name at another
 // address. Until then, a request addressed to the name could be meant for another node.
-func (m *Members) Named() bool { return m.named.Load() }
+func (m *Members) Named() bool { return m.ownsName.Load() }
 
 // Rival returns the other address that members know for this node's name, and whether this node is still waiting for
 // the name to be released.
 func (m *Members) Rival() (netip.AddrPort, bool) {
-	r := m.table.otherSelf()
-	return r.addr, r.at != 0 && !m.named.Load()
+	r := m.table.lastRival()
+	return r.addr, r.at != 0 && !m.ownsName.Load()
 }
 
 // claimName checks for a name conflict after a join round. began is the monotonic start time of the round, and met
@@ -46,47 +46,47 @@ func (m *Members) Rival() (netip.AddrPort, bool) {
 // keeps the name. If none does, either this is the same node at a new address or the other one is partitioned. This
 // node cannot tell which, so it waits until the members declare the old address dead.
 func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) error {
-	r := m.table.otherSelf()
-	heard := r.at >= began && r.at != 0
+	r := m.table.lastRival()
+	announced := r.at >= began && r.at != 0
 	switch {
-	case m.named.Load():
+	case m.ownsName.Load():
 		// This node had the name first and keeps it. The other node is the one to stop.
-		if heard && (m.warnedRival == 0 || r.at-m.warnedRival >= rivalEvery) {
-			m.warnedRival = r.at
+		if announced && (m.rivalWarnedAt == 0 || r.at-m.rivalWarnedAt >= rivalWarnInterval) {
+			m.rivalWarnedAt = r.at
 			m.log.Warn("another node has the same name: give this one its own (--node-name)",
 				"name", m.cfg.Name, "address", r.addr.String())
 		}
 		return nil
-	case !heard:
+	case !announced:
 		// A member that knew the name at another address would have said so during the join.
 		if met {
-			m.named.Store(true)
+			m.ownsName.Store(true)
 		}
 		return nil
 	}
 
 	// The members know the name at another address. Find out whether a node runs there.
-	answers, here := m.ping(ctx, r.addr)
+	answers, noRival := m.pingRival(ctx, r.addr)
 	switch {
 	case ctx.Err() != nil:
-	case here:
-		m.named.Store(true)
+	case noRival:
+		m.ownsName.Store(true)
 	case answers:
 		return fmt.Errorf("%w: a node called %s runs at %s: give this one its own name (--node-name), "+
 			"or stop the other", ErrName, m.cfg.Name, r.addr)
-	case m.warnedRival == 0:
-		m.warnedRival = r.at
+	case m.rivalWarnedAt == 0:
+		m.rivalWarnedAt = r.at
 		m.log.Warn("the members know this node at another address, where nobody answers: "+
 			"it waits until they have given up that address", "name", m.cfg.Name, "address", r.addr.String())
 	}
 	return nil
 }
 
-// ping reports whether a node with this node's name answers at the given address. noRival is true if no other node
+// pingRival reports whether a node with this node's name answers at the given address. noRival is true if no other node
 // can be there, because the port is closed on this machine or because the ping came back to this node.
-func (m *Members) ping(ctx context.Context, at netip.AddrPort) (answers, here bool) {
+func (m *Members) pingRival(ctx context.Context, at netip.AddrPort) (answers, noRival bool) {
 	if at.Addr() == m.table.local().Addr.Addr() { // on the same machine a closed port proves that nobody is there
-		conn, err := m.transport.DialTimeout(at.String(), nameEvery)
+		conn, err := m.transport.DialTimeout(at.String(), nameCheckInterval)
 		if errors.Is(err, platform.ErrConnRefused) {
 			return false, true
 		}
@@ -95,25 +95,25 @@ func (m *Members) ping(ctx context.Context, at netip.AddrPort) (answers, here bo
 		}
 	}
 
-	for range namePings {
+	for range maxRivalPings {
 		if ctx.Err() != nil {
 			return false, false
 		}
-		if _, err := m.list.Ping(m.cfg.Name, net.UDPAddrFromAddrPort(at)); err == nil {
-			return true, m.transport.filter.echo.Load() // this node may be reachable at both addresses
+		if _, err := m.memberlist.Ping(m.cfg.Name, net.UDPAddrFromAddrPort(at)); err == nil {
+			return true, m.transport.inFilter.sawOwnPing.Load() // this node may be reachable at both addresses
 		}
 	}
 	return false, false
 }
 
-func (t *table) otherSelf() rival {
+func (t *memberTable) lastRival() rival {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.rival
 }
 
 // NotifyConflict is called when two nodes use the same name. The first one keeps it until it is dead.
-func (t *table) NotifyConflict(_, other *memberlist.Node) {
+func (t *memberTable) NotifyConflict(_, other *memberlist.Node) {
 	t.conflicts.Add(1)
 	addr, ok := addrPort(other.Addr, other.Port)
 	if !ok || other.Name != t.self {

@@ -25,16 +25,16 @@ import (
 
 // Limits and intervals of the rejoin loop.
 const (
-	MaxSeeds      = 64         // configured and added seeds together
-	maxRemembered = MaxMembers // entries of the peers file
-	maxAddresses  = 256        // addresses of one seed
-	joinsAtOnce   = 16         // applies separately to seeds, remembered peers and suspected members
+	MaxSeeds         = 64         // configured and added seeds together
+	maxRemembered    = MaxMembers // entries of the peers file
+	maxAddresses     = 256        // addresses of one seed
+	maxJoinsPerRound = 16         // applies separately to seeds, remembered peers and suspected members
 
-	resolveTimeout = 2 * time.Second
-	aloneAfter     = 3 * time.Second        // time without other members before the first warning
-	aloneEvery     = time.Minute            // interval between further warnings
-	firstWait      = 100 * time.Millisecond // short, because nodes often start together; doubles in each round
-	settleFor      = 20 * time.Second       // how long after a change of members each round exchanges the full state
+	resolveTimeout    = 2 * time.Second
+	aloneWarnDelay    = 3 * time.Second        // time without other members before the first warning
+	aloneWarnInterval = time.Minute            // interval between further warnings
+	firstRejoinDelay  = 100 * time.Millisecond // short, because nodes often start together; doubles in each round
+	fullSyncPeriod    = 20 * time.Second       // how long after a change of members each round exchanges the full state
 )
 
 // Resolver resolves the names of seeds. [net.Resolver] implements it.
@@ -47,15 +47,15 @@ type Resolver interface {
 var ErrSeed = errors.New("cluster: invalid seed")
 
 // joinStats holds the rejoin loop's counters for [Stats], and the times that pace its warnings.
-type joinCounts struct {
+type joinStats struct {
 	rounds, tried, failed, unresolved atomic.Uint64
 
-	warned time.Duration // monotonic time of the last warning; owned by the rejoin loop
-	alone  time.Duration // monotonic time since which all joins have failed; owned by the rejoin loop
+	warnedAt   time.Duration // monotonic time of the last warning; owned by the rejoin loop
+	aloneSince time.Duration // monotonic time since which all joins have failed; owned by the rejoin loop
 }
 
-// seedName splits a seed into a name and a port. For dnssrv the port comes from an SRV record.
-func seedName(seed string) (host string, port uint16, srv bool, err error) {
+// parseSeed splits a seed into a name and a port. For dnssrv the port comes from an SRV record.
+func parseSeed(seed string) (host string, port uint16, srv bool, err error) {
 	if name, ok := strings.CutPrefix(seed, "dnssrv+"); ok {
 		if name == "" || strings.Contains(name, ":") {
 			return "", 0, false, fmt.Errorf("%w %q: must be dnssrv+name, without a port", ErrSeed, seed)
@@ -78,7 +78,7 @@ func seedName(seed string) (host string, port uint16, srv bool, err error) {
 // addSeeds adds those seeds that are new. After an error it has added none.
 func (m *Members) addSeeds(seeds []string) error {
 	for _, seed := range seeds {
-		if _, _, _, err := seedName(seed); err != nil {
+		if _, _, _, err := parseSeed(seed); err != nil {
 			return err
 		}
 	}
@@ -98,40 +98,40 @@ func (m *Members) addSeeds(seeds []string) error {
 	return nil
 }
 
-// rejoin runs join rounds until ctx ends or another node turns out to have this node's name. memberlist itself never
-// retries a join.
-func (m *Members) rejoin(ctx context.Context) {
-	for soon := firstWait; ; soon *= 2 {
+// rejoinLoop runs join rounds until ctx ends or another node turns out to have this node's name. memberlist itself
+// never retries a join.
+func (m *Members) rejoinLoop(ctx context.Context) {
+	for backoff := firstRejoinDelay; ; backoff *= 2 {
 		began := max(m.cfg.Clock.Mono(), 1)
-		met := m.round(ctx)
-		m.remember()
+		met := m.joinRound(ctx)
+		m.savePeers()
 		if err := m.claimName(ctx, began, met); err != nil {
-			m.taken <- err
+			m.nameConflict <- err
 			return
 		}
 
 		// Jitter of ±50% keeps nodes that started together from joining at the same moment.
 		pause := m.cfg.RejoinEvery/2 + rand.N(m.cfg.RejoinEvery)
-		if live, _, _ := m.known(); len(live) > 1 || soon > m.cfg.RejoinEvery {
-			soon = m.cfg.RejoinEvery // the quick retries after startup are over
+		if live, _, _ := m.peersByStatus(); len(live) > 1 || backoff > m.cfg.RejoinEvery {
+			backoff = m.cfg.RejoinEvery // the quick retries after startup are over
 		} else {
-			pause = min(pause, soon)
+			pause = min(pause, backoff)
 		}
-		if !m.named.Load() {
-			pause = min(pause, nameEvery)
+		if !m.ownsName.Load() {
+			pause = min(pause, nameCheckInterval)
 		}
 
 		// Wait for the next round. Join cuts the pause short.
 		wait := time.NewTimer(pause)
-		for waits := true; waits; {
+		for waiting := true; waiting; {
 			select {
 			case <-wait.C:
-				waits = false
-			case <-m.poke:
-				waits = false
-			case <-m.table.arrived:
+				waiting = false
+			case <-m.joinNow:
+				waiting = false
+			case <-m.table.peersChanged:
 				// Save new addresses now, so that a node killed before the next round still finds its peers.
-				m.remember()
+				m.savePeers()
 			case <-ctx.Done():
 				wait.Stop()
 				return
@@ -141,16 +141,16 @@ func (m *Members) rejoin(ctx context.Context) {
 	}
 }
 
-// round tries to join the seeds and remembered peers that are not alive. The joins run concurrently, so that
+// joinRound tries to join the seeds and remembered peers that are not alive. The joins run concurrently, so that
 // unreachable nodes do not delay the others. It reports whether this node exchanged its state with another member.
-func (m *Members) round(ctx context.Context) (met bool) {
+func (m *Members) joinRound(ctx context.Context) (met bool) {
 	m.joins.rounds.Add(1)
 	if m.cfg.joinOnce && m.joins.tried.Load() > m.joins.failed.Load() {
 		return true
 	}
 
-	seeds := m.resolve(ctx)
-	live, suspect, left := m.known()
+	seeds := m.resolveSeeds(ctx)
+	live, suspect, left := m.peersByStatus()
 	var targets []netip.AddrPort
 
 	// absent drops the addresses that belong to a live member or are targets already.
@@ -159,24 +159,25 @@ func (m *Members) round(ctx context.Context) (met bool) {
 			return slices.Contains(targets, a) || slices.ContainsFunc(live, func(p peer) bool { return p.addr == a })
 		})
 	}
-	// sample picks at most joinsAtOnce addresses: the given number from the front, then a random choice of the rest.
-	some := func(addrs []netip.AddrPort, first int) []netip.AddrPort {
+	// sample picks at most maxJoinsPerRound addresses: the given number from the front, then a random choice of the
+	// rest.
+	sample := func(addrs []netip.AddrPort, first int) []netip.AddrPort {
 		others := addrs[min(first, len(addrs)):]
 		rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-		return addrs[:min(len(addrs), joinsAtOnce)]
+		return addrs[:min(len(addrs), maxJoinsPerRound)]
 	}
 
 	// Choose the addresses to join, beginning with the seeds.
-	targets = append(targets, some(absent(seeds), 0)...)
+	targets = append(targets, sample(absent(seeds), 0)...)
 	// Half of the picks are the most recently alive peers, so that partitioned nodes get their turn even if many others
 	// are gone for good.
-	targets = append(targets, some(absent(addresses(mergePeers(nil, m.remembered, left))), joinsAtOnce/2)...)
+	targets = append(targets, sample(absent(addresses(mergePeers(nil, m.remembered, left))), maxJoinsPerRound/2)...)
 	// Joining a suspected member tells it of the suspicion now, so it can refute it before the next probe.
-	targets = append(targets, some(absent(addresses(suspect)), 0)...)
+	targets = append(targets, sample(absent(addresses(suspect)), 0)...)
 	// While membership is changing, exchange the full state with one live member: broadcasts can get lost, and
 	// memberlist's own push/pull is infrequent.
 	others := slices.DeleteFunc(live, func(p peer) bool { return p.name == m.cfg.Name })
-	if len(others) > 0 && (m.table.unsettled(settleFor) || !m.named.Load()) {
+	if len(others) > 0 && (m.table.changedWithin(fullSyncPeriod) || !m.ownsName.Load()) {
 		targets = append(targets, others[rand.N(len(others))].addr)
 	}
 
@@ -191,7 +192,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		}
 		wg.Go(func() {
 			m.joins.tried.Add(1)
-			if _, err := m.list.Join([]string{target.String()}); err != nil {
+			if _, err := m.memberlist.Join([]string{target.String()}); err != nil {
 				m.joins.failed.Add(1)
 				if only := errors.Unwrap(err); only != nil {
 					err = only // unwrap memberlist's multi-error, which has one entry per address
@@ -204,13 +205,13 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		})
 	}
 	wg.Wait()
-	m.looked.Store(true)
+	m.firstRoundDone.Store(true)
 
 	// Failed joins are reported only while this node is alone, when the cause may be a wrong key. Otherwise the member
 	// list already shows which peers are down.
-	if live, _, _ := m.known(); len(live) > 1 {
+	if live, _, _ := m.peersByStatus(); len(live) > 1 {
 		m.troubles.Store(nil)
-		m.joins.alone = 0
+		m.joins.aloneSince = 0
 		return len(targets) > len(failed)
 	}
 
@@ -227,19 +228,20 @@ func (m *Members) round(ctx context.Context) (met bool) {
 
 	// Warn only after a while, because the other nodes may still be starting.
 	now := m.cfg.Clock.Mono()
-	if m.joins.alone == 0 {
-		m.joins.alone = began
+	if m.joins.aloneSince == 0 {
+		m.joins.aloneSince = began
 	}
-	if now-m.joins.alone >= aloneAfter && (m.joins.warned == 0 || now-m.joins.warned >= aloneEvery) {
-		m.joins.warned = now
+	if now-m.joins.aloneSince >= aloneWarnDelay &&
+		(m.joins.warnedAt == 0 || now-m.joins.warnedAt >= aloneWarnInterval) {
+		m.joins.warnedAt = now
 		m.log.Warn("alone: no other node has let this one join", "tried", len(targets),
 			"because", strings.Join(reasons.Lines(), "; "))
 	}
 	return false
 }
 
-// resolve returns the current addresses of all seeds, without duplicates.
-func (m *Members) resolve(ctx context.Context) []netip.AddrPort {
+// resolveSeeds returns the current addresses of all seeds, without duplicates.
+func (m *Members) resolveSeeds(ctx context.Context) []netip.AddrPort {
 	m.mu.Lock()
 	seeds := m.seeds
 	m.mu.Unlock()
@@ -250,7 +252,7 @@ func (m *Members) resolve(ctx context.Context) []netip.AddrPort {
 	var wg sync.WaitGroup
 	for i, seed := range seeds {
 		wg.Go(func() {
-			addrs, err := m.lookup(ctx, seed)
+			addrs, err := m.resolveSeed(ctx, seed)
 			if err != nil {
 				m.joins.unresolved.Add(1)
 				m.log.Debug("a seed cannot be resolved", "seed", seed, "error", err)
@@ -267,13 +269,13 @@ func (m *Members) resolve(ctx context.Context) []netip.AddrPort {
 
 // resolveSeed returns the addresses of one seed. If only some targets of an SRV record resolve, it returns their
 // addresses together with an error.
-func (m *Members) lookup(ctx context.Context, seed string) ([]netip.AddrPort, error) {
-	host, port, srv, err := seedName(seed)
+func (m *Members) resolveSeed(ctx context.Context, seed string) ([]netip.AddrPort, error) {
+	host, port, srv, err := parseSeed(seed)
 	if err != nil {
 		return nil, err
 	}
 	if !srv {
-		return m.addresses(ctx, host, port)
+		return m.resolveHost(ctx, host, port)
 	}
 
 	_, records, err := m.cfg.Resolver.LookupSRV(ctx, "", "", host)
@@ -282,7 +284,7 @@ func (m *Members) lookup(ctx context.Context, seed string) ([]netip.AddrPort, er
 	}
 	var all []netip.AddrPort
 	for _, r := range records[:min(len(records), maxAddresses)] {
-		addrs, lookupErr := m.addresses(ctx, r.Target, r.Port)
+		addrs, lookupErr := m.resolveHost(ctx, r.Target, r.Port)
 		err = errors.Join(err, lookupErr)
 		all = append(all, addrs...)
 	}
@@ -290,7 +292,7 @@ func (m *Members) lookup(ctx context.Context, seed string) ([]netip.AddrPort, er
 }
 
 // resolveHost returns the addresses of a host name or an IP address, each with the given port.
-func (m *Members) addresses(ctx context.Context, host string, port uint16) ([]netip.AddrPort, error) {
+func (m *Members) resolveHost(ctx context.Context, host string, port uint16) ([]netip.AddrPort, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(ip.Unmap(), port)}, nil
 	}
@@ -322,10 +324,10 @@ func addresses(peers []peer) []netip.AddrPort {
 
 // mergePeers returns the current peers, followed by the remembered ones that are not among them. It keeps the latest
 // address of each peer and the latest peer at each address. Peers that have left are dropped; dead ones are kept.
-func mergePeers(here, remembered, left []peer) []peer {
+func mergePeers(current, remembered, left []peer) []peer {
 	names, addrs := map[string]bool{}, map[netip.AddrPort]bool{}
-	next := slices.Clone(here)
-	for _, p := range here {
+	next := slices.Clone(current)
+	for _, p := range current {
 		names[p.name], addrs[p.addr] = true, true
 	}
 	gone := map[string]bool{}
@@ -343,19 +345,19 @@ func mergePeers(here, remembered, left []peer) []peer {
 	return next[:min(len(next), maxRemembered)]
 }
 
-// remember updates the list of remembered peers, with live members first. It writes the file if the list has changed.
-func (m *Members) remember() {
-	live, suspect, left := m.known()
+// savePeers updates the list of remembered peers, with live members first. It writes the file if the list has changed.
+func (m *Members) savePeers() {
+	live, suspect, left := m.peersByStatus()
 	self := m.table.local()
-	here := slices.DeleteFunc(append(live, suspect...), func(p peer) bool { return p.name == self.Name })
+	current := slices.DeleteFunc(append(live, suspect...), func(p peer) bool { return p.name == self.Name })
 	// Sort them, so that a change of order alone causes no write.
-	slices.SortFunc(here, func(a, b peer) int { return cmp.Compare(a.name, b.name) })
+	slices.SortFunc(current, func(a, b peer) int { return cmp.Compare(a.name, b.name) })
 
-	next, counts := mergePeers(here, m.remembered, append(left, peer{name: self.Name})), m.ring.counts()
-	if slices.Equal(next, m.remembered) && counts == m.counts {
+	next, counts := mergePeers(current, m.remembered, append(left, peer{name: self.Name})), m.ring.formatCounters()
+	if slices.Equal(next, m.remembered) && counts == m.savedCounters {
 		return
 	}
-	m.remembered, m.counts = next, counts
+	m.remembered, m.savedCounters = next, counts
 
 	if m.cfg.PeersFile == "" {
 		return
@@ -371,12 +373,12 @@ func (m *Members) remember() {
 }
 
 // maxPeerLine is the longest line of the peers file, in bytes: an address with an IPv6 zone, and a name.
-const maxPeerLine = 128 + maxName
+const maxPeerLine = 128 + maxNameLen
 
 // readPeers returns the peers in the peers file, or none if it does not exist. Each line has an address and, if known,
 // a name. Malformed lines are ignored, because the list is only a hint. readPeers also restores the message counters of
 // keys, which share the file.
-func readPeers(path string, keys *ring) ([]peer, error) {
+func readPeers(path string, keys *keyring) ([]peer, error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -401,7 +403,7 @@ func readPeers(path string, keys *ring) ([]peer, error) {
 		if err == nil && a.Port() != 0 && (!named || validName(name)) {
 			peers = append(peers, peer{name, a})
 		}
-		keys.recount(string(line))
+		keys.restoreCounter(string(line))
 	}
 	return mergePeers(nil, peers, nil), nil
 }

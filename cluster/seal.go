@@ -20,14 +20,14 @@ const (
 )
 
 // seal encrypts plain with the primary key, authenticates the additional data, and appends the result to dst.
-func (r *ring) seal(dst, plain, data []byte) []byte {
+func (r *keyring) seal(dst, plain, data []byte) []byte {
 	primary := r.all()[0]
-	primary.sealed.Add(1)
+	primary.sealCount.Add(1)
 	return primary.aead.Seal(append(dst, sealedVersion), nil, plain, data)
 }
 
 // sealSalted is like seal, and does not count towards the key's limit. Only recipients of broadcasts can open it.
-func (r *ring) sealSalted(plain, data []byte) []byte {
+func (r *keyring) sealSalted(plain, data []byte) []byte {
 	b := make([]byte, 1+saltSize, saltSize+sealedOverhead+len(plain))
 	b[0] = saltedVersion
 	rand.Read(b[1:])
@@ -35,14 +35,14 @@ func (r *ring) sealSalted(plain, data []byte) []byte {
 }
 
 // derive returns the key for the one packet that has this salt.
-func (s *secret) derive(salt []byte) *secret {
+func (s *gossipKey) derive(salt []byte) *gossipKey {
 	key, _ := hkdf.Key(sha256.New, s.key, salt, "revokd gossip packet", 32) // neither call fails for this size
-	derived, _ := newSecret(key)
+	derived, _ := newGossipKey(key)
 	return derived
 }
 
 // open decrypts b into a new slice. It returns nil if no key of the ring fits.
-func (r *ring) open(b, data []byte) []byte {
+func (r *keyring) open(b, data []byte) []byte {
 	if len(b) <= sealedOverhead || b[0] != sealedVersion && b[0] != saltedVersion {
 		return nil
 	}

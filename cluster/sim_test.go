@@ -487,7 +487,7 @@ func TestLeavingIsSaidBeforeTheGoodBye(t *testing.T) {
 			if err := n.Leave(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if took := time.Since(began); took > leavingTime+time.Second { // the good-bye is passed on four times, to three at a time at most
+			if took := time.Since(began); took > leavingMetaTimeout+time.Second { // the good-bye is passed on four times, to three at a time at most
 				t.Errorf("%s took %v to leave", n.cfg.Name, took)
 			}
 			s.within(5*time.Second, "left", known(n.cfg.Name, Left))
@@ -498,7 +498,7 @@ func TestLeavingIsSaidBeforeTheGoodBye(t *testing.T) {
 		if err := lone.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took >= leavingTime {
+		if took := time.Since(began); took >= leavingMetaTimeout {
 			t.Errorf("a lone node took %v to leave", took)
 		}
 	})
@@ -552,8 +552,8 @@ func TestForget(t *testing.T) {
 		forget("c", nil)
 		forget("c", nil)
 		is(a, Left)
-		is(b, Dead)                            // each for itself
-		time.Sleep(settleFor + 10*time.Second) // whoever is asked because somebody has just gone has been
+		is(b, Dead)                                 // each for itself
+		time.Sleep(fullSyncPeriod + 10*time.Second) // whoever is asked because somebody has just gone has been
 		tried := a.Stats().Joins
 		time.Sleep(10 * time.Minute) // many rounds of joining
 		is(a, Left)

@@ -33,20 +33,20 @@ var errClosed = errors.New("cluster: transport is closed")
 // on a message as soon as it has decrypted it, which would leave no place for the filter.
 type transport struct {
 	memberlist.Transport
-	label  string
-	ring   *ring
-	filter filter // for incoming messages
-	own    filter // for outgoing messages
-	limit  int    // maximum number of concurrent inbound streams
+	label      string
+	ring       *keyring
+	inFilter   filter // for incoming messages
+	outFilter  filter // for outgoing messages
+	maxInbound int    // maximum number of concurrent inbound streams
 
 	broadcasts *broadcasts
 
-	packets chan *memberlist.Packet // decrypted and filtered packets for memberlist
-	streams chan net.Conn           // accepted streams for memberlist
-	closing chan struct{}           // closed when shutdown begins; nothing more is passed to memberlist
-	stop    chan struct{}           // closed when the underlying transport has shut down
-	once    sync.Once
-	wg      sync.WaitGroup // waits for receivePackets and acceptStreams
+	packets      chan *memberlist.Packet // decrypted and filtered packets for memberlist
+	streams      chan net.Conn           // accepted streams for memberlist
+	closing      chan struct{}           // closed when shutdown begins; nothing more is passed to memberlist
+	stop         chan struct{}           // closed when the underlying transport has shut down
+	shutdownOnce sync.Once
+	wg           sync.WaitGroup // waits for receivePackets and acceptStreams
 
 	mu      sync.Mutex       // guards closed, conns and inbound
 	closed  bool             // no further stream is opened
@@ -59,31 +59,33 @@ type transport struct {
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // newTransport wraps base and starts to receive from it. The caller must call Shutdown.
-func newTransport(below memberlist.Transport, cfg *Config, ring *ring, seen *table, refused *refusals) *transport {
+func newTransport(
+	base memberlist.Transport, cfg *Config, ring *keyring, table *memberTable, refused *refusalCounts,
+) *transport {
 	w := &transport{
-		Transport:  below,
+		Transport:  base,
 		label:      cfg.Label,
 		ring:       ring,
-		limit:      cfg.maxStreams,
-		broadcasts: &seen.broadcasts,
-		filter: filter{
-			self:    cfg.Name,
-			seen:    seen,
-			refused: refused,
-			at:      func() netip.AddrPort { return seen.local().Addr },
+		maxInbound: cfg.maxStreams,
+		broadcasts: &table.broadcasts,
+		inFilter: filter{
+			self:      cfg.Name,
+			observer:  table,
+			refused:   refused,
+			localAddr: func() netip.AddrPort { return table.local().Addr },
 		},
-		own:     filter{self: cfg.Name, own: true, seen: seen, refused: refused},
-		packets: make(chan *memberlist.Packet, 64),
-		streams: make(chan net.Conn),
-		closing: make(chan struct{}),
-		stop:    make(chan struct{}),
-		conns:   map[*stream]bool{},
+		outFilter: filter{self: cfg.Name, outgoing: true, observer: table, refused: refused},
+		packets:   make(chan *memberlist.Packet, 64),
+		streams:   make(chan net.Conn),
+		closing:   make(chan struct{}),
+		stop:      make(chan struct{}),
+		conns:     map[*stream]bool{},
 	}
-	w.filter.user, w.own.user = cfg.OnMessage != nil, cfg.OnMessage != nil
+	w.inFilter.allowBroadcasts, w.outFilter.allowBroadcasts = cfg.OnMessage != nil, cfg.OnMessage != nil
 
 	w.wg.Add(2)
-	go w.takePackets()
-	go w.takeStreams()
+	go w.receivePackets()
+	go w.acceptStreams()
 	return w
 }
 
@@ -99,9 +101,9 @@ func (w *transport) overhead() int {
 func (w *transport) PacketCh() <-chan *memberlist.Packet { return w.packets }
 func (w *transport) StreamCh() <-chan net.Conn           { return w.streams }
 
-// takePackets decrypts and filters incoming packets for memberlist. It keeps receiving until the underlying transport
-// has shut down, because that shutdown can block on an undelivered packet.
-func (w *transport) takePackets() {
+// receivePackets decrypts and filters incoming packets for memberlist. It keeps receiving until the underlying
+// transport has shut down, because that shutdown can block on an undelivered packet.
+func (w *transport) receivePackets() {
 	defer w.wg.Done()
 	for {
 		select {
@@ -127,24 +129,24 @@ func (w *transport) takePackets() {
 func (w *transport) openPacket(b []byte) []byte {
 	b, label, err := memberlist.RemoveLabelHeaderFromPacket(b)
 	if err != nil || label != w.label {
-		w.filter.refused.key.Add(1)
+		w.inFilter.refused.wrongKey.Add(1)
 		return nil
 	}
 
 	if len(w.ring.all()) > 0 {
 		b = w.ring.open(b, []byte(label))
 		if b == nil {
-			w.filter.refused.key.Add(1)
+			w.inFilter.refused.wrongKey.Add(1)
 			return nil
 		}
 	}
-	return w.filter.packet(b)
+	return w.inFilter.filterPacket(b)
 }
 
 // WriteToAddress encrypts and sends a packet. The packet passes the filter too, so that the member list learns of
 // suspicions that this node raises.
 func (w *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
-	b = w.own.packet(b)
+	b = w.outFilter.filterPacket(b)
 	if b == nil {
 		return time.Time{}, errForbidden
 	}
@@ -196,7 +198,7 @@ func (w *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 	}
 
 	s := &stream{Conn: conn, transport: w, dialed: true}
-	if !w.keep(s, false) {
+	if !w.trackStream(s, false) {
 		return nil, errors.Join(errClosed, conn.Close())
 	}
 	return s, nil
@@ -207,14 +209,14 @@ func (w *transport) DialTimeout(to string, timeout time.Duration) (net.Conn, err
 }
 
 // acceptStreams passes inbound streams to memberlist, and closes those beyond the limit.
-func (w *transport) takeStreams() {
+func (w *transport) acceptStreams() {
 	defer w.wg.Done()
 	for {
 		select {
 		case conn := <-w.Transport.StreamCh():
 			s := &stream{Conn: conn, transport: w}
-			if !w.keep(s, true) {
-				w.filter.refused.streams.Add(1)
+			if !w.trackStream(s, true) {
+				w.inFilter.refused.excessStreams.Add(1)
 				conn.Close()
 				continue
 			}
@@ -230,11 +232,11 @@ func (w *transport) takeStreams() {
 	}
 }
 
-// keep registers an open stream. It returns false if there are too many, or if the transport is closed.
-func (w *transport) keep(s *stream, inbound bool) bool {
+// trackStream registers an open stream. It returns false if there are too many, or if the transport is closed.
+func (w *transport) trackStream(s *stream, inbound bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || inbound && w.inbound >= w.limit {
+	if w.closed || inbound && w.inbound >= w.maxInbound {
 		return false
 	}
 
@@ -245,7 +247,7 @@ func (w *transport) keep(s *stream, inbound bool) bool {
 	return true
 }
 
-func (w *transport) drop(s *stream) {
+func (w *transport) untrackStream(s *stream) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.conns[s] {
@@ -257,7 +259,7 @@ func (w *transport) drop(s *stream) {
 // Shutdown closes all streams and returns when all goroutines of the transport have ended.
 func (w *transport) Shutdown() error {
 	var err error
-	w.once.Do(func() {
+	w.shutdownOnce.Do(func() {
 		// Close the streams outside the lock, because stream.Close takes it.
 		w.mu.Lock()
 		w.closed = true
@@ -285,9 +287,9 @@ type stream struct {
 	transport *transport
 	dialed    bool // this side dialed, so it sends the label before its first message
 
-	wrote  bool          // Write has been called, so the label is not sent again
-	plain  *bytes.Reader // the decrypted incoming message; nil before the first Read
-	failed error         // why the incoming message could not be read; every Read returns it
+	wrote   bool          // Write has been called, so the label is not sent again
+	plain   *bytes.Reader // the decrypted incoming message; nil before the first Read
+	readErr error         // why the incoming message could not be read; every Read returns it
 }
 
 // Write encrypts one message. memberlist writes each message with a single call.
@@ -318,18 +320,18 @@ func (s *stream) Write(plain []byte) (int, error) {
 
 // Read reads and checks the whole message before it returns any of it.
 func (s *stream) Read(p []byte) (int, error) {
-	if s.plain == nil && s.failed == nil {
-		b, err := s.message()
-		s.plain, s.failed = bytes.NewReader(b), err
+	if s.plain == nil && s.readErr == nil {
+		b, err := s.readMessage()
+		s.plain, s.readErr = bytes.NewReader(b), err
 	}
-	if s.failed != nil {
-		return 0, s.failed
+	if s.readErr != nil {
+		return 0, s.readErr
 	}
 	return s.plain.Read(p)
 }
 
 // readMessage reads, decrypts and filters the incoming message.
-func (s *stream) message() ([]byte, error) {
+func (s *stream) readMessage() ([]byte, error) {
 	// First recognize the failures that are not caused by a wrong key, so that an operator gets the right advice.
 	from := bufio.NewReader(s.Conn)
 	first, err := from.Peek(1)
@@ -337,7 +339,7 @@ func (s *stream) message() ([]byte, error) {
 		return nil, err // not io.EOF, which is how a peer refuses a key
 	}
 	if err == nil && s.dialed && (first[0] == 'H' || first[0] == 0x15) { // the answer is HTTP or a TLS alert
-		return nil, errOther
+		return nil, errNotGossip
 	}
 	arrived, _ := from.Peek(from.Buffered())
 	if string(arrived) == httpProbe {
@@ -351,17 +353,17 @@ func (s *stream) message() ([]byte, error) {
 			if n == 0 {
 				return nil, io.EOF
 			}
-			s.transport.filter.refused.key.Add(1)
-			return nil, errSealed
+			s.transport.inFilter.refused.wrongKey.Add(1)
+			return nil, errWrongKey
 		}
 		if header[0] != 244 || int(header[1]) != len(s.transport.label) || string(header[2:]) != s.transport.label {
-			s.transport.filter.refused.key.Add(1)
-			return nil, errSealed
+			s.transport.inFilter.refused.wrongKey.Add(1)
+			return nil, errWrongKey
 		}
 	}
 
 	if len(s.transport.ring.all()) == 0 {
-		return s.transport.filter.stream(from)
+		return s.transport.inFilter.filterStream(from)
 	}
 
 	// Read the type and the length of the encrypted message.
@@ -370,13 +372,13 @@ func (s *stream) message() ([]byte, error) {
 		if n == 0 {
 			return nil, io.EOF
 		}
-		s.transport.filter.refused.key.Add(1)
-		return nil, errSealed
+		s.transport.inFilter.refused.wrongKey.Add(1)
+		return nil, errWrongKey
 	}
 	size := binary.BigEndian.Uint32(header[1:])
-	if header[0] != msgEncrypted || size > maxState {
-		s.transport.filter.refused.key.Add(1)
-		return nil, errSealed
+	if header[0] != msgEncrypted || size > maxStateBytes {
+		s.transport.inFilter.refused.wrongKey.Add(1)
+		return nil, errWrongKey
 	}
 
 	// The buffer grows with the received data, not with the announced length.
@@ -388,13 +390,13 @@ func (s *stream) message() ([]byte, error) {
 
 	plain := s.transport.ring.open(sealed.Bytes(), append(header, s.transport.label...))
 	if plain == nil {
-		s.transport.filter.refused.key.Add(1)
-		return nil, errSealed
+		s.transport.inFilter.refused.wrongKey.Add(1)
+		return nil, errWrongKey
 	}
-	return s.transport.filter.stream(bytes.NewReader(plain))
+	return s.transport.inFilter.filterStream(bytes.NewReader(plain))
 }
 
 func (s *stream) Close() error {
-	s.transport.drop(s)
+	s.transport.untrackStream(s)
 	return s.Conn.Close()
 }

@@ -96,13 +96,13 @@ func TestNewRefuses(t *testing.T) {
 func TestRing(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys")
 	one, two, three := bytes.Repeat([]byte{1}, 16), bytes.Repeat([]byte{2}, 24), bytes.Repeat([]byte{3}, 32)
-	r, err := openRing(path, [][]byte{one, one})
+	r, err := openKeyring(path, [][]byte{one, one})
 	if err != nil {
 		t.Fatal(err)
 	}
 	is := func(want ...[]byte) {
 		t.Helper()
-		again, err := openRing(path, [][]byte{bytes.Repeat([]byte{9}, 16)}) // the file wins
+		again, err := openKeyring(path, [][]byte{bytes.Repeat([]byte{9}, 16)}) // the file wins
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -182,7 +182,7 @@ func TestKeyFileThatIsRefused(t *testing.T) {
 		"empty":    {"", 0o600, ErrKeyFile},
 		"garbage":  {"AQEBAQEBAQEBAQEBAQEBAQ==\n!\n", 0o600, ErrKeyFile},
 		"short":    {"AQEB\n", 0o600, ErrKeySize},
-		"large":    {"AQEBAQEBAQEBAQEBAQEBAQ==" + strings.Repeat(" ", maxKeyFile), 0o600, ErrKeyFile},
+		"large":    {"AQEBAQEBAQEBAQEBAQEBAQ==" + strings.Repeat(" ", maxKeyFileSize), 0o600, ErrKeyFile},
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(test.content), 0o600); err != nil {
@@ -191,7 +191,7 @@ func TestKeyFileThatIsRefused(t *testing.T) {
 		if err := os.Chmod(path, test.mode); err != nil { // whatever the umask is
 			t.Fatal(err)
 		}
-		if _, err := openRing(path, nil); !errors.Is(err, test.want) || strings.Contains(err.Error(), "AQEB") {
+		if _, err := openKeyring(path, nil); !errors.Is(err, test.want) || strings.Contains(err.Error(), "AQEB") {
 			t.Errorf("%s: error %v, want %v without the key", name, err, test.want)
 		}
 	}
@@ -214,22 +214,22 @@ func TestKeyFileOpenToItsGroup(t *testing.T) {
 // What a key has sealed counts over restarts, and is never less than it was.
 func TestSealedOverRestarts(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
-	before, err := openRing("", [][]byte{key})
+	before, err := openKeyring("", [][]byte{key})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if counts := before.counts(); counts != "" {
+	if counts := before.formatCounters(); counts != "" {
 		t.Errorf("nothing was sealed: %q", counts)
 	}
-	for _, sealed := range []uint64{1, countStep - 1, 5 * countStep} {
-		before.all()[0].sealed.Store(sealed)
-		after, err := openRing("", [][]byte{bytes.Repeat([]byte{8}, 32), key})
+	for _, sealed := range []uint64{1, counterStep - 1, 5 * counterStep} {
+		before.all()[0].sealCount.Store(sealed)
+		after, err := openKeyring("", [][]byte{bytes.Repeat([]byte{8}, 32), key})
 		if err != nil {
 			t.Fatal(err)
 		}
-		after.recount("10.0.0.1:7956 n1\n")
-		after.recount(before.counts())
-		if got := after.all()[1].sealed.Load(); got < sealed || got > sealed+countStep || after.all()[0].sealed.Load() != 0 {
+		after.restoreCounter("10.0.0.1:7956 n1\n")
+		after.restoreCounter(before.formatCounters())
+		if got := after.all()[1].sealCount.Load(); got < sealed || got > sealed+counterStep || after.all()[0].sealCount.Load() != 0 {
 			t.Errorf("%d after a restart, %d before", got, sealed)
 		}
 	}
@@ -237,7 +237,7 @@ func TestSealedOverRestarts(t *testing.T) {
 
 func TestPeersFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers")
-	if peers, err := readPeers(path, new(ring)); err != nil || peers != nil {
+	if peers, err := readPeers(path, new(keyring)); err != nil || peers != nil {
 		t.Error(peers, err)
 	}
 	var content strings.Builder
@@ -248,7 +248,7 @@ func TestPeersFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte(content.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	peers, err := readPeers(path, new(ring))
+	peers, err := readPeers(path, new(keyring))
 	want := []peer{{"", netip.MustParseAddrPort("127.0.0.1:1")}, {"b", netip.MustParseAddrPort("[fe80::1%eth0]:2")}, {"n0", netip.MustParseAddrPort("10.1.0.0:7")}}
 	if err != nil || len(peers) != maxRemembered || !reflect.DeepEqual(peers[:3], want) {
 		t.Error(len(peers), peers[:min(len(peers), 3)], err)
@@ -354,7 +354,7 @@ func (nobody) sawLeft(string, uint32)    {}
 func TestFilterPackets(t *testing.T) {
 	ping := encode(msgPing, struct{ SeqNo uint32 }{1})
 	suspect := encode(msgSuspect, accusation{1, "b", "c"})
-	bad := encode(msgSuspect, accusation{maxAccused, "b", "c"})
+	bad := encode(msgSuspect, accusation{maxAccusedIncarnation, "b", "c"})
 	user := []byte{8, 1, 2, 3}
 	for name, test := range map[string]struct{ in, want []byte }{
 		"ping":                 {ping, ping},
@@ -364,19 +364,19 @@ func TestFilterPackets(t *testing.T) {
 		"compressed":           {[]byte{9, 1}, nil},
 		"empty":                {[]byte{}, nil},
 		"unknown":              {[]byte{200}, nil},
-		"good compound":        {compound([][]byte{ping, suspect}), compound([][]byte{ping, suspect})},
-		"bad ones go":          {compound([][]byte{ping, bad, user, suspect}), compound([][]byte{ping, suspect})},
-		"nothing left":         {compound([][]byte{bad, user}), nil},
-		"compound in compound": {compound([][]byte{compound([][]byte{ping})}), nil},
-		"compound cut short":   {compound([][]byte{ping, suspect})[:20], nil},
-		"checksum":             {append([]byte{msgChecked, 0, 0, 0, 0}, ping...), nil},
+		"good compound":        {encodeCompound([][]byte{ping, suspect}), encodeCompound([][]byte{ping, suspect})},
+		"bad ones go":          {encodeCompound([][]byte{ping, bad, user, suspect}), encodeCompound([][]byte{ping, suspect})},
+		"nothing left":         {encodeCompound([][]byte{bad, user}), nil},
+		"compound in compound": {encodeCompound([][]byte{encodeCompound([][]byte{ping})}), nil},
+		"compound cut short":   {encodeCompound([][]byte{ping, suspect})[:20], nil},
+		"checksum":             {append([]byte{msgWithCRC, 0, 0, 0, 0}, ping...), nil},
 	} {
-		var refused refusals
-		f := filter{self: "a", seen: nobody{}, refused: &refused}
-		if got := f.packet(test.in); !bytes.Equal(got, test.want) {
+		var refused refusalCounts
+		f := filter{self: "a", observer: nobody{}, refused: &refused}
+		if got := f.filterPacket(test.in); !bytes.Equal(got, test.want) {
 			t.Errorf("%s: %x, want %x", name, got, test.want)
 		}
-		if counted := refused.kind.Load() + refused.incarnation.Load(); (counted == 0) != (test.want != nil && bytes.Equal(test.in, test.want)) {
+		if counted := refused.badMessage.Load() + refused.highIncarnation.Load(); (counted == 0) != (test.want != nil && bytes.Equal(test.in, test.want)) {
 			t.Errorf("%s: %d refused", name, counted)
 		}
 	}
@@ -384,17 +384,17 @@ func TestFilterPackets(t *testing.T) {
 
 func FuzzPacket(f *testing.F) {
 	f.Add(encode(msgPing, struct{ SeqNo uint32 }{1}))
-	f.Add(compound([][]byte{encode(msgSuspect, accusation{1, "b", "c"}), encode(msgAlive, alive{1, "b", []byte{1, 2, 3, 4}, 5, nil, vsn})}))
-	f.Add(compound(slices.Repeat([][]byte{{msgSuspect, 0x80}}, 255)))
-	f.Add(compound(slices.Repeat([][]byte{{msgAlive, 0xc1}}, 255)))
+	f.Add(encodeCompound([][]byte{encode(msgSuspect, accusation{1, "b", "c"}), encode(msgAlive, aliveMessage{1, "b", []byte{1, 2, 3, 4}, 5, nil, vsn})}))
+	f.Add(encodeCompound(slices.Repeat([][]byte{{msgSuspect, 0x80}}, 255)))
+	f.Add(encodeCompound(slices.Repeat([][]byte{{msgAlive, 0xc1}}, 255)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		filter := filter{self: "a", seen: nobody{}, refused: &refusals{}}
+		filter := filter{self: "a", observer: nobody{}, refused: &refusalCounts{}}
 		var pass []byte
-		alloctest.AtMost(t, 4*len(b)+64<<10, func() { pass = filter.packet(b) })
+		alloctest.AtMost(t, 4*len(b)+64<<10, func() { pass = filter.filterPacket(b) })
 		if pass == nil {
 			return
 		}
-		if again := filter.packet(pass); !bytes.Equal(again, pass) {
+		if again := filter.filterPacket(pass); !bytes.Equal(again, pass) {
 			t.Fatalf("%x passes, and of it %x", pass, again)
 		}
 	})
@@ -410,7 +410,7 @@ func TestValue(t *testing.T) {
 		[]byte(long[:40]), []byte(long),
 		map[string]any{},
 		map[string]any{"a": map[string]int{"c": 1}, "b": 2},
-		alive{1, "b", []byte{1, 2, 3, 4}, 5, nil, vsn},
+		aliveMessage{1, "b", []byte{1, 2, 3, 4}, 5, nil, vsn},
 	} {
 		for _, ext := range []bool{false, true} {
 			var b bytes.Buffer
@@ -422,7 +422,7 @@ func TestValue(t *testing.T) {
 			want := bytes.Clone(b.Bytes())
 			b.WriteByte(0x91) // the next one
 			r := bufio.NewReader(&b)
-			got, err := value(r)
+			got, err := readRawValue(r)
 			if err != nil || !bytes.Equal(got, want) {
 				t.Fatalf("%.40v: %d bytes of %d, %v", v, len(got), len(want), err)
 			}
@@ -430,7 +430,7 @@ func TestValue(t *testing.T) {
 				t.Fatalf("%.40v: %d bytes are left", v, len(rest))
 			}
 			for n := range min(len(want), 300) {
-				if _, err := value(bufio.NewReader(bytes.NewReader(want[:n]))); err == nil {
+				if _, err := readRawValue(bufio.NewReader(bytes.NewReader(want[:n]))); err == nil {
 					t.Fatalf("%.40v: whole after %d of %d bytes", v, n, len(want))
 				}
 			}
@@ -444,12 +444,12 @@ func TestValue(t *testing.T) {
 			b[size-2] = 1
 			b = b[:size+1]
 		}
-		if got, err := value(bufio.NewReader(bytes.NewReader(append(bytes.Clone(b), 0xc0)))); err != nil || !bytes.Equal(got, b) {
+		if got, err := readRawValue(bufio.NewReader(bytes.NewReader(append(bytes.Clone(b), 0xc0)))); err != nil || !bytes.Equal(got, b) {
 			t.Errorf("%x: %x, %v", b, got, err)
 		}
 	}
 	for _, b := range [][]byte{{0xc1}, {0x90}, {0x9f}, {0xdc, 0, 0}, {0xdd, 0, 0, 0, 0}, {0x81, 0xdc, 0, 0}} {
-		if _, err := value(bytes.NewReader(b)); !errors.Is(err, errForbidden) {
+		if _, err := readRawValue(bytes.NewReader(b)); !errors.Is(err, errForbidden) {
 			t.Errorf("%x: %v", b, err)
 		}
 	}
@@ -457,17 +457,17 @@ func TestValue(t *testing.T) {
 
 func FuzzStream(f *testing.F) {
 	f.Add(encode(msgPing, struct{ SeqNo uint32 }{1}))
-	f.Add(encode(msgPushPull, stateHeader{Nodes: 1}, state{"b", []byte{1, 2, 3, 4}, 5, nil, 6, stateAlive, vsn}))
-	f.Add(encode(msgPushPull, stateHeader{Nodes: maxStates + 1}))
+	f.Add(encode(msgPushPull, pushPullHeader{Nodes: 1}, nodeState{"b", []byte{1, 2, 3, 4}, 5, nil, 6, stateAlive, vsn}))
+	f.Add(encode(msgPushPull, pushPullHeader{Nodes: maxStateEntries + 1}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		filter := filter{self: "a", seen: nobody{}, refused: &refusals{}}
+		filter := filter{self: "a", observer: nobody{}, refused: &refusalCounts{}}
 		var pass []byte
 		var err error
-		alloctest.AtMost(t, 40*len(b)+64<<10, func() { pass, err = filter.stream(bytes.NewReader(b)) }) // an entry of ten bytes is a state of two hundred
+		alloctest.AtMost(t, 40*len(b)+64<<10, func() { pass, err = filter.filterStream(bytes.NewReader(b)) }) // an entry of ten bytes is a state of two hundred
 		if err != nil {
 			return
 		}
-		if again, err := filter.stream(bytes.NewReader(pass)); err != nil || !bytes.Equal(again, pass) {
+		if again, err := filter.filterStream(bytes.NewReader(pass)); err != nil || !bytes.Equal(again, pass) {
 			t.Fatalf("%x passes, and of it %x, %v", pass, again, err)
 		}
 	})
@@ -495,39 +495,39 @@ func TestLinesAreLimited(t *testing.T) {
 		t.Error(out.String())
 	}
 	out.Reset()
-	fake.Advance(logEvery)
+	fake.Advance(logInterval)
 	write("[ERROR] memberlist: again\n")
 	write("[ERROR] memberlist: again\n")
-	if !strings.Contains(out.String(), "left_out_before=980") || strings.Count(out.String(), "again") != 1 || l.leftOut() != 981 {
-		t.Error(out.String(), l.leftOut())
+	if !strings.Contains(out.String(), "left_out_before=980") || strings.Count(out.String(), "again") != 1 || l.droppedLines() != 981 {
+		t.Error(out.String(), l.droppedLines())
 	}
 }
 
 // Members that are gone are forgotten from the oldest on, and a full cluster admits nobody.
 func TestTableIsBounded(t *testing.T) {
 	fake := clocktest.New(time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC))
-	table := newTable("self", false, fake)
-	if _, err := table.setOwn(Meta{State: Ready}); err != nil {
+	table := newMemberTable("self", false, fake)
+	if _, err := table.setLocalMeta(Meta{State: Ready}); err != nil {
 		t.Fatal(err)
 	}
-	for i := range 3 * maxGone {
+	for i := range 3 * maxFormerMembers {
 		n := node(t, fmt.Sprintf("n%d", i))
 		fake.Advance(time.Second)
 		table.NotifyJoin(n)
 		table.NotifyLeave(n)
 	}
-	if list := table.list(); len(list) != maxGone || status(&Members{table: table}, fmt.Sprintf("n%d", 3*maxGone-1)) != Dead {
+	if list := table.list(); len(list) != maxFormerMembers || status(&Members{table: table}, fmt.Sprintf("n%d", 3*maxFormerMembers-1)) != Dead {
 		t.Errorf("%d members", len(list))
 	}
 	admitted := 0
-	for i := range 2 * (MaxMembers + maxGone) {
+	for i := range 2 * (MaxMembers + maxFormerMembers) {
 		n := node(t, fmt.Sprintf("m%d", i))
 		if table.NotifyAlive(n) == nil {
 			table.NotifyJoin(n)
 			admitted++
 		}
 	}
-	if admitted != MaxMembers || len(table.list()) != MaxMembers+maxGone {
+	if admitted != MaxMembers || len(table.list()) != MaxMembers+maxFormerMembers {
 		t.Errorf("%d admitted, %d listed", admitted, len(table.list()))
 	}
 }

@@ -62,8 +62,8 @@ func TestWritersRenewFilter(t *testing.T) {
 		}
 		wg.Wait()
 		s.check(t)
-		if s.renewals.Load() == 0 {
-			t.Errorf("%d shards: %d renewals", shards, s.renewals.Load())
+		if s.filterRebuilds.Load() == 0 {
+			t.Errorf("%d shards: %d renewals", shards, s.filterRebuilds.Load())
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestMayHaveEach(t *testing.T) {
 // HasHiFunc asks about every item with the high half, and believes none during a write.
 func TestHasHiFunc(t *testing.T) {
 	s := newStore(t, Config{Shards: 1})
-	const hi, items = 7, 3 * perBucket
+	const hi, items = 7, 3 * bucketSlots
 	for lo := range uint64(items) {
 		if err := put(s, Key{hi, lo}, 10, 1, false, 0); err != nil {
 			t.Fatal(err)

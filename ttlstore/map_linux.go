@@ -8,16 +8,17 @@ import (
 
 const canMap = true
 
-// mapMemory maps size bytes, a multiple of hugeBytes, at an aligned address, and asks for huge pages: with small pages,
-// TLB misses would cost more than cache misses. whole is the mapping, for unmapMemory, and use is its aligned part.
+// mapMemory maps size bytes, a multiple of hugePageBytes, at an aligned address, and asks for huge pages: with small
+// pages, TLB misses would cost more than cache misses. whole is the mapping, for unmapMemory, and use is its aligned
+// part.
 func mapMemory(size int) (whole, use []byte, err error) {
-	whole, err = unix.Mmap(-1, 0, size+hugeBytes, unix.PROT_READ|unix.PROT_WRITE,
+	whole, err = unix.Mmap(-1, 0, size+hugePageBytes, unix.PROT_READ|unix.PROT_WRITE,
 		unix.MAP_ANON|unix.MAP_PRIVATE|unix.MAP_NORESERVE)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	skip := -int(uintptr(unsafe.Pointer(unsafe.SliceData(whole)))) & (hugeBytes - 1)
+	skip := -int(uintptr(unsafe.Pointer(unsafe.SliceData(whole)))) & (hugePageBytes - 1)
 	use = whole[skip : skip+size]
 	_ = unix.Madvise(use, unix.MADV_HUGEPAGE) // huge pages are optional
 	return whole, use, nil
@@ -29,8 +30,8 @@ func unmapMemory(whole []byte) error { return unix.Munmap(whole) }
 // large block, such as a replaced filter, would occupy RAM until it is reused, which may take long.
 func dropPages(words []uint64) {
 	at := unsafe.Pointer(unsafe.SliceData(words))
-	skip := -int(uintptr(at)) & (hugeBytes - 1)
-	if size := (len(words)*8 - skip) / hugeBytes * hugeBytes; size > 0 {
+	skip := -int(uintptr(at)) & (hugePageBytes - 1)
+	if size := (len(words)*8 - skip) / hugePageBytes * hugePageBytes; size > 0 {
 		_ = unix.Madvise(unsafe.Slice((*byte)(unsafe.Add(at, skip)), size), unix.MADV_DONTNEED) // best effort
 	}
 }

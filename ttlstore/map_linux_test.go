@@ -7,8 +7,8 @@ import (
 
 // The neighbours of a free piece are in use, so only pages that lie within it may go.
 func TestDropPages(t *testing.T) {
-	const page = hugeBytes / 8
-	whole, use, err := mapMemory(3 * hugeBytes)
+	const page = hugePageBytes / 8
+	whole, use, err := mapMemory(3 * hugePageBytes)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ const (
 	lineBytes = 64
 	lineWords = lineBytes / 8
 
-	minRegion = hugeBytes // smallest mapping; larger ones are 1/32 of the memory mapped so far
+	minRegion = hugePageBytes // smallest mapping; larger ones are 1/32 of the memory mapped so far
 	maxRegion = 64 << 20
 
 	// A write forces a garbage collection when more than gcBytes of replaced memory await one. A sweep forces it for
@@ -28,23 +28,23 @@ const (
 
 // memory is an allocator of whole cache lines. It uses mmap, or the Go heap if heap is set.
 type memory struct {
-	heap    bool
-	limit   int64        // Config.MaxBytes
-	size    atomic.Int64 // bytes mapped, or allocated on the heap
-	retired atomic.Int64 // bytes of replaced blocks that may still have readers
-	running atomic.Bool  // whether a garbage collection is running
+	heap      bool
+	limit     int64        // Config.MaxBytes
+	size      atomic.Int64 // bytes mapped, or allocated on the heap
+	retired   atomic.Int64 // bytes of replaced blocks that may still have readers
+	gcRunning atomic.Bool  // whether a garbage collection is running
 
-	mu      sync.Mutex // guards the fields below, which are used only for mapped memory
-	closed  bool       // all regions are unmapped, so cleanups that run later must not touch them
-	regions []region
-	rest    []uint64              // unused part of the last region
-	free    map[uint64][][]uint64 // free list: pieces by their size in cache lines
-	idle    int64                 // total size of the pieces in free
-	kept    int64                 // the lowest freeBytes since the last coalesce; another helps only above it
+	mu           sync.Mutex // guards the fields below, which are used only for mapped memory
+	closed       bool       // all regions are unmapped, so cleanups that run later must not touch them
+	regions      []region
+	unused       []uint64              // unused part of the last region
+	free         map[uint64][][]uint64 // free list: pieces by their size in cache lines
+	freeBytes    int64                 // total size of the pieces in free
+	minFreeBytes int64                 // the lowest freeBytes since the last coalesce; another helps only above it
 }
 
 // region is one memory mapping, and the part of it that is aligned to huge pages. Only that part is used.
-type region struct{ whole, use []byte }
+type region struct{ whole, aligned []byte }
 
 // block is an allocation that a runtime cleanup frees when the block becomes unreachable.
 type block struct{ words []uint64 }
@@ -65,8 +65,8 @@ func sizeClass(lines uint64) uint64 {
 	return (lines + step - 1) / step * step
 }
 
-// block is like allocate, but the memory is freed when the returned block becomes unreachable.
-func (m *memory) block(lines uint64, isolate bool) (*block, error) {
+// allocateBlock is like allocate, but the memory is freed when the returned block becomes unreachable.
+func (m *memory) allocateBlock(lines uint64, isolate bool) (*block, error) {
 	p, err := m.allocate(lines, isolate)
 	if err != nil {
 		return nil, err
@@ -81,20 +81,21 @@ func (m *memory) retire(words int) { m.retired.Add(int64(words * 8)) }
 
 // wantsGC reports whether more than threshold bytes, and more than 1/16 of the store, await a garbage collection. If
 // so, it resets the count. The threshold is capped at 1/32 of the limit, so that garbage cannot fill a small store.
-func (m *memory) wantsGC(least int64) bool {
+func (m *memory) wantsGC(threshold int64) bool {
 	r := m.retired.Load()
-	return r > min(least, m.limit/32) && r > m.size.Load()/16 && !m.running.Load() && m.retired.CompareAndSwap(r, 0)
+	return r > min(threshold, m.limit/32) && r > m.size.Load()/16 &&
+		!m.gcRunning.Load() && m.retired.CompareAndSwap(r, 0)
 }
 
 // reclaim starts a garbage collection if wantsGC says so. It does not wait for the collection, because the caller may
 // hold locks.
-func (m *memory) reclaim(least int64) {
-	if !m.wantsGC(least) || !m.running.CompareAndSwap(false, true) {
+func (m *memory) reclaim(threshold int64) {
+	if !m.wantsGC(threshold) || !m.gcRunning.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
 		runtime.GC()
-		m.running.Store(false)
+		m.gcRunning.Store(false)
 	}()
 }
 
@@ -109,7 +110,7 @@ func (m *memory) release(words []uint64) {
 	defer m.mu.Unlock()
 	if !m.closed {
 		dropPages(words)
-		m.put(words)
+		m.addFree(words)
 	}
 }
 
@@ -120,21 +121,21 @@ func (m *memory) allocate(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	if m.heap {
 		if m.size.Add(n) > m.limit {
 			m.size.Add(-n)
-			return nil, m.full()
+			return nil, m.fullError()
 		}
 		return unsafe.Pointer(unsafe.SliceData(make([]uint64, lines*lineWords))), nil
 	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.take(lines, isolate)
+	return m.allocateMapped(lines, isolate)
 }
 
-// take is allocate for mapped memory. The caller holds m.mu.
-func (m *memory) take(lines uint64, isolate bool) (unsafe.Pointer, error) {
+// allocateMapped is allocate for mapped memory. The caller holds m.mu.
+func (m *memory) allocateMapped(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	n := int64(lines * lineBytes)
 	isolate = isolate && m.size.Load() > minRegion
-	if isolate && uint64(len(m.rest)) < lines*lineWords {
+	if isolate && uint64(len(m.unused)) < lines*lineWords {
 		isolate = m.mapRegion(n, m.limit) == nil
 	}
 
@@ -146,22 +147,22 @@ func (m *memory) take(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	}
 
 	// Allocate from the end of the last region, and map a new region if too little is left.
-	if uint64(len(m.rest)) < lines*lineWords {
+	if uint64(len(m.unused)) < lines*lineWords {
 		err := m.mapRegion(n, m.limit)
-		if err != nil && m.idle > m.kept { // the free memory may only be fragmented
+		if err != nil && m.freeBytes > m.minFreeBytes { // the free memory may only be fragmented
 			m.coalesce()
-			return m.take(lines, false)
+			return m.allocateMapped(lines, false)
 		}
 		if err != nil { // live chunks cannot move, so the gaps between them must not count against the limit
-			err = m.mapRegion(n, m.limit+min(m.idle, m.limit/4))
+			err = m.mapRegion(n, m.limit+min(m.freeBytes, m.limit/4))
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
 
-	p := unsafe.Pointer(unsafe.SliceData(m.rest))
-	m.rest = m.rest[lines*lineWords:]
+	p := unsafe.Pointer(unsafe.SliceData(m.unused))
+	m.unused = m.unused[lines*lineWords:]
 	return p, nil
 }
 
@@ -184,17 +185,17 @@ func (m *memory) reuse(lines uint64) []uint64 {
 	if len(list) == 1 {
 		delete(m.free, best)
 	}
-	m.idle -= int64(len(words) * 8)
-	m.put(words[lines*lineWords:])
-	m.kept = min(m.kept, m.idle)
+	m.freeBytes -= int64(len(words) * 8)
+	m.addFree(words[lines*lineWords:])
+	m.minFreeBytes = min(m.minFreeBytes, m.freeBytes)
 	return words[:lines*lineWords]
 }
 
-// put adds a piece to the free list. The caller holds m.mu.
-func (m *memory) put(words []uint64) {
+// addFree adds a piece to the free list. The caller holds m.mu.
+func (m *memory) addFree(words []uint64) {
 	if lines := uint64(len(words) / lineWords); lines > 0 {
 		m.free[lines] = append(m.free[lines], words)
-		m.idle += int64(len(words) * 8)
+		m.freeBytes += int64(len(words) * 8)
 	}
 }
 
@@ -202,7 +203,7 @@ func (m *memory) put(words []uint64) {
 func (m *memory) trim() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.idle >= minRegion && m.idle >= m.size.Load()/2 && m.idle > m.kept {
+	if m.freeBytes >= minRegion && m.freeBytes >= m.size.Load()/2 && m.freeBytes > m.minFreeBytes {
 		m.coalesce()
 	}
 }
@@ -218,15 +219,15 @@ func (m *memory) coalesce() {
 	}
 	slices.SortFunc(pieces, func(a, b []uint64) int { return cmp.Compare(address(a), address(b)) })
 	slices.SortFunc(m.regions, func(a, b region) int {
-		return cmp.Compare(uintptr(unsafe.Pointer(&a.use[0])), uintptr(unsafe.Pointer(&b.use[0])))
+		return cmp.Compare(uintptr(unsafe.Pointer(&a.aligned[0])), uintptr(unsafe.Pointer(&b.aligned[0])))
 	})
 
 	// Rebuild the free list, region by region.
 	clear(m.free)
-	m.idle = 0
+	m.freeBytes = 0
 	m.regions = slices.DeleteFunc(m.regions, func(r region) bool {
-		words := unsafe.Slice((*uint64)(unsafe.Pointer(&r.use[0])), len(r.use)/8)
-		end := address(words) + uintptr(len(r.use))
+		words := unsafe.Slice((*uint64)(unsafe.Pointer(&r.aligned[0])), len(r.aligned)/8)
+		end := address(words) + uintptr(len(r.aligned))
 		var joined [][]uint64
 		for len(pieces) > 0 && address(pieces[0]) < end {
 			p := pieces[0]
@@ -241,15 +242,15 @@ func (m *memory) coalesce() {
 
 		// A single piece that covers the region means that nothing in it is in use.
 		if len(joined) == 1 && len(joined[0]) == len(words) && unmapMemory(r.whole) == nil {
-			m.size.Add(-int64(len(r.use)))
+			m.size.Add(-int64(len(r.aligned)))
 			return true
 		}
 		for _, p := range joined {
-			m.put(p)
+			m.addFree(p)
 		}
 		return false
 	})
-	m.kept = m.idle
+	m.minFreeBytes = m.freeBytes
 }
 
 // mapRegion maps a region with room for n bytes, unless more than limit bytes would then be mapped.
@@ -260,9 +261,9 @@ func (m *memory) mapRegion(n, limit int64) error {
 	if have+size > limit {
 		size = n
 	}
-	size = (size + hugeBytes - 1) / hugeBytes * hugeBytes
+	size = (size + hugePageBytes - 1) / hugePageBytes * hugePageBytes
 	if have+size > limit {
-		return m.full()
+		return m.fullError()
 	}
 
 	whole, b, err := mapMemory(int(size))
@@ -270,16 +271,16 @@ func (m *memory) mapRegion(n, limit int64) error {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	m.regions = append(m.regions, region{whole, b})
-	m.put(m.rest)
-	m.rest = unsafe.Slice((*uint64)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/8)
+	m.addFree(m.unused)
+	m.unused = unsafe.Slice((*uint64)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/8)
 	m.size.Add(size)
 	return nil
 }
 
-// hugeBytes is the size and alignment of a huge page on common machines.
-const hugeBytes = 2 << 20
+// hugePageBytes is the size and alignment of a huge page on common machines.
+const hugePageBytes = 2 << 20
 
-func (m *memory) full() error { return fmt.Errorf("%w: %d bytes", ErrFull, m.limit) }
+func (m *memory) fullError() error { return fmt.Errorf("%w: %d bytes", ErrFull, m.limit) }
 
 func (m *memory) close() error {
 	m.mu.Lock()
@@ -289,6 +290,6 @@ func (m *memory) close() error {
 	for _, r := range m.regions {
 		errs = append(errs, unmapMemory(r.whole))
 	}
-	m.regions, m.rest, m.free = nil, nil, nil
+	m.regions, m.unused, m.free = nil, nil, nil
 	return errors.Join(errs...)
 }

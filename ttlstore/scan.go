@@ -30,7 +30,7 @@ func (s *Store) Select(from Key, budget int, keep func(*Item) bool, fn func(Item
 			}
 		}
 		if budget <= 0 {
-			return s.first(n + 1)
+			return s.firstKey(n + 1)
 		}
 	}
 	return Key{}, false
@@ -41,19 +41,19 @@ func (s *Store) Select(from Key, budget int, keep func(*Item) bool, fn func(Item
 // lock, so it must be fast and must not call the store.
 func (s *Store) Each(from Key, budget int, fn func(*Item)) (next Key, more bool) {
 	for n := s.shardOf(from); n < len(s.shards); n++ {
-		s.each(n, func(it *Item) {
+		s.eachInShard(n, func(it *Item) {
 			budget--
 			fn(it)
 		})
 		if budget <= 0 {
-			return s.first(n + 1)
+			return s.firstKey(n + 1)
 		}
 	}
 	return Key{}, false
 }
 
-// first returns the first key of a shard. more is false after the last shard.
-func (s *Store) first(n int) (k Key, more bool) {
+// firstKey returns the first key of a shard. more is false after the last shard.
+func (s *Store) firstKey(n int) (k Key, more bool) {
 	if n >= len(s.shards) {
 		return Key{}, false
 	}

@@ -79,7 +79,7 @@ func (s *Store) check(t interface {
 			}
 			number := uint32(w&numberMask) - 1
 			k := table.key(w)
-			if seen[number] || number >= sh.next || !table.item(number).used() {
+			if seen[number] || number >= sh.nextNumber || !table.item(number).used() {
 				t.Fatalf("shard %d: number %d twice, never given, or free", n, number)
 			}
 			seen[number] = true
@@ -93,14 +93,14 @@ func (s *Store) check(t interface {
 			}
 		}
 		free := 0
-		for at := sh.free; at != 0; at = uint32(table.item(at - 1)[0]) {
+		for at := sh.freeHead; at != 0; at = uint32(table.item(at - 1)[0]) {
 			free++
-			if seen[at-1] || free > int(sh.next) {
+			if seen[at-1] || free > int(sh.nextNumber) {
 				t.Fatalf("shard %d: the list of free numbers is wrong", n)
 			}
 		}
-		if len(seen) != sh.used || sh.used+free != int(sh.next) || sh.used > table.capacity() {
-			t.Fatalf("shard %d: %d slots, %d used, %d free, %d given, room for %d", n, len(seen), sh.used, free, sh.next, table.capacity())
+		if len(seen) != sh.used || sh.used+free != int(sh.nextNumber) || sh.used > table.capacity() {
+			t.Fatalf("shard %d: %d slots, %d used, %d free, %d given, room for %d", n, len(seen), sh.used, free, sh.nextNumber, table.capacity())
 		}
 		items += sh.used
 		sh.mu.Unlock()

@@ -63,7 +63,7 @@ func (s *Store) SweepShard(n int, now uint32) SweepStats {
 func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 	t := s.tables[n].Load()
 	minDeadline := ^uint32(0)
-	for number := range sh.next {
+	for number := range sh.nextNumber {
 		r := t.item(number)
 		if !r.used() {
 			continue
@@ -78,15 +78,15 @@ func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 		// Free the item under the seqlock, because a lookup may have found it before it was unlinked.
 		t.unlink(it.Key, number)
 		t.seq.Add(1)
-		r.release(sh.free)
+		r.release(sh.freeHead)
 		t.seq.Add(1)
-		sh.free = number + 1
+		sh.freeHead = number + 1
 		sh.used--
 		sh.freed++
 		st.Expired++
 	}
 
-	s.stale.Add(int64(st.Expired))
+	s.staleKeys.Add(int64(st.Expired))
 	sh.minDeadline = minDeadline
 	sh.expired += uint64(st.Expired)
 	s.items.Add(-int64(st.Expired))

@@ -7,23 +7,23 @@ import (
 )
 
 // onCaughtUp records a CaughtUp event as evidence. Nodes in e.With that are not current voters are ignored.
-func (m *Machine) caughtUp(e CaughtUp) {
-	if m.cur.IsZero() || (e.Hash != m.hash && !m.taken(ruleRecorded)) || checkName(e.Name) != nil {
+func (m *Machine) onCaughtUp(e CaughtUp) {
+	if m.cur.IsZero() || (e.Hash != m.hash && !m.disabled(ruleRecorded)) || checkName(e.Name) != nil {
 		return
 	}
 
 	var mask uint64
 	for _, v := range e.With {
 		i, ok := m.cur.find(v.Name)
-		if ok && (m.cur.Voters[i].Incarnation == v.Incarnation || m.taken(ruleIncarnation)) {
+		if ok && (m.cur.Voters[i].Incarnation == v.Incarnation || m.disabled(ruleIncarnation)) {
 			mask |= 1 << i
 		}
 	}
-	m.note(key{e.Name, e.Incarnation}, mask)
+	m.addEvidence(nodeID{e.Name, e.Incarnation}, mask)
 }
 
 // addEvidence records that node k has caught up with the voters in mask, which may settle the configuration.
-func (m *Machine) note(k key, mask uint64) {
+func (m *Machine) addEvidence(k nodeID, mask uint64) {
 	old, known := m.evidence[k]
 	if m.cur.IsZero() || (!known && len(m.evidence) >= maxEvidence) {
 		return
@@ -32,14 +32,14 @@ func (m *Machine) note(k key, mask uint64) {
 	m.settle()
 }
 
-// caught returns the number of voters whose records the given node has caught up with, including the node itself if it
-// is a voter. Silent voters, which may lack records themselves (see [Voter]), do not count.
-func (m *Machine) caught(name string, inc Incarnation) int {
-	mask := m.evidence[key{name, inc}]
+// caughtUpCount returns the number of voters whose records the given node has caught up with, including the node itself
+// if it is a voter. Silent voters, which may lack records themselves (see [Voter]), do not count.
+func (m *Machine) caughtUpCount(name string, inc Incarnation) int {
+	mask := m.evidence[nodeID{name, inc}]
 	if i := m.cur.index(name, inc); i >= 0 {
 		mask |= 1 << i
 	}
-	return bits.OnesCount64(mask & m.voting)
+	return bits.OnesCount64(mask & m.votingMask)
 }
 
 // settle marks the configuration as settled, which allows the next change, once a majority of its voters have each
@@ -52,7 +52,7 @@ func (m *Machine) settle() {
 
 	n := 0
 	for _, v := range m.cur.Voters {
-		if !v.Silent && m.caught(v.Name, v.Incarnation) >= m.cur.Majority() {
+		if !v.Silent && m.caughtUpCount(v.Name, v.Incarnation) >= m.cur.Majority() {
 			n++
 		}
 	}
@@ -75,24 +75,24 @@ func (m *Machine) requestEvidence() {
 	var ask []string
 	if !m.settled {
 		for i, v := range m.cur.Voters {
-			if m.voting&(1<<i) != 0 && m.caught(v.Name, v.Incarnation) < m.cur.Majority() {
+			if m.votingMask&(1<<i) != 0 && m.caughtUpCount(v.Name, v.Incarnation) < m.cur.Majority() {
 				ask = append(ask, v.Name)
 			}
 		}
 	}
-	for _, w := range m.wanted() {
-		if w.Op == Add {
-			ask = append(ask, w.Name)
+	for _, p := range m.pendingChanges() {
+		if p.Op == Add {
+			ask = append(ask, p.Name)
 		}
 	}
 	ask = slices.DeleteFunc(ask, func(n string) bool { return n == m.self.Name })
 
-	if len(ask) == 0 || !m.want.due(m.now) {
+	if len(ask) == 0 || !m.evidenceRetry.due(m.now) {
 		return
 	}
 	slices.Sort(ask)
 	for _, name := range slices.Compact(ask) {
-		m.send(name, message{kind: kindWant})
+		m.send(name, message{kind: kindGetEvidence})
 	}
 }
 
@@ -100,27 +100,28 @@ func (m *Machine) requestEvidence() {
 func (m *Machine) propose(p Propose) {
 	switch {
 	case checkName(p.Name) != nil:
-		m.result(p.ID, checkName(p.Name))
-	case m.cur.IsZero() && m.known().IsZero():
-		m.result(p.ID, ErrNoConfig)
+		m.emitResult(p.ID, checkName(p.Name))
+	case m.cur.IsZero() && m.unadoptedList().IsZero():
+		m.emitResult(p.ID, ErrNoConfig)
 	case len(m.proposals) >= maxProposals:
-		m.result(p.ID, fmt.Errorf("%w: %d", ErrBusy, maxProposals))
+		m.emitResult(p.ID, fmt.Errorf("%w: %d", ErrBusy, maxProposals))
 	default:
 		m.proposals = append(m.proposals, p)
-		m.want = retry{}
+		m.evidenceRetry = retry{}
 
 		// A former voter that the operator removes must not be added back.
-		if i := slices.Index(m.former, p.Name); i >= 0 && p.Op == Remove {
-			m.former, m.dirty = slices.Delete(m.former, i, i+1), true
+		if i := slices.Index(m.formerVoters, p.Name); i >= 0 && p.Op == Remove {
+			m.formerVoters, m.dirty = slices.Delete(m.formerVoters, i, i+1), true
 		}
 	}
 }
 
-// wanted returns the pending proposals, plus an Add for each former voter that is to be added back after a restore.
-func (m *Machine) wanted() []Propose {
+// pendingChanges returns the pending proposals, plus an Add for each former voter that is to be added back after a
+// restore.
+func (m *Machine) pendingChanges() []Propose {
 	list := m.proposals
-	for _, name := range m.former {
-		if !slices.ContainsFunc(m.proposals, func(w Propose) bool { return w.Name == name }) {
+	for _, name := range m.formerVoters {
+		if !slices.ContainsFunc(m.proposals, func(p Propose) bool { return p.Name == name }) {
 			list = append(list[:len(list):len(list)], Propose{Op: Add, Name: name})
 		}
 	}
@@ -129,15 +130,15 @@ func (m *Machine) wanted() []Propose {
 
 // expireProposals answers each proposal whose deadline has passed with a WaitError.
 func (m *Machine) expireProposals() {
-	m.proposals = slices.DeleteFunc(m.proposals, func(w Propose) bool {
-		if m.now < w.Until {
+	m.proposals = slices.DeleteFunc(m.proposals, func(p Propose) bool {
+		if m.now < p.Until {
 			return false
 		}
-		_, why, _ := m.plan(w)
+		_, why, _ := m.plan(p)
 		if why == "" {
 			why = "a majority of the voters"
 		}
-		m.result(w.ID, &WaitError{For: why})
+		m.emitResult(p.ID, &WaitError{For: why})
 		return true
 	})
 }
@@ -147,17 +148,17 @@ func (m *Machine) answerProposals() {
 	if m.cur.IsZero() {
 		return
 	}
-	m.proposals = slices.DeleteFunc(m.proposals, func(w Propose) bool {
-		i, present := m.cur.find(w.Name)
-		if done := w.Op == Remove && !present || w.Op == Add && present &&
-			(w.Incarnation == Incarnation{} || m.cur.Voters[i].Incarnation == w.Incarnation); done {
-			m.result(w.ID, nil)
+	m.proposals = slices.DeleteFunc(m.proposals, func(p Propose) bool {
+		i, present := m.cur.find(p.Name)
+		if done := p.Op == Remove && !present || p.Op == Add && present &&
+			(p.Incarnation == Incarnation{} || m.cur.Voters[i].Incarnation == p.Incarnation); done {
+			m.emitResult(p.ID, nil)
 			return true
 		}
 
-		_, _, err := m.plan(w)
+		_, _, err := m.plan(p)
 		if err != nil {
-			m.result(w.ID, err)
+			m.emitResult(p.ID, err)
 		}
 		return err != nil
 	})
@@ -165,60 +166,60 @@ func (m *Machine) answerProposals() {
 
 // plan returns the configuration that a proposal leads to. If the proposal must wait, waits says for what. If it is
 // impossible, plan returns an error.
-func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
-	_, present := m.cur.find(w.Name)
+func (m *Machine) plan(p Propose) (next Config, waits string, err error) {
+	_, present := m.cur.find(p.Name)
 	switch {
 	case m.cur.IsZero():
-		return Config{}, m.unproven(), nil
-	case w.Op == Remove && len(m.cur.Voters) == 1:
+		return Config{}, m.unadoptedWaitReason(), nil
+	case p.Op == Remove && len(m.cur.Voters) == 1:
 		return Config{}, "", ErrLast
-	case w.Op == Add && present:
+	case p.Op == Add && present:
 		return Config{}, "", ErrPresent
-	case w.Op == Add && len(m.cur.Voters) == MaxVoters:
+	case p.Op == Add && len(m.cur.Voters) == MaxVoters:
 		return Config{}, "", fmt.Errorf("%w: %d voters", ErrFull, MaxVoters)
-	case !m.settled && !m.taken(ruleSettle):
+	case !m.settled && !m.disabled(ruleSettle):
 		return Config{}, "a majority that has caught up with a majority since the last change", nil
-	case w.Op == Remove:
-		next := m.cur.without(w.Name)
-		if next.count(func(Voter) bool { return true }) < next.Majority() && !m.taken(ruleLeft) {
+	case p.Op == Remove:
+		next := m.cur.without(p.Name)
+		if next.count(func(Voter) bool { return true }) < next.Majority() && !m.disabled(ruleQuorumRemains) {
 			return Config{}, "silent voters to vote again: those that would be left could make no quorum", nil
 		}
 		return next, "", nil
-	case w.Op != Add:
-		return Config{}, "", fmt.Errorf("%w: operation %d", ErrUnknown, w.Op)
+	case p.Op != Add:
+		return Config{}, "", fmt.Errorf("%w: operation %d", ErrUnknown, p.Op)
 	}
 
 	// The proposal is an Add. Without an incarnation, it means the one that the node was last seen with.
-	inc := w.Incarnation
+	inc := p.Incarnation
 	if inc == (Incarnation{}) {
 		var seen bool
-		inc, seen = m.peers[w.Name]
-		if !seen && w.Name != m.self.Name {
+		inc, seen = m.peers[p.Name]
+		if !seen && p.Name != m.self.Name {
 			return Config{}, "the node to be seen", nil
 		}
-		if w.Name == m.self.Name {
+		if p.Name == m.self.Name {
 			inc = m.self.Incarnation
 		}
 	}
 
 	// A node that has caught up with a majority holds every record that was acknowledged before.
-	if n := m.caught(w.Name, inc); n < m.cur.Majority() && !m.taken(ruleCatchUp) {
+	if n := m.caughtUpCount(p.Name, inc); n < m.cur.Majority() && !m.disabled(ruleCatchUp) {
 		return Config{}, fmt.Sprintf("the node to catch up with %d voters, it has with %d", m.cur.Majority(), n), nil
 	}
-	return m.cur.with(Voter{Name: w.Name, Incarnation: inc}), "", nil
+	return m.cur.with(Voter{Name: p.Name, Incarnation: inc}), "", nil
 }
 
-// next returns the configuration that this node would propose now (zero if none), and the reasons why other changes
-// must wait. A node proposes its own new [Incarnation] by itself; other changes come from pending proposals.
-func (m *Machine) next() (Config, []string) {
+// nextConfig returns the configuration that this node would propose now (zero if none), and the reasons why other
+// changes must wait. A node proposes its own new [Incarnation] by itself; other changes come from pending proposals.
+func (m *Machine) nextConfig() (Config, []string) {
 	var waits []string
 
 	// Without a list there is nothing to change. The first list is proposed by driveBallot.
-	if m.awaitsKnown() {
-		return Config{}, []string{m.unproven()}
+	if m.awaitsUnadoptedList() {
+		return Config{}, []string{m.unadoptedWaitReason()}
 	}
 	if m.cur.IsZero() && m.boot.Expect > 0 {
-		if n := len(m.bootSeen()); n < m.boot.Expect || n > m.boot.Expect && m.known().IsZero() {
+		if n := len(m.bootCandidates()); n < m.boot.Expect || n > m.boot.Expect && m.unadoptedList().IsZero() {
 			return Config{}, []string{fmt.Sprintf("first list: %d nodes are seen, %d are expected", n, m.boot.Expect)}
 		}
 		return Config{}, []string{"first list: all of its nodes to accept it"}
@@ -228,18 +229,20 @@ func (m *Machine) next() (Config, []string) {
 	// again when it has caught up.
 	if i, ok := m.cur.find(m.self.Name); ok {
 		switch v := m.cur.Voters[i]; {
-		case (v.Silent || v.Incarnation != m.self.Incarnation) && !m.settled && !m.taken(ruleSettle):
+		case (v.Silent || v.Incarnation != m.self.Incarnation) && !m.settled && !m.disabled(ruleSettle):
 			waits = append(waits,
 				"new incarnation: a majority that has caught up with a majority since the last change")
 		case v.Incarnation != m.self.Incarnation:
-			return m.cur.with(Voter{Name: v.Name, Incarnation: m.self.Incarnation, Silent: !m.taken(ruleSilent)}), nil
+			return m.cur.with(Voter{
+				Name: v.Name, Incarnation: m.self.Incarnation, Silent: !m.disabled(ruleSilent),
+			}), nil
 		case v.Silent:
 			// Any set of this many voters overlaps every majority, so together they hold every acknowledged record.
 			need := len(m.cur.Voters) - m.cur.Majority() + 1
-			if m.taken(ruleOthers) {
+			if m.disabled(ruleCatchUpEnough) {
 				need = 1
 			}
-			n := m.caught(v.Name, v.Incarnation)
+			n := m.caughtUpCount(v.Name, v.Incarnation)
 			if n >= need {
 				return m.cur.with(m.self), nil
 			}
@@ -249,12 +252,12 @@ func (m *Machine) next() (Config, []string) {
 	}
 
 	// Take the oldest proposal that need not wait.
-	for _, w := range m.wanted() {
-		next, why, err := m.plan(w)
+	for _, p := range m.pendingChanges() {
+		next, why, err := m.plan(p)
 		if why == "" && err == nil {
 			return next, waits
 		}
-		waits = append(waits, w.Name+": "+why)
+		waits = append(waits, p.Name+": "+why)
 	}
 	return Config{}, waits
 }
@@ -263,7 +266,7 @@ func (m *Machine) next() (Config, []string) {
 func (m *Machine) acceptLoss(names []string) error {
 	base := m.cur
 	if base.IsZero() {
-		base = m.known()
+		base = m.unadoptedList()
 	}
 	if base.IsZero() {
 		return ErrNoConfig

@@ -22,14 +22,14 @@ var (
 type kind byte
 
 const (
-	kindHello    kind = iota + 1 // only announces the adopted configuration, which every message carries
-	kindWant                     // asks with which voters the receiver has caught up
-	kindHave                     // answers kindWant
-	kindPrepare                  // Paxos phase 1a: starts a ballot
-	kindPromise                  // phase 1b: promises to reject lower ballots, and reports any accepted value
-	kindAccept                   // phase 2a: asks the receiver to accept a value
-	kindAccepted                 // phase 2b: confirms kindAccept
-	kindNack                     // refuses a ballot, because a higher one was promised
+	kindHello       kind = iota + 1 // only announces the adopted configuration, which every message carries
+	kindGetEvidence                 // asks with which voters the receiver has caught up
+	kindEvidence                    // answers kindGetEvidence
+	kindPrepare                     // Paxos phase 1a: starts a ballot
+	kindPromise                     // phase 1b: promises to reject lower ballots, and reports any accepted value
+	kindAccept                      // phase 2a: asks the receiver to accept a value
+	kindAccepted                    // phase 2b: confirms kindAccept
+	kindNack                        // refuses a ballot, because a higher one was promised
 )
 
 // ballot is a Paxos ballot number. It includes the proposer's [Incarnation], because a proposer that lost its disk has
@@ -53,14 +53,14 @@ func (b ballot) less(c ballot) bool {
 // message is the single wire format of the package. Every message carries the sender's adopted configuration, so that a
 // lagging node learns it. A ballot always decides the successor of exactly that configuration.
 type message struct {
-	kind    kind
-	inc     Incarnation // the sender's incarnation
-	settled bool        // the sender knows that cur is settled: see Machine.settle
-	cur     Config      // the sender's adopted configuration
-	ballot  ballot
-	other   ballot // the ballot in which value was accepted; in kindNack, the promised ballot
-	value   Config // the proposed list; in kindPromise, the list that the sender has accepted
-	mask    uint64 // in kindHave: the voters that the sender has caught up with, as bits by index in cur
+	kind        kind
+	inc         Incarnation // the sender's incarnation
+	settled     bool        // the sender knows that cur is settled: see Machine.settle
+	cur         Config      // the sender's adopted configuration
+	ballot      ballot
+	priorBallot ballot // the ballot in which value was accepted; in kindNack, the promised ballot
+	value       Config // the proposed list; in kindPromise, the list that the sender has accepted
+	evidence    uint64 // in kindEvidence: the voters that the sender has caught up with, as bits by index in cur
 }
 
 func (m message) encode() []byte {
@@ -69,9 +69,9 @@ func (m message) encode() []byte {
 	b = appendBool(b, m.settled)
 	b = appendConfig(b, m.cur)
 	b = appendBallot(b, m.ballot)
-	b = appendBallot(b, m.other)
+	b = appendBallot(b, m.priorBallot)
 	b = appendConfig(b, m.value)
-	return binary.BigEndian.AppendUint64(b, m.mask)
+	return binary.BigEndian.AppendUint64(b, m.evidence)
 }
 
 func decodeMessage(b []byte) (message, error) {
@@ -85,9 +85,9 @@ func decodeMessage(b []byte) (message, error) {
 	m.inc = r.incarnation()
 	m.settled = r.bool()
 	m.cur = r.config()
-	m.ballot, m.other = r.ballot(), r.ballot()
+	m.ballot, m.priorBallot = r.ballot(), r.ballot()
 	m.value = r.config()
-	m.mask = r.uint64()
+	m.evidence = r.uint64()
 
 	switch {
 	case r.bad || len(r.b) > 0:
@@ -254,7 +254,7 @@ func (r *reader) config() Config {
 	for range n {
 		c.Voters = append(c.Voters, Voter{Name: r.string(), Incarnation: r.incarnation(), Silent: r.bool()})
 	}
-	if r.bad || c.check() != nil {
+	if r.bad || c.validate() != nil {
 		r.bad = true
 		return Config{}
 	}

@@ -162,7 +162,7 @@ func (c Config) without(name string) Config {
 }
 
 // validate returns an error if c exceeds a limit, or if its voters are not sorted by distinct names.
-func (c Config) check() error {
+func (c Config) validate() error {
 	if c.IsZero() {
 		if len(c.Voters) != 0 || c.Losses != 0 {
 			return fmt.Errorf("%w: voters without a number", ErrList)
@@ -196,10 +196,10 @@ func checkName(name string) error {
 }
 
 // changeKind says how a configuration differs from its predecessor.
-type change int
+type changeKind int
 
 const (
-	changeBoot change = iota
+	changeBoot changeKind = iota
 	changeAdd
 	changeRemove
 	changeReplace // a voter gets a new incarnation, which is silent
@@ -207,8 +207,8 @@ const (
 )
 
 // changeTo returns the single change that leads from c to next.
-func (c Config) changeTo(next Config) (change, error) {
-	if err := next.check(); err != nil {
+func (c Config) changeTo(next Config) (changeKind, error) {
+	if err := next.validate(); err != nil {
 		return 0, err
 	}
 	if next.Losses != c.Losses || next.Number != c.Number+1 {

@@ -22,13 +22,13 @@ var histories = []history{
 	{"3 acks under the old list", acksUnderOld, []rule{rulePersist, ruleHash}},
 	{"3 a promise is forgotten", promiseForgotten, []rule{rulePersist}},
 	{"3 two lists of one number", twoLists, []rule{ruleFence}},
-	{"3 a list of lost directories", strayList, []rule{ruleStands}},
+	{"3 a list of lost directories", strayList, []rule{ruleUnrelatedList}},
 	{"3 a restored list", restoredList, nil},
-	{"3 begun alone", begunAlone, []rule{ruleStands}},
+	{"3 begun alone", begunAlone, []rule{ruleUnrelatedList}},
 	{"4 all are lost", allLost, nil},
-	{"4 a wiped voter votes", wipedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleOthers}},
-	{"4 a salvaged voter votes", salvagedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleOthers}},
-	{"4 the last holder is removed", lastHolderRemoved, []rule{ruleLeft, ruleLeft | ruleSettle}},
+	{"4 a wiped voter votes", wipedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
+	{"4 a salvaged voter votes", salvagedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
+	{"4 the last holder is removed", lastHolderRemoved, []rule{ruleQuorumRemains, ruleQuorumRemains | ruleSettle}},
 	{"4 caught up with a wiped voter", caughtUpWithWiped, []rule{ruleIncarnation}},
 	{"4 caught up before recorded", caughtUpBeforeRecorded, []rule{ruleRecorded}},
 }
@@ -55,7 +55,7 @@ func formed(broken rule, voters int, names ...string) *simulation {
 	s.broken = broken
 	for _, name := range names[:voters] {
 		n := s.nodes[name]
-		n.m.broken = broken
+		n.m.disabledRules = broken
 		if len(n.m.Config().Voters) != voters {
 			s.failf("%s has not formed the first list: %v", name, n.m.Config())
 		}
@@ -146,7 +146,7 @@ func countIsNoConfiguration(broken rule) error {
 	for _, name := range []string{"D", "E"} {
 		s.nodes[name].expect = 5
 		s.start(name)
-		s.nodes[name].m.broken = broken
+		s.nodes[name].m.disabledRules = broken
 	}
 	var all []Voter
 	for _, name := range s.names {
@@ -176,7 +176,7 @@ func twoNamesAtOnce(broken rule) error {
 		kind: kindAccept, inc: c.inc, cur: c.m.Config(), settled: true,
 		ballot: ballot{9, "C", c.inc}, value: next,
 	}
-	c.m.proposer = &proposer{ballot: msg.ballot, voters: c.m.Config().Voters, need: 2, value: next}
+	c.m.proposer = &proposer{ballot: msg.ballot, voters: c.m.Config().Voters, quorum: 2, value: next}
 	for _, name := range []string{"A", "B"} {
 		s.step(s.nodes[name], Received{"C", msg.encode()})
 	}

@@ -11,27 +11,28 @@ import (
 // they follow (have adopted) it, so that a stray node cannot take away another node's vote.
 
 const (
-	standsFor  = 5000 // ms for which a voter's report of the list that it follows stays valid
-	doubtEvery = 1000 // ms between polls of which list the voters follow
-	doubtFor   = 3000 // ms that the current voters get to answer before another list may replace theirs
-	lateBy     = 2000 // ms by which messages may be reordered
+	reportTTL     = 5000 // ms for which a voter's report of the list that it follows stays valid
+	pollInterval  = 1000 // ms between polls of which list the voters follow
+	pollTimeout   = 3000 // ms that the current voters get to answer before another list may replace theirs
+	reorderWindow = 2000 // ms by which messages may be reordered
 )
 
 // peerReport records which voter list a node followed in its last message.
 type peerReport struct {
-	inc    Incarnation // the sender's incarnation
-	hash   uint64      // Config.Hash of the list
-	losses uint32      // Config.Losses of the list
-	number uint64      // Config.Number of the list
-	other  bool        // the list names some node other than the local one
-	at     int64       // when the message arrived
+	inc         Incarnation // the sender's incarnation
+	hash        uint64      // Config.Hash of the list
+	losses      uint32      // Config.Losses of the list
+	number      uint64      // Config.Number of the list
+	namesOthers bool        // the list names some node other than the local one
+	at          int64       // when the message arrived
 }
 
-// heard records which voter list the sender of msg has adopted. It ignores a message that seems to be out of order.
-func (m *Machine) heard(from string, msg message, hash uint64) {
+// recordReport records which voter list the sender of msg has adopted. It ignores a message that seems to be out of
+// order.
+func (m *Machine) recordReport(from string, msg message, hash uint64) {
 	last, known := m.reports[from]
 	older := msg.cur.Compare(Config{Losses: last.losses, Number: last.number}) < 0
-	if !known && len(m.reports) >= maxPeers || known && last.inc == msg.inc && older && m.now < last.at+lateBy {
+	if !known && len(m.reports) >= maxPeers || known && last.inc == msg.inc && older && m.now < last.at+reorderWindow {
 		return
 	}
 
@@ -49,7 +50,7 @@ func (m *Machine) followers(c Config, hash uint64) int {
 			}
 			continue
 		}
-		if s := m.reports[v.Name]; s.inc == v.Incarnation && s.hash == hash && m.now-s.at <= standsFor {
+		if s := m.reports[v.Name]; s.inc == v.Incarnation && s.hash == hash && m.now-s.at <= reportTTL {
 			n++
 		}
 	}
@@ -61,34 +62,36 @@ func (m *Machine) hasMajority(c Config) bool {
 	return !c.IsZero() && m.followers(c, c.Hash()) >= c.Majority()
 }
 
-// known returns the latest list that this node knows of but has not adopted, from a peer or from a restored directory.
-func (m *Machine) known() Config {
-	if m.rumour.Compare(m.before) > 0 {
-		return m.rumour
+// unadoptedList returns the latest list that this node knows of but has not adopted, from a peer or from a restored
+// directory.
+func (m *Machine) unadoptedList() Config {
+	if m.reportedList.Compare(m.restoredList) > 0 {
+		return m.reportedList
 	}
-	return m.before
+	return m.restoredList
 }
 
-// awaitsKnown reports whether this node knows a list that it has not adopted, and may not form another.
-func (m *Machine) awaitsKnown() bool {
-	return m.cur.IsZero() && !m.known().IsZero() && (m.boot.Expect == 0 || !m.mayBootstrap())
+// awaitsUnadoptedList reports whether this node knows a list that it has not adopted, and may not form another.
+func (m *Machine) awaitsUnadoptedList() bool {
+	return m.cur.IsZero() && !m.unadoptedList().IsZero() && (m.boot.Expect == 0 || !m.mayBootstrap())
 }
 
-// unproven returns the text that tells an operator what this node waits for while it knows a list but has adopted none.
-func (m *Machine) unproven() string {
-	return "a majority of the voters that are known: " + m.known().names()
+// unadoptedWaitReason returns the text that tells an operator what this node waits for while it knows a list but has
+// adopted none.
+func (m *Machine) unadoptedWaitReason() string {
+	return "a majority of the voters that are known: " + m.unadoptedList().names()
 }
 
-// shares reports whether c and d have a voter in common, by name and incarnation.
-func (c Config) shares(d Config) bool {
+// sharesVoter reports whether c and d have a voter in common, by name and incarnation.
+func (c Config) sharesVoter(d Config) bool {
 	return slices.ContainsFunc(c.Voters, func(v Voter) bool { return d.Contains(v.Name, v.Incarnation) })
 }
 
-// believes reports whether this node should adopt d, another node's list, in place of its own.
-func (m *Machine) believes(d Config) bool {
+// shouldAdopt reports whether this node should adopt d, another node's list, in place of its own.
+func (m *Machine) shouldAdopt(d Config) bool {
 	// A list that includes this node or one of its voters belongs to the same cluster, so the numbers decide.
 	newer := d.Compare(m.cur)
-	if m.taken(ruleStands) || d.Contains(m.self.Name, m.self.Incarnation) || m.cur.shares(d) {
+	if m.disabled(ruleUnrelatedList) || d.Contains(m.self.Name, m.self.Incarnation) || m.cur.sharesVoter(d) {
 		return newer > 0
 	}
 
@@ -108,23 +111,23 @@ func (m *Machine) believes(d Config) bool {
 
 	// While a majority still has this node's list, the cluster can be at most one change ahead, and that list would
 	// share voters with this node's. d shares none, so adopt it only if this node's list has lost its majority.
-	return newer > 0 && m.now >= m.doubted+doubtFor && !m.hasMajority(m.cur)
+	return newer > 0 && m.now >= m.pollingSince+pollTimeout && !m.hasMajority(m.cur)
 }
 
-// doubt handles a newer list d that this node cannot adopt yet. It polls the voters of d and of the current list to
-// learn which list each follows.
-func (m *Machine) doubt(d Config) {
-	if d.Compare(m.rumour) > 0 {
-		m.rumour = d
+// pollVoters handles a newer list d that this node cannot adopt yet. It polls the voters of d and of the current list
+// to learn which list each follows.
+func (m *Machine) pollVoters(d Config) {
+	if d.Compare(m.reportedList) > 0 {
+		m.reportedList = d
 	}
 
-	if m.now < m.doubtAt {
+	if m.now < m.nextPollAt {
 		return
 	}
-	if m.now > m.doubtAt+standsFor {
-		m.doubted = m.now
+	if m.now > m.nextPollAt+reportTTL {
+		m.pollingSince = m.now
 	}
-	m.doubtAt = m.now + doubtEvery
+	m.nextPollAt = m.now + pollInterval
 
 	// Both kinds of message get a reply: the voters of d answer a hello with an older list, and the voters of the
 	// current list answer a request for evidence.
@@ -135,7 +138,7 @@ func (m *Machine) doubt(d Config) {
 	}
 	for _, v := range m.cur.Voters {
 		if v.Name != m.self.Name {
-			m.send(v.Name, message{kind: kindWant})
+			m.send(v.Name, message{kind: kindGetEvidence})
 		}
 	}
 }
@@ -143,7 +146,7 @@ func (m *Machine) doubt(d Config) {
 // mayBootstrap reports whether this node, which has no voter list, may start one. Every node that it sees must have
 // reported its list, and no reported list may name any node but this one.
 func (m *Machine) mayBootstrap() bool {
-	if m.taken(ruleBootstrap) {
+	if m.disabled(ruleBootstrap) {
 		return true
 	}
 
@@ -153,7 +156,7 @@ func (m *Machine) mayBootstrap() bool {
 		}
 	}
 	for _, s := range m.reports {
-		if s.other {
+		if s.namesOthers {
 			return false
 		}
 	}
@@ -164,33 +167,33 @@ func (m *Machine) mayBootstrap() bool {
 // voters when they have caught up. It compares newer than the old list, which a stray node may still report. Seeing
 // more than Bootstrap.Expect nodes is allowed here, because the cluster may have grown since it was first formed.
 func (m *Machine) rebootstrap() {
-	if m.boot.Expect == 0 || len(m.bootSeen()) < m.boot.Expect || !m.mayBootstrap() {
+	if m.boot.Expect == 0 || len(m.bootCandidates()) < m.boot.Expect || !m.mayBootstrap() {
 		return
 	}
 
-	old := m.known()
+	old := m.unadoptedList()
 	c := old.successor([]Voter{m.self})
 	c.Losses++
 	m.adopt(c, true)
 	for _, v := range old.Voters {
 		if v.Name != m.self.Name {
-			m.former = append(m.former, v.Name)
+			m.formerVoters = append(m.formerVoters, v.Name)
 		}
 	}
 }
 
 // lineage is the decoded Persist.History: the incarnation that wrote the state, and the voters from before a restore.
 type lineage struct {
-	of     Incarnation
-	before Config   // the list that this directory had before it was restored or repaired
-	former []string // former voters that this node will add back
+	writtenBy    Incarnation
+	restoredList Config   // the list that this directory had before it was restored or repaired
+	formerVoters []string // former voters that this node will add back
 }
 
 func (h lineage) encode() []byte {
-	b := append([]byte{version}, h.of[:]...)
-	b = appendConfig(b, h.before)
-	b = append(b, byte(len(h.former)))
-	for _, name := range h.former {
+	b := append([]byte{version}, h.writtenBy[:]...)
+	b = appendConfig(b, h.restoredList)
+	b = append(b, byte(len(h.formerVoters)))
+	for _, name := range h.formerVoters {
 		b = append(append(b, byte(len(name))), name...)
 	}
 	return b
@@ -203,9 +206,9 @@ func decodeLineage(b []byte) (h lineage, err error) {
 
 	r := reader{b: b}
 	v := r.byte()
-	h.of, h.before = r.incarnation(), r.config()
+	h.writtenBy, h.restoredList = r.incarnation(), r.config()
 	for range min(int(r.byte()), MaxVoters) {
-		h.former = append(h.former, r.string())
+		h.formerVoters = append(h.formerVoters, r.string())
 	}
 	if r.bad || len(r.b) > 0 || v != version {
 		return h, fmt.Errorf("%w: history", ErrState)
@@ -228,27 +231,27 @@ func Open(self Voter, state, past []byte, seed uint64) (*Machine, error) {
 
 	// Find out whether another incarnation has written the state. The history records that. Without a history, infer it
 	// from the name in the state and from this node's entry in the list.
-	former := name != self.Name
+	restored := name != self.Name
 	if i, ok := d.cur.find(self.Name); ok && d.cur.Voters[i].Incarnation != self.Incarnation {
-		former = true
+		restored = true
 	}
 	var h lineage
 	if len(past) > 0 {
 		if h, err = decodeLineage(past); err != nil {
 			return nil, err
 		}
-		former = h.of != self.Incarnation
+		restored = h.writtenBy != self.Incarnation
 	}
 
 	switch {
-	case !former:
-		m.durable, m.before, m.former = d, h.before, h.former
+	case !restored:
+		m.durable, m.restoredList, m.formerVoters = d, h.restoredList, h.formerVoters
 	case d.cur.IsZero():
-		m.before = h.before
+		m.restoredList = h.restoredList
 	default:
-		m.before = d.cur
+		m.restoredList = d.cur
 	}
-	m.derive()
+	m.updateDerived()
 	return m, nil
 }
 

@@ -7,11 +7,11 @@ import (
 
 // Intervals, in milliseconds of the caller's monotonic clock, and limits on the machine's memory.
 const (
-	helloEvery  = 1000 // between announcements of the adopted list, round-robin
-	retryFirst  = 100  // first retry delay, doubled at each try
-	retryMost   = 2000 // longest retry delay
-	retryTries  = 6    // tries before a ballot is abandoned for a higher one
-	finishAfter = 1000 // delay before this node finishes a list that another proposer left undecided
+	helloInterval  = 1000 // between announcements of the adopted list, round-robin
+	minRetryDelay  = 100  // first retry delay, doubled at each try
+	maxRetryDelay  = 2000 // longest retry delay
+	maxBallotTries = 6    // tries before a ballot is abandoned for a higher one
+	takeoverDelay  = 1000 // delay before this node finishes a list that another proposer left undecided
 
 	maxPeers     = 1024 // entries of Machine.peers, and of Machine.reports
 	maxProposals = 16
@@ -163,67 +163,67 @@ type Status struct {
 // rule is a bit set of safety rules. Tests disable a rule to check that they notice its absence.
 type rule uint
 
-// taken reports whether a test has disabled rule r. It is always false without the build tag faults.
-func (m *Machine) taken(r rule) bool { return faulty && m.broken&r != 0 }
+// disabled reports whether a test has disabled rule r. It is always false without the build tag faults.
+func (m *Machine) disabled(r rule) bool { return canDisableRules && m.disabledRules&r != 0 }
 
 const (
-	ruleHash        rule = 1 << iota // an acknowledgement counts only in the configuration it was given under
-	ruleBootstrap                    // every node of the first list must accept it
-	ruleOneChange                    // acceptors check that a list differs by one change
-	ruleCatchUp                      // a new voter must catch up before it counts
-	ruleSettle                       // the voters must catch up (see settle) before the next change
-	rulePersist                      // adopted lists and promises must be durable
-	ruleIncarnation                  // reports by other incarnations do not count
-	ruleSilent                       // a new incarnation does not vote at once
-	ruleOthers                       // a new incarnation must catch up with n - majority + 1 of the n voters
-	ruleRecorded                     // catching up counts only with voters that have adopted the current list
-	ruleLeft                         // a removal must leave a majority of non-silent voters
-	ruleFence                        // a node that is in two lists with the same number stops voting
-	ruleStands                       // a list with no known voter is adopted only if its majority has it
+	ruleHash          rule = 1 << iota // an acknowledgement counts only in the configuration it was given under
+	ruleBootstrap                      // every node of the first list must accept it
+	ruleOneChange                      // acceptors check that a list differs by one change
+	ruleCatchUp                        // a new voter must catch up before it counts
+	ruleSettle                         // the voters must catch up (see settle) before the next change
+	rulePersist                        // adopted lists and promises must be durable
+	ruleIncarnation                    // reports by other incarnations do not count
+	ruleSilent                         // a new incarnation does not vote at once
+	ruleCatchUpEnough                  // a new incarnation must catch up with n - majority + 1 of the n voters
+	ruleRecorded                       // catching up counts only with voters that have adopted the current list
+	ruleQuorumRemains                  // a removal must leave a majority of non-silent voters
+	ruleFence                          // a node that is in two lists with the same number stops voting
+	ruleUnrelatedList                  // a list with no known voter is adopted only if its majority has it
 )
 
 // Machine is one node's state machine for agreeing on the voters. Create it with [New] or [Open].
 type Machine struct {
 	self Voter
 	durable
-	dirty bool      // the durable state has changed in this step, which must therefore output a Persist
-	out   []Output  // outputs of this step, except Persist and Adopted
-	local []message // messages to this node itself; empty between steps
-	news  []Adopted // configurations that were adopted in this step
-	rand  uint64    // state of the random generator for jitter
+	dirty        bool      // the durable state has changed in this step, which must therefore output a Persist
+	out          []Output  // outputs of this step, except Persist and Adopted
+	selfMessages []message // messages to this node itself; empty between steps
+	adoptions    []Adopted // configurations that were adopted in this step
+	rand         uint64    // state of the random generator for jitter
 
 	// All times are in milliseconds on the clock of Tick.
-	now        int64 // the latest Tick; never decreases
-	acceptedAt int64 // when this node last accepted a value, plus jitter
-	helloAt    int64 // when the adopted list is next announced
-	helloTurn  int   // index in otherNodes of the node that gets that announcement
-	want       retry // paces requestEvidence
-	startAt    int64 // this node begins no ballot before this time
-	failures   int   // ballots abandoned since cur was adopted; sets the backoff
+	now            int64 // the latest Tick; never decreases
+	acceptedAt     int64 // when this node last accepted a value, plus jitter
+	nextHelloAt    int64 // when the adopted list is next announced
+	nextHelloIndex int   // index in otherNodes of the node that gets that announcement
+	evidenceRetry  retry // paces requestEvidence
+	nextBallotAt   int64 // this node begins no ballot before this time
+	failedBallots  int   // ballots abandoned since cur was adopted; sets the backoff
 
 	peers     map[string]Incarnation // the latest PeerSeen of each other node
 	boot      Bootstrap              // the latest Bootstrap event; zero if there was none
 	bootList  []Voter                // a first list that other nodes may have decided already
-	evidence  map[key]uint64         // the voters that each node has caught up with, as bits by index in cur
+	evidence  map[nodeID]uint64      // the voters that each node has caught up with, as bits by index in cur
 	proposals []Propose              // proposals that have no Result yet, oldest first
 	proposer  *proposer              // the ballot that this node leads; nil if there is none
 	refused   uint64                 // number of malformed messages
 
 	// These fields deal with lists that may be unrelated to cur: see lineage.go.
-	before  Config                // the list from before a restore or repair; cleared by adopt
-	rumour  Config                // latest list that this node has heard of but not adopted
-	former  []string              // former voters that this node will add back
-	reports map[string]peerReport // which list each other node follows
-	doubtAt int64                 // pollVoters sends nothing before this time
-	doubted int64                 // start of the current series of polls
+	restoredList Config                // the list from before a restore or repair; cleared by adopt
+	reportedList Config                // latest list that this node has heard of but not adopted
+	formerVoters []string              // former voters that this node will add back
+	reports      map[string]peerReport // which list each other node follows
+	nextPollAt   int64                 // pollVoters sends nothing before this time
+	pollingSince int64                 // start of the current series of polls
 
-	broken rule   // rules that a test has disabled
-	hash   uint64 // always cur.Hash()
-	voting uint64 // voters of cur that are not silent, as bits by index
+	disabledRules rule   // rules that a test has disabled
+	hash          uint64 // always cur.Hash()
+	votingMask    uint64 // voters of cur that are not silent, as bits by index
 }
 
 // nodeID identifies a node together with its data directory.
-type key struct {
+type nodeID struct {
 	name string
 	inc  Incarnation
 }
@@ -244,7 +244,7 @@ func (r *retry) due(now int64) bool {
 	return true
 }
 
-func backoff(tries int) int64 { return min(int64(retryFirst)<<min(tries, 8), retryMost) }
+func backoff(tries int) int64 { return min(int64(minRetryDelay)<<min(tries, 8), maxRetryDelay) }
 
 // New returns a machine that resumes from the last persisted state, which is empty for a new directory. If the state
 // cannot be decoded, New returns an error, and the directory needs a new incarnation, because its Paxos promises are
@@ -255,12 +255,12 @@ func New(self Voter, state []byte, seed uint64) (*Machine, error) {
 	}
 
 	m := &Machine{
-		self:     Voter{Name: self.Name, Incarnation: self.Incarnation},
-		rand:     seed,
-		peers:    map[string]Incarnation{},
-		evidence: map[key]uint64{},
-		reports:  map[string]peerReport{},
-		doubtAt:  -2 * standsFor, // long ago, so that the first poll starts a new series
+		self:       Voter{Name: self.Name, Incarnation: self.Incarnation},
+		rand:       seed,
+		peers:      map[string]Incarnation{},
+		evidence:   map[nodeID]uint64{},
+		reports:    map[string]peerReport{},
+		nextPollAt: -2 * reportTTL, // long ago, so that the first poll starts a new series
 	}
 	if len(state) > 0 {
 		d, err := decodeState(self.Name, state)
@@ -269,7 +269,7 @@ func New(self Voter, state []byte, seed uint64) (*Machine, error) {
 		}
 		m.durable = d
 	}
-	m.derive()
+	m.updateDerived()
 	return m, nil
 }
 
@@ -279,43 +279,43 @@ func (m *Machine) Step(e Event) []Output {
 	case Tick:
 		m.tick(e.Now)
 	case Received:
-		m.received(e.From, e.Data)
+		m.onReceived(e.From, e.Data)
 	case PeerSeen:
-		m.peerSeen(e)
+		m.onPeerSeen(e)
 	case Bootstrap:
 		e.Seen = slices.Clone(e.Seen)
 		m.boot = e
-		if m.taken(ruleBootstrap) && m.cur.IsZero() && len(m.bootSeen()) == e.Expect {
-			m.adopt(Config{}.successor(m.bootSeen()), true)
+		if m.disabled(ruleBootstrap) && m.cur.IsZero() && len(m.bootCandidates()) == e.Expect {
+			m.adopt(Config{}.successor(m.bootCandidates()), true)
 		}
 	case CaughtUp:
-		m.caughtUp(e)
+		m.onCaughtUp(e)
 	case Propose:
 		m.propose(e)
 	case AcceptLoss:
-		m.result(e.ID, m.acceptLoss(e.Names))
+		m.emitResult(e.ID, m.acceptLoss(e.Names))
 	}
 
 	// Handle the messages that this node has sent to itself. Each may cause further ones.
-	for len(m.local) > 0 {
-		msg := m.local[0]
-		m.local = m.local[1:]
+	for len(m.selfMessages) > 0 {
+		msg := m.selfMessages[0]
+		m.selfMessages = m.selfMessages[1:]
 		m.handle(m.self.Name, msg)
 	}
 	m.answerProposals()
 
 	// Persist comes first, because no other node may learn of state that a crash could still undo.
 	var outs []Output
-	if m.dirty && !m.taken(rulePersist) {
-		past := lineage{m.self.Incarnation, m.before, m.former}
+	if m.dirty && !m.disabled(rulePersist) {
+		past := lineage{m.self.Incarnation, m.restoredList, m.formerVoters}
 		outs = append(outs, Persist{m.durable.encode(m.self.Name), past.encode()})
 	}
-	for _, a := range m.news {
+	for _, a := range m.adoptions {
 		outs = append(outs, a)
 	}
 	outs = append(outs, m.out...)
 
-	m.dirty, m.news, m.out = false, nil, nil
+	m.dirty, m.adoptions, m.out = false, nil, nil
 	return outs
 }
 
@@ -334,10 +334,10 @@ func (m *Machine) Votes() bool {
 // hash are the node's incarnation and configuration hash when it replied. If the configuration has changed since, the
 // reply does not count and must be requested again. Counts does not allocate.
 func (m *Machine) Counts(name string, inc Incarnation, hash uint64) bool {
-	if m.fenced || (hash != m.hash && !m.taken(ruleHash)) {
+	if m.fenced || (hash != m.hash && !m.disabled(ruleHash)) {
 		return false
 	}
-	if i, ok := m.cur.find(name); ok && m.taken(ruleIncarnation) {
+	if i, ok := m.cur.find(name); ok && m.disabled(ruleIncarnation) {
 		inc = m.cur.Voters[i].Incarnation
 	}
 	return m.cur.Votes(name, inc)
@@ -352,12 +352,12 @@ func (m *Machine) Status() Status {
 		Settled: m.settled,
 		Fenced:  m.fenced,
 		Refused: m.refused,
-		Before:  m.known(),
+		Before:  m.unadoptedList(),
 	}
 
 	left := 0
 	for _, v := range m.cur.Voters {
-		if m.changed(v) {
+		if m.hasNewIncarnation(v) {
 			s.Changed = append(s.Changed, v.Name)
 		} else if !v.Silent {
 			left++
@@ -365,13 +365,13 @@ func (m *Machine) Status() Status {
 	}
 	s.TooFew = !m.cur.IsZero() && left < m.cur.Majority()
 
-	_, s.Waits = m.next()
-	s.AwaitsBefore = m.awaitsKnown()
+	_, s.Waits = m.nextConfig()
+	s.AwaitsBefore = m.awaitsUnadoptedList()
 	return s
 }
 
 // hasNewIncarnation reports whether the node of voter v was last seen with another incarnation than v has.
-func (m *Machine) changed(v Voter) bool {
+func (m *Machine) hasNewIncarnation(v Voter) bool {
 	if v.Name == m.self.Name {
 		return v.Incarnation != m.self.Incarnation
 	}
@@ -379,12 +379,12 @@ func (m *Machine) changed(v Voter) bool {
 	return seen && inc != v.Incarnation
 }
 
-// derive sets the fields that are computed from cur.
-func (m *Machine) derive() {
-	m.hash, m.voting = m.cur.Hash(), 0
+// updateDerived sets the fields that are computed from cur.
+func (m *Machine) updateDerived() {
+	m.hash, m.votingMask = m.cur.Hash(), 0
 	for i, v := range m.cur.Voters {
 		if !v.Silent {
-			m.voting |= 1 << i
+			m.votingMask |= 1 << i
 		}
 	}
 }
@@ -392,30 +392,30 @@ func (m *Machine) derive() {
 func (m *Machine) tick(now int64) {
 	m.now = max(m.now, now)
 	m.expireProposals()
-	m.hello()
+	m.sendHello()
 	if !m.fenced {
 		m.requestEvidence()
-		m.drive()
+		m.driveBallot()
 	}
 }
 
-// hello announces the adopted configuration to the next node, round-robin. A node with an older configuration adopts
-// this one, and a node with a newer one replies with its own.
-func (m *Machine) hello() {
-	if m.now < m.helloAt {
+// sendHello announces the adopted configuration to the next node, round-robin. A node with an older configuration
+// adopts this one, and a node with a newer one replies with its own.
+func (m *Machine) sendHello() {
+	if m.now < m.nextHelloAt {
 		return
 	}
 
-	m.helloAt = m.now + helloEvery
-	if names := m.names(); len(names) > 0 {
-		m.helloTurn %= len(names)
-		m.send(names[m.helloTurn], message{kind: kindHello})
-		m.helloTurn++
+	m.nextHelloAt = m.now + helloInterval
+	if names := m.otherNodes(); len(names) > 0 {
+		m.nextHelloIndex %= len(names)
+		m.send(names[m.nextHelloIndex], message{kind: kindHello})
+		m.nextHelloIndex++
 	}
 }
 
-// names returns the other nodes that this node knows, sorted.
-func (m *Machine) names() []string {
+// otherNodes returns the other nodes that this node knows, sorted.
+func (m *Machine) otherNodes() []string {
 	names := make([]string, 0, len(m.peers)+len(m.cur.Voters))
 	for name := range m.peers {
 		names = append(names, name)
@@ -428,7 +428,7 @@ func (m *Machine) names() []string {
 }
 
 // onPeerSeen records a new peer or a peer's new incarnation, and tells that peer the adopted configuration.
-func (m *Machine) peerSeen(e PeerSeen) {
+func (m *Machine) onPeerSeen(e PeerSeen) {
 	inc, known := m.peers[e.Name]
 	if checkName(e.Name) != nil || e.Name == m.self.Name ||
 		(known && inc == e.Incarnation) || (!known && len(m.peers) >= maxPeers) {
@@ -443,17 +443,17 @@ func (m *Machine) peerSeen(e PeerSeen) {
 func (m *Machine) send(to string, msg message) {
 	msg.inc, msg.cur, msg.settled = m.self.Incarnation, m.cur, m.settled
 	if to == m.self.Name {
-		m.local = append(m.local, msg)
+		m.selfMessages = append(m.selfMessages, msg)
 		return
 	}
 	m.out = append(m.out, Send{To: to, Data: msg.encode()})
 }
 
-func (m *Machine) result(id uint64, err error) { m.out = append(m.out, Result{id, err}) }
+func (m *Machine) emitResult(id uint64, err error) { m.out = append(m.out, Result{id, err}) }
 
 // onReceived first reconciles the sender's configuration with this node's. It handles the message itself only if both
 // are then the same.
-func (m *Machine) received(from string, data []byte) {
+func (m *Machine) onReceived(from string, data []byte) {
 	msg, err := decodeMessage(data)
 	if err != nil || checkName(from) != nil || from == m.self.Name {
 		m.refused++
@@ -461,32 +461,32 @@ func (m *Machine) received(from string, data []byte) {
 	}
 
 	hash := msg.cur.Hash()
-	m.heard(from, msg, hash)
+	m.recordReport(from, msg, hash)
 	switch c := msg.cur.Compare(m.cur); {
 	case hash == m.hash:
 		if msg.settled && !m.settled {
 			m.settled, m.dirty = true, true
 		}
-	case m.believes(msg.cur):
+	case m.shouldAdopt(msg.cur):
 		m.adopt(msg.cur, msg.settled)
 	case c > 0: // the sender's list is newer, but may belong to another cluster
-		m.doubt(msg.cur)
+		m.pollVoters(msg.cur)
 		return
 	case c < 0: // the sender lags, and learns this node's list from the reply
 		m.send(from, message{kind: kindHello})
 		return
 	default:
-		m.conflict(msg.cur)
+		m.onConflict(msg.cur)
 		return
 	}
 	m.handle(from, msg)
 }
 
-// conflict handles a different list with the same number as this node's. It comes from another cluster, or from a
+// onConflict handles a different list with the same number as this node's. It comes from another cluster, or from a
 // second, concurrent [AcceptLoss]. A node that is in both lists must not help to form a majority of either, so it stops
 // voting. A node that is not in the other list continues, so that a stray node's list cannot stop it.
-func (m *Machine) conflict(other Config) {
-	if other.Contains(m.self.Name, m.self.Incarnation) && !m.fenced && !m.taken(ruleFence) {
+func (m *Machine) onConflict(other Config) {
+	if other.Contains(m.self.Name, m.self.Incarnation) && !m.fenced && !m.disabled(ruleFence) {
 		m.fenced, m.dirty = true, true
 		m.proposer = nil
 	}
@@ -499,10 +499,10 @@ func (m *Machine) handle(from string, msg message) {
 	}
 
 	switch msg.kind {
-	case kindWant:
-		m.send(from, message{kind: kindHave, mask: m.evidence[key{m.self.Name, m.self.Incarnation}]})
-	case kindHave:
-		m.note(key{from, msg.inc}, msg.mask)
+	case kindGetEvidence:
+		m.send(from, message{kind: kindEvidence, evidence: m.evidence[nodeID{m.self.Name, m.self.Incarnation}]})
+	case kindEvidence:
+		m.addEvidence(nodeID{from, msg.inc}, msg.evidence)
 	case kindPrepare:
 		m.onPrepare(from, msg)
 	case kindAccept:
@@ -519,25 +519,25 @@ func (m *Machine) handle(from string, msg message) {
 // adopt makes c the configuration of this node. It resets the Paxos acceptor, whose ballots were for the successor of
 // the old configuration.
 func (m *Machine) adopt(c Config, settled bool) {
-	old := m.names()
+	old := m.otherNodes()
 	m.cur, m.settled, m.fenced, m.dirty = c, settled, false, true
 	m.promised, m.accepted, m.value = ballot{}, ballot{}, Config{}
-	m.derive()
+	m.updateDerived()
 
 	// Drop everything else that belonged to the old configuration.
-	m.proposer, m.bootList, m.failures, m.startAt, m.want = nil, nil, 0, 0, retry{}
-	m.before, m.rumour = Config{}, Config{}
-	m.former = slices.DeleteFunc(m.former, func(name string) bool {
+	m.proposer, m.bootList, m.failedBallots, m.nextBallotAt, m.evidenceRetry = nil, nil, 0, 0, retry{}
+	m.restoredList, m.reportedList = Config{}, Config{}
+	m.formerVoters = slices.DeleteFunc(m.formerVoters, func(name string) bool {
 		_, there := c.find(name)
 		return there || !c.Contains(m.self.Name, m.self.Incarnation)
 	})
-	if !m.taken(ruleRecorded) {
-		m.evidence = map[key]uint64{}
+	if !m.disabled(ruleRecorded) {
+		m.evidence = map[nodeID]uint64{}
 	}
 
 	// Tell the caller and all known nodes, including a voter that c has removed.
-	m.news = append(m.news, Adopted{c})
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(old, m.names()...)))) {
+	m.adoptions = append(m.adoptions, Adopted{c})
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(old, m.otherNodes()...)))) {
 		m.send(name, message{kind: kindHello})
 	}
 	m.settle()

@@ -20,11 +20,11 @@ var rules = []struct {
 	{rulePersist, "voters-persist", "lists and promises are not written to disk"},
 	{ruleIncarnation, "voters-incarnation", "a voter that lost its disk counts as before"},
 	{ruleSilent, "voters-silent", "a new incarnation votes at once"},
-	{ruleOthers, "voters-others", "a new incarnation need not catch up with enough others"},
+	{ruleCatchUpEnough, "voters-others", "a new incarnation need not catch up with enough others"},
 	{ruleRecorded, "voters-recorded", "the others it catches up with need not have recorded it"},
-	{ruleLeft, "voters-left", "a removal may leave too few that vote"},
+	{ruleQuorumRemains, "voters-left", "a removal may leave too few that vote"},
 	{ruleFence, "voters-fence", "two lists of one number both go on"},
-	{ruleStands, "voters-stands", "a list of other directories is believed whoever follows it"},
+	{ruleUnrelatedList, "voters-stands", "a list of other directories is believed whoever follows it"},
 }
 
 // describe names the rules in a set.

@@ -2,5 +2,5 @@
 
 package voters
 
-// faulty reports whether tests can disable safety rules.
-const faulty = true
+// canDisableRules reports whether tests can disable safety rules.
+const canDisableRules = true

@@ -147,7 +147,7 @@ func (s *simulation) start(name string) {
 		s.failf("%s: %v", name, err)
 		return
 	}
-	m.broken = s.broken
+	m.disabledRules = s.broken
 	n.m, n.up, n.waiting = m, true, map[int]*write{}
 	switch c := m.cur.Compare(n.last); {
 	case c > 0:

@@ -93,7 +93,7 @@ func TestOneChange(t *testing.T) {
 	next := func(edit func([]Voter) []Voter) Config { return base.successor(edit(slices.Clone(base.Voters))) }
 	for name, test := range map[string]struct {
 		next Config
-		want change
+		want changeKind
 		err  error
 	}{
 		"add":                  {base.with(Voter{Name: "D"}), changeAdd, nil},
@@ -149,8 +149,8 @@ func TestNamedFirstList(t *testing.T) {
 		}
 		m.Step(Bootstrap{Expect: 2, Seen: []Voter{c}, Named: named})
 		own, other := Config{}.successor([]Voter{b, c}), Config{}.successor([]Voter{a, b})
-		if !m.acceptor(own) || m.acceptor(other) == named {
-			t.Errorf("named %v: accepts its own list: %v, another: %v", named, m.acceptor(own), m.acceptor(other))
+		if !m.isAcceptor(own) || m.isAcceptor(other) == named {
+			t.Errorf("named %v: accepts its own list: %v, another: %v", named, m.isAcceptor(own), m.isAcceptor(other))
 		}
 	}
 }
@@ -267,7 +267,7 @@ func TestFull(t *testing.T) {
 		c.Voters = append(c.Voters, Voter{Name: fmt.Sprintf("%s%02d", strings.Repeat("n", MaxName-2), i), Incarnation: inc(byte(i))})
 	}
 	ballot := ballot{1 << 60, c.Voters[0].Name, inc(1)}
-	msg := message{kind: kindPromise, cur: c, ballot: ballot, other: ballot, value: c}.encode()
+	msg := message{kind: kindPromise, cur: c, ballot: ballot, priorBallot: ballot, value: c}.encode()
 	if len(msg) > MaxMessage {
 		t.Errorf("the largest message has %d bytes", len(msg))
 	}
@@ -334,7 +334,7 @@ func TestStranger(t *testing.T) {
 	m := lone(t)
 	next := m.Config().with(Voter{Name: "X"})
 	for k := kindHello; k <= kindNack; k++ {
-		msg := message{kind: k, inc: inc('X'), cur: m.Config(), ballot: ballot{m.round, "A", inc('A')}, other: ballot{m.round, "X", inc('X')}, value: next}
+		msg := message{kind: k, inc: inc('X'), cur: m.Config(), ballot: ballot{m.round, "A", inc('A')}, priorBallot: ballot{m.round, "X", inc('X')}, value: next}
 		m.Step(Received{"X", msg.encode()})
 	}
 	m.Step(Received{"A", message{kind: kindHello, cur: next}.encode()})
@@ -423,7 +423,7 @@ func FuzzMessage(f *testing.F) {
 	f.Add(message{kind: kindHello, inc: inc('B'), cur: list("ABC"), settled: true}.encode())
 	f.Add(message{kind: kindPrepare, inc: inc('B'), ballot: ballot{3, "B", inc('B')}, value: list("AB")}.encode())
 	f.Add(message{kind: kindAccept, inc: inc('B'), cur: list("AB"), ballot: ballot{3, "B", inc('B')}, value: list("AB").without("B")}.encode())
-	f.Add(message{kind: kindHave, inc: inc('B'), cur: list("AB"), mask: 3}.encode())
+	f.Add(message{kind: kindEvidence, inc: inc('B'), cur: list("AB"), evidence: 3}.encode())
 	f.Add(durable{cur: list("AB"), round: 3}.encode("A"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var msg message
@@ -450,7 +450,7 @@ func FuzzMessage(f *testing.F) {
 		for now := range int64(5) {
 			m.Step(Tick{now * 1000})
 		}
-		if err := m.Config().check(); err != nil {
+		if err := m.Config().validate(); err != nil {
 			t.Error(err)
 		}
 		if _, err := decodeState("A", m.durable.encode("A")); err != nil {

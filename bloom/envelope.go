@@ -150,7 +150,9 @@ func (in *checksumReader) readHeader() (f *Filter, size int64, err error) {
 	if err := in.read(b[16:]); err != nil {
 		return nil, 0, err
 	}
-	length, m, k := field(5), field(6), field(7)
+	length := field(5)
+	m := field(6)
+	k := field(7)
 	if m > maxBits {
 		return nil, 0, fmt.Errorf("%w: %d bits, limit %d", ErrTooLarge, m, maxBits)
 	}

@@ -117,7 +117,8 @@ func (f *Filter) SetLabel(keyID uint64, asOf int64) { f.label.Store(&label{keyID
 func (f *Filter) Meta() Meta {
 	m := Meta{Count: f.count.Load()}
 	if l := f.label.Load(); l != nil {
-		m.KeyID, m.AsOf = l.keyID, l.asOf
+		m.KeyID = l.keyID
+		m.AsOf = l.asOf
 	}
 	return m
 }

@@ -218,7 +218,8 @@ func (c *Council) sendKeyChange(ctx context.Context, members []Member, change Ke
 		if err != nil && members[i].Status == Dead {
 			err = fmt.Errorf("%w (if it is permanently lost: revokd members forget %s)", err, members[i].Name)
 		}
-		list[i].Node, list[i].Err = members[i].Name, err
+		list[i].Node = members[i].Name
+		list[i].Err = err
 	}
 	return list
 }
@@ -234,7 +235,8 @@ func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []Node
 
 	// Dead members are asked too: they may only look dead because their keys differ.
 	others := c.otherMembers(func(m Member) bool { return m.Status != Left })
-	id, changeLocal := cmp.Or(change.Use, change.Remove), true
+	id := cmp.Or(change.Use, change.Remove)
+	changeLocal := true
 
 	// Installing a key is always safe. Before a key is used or removed, check the keyrings of all members.
 	if id != "" && c.Peer != nil {
@@ -246,7 +248,8 @@ func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []Node
 		// A member that lacks the key has nothing to remove, and would answer the change with an error.
 		for _, ring := range rings {
 			if !slices.Contains(ring.IDs, id) {
-				done, changeLocal = append(done, ring), changeLocal && ring.Node != c.Members.cfg.Name
+				done = append(done, ring)
+				changeLocal = changeLocal && ring.Node != c.Members.cfg.Name
 				others = slices.DeleteFunc(others, func(m Member) bool { return m.Name == ring.Node })
 			}
 		}

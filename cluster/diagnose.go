@@ -90,7 +90,8 @@ func (t *memberTable) recordRefusal(n *memberlist.Node, err error) {
 	t.refused.Add(1)
 
 	at, _ := addrPort(n.Addr, n.Port)
-	name, kind := "a node", health.NotReady
+	name := "a node"
+	kind := health.NotReady
 	if errors.Is(err, errOtherCluster) {
 		kind = health.FingerprintKey
 	}

@@ -182,7 +182,8 @@ func splitCompound(b []byte) ([][]byte, bool) {
 		if length > len(rest) {
 			return nil, false
 		}
-		parts, rest = append(parts, rest[:length]), rest[length:]
+		parts = append(parts, rest[:length])
+		rest = rest[length:]
 	}
 	return parts, true
 }

@@ -82,7 +82,8 @@ func (l *logLimiter) allow() (missed uint64, ok bool) {
 		return 0, false
 	}
 	l.tokens--
-	missed, l.dropped = l.dropped, 0
+	missed = l.dropped
+	l.dropped = 0
 	return missed, true
 }
 

@@ -310,7 +310,10 @@ func (m *Members) start() error {
 	}
 
 	c.Logger = logger
-	c.Delegate, c.Events, c.Alive, c.Conflict = m.table, m.table, m.table, m.table
+	c.Delegate = m.table
+	c.Events = m.table
+	c.Alive = m.table
+	c.Conflict = m.table
 	c.EnableCompression = false
 	// Keep packets within the MTU. This also limits the gossip that is piggybacked on a ping (memberlist PR 239).
 	c.UDPBufferSize = max(mtu-m.transport.overhead(), maxFramedSize)
@@ -549,8 +552,10 @@ func (m *Members) Stats() Stats {
 	select {
 	case <-m.started:
 		s.Health = m.memberlist.GetHealthScore()
-		s.PacketsIn, s.PacketsOut = m.transport.packetsIn.Load(), m.transport.packetsOut.Load()
-		s.BytesIn, s.BytesOut = m.transport.bytesIn.Load(), m.transport.bytesOut.Load()
+		s.PacketsIn = m.transport.packetsIn.Load()
+		s.PacketsOut = m.transport.packetsOut.Load()
+		s.BytesIn = m.transport.bytesIn.Load()
+		s.BytesOut = m.transport.bytesOut.Load()
 	default:
 	}
 	return s

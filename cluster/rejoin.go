@@ -325,10 +325,12 @@ func addresses(peers []peer) []netip.AddrPort {
 // mergePeers returns the current peers, followed by the remembered ones that are not among them. It keeps the latest
 // address of each peer and the latest peer at each address. Peers that have left are dropped; dead ones are kept.
 func mergePeers(current, remembered, left []peer) []peer {
-	names, addrs := map[string]bool{}, map[netip.AddrPort]bool{}
+	names := map[string]bool{}
+	addrs := map[netip.AddrPort]bool{}
 	next := slices.Clone(current)
 	for _, p := range current {
-		names[p.name], addrs[p.addr] = true, true
+		names[p.name] = true
+		addrs[p.addr] = true
 	}
 	gone := map[string]bool{}
 	for _, p := range left {
@@ -339,7 +341,8 @@ func mergePeers(current, remembered, left []peer) []peer {
 		if names[p.name] || addrs[p.addr] || gone[p.name] {
 			continue
 		}
-		names[p.name], addrs[p.addr] = p.name != "", true
+		names[p.name] = p.name != ""
+		addrs[p.addr] = true
 		next = append(next, p)
 	}
 	return next[:min(len(next), maxRemembered)]
@@ -353,11 +356,13 @@ func (m *Members) savePeers() {
 	// Sort them, so that a change of order alone causes no write.
 	slices.SortFunc(current, func(a, b peer) int { return cmp.Compare(a.name, b.name) })
 
-	next, counts := mergePeers(current, m.remembered, append(left, peer{name: self.Name})), m.ring.formatCounters()
+	next := mergePeers(current, m.remembered, append(left, peer{name: self.Name}))
+	counts := m.ring.formatCounters()
 	if slices.Equal(next, m.remembered) && counts == m.savedCounters {
 		return
 	}
-	m.remembered, m.savedCounters = next, counts
+	m.remembered = next
+	m.savedCounters = counts
 
 	if m.cfg.PeersFile == "" {
 		return

@@ -50,7 +50,8 @@ func (r *keyring) open(b, data []byte) []byte {
 	for _, s := range r.all() {
 		sealed := b[1:]
 		if b[0] == saltedVersion {
-			s, sealed = s.derive(sealed[:saltSize]), sealed[saltSize:]
+			s = s.derive(sealed[:saltSize])
+			sealed = sealed[saltSize:]
 		}
 		if plain, err := s.aead.Open(nil, nil, sealed, data); err == nil {
 			return plain

@@ -229,10 +229,14 @@ func (t *memberTable) update(n *memberlist.Node) {
 	}
 
 	if e.Status != Alive {
-		e.Status, e.Since, e.announcedLeave, e.suspected = Alive, t.clock.Now(), false, false
+		e.Status = Alive
+		e.Since = t.clock.Now()
+		e.announcedLeave = false
+		e.suspected = false
 		t.lastChangeAt = t.clock.Mono()
 	}
-	e.Addr, e.Meta = addr, meta
+	e.Addr = addr
+	e.Meta = meta
 	t.signalChange()
 }
 
@@ -247,7 +251,9 @@ func (t *memberTable) NotifyLeave(n *memberlist.Node) {
 
 	// memberlist does not say which of the two happened. The member has left if it announced that, and has not
 	// announced a higher incarnation since.
-	e.Status, e.Since, e.suspected = Dead, t.clock.Now(), false
+	e.Status = Dead
+	e.Since = t.clock.Now()
+	e.suspected = false
 	t.lastChangeAt = t.clock.Mono()
 	if e.announcedLeave && e.leaveIncarnation >= e.aliveIncarnation {
 		e.Status = Left
@@ -269,7 +275,8 @@ func (t *memberTable) forget(name string) error {
 		return ErrPresent
 	}
 
-	e.Status, e.Since = Left, t.clock.Now()
+	e.Status = Left
+	e.Since = t.clock.Now()
 	t.signalChange()
 	return nil
 }
@@ -327,7 +334,9 @@ func (t *memberTable) sawSuspect(name string, incarnation uint32) {
 	}
 
 	if !e.isSuspect(t.clock.Mono()) {
-		e.suspected, e.suspectedAtMono, e.suspectedAtWall = true, t.clock.Mono(), t.clock.Now()
+		e.suspected = true
+		e.suspectedAtMono = t.clock.Mono()
+		e.suspectedAtWall = t.clock.Now()
 		t.signalChange()
 	}
 	e.suspectIncarnation = incarnation
@@ -342,7 +351,8 @@ func (t *memberTable) sawLeft(name string, incarnation uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.members[name]; e != nil {
-		e.announcedLeave, e.leaveIncarnation = true, incarnation
+		e.announcedLeave = true
+		e.leaveIncarnation = incarnation
 	}
 }
 
@@ -356,7 +366,8 @@ func (t *memberTable) list() []Member {
 	for _, e := range t.members {
 		m := e.Member
 		if e.Status == Alive && e.isSuspect(mono) {
-			m.Status, m.Since = Suspect, e.suspectedAtWall
+			m.Status = Suspect
+			m.Since = e.suspectedAtWall
 		}
 		list = append(list, m)
 	}

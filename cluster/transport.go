@@ -81,7 +81,8 @@ func newTransport(
 		stop:      make(chan struct{}),
 		conns:     map[*stream]bool{},
 	}
-	w.inFilter.allowBroadcasts, w.outFilter.allowBroadcasts = cfg.OnMessage != nil, cfg.OnMessage != nil
+	w.inFilter.allowBroadcasts = cfg.OnMessage != nil
+	w.outFilter.allowBroadcasts = cfg.OnMessage != nil
 
 	w.wg.Add(2)
 	go w.receivePackets()
@@ -322,7 +323,8 @@ func (s *stream) Write(plain []byte) (int, error) {
 func (s *stream) Read(p []byte) (int, error) {
 	if s.plain == nil && s.readErr == nil {
 		b, err := s.readMessage()
-		s.plain, s.readErr = bytes.NewReader(b), err
+		s.plain = bytes.NewReader(b)
+		s.readErr = err
 	}
 	if s.readErr != nil {
 		return 0, s.readErr

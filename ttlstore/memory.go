@@ -50,7 +50,9 @@ type region struct{ whole, aligned []byte }
 type block struct{ words []uint64 }
 
 func (m *memory) init(limit int64, heap bool) {
-	m.limit, m.heap, m.free = limit, heap || raceEnabled || !canMap, make(map[uint64][][]uint64)
+	m.limit = limit
+	m.heap = heap || raceEnabled || !canMap
+	m.free = make(map[uint64][][]uint64)
 }
 
 func (m *memory) bytes() int64 { return m.size.Load() }
@@ -290,6 +292,8 @@ func (m *memory) close() error {
 	for _, r := range m.regions {
 		errs = append(errs, unmapMemory(r.whole))
 	}
-	m.regions, m.unused, m.free = nil, nil, nil
+	m.regions = nil
+	m.unused = nil
+	m.free = nil
 	return errors.Join(errs...)
 }

@@ -61,7 +61,8 @@ func (m *Machine) settle() {
 	}
 
 	// Every message carries the settled flag, so a hello tells the other voters.
-	m.settled, m.dirty = true, true
+	m.settled = true
+	m.dirty = true
 	for _, v := range m.cur.Voters {
 		if v.Name != m.self.Name {
 			m.send(v.Name, message{kind: kindHello})
@@ -111,7 +112,8 @@ func (m *Machine) propose(p Propose) {
 
 		// A former voter that the operator removes must not be added back.
 		if i := slices.Index(m.formerVoters, p.Name); i >= 0 && p.Op == Remove {
-			m.formerVoters, m.dirty = slices.Delete(m.formerVoters, i, i+1), true
+			m.formerVoters = slices.Delete(m.formerVoters, i, i+1)
+			m.dirty = true
 		}
 	}
 }
@@ -150,8 +152,9 @@ func (m *Machine) answerProposals() {
 	}
 	m.proposals = slices.DeleteFunc(m.proposals, func(p Propose) bool {
 		i, present := m.cur.find(p.Name)
-		if done := p.Op == Remove && !present || p.Op == Add && present &&
-			(p.Incarnation == Incarnation{} || m.cur.Voters[i].Incarnation == p.Incarnation); done {
+		done := p.Op == Remove && !present || p.Op == Add && present &&
+			(p.Incarnation == Incarnation{} || m.cur.Voters[i].Incarnation == p.Incarnation)
+		if done {
 			m.emitResult(p.ID, nil)
 			return true
 		}

@@ -85,7 +85,8 @@ func decodeMessage(b []byte) (message, error) {
 	m.inc = r.incarnation()
 	m.settled = r.bool()
 	m.cur = r.config()
-	m.ballot, m.priorBallot = r.ballot(), r.ballot()
+	m.ballot = r.ballot()
+	m.priorBallot = r.ballot()
 	m.value = r.config()
 	m.evidence = r.uint64()
 
@@ -143,7 +144,8 @@ func readState(b []byte) (string, durable, error) {
 	v := r.byte()
 	name := r.string()
 	d := durable{cur: r.config(), settled: r.bool(), fenced: r.bool(), round: r.uint64()}
-	d.promised, d.accepted = r.ballot(), r.ballot()
+	d.promised = r.ballot()
+	d.accepted = r.ballot()
 	d.value = r.config()
 
 	switch {

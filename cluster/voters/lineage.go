@@ -206,7 +206,8 @@ func decodeLineage(b []byte) (h lineage, err error) {
 
 	r := reader{b: b}
 	v := r.byte()
-	h.writtenBy, h.restoredList = r.incarnation(), r.config()
+	h.writtenBy = r.incarnation()
+	h.restoredList = r.config()
 	for range min(int(r.byte()), MaxVoters) {
 		h.formerVoters = append(h.formerVoters, r.string())
 	}
@@ -245,7 +246,9 @@ func Open(self Voter, state, past []byte, seed uint64) (*Machine, error) {
 
 	switch {
 	case !restored:
-		m.durable, m.restoredList, m.formerVoters = d, h.restoredList, h.formerVoters
+		m.durable = d
+		m.restoredList = h.restoredList
+		m.formerVoters = h.formerVoters
 	case d.cur.IsZero():
 		m.restoredList = h.restoredList
 	default:

@@ -315,7 +315,9 @@ func (m *Machine) Step(e Event) []Output {
 	}
 	outs = append(outs, m.out...)
 
-	m.dirty, m.adoptions, m.out = false, nil, nil
+	m.dirty = false
+	m.adoptions = nil
+	m.out = nil
 	return outs
 }
 
@@ -381,7 +383,8 @@ func (m *Machine) hasNewIncarnation(v Voter) bool {
 
 // updateDerived sets the fields that are computed from cur.
 func (m *Machine) updateDerived() {
-	m.hash, m.votingMask = m.cur.Hash(), 0
+	m.hash = m.cur.Hash()
+	m.votingMask = 0
 	for i, v := range m.cur.Voters {
 		if !v.Silent {
 			m.votingMask |= 1 << i
@@ -441,7 +444,9 @@ func (m *Machine) onPeerSeen(e PeerSeen) {
 // send adds the adopted configuration to a message and queues it. A message to this node itself is handled at the end
 // of the step.
 func (m *Machine) send(to string, msg message) {
-	msg.inc, msg.cur, msg.settled = m.self.Incarnation, m.cur, m.settled
+	msg.inc = m.self.Incarnation
+	msg.cur = m.cur
+	msg.settled = m.settled
 	if to == m.self.Name {
 		m.selfMessages = append(m.selfMessages, msg)
 		return
@@ -465,7 +470,8 @@ func (m *Machine) onReceived(from string, data []byte) {
 	switch c := msg.cur.Compare(m.cur); {
 	case hash == m.hash:
 		if msg.settled && !m.settled {
-			m.settled, m.dirty = true, true
+			m.settled = true
+			m.dirty = true
 		}
 	case m.shouldAdopt(msg.cur):
 		m.adopt(msg.cur, msg.settled)
@@ -487,7 +493,8 @@ func (m *Machine) onReceived(from string, data []byte) {
 // voting. A node that is not in the other list continues, so that a stray node's list cannot stop it.
 func (m *Machine) onConflict(other Config) {
 	if other.Contains(m.self.Name, m.self.Incarnation) && !m.fenced && !m.disabled(ruleFence) {
-		m.fenced, m.dirty = true, true
+		m.fenced = true
+		m.dirty = true
 		m.proposer = nil
 	}
 }
@@ -520,13 +527,23 @@ func (m *Machine) handle(from string, msg message) {
 // the old configuration.
 func (m *Machine) adopt(c Config, settled bool) {
 	old := m.otherNodes()
-	m.cur, m.settled, m.fenced, m.dirty = c, settled, false, true
-	m.promised, m.accepted, m.value = ballot{}, ballot{}, Config{}
+	m.cur = c
+	m.settled = settled
+	m.fenced = false
+	m.dirty = true
+	m.promised = ballot{}
+	m.accepted = ballot{}
+	m.value = Config{}
 	m.updateDerived()
 
 	// Drop everything else that belonged to the old configuration.
-	m.proposer, m.bootList, m.failedBallots, m.nextBallotAt, m.evidenceRetry = nil, nil, 0, 0, retry{}
-	m.restoredList, m.reportedList = Config{}, Config{}
+	m.proposer = nil
+	m.bootList = nil
+	m.failedBallots = 0
+	m.nextBallotAt = 0
+	m.evidenceRetry = retry{}
+	m.restoredList = Config{}
+	m.reportedList = Config{}
 	m.formerVoters = slices.DeleteFunc(m.formerVoters, func(name string) bool {
 		_, there := c.find(name)
 		return there || !c.Contains(m.self.Name, m.self.Incarnation)

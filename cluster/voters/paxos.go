@@ -56,7 +56,8 @@ func (m *Machine) driveBallot() {
 				return
 			}
 		}
-		p.quorum, p.ownValue = len(p.voters), Config{}.successor(slices.Clone(p.voters))
+		p.quorum = len(p.voters)
+		p.ownValue = Config{}.successor(slices.Clone(p.voters))
 	} else {
 		p.ownValue, _ = m.nextConfig()
 		if p.ownValue.IsZero() {
@@ -66,7 +67,8 @@ func (m *Machine) driveBallot() {
 			}
 			p.ownValue = m.value
 		}
-		p.voters, p.quorum = m.cur.Voters, m.cur.Majority()
+		p.voters = m.cur.Voters
+		p.quorum = m.cur.Majority()
 	}
 
 	// Start phase 1. The round is persisted, so that this node does not reuse the ballot after a restart.
@@ -140,7 +142,8 @@ func (m *Machine) onPrepare(from string, msg message) {
 		m.send(from, message{kind: kindNack, ballot: msg.ballot, priorBallot: m.promised})
 		return
 	}
-	m.promised, m.dirty = msg.ballot, true
+	m.promised = msg.ballot
+	m.dirty = true
 	m.send(from, message{kind: kindPromise, ballot: msg.ballot, priorBallot: m.accepted, value: m.value})
 }
 
@@ -223,7 +226,10 @@ func (m *Machine) onAccept(from string, msg message) {
 		return
 	}
 
-	m.promised, m.accepted, m.value, m.dirty = msg.ballot, msg.ballot, msg.value, true
+	m.promised = msg.ballot
+	m.accepted = msg.ballot
+	m.value = msg.value
+	m.dirty = true
 	m.acceptedAt = m.now + int64(m.random()%takeoverDelay)
 	m.send(from, message{kind: kindAccepted, ballot: msg.ballot})
 }
@@ -255,7 +261,8 @@ func (m *Machine) onNack(msg message) {
 	if m.proposer == nil || msg.ballot != m.proposer.ballot || !m.proposer.ballot.less(msg.priorBallot) {
 		return
 	}
-	m.round, m.dirty = max(m.round, msg.priorBallot.round), true
+	m.round = max(m.round, msg.priorBallot.round)
+	m.dirty = true
 	m.abandonBallot()
 }
 

@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
-// small returns a filter of two words with three keys, and its envelope.
-func small(tb testing.TB) (*Filter, []byte) {
+// smallFilter returns a filter of two words with three keys, and its envelope.
+func smallFilter(tb testing.TB) (*Filter, []byte) {
 	tb.Helper()
 	f := mustSize(tb, 128, 3)
 	f.SetLabel(0x1122334455667788, 1_795_521_600_000)
@@ -35,22 +35,25 @@ func encode(tb testing.TB, f *Filter) []byte {
 		tb.Fatal(err)
 	}
 	if n != int64(b.Len()) || n != f.EncodedSize() {
-		tb.Fatalf("WriteTo says %d bytes, EncodedSize %d, written are %d", n, f.EncodedSize(), b.Len())
+		tb.Fatalf("WriteTo() = %d, EncodedSize() = %d; want the %d bytes written", n, f.EncodedSize(), b.Len())
 	}
 	return b.Bytes()
 }
 
-// seal gives an envelope the checksum of its content.
-func seal(b []byte) []byte {
+// withChecksum returns a copy of an envelope with the correct checksum for its content.
+func withChecksum(b []byte) []byte {
 	body := b[:len(b)-checksumSize]
 	return binary.BigEndian.AppendUint32(bytes.Clone(body), crc32.Checksum(body, castagnoli))
 }
 
-func refused(err error) bool {
-	return errors.Is(err, ErrFormat) || errors.Is(err, ErrNewerVersion) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrChecksum)
+// isRefusal reports whether err is one of the errors with which ReadFrom refuses data.
+func isRefusal(err error) bool {
+	return errors.Is(err, ErrFormat) || errors.Is(err, ErrNewerVersion) ||
+		errors.Is(err, ErrTooLarge) || errors.Is(err, ErrChecksum)
 }
 
-func TestRoundTrip(t *testing.T) {
+// ReadFrom restores the keys and the Meta that WriteTo has written, and reads nothing after the envelope.
+func TestFilterSurvivesARoundTrip(t *testing.T) {
 	for _, n := range []uint64{1, 100, 20_000, 300_000} {
 		f := mustNew(t, n, 0.01)
 		f.SetLabel(42, -5)
@@ -58,7 +61,8 @@ func TestRoundTrip(t *testing.T) {
 			f.Add(n, i)
 		}
 		b := encode(t, f)
-		// One byte at a time, and with another message behind it.
+
+		// Other data follows the envelope. The small filters arrive one byte at a time.
 		rest := bytes.NewReader(append(bytes.Clone(b), "rest"...))
 		in := io.Reader(rest)
 		if n <= 100 {
@@ -69,33 +73,35 @@ func TestRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if rest.Len() != len("rest") {
-			t.Errorf("%d keys: %d bytes behind the filter are left, want 4", n, rest.Len())
+			t.Errorf("%d keys: ReadFrom left %d bytes unread, want 4", n, rest.Len())
 		}
-		if g.Meta() != f.Meta() || g.Meta() != (Meta{KeyID: 42, AsOf: -5, Count: n}) {
-			t.Errorf("%d keys: meta %+v", n, g.Meta())
+
+		if want := (Meta{KeyID: 42, AsOf: -5, Count: n}); f.Meta() != want || g.Meta() != want {
+			t.Errorf("Meta() = %+v before and %+v after the round trip, want %+v", f.Meta(), g.Meta(), want)
 		}
 		for i := range n {
 			if !g.Has(n, i) {
-				t.Fatalf("%d keys: key %d is missing", n, i)
+				t.Fatalf("%d keys: Has(key %d) = false, want true", n, i)
 			}
 		}
 		if !bytes.Equal(encode(t, g), b) {
-			t.Errorf("%d keys: another envelope after a round trip", n)
+			t.Errorf("%d keys: WriteTo gives other bytes after a round trip, want the same", n)
 		}
 	}
 }
 
-// The layout is a contract with programs in other languages.
-func TestVector(t *testing.T) {
-	_, b := small(t)
+// A known filter is written as exactly these bytes, because programs in other languages parse them.
+func TestEnvelopeHasTheDocumentedLayout(t *testing.T) {
+	_, b := smallFilter(t)
 	want := "72766b626c6f6f6d" + "0000000000000001" + "1122334455667788" + "0000000000000003" + "000001a20d6d5a00" +
 		"0000000000000028" + "0000000000000080" + "0000000000000003" + "0000000000000080" +
 		"0000001000010005" + "0044040100000200" + "a48d3ddb"
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("envelope\n%s, want\n%s", got, want)
+		t.Errorf("WriteTo wrote\n%s, want\n%s", got, want)
 	}
 }
 
+// The bits-and-blooms library can read the payload of an envelope, and then gives the same answers.
 func TestLibraryReadsThePayload(t *testing.T) {
 	f := mustNew(t, 5000, 0.01)
 	for i := range uint64(5000) {
@@ -106,19 +112,21 @@ func TestLibraryReadsThePayload(t *testing.T) {
 	if _, err := lib.ReadFrom(bytes.NewReader(b[headerSize : len(b)-checksumSize])); err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range uint64(20_000) {
-		if lib.Test(key(i, ^i)) != f.Has(i, ^i) {
-			t.Fatalf("key %d: the library differs", i)
+		if got, want := lib.Test(key(i, ^i)), f.Has(i, ^i); got != want {
+			t.Fatalf("library: Test(key %d) = %t, want %t like Has", i, got, want)
 		}
 		if i < 5000 && !lib.Test(key(i, ^i)) {
-			t.Fatalf("key %d: the library misses it", i)
+			t.Fatalf("library: Test(added key %d) = false, want true", i)
 		}
 	}
 	if lib.Cap() != uint(f.M()) || lib.K() != uint(f.K()) {
-		t.Errorf("the library reads m %d, k %d", lib.Cap(), lib.K())
+		t.Errorf("library: Cap() = %d, K() = %d; want %d, %d", lib.Cap(), lib.K(), f.M(), f.K())
 	}
 }
 
+// A payload that the bits-and-blooms library has written gives the same answers here, and is written back unchanged.
 func TestReadsWhatTheLibraryWrites(t *testing.T) {
 	lib := library.From(make([]uint64, 1000), 7)
 	for i := range uint64(5000) {
@@ -128,52 +136,59 @@ func TestReadsWhatTheLibraryWrites(t *testing.T) {
 	if _, err := lib.WriteTo(&payload); err != nil {
 		t.Fatal(err)
 	}
+
+	// Wrap the payload in the header of an empty filter of the same size, and a checksum.
 	f := mustSize(t, 64000, 7)
 	b := append(encode(t, f)[:headerSize], payload.Bytes()...)
-	f, err := ReadFrom(bytes.NewReader(seal(append(b, 0, 0, 0, 0))), math.MaxInt64)
+	f, err := ReadFrom(bytes.NewReader(withChecksum(append(b, 0, 0, 0, 0))), math.MaxInt64)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range uint64(20_000) {
-		if lib.Test(key(i, ^i)) != f.Has(i, ^i) {
-			t.Fatalf("key %d: the library differs", i)
+		if got, want := f.Has(i, ^i), lib.Test(key(i, ^i)); got != want {
+			t.Fatalf("Has(key %d) = %t, want %t like the library", i, got, want)
 		}
 	}
 	if again := encode(t, f); !bytes.Equal(again[headerSize:len(again)-checksumSize], payload.Bytes()) {
-		t.Error("the payload is not what the library wrote")
+		t.Error("WriteTo wrote another payload than the library, want the same bytes")
 	}
 }
 
-func TestTruncations(t *testing.T) {
-	_, b := small(t)
+// Every proper prefix of an envelope is refused as incomplete.
+func TestTruncatedEnvelopeIsRefused(t *testing.T) {
+	_, b := smallFilter(t)
 	for n := range b {
 		_, err := ReadFrom(bytes.NewReader(b[:n]), 1<<20)
 		if !errors.Is(err, ErrFormat) || !errors.Is(err, io.ErrUnexpectedEOF) {
-			t.Errorf("%d of %d bytes: %v", n, len(b), err)
+			t.Errorf("ReadFrom(%d of %d bytes) = %v, want ErrFormat and io.ErrUnexpectedEOF", n, len(b), err)
 		}
 	}
 }
 
-func TestBitFlips(t *testing.T) {
-	_, b := small(t)
+// An envelope with any one bit flipped is refused. After the headers, it is the checksum that detects it.
+func TestFlippedBitIsDetected(t *testing.T) {
+	_, b := smallFilter(t)
 	for i := range 8 * len(b) {
 		c := bytes.Clone(b)
 		c[i/8] ^= 1 << (i % 8)
 		f, err := ReadFrom(bytes.NewReader(c), 1<<20)
-		if f != nil || !refused(err) {
-			t.Errorf("bit %d of byte %d: %v", i%8, i/8, err)
+		if f != nil || !isRefusal(err) {
+			t.Errorf("ReadFrom with bit %d of byte %d flipped = %v, want a refusal and no filter", i%8, i/8, err)
 		}
 		if i/8 >= headerSize+payloadHeaderSize && !errors.Is(err, ErrChecksum) {
-			t.Errorf("bit %d of byte %d: %v, want a checksum mismatch", i%8, i/8, err)
+			t.Errorf("ReadFrom with bit %d of byte %d flipped = %v, want ErrChecksum", i%8, i/8, err)
 		}
 	}
 }
 
-// Headers whose checksum is right: what the library would believe, to the harm of a lookup.
-func TestInconsistentHeaders(t *testing.T) {
-	const m, k, again, length = 48, 56, 64, 40
+// A header with invalid or contradictory fields is refused, even if the checksum is correct.
+func TestInconsistentHeaderIsRefused(t *testing.T) {
+	// Offsets of fields in the envelope: see the package comment. again is the second copy of m.
+	const length, m, k, again = 40, 48, 56, 64
+
 	for name, test := range map[string]struct {
-		set  map[int]uint64 // offset: value
+		set  map[int]uint64 // the fields to overwrite, by offset
 		want error
 	}{
 		"magic":               {map[int]uint64{0: 1}, ErrFormat},
@@ -192,46 +207,54 @@ func TestInconsistentHeaders(t *testing.T) {
 		"m wraps":             {map[int]uint64{m: math.MaxUint64, again: math.MaxUint64}, ErrTooLarge},
 		"beyond the limit":    {map[int]uint64{m: 1 << 30, again: 1 << 30, length: 24 + 1<<27}, ErrTooLarge},
 	} {
-		_, b := small(t)
+		_, b := smallFilter(t)
 		for offset, value := range test.set {
 			binary.BigEndian.PutUint64(b[offset:], value)
 		}
-		if f, err := ReadFrom(bytes.NewReader(seal(b)), 1<<20); f != nil || !errors.Is(err, test.want) {
-			t.Errorf("%s: %v, want %v", name, err, test.want)
+		if f, err := ReadFrom(bytes.NewReader(withChecksum(b)), 1<<20); f != nil || !errors.Is(err, test.want) {
+			t.Errorf("%s: ReadFrom() = %v, want %v and no filter", name, err, test.want)
 		}
 	}
 }
 
-func TestLimit(t *testing.T) {
-	_, b := small(t)
+// ReadFrom accepts an envelope of exactly the limit, and refuses a larger one.
+func TestReadFromEnforcesItsLimit(t *testing.T) {
+	_, b := smallFilter(t)
 	if _, err := ReadFrom(bytes.NewReader(b), int64(len(b))); err != nil {
-		t.Errorf("at the limit: %v", err)
+		t.Errorf("ReadFrom with the exact size as the limit = %v, want nil", err)
 	}
 	for _, limit := range []int64{int64(len(b)) - 1, 0, -1} {
 		if _, err := ReadFrom(bytes.NewReader(b), limit); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("limit %d: %v", limit, err)
+			t.Errorf("ReadFrom(%d bytes, limit %d) = %v, want ErrTooLarge", len(b), limit, err)
 		}
 	}
 }
 
-// An error of the reader is no statement about the filter, and an error of the writer is passed on.
-func TestErrorsPassThrough(t *testing.T) {
-	f, b := small(t)
+// ReadFrom returns an error of its reader, and does not report it as an invalid filter.
+func TestReadFromReturnsTheReadersError(t *testing.T) {
+	_, b := smallFilter(t)
 	broken := errors.New("broken")
 	for n := range b {
 		_, err := ReadFrom(io.MultiReader(bytes.NewReader(b[:n]), iotest.ErrReader(broken)), 1<<20)
-		if !errors.Is(err, broken) || refused(err) {
-			t.Errorf("the reader fails after %d bytes: %v", n, err)
-		}
-	}
-	for _, after := range []int{0, 1} {
-		w := &failingWriter{after: after, err: broken}
-		if n, err := f.WriteTo(w); !errors.Is(err, broken) || n != w.taken {
-			t.Errorf("the writer fails after %d calls: %d bytes, %v; %d bytes were taken", after, n, err, w.taken)
+		if !errors.Is(err, broken) || isRefusal(err) {
+			t.Errorf("ReadFrom(a reader that fails after %d bytes) = %v, want only the reader's error", n, err)
 		}
 	}
 }
 
+// WriteTo returns the writer's error, and the number of bytes that the writer has accepted.
+func TestWriteToReturnsTheWritersError(t *testing.T) {
+	f, _ := smallFilter(t)
+	broken := errors.New("broken")
+	for _, after := range []int{0, 1} {
+		w := &failingWriter{after: after, err: broken}
+		if n, err := f.WriteTo(w); !errors.Is(err, broken) || n != w.taken {
+			t.Errorf("WriteTo(a writer that fails in call %d) = %d, %v; want %d, %v", after+1, n, err, w.taken, broken)
+		}
+	}
+}
+
+// failingWriter lets the given number of writes succeed. Later ones accept half of their data and return err.
 type failingWriter struct {
 	after int
 	err   error
@@ -248,42 +271,45 @@ func (w *failingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A header may promise a gigabyte: what is allocated follows what comes.
+// If a header announces a gigabyte, ReadFrom allocates only in proportion to the data that arrives.
 func TestAllocatesAsItReads(t *testing.T) {
 	huge := mustSize(t, 64, 7)
 	head := encode(t, huge)[:headerSize+payloadHeaderSize]
 	for offset, value := range map[int]uint64{40: 24 + 1<<30, 48: 1 << 33, 64: 1 << 33} {
 		binary.BigEndian.PutUint64(head[offset:], value)
 	}
+
 	for _, sent := range []int{0, 1000, 100_000, 10_000_000} {
 		b := append(bytes.Clone(head), make([]byte, sent)...)
 		var err error
 		got := alloctest.Bytes(func() { _, err = ReadFrom(bytes.NewReader(b), math.MaxInt64) })
 		if !errors.Is(err, ErrFormat) {
-			t.Errorf("%d bytes of a gigabyte: %v", sent, err)
+			t.Errorf("ReadFrom(%d bytes of a gigabyte) = %v, want ErrFormat", sent, err)
 		}
 		if limit := uint64(4*len(b) + 64<<10); got > limit {
-			t.Errorf("%d bytes allocate %d, limit %d", len(b), got, limit)
+			t.Errorf("ReadFrom(%d bytes) allocates %d bytes, want at most %d", len(b), got, limit)
 		}
 	}
 }
 
+// ReadFrom allocates a bounded amount for any input. It either refuses it, or returns a usable filter that encodes to
+// the same bytes.
 func FuzzReadFrom(f *testing.F) {
-	_, b := small(f)
+	_, b := smallFilter(f)
 	f.Add(b)
 	f.Add(b[:len(b)-1])
 	f.Add(append(bytes.Clone(b), 1))
 	f.Add([]byte(magic))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		try(t, b)
+		checkReadFrom(t, b)
 		if len(b) > checksumSize {
-			try(t, seal(b)) // past the checksum, where the damage would be done
+			checkReadFrom(t, withChecksum(b)) // random data would almost never have the correct checksum
 		}
 	})
 }
 
-func try(t *testing.T, b []byte) {
+func checkReadFrom(t *testing.T, b []byte) {
 	t.Helper()
 	const limit = 1 << 16
 	var filter *Filter
@@ -291,23 +317,25 @@ func try(t *testing.T, b []byte) {
 	r := bytes.NewReader(b)
 	got := alloctest.Bytes(func() { filter, err = ReadFrom(r, limit) })
 	if allowed := uint64(4*len(b) + 256<<10); got > allowed { // the fuzzer itself allocates too
-		t.Fatalf("%d bytes allocate %d, allowed %d", len(b), got, allowed)
+		t.Fatalf("ReadFrom(%d bytes) allocates %d bytes, want at most %d", len(b), got, allowed)
 	}
+
 	if err != nil {
-		if filter != nil || !refused(err) {
-			t.Fatalf("refused with %v", err)
+		if filter != nil || !isRefusal(err) {
+			t.Fatalf("ReadFrom() = %v, want one of its documented errors and no filter", err)
 		}
 		return
 	}
+
 	read := len(b) - r.Len()
 	if read > limit {
-		t.Fatalf("accepted %d bytes, limit %d", read, limit)
+		t.Fatalf("ReadFrom read %d bytes, want at most %d", read, limit)
 	}
 	if again := encode(t, filter); !bytes.Equal(again, b[:read]) {
-		t.Fatalf("%x reads as %x", b[:read], again)
+		t.Fatalf("WriteTo after ReadFrom(%x) wrote %x, want the same bytes", b[:read], again)
 	}
 	filter.Add(1, 2)
 	if !filter.Has(1, 2) {
-		t.Fatal("a key that was added is missing")
+		t.Fatal("Has after Add = false, want true")
 	}
 }

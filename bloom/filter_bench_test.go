@@ -34,7 +34,7 @@ func BenchmarkFilterBuild(b *testing.B) {
 	})
 }
 
-// Absent keys, in a filter that has been received. -cpu 1,2 shows how lookups scale.
+// This measures lookups of absent keys in a filter that has been received. Use -cpu 1,2 to see how they scale.
 func BenchmarkFilterHas(b *testing.B) {
 	eachSize(b, func(b *testing.B, n uint64) {
 		f, err := ReadFrom(bytes.NewReader(encode(b, build(b, n))), MaxBits)

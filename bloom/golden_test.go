@@ -8,7 +8,7 @@ import (
 
 // Release 0.4 wrote testdata/golden.bloom. Never regenerate it: if an update of the library moved a bit, clients and
 // nodes of different releases would get false negatives.
-func TestGolden(t *testing.T) {
+func TestFilterOfRelease04IsUnchanged(t *testing.T) {
 	golden, err := os.ReadFile("testdata/golden.bloom")
 	if err != nil {
 		t.Fatal(err)
@@ -17,16 +17,18 @@ func TestGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// These are the size, label and keys that the golden filter was made with.
 	built := mustSize(t, 8000, 11)
 	built.SetLabel(7, 1_795_521_600_000)
 	for i := range uint64(500) {
 		hi, lo := i*0x9e3779b97f4a7c15, -i*0xc2b2ae3d27d4eb4f
 		built.Add(hi, lo)
 		if !read.Has(hi, lo) {
-			t.Fatalf("key %d is missing from the golden filter", i)
+			t.Fatalf("golden filter: Has(key %d) = false, want true", i)
 		}
 	}
 	if !bytes.Equal(encode(t, built), golden) {
-		t.Error("the same keys give another envelope")
+		t.Error("WriteTo with the same keys differs from golden.bloom, want the same bytes")
 	}
 }

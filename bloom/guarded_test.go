@@ -6,8 +6,10 @@ import (
 	"testing"
 )
 
+// After ReadFrom, or after enough lookups without an Add, lookups read a frozen filter without the lock. A later Add
+// changes a copy.
 func TestLookupsBecomeLockFree(t *testing.T) {
-	built, b := small(t)
+	built, b := smallFilter(t)
 	read, err := ReadFrom(bytes.NewReader(b), int64(len(b)))
 	if err != nil {
 		t.Fatal(err)
@@ -16,25 +18,28 @@ func TestLookupsBecomeLockFree(t *testing.T) {
 	for range built.M()/64 + 1 {
 		built.Has(1, 2)
 	}
+
 	for name, f := range map[string]*Filter{"built": built, "read": read} {
 		frozen := f.bits.frozen.Load()
 		if frozen == nil {
-			t.Fatalf("%s: lookups still take the lock", name)
+			t.Fatalf("%s: frozen = nil, want a filter that lookups read without the lock", name)
 		}
 		if got := testing.AllocsPerRun(100, func() { f.Has(1, 2) }); got != 0 {
-			t.Errorf("%s: %g allocations", name, got)
+			t.Errorf("%s: Has allocates %g times, want 0", name, got)
 		}
+
 		before := frozen.Copy()
 		f.Add(10, 11)
 		if !frozen.Equal(before) {
-			t.Errorf("%s: Add has changed bits that lookups read without the lock", name)
+			t.Errorf("%s: Add has changed the frozen filter, want it to change a copy", name)
 		}
 		if !f.Has(1, 2) || !f.Has(10, 11) {
-			t.Errorf("%s: a key is missing after the copy", name)
+			t.Errorf("%s: Has(old key) = %t, Has(new key) = %t; want both true", name, f.Has(1, 2), f.Has(10, 11))
 		}
 	}
 }
 
+// Add and Has do not wait for a WriteTo whose writer is blocked.
 func TestStalledWriteToBlocksNobody(t *testing.T) {
 	f := mustSize(t, 4*8*bufferSize, 3)
 	r, w := io.Pipe()
@@ -43,8 +48,10 @@ func TestStalledWriteToBlocksNobody(t *testing.T) {
 	if _, err := r.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
+
+	// WriteTo is now blocked in its first write.
 	f.Add(1, 2)
 	if !f.Has(1, 2) {
-		t.Error("the key is missing")
+		t.Error("Has after Add = false, want true")
 	}
 }

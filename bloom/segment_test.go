@@ -9,8 +9,8 @@ func line(segment []uint64, lo uint64) *[SegmentLine]uint64 {
 	return (*[SegmentLine]uint64)(segment[SegmentIndex(lo, uint64(len(segment)/SegmentLine)):])
 }
 
-// A key that was added is never denied, and others are let through about as rarely as the comment says.
-func TestSegment(t *testing.T) {
+// A segment has no false negatives, and about as few false positives as SegmentBits documents.
+func TestSegmentHasTheDocumentedErrorRates(t *testing.T) {
 	const keys = 20_000
 	segment := make([]uint64, (keys*SegmentBits+511)/512*SegmentLine)
 	r := rand.New(rand.NewPCG(1, 2))
@@ -19,11 +19,13 @@ func TestSegment(t *testing.T) {
 		added[i] = [2]uint64{r.Uint64(), r.Uint64()}
 		SegmentAdd(line(segment, added[i][1]), added[i][0])
 	}
+
 	for _, k := range added {
 		if !SegmentHas(line(segment, k[1]), k[0]) {
-			t.Fatal("a key that was added is denied")
+			t.Fatalf("SegmentHas(added key %x) = false, want true", k)
 		}
 	}
+
 	const probes = 200_000
 	maybe := 0
 	for range probes {
@@ -32,16 +34,16 @@ func TestSegment(t *testing.T) {
 		}
 	}
 	if rate := float64(maybe) / probes; rate > 1.0/180 || rate < 1.0/400 {
-		t.Fatalf("one false maybe in %.0f", 1/rate)
+		t.Fatalf("SegmentHas has one false positive in %.0f, want one in 180 to 400", 1/rate)
 	}
 }
 
-// Any half that is given ends inside the segment.
-func TestSegmentIndex(t *testing.T) {
+// SegmentIndex returns the start of one of the lines, even for the smallest and the largest hash.
+func TestSegmentIndexIsWithinTheSegment(t *testing.T) {
 	for _, lines := range []uint64{1, 2, 3, 1000} {
 		for _, lo := range []uint64{0, 1, 1 << 63, ^uint64(0)} {
 			if i := SegmentIndex(lo, lines); i%SegmentLine != 0 || i/SegmentLine >= lines {
-				t.Fatalf("word %d of %d lines", i, lines)
+				t.Fatalf("SegmentIndex(%#x, %d) = %d, want the first word of one of the lines", lo, lines, i)
 			}
 		}
 	}

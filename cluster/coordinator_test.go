@@ -5,28 +5,56 @@ import (
 	"testing"
 )
 
-// A key is used when all have it, and removed when nobody encrypts with it; who does not answer may lack it, or seal with it.
-func TestMayChangeGossipKeys(t *testing.T) {
+// A key may become primary only if all members have it, and may be removed only if none encrypts with it. A member that
+// cannot be asked prevents both.
+func TestKeyChangeMustBeSafeForAllMembers(t *testing.T) {
 	ring := func(node string, ids ...string) NodeKeys { return NodeKeys{Node: node, IDs: ids} }
 	silent := NodeKeys{Node: "n3", Err: errors.New("refused")}
 	type rings = []NodeKeys
+
 	for name, c := range map[string]struct {
-		rings       rings
-		use, remove string // why not
+		rings             rings
+		useErr, removeErr string // why the key "new" may not be used, or removed; empty if it may
 	}{
-		"all have it and nobody uses it": {rings{ring("n1", "old", "new"), ring("n2", "old", "new")}, "", ""},
-		"one uses it":                    {rings{ring("n1", "new", "old"), ring("n2", "old", "new")}, "", "n1 encrypts with it"},
-		"all use it":                     {rings{ring("n1", "new"), ring("n2", "new", "old")}, "", "n1 encrypts with it; n2 encrypts with it"},
-		"one lacks it":                   {rings{ring("n1", "old", "new"), ring("n2", "old")}, "n2 lacks it", ""},
-		"nobody has it":                  {rings{ring("n1", "old"), ring("n2")}, ErrUnknownKey.Error(), ErrUnknownKey.Error()},
-		"one does not answer":            {rings{ring("n1", "old", "new"), ring("n2", "old", "new"), silent}, "n3 does not answer: refused", "n3 does not answer: refused"},
-		"a voter is not listed":          {rings{ring("n1", "old", "new")}, "n2 is a voter and missing", "n2 is a voter and missing"},
+		"all have it and nobody uses it": {rings: rings{ring("n1", "old", "new"), ring("n2", "old", "new")}},
+		"one uses it": {
+			rings:     rings{ring("n1", "new", "old"), ring("n2", "old", "new")},
+			removeErr: "n1 encrypts with it",
+		},
+		"all use it": {
+			rings:     rings{ring("n1", "new"), ring("n2", "new", "old")},
+			removeErr: "n1 encrypts with it; n2 encrypts with it",
+		},
+		"one lacks it": {
+			rings:  rings{ring("n1", "old", "new"), ring("n2", "old")},
+			useErr: "n2 lacks it",
+		},
+		"nobody has it": {
+			rings:     rings{ring("n1", "old"), ring("n2")},
+			useErr:    ErrUnknownKey.Error(),
+			removeErr: ErrUnknownKey.Error(),
+		},
+		"one does not answer": {
+			rings:     rings{ring("n1", "old", "new"), ring("n2", "old", "new"), silent},
+			useErr:    "n3 does not answer: refused",
+			removeErr: "n3 does not answer: refused",
+		},
+		"a voter is not listed": {
+			rings:     rings{ring("n1", "old", "new")},
+			useErr:    "n2 is a voter and missing",
+			removeErr: "n2 is a voter and missing",
+		},
 		"many lack it": {
-			rings{ring("n1", "new"), ring("n2"), ring("c"), ring("d"), ring("e"), ring("f"), ring("g"), ring("h"), ring("i"), ring("j"), ring("k")},
-			"n2 lacks it; c lacks it; d lacks it; e lacks it; f lacks it; g lacks it; h lacks it; i lacks it; 2 more", "n1 encrypts with it",
+			rings: rings{
+				ring("n1", "new"), ring("n2"), ring("c"), ring("d"), ring("e"), ring("f"), ring("g"), ring("h"),
+				ring("i"), ring("j"), ring("k"),
+			},
+			useErr: "n2 lacks it; c lacks it; d lacks it; e lacks it; f lacks it; g lacks it; h lacks it; " +
+				"i lacks it; 2 more",
+			removeErr: "n1 encrypts with it",
 		},
 	} {
-		for remove, want := range map[bool]string{false: c.use, true: c.remove} {
+		for remove, want := range map[bool]string{false: c.useErr, true: c.removeErr} {
 			got := ""
 			if err := checkKeyChange(c.rings, []string{"n1", "n2"}, "new", remove); err != nil {
 				got = err.Error()
@@ -35,14 +63,15 @@ func TestMayChangeGossipKeys(t *testing.T) {
 				}
 			}
 			if got != want {
-				t.Errorf("%s, remove %t: %q, want %q", name, remove, got, want)
+				t.Errorf("%s: checkKeyChange(remove=%t) = %q, want %q", name, remove, got, want)
 			}
 		}
 	}
 }
 
-// A member is gone when it is dead for a node that has no session with it, and does not vote.
-func TestPresent(t *testing.T) {
+// A member counts as gone, and may be forgotten, only if it is not running, has no replication session and is not a
+// voter.
+func TestMemberIsPresentWhileAliveConnectedOrAVoter(t *testing.T) {
 	for name, c := range map[string]struct {
 		seen Seen
 		why  string
@@ -60,7 +89,7 @@ func TestPresent(t *testing.T) {
 		"not known":        {Seen{}, ""},
 	} {
 		if why := c.seen.whyPresent("n2"); why != c.why {
-			t.Errorf("%s: %q, want %q", name, why, c.why)
+			t.Errorf("%s: whyPresent() = %q, want %q", name, why, c.why)
 		}
 	}
 }

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// A join times out in a partition or while the peer is paused. The HTTP probe that follows may then reach the peer.
+// After a join has timed out, a node probes the address with an HTTP request. A peer that receives this probe on its
+// gossip port does not count it as a refusal, which would suggest a wrong key.
 func TestHTTPProbeIsNotCountedAsRefusedGossip(t *testing.T) {
 	t.Parallel()
 	keys := [][]byte{newKey(t)}
@@ -16,17 +17,18 @@ func TestHTTPProbeIsNotCountedAsRefusedGossip(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b := run(t, "a", nil, with), run(t, "b", nil, with)
+			a, b := startNode(t, "a", nil, with), startNode(t, "b", nil, with)
 			if b.speaksHTTP(a.Local().Addr) {
-				t.Error("a gossip address is taken for an API address")
+				t.Error("speaksHTTP(a gossip address) = true, want false")
 			}
 			if st := a.Stats(); st.RefusedKey != 0 || st.RefusedKind != 0 {
-				t.Errorf("refused for the key: %d, for the kind: %d; want none", st.RefusedKey, st.RefusedKind)
+				t.Errorf("RefusedKey = %d, RefusedKind = %d; want 0, 0", st.RefusedKey, st.RefusedKind)
 			}
 		})
 	}
 }
 
+// A seed that accepts connections but never replies is reported as not answering, and not as having another key.
 func TestPausedPeerIsNotReportedAsWrongKey(t *testing.T) {
 	t.Parallel()
 	paused, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, and nobody reads them
@@ -34,10 +36,11 @@ func TestPausedPeerIsNotReportedAsWrongKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer paused.Close()
+
 	at := paused.Addr().String()
-	m := run(t, "a", []string{at}, func(c *Config) { c.Keys = [][]byte{newKey(t)} })
+	m := startNode(t, "a", []string{at}, func(c *Config) { c.Keys = [][]byte{newKey(t)} })
 	eventually(t, "the join has failed", func() bool { return len(m.Trouble()) > 0 })
 	if got, want := m.Trouble()[0], at+" does not answer"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("Trouble()[0] = %q, want %q", got, want)
 	}
 }

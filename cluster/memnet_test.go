@@ -15,19 +15,19 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// memNet is a network in memory, for virtual time: a goroutine that waits for a socket would stop the clock. (memberlist's
-// MockTransport blocks while sending and does nothing on shutdown.)
+// memNet is an in-memory network for tests in virtual time, which does not advance while a goroutine waits for a
+// socket. memberlist's MockTransport does not fit: it blocks while sending and does nothing on shutdown.
 type memNet struct {
-	delay time.Duration // up to twice as much
+	delay time.Duration // the least latency; the actual one is random, up to twice as much
 
-	mu    sync.Mutex
-	nodes map[string]*memTransport
-	cut   func(from, to string) bool
+	mu    sync.Mutex                     // guards nodes, cut and tap
+	nodes map[string]*memTransport       // by address
+	cut   func(from, to string) bool     // reports whether traffic in this direction is dropped
+	tap   func(to string, packet []byte) // if not nil, sees every packet that is sent
 
-	tap func(to string, packet []byte) // sees every packet that is sent
-
-	lost, unplanned atomic.Uint64
-	largest         atomic.Int64 // packet
+	lost       atomic.Uint64 // packets and dials that cut has dropped
+	overflowed atomic.Uint64 // packets and dials that were dropped at a full queue
+	largest    atomic.Int64  // size of the largest packet so far
 }
 
 func newMemNet(delay time.Duration) *memNet {
@@ -40,7 +40,10 @@ func (n *memNet) setCut(cut func(from, to string) bool) {
 	n.cut = cut
 }
 
-// reach returns the transport at to; nil if there is none or the way is cut.
+// heal restores all links.
+func (n *memNet) heal() { n.setCut(func(_, _ string) bool { return false }) }
+
+// reach returns the transport at the address to, or nil if there is none or the link to it is cut.
 func (n *memNet) reach(from, to string) *memTransport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -56,7 +59,9 @@ func (n *memNet) reach(from, to string) *memTransport {
 }
 
 func (n *memNet) listen(addr string) *memTransport {
-	t := &memTransport{net: n, addr: addr, packets: make(chan *memberlist.Packet, 512), streams: make(chan net.Conn, 256)}
+	t := &memTransport{
+		net: n, addr: addr, packets: make(chan *memberlist.Packet, 512), streams: make(chan net.Conn, 256),
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.nodes[addr] = t
@@ -82,6 +87,7 @@ func (t *memTransport) WriteTo(b []byte, to string) (time.Time, error) {
 	if t.down.Load() {
 		return time.Now(), nil
 	}
+
 	t.net.mu.Lock()
 	if t.net.tap != nil {
 		t.net.tap(to, b)
@@ -90,6 +96,7 @@ func (t *memTransport) WriteTo(b []byte, to string) (time.Time, error) {
 	if n := int64(len(b)); n > t.net.largest.Load() {
 		t.net.largest.Store(n)
 	}
+
 	p := &memberlist.Packet{Buf: bytes.Clone(b), From: net.UDPAddrFromAddrPort(netip.MustParseAddrPort(t.addr))}
 	time.AfterFunc(t.latency(), func() {
 		other := t.net.reach(t.addr, to)
@@ -100,37 +107,38 @@ func (t *memTransport) WriteTo(b []byte, to string) (time.Time, error) {
 		select {
 		case other.packets <- p:
 		default:
-			t.net.unplanned.Add(1)
+			t.net.overflowed.Add(1)
 		}
 	})
 	return time.Now(), nil
 }
 
 func (t *memTransport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
-	time.Sleep(t.latency()) // virtual: the way there
+	time.Sleep(t.latency()) // simulates the network
 	other := t.net.reach(t.addr, to)
 	if other == nil || t.down.Load() {
-		time.Sleep(timeout) // virtual: nobody refuses, so it waits in vain
+		time.Sleep(timeout) // an unreachable host does not refuse the connection
 		return nil, errors.New("dial timed out")
 	}
+
 	here, there := net.Pipe()
 	select {
-	case other.streams <- lateConn{there, t}:
-		return lateConn{here, t}, nil
+	case other.streams <- delayedConn{there, t}:
+		return delayedConn{here, t}, nil
 	default:
-		t.net.unplanned.Add(1)
+		t.net.overflowed.Add(1)
 		return nil, errors.New("refused")
 	}
 }
 
-// lateConn delays what is written.
-type lateConn struct {
+// delayedConn delays what is written.
+type delayedConn struct {
 	net.Conn
-	of *memTransport
+	transport *memTransport
 }
 
-func (c lateConn) Write(b []byte) (int, error) {
-	time.Sleep(c.of.latency()) // virtual: the way there
+func (c delayedConn) Write(b []byte) (int, error) {
+	time.Sleep(c.transport.latency()) // simulates the network
 	return c.Conn.Write(b)
 }
 
@@ -144,7 +152,8 @@ type bubbleClock struct{ began time.Time }
 func (bubbleClock) Now() time.Time        { return time.Now() }
 func (c bubbleClock) Mono() time.Duration { return time.Since(c.began) }
 
-// skipRace: Go 1.26 may crash on synctest under the race detector (go.dev/issue/76691, fixed in 1.27). The tests on real sockets run there.
+// skipRace skips a test under the race detector, where synctest may crash in Go 1.26 (go.dev/issue/76691, fixed in
+// 1.27). The tests on real sockets still run with the detector.
 func skipRace(t *testing.T) {
 	t.Helper()
 	if raceEnabled {
@@ -152,7 +161,7 @@ func skipRace(t *testing.T) {
 	}
 }
 
-// fakeResolver knows one address, or none.
+// fakeResolver resolves every host name to the address last given to set. Before that, lookups fail.
 type fakeResolver struct {
 	mu sync.Mutex
 	ip string

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -15,7 +16,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -24,6 +24,9 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
 func TestMain(m *testing.M) {
@@ -47,10 +50,13 @@ func newKey(t *testing.T) []byte {
 	return key
 }
 
-// run starts a node on sockets of loopback. It ends with the test.
-func run(t *testing.T, name string, seeds []string, change ...func(*Config)) *Members {
+// startNode starts a node on loopback sockets, and stops it when the test ends.
+func startNode(t *testing.T, name string, seeds []string, change ...func(*Config)) *Members {
 	t.Helper()
-	cfg := Config{Name: name, Bind: "127.0.0.1:0", Seeds: seeds, RejoinEvery: 200 * time.Millisecond, Meta: func() Meta { return Meta{State: Ready} }}
+	cfg := Config{
+		Name: name, Bind: "127.0.0.1:0", Seeds: seeds, RejoinEvery: 200 * time.Millisecond,
+		Meta: func() Meta { return Meta{State: Ready} },
+	}
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -58,39 +64,42 @@ func run(t *testing.T, name string, seeds []string, change ...func(*Config)) *Me
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- m.Run(ctx) }()
 	t.Cleanup(func() {
 		stop()
 		if err := <-done; err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Run() = %v, want nil", name, err)
 		}
 	})
+
 	select {
 	case <-m.Started():
 	case <-time.After(time.Minute):
-		t.Fatal("not started")
+		t.Fatalf("%s has not started after a minute", name)
 	}
 	return m
 }
 
 func addr(m *Members) string { return m.Local().Addr.String() }
 
-// eventually is generous: the machine may be busy.
-func eventually(t *testing.T, what string, good func() bool) {
+// eventually waits until ok returns true. The timeout is long, because the machine may be busy.
+func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !good(); time.Sleep(20 * time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
+	wait.ForSuccess(t, time.Minute, what, func() error {
+		if !ok() {
+			return errors.New("the condition is still false")
 		}
-	}
+		return nil
+	})
 }
 
 func allAlive(nodes ...*Members) bool {
 	for _, n := range nodes {
 		for _, other := range nodes {
-			if status(n, other.cfg.Name) != Alive {
+			if statusOf(n, other.cfg.Name) != Alive {
 				return false
 			}
 		}
@@ -98,40 +107,52 @@ func allAlive(nodes ...*Members) bool {
 	return true
 }
 
-func TestLoopbackCluster(t *testing.T) {
+// Three nodes form a cluster over UDP and TCP, by Config.Seeds and by Join, and one of them leaves. That works with and
+// without encryption.
+func TestNodesJoinAndLeaveOverRealSockets(t *testing.T) {
 	t.Parallel()
 	for name, keys := range map[string][][]byte{"in the clear": nil, "sealed": {newKey(t)}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			with := func(c *Config) { c.Keys, c.Label = keys, "one" }
-			a := run(t, "a", nil, with)
-			b := run(t, "b", []string{addr(a)}, with)
-			c := run(t, "c", nil, with)
+			a := startNode(t, "a", nil, with)
+			b := startNode(t, "b", []string{addr(a)}, with)
+			c := startNode(t, "c", nil, with)
 			if err := c.Join([]string{addr(a)}); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "three members", func() bool { return allAlive(a, b, c) })
+			eventually(t, "all three are members", func() bool { return allAlive(a, b, c) })
+
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			if err := c.Leave(ctx); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "c has left", func() bool { return status(a, "c") == Left && status(b, "c") == Left })
-			if st := a.Stats(); st.Alive != 2 || st.Left != 1 || st.RefusedKey != 0 || st.RefusedKind != 0 || (st.Sealed > 0) != (keys != nil) {
-				t.Errorf("%+v", st)
+			eventually(t, "c has left", func() bool { return statusOf(a, "c") == Left && statusOf(b, "c") == Left })
+
+			st := a.Stats()
+			if st.Alive != 2 || st.Left != 1 || st.RefusedKey != 0 || st.RefusedKind != 0 {
+				t.Errorf("Stats() = %+v, want 2 alive, 1 left and no refusals", st)
+			}
+			if (st.Sealed > 0) != (keys != nil) {
+				t.Errorf("Stats().Sealed = %d with %d keys, want above 0 exactly with a key", st.Sealed, len(keys))
 			}
 			if err := c.Run(ctx); err == nil {
-				t.Error("a second Run")
+				t.Error("Run() after Leave = nil, want an error")
 			}
 		})
 	}
 }
 
-// stock is memberlist without us.
-func stock(t *testing.T, name string, change func(*memberlist.Config)) *memberlist.Memberlist {
+// startStockNode starts a stock node on loopback: plain memberlist, without this package.
+func startStockNode(t *testing.T, name string, change func(*memberlist.Config)) *memberlist.Memberlist {
 	t.Helper()
 	c := memberlist.DefaultLocalConfig()
-	c.Name, c.BindAddr, c.BindPort, c.AdvertisePort, c.LogOutput, c.EnableCompression = name, "127.0.0.1", 0, 0, io.Discard, false
+	c.Name = name
+	c.BindAddr = "127.0.0.1"
+	c.BindPort, c.AdvertisePort = 0, 0
+	c.LogOutput = io.Discard
+	c.EnableCompression = false
 	change(c)
 	m, err := memberlist.Create(c)
 	if err != nil {
@@ -145,128 +166,141 @@ func stock(t *testing.T, name string, change func(*memberlist.Config)) *memberli
 	return m
 }
 
-// stockMeta makes a stock node say what a node of ours does; its state is pushed to whom it joins.
-type stockMeta struct{ meta, state []byte }
+// stockDelegate gives a stock node fixed metadata, and user state that it sends in each state exchange.
+type stockDelegate struct{ meta, state []byte }
 
-func (s stockMeta) NodeMeta(int) []byte             { return s.meta }
-func (stockMeta) NotifyMsg([]byte)                  {}
-func (stockMeta) GetBroadcasts(_, _ int) [][]byte   { return nil }
-func (s stockMeta) LocalState(bool) []byte          { return s.state }
-func (stockMeta) MergeRemoteState(_ []byte, _ bool) {}
+func (s stockDelegate) NodeMeta(int) []byte             { return s.meta }
+func (stockDelegate) NotifyMsg([]byte)                  {}
+func (stockDelegate) GetBroadcasts(_, _ int) [][]byte   { return nil }
+func (s stockDelegate) LocalState(bool) []byte          { return s.state }
+func (stockDelegate) MergeRemoteState(_ []byte, _ bool) {}
 
-// The format on the wire is memberlist's own: a stock node with key, label and metadata is a member.
-func TestStockMemberlistUnderstandsUs(t *testing.T) {
+// The wire format is memberlist's own: plain memberlist with the right key, label and metadata can be a member.
+func TestStockMemberlistInteroperates(t *testing.T) {
 	t.Parallel()
 	key := newKey(t)
-	a := run(t, "a", nil, func(c *Config) { c.Keys, c.Label = [][]byte{key}, "one" })
-	b := stock(t, "b", func(c *memberlist.Config) {
-		c.SecretKey, c.Label, c.Delegate = key, "one", stockMeta{meta: metaBytes(t, Meta{State: Ready})}
+	a := startNode(t, "a", nil, func(c *Config) { c.Keys, c.Label = [][]byte{key}, "one" })
+	b := startStockNode(t, "b", func(c *memberlist.Config) {
+		c.SecretKey, c.Label, c.Delegate = key, "one", stockDelegate{meta: metaBytes(t, Meta{State: Ready})}
 	})
+
+	// The stock node joins through a node of this package.
 	if _, err := b.Join([]string{addr(a)}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "both are members", func() bool { return status(a, "b") == Alive && b.NumMembers() == 2 })
-	// memberlist gives a ping 200 ms. In real time that would measure the load of the machine.
-	t.Run("ping", func(t *testing.T) { inBubble(t, stockPingsUs) })
-	// The other way round.
-	c := run(t, "c", []string{b.LocalNode().Address()}, func(c *Config) { c.Keys, c.Label = [][]byte{key}, "one" })
-	eventually(t, "three are members", func() bool { return allAlive(a, c) && status(c, "b") == Alive && b.NumMembers() == 3 })
+	eventually(t, "both are members", func() bool { return statusOf(a, "b") == Alive && b.NumMembers() == 2 })
+
+	// A node of this package joins through the stock node.
+	c := startNode(t, "c", []string{b.LocalNode().Address()}, func(c *Config) {
+		c.Keys, c.Label = [][]byte{key}, "one"
+	})
+	eventually(t, "all three are members", func() bool {
+		return allAlive(a, c) && statusOf(c, "b") == Alive && b.NumMembers() == 3
+	})
 	if st := a.Stats(); st.RefusedKey+st.RefusedKind != 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("Stats() = %+v, want no refusals", st)
 	}
 }
 
-// stockPingsUs checks that a node answers the encrypted ping of a stock node.
-func stockPingsUs(t *testing.T, s *sim) {
-	a := s.start("a", simAddr(0), nil)
-	c := memberlist.DefaultLocalConfig()
-	c.Name, c.Transport, c.LogOutput, c.EnableCompression = "b", s.net.listen(simAddr(1)), io.Discard, false
-	c.SecretKey, c.Label, c.Delegate = s.key, "test", stockMeta{meta: metaBytes(t, Meta{State: Ready})}
-	b, err := memberlist.Create(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Shutdown()
-	if _, err := b.Join([]string{a.addr}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := b.Ping("a", net.UDPAddrFromAddrPort(a.Local().Addr)); err != nil {
-		t.Error(err)
-	}
-	if st := a.Stats(); st.RefusedKey+st.RefusedKind != 0 {
-		t.Errorf("%+v", st)
-	}
+// A node answers the encrypted ping of plain memberlist. The test runs in virtual time, because a busy machine could
+// miss the 200 ms that memberlist allows.
+func TestPingOfStockMemberlistIsAnswered(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		a := s.start("a", simAddr(0), nil)
+		c := memberlist.DefaultLocalConfig()
+		c.Name, c.Transport, c.LogOutput, c.EnableCompression = "b", s.net.listen(simAddr(1)), io.Discard, false
+		c.SecretKey, c.Label, c.Delegate = s.key, "test", stockDelegate{meta: metaBytes(t, Meta{State: Ready})}
+		b, err := memberlist.Create(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Shutdown()
+
+		if _, err := b.Join([]string{a.addr}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := b.Ping("a", net.UDPAddrFromAddrPort(a.Local().Addr)); err != nil {
+			t.Errorf("Ping() = %v, want nil", err)
+		}
+		if st := a.Stats(); st.RefusedKey+st.RefusedKind != 0 {
+			t.Errorf("Stats() = %+v, want no refusals", st)
+		}
+	})
 }
 
+// A join fails if it has the wrong key or label, or uses user state or compression. Neither side learns of the other.
 func TestStrangersDoNotJoin(t *testing.T) {
 	key := newKey(t)
-	good := stockMeta{meta: metaBytes(t, Meta{State: Ready})}
+	good := stockDelegate{meta: metaBytes(t, Meta{State: Ready})}
 	for name, change := range map[string]func(*memberlist.Config){
 		"no key":        func(c *memberlist.Config) { c.SecretKey = nil },
 		"another key":   func(c *memberlist.Config) { c.SecretKey = newKey(t) },
 		"no label":      func(c *memberlist.Config) { c.Label = "" },
 		"another label": func(c *memberlist.Config) { c.Label = "two" },
-		"user state":    func(c *memberlist.Config) { c.Delegate = stockMeta{good.meta, make([]byte, 1<<20)} },
+		"user state":    func(c *memberlist.Config) { c.Delegate = stockDelegate{good.meta, make([]byte, 1<<20)} },
 		"compressed":    func(c *memberlist.Config) { c.EnableCompression = true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := run(t, "a", nil, func(c *Config) { c.Keys, c.Label = [][]byte{key}, "one" })
-			b := stock(t, "b", func(c *memberlist.Config) {
+			a := startNode(t, "a", nil, func(c *Config) { c.Keys, c.Label = [][]byte{key}, "one" })
+			b := startStockNode(t, "b", func(c *memberlist.Config) {
 				c.SecretKey, c.Label, c.Delegate = key, "one", good
 				change(c)
 			})
+
 			if _, err := b.Join([]string{addr(a)}); err == nil {
-				t.Error("joined")
+				t.Error("Join() = nil, want an error")
 			}
 			if b.NumMembers() != 1 || len(a.Members()) != 1 {
-				t.Errorf("the stranger knows %d members, we know %d", b.NumMembers(), len(a.Members()))
+				t.Errorf("b lists %d members and a lists %d, want 1 each", b.NumMembers(), len(a.Members()))
 			}
 			if st := a.Stats(); st.RefusedKey+st.RefusedKind == 0 {
-				t.Errorf("%+v", st)
+				t.Errorf("Stats() = %+v, want RefusedKey or RefusedKind above 0", st)
 			}
 		})
 	}
 }
 
-// A node that is not admitted does not become a member, even if it believes that it has joined.
-func TestNotAdmitted(t *testing.T) {
+// A node with the right key does not become a member if its metadata, cluster id, name or protocol version is wrong.
+func TestInvalidNodeIsNotAdmitted(t *testing.T) {
 	t.Parallel()
 	key := newKey(t)
 	for name, change := range map[string]func(*memberlist.Config){
 		"no metadata":    func(c *memberlist.Config) { c.Delegate = nil },
-		"unknown format": func(c *memberlist.Config) { c.Delegate = stockMeta{meta: bytes.Repeat([]byte{9}, 100)} },
+		"unknown format": func(c *memberlist.Config) { c.Delegate = stockDelegate{meta: bytes.Repeat([]byte{9}, 100)} },
 		"another cluster": func(c *memberlist.Config) {
-			c.Delegate = stockMeta{meta: metaBytes(t, Meta{State: Ready, Cluster: [16]byte{2}})}
+			c.Delegate = stockDelegate{meta: metaBytes(t, Meta{State: Ready, Cluster: [16]byte{2}})}
 		},
 		"name":             func(c *memberlist.Config) { c.Name = "b\nFORGED LINE" },
 		"protocol version": func(c *memberlist.Config) { c.ProtocolVersion = 5 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a := run(t, "a", nil, func(c *Config) {
+			a := startNode(t, "a", nil, func(c *Config) {
 				c.Keys, c.Meta = [][]byte{key}, func() Meta { return Meta{State: Ready, Cluster: [16]byte{1}} }
 			})
-			b := stock(t, "b", func(c *memberlist.Config) {
-				c.SecretKey, c.Delegate = key, stockMeta{meta: metaBytes(t, Meta{State: Ready})}
+			b := startStockNode(t, "b", func(c *memberlist.Config) {
+				c.SecretKey, c.Delegate = key, stockDelegate{meta: metaBytes(t, Meta{State: Ready})}
 				change(c)
 			})
+
 			_, _ = b.Join([]string{addr(a)})
-			eventually(t, "refused", func() bool { st := a.Stats(); return st.RefusedMembers+st.RefusedKind > 0 })
+			eventually(t, "b is refused", func() bool { st := a.Stats(); return st.RefusedMembers+st.RefusedKind > 0 })
 			if len(a.Members()) != 1 {
-				t.Errorf("%+v", a.Members())
+				t.Errorf("Members() = %+v, want only a", a.Members())
 			}
-			// One bad entry spoils nothing for the others.
-			c := run(t, "c", []string{addr(a)}, func(c *Config) { c.Keys = [][]byte{key} })
+
+			// The refused node does not keep a valid one from joining.
+			c := startNode(t, "c", []string{addr(a)}, func(c *Config) { c.Keys = [][]byte{key} })
 			eventually(t, "a good node joins", func() bool { return allAlive(a, c) })
 		})
 	}
 }
 
-// Keys change on all nodes while they gossip; nobody leaves, news get through after each step, and the old key opens nothing any more.
-func TestRotationOfKeys(t *testing.T) {
+// Gossip works after every single step of a key rotation, and in the end only the new key is valid.
+func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 	t.Parallel()
 	old, next := newKey(t), newKey(t)
-	var logs safeBuffer
+	var logs logtest.Buffer
 	logger := hclog.New(&hclog.LoggerOptions{Output: &logs, Level: hclog.Trace})
 	var epoch atomic.Uint64
 	dir := t.TempDir()
@@ -274,18 +308,20 @@ func TestRotationOfKeys(t *testing.T) {
 		c.Keys, c.Logger, c.KeyFile = [][]byte{old}, logger, filepath.Join(dir, c.Name)
 		c.Meta = func() Meta { return Meta{State: Ready, Epoch: epoch.Load()} }
 	}
-	a := run(t, "a", nil, with)
-	b := run(t, "b", []string{addr(a)}, with)
-	c := run(t, "c", []string{addr(a)}, with)
+	a := startNode(t, "a", nil, with)
+	b := startNode(t, "b", []string{addr(a)}, with)
+	c := startNode(t, "c", []string{addr(a)}, with)
 	nodes := []*Members{a, b, c}
-	eventually(t, "members", func() bool { return allAlive(nodes...) })
-	news := func(step string) {
+	eventually(t, "all are members", func() bool { return allAlive(nodes...) })
+
+	// checkGossip changes the metadata of every node, and waits until all nodes have received all changes.
+	checkGossip := func(step string) {
 		t.Helper()
 		want := epoch.Add(1)
 		for _, n := range nodes {
 			n.UpdateMeta()
 		}
-		eventually(t, "news after "+step, func() bool {
+		eventually(t, "metadata spreads after "+step, func() bool {
 			for _, n := range nodes {
 				for _, m := range n.Members() {
 					if m.Meta.Epoch != want {
@@ -296,64 +332,60 @@ func TestRotationOfKeys(t *testing.T) {
 			return allAlive(nodes...)
 		})
 	}
+
+	// Rotate the key, one step on one node at a time.
 	for _, n := range nodes {
 		if id, err := n.InstallKey(next); err != nil || id != KeyID(next) {
-			t.Fatal(id, err)
+			t.Fatalf("InstallKey() = %q, %v; want %q, nil", id, err, KeyID(next))
 		}
-		news("install")
+		checkGossip("InstallKey")
 	}
 	for _, n := range nodes {
 		if err := n.UseKey(KeyID(next)); err != nil {
-			t.Fatal(err)
+			t.Fatalf("UseKey() = %v, want nil", err)
 		}
-		news("use")
+		checkGossip("UseKey")
 	}
 	for _, n := range nodes {
 		if err := n.RemoveKey(KeyID(old)); err != nil {
-			t.Fatal(err)
+			t.Fatalf("RemoveKey() = %v, want nil", err)
 		}
-		news("remove")
+		checkGossip("RemoveKey")
 	}
 	for _, n := range nodes {
 		if st := n.Stats(); st.RefusedKey != 0 || st.Dead+st.Left != 0 {
-			t.Errorf("%s: %+v", n.cfg.Name, st)
+			t.Errorf("%s: Stats() = %+v, want RefusedKey, Dead and Left to be 0", n.cfg.Name, st)
 		}
 	}
-	late := run(t, "late", []string{addr(a)}, func(c *Config) { c.Keys = [][]byte{old} })
-	eventually(t, "the old key is refused", func() bool { return a.Stats().RefusedKey > 0 && late.Stats().JoinsFailed > 1 })
-	if len(late.Members()) != 1 || len(a.Members()) != 3 {
-		t.Error("the old key still opens")
+
+	// The old key no longer admits a node.
+	late := startNode(t, "late", []string{addr(a)}, func(c *Config) { c.Keys = [][]byte{old} })
+	eventually(t, "the old key is refused", func() bool {
+		return a.Stats().RefusedKey > 0 && late.Stats().JoinsFailed > 1
+	})
+	if outside, inside := len(late.Members()), len(a.Members()); outside != 1 || inside != 3 {
+		t.Errorf("the node with the old key lists %d members and a lists %d, want 1 and 3", outside, inside)
 	}
+
+	// The rotation has logged neither key, in any encoding.
 	for _, key := range [][]byte{old, next} {
-		for _, form := range []string{string(key), hex.EncodeToString(key), base64.StdEncoding.EncodeToString(key), fmt.Sprint(key)} {
+		for _, form := range []string{
+			string(key), hex.EncodeToString(key), base64.StdEncoding.EncodeToString(key), fmt.Sprint(key),
+		} {
 			if strings.Contains(logs.String(), form) {
-				t.Error("a key is in the log")
+				t.Errorf("the log contains the key with id %s, want no key in it", KeyID(key))
 			}
 		}
 	}
 }
 
-type safeBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *safeBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *safeBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
-// Whoever connects and says nothing, or garbage, holds one of a bounded number of streams for three seconds, and no memory.
-func TestConnectionsThatSayNothing(t *testing.T) {
+// Connections that send nothing, or an invalid header, get no answer and are closed. They cannot keep a node from
+// joining.
+func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 	t.Parallel()
-	a := run(t, "a", nil, func(c *Config) { c.Keys, c.maxStreams = [][]byte{newKey(t)}, 4 })
+	a := startNode(t, "a", nil, func(c *Config) { c.Keys, c.maxStreams = [][]byte{newKey(t)}, 4 })
+
+	// Open more connections than the limit. Half of them announce a message of 4 GiB.
 	var conns []net.Conn
 	for i := range 20 {
 		conn, err := net.Dial("tcp", addr(a))
@@ -363,56 +395,55 @@ func TestConnectionsThatSayNothing(t *testing.T) {
 		defer conn.Close()
 		if i%2 == 0 {
 			if _, err := conn.Write([]byte{msgEncrypted, 0xff, 0xff, 0xff, 0xff, 1}); err != nil {
-				t.Log(err) // closed already
+				t.Log(err) // the node may have closed the connection already
 			}
 		}
 		conns = append(conns, conn)
 	}
+
 	eventually(t, "some are refused", func() bool { return a.Stats().RefusedStreams > 0 && a.Stats().RefusedKey > 0 })
-	b := run(t, "b", []string{addr(a)}, func(c *Config) { c.Keys = a.cfg.Keys })
+	b := startNode(t, "b", []string{addr(a)}, func(c *Config) { c.Keys = a.cfg.Keys })
 	eventually(t, "a node joins when they have been dropped", func() bool { return allAlive(a, b) })
+
 	for _, conn := range conns {
 		if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		if n, _ := conn.Read(make([]byte, 1)); n > 0 {
-			t.Error("a stranger got an answer")
+			t.Errorf("Read on a connection without a key = %d bytes, want 0", n)
 		}
 	}
 }
 
+// No goroutine is left soon after Run has returned.
 func TestRunEndsWhatItStarted(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	t.Run("cluster", func(t *testing.T) {
-		a := run(t, "a", nil)
-		b := run(t, "b", []string{addr(a)})
-		eventually(t, "members", func() bool { return allAlive(a, b) })
+		a := startNode(t, "a", nil)
+		b := startNode(t, "b", []string{addr(a)})
+		eventually(t, "both are members", func() bool { return allAlive(a, b) })
 	})
-	var err error
-	for range 200 { // a probe may be under way, for seconds
-		err = goleak.Find(before)
-		if err == nil {
-			return
-		}
-		time.Sleep(50 * time.Millisecond) // between polls
-	}
-	t.Error(err)
+
+	// A probe that memberlist has begun may take seconds to time out.
+	wait.ForSuccess(t, time.Minute, "all goroutines have ended", func() error { return goleak.Find(before) })
 }
 
-func TestPortThatIsTaken(t *testing.T) {
-	a := run(t, "a", nil)
+// Run returns the system's error if it cannot bind its address.
+func TestRunFailsIfThePortIsTaken(t *testing.T) {
+	a := startNode(t, "a", nil)
 	m, err := New(Config{Name: "b", Bind: addr(a), Meta: func() Meta { return Meta{State: Ready} }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "address already in use") {
-		t.Errorf("error %v", err)
+		t.Errorf("Run() = %v, want \"address already in use\"", err)
 	}
 }
 
-// Nodes that go while they announce something, on a machine that is busy with that. The race detector sees it if memberlist is told two things at once.
-func TestGoingWhileAnnouncing(t *testing.T) {
-	one := func() error {
+// A node may be stopped while it announces new metadata. memberlist must then not get two announcements at once, which
+// the race detector would report.
+func TestStopDuringAnnouncementIsRaceFree(t *testing.T) {
+	announceAndStop := func() error {
 		m, err := New(Config{Name: "a", Bind: "127.0.0.1:0", Meta: func() Meta { return Meta{State: Ready} }})
 		if err != nil {
 			return err
@@ -430,11 +461,13 @@ func TestGoingWhileAnnouncing(t *testing.T) {
 		stop()
 		return <-done
 	}
+
+	// Many nodes at once keep the machine busy, which varies the timing.
 	var g errgroup.Group
 	for range 8 {
 		g.Go(func() error {
 			for range 150 {
-				if err := one(); err != nil {
+				if err := announceAndStop(); err != nil {
 					return err
 				}
 			}
@@ -442,6 +475,6 @@ func TestGoingWhileAnnouncing(t *testing.T) {
 		})
 	}
 	if err := g.Wait(); err != nil {
-		t.Error(err)
+		t.Errorf("New or Run = %v, want nil", err)
 	}
 }

@@ -16,10 +16,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
+	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
-// sim is a cluster in virtual time.
+// sim is a cluster on an in-memory network, in the virtual time of testing/synctest. Sleeps take no real time in it.
 type sim struct {
 	t     *testing.T
 	net   *memNet
@@ -32,11 +34,11 @@ type simNode struct {
 	*Members
 	addr string
 	stop context.CancelFunc
-	done chan error
+	done chan error // receives the result of Run; a test that takes it must put a value back for the cleanup
 }
 
-// inBubble runs test in virtual time and in parallel, then stops its nodes and lets memberlist's timers run out.
-func inBubble(t *testing.T, test func(*testing.T, *sim)) {
+// simulate runs test in virtual time and in parallel, then stops its nodes and lets memberlist's timers run out.
+func simulate(t *testing.T, test func(*testing.T, *sim)) {
 	skipRace(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -48,27 +50,30 @@ func inBubble(t *testing.T, test func(*testing.T, *sim)) {
 			for _, n := range s.nodes {
 				<-n.done
 			}
-			time.Sleep(3 * time.Minute) // virtual: for timers that outlive their node, at most those of suspicion
+			time.Sleep(3 * time.Minute) // for memberlist's suspicion timers, which outlive their node
 			synctest.Wait()
 		}()
+
 		test(t, s)
-		if n := s.net.unplanned.Load(); n != 0 {
-			t.Errorf("the simulated network dropped %d packets or streams that it should not", n)
+		if n := s.net.overflowed.Load(); n != 0 {
+			t.Errorf("the simulated network dropped %d packets or streams at a full queue, want 0", n)
 		}
 	})
 }
 
 func simAddr(i int) string { return fmt.Sprintf("10.0.%d.%d:7956", i/200, 1+i%200) }
 
+// start runs a node and waits until it can be reached. The functions in change may alter its configuration.
 func (s *sim) start(name, addr string, seeds []string, change ...func(*Config)) *simNode {
 	s.t.Helper()
 	cfg := Config{
-		Name: name, Bind: addr, Transport: s.net.listen(addr), Seeds: seeds, Keys: [][]byte{s.key}, Label: "test", Clock: s.clock,
-		Meta: func() Meta { return Meta{State: Ready} },
+		Name: name, Bind: addr, Transport: s.net.listen(addr), Seeds: seeds, Keys: [][]byte{s.key}, Label: "test",
+		Clock: s.clock, Meta: func() Meta { return Meta{State: Ready} },
 	}
 	for _, f := range change {
 		f(&cfg)
 	}
+
 	m, err := New(cfg)
 	if err != nil {
 		s.t.Fatal(err)
@@ -81,7 +86,7 @@ func (s *sim) start(name, addr string, seeds []string, change ...func(*Config)) 
 	return n
 }
 
-// kill makes a node vanish without a word.
+// kill stops a node as a crash would: its leave message reaches nobody.
 func (s *sim) kill(n *simNode) {
 	s.net.mu.Lock()
 	s.net.nodes[n.addr].down.Store(true)
@@ -92,8 +97,8 @@ func (s *sim) kill(n *simNode) {
 	n.done <- nil
 }
 
-// cluster starts n nodes whose seeds are the first few.
-func (s *sim) cluster(n int) []*simNode {
+// startCluster starts the nodes n0, n1 and so on, with the first three as seeds, and waits until all know each other.
+func (s *sim) startCluster(n int) []*simNode {
 	var seeds []string
 	for i := range min(n, 3) {
 		seeds = append(seeds, simAddr(i))
@@ -101,39 +106,47 @@ func (s *sim) cluster(n int) []*simNode {
 	for i := range n {
 		s.start(fmt.Sprintf("n%d", i), simAddr(i), seeds)
 	}
-	s.within(30*time.Second, "all members at the start", func() string { return complete(s.nodes) })
+	s.waitAllAlive(30*time.Second, s.nodes)
 	return s.nodes
 }
 
-// within waits until wrong returns nothing.
-func (s *sim) within(limit time.Duration, what string, wrong func() string) time.Duration {
+// waitUntil polls until problem returns "", and returns how long that took. After limit it fails the test.
+func (s *sim) waitUntil(limit time.Duration, what string, problem func() string) time.Duration {
 	s.t.Helper()
 	began := time.Now()
-	for {
-		problem := wrong()
-		if problem == "" {
-			return time.Since(began)
+	err := wait.Poll(limit, 50*time.Millisecond, func() error {
+		if p := problem(); p != "" {
+			return errors.New(p)
 		}
-		if time.Since(began) > limit {
-			s.t.Fatalf("%s: not within %v: %s", what, limit, problem)
-		}
-		time.Sleep(50 * time.Millisecond) // virtual: between polls
+		return nil
+	})
+	if err != nil {
+		s.t.Fatalf("timed out after %v waiting until %s: %v", limit, what, err)
 	}
+	return time.Since(began)
 }
 
-// complete says who does not know whom, among nodes.
-func complete(nodes []*simNode) string {
+// waitAllAlive waits until each of the nodes sees all of them as alive, and returns how long that took.
+func (s *sim) waitAllAlive(limit time.Duration, nodes []*simNode) time.Duration {
+	s.t.Helper()
+	problem := func() string { return findNotAlive(nodes) }
+	return s.waitUntil(limit, "all nodes see each other as alive", problem)
+}
+
+// findNotAlive describes a node that another does not see as alive. It returns "" if there is none.
+func findNotAlive(nodes []*simNode) string {
 	for _, n := range nodes {
 		for _, other := range nodes {
-			if got := status(n.Members, other.cfg.Name); got != Alive {
-				return fmt.Sprintf("for %s, %s is %v", n.cfg.Name, other.cfg.Name, got)
+			if got := statusOf(n.Members, other.cfg.Name); got != Alive {
+				return fmt.Sprintf("%s sees %s as %v, want alive", n.cfg.Name, other.cfg.Name, got)
 			}
 		}
 	}
 	return ""
 }
 
-func status(m *Members, name string) Status {
+// statusOf returns the status of the named member as m sees it, or 0 if m does not list it.
+func statusOf(m *Members, name string) Status {
 	for _, member := range m.Members() {
 		if member.Name == name {
 			return member.Status
@@ -148,22 +161,24 @@ func TestPartitionOfHalvesHealsWithinTenSeconds(t *testing.T) {
 	for _, cut := range []time.Duration{5 * time.Second, 20 * time.Second, 60 * time.Second, 5 * time.Minute} {
 		for _, size := range sweep.Size(t, []int{4}, []int{4, 9}) {
 			t.Run(fmt.Sprintf("%d nodes, %v", size, cut), func(t *testing.T) {
-				inBubble(t, func(t *testing.T, s *sim) {
-					nodes := s.cluster(size)
+				simulate(t, func(t *testing.T, s *sim) {
+					nodes := s.startCluster(size)
 					left := map[string]bool{}
 					for _, n := range nodes[:size/2] {
 						left[n.addr] = true
 					}
-					time.Sleep(3 * time.Second) // every node has remembered its peers
+					time.Sleep(3 * time.Second) // for every node to remember its peers
+
 					s.net.setCut(func(from, to string) bool { return left[from] != left[to] })
-					time.Sleep(cut) // virtual: for which it is cut
+					time.Sleep(cut) // the duration of the partition
 					if cut >= 20*time.Second {
-						if got := status(nodes[0].Members, nodes[size-1].cfg.Name); got != Dead {
+						if got := statusOf(nodes[0].Members, nodes[size-1].cfg.Name); got != Dead {
 							t.Errorf("beyond the partition a node is %v, want dead", got)
 						}
 					}
-					s.net.setCut(func(string, string) bool { return false })
-					took := s.within(10*time.Second, "all members after healing", func() string { return complete(nodes) })
+
+					s.net.heal()
+					took := s.waitAllAlive(10*time.Second, nodes)
 					t.Logf("healed after %v", took)
 				})
 			})
@@ -171,52 +186,54 @@ func TestPartitionOfHalvesHealsWithinTenSeconds(t *testing.T) {
 	}
 }
 
-// The mutant that the test above is for: this is what memberlist alone does.
+// Without the rejoin loop a long partition never heals. This shows that the tests of healing depend on that loop.
 func TestPartitionStaysWithoutRejoin(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
+	simulate(t, func(t *testing.T, s *sim) {
 		for i := range 6 {
 			s.start(fmt.Sprintf("n%d", i), simAddr(i), []string{simAddr(0), simAddr(1)}, func(c *Config) {
 				c.joinOnce = true
 			})
 		}
-		time.Sleep(time.Minute) // virtual: for all to know each other
-		if problem := complete(s.nodes); problem != "" {
-			t.Fatal(problem)
+		time.Sleep(time.Minute) // for all to know each other
+		if problem := findNotAlive(s.nodes); problem != "" {
+			t.Fatalf("before the partition: %s", problem)
 		}
+
 		left := map[string]bool{simAddr(0): true, simAddr(1): true, simAddr(2): true}
 		s.net.setCut(func(from, to string) bool { return left[from] != left[to] })
-		time.Sleep(3 * time.Minute) // virtual: apart, longer than anybody is suspected
-		s.net.setCut(func(string, string) bool { return false })
-		time.Sleep(10 * time.Minute) // virtual: sixty times what healing may take with rejoining
-		if complete(s.nodes) == "" {
-			t.Error("healed: the tests of rejoining prove nothing")
+		time.Sleep(3 * time.Minute) // for each half to declare the other dead, and forget it
+		s.net.heal()
+		time.Sleep(10 * time.Minute) // sixty times what healing may take with rejoining
+		if findNotAlive(s.nodes) == "" {
+			t.Error("the partition has healed without the rejoin loop, want it to last")
 		}
 	})
 }
 
 // An idle cluster of five costs at most 1 KB/s for each peer.
-func TestIdleTraffic(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
-		nodes := s.cluster(5)
-		time.Sleep(time.Minute) // virtual: what a start leaves to say
+func TestIdleClusterSendsLittle(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startCluster(5)
+		time.Sleep(time.Minute) // for the gossip about the joins to end
 		var start []Stats
 		for _, n := range nodes {
 			start = append(start, n.Stats())
 		}
-		time.Sleep(10 * time.Minute) // virtual: the 600 s over which the rate is measured
+
+		time.Sleep(10 * time.Minute) // the 600 s over which the rate is measured
 		for i, n := range nodes {
 			before, after := start[i], n.Stats()
 			rate := float64(after.BytesOut-before.BytesOut+after.BytesIn-before.BytesIn) / 600 / 4
 			if rate > 1000 || rate == 0 {
-				t.Errorf("%s: %.0f bytes a second for each peer", n.cfg.Name, rate)
+				t.Errorf("%s: traffic = %.0f B/s per peer, want above 0 and at most 1000", n.cfg.Name, rate)
 			}
 			t.Logf("%.0f bytes a second for each peer", rate)
 		}
 	})
 }
 
-// One node cut off from all, and a way that is cut in one direction.
-func TestIsolatedAndOneWay(t *testing.T) {
+// A node that was cut off for a minute, in one direction or both, is alive again ten seconds after the network heals.
+func TestIsolatedNodeRejoins(t *testing.T) {
 	t.Parallel()
 	for name, cut := range map[string]func(from, to string) bool{
 		"isolated":     func(from, to string) bool { return from == simAddr(4) || to == simAddr(4) },
@@ -224,49 +241,51 @@ func TestIsolatedAndOneWay(t *testing.T) {
 		"is not heard": func(from, _ string) bool { return from == simAddr(4) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, s *sim) {
-				nodes := s.cluster(5)
+			simulate(t, func(t *testing.T, s *sim) {
+				nodes := s.startCluster(5)
 				s.net.setCut(cut)
-				time.Sleep(time.Minute) // virtual: for which it is cut, longer than anybody is suspected
-				s.net.setCut(func(string, string) bool { return false })
-				s.within(10*time.Second, "all members", func() string { return complete(nodes) })
+				time.Sleep(time.Minute) // longer than any suspicion lasts
+				s.net.heal()
+				s.waitAllAlive(10*time.Second, nodes)
 			})
 		})
 	}
 }
 
-// Seeds that are down for long are still asked, and remembered peers are too: these nodes have no seeds.
+// A node keeps trying its seed, and joins it when it starts two hours later.
 func TestRejoinNeverGivesUp(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
+	simulate(t, func(t *testing.T, s *sim) {
 		first := s.start("a", simAddr(0), []string{simAddr(1)})
-		time.Sleep(2 * time.Hour) // virtual: its seed is away that long
+		time.Sleep(2 * time.Hour) // its seed is away that long
 		s.start("b", simAddr(1), nil)
-		s.within(10*time.Second, "found two hours later", func() string { return complete(s.nodes) })
+		s.waitAllAlive(10*time.Second, s.nodes)
 		if st := first.Stats(); st.Rounds < 1000 || st.JoinsFailed == 0 {
-			t.Errorf("rounds %d, failed joins %d", st.Rounds, st.JoinsFailed)
+			t.Errorf("Rounds = %d, JoinsFailed = %d; want at least 1000 and 1", st.Rounds, st.JoinsFailed)
 		}
 	})
 }
 
+// A node that restarts without seeds finds the cluster through its peers file.
 func TestRememberedPeersServeAsSeedsAfterARestart(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
+	simulate(t, func(t *testing.T, s *sim) {
 		file := filepath.Join(t.TempDir(), "peers")
 		keep := func(c *Config) { c.PeersFile = file }
 		s.start("a", simAddr(0), nil)
 		b := s.start("b", simAddr(1), []string{simAddr(0)}, keep)
-		s.within(10*time.Second, "joined", func() string { return complete(s.nodes) })
-		time.Sleep(5 * time.Second) // virtual: two rounds of joining, in which it writes its peers down
+		s.waitAllAlive(10*time.Second, s.nodes)
+		time.Sleep(5 * time.Second) // two rounds of joining, in which it writes its peers down
+
 		s.kill(b)
-		time.Sleep(5 * time.Minute) // virtual: away, until it is dead for the other
+		time.Sleep(5 * time.Minute) // for node a to declare b dead
 		s.nodes = s.nodes[:1]
 		s.start("b", simAddr(1), nil, keep)
-		s.within(10*time.Second, "joined again without seeds", func() string { return complete(s.nodes) })
+		s.waitAllAlive(10*time.Second, s.nodes)
 	})
 }
 
-// A peer that no seed names is found again although many that were remembered before it are gone for good.
-func TestRejoinAmongStalePeers(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
+// After a partition a node quickly rejoins a recent peer, even if its peers file lists 250 others that no longer exist.
+func TestStalePeersDoNotDelayRejoining(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
 		var stale bytes.Buffer
 		for i := range 250 {
 			fmt.Fprintln(&stale, simAddr(1000+i))
@@ -275,29 +294,31 @@ func TestRejoinAmongStalePeers(t *testing.T) {
 		if err := os.WriteFile(file, stale.Bytes(), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		s.start("a", simAddr(0), nil, func(c *Config) { c.PeersFile = file })
-		// It joins once and never again by itself.
+		// Node b joins only once, so node a must heal each of the following partitions.
 		s.start("b", simAddr(1), []string{simAddr(0)}, func(c *Config) { c.joinOnce = true })
 		for range 4 {
-			s.within(10*time.Second, "both are members", func() string { return complete(s.nodes) })
-			time.Sleep(5 * time.Second) // together
+			s.waitAllAlive(10*time.Second, s.nodes)
+			time.Sleep(5 * time.Second) // for node a to remember b
 			s.net.setCut(func(string, string) bool { return true })
-			time.Sleep(2 * time.Minute) // apart, until each is dead for the other
-			s.net.setCut(func(string, string) bool { return false })
+			time.Sleep(2 * time.Minute) // for each to declare the other dead
+			s.net.heal()
 		}
-		s.within(10*time.Second, "both are members at the end", func() string { return complete(s.nodes) })
+		s.waitAllAlive(10*time.Second, s.nodes)
 	})
 }
 
-// Of a member that has moved again and again the last address is remembered, over a restart too.
-func TestRememberedWhereAMemberWasLast(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
+// When a member keeps returning at new addresses, the peers file has only its latest one, also across restarts.
+func TestPeersFileKeepsOnlyTheLatestAddress(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
 		file := filepath.Join(t.TempDir(), "peers")
 		keep := func(c *Config) { c.PeersFile = file }
 		a := s.start("a", simAddr(0), nil, keep)
+
 		for i := range 6 {
 			b := s.start("b", simAddr(10+i), []string{simAddr(0)})
-			s.within(time.Minute, "b is known at "+b.addr, func() string {
+			s.waitUntil(time.Minute, "b is known at "+b.addr, func() string {
 				for _, m := range a.Members.Members() {
 					if m.Name == "b" && m.Status == Alive && m.Addr.String() == b.addr {
 						return ""
@@ -305,10 +326,12 @@ func TestRememberedWhereAMemberWasLast(t *testing.T) {
 				}
 				return "it is not"
 			})
-			time.Sleep(10 * time.Second) // two rounds of a's, in one of which it waits for where b was
+			time.Sleep(10 * time.Second) // for two join rounds, one of which times out at b's old address
 			if text, err := peersIn(file); err != nil || text != b.addr+" b\n" {
-				t.Errorf("%q, %v; want b at %s only", text, err, b.addr)
+				t.Errorf("peers file = %q, %v; want only b at %s", text, err, b.addr)
 			}
+
+			// Node b crashes each time, and node a restarts every second time.
 			s.kill(b)
 			s.nodes = s.nodes[:1]
 			if i%2 == 1 {
@@ -321,12 +344,12 @@ func TestRememberedWhereAMemberWasLast(t *testing.T) {
 }
 
 // A node may return under its name at a new address, both after a crash and after a graceful leave.
-func TestSameNameOnANewAddress(t *testing.T) {
+func TestNodeMayReturnAtANewAddress(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string]bool{"crashed": false, "left": true} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, s *sim) {
-				nodes := s.cluster(4)
+			simulate(t, func(t *testing.T, s *sim) {
+				nodes := s.startCluster(4)
 				old := nodes[3]
 				if leave {
 					if err := old.Leave(t.Context()); err != nil {
@@ -335,8 +358,9 @@ func TestSameNameOnANewAddress(t *testing.T) {
 				} else {
 					s.kill(old)
 				}
+
 				s.nodes = append(s.nodes[:3:3], s.start("n3", simAddr(77), []string{simAddr(0)}))
-				s.within(30*time.Second, "known at its new address", func() string {
+				s.waitUntil(30*time.Second, "all know n3 at its new address", func() string {
 					for _, n := range s.nodes {
 						for _, m := range n.Members.Members() {
 							if m.Name == "n3" && m.Addr != netip.MustParseAddrPort(simAddr(77)) {
@@ -344,18 +368,18 @@ func TestSameNameOnANewAddress(t *testing.T) {
 							}
 						}
 					}
-					return complete(s.nodes)
+					return findNotAlive(s.nodes)
 				})
 			})
 		})
 	}
 }
 
-// Two nodes with one name: the first one stays and nobody notices the other, which says why it ends.
-func TestTwoNodesWithOneName(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
-		nodes := slices.Clone(s.cluster(3))
-		s.within(10*time.Second, "all have their names", func() string {
+// A node that joins under the name of a running member stops with ErrName. That member is not disturbed.
+func TestSecondNodeWithTheSameNameStops(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := slices.Clone(s.startCluster(3))
+		s.waitUntil(10*time.Second, "all have their names", func() string {
 			for _, n := range nodes {
 				if !n.Named() {
 					return n.cfg.Name
@@ -363,44 +387,53 @@ func TestTwoNodesWithOneName(t *testing.T) {
 			}
 			return ""
 		})
+
 		twin := s.start("n2", simAddr(50), []string{simAddr(0)})
 		err := <-twin.done
 		twin.done <- nil
 		if !errors.Is(err, ErrName) || !strings.Contains(err.Error(), simAddr(2)) || twin.Named() {
-			t.Errorf("the second one ends with %v", err)
+			t.Errorf("second n2: Run() = %v, Named() = %t; want ErrName with %s, false", err, twin.Named(), simAddr(2))
 		}
-		for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) { // virtual
-			if got := complete(nodes); got != "" {
-				t.Fatal(got)
+
+		// For the next 30 s all members stay alive, and the name stays with the first n2.
+		for range 300 {
+			if problem := findNotAlive(nodes); problem != "" {
+				t.Fatalf("after the second n2 has stopped: %s", problem)
 			}
+			time.Sleep(100 * time.Millisecond) // between checks
 		}
 		for _, m := range nodes[0].Members.Members() {
 			if m.Name == "n2" && m.Addr.String() != simAddr(2) {
-				t.Errorf("the name has gone to %v", m.Addr)
+				t.Errorf("n0 lists n2 at %v, want %s", m.Addr, simAddr(2))
 			}
 		}
-		if nodes[0].Stats().Conflicts == 0 || twin.Stats().Conflicts == 0 {
-			t.Error("no conflict is counted")
+		if seed, own := nodes[0].Stats().Conflicts, twin.Stats().Conflicts; seed == 0 || own == 0 {
+			t.Errorf("Conflicts = %d on the seed and %d on the second n2, want both above 0", seed, own)
 		}
 	})
 }
 
-// A node that vanished comes back at another address: it has its name when the others have given up the old one.
-func TestNameMoves(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
-		nodes := s.cluster(3)
+// A crashed node that returns at another address owns its name only when the members have declared the old address
+// dead. It logs why it waits.
+func TestMovedNodeWaitsForItsName(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startCluster(3)
 		s.kill(nodes[2])
-		var said safeBuffer
-		moved := s.start("n2", simAddr(50), []string{simAddr(0)}, func(c *Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: &said}) })
-		s.within(10*time.Second, "it knows of the old address", func() string {
+		var logs logtest.Buffer
+		moved := s.start("n2", simAddr(50), []string{simAddr(0)}, func(c *Config) {
+			c.Logger = hclog.New(&hclog.LoggerOptions{Output: &logs})
+		})
+
+		s.waitUntil(10*time.Second, "the new n2 knows of the old address", func() string {
 			if at, waits := moved.Rival(); !waits || at.String() != simAddr(2) {
-				return fmt.Sprint(at, waits)
+				return fmt.Sprintf("Rival() = %v, %t; want %s, true", at, waits, simAddr(2))
 			}
 			return ""
 		})
-		s.within(time.Minute, "it has its name", func() string {
+
+		s.waitUntil(time.Minute, "the new n2 owns its name", func() string {
 			if !moved.Named() {
-				return "not yet"
+				return "Named() = false"
 			}
 			for _, n := range nodes[:2] {
 				for _, m := range n.Members.Members() {
@@ -411,52 +444,56 @@ func TestNameMoves(t *testing.T) {
 			}
 			return ""
 		})
-		if !strings.Contains(said.String(), "the members know this node at another address") {
-			t.Errorf("it does not say what it waited for:\n%s", said.String())
+		if want := "the members know this node at another address"; !strings.Contains(logs.String(), want) {
+			t.Errorf("log = %q, want it to contain %q", logs.String(), want)
 		}
 	})
 }
 
 // Nodes that a seed refuses because too many join at once get in on a later round.
-func TestJoinStormAtOneSeed(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
+func TestRefusedJoinsAreRetried(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
 		seed := s.start("seed", simAddr(0), nil, func(c *Config) { c.maxStreams = 1 })
 		for i := 1; i < sweep.Size(t, 15, 40); i++ {
 			s.start(fmt.Sprintf("n%d", i), simAddr(i), []string{simAddr(0)})
 		}
-		s.within(time.Minute, "all are in", func() string { return complete(s.nodes) })
+		s.waitAllAlive(time.Minute, s.nodes)
 		if seed.Stats().RefusedStreams == 0 {
-			t.Error("no stream was refused: the test tests nothing")
+			t.Error("seed: Stats().RefusedStreams = 0, want the joins to exceed its limit")
 		}
 	})
 }
 
+// An unreachable member is listed as Suspect, and as Alive once it can be reached again.
 func TestSuspectIsReportedAndClears(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
-		nodes := s.cluster(5)
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startCluster(5)
 		s.net.setCut(func(from, to string) bool { return from == simAddr(4) || to == simAddr(4) })
-		s.within(10*time.Second, "suspected", func() string {
-			if got := status(nodes[0].Members, "n4"); got != Suspect {
+		s.waitUntil(10*time.Second, "n0 suspects n4", func() string {
+			if got := statusOf(nodes[0].Members, "n4"); got != Suspect {
 				return fmt.Sprintf("n4 is %v", got)
 			}
 			return ""
 		})
-		s.net.setCut(func(string, string) bool { return false })
-		s.within(10*time.Second, "cleared", func() string { return complete(nodes) })
+
+		s.net.heal()
+		s.waitAllAlive(10*time.Second, nodes)
 	})
 }
 
+// A member that calls Leave is listed as Left, and one that crashes as Dead.
 func TestLeftAndDeadAreToldApart(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
-		nodes := s.cluster(4)
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startCluster(4)
 		if err := nodes[2].Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		s.kill(nodes[3])
-		s.within(30*time.Second, "known", func() string {
+
+		s.waitUntil(30*time.Second, "the others notice both", func() string {
 			for _, n := range nodes[:2] {
-				if a, b := status(n.Members, "n2"), status(n.Members, "n3"); a != Left || b != Dead {
-					return fmt.Sprintf("who left is %v, who crashed is %v", a, b)
+				if a, b := statusOf(n.Members, "n2"), statusOf(n.Members, "n3"); a != Left || b != Dead {
+					return fmt.Sprintf("%s sees n2 as %v and n3 as %v, want left and dead", n.cfg.Name, a, b)
 				}
 			}
 			return ""
@@ -464,11 +501,11 @@ func TestLeftAndDeadAreToldApart(t *testing.T) {
 	})
 }
 
-// Who is about to go says so while it is still a member, and the good-bye does not wait for it for long.
-func TestLeavingIsSaidBeforeTheGoodBye(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
-		nodes := s.cluster(4)
-		known := func(name string, want Status) func() string {
+// The members learn a node's state Leaving before it leaves, and that announcement delays Leave only briefly.
+func TestStateLeavingIsAnnouncedBeforeLeaving(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startCluster(4)
+		seenLeaving := func(name string, want Status) func() string {
 			return func() string {
 				for _, n := range nodes[:2] {
 					list := n.Members.Members()
@@ -480,93 +517,114 @@ func TestLeavingIsSaidBeforeTheGoodBye(t *testing.T) {
 				return ""
 			}
 		}
-		nodes[2].AnnounceLeaving() // and it goes on
-		s.within(time.Second, "announced", known("n2", Alive))
-		for _, n := range nodes[2:] { // also if nothing was announced before
+
+		// After AnnounceLeaving the node is still alive.
+		nodes[2].AnnounceLeaving()
+		s.waitUntil(time.Second, "n2 is leaving", seenLeaving("n2", Alive))
+
+		// n3 has not called AnnounceLeaving, so Leave must announce the state itself.
+		for _, n := range nodes[2:] {
 			began := time.Now()
 			if err := n.Leave(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if took := time.Since(began); took > leavingMetaTimeout+time.Second { // the good-bye is passed on four times, to three at a time at most
-				t.Errorf("%s took %v to leave", n.cfg.Name, took)
+			// The leave message is gossiped four times, which takes less than a second.
+			if took, limit := time.Since(began), leavingMetaTimeout+time.Second; took > limit {
+				t.Errorf("%s: Leave took %v, want at most %v", n.cfg.Name, took, limit)
 			}
-			s.within(5*time.Second, "left", known(n.cfg.Name, Left))
+			s.waitUntil(5*time.Second, n.cfg.Name+" has left", seenLeaving(n.cfg.Name, Left))
 		}
-		// Nobody is there whom it could tell.
+	})
+}
+
+// A node without other members has nobody to tell, so Leave does not wait.
+func TestLoneNodeLeavesAtOnce(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
 		lone := s.start("lone", simAddr(9), nil)
 		began := time.Now()
 		if err := lone.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took >= leavingMetaTimeout {
-			t.Errorf("a lone node took %v to leave", took)
+			t.Errorf("Leave took %v, want less than %v", took, leavingMetaTimeout)
 		}
 	})
 }
 
-// A node that stands still for longer than it takes to be declared dead, and comes back.
-func TestTenMinutesAway(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
-		nodes := s.cluster(6)
+// A node that was cut off until long after it was declared dead is alive again ten seconds after the network heals.
+func TestNodeRejoinsAfterTenMinutes(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startCluster(6)
 		away := func(from, to string) bool { return from == simAddr(1) || to == simAddr(1) }
 		for range sweep.Size(t, 1, 3) {
 			s.net.setCut(away)
-			time.Sleep(10 * time.Minute) // virtual: away, far longer than it takes to be declared dead
-			s.net.setCut(func(string, string) bool { return false })
-			s.within(10*time.Second, "back", func() string { return complete(nodes) })
+			time.Sleep(10 * time.Minute) // far longer than it takes to be declared dead
+			s.net.heal()
+			s.waitAllAlive(10*time.Second, nodes)
 		}
 	})
 }
 
-// Who is dead and forgotten has left, here: nobody looks for it any more. Who comes back is alive again.
-func TestForget(t *testing.T) {
-	inBubble(t, func(t *testing.T, s *sim) {
+// Forget marks a dead member as Left, and the node stops trying to rejoin it.
+func TestForgetStopsRejoiningADeadMember(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
 		file := filepath.Join(t.TempDir(), "peers")
 		a := s.start("a", simAddr(0), nil, func(c *Config) { c.PeersFile = file })
 		b := s.start("b", simAddr(1), []string{simAddr(0)})
 		c := s.start("c", simAddr(2), []string{simAddr(0)})
-		s.within(10*time.Second, "all members", func() string { return complete(s.nodes) })
+		s.waitAllAlive(10*time.Second, s.nodes)
 		forget := func(name string, want error) {
 			t.Helper()
 			if err := a.Forget(name); !errors.Is(err, want) {
-				t.Errorf("forget %s: %v, want %v", name, err, want)
+				t.Errorf("Forget(%q) = %v, want %v", name, err, want)
 			}
 		}
-		is := func(n *simNode, want Status) {
+		waitUntilSeesC := func(n *simNode, want Status) {
 			t.Helper()
-			s.within(time.Minute, fmt.Sprint("c is ", want, " for ", n.cfg.Name), func() string {
-				if got := status(n.Members, "c"); got != want {
+			s.waitUntil(time.Minute, fmt.Sprint("c is ", want, " for ", n.cfg.Name), func() string {
+				if got := statusOf(n.Members, "c"); got != want {
 					return fmt.Sprint("it is ", got)
 				}
 				return ""
 			})
 		}
+
+		// A member that is alive or only suspected cannot be forgotten.
 		forget("a", ErrPresent)
 		forget("c", ErrPresent)
 		forget("nobody", nil)
 		s.kill(c)
-		is(a, Suspect)
+		waitUntilSeesC(a, Suspect)
 		forget("c", ErrPresent)
-		is(a, Dead)
-		is(b, Dead)
+
+		// A dead one can, even twice. That changes only the view of node a.
+		waitUntilSeesC(a, Dead)
+		waitUntilSeesC(b, Dead)
 		forget("c", nil)
 		forget("c", nil)
-		is(a, Left)
-		is(b, Dead)                                 // each for itself
-		time.Sleep(fullSyncPeriod + 10*time.Second) // whoever is asked because somebody has just gone has been
+		waitUntilSeesC(a, Left)
+		waitUntilSeesC(b, Dead)
+
+		// Node a no longer remembers c, or tries to join it.
+		time.Sleep(fullSyncPeriod + 10*time.Second) // for the extra joins after a change of members to end
 		tried := a.Stats().Joins
-		time.Sleep(10 * time.Minute) // many rounds of joining
-		is(a, Left)
-		if text, err := peersIn(file); err != nil || text != b.addr+" b\n" || a.Stats().Joins != tried {
-			t.Errorf("%q, %v, %d more joins; want b only, and nobody asked", text, err, a.Stats().Joins-tried)
+		time.Sleep(10 * time.Minute) // many join rounds
+		waitUntilSeesC(a, Left)
+		if text, err := peersIn(file); err != nil || text != b.addr+" b\n" {
+			t.Errorf("peers file = %q, %v; want only b", text, err)
 		}
+		if got := a.Stats().Joins; got != tried {
+			t.Errorf("Stats().Joins = %d, want %d as before", got, tried)
+		}
+
+		// If c returns all the same, it is admitted.
 		s.nodes = s.nodes[:2]
 		s.start("c", simAddr(3), []string{simAddr(1)})
-		s.within(10*time.Second, "it is back", func() string { return complete(s.nodes) })
+		s.waitAllAlive(10*time.Second, s.nodes)
 	})
 }
 
-// peersIn returns the lines of a file of peers that name one.
+// peersIn returns the content of a peers file, without the message counters at its end.
 func peersIn(file string) (string, error) {
 	text, err := os.ReadFile(file)
 	peers, _, _ := strings.Cut(string(text), "sealed ")

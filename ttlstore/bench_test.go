@@ -15,7 +15,7 @@ import (
 	"github.com/bits-and-blooms/bloom/v3"
 )
 
-// Benchmarks at 1 M and, without -short, 10 M items, beside what a user would write instead, in one process:
+// The benchmarks run with 1 million items and, without -short, with 10 million:
 //
 //	go test -run '^$' -bench . -cpu 1,2 ./ttlstore
 
@@ -30,7 +30,7 @@ func eachSize(b *testing.B, fn func(b *testing.B, n int)) {
 	}
 }
 
-func filled(b *testing.B, n int) *Store {
+func filledStore(b *testing.B, n int) *Store {
 	s := newStore(b, Config{})
 	for i := range n {
 		mustPut(b, s, key(i), 1000, 1, uint64(i))
@@ -40,7 +40,7 @@ func filled(b *testing.B, n int) *Store {
 
 const probes = 1 << 20
 
-// misses are keys that no store holds, hits such as it holds.
+// misses returns keys that are in none of the benchmarks' stores.
 func misses() []Key {
 	keys := make([]Key, probes)
 	for i := range keys {
@@ -49,6 +49,7 @@ func misses() []Key {
 	return keys
 }
 
+// hits returns random keys of a store with n items.
 func hits(n int) []Key {
 	keys := make([]Key, probes)
 	for i := range keys {
@@ -57,8 +58,8 @@ func hits(n int) []Key {
 	return keys
 }
 
-// ask runs has over keys on all the goroutines of the benchmark.
-func ask(b *testing.B, keys []Key, has func(Key) bool, want bool) {
+// benchLookups runs has over keys on all the goroutines of the benchmark.
+func benchLookups(b *testing.B, keys []Key, has func(Key) bool, want bool) {
 	b.ReportAllocs()
 	var next atomic.Int64
 	b.ResetTimer()
@@ -66,7 +67,7 @@ func ask(b *testing.B, keys []Key, has func(Key) bool, want bool) {
 		i := int(next.Add(1)) * 7919
 		for pb.Next() {
 			if has(keys[i&(probes-1)]) != want {
-				b.Error("wrong answer")
+				b.Errorf("lookup = %t, want %t", !want, want)
 				return
 			}
 			i++
@@ -74,33 +75,37 @@ func ask(b *testing.B, keys []Key, has func(Key) bool, want bool) {
 	})
 }
 
+// BenchmarkNegative compares lookups of absent keys with those in other common data structures.
 func BenchmarkNegative(b *testing.B) {
 	eachSize(b, func(b *testing.B, n int) {
 		keys := misses()
 		b.Run("ttlstore", func(b *testing.B) {
-			s := filled(b, n)
-			ask(b, keys, func(k Key) bool { return s.Has(k, 1) }, false)
+			s := filledStore(b, n)
+			benchLookups(b, keys, func(k Key) bool { return s.Has(k, 1) }, false)
 		})
+
 		b.Run("map-RWMutex", func(b *testing.B) {
 			var mu sync.RWMutex
 			m := make(map[Key]uint32, n)
 			for i := range n {
 				m[key(i)] = 1000
 			}
-			ask(b, keys, func(k Key) bool {
+			benchLookups(b, keys, func(k Key) bool {
 				mu.RLock()
 				defer mu.RUnlock()
 				return m[k] >= 1
 			}, false)
 		})
+
 		b.Run("sync.Map", func(b *testing.B) {
 			var m sync.Map
 			for i := range n {
 				m.Store(key(i), uint32(1000))
 			}
-			ask(b, keys, func(k Key) bool { _, ok := m.Load(k); return ok }, false)
+			benchLookups(b, keys, func(k Key) bool { _, ok := m.Load(k); return ok }, false)
 		})
-		b.Run("bloom-v3-RWMutex", func(b *testing.B) { // answers maybe, and forgets nothing
+
+		b.Run("bloom-v3-RWMutex", func(b *testing.B) { // has false positives, and no expiry
 			var mu sync.RWMutex
 			f := bloom.NewWithEstimates(uint(n), 1e-3)
 			var buf [16]byte
@@ -114,7 +119,7 @@ func BenchmarkNegative(b *testing.B) {
 				f.Add(bytes(key(i), buf[:]))
 			}
 			maybe := 0
-			ask(b, keys, func(k Key) bool {
+			benchLookups(b, keys, func(k Key) bool {
 				var buf [16]byte
 				mu.RLock()
 				defer mu.RUnlock()
@@ -129,16 +134,16 @@ func BenchmarkNegative(b *testing.B) {
 
 func BenchmarkPositive(b *testing.B) {
 	eachSize(b, func(b *testing.B, n int) {
-		s := filled(b, n)
+		s := filledStore(b, n)
 		keys := hits(n)
 		b.ResetTimer()
-		ask(b, keys, func(k Key) bool { return s.Has(k, 1) }, true)
+		benchLookups(b, keys, func(k Key) bool { return s.Has(k, 1) }, true)
 	})
 }
 
 func BenchmarkBatch128(b *testing.B) {
 	eachSize(b, func(b *testing.B, n int) {
-		s := filled(b, n)
+		s := filledStore(b, n)
 		keys := misses()
 		var out [128]bool
 		i := 0
@@ -151,14 +156,14 @@ func BenchmarkBatch128(b *testing.B) {
 	})
 }
 
-// BenchmarkUnderWrites measures single lookups, median and 99th percentile, while writers work at a rate, what they wrote expires and
-// is swept, and filters are rebuilt without a pause.
+// BenchmarkUnderWrites measures the median and the 99th percentile of single lookups. Meanwhile items are written at a
+// fixed rate, expire and are swept, and tables are rebuilt without a pause.
 func BenchmarkUnderWrites(b *testing.B) {
 	eachSize(b, func(b *testing.B, n int) {
-		s := filled(b, n)
+		s := filledStore(b, n)
 		for _, c := range []struct {
 			name     string
-			writes   int // a second
+			writes   int // per second
 			rebuilds bool
 		}{{"0", 0, false}, {"10k", 10_000, true}, {"100k", 100_000, true}, {"rebuilds", 0, true}} {
 			for _, there := range []bool{false, true} {
@@ -173,12 +178,13 @@ func BenchmarkUnderWrites(b *testing.B) {
 					done := make(chan struct{})
 					before := s.Stats()
 					if c.writes > 0 {
-						wg.Go(func() { writeAt(b, s, c.writes, &now, &written, done) })
+						wg.Go(func() { writeAtRate(b, s, c.writes, &now, &written, done) })
 					}
 					if c.rebuilds {
 						wg.Go(func() { rebuildAll(s, &now, &rebuilt, done) })
 					}
-					var h [4096]int // ns
+
+					var h [4096]int // histogram of latencies, by nanosecond
 					i := 0
 					b.ReportAllocs()
 					for b.Loop() {
@@ -186,13 +192,14 @@ func BenchmarkUnderWrites(b *testing.B) {
 						has := s.Has(keys[i&(probes-1)], 1)
 						h[min(len(h)-1, int(time.Since(began)))]++
 						if has != there {
-							b.Fatal("wrong answer")
+							b.Fatalf("Has() = %t, want %t", has, there)
 						}
 						i++
 					}
 					elapsed := b.Elapsed()
 					close(done)
 					wg.Wait()
+
 					b.ReportMetric(quantile(h[:], 0.5), "p50-ns")
 					b.ReportMetric(quantile(h[:], 0.99), "p99-ns")
 					if elapsed < time.Second {
@@ -207,7 +214,7 @@ func BenchmarkUnderWrites(b *testing.B) {
 						b.ReportMetric(float64(rebuilt.Load()), "rebuilds")
 					}
 					if c.writes > 0 && expired == 0 || c.rebuilds && rebuilt.Load() == 0 {
-						b.Fatalf("%d expired, %d rebuilds: nothing to disturb a lookup", expired, rebuilt.Load())
+						b.Fatalf("%d expired and %d rebuilds, want work beside the lookups", expired, rebuilt.Load())
 					}
 				})
 			}
@@ -215,9 +222,9 @@ func BenchmarkUnderWrites(b *testing.B) {
 	})
 }
 
-// writeAt puts items at a rate, by the time that has passed. now advances by one each tenth of a second, up to the deadline of the items that
-// fill the store, and what is written lives until the next.
-func writeAt(b *testing.B, s *Store, perSecond int, now, written *atomic.Int64, done chan struct{}) {
+// writeAtRate writes perSecond short-lived items each second until done is closed. It advances now by one every 100 ms,
+// but not beyond 1000, the deadline of the items that fill the store.
+func writeAtRate(b *testing.B, s *Store, perSecond int, now, written *atomic.Int64, done chan struct{}) {
 	t := time.NewTicker(time.Millisecond)
 	defer t.Stop()
 	began := time.Now()
@@ -273,8 +280,8 @@ func quantile(h []int, q float64) float64 {
 	return float64(len(h))
 }
 
-// BenchmarkMemory measures bytes an item as the slope between 1 M and 10 M items, by Stats and by the resident set,
-// and a full collection with all of them in memory.
+// BenchmarkMemory measures the bytes per item between 1 and 10 million items, by Stats and by the resident set. It also
+// times a garbage collection with all items in memory.
 func BenchmarkMemory(b *testing.B) {
 	if testing.Short() {
 		return
@@ -320,7 +327,7 @@ func residentSet(b *testing.B) int {
 
 func BenchmarkUpdate(b *testing.B) {
 	eachSize(b, func(b *testing.B, n int) {
-		s := filled(b, n)
+		s := filledStore(b, n)
 		i := n
 		b.ReportAllocs()
 		for b.Loop() {
@@ -337,10 +344,10 @@ func BenchmarkSweep(b *testing.B) {
 	eachSize(b, func(b *testing.B, n int) {
 		for b.Loop() {
 			b.StopTimer()
-			s := filled(b, n)
+			s := filledStore(b, n)
 			b.StartTimer()
 			if st := s.Sweep(1001); st.Expired != n {
-				b.Fatal(st)
+				b.Fatalf("Sweep() = %+v, want %d expired", st, n)
 			}
 		}
 	})

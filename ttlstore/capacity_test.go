@@ -14,6 +14,7 @@ func TestCapacityAfterExpiry(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	random := rand.New(rand.NewPCG(1, 2))
 	for round, percentKept := range []int{50, 20, 24, 5, 0, 22, 0} {
 		now := uint32(round + 1)
@@ -24,9 +25,10 @@ func TestCapacityAfterExpiry(t *testing.T) {
 			}
 			key := Key{random.Uint64(), random.Uint64()}
 			if err := s.Update(key, now, false, func(Item, bool) (Item, bool) { return it, true }); err != nil {
-				t.Fatalf("round %d, at %d of %d items: %v", round, items, s.Capacity(), err)
+				t.Fatalf("round %d: Update at %d of %d items = %v, want nil", round, items, s.Capacity(), err)
 			}
 		}
+
 		s.Sweep(now + 1)
 		// The sweep has only started a collection. Cleanups run after one, and the second gives them time.
 		runtime.GC()

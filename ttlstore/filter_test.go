@@ -7,8 +7,8 @@ import (
 	"unsafe"
 )
 
-// Neighbouring shards write to the line between them at the same time, each under its own lock. A wrong owner rarely loses a key, but the race detector
-// reports it.
+// Two neighbouring shards may fill the filter's cache line at their border concurrently, each under its own lock.
+// Non-atomic writes there would rarely lose a key, but the race detector reports them.
 func TestSharedLineLosesNoKey(t *testing.T) {
 	const border, each = 1 << 63, 16
 	s := newStore(t, Config{Shards: 2})
@@ -19,8 +19,9 @@ func TestSharedLineLosesNoKey(t *testing.T) {
 	f.lines-- // an odd number, so that the border lies within a line
 	sides := [2]uint64{border - each, border}
 	if f.line(sides[0]) != f.line(sides[1]) {
-		t.Fatal("the shards share no line")
+		t.Fatal("the keys at the border are in different lines, want the test to use a shared one")
 	}
+
 	for range 200 {
 		clear(f.block.words)
 		var writers sync.WaitGroup
@@ -34,14 +35,14 @@ func TestSharedLineLosesNoKey(t *testing.T) {
 		writers.Wait()
 		for i := range uint64(2 * each) {
 			if !f.MayHave(sides[0] + i) {
-				t.Fatalf("key %d is lost", i)
+				t.Fatalf("MayHave(key %d) = false, want true", i)
 			}
 		}
 	}
 }
 
-// Several writers fill the filters that replace each other. Each key is found from its write on.
-func TestWritersRenewFilter(t *testing.T) {
+// While concurrent writers cause the Bloom filter to be rebuilt, every key is found from its write on.
+func TestFilterRebuildHidesNoKey(t *testing.T) {
 	const writers, each = 4, 5_000
 	for _, shards := range []int{1, 16, 1024} {
 		s := newStore(t, Config{Shards: shards})
@@ -49,32 +50,39 @@ func TestWritersRenewFilter(t *testing.T) {
 		for w := range writers {
 			wg.Go(func() {
 				for i := range each {
-					if err := put(s, key(w*each+i), 10, 1, false, 0); err != nil || !s.Has(key(w*each+i), 1) || !s.Has(key(w*each+i/2), 1) {
-						t.Errorf("%d shards: writer %d misses key %d or %d: %v", shards, w, i, i/2, err)
+					latest, earlier := key(w*each+i), key(w*each+i/2)
+					if err := put(s, latest, 10, 1, false, 0); err != nil {
+						t.Errorf("%d shards: put() = %v, want nil", shards, err)
 						return
 					}
-					if hi := key(w*each + i/2).Hi; !s.HasHi(hi) || s.HasHi(hi+1) {
-						t.Errorf("%d shards: writer %d: HasHi is wrong about key %d or its neighbour", shards, w, i/2)
+					if a, b := s.Has(latest, 1), s.Has(earlier, 1); !a || !b {
+						t.Errorf("%d shards: Has(latest) = %t, Has(earlier) = %t; want both true", shards, a, b)
+						return
+					}
+					if a, b := s.HasHi(earlier.Hi), s.HasHi(earlier.Hi+1); !a || b {
+						t.Errorf("%d shards: HasHi(stored) = %t, HasHi(absent) = %t; want true, false", shards, a, b)
 						return
 					}
 				}
 			})
 		}
 		wg.Wait()
-		s.check(t)
+
+		s.checkInvariants(t)
 		if s.filterRebuilds.Load() == 0 {
-			t.Errorf("%d shards: %d renewals", shards, s.filterRebuilds.Load())
+			t.Errorf("%d shards: the filter was never rebuilt, want at least one rebuild", shards)
 		}
 	}
 }
 
 // MayHaveEach agrees with MayHave, in a filter so full that many keys lack only one bit.
-func TestMayHaveEach(t *testing.T) {
+func TestMayHaveEachAgreesWithMayHave(t *testing.T) {
 	words := make([]uint64, 37*lineWords)
 	f, r := &Filter{base: unsafe.Pointer(&words[0]), lines: 37}, rand.New(rand.NewPCG(1, 2))
 	for range 150 * f.lines {
 		f.add(r.Uint64())
 	}
+
 	seen := map[uint8]bool{}
 	for round := range 50_000 {
 		keys, n := [4]uint64{r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64()}, round%5
@@ -85,34 +93,49 @@ func TestMayHaveEach(t *testing.T) {
 			}
 		}
 		if got := f.MayHaveEach(&keys, n); got != want {
-			t.Fatalf("%x: %04b, want %04b", keys[:n], got, want)
+			t.Fatalf("MayHaveEach(%x) = %04b, want %04b", keys[:n], got, want)
 		}
 		seen[want] = true
 	}
 	if len(seen) != 16 {
-		t.Errorf("only %d of 16 results occurred", len(seen))
+		t.Errorf("MayHaveEach gave %d different results, want all 16", len(seen))
 	}
 }
 
-// HasHiFunc asks about every item with the high half, and believes none during a write.
-func TestHasHiFunc(t *testing.T) {
+// storeWithSameHi returns a store of one shard with n items whose keys all have this Hi.
+func storeWithSameHi(t *testing.T, hi, n uint64) *Store {
+	t.Helper()
 	s := newStore(t, Config{Shards: 1})
+	for lo := range n {
+		mustPut(t, s, Key{hi, lo}, 10, 1, 0)
+	}
+	return s
+}
+
+// HasHiFunc passes every item with the given Key.Hi to match, even if these items fill several buckets.
+func TestHasHiFuncTriesEveryItemWithTheHi(t *testing.T) {
 	const hi, items = 7, 3 * bucketSlots
-	for lo := range uint64(items) {
-		if err := put(s, Key{hi, lo}, 10, 1, false, 0); err != nil {
-			t.Fatal(err)
-		}
+	s := storeWithSameHi(t, hi, items)
+
+	calls := 0
+	if got := s.HasHiFunc(hi, func([3]uint64) bool { calls++; return false }); got || calls != items {
+		t.Errorf("HasHiFunc() = %t after %d calls of match, want false after %d", got, calls, items)
 	}
-	asked := 0
-	none := func([3]uint64) bool { asked++; return false }
-	if s.HasHiFunc(hi, none) || asked != items {
-		t.Errorf("found an item, or asked about %d of %d", asked, items)
+}
+
+// Data that is read during a write may be inconsistent, so HasHiFunc then returns true whatever match would say.
+func TestHasHiFuncIsTrueDuringAWrite(t *testing.T) {
+	const hi = 7
+	s := storeWithSameHi(t, hi, 3*bucketSlots)
+	seq := &s.tables[0].Load().seq // a write increments it when it begins and when it ends
+
+	seq.Add(1)
+	if !s.HasHiFunc(hi, func([3]uint64) bool { return false }) {
+		t.Error("HasHiFunc during a write = false, want true")
 	}
-	seq := &s.tables[0].Load().seq
 	seq.Add(1)
-	during := s.HasHiFunc(hi, none)
-	seq.Add(1)
-	if between := s.HasHiFunc(hi, func([3]uint64) bool { seq.Add(2); return false }); !during || !between {
-		t.Errorf("during a write: %v; with a write between two reads: %v", during, between)
+
+	if !s.HasHiFunc(hi, func([3]uint64) bool { seq.Add(2); return false }) {
+		t.Error("HasHiFunc with a write between two items = false, want true")
 	}
 }

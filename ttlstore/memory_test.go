@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A store on the Go heap goes when nobody uses it any more, without Close: those who replace one need not know who still reads it.
+// A store with Config.Heap is garbage collected without Close, so its owner can replace it while others still read it.
 func TestHeapStoreIsCollected(t *testing.T) {
 	gone := make(chan struct{})
 	func() {
@@ -15,12 +15,11 @@ func TestHeapStoreIsCollected(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range uint64(1000) {
-			if err := s.Update(Key{i << 40, i}, 1, false, func(Item, bool) (Item, bool) { return Item{Deadline: 2}, true }); err != nil {
-				t.Fatal(err)
-			}
+			mustPut(t, s, Key{i << 40, i}, 2, 1, 0)
 		}
 		runtime.AddCleanup(s, func(int) { close(gone) }, 0)
 	}()
+
 	for range 100 {
 		runtime.GC()
 		select {
@@ -29,7 +28,7 @@ func TestHeapStoreIsCollected(t *testing.T) {
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
-	t.Fatal("the store is still in memory")
+	t.Fatal("the store is still in memory after 100 garbage collections, want it collected")
 }
 
 // Items usually expire over several sweeps, and an idle process collects no garbage of its own accord. The sweeps
@@ -41,6 +40,7 @@ func TestMemoryFallsAfterGradualExpiry(t *testing.T) {
 		mustPut(t, s, key(i), uint32(100+i*sweeps/items), 1, 0)
 	}
 	full := s.Stats().Bytes
+
 	for now := range uint32(1000) {
 		s.Sweep(101 + now)
 		if s.Stats().Bytes < full/3 {
@@ -48,5 +48,5 @@ func TestMemoryFallsAfterGradualExpiry(t *testing.T) {
 		}
 		time.Sleep(5 * time.Millisecond) // for the collection that the sweep has started, and its cleanups
 	}
-	t.Errorf("%+v, and %d bytes when it was full", s.Stats(), full)
+	t.Errorf("Bytes after 1000 sweeps = %d, want less than a third of %d", s.Stats().Bytes, full)
 }

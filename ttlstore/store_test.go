@@ -3,21 +3,20 @@ package ttlstore
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
 	"github.com/revokd/revokd/bloom"
-	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// key is a stand-in for a keyed hash (SplitMix64).
+// key returns the i-th test key. Its bits are mixed by SplitMix64, in place of a keyed hash.
 func key(i int) Key {
 	x := uint64(i) * 0x9e3779b97f4a7c15
 	next := func() uint64 {
@@ -44,6 +43,7 @@ func newStore(t testing.TB, cfg Config) *Store {
 	return s
 }
 
+// put stores an item that has data in each of its three words.
 func put(s *Store, k Key, deadline, now uint32, limited bool, data uint64) error {
 	return s.Update(k, now, limited, func(Item, bool) (Item, bool) {
 		return Item{Deadline: deadline, Data: [3]uint64{data, data, data}}, true
@@ -57,8 +57,8 @@ func mustPut(t testing.TB, s *Store, k Key, deadline, now uint32, data uint64) {
 	}
 }
 
-// check verifies what must hold between any two operations.
-func (s *Store) check(t interface {
+// checkInvariants verifies what must hold between any two operations.
+func (s *Store) checkInvariants(t interface {
 	Helper()
 	Fatalf(string, ...any)
 },
@@ -70,8 +70,10 @@ func (s *Store) check(t interface {
 		sh.mu.Lock()
 		table := s.tables[n].Load()
 		if table.seq.Load()%2 != 0 {
-			t.Fatalf("shard %d: seq is odd at rest", n)
+			t.Fatalf("shard %d: seq = %d without a writer, want it even", n, table.seq.Load())
 		}
+
+		// Each slot points to an item of its own, which a lookup finds.
 		seen := make(map[uint32]bool)
 		for i, w := range table.slots {
 			if w&numberMask == 0 {
@@ -80,52 +82,63 @@ func (s *Store) check(t interface {
 			number := uint32(w&numberMask) - 1
 			k := table.key(w)
 			if seen[number] || number >= sh.nextNumber || !table.item(number).used() {
-				t.Fatalf("shard %d: number %d twice, never given, or free", n, number)
+				t.Fatalf("shard %d: slot %d has item %d, want a used item that no other slot has", n, i, number)
 			}
 			seen[number] = true
 			if s.shardOf(k) != n || !s.Filter().MayHave(k.Hi) {
-				t.Fatalf("shard %d: a key of another shard, or one that the filter denies", n)
+				t.Fatalf("key %v: shardOf = %d, MayHave = %t; want %d, true",
+					k, s.shardOf(k), s.Filter().MayHave(k.Hi), n)
 			}
 			var it Item
 			if slot := table.get(k, &it); slot != i || it.Deadline < sh.minDeadline {
-				t.Fatalf("shard %d: slot %d is found at %d, deadline %d before %d",
-					n, i, slot, it.Deadline, sh.minDeadline)
+				t.Fatalf("shard %d: get() = slot %d, deadline %d; want slot %d, deadline at least %d",
+					n, slot, it.Deadline, i, sh.minDeadline)
 			}
 		}
+
+		// All other items are on the free list.
 		free := 0
 		for at := sh.freeHead; at != 0; at = uint32(table.item(at - 1)[0]) {
 			free++
 			if seen[at-1] || free > int(sh.nextNumber) {
-				t.Fatalf("shard %d: the list of free numbers is wrong", n)
+				t.Fatalf("shard %d: the free list reaches item %d, want no used item and no cycle", n, at-1)
 			}
 		}
 		if len(seen) != sh.used || sh.used+free != int(sh.nextNumber) || sh.used > table.capacity() {
-			t.Fatalf("shard %d: %d slots, %d used, %d free, %d given, room for %d", n, len(seen), sh.used, free, sh.nextNumber, table.capacity())
+			t.Fatalf("shard %d: used = %d, want it to equal the %d slots and %d items minus %d free, and at most %d",
+				n, sh.used, len(seen), sh.nextNumber, free, table.capacity())
 		}
 		items += sh.used
 		sh.mu.Unlock()
 	}
+
 	if got := int(s.items.Load()); got != items {
-		t.Fatalf("%d items counted, %d held", got, items)
+		t.Fatalf("Store.items = %d, want %d, the sum of the shards", got, items)
 	}
 }
 
-// Random operations against a plain map, with a clock that also goes back.
-func TestModel(t *testing.T) {
+// Under random operations the store behaves like a plain map, even if the clock goes backwards.
+func TestStoreAgreesWithAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.IntRange(1, 300).Draw(t, "limit")
 		reserve := rapid.IntRange(0, limit).Draw(t, "reserve")
-		s, err := New(Config{MaxItems: limit, Reserve: reserve, Shards: 1 << rapid.IntRange(0, 2).Draw(t, "shards"), Heap: true})
+		shards := 1 << rapid.IntRange(0, 2).Draw(t, "shards")
+		s, err := New(Config{MaxItems: limit, Reserve: reserve, Shards: shards, Heap: true})
 		if err != nil {
-			t.Fatalf("%v", err)
+			t.Fatal(err)
 		}
 		defer s.Close()
-		model := make(map[Key]Item) // what is held: an expired item may be there or not
+
+		// The store may free an expired item at any time. So it must have an item of the model only if that was still
+		// live at the latest time that the clock has shown.
+		model := make(map[Key]Item)
 		live := func(k Key, now uint32) (Item, bool) {
 			it, ok := model[k]
 			return it, ok && now <= it.Deadline
 		}
 		now, latest := uint32(1000), uint32(1000)
+
+		// Each step moves the clock, sweeps, or updates a key.
 		keys := rapid.IntRange(0, 400)
 		for range rapid.IntRange(1, 400).Draw(t, "steps") {
 			switch rapid.IntRange(0, 9).Draw(t, "op") {
@@ -146,64 +159,78 @@ func TestModel(t *testing.T) {
 				made := Item{Key: k, Deadline: deadline, Data: [3]uint64{rapid.Uint64().Draw(t, "data")}}
 				err := s.Update(k, now, limited, func(old Item, ok bool) (Item, bool) {
 					if ok && (!held || old != want) || !ok && held && want.Deadline >= latest {
-						t.Fatalf("f saw %+v, %v; want %+v, %v", old, ok, want, held)
+						t.Fatalf("Update passed %+v, %v to its function; want %+v, %v", old, ok, want, held)
 					}
 					return made, keep
 				})
 				switch {
 				case errors.Is(err, ErrFull):
 					if !keep || held && want.Deadline >= latest {
-						t.Fatalf("an update of a live item, or of nothing, is full")
+						t.Fatalf("Update that adds no item = %v, want nil", err)
 					}
 					room := limit
 					if limited {
 						room -= reserve
 					}
 					if s.items.Load() < int64(room) {
-						t.Fatalf("full at %d of %d", s.items.Load(), room)
+						t.Fatalf("Update() = ErrFull at %d items, want room for %d", s.items.Load(), room)
 					}
 				case err != nil:
-					t.Fatalf("%v", err)
+					t.Fatalf("Update() = %v, want nil or ErrFull", err)
 				case keep:
 					model[k] = made
 				}
 			}
-			s.check(t)
+
+			s.checkInvariants(t)
 			if s.items.Load() > int64(limit) {
-				t.Fatalf("%d items, limit %d", s.items.Load(), limit)
+				t.Fatalf("the store has %d items, want at most %d", s.items.Load(), limit)
 			}
 		}
-		// Nothing live is missed and nothing is invented. What had expired at the latest time may be gone, even if the clock went back.
+
+		// In the end, lookups of all keys agree with the model.
 		for i := range 401 {
 			k := key(i)
 			it, ok := s.Lookup(k, now)
 			want, held := live(k, now)
 			if ok && (!held || it != want) || !ok && held && want.Deadline >= latest {
-				t.Fatalf("key %d: %+v, %v; want %+v, %v", i, it, ok, want, held)
+				t.Fatalf("Lookup(key %d) = %+v, %v; want %+v, %v", i, it, ok, want, held)
 			}
 			if s.Has(k, now) != ok {
-				t.Fatalf("key %d: Has and Lookup differ", i)
+				t.Fatalf("Has(key %d) = %t, want %t like Lookup", i, !ok, ok)
 			}
 		}
+
 		var ranged []Item
 		s.Range(Key{}, func(it Item) bool { ranged = append(ranged, it); return true })
-		if !slices.IsSortedFunc(ranged, func(a, b Item) int { return a.Compare(b.Key) }) || len(ranged) != int(s.items.Load()) {
-			t.Fatalf("Range gave %d items of %d, or not in order", len(ranged), s.items.Load())
+		sorted := slices.IsSortedFunc(ranged, func(a, b Item) int { return a.Compare(b.Key) })
+		if !sorted || len(ranged) != int(s.items.Load()) {
+			t.Fatalf("Range gave %d items (sorted: %t), want %d in key order", len(ranged), sorted, s.items.Load())
 		}
 	})
 }
 
-// Every item is found at every size on the way, before and after growth, through all ways to ask.
-func TestGrowth(t *testing.T) {
+// grownStore returns a store that has grown to n items with the deadline 100. Item i has the data i. After each
+// insertion it checks that a random earlier item is still found.
+func grownStore(t *testing.T, n int) *Store {
+	t.Helper()
 	s := newStore(t, Config{Shards: 4})
-	const n = 100_000
 	for i := range n {
 		mustPut(t, s, key(i), 100, 1, uint64(i))
 		if j := rand.IntN(i + 1); !s.Has(key(j), 1) {
-			t.Fatalf("%d is missing among %d", j, i)
+			t.Fatalf("Has(key %d) = false after %d insertions, want true", j, i+1)
 		}
 	}
-	s.check(t)
+	s.checkInvariants(t)
+	return s
+}
+
+// While and after a store grows, every kind of lookup finds exactly the stored items.
+func TestGrowthLosesNoItem(t *testing.T) {
+	const n = 100_000
+	s := grownStore(t, n)
+
+	// Look up the n stored keys, and n absent ones.
 	keys, out := make([]Key, 2*n), make([]bool, 2*n)
 	for i := range keys {
 		keys[i] = key(i)
@@ -213,153 +240,173 @@ func TestGrowth(t *testing.T) {
 		p := []Probe{{Key: k}}
 		s.Prepare(p)
 		it, ok := s.LookupProbe(&p[0], 100)
-		if want := i < n; out[i] != want || ok != want || ok && it.Data[0] != uint64(i) || s.Has(k, 101) {
-			t.Fatalf("key %d: batch %v, probe %v %v, expired %v", i, out[i], it, ok, s.Has(k, 101))
+		if want := i < n; out[i] != want || ok != want || ok && it.Data[0] != uint64(i) {
+			t.Fatalf("key %d: HasBatch = %t, LookupProbe = %v, %t; want %t, with its data", i, out[i], it, ok, want)
+		}
+		if s.Has(k, 101) {
+			t.Fatalf("Has(key %d) after the deadline = true, want false", i)
 		}
 	}
+
 	st := s.Stats()
 	if st.Items != n || st.Grows == 0 || st.LookupBytes > 16*n || st.Bytes < st.LookupBytes {
-		t.Fatalf("%+v", st)
-	}
-	// A swept store is small again and takes as many once more in the memory it has.
-	if got := s.Sweep(101); got.Expired != n || got.Rebuilt == 0 {
-		t.Fatalf("%+v", got)
-	}
-	s.check(t)
-	before := s.Stats()
-	if before.Items != 0 || before.LookupBytes > 64<<10 {
-		t.Fatalf("after the sweep: %+v", before)
-	}
-	for i := range n {
-		mustPut(t, s, key(n+i), 200, 101, 1)
-	}
-	if after := s.Stats(); after.Bytes > before.Bytes*3/2 { // what was replaced waits for the collector
-		t.Fatalf("%d bytes, %d before", after.Bytes, before.Bytes)
+		t.Fatalf("Stats() = %+v, want %d items, growth, and LookupBytes within 16 per item and Bytes", st, n)
 	}
 }
 
-// A store that was told what to expect does not grow on the way, and holds what it held.
-func TestExpect(t *testing.T) {
+// When all items have expired, a sweep shrinks the tables, and as many new items fit in about the same memory.
+func TestSweptStoreReusesItsMemory(t *testing.T) {
+	const n = 100_000
+	s := grownStore(t, n)
+
+	if got := s.Sweep(101); got.Expired != n || got.Rebuilt == 0 {
+		t.Fatalf("Sweep() = %+v, want %d expired and some rebuilt", got, n)
+	}
+	s.checkInvariants(t)
+	before := s.Stats()
+	if before.Items != 0 || before.LookupBytes > 64<<10 {
+		t.Fatalf("Stats() after the sweep = %+v, want no items and LookupBytes of at most 64 KiB", before)
+	}
+
+	for i := range n {
+		mustPut(t, s, key(n+i), 200, 101, 1)
+	}
+	if after := s.Stats(); after.Bytes > before.Bytes*3/2 { // replaced tables count until they are collected
+		t.Fatalf("Bytes after refilling = %d, want at most 1.5 times %d", after.Bytes, before.Bytes)
+	}
+}
+
+// After Expect, tables grow far less often, and take at most twice the memory. A negative count does no harm.
+func TestExpectAvoidsRepeatedGrowth(t *testing.T) {
 	const items = 20_000
-	grows := func(expect int) (n uint64, bytes int64) {
+
+	// fill fills a store, and calls Expect after the first ten items.
+	fill := func(expect int) (grows uint64, bytes int64) {
 		s, err := New(Config{MaxItems: 100_000, Shards: 16, Heap: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.Close()
+
 		rng := rand.New(rand.NewPCG(1, 2))
 		for i := range uint64(items) {
 			if i == 10 {
 				s.Expect(expect)
 			}
 			k := Key{Hi: rng.Uint64(), Lo: rng.Uint64()}
-			if err := s.Update(k, 1, false, func(Item, bool) (Item, bool) { return Item{Key: k, Deadline: 9}, true }); err != nil {
-				t.Fatal(err)
-			}
+			mustPut(t, s, k, 9, 1, 0)
 		}
+
 		st := s.Stats()
 		if st.Items != items {
-			t.Fatalf("%d items", st.Items)
+			t.Fatalf("Expect(%d): Items = %d, want %d", expect, st.Items, items)
 		}
 		return st.Grows, st.Bytes
 	}
-	without, bytes := grows(0)
-	with, more := grows(items * 11 / 10)
-	if with >= without/4 || more > 2*bytes {
-		t.Errorf("%d steps and %d bytes, %d and %d without", with, more, without, bytes)
+
+	baseGrows, baseBytes := fill(0)
+	if grows, bytes := fill(items * 11 / 10); grows >= baseGrows/4 || bytes > 2*baseBytes {
+		t.Errorf("with Expect: Grows = %d, Bytes = %d; want below %d and at most %d",
+			grows, bytes, baseGrows/4, 2*baseBytes)
 	}
-	if _, b := grows(-1); b > 2*bytes {
-		t.Errorf("%d bytes", b)
+	if _, bytes := fill(-1); bytes > 2*baseBytes {
+		t.Errorf("with Expect(-1): Bytes = %d, want at most %d", bytes, 2*baseBytes)
 	}
 }
 
-func TestDeadlineEdges(t *testing.T) {
+var edgeDeadlines = []uint32{0, 1, 1000, math.MaxUint32}
+
+// storeWithEdgeDeadlines returns a store in which key(i) has the deadline edgeDeadlines[i].
+func storeWithEdgeDeadlines(t *testing.T) *Store {
+	t.Helper()
 	s := newStore(t, Config{})
-	for i, deadline := range []uint32{0, 1, 1000, ^uint32(0)} {
+	for i, deadline := range edgeDeadlines {
 		mustPut(t, s, key(i), deadline, 0, 0)
-		if !s.Has(key(i), deadline) || deadline < ^uint32(0) && s.Has(key(i), deadline+1) {
-			t.Fatalf("deadline %d", deadline)
+	}
+	return s
+}
+
+// An item is live in the second of its deadline, and not after it, both for lookups and for sweeps.
+func TestItemIsLiveThroughItsDeadline(t *testing.T) {
+	s := storeWithEdgeDeadlines(t)
+	for i, deadline := range edgeDeadlines {
+		if !s.Has(key(i), deadline) {
+			t.Errorf("Has at the deadline %d = false, want true", deadline)
+		}
+		if deadline < math.MaxUint32 && s.Has(key(i), deadline+1) {
+			t.Errorf("Has after the deadline %d = true, want false", deadline)
 		}
 	}
+
 	s.Sweep(1000)
-	if s.Stats().Items != 2 {
-		t.Fatalf("%d items; one expires at the end of 1000, one never", s.Stats().Items)
+	if got := s.Stats().Items; got != 2 {
+		t.Errorf("Items after Sweep(1000) = %d, want the 2 with deadlines from 1000", got)
 	}
-	// The deadline can be lowered and raised; an expired item is not seen by an update.
+}
+
+// An update can lower a deadline. Once that has passed, the next update sees no item, and overwrites the expired one.
+func TestUpdateDoesNotSeeAnExpiredItem(t *testing.T) {
+	s := storeWithEdgeDeadlines(t)
+	s.Sweep(1000) // leaves two items
 	mustPut(t, s, key(2), 500, 400, 1)
 	if s.Has(key(2), 501) {
-		t.Fatal("a lowered deadline")
+		t.Fatal("Has after the lowered deadline = true, want false")
 	}
-	if err := s.Update(key(2), 501, false, func(_ Item, ok bool) (Item, bool) {
+
+	err := s.Update(key(2), 501, false, func(old Item, ok bool) (Item, bool) {
 		if ok {
-			t.Error("the update saw an expired item")
+			t.Errorf("Update passed the expired %+v to its function, want no item", old)
 		}
 		return Item{Deadline: 600}, true
-	}); err != nil || s.Stats().Items != 2 {
-		t.Fatalf("%v, %d items", err, s.Stats().Items)
+	})
+	if err != nil || s.Stats().Items != 2 {
+		t.Errorf("Update() = %v and leaves %d items, want nil and 2", err, s.Stats().Items)
 	}
 }
 
-func TestFull(t *testing.T) {
+// A store at its item limit refuses new keys instead of evicting live ones. It has room again when items expire.
+func TestFullStoreRefusesNewKeysUntilItemsExpire(t *testing.T) {
 	s := newStore(t, Config{MaxItems: 1000, Reserve: 100, Shards: 8})
+
+	// Limited writes stop at the reserve.
 	for i := range 900 {
 		if err := put(s, key(i), 10, 1, true, 0); err != nil {
-			t.Fatal(i, err)
+			t.Fatalf("limited put at %d items = %v, want nil", i, err)
 		}
 	}
 	if err := put(s, key(900), 10, 1, true, 0); !errors.Is(err, ErrFull) {
-		t.Fatalf("limited caller at its limit: %v", err)
+		t.Fatalf("limited put at 900 items = %v, want ErrFull", err)
 	}
+
+	// Other writes stop at MaxItems.
 	for i := range 100 {
 		mustPut(t, s, key(900+i), 20, 1, 0)
 	}
 	if err := put(s, key(1000), 20, 1, false, 0); !errors.Is(err, ErrFull) {
-		t.Fatalf("at the limit: %v", err)
+		t.Fatalf("put at 1000 items = %v, want ErrFull", err)
 	}
+
+	// Nothing was evicted, and an existing item can still be updated.
 	for i := range 1000 {
 		if !s.Has(key(i), 1) {
-			t.Fatalf("%d was dropped", i)
+			t.Fatalf("Has(key %d) = false, want true", i)
 		}
 	}
-	mustPut(t, s, key(5), 30, 1, 1) // an update needs no room
+	mustPut(t, s, key(5), 30, 1, 1)
+
+	// At time 11 most items have expired. A write frees only those of its own shard, which may be too few.
 	if err := put(s, key(1000), 40, 11, true, 0); err != nil && !errors.Is(err, ErrFull) {
-		t.Fatal(err)
+		t.Fatalf("limited put before the sweep = %v, want nil or ErrFull", err)
 	}
 	s.Sweep(11)
 	if err := put(s, key(2000), 40, 11, true, 0); err != nil {
-		t.Fatalf("after the sweep: %v", err)
+		t.Fatalf("limited put after the sweep = %v, want nil", err)
 	}
-	s.check(t)
+	s.checkInvariants(t)
 }
 
-// At the limit of memory writes are refused, nothing is lost, and updates go on.
-func TestFullOfBytes(t *testing.T) {
-	for _, heap := range []bool{false, true} {
-		s := newStore(t, Config{MaxBytes: minBytes, Heap: heap})
-		n := 0
-		for ; ; n++ {
-			if err := put(s, key(n), 10, 1, false, uint64(n)); err != nil {
-				if !errors.Is(err, ErrFull) {
-					t.Fatal(err)
-				}
-				break
-			}
-		}
-		if s.Stats().Bytes > minBytes || n < 100_000 {
-			t.Fatalf("%d items in %d bytes", n, s.Stats().Bytes)
-		}
-		s.check(t)
-		for i := range n {
-			if it, ok := s.Lookup(key(i), 1); !ok || it.Data[0] != uint64(i) {
-				t.Fatalf("%d of %d is lost", i, n)
-			}
-		}
-		mustPut(t, s, key(0), 20, 1, 7)
-	}
-}
-
-// All keys in one shard, and in one bucket: slow, but right and bounded.
-func TestSkew(t *testing.T) {
+// The store stays correct with badly distributed keys: many in one shard, or many in one bucket.
+func TestSkewedKeysAreFound(t *testing.T) {
 	s := newStore(t, Config{Shards: 16})
 	for i := range 20_000 {
 		mustPut(t, s, Key{uint64(i), key(i).Lo}, 10, 1, 0)
@@ -367,45 +414,46 @@ func TestSkew(t *testing.T) {
 	for i := range 300 {
 		mustPut(t, s, Key{1 << 60, uint64(i) << 30}, 10, 1, 0)
 	}
-	s.check(t)
+
+	s.checkInvariants(t)
 	for i := range 20_000 {
 		if !s.Has(Key{uint64(i), key(i).Lo}, 1) {
-			t.Fatal(i)
+			t.Fatalf("Has(key %d) = false, want true", i)
 		}
 	}
 }
 
 // Keys that agree in everything but one bit are different keys.
-func TestAllBitsDecide(t *testing.T) {
+func TestAllBitsOfAKeyAreCompared(t *testing.T) {
 	s := newStore(t, Config{Shards: 1})
 	k := key(1)
 	mustPut(t, s, k, 10, 1, 0)
 	for bit := range 64 {
 		for _, other := range []Key{{k.Hi ^ 1<<bit, k.Lo}, {k.Hi, k.Lo ^ 1<<bit}} {
 			if s.Has(other, 1) {
-				t.Fatalf("bit %d does not count", bit)
+				t.Fatalf("Has(a key that differs in bit %d of one half) = true, want false", bit)
 			}
 			mustPut(t, s, other, 10, 1, uint64(bit))
 		}
 	}
-	s.check(t)
+	s.checkInvariants(t)
 	if s.Stats().Items != 129 {
-		t.Fatalf("%d items", s.Stats().Items)
+		t.Fatalf("Items = %d, want 129", s.Stats().Items)
 	}
-	// The same with a filter that lets everything through.
+
+	// The table tells keys apart even if the Bloom filter lets every key through.
 	filter := s.filter.Load()
 	for i := range filter.block.words {
 		filter.block.words[i] = ^uint64(0)
 	}
 	if s.Has(Key{k.Hi ^ 3, k.Lo}, 1) || s.Has(Key{k.Hi, k.Lo ^ 3}, 1) {
-		t.Fatal("the table took the word of the filter")
+		t.Fatal("Has(an absent key) with a saturated filter = true, want false")
 	}
 }
 
-// What has been acknowledged is found by every lookup that begins later, whole, while writers, sweeps, growth, rebuilds and
-// the reuse of memory go on.
-// Items that come in the order of their keys fill one shard after the other: each but the first grows once or twice, and none is larger for it.
-func TestGrowthInOrder(t *testing.T) {
+// Items that arrive in key order fill one shard after another. Each shard then grows to the size of its predecessor in
+// one step, without using much more memory.
+func TestLoadingInKeyOrderGrowsLessOften(t *testing.T) {
 	const items, shards = 64_000, 16
 	fill := func(order func([]Key)) Stats {
 		s, err := New(Config{MaxItems: 100_000, Shards: shards, Heap: true})
@@ -421,52 +469,59 @@ func TestGrowthInOrder(t *testing.T) {
 		for _, k := range keys {
 			mustPut(t, s, k, 9, 1, 1)
 		}
-		s.check(t)
+		s.checkInvariants(t)
 		return s.Stats()
 	}
+
 	random := fill(func([]Key) {})
 	ordered := fill(func(keys []Key) { slices.SortFunc(keys, Key.Compare) })
 	if random.Grows < 8*shards || ordered.Grows > random.Grows/8+2*shards {
-		t.Errorf("%d steps in order, %d without", ordered.Grows, random.Grows)
+		t.Errorf("Grows = %d in random order and %d in key order, want at least %d and at most %d",
+			random.Grows, ordered.Grows, 8*shards, random.Grows/8+2*shards)
 	}
 	if ordered.LookupBytes > random.LookupBytes*5/4 {
-		t.Errorf("%d bytes in order, %d without", ordered.LookupBytes, random.LookupBytes)
+		t.Errorf("LookupBytes in key order = %d, want at most 1.25 times %d", ordered.LookupBytes, random.LookupBytes)
 	}
 }
 
-func TestStress(t *testing.T) {
+// Once a write has returned, every lookup finds the whole item, during concurrent writes, sweeps, growth and rebuilds.
+func TestConcurrentLookupsFindEveryStoredItem(t *testing.T) {
 	s := newStore(t, Config{Shards: 4})
 	rounds := 40_000
 	if raceEnabled {
 		rounds = 4_000
 	}
 	const writers = 2
-	var acked [writers]atomic.Int64
+	var acked [writers]atomic.Int64 // number of items that each writer has stored
 	var wg, readers sync.WaitGroup
 	done := make(chan struct{})
+
+	// In round i, a writer stores an item with data i, adds one for the sweeps to free, and updates the first to i+1.
 	for w := range writers {
 		wg.Go(func() {
 			for i := range rounds {
 				k := key(w<<32 | i)
 				s.Ahead([]Key{k, key(1<<50 | w<<32 | i)})
 				if err := put(s, k, 1000, 3, false, uint64(i)); err != nil {
-					t.Error(err)
+					t.Errorf("put() = %v, want nil", err)
 					return
 				}
 				acked[w].Store(int64(i + 1))
 				_ = put(s, key(1<<50|w<<32|i), 2, 1, false, 1) // soon swept
 				if err := s.Update(k, 3, false, func(old Item, ok bool) (Item, bool) {
 					if !ok {
-						t.Error("an update missed its item")
+						t.Errorf("Update(item %d) found no item, want the one just stored", i)
 					}
 					old.Data = [3]uint64{uint64(i) + 1, uint64(i) + 1, uint64(i) + 1}
 					return old, true
 				}); err != nil {
-					t.Error(err)
+					t.Errorf("Update() = %v, want nil", err)
 				}
 			}
 		})
 	}
+
+	// For each writer, a reader looks up random items that have been stored.
 	for w := range writers {
 		readers.Go(func() {
 			for {
@@ -483,17 +538,19 @@ func TestStress(t *testing.T) {
 					i := rand.Int64N(n)
 					it, ok := s.Lookup(key(w<<32|int(i)), 3)
 					if !ok {
-						t.Errorf("%d of %d was missed", i, n)
+						t.Errorf("Lookup(item %d of %d stored) = false, want true", i, n)
 						return
 					}
 					if d := it.Data; d[0] != d[1] || d[1] != d[2] || d[0] != uint64(i) && d[0] != uint64(i)+1 {
-						t.Errorf("half an item: %v", d)
+						t.Errorf("Lookup(item %d) has the data %v, want three times %d or %d", i, d, i, i+1)
 						return
 					}
 				}
 			}
 		})
 	}
+
+	// One more goroutine keeps sweeping, and replacing tables.
 	readers.Go(func() {
 		for {
 			select {
@@ -501,7 +558,7 @@ func TestStress(t *testing.T) {
 				return
 			default:
 				s.Sweep(3)
-				if n := rand.IntN(len(s.shards)); !raceEnabled { // a rebuild for no reason
+				if n := rand.IntN(len(s.shards)); !raceEnabled {
 					sh := &s.shards[n]
 					sh.mu.Lock()
 					_ = s.rebuild(n, sh, s.tables[n].Load().buckets())
@@ -511,17 +568,20 @@ func TestStress(t *testing.T) {
 			}
 		}
 	})
+
 	wg.Wait()
 	close(done)
 	readers.Wait()
-	s.check(t)
+	s.checkInvariants(t)
 }
 
 // An item that changes all the time is never read half old and half new.
-func TestTorn(t *testing.T) {
+func TestLookupNeverReturnsATornItem(t *testing.T) {
 	s := newStore(t, Config{Shards: 1})
 	k := key(1)
 	mustPut(t, s, k, 1000, 1, 0)
+
+	// The writer derives the deadline and all three words of data from one counter.
 	var wg sync.WaitGroup
 	done := make(chan struct{})
 	wg.Go(func() {
@@ -531,15 +591,16 @@ func TestTorn(t *testing.T) {
 				return
 			default:
 				if err := put(s, k, 1000+uint32(i%1000), 1, false, i); err != nil {
-					t.Error(err)
+					t.Errorf("put() = %v, want nil", err)
 				}
 			}
 		}
 	})
+
 	for range 300_000 {
 		it, ok := s.Lookup(k, 1)
 		if d := it.Data; !ok || d[0] != d[1] || d[1] != d[2] || it.Deadline != 1000+uint32(d[0]%1000) {
-			t.Errorf("half an item: %+v, %v", it, ok)
+			t.Errorf("Lookup() = %+v, %t; want an item whose fields come from one write", it, ok)
 			break
 		}
 	}
@@ -547,14 +608,15 @@ func TestTorn(t *testing.T) {
 	wg.Wait()
 }
 
-// A reader that stands still with an old header, through growth, sweeps and collections, finds what it began for: memory of a
-// header is not used again while it can be reached.
-func TestStalledReader(t *testing.T) {
+// The memory of a replaced table or filter is not reused while a reader still holds it, however long the reader stalls.
+func TestStalledReaderKeepsItsTable(t *testing.T) {
 	s := newStore(t, Config{Shards: 1})
 	for i := range 100 {
 		mustPut(t, s, key(i), 1000, 1, uint64(i))
 	}
 	old, filter := s.tables[0].Load(), s.filter.Load()
+
+	// Replace the table and the filter many times, collect the garbage, and reuse the freed memory.
 	for i := range 50_000 {
 		mustPut(t, s, key(1000+i), 2, 1, 0)
 		if i%10_000 == 0 {
@@ -568,89 +630,60 @@ func TestStalledReader(t *testing.T) {
 	for i := range 20_000 {
 		mustPut(t, s, key(100_000+i), 1000, 3, 0)
 	}
+
 	for i := range 100 {
 		if !bloom.SegmentHas(filter.line(key(i).Hi), key(i).Hi) {
-			t.Fatalf("the old filter has lost %d", i)
+			t.Fatalf("old filter: SegmentHas(key %d) = false, want true", i)
 		}
 		var it Item
 		if slot := old.get(key(i), &it); slot < 0 || it.Data[0] != uint64(i) {
-			t.Fatalf("the old table has lost %d", i)
+			t.Fatalf("old table: get(key %d) = slot %d, %v; want the item with data %d", i, slot, it, i)
 		}
 	}
 	runtime.KeepAlive(old)
 	runtime.KeepAlive(filter)
 }
 
-// At constant size, through simulated weeks, nothing degrades: neither memory nor the share of filters nor the length of walks.
-func TestChurn(t *testing.T) {
-	s := newStore(t, Config{Shards: 2})
-	const size = 5_000
-	rounds := sweep.Size(t, 15, 60)
-	// A replaced table counts until a garbage collection has found it unreachable and its cleanup has run.
-	settled := func() int64 {
-		least := s.Stats().Bytes
-		for range 20 {
-			runtime.GC()
-			time.Sleep(time.Millisecond) // for that goroutine
-			least = min(least, s.Stats().Bytes)
-		}
-		return least
-	}
-	var bytes, got int64
-	for round := range rounds {
-		now := uint32(round * 10_000)
-		for i := range size {
-			mustPut(t, s, key(round*size+i), now+9_999, now, uint64(round))
-		}
-		if got := s.Sweep(now + 10_000); got.Expired != size {
-			t.Fatalf("round %d: %+v", round, got)
-		}
-		// Every round settles. Otherwise up to gcBytes wait for the collector, and a small store keeps the regions that it maps meanwhile.
-		got = settled()
-		if round == rounds/3 {
-			bytes = got
-		}
-	}
-	if got > bytes*3/2 || s.Stats().Items != 0 {
-		t.Fatalf("%d bytes after %d rounds, %d after a third of them", got, rounds, bytes)
-	}
-	for n := range s.tables {
-		for _, w := range s.tables[n].Load().slots {
-			if w&numberMask != 0 {
-				t.Fatal("a slot is in use")
-			}
-		}
-	}
-	s.check(t)
-}
-
-func TestRangeFrom(t *testing.T) {
-	s := newStore(t, Config{Shards: 8})
-	var keys []Key
+// thousandItems returns a store with 1000 items in 8 shards, and their sorted keys.
+func thousandItems(t *testing.T) (s *Store, keys []Key) {
+	t.Helper()
+	s = newStore(t, Config{Shards: 8})
 	for i := range 1000 {
 		keys = append(keys, key(i))
 		mustPut(t, s, key(i), 10, 1, uint64(i))
 	}
 	slices.SortFunc(keys, Key.Compare)
+	return s, keys
+}
+
+// Range visits the given key and all greater ones in order, across shards.
+func TestRangeStartsAtTheGivenKey(t *testing.T) {
+	s, keys := thousandItems(t)
 	for _, from := range []int{0, 1, 500, 999} {
 		var got []Key
 		s.Range(keys[from], func(it Item) bool { got = append(got, it.Key); return true })
 		if !slices.Equal(got, keys[from:]) {
-			t.Fatalf("from %d: %d keys", from, len(got))
+			t.Fatalf("Range(from key %d) gave %d keys, want the last %d in order", from, len(got), len(keys)-from)
 		}
-	}
-	n := 0
-	s.Range(Key{}, func(it Item) bool {
-		n++
-		s.Has(it.Key, 1) // may call the store
-		return n < 10
-	})
-	if n != 10 {
-		t.Fatalf("%d calls", n)
 	}
 }
 
-func TestConfig(t *testing.T) {
+// Range stops when its function returns false. That function may call the store.
+func TestRangeStopsEarly(t *testing.T) {
+	s, _ := thousandItems(t)
+	n := 0
+	s.Range(Key{}, func(it Item) bool {
+		n++
+		s.Has(it.Key, 1)
+		return n < 10
+	})
+	if n != 10 {
+		t.Fatalf("Range called its function %d times, want 10", n)
+	}
+}
+
+// New refuses limits that are out of range, and a number of shards that is not a power of two.
+func TestNewRefusesInvalidConfig(t *testing.T) {
 	for _, cfg := range []Config{
 		{MaxItems: -1},
 		{MaxBytes: 1},
@@ -661,14 +694,19 @@ func TestConfig(t *testing.T) {
 		{Shards: maxShards * 2},
 	} {
 		if _, err := New(cfg); err == nil {
-			t.Errorf("%+v: no error", cfg)
+			t.Errorf("New(%+v) succeeded, want an error", cfg)
 		}
-	}
-	if s := newStore(t, Config{}); s.Stats().Bytes > 4<<20 {
-		t.Errorf("an empty store has %d bytes", s.Stats().Bytes)
 	}
 }
 
+// A store does not allocate memory for MaxItems in advance.
+func TestEmptyStoreIsSmall(t *testing.T) {
+	if s := newStore(t, Config{}); s.Stats().Bytes > 4<<20 {
+		t.Errorf("Stats().Bytes = %d, want at most 4 MiB", s.Stats().Bytes)
+	}
+}
+
+// Lookups, prefetches, updates of existing items and sweeps with nothing to free do not allocate.
 func TestNothingAllocates(t *testing.T) {
 	s := newStore(t, Config{})
 	for i := range 1000 {
@@ -678,6 +716,7 @@ func TestNothingAllocates(t *testing.T) {
 	for i := range keys {
 		keys[i] = key(i * 20)
 	}
+
 	for name, f := range map[string]func(){
 		"Has":      func() { s.Has(keys[0], 1); s.Has(keys[100], 1) },
 		"Lookup":   func() { s.Lookup(keys[0], 1) },
@@ -688,12 +727,13 @@ func TestNothingAllocates(t *testing.T) {
 		"Ahead":    func() { s.Ahead(keys[:MaxRun]) },
 	} {
 		if n := testing.AllocsPerRun(100, f); n != 0 {
-			t.Errorf("%s allocates %v times", name, n)
+			t.Errorf("%s allocates %v times, want 0", name, n)
 		}
 	}
 }
 
-// Bytes are operations: a short alphabet that a fuzzer can learn.
+// The store keeps its invariants and agrees with a map. A byte from 250 advances the clock and sweeps, and any other
+// byte stores the key with that number.
 func FuzzOperations(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 3, 250, 1, 255, 0, 251, 9})
 	f.Add([]byte("a store that is swept while it grows"))
@@ -703,6 +743,7 @@ func FuzzOperations(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer s.Close()
+
 		model := make(map[Key]uint32)
 		now := uint32(0)
 		for _, op := range ops[:min(len(ops), 2000)] {
@@ -715,20 +756,22 @@ func FuzzOperations(f *testing.F) {
 				if err := put(s, k, now+uint32(op%16), now, false, 0); err == nil {
 					model[k] = now + uint32(op%16)
 				} else if !errors.Is(err, ErrFull) {
-					t.Fatal(err)
+					t.Fatalf("put() = %v, want nil or ErrFull", err)
 				}
 			}
-			s.check(t)
+			s.checkInvariants(t)
 		}
+
 		for k, deadline := range model {
-			if s.Has(k, now) != (now <= deadline) {
-				t.Fatalf("deadline %d at %d", deadline, now)
+			if got, want := s.Has(k, now), now <= deadline; got != want {
+				t.Fatalf("Has(an item with deadline %d, now %d) = %t, want %t", deadline, now, got, want)
 			}
 		}
 	})
 }
 
-func TestPut(t *testing.T) {
+// Put may use the reserve, and replaces an item even in a full store and with an earlier deadline.
+func TestPutRefusesOnlyNewKeysInAFullStore(t *testing.T) {
 	s := newStore(t, Config{MaxItems: 2, Reserve: 1})
 	for _, step := range []struct {
 		name string
@@ -741,10 +784,10 @@ func TestPut(t *testing.T) {
 		{"refuses a new key in a full store", Item{key(3), 100, [3]uint64{4}}, ErrFull},
 	} {
 		if err := s.Put(step.item, 10); !errors.Is(err, step.want) {
-			t.Fatalf("%s: got %v, want %v", step.name, err, step.want)
+			t.Fatalf("%s: Put() = %v, want %v", step.name, err, step.want)
 		}
 		if got, ok := s.Lookup(step.item.Key, 10); ok != (step.want == nil) || ok && got != step.item {
-			t.Errorf("%s: Lookup = %v, %t after Put(%v)", step.name, got, ok, step.item)
+			t.Errorf("%s: Lookup() = %v, %t; want %v exactly if Put succeeded", step.name, got, ok, step.item)
 		}
 	}
 }
@@ -762,40 +805,4 @@ func Example() {
 	}
 	fmt.Println(s.Has(k, now+60), s.Has(k, now+61))
 	// Output: true false
-}
-
-// What many items needed goes back to the system when few are left, wherever those lie, and the few are still there.
-func TestMemoryComesBack(t *testing.T) {
-	for _, left := range []int{0, 1, 1000} {
-		s := newStore(t, Config{})
-		const n = 300_000
-		for i := range n {
-			deadline := uint32(100)
-			if left > 0 && i%(n/left) == 0 {
-				deadline = 1000
-			}
-			mustPut(t, s, key(i), deadline, 1, uint64(i))
-		}
-		full := s.Stats().Bytes
-		s.Sweep(101)
-		s.check(t)
-		bytes := s.Stats().Bytes
-		for range 1000 { // the collector shows what nobody reads, and a goroutine of the runtime gives it back
-			if bytes < full/3 {
-				break
-			}
-			runtime.GC()
-			time.Sleep(time.Millisecond) // for that goroutine
-			s.Sweep(102)
-			bytes = s.Stats().Bytes
-		}
-		if st := s.Stats(); bytes >= full/3 || st.Items != left {
-			t.Errorf("%d items in %d bytes, %d before", st.Items, bytes, full)
-		}
-		for i := 0; left > 0 && i < n; i += n / left {
-			if it, ok := s.Lookup(key(i), 102); !ok || it.Data[0] != uint64(i) {
-				t.Fatalf("item %d: %v %v", i, it, ok)
-			}
-		}
-	}
 }

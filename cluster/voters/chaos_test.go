@@ -10,75 +10,91 @@ import (
 
 var seeds = flag.Int("voters.seeds", 0, "simulated histories (0: 10; 100 in a full sweep; 300 with the tag long)")
 
-var from = flag.Uint64("voters.from", 0, "the first seed")
+var firstSeed = flag.Uint64("voters.from", 0, "the first seed")
 
-// TestChaos plays random histories: faults, wipes within what a list can miss (and now and then beyond), proposals from all sides; then calm, in which
-// all must agree, heal and decide whatever is asked. Named histories that it found are in histories_test.go.
+// In random histories of faults, lost disks and concurrent proposals, no guarantee is violated. When the faults end,
+// all nodes agree on one list and can change it again. histories_test.go has scripted versions of the failures that
+// this test has found.
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	n := *seeds
 	if n == 0 {
 		n = sweep.Size(t, sampleSeeds, fullSeeds)
 	}
-	var steps, stuck, changes, acked int
+
+	var completed, stuck, changes, acked int
 	for i := range uint64(n) {
-		seed := *from + i
+		seed := *firstSeed + i
 		s := chaos(seed, 0)
 		if len(s.errs) > 0 {
-			t.Fatalf("seed %d: %v", seed, s.errs)
+			t.Fatalf("seed %d: violations during the faults = %v, want none", seed, s.errs)
 		}
-		s.settleDown(20_000)
+
+		// End the faults. All nodes must come to know the same list.
+		s.runWithoutFaults(20_000)
 		if len(s.errs) > 0 {
-			t.Fatalf("seed %d, calm: %v", seed, s.errs)
+			t.Fatalf("seed %d: violations after the faults = %v, want none", seed, s.errs)
 		}
-		if len(s.decided) > 0 && !slices.ContainsFunc(s.names, func(name string) bool { return !s.nodes[name].m.Config().IsZero() }) {
-			continue // every directory that had a say was lost
+		hasList := func(name string) bool { return !s.nodes[name].m.Config().IsZero() }
+		if len(s.decided) > 0 && !slices.ContainsFunc(s.names, hasList) {
+			continue // every directory that held a list was lost
 		}
-		c, err := s.agree(s.names...)
+		c, err := s.agreedConfig(s.names...)
 		if err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
+			t.Fatalf("seed %d: %v, want the same list", seed, err)
 		}
 		changes += len(s.decided)
 		acked += len(s.acked)
+
+		// A list that has lost its majority needs an operator.
 		if !c.IsZero() && s.tooFew(c) {
 			stuck++
 			s.acceptLoss(c)
-			s.settleDown(20_000)
-			c, err = s.agree(s.names...)
+			s.runWithoutFaults(20_000)
+			c, err = s.agreedConfig(s.names...)
 			if err != nil || len(s.errs) > 0 {
-				t.Fatalf("seed %d, after the accepted loss: %v, %v", seed, err, s.errs)
+				t.Fatalf("seed %d, after AcceptLoss: %v, violations: %v; want no errors", seed, err, s.errs)
 			}
 			if c.Losses != 1 {
-				t.Fatalf("seed %d: %v after the accepted loss", seed, c)
+				t.Fatalf("seed %d: list after AcceptLoss = %v, want 1 accepted loss", seed, c)
 			}
 		}
+
+		// Every voter votes again.
 		if c.IsZero() {
-			t.Fatalf("seed %d: no first list", seed)
+			t.Fatalf("seed %d: the nodes have no list, want one", seed)
 		}
 		for _, v := range c.Voters {
 			if n := s.nodes[v.Name]; v.Silent || n.inc != v.Incarnation || !n.m.Status().Settled {
-				t.Fatalf("seed %d: %v: %s is no voter after calm: %+v", seed, c, v.Name, n.m.Status())
+				t.Fatalf("seed %d: %s: Status() = %+v, want a voter of a settled %v", seed, v.Name, n.m.Status(), c)
 			}
 		}
-		// Whatever is asked for now comes true.
+
+		// Each node proposes to add the next one, and all proposals succeed.
 		for i, name := range s.names {
-			s.step(s.nodes[name], Propose{ID: 1 << 40, Op: Add, Name: s.names[(i+1)%len(s.names)], Until: s.now + 15_000})
+			next := s.names[(i+1)%len(s.names)]
+			s.step(s.nodes[name], Propose{ID: 1 << 40, Op: Add, Name: next, Until: s.now + 15_000})
 		}
-		s.settleDown(15_000)
+		s.runWithoutFaults(15_000)
 		for _, name := range s.names {
 			if err, ok := s.nodes[name].results[1<<40]; err != nil || !ok {
-				t.Fatalf("seed %d: proposal of %s: %v, answered: %v: %v: %+v", seed, name, err, ok, s.errs, s.nodes[name].m.Status())
+				t.Fatalf("seed %d: %s: result of Add = %v (answered: %t), want nil; violations: %v; status: %+v",
+					seed, name, err, ok, s.errs, s.nodes[name].m.Status())
 			}
 		}
-		steps++
+		completed++
 	}
-	t.Logf("%d histories: %d went on, %d after an accepted loss; %d configurations, %d acknowledged writes", n, steps, stuck, changes, acked)
-	if steps < n/2 || changes < 2*n || acked < 10*n {
-		t.Error("the histories show too little")
+
+	// Guard against histories in which too little happens to prove anything.
+	t.Logf("%d histories: %d went on, %d after an accepted loss; %d configurations, %d acknowledged writes",
+		n, completed, stuck, changes, acked)
+	if completed < n/2 || changes < 2*n || acked < 10*n {
+		t.Errorf("%d complete histories, %d configurations and %d writes; want at least %d, %d and %d",
+			completed, changes, acked, n/2, 2*n, 10*n)
 	}
 }
 
-// acceptLoss is what an operator does on a node that is left: those that voted and are no more are lost.
+// acceptLoss plays the operator: on a surviving voter, it accepts the loss of the voters that are silent or wiped.
 func (s *simulation) acceptLoss(c Config) {
 	var gone, left []string
 	for _, v := range c.Voters {
@@ -91,6 +107,7 @@ func (s *simulation) acceptLoss(c Config) {
 	if len(left) == 0 {
 		left = gone
 	}
+
 	clear(s.acked)
 	s.step(s.nodes[left[0]], AcceptLoss{ID: 1 << 41, Names: gone})
 	if err := s.nodes[left[0]].results[1<<41]; err != nil {
@@ -98,7 +115,7 @@ func (s *simulation) acceptLoss(c Config) {
 	}
 }
 
-// tooFew reports whether c has lost more voters than it can miss, so that only an operator may go on.
+// tooFew reports whether c has lost its majority, so that only AcceptLoss can change it.
 func (s *simulation) tooFew(c Config) bool {
 	voting, deciding := 0, 0
 	for _, v := range c.Voters {

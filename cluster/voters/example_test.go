@@ -6,7 +6,8 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 )
 
-// Two nodes, a network that is a slice, and a disk that is a map. The first forms a list alone; the second is added once it has caught up.
+// Node a forms a list alone, and adds node b once that has caught up. A slice stands in for the network, and a map for
+// the disks.
 func Example() {
 	a := voters.Voter{Name: "a", Incarnation: voters.Incarnation{1}}
 	b := voters.Voter{Name: "b", Incarnation: voters.Incarnation{2}}
@@ -30,7 +31,7 @@ func Example() {
 		for _, o := range machines[node].Step(e) {
 			switch o := o.(type) {
 			case voters.Persist:
-				disk[node] = o.State // and synced, before anything below
+				disk[node] = o.State // a real node must sync this before the next output
 			case voters.Adopted:
 				fmt.Println(node, "adopts", o.Config)
 			case voters.Send:

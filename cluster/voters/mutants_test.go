@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// rules by name, with what a voter does without them.
+// rules names each safety rule, and says what goes wrong without it.
 var rules = []struct {
 	rule
 	name, what string
@@ -28,59 +28,64 @@ var rules = []struct {
 }
 
 // describe names the rules in a set.
-func describe(taken rule) (name, what string) {
+func describe(disabled rule) (name, what string) {
 	var names, whats []string
 	for _, r := range rules {
-		if taken&r.rule != 0 {
+		if disabled&r.rule != 0 {
 			names, whats = append(names, r.name), append(whats, r.what)
 		}
 	}
 	return strings.Join(names, "+"), strings.Join(whats, "; ")
 }
 
-// Each history breaks a promise when its rules are taken out. internal/testkit/mutants reads what this logs.
+// Each scripted history fails when the rules that it is meant for are disabled, and each rule has such a history.
+// test/mutants parses the lines that this test logs.
 func TestMutants(t *testing.T) {
 	by := map[rule][]string{}
 	var order []rule
 	var all rule
 	for _, h := range histories {
 		if err := h.play(0); err != nil {
-			t.Fatalf("%s: with all rules: %v", h.name, err)
+			t.Fatalf("%s: play with all rules = %v, want nil", h.name, err)
 		}
-		for _, taken := range h.taken {
-			if err := h.play(taken); err == nil {
-				name, _ := describe(taken)
-				t.Errorf("%s: nothing breaks without %s", h.name, name)
+		for _, disabled := range h.needs {
+			if err := h.play(disabled); err == nil {
+				name, _ := describe(disabled)
+				t.Errorf("%s: play without %s = nil, want a violation", h.name, name)
 			}
-			if by[taken] == nil {
-				order = append(order, taken)
+			if by[disabled] == nil {
+				order = append(order, disabled)
 			}
-			by[taken] = append(by[taken], h.name)
-			all |= taken
+			by[disabled] = append(by[disabled], h.name)
+			all |= disabled
 		}
 	}
+
 	for _, r := range rules {
 		if all&r.rule == 0 {
-			t.Errorf("no history is for %s", r.name)
+			t.Errorf("no history disables %s, want at least one", r.name)
 		}
 	}
-	for _, taken := range order {
-		name, what := describe(taken)
-		t.Run(name, func(t *testing.T) { t.Logf("%s\t%s\tTestHistories: %s", name, what, strings.Join(by[taken], ", ")) })
+
+	for _, disabled := range order {
+		name, what := describe(disabled)
+		t.Run(name, func(t *testing.T) {
+			t.Logf("%s\t%s\tTestHistories: %s", name, what, strings.Join(by[disabled], ", "))
+		})
 	}
 }
 
-// The rules whose loss random histories find as well.
+// Random histories are harsh enough to find a violation when one of these rules is disabled.
 func TestChaosFindsMutants(t *testing.T) {
-	for _, taken := range []rule{ruleHash, ruleBootstrap, ruleSettle, rulePersist, ruleIncarnation, ruleRecorded} {
-		name, _ := describe(taken)
+	for _, disabled := range []rule{ruleHash, ruleBootstrap, ruleSettle, rulePersist, ruleIncarnation, ruleRecorded} {
+		name, _ := describe(disabled)
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(1000) {
-				if len(chaos(seed, taken).errs) > 0 {
+				if len(chaos(seed, disabled).errs) > 0 {
 					return
 				}
 			}
-			t.Error("1000 histories show nothing")
+			t.Error("1000 random histories found no violation, want at least one")
 		})
 	}
 }

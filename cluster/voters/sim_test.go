@@ -8,26 +8,27 @@ import (
 	"strings"
 )
 
-// simulation is a cluster of machines on one heap of events, with the least of a replicated store beside each: a set of numbered records that
-// spreads only by lossy copies and by catching up. It holds what is published against what happened, after every event.
+// simulation is a deterministic discrete-event simulation of a cluster of machines. Each node also has a minimal
+// replicated store: a set of numbered records, which spread by lossy messages and by catching up. After every event the
+// simulation checks the package's guarantees. Times are in milliseconds.
 type simulation struct {
-	rng    *rand.Rand
-	broken rule
-	now    int64
-	order  uint64
-	queue  events
-	nodes  map[string]*node
-	names  []string
-	cut    map[[2]string]bool // directed
-	loss   float64
-	crash  float64 // after each Persist
+	rng       *rand.Rand
+	disabled  rule // rules that are disabled in every machine
+	now       int64
+	order     uint64 // counts scheduled actions, to order those of the same time
+	queue     events
+	nodes     map[string]*node
+	names     []string
+	cut       map[[2]string]bool // links that drop all messages, as {from, to}
+	lossRate  float64            // probability that a message is lost
+	crashRate float64            // probability that a node crashes right after a Persist
 
-	decided map[[2]uint64]Config // by losses and number
-	acked   map[int]bool
-	records int
-	changed bool // something that check looks at
-	trace   uint64
-	errs    []string
+	decided map[[2]uint64]Config // every list that a node has adopted, by {Losses, Number}
+	acked   map[int]bool         // records that a majority has acknowledged
+	records int                  // number of records written so far
+	changed bool                 // an event may have affected the result of the method check
+	trace   uint64               // hash of all messages sent
+	errs    []string             // the first violations of a guarantee
 }
 
 type node struct {
@@ -35,15 +36,16 @@ type node struct {
 	m       *Machine
 	inc     Incarnation
 	up      bool
-	disk    []byte
-	past    []byte // beside disk
-	held    map[int]bool
-	waiting map[int]*write
-	results map[uint64]error
-	expect  int
-	last    Config // adopted by this incarnation last
+	disk    []byte           // State of the last Persist
+	history []byte           // History of the last Persist
+	held    map[int]bool     // the records on the node's disk
+	waiting map[int]*write   // the node's unacknowledged writes, by record
+	results map[uint64]error // by Result.ID
+	expect  int              // Bootstrap.Expect; 0 if the node does not bootstrap
+	last    Config           // the last list that this incarnation has adopted
 }
 
+// write collects the acknowledgements of one record, under the configuration with this hash.
 type write struct {
 	hash uint64
 	acks map[string]Incarnation
@@ -70,10 +72,10 @@ func (e *events) Pop() any {
 	return x
 }
 
-func newSimulation(seed uint64, broken rule, names ...string) *simulation {
+func newSimulation(seed uint64, disabled rule, names ...string) *simulation {
 	s := &simulation{
-		rng: rand.New(rand.NewPCG(seed, 7)), broken: broken, nodes: map[string]*node{}, cut: map[[2]string]bool{},
-		decided: map[[2]uint64]Config{}, acked: map[int]bool{},
+		rng: rand.New(rand.NewPCG(seed, 7)), disabled: disabled, nodes: map[string]*node{},
+		cut: map[[2]string]bool{}, decided: map[[2]uint64]Config{}, acked: map[int]bool{},
 	}
 	for _, name := range names {
 		s.names = append(s.names, name)
@@ -110,8 +112,8 @@ func (s *simulation) run(until int64) {
 	s.now = until
 }
 
-// link delivers do to a node as a network does: late, twice, or never.
-func (s *simulation) link(from, to string, do func(*node)) {
+// deliver simulates a message: it calls do with the receiving node after a random delay, once, twice or never.
+func (s *simulation) deliver(from, to string, do func(*node)) {
 	if s.nodes[to] == nil || from == to {
 		return
 	}
@@ -120,7 +122,7 @@ func (s *simulation) link(from, to string, do func(*node)) {
 		copies = 2
 	}
 	for range copies {
-		if s.rng.Float64() < s.loss {
+		if s.rng.Float64() < s.lossRate {
 			continue
 		}
 		delay := 1 + s.rng.Int64N(20)
@@ -135,27 +137,32 @@ func (s *simulation) link(from, to string, do func(*node)) {
 	}
 }
 
+// start starts a node from the state on its disk.
 func (s *simulation) start(name string) {
 	n := s.nodes[name]
-	if len(s.decided) > 0 && !slices.ContainsFunc(s.names, func(o string) bool { return s.nodes[o].expect > 0 && !s.nodes[o].last.IsZero() }) {
+	// If all nodes that bootstrapped have lost their lists, keep them from forming a second cluster.
+	bootstrapped := func(o string) bool { return s.nodes[o].expect > 0 && !s.nodes[o].last.IsZero() }
+	if len(s.decided) > 0 && !slices.ContainsFunc(s.names, bootstrapped) {
 		for _, o := range s.nodes {
-			o.expect = 0 // those that formed it are lost: to form a first list again would be to make another cluster
+			o.expect = 0
 		}
 	}
-	m, err := Open(Voter{Name: name, Incarnation: n.inc}, n.disk, n.past, s.rng.Uint64())
+
+	m, err := Open(Voter{Name: name, Incarnation: n.inc}, n.disk, n.history, s.rng.Uint64())
 	if err != nil {
 		s.failf("%s: %v", name, err)
 		return
 	}
-	m.disabledRules = s.broken
+	m.disabledRules = s.disabled
 	n.m, n.up, n.waiting = m, true, map[int]*write{}
 	switch c := m.cur.Compare(n.last); {
 	case c > 0:
-		s.adopted(n, m.cur) // it crashed before it could say so
+		s.onAdopted(n, m.cur) // it crashed between Persist and Adopted
 	case c < 0:
 		s.failf("%s has forgotten that it adopted %v", name, n.last)
 	}
-	s.see()
+
+	s.announcePeers()
 	s.tick(n, m)
 }
 
@@ -171,9 +178,9 @@ func (s *simulation) tick(n *node, m *Machine) {
 	})
 }
 
-// see tells all nodes which are up with which incarnation.
-func (s *simulation) see() {
-	seen := s.seen(func(*node) bool { return true })
+// announcePeers sends each running node a PeerSeen for every running node.
+func (s *simulation) announcePeers() {
+	seen := s.runningNodes(func(*node) bool { return true })
 	for _, name := range s.names {
 		n := s.nodes[name]
 		if !n.up {
@@ -188,7 +195,7 @@ func (s *simulation) see() {
 	}
 }
 
-func (s *simulation) seen(by func(*node) bool) (seen []Voter) {
+func (s *simulation) runningNodes(by func(*node) bool) (seen []Voter) {
 	for _, name := range s.names {
 		if n := s.nodes[name]; n.up && by(n) {
 			seen = append(seen, Voter{Name: name, Incarnation: n.inc})
@@ -197,7 +204,7 @@ func (s *simulation) seen(by func(*node) bool) (seen []Voter) {
 	return seen
 }
 
-// bootstrap tells a node whom it sees of those that were told to form the first list, when it holds what they hold.
+// bootstrap sends n a Bootstrap event with the nodes that bootstrap, unless n lacks a record that a running node holds.
 func (s *simulation) bootstrap(n *node) {
 	for _, p := range s.nodes {
 		for r := range p.held {
@@ -206,17 +213,18 @@ func (s *simulation) bootstrap(n *node) {
 			}
 		}
 	}
-	s.step(n, Bootstrap{Expect: n.expect, Seen: s.seen(func(p *node) bool { return p.expect > 0 })})
+	s.step(n, Bootstrap{Expect: n.expect, Seen: s.runningNodes(func(p *node) bool { return p.expect > 0 })})
 }
 
 func (s *simulation) stop(name string) { s.nodes[name].up = false }
 
-// wipe replaces the directory of a node; a salvaged one keeps some records and its state.
+// wipe stops a node and gives it a new incarnation with an empty disk. With salvage, the node keeps its state and about
+// half of its records, as after a repair.
 func (s *simulation) wipe(name string, salvage bool) {
 	n := s.nodes[name]
 	n.up, n.inc, n.last, s.changed = false, s.incarnation(), Config{}, true
 	if !salvage {
-		n.disk, n.past, n.held = nil, nil, map[int]bool{}
+		n.disk, n.history, n.held = nil, nil, map[int]bool{}
 		return
 	}
 	for r := range s.records {
@@ -226,13 +234,14 @@ func (s *simulation) wipe(name string, salvage bool) {
 	}
 }
 
+// step passes an event to the machine of n, and carries out its outputs.
 func (s *simulation) step(n *node, e Event) {
 	for _, o := range n.m.Step(e) {
 		switch o := o.(type) {
 		case Persist:
-			// A crash between Persist and what is behind it.
-			n.disk, n.past = o.State, o.History
-			if s.rng.Float64() < s.crash {
+			// The node may crash before it carries out the remaining outputs.
+			n.disk, n.history = o.State, o.History
+			if s.rng.Float64() < s.crashRate {
 				n.up = false
 				name := n.name
 				s.after(500, func() {
@@ -243,37 +252,43 @@ func (s *simulation) step(n *node, e Event) {
 				return
 			}
 		case Adopted:
-			s.adopted(n, o.Config)
+			s.onAdopted(n, o.Config)
 		case Send:
 			for _, b := range o.Data {
 				s.trace = s.trace*1099511628211 ^ uint64(b)
 			}
-			s.link(n.name, o.To, func(to *node) { s.step(to, Received{n.name, o.Data}) })
+			s.deliver(n.name, o.To, func(to *node) { s.step(to, Received{n.name, o.Data}) })
 		case Result:
 			n.results[o.ID] = o.Err
 		}
 	}
 }
 
-func (s *simulation) adopted(n *node, c Config) {
+// onAdopted records that n has adopted c, and checks c against the lists that were adopted before.
+func (s *simulation) onAdopted(n *node, c Config) {
 	k := [2]uint64{uint64(c.Losses), c.Number}
 	if d, ok := s.decided[k]; ok && d.Hash() != c.Hash() {
 		s.failf("two configurations of one number: %v | %v", d, c)
 	}
 	s.decided[k] = c
+
 	if prev, ok := s.decided[[2]uint64{k[0], k[1] - 1}]; ok && c.Number > 1 {
 		if _, err := prev.changeTo(c); err != nil {
 			s.failf("%v after %v: %v", c, prev, err)
 		}
-		s.intersect(prev, c)
+		s.checkMajoritiesOverlap(prev, c)
 	}
-	if c.Losses > 0 && len(c.Voters) == 1 && c.Contains(n.name, n.inc) && s.lost(s.decided[[2]uint64{k[0] - 1, k[1] - 1}]) {
-		for r := range s.acked { // what only lost directories held
+
+	// A node that starts over alone after the loss of a majority cannot have the records that only the others held.
+	if c.Losses > 0 && len(c.Voters) == 1 && c.Contains(n.name, n.inc) &&
+		s.lostMajority(s.decided[[2]uint64{k[0] - 1, k[1] - 1}]) {
+		for r := range s.acked {
 			if !n.held[r] {
 				delete(s.acked, r)
 			}
 		}
 	}
+
 	if n.last.Compare(c) >= 0 {
 		s.failf("%s adopted %v after %v", n.name, c, n.last)
 	}
@@ -281,13 +296,13 @@ func (s *simulation) adopted(n *node, c Config) {
 	n.waiting = map[int]*write{} // acknowledgements under the old hash count no more
 }
 
-// lost reports whether a list has lost more directories than it can miss.
-func (s *simulation) lost(c Config) bool {
+// lostMajority reports whether fewer than a majority of the voters of c still vote with their listed directory.
+func (s *simulation) lostMajority(c Config) bool {
 	return c.count(func(v Voter) bool { return s.nodes[v.Name].inc == v.Incarnation }) < c.Majority()
 }
 
-// intersect: any majority of one list and any of the next share a voter that kept its incarnation.
-func (s *simulation) intersect(c, d Config) {
+// checkMajoritiesOverlap checks that every majority of c shares a voter with every majority of its successor d.
+func (s *simulation) checkMajoritiesOverlap(c, d Config) {
 	common, onlyC, onlyD := 0, 0, 0
 	for _, v := range c.Voters {
 		switch {
@@ -303,7 +318,8 @@ func (s *simulation) intersect(c, d Config) {
 			onlyD++
 		}
 	}
-	// The smallest shares of the common voters that a majority can do with.
+
+	// inC and inD are the fewest common voters that a majority of each list includes.
 	inC, inD := max(c.Majority()-onlyC, 0), max(d.Majority()-onlyD, 0)
 	votingC, votingD := common+onlyC, common+onlyD
 	if votingC >= c.Majority() && votingD >= d.Majority() && inC+inD <= common {
@@ -311,7 +327,8 @@ func (s *simulation) intersect(c, d Config) {
 	}
 }
 
-// write is an acknowledged write: held here, copied once to everybody, acknowledged by a majority under one hash.
+// write stores a new record on the named node, sends it once to all others, and returns its number. The record is
+// acknowledged when a majority has confirmed it under one hash.
 func (s *simulation) write(name string) int {
 	n := s.nodes[name]
 	r := s.records
@@ -322,29 +339,31 @@ func (s *simulation) write(name string) int {
 	if n.m.Votes() {
 		w.acks[name] = n.inc
 	}
-	s.count(n, r)
+	s.countAcks(n, r)
 	for _, to := range s.names {
-		s.link(name, to, func(p *node) { s.copied(p, n, r) })
+		s.deliver(name, to, func(p *node) { s.onRecord(p, n, r) })
 	}
 	return r
 }
 
-func (s *simulation) copied(p, writer *node, r int) {
+// onRecord stores record r on p, which confirms it to the writer if it votes.
+func (s *simulation) onRecord(p, writer *node, r int) {
 	p.held[r] = true
-	if p.m.Votes() || s.broken&ruleIncarnation != 0 {
+	if p.m.Votes() || s.disabled&ruleIncarnation != 0 {
 		inc, hash := p.inc, p.m.Hash()
-		s.link(p.name, writer.name, func(n *node) { s.ack(n, r, p.name, inc, hash) })
+		s.deliver(p.name, writer.name, func(n *node) { s.ack(n, r, p.name, inc, hash) })
 	}
 }
 
 func (s *simulation) ack(n *node, r int, from string, inc Incarnation, hash uint64) {
 	if w := n.waiting[r]; w != nil && n.m.Counts(from, inc, hash) {
 		w.acks[from] = inc
-		s.count(n, r)
+		s.countAcks(n, r)
 	}
 }
 
-func (s *simulation) count(n *node, r int) {
+// countAcks marks record r as acknowledged if its writer n has the confirmations of a quorum.
+func (s *simulation) countAcks(n *node, r int) {
 	w := n.waiting[r]
 	if w != nil && n.m.Config().Quorum(func(v Voter) bool {
 		inc, ok := w.acks[v.Name]
@@ -355,9 +374,9 @@ func (s *simulation) count(n *node, r int) {
 	}
 }
 
-// catchUp asks a peer for all it holds.
+// catchUp makes the named node fetch all records of the node from, and report CaughtUp if they arrive.
 func (s *simulation) catchUp(name, from string) {
-	s.link(name, from, func(p *node) {
+	s.deliver(name, from, func(p *node) {
 		hash, held := p.m.Hash(), make([]int, 0, len(p.held))
 		for r := range s.records {
 			if p.held[r] {
@@ -365,7 +384,7 @@ func (s *simulation) catchUp(name, from string) {
 			}
 		}
 		inc, answers := s.nodes[name].inc, Voter{Name: from, Incarnation: p.inc}
-		s.link(from, name, func(n *node) {
+		s.deliver(from, name, func(n *node) {
 			if n.inc != inc {
 				return // the connection ended with the process
 			}
@@ -384,24 +403,28 @@ func (s *simulation) check() {
 		return
 	}
 	s.changed = false
+
 	for i, name := range s.names {
 		n := s.nodes[name]
 		c := n.last
-		if c.IsZero() || slices.ContainsFunc(s.names[:i], func(o string) bool { return s.nodes[o].last.Hash() == c.Hash() }) {
+		sameList := func(o string) bool { return s.nodes[o].last.Hash() == c.Hash() }
+		if c.IsZero() || slices.ContainsFunc(s.names[:i], sameList) {
 			continue
 		}
-		// Whoever answers a probe under c; on disk is enough, a node may come back.
+
+		// Find the voters whose answers would count under c. That includes stopped nodes, which may come back.
 		var voters []*node
 		for _, v := range c.Voters {
 			p := s.nodes[v.Name]
-			same := p.last.Hash() == c.Hash() || s.broken&ruleHash != 0
-			if same && !v.Silent && (p.inc == v.Incarnation || s.broken&ruleIncarnation != 0) {
+			same := p.last.Hash() == c.Hash() || s.disabled&ruleHash != 0
+			if same && !v.Silent && (p.inc == v.Incarnation || s.disabled&ruleIncarnation != 0) {
 				voters = append(voters, p)
 			}
 		}
 		if len(voters) < c.Majority() {
 			continue
 		}
+
 		for r := range s.acked {
 			without := 0
 			for _, p := range voters {
@@ -417,9 +440,9 @@ func (s *simulation) check() {
 	}
 }
 
-// agree reports whether all these nodes have adopted one configuration and what is wrong otherwise.
-func (s *simulation) agree(names ...string) (Config, error) {
-	// A list that has lost its majority is known to who comes new, and not believed.
+// agreedConfig returns the list that these nodes know, or an error if they know different ones.
+func (s *simulation) agreedConfig(names ...string) (Config, error) {
+	// A node with a new directory learns of a list that has lost its majority, but does not adopt it.
 	known := func(name string) Config {
 		if m := s.nodes[name].m; !m.Config().IsZero() {
 			return m.Config()
@@ -437,13 +460,15 @@ func (s *simulation) agree(names ...string) (Config, error) {
 
 func letters(n int) []string { return strings.Split("ABCDEFGHI"[:n], "")[:n] }
 
-// chaos runs one seed: faults, concurrent proposals, wipes within what a majority may miss; then calm, in which everything that is wanted must come true.
-func chaos(seed uint64, broken rule) *simulation {
+// chaos plays 15 s of a random history with writes, concurrent proposals, partitions, crashes and lost disks.
+func chaos(seed uint64, disabled rule) *simulation {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	size := 3 + rng.IntN(5)
 	first := 1 + rng.IntN(size)
-	s := newSimulation(seed, broken, letters(size)...)
-	s.loss, s.crash = []float64{0, 0.05, 0.3}[rng.IntN(3)], 0.001
+	s := newSimulation(seed, disabled, letters(size)...)
+	s.lossRate, s.crashRate = []float64{0, 0.05, 0.3}[rng.IntN(3)], 0.001
+
+	// Some nodes bootstrap, and the others start later.
 	for _, name := range s.names[:first] {
 		s.nodes[name].expect = first
 		s.start(name)
@@ -453,11 +478,13 @@ func chaos(seed uint64, broken rule) *simulation {
 			s.start(name)
 		}
 	})
+
+	// Each call of do takes one random action, and schedules the next call.
 	id := uint64(0)
-	const calm = 15_000
+	const faultsEnd = 15_000
 	var do func()
 	do = func() {
-		if s.now > calm {
+		if s.now > faultsEnd {
 			return
 		}
 		s.after(rng.Int64N(120), do)
@@ -478,14 +505,14 @@ func chaos(seed uint64, broken rule) *simulation {
 				id++
 				s.step(n, Propose{ID: id, Op: Op(1 + rng.IntN(2)), Name: other, Until: s.now + 8000})
 			}
-		case p < 890:
+		case p < 890: // cut a link, in one direction or both
 			s.cut[[2]string{name, other}] = true
 			if rng.IntN(2) == 0 {
 				s.cut[[2]string{other, name}] = true
 			}
 		case p < 930:
 			clear(s.cut)
-		case p < 950:
+		case p < 950: // partition the cluster
 			side := rng.Uint64()
 			for i, a := range s.names {
 				for j, b := range s.names {
@@ -501,8 +528,8 @@ func chaos(seed uint64, broken rule) *simulation {
 					}
 				})
 			}
-		case p < 980:
-			if len(s.decided) > 0 && (s.spare(name) || rng.IntN(20) == 0) {
+		case p < 980: // lose a disk; only rarely one that the majority needs
+			if len(s.decided) > 0 && (s.canLoseDisk(name) || rng.IntN(20) == 0) {
 				s.wipe(name, rng.IntN(3) == 0)
 				s.after(rng.Int64N(2000), func() {
 					if !n.up {
@@ -513,12 +540,12 @@ func chaos(seed uint64, broken rule) *simulation {
 		}
 	}
 	s.after(10, do)
-	s.run(calm)
+	s.run(faultsEnd)
 	return s
 }
 
-// spare reports whether the newest list can miss this node's disk.
-func (s *simulation) spare(name string) bool {
+// canLoseDisk reports whether the newest list keeps a majority if the named node loses its disk.
+func (s *simulation) canLoseDisk(name string) bool {
 	var newest Config
 	for _, n := range s.names {
 		if c := s.nodes[n].last; c.Compare(newest) > 0 {
@@ -534,15 +561,16 @@ func (s *simulation) spare(name string) bool {
 	return left >= newest.Majority()
 }
 
-// settleDown ends all faults and lets every node catch up with every other.
-func (s *simulation) settleDown(d int64) {
+// runWithoutFaults ends all faults and lets every node catch up with every other.
+func (s *simulation) runWithoutFaults(d int64) {
 	clear(s.cut)
-	s.loss, s.crash = 0, 0
+	s.lossRate, s.crashRate = 0, 0
 	for _, name := range s.names {
 		if !s.nodes[name].up {
 			s.start(name)
 		}
 	}
+
 	end := s.now + d
 	var level func()
 	level = func() {

@@ -10,16 +10,17 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/testkit/alloctest"
-
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
+// inc returns an incarnation whose first byte is b. By convention, the node "A" has inc('A').
 func inc(b byte) (i Incarnation) {
 	i[0] = b
 	return i
 }
 
-func list(names string) Config {
+// configOf returns configuration number 1, with a voter for each letter of names.
+func configOf(names string) Config {
 	c := Config{Number: 1}
 	for _, name := range strings.Split(names, "") {
 		c.Voters = append(c.Voters, Voter{Name: name, Incarnation: inc(name[0])})
@@ -27,47 +28,80 @@ func list(names string) Config {
 	return c
 }
 
-func TestConfig(t *testing.T) {
-	for n, w := range []int{1, 1, 2, 2, 3, 3, 4, 4}[1:] {
-		c := list("ABCDEFG"[:n+1])
-		if c.Majority() != w {
-			t.Errorf("majority of %d is %d, want %d", n+1, c.Majority(), w)
+// For every subset of up to seven voters, Quorum needs more than half of them, and All needs every one.
+func TestQuorumIsMoreThanHalfOfTheVoters(t *testing.T) {
+	for size, majority := range map[int]int{1: 1, 2: 2, 3: 2, 4: 3, 5: 3, 6: 4, 7: 4} {
+		c := configOf("ABCDEFG"[:size])
+		if got := c.Majority(); got != majority {
+			t.Errorf("%d voters: Majority() = %d, want %d", size, got, majority)
 		}
-		for mask := range uint64(1) << (n + 1) {
+
+		// Each mask is a subset of the voters.
+		for mask := range uint64(1) << size {
 			confirmed := func(v Voter) bool { return mask>>(v.Name[0]-'A')&1 != 0 }
-			if got, want := c.Quorum(confirmed), bits.OnesCount64(mask) >= w; got != want {
-				t.Errorf("quorum of %b in %d: %v", mask, n+1, got)
+			if got, want := c.Quorum(confirmed), bits.OnesCount64(mask) >= majority; got != want {
+				t.Errorf("%d voters: Quorum(%b) = %t, want %t", size, mask, got, want)
 			}
-			if got, want := c.All(confirmed), bits.OnesCount64(mask) == n+1; got != want {
-				t.Errorf("all of %b in %d: %v", mask, n+1, got)
+			if got, want := c.All(confirmed), bits.OnesCount64(mask) == size; got != want {
+				t.Errorf("%d voters: All(%b) = %t, want %t", size, mask, got, want)
 			}
 		}
-	}
-	yes := func(Voter) bool { return true }
-	c := list("ABC")
-	c.Voters[1].Silent = true
-	if !c.Quorum(yes) || c.All(yes) || c.Votes("B", inc('B')) || !c.Contains("B", inc('B')) {
-		t.Error("a silent voter is in the list and does not vote")
-	}
-	c.Voters[2].Silent = true
-	if c.Quorum(yes) {
-		t.Error("one of three that votes is a quorum")
-	}
-	if (Config{}).Quorum(yes) || (Config{}).All(yes) {
-		t.Error("nobody votes in the zero Config")
-	}
-	if n := testing.AllocsPerRun(100, func() { c.Quorum(yes); c.Votes("B", inc('B')) }); n != 0 {
-		t.Errorf("counting allocates %v times", n)
 	}
 }
 
-// The encoding is what all nodes hash: it never changes.
-func TestHash(t *testing.T) {
-	if got := fmt.Sprintf("%016x", list("ABC").Hash()); got != "54bc0d7630c6824f" {
-		t.Errorf("hash of the list A, B, C is %s", got)
+func allConfirm(Voter) bool { return true }
+
+// A silent voter is in the list, but its confirmation counts for neither Quorum nor All.
+func TestSilentVoterDoesNotCount(t *testing.T) {
+	c := configOf("ABC")
+	c.Voters[1].Silent = true
+	if contains, votes := c.Contains("B", inc('B')), c.Votes("B", inc('B')); !contains || votes {
+		t.Errorf("%v: Contains(B) = %t, Votes(B) = %t; want true, false", c, contains, votes)
 	}
+	if quorum, all := c.Quorum(allConfirm), c.All(allConfirm); !quorum || all {
+		t.Errorf("%v: Quorum() = %t, All() = %t; want true, false", c, quorum, all)
+	}
+
+	c.Voters[2].Silent = true
+	if c.Quorum(allConfirm) {
+		t.Errorf("%v: Quorum() = true, want false", c)
+	}
+}
+
+// Before there is a configuration, nothing can be confirmed.
+func TestZeroConfigHasNoQuorum(t *testing.T) {
+	var c Config
+	if quorum, all := c.Quorum(allConfirm), c.All(allConfirm); quorum || all {
+		t.Errorf("Quorum() = %t, All() = %t; want false, false", quorum, all)
+	}
+}
+
+// Votes are counted for every write, so counting must not allocate.
+func TestCountingDoesNotAllocate(t *testing.T) {
+	c := configOf("ABC")
+	c.Voters[1].Silent = true
+	c.Voters[2].Silent = true
+	if n := testing.AllocsPerRun(100, func() { c.Quorum(allConfirm); c.Votes("B", inc('B')) }); n != 0 {
+		t.Errorf("Quorum and Votes allocate %v times, want 0", n)
+	}
+
+	m := settledPair(t)
+	if n := testing.AllocsPerRun(100, func() { m.Counts("B", inc('B'), m.Hash()) }); n != 0 {
+		t.Errorf("Counts allocates %v times, want 0", n)
+	}
+}
+
+// Nodes of different releases compare their hashes, so the hash of a given list must never change.
+func TestHashNeverChanges(t *testing.T) {
+	if got, want := configOf("ABC").Hash(), uint64(0x54bc0d7630c6824f); got != want {
+		t.Errorf("Hash() = %x, want %x", got, want)
+	}
+}
+
+// Configurations that differ in any one field have different hashes.
+func TestHashCoversEveryField(t *testing.T) {
 	seen := map[uint64]string{}
-	base := list("ABC")
+	base := configOf("ABC")
 	for name, change := range map[string]func(*Config){
 		"same":        func(*Config) {},
 		"number":      func(c *Config) { c.Number = 2 },
@@ -81,50 +115,54 @@ func TestHash(t *testing.T) {
 		c.Voters = slices.Clone(base.Voters)
 		change(&c)
 		if other, ok := seen[c.Hash()]; ok {
-			t.Errorf("%s and %s have one hash", name, other)
+			t.Errorf("Hash() = %x for both %q and %q, want different hashes", c.Hash(), name, other)
 		}
 		seen[c.Hash()] = name
 	}
 }
 
-func TestOneChange(t *testing.T) {
-	base := list("ABC")
+// changeTo names the one change between two lists, and refuses every other kind of successor.
+func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
+	base := configOf("ABC")
 	base.Voters[2].Silent = true
 	next := func(edit func([]Voter) []Voter) Config { return base.successor(edit(slices.Clone(base.Voters))) }
+	addTwo := func(l []Voter) []Voter { return append(l, Voter{Name: "D"}, Voter{Name: "E"}) }
+
 	for name, test := range map[string]struct {
 		next Config
 		want changeKind
 		err  error
 	}{
-		"add":                  {base.with(Voter{Name: "D"}), changeAdd, nil},
-		"remove":               {base.without("A"), changeRemove, nil},
-		"replace":              {base.with(Voter{Name: "A", Incarnation: inc(9), Silent: true}), changeReplace, nil},
-		"replace silent":       {base.with(Voter{Name: "C", Incarnation: inc(9), Silent: true}), changeReplace, nil},
-		"voice":                {base.with(Voter{Name: "C", Incarnation: inc('C')}), changePromote, nil},
-		"nothing":              {next(func(l []Voter) []Voter { return l }), 0, ErrChange},
-		"add silent":           {base.with(Voter{Name: "D", Silent: true}), 0, ErrChange},
-		"replace with a voice": {base.with(Voter{Name: "A", Incarnation: inc(9)}), 0, ErrChange},
-		"silenced":             {base.with(Voter{Name: "A", Incarnation: inc('A'), Silent: true}), 0, ErrChange},
-		"another name":         {next(func(l []Voter) []Voter { l[0].Name = "a"; return l }), 0, ErrChange},
-		"two added":            {next(func(l []Voter) []Voter { return append(l, Voter{Name: "D"}, Voter{Name: "E"}) }), 0, ErrChange},
-		"two removed":          {next(func(l []Voter) []Voter { return l[2:] }), 0, ErrChange},
-		"number":               {Config{Number: 3, Voters: base.with(Voter{Name: "D"}).Voters}, 0, ErrChange},
-		"losses":               {Config{Losses: 1, Number: 2, Voters: base.with(Voter{Name: "D"}).Voters}, 0, ErrChange},
-		"empty":                {Config{Number: 2}, 0, ErrList},
-		"twice":                {next(func(l []Voter) []Voter { return append(l, l[0]) }), 0, ErrList},
+		"add":                 {base.with(Voter{Name: "D"}), changeAdd, nil},
+		"remove":              {base.without("A"), changeRemove, nil},
+		"replace":             {base.with(Voter{Name: "A", Incarnation: inc(9), Silent: true}), changeReplace, nil},
+		"replace silent":      {base.with(Voter{Name: "C", Incarnation: inc(9), Silent: true}), changeReplace, nil},
+		"promote":             {base.with(Voter{Name: "C", Incarnation: inc('C')}), changePromote, nil},
+		"nothing":             {next(func(l []Voter) []Voter { return l }), 0, ErrChange},
+		"add silent":          {base.with(Voter{Name: "D", Silent: true}), 0, ErrChange},
+		"replace and promote": {base.with(Voter{Name: "A", Incarnation: inc(9)}), 0, ErrChange},
+		"silenced":            {base.with(Voter{Name: "A", Incarnation: inc('A'), Silent: true}), 0, ErrChange},
+		"another name":        {next(func(l []Voter) []Voter { l[0].Name = "a"; return l }), 0, ErrChange},
+		"two added":           {next(addTwo), 0, ErrChange},
+		"two removed":         {next(func(l []Voter) []Voter { return l[2:] }), 0, ErrChange},
+		"number":              {Config{Number: 3, Voters: base.with(Voter{Name: "D"}).Voters}, 0, ErrChange},
+		"losses":              {Config{Losses: 1, Number: 2, Voters: base.with(Voter{Name: "D"}).Voters}, 0, ErrChange},
+		"empty":               {Config{Number: 2}, 0, ErrList},
+		"twice":               {next(func(l []Voter) []Voter { return append(l, l[0]) }), 0, ErrList},
 	} {
 		got, err := base.changeTo(test.next)
 		if got != test.want || !errors.Is(err, test.err) {
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("%s: changeTo() = %v, %v; want %v, %v", name, got, err, test.want, test.err)
 		}
 	}
+
 	if _, err := (Config{}).changeTo(base); !errors.Is(err, ErrChange) {
-		t.Errorf("the first list with a silent voter: %v", err)
+		t.Errorf("changeTo(a first list with a silent voter) = %v, want %v", err, ErrChange)
 	}
 }
 
-// lone is a machine that is alone in its list.
-func lone(t *testing.T) *Machine {
+// singleVoter returns the machine of a node A that has bootstrapped alone, at time 0.
+func singleVoter(t *testing.T) *Machine {
 	t.Helper()
 	m, err := New(Voter{Name: "A", Incarnation: inc('A')}, nil, 1)
 	if err != nil {
@@ -133,13 +171,13 @@ func lone(t *testing.T) *Machine {
 	m.Step(Bootstrap{Expect: 1})
 	m.Step(Tick{0})
 	if c := m.Config(); len(c.Voters) != 1 || !m.Votes() || !m.Status().Settled {
-		t.Fatalf("%v, %+v", c, m.Status())
+		t.Fatalf("Status() after Bootstrap = %+v, want a settled list in which only A votes", m.Status())
 	}
 	return m
 }
 
-// A node whose first voters are named promises nothing for a first list with another node.
-func TestNamedFirstList(t *testing.T) {
+// With Bootstrap.Named, a node is an acceptor only for the first list of exactly the named nodes.
+func TestNamedBootstrapRefusesOtherFirstLists(t *testing.T) {
 	a, b := Voter{Name: "A", Incarnation: inc('A')}, Voter{Name: "B", Incarnation: inc('B')}
 	c := Voter{Name: "C", Incarnation: inc('C')}
 	for _, named := range []bool{false, true} {
@@ -148,13 +186,16 @@ func TestNamedFirstList(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Step(Bootstrap{Expect: 2, Seen: []Voter{c}, Named: named})
+
 		own, other := Config{}.successor([]Voter{b, c}), Config{}.successor([]Voter{a, b})
 		if !m.isAcceptor(own) || m.isAcceptor(other) == named {
-			t.Errorf("named %v: accepts its own list: %v, another: %v", named, m.isAcceptor(own), m.isAcceptor(other))
+			t.Errorf("Named=%t: isAcceptor = %t for B and C, and %t for A and B; want true and %t",
+				named, m.isAcceptor(own), m.isAcceptor(other), !named)
 		}
 	}
 }
 
+// results returns the error of each Result among outs.
 func results(outs []Output) (errs []error) {
 	for _, o := range outs {
 		if r, ok := o.(Result); ok {
@@ -164,243 +205,412 @@ func results(outs []Output) (errs []error) {
 	return errs
 }
 
-func TestPropose(t *testing.T) {
-	none, err := New(Voter{Name: "A"}, nil, 1)
-	if err != nil {
-		t.Fatal(err)
+// stepWant passes e to m, and checks that it causes exactly one Result, whose error matches want.
+func stepWant(t *testing.T, m *Machine, e Event, want error) []Output {
+	t.Helper()
+	outs := m.Step(e)
+	if got := results(outs); len(got) != 1 || !errors.Is(got[0], want) {
+		t.Fatalf("Step(%T%+v) gave the results %v, want only %v", e, e, got, want)
 	}
-	if got := results(none.Step(Propose{Op: Add, Name: "B"})); len(got) != 1 || !errors.Is(got[0], ErrNoConfig) {
-		t.Errorf("without a list: %v", got)
-	}
+	return outs
+}
+
+// A proposal that is already fulfilled, or that never can be, gets its Result in the same step.
+func TestTrivialOrImpossibleProposalIsAnsweredAtOnce(t *testing.T) {
 	for name, test := range map[string]struct {
 		propose Propose
 		want    error
 	}{
-		"add a present":      {Propose{Op: Add, Name: "A"}, nil},
-		"another of present": {Propose{Op: Add, Name: "A", Incarnation: inc(1)}, ErrPresent},
-		"remove an absent":   {Propose{Op: Remove, Name: "B"}, nil},
-		"remove the last":    {Propose{Op: Remove, Name: "A"}, ErrLast},
-		"no name":            {Propose{Op: Add}, ErrName},
-		"long name":          {Propose{Op: Add, Name: strings.Repeat("n", MaxName+1)}, ErrName},
-		"no operation":       {Propose{Name: "B"}, ErrUnknown},
+		"add a present voter":     {Propose{Op: Add, Name: "A"}, nil},
+		"add another incarnation": {Propose{Op: Add, Name: "A", Incarnation: inc(1)}, ErrPresent},
+		"remove an absent voter":  {Propose{Op: Remove, Name: "B"}, nil},
+		"remove the last voter":   {Propose{Op: Remove, Name: "A"}, ErrLast},
+		"no name":                 {Propose{Op: Add}, ErrName},
+		"long name":               {Propose{Op: Add, Name: strings.Repeat("n", MaxName+1)}, ErrName},
+		"no operation":            {Propose{Name: "B"}, ErrUnknown},
 	} {
-		if got := results(lone(t).Step(test.propose)); len(got) != 1 || !errors.Is(got[0], test.want) {
-			t.Errorf("%s: %v", name, got)
-		}
-	}
-
-	m := lone(t)
-	for id := range uint64(maxProposals + 1) {
-		got := results(m.Step(Propose{ID: id, Op: Add, Name: "B", Until: 1000}))
-		if refused := len(got) == 1 && errors.Is(got[0], ErrBusy); refused != (id == maxProposals) {
-			t.Errorf("proposal %d: %v", id, got)
-		}
-	}
-	if got := m.Status().Waits; len(got) != maxProposals || got[0] != "B: the node to be seen" {
-		t.Errorf("waits for %q", got)
-	}
-	m.Step(PeerSeen{"B", inc('B')})
-	if got := m.Status().Waits; got[0] != "B: the node to catch up with 1 voters, it has with 0" {
-		t.Errorf("waits for %q", got)
-	}
-	if got := results(m.Step(Tick{1000})); len(got) != maxProposals || !errors.Is(got[0], ErrTimeout) || !strings.Contains(got[0].Error(), "catch up") {
-		t.Errorf("at its time: %v", got)
-	}
-
-	// Evidence of another hash is none; with the right one B is added, and the list of two waits for B.
-	m.Step(Propose{ID: 1, Op: Add, Name: "B", Until: 9000})
-	m.Step(CaughtUp{"B", inc('B'), m.Hash() + 1, []Voter{{Name: "A", Incarnation: inc('A')}}})
-	m.Step(Tick{2000})
-	if len(m.Config().Voters) != 1 {
-		t.Fatal("B was added on evidence of another configuration")
-	}
-	m.Step(CaughtUp{"B", inc('B'), m.Hash(), []Voter{{Name: "A", Incarnation: inc('A')}}})
-	if got := results(m.Step(Tick{3000})); len(got) != 1 || got[0] != nil || len(m.Config().Voters) != 2 || m.Status().Settled {
-		t.Fatalf("%v: %+v", got, m.Status())
-	}
-	old := m.Hash()
-	m.Step(CaughtUp{"A", inc('A'), m.Hash(), []Voter{{Name: "B", Incarnation: inc('B')}}})
-	m.Step(CaughtUp{"B", inc('B'), m.Hash(), []Voter{{Name: "A", Incarnation: inc('A')}}})
-	if !m.Status().Settled || m.Hash() != old {
-		t.Errorf("%+v", m.Status())
-	}
-	if !m.Counts("B", inc('B'), old) || m.Counts("B", inc(1), old) || m.Counts("C", inc('C'), old) || m.Counts("B", inc('B'), old+1) {
-		t.Error("only B's incarnation counts, under this hash")
-	}
-	if n := testing.AllocsPerRun(100, func() { m.Counts("B", inc('B'), old) }); n != 0 {
-		t.Errorf("counting allocates %v times", n)
-	}
-
-	// B comes back with another disk: a list of two cannot miss one, and the operator goes on.
-	m.Step(PeerSeen{"B", inc(9)})
-	if s := m.Status(); !s.TooFew || !slices.Equal(s.Changed, []string{"B"}) {
-		t.Errorf("%+v", s)
-	}
-	for name, test := range map[string]struct {
-		lost []string
-		want error
-	}{
-		"unknown": {[]string{"C"}, ErrUnknown}, "itself": {[]string{"A"}, ErrNotVoter},
-	} {
-		if got := results(m.Step(AcceptLoss{Names: test.lost})); len(got) != 1 || !errors.Is(got[0], test.want) {
-			t.Errorf("accept-loss of %s: %v", name, got)
-		}
-	}
-	outs := m.Step(AcceptLoss{ID: 7, Names: []string{"B"}})
-	if got := results(outs); len(got) != 1 || got[0] != nil {
-		t.Fatal(got)
-	}
-	if c := m.Config(); c.Losses != 1 || c.Number != 3 || len(c.Voters) != 1 || !m.Votes() || !m.Status().Settled {
-		t.Errorf("%+v", m.Status())
-	}
-	if _, ok := outs[0].(Persist); !ok {
-		t.Error("an adopted list is persisted first")
-	}
-	if _, ok := outs[1].(Adopted); !ok {
-		t.Error("and then adopted")
+		t.Run(name, func(t *testing.T) { stepWant(t, singleVoter(t), test.propose, test.want) })
 	}
 }
 
-func TestFull(t *testing.T) {
+// A node that knows no list has nothing to change.
+func TestProposalWithoutAListIsRefused(t *testing.T) {
+	m, err := New(Voter{Name: "A"}, nil, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stepWant(t, m, Propose{Op: Add, Name: "B"}, ErrNoConfig)
+}
+
+// withPendingAdds returns the machine of a single voter A, with maxProposals pending proposals to add the unknown node
+// B. They expire at time 1000.
+func withPendingAdds(t *testing.T) *Machine {
+	t.Helper()
+	m := singleVoter(t)
+	for id := range uint64(maxProposals) {
+		if got := results(m.Step(Propose{ID: id, Op: Add, Name: "B", Until: 1000})); len(got) != 0 {
+			t.Fatalf("proposal %d gave the results %v, want it to be pending", id, got)
+		}
+	}
+	return m
+}
+
+// A proposal beyond maxProposals is refused, and not queued.
+func TestPendingProposalsAreLimited(t *testing.T) {
+	m := withPendingAdds(t)
+	stepWant(t, m, Propose{ID: maxProposals, Op: Add, Name: "B", Until: 1000}, ErrBusy)
+	if got := len(m.Status().Waits); got != maxProposals {
+		t.Errorf("Status().Waits has %d entries, want %d", got, maxProposals)
+	}
+}
+
+// Status says what a pending proposal waits for, and so does its error when it expires.
+func TestPendingProposalSaysWhatItWaitsFor(t *testing.T) {
+	m := withPendingAdds(t)
+	if got, want := m.Status().Waits[0], "B: the node to be seen"; got != want {
+		t.Errorf("Waits[0] = %q, want %q", got, want)
+	}
+
+	m.Step(PeerSeen{"B", inc('B')})
+	if got, want := m.Status().Waits[0], "B: the node to catch up with 1 voters, it has with 0"; got != want {
+		t.Errorf("Waits[0] after PeerSeen = %q, want %q", got, want)
+	}
+
+	got := results(m.Step(Tick{1000}))
+	if len(got) != maxProposals || !errors.Is(got[0], ErrTimeout) || !strings.Contains(got[0].Error(), "catch up") {
+		t.Errorf("results at the deadline = %v, want %d timeouts that say \"catch up\"", got, maxProposals)
+	}
+}
+
+// caughtUp returns the report that one node has caught up with another, under the configuration with this hash.
+func caughtUp(name, with string, hash uint64) CaughtUp {
+	return CaughtUp{name, inc(name[0]), hash, []Voter{{Name: with, Incarnation: inc(with[0])}}}
+}
+
+// addingB continues withPendingAdds: B is seen, the proposals expire, and a new one waits for B to catch up.
+func addingB(t *testing.T) *Machine {
+	t.Helper()
+	m := withPendingAdds(t)
+	m.Step(PeerSeen{"B", inc('B')})
+	m.Step(Tick{1000})
+	m.Step(Propose{ID: 1, Op: Add, Name: "B", Until: 9000})
+	return m
+}
+
+// A node is added only when it has caught up under the current configuration, not under another one.
+func TestAddWaitsForCatchUpUnderTheCurrentList(t *testing.T) {
+	m := addingB(t)
+	m.Step(caughtUp("B", "A", m.Hash()+1))
+	m.Step(Tick{2000})
+	if c := m.Config(); len(c.Voters) != 1 {
+		t.Fatalf("Config() after CaughtUp with another hash = %v, want only A", c)
+	}
+
+	m.Step(caughtUp("B", "A", m.Hash()))
+	stepWant(t, m, Tick{3000}, nil)
+	if c := m.Config(); len(c.Voters) != 2 {
+		t.Errorf("Config() after CaughtUp with the current hash = %v, want A and B", c)
+	}
+}
+
+// unsettledPair continues addingB until B has just become a voter.
+func unsettledPair(t *testing.T) *Machine {
+	t.Helper()
+	m := addingB(t)
+	m.Step(caughtUp("B", "A", m.Hash()))
+	stepWant(t, m, Tick{3000}, nil)
+	return m
+}
+
+// After a voter is added, the list is unsettled until the voters have caught up with each other. Settling does not
+// change its hash.
+func TestListSettlesWhenVotersHaveCaughtUp(t *testing.T) {
+	m := unsettledPair(t)
+	if m.Status().Settled {
+		t.Fatal("Settled = true right after the Add, want false")
+	}
+
+	hash := m.Hash()
+	m.Step(caughtUp("A", "B", hash))
+	m.Step(caughtUp("B", "A", hash))
+	if !m.Status().Settled || m.Hash() != hash {
+		t.Errorf("Settled = %t, Hash() = %x; want true, %x", m.Status().Settled, m.Hash(), hash)
+	}
+}
+
+// settledPair continues unsettledPair until A and B have caught up with each other.
+func settledPair(t *testing.T) *Machine {
+	t.Helper()
+	m := unsettledPair(t)
+	m.Step(caughtUp("A", "B", m.Hash()))
+	m.Step(caughtUp("B", "A", m.Hash()))
+	return m
+}
+
+// A reply counts only if it comes from a voter, with its listed incarnation, under the current configuration.
+func TestCountsNeedsVoterIncarnationAndHash(t *testing.T) {
+	m := settledPair(t)
+	for name, test := range map[string]struct {
+		node string
+		inc  Incarnation
+		hash uint64
+		want bool
+	}{
+		"a voter":             {"B", inc('B'), m.Hash(), true},
+		"another incarnation": {"B", inc(1), m.Hash(), false},
+		"not a voter":         {"C", inc('C'), m.Hash(), false},
+		"another hash":        {"B", inc('B'), m.Hash() + 1, false},
+	} {
+		if got := m.Counts(test.node, test.inc, test.hash); got != test.want {
+			t.Errorf("%s: Counts() = %t, want %t", name, got, test.want)
+		}
+	}
+}
+
+// When one of two voters loses its disk, there is no quorum. AcceptLoss of that voter lets the other continue alone.
+func TestAcceptLossContinuesWithoutAQuorum(t *testing.T) {
+	m := settledPair(t)
+	m.Step(PeerSeen{"B", inc(9)})
+	if s := m.Status(); !s.TooFew || !slices.Equal(s.Changed, []string{"B"}) {
+		t.Errorf("TooFew = %t, Changed = %v; want true, [B]", s.TooFew, s.Changed)
+	}
+
+	// Naming the wrong node is refused.
+	stepWant(t, m, AcceptLoss{Names: []string{"C"}}, ErrUnknown)
+	stepWant(t, m, AcceptLoss{Names: []string{"A"}}, ErrNotVoter)
+
+	outs := stepWant(t, m, AcceptLoss{ID: 7, Names: []string{"B"}}, nil)
+	if c := m.Config(); c.Losses != 1 || c.Number != 3 || len(c.Voters) != 1 || !m.Votes() || !m.Status().Settled {
+		t.Errorf("Status() = %+v, want the settled list 3 after 1 loss, in which only A votes", m.Status())
+	}
+
+	// The new list is persisted before it is used.
+	if _, ok := outs[0].(Persist); !ok {
+		t.Errorf("first output = %T, want Persist", outs[0])
+	}
+	if _, ok := outs[1].(Adopted); !ok {
+		t.Errorf("second output = %T, want Adopted", outs[1])
+	}
+}
+
+// largestConfig returns a list of MaxVoters voters with the longest names.
+func largestConfig() Config {
 	c := Config{Number: 5}
 	for i := range MaxVoters {
-		c.Voters = append(c.Voters, Voter{Name: fmt.Sprintf("%s%02d", strings.Repeat("n", MaxName-2), i), Incarnation: inc(byte(i))})
+		name := fmt.Sprintf("%s%02d", strings.Repeat("n", MaxName-2), i)
+		c.Voters = append(c.Voters, Voter{Name: name, Incarnation: inc(byte(i))})
 	}
-	ballot := ballot{1 << 60, c.Voters[0].Name, inc(1)}
-	msg := message{kind: kindPromise, cur: c, ballot: ballot, priorBallot: ballot, value: c}.encode()
-	if len(msg) > MaxMessage {
-		t.Errorf("the largest message has %d bytes", len(msg))
-	}
-	d := durable{cur: c, promised: ballot, accepted: ballot, value: c}
-	if b := d.encode(c.Voters[0].Name); len(b) > MaxMessage {
-		t.Errorf("the largest state has %d bytes", len(b))
-	}
+	return c
+}
+
+// machineWith returns the machine of the first voter of c, which has adopted c as a settled list.
+func machineWith(t *testing.T, c Config) *Machine {
+	t.Helper()
 	m, err := New(c.Voters[0], durable{cur: c, settled: true}.encode(c.Voters[0].Name), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := results(m.Step(Propose{Op: Add, Name: "z"})); len(got) != 1 || !errors.Is(got[0], ErrFull) {
-		t.Error(got)
+	return m
+}
+
+// MaxMessage has room for a message, and for a state, with two lists of the largest size.
+func TestLargestMessageAndStateFitTheLimit(t *testing.T) {
+	c := largestConfig()
+	b := ballot{1 << 60, c.Voters[0].Name, inc(1)}
+	msg := message{kind: kindPromise, cur: c, ballot: b, priorBallot: b, value: c}
+	if n := len(msg.encode()); n > MaxMessage {
+		t.Errorf("message.encode() = %d bytes, want at most %d", n, MaxMessage)
 	}
+	state := durable{cur: c, promised: b, accepted: b, value: c}
+	if n := len(state.encode(c.Voters[0].Name)); n > MaxMessage {
+		t.Errorf("durable.encode() = %d bytes, want at most %d", n, MaxMessage)
+	}
+}
+
+// A list of more than MaxVoters can be neither proposed nor received.
+func TestTooManyVotersAreRefused(t *testing.T) {
+	c := largestConfig()
+	stepWant(t, machineWith(t, c), Propose{Op: Add, Name: "z"}, ErrFull)
+
 	c.Voters = append(c.Voters, Voter{Name: "z"})
 	if _, err := decodeMessage(message{kind: kindHello, cur: c}.encode()); !errors.Is(err, ErrMessage) {
-		t.Errorf("65 voters: %v", err)
+		t.Errorf("decodeMessage(65 voters) = %v, want %v", err, ErrMessage)
 	}
+}
+
+// However many peers appear, the machine remembers a bounded number of them and of their reports.
+func TestMemoryForPeersIsBounded(t *testing.T) {
+	m := machineWith(t, largestConfig())
 	for i := range maxPeers + 10 {
 		m.Step(PeerSeen{fmt.Sprint("peer", i), inc(1)})
 		m.Step(CaughtUp{fmt.Sprint("peer", i), inc(1), m.Hash(), nil})
 	}
 	if len(m.peers) != maxPeers || len(m.evidence) != maxEvidence {
-		t.Errorf("%d peers and %d pieces of evidence are remembered", len(m.peers), len(m.evidence))
+		t.Errorf("len(peers) = %d, len(evidence) = %d; want %d, %d",
+			len(m.peers), len(m.evidence), maxPeers, maxEvidence)
 	}
 }
 
-func TestState(t *testing.T) {
-	m := lone(t)
+// After a restart a machine has its list, its vote and its Paxos round.
+func TestNewResumesFromPersistedState(t *testing.T) {
+	m := singleVoter(t)
+	again, err := New(m.self, m.durable.encode("A"), 1)
+	if err != nil {
+		t.Fatalf("New() = %v, want nil", err)
+	}
+	if again.Hash() != m.Hash() || !again.Votes() || again.round != m.round {
+		t.Errorf("after New: Hash() = %x, Votes() = %t, round = %d; want %x, true, %d",
+			again.Hash(), again.Votes(), again.round, m.Hash(), m.round)
+	}
+}
+
+// A repaired directory has its old state and a new incarnation. Its node does not vote.
+func TestNewIncarnationWithOldStateDoesNotVote(t *testing.T) {
+	m, err := New(Voter{Name: "A", Incarnation: inc(9)}, singleVoter(t).durable.encode("A"), 1)
+	if err != nil {
+		t.Fatalf("New() = %v, want nil", err)
+	}
+	if m.Votes() || !m.Status().TooFew {
+		t.Errorf("Votes() = %t, TooFew = %t; want false, true", m.Votes(), m.Status().TooFew)
+	}
+}
+
+// New refuses a state that is truncated, too long, of a later version, or of another node.
+func TestNewRefusesInvalidState(t *testing.T) {
+	m := singleVoter(t)
 	state := m.durable.encode("A")
-	again, err := New(m.self, state, 1)
-	if err != nil || again.Hash() != m.Hash() || !again.Votes() || again.round != m.round {
-		t.Fatalf("%v, %+v", err, again)
-	}
-	salvaged, err := New(Voter{Name: "A", Incarnation: inc(9)}, state, 1)
-	if err != nil || salvaged.Votes() || !salvaged.Status().TooFew {
-		t.Errorf("another incarnation with the state of the last: %v, votes: %v", err, salvaged.Votes())
-	}
-	for n := range state {
-		if n == 0 {
-			continue // a directory without a state
-		}
+	for n := 1; n < len(state); n++ { // an empty state is valid
 		if _, err := New(m.self, state[:n], 1); !errors.Is(err, ErrState) {
-			t.Errorf("cut to %d bytes: %v", n, err)
+			t.Errorf("New(the first %d bytes of a state) = %v, want %v", n, err, ErrState)
 		}
 	}
+
 	newer := slices.Clone(state)
 	newer[0]++
-	for name, b := range map[string][]byte{"longer": append(slices.Clone(state), 0), "newer": newer, "huge": make([]byte, MaxMessage+1)} {
+	for name, b := range map[string][]byte{
+		"longer": append(slices.Clone(state), 0), "newer": newer, "huge": make([]byte, MaxMessage+1),
+	} {
 		if _, err := New(m.self, b, 1); !errors.Is(err, ErrState) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("New(a %s state) = %v, want %v", name, err, ErrState)
 		}
 	}
+
 	if _, err := New(Voter{Name: "B"}, state, 1); !errors.Is(err, ErrState) {
-		t.Errorf("state of A on B: %v", err)
-	}
-	if _, err := New(Voter{}, nil, 1); !errors.Is(err, ErrName) {
-		t.Errorf("no name: %v", err)
+		t.Errorf("New(B, the state of A) = %v, want %v", err, ErrState)
 	}
 }
 
-// What it takes from a peer without a say is the newer list and nothing else.
-func TestStranger(t *testing.T) {
-	m := lone(t)
-	next := m.Config().with(Voter{Name: "X"})
+// A node must have a name.
+func TestNewRefusesEmptyName(t *testing.T) {
+	if _, err := New(Voter{}, nil, 1); !errors.Is(err, ErrName) {
+		t.Errorf("New() = %v, want %v", err, ErrName)
+	}
+}
+
+// afterStrayMessages returns the machine of a single voter A after messages that must not change its list to next: one
+// of each kind from X, which is not a voter, and three invalid ones.
+func afterStrayMessages(t *testing.T) (m *Machine, next Config) {
+	t.Helper()
+	m = singleVoter(t)
+	next = m.Config().with(Voter{Name: "X"})
 	for k := kindHello; k <= kindNack; k++ {
-		msg := message{kind: k, inc: inc('X'), cur: m.Config(), ballot: ballot{m.round, "A", inc('A')}, priorBallot: ballot{m.round, "X", inc('X')}, value: next}
+		msg := message{
+			kind: k, inc: inc('X'), cur: m.Config(), value: next,
+			ballot: ballot{m.round, "A", inc('A')}, priorBallot: ballot{m.round, "X", inc('X')},
+		}
 		m.Step(Received{"X", msg.encode()})
 	}
-	m.Step(Received{"A", message{kind: kindHello, cur: next}.encode()})
-	m.Step(Received{"", message{kind: kindHello, cur: next}.encode()})
-	m.Step(Received{"X", []byte{version}})
-	if m.Config().Number != 1 || m.Status().Refused != 3 {
-		t.Errorf("%+v", m.Status())
+
+	m.Step(Received{"A", message{kind: kindHello, cur: next}.encode()}) // under this node's own name
+	m.Step(Received{"", message{kind: kindHello, cur: next}.encode()})  // without a name
+	m.Step(Received{"X", []byte{version}})                              // truncated
+	return m, next
+}
+
+// helloFromX returns the message in which X announces that it has adopted c.
+func helloFromX(c Config) Received {
+	return Received{"X", message{kind: kindHello, inc: inc('X'), cur: c}.encode()}
+}
+
+// Paxos messages from a node that is not a voter decide nothing. A newer list that this node has adopted is disabled
+// over.
+func TestNonVoterCanOnlyPassOnAnAdoptedList(t *testing.T) {
+	m, next := afterStrayMessages(t)
+	if s := m.Status(); s.Config.Number != 1 || s.Refused != 3 {
+		t.Errorf("Config.Number = %d, Refused = %d; want 1, 3", s.Config.Number, s.Refused)
 	}
-	m.Step(Received{"X", message{kind: kindHello, inc: inc('X'), cur: next}.encode()})
-	if m.Config().Number != 2 {
-		t.Errorf("%+v", m.Status())
-	}
-	outs := m.Step(Received{"Y", message{kind: kindPrepare, inc: inc('Y'), cur: list("A"), ballot: ballot{99, "Y", inc('Y')}}.encode()})
-	if len(outs) != 1 {
-		t.Fatalf("to one that is behind: %v", outs)
-	}
-	if s := outs[0].(Send); s.To != "Y" {
-		t.Errorf("%+v", s)
-	}
-	// Another cluster, whose list does not name A, changes nothing.
-	before := m.Status()
-	other := list("XY")
-	other.Number = 2
-	m.Step(Received{"X", message{kind: kindHello, inc: inc('X'), cur: other}.encode()})
-	if m.Hash() != before.Hash || m.Status().Fenced {
-		t.Errorf("%+v", m.Status())
+
+	m.Step(helloFromX(next))
+	if got := m.Config().Number; got != 2 {
+		t.Errorf("Config().Number after X has announced list 2 = %d, want 2", got)
 	}
 }
 
-// Nodes that see different first lists end with one of them, whoever has accepted what.
-func TestFirstListsCompete(t *testing.T) {
+// A prepare from a node with an older list gets one reply, and no promise is persisted.
+func TestLaggingProposerOnlyGetsAReply(t *testing.T) {
+	m, next := afterStrayMessages(t)
+	m.Step(helloFromX(next))
+
+	prepare := message{kind: kindPrepare, inc: inc('Y'), cur: configOf("A"), ballot: ballot{99, "Y", inc('Y')}}
+	outs := m.Step(Received{"Y", prepare.encode()})
+	if len(outs) != 1 {
+		t.Fatalf("Step(prepare) = %v, want one output", outs)
+	}
+	if s, ok := outs[0].(Send); !ok || s.To != "Y" {
+		t.Errorf("Step(prepare) = %+v, want a Send to Y", outs[0])
+	}
+}
+
+// Another cluster's list with the same number has no effect on a node that is not in it.
+func TestListOfAnotherClusterIsIgnored(t *testing.T) {
+	m, next := afterStrayMessages(t)
+	m.Step(helloFromX(next))
+	before := m.Hash()
+
+	other := configOf("XY")
+	other.Number = 2
+	m.Step(helloFromX(other))
+	if m.Hash() != before || m.Status().Fenced {
+		t.Errorf("Hash() = %x, Fenced = %t; want %x as before, false", m.Hash(), m.Status().Fenced, before)
+	}
+}
+
+// If nodes bootstrap with different, overlapping sets of nodes, all end up with the same first list.
+func TestCompetingFirstListsEndInOne(t *testing.T) {
 	t.Parallel()
 	for seed := range sweep.Size[uint64](t, 15, 200) {
 		s := newSimulation(seed, 0, letters(4)...)
-		s.loss = 0.2
+		s.lossRate = 0.2
 		for _, name := range s.names {
 			s.start(name)
 		}
-		v := func(names ...string) (l []Voter) {
-			for _, n := range names {
-				l = append(l, Voter{Name: n, Incarnation: s.nodes[n].inc})
-			}
-			return l
-		}
-		for name, seen := range map[string][]Voter{"A": v("A", "B", "C"), "B": v("B", "C", "D"), "C": v("A", "B", "C"), "D": v("B", "C", "D")} {
+
+		abc, bcd := s.voters("A", "B", "C"), s.voters("B", "C", "D")
+		for name, seen := range map[string][]Voter{"A": abc, "B": bcd, "C": abc, "D": bcd} {
 			s.after(int64(name[0]), func() { s.step(s.nodes[name], Bootstrap{Expect: 3, Seen: seen}) })
 		}
+
 		s.run(60_000)
-		c, err := s.agree(s.names...)
+		c, err := s.agreedConfig(s.names...)
 		if err != nil || c.Number != 1 || s.err() != nil {
-			t.Fatalf("seed %d: %v, %v, %v", seed, c, err, s.err())
+			t.Fatalf("seed %d: agreed list = %v, %v, violations: %v; want list 1 and no errors", seed, c, err, s.err())
 		}
 	}
 }
 
+// The simulation is deterministic: two runs with one seed send the same messages, so a failure can be reproduced.
 func TestSameSeedSameTrace(t *testing.T) {
 	for seed := range uint64(5) {
 		if a, b := chaos(seed, 0).trace, chaos(seed, 0).trace; a != b || a == 0 {
-			t.Errorf("seed %d: %x, then %x", seed, a, b)
+			t.Errorf("seed %d: the traces of two runs are %x and %x, want them equal and not 0", seed, a, b)
 		}
 	}
 }
 
-// Two nodes that know each other and have nothing to decide say little.
-func TestIdle(t *testing.T) {
-	s := formed(0, 5, letters(5)...)
+// Five voters with nothing to decide send at most 100 bytes per second to each peer, and persist nothing.
+func TestIdleVotersSendLittle(t *testing.T) {
+	s := formedCluster(0, 5, letters(5)...)
+
 	bytes, start := 0, s.now
 	for _, name := range s.names {
 		m := s.nodes[name].m
@@ -409,74 +619,85 @@ func TestIdle(t *testing.T) {
 				if p, ok := o.(Send); ok {
 					bytes += len(p.Data)
 				} else {
-					t.Errorf("idle: %T", o)
+					t.Errorf("Step(Tick) gave a %T, want only Sends", o)
 				}
 			}
 		}
 	}
+
 	if perPeer := bytes / (5 * 4 * 60); perPeer > 100 {
-		t.Errorf("%d bytes a second for each peer", perPeer)
+		t.Errorf("traffic = %d B/s per peer, want at most 100", perPeer)
 	}
 }
 
+// Any data either is refused or has exactly one encoding, and cannot corrupt the machine that receives it.
 func FuzzMessage(f *testing.F) {
-	f.Add(message{kind: kindHello, inc: inc('B'), cur: list("ABC"), settled: true}.encode())
-	f.Add(message{kind: kindPrepare, inc: inc('B'), ballot: ballot{3, "B", inc('B')}, value: list("AB")}.encode())
-	f.Add(message{kind: kindAccept, inc: inc('B'), cur: list("AB"), ballot: ballot{3, "B", inc('B')}, value: list("AB").without("B")}.encode())
-	f.Add(message{kind: kindEvidence, inc: inc('B'), cur: list("AB"), evidence: 3}.encode())
-	f.Add(durable{cur: list("AB"), round: 3}.encode("A"))
+	f.Add(message{kind: kindHello, inc: inc('B'), cur: configOf("ABC"), settled: true}.encode())
+	f.Add(message{kind: kindPrepare, inc: inc('B'), ballot: ballot{3, "B", inc('B')}, value: configOf("AB")}.encode())
+	f.Add(message{
+		kind: kindAccept, inc: inc('B'), cur: configOf("AB"), ballot: ballot{3, "B", inc('B')},
+		value: configOf("AB").without("B"),
+	}.encode())
+	f.Add(message{kind: kindEvidence, inc: inc('B'), cur: configOf("AB"), evidence: 3}.encode())
+	f.Add(durable{cur: configOf("AB"), round: 3}.encode("A"))
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var msg message
 		var err error
-		alloctest.AtMost(t, 4*len(data)+64<<10, func() { msg, err = decodeMessage(data) }) // 64 voters of 40 bytes and their names, twice
+		alloctest.AtMost(t, 4*len(data)+64<<10, func() { msg, err = decodeMessage(data) })
 		if err == nil && !bytes.Equal(msg.encode(), data) {
-			t.Error("a message has two encodings")
+			t.Errorf("encode(decodeMessage(%x)) = %x, want the same bytes", data, msg.encode())
 		}
 		if err != nil && !errors.Is(err, ErrMessage) {
-			t.Error(err)
+			t.Errorf("decodeMessage(%x) = %v, want nil or ErrMessage", data, err)
 		}
 		if d, err := decodeState("A", data); err == nil && !bytes.Equal(d.encode("A"), data) {
-			t.Error("a state has two encodings")
+			t.Errorf("encode(decodeState(%x)) = %x, want the same bytes", data, d.encode("A"))
 		}
-		m, err := New(Voter{Name: "A", Incarnation: inc('A')}, durable{cur: list("AB"), settled: true}.encode("A"), 1)
-		if err != nil {
-			t.Fatal(err)
-		}
+
+		// A machine that receives the data answers with a bounded number of outputs, and keeps a valid state.
+		m := machineWith(t, configOf("AB"))
 		m.Step(Bootstrap{Expect: 2, Seen: []Voter{{Name: "B", Incarnation: inc('B')}}})
 		outs := m.Step(Received{"B", data})
 		if len(outs) > 2+MaxVoters+3 {
-			t.Errorf("one message makes %d outputs", len(outs))
+			t.Errorf("Step(Received) = %d outputs, want at most %d", len(outs), 2+MaxVoters+3)
 		}
 		for now := range int64(5) {
 			m.Step(Tick{now * 1000})
 		}
 		if err := m.Config().validate(); err != nil {
-			t.Error(err)
+			t.Errorf("Config().validate() = %v, want nil", err)
 		}
 		if _, err := decodeState("A", m.durable.encode("A")); err != nil {
-			t.Error(err)
+			t.Errorf("decodeState(the machine's state) = %v, want nil", err)
 		}
 	})
 }
 
-// A majority that is connected decides, with the others dead and every third message lost; a minority decides nothing and says why.
-func TestMajorityGoesOn(t *testing.T) {
+// A connected majority decides, even if the other voters are down and 30 % of the messages are lost. A minority decides
+// nothing.
+func TestOnlyAMajorityDecides(t *testing.T) {
 	for seed := range uint64(20) {
-		s := formed(0, 5, letters(6)...)
-		s.loss = 0.3
-		for range seed {
+		s := formedCluster(0, 5, letters(6)...)
+		s.lossRate = 0.3
+		for range seed { // the cluster was formed with a fixed seed, so skip some random numbers
 			s.rng.Uint64()
 		}
-		s.split("A", "B", "F")
+
+		// A and B, two of five voters, are cut off. They cannot remove E.
+		s.partition("A", "B", "F")
 		s.start("F")
 		s.step(s.nodes["A"], Propose{ID: 1, Op: Remove, Name: "E", Until: s.now + 10_000})
-		s.pass(11_000)
-		if err := s.nodes["A"].results[1]; !errors.Is(err, ErrTimeout) || !strings.Contains(err.Error(), "majority of the voters") {
-			t.Fatalf("a minority removes E: %v", err)
+		s.runFor(11_000)
+		err := s.nodes["A"].results[1]
+		if !errors.Is(err, ErrTimeout) || !strings.Contains(err.Error(), "majority of the voters") {
+			t.Fatalf("seed %d: result of Remove = %v, want a timeout that waits for a majority", seed, err)
 		}
 		if c := s.nodes["A"].m.Config(); c.Number != 1 {
-			t.Fatalf("a minority has decided %v", c)
+			t.Fatalf("seed %d: Config() of the minority = %v, want list 1", seed, c)
 		}
+
+		// With C they are a majority, and decide three concurrent proposals while D and E are down.
 		clear(s.cut)
 		s.stop("D")
 		s.stop("E")
@@ -485,11 +706,11 @@ func TestMajorityGoesOn(t *testing.T) {
 			s.step(s.nodes[[]string{"A", "B", "F"}[id]], p)
 		}
 		for range 8 {
-			s.level("A", "B", "C", "F")
+			s.catchUpAll("A", "B", "C", "F")
 		}
-		c, err := s.agree("A", "B", "C", "F")
+		c, err := s.agreedConfig("A", "B", "C", "F")
 		if err != nil || s.err() != nil || len(c.Voters) != 4 || !s.nodes["F"].m.Votes() {
-			t.Fatalf("seed %d: %v, %v, %v", seed, c, err, s.err())
+			t.Fatalf("seed %d: agreed list = %v, %v, violations: %v; want 4 voters with F", seed, c, err, s.err())
 		}
 	}
 }

@@ -1,0 +1,129 @@
+//go:build !race
+
+// The tests in this file use a store from a single goroutine, and would take minutes under the race detector.
+
+package ttlstore
+
+import (
+	"errors"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/sweep"
+)
+
+// At MaxBytes a store refuses new keys. It keeps all its items, which can still be updated.
+func TestStoreAtMaxBytesRefusesNewKeys(t *testing.T) {
+	for _, heap := range []bool{false, true} {
+		s := newStore(t, Config{MaxBytes: minBytes, Heap: heap})
+		n := 0
+		for ; ; n++ {
+			if err := put(s, key(n), 10, 1, false, uint64(n)); err != nil {
+				if !errors.Is(err, ErrFull) {
+					t.Fatalf("Heap=%t: put() = %v, want nil or ErrFull", heap, err)
+				}
+				break
+			}
+		}
+		if s.Stats().Bytes > minBytes || n < 100_000 {
+			t.Fatalf("Heap=%t: full at %d items in %d bytes, want at least 100000 in at most %d",
+				heap, n, s.Stats().Bytes, minBytes)
+		}
+
+		s.checkInvariants(t)
+		for i := range n {
+			if it, ok := s.Lookup(key(i), 1); !ok || it.Data[0] != uint64(i) {
+				t.Fatalf("Heap=%t: Lookup(key %d) = %v, %t; want the item with data %d", heap, i, it, ok, i)
+			}
+		}
+		mustPut(t, s, key(0), 20, 1, 7)
+	}
+}
+
+// A store whose items expire and are replaced again and again does not keep growing, and leaks no slots.
+func TestChurnDoesNotGrowMemory(t *testing.T) {
+	s := newStore(t, Config{Shards: 2})
+	const size = 5_000
+	rounds := sweep.Size(t, 15, 60)
+
+	// A replaced table counts until a garbage collection has found it unreachable and its cleanup has run.
+	settled := func() int64 {
+		least := s.Stats().Bytes
+		for range 20 {
+			runtime.GC()
+			time.Sleep(time.Millisecond) // for the runtime to run the cleanups
+			least = min(least, s.Stats().Bytes)
+		}
+		return least
+	}
+
+	var bytes, got int64
+	for round := range rounds {
+		now := uint32(round * 10_000)
+		for i := range size {
+			mustPut(t, s, key(round*size+i), now+9_999, now, uint64(round))
+		}
+		if got := s.Sweep(now + 10_000); got.Expired != size {
+			t.Fatalf("round %d: Sweep() = %+v, want %d expired", round, got, size)
+		}
+		// Collect in every round. Otherwise up to gcBytes of garbage pile up, and a small store keeps the regions that
+		// it maps meanwhile.
+		got = settled()
+		if round == rounds/3 {
+			bytes = got
+		}
+	}
+
+	if got > bytes*3/2 || s.Stats().Items != 0 {
+		t.Fatalf("in the end Bytes = %d, Items = %d; want at most 1.5 times %d, and 0", got, s.Stats().Items, bytes)
+	}
+	for n := range s.tables {
+		for _, w := range s.tables[n].Load().slots {
+			if w&numberMask != 0 {
+				t.Fatalf("shard %d has the slot %x, want only empty slots", n, w)
+			}
+		}
+	}
+	s.checkInvariants(t)
+}
+
+// When nearly all items have expired, most memory goes back to the system, even if the remaining items were spread over
+// all of it.
+func TestMemoryIsReturnedWhenFewItemsRemain(t *testing.T) {
+	for _, left := range []int{0, 1, 1000} {
+		s := newStore(t, Config{})
+		const n = 300_000
+		for i := range n {
+			deadline := uint32(100)
+			if left > 0 && i%(n/left) == 0 {
+				deadline = 1000
+			}
+			mustPut(t, s, key(i), deadline, 1, uint64(i))
+		}
+		full := s.Stats().Bytes
+
+		// Memory returns in three steps: a sweep compacts, a collection frees the old chunks, and a sweep unmaps them.
+		s.Sweep(101)
+		s.checkInvariants(t)
+		bytes := s.Stats().Bytes
+		for range 1000 {
+			if bytes < full/3 {
+				break
+			}
+			runtime.GC()
+			time.Sleep(time.Millisecond) // for the runtime to run the cleanups
+			s.Sweep(102)
+			bytes = s.Stats().Bytes
+		}
+		if st := s.Stats(); bytes >= full/3 || st.Items != left {
+			t.Errorf("Items = %d, Bytes = %d; want %d and less than a third of %d", st.Items, bytes, left, full)
+		}
+
+		for i := 0; left > 0 && i < n; i += n / left {
+			if it, ok := s.Lookup(key(i), 102); !ok || it.Data[0] != uint64(i) {
+				t.Fatalf("Lookup(key %d) = %v, %t; want the item with data %d", i, it, ok, i)
+			}
+		}
+	}
+}

@@ -23,14 +23,14 @@ type logLimiter struct {
 	mono   func() time.Duration // reads the monotonic clock
 
 	mu           sync.Mutex    // guards the fields below
-	tokens       float64       // number of lines that may be logged now; at most logBurst
-	refilledAt   time.Duration // when tokens was last refilled
+	budget       float64       // number of lines that may be logged now; at most logBurst
+	refilledAt   time.Duration // when budget was last refilled
 	dropped      uint64        // lines dropped since the last one that was logged
 	droppedTotal uint64        // lines dropped since the start
 }
 
 func newLogLimiter(to hclog.Logger, mono func() time.Duration) *logLimiter {
-	return &logLimiter{logger: to, mono: mono, tokens: logBurst, refilledAt: mono()}
+	return &logLimiter{logger: to, mono: mono, budget: logBurst, refilledAt: mono()}
 }
 
 // Write handles one log line, which begins with its level in brackets.
@@ -73,15 +73,15 @@ func (l *logLimiter) allow() (missed uint64, ok bool) {
 	defer l.mu.Unlock()
 
 	now := l.mono()
-	l.tokens = min(logBurst, l.tokens+float64(now-l.refilledAt)/float64(logInterval))
+	l.budget = min(logBurst, l.budget+float64(now-l.refilledAt)/float64(logInterval))
 	l.refilledAt = now
 
-	if l.tokens < 1 {
+	if l.budget < 1 {
 		l.dropped++
 		l.droppedTotal++
 		return 0, false
 	}
-	l.tokens--
+	l.budget--
 	missed = l.dropped
 	l.dropped = 0
 	return missed, true

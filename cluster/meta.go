@@ -54,8 +54,8 @@ type Meta struct {
 	Joins bool
 	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation rule.
 	Withdraws bool
-	// RepeatedIDs is true if the node's release supports, and can withdraw, revocation rules for token and session ids
-	// that are not unique.
+	// RepeatedIDs is true if the node's release supports, and can withdraw, revocation rules for ids that are not
+	// unique.
 	RepeatedIDs bool
 	// EarlierClients is true while the node has a client whose release lacks the rules described at RepeatedIDs.
 	EarlierClients bool
